@@ -22,9 +22,11 @@ const (
 
 	// LevelAudit adds where the request came from that a command is for.
 	LevelAudit = 7
+	// LevelDeployments adds rollouts, artifacts, and what containers and machines need.
+	LevelDeployments = 8
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelAudit
+	NewestLevel = LevelDeployments
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before

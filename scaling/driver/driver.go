@@ -26,7 +26,9 @@ type Driver interface {
 
 	// Start runs an instance, once: a repeated Start of a running instance
 	// returns its status, one of an ended instance is a Conflict. When it
-	// returns an error, nothing of the instance is left running.
+	// returns an error, nothing of the instance is left running. The kinds
+	// Unavailable and Exhausted blame the node, such as its disk, its ports or its
+	// engine; all others blame the template.
 	Start(ctx context.Context, s Spec) (Status, error)
 
 	// Stop ends an instance and all that it started, and returns when it has
@@ -74,6 +76,9 @@ type Spec struct {
 	Args        []string
 	Image       string
 	Environment map[string]string
+	// ArtifactDir is the read-only directory with the files of the template's
+	// artifact; empty for a template without one.
+	ArtifactDir string
 	// AllowedEnv is that of the template.
 	AllowedEnv []string
 	UserData   string
