@@ -91,7 +91,7 @@ func WithFilter(field, value string) Option { return query(field, value) }
 // WithForce removes a node that is alive.
 func WithForce() Option { return query("force", "true") }
 
-// WithReason says why a delete is done; it is shown in activities.
+// WithReason says why a delete is done or a rollout begun; it is shown in activities and rollouts.
 func WithReason(reason string) Option { return query("reason", reason) }
 
 // IfRevision makes a write conditional on the row's revision.

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -76,7 +77,16 @@ func (c *Client) PatchTemplate(ctx context.Context, name string, fields any, opt
 // GetTemplate reads a template's current version. Its variables are [Masked]
 // for a token below operator.
 func (c *Client) GetTemplate(ctx context.Context, name string, opts ...Option) (*fsm.Template, error) {
-	v, err := get[TemplateView](ctx, c, path("templates", name), opts)
+	return c.template(ctx, path("templates", name), opts)
+}
+
+// GetTemplateVersion reads one version of a template, with variables as in GetTemplate.
+func (c *Client) GetTemplateVersion(ctx context.Context, name string, version int, opts ...Option) (*fsm.Template, error) {
+	return c.template(ctx, path("templates", name, "versions", strconv.Itoa(version)), opts)
+}
+
+func (c *Client) template(ctx context.Context, p string, opts []Option) (*fsm.Template, error) {
+	v, err := get[TemplateView](ctx, c, p, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +95,22 @@ func (c *Client) GetTemplate(ctx context.Context, name string, opts ...Option) (
 
 // ListTemplates lists a page of templates, with variables as in GetTemplate.
 func (c *Client) ListTemplates(ctx context.Context, opts ...Option) (*List[fsm.Template], error) {
-	page, err := get[List[TemplateView]](ctx, c, path("templates"), opts)
+	return c.templates(ctx, path("templates"), opts)
+}
+
+// TemplateVersions lists the versions of a template that are kept, newest first.
+func (c *Client) TemplateVersions(ctx context.Context, name string, opts ...Option) (*List[fsm.Template], error) {
+	return c.templates(ctx, path("templates", name, "versions"), opts)
+}
+
+// DiffTemplate lists the fields that differ between two versions of a template.
+func (c *Client) DiffTemplate(ctx context.Context, name string, from, to int, opts ...Option) (*List[fsm.Difference], error) {
+	opts = append([]Option{query("from", strconv.Itoa(from)), query("to", strconv.Itoa(to))}, opts...)
+	return get[List[fsm.Difference]](ctx, c, path("templates", name, "diff"), opts)
+}
+
+func (c *Client) templates(ctx context.Context, p string, opts []Option) (*List[fsm.Template], error) {
+	page, err := get[List[TemplateView]](ctx, c, p, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -177,8 +177,12 @@ type GroupStatus struct {
 	MinSize int `json:"minSize"`
 	MaxSize int `json:"maxSize"`
 	// Versions counts the current instances by template version, the group's own
-	// first. Others are replaced one by one.
+	// first.
 	Versions []VersionCount `json:"versions"`
+	// Rollout is the group's newest one, which may have ended.
+	Rollout *fsm.Rollout `json:"rollout,omitempty"`
+	// Update says how rollouts replace the instances.
+	Update fsm.Update `json:"update,omitzero"`
 	// Converged says that exactly Desired instances run and are healthy, that all
 	// are of the group's version, and that nothing is on its way in or out.
 	Converged bool `json:"converged"`

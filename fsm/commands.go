@@ -37,6 +37,12 @@ var commands = []commandEntry{
 	entry[RetryGroup]().audited(always),
 	entry[ReportPort](),
 
+	entry[AdvanceRollout](),
+	entry[RollBackGroup]().audited(always),
+	entry[RestartGroup]().audited(always),
+	entry[PauseRollout]().audited(always),
+	entry[ResumeRollout]().audited(always),
+
 	entry[LaunchInstances](),
 	entry[StopInstances]().audited(ofClients),
 	entry[ReportInstances](),

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"iter"
 	"reflect"
 	"slices"
@@ -16,7 +17,7 @@ type Group struct {
 	// Version is the template version that new instances get. 0 in a request
 	// means the template's current version.
 	Version int `json:"version,omitempty"`
-	// MinSize and MaxSize limit the number of instances.
+	// MinSize and MaxSize limit the desired size. The surge of a rollout comes on top.
 	MinSize int `json:"minSize"`
 	MaxSize int `json:"maxSize"`
 	// Desired is the size that the reconciler holds; it always lies within
@@ -27,7 +28,11 @@ type Group struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	// Service routes traffic to the group's instances; nil for none.
 	Service *Service `json:"service,omitempty"`
+	// Update says how rollouts replace the instances.
+	Update Update `json:"update,omitzero"`
 
+	// Rollout is the id of the rollout that brought the group's version.
+	Rollout int `json:"rollout,omitempty"`
 	// Deleting is set while a deleted group's instances are drained.
 	Deleting bool `json:"deleting,omitempty"`
 	// LastScaledAt is the log time of the last change of Desired.
@@ -52,6 +57,38 @@ var groupTable = tableSpec[Group]{
 }
 
 func (g *Group) revision() *uint64 { return &g.Revision }
+
+// Release is what the group runs, or will run when its rollout has ended.
+func (g *Group) Release() Release { return Release{g.Template, g.Version, g.Rollout, g.SecretsAt} }
+
+func (g *Group) setRelease(r Release) {
+	g.Template, g.Version, g.Rollout, g.SecretsAt = r.Template, r.Version, r.Rollout, r.SecretsAt
+}
+
+// Check returns the health check of the group's instances of a template. A routed group
+// gets a tcp check if the template names none, so that no request meets a closed port.
+func (g *Group) Check(t *Template) HealthCheck {
+	if t.HealthCheck == nil && g != nil && g.Service != nil && g.Rollout > 0 {
+		t = &Template{HealthCheck: &HealthCheck{Type: CheckTCP}}
+	}
+	return t.CheckOrDefault()
+}
+
+// livingGroup returns a group that is not being deleted.
+func (s *State) livingGroup(name string) (*Group, error) {
+	g, err := s.Groups.Lookup(name)
+	if err == nil && g.Deleting {
+		return nil, Errorf(Conflict, "group", name, "is being deleted")
+	}
+	return g, err
+}
+
+func checkReason(group, reason string) error {
+	if len(reason) > maxReason {
+		return Errorf(Invalid, "group", group, "has a reason of %d bytes, at most %d are allowed", len(reason), maxReason)
+	}
+	return nil
+}
 
 // GroupInstance is the index from a group to its instances.
 type GroupInstance struct {
@@ -81,6 +118,7 @@ func (g *Group) Validate() error {
 		f.name("zones", z)
 	}
 	f.labels("labels", g.Labels)
+	g.Update.validate(&f)
 	if g.Service != nil {
 		g.Service.validate(&f)
 	}
@@ -100,8 +138,8 @@ func (s *State) InstancesOf(group string) iter.Seq2[string, *Instance] {
 	}
 }
 
-// PutGroup creates or replaces a group. Replacing keeps its instances; those
-// of another template version stay until they are replaced.
+// PutGroup creates or replaces a group. Replacing keeps its instances; another
+// template version begins a [Rollout].
 type PutGroup struct {
 	Group      Group   `json:"group"`
 	IfRevision *uint64 `json:"ifRevision,omitempty"`
@@ -109,6 +147,8 @@ type PutGroup struct {
 	// present one stays, moved into the new limits if need be; a new group
 	// begins at MinSize.
 	KeepDesired bool `json:"keepDesired,omitempty"`
+	// Reason is that of the rollout, if one begins.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Name implements [Command].
@@ -145,13 +185,21 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if exists {
-		g.SecretsAt = old.SecretsAt
-	}
-	if !exists || old.Template != g.Template || old.Version != g.Version {
-		if err := tx.mayTouch("template", g.Template); err != nil { // its logs may show what is in the environment
-			return nil, err
+		g.SecretsAt, g.Rollout = old.SecretsAt, old.Rollout
+		if g.Release() == old.Release() {
+			if r := tx.ActiveRollout(g.Name); r != nil && r.State == RolloutStalled && !reflect.DeepEqual(g.Update, old.Update) {
+				tx.moveRollout(r, RolloutRunning, "") // its obstacle is old news
+			}
+			return tx.storeGroup(&g, old), nil
 		}
+	}
+	if err := tx.mayTouch("template", g.Template); err != nil { // its logs may show what is in the environment
+		return nil, err
+	}
+	if tx.Level() < LevelDeployments {
 		g.SecretsAt = max(g.SecretsAt, tx.newestSecret(&g))
+	} else if err := cmp.Or(checkReason(g.Name, c.Reason), tx.rollOutChange(&g, old, c.Reason)); err != nil {
+		return nil, err
 	}
 	return tx.storeGroup(&g, old), nil
 }
@@ -266,6 +314,8 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Windows, prefix)
 	delPrefix(tx, &tx.State.Decisions, prefix)
 	delPrefix(tx, &tx.State.Activities, prefix)
+	delPrefix(tx, &tx.State.Rollouts, prefix)
+	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.dropSessions(c.Group)
 	del(tx, &tx.State.Groups, c.Group)
 	tx.dropUnusedVersions(g.Template)
@@ -291,8 +341,8 @@ func (c SetDesired) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Reason) > maxReason {
-		return nil, Errorf(Invalid, "group", c.Group, "has a reason of %d bytes, at most %d are allowed", len(c.Reason), maxReason)
+	if err := checkReason(c.Group, c.Reason); err != nil {
+		return nil, err
 	}
 	cause := c.Reason
 	if cause == "" {
@@ -370,12 +420,9 @@ func (RetryGroup) Name() string { return "RetryGroup" }
 
 // Apply implements [Command]; its value is the [*Group].
 func (c RetryGroup) Apply(tx *Tx) (any, error) {
-	g, err := tx.Groups.Lookup(c.Group)
+	g, err := tx.livingGroup(c.Group)
 	if err != nil {
 		return nil, err
-	}
-	if g.Deleting {
-		return nil, Errorf(Conflict, "group", g.Name, "is being deleted")
 	}
 	tx.record(g.Name, Activity{Type: ActivityRetried, Cause: "earlier failures no longer delay launches"})
 	return edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }), nil

@@ -80,6 +80,8 @@ type Instance struct {
 	Group    string `json:"group"`
 	Template string `json:"template"`
 	Version  int    `json:"version"`
+	// Rollout is the id of the rollout that brought its version.
+	Rollout int `json:"rollout,omitempty"`
 	// SecretsAt is that of the group when the instance was launched.
 	SecretsAt uint64        `json:"secretsAt,omitempty"`
 	Node      string        `json:"node"`
@@ -102,6 +104,10 @@ type Instance struct {
 	// Trial is set when the instance was launched while the group's back-off
 	// held others back, to find out whether they would start.
 	Trial bool `json:"trial,omitempty"`
+	// Moves is the instance on a crowded node whose place this one takes.
+	Moves string `json:"moves,omitempty"`
+	// NodeFault says that the instance failed because of its node, such as a full disk.
+	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing
 	// and sessions refer to an instance and its incarnation.
 	Incarnation int `json:"incarnation,omitempty"`
@@ -126,6 +132,12 @@ var instanceTable = tableSpec[Instance]{
 }
 
 func (i *Instance) revision() *uint64 { return &i.Revision }
+
+// Release is what the instance was launched from.
+func (i *Instance) Release() Release { return Release{i.Template, i.Version, i.Rollout, i.SecretsAt} }
+
+// Serves reports whether the instance runs and is healthy.
+func (i *Instance) Serves() bool { return i.State == Running && i.Health == Healthy }
 
 // CanStep reports whether an instance may go from one state to another.
 func CanStep(from, to InstanceState) bool { return slices.Contains(instanceSteps[from], to) }
@@ -177,96 +189,6 @@ func (tx *Tx) forget(group, id string) {
 	del(tx, &tx.State.Instances, id)
 	del(tx, &tx.State.GroupInstances, group+"/"+id)
 	del(tx, &tx.State.instanceTokens, id)
-}
-
-// Launch is one placement: a new instance on a node.
-type Launch struct {
-	ID   string `json:"id"`
-	Node string `json:"node"`
-}
-
-// LaunchInstances places new instances of a group. It is proposed by the
-// leader's reconciler under its term, and refused when another term has
-// begun, or when the group would grow beyond its maximum.
-type LaunchInstances struct {
-	Group    string   `json:"group"`
-	Launches []Launch `json:"launches"`
-	Term     uint64   `json:"term"`
-	Cause    string   `json:"cause,omitempty"`
-	// Replaces marks launches that make up for failed or lost instances.
-	Replaces bool `json:"replaces,omitempty"`
-	// Trial becomes [Instance.Trial]. It is used from [LevelTruth] on.
-	Trial bool `json:"trial,omitempty"`
-	// Template and Version are what is launched if it is not the group's version, as
-	// when that fails. They are used from [LevelTruth] on.
-	Template string `json:"template,omitempty"`
-	Version  int    `json:"version,omitempty"`
-}
-
-// Name implements [Command].
-func (LaunchInstances) Name() string { return "LaunchInstances" }
-
-// Apply implements [Command]; its value is the []*Instance placed.
-func (c LaunchInstances) Apply(tx *Tx) (any, error) {
-	if err := tx.fence("group", c.Group, c.Term); err != nil {
-		return nil, err
-	}
-	g, err := tx.Groups.Lookup(c.Group)
-	if err != nil {
-		return nil, err
-	}
-	active := 0
-	for _, i := range tx.InstancesOf(c.Group) {
-		if i.State.Active() {
-			active++
-		}
-	}
-	if n := active + len(c.Launches); n > g.MaxSize {
-		return nil, Errorf(Conflict, "group", c.Group, "would have %d instances, above maxSize %d", n, g.MaxSize)
-	}
-	if c.Version == 0 {
-		c.Template, c.Version = g.Template, g.Version
-	} else if _, err := tx.TemplateAt(c.Template, c.Version); err != nil {
-		return nil, err
-	}
-	placed := make([]*Instance, 0, len(c.Launches))
-	for _, l := range c.Launches {
-		i, err := tx.launch(g, l, c)
-		if err != nil {
-			return nil, err
-		}
-		placed = append(placed, i)
-	}
-	typ := ActivityLaunched
-	if c.Replaces {
-		typ = ActivityReplaced
-	}
-	tx.record(g.Name, Activity{Type: typ, Count: len(placed), Instances: idsOf(placed), Cause: c.Cause})
-	return placed, nil
-}
-
-func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
-	n, ok := tx.Nodes.Get(l.Node)
-	if !ok || n.State != NodeStateReady {
-		return nil, Errorf(Conflict, "node", l.Node, "is not ready to take instance %s", l.ID)
-	}
-	if _, taken := tx.Instances.Get(l.ID); taken || l.ID == "" {
-		return nil, Errorf(Conflict, "instance", l.ID, "exists already")
-	}
-	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
-	return put(tx, &tx.State.Instances, &Instance{
-		ID: l.ID, Group: g.Name, Template: c.Template, Version: c.Version, SecretsAt: g.SecretsAt,
-		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown,
-		Trial: c.Trial, Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
-	}), nil
-}
-
-func idsOf(list []*Instance) []string {
-	ids := make([]string, len(list))
-	for k, i := range list {
-		ids[k] = i.ID
-	}
-	return ids
 }
 
 // StopInstances drains instances: of a scale-in, of a node, or named by a
@@ -328,6 +250,8 @@ type InstanceReport struct {
 	Reason      string        `json:"reason,omitempty"`
 	// HealthReason goes with Health, also when it is empty.
 	HealthReason string `json:"healthReason,omitempty"`
+	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
+	NodeFault bool `json:"nodeFault,omitempty"`
 	// TokenSHA256 goes with [Starting]: the hash of the token that the instance
 	// gets. It is used from [LevelTruth] on.
 	TokenSHA256 []byte `json:"tokenSha256,omitempty"`
@@ -377,6 +301,7 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 		if r.Incarnation != 0 {
 			i.Incarnation = r.Incarnation
 		}
+		i.NodeFault = r.NodeFault && tx.Level() >= LevelDeployments
 		if r.Health != "" {
 			i.setHealth(tx, r.Health, r.HealthReason)
 		}

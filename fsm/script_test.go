@@ -166,6 +166,8 @@ func (s *script) table(t *testing.T, d *datadriven.TestData) string {
 		dump(t, &b, &st.TemplateVersions)
 	case "groups":
 		dump(t, &b, &st.Groups)
+	case "rollouts":
+		dump(t, &b, &st.Rollouts)
 	case "instances":
 		dump(t, &b, &st.Instances)
 	case "keyspaces":

@@ -89,11 +89,20 @@ func (tx *Tx) secretsExist(t *Template) error {
 			return err
 		}
 		if !tx.Secrets.Has(name) {
-			return Errorf(NotFound, "secret", name, "does not exist; template %q cannot use it", t.Name).
-				WithHint("set it first: paceline secret set %s < FILE", name)
+			return errNoSecret(name, t)
 		}
 	}
 	return nil
+}
+
+func errNoSecret(name string, t *Template) error {
+	return Errorf(NotFound, "secret", name, "does not exist; template %q cannot use it", t.Name).
+		WithHint("set it first: paceline secret set %s < FILE", name)
+}
+
+func (s *State) releaseUses(r Release, secret string) bool {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	return err == nil && t.usesSecret(secret)
 }
 
 func (t *Template) usesSecret(name string) bool {
@@ -105,10 +114,10 @@ func (t *Template) usesSecret(name string) bool {
 	return false
 }
 
-// UsersOfSecret lists the groups whose instances get a secret.
+// UsersOfSecret lists the groups whose instances get a secret, or would after a rollback.
 func (s *State) UsersOfSecret(name string) (groups []string) {
 	for group, g := range s.Groups.All() {
-		if t, err := s.TemplateAt(g.Template, g.Version); err == nil && t.usesSecret(name) {
+		if r := s.ActiveRollout(group); s.releaseUses(g.Release(), name) || r != nil && s.releaseUses(r.From, name) {
 			groups = append(groups, group)
 		}
 	}
@@ -129,8 +138,7 @@ func (s *State) newestSecret(g *Group) (revision uint64) {
 	return revision
 }
 
-// PutSecret gives a secret a value. The groups that use it replace their instances, one
-// after the other, as for a new version of their template.
+// PutSecret gives a secret a value. It reaches each group that uses it by a [Rollout].
 type PutSecret struct {
 	Secret string `json:"secret"`
 	Key    string `json:"key"`
@@ -162,10 +170,56 @@ func (c PutSecret) Apply(tx *Tx) (any, error) {
 	put(tx, &tx.State.Secrets, s)
 	for _, name := range tx.UsersOfSecret(c.Secret) {
 		g, _ := tx.Groups.Get(name)
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
+		if tx.Level() < LevelDeployments {
+			edit(tx, &tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
+		} else if !g.Deleting {
+			tx.rollOutSecret(g, c.Secret, old)
+		}
 		tx.record(name, Activity{Type: ActivitySecretChanged, Cause: "secret " + c.Secret + " has a new value"})
 	}
 	return s, nil
+}
+
+// heldSecret is an earlier value of a secret. A group's last good release keeps getting it
+// until a rollout has succeeded with the new value.
+type heldSecret struct {
+	Group   string `json:"group"`
+	Rollout int    `json:"rollout"`
+	Secret  Secret `json:"secret"`
+}
+
+var heldSecretTable = tableSpec[heldSecret]{name: "heldSecrets", noun: "secret", private: true, key: (*heldSecret).key}
+
+func (h *heldSecret) key() string { return RolloutKey(h.Group, h.Rollout) + "/" + h.Secret.Name }
+
+// rollOutSecret brings a secret's new value to a group, and holds the old one, which may be
+// nil, for the way back.
+func (tx *Tx) rollOutSecret(g *Group, name string, old *Secret) {
+	if back := tx.lastGood(g); old != nil && tx.releaseUses(back, name) {
+		if h := (&heldSecret{g.Name, back.Rollout, *old}); !tx.heldSecrets.Has(h.key()) {
+			put(tx, &tx.State.heldSecrets, h)
+		}
+	}
+	if tx.releaseUses(g.Release(), name) {
+		tx.restart(g, "secret "+name+" has a new value")
+	}
+}
+
+// SecretFor returns the value of a secret that an instance is launched with.
+func (s *State) SecretFor(i *Instance, name string) (*Secret, error) {
+	if h, held := s.heldSecrets.Get(RolloutKey(i.Group, i.Rollout) + "/" + name); held {
+		return &h.Secret, nil
+	}
+	return s.Secrets.Lookup(name)
+}
+
+// HeldSecrets lists the secrets of which a group uses an earlier value, because the rollout of
+// the new one was taken back.
+func (s *State) HeldSecrets(g *Group) (names []string) {
+	for _, h := range s.heldSecrets.Prefix(RolloutKey(g.Name, g.Rollout) + "/") {
+		names = append(names, h.Secret.Name)
+	}
+	return names
 }
 
 // DeleteSecret removes a secret that no template uses.

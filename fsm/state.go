@@ -18,6 +18,8 @@ type State struct {
 	Templates        Table[Template]
 	TemplateVersions Table[Template]
 	Groups           Table[Group]
+	Rollouts         Table[Rollout]
+	heldSecrets      Table[heldSecret] // see SecretFor
 	Instances        Table[Instance]
 	GroupInstances   Table[GroupInstance]
 	instanceTokens   Table[instanceToken] // see InstanceByToken
@@ -62,6 +64,8 @@ func NewState() *State {
 		Templates:        newTable(&templateTable),
 		TemplateVersions: newTable(&templateVersionTable),
 		Groups:           newTable(&groupTable),
+		Rollouts:         newTable(&rolloutTable),
+		heldSecrets:      newTable(&heldSecretTable),
 		Instances:        newTable(&instanceTable),
 		GroupInstances:   newTable(&groupInstanceTable),
 		instanceTokens:   newTable(&instanceTokenTable),
@@ -167,6 +171,7 @@ func (s *State) tables() []anyTable {
 		&s.Requests, &s.RequestOrder, &s.Origins, &s.Quarantine, &s.RemovedNodes, &s.restore,
 		&s.Keyspaces, &s.Shards, &s.Stores, &s.Replicas,
 		&s.Members, &s.KeyChains, &s.Invitations, &s.Tokens, &s.Secrets,
+		&s.Rollouts, &s.heldSecrets,
 	}
 }
 

@@ -56,6 +56,7 @@ const (
 	TablePolicies       = "policies"
 	TableQuarantine     = "quarantine"
 	TableReplicas       = "replicas"
+	TableRollouts       = "rollouts"
 	TableSecrets        = "secrets"
 	TableServiceIndexes = "serviceIndexes"
 	TableSessionKeys    = "sessionKeys"

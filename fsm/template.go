@@ -354,7 +354,7 @@ func (c DeleteTemplate) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	for _, g := range tx.Groups.All() {
-		if g.Template == c.Template {
+		if r := tx.ActiveRollout(g.Name); g.Template == c.Template || r != nil && r.From.Template == c.Template {
 			return nil, Errorf(Conflict, "template", c.Template, "is used by group %q", g.Name).
 				WithHint("delete the group, or give it another template, first")
 		}
@@ -391,8 +391,8 @@ func (tx *Tx) checkRunsNowhere(name string) error {
 		WithHint("wait until they have ended, or stop them: paceline instance stop %s", first)
 }
 
-// versionsInUse are the versions of a template that a group or a living instance
-// refers to. The instance may be of a group that has another template by now.
+// versionsInUse are the versions of a template that a group or a living instance refers to,
+// or that a group can go back to. The instance may be of a group that has another template by now.
 func (tx *Tx) versionsInUse(name string) map[int]bool {
 	used := map[int]bool{}
 	for _, g := range tx.Groups.All() {
@@ -403,6 +403,13 @@ func (tx *Tx) versionsInUse(name string) map[int]bool {
 	for _, i := range tx.Instances.All() {
 		if i.Template == name && !i.State.Terminal() {
 			used[i.Version] = true
+		}
+	}
+	for _, r := range tx.Rollouts.All() {
+		for _, to := range r.ways() {
+			if to.Template == name {
+				used[to.Version] = true
+			}
 		}
 	}
 	return used

@@ -99,8 +99,8 @@ func (c *call) handle() error {
 	if !c.route.write {
 		return c.route.handle(c)
 	}
-	if c.s.cfg.Cluster.State().Level() < c.route.level { // an older node would stop at the command
-		return errOldNodes()
+	if err := c.needLevel(c.route.level); err != nil { // an older node would stop at the command
+		return err
 	}
 	ctx := fsm.WithActor(c.ctx, c.caller.Actor())
 	if c.s.cfg.Cluster.State().Level() >= fsm.LevelAudit && Access(c.caller.Role) != Instance {
@@ -121,6 +121,14 @@ func (c *call) handle() error {
 	defer cancel()
 	c.ctx = ctx
 	return c.route.handle(c)
+}
+
+// needLevel refuses a write until every node knows a feature level.
+func (c *call) needLevel(level int) error {
+	if c.s.cfg.Cluster.State().Level() < level {
+		return errOldNodes()
+	}
+	return nil
 }
 
 func errOldNodes() error {

@@ -67,6 +67,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return leaderEvent(c, row)
 	case *fsm.Group:
 		return groupEvent(c, row)
+	case *fsm.Rollout:
+		return rolloutEvent(c, row)
 	case *fsm.Template:
 		return templateEvent(c, row)
 	case *fsm.Policy:
@@ -89,7 +91,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations,
+	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts,
 }
 
 // unheard reports whether a change never becomes an event: that of a session
@@ -205,6 +207,7 @@ func groupEvent(c fsm.Change, g *fsm.Group) (client.Event, bool) {
 		return e, false // its activity tells
 	}
 	same := *g
+	same.Rollout = old.Rollout
 	same.Desired, same.LastScaledAt, same.WokenAt = old.Desired, old.LastScaledAt, old.WokenAt
 	same.RetriedAt, same.UpdatedAt, same.Revision = old.RetriedAt, old.UpdatedAt, old.Revision
 	if reflect.DeepEqual(&same, old) {

@@ -21,9 +21,9 @@ func groupRoutes() []*route {
 		{id: "get-group", method: http.MethodGet, path: one, tag: tag, summary: "Read a group",
 			access: Viewer, read: true, answer: fsm.Group{}, handle: getGroup},
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason}},
 		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a group (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason}},
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then remove it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
@@ -75,12 +75,15 @@ var groupResource = resource[fsm.Group]{
 			}
 			// What the server sets is dropped, so that a row that was read can be
 			// edited and put back.
-			g.Revision, g.Deleting = 0, false
+			g.Revision, g.Rollout, g.Deleting = 0, 0, false
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})
+		if err == nil && g.Update != (fsm.Update{}) {
+			err = c.needLevel(fsm.LevelDeployments) // an older node would drop it
+		}
 		return func(revision *uint64) fsm.Command {
-			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep}
+			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason")}
 		}, sameName("group", "name", name, sent, err)
 	},
 	keep: func(row, patch map[string]any) {
@@ -140,15 +143,18 @@ func groupStatus(c *call) error {
 func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	st := client.GroupStatus{
 		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting,
-		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
+		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: g.Update, Rollout: s.LastRollout(g.Name),
 		States: map[fsm.InstanceState]int{}, Instances: []fsm.Instance{},
 		Versions: []client.VersionCount{{Template: g.Template, Version: g.Version}},
 	}
-	living := 0
+	living, current := 0, 0
 	for _, i := range s.InstancesOf(g.Name) {
 		st.States[i.State]++
 		if !i.State.Terminal() {
 			living++
+		}
+		if i.Serves() && i.Release() == g.Release() {
+			current++
 		}
 		if i.State.Active() {
 			st.Current++
@@ -167,7 +173,8 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	if n := len(st.Instances) - statusInstances; n > 0 { // the oldest go first
 		st.Instances, st.Truncated = slices.Clone(st.Instances[n:]), true
 	}
-	st.Converged = st.Versions[0].Healthy == g.Desired && living == g.Desired
+	r := s.ActiveRollout(g.Name)
+	st.Converged = current == g.Desired && living == g.Desired && (r == nil || r.From.IsZero())
 	return st
 }
 
@@ -175,7 +182,7 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 // check still has to run to be believed in.
 func unproven(s *fsm.State, g *fsm.Group, st *client.GroupStatus, now time.Time) time.Duration {
 	t, err := s.TemplateAt(g.Template, g.Version)
-	if !st.Converged || err != nil || t.CheckOrDefault().Type != fsm.CheckNone {
+	if !st.Converged || err != nil || g.Check(t).Type != fsm.CheckNone {
 		return 0
 	}
 	var newest time.Time

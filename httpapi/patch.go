@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -123,7 +124,7 @@ func (r resource[T]) merged(old *T, patch map[string]any) ([]byte, error) {
 	if r.keep != nil {
 		r.keep(row, patch)
 	}
-	return json.Marshal(merge(row, patch))
+	return json.Marshal(client.MergePatch(row, patch))
 }
 
 // patchRequest returns the request id for the next attempt of a patch, or the
@@ -181,24 +182,4 @@ func (c *call) mergePatch() (map[string]any, error) {
 			WithHint("to delete an entry by null, send only the fields that change")
 	}
 	return patch, nil
-}
-
-// merge applies a JSON merge patch (RFC 7396): null removes, objects merge,
-// everything else replaces.
-func merge(doc, patch map[string]any) map[string]any {
-	if doc == nil {
-		doc = map[string]any{}
-	}
-	for key, v := range patch {
-		switch v := v.(type) {
-		case nil:
-			delete(doc, key)
-		case map[string]any:
-			inner, _ := doc[key].(map[string]any)
-			doc[key] = merge(inner, v)
-		default:
-			doc[key] = v
-		}
-	}
-	return doc
 }

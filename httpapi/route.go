@@ -97,6 +97,7 @@ func routes() []*route {
 	return slices.Concat(
 		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
+		rolloutRoutes(), templateVersionRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(),
 	)

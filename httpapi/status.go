@@ -184,7 +184,7 @@ func (v *overview) addGroups() {
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
 		}
-		stuck := v.updateProblem(g, t.instances)
+		stuck := v.rolloutProblem(g)
 		if v.groupProblem(g, t, &row) || stuck {
 			v.out.Groups = append(v.out.Groups, row)
 		} else {

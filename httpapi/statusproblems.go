@@ -123,7 +123,7 @@ func (v *overview) groupProblem(g *fsm.Group, t *groupTally, row *client.GroupSu
 	since, failure := shortage(g, t.instances, v.now)
 	usual := usualLaunch
 	if tpl := v.template(g.Template, g.Version); tpl != nil && failure == "" {
-		usual = max(usual, tpl.CheckOrDefault().Grace.Std())
+		usual = max(usual, g.Check(tpl).Grace.Std())
 	}
 	worked := func(i *fsm.Instance) bool {
 		return i.Health == fsm.Healthy || !i.StableAt.IsZero() && !i.StableAt.After(v.now)
@@ -199,35 +199,6 @@ func latest(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// updateProblem reports whether a group keeps instances of another version because its
-// own has failed at least twice since an instance of it was last stable, and tells why.
-func (v *overview) updateProblem(g *fsm.Group, instances []*fsm.Instance) bool {
-	var old *fsm.Instance
-	var failed []*fsm.Instance
-	works := g.RetriedAt
-	for _, i := range instances {
-		switch current := i.Template == g.Template && i.Version == g.Version; {
-		case !current && i.State.Active():
-			old = i
-		case current && !i.StableAt.IsZero() && !i.StableAt.After(v.now):
-			works = latest(works, i.StableAt)
-		case current && (i.State == fsm.Failed || i.UnhealthyReason != ""):
-			failed = append(failed, i)
-		}
-	}
-	failed = slices.DeleteFunc(failed, func(i *fsm.Instance) bool { return !i.Since.After(works) })
-	if old == nil || g.Deleting || len(failed) < 2 {
-		return false
-	}
-	back := fmt.Sprintf("paceline group update %s --version %d", g.Name, old.Version)
-	if old.Template != g.Template {
-		back += " --template " + old.Template
-	}
-	v.problem(client.ProblemGroup, g.Name, failed[0].Since, "back: "+back,
-		"the update of group %s to version %d is stuck: %s", g.Name, g.Version, cmp.Or(failed[len(failed)-1].UnhealthyReason, failed[len(failed)-1].Reason, "its instances fail"))
-	return true
 }
 
 // addQuarantine tells of commands that were left out lately: they are a bug of

@@ -82,16 +82,7 @@ var templateResource = resource[fsm.Template]{
 			return cmd
 		}, c.judgeLoaders(&cmd)
 	},
-	// A check of another type has no use for what only the old type has.
-	keep: func(row, patch map[string]any) {
-		old, _ := row["healthCheck"].(map[string]any)
-		check, _ := patch["healthCheck"].(map[string]any)
-		if kind, named := check["type"]; named && kind != old["type"] {
-			for _, field := range []string{"path", "service", "command", "ttl"} {
-				delete(old, field)
-			}
-		}
-	},
+	keep: client.DropCheckFields,
 }
 
 // judgeLoaders notes in a command which of the template's variables that make

@@ -47,13 +47,14 @@ type Backoff struct {
 	evidence map[string]bool
 }
 
-// backoffOf computes a group's back-off from its instances.
-func backoffOf(g *fsm.Group, t *fsm.Template, instances []*fsm.Instance, now time.Time, lim Limits) Backoff {
+// backoffOf computes the back-off of one release from its instances.
+func (v *view) backoffOf(t *fsm.Template, instances []*fsm.Instance) Backoff {
+	now, lim := v.fleet.now, v.Limits
 	b := Backoff{evidence: map[string]bool{}}
-	r := recordOf(g, instances, now)
+	r := recordOf(instances, v.group.RetriedAt, v.updating, now)
 	quiet := lim.BackoffMax + quietAfter
 	if t != nil {
-		quiet += t.CheckOrDefault().Grace.Std()
+		quiet += v.group.Check(t).Grace.Std()
 	}
 	var all, regular generations // regular is without trials
 	var lastEnd time.Time
@@ -80,6 +81,8 @@ func backoffOf(g *fsm.Group, t *fsm.Template, instances []*fsm.Instance, now tim
 	}
 	if b.Held > 0 {
 		b.Until = sooner(b.Until, r.stableAt)
+	}
+	if b.Held > 0 && v.fleet.state.Level() >= fsm.LevelTruth { // older nodes cannot tell a trial from others
 		b.Trial = later(b.since, r.launchedAt).Add(trialEvery(b.Failures))
 	}
 	return b
@@ -103,7 +106,7 @@ func (g *generations) add(i *fsm.Instance) {
 // newest are as many as ever make a difference.
 func (g generations) newest() []*fsm.Instance { return g[max(0, len(g)-maxGenerations):] }
 
-// record is how the instances of a group's present version have done.
+// record is how the instances of one release have done.
 type record struct {
 	// failures are those since an instance was last stable, in the order in
 	// which they happened.
@@ -114,13 +117,10 @@ type record struct {
 	stableAt time.Time
 }
 
-func recordOf(g *fsm.Group, instances []*fsm.Instance, now time.Time) record {
+// recordOf leaves out the failures before works, a time at which the release counts as working.
+func recordOf(instances []*fsm.Instance, works time.Time, updating bool, now time.Time) record {
 	var r record
-	works, updating := g.RetriedAt, isUpdating(g, instances)
 	for _, i := range instances {
-		if isOutdated(g, i) {
-			continue
-		}
 		r.launchedAt = later(r.launchedAt, i.LaunchedAt)
 		switch {
 		case i.StableAt.After(now):

@@ -57,7 +57,7 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
 	}
 	e.count(before)
-	if len(before.usable) < g.Desired {
+	if len(before.own.usable) < before.own.want {
 		e.NextLaunchAt, e.NextTrialAt = plan.Backoff.Until, plan.Backoff.Trial
 	}
 	e.Sentence = e.sentence(before, now)
@@ -101,8 +101,9 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Unhealthy > 0, "%d unhealthy", e.Unhealthy)
 	say(e.Suspect > 0, "%d of them not replaced, because another node gets good answers", e.Suspect)
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
-	proving := slices.ContainsFunc(v.usable, func(i *fsm.Instance) bool { return serves(i) && !v.outdated(i) && !v.proven(i) })
-	say(v.updating && proving, "the next one leaves when its replacement has been healthy for %s", v.provenAfter)
+	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
+	say(e.Outdated > 0 && baking, "the next one leaves when its replacement has been healthy for %s", v.bake())
+	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "no reason known"))
 	moving := 0
 	for _, i := range v.leaving {
@@ -113,7 +114,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
 	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
-	say(v.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
+	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
 	if !e.NextLaunchAt.IsZero() {
 		parts = append(parts, e.waits(now))
 	}

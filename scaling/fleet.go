@@ -11,13 +11,12 @@ import (
 // group. It is taken from one state and follows the placements of one pass: a
 // placement reserves at once what it needs. It is used by one goroutine.
 type Fleet struct {
-	state *fsm.State
+	templates
 	now   time.Time
 	nodes []*place
 	named map[string]*place
 	// groups are the instances of each group, living and ended, oldest first.
-	groups    map[string][]*fsm.Instance
-	templates map[templateKey]*fsm.Template
+	groups map[string][]*fsm.Instance
 }
 
 // place is one node as the placement sees it.
@@ -32,7 +31,18 @@ type place struct {
 	// counts are the active instances of each group, and those that failed
 	// here a short while ago.
 	counts map[string]int
+	// shunned is set while the release that is being placed fails here: other nodes go first.
+	shunned bool
 }
+
+// templates reads the template versions of a state. They are stored encoded, so each is
+// decoded once.
+type templates struct {
+	state   *fsm.State
+	decoded map[templateKey]*fsm.Template
+}
+
+func newTemplates(s *fsm.State) templates { return templates{s, map[templateKey]*fsm.Template{}} }
 
 type templateKey struct {
 	name    string
@@ -43,8 +53,8 @@ type templateKey struct {
 // its values say why, as in "does not answer".
 func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	f := &Fleet{
-		state: s, now: now, named: map[string]*place{},
-		groups: map[string][]*fsm.Instance{}, templates: map[templateKey]*fsm.Template{},
+		templates: newTemplates(s), now: now, named: map[string]*place{},
+		groups: map[string][]*fsm.Instance{},
 	}
 	for name, n := range s.Nodes.All() {
 		p := &place{
@@ -71,11 +81,33 @@ func (f *Fleet) occupy(i *fsm.Instance) {
 		return
 	}
 	g, grouped := f.state.Groups.Get(i.Group)
-	if i.State.Active() && !(grouped && isOutdated(g, i)) || (i.State == fsm.Failed && f.now.Sub(i.Since) < failurePenalty) {
+	current := !grouped || i.Release() == g.Release()
+	if current && (i.State.Active() || i.State == fsm.Failed && f.now.Sub(i.Since) < failurePenalty) {
 		p.counts[i.Group]++
 	}
 	if !i.State.Terminal() {
 		p.reserve(f.template(i.Template, i.Version))
+	}
+}
+
+// shun marks the nodes where launches have failed lately, by the node's fault or twice, and
+// where none has worked since. The instances are those of one release, oldest first.
+func (f *Fleet) shun(instances []*fsm.Instance) {
+	const enough = 2
+	strikes := map[string]int{}
+	for _, i := range instances {
+		switch {
+		case !i.StableAt.IsZero():
+			delete(strikes, i.Node)
+		case f.now.Sub(i.Since) >= failurePenalty:
+		case i.NodeFault:
+			strikes[i.Node] += enough
+		case hasFailed(i):
+			strikes[i.Node]++
+		}
+	}
+	for name, p := range f.named {
+		p.shunned = strikes[name] >= enough
 	}
 }
 
@@ -104,14 +136,13 @@ func (p *place) freeShare() float64 {
 	return min(share(p.cpu, milli(r.CPU)), share(p.memory, r.MemoryMiB))
 }
 
-// template returns a template version, or nil. Templates are stored encoded,
-// so each is decoded once for a pass.
-func (f *Fleet) template(name string, version int) *fsm.Template {
+// template returns a template version, or nil.
+func (f templates) template(name string, version int) *fsm.Template {
 	key := templateKey{name, version}
-	t, seen := f.templates[key]
+	t, seen := f.decoded[key]
 	if !seen {
 		t, _ = f.state.TemplateAt(name, version)
-		f.templates[key] = t
+		f.decoded[key] = t
 	}
 	return t
 }

@@ -21,11 +21,10 @@ const (
 	// failurePenalty is how long a failed instance counts as one in its
 	// place, so that its successors try other nodes.
 	failurePenalty = 5 * time.Minute
-	// provenAfter is how long an instance has to be healthy before it takes the
-	// place of an outdated one, and provenAfterFailure after its version has
-	// failed: it is stable then.
-	provenAfter        = 10 * time.Second
-	provenAfterFailure = 30 * time.Second
+	// badLaunches is how many launches must fail before their version has failed.
+	badLaunches = 3
+	// spreadAfter is how long a node must be back before instances move to it.
+	spreadAfter = 10 * time.Minute
 	// idsPerCommand bounds one StopInstances or ForgetInstances.
 	idsPerCommand = 500
 	// parallelProposals lets the cluster commit proposals of different

@@ -23,6 +23,7 @@ type Metrics struct {
 	suspected    prometheus.Gauge
 	passes       prometheus.Histogram
 	backoffs     prometheus.Gauge
+	rollouts     *prometheus.CounterVec
 }
 
 // outcomes of a decision, as label values.
@@ -64,6 +65,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		proposals: vec("proposals_total", "Proposals of policies in recorded decisions, by verdict.", "verdict",
 			string(fsm.VerdictNoData), string(fsm.VerdictNotBreached), string(fsm.VerdictPending), string(fsm.VerdictCooldown),
 			string(fsm.VerdictDisabled), string(fsm.VerdictProposed), string(fsm.VerdictWon)),
+		rollouts:     vec("rollouts_total", "Rollouts that have run to their end, by outcome.", "outcome", string(fsm.RolloutSucceeded), string(fsm.RolloutRolledBack)),
 		late:         counter("late_collections_total", "Evaluations that went on without waiting for the metrics any longer."),
 		launches:     counter("launches_total", "Instances placed."),
 		replacements: counter("replacements_total", "Instances placed to make up for failed, lost, unhealthy or moved ones."),
@@ -86,7 +88,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	for _, c := range []prometheus.Collector{
 		m.evaluations, m.decisions, m.proposals, m.late, m.launches, m.replacements,
-		m.drains, m.nodesDown, m.failures, m.questions, m.suspected, m.passes, m.backoffs,
+		m.drains, m.nodesDown, m.failures, m.questions, m.suspected, m.passes, m.backoffs, m.rollouts,
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
@@ -132,6 +134,10 @@ func (m *Metrics) carriedOut(c fsm.Command) {
 		m.launches.Add(float64(len(c.Launches)))
 		if c.Replaces {
 			m.replacements.Add(float64(len(c.Launches)))
+		}
+	case fsm.AdvanceRollout:
+		if c.State.Terminal() {
+			m.rollouts.WithLabelValues(string(c.State)).Inc()
 		}
 	case fsm.StopInstances:
 		m.drains.Add(float64(len(c.Instances)))

@@ -34,14 +34,7 @@ type Cause struct {
 func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 	var out Placement
 	candidates := f.candidates(g, t)
-	zones := map[string]int{}
-	for _, p := range f.nodes {
-		// Only nodes that can be chosen weigh in their zone: what a draining
-		// node still runs is about to leave it.
-		if g.InZone(p.node.Zone) && p.node.State == fsm.NodeStateReady {
-			zones[p.node.Zone] += p.counts[g.Name]
-		}
-	}
+	zones := f.zoneCounts(g)
 	for range count {
 		best := pick(candidates, g.Name, t, zones)
 		if best == nil {
@@ -56,6 +49,18 @@ func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 		out.Causes, out.Reason = f.why(g, t)
 	}
 	return out
+}
+
+// zoneCounts counts a group's instances by zone. Only nodes that can be chosen weigh in: what
+// a draining node still runs is about to leave it.
+func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
+	zones := map[string]int{}
+	for _, p := range f.nodes {
+		if g.InZone(p.node.Zone) && p.node.State == fsm.NodeStateReady {
+			zones[p.node.Zone] += p.counts[g.Name]
+		}
+	}
+	return zones
 }
 
 // candidates are the nodes that may run the template at all, full or not.
@@ -109,6 +114,9 @@ func pick(candidates []*place, group string, t *fsm.Template, zones map[string]i
 // before orders two nodes: the better choice for the group's next instance
 // comes first.
 func (p *place) before(o *place, group string, zones map[string]int) int {
+	if c := falseFirst(p.shunned, o.shunned); c != 0 {
+		return c
+	}
 	if c := cmp.Compare(zones[p.node.Zone], zones[o.node.Zone]); c != 0 {
 		return c
 	}

@@ -97,10 +97,14 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 	switch {
 	case g.Deleting:
 		v.remove()
+	case v.conclude(): // the next pass plans for what follows
 	default:
-		v.scaleIn()
-		v.fill()
+		v.trim()
+		v.fill(&v.own)
+		v.fill(&v.old)
 		v.retire()
+		v.advance()
+		v.spread()
 		v.forget()
 	}
 	return v.out

@@ -23,6 +23,11 @@ func newScene(t *testing.T, setup ...fsm.Command) *scene {
 	s := &scene{cluster: newCluster(), t: t, id: newIDs()}
 	s.fleet(t)
 	s.must(t, setup...)
+	for _, r := range s.State().Rollouts.All() { // the groups are past their first rollout
+		if !r.State.Terminal() {
+			s.must(t, fsm.AdvanceRollout{Group: r.Group, Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+		}
+	}
 	return s
 }
 

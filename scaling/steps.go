@@ -12,73 +12,79 @@ import (
 
 // remove empties a group that is being deleted and then removes it.
 func (v *view) remove() {
-	v.stop(slices.Concat(v.usable, v.leaving), "the group was deleted")
+	v.stop(slices.Concat(v.own.usable, v.old.usable, v.leaving), "the group was deleted")
 	if v.active() == 0 && len(v.ending) == 0 {
 		v.out.Commands = append(v.out.Commands, fsm.RemoveGroup{Group: v.group.Name})
 	}
 }
 
-// scaleIn drains what is usable beyond the desired size.
-func (v *view) scaleIn() {
-	extra := len(v.usable) - v.group.Desired
-	if extra <= 0 {
-		return
+// trim drains the usable instances that a side has beyond its number.
+func (v *view) trim() {
+	if extra := len(v.old.usable) - v.old.keep; extra > 0 {
+		v.stop(take(&v.old.usable, extra, v.victimOrder(&v.old)), "gives way to "+v.own.release.String())
 	}
-	v.stop(take(&v.usable, extra, v.victimOrder()), fmt.Sprintf("scale-in: desired is %d", v.group.Desired))
+	if extra := len(v.own.usable) - v.own.keep; extra > 0 {
+		v.stop(take(&v.own.usable, extra, v.victimOrder(&v.own)), fmt.Sprintf("scale-in: desired is %d", v.group.Desired))
+	}
 }
 
-// fill launches what is missing, as far as the back-off, the launch rate, the
-// maximum size and the nodes allow.
-func (v *view) fill() {
-	missing := v.group.Desired - len(v.usable)
-	if missing <= 0 || v.template == nil {
+// fill launches what a side lacks, as far as its back-off, the launch rate, the
+// surge, the maximum size and the nodes allow.
+func (v *view) fill(s *side) {
+	missing := min(s.want-len(s.usable), max(v.own.keep, v.group.Desired+v.surge())-v.usable())
+	if missing <= 0 || s.template == nil {
 		return
 	}
-	allowed := v.rateLimited(v.heldBack(missing))
-	room := v.group.MaxSize - v.active()
+	allowed, trial := v.heldBack(s.backoff, missing)
+	allowed = v.rateLimited(allowed)
+	room := v.ceiling(s) - v.active()
 	early := min(max(0, allowed-room), v.budget(true))
 	allowed = min(allowed, room+early)
 	if allowed <= 0 {
 		return
 	}
-	v.out.Placement = Place(v.fleet, v.group, v.template, allowed)
-	placed := len(v.out.Placement.Nodes)
-	replaces, cause := v.cause(placed)
-	if n := placed - room; n > 0 {
+	v.fleet.shun(s.launched)
+	p := Place(v.fleet, v.group, s.template, allowed)
+	c := fsm.LaunchInstances{Trial: trial}
+	c.Replaces, c.Cause = v.cause(s, len(p.Nodes), trial)
+	if n := len(p.Nodes) - room; n > 0 {
 		why := fmt.Sprintf("%s; the group is at maxSize %d", v.leaveCause(), v.group.MaxSize)
 		v.stop(take(&v.leaving, n, leaverOrder), why)
 	}
-	v.unblock()
-	v.launch(v.out.Placement.Nodes, replaces, cause)
+	if p.Unplaced > 0 {
+		v.unblock(s.template)
+	}
+	v.launch(s, p, c)
+}
+
+// ceiling is the most active instances that a launch may leave. The surge is for
+// instances that run beside those of another release.
+func (v *view) ceiling(s *side) int {
+	if v.hasRollouts() && (s == &v.old || slices.ContainsFunc(slices.Concat(v.old.usable, v.leaving), v.outdated)) {
+		return v.group.MaxSize + v.surge()
+	}
+	return v.group.MaxSize
 }
 
 // heldBack takes off one launch for each failed instance whose delay is not
 // over. The others go ahead: one instance that crashes again and again must
 // not keep its group from growing, or from replacing a lost node. Where none
 // goes ahead, a trial does from time to time.
-func (v *view) heldBack(missing int) int {
-	b := v.out.Backoff
-	if b.Held == 0 {
-		return missing
-	}
-	v.out.Wake = sooner(v.out.Wake, b.Until)
+func (v *view) heldBack(b Backoff, missing int) (allowed int, trial bool) {
+	v.wakeAt(b.Until)
 	switch {
 	case missing > b.Held:
-		return missing - b.Held
-	case b.Trial.IsZero():
-		return 0
-	case b.Trial.After(v.fleet.now):
-		v.out.Wake = sooner(v.out.Wake, b.Trial)
-		return 0
+		return missing - b.Held, false
+	case b.Trial.IsZero() || v.wakeAt(b.Trial):
+		return 0, false
 	}
-	v.out.Trial = true
-	return 1
+	return 1, true
 }
 
 // rateLimited keeps launches within the burst. The launches of the window are
 // counted in the state, so that a new leader does not begin a new window.
 func (v *view) rateLimited(n int) int {
-	recent := 0
+	recent := v.out.Launches
 	var oldest time.Time
 	for _, i := range v.all {
 		if v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow {
@@ -98,11 +104,11 @@ func (v *view) rateLimited(n int) int {
 }
 
 // budget is the group's disruption budget: how many leaving instances may stop
-// now. The rest keeps the desired size. Where a replacement has no place unless
+// now. The rest keeps the floor. Where a replacement has no place unless
 // one of them makes room, a small share may go first: a broken check or a drained
 // node does not empty the group.
 func (v *view) budget(makesRoom bool) int {
-	spare := v.ready() + len(v.leaving) - v.group.Desired
+	spare := v.ready() + len(v.leaving) - v.floor()
 	if makesRoom {
 		spare = max(spare, max(1, v.group.Desired/inFluxShare)-v.inFlux())
 	}
@@ -112,13 +118,13 @@ func (v *view) budget(makesRoom bool) int {
 // unblock gives up one unhealthy instance whose replacement finds no node, if its
 // own node can take the replacement once it is gone. What serves stays until
 // there is room.
-func (v *view) unblock() {
-	if v.out.Placement.Unplaced == 0 || v.budget(true) == 0 {
+func (v *view) unblock(t *fsm.Template) {
+	if v.budget(true) == 0 {
 		return
 	}
 	for k, i := range v.leaving {
 		p := v.fleet.named[i.Node]
-		if sick(i) && p != nil && v.group.InZone(p.node.Zone) && p.barred(v.template) == "" {
+		if sick(i) && p != nil && v.group.InZone(p.node.Zone) && p.barred(t) == "" {
 			v.leaving = slices.Delete(slices.Clone(v.leaving), k, k+1)
 			v.stop([]*fsm.Instance{i}, "unhealthy, and its replacement needs its place")
 			return
@@ -126,33 +132,40 @@ func (v *view) unblock() {
 	}
 }
 
-func (v *view) launch(nodes []string, replaces bool, cause string) {
-	if len(nodes) == 0 {
+// launch completes a command that launches a side's instances where they were placed, and adds it.
+func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
+	nodes := append(v.out.Placement.Nodes, p.Nodes...)
+	if v.out.Placement.Unplaced == 0 {
+		v.out.Placement = p
+	}
+	v.out.Placement.Nodes = nodes
+	if len(p.Nodes) == 0 {
 		return
 	}
-	launches := make([]fsm.Launch, len(nodes))
-	for k, node := range nodes {
-		launches[k] = fsm.Launch{ID: v.NewID(), Node: node}
+	for _, node := range p.Nodes {
+		c.Launches = append(c.Launches, fsm.Launch{ID: v.NewID(), Node: node})
 	}
-	v.out.Launches += len(launches)
-	if replaces {
-		v.out.Replacements += len(launches)
+	v.out.Launches += len(c.Launches)
+	v.out.Trial = v.out.Trial || c.Trial
+	if c.Replaces {
+		v.out.Replacements += len(c.Launches)
 	}
-	c := fsm.LaunchInstances{Group: v.group.Name, Launches: launches, Term: v.Term, Replaces: replaces, Trial: v.out.Trial}
-	if f := v.fallback; f != nil {
-		c.Template, c.Version = f.Template, f.Version
-		cause = fmt.Sprintf("%s v%d again, because %s v%d fails: %s", f.Template, f.Version, v.group.Template, v.group.Version, cause)
+	c.Group, c.Term, c.Cause = v.group.Name, v.Term, shorten(c.Cause)
+	if v.hasRollouts() {
+		c.Release = s.release
 	}
-	c.Cause = shorten(cause)
 	v.out.Commands = append(v.out.Commands, c)
 }
 
 // cause says why n instances are launched, and whether they make up for
 // others: for leaving ones, or for ones that ended by themselves since the
 // group last got its size.
-func (v *view) cause(n int) (replaces bool, text string) {
-	if b := v.out.Backoff; v.out.Trial {
+func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
+	if b := s.backoff; trial {
 		return true, fmt.Sprintf("a trial after %s in a row; the last one: %s", plural(b.Failures, "failure"), cmp.Or(b.Reason, "no reason known"))
+	}
+	if s == &v.own && v.updating {
+		return true, "rolls out " + s.release.String()
 	}
 	if len(v.leaving) > 0 {
 		return true, v.leaveCause()
@@ -178,10 +191,6 @@ func (v *view) leaveCause() string {
 		switch {
 		case sick(i):
 			unhealthy++
-		case v.fleet.ready(i.Node) && i.Template == v.group.Template && i.Version == v.group.Version:
-			causes = append(causes, "gives instances the new value of a secret")
-		case v.fleet.ready(i.Node):
-			causes = append(causes, fmt.Sprintf("replaces %s v%d by %s v%d", i.Template, i.Version, v.group.Template, v.group.Version))
 		case !slices.Contains(nodes, i.Node):
 			nodes = append(nodes, i.Node)
 		}
@@ -202,14 +211,15 @@ func (v *view) retire() {
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that
-// are old. Rows that the back-off or the launch rate still count stay.
+// are old. Rows that a back-off, a rollout or the launch rate still count stay.
 func (v *view) forget() {
 	newest := slices.SortedFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int {
 		return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID))
 	})
 	var gone []*fsm.Instance
 	for k, i := range newest {
-		needed := v.out.Backoff.evidence[i.ID] || v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
+		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
+			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
 		if old || (k >= v.Limits.KeepEnded && !needed) {
 			gone = append(gone, i)

@@ -69,14 +69,15 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	spared, suspected := map[string]string{}, map[string]bool{}
-	checks := map[templateKey]fsm.HealthCheck{}
+	versions := newTemplates(s)
 	for id, i := range s.Instances.All() {
 		if !sick(i) || i.HealthReason == fsm.HealthFlapping { // that it answers now is no news of one that flaps
 			continue
 		}
-		if check := checkOf(s, checks, i); askable(check) {
+		g, _ := s.Groups.Get(i.Group)
+		if t := versions.template(i.Template, i.Version); t != nil && askable(g.Check(t)) {
 			suspected[id] = true
-			if by, yes := d.consider(ctx, i, check, now); yes {
+			if by, yes := d.consider(ctx, i, g.Check(t), now); yes {
 				spared[id] = by
 			}
 		}
@@ -93,18 +94,6 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 // the instance or waits for its heartbeats cannot.
 func askable(c fsm.HealthCheck) bool {
 	return c.Type == fsm.CheckHTTP || c.Type == fsm.CheckTCP || c.Type == fsm.CheckGRPC
-}
-
-func checkOf(s *fsm.State, known map[templateKey]fsm.HealthCheck, i *fsm.Instance) fsm.HealthCheck {
-	key := templateKey{i.Template, i.Version}
-	c, seen := known[key]
-	if !seen {
-		if t, err := s.TemplateAt(i.Template, i.Version); err == nil {
-			c = t.CheckOrDefault()
-		}
-		known[key] = c
-	}
-	return c
 }
 
 // consider says whether one unhealthy instance is spared, and by whom.

@@ -2,7 +2,6 @@ package scaling
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -13,30 +12,58 @@ import (
 // good for.
 type view struct {
 	Planner
-	fleet    *Fleet
-	group    *fsm.Group
-	template *fsm.Template
-	all      []*fsm.Instance
+	fleet *Fleet
+	group *fsm.Group
+	all   []*fsm.Instance
+	// rollout is the one under way, or nil.
+	rollout *fsm.Rollout
+	// updating is set while instances of the group's release have to prove themselves: there
+	// are others, or there is a release to go back to.
+	updating bool
 
-	// usable instances are those that the group can count on, now or soon, or
-	// that are spared; leaving ones are active, but unhealthy, on a node that is being
-	// emptied, or the outdated one whose turn it is; ending ones drain or stop; ended
-	// ones are rows only.
-	usable, leaving, ending, ended []*fsm.Instance
-	// updating is set while an outdated instance serves: others have to prove themselves
-	// before they count as ready.
-	updating    bool
-	provenAfter time.Duration
-	// fallback is an instance of the version that is launched while the group's own
-	// fails; nil as a rule.
-	fallback *fsm.Instance
-	out      GroupPlan
+	// own has the group's release, and old all others.
+	own, old side
+	// leaving instances are active, but unhealthy or being moved to another node; ending
+	// ones drain or stop; ended ones are rows only.
+	leaving, ending, ended []*fsm.Instance
+	out                    GroupPlan
+}
+
+// side is one of the two parts that a group's size is split into.
+type side struct {
+	// release is what the side launches; template is nil if it cannot launch.
+	release  fsm.Release
+	template *fsm.Template
+	// launched are all instances of that release, living and ended.
+	launched []*fsm.Instance
+	backoff  Backoff
+	// usable instances are those that the group can count on, now or soon, or that are spared.
+	usable []*fsm.Instance
+	// The side launches up to want usable instances, and stops those beyond keep.
+	want, keep int
 }
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
-	v := &view{
-		Planner: p, fleet: f, group: g, template: f.template(g.Template, g.Version), all: f.groups[g.Name],
-		out: GroupPlan{Group: g.Name},
+	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
+	v.sort()
+	back := v.wayBack()
+	v.updating = !back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
+	v.assign(&v.own, g.Release())
+	if !back.IsZero() && (!v.rollout.Rollback || v.own.backoff.Failures > 0) { // a user wants no more of what he takes back
+		v.assign(&v.old, back)
+	}
+	v.out.Backoff = v.own.backoff
+	v.split()
+	return v
+}
+
+// sort puts each instance into its list.
+func (v *view) sort() {
+	moved := map[string]bool{}
+	for _, i := range v.all {
+		if i.Moves != "" && i.State.Active() && !sick(i) && v.fleet.ready(i.Node) {
+			moved[i.Moves] = true
+		}
 	}
 	for _, i := range v.all {
 		switch {
@@ -44,124 +71,33 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 			v.ended = append(v.ended, i)
 		case !i.State.Active():
 			v.ending = append(v.ending, i)
-		case !f.ready(i.Node) || sick(i) && !v.spared(i):
+		case !v.fleet.ready(i.Node) || sick(i) && !v.spared(i) || moved[i.ID]:
 			v.leaving = append(v.leaving, i)
+		case v.outdated(i):
+			v.old.usable = append(v.old.usable, i)
 		default:
-			v.usable = append(v.usable, i)
+			v.own.usable = append(v.own.usable, i)
 		}
 	}
-	v.out.Backoff = backoffOf(g, v.template, v.all, f.now, p.Limits)
-	if f.state.Level() < fsm.LevelTruth {
-		v.out.Backoff.Trial = time.Time{} // some nodes cannot tell a trial from others
-	}
-	v.provenAfter = provenAfter
-	if v.out.Backoff.Failures > 0 {
-		v.provenAfter = provenAfterFailure
-	}
-	v.updating = isUpdating(g, v.all)
-	switch {
-	case v.template == nil:
-	case len(v.usable) < g.Desired:
-		v.fallBack()
-	default:
-		v.replaceOutdated()
-	}
-	return v
 }
 
-// replaceOutdated makes the outdated instances of a complete group leave, one by
-// one. Each goes on to serve until its replacement has proven itself. A group at
-// its maximum has no room for that: it gives one up first, but none while the
-// back-off holds its version back.
-func (v *view) replaceOutdated() {
-	old := 0
-	for _, i := range v.usable {
-		if v.outdated(i) {
-			old++
-		}
-	}
-	if old == 0 {
-		return
-	}
-	begun := 0
-	for _, i := range v.all {
-		if !i.State.Terminal() && !v.outdated(i) && !v.proven(i) {
-			begun++
-		}
-	}
-	atOnce := 1
-	if b := v.out.Backoff; b.Held > 0 && v.active() >= v.group.MaxSize {
-		atOnce, v.out.Wake = 0, sooner(v.out.Wake, b.Until)
-	}
-	extra := len(v.usable) - v.group.Desired
-	oldFirst := func(a, b *fsm.Instance) int { return cmp.Or(v.compareVersions(a, b), leaverOrder(a, b)) }
-	v.leaving = append(v.leaving, take(&v.usable, min(old, min(extra, begun)+max(0, atOnce-begun)), oldFirst)...)
+// assign gives a side the release that it launches.
+func (v *view) assign(s *side, r fsm.Release) {
+	s.release, s.template = r, v.fleet.template(r.Template, r.Version)
+	s.launched = those(v.all, func(i *fsm.Instance) bool { return i.Release() == r })
+	s.backoff = v.backoffOf(s.template, s.launched)
 }
 
-// fallBack has an incomplete group launch the last version that served, with the back-off
-// of that version, while the group's own fails and has no instance that has proven itself.
-func (v *view) fallBack() {
-	own := v.out.Backoff
-	if !v.updating || own.Failures == 0 || v.fleet.state.Level() < fsm.LevelTruth {
-		return
-	}
-	var last *fsm.Instance
-	for _, i := range v.all {
-		switch {
-		case !v.proven(i):
-		case !v.outdated(i):
-			return
-		default:
-			last = i
-		}
-	}
-	if last == nil {
-		return
-	}
-	g := *v.group
-	g.Template, g.Version = last.Template, last.Version
-	v.fallback, v.template = last, v.fleet.template(g.Template, g.Version)
-	v.out.Backoff = backoffOf(&g, v.template, v.all, v.fleet.now, v.Limits)
-	maps.Copy(own.evidence, v.out.Backoff.evidence)
-	v.out.Backoff.evidence = own.evidence
-}
+// outdated reports whether an instance is of another release than its group.
+func (v *view) outdated(i *fsm.Instance) bool { return i.Release() != v.group.Release() }
 
-// outdated reports whether an instance is of another version than its group.
-func (v *view) outdated(i *fsm.Instance) bool { return isOutdated(v.group, i) }
-
-func isOutdated(g *fsm.Group, i *fsm.Instance) bool {
-	return i.Template != g.Template || i.Version != g.Version || i.SecretsAt != g.SecretsAt
-}
-
-// isUpdating reports whether an outdated instance of a group serves.
-func isUpdating(g *fsm.Group, instances []*fsm.Instance) bool {
-	return slices.ContainsFunc(instances, func(i *fsm.Instance) bool { return isOutdated(g, i) && serves(i) })
-}
-
-// compareVersions orders outdated instances before others.
-func (v *view) compareVersions(a, b *fsm.Instance) int {
-	switch {
-	case v.outdated(a) == v.outdated(b):
-		return 0
-	case v.outdated(a):
-		return -1
-	}
-	return 1
-}
-
-// proven reports whether an instance has been healthy for long enough to take the
-// place of an outdated one. After a failure of its version this takes longer: until
-// the instance is stable, which also ends the back-off.
-func (v *view) proven(i *fsm.Instance) bool {
-	if !serves(i) {
-		return false
-	}
-	at := later(i.Since, i.HealthSince).Add(v.provenAfter)
-	if at.After(v.fleet.now) {
+// wakeAt asks for a pass at a time, and reports whether that time is still ahead.
+func (v *view) wakeAt(at time.Time) bool {
+	ahead := at.After(v.fleet.now)
+	if ahead {
 		v.out.Wake = sooner(v.out.Wake, at)
-		return false
 	}
-	return true
+	return ahead
 }
 
 func (v *view) spared(i *fsm.Instance) bool {
@@ -171,30 +107,36 @@ func (v *view) spared(i *fsm.Instance) bool {
 
 func sick(i *fsm.Instance) bool { return i.State == fsm.Running && i.Health == fsm.Unhealthy }
 
-func serves(i *fsm.Instance) bool { return i.State == fsm.Running && i.Health == fsm.Healthy }
+func serves(i *fsm.Instance) bool { return i.Serves() }
+
+// hasFailed reports whether an instance has ended by itself, or was ended because it was unhealthy.
+func hasFailed(i *fsm.Instance) bool { return i.State == fsm.Failed || i.UnhealthyReason != "" }
+
+// usable is the number of usable instances of both sides, with those that this pass launches.
+func (v *view) usable() int { return len(v.own.usable) + len(v.old.usable) + v.out.Launches }
 
 // active is the number that the state holds against the group's maximum.
-func (v *view) active() int { return len(v.usable) + len(v.leaving) }
+func (v *view) active() int { return v.usable() + len(v.leaving) }
 
-// ready is how many of the usable instances are running and healthy and, in an update,
-// of the old version or proven.
+// ready is how many of the usable instances serve. In an update, new ones count once they have baked.
 func (v *view) ready() int {
-	n := 0
-	for _, i := range v.usable {
-		if serves(i) && (!v.updating || v.outdated(i) || v.proven(i)) {
-			n++
-		}
+	if v.updating {
+		return count(v.old.usable, serves) + count(v.own.usable, v.baked)
 	}
-	return n
+	return count(v.own.usable, serves)
 }
 
 // inFlux is how many instances are on their way in or out.
-func (v *view) inFlux() int { return len(v.ending) + len(v.usable) - v.ready() }
+func (v *view) inFlux() int { return len(v.ending) + v.usable() - v.ready() }
 
-// victimOrder is who goes first in a scale-in: what does not serve yet, what is
-// outdated, then who has the fewest sessions. Among equals it is one of the most
+// victimOrder is who of a side goes first: what does not serve yet, what is not known to be
+// good, then who has the fewest sessions. Among equals it is one of the most
 // crowded zone and node, then who has the fewest requests, and the newest.
-func (v *view) victimOrder() func(a, b *fsm.Instance) int {
+func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
+	good := func(i *fsm.Instance) bool { return !v.updating || v.baked(i) }
+	if s == &v.old {
+		good = func(i *fsm.Instance) bool { return i.Release() == v.wayBack() }
+	}
 	sessions := map[string]int{}
 	if v.group.Service != nil {
 		for _, slot := range v.fleet.state.SessionStats(v.group.Name).Slots {
@@ -203,18 +145,18 @@ func (v *view) victimOrder() func(a, b *fsm.Instance) int {
 	}
 	inFlight := map[string]float64{} // read once: it changes while a list is sorted
 	if v.InFlight != nil {
-		for _, i := range v.usable {
+		for _, i := range s.usable {
 			inFlight[i.ID] = v.InFlight(i.ID)
 		}
 	}
 	dear := func(a, b *fsm.Instance) int {
-		return cmp.Or(cmp.Compare(victimRank(a), victimRank(b)), v.compareVersions(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID]))
+		return cmp.Or(cmp.Compare(victimRank(a), victimRank(b)), falseFirst(good(a), good(b)), cmp.Compare(sessions[a.ID], sessions[b.ID]))
 	}
 	order := func(a, b *fsm.Instance) int {
 		return cmp.Or(dear(a, b), cmp.Compare(inFlight[a.ID], inFlight[b.ID]), b.LaunchedAt.Compare(a.LaunchedAt), cmp.Compare(b.ID, a.ID))
 	}
-	order = crowdedFirst(v.usable, dear, order, func(i *fsm.Instance) string { return i.Node })
-	return crowdedFirst(v.usable, dear, order, func(i *fsm.Instance) string { return i.Zone })
+	order = crowdedFirst(s.usable, dear, order, func(i *fsm.Instance) string { return i.Node })
+	return crowdedFirst(s.usable, dear, order, func(i *fsm.Instance) string { return i.Zone })
 }
 
 // crowdedFirst refines an order of those that go first: among equals by dear, it takes
@@ -276,4 +218,30 @@ func ids(list []*fsm.Instance) []string {
 		out[k] = i.ID
 	}
 	return out
+}
+
+// those returns the instances that a condition holds for.
+func those(list []*fsm.Instance, holds func(*fsm.Instance) bool) []*fsm.Instance {
+	return slices.DeleteFunc(slices.Clone(list), func(i *fsm.Instance) bool { return !holds(i) })
+}
+
+// count is the number of instances that a condition holds for.
+func count(list []*fsm.Instance, holds func(*fsm.Instance) bool) (n int) {
+	for _, i := range list {
+		if holds(i) {
+			n++
+		}
+	}
+	return n
+}
+
+// falseFirst orders false before true.
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
 }

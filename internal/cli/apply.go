@@ -108,10 +108,10 @@ func (a *app) items(paths []string) ([]item, error) {
 
 // applied is what became of an item.
 type applied struct {
-	Kind    string       `json:"kind"`
-	Name    string       `json:"name"` // with that of its group before it: web/busy
-	Result  string       `json:"result"`
-	Changes []difference `json:"changes,omitempty"`
+	Kind    string           `json:"kind"`
+	Name    string           `json:"name"` // with that of its group before it: web/busy
+	Result  string           `json:"result"`
+	Changes []fsm.Difference `json:"changes,omitempty"`
 }
 
 var appliedView = view[applied]{
@@ -173,7 +173,7 @@ evaluationPeriods stay as they are. Such a file is:
 func (a *app) apply(ctx context.Context, c *client.Client, items []item, wait time.Duration) error {
 	var list []applied
 	var templates []*fsm.Template
-	var index uint64
+	var groups []*written
 	var failure error
 	for _, i := range items {
 		w, err := submit(ctx, c, http.MethodPut, pathOf(i.kind, i.names...), i.fields)
@@ -181,7 +181,10 @@ func (a *app) apply(ctx context.Context, c *client.Client, items []item, wait ti
 			failure = i.failed(err, len(items)-len(list))
 			break
 		}
-		list, index = append(list, applied{i.kind, strings.Join(i.names, "/"), w.result, w.changes}), w.answer.Index
+		list = append(list, applied{i.kind, strings.Join(i.names, "/"), w.result, w.changes})
+		if i.kind == "group" {
+			groups = append(groups, w)
+		}
 		if i.kind == "template" && w.result == changed {
 			t := &fsm.Template{}
 			if err := json.Unmarshal(w.answer.Body, t); err != nil {
@@ -201,11 +204,8 @@ func (a *app) apply(ctx context.Context, c *client.Client, items []item, wait ti
 	for _, t := range templates {
 		a.warnUntold(a.tellOutdated(ctx, c, t))
 	}
-	for _, i := range items {
-		if i.kind != "group" {
-			continue
-		}
-		if err := a.awaitGroup(ctx, c, i.names[0], wait, index); err != nil {
+	for _, w := range groups {
+		if err := a.awaitWritten(ctx, c, w, wait); err != nil {
 			return err
 		}
 	}

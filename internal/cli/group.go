@@ -37,19 +37,10 @@ func groupView(a *app) view[fsm.Group] {
 }
 
 func groupCommand(a *app) *cobra.Command {
-	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true, after: a.tellOutage}
+	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true}
 	return noun("group", "Instances of a template, kept at a size",
 		groupStatus(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
-		groupDecisions(a), groupActivities(a), groupWatch(a))
-}
-
-// tellOutage says of a group with room for one instance that updates interrupt it.
-func (a *app) tellOutage(_ context.Context, _ *client.Client, g *fsm.Group) error {
-	if g.MaxSize == 1 && g.Desired == 1 {
-		_, _ = fmt.Fprintf(a.Err, "group %s has room for one instance, so an update stops it before the next one serves; "+
-			"to avoid this outage: paceline group update %[1]s --max 2\n", clean(g.Name))
-	}
-	return nil
+		groupRollback(a), groupRestart(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupWatch(a))
 }
 
 // groupFields are the flags of create and update.
@@ -57,14 +48,20 @@ func groupFields(cmd *cobra.Command) *fields {
 	f := &fields{}
 	f.text(cmd, "template", "template", "the template that its instances are of")
 	f.integer(cmd, "version", "version", "version of the template; the current one by default")
-	f.integer(cmd, "min", "minSize", "least number of instances")
-	f.integer(cmd, "max", "maxSize", "greatest number of instances")
 	f.integer(cmd, "desired", "desired", "number of instances now")
-	f.list(cmd, "zone", "zones", "a zone to place instances in; may be repeated")
 	f.pairs(cmd, "label", "labels", "label")
-	serviceFields(cmd, f)
+	settingFields(cmd, f)
 	_ = cmd.RegisterFlagCompletionFunc("template", cobra.NoFileCompletions)
 	return f
+}
+
+// settingFields are the flags of a group that deploy has too.
+func settingFields(cmd *cobra.Command, f *fields) {
+	f.integer(cmd, "min", "minSize", "least number of instances")
+	f.integer(cmd, "max", "maxSize", "greatest number of instances")
+	f.list(cmd, "zone", "zones", "a zone to place instances in; may be repeated")
+	serviceFields(cmd, f)
+	updateFields(cmd, f)
 }
 
 // Examples of the verbs that all resources have.
@@ -79,7 +76,7 @@ const (
 
 // settled waits for a group, when asked to, and shows it.
 func (a *app) settled(ctx context.Context, c *client.Client, g *fsm.Group, wait time.Duration, index uint64) error {
-	if err := a.awaitGroup(ctx, c, g.Name, wait, index); err != nil {
+	if err := a.awaitGroup(ctx, c, g.Name, fsm.Release{}, wait, index); err != nil {
 		return err
 	}
 	return showOne(a, a.Out, groupView(a), g)
@@ -240,6 +237,9 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		_, err := fmt.Fprintf(w, "group      %s (template %s v%d)\nsize       desired %d, between %d and %d\nnow        %d current, %d running, %d healthy\n",
 			st.Group, st.Template, st.Version, st.Desired, st.MinSize, st.MaxSize, st.Current, st.Running, st.Healthy)
 		_, _ = fmt.Fprintf(w, "versions   %s\n", dash(versions(st.Versions)))
+		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
+			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(r.Outcome), ": "))
+		}
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))
 		}

@@ -144,7 +144,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	if r.after != nil {
 		r.app.warnUntold(r.after(ctx, c, row))
 	}
-	if err := r.app.awaitGroup(ctx, c, names[0], wait, done.answer.Index); err != nil {
+	if err := r.app.awaitWritten(ctx, c, done, wait); err != nil {
 		return err
 	}
 	return showOne(r.app, r.app.Out, r.view, row)
@@ -176,7 +176,7 @@ func pathOf(kind string, names ...string) string {
 type written struct {
 	answer  *client.Answer
 	result  string
-	changes []difference
+	changes []fsm.Difference
 }
 
 // The results of a write.
@@ -210,7 +210,7 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 	if err := json.Unmarshal(answer.Body, &after); err != nil {
 		return nil, err
 	}
-	w := &written{answer: answer, result: unchanged, changes: compare(before, after)}
+	w := &written{answer: answer, result: unchanged, changes: fsm.Compare(before, after)}
 	switch {
 	case answer.Status == http.StatusCreated:
 		w.result, w.changes = created, nil

@@ -58,7 +58,7 @@ func templateCommand(a *app) *cobra.Command {
 		"paceline template create -f web.yaml")
 	update := r.update("paceline template update web --memory 128\n" +
 		"paceline template update web --env COLOUR=blue")
-	return noun("template", "What an instance is", create, update, r.put(), templateGet(a), templateList(a), templateDelete(a))
+	return noun("template", "What an instance is", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
 }
 
 // runProcess gives a template that names no driver the one that every node has.
@@ -144,11 +144,7 @@ func (a *app) tellOutdated(ctx context.Context, c *client.Client, t *fsm.Templat
 			return err
 		}
 		if g.Version != t.Version && !g.Deleting {
-			more := ""
-			if g.MaxSize == 1 && g.Desired == 1 {
-				more = " --max 2   # with room for one instance only, the move would be an outage"
-			}
-			_, _ = fmt.Fprintf(a.Err, "group %s stays on version %d; to move it: paceline group update %[1]s --template %[3]s%[4]s\n", g.Name, g.Version, t.Name, more)
+			_, _ = fmt.Fprintf(a.Err, "group %s stays on version %d; to move it: paceline group update %[1]s --template %[3]s\n", g.Name, g.Version, t.Name)
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -78,11 +79,25 @@ func await[T any](ctx context.Context, a *app, span time.Duration, index uint64,
 	return err
 }
 
-// awaitGroup waits until a group has what it wants.
-func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, span time.Duration, index uint64) error {
+// awaitWritten waits until a group is as a write has described it.
+func (a *app) awaitWritten(ctx context.Context, c *client.Client, w *written, span time.Duration) error {
 	if span == 0 {
 		return nil
 	}
+	var g fsm.Group
+	if err := json.Unmarshal(w.answer.Body, &g); err != nil {
+		return err
+	}
+	return a.awaitGroup(ctx, c, g.Name, g.Release(), span, w.answer.Index)
+}
+
+// awaitGroup waits until a group has what it wants. With a release, it fails if the
+// group gives that one up.
+func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, release fsm.Release, span time.Duration, index uint64) error {
+	if span == 0 {
+		return nil
+	}
+	var lost error
 	unproven := time.Duration(0)
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		if unproven > 0 { // time alone changes it
@@ -95,7 +110,8 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, spa
 		func(st *client.GroupStatus) bool {
 			unproven = time.Duration(st.UnprovenMs) * time.Millisecond
 			watched = watched || unproven > 0
-			return st.Converged && unproven == 0
+			lost = givenUp(st, release)
+			return lost != nil || st.Converged && unproven == 0 && (release.IsZero() || st.Version == release.Version)
 		},
 		func(st *client.GroupStatus) string {
 			if st.UnprovenMs > 0 {
@@ -103,10 +119,31 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, spa
 			}
 			return "group " + name + ": " + st.Explanation
 		})
+	if lost != nil {
+		return lost
+	}
 	if err == nil && watched {
 		_, _ = fmt.Fprintf(a.Err, "group %s has no health check; its instances have run for a few seconds\n", clean(name))
 	}
 	return err
+}
+
+// givenUp says why a group will not run a release; nil if it does or may.
+func givenUp(st *client.GroupStatus, release fsm.Release) error {
+	r := st.Rollout
+	switch {
+	case r == nil || release.IsZero() || r.ID < release.Rollout:
+		return nil
+	case r.To == release && !r.From.IsZero() && (r.State == fsm.RolloutRolledBack || r.State == fsm.RolloutFailed):
+		return fmt.Errorf("group %s has stopped the rollout of %s: %s", st.Group, release, clean(r.Outcome))
+	case r.ID > release.Rollout && !release.SameVersion(fsm.Release{Template: st.Template, Version: st.Version}):
+		return errMovedOn(st)
+	}
+	return nil
+}
+
+func errMovedOn(st *client.GroupStatus) error {
+	return fsm.Errorf(fsm.Conflict, "group", st.Group, "has moved on to %s v%d", st.Template, st.Version)
 }
 
 // awaitGone waits until a resource does not exist any more.

@@ -48,7 +48,8 @@ func (n *Node) handleQuestions() {
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(n.askHere(ctx, i, t.CheckOrDefault()))
+		g, _ := n.cluster.State().Groups.Get(i.Group)
+		return json.Marshal(n.askHere(ctx, i, g.Check(t)))
 	})
 	n.cluster.Handle(callSuspects, func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.reconciler.Spared())

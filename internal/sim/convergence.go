@@ -153,12 +153,15 @@ func (w *World) notConvergedGroups(s *fsm.State, say func(string, ...any)) {
 			say("group %s is gone", g.Name)
 			continue
 		}
+		if r := s.ActiveRollout(g.Name); r != nil {
+			say("the rollout of group %s is %s: %s", g.Name, r.State, r.Outcome)
+		}
 		counts := map[string]int{}
 		for _, i := range s.InstancesOf(g.Name) {
 			if !i.State.Terminal() {
 				counts[string(i.State)+"/"+string(i.Health)]++
 			}
-			if !i.State.Terminal() && i.Version != row.Version {
+			if !i.State.Terminal() && i.Release() != row.Release() {
 				say("%s of group %s is of version %d, not %d", i.ID, g.Name, i.Version, row.Version)
 			}
 		}

@@ -318,17 +318,34 @@ func (i *injection) operate() {
 	}
 }
 
-// updateGroup gives one of the groups a new version of its template.
+// updateGroup gives one of the groups a new version of its template. Every second version
+// of the first group cannot start, once the group has one to go back to.
 func (i *injection) updateGroup() {
 	list := autoGroups()
 	g := list[i.f.Variant%uint64(len(list))]
 	for _, t := range autoTemplates() {
 		if t.Name == g.Template {
 			t.Labels = map[string]string{"release": i.f.At.String()}
+			if g.Name == list[0].Name && i.f.Pick%2 == 0 && i.w.hasGoodVersion(g.Name) {
+				t.Args = []string{brokenVersion}
+			}
 			i.note("%s: %v", g.Name, i.w.proposeUntilApplied(context.Background(), fmt.Sprintf("release-%d", i.f.At), fsm.PutTemplate{Template: t}))
 		}
 	}
 	i.note("%v", i.w.proposeUntilApplied(context.Background(), fmt.Sprintf("update-%d", i.f.At), fsm.PutGroup{Group: g, KeepDesired: true}))
+}
+
+// brokenVersion is the argument of a version that cannot start.
+const brokenVersion = "broken"
+
+// hasGoodVersion reports whether the leader knows a version that a group can go back to.
+func (w *World) hasGoodVersion(group string) bool {
+	m := w.leader()
+	if m == nil {
+		return false
+	}
+	r := m.stateOrEmpty().LastRollout(group)
+	return r != nil && (r.State == fsm.RolloutSucceeded || !r.From.IsZero())
 }
 
 // failInstance ends an instance of a machine, or makes it fail its health checks.

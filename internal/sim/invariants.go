@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -42,6 +43,7 @@ type invariants struct {
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
+	lossesInRollouts                           int // changes of leader while a rollout was under way
 }
 
 // pastSize is a desired size and the log time at which it was replaced.
@@ -77,6 +79,9 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 	if o.Duplicate || o.Skipped {
 		return
 	}
+	if prev.Term() != next.Term() && rollingOut(prev) {
+		inv.lossesInRollouts++
+	}
 	inv.audited += len(o.Audit)
 	if next.Time().Before(prev.Time()) {
 		inv.w.violate("log time", "it goes back at index %d", next.Index())
@@ -107,6 +112,14 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 		inv.quarantined = n
 		inv.w.violate("no panic", "a command was quarantined at index %d", next.Index())
 	}
+}
+
+// rollingOut reports whether a group moves from one version to another.
+func rollingOut(s *fsm.State) bool {
+	return slices.ContainsFunc(autoGroups(), func(g fsm.Group) bool {
+		r := s.ActiveRollout(g.Name)
+		return r != nil && !r.IsFirst()
+	})
 }
 
 // checkCommand checks a command that only the leader's loops propose.
@@ -180,13 +193,16 @@ func (inv *invariants) checkLaunchWanted(s *fsm.State, group string) {
 		back := s.Time().Sub(inv.recovered[id]) < maxPlanAge || s.Time().Sub(inv.recovered[i.Node]) < maxPlanAge
 		if i.State.Active() && !unhealthy && !back && ok && n.State == fsm.NodeStateReady {
 			usable++
-			if i.Version != g.Version {
+			if i.Release() != g.Release() {
 				outdated++ // the launch may replace it
 			}
 			all = append(all, fmt.Sprintf("%s on %s is %s, %s, since %v", id, i.Node, i.State, i.Health, s.Time().Sub(i.LaunchedAt)))
 		}
 	}
-	if usable > wanted+outdated {
+	if outdated > 0 || s.ActiveRollout(group) != nil && !s.ActiveRollout(group).IsFirst() {
+		wanted += g.Update.Surge(wanted)
+	}
+	if usable > wanted {
 		inv.w.violate("launches are wanted", "group %s has %d usable instances after a launch at index %d, at most %d were desired: %s",
 			group, usable, s.Index(), wanted, strings.Join(all, "; "))
 	}
@@ -207,7 +223,7 @@ func (inv *invariants) checkMinSize(prev, next *fsm.State) {
 }
 
 // checkUpdateCapacity checks that an update ends a healthy outdated instance only
-// when enough others serve, or when the group is at its maximum size.
+// when enough others serve.
 func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string) {
 	for _, id := range ended {
 		i, ok := prev.Instances.Get(id)
@@ -216,13 +232,20 @@ func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string
 		}
 		g, ok := next.Groups.Get(i.Group)
 		bad := next.Time().Sub(inv.lastLoss[i.Group]) < maxPlanAge || next.Time().Sub(inv.lastLoss[""]) < maxPlanAge
-		if !ok || i.Version == g.Version || bad || countActive(prev, i.Group) >= g.MaxSize {
+		if !ok || i.Release() == g.Release() || bad || onDrainedNode(prev, i) {
 			continue
 		}
 		if n := countHealthy(next, i.Group); n < g.Desired {
 			inv.w.violate("updates keep capacity", "%s of group %s was replaced at index %d, and %d of %d serve", id, i.Group, next.Index(), n, g.Desired)
 		}
 	}
+}
+
+// onDrainedNode reports whether an instance must leave its node. At the maximum size it may
+// stop before its replacement serves.
+func onDrainedNode(s *fsm.State, i *fsm.Instance) bool {
+	n, ok := s.Nodes.Get(i.Node)
+	return ok && n.State == fsm.NodeStateDraining
 }
 
 // countHealthy returns the number of running, healthy instances of a group.
@@ -349,8 +372,11 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 		if g.MinSize != d.MinSize || g.MaxSize != d.MaxSize {
 			inv.w.violate("I7 limits", "group %s has limits [%d, %d] that no user gave, at index %d", name, g.MinSize, g.MaxSize, next.Index())
 		}
-		n := countActive(next, name)
-		if n > d.MaxSize {
+		n, surge := countActive(next, name), 0
+		if r := next.LastRollout(name); r != nil && !r.IsFirst() {
+			surge = d.Update.Surge(d.MaxSize)
+		}
+		if n > d.MaxSize+surge {
 			inv.w.violate("I7 limits", "group %s has %d active instances at index %d, above its maximum %d", name, n, next.Index(), d.MaxSize)
 		}
 	}

@@ -20,11 +20,14 @@ type Stats struct {
 	Faults, Terms, Snapshots, Starts       int
 	Entries, Decisions, Scalings, Launches int
 	Registers, RegisterOps                 int
+	// LossesInRollouts counts the changes of leader while a rollout was under way.
+	LossesInRollouts int
 }
 
 // Add adds the figures of another run.
 func (s *Stats) Add(o Stats) {
 	s.Virtual += o.Virtual
+	s.LossesInRollouts += o.LossesInRollouts
 	s.Converged = max(s.Converged, o.Converged)
 	s.Ops, s.Acked, s.Refused = s.Ops+o.Ops, s.Acked+o.Acked, s.Refused+o.Refused
 	s.Unknown, s.Reads = s.Unknown+o.Unknown, s.Reads+o.Reads
@@ -66,6 +69,7 @@ func (w *World) report(schedule []Fault) *Report {
 		r.Violations = append(r.Violations, fmt.Sprintf("and %d more", w.suppressed))
 	}
 	s := &r.Stats
+	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
 	s.Virtual, s.Terms, s.Entries = time.Since(w.began), w.checker.terms(), int(w.checker.pos)
 	s.Decisions, s.Scalings, s.Launches = w.checker.invariants.decisions, w.checker.invariants.scalings, len(w.launches.list())
 	for _, m := range w.machines {

@@ -77,3 +77,21 @@ func TestSeeds(t *testing.T) {
 	wall := time.Since(began)
 	t.Logf("%d seeds, %s of virtual time in %s (%.0f virtual s per wall s): %s", count, sum.Virtual.Round(time.Second), wall.Round(time.Millisecond), sum.Virtual.Seconds()/wall.Seconds(), sum)
 }
+
+// TestRollouts kills leaders during rollouts, among lost nodes, new sizes and newer versions,
+// until PACELINE_SIM_LOSSES leaders were lost.
+func TestRollouts(t *testing.T) {
+	losses := envInt("PACELINE_SIM_LOSSES", 0)
+	if losses == 0 {
+		t.Skip("`make sim` and `make bench-rollout` run it")
+	}
+	faults := []sim.FaultKind{sim.KillLeader, sim.KillLeader, sim.KillLeader, sim.IsolateLeader, sim.PowerNode, sim.NewVersion, sim.NewVersion, sim.NewVersion}
+	var sum sim.Stats
+	for seed := 1; sum.LossesInRollouts < losses; seed++ {
+		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute})
+		if sum.Add(r.Stats); len(r.Violations) > 0 || seed > losses {
+			t.Fatalf("seed %d, %d losses: %s\nsee %s", seed, sum.LossesInRollouts, strings.Join(r.Violations, "\n"), dump(t, r))
+		}
+	}
+	t.Logf("%d leaders lost during rollouts, %d launches: 0 bounds broken, 0 duplicates, every group whole and of one good version", sum.LossesInRollouts, sum.Launches)
+}

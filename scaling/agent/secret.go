@@ -39,7 +39,7 @@ func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template
 	maps.Copy(env, s.Environment)
 	s.Environment, s.Files = env, map[string][]byte{}
 	for as, use := range t.Secrets {
-		row, err := w.agent.cfg.Cluster.State().Secrets.Lookup(use.Secret)
+		row, err := w.agent.cfg.Cluster.State().SecretFor(w.rowOrEmpty(), use.Secret)
 		if err != nil {
 			return err
 		}

@@ -49,6 +49,8 @@ type worker struct {
 	checks atomic.Pointer[checker]
 	// flaps is whether the agent counts the instance as flapping.
 	flaps bool
+	// nodeFault is set if the instance has failed because of this node.
+	nodeFault bool
 	// token is what the instance calls the API with; empty when it has its own.
 	token string
 }
@@ -87,7 +89,7 @@ func (w *worker) obtain(ctx context.Context) (driver.Status, bool) {
 	row := w.row()
 	d, st, err := w.agent.find(ctx, w.id)
 	if d != nil && (row == nil || row.State != fsm.Planned) {
-		w.driver = d
+		w.driver, w.nodeFault = d, st.Phase == driver.Ended // it went with the node
 		return st, true
 	}
 	switch {
@@ -99,6 +101,7 @@ func (w *worker) obtain(ctx context.Context) (driver.Status, bool) {
 		return driver.Status{}, false
 	}
 	// An earlier process of this node has claimed it, and nothing runs.
+	w.nodeFault = true
 	w.settle(ctx, w.endState(), "its process was gone when the node came back")
 	return driver.Status{}, false
 }
@@ -119,6 +122,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 	case errors.Is(err, errNotWanted):
 		w.settle(ctx, fsm.Stopped, err.Error())
 	default:
+		w.nodeFault = fsm.KindOf(err) == fsm.Unavailable || fsm.KindOf(err) == fsm.Exhausted
 		w.settle(ctx, fsm.Failed, err.Error())
 	}
 	return driver.Status{}, false
@@ -224,7 +228,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	if st.Phase == driver.Ended {
 		return exited, w.reasonOf(st)
 	}
-	check := w.template().CheckOrDefault()
+	check := w.group().Check(w.template())
 	w.reportRunning(st, check)
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)
@@ -326,9 +330,9 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 // has one, also for the time of a WebSocket.
 func (w *worker) drain(ctx context.Context, exit <-chan driver.Status) (driver.Status, bool) {
 	grace, early := w.template().StopOrDefault().Grace.Std(), time.Duration(-1)
-	if s := w.service(); s != nil {
+	if g := w.group(); g != nil && g.Service != nil {
 		grace = max(grace, drainAtLeast)
-		if s.Stickiness.Strategy == fsm.StickyTable {
+		if g.Service.Stickiness.Strategy == fsm.StickyTable {
 			early = drainAtLeast
 		}
 	}
@@ -357,17 +361,10 @@ func (w *worker) drain(ctx context.Context, exit <-chan driver.Status) (driver.S
 	}
 }
 
-// service is that of the instance's group; nil for none.
-func (w *worker) service() *fsm.Service {
-	row := w.row()
-	if row == nil {
-		return nil
-	}
-	g, ok := w.agent.cfg.Cluster.State().Groups.Get(row.Group)
-	if !ok {
-		return nil
-	}
-	return g.Service
+// group is that of the instance; nil when it is gone.
+func (w *worker) group() *fsm.Group {
+	g, _ := w.agent.cfg.Cluster.State().Groups.Get(w.rowOrEmpty().Group)
+	return g
 }
 
 // sessions is how many sessions live on the instance.
@@ -411,7 +408,7 @@ func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 // settle reports how the instance ended, until the state shows it.
 func (w *worker) settle(ctx context.Context, state fsm.InstanceState, reason string) {
 	for !w.over() {
-		w.report(fsm.InstanceReport{State: state, Reason: reason})
+		w.report(fsm.InstanceReport{State: state, Reason: reason, NodeFault: w.nodeFault && state == fsm.Failed})
 		if !w.sleepUpTo(ctx, settleEvery, w.over) {
 			return
 		}

@@ -1,0 +1,82 @@
+package fsm
+
+import (
+	"encoding/json"
+	"maps"
+	"reflect"
+	"strings"
+)
+
+// Difference is one field that differs between two descriptions.
+type Difference struct {
+	// Field is its dotted path.
+	Field string `json:"field"`
+	// From and To are its values; both are absent for a value that may be a secret.
+	From any `json:"from,omitempty"`
+	To   any `json:"to,omitempty"`
+}
+
+// String tells the difference as "resources.memoryMiB 64 → 128".
+func (c Difference) String() string {
+	if c.From == nil && c.To == nil {
+		return c.Field + " (not shown)"
+	}
+	return c.Field + " " + brief(c.From) + " → " + brief(c.To)
+}
+
+func brief(v any) string {
+	switch v := v.(type) {
+	case nil:
+		return "-"
+	case string:
+		return v
+	}
+	raw, _ := json.Marshal(v) // it came from JSON
+	return string(raw)
+}
+
+// Compare lists what differs between two descriptions of a resource, except
+// what the server notes itself. Values of the environment are often secrets,
+// and are left out.
+func Compare(before, after map[string]any) []Difference {
+	from, to := map[string]any{}, map[string]any{}
+	flatten(before, "", from)
+	flatten(after, "", to)
+	fields := maps.Clone(from)
+	maps.Copy(fields, to)
+	var list []Difference
+	for _, field := range sortedKeys(fields) {
+		c := Difference{field, from[field], to[field]}
+		switch {
+		case reflect.DeepEqual(c.From, c.To), field == "revision", field == "rollout", strings.HasSuffix(field, "At") && !strings.Contains(field, "."):
+			continue
+		case strings.HasPrefix(field, "environment."), field == "userData":
+			c.From, c.To = nil, nil
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+// CompareTemplates lists what differs between two template versions, as [Compare] does.
+func CompareTemplates(before, after *Template) []Difference {
+	describe := func(t *Template) (d map[string]any) {
+		_ = decodeJSON([]byte(templateTable.marshal(t)), &d) // it is an object
+		delete(d, "version")
+		delete(d, "allowedEnv")
+		return d
+	}
+	return Compare(describe(before), describe(after))
+}
+
+// flatten notes each value of a document under its dotted path.
+func flatten(d map[string]any, at string, into map[string]any) {
+	for _, key := range sortedKeys(d) {
+		v := d[key]
+		if inner, ok := v.(map[string]any); ok && len(inner) > 0 {
+			flatten(inner, at+key+".", into)
+			continue
+		}
+		into[at+key] = v
+	}
+}

@@ -1,0 +1,116 @@
+package fsm
+
+// Launch is one placement: a new instance on a node.
+type Launch struct {
+	ID   string `json:"id"`
+	Node string `json:"node"`
+}
+
+// LaunchInstances places new instances of a group. It is proposed by the
+// leader's reconciler under its term, and refused when another term has
+// begun, or when the group would grow beyond its maximum and the surge.
+type LaunchInstances struct {
+	Group    string   `json:"group"`
+	Launches []Launch `json:"launches"`
+	Term     uint64   `json:"term"`
+	Cause    string   `json:"cause,omitempty"`
+	// Replaces marks launches that make up for failed or lost instances.
+	Replaces bool `json:"replaces,omitempty"`
+	// Trial becomes [Instance.Trial]. It is used from [LevelTruth] on.
+	Trial bool `json:"trial,omitempty"`
+	// Release is what is launched: the group's, which is the default, or the one that its
+	// rollout would go back to. Moves becomes [Instance.Moves]. Both are used from
+	// [LevelDeployments] on.
+	Release Release `json:"release,omitzero"`
+	Moves   string  `json:"moves,omitempty"`
+	// Template and Version stand for Release in the logs of earlier levels.
+	Template string `json:"template,omitempty"`
+	Version  int    `json:"version,omitempty"`
+}
+
+// Name implements [Command].
+func (LaunchInstances) Name() string { return "LaunchInstances" }
+
+// Apply implements [Command]; its value is the []*Instance placed.
+func (c LaunchInstances) Apply(tx *Tx) (any, error) {
+	if err := tx.fence("group", c.Group, c.Term); err != nil {
+		return nil, err
+	}
+	g, err := tx.Groups.Lookup(c.Group)
+	if err != nil {
+		return nil, err
+	}
+	active := 0
+	for _, i := range tx.InstancesOf(c.Group) {
+		if i.State.Active() {
+			active++
+		}
+	}
+	if n := active + len(c.Launches); n > g.MaxSize && n > g.MaxSize+c.surge(tx.State, g) {
+		return nil, Errorf(Conflict, "group", c.Group, "would have %d instances, above maxSize %d", n, g.MaxSize)
+	}
+	if c.Release, err = c.release(tx.State, g); err != nil {
+		return nil, err
+	}
+	placed := make([]*Instance, 0, len(c.Launches))
+	for _, l := range c.Launches {
+		i, err := tx.launch(g, l, c)
+		if err != nil {
+			return nil, err
+		}
+		placed = append(placed, i)
+	}
+	typ := ActivityLaunched
+	if c.Replaces {
+		typ = ActivityReplaced
+	}
+	tx.record(g.Name, Activity{Type: typ, Count: len(placed), Instances: idsOf(placed), Cause: c.Cause})
+	return placed, nil
+}
+
+// surge is how far the launches may take a group above its maximum.
+func (c LaunchInstances) surge(s *State, g *Group) int {
+	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) {
+		return 0
+	}
+	return g.Update.Surge(g.MaxSize)
+}
+
+// release returns what is launched, and refuses what the group has given up since the plan was made.
+func (c LaunchInstances) release(s *State, g *Group) (Release, error) {
+	switch r := s.ActiveRollout(g.Name); {
+	case c.Version != 0:
+		_, err := s.TemplateAt(c.Template, c.Version)
+		return Release{Template: c.Template, Version: c.Version, SecretsAt: g.SecretsAt}, err
+	case c.Release.IsZero(), c.Release == g.Release():
+		return g.Release(), nil
+	case r != nil && c.Release == r.From:
+		return r.From, nil
+	}
+	return Release{}, Errorf(Conflict, "group", g.Name, "no longer wants instances of %s", c.Release)
+}
+
+func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
+	n, ok := tx.Nodes.Get(l.Node)
+	if !ok || n.State != NodeStateReady {
+		return nil, Errorf(Conflict, "node", l.Node, "is not ready to take instance %s", l.ID)
+	}
+	if _, taken := tx.Instances.Get(l.ID); taken || l.ID == "" {
+		return nil, Errorf(Conflict, "instance", l.ID, "exists already")
+	}
+	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
+	return put(tx, &tx.State.Instances, &Instance{
+		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
+		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves,
+		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown,
+		Trial: c.Trial, Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
+	}), nil
+}
+
+func idsOf(list []*Instance) []string {
+	ids := make([]string, len(list))
+	for k, i := range list {
+		ids[k] = i.ID
+	}
+	return ids
+}

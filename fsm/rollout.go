@@ -1,0 +1,340 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Release is what an instance is launched from: a template version, and the rollout
+// that brought it. A restart makes a new release of the same version.
+type Release struct {
+	Template string `json:"template"`
+	Version  int    `json:"version"`
+	// Rollout is the id of the rollout that brought the release; 0 for one from before
+	// there were rollouts.
+	Rollout int `json:"rollout,omitempty"`
+	// SecretsAt tells apart releases from before there were rollouts.
+	SecretsAt uint64 `json:"secretsAt,omitempty"`
+}
+
+// IsZero reports whether there is no release.
+func (r Release) IsZero() bool { return r == Release{} }
+
+// SameVersion reports whether two releases are of one template version.
+func (r Release) SameVersion(o Release) bool {
+	return r.Template == o.Template && r.Version == o.Version
+}
+
+// String names the version, as in "web v7".
+func (r Release) String() string { return fmt.Sprintf("%s v%d", r.Template, r.Version) }
+
+// RolloutState is a step of a rollout's life.
+//
+//	running ⇄ stalled ──► succeeded
+//	   ⇅         │
+//	paused, failed ◄┘      all four ──► rolling_back ──► rolled_back
+//
+//	all that have not ended ──a newer rollout──► superseded
+type RolloutState string
+
+// The states of a rollout.
+const (
+	// RolloutRunning replaces instances.
+	RolloutRunning RolloutState = "running"
+	// RolloutStalled makes no progress, and keeps trying.
+	RolloutStalled RolloutState = "stalled"
+	// RolloutPaused stays at its step until it is resumed.
+	RolloutPaused RolloutState = "paused"
+	// RolloutFailed has a bad version, and may not or cannot go back by itself.
+	RolloutFailed RolloutState = "failed"
+	// RolloutRollingBack replaces the instances that it has launched.
+	RolloutRollingBack RolloutState = "rolling_back"
+	// RolloutSucceeded has replaced all instances.
+	RolloutSucceeded RolloutState = "succeeded"
+	// RolloutRolledBack has left no instance behind.
+	RolloutRolledBack RolloutState = "rolled_back"
+	// RolloutSuperseded was ended by a newer rollout.
+	RolloutSuperseded RolloutState = "superseded"
+)
+
+// rolloutSteps is the transition table: what may follow each state that is not an end. A
+// paused or failed rollout succeeds if the instances that it has turn out to be enough.
+var rolloutSteps = map[RolloutState][]RolloutState{
+	RolloutRunning:     {RolloutStalled, RolloutPaused, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
+	RolloutStalled:     {RolloutRunning, RolloutPaused, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
+	RolloutPaused:      {RolloutRunning, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
+	RolloutFailed:      {RolloutRunning, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
+	RolloutRollingBack: {RolloutRolledBack, RolloutSuperseded},
+}
+
+// Terminal reports whether the state is an end.
+func (s RolloutState) Terminal() bool { return len(rolloutSteps[s]) == 0 }
+
+// Rollout is the move of a group from one release to another. Only the newest
+// rollout of a group can be under way.
+type Rollout struct {
+	// ID numbers the rollouts of a group.
+	ID    int    `json:"id"`
+	Group string `json:"group"`
+	// Actor is who began it.
+	Actor string `json:"actor,omitempty"`
+	// Reason says why it was begun.
+	Reason string `json:"reason"`
+	// Changes are the fields that differ between the two versions, at most 16.
+	Changes []string `json:"changes,omitempty"`
+	// From is the release to go back to; absent if none has worked yet.
+	From Release `json:"from,omitzero"`
+	// To is the release that is rolled out.
+	To Release `json:"to"`
+	// Previous is where a rollback leads once this rollout has succeeded: the last good
+	// release of another version.
+	Previous Release `json:"previous,omitzero"`
+	// Rollback says that a user goes back to an earlier release. Its instances do not
+	// bake, and it is never given up.
+	Rollback bool `json:"rollback,omitempty"`
+	// Supersedes is the id of the rollout that this one has ended.
+	Supersedes int `json:"supersedes,omitempty"`
+	RolloutProgress
+	// StartedAt is when it began.
+	StartedAt time.Time `json:"startedAt"`
+	// ProgressAt is when it began, was resumed, or last replaced an instance.
+	ProgressAt time.Time `json:"progressAt"`
+	// JudgedFrom is the time from which launches count for or against the version.
+	JudgedFrom time.Time `json:"judgedFrom"`
+	// EndedAt is when it ended.
+	EndedAt  time.Time `json:"endedAt,omitzero"`
+	Revision uint64    `json:"revision"`
+}
+
+// RolloutProgress is how far a rollout has come.
+type RolloutProgress struct {
+	// State is running, stalled, paused, failed, rolling_back, succeeded, rolled_back or superseded.
+	State RolloutState `json:"state"`
+	// Step is how many instances of the new release are wanted now.
+	Step int `json:"step"`
+	// Replaced is the greatest number of new instances that have been healthy for bake.
+	Replaced int `json:"replaced"`
+	// Outcome says why the rollout is in its state.
+	Outcome string `json:"outcome,omitempty"`
+}
+
+const (
+	// keptRollouts is how many rollouts a group keeps, and beyond them how many versions
+	// that were rolled out well.
+	keptRollouts = 10
+	maxChanges   = 16
+)
+
+var rolloutTable = tableSpec[Rollout]{
+	name: TableRollouts, noun: "rollout",
+	key: func(r *Rollout) string { return RolloutKey(r.Group, r.ID) },
+}
+
+func (r *Rollout) revision() *uint64 { return &r.Revision }
+
+// RolloutKey is the key of a rollout in [State.Rollouts].
+func RolloutKey(group string, id int) string { return seqKey(group, uint64(id)) }
+
+// IsFirst reports whether the rollout is the creation of its group.
+func (r *Rollout) IsFirst() bool { return r.ID == 1 && r.From.IsZero() }
+
+// Title says what the rollout does, as in "web v7 → v8".
+func (r *Rollout) Title() string {
+	switch {
+	case r.From.IsZero(), r.From.SameVersion(r.To):
+		return r.To.String()
+	case r.From.Template == r.To.Template:
+		return fmt.Sprintf("%s → v%d", r.From, r.To.Version)
+	}
+	return fmt.Sprintf("%s → %s", r.From, r.To)
+}
+
+// ways lists the releases that a group can go back to because of this rollout.
+func (r *Rollout) ways() []Release {
+	switch {
+	case r.State == RolloutSucceeded:
+		return []Release{r.To, r.Previous}
+	case !r.State.Terminal():
+		return []Release{r.From}
+	}
+	return nil
+}
+
+// LastRollout returns the newest rollout of a group, or nil.
+func (s *State) LastRollout(group string) *Rollout {
+	for _, r := range s.Rollouts.Backward(group + "/") {
+		return r
+	}
+	return nil
+}
+
+// ActiveRollout returns the rollout of a group that has not ended, or nil.
+func (s *State) ActiveRollout(group string) *Rollout {
+	if r := s.LastRollout(group); r != nil && !r.State.Terminal() {
+		return r
+	}
+	return nil
+}
+
+// lastGood returns the release that a new rollout of a group would go back to; zero for none.
+func (s *State) lastGood(g *Group) Release {
+	r := s.ActiveRollout(g.Name)
+	switch {
+	case r == nil, r.Rollback:
+		return g.Release()
+	case !r.From.IsZero():
+		return r.From
+	}
+	for _, i := range s.InstancesOf(g.Name) { // a version that serves is better than none
+		if i.Release() == r.To && i.Serves() && r.State != RolloutFailed {
+			return r.To
+		}
+	}
+	return Release{}
+}
+
+// beginRollout stores a rollout of a group, in the place of one that is under way. The caller
+// gives the group the release r.To.
+func (tx *Tx) beginRollout(r Rollout) *Rollout {
+	r.ID, r.Actor, r.State = 1, tx.Meta.Actor, cmp.Or(r.State, RolloutRunning)
+	r.StartedAt, r.ProgressAt, r.JudgedFrom = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time
+	if last := tx.LastRollout(r.Group); last != nil {
+		r.ID = last.ID + 1
+		if !last.State.Terminal() {
+			r.Supersedes = last.ID
+			tx.moveRollout(last, RolloutSuperseded, fmt.Sprintf("rollout %d to %s took its place", r.ID, r.To))
+		}
+	}
+	if !r.Rollback {
+		r.To.Rollout, r.Previous = r.ID, r.From
+		if r.From.SameVersion(r.To) {
+			r.Previous = tx.previous(r.Group, r.From)
+		}
+	}
+	r.Changes = tx.changesBetween(r.From, r.To)
+	row := put(tx, &tx.State.Rollouts, &r)
+	tx.dropOldRollouts(row)
+	return row
+}
+
+// previous returns the good release of another version that came before one; zero for none.
+func (s *State) previous(group string, of Release) Release {
+	if r, ok := s.Rollouts.Get(RolloutKey(group, of.Rollout)); ok {
+		return r.Previous
+	}
+	return Release{}
+}
+
+func (s *State) changesBetween(from, to Release) (changes []string) {
+	a, errFrom := s.TemplateAt(from.Template, from.Version)
+	b, errTo := s.TemplateAt(to.Template, to.Version)
+	if errFrom != nil || errTo != nil {
+		return nil
+	}
+	list := CompareTemplates(a, b)
+	for _, d := range list[:min(len(list), maxChanges)] {
+		changes = append(changes, fmt.Sprintf("%.*s", maxReason, d))
+	}
+	return changes
+}
+
+// dropOldRollouts keeps a group's newest rollouts, and those of its last good versions.
+func (tx *Tx) dropOldRollouts(newest *Rollout) {
+	var good []Release
+	var old []string
+	for key, r := range tx.Rollouts.Backward(newest.Group + "/") {
+		switch {
+		case r.State == RolloutSucceeded && !r.Rollback && len(good) < keptRollouts && !slices.ContainsFunc(good, r.To.SameVersion):
+			good = append(good, r.To)
+		case r.ID <= newest.ID-keptRollouts && r.ID != newest.From.Rollout && r.ID != newest.To.Rollout:
+			old = append(old, key)
+		}
+	}
+	for _, key := range old {
+		del(tx, &tx.State.Rollouts, key)
+	}
+}
+
+// checkStep refuses a state that may not follow the rollout's present one.
+func (r *Rollout) checkStep(to RolloutState) error {
+	switch {
+	case r.State.Terminal(), to != r.State && !slices.Contains(rolloutSteps[r.State], to):
+		return Errorf(Conflict, "group", r.Group, "has rollout %d, which is %s and cannot become %s", r.ID, r.State, to)
+	case to == RolloutRollingBack && r.From.IsZero():
+		return errNoWayBack(r.Group)
+	}
+	return nil
+}
+
+func errNoWayBack(group string) error {
+	return Errorf(Conflict, "group", group, "has no earlier version that has worked").
+		WithHint("deploy one that works; `paceline rollout list %s` shows what was tried", group)
+}
+
+// moveRollout stores a rollout in a state that checkStep allows.
+func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout {
+	if to == RolloutSucceeded {
+		delPrefix(tx, &tx.State.heldSecrets, r.Group+"/")
+	}
+	return edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
+		r.State, r.Outcome = to, outcome
+		if to == RolloutRollingBack {
+			r.Step = 0
+		}
+		if to.Terminal() {
+			r.EndedAt = tx.Meta.Time
+		}
+	})
+}
+
+// rollOutChange begins the rollout that a group's new description calls for, and gives g
+// the release that it leads to. old is nil for a new group.
+func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
+	if old == nil {
+		r := tx.beginRollout(Rollout{Group: g.Name, To: g.Release(), Reason: cmp.Or(reason, "the group was created")})
+		if g.setRelease(r.To); g.Desired == 0 {
+			tx.moveRollout(r, RolloutSucceeded, NotTried)
+		}
+		return nil
+	}
+	if r := tx.ActiveRollout(g.Name); r != nil && r.From.SameVersion(g.Release()) {
+		g.setRelease(tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", reason)).From)
+		return nil
+	}
+	if err := tx.checkLaunchable(g.Release()); err != nil {
+		return err
+	}
+	g.setRelease(tx.beginRollout(Rollout{Group: g.Name, From: tx.lastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
+	return nil
+}
+
+// NotTried is the outcome of a rollout that has succeeded without an instance.
+const NotTried = "no instance has tried it, because the group has size 0"
+
+// checkLaunchable refuses a release whose version or secrets are gone.
+func (s *State) checkLaunchable(r Release) error {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	if err != nil {
+		return errVersionGone(r)
+	}
+	for _, as := range sortedKeys(t.Secrets) {
+		if name := t.Secrets[as].Secret; !s.Secrets.Has(name) {
+			return errNoSecret(name, t)
+		}
+	}
+	return nil
+}
+
+func errVersionGone(r Release) error {
+	return Errorf(NotFound, "template", r.Template, "no longer has version %d", r.Version).WithHint("deploy its program again")
+}
+
+// byActor says who has done something, and why if a reason was given.
+func (tx *Tx) byActor(done, reason string) string {
+	if done += " by " + cmp.Or(tx.Meta.Actor, "hand"); reason != "" {
+		done += ": " + reason
+	}
+	return done
+}

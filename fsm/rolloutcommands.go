@@ -1,0 +1,216 @@
+package fsm
+
+import "cmp"
+
+// AdvanceRollout records what the reconciler has found out about a rollout. It is refused
+// if the rollout has changed since, as by a pause or a newer one.
+type AdvanceRollout struct {
+	Group    string `json:"group"`
+	Revision uint64 `json:"revision"`
+	Term     uint64 `json:"term"`
+	RolloutProgress
+	// Excuse says that the launches so far do not count against the version.
+	Excuse bool `json:"excuse,omitempty"`
+}
+
+// Name implements [Command].
+func (AdvanceRollout) Name() string { return "AdvanceRollout" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
+	if err := tx.fence("group", c.Group, c.Term); err != nil {
+		return nil, err
+	}
+	g, r, err := tx.groupInRollout(c.Group)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(CheckRevision("rollout", c.Group, &c.Revision, r.Revision), r.checkStep(c.State)); err != nil {
+		return nil, err
+	}
+	if c.State.Terminal() && tx.runsOtherRelease(g) {
+		return nil, Errorf(Conflict, "group", g.Name, "still has instances of another release")
+	}
+	next := *r
+	if next.Step = c.Step; c.Replaced > r.Replaced {
+		next.Replaced, next.ProgressAt = c.Replaced, tx.Meta.Time
+	}
+	if c.Excuse {
+		next.JudgedFrom = tx.Meta.Time
+	}
+	if c.State == RolloutRollingBack {
+		tx.giveRelease(g, r.From)
+	}
+	return tx.moveRollout(&next, c.State, c.Outcome), nil
+}
+
+// RollBackGroup takes back the rollout that is under way, or else begins one to the
+// good version before the present one. Repeated while it is under way, it changes nothing.
+type RollBackGroup struct {
+	Group string `json:"group"`
+	// Version chooses an earlier good version of the group's template; 0 for the last one.
+	Version int    `json:"version,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+}
+
+// Name implements [Command].
+func (RollBackGroup) Name() string { return "RollBackGroup" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c RollBackGroup) Apply(tx *Tx) (any, error) {
+	g, err := tx.livingGroup(c.Group)
+	if err := cmp.Or(err, checkReason(c.Group, c.Reason)); err != nil {
+		return nil, err
+	}
+	asked := func(r Release) bool { return c.Version == 0 || r.Template == g.Template && r.Version == c.Version }
+	switch r := tx.ActiveRollout(g.Name); {
+	case r == nil && c.Version == g.Version:
+		return nil, Errorf(Conflict, "group", g.Name, "runs version %d already", g.Version)
+	case r == nil:
+	case (r.Rollback || r.State == RolloutRollingBack) && asked(g.Release()):
+		return r, nil
+	case asked(r.From):
+		if err := r.checkStep(RolloutRollingBack); err != nil {
+			return nil, err
+		}
+		tx.giveRelease(g, r.From)
+		return tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", c.Reason)), nil
+	}
+	to, err := tx.earlierRelease(g, c.Version)
+	if err != nil {
+		return nil, err
+	}
+	r := tx.beginRollout(Rollout{Group: g.Name, From: tx.lastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
+	tx.giveRelease(g, to)
+	return r, nil
+}
+
+// earlierRelease finds the newest good release of a version; for 0, of the version before the group's.
+func (s *State) earlierRelease(g *Group, version int) (Release, error) {
+	want := Release{Template: g.Template, Version: version}
+	if version == 0 {
+		if want = s.previous(g.Name, g.Release()); want.IsZero() {
+			return Release{}, errNoWayBack(g.Name)
+		}
+	}
+	for _, r := range s.Rollouts.Backward(g.Name + "/") {
+		for _, to := range r.ways() {
+			if !to.SameVersion(want) || version == 0 && to != want {
+				continue
+			}
+			if t, err := s.TemplateAt(to.Template, to.Version); err == nil && t.CreatedAt.After(r.StartedAt) {
+				return Release{}, errVersionGone(to) // the template was deleted, and another one has its name
+			}
+			return to, s.checkLaunchable(to)
+		}
+	}
+	return Release{}, Errorf(NotFound, "group", g.Name, "has no version %d among the last %d that have worked", want.Version, keptRollouts).
+		WithHint("see: paceline rollout list %s", g.Name)
+}
+
+// RestartGroup begins a rollout to the version that the group has.
+type RestartGroup struct {
+	Group  string `json:"group"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// Name implements [Command].
+func (RestartGroup) Name() string { return "RestartGroup" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c RestartGroup) Apply(tx *Tx) (any, error) {
+	g, err := tx.livingGroup(c.Group)
+	if err := cmp.Or(err, checkReason(c.Group, c.Reason)); err != nil {
+		return nil, err
+	}
+	return tx.restart(g, cmp.Or(c.Reason, "a restart")), nil
+}
+
+// restart begins a rollout to the group's version. It inherits a pause, or it would
+// spread a version that somebody holds back.
+func (tx *Tx) restart(g *Group, reason string) *Rollout {
+	r := Rollout{Group: g.Name, From: tx.lastGood(g), To: g.Release(), Reason: reason}
+	if last := tx.ActiveRollout(g.Name); last != nil && last.State == RolloutPaused {
+		r.RolloutProgress = RolloutProgress{State: RolloutPaused, Step: last.Step, Outcome: last.Outcome}
+	}
+	row := tx.beginRollout(r)
+	tx.giveRelease(g, row.To)
+	return row
+}
+
+// PauseRollout holds a group's rollout at its step.
+type PauseRollout struct {
+	Group string `json:"group"`
+}
+
+// Name implements [Command].
+func (PauseRollout) Name() string { return "PauseRollout" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c PauseRollout) Apply(tx *Tx) (any, error) {
+	_, r, err := tx.groupInRollout(c.Group)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkStep(RolloutPaused); err != nil {
+		return nil, err
+	}
+	return tx.moveRollout(r, RolloutPaused, tx.byActor("paused", "")), nil
+}
+
+// ResumeRollout lets a paused, stalled or failed rollout go on. Earlier failures no
+// longer count.
+type ResumeRollout struct {
+	Group string `json:"group"`
+}
+
+// Name implements [Command].
+func (ResumeRollout) Name() string { return "ResumeRollout" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c ResumeRollout) Apply(tx *Tx) (any, error) {
+	g, r, err := tx.groupInRollout(c.Group)
+	if err != nil {
+		return nil, err
+	}
+	if r.State == RolloutRunning {
+		return r, nil
+	}
+	if err := r.checkStep(RolloutRunning); err != nil {
+		return nil, err
+	}
+	edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time })
+	next := *r
+	next.ProgressAt, next.JudgedFrom = tx.Meta.Time, tx.Meta.Time
+	return tx.moveRollout(&next, RolloutRunning, ""), nil
+}
+
+// groupInRollout returns a group with its rollout, and refuses if none is under way.
+func (s *State) groupInRollout(name string) (*Group, *Rollout, error) {
+	g, err := s.livingGroup(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	r := s.ActiveRollout(name)
+	if r == nil {
+		return nil, nil, Errorf(Conflict, "group", name, "has no rollout under way").WithHint("see: paceline rollout list %s", name)
+	}
+	return g, r, nil
+}
+
+// giveRelease stores a group with another release.
+func (tx *Tx) giveRelease(g *Group, r Release) {
+	if g.Release() != r {
+		edit(tx, &tx.State.Groups, g, func(g *Group) { g.setRelease(r); g.UpdatedAt = tx.Meta.Time })
+	}
+}
+
+// runsOtherRelease reports whether a living instance of a group is not of the group's release.
+func (s *State) runsOtherRelease(g *Group) bool {
+	for _, i := range s.InstancesOf(g.Name) {
+		if !i.State.Terminal() && i.Release() != g.Release() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,124 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func rolloutRoutes() []*route {
+	const tag, group = "rollouts", "/v1/groups/{group}"
+	act := func(verb, summary string, command func(c *call, group string) fsm.Command, query ...param) *route {
+		return &route{id: verb + "-group", method: http.MethodPost, path: group + "/" + verb, tag: tag, summary: summary, query: query,
+			access: Operator, write: true, level: fsm.LevelDeployments, answer: fsm.Rollout{},
+			handle: func(c *call) error { return steerRollout(c, command(c, c.param("group"))) }}
+	}
+	return []*route{
+		{id: "list-all-rollouts", method: http.MethodGet, path: "/v1/rollouts", tag: tag, summary: "List the newest rollout of each group",
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Rollout]{}, handle: listAllRollouts},
+		{id: "list-rollouts", method: http.MethodGet, path: group + "/rollouts", tag: tag, summary: "List a group's rollouts, newest first",
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Rollout]{}, handle: listRollouts},
+		{id: "get-rollout", method: http.MethodGet, path: group + "/rollouts/{rollout}", tag: tag, summary: "Read a rollout",
+			access: Viewer, read: true, answer: fsm.Rollout{}, handle: getRollout},
+		act("rollback", "Take back the rollout that is under way, or go back to the good version before the present one",
+			func(c *call, g string) fsm.Command {
+				return fsm.RollBackGroup{Group: g, Version: c.number("version", 0), Reason: c.query.Get("reason")}
+			}, rolloutReason, param{name: "version", kind: "integer", doc: "An earlier version that has worked in this group."}),
+		act("restart", "Replace all instances by a rollout to the same version",
+			func(c *call, g string) fsm.Command { return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")} }, rolloutReason),
+		act("pause", "Hold the rollout at its step", func(_ *call, g string) fsm.Command { return fsm.PauseRollout{Group: g} }),
+		act("resume", "Let a paused, stalled or failed rollout go on", func(_ *call, g string) fsm.Command { return fsm.ResumeRollout{Group: g} }),
+	}
+}
+
+var rolloutReason = param{name: "reason", kind: "string", doc: "Why; it is shown in the rollout."}
+
+func listAllRollouts(c *call) error {
+	p, err := c.page()
+	if err != nil {
+		return err
+	}
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	newest := each(s.Groups.From(p.from()), func(g *fsm.Group) *fsm.Rollout { return s.LastRollout(g.Name) })
+	return list(c, p, newest, nil, func(r *fsm.Rollout) bool { return r != nil })
+}
+
+func listRollouts(c *call) error {
+	p, s, g, err := c.groupPage()
+	if err != nil {
+		return err
+	}
+	return list(c, p, s.Rollouts.Backward(g.Name+"/"), p.beyond(), nil)
+}
+
+func getRollout(c *call) error {
+	id, _ := strconv.Atoi(c.param("rollout")) // no rollout has the id 0
+	return show(c, func(s *fsm.State) (*fsm.Rollout, error) {
+		if r, ok := s.Rollouts.Get(fsm.RolloutKey(c.param("group"), id)); ok {
+			return r, nil
+		}
+		return nil, fsm.Errorf(fsm.NotFound, "group", c.param("group"), "has no rollout %.20q", c.param("rollout"))
+	})
+}
+
+// steerRollout has a command applied and answers with the rollout that it was about. A request
+// that is sent again gets that rollout too, and not one that has begun since.
+func steerRollout(c *call, cmd fsm.Command) error {
+	res, err := c.write(cmd)
+	if err != nil {
+		return err
+	}
+	if r, is := res.Value.(*fsm.Rollout); is {
+		return c.json(http.StatusOK, r)
+	}
+	s := c.s.cfg.Cluster.State()
+	if first, ok := s.Requests.Get(fsm.RequestIDFrom(c.ctx)); ok {
+		for _, r := range s.Rollouts.Backward(c.param("group") + "/") {
+			if !r.StartedAt.After(first.At) {
+				return c.json(http.StatusOK, r)
+			}
+		}
+	}
+	return errOutcomeLost()
+}
+
+// rolloutEvent tells that a rollout has begun or has another state.
+func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
+	e := client.Event{Type: "rollout." + string(r.State), Group: r.Group, Template: r.To.Template, Message: describeRollout(r)}
+	old, _ := c.Old().(*fsm.Rollout)
+	if old == nil {
+		e.Type, e.Actor = "rollout.started", r.Actor
+		e.Message = fmt.Sprintf("rollout %d of group %s (%s) has begun: %s", r.ID, r.Group, r.Title(), r.Reason)
+		return e, !r.IsFirst() // the group's activity tells
+	}
+	return e, old.State != r.State && (!r.IsFirst() || r.Outcome != fsm.NotTried)
+}
+
+func describeRollout(r *fsm.Rollout) string {
+	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(r.Outcome))
+}
+
+// rolloutProblem reports whether a group's rollout needs a person, and tells why. A group
+// whose first version fails is short of instances, which is told as such.
+func (v *overview) rolloutProblem(g *fsm.Group) bool {
+	r, held := v.state.LastRollout(g.Name), v.state.HeldSecrets(g)
+	switch {
+	case r == nil || g.Deleting || r.From.IsZero():
+		return false
+	case r.State == fsm.RolloutStalled || r.State == fsm.RolloutFailed:
+		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, "see: paceline rollout status "+g.Name, "%s", describeRollout(r))
+	case len(held) > 0:
+		v.problem(client.ProblemGroup, g.Name, r.StartedAt, "set a value that works, or try again: paceline group restart "+g.Name,
+			"group %s keeps an earlier value of secret %s, because the rollout of the new one was taken back", g.Name, strings.Join(held, ", "))
+	default:
+		return false
+	}
+	return true
+}

@@ -1,0 +1,193 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func rolloutView(a *app) view[fsm.Rollout] {
+	return view[fsm.Rollout]{
+		name: func(r *fsm.Rollout) string { return r.Group + "/" + strconv.Itoa(r.ID) },
+		columns: []column[fsm.Rollout]{
+			{title: "GROUP", cell: func(r *fsm.Rollout) string { return r.Group }},
+			{title: "ID", cell: func(r *fsm.Rollout) string { return strconv.Itoa(r.ID) }},
+			{title: "VERSION", cell: (*fsm.Rollout).Title},
+			{title: "STATE", cell: func(r *fsm.Rollout) string { return string(r.State) }},
+			{title: "AGE", cell: func(r *fsm.Rollout) string { return a.age(r.StartedAt) }},
+			{title: "BY", cell: func(r *fsm.Rollout) string { return dash(r.Actor) }},
+			{title: "REASON", cell: func(r *fsm.Rollout) string { return r.Reason }},
+			{title: "CHANGES", wide: true, cell: func(r *fsm.Rollout) string { return dash(strings.Join(r.Changes, ", ")) }},
+			{title: "OUTCOME", cell: func(r *fsm.Rollout) string { return dash(r.Outcome) }},
+		},
+	}
+}
+
+func rolloutCommand(a *app) *cobra.Command {
+	return noun("rollout", "The move of a group to another version", rolloutList(a), rolloutStatus(a))
+}
+
+func rolloutList(a *app) *cobra.Command {
+	var p pageFlags
+	var again *bool
+	cmd := a.verb("list [GROUP]", "List a group's rollouts, or the newest of each group", "paceline rollout list\npaceline rollout list web -o wide",
+		checked(cobra.MaximumNArgs(1)), func(ctx context.Context, c *client.Client, args []string) error {
+			return listing(ctx, a, *again, rolloutView(a), pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Rollout], error) {
+				if len(args) == 0 {
+					return c.AllRollouts(ctx, opts...)
+				}
+				return c.Rollouts(ctx, args[0], opts...)
+			}))
+		})
+	p.add(cmd)
+	again = watchFlag(cmd)
+	return a.live(cmd, groupNames)
+}
+
+func rolloutStatus(a *app) *cobra.Command {
+	var follow bool
+	cmd := a.verb("status GROUP", "Show how far a group's newest rollout has come", "paceline rollout status web\npaceline rollout status web --watch", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			var meta client.Meta
+			opts := []client.Option{client.Capture(&meta)}
+			if follow { // a node that is behind would report the success of the rollout before
+				opts = append(opts, client.WithConsistency(client.Strong))
+			}
+			st, err := c.GroupStatus(ctx, args[0], opts...)
+			switch {
+			case err != nil:
+				return err
+			case st.Rollout == nil:
+				return fsm.Errorf(fsm.NotFound, "group", args[0], "has had no rollout yet")
+			case follow:
+				return a.followRollout(ctx, c, st.Rollout, meta.Index, fsm.RolloutSucceeded)
+			case !a.human():
+				return showOne(a, a.Out, rolloutView(a), st.Rollout)
+			}
+			return a.showRollout(st)
+		})
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "follow it to its end; exit code 1 if it fails, 3 if it stalls")
+	return a.live(cmd, groupNames)
+}
+
+func (a *app) showRollout(st *client.GroupStatus) error {
+	r := st.Rollout
+	var b strings.Builder
+	line := func(title, text string) {
+		if text != "" {
+			fmt.Fprintf(&b, "%-10s %s\n", title, clean(text))
+		}
+	}
+	line("rollout", fmt.Sprintf("%d of group %s: %s", r.ID, r.Group, r.Title()))
+	line("begun", fmt.Sprintf("%s ago by %s: %s", a.age(r.StartedAt), dash(r.Actor), r.Reason))
+	for _, change := range r.Changes {
+		line("changes", change)
+	}
+	line("state", string(r.State))
+	line("why", r.Outcome)
+	if !r.State.Terminal() {
+		line("replaced", fmt.Sprintf("%d of %d", min(r.Replaced, st.Desired), st.Desired))
+		line("now", st.Explanation)
+	}
+	line("next", wayOn(r))
+	_, err := fmt.Fprint(a.Out, b.String())
+	return err
+}
+
+// wayOn names the commands for a rollout that waits for a person.
+func wayOn(r *fsm.Rollout) string {
+	back := ""
+	if !r.From.IsZero() && !r.Rollback {
+		back = "; to go back: paceline group rollback " + r.Group
+	}
+	switch r.State {
+	case fsm.RolloutPaused:
+		return "to go on: paceline group resume " + r.Group + back
+	case fsm.RolloutFailed:
+		return "deploy a version that works, or try again: paceline group resume " + r.Group + back
+	case fsm.RolloutStalled:
+		return "it goes on by itself once it can; to watch it: paceline rollout status " + r.Group + " --watch" + back
+	}
+	return ""
+}
+
+// steering is a call that begins or changes a group's rollout.
+type steering func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error)
+
+// rolloutVerb makes a verb of group that begins or changes a rollout, and follows it.
+func (a *app) rolloutVerb(verb, short, example string, steer steering) *cobra.Command {
+	var detach *bool
+	var cmd *cobra.Command
+	cmd = a.verb(verb+" NAME", short, example, exactly(1), func(ctx context.Context, c *client.Client, args []string) error {
+		var meta client.Meta
+		reason, _ := cmd.Flags().GetString("reason") // not every verb has one
+		r, err := steer(c, ctx, args[0], client.WithReason(reason), client.Capture(&meta))
+		switch {
+		case err != nil:
+			return err
+		case *detach:
+			return showOne(a, a.Out, rolloutView(a), r)
+		case verb == "rollback" && !r.Rollback:
+			return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutRolledBack)
+		}
+		return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutSucceeded)
+	})
+	detach = detachFlag(cmd)
+	return a.live(cmd, groupNames)
+}
+
+func detachFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().BoolP("detach", "d", false, "return at once instead of following the rollout")
+}
+
+func reasonFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("reason", "", "why; shown in the list of rollouts")
+}
+
+func groupRollback(a *app) *cobra.Command {
+	var version int
+	cmd := a.rolloutVerb("rollback", "Go back to the last version that has worked", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
+		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
+			return c.RollBackGroup(ctx, group, version, opts...)
+		})
+	cmd.Flags().IntVar(&version, "to", 0, "an earlier `version` that has worked in this group")
+	reasonFlag(cmd)
+	return cmd
+}
+
+func groupRestart(a *app) *cobra.Command {
+	cmd := a.rolloutVerb("restart", "Replace all instances by new ones of the same version", "paceline group restart web", (*client.Client).RestartGroup)
+	reasonFlag(cmd)
+	return cmd
+}
+
+func groupResume(a *app) *cobra.Command {
+	return a.rolloutVerb("resume", "Let a paused, stalled or failed rollout go on", "paceline group resume web", (*client.Client).ResumeRollout)
+}
+
+func groupPause(a *app) *cobra.Command {
+	cmd := a.verb("pause NAME", "Hold a rollout at its step; scaling and repairs go on", "paceline group pause web", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			r, err := c.PauseRollout(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.said("%s is paused; %s", r.Title(), wayOn(r))
+		})
+	return a.live(cmd, groupNames)
+}
+
+// updateFields are the flags that say how a group's rollouts go.
+func updateFields(cmd *cobra.Command, f *fields) {
+	f.integer(cmd, "max-surge", "update.maxSurge", "instances that a rollout may add; by default a quarter of the size, at least 1")
+	f.integer(cmd, "max-unavailable", "update.maxUnavailable", "old instances that may stop before their replacements serve; 0 by default")
+	f.span(cmd, "bake", "update.bake", "time that a new instance must be healthy before an old one stops; 10s by default")
+	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout has stalled; 10m by default")
+	f.boolean(cmd, "auto-rollback", "update.autoRollback", "take a failed version back; on unless --auto-rollback=false is given")
+}

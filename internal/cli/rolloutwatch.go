@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// followRollout tells how a rollout goes until it has ended or needs a person. It fails
+// unless the rollout reaches the wanted state. index is that of a state which has the rollout.
+func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
+	n := &narrator{out: a.Out, told: map[string]bool{}, served: !r.State.Terminal()}
+	if !a.human() {
+		n.out = io.Discard
+	}
+	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
+		st, err := c.GroupStatus(ctx, r.Group, opts...)
+		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
+			st.Rollout, err = c.GetRollout(ctx, r.Group, r.ID, client.WithConsistency(client.Strong))
+		}
+		return st, err
+	}
+	_, err := client.WaitFor(ctx, index, read, func(st *client.GroupStatus) bool {
+		if st.Rollout == nil || st.Rollout.ID != r.ID || st.Rollout.Revision < r.Revision { // this node is behind
+			return false
+		}
+		r = st.Rollout
+		n.tell(st)
+		return r.State.Terminal() || r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled
+	})
+	switch again := "the rollout goes on; to watch it: paceline rollout status " + r.Group + " --watch"; {
+	case ctx.Err() != nil:
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: again}
+	case err != nil:
+		p := problemOf(err)
+		if p.Code != fsm.NotFound {
+			p.Hint = again
+		}
+		return &p
+	case !a.human():
+		if err := showOne(a, a.Out, rolloutView(a), r); err != nil {
+			return err
+		}
+	}
+	if r.State == want {
+		return nil
+	}
+	return errRollout(r)
+}
+
+// errRollout is the error for a rollout that has not led where it should.
+func errRollout(r *fsm.Rollout) error {
+	p := &client.Problem{Title: "Rollout", Code: "rollout_failed", Hint: wayOn(r)}
+	switch r.State {
+	case fsm.RolloutStalled:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
+	case fsm.RolloutSuperseded:
+		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
+	case fsm.RolloutFailed:
+		p.Detail = fmt.Sprintf("the rollout of %s has failed", r.To)
+	default:
+		p.Detail = fmt.Sprintf("the rollout of %s was taken back", r.To)
+		p.Hint = "see what its instances have printed: paceline logs " + r.Group
+	}
+	p.Detail = clean(p.Detail)
+	return p
+}
+
+// narrator tells the story of a rollout, each line once.
+type narrator struct {
+	out  io.Writer
+	told map[string]bool
+	// served stays set while the release to go back to has had all its instances healthy.
+	served bool
+}
+
+func (n *narrator) say(format string, args ...any) {
+	if line := clean(fmt.Sprintf(format, args...)); !n.told[line] {
+		n.told[line] = true
+		_, _ = fmt.Fprintln(n.out, line)
+	}
+}
+
+// tell says what is new in a group's status.
+func (n *narrator) tell(st *client.GroupStatus) {
+	r := st.Rollout
+	if len(n.told) == 0 {
+		n.say("%s   %s", r.Title(), pace(st))
+		if r.Supersedes > 0 {
+			n.say("   takes the place of rollout %d, which had not ended", r.Supersedes)
+		}
+	}
+	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
+	switch r.State {
+	case fsm.RolloutRunning:
+		n.tellProgress(st)
+	case fsm.RolloutPaused:
+		n.say("   %s; %s", r.Outcome, wayOn(r))
+	case fsm.RolloutSucceeded:
+		n.tellSuccess(r)
+	case fsm.RolloutFailed, fsm.RolloutRollingBack, fsm.RolloutRolledBack:
+		n.tellFailure(r)
+	}
+}
+
+// pace says how many instances are replaced, and how many at a time.
+func pace(st *client.GroupStatus) string {
+	text, surge := fmt.Sprintf("%d instances", st.Desired), st.Update.Surge(st.Desired)
+	if st.Desired == 1 {
+		text = "1 instance"
+	}
+	switch {
+	case st.Desired == 0 && st.MaxSize > 0 && !st.Rollout.IsFirst() && !st.Rollout.Rollback:
+		return "the group has size 0, so one instance tries it"
+	case st.Desired == 0 || st.Rollout.From.IsZero():
+		return text
+	case st.Update.MaxUnavailable > 0:
+		return fmt.Sprintf("%s, up to %d more and %d fewer at a time", text, surge, st.Update.MaxUnavailable)
+	case surge == 1:
+		return text + ", one more at a time"
+	}
+	return fmt.Sprintf("%s, %d more at a time", text, surge)
+}
+
+func (n *narrator) tellProgress(st *client.GroupStatus) {
+	r := st.Rollout
+	for _, i := range st.Instances {
+		if i.Release() == r.To && i.State == fsm.Failed && !i.LaunchedAt.Before(r.StartedAt) {
+			why, _, _ := strings.Cut(i.Reason, lastOutput)
+			n.say("   a launch on %s failed: %s", i.Node, why)
+		}
+	}
+	switch {
+	case r.Replaced == 0 || r.Replaced >= st.Desired || r.From.IsZero():
+	case r.Rollback:
+		n.say("   %d healthy, going on", r.Replaced)
+	default:
+		n.say("   %d healthy for %s, going on", r.Replaced, st.Update.BakeOrDefault())
+	}
+}
+
+func (n *narrator) tellSuccess(r *fsm.Rollout) {
+	switch {
+	case r.Outcome != "":
+		n.say("   done; %s", r.Outcome)
+	case r.From.IsZero():
+		n.say("   %d of %[1]d healthy", r.Step)
+	case r.Rollback || r.From.SameVersion(r.To):
+		n.say("   %d of %[1]d replaced", r.Step)
+	default:
+		n.say("   %d of %[1]d replaced              back again: paceline group rollback %s", r.Step, r.Group)
+	}
+}
+
+// lastOutput stands before the last line of an instance's output, in the reason for its end.
+const lastOutput = "; last output: "
+
+func (n *narrator) tellFailure(r *fsm.Rollout) {
+	why, output, printed := strings.Cut(r.Outcome, lastOutput)
+	if !strings.HasPrefix(why, "taken back") {
+		why = "stopped after " + why
+	}
+	if n.say("%s   %s", r.Title(), why); printed {
+		n.say("     %s", output)
+	}
+	switch back := strings.TrimPrefix(r.From.String(), r.To.Template+" "); {
+	case r.From.IsZero():
+		n.say("there is no version to go back to, so the group keeps trying this one")
+	case r.State == fsm.RolloutRolledBack && n.served:
+		n.say("rolled back to %s, which served all the time", back)
+	case r.State == fsm.RolloutRolledBack:
+		n.say("rolled back to %s", back)
+	}
+}

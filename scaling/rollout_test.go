@@ -1,0 +1,291 @@
+package scaling_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+)
+
+// In these tests the first version of the group is 2, and the first one deployed is 3.
+
+func TestRolloutKeepsItsBounds(t *testing.T) {
+	for _, k := range []struct {
+		size                  int
+		update                fsm.Update
+		fewest, most, batches int
+	}{
+		{0, fsm.Update{}, 0, 1, 1},
+		{1, fsm.Update{}, 1, 2, 1},
+		{6, fsm.Update{}, 6, 7, 6},
+		{50, fsm.Update{}, 50, 62, 5},
+		{6, fsm.Update{MaxSurge: new(0), MaxUnavailable: 2}, 4, 6, 3},
+		{6, fsm.Update{MaxSurge: new(2), MaxUnavailable: 1}, 5, 8, 2},
+	} {
+		for _, behaviour := range []string{good, exits, neverHealthy, diesLate, fallsIll} {
+			t.Run(fmt.Sprintf("%d to %d, %s", k.fewest, k.most, behaviour), func(t *testing.T) {
+				w := newWorld(t, k.size, k.update)
+				version := 2
+				if w.deploy(behaviour); behaviour == good {
+					version = 3
+					if took, least := w.until(fsm.RolloutSucceeded), time.Duration(k.batches)*12*time.Second; took < least || took > least+2*time.Second {
+						t.Errorf("it took %s of the cluster's time; starting and baking take %s", took, least)
+					}
+				} else {
+					w.until(fsm.RolloutRolledBack)
+					w.says("launches failed")
+				}
+				w.run(4 * time.Second)
+				w.serving(map[int]int{version: k.size})
+				w.want("the group's version", w.group().Version, version)
+				w.want("fewest healthy", w.fewest, k.fewest)
+				w.want("most active", w.most, k.most)
+			})
+		}
+	}
+}
+
+func TestGoodVersionBesideBrokenNode(t *testing.T) {
+	for name, breakNode := range map[string]func(*world){
+		"full disk": func(w *world) { w.fullDisk = "n1" }, "crashes": func(w *world) { w.crashing = "n1" },
+	} {
+		for _, size := range []int{1, 6, 40} {
+			t.Run(fmt.Sprint(name, size), func(t *testing.T) {
+				w := newWorld(t, size, fsm.Update{}, func(w *world) { w.setNode("n1", false) })
+				w.setNode("n1", true)
+				breakNode(w)
+				w.deploy(good)
+				w.until(fsm.RolloutSucceeded)
+				w.want("fewest healthy", w.fewest, size)
+			})
+		}
+	}
+}
+
+func TestRolloutOnOneNode(t *testing.T) {
+	w := newWorld(t, 2, fsm.Update{}, func(w *world) { w.setNode("n1", false); w.setNode("n2", false) })
+	w.deploy(exits)
+	w.until(fsm.RolloutRolledBack)
+	w.says("3 of 3 launches failed: exit status 3")
+	w.fullDisk = "n3"
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says("no node can start it: no space left")
+	w.fullDisk = ""
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestNothingIsJudgedWhileOldInstancesAreIll(t *testing.T) {
+	w := newWorld(t, 4, fsm.Update{Deadline: fsm.Duration(time.Minute)})
+	w.dbDown = true
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says("old instances fail as well")
+	w.run(time.Minute)
+	w.dbDown = false
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestGoodVersionReplacesOneThatIsIll(t *testing.T) {
+	for _, behaviour := range []string{exits, fallsIll} {
+		w := newWorld(t, 4, fsm.Update{})
+		w.behaves[2] = behaviour
+		w.run(20 * time.Second)
+		w.deploy(good)
+		w.until(fsm.RolloutSucceeded)
+	}
+}
+
+func TestRolloutWithFixedPort(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{}, func(w *world) { w.port = 8080 })
+	w.deploy(good)
+	w.want("seconds until it says so", int(w.until(fsm.RolloutStalled).Seconds()), 1)
+	w.says("no node has port 8080 free; to stop an old one first: paceline group update web --max-unavailable 1")
+	w.change(func(g *fsm.Group) { g.Update.MaxUnavailable = 1 })
+	for range 60 {
+		if w.tick(); w.rollout().State == fsm.RolloutStalled {
+			t.Fatalf("it stalls again: %s", w.rollout().Outcome)
+		}
+	}
+	w.serving(map[int]int{3: 3})
+	w.deploy(exits) // only one node has room to try it
+	w.until(fsm.RolloutRolledBack)
+	w.run(5 * time.Second)
+	w.serving(map[int]int{3: 3})
+	w.want("fewest healthy", w.fewest, 2)
+}
+
+func TestPausedRolloutScalesWithTheOldVersion(t *testing.T) {
+	w := newWorld(t, 4, fsm.Update{})
+	w.deploy(good)
+	w.tick()
+	w.must(t, fsm.PauseRollout{Group: "web"})
+	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 8, 8 })
+	w.run(time.Minute)
+	w.serving(map[int]int{2: 7, 3: 1})
+	w.must(t, fsm.SetDesired{Group: "web", To: 2})
+	w.tick()
+	w.serving(map[int]int{2: 1, 3: 1})
+	w.must(t, fsm.ResumeRollout{Group: "web"})
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestFailedRolloutWaitsWithoutAutoRollback(t *testing.T) {
+	w := newWorld(t, 4, fsm.Update{AutoRollback: new(false), MaxUnavailable: 1})
+	w.deploy(exits)
+	w.until(fsm.RolloutFailed)
+	w.run(5 * time.Second)
+	launches := w.proposed("LaunchInstances")
+	w.run(time.Minute)
+	w.want("launches", w.proposed("LaunchInstances"), launches)
+	w.serving(map[int]int{2: 4})
+	w.behaves[3] = good
+	w.must(t, fsm.ResumeRollout{Group: "web"})
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestBackMeansTheLastGoodVersion(t *testing.T) {
+	w := newWorld(t, 6, fsm.Update{})
+	w.deploy(good)
+	w.run(30 * time.Second) // half-way
+	w.deploy(exits)
+	w.until(fsm.RolloutRolledBack)
+	w.serving(map[int]int{2: 6})
+	w.want("fewest healthy", w.fewest, 6)
+	w.want("most active", w.most, 7)
+}
+
+func TestRollbackSkipsBakeAndIsNeverGivenUp(t *testing.T) {
+	w := newWorld(t, 2, fsm.Update{})
+	for range 2 {
+		w.deploy(good)
+		w.until(fsm.RolloutSucceeded)
+	}
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	if took := w.until(fsm.RolloutSucceeded); took >= 10*time.Second {
+		t.Errorf("it took %s of the cluster's time", took)
+	}
+	w.behaves[2] = exits
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	w.until(fsm.RolloutStalled)
+	w.serving(map[int]int{3: 2})
+	w.behaves[2] = good
+	w.until(fsm.RolloutSucceeded)
+	w.serving(map[int]int{2: 2})
+}
+
+func TestTenGoodVersionsAreKept(t *testing.T) {
+	w := newWorld(t, 1, fsm.Update{Bake: new(fsm.Duration(0))})
+	for range 20 {
+		w.deploy(good)
+		w.until(fsm.RolloutSucceeded)
+	}
+	for range 15 {
+		w.deploy(exits)
+		w.until(fsm.RolloutRolledBack)
+		w.must(t, fsm.RestartGroup{Group: "web"})
+		w.until(fsm.RolloutSucceeded)
+	}
+	if _, err := w.Propose(t.Context(), fsm.RollBackGroup{Group: "web", Version: 5}); fsm.KindOf(err) != fsm.NotFound || w.State().Rollouts.Len() > 20 {
+		t.Errorf("%d rollouts are kept, and going far back gives: %v", w.State().Rollouts.Len(), err)
+	}
+	for version := 21; version > 12; version-- {
+		w.must(t, fsm.RollBackGroup{Group: "web"})
+		w.until(fsm.RolloutSucceeded)
+		w.serving(map[int]int{version: 1})
+	}
+}
+
+func TestNewSecretIsTakenBack(t *testing.T) {
+	w := newWorld(t, 2, fsm.Update{})
+	set := func(value string) { w.must(t, fsm.PutSecret{Secret: "db", Key: "k", Sealed: []byte(value)}) }
+	gets := func(want string) {
+		t.Helper()
+		for _, i := range w.in(fsm.Running) {
+			if s, err := w.State().SecretFor(i, "db"); err != nil || string(s.Sealed) != want {
+				t.Errorf("an instance of rollout %d gets %+v, want %q: %v", i.Rollout, s, want, err)
+			}
+		}
+	}
+	w.must(t, fsm.CloseCluster{Key: make([]byte, 32), DataKey: "k"})
+	set("first")
+	for range 2 {
+		next := w.version(good)
+		next.Template.Secrets = map[string]fsm.SecretUse{"DB": {Secret: "db"}}
+		w.must(t, next, group("web", 2, 0, 2))
+		w.until(fsm.RolloutSucceeded)
+	}
+	set("wrong")
+	set("wrong again")
+	w.run(15 * time.Second)
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	w.until(fsm.RolloutRolledBack)
+	gets("first")
+	set("second")
+	w.until(fsm.RolloutSucceeded)
+	gets("second")
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	w.until(fsm.RolloutSucceeded)
+	w.serving(map[int]int{3: 2})
+	gets("second")
+}
+
+func TestInstancesSpreadAgain(t *testing.T) {
+	w := newWorld(t, 6, fsm.Update{})
+	onReturned := func() (n int) {
+		for _, i := range w.in(fsm.Running) {
+			if i.Node == "n1" {
+				n++
+			}
+		}
+		return n
+	}
+	w.setNode("n1", false)
+	w.run(time.Minute)
+	w.setNode("n1", true)
+	w.fewest = 6
+	w.run(10*time.Minute - time.Second)
+	w.want("instances on the node before its time", onReturned(), 0)
+	launches := w.proposed("LaunchInstances")
+	w.run(5 * time.Minute)
+	w.want("instances on the node", onReturned(), 2)
+	w.want("moves", w.proposed("LaunchInstances")-launches, 2)
+	w.want("fewest healthy", w.fewest, 6)
+	w.want("most active", w.most, 7)
+}
+
+// TestUpdateDuringUpgrade: while some nodes know no rollouts, an update stays within maxSize.
+func TestUpdateDuringUpgrade(t *testing.T) {
+	w := &world{scene: &scene{cluster: newClusterAt(fsm.LevelAudit), t: t, id: newIDs()}, behaves: map[int]string{}}
+	w.now, w.Clock = w.State().Time(), func() time.Time { return w.now }
+	w.fleet(t)
+	w.must(t, group("web", 2, 0, 3))
+	w.run(5 * time.Second)
+	w.deploy(good)
+	w.run(time.Minute)
+	w.serving(map[int]int{2: 2})
+	w.change(func(g *fsm.Group) { g.MaxSize = 2 })
+	w.deploy(good)
+	w.run(time.Minute)
+	w.serving(map[int]int{2: 2})
+	w.must(t, fsm.RaiseLevel{To: fsm.LevelDeployments})
+	w.run(time.Minute)
+	w.serving(map[int]int{3: 2})
+	w.deploy(exits)
+	w.until(fsm.RolloutRolledBack)
+	w.serving(map[int]int{3: 2})
+}
+
+func TestRolloutRules(t *testing.T) {
+	fsmtest.CheckRules(t, []fsmtest.Rule{
+		{Name: "bake", File: "rollout.go", With: ".Add(v.bake()))", Without: ")"},
+		{Name: "old ones wait", File: "rollout.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
+		{Name: "the node's fault", File: "rollout.go", With: " && !i.NodeFault", Without: ""},
+		{Name: "old ones are well", File: "rollout.go", With: " || !v.oldIsWell() {", Without: " {"},
+		{Name: "an outage is excused", File: "rollout.go", With: "Excuse: excuse", Without: "Excuse: false"},
+		{Name: "two nodes", File: "rollout.go", With: "if oneNode &&", Without: "if false && oneNode &&"},
+		{Name: "the next launch goes elsewhere", File: "fleet.go", With: "strikes[name] >= enough", Without: `name == ""`},
+	}, "Rollout|Version|Judged")
+}
