@@ -61,7 +61,8 @@ func Compare(before, after map[string]any) []Difference {
 // CompareTemplates lists what differs between two template versions, as [Compare] does.
 func CompareTemplates(before, after *Template) []Difference {
 	describe := func(t *Template) (d map[string]any) {
-		_ = decodeJSON([]byte(templateTable.marshal(t)), &d) // it is an object
+		raw, _ := json.Marshal(t) // a template is an object in JSON
+		_ = decodeJSON(raw, &d)
 		delete(d, "version")
 		delete(d, "allowedEnv")
 		return d

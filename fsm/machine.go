@@ -300,7 +300,7 @@ func (r *digestRing) at(index uint64) (uint64, bool) {
 }
 
 // readRow stores a row of a snapshot.
-func (t *Table[T]) readRow(raw []byte) error {
+func (t *table) readRow(raw []byte) error {
 	key, v, err := t.spec.parse(raw)
 	if err != nil {
 		return err
@@ -311,14 +311,14 @@ func (t *Table[T]) readRow(raw []byte) error {
 
 // stageRow implements [anyTable]. The row keeps its revision only if the live
 // one is the very same, so that no revision ever stands for two contents.
-func (t *Table[T]) stageRow(tx *Tx, live anyTable, generation uint64, raw []byte) error {
+func (t *table) stageRow(tx *Tx, live anyTable, generation uint64, raw []byte) error {
 	key, v, err := t.spec.parse(raw)
 	if err != nil {
 		return err
 	}
 	now := t.spec.encode(key, v)
-	if r, has := any(v).(revisioned); has && !t.spec.archive {
-		have, ok := live.(*Table[T]).rows.Get(key)
+	if r, has := v.(revisioned); has && !t.spec.archive {
+		have, ok := live.(*table).rows.Get(key)
 		if !ok || t.spec.sumOf(key, have) != t.spec.sumOf(key, now) {
 			tx.State.revision++
 			*r.revision() = tx.State.revision
@@ -330,8 +330,8 @@ func (t *Table[T]) stageRow(tx *Tx, live anyTable, generation uint64, raw []byte
 	return nil
 }
 
-func (s *tableSpec[T]) parse(raw []byte) (key string, v *T, err error) {
-	v = new(T)
+func (s *rowSpec) parse(raw []byte) (key string, v any, err error) {
+	v = s.empty()
 	if err := decodeJSON(raw, v); err != nil {
 		return "", nil, fmt.Errorf("row of table %s does not decode", s.name)
 	}

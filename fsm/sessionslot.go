@@ -101,7 +101,7 @@ func takers(living []*Instance) func(*Instance) bool {
 // viewSlots makes the view of a set's slots, with the slots' places as they
 // are now.
 func (s *State) viewSlots(set *sessionSet) *slotView {
-	v := &slotView{instances: s.Instances.digest(), life: make([]slotLife, len(set.slots))}
+	v := &slotView{instances: s.Instances.table.digest(), life: make([]slotLife, len(set.slots))}
 	at := make(map[slotOwner]int, len(set.slots))
 	for k, slot := range set.slots {
 		at[slotOwner{slot.instance, slot.incarnation}] = k
@@ -155,7 +155,7 @@ func (tx *Tx) draftSessions(group string) *sessionDraft {
 		old = newSessionSet(group)
 	}
 	d.set = *old
-	if v := old.view; v != nil && v.instances == tx.Instances.digest() {
+	if v := old.view; v != nil && v.instances == tx.Instances.table.digest() {
 		d.view = *v
 	} else {
 		d.view = *tx.viewSlots(old)

@@ -164,14 +164,14 @@ type anyTable interface {
 // neither hashed nor saved; a test compares the list with State's fields.
 func (s *State) tables() []anyTable {
 	return []anyTable{
-		&s.Clusters, &s.Nodes, &s.Templates, &s.TemplateVersions, &s.Groups,
-		&s.Instances, &s.GroupInstances, &s.instanceTokens, &s.ServiceIndexes,
-		&s.Sessions, &s.SlotNumbers, &s.SessionData, &s.SessionDataEnds, &s.SessionUsages, &s.sessionKeys,
-		&s.Policies, &s.Windows, &s.Decisions, &s.Activities,
-		&s.Requests, &s.RequestOrder, &s.Origins, &s.Quarantine, &s.RemovedNodes, &s.restore,
-		&s.Keyspaces, &s.Shards, &s.Stores, &s.Replicas,
-		&s.Members, &s.KeyChains, &s.Invitations, &s.Tokens, &s.Secrets,
-		&s.Rollouts, &s.heldSecrets,
+		&s.Clusters.table, &s.Nodes.table, &s.Templates.table, &s.TemplateVersions.table, &s.Groups.table,
+		&s.Instances.table, &s.GroupInstances.table, &s.instanceTokens.table, &s.ServiceIndexes.table,
+		&s.Sessions, &s.SlotNumbers.table, &s.SessionData.table, &s.SessionDataEnds.table, &s.SessionUsages.table, &s.sessionKeys.table,
+		&s.Policies.table, &s.Windows.table, &s.Decisions.table, &s.Activities.table,
+		&s.Requests.table, &s.RequestOrder.table, &s.Origins.table, &s.Quarantine.table, &s.RemovedNodes.table, &s.restore,
+		&s.Keyspaces.table, &s.Shards.table, &s.Stores.table, &s.Replicas.table,
+		&s.Members.table, &s.KeyChains.table, &s.Invitations.table, &s.Tokens.table, &s.Secrets.table,
+		&s.Rollouts.table, &s.heldSecrets.table,
 	}
 }
 
@@ -183,19 +183,19 @@ func (s *State) fork() *State {
 	return &next
 }
 
-func (t *Table[T]) digest() uint64 { return t.sum }
+func (t *table) digest() uint64 { return t.sum }
 
 // undo puts back what a change replaced.
-func (t *Table[T]) undo(key string, before any) {
-	if r, had := before.(*row[T]); had {
+func (t *table) undo(key string, before any) {
+	if r, had := before.(*row); had {
 		t.set(key, r)
 		return
 	}
 	t.remove(key)
 }
 
-func (t *Table[T]) writeRows(write func(raw string) error) (err error) {
-	t.rows.Scan(func(_ string, r *row[T]) bool {
+func (t *table) writeRows(write func(raw string) error) (err error) {
+	t.rows.Scan(func(_ string, r *row) bool {
 		raw := r.raw
 		if !t.spec.encoded {
 			raw = t.spec.marshal(r.value)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"strings"
 
 	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
@@ -16,9 +17,13 @@ import (
 // Rows must not be modified by readers. Tables of nouns that are many and
 // seldom read are kept encoded (see tableSpec.encoded): a row then costs the
 // bytes of its JSON, and each read decodes a fresh copy.
-type Table[T any] struct {
-	spec *tableSpec[T]
-	rows btree.Map[string, *row[T]]
+type Table[T any] struct{ table table }
+
+// table is a [Table] whatever its noun. It is not generic because Go compiles the methods
+// of a generic type, and those of its B-tree, again for each noun in each package that sees [State].
+type table struct {
+	spec *rowSpec
+	rows btree.Map[string, *row]
 	sum  uint64
 	// owner is the generation of the state that may change this version of
 	// the table in place; see own.
@@ -31,13 +36,17 @@ const degree = 16
 
 // newTable returns an empty table.
 func newTable[T any](spec *tableSpec[T]) Table[T] {
-	return Table[T]{spec: spec, rows: *btree.NewMap[string, *row[T]](degree)}
+	rows := &rowSpec{
+		name: spec.name, noun: spec.noun, encoded: spec.encoded, private: spec.private, archive: spec.archive,
+		key: func(v any) string { return spec.key(v.(*T)) }, empty: func() any { return new(T) },
+	}
+	return Table[T]{table{spec: rows, rows: *btree.NewMap[string, *row](degree)}}
 }
 
 // row is one entry: decoded rows carry value and sum, encoded rows raw only
 // (their sum is the hash of raw, and is recomputed when the row goes).
-type row[T any] struct {
-	value *T
+type row struct {
+	value any // a pointer to the noun
 	raw   string
 	sum   uint64
 }
@@ -66,8 +75,7 @@ const (
 	TableTokens         = "tokens"
 )
 
-// tableSpec says what a table holds. It is shared by every version of the
-// table.
+// tableSpec says what a table holds.
 type tableSpec[T any] struct {
 	name    string // section name in snapshots, table name in changes
 	noun    string // the word in error messages
@@ -77,24 +85,29 @@ type tableSpec[T any] struct {
 	key     func(*T) string
 }
 
+// rowSpec is a tableSpec whatever its noun. It is shared by every version of the table.
+type rowSpec struct {
+	name, noun                string
+	encoded, private, archive bool
+	key                       func(any) string
+	empty                     func() any
+}
+
 // Name returns the table's name, as it appears in changes and snapshots.
-func (t *Table[T]) Name() string { return t.spec.name }
+func (t *Table[T]) Name() string { return t.table.Name() }
 
 // Len returns the number of rows.
-func (t *Table[T]) Len() int { return t.rows.Len() }
+func (t *Table[T]) Len() int { return t.table.Len() }
 
 // Get returns the row with a key. The row must not be modified.
 func (t *Table[T]) Get(key string) (*T, bool) {
-	r, ok := t.rows.Get(key)
-	if !ok {
-		return nil, false
-	}
-	return t.spec.decode(r), true
+	v, ok := t.table.get(key).(*T)
+	return v, ok
 }
 
 // Has reports whether there is a row with a key, without decoding it.
 func (t *Table[T]) Has(key string) bool {
-	_, ok := t.rows.Get(key)
+	_, ok := t.table.rows.Get(key)
 	return ok
 }
 
@@ -102,7 +115,7 @@ func (t *Table[T]) Has(key string) bool {
 func (t *Table[T]) Lookup(key string) (*T, error) {
 	v, ok := t.Get(key)
 	if !ok {
-		return nil, notFound(t.spec.noun, key)
+		return nil, notFound(t.table.spec.noun, key)
 	}
 	return v, nil
 }
@@ -111,44 +124,59 @@ func (t *Table[T]) Lookup(key string) (*T, error) {
 func (t *Table[T]) All() iter.Seq2[string, *T] { return t.From("") }
 
 // From yields the rows whose key is pivot or greater, in key order.
-func (t *Table[T]) From(pivot string) iter.Seq2[string, *T] {
-	return func(yield func(string, *T) bool) {
-		t.rows.Ascend(pivot, func(key string, r *row[T]) bool {
-			return yield(key, t.spec.decode(r))
-		})
-	}
-}
+func (t *Table[T]) From(pivot string) iter.Seq2[string, *T] { return t.walk(span{from: pivot}) }
 
 // Prefix yields the rows whose key begins with prefix, in key order.
 func (t *Table[T]) Prefix(prefix string) iter.Seq2[string, *T] {
-	return func(yield func(string, *T) bool) {
-		t.rows.Ascend(prefix, func(key string, r *row[T]) bool {
-			if len(key) < len(prefix) || key[:len(prefix)] != prefix {
-				return false
-			}
-			return yield(key, t.spec.decode(r))
-		})
-	}
+	return t.walk(span{from: prefix, prefix: prefix})
 }
 
 // Backward yields the rows whose key begins with prefix, last key first.
 func (t *Table[T]) Backward(prefix string) iter.Seq2[string, *T] {
+	return t.walk(span{prefix: prefix, backward: true})
+}
+
+func (t *Table[T]) walk(s span) iter.Seq2[string, *T] {
 	return func(yield func(string, *T) bool) {
-		t.rows.Descend(prefix+"\xff", func(key string, r *row[T]) bool {
-			if len(key) < len(prefix) || key[:len(prefix)] != prefix {
-				return false
-			}
-			return yield(key, t.spec.decode(r))
-		})
+		t.table.walk(s, func(key string, v any) bool { return yield(key, v.(*T)) })
 	}
 }
+
+// span selects the rows whose key begins with prefix: upward from a key, or backward from the last.
+type span struct {
+	from, prefix string
+	backward     bool
+}
+
+func (t *table) walk(s span, yield func(string, any) bool) {
+	visit := func(key string, r *row) bool { return strings.HasPrefix(key, s.prefix) && yield(key, t.spec.decode(r)) }
+	if s.backward {
+		t.rows.Descend(s.prefix+"\xff", visit)
+	} else {
+		t.rows.Ascend(s.from, visit)
+	}
+}
+
+// get returns the row with a key, or nil.
+func (t *table) get(key string) any {
+	if r, ok := t.rows.Get(key); ok {
+		return t.spec.decode(r)
+	}
+	return nil
+}
+
+// Name implements [anyTable].
+func (t *table) Name() string { return t.spec.name }
+
+// Len implements [anyTable].
+func (t *table) Len() int { return t.rows.Len() }
 
 // own makes t a version that the state of a generation may change, while other
 // states that share its structure are read. It is called before each change,
 // so that a transaction pays for the tables that it writes only. The tree's
 // own Copy writes to the tree that it copies; it is given a header that
 // nobody else has.
-func (t *Table[T]) own(generation uint64) {
+func (t *table) own(generation uint64) {
 	if t.owner == generation {
 		return
 	}
@@ -158,7 +186,7 @@ func (t *Table[T]) own(generation uint64) {
 
 // set stores a row and returns the one it replaces, or nil. Only a table that
 // is owned may be changed.
-func (t *Table[T]) set(key string, r *row[T]) (old *row[T]) {
+func (t *table) set(key string, r *row) (old *row) {
 	prev, had := t.rows.Set(key, r)
 	t.sum += t.spec.sumOf(key, r)
 	if !had {
@@ -169,7 +197,7 @@ func (t *Table[T]) set(key string, r *row[T]) (old *row[T]) {
 }
 
 // remove deletes a row and returns it, or nil.
-func (t *Table[T]) remove(key string) (old *row[T]) {
+func (t *table) remove(key string) (old *row) {
 	prev, had := t.rows.Delete(key)
 	if !had {
 		return nil
@@ -179,9 +207,9 @@ func (t *Table[T]) remove(key string) (old *row[T]) {
 }
 
 // recomputeSum hashes every row again, to compare with the rolling sum.
-func (t *Table[T]) recomputeSum() uint64 {
+func (t *table) recomputeSum() uint64 {
 	var sum uint64
-	t.rows.Scan(func(key string, r *row[T]) bool {
+	t.rows.Scan(func(key string, r *row) bool {
 		raw := r.raw
 		if !t.spec.encoded {
 			raw = t.spec.marshal(r.value)
@@ -192,30 +220,30 @@ func (t *Table[T]) recomputeSum() uint64 {
 	return sum
 }
 
-func (s *tableSpec[T]) encode(key string, v *T) *row[T] {
+func (s *rowSpec) encode(key string, v any) *row {
 	raw := s.marshal(v)
 	if s.encoded {
-		return &row[T]{raw: raw}
+		return &row{raw: raw}
 	}
-	return &row[T]{value: v, sum: s.hash(key, raw)}
+	return &row{value: v, sum: s.hash(key, raw)}
 }
 
 // valueOf implements [rowDecoder].
-func (s *tableSpec[T]) valueOf(r any) any {
+func (s *rowSpec) valueOf(r any) any {
 	if r == nil {
 		return nil
 	}
-	return s.decode(r.(*row[T]))
+	return s.decode(r.(*row))
 }
 
 // withheld implements [rowDecoder].
-func (s *tableSpec[T]) withheld() bool { return s.private }
+func (s *rowSpec) withheld() bool { return s.private }
 
-func (s *tableSpec[T]) decode(r *row[T]) *T {
+func (s *rowSpec) decode(r *row) any {
 	if !s.encoded {
 		return r.value
 	}
-	v := new(T)
+	v := s.empty()
 	if err := decodeJSON([]byte(r.raw), v); err != nil {
 		// The words of a panic become a row of the quarantine: see Envelope.Open.
 		panic(fmt.Sprintf("fsm: row of table %s does not decode", s.name))
@@ -223,7 +251,7 @@ func (s *tableSpec[T]) decode(r *row[T]) *T {
 	return v
 }
 
-func (s *tableSpec[T]) marshal(v *T) string {
+func (s *rowSpec) marshal(v any) string {
 	raw, err := json.Marshal(v)
 	if err != nil {
 		panic(fmt.Sprintf("fsm: row of table %s does not encode: %v", s.name, err))
@@ -231,7 +259,7 @@ func (s *tableSpec[T]) marshal(v *T) string {
 	return string(raw)
 }
 
-func (s *tableSpec[T]) sumOf(key string, r *row[T]) uint64 {
+func (s *rowSpec) sumOf(key string, r *row) uint64 {
 	if s.encoded {
 		return s.hash(key, r.raw)
 	}
@@ -240,6 +268,6 @@ func (s *tableSpec[T]) sumOf(key string, r *row[T]) uint64 {
 
 // hash mixes table, key and content, so that equal rows of different tables
 // do not cancel out in the state's digest.
-func (s *tableSpec[T]) hash(key, raw string) uint64 {
+func (s *rowSpec) hash(key, raw string) uint64 {
 	return xxh3.HashStringSeed(raw, xxh3.HashStringSeed(key, xxh3.HashString(s.name)))
 }

@@ -13,7 +13,7 @@ type Change struct {
 	Key   string
 
 	spec          rowDecoder
-	before, after any // *row[T] of the table's T; nil for no row; see Tx.withhold
+	before, after any // *row; nil for no row; see Tx.withhold
 }
 
 // rowDecoder is what a Change needs of its table, whatever its noun.
@@ -68,8 +68,13 @@ type Tx struct {
 // put stores a row, stamps its revision, and records the change. The row must
 // not be modified afterwards.
 func put[T any](tx *Tx, t *Table[T], v *T) *T {
+	t.table.put(tx, v)
+	return v
+}
+
+func (t *table) put(tx *Tx, v any) {
 	tx.State.revision++
-	if r, has := any(v).(revisioned); has && !t.spec.archive {
+	if r, has := v.(revisioned); has && !t.spec.archive {
 		*r.revision() = tx.State.revision
 	}
 	t.own(tx.State.generation)
@@ -80,12 +85,13 @@ func put[T any](tx *Tx, t *Table[T], v *T) *T {
 		c.before = old
 	}
 	tx.changes = append(tx.changes, c)
-	return v
 }
 
 // del removes a row, if it is there, and records the change.
-func del[T any](tx *Tx, t *Table[T], key string) {
-	if !t.Has(key) {
+func del[T any](tx *Tx, t *Table[T], key string) { t.table.del(tx, key) }
+
+func (t *table) del(tx *Tx, key string) {
+	if _, has := t.rows.Get(key); !has {
 		return
 	}
 	t.own(tx.State.generation)
