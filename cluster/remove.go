@@ -103,7 +103,7 @@ func (c *Cluster) removeChecked(ctx context.Context, method, name string) error 
 			found, isVoter, lives = m.server, m.voter, m.healthy()
 		} else if m.voter {
 			voters++
-			if m.healthy() {
+			if m.self || m.healthy() && c.Answers(m.name) { // gossip calls a voter alive for seconds after its death
 				healthy++
 			}
 		}
