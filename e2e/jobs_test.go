@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"sync"
@@ -24,9 +23,7 @@ func TestJobs(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	must(t, os.Chmod(dir, 0o755))
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/", "../examples/wordcount").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	must(t, goBuild(dir+"/", "../examples/wordcount"))
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Stop = "words", filepath.Join(dir, "wordcount"), nil

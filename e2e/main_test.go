@@ -52,12 +52,18 @@ func build(dir string) error {
 		return nil
 	}
 	bin := filepath.Join(dir, "paceline")
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", "nomsgpack", "-o", bin, "../cmd/paceline")
+	return errors.Join(goBuild(bin, "../cmd/paceline"), os.Setenv(binEnv, bin))
+}
+
+// goBuild builds a program with the flags of a release. With any others, Go would compile
+// the standard library once more.
+func goBuild(out, pkg string) error {
+	cmd := exec.Command("go", "build", "-trimpath", "-tags", "nomsgpack", "-ldflags", "-s -w", "-o", out, pkg)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	return os.Setenv(binEnv, bin)
+	return nil
 }
 
 // full skips a test that runs on request only.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -30,10 +29,7 @@ func TestShardedApplication(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	data := filepath.Join(dir, "data")
 	must(t, errors.Join(os.Chmod(dir, 0o755), os.Mkdir(data, 0o777), os.Chmod(data, 0o777)))
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/", "../examples/shardstore")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	must(t, goBuild(dir+"/", "../examples/shardstore"))
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Environment = "store", filepath.Join(dir, "shardstore"), map[string]string{"DATA": data}

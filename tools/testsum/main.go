@@ -2,16 +2,19 @@
 // was skipped, with the reason that each skipped test gave. A test run that
 // left parts out must not look like a complete one.
 //
-// Usage: testsum [-slow 5] -- arguments of go test
+// Usage: testsum [-slow 5] -- arguments of go test [-- arguments of another, which runs beside it]
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
+	"sync"
 	"syscall"
 )
 
@@ -28,22 +31,45 @@ func main() {
 	os.Exit(code)
 }
 
-// run runs go test with the arguments and returns the exit status to end with.
+// run runs go test once for each list of arguments, side by side, and returns the exit status to end with.
 func run(ctx context.Context, slow int, args []string) (int, error) {
+	lists := [][]string{nil}
+	for _, arg := range args {
+		if arg == "--" {
+			lists = append(lists, nil)
+		} else {
+			lists[len(lists)-1] = append(lists[len(lists)-1], arg)
+		}
+	}
+	sums, codes, errs := make([]*Summary, len(lists)), make([]int, len(lists)), make([]error, len(lists))
+	var wg sync.WaitGroup
+	for k, list := range lists {
+		wg.Go(func() { sums[k], codes[k], errs[k] = goTest(ctx, list) })
+	}
+	wg.Wait()
+	var all Summary
+	for _, s := range sums {
+		all = Summary{all.Passed + s.Passed, append(all.Failed, s.Failed...), append(all.Skipped, s.Skipped...), append(all.Packages, s.Packages...)}
+	}
+	all.Print(os.Stdout, slow)
+	return slices.Max(codes), errors.Join(errs...)
+}
+
+// goTest runs go test, and returns its summary and its verdict.
+func goTest(ctx context.Context, args []string) (*Summary, int, error) {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json"}, args...)...)
 	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	out, err := cmd.StdoutPipe()
 	if err != nil {
-		return 1, err
+		return &Summary{}, 1, err
 	}
 	if err := cmd.Start(); err != nil {
-		return 1, err
+		return &Summary{}, 1, err
 	}
 	sum, readErr := Read(out, os.Stdout)
-	waitErr := cmd.Wait()
-	sum.Print(os.Stdout, slow)
-	return verdict(sum, readErr, waitErr)
+	code, err := verdict(sum, readErr, cmd.Wait())
+	return sum, code, err
 }
 
 // verdict is the exit status of a run. A run that broke off has no failures
