@@ -15,6 +15,9 @@ NODES   ?= 3
 SEEDS   ?= 100
 # Each package's tests end within this time, or are stopped with a stack dump.
 TIMEOUT ?= 15m
+# One set of flags for building, vetting and testing, so that Go compiles each package once.
+export GOFLAGS += -trimpath
+export CGO_ENABLED := 0
 # Else each program with the race detector takes a second to end.
 export GORACE ?= atexit_sleep_ms=0
 # What strangers can send: package and target.
@@ -49,7 +52,7 @@ test-short: bin/testsum ## Run the quick tests only, without the race detector
 	bin/testsum -- -tags '$(TAGS)' -short -timeout $(TIMEOUT) $(PKGS)
 
 sim: bin/testsum ## Simulate 100 clusters under faults, SEEDS=1000 for more; without the race detector, which test has
-	PACELINE_SIM_SEEDS=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestPlantedBugs' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestRollouts|TestPlantedBugs' ./internal/sim
 	bin/testsum -- -tags '$(TAGS)' -run TestAddressesChangeHands ./cluster
 	bin/testsum -- -tags '$(TAGS)' -run TestLives ./cluster/wal -args -lives 400
 
@@ -61,6 +64,7 @@ nightly: ## Run the long forms of the tests, which take hours
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
+	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling
 	$(MAKE) --no-print-directory sim SEEDS=2000
 	PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x
@@ -101,6 +105,10 @@ bench-sharding: build ## A million keys while nodes join, die and return, beside
 bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh gets them
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
+
+bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the way (Linux)
+	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
+	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
 measure-vanish: ## How long a vanished or frozen node holds up clients (root), and what gossip makes of lost packets
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run MeasureVanish -v ./e2e
@@ -144,4 +152,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-rollout measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean

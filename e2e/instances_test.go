@@ -233,32 +233,6 @@ func TestDrainNode(t *testing.T) {
 	must(t, err)
 }
 
-// TestUpdateVersion moves a group to a new version of its template: never fewer
-// than desired serve, and the command waits until all are new.
-func TestUpdateVersion(t *testing.T) {
-	t.Parallel()
-	quick(t)
-	f := running(t, 3)
-	const size = 3
-	group(t, f, "web", size, size+1, steady())
-	old := f.ids("web")
-	done := make(chan struct{})
-	least := make(chan int)
-	go func() { least <- f.watchHealthy("web", done) }()
-	next := steady()
-	next.Name, next.Labels = "web", map[string]string{"release": "2"}
-	_, err := f.any().PutTemplate(t.Context(), next)
-	must(t, err)
-	f.cli("group", "update", "web", "--template", "web", "--wait")
-	close(done)
-	if low := <-least; low < size {
-		t.Errorf("%d healthy instances during the update, %d are desired", low, size)
-	}
-	if list := f.active("web"); len(list) != size || slices.ContainsFunc(list, func(i fsm.Instance) bool { return i.Version != 2 || slices.Contains(old, i.ID) }) {
-		t.Errorf("after the update: %+v", list)
-	}
-}
-
 // watchHealthy follows a group's status and returns the fewest healthy
 // instances that it ever saw.
 func (f *fleet) watchHealthy(name string, done <-chan struct{}) int {

@@ -92,7 +92,17 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25))
+}
+
+// goldenRollouts is an entry with every command about rollouts.
+func goldenRollouts(t *testing.T, index uint64) fsm.LogEntry {
+	const g = "rolling"
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelDeployments},
+		fsm.PutGroup{Group: fsm.Group{Name: g, Template: "secretive", MaxSize: 1, Update: fsm.Update{MaxSurge: new(2)}}},
+		fsm.PutSecret{Secret: "password", Key: "k1", Sealed: []byte{2}}, fsm.PauseRollout{Group: g}, fsm.ResumeRollout{Group: g},
+		fsm.AdvanceRollout{Group: g, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutRunning, Step: 1}},
+		fsm.RestartGroup{Group: g}, fsm.RollBackGroup{Group: g})
 }
 
 // goldenMembers is an entry with every command about who is let in.

@@ -23,7 +23,7 @@ type LaunchInstances struct {
 	// [LevelDeployments] on.
 	Release Release `json:"release,omitzero"`
 	Moves   string  `json:"moves,omitempty"`
-	// Template and Version stand for Release in the logs of earlier levels.
+	// Template and Version stand for Release at earlier levels.
 	Template string `json:"template,omitempty"`
 	Version  int    `json:"version,omitempty"`
 }
@@ -84,8 +84,8 @@ func (c LaunchInstances) release(s *State, g *Group) (Release, error) {
 		return Release{Template: c.Template, Version: c.Version, SecretsAt: g.SecretsAt}, err
 	case c.Release.IsZero(), c.Release == g.Release():
 		return g.Release(), nil
-	case r != nil && c.Release == r.From:
-		return r.From, nil
+	case r != nil && c.Release == r.From, c.Release == s.LastGood(g):
+		return c.Release, nil
 	}
 	return Release{}, Errorf(Conflict, "group", g.Name, "no longer wants instances of %s", c.Release)
 }

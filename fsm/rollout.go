@@ -53,18 +53,18 @@ const (
 	RolloutRollingBack RolloutState = "rolling_back"
 	// RolloutSucceeded has replaced all instances.
 	RolloutSucceeded RolloutState = "succeeded"
-	// RolloutRolledBack has left no instance behind.
+	// RolloutRolledBack has left no instance behind, and the group is whole again.
 	RolloutRolledBack RolloutState = "rolled_back"
 	// RolloutSuperseded was ended by a newer rollout.
 	RolloutSuperseded RolloutState = "superseded"
 )
 
 // rolloutSteps is the transition table: what may follow each state that is not an end. A
-// paused or failed rollout succeeds if the instances that it has turn out to be enough.
+// failed rollout without a way back keeps trying, and may still succeed.
 var rolloutSteps = map[RolloutState][]RolloutState{
 	RolloutRunning:     {RolloutStalled, RolloutPaused, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
 	RolloutStalled:     {RolloutRunning, RolloutPaused, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
-	RolloutPaused:      {RolloutRunning, RolloutFailed, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
+	RolloutPaused:      {RolloutRunning, RolloutFailed, RolloutRollingBack, RolloutSuperseded},
 	RolloutFailed:      {RolloutRunning, RolloutSucceeded, RolloutRollingBack, RolloutSuperseded},
 	RolloutRollingBack: {RolloutRolledBack, RolloutSuperseded},
 }
@@ -118,6 +118,8 @@ type RolloutProgress struct {
 	Replaced int `json:"replaced"`
 	// Outcome says why the rollout is in its state.
 	Outcome string `json:"outcome,omitempty"`
+	// Stuck says why rolling back makes no progress. It keeps trying.
+	Stuck string `json:"stuck,omitempty"`
 }
 
 const (
@@ -139,6 +141,11 @@ func RolloutKey(group string, id int) string { return seqKey(group, uint64(id)) 
 
 // IsFirst reports whether the rollout is the creation of its group.
 func (r *Rollout) IsFirst() bool { return r.ID == 1 && r.From.IsZero() }
+
+// NeedsPerson reports whether the rollout is unlikely to end by itself.
+func (r *Rollout) NeedsPerson() bool {
+	return r.State == RolloutStalled || r.State == RolloutFailed || r.Stuck != ""
+}
 
 // Title says what the rollout does, as in "web v7 → v8".
 func (r *Rollout) Title() string {
@@ -178,11 +185,18 @@ func (s *State) ActiveRollout(group string) *Rollout {
 	return nil
 }
 
-// lastGood returns the release that a new rollout of a group would go back to; zero for none.
-func (s *State) lastGood(g *Group) Release {
+// LastGood returns the release that a new rollout of a group would go back to; zero for none.
+func (s *State) LastGood(g *Group) Release {
 	r := s.ActiveRollout(g.Name)
 	switch {
-	case r == nil, r.Rollback:
+	case r == nil && g.Rollout == 0: // an update from before there were rollouts may be under way
+		for _, i := range s.InstancesOf(g.Name) {
+			if i.Serves() {
+				return i.Release()
+			}
+		}
+		return g.Release()
+	case r == nil, r.Rollback && (r.State != RolloutStalled || r.Replaced > 0):
 		return g.Release()
 	case !r.From.IsZero():
 		return r.From
@@ -279,12 +293,12 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 		delPrefix(tx, &tx.State.heldSecrets, r.Group+"/")
 	}
 	return edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
-		r.State, r.Outcome = to, outcome
-		if to == RolloutRollingBack {
-			r.Step = 0
+		if to == RolloutRollingBack && r.State != to {
+			r.Step, r.ProgressAt, r.JudgedFrom = 0, tx.Meta.Time, tx.Meta.Time
 		}
+		r.State, r.Outcome = to, outcome
 		if to.Terminal() {
-			r.EndedAt = tx.Meta.Time
+			r.EndedAt, r.Stuck = tx.Meta.Time, ""
 		}
 	})
 }
@@ -306,7 +320,7 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if err := tx.checkLaunchable(g.Release()); err != nil {
 		return err
 	}
-	g.setRelease(tx.beginRollout(Rollout{Group: g.Name, From: tx.lastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
+	g.setRelease(tx.beginRollout(Rollout{Group: g.Name, From: tx.LastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
 	return nil
 }
 

@@ -32,7 +32,7 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", g.Name, "still has instances of another release")
 	}
 	next := *r
-	if next.Step = c.Step; c.Replaced > r.Replaced {
+	if next.Step, next.Stuck = c.Step, c.Stuck; c.Replaced > r.Replaced {
 		next.Replaced, next.ProgressAt = c.Replaced, tx.Meta.Time
 	}
 	if c.Excuse {
@@ -80,7 +80,7 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := tx.beginRollout(Rollout{Group: g.Name, From: tx.lastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
+	r := tx.beginRollout(Rollout{Group: g.Name, From: tx.LastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
 	tx.giveRelease(g, to)
 	return r, nil
 }
@@ -91,6 +91,10 @@ func (s *State) earlierRelease(g *Group, version int) (Release, error) {
 	if version == 0 {
 		if want = s.previous(g.Name, g.Release()); want.IsZero() {
 			return Release{}, errNoWayBack(g.Name)
+		}
+		if last := s.LastRollout(g.Name); last.State == RolloutRolledBack { // whoever comes a moment late must not leave the good version
+			return Release{}, Errorf(Conflict, "group", g.Name, "is back on %s already: its last rollout was taken back", g.Release()).
+				WithHint("to go further back: paceline group rollback %s --to %d", g.Name, want.Version)
 		}
 	}
 	for _, r := range s.Rollouts.Backward(g.Name + "/") {
@@ -129,7 +133,7 @@ func (c RestartGroup) Apply(tx *Tx) (any, error) {
 // restart begins a rollout to the group's version. It inherits a pause, or it would
 // spread a version that somebody holds back.
 func (tx *Tx) restart(g *Group, reason string) *Rollout {
-	r := Rollout{Group: g.Name, From: tx.lastGood(g), To: g.Release(), Reason: reason}
+	r := Rollout{Group: g.Name, From: tx.LastGood(g), To: g.Release(), Reason: reason}
 	if last := tx.ActiveRollout(g.Name); last != nil && last.State == RolloutPaused {
 		r.RolloutProgress = RolloutProgress{State: RolloutPaused, Step: last.Step, Outcome: last.Outcome}
 	}

@@ -174,7 +174,7 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 		st.Instances, st.Truncated = slices.Clone(st.Instances[n:]), true
 	}
 	r := s.ActiveRollout(g.Name)
-	st.Converged = current == g.Desired && living == g.Desired && (r == nil || r.From.IsZero())
+	st.Converged = current == g.Desired && living == g.Desired && (r == nil || r.From.IsZero() || g.Closed())
 	return st
 }
 

@@ -27,7 +27,7 @@ func newSecretive(t *testing.T) *api {
 func TestNoAnswerToAViewerHasAnEnvironment(t *testing.T) {
 	a := newSecretive(t)
 	for _, r := range httpapi.Routes() {
-		path := strings.NewReplacer("{group}", "web", "{template}", "web", "{policy}", "busy", "{node}", "n1", "{service}", "web", "{keyspace}", "orders").Replace(r.Path)
+		path := strings.NewReplacer("{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{node}", "n1", "{service}", "web", "{keyspace}", "orders").Replace(r.Path)
 		if w := a.do(r.Method, path, "", "Authorization: Bearer "+viewerToken); strings.Contains(w.Body.String(), password) {
 			t.Errorf("%s tells a viewer the password: %s", r.ID, w.Body)
 		}

@@ -126,7 +126,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
 	c := readContract(t, a)
-	real := strings.NewReplacer("{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
+	real := strings.NewReplacer("{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
 		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice")
 	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
 		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none")

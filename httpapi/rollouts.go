@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -102,7 +103,7 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 }
 
 func describeRollout(r *fsm.Rollout) string {
-	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(r.Outcome))
+	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(cmp.Or(r.Stuck, r.Outcome)))
 }
 
 // rolloutProblem reports whether a group's rollout needs a person, and tells why. A group
@@ -112,7 +113,7 @@ func (v *overview) rolloutProblem(g *fsm.Group) bool {
 	switch {
 	case r == nil || g.Deleting || r.From.IsZero():
 		return false
-	case r.State == fsm.RolloutStalled || r.State == fsm.RolloutFailed:
+	case r.NeedsPerson():
 		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, "see: paceline rollout status "+g.Name, "%s", describeRollout(r))
 	case len(held) > 0:
 		v.problem(client.ProblemGroup, g.Name, r.StartedAt, "set a value that works, or try again: paceline group restart "+g.Name,

@@ -171,12 +171,9 @@ func TestStatusProblems(t *testing.T) {
 			changed := *next
 			changed.Labels = map[string]string{"release": "2"}
 			s.cluster.Must(fsm.PutTemplate{Template: changed}, fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "web", MaxSize: 9, Desired: 2}})
-			for _, id := range []string{"api-8", "api-9"} {
-				s.after(time.Minute)
-				s.launch("api", id, "n1")
-				s.cluster.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: id, State: fsm.Failed, Reason: "exit status 3"}}})
-			}
-		}, client.ProblemGroup, "the update of group api to version 2 is stuck: exit status 3", time.Minute},
+			s.after(time.Minute)
+			s.cluster.Must(fsm.AdvanceRollout{Group: "api", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: "no room"}})
+		}, client.ProblemGroup, "rollout 2 of group api (web v1 → v2) stalled: no room", time.Minute},
 		"shards that nobody serves": {func(s *statusCase) {
 			s.cluster.Must(fsm.RaiseLevel{To: fsm.LevelShards}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
 			s.after(time.Hour)

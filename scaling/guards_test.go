@@ -14,7 +14,7 @@ import (
 func TestDrainingInstancesKeepTheirResources(t *testing.T) {
 	c := newCluster()
 	s := &scene{cluster: c, t: t, id: newIDs()}
-	s.must(t, node("n1", "a", 1), template("app", 1), group("web", 1, 0, 3))
+	s.setUp(node("n1", "a", 1), template("app", 1), group("web", 1, 0, 3))
 	s.step(0)
 	s.settle()
 	s.must(t, fsm.StopInstances{Instances: []string{s.in(fsm.Running)[0].ID}})
@@ -30,7 +30,7 @@ func TestDrainingInstancesKeepTheirResources(t *testing.T) {
 func TestAMovedInstanceIsNotUnblocked(t *testing.T) {
 	c := newCluster()
 	s := &scene{cluster: c, t: t, id: newIDs()}
-	s.must(t, node("n1", "a", 1), node("n2", "a", 0.5), template("app", 1), group("web", 1, 0, 3))
+	s.setUp(node("n1", "a", 1), node("n2", "a", 0.5), template("app", 1), group("web", 1, 0, 3))
 	s.step(0)
 	s.settle()
 	s.must(t, fsm.DrainNode{Node: "n1", Drain: true})
@@ -45,7 +45,7 @@ func TestAMovedInstanceIsNotUnblocked(t *testing.T) {
 func TestOneUnhealthyInstanceIsGivenUpAtATime(t *testing.T) {
 	c := newCluster()
 	s := &scene{cluster: c, t: t, id: newIDs()}
-	s.must(t, node("n1", "a", 3), template("app", 1), group("web", 3, 0, 9))
+	s.setUp(node("n1", "a", 3), template("app", 1), group("web", 3, 0, 9))
 	s.step(0)
 	s.settle()
 	s.report("", fsm.Unhealthy, "", s.in(fsm.Running)...)

@@ -22,10 +22,15 @@ type scene struct {
 func newScene(t *testing.T, setup ...fsm.Command) *scene {
 	s := &scene{cluster: newCluster(), t: t, id: newIDs()}
 	s.fleet(t)
-	s.must(t, setup...)
-	for _, r := range s.State().Rollouts.All() { // the groups are past their first rollout
+	return s.setUp(setup...)
+}
+
+// setUp applies commands, and lets the groups that they create be past their first rollout.
+func (s *scene) setUp(list ...fsm.Command) *scene {
+	s.must(s.t, list...)
+	for _, r := range s.State().Rollouts.All() {
 		if !r.State.Terminal() {
-			s.must(t, fsm.AdvanceRollout{Group: r.Group, Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			s.must(s.t, fsm.AdvanceRollout{Group: r.Group, Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
 		}
 	}
 	return s
@@ -209,7 +214,7 @@ func TestPlanDrainsFirstAtTheMaximum(t *testing.T) {
 func TestPlanGivesUpAnUnhealthyInstanceWhosePlaceIsNeeded(t *testing.T) {
 	c := newCluster()
 	s := &scene{cluster: c, t: t, id: newIDs()}
-	s.must(t, node("n1", "a", 1), template("app", 1), group("web", 1, 0, 3))
+	s.setUp(node("n1", "a", 1), template("app", 1), group("web", 1, 0, 3))
 	s.step(0)
 	s.settle()
 	s.report("", fsm.Unhealthy, "", s.in(fsm.Running)...)
@@ -256,7 +261,7 @@ func TestPlanMovesInstancesOffADrainingNode(t *testing.T) {
 func TestPlanKeepsWhatADrainingNodeRunsUntilThereIsRoom(t *testing.T) {
 	c := newCluster()
 	s := &scene{cluster: c, t: t, id: newIDs()}
-	s.must(t, node("n1", "a", 2), template("app", 1), group("web", 2, 0, 2))
+	s.setUp(node("n1", "a", 2), template("app", 1), group("web", 2, 0, 2))
 	s.step(0)
 	s.settle()
 	s.must(t, fsm.DrainNode{Node: "n1", Drain: true})

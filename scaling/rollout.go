@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,12 +18,17 @@ func (v *view) rolloutIs(states ...fsm.RolloutState) bool {
 	return v.rollout != nil && slices.Contains(states, v.rollout.State)
 }
 
-// wayBack is the release that the group would go back to; zero for none.
-func (v *view) wayBack() fsm.Release {
-	if v.rollout == nil || v.rolloutIs(fsm.RolloutRollingBack) {
+// wayBack finds the release that the group would go back to; zero for none.
+func (v *view) wayBack() (back fsm.Release) {
+	if v.rollout != nil {
+		back = v.rollout.From
+	} else {
+		back = v.fleet.state.LastGood(v.group)
+	}
+	if back == v.group.Release() {
 		return fsm.Release{}
 	}
-	return v.rollout.From
+	return back
 }
 
 // isTrying reports whether a rollout brings a release that has not worked yet.
@@ -63,7 +69,11 @@ func (v *view) split() {
 	case v.rolloutIs(fsm.RolloutPaused):
 		step = min(step, max(baked, v.rollout.Step))
 	case v.rolloutIs(fsm.RolloutFailed):
-		step = min(step, baked)
+		v.own.keep = max(0, desired-count(v.old.usable, serves)) // a scale-in takes the bad version first
+		step = min(baked, v.own.keep)
+	}
+	if unavailable > 0 && !v.fitsSomewhere() {
+		unavailable = 0
 	}
 	v.own.want = step
 	v.old.keep = max(0, desired-min(step, baked+unavailable))
@@ -72,6 +82,26 @@ func (v *view) split() {
 	} else { // nothing else can make up for old instances that end
 		v.own.want = max(step, desired-len(v.old.usable))
 	}
+}
+
+// fitsSomewhere reports whether stopping old instances can help: whether a node that has not
+// been at fault lately could run the new release without them.
+func (v *view) fitsSomewhere() bool {
+	return v.own.template != nil && slices.ContainsFunc(v.fleet.candidates(v.group, v.own.template), func(p *place) bool {
+		taken := place{ports: map[int]bool{}}
+		for _, i := range v.all {
+			switch {
+			case i.Node != p.node.Name:
+			case i.NodeFault && !v.outdated(i) && v.wakeAt(i.Since.Add(failurePenalty)):
+				return false
+			case !i.State.Terminal():
+				taken.reserve(v.fleet.template(i.Template, i.Version))
+			}
+		}
+		port := fixedPort(v.own.template)
+		emptied := place{cpu: p.cpu - taken.cpu, memory: p.memory - taken.memory, ports: map[int]bool{port: p.ports[port] && !taken.ports[port]}}
+		return emptied.full(v.own.template) == ""
+	})
 }
 
 // floor is how many instances must be ready: the desired size, less those that a rollout may
@@ -90,17 +120,19 @@ func (v *view) conclude() bool {
 	}
 	p, baked := v.rollout.RolloutProgress, count(v.own.usable, v.baked)
 	alone := !slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return !i.State.Terminal() && v.outdated(i) })
-	complete := alone && baked >= v.own.keep
+	// A smaller size must not end a rollout that waits for a person.
+	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
+	complete := alone && baked >= v.own.keep && !waits
 	switch verdict := v.verdict(); {
-	case alone && p.State == fsm.RolloutRollingBack:
+	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack
 	case complete && baked > 0:
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Step: v.own.keep, Replaced: v.own.keep}
-	case complete && p.State != fsm.RolloutFailed:
+	case complete:
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.NotTried}
-	case verdict == "" || v.rollout.Rollback:
+	case verdict == "" || !v.isTrying():
 		return false
-	case v.group.Update.RollsBack() && !v.wayBack().IsZero():
+	case v.group.Update.RollsBack() && !v.back.IsZero():
 		p.State, p.Outcome = fsm.RolloutRollingBack, verdict
 	default:
 		p.State, p.Outcome = fsm.RolloutFailed, verdict
@@ -109,19 +141,36 @@ func (v *view) conclude() bool {
 	return true
 }
 
+// cannotTry reports whether a new version waits for the group to allow an instance.
+func (v *view) cannotTry() bool { return v.group.Closed() && v.isTrying() && !v.back.IsZero() }
+
 // advance records the progress of a rollout that goes on, and whether it has stalled.
 func (v *view) advance() {
-	if !v.rolloutIs(fsm.RolloutRunning, fsm.RolloutStalled, fsm.RolloutPaused) {
+	if v.rollout == nil || v.rolloutIs(fsm.RolloutFailed) {
 		return
 	}
 	p := v.rollout.RolloutProgress
-	p.Replaced = max(p.Replaced, count(v.own.usable, v.baked))
-	if p.State != fsm.RolloutPaused {
-		p.State, p.Step = fsm.RolloutRunning, v.own.want
-		if p.Outcome = v.obstacle(p.Replaced > v.rollout.Replaced); p.Outcome != "" {
+	replaced := max(p.Replaced, count(v.own.usable, v.baked))
+	switch p.State {
+	case fsm.RolloutRollingBack:
+		at := v.rollout.ProgressAt
+		for _, i := range those(v.own.usable, serves) {
+			at = later(at, i.Since)
+		}
+		p.Stuck = v.obstacle(at)
+	case fsm.RolloutPaused:
+		p.Replaced = replaced
+	default:
+		at := v.rollout.ProgressAt
+		if replaced > p.Replaced {
+			at = v.fleet.now
+		}
+		p = fsm.RolloutProgress{State: fsm.RolloutRunning, Step: v.own.want, Replaced: replaced, Outcome: v.obstacle(at)}
+		if p.Outcome != "" {
 			p.State = fsm.RolloutStalled
 		}
 	}
+	p.Outcome, p.Stuck = strings.ToValidUTF8(p.Outcome, "?"), strings.ToValidUTF8(p.Stuck, "?") // or the log would never store what is proposed
 	if excuse := v.oldIsIll() && len(v.badLaunches()) > 0; excuse || p != v.rollout.RolloutProgress {
 		v.record(p, excuse)
 	}
@@ -134,23 +183,30 @@ func (v *view) record(p fsm.RolloutProgress, excuse bool) {
 	v.out.Commands = slices.Insert(v.out.Commands, 0, fsm.Command(c))
 }
 
-// obstacle says why a rollout has stalled, or "".
-func (v *view) obstacle(progressed bool) string {
+// obstacle says why a rollout has stalled that last made progress at a time, or "".
+func (v *view) obstacle(progressAt time.Time) string {
 	baked, deadline := count(v.own.usable, v.baked), v.group.Update.DeadlineOrDefault()
 	idle := baked == len(v.own.usable) && len(v.ending)+v.out.Launches == 0
-	faults := those(v.own.launched, func(i *fsm.Instance) bool { return v.isJudged(i) && i.NodeFault })
+	var faults []*fsm.Instance // since the last launch that has worked
+	for _, i := range v.own.launched {
+		if serves(i) {
+			faults = nil
+		} else if i.NodeFault && v.isJudged(i) {
+			faults = append(faults, i)
+		}
+	}
 	switch verdict := v.verdict(); {
+	case v.cannotTry():
+		return "no instance can try the version while maxSize is 0"
 	case baked >= v.own.keep: // old instances drain, for as long as their template says
 		return ""
 	case idle && v.out.Placement.Unplaced > 0 && len(v.Avoid) == 0: // a silent node answers soon, or is down
 		return v.noRoom()
-	case progressed:
-		return ""
 	case verdict != "":
 		return verdict
 	case len(faults) >= badLaunches && !v.canRunElsewhere(faults):
 		return "no node can start it: " + faults[len(faults)-1].Reason
-	case v.wakeAt(v.rollout.ProgressAt.Add(v.bake() + deadline)):
+	case v.wakeAt(progressAt.Add(v.bake() + deadline)):
 		return ""
 	case v.oldIsIll():
 		return fmt.Sprintf("no progress for %s: %s", deadline, illAsWell)
@@ -160,61 +216,9 @@ func (v *view) obstacle(progressed bool) string {
 
 // noRoom says why new instances find no node, and what helps if old ones are in their way.
 func (v *view) noRoom() string {
-	inTheWay := func(i *fsm.Instance) bool { return v.fleet.named[i.Node].barred(v.own.template) == "" }
-	if v.own.template == nil || v.group.Update.MaxUnavailable > 0 || !slices.ContainsFunc(v.old.usable, inTheWay) {
+	if v.group.Update.MaxUnavailable > 0 || len(v.old.usable) == 0 || !v.fitsSomewhere() {
 		return v.out.Placement.Reason
 	}
 	return fmt.Sprintf("no room for one more instance: %s; to stop an old one first: paceline group update %s --max-unavailable 1",
 		v.out.Placement.Reason, v.group.Name)
 }
-
-// isJudged reports whether an instance counts for or against the version of a rollout.
-func (v *view) isJudged(i *fsm.Instance) bool {
-	return v.rolloutIs(fsm.RolloutRunning, fsm.RolloutStalled, fsm.RolloutPaused) && !v.outdated(i) && !i.LaunchedAt.Before(v.rollout.JudgedFrom)
-}
-
-// badLaunches are the instances that count against the version, oldest first.
-func (v *view) badLaunches() []*fsm.Instance {
-	return those(v.own.launched, func(i *fsm.Instance) bool {
-		return v.isJudged(i) && !i.NodeFault && (hasFailed(i) || sick(i) && !v.spared(i))
-	})
-}
-
-// verdict says why the version of a rollout has failed, or "". It takes several bad launches,
-// more than the others, on two nodes if two can run it, while the old version is well.
-func (v *view) verdict() string {
-	bad := v.badLaunches()
-	if len(bad) < badLaunches || len(bad) <= len(v.own.usable) || !v.oldIsWell() {
-		return ""
-	}
-	last := bad[len(bad)-1]
-	oneNode := !slices.ContainsFunc(bad, func(i *fsm.Instance) bool { return i.Node != last.Node })
-	if oneNode && v.canRunElsewhere(append(those(v.own.launched, func(i *fsm.Instance) bool { return i.NodeFault }), last)) {
-		return ""
-	}
-	reason := cmp.Or(last.UnhealthyReason, last.Reason, "no reason known")
-	return fmt.Sprintf("%d of %d launches failed: %s", len(bad), len(bad)+len(v.own.usable), reason)
-}
-
-// canRunElsewhere reports whether a node on which none of these instances has failed runs
-// the group's release, or has room for it.
-func (v *view) canRunElsewhere(failed []*fsm.Instance) bool {
-	return v.own.template != nil && slices.ContainsFunc(v.fleet.candidates(v.group, v.own.template), func(p *place) bool {
-		here := func(i *fsm.Instance) bool { return i.Node == p.node.Name }
-		runs := slices.ContainsFunc(v.own.usable, here) || slices.Contains(v.out.Placement.Nodes, p.node.Name)
-		return !slices.ContainsFunc(failed, here) && (runs || p.full(v.own.template) == "")
-	})
-}
-
-// oldIsWell reports whether at least half of the old instances that are wanted serve.
-func (v *view) oldIsWell() bool {
-	return 2*count(v.all, func(i *fsm.Instance) bool { return v.outdated(i) && serves(i) }) >= v.old.want
-}
-
-// oldIsIll reports whether the old version fails too, as when a database is down. Old
-// instances that only start are neither well nor ill.
-func (v *view) oldIsIll() bool {
-	return !v.oldIsWell() && (v.old.backoff.Failures > 0 || slices.ContainsFunc(v.old.launched, sick))
-}
-
-const illAsWell = "old instances fail as well, so the new version is not judged"

@@ -57,11 +57,24 @@ func TestGoodVersionBesideBrokenNode(t *testing.T) {
 				w.setNode("n1", true)
 				breakNode(w)
 				w.deploy(good)
+				w.run(25 * time.Second)
+				if failed := len(w.in(fsm.Failed)); failed == 0 || failed > max(2, size/10) {
+					t.Errorf("%d launches went to the broken node", failed)
+				}
 				w.until(fsm.RolloutSucceeded)
 				w.want("fewest healthy", w.fewest, size)
 			})
 		}
 	}
+}
+
+func TestVersionIsNotJudgedByOneNodeOfTwo(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{MaxSurge: new(3)}, func(w *world) { w.setNode("n1", false); w.setNode("n2", false) })
+	w.crashing = "n3"
+	w.deploy(good)
+	w.tick()
+	w.setNode("n1", true)
+	w.until(fsm.RolloutSucceeded)
 }
 
 func TestRolloutOnOneNode(t *testing.T) {
@@ -78,7 +91,7 @@ func TestRolloutOnOneNode(t *testing.T) {
 }
 
 func TestNothingIsJudgedWhileOldInstancesAreIll(t *testing.T) {
-	w := newWorld(t, 4, fsm.Update{Deadline: fsm.Duration(time.Minute)})
+	w := newWorld(t, 4, fsm.Update{MaxSurge: new(4), Deadline: fsm.Duration(time.Minute)})
 	w.dbDown = true
 	w.deploy(good)
 	w.until(fsm.RolloutStalled)
@@ -146,6 +159,67 @@ func TestFailedRolloutWaitsWithoutAutoRollback(t *testing.T) {
 	w.until(fsm.RolloutSucceeded)
 }
 
+func TestScaleInEndsNoPause(t *testing.T) {
+	w := newWorld(t, 4, fsm.Update{})
+	w.deploy(good)
+	w.tick()
+	w.must(t, fsm.PauseRollout{Group: "web"})
+	w.dip()
+	w.serving(map[int]int{2: 3, 3: 1})
+}
+
+func TestScaleInTakesTheFailedVersion(t *testing.T) {
+	w := newWorld(t, 4, fsm.Update{AutoRollback: new(false)})
+	w.deploy(good)
+	w.run(15 * time.Second)
+	w.must(t, fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutFailed}})
+	w.dip()
+	w.serving(map[int]int{2: 4})
+}
+
+// dip shrinks the group to one instance for a while.
+func (w *world) dip() {
+	for _, size := range []int{1, w.group().Desired} {
+		w.must(w.t, fsm.SetDesired{Group: "web", To: size})
+		w.run(30 * time.Second)
+	}
+}
+
+func TestNothingStopsForVersionThatFitsNowhere(t *testing.T) {
+	w := newWorld(t, 1, fsm.Update{MaxUnavailable: 1})
+	w.must(t, template("app", 100))
+	w.change(func(g *fsm.Group) { g.Version = 0 })
+	w.until(fsm.RolloutStalled)
+	w.says("no node has 100 cores free")
+	w.serving(map[int]int{2: 1})
+}
+
+func TestClosedGroupTriesVersionWhenItOpens(t *testing.T) {
+	w := newWorld(t, 0, fsm.Update{})
+	w.change(func(g *fsm.Group) { g.MaxSize = 0 })
+	w.deploy(exits)
+	w.until(fsm.RolloutStalled)
+	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 2, 2 })
+	w.until(fsm.RolloutRolledBack)
+	w.serving(map[int]int{2: 2})
+}
+
+func TestRollingBackSaysWhenItIsStuck(t *testing.T) {
+	w := newWorld(t, 1, fsm.Update{MaxUnavailable: 1})
+	w.deploy(good)
+	w.until(fsm.RolloutSucceeded)
+	w.deploy(exits)
+	w.behaves[3] = exits
+	if w.run(time.Minute); w.rollout().State != fsm.RolloutRollingBack || !w.rollout().NeedsPerson() {
+		t.Fatalf("nothing serves, and the rollout is %+v", w.rollout())
+	}
+	w.behaves[3] = good
+	w.until(fsm.RolloutRolledBack)
+	if _, err := w.Propose(t.Context(), fsm.RollBackGroup{Group: "web"}); fsm.KindOf(err) != fsm.Conflict {
+		t.Errorf("a rollback that comes too late gives %v", err)
+	}
+}
+
 func TestBackMeansTheLastGoodVersion(t *testing.T) {
 	w := newWorld(t, 6, fsm.Update{})
 	w.deploy(good)
@@ -171,6 +245,9 @@ func TestRollbackSkipsBakeAndIsNeverGivenUp(t *testing.T) {
 	w.must(t, fsm.RollBackGroup{Group: "web"})
 	w.until(fsm.RolloutStalled)
 	w.serving(map[int]int{3: 2})
+	if g := w.group(); w.State().LastGood(&g).Version != 3 {
+		t.Error("the way back is a version that no longer starts")
+	}
 	w.behaves[2] = good
 	w.until(fsm.RolloutSucceeded)
 	w.serving(map[int]int{2: 2})
@@ -266,8 +343,14 @@ func TestUpdateDuringUpgrade(t *testing.T) {
 	w.deploy(good)
 	w.run(time.Minute)
 	w.serving(map[int]int{2: 2})
+	w.deploy(exits)
+	w.run(10 * time.Second)
+	w.report(fsm.Failed, "", "", w.in(fsm.Running)[0])
+	w.run(time.Minute)
+	w.serving(map[int]int{2: 2})
 	w.change(func(g *fsm.Group) { g.MaxSize = 2 })
-	w.deploy(good)
+	w.run(5 * time.Second)
+	w.behaves[3] = good
 	w.run(time.Minute)
 	w.serving(map[int]int{2: 2})
 	w.must(t, fsm.RaiseLevel{To: fsm.LevelDeployments})
@@ -282,10 +365,10 @@ func TestRolloutRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "bake", File: "rollout.go", With: ".Add(v.bake()))", Without: ")"},
 		{Name: "old ones wait", File: "rollout.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
-		{Name: "the node's fault", File: "rollout.go", With: " && !i.NodeFault", Without: ""},
-		{Name: "old ones are well", File: "rollout.go", With: " || !v.oldIsWell() {", Without: " {"},
+		{Name: "the node's fault", File: "verdict.go", With: " && !i.NodeFault", Without: ""},
+		{Name: "old ones are well", File: "verdict.go", With: " || !v.oldIsWell() {", Without: " {"},
 		{Name: "an outage is excused", File: "rollout.go", With: "Excuse: excuse", Without: "Excuse: false"},
-		{Name: "two nodes", File: "rollout.go", With: "if oneNode &&", Without: "if false && oneNode &&"},
+		{Name: "two nodes", File: "verdict.go", With: "if oneNode &&", Without: "if false && oneNode &&"},
 		{Name: "the next launch goes elsewhere", File: "fleet.go", With: "strikes[name] >= enough", Without: `name == ""`},
-	}, "Rollout|Version|Judged")
+	}, "^TestRollout|Version|Judged")
 }

@@ -153,6 +153,8 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 	c.Group, c.Term, c.Cause = v.group.Name, v.Term, shorten(c.Cause)
 	if v.hasRollouts() {
 		c.Release = s.release
+	} else if s == &v.old && v.fleet.state.Level() >= fsm.LevelTruth {
+		c.Template, c.Version = s.release.Template, s.release.Version
 	}
 	v.out.Commands = append(v.out.Commands, c)
 }

@@ -17,6 +17,8 @@ type view struct {
 	all   []*fsm.Instance
 	// rollout is the one under way, or nil.
 	rollout *fsm.Rollout
+	// back is the release that the group would go back to; zero for none.
+	back fsm.Release
 	// updating is set while instances of the group's release have to prove themselves: there
 	// are others, or there is a release to go back to.
 	updating bool
@@ -46,11 +48,11 @@ type side struct {
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
 	v.sort()
-	back := v.wayBack()
-	v.updating = !back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
+	v.back = v.wayBack()
+	v.updating = !v.back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
 	v.assign(&v.own, g.Release())
-	if !back.IsZero() && (!v.rollout.Rollback || v.own.backoff.Failures > 0) { // a user wants no more of what he takes back
-		v.assign(&v.old, back)
+	if !v.back.IsZero() && (v.isTrying() || v.own.backoff.Failures > 0) { // what a user takes back is the last resort
+		v.assign(&v.old, v.back)
 	}
 	v.out.Backoff = v.own.backoff
 	v.split()
@@ -135,7 +137,7 @@ func (v *view) inFlux() int { return len(v.ending) + v.usable() - v.ready() }
 func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
 	good := func(i *fsm.Instance) bool { return !v.updating || v.baked(i) }
 	if s == &v.old {
-		good = func(i *fsm.Instance) bool { return i.Release() == v.wayBack() }
+		good = func(i *fsm.Instance) bool { return i.Release() == v.back }
 	}
 	sessions := map[string]int{}
 	if v.group.Service != nil {

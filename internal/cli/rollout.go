@@ -91,6 +91,7 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 	}
 	line("state", string(r.State))
 	line("why", r.Outcome)
+	line("stuck", r.Stuck)
 	if !r.State.Terminal() {
 		line("replaced", fmt.Sprintf("%d of %d", min(r.Replaced, st.Desired), st.Desired))
 		line("now", st.Explanation)
@@ -133,7 +134,7 @@ func (a *app) rolloutVerb(verb, short, example string, steer steering) *cobra.Co
 			return err
 		case *detach:
 			return showOne(a, a.Out, rolloutView(a), r)
-		case verb == "rollback" && !r.Rollback:
+		case verb == "rollback" && (!r.Rollback || r.State == fsm.RolloutRollingBack):
 			return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutRolledBack)
 		}
 		return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutSucceeded)

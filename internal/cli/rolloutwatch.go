@@ -30,7 +30,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		}
 		r = st.Rollout
 		n.tell(st)
-		return r.State.Terminal() || r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled
+		return r.State.Terminal() || r.NeedsPerson()
 	})
 	switch again := "the rollout goes on; to watch it: paceline rollout status " + r.Group + " --watch"; {
 	case ctx.Err() != nil:
@@ -58,6 +58,9 @@ func errRollout(r *fsm.Rollout) error {
 	switch r.State {
 	case fsm.RolloutStalled:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
+	case fsm.RolloutRollingBack:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("going back to %s has stalled: %s", r.From, r.Stuck)
+		p.Hint = "it keeps trying; see: paceline group status " + r.Group
 	case fsm.RolloutSuperseded:
 		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
 	case fsm.RolloutFailed:

@@ -43,7 +43,7 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"report": report, "launch": launch, "forget": forget, "broken": broken, "code": code, "follows": follows, "unheard": unheard,
+			"advance": advance, "report": report, "launch": launch, "forget": forget, "broken": broken, "code": code, "follows": follows, "unheard": unheard,
 		},
 	})
 }
@@ -113,6 +113,12 @@ func report(ts *testscript.TestScript, _ bool, args []string) {
 // launch GROUP ID places an instance as the reconciler does.
 func launch(ts *testscript.TestScript, _ bool, args []string) {
 	clusterOf(ts).Must(fsm.LaunchInstances{Group: args[0], Term: fsmtest.Term, Launches: []fsm.Launch{{ID: args[1], Node: "n1"}}})
+}
+
+// advance GROUP STATE [OUTCOME] moves a rollout on as the reconciler does.
+func advance(ts *testscript.TestScript, _ bool, args []string) {
+	p := fsm.RolloutProgress{State: fsm.RolloutState(args[1]), Outcome: append(args, "")[2]}
+	clusterOf(ts).Must(fsm.AdvanceRollout{Group: args[0], Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: p})
 }
 
 // forget GROUP removes a group as the reconciler does, once it is being deleted.

@@ -28,7 +28,7 @@ type Options struct {
 }
 
 // limit bounds a whole demo.
-const limit = 85 * time.Second
+const limit = 2 * time.Minute
 
 // shardsLimit is longer: a dead node is waited for, and all keys are written and read.
 const shardsLimit = 4 * time.Minute
@@ -84,7 +84,7 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 }
 
 func (s *story) play(ctx context.Context) error {
-	return inOrder(ctx, s.form, s.declare, s.grow, s.crash, s.carryOn, s.comeBack, s.shrink)
+	return inOrder(ctx, s.form, s.declare, s.grow, s.crash, s.carryOn, s.comeBack, s.deploy, s.shrink)
 }
 
 func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
@@ -326,7 +326,7 @@ func (s *story) caughtUp(ctx context.Context, a *agent) error {
 
 // shrink waits until the quiet group is at its least size again.
 func (s *story) shrink(ctx context.Context) error {
-	s.heading("7. Quiet: the group shrinks again")
+	s.heading("8. Quiet: the group shrinks again")
 	var sent, failed, retried int64
 	for _, l := range s.loads {
 		l.end()

@@ -120,7 +120,7 @@ func (a *agent) start() error {
 		"--api-addr", a.api, "--peer-addr", a.peer, "--gossip-addr", a.gossip, "--traffic-addr", a.traffic,
 		"--redis-addr", a.redis, "--redis-cluster-addr", "off",
 		"--bootstrap-expect", fmt.Sprint(nodeCount), "--join", a.joins,
-		"--evaluation-interval", "1s", "--log-format", "text", "--open-api")
+		"--evaluation-interval", "1s", "--log-format", "text", "--open-api", "--allow-artifacts")
 }
 
 // startAll runs the nodes that found the cluster.

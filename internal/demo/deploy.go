@@ -1,0 +1,58 @@
+package demo
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// deploy rolls out a good version and a broken one under load, by the commands that a user types.
+func (s *story) deploy(ctx context.Context) error {
+	s.heading("7. Still under load: a new version, and then one that cannot start")
+	at := time.Now()
+	if err := s.command(ctx, "replaced", "deploy", groupName, "--env", "COLOUR=blue", "--bake", "1s", "--max-surge", "2"); err != nil {
+		return err
+	}
+	s.fact("deploy to all replaced     %s", round(time.Since(at)))
+	const broken = "#!/bin/sh\necho 'cannot read config: no such key db_url'\nexit 3\n"
+	if err := os.WriteFile(filepath.Join(s.fleet.dir, "broken"), []byte(broken), 0o755); err != nil {
+		return err
+	}
+	at = time.Now()
+	if err := s.command(ctx, "rolled back", "deploy", groupName, "./broken"); err != nil {
+		return err
+	}
+	s.fact("bad deploy to rolled back  %s", round(time.Since(at)))
+	return nil
+}
+
+// command runs paceline in the demo's directory and tells what it prints, which must include a text.
+func (s *story) command(ctx context.Context, want string, args ...string) error {
+	s.say("$ paceline %s", strings.Join(args, " "))
+	node := s.fleet.agents[0]
+	cmd := exec.CommandContext(ctx, node.binary, append(args, "--endpoint", node.api)...)
+	var complaint strings.Builder
+	cmd.Dir, cmd.Stderr = s.fleet.dir, &complaint
+	cmd.Env = []string{"HOME=" + cmd.Dir, "TMPDIR=" + os.TempDir()} // without the user's login to another cluster
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	seen := false
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		s.say("%s", lines.Text())
+		seen = seen || strings.Contains(lines.Text(), want)
+	}
+	if err := cmd.Wait(); !seen {
+		return fmt.Errorf("the command has not said %q (%v): %s", want, err, complaint.String())
+	}
+	return nil
+}
