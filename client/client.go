@@ -96,10 +96,11 @@ func New(cfg Config) (*Client, error) {
 	if c.http == nil {
 		dial := (&net.Dialer{Timeout: 2 * time.Second, KeepAlive: 15 * time.Second}).DialContext
 		t := &http.Transport{
-			DialContext:         dial,
-			MaxIdleConnsPerHost: 256,
-			IdleConnTimeout:     60 * time.Second,
-			TLSHandshakeTimeout: 5 * time.Second,
+			DialContext:           dial,
+			MaxIdleConnsPerHost:   256,
+			IdleConnTimeout:       60 * time.Second,
+			ExpectContinueTimeout: 10 * time.Second,
+			TLSHandshakeTimeout:   5 * time.Second,
 		}
 		if mark != nil {
 			t.DialTLSContext = trust{mark, dial}.dialTLS
@@ -257,6 +258,10 @@ func (c *Client) onceWith(ctx context.Context, token, base string, r *request) (
 	req, err := http.NewRequestWithContext(ctx, r.method, target, bytes.NewReader(r.body))
 	if err != nil {
 		return nil, invalid("%v", err)
+	}
+	if r.file != nil {
+		req.Body, req.GetBody, req.ContentLength = io.NopCloser(io.NewSectionReader(r.file, 0, r.file.Size())), nil, r.file.Size()
+		req.Header.Set("Expect", "100-continue") // a refusal comes before the bytes
 	}
 	for key, values := range r.header {
 		req.Header[key] = values

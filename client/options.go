@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -133,6 +134,7 @@ func header(key, value string) Option {
 
 // request is one call before it is sent; it may be sent several times.
 type request struct {
+	file     *io.SectionReader // in place of body
 	method   string
 	path     string
 	query    url.Values

@@ -51,6 +51,11 @@ func (c *Cluster) CallData(ctx context.Context, node, method string, req []byte)
 	return c.callOn(ctx, node, peer.Data, method, req)
 }
 
+// CallFiles is [Cluster.Call] on a stream of its own, for the copying of large files.
+func (c *Cluster) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return c.callOn(ctx, node, peer.Files, method, req)
+}
+
 func (c *Cluster) callOn(ctx context.Context, node string, lane peer.Lane, method string, req []byte) ([]byte, error) {
 	if _, has := ctx.Deadline(); !has {
 		var cancel context.CancelFunc

@@ -26,6 +26,10 @@ var commands = []commandEntry{
 	entry[PutSecret]().audited(always),
 	entry[DeleteSecret]().audited(always),
 
+	entry[PutArtifact]().audited(always),
+	entry[ReportArtifacts](),
+	entry[SweepArtifacts](),
+
 	entry[PutTemplate]().audited(always),
 	entry[DeleteTemplate]().audited(always),
 

@@ -92,7 +92,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26))
 }
 
 // goldenRollouts is an entry with every command about rollouts.
@@ -103,6 +103,15 @@ func goldenRollouts(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.PutSecret{Secret: "password", Key: "k1", Sealed: []byte{2}}, fsm.PauseRollout{Group: g}, fsm.ResumeRollout{Group: g},
 		fsm.AdvanceRollout{Group: g, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutRunning, Step: 1}},
 		fsm.RestartGroup{Group: g}, fsm.RollBackGroup{Group: g})
+}
+
+// goldenArtifacts is an entry with every command about artifacts.
+func goldenArtifacts(t *testing.T, index uint64) fsm.LogEntry {
+	const digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelDeployments},
+		fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest, Name: "web", Size: 9, Tree: digest, Programs: map[string]string{"web": "linux/arm"}}},
+		fsm.PutTemplate{Template: fsm.Template{Name: "uploaded", Driver: "process", Artifact: digest, Command: "web"}},
+		fsm.ReportArtifacts{Node: "n2", Has: []string{digest}}, fsm.SweepArtifacts{})
 }
 
 // goldenMembers is an entry with every command about who is let in.

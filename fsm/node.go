@@ -26,6 +26,9 @@ type Node struct {
 	Labels      map[string]string `json:"labels,omitempty"`
 	// Drivers are the kinds of instances that it can run, such as "process".
 	Drivers []string `json:"drivers"`
+	// ArtifactPlatform is what uploaded programs must be built for, such as "linux/amd64"; empty
+	// for a node that does not allow them.
+	ArtifactPlatform string `json:"artifactPlatform,omitempty"`
 	// Resources is what the node offers to instances.
 	Resources Resources `json:"resources"`
 	// API is the address that clients reach, such as "10.0.0.1:7700".

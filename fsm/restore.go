@@ -72,7 +72,7 @@ func (s *State) keep(of *State) {
 		s.SlotNumbers = of.SlotNumbers
 	}
 	s.restore, s.unknown = of.restore, of.unknown
-	s.Stores, s.Replicas = of.Stores, of.Replicas                                                         // they say where data is
+	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
 }
 

@@ -15,6 +15,7 @@ type State struct {
 
 	Clusters         Table[ClusterInfo]
 	Nodes            Table[Node]
+	Artifacts        Table[Artifact]
 	Templates        Table[Template]
 	TemplateVersions Table[Template]
 	Groups           Table[Group]
@@ -61,6 +62,7 @@ func NewState() *State {
 	s := &State{
 		Clusters:         newTable(&clusterTable),
 		Nodes:            newTable(&nodeTable),
+		Artifacts:        newTable(&artifactTable),
 		Templates:        newTable(&templateTable),
 		TemplateVersions: newTable(&templateVersionTable),
 		Groups:           newTable(&groupTable),
@@ -171,7 +173,7 @@ func (s *State) tables() []anyTable {
 		&s.Requests.table, &s.RequestOrder.table, &s.Origins.table, &s.Quarantine.table, &s.RemovedNodes.table, &s.restore,
 		&s.Keyspaces.table, &s.Shards.table, &s.Stores.table, &s.Replicas.table,
 		&s.Members.table, &s.KeyChains.table, &s.Invitations.table, &s.Tokens.table, &s.Secrets.table,
-		&s.Rollouts.table, &s.heldSecrets.table,
+		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table,
 	}
 }
 

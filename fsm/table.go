@@ -66,6 +66,7 @@ const (
 	TableQuarantine     = "quarantine"
 	TableReplicas       = "replicas"
 	TableRollouts       = "rollouts"
+	TableArtifacts      = "artifacts"
 	TableSecrets        = "secrets"
 	TableServiceIndexes = "serviceIndexes"
 	TableSessionKeys    = "sessionKeys"

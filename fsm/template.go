@@ -24,7 +24,9 @@ type Template struct {
 
 	// Driver runs the instances: "process" or another driver of the nodes.
 	Driver string `json:"driver"`
-	// Command is an absolute path on the node's allow-list, or "@sample".
+	// Artifact is the digest of uploaded files that the instances get: "sha256:" and 64 hex digits.
+	Artifact string `json:"artifact,omitempty"`
+	// Command is a relative path in the artifact, an absolute path on the node's allow-list, or "@sample".
 	Command string `json:"command,omitempty"`
 	// Args are the arguments of the command. $PORT and ${PORT} in them become the
 	// port of the instance; nothing else is expanded.
@@ -201,7 +203,10 @@ func (t *Template) Validate() error {
 }
 
 func (t *Template) validateCommand(f *fieldErrors) {
-	if t.Driver == "process" {
+	f.check(t.Artifact == "" || ValidDigest(t.Artifact), "artifact", "must be sha256: and 64 hex digits, as `paceline artifact list` shows it")
+	if t.Driver == "process" && t.Artifact != "" {
+		f.check(InArtifact(t.Command) || filepath.IsAbs(t.Command), "command", "must be the path of an executable in the artifact, such as bin/web, or an absolute path")
+	} else if t.Driver == "process" {
 		ok := t.Command == SampleCommand || filepath.IsAbs(t.Command)
 		f.check(ok, "command", "must be an absolute path of an executable, or %q", SampleCommand)
 	}
@@ -308,6 +313,9 @@ func (c PutTemplate) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if err := tx.secretsExist(&t); err != nil {
+		return nil, err
+	}
+	if err := tx.useArtifact(&t); err != nil {
 		return nil, err
 	}
 	t.Version, t.CreatedAt = 1, tx.Meta.Time

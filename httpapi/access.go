@@ -92,7 +92,7 @@ func errNoData(keyspace string, change bool) *fsm.Error {
 // checkReach refuses changes of groups that the token is not for. What is read of them is
 // hidden where it may be secret.
 func (c *call) checkReach() error {
-	if len(c.caller.Groups) == 0 || !c.route.access.allows(Operator) {
+	if len(c.caller.Groups) == 0 || c.route.anyGroup || !c.route.access.allows(Operator) {
 		return nil
 	}
 	noun, name, err := c.touches()

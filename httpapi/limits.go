@@ -40,6 +40,7 @@ const (
 	DefaultWriteTimeout = 5 * time.Second
 	readTimeout         = 5 * time.Second
 	snapshotTimeout     = 10 * time.Minute
+	uploadTimeout       = time.Hour
 	leaveTimeout        = 30 * time.Second
 	defaultWait         = 30 * time.Second
 	maxWait             = 10 * time.Minute

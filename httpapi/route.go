@@ -24,6 +24,8 @@ type route struct {
 	// also open to the token of that instance, or of one of that group.
 	own     string
 	anyHost bool // answers whatever the Host header says, also without tokens
+	// anyGroup opens a write that names no group to the tokens of some groups.
+	anyGroup bool
 	// data says that the route reads or changes the data of a keyspace, which takes a right
 	// of its own.
 	data dataUse
@@ -99,7 +101,7 @@ func routes() []*route {
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
 		rolloutRoutes(), templateVersionRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(),
-		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(),
+		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(),
 	)
 }
 

@@ -49,6 +49,8 @@ type Config struct {
 	Keys Keys
 	// Secrets seals and opens secrets; nil refuses them as unavailable.
 	Secrets Secrets
+	// Artifacts takes uploads; nil refuses them as unavailable.
+	Artifacts Artifacts
 	// Audit tells who has changed what; nil refuses it as unavailable.
 	Audit AuditTrail
 	// Inviter lets machines join the cluster; nil refuses it as unavailable.

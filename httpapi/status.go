@@ -65,6 +65,7 @@ func (v *overview) status(node string, cluster client.ClusterStatus) client.Stat
 	v.out = client.Status{Node: node, At: v.now, AgeMs: v.age.Milliseconds(), Cluster: cluster, Problems: []client.StatusProblem{}}
 	v.addNodes()
 	v.addCluster()
+	v.addArtifacts()
 	v.addGroups()
 	v.addSessions()
 	v.addQuarantine()

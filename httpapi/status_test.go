@@ -158,6 +158,12 @@ func TestStatusProblems(t *testing.T) {
 			s.cluster.Report("api-0", fsm.Running, fsm.Unhealthy)
 			s.after(time.Minute)
 		}, client.ProblemGroup, "group api has 1 healthy of 2: planned: api", time.Minute},
+		"lost artifact": {func(s *statusCase) {
+			digest := "sha256:" + strings.Repeat("a", 64)
+			s.cluster.Must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}},
+				fsm.PutTemplate{Template: fsm.Template{Name: "api", Driver: "process", Artifact: digest, Command: "/bin/sh"}},
+				fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 1}})
+		}, client.ProblemGroup, "group api needs artifact sha256:aaaa…, which no node that is up has", 0},
 		"no room": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)

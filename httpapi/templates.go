@@ -70,6 +70,9 @@ var templateResource = resource[fsm.Template]{
 			sent, t.Name = t.Name, name
 			t.Version, t.Revision, t.CreatedAt, t.AllowedEnv = 0, 0, time.Time{}, nil
 		})
+		if err == nil && t.Artifact != "" && c.s.cfg.Cluster.State().Level() < fsm.LevelDeployments {
+			err = errOldNodes()
+		}
 		if err == nil && len(t.Secrets) > 0 && c.s.cfg.Cluster.State().Level() < fsm.LevelTokens { // an older node would drop them
 			err = errOldNodes()
 		}

@@ -21,7 +21,8 @@ type Fleet struct {
 
 // place is one node as the placement sees it.
 type place struct {
-	node *fsm.Node
+	state *fsm.State
+	node  *fsm.Node
 	// avoid says why the node is not to be used although its row is ready.
 	avoid string
 	// cpu (in thousandths of a core) and memory (in MiB) are free.
@@ -58,7 +59,7 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	}
 	for name, n := range s.Nodes.All() {
 		p := &place{
-			node: n, avoid: avoid[name], cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
+			state: s, node: n, avoid: avoid[name], cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
 			ports: map[int]bool{}, counts: map[string]int{},
 		}
 		f.nodes = append(f.nodes, p)

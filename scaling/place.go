@@ -84,7 +84,7 @@ func (p *place) barred(t *fsm.Template) string {
 	case !slices.Contains(p.node.Drivers, t.Driver):
 		return fmt.Sprintf("does not have the driver %s", t.Driver)
 	}
-	return ""
+	return p.state.ArtifactObstacle(p.node, t)
 }
 
 // full says what the node lacks at present for one instance, or "".

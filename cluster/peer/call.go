@@ -25,9 +25,10 @@ type Lane byte
 
 // Each lane has a stream of its own.
 const (
-	Core Lane = iota // writes, read indexes, votes of confidence
-	Bulk             // what the layers above send
-	Data             // what stores send each other
+	Core  Lane = iota // writes, read indexes, votes of confidence
+	Bulk              // what the layers above send
+	Data              // what stores send each other
+	Files             // artifacts
 )
 
 // Call sends a request to a node and waits for its reply. A request to this

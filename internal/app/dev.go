@@ -176,7 +176,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			Name: fmt.Sprintf("n%d", i+1), Zone: string(rune('a' + i%3)),
 			DataDir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), PortBase: base,
 			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+node.TrafficPort+i),
-			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow,
+			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
 		}

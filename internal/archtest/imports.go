@@ -20,13 +20,14 @@ var everywhere = []string{"internal/async", "internal/secureport", "internal/sig
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
-	"fsm", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/sample",
+	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/sample",
 }
 
 // layers is the import matrix. The longest directory that fits a package
 // decides; a package that fits none is reported.
 var layers = []layer{
 	{dir: "fsm"},
+	{dir: "artifact", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "cluster", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "scaling", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "sharding", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
@@ -49,7 +50,7 @@ var layers = []layer{
 	{dir: "internal/sample"},
 	{dir: "internal/archtest", testsMay: []string{"fsm"}},
 	{dir: "internal/top", may: []string{"fsm", "client"}},
-	{dir: "internal/cli", may: []string{"fsm", "client", "internal/top"}, testsMay: []string{"httpapi", "internal/fsmtest"}},
+	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "internal/top"}, testsMay: []string{"httpapi", "internal/fsmtest"}},
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
 	{dir: "internal/node", may: everything},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},

@@ -29,6 +29,8 @@ type resource[T any] struct {
 	// keep adds to the fields of an update what the API would replace with them
 	// although no flag names it; nil for nothing.
 	keep func(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, d document) error
+	// upload sends the files that flags name, and completes the description.
+	upload func(context.Context, *client.Client, *cobra.Command, document) error
 	// preset completes a whole description; nil for nothing.
 	preset func(document)
 	// waits says that its writes have --wait.
@@ -75,6 +77,11 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			}
 			if err := f.fill(cmd, d); err != nil {
 				return err
+			}
+			if r.upload != nil {
+				if err := r.upload(ctx, c, cmd, d); err != nil {
+					return err
+				}
 			}
 			if r.preset != nil && verb != "update" {
 				r.preset(d)

@@ -49,10 +49,12 @@ func limit(v float64, unit string) string {
 func templateCommand(a *app) *cobra.Command {
 	r := resource[fsm.Template]{
 		app: a, kind: "template", view: templateView(a), names: []namer{templateNames}, fields: templateFields,
+		upload: a.uploadForTemplate,
 		preset: runProcess,
 		after:  a.tellOutdated,
 	}
 	create := r.create("paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\n" +
+		"paceline template create shop --artifact ./dist --command bin/shop\n" +
 		"paceline template create cart --command /usr/bin/cart --check grpc --check-service shop.Cart\n" +
 		"paceline template create worker --command /usr/bin/worker --check ttl --check-ttl 15s\n" +
 		"paceline template create -f web.yaml")
@@ -72,7 +74,8 @@ func runProcess(template document) {
 func templateFields(cmd *cobra.Command) *fields {
 	f := &fields{}
 	f.text(cmd, "driver", "driver", "what runs it; process by default")
-	cmd.Flags().String("command", "", "absolute path of the executable, or @sample; its arguments go in --arg")
+	f.text(cmd, "artifact", "artifact", "executable, directory or archive to upload, or the digest of an uploaded one")
+	cmd.Flags().String("command", "", "absolute path of the executable, its path in the artifact, or @sample; its arguments go in --arg")
 	f.tie(cmd, "command", "command", func(c *cobra.Command) (any, error) { return executable(c) })
 	f.list(cmd, "arg", "args", "an argument of the command, in which '$PORT' becomes the instance's port; may be repeated, and replaces those that there were")
 	f.text(cmd, "image", "image", "image, for container drivers")

@@ -72,6 +72,7 @@ type Config struct {
 	Added []*AddedServer
 
 	Allow           []string
+	AllowArtifacts  bool
 	AllowEnv        []string
 	InstanceUser    string
 	CPU             float64
@@ -151,6 +152,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	}
 
 	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
+	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; every deployer can then run any code on this machine, as the instances' user")
 	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "variable that templates may set although it makes programs load code, such as LD_PRELOAD; the same on every node; repeatable")
 	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user that instances run as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, else the node's own)")
 	f.Float64Var(&c.CPU, "cpu", c.CPU, "cores offered to instances (default: all)")

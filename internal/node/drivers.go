@@ -44,7 +44,7 @@ func (n *Node) newProcessDriver() (*process.Driver, error) {
 	}
 	return process.New(process.Config{
 		Dir: filepath.Join(n.cfg.DataDir, "instances"), Private: []string{n.cfg.DataDir}, Allow: n.cfg.Allow, AllowEnv: n.cfg.AllowEnv, UID: uid, GID: gid, Host: n.instanceHost(),
-		PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
+		Unpacked: n.unpackedDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
 	})
 }
 

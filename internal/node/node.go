@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,8 +13,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/shirou/gopsutil/v4/mem"
 
+	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
@@ -93,6 +92,7 @@ type Node struct {
 	sessions   *session.Manager // nil without the API
 	store      *store.Store     // nil without a directory
 	jobs       *job.Jobs        // over what the stores have; nil as well
+	artifacts  *artifact.Store  // nil as well
 	dns        *dnsServer       // nil when it is off
 	redis      []*redisServer
 	redisPorts redisAddresses
@@ -135,7 +135,7 @@ func New(cfg Config, env Environment) (n *Node, err error) {
 		}
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
-	for _, build := range []func() error{n.newCluster, n.newStore, n.newDrivers, n.newProxy, n.newDNS, n.newRedis, n.listenAdded, n.newLoops, n.newAPI} {
+	for _, build := range []func() error{n.newCluster, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis, n.listenAdded, n.newLoops, n.newAPI} {
 		if err := build(); err != nil {
 			return nil, err
 		}
@@ -239,20 +239,6 @@ func (n *Node) instanceHost() string {
 	return addr
 }
 
-// offered is what the node has for instances: as declared, or all there is.
-func (n *Node) offered() fsm.Resources {
-	r := fsm.Resources{CPU: n.cfg.CPU, MemoryMiB: n.cfg.MemoryMiB}
-	if r.CPU == 0 {
-		r.CPU = float64(runtime.NumCPU())
-	}
-	if r.MemoryMiB == 0 {
-		if m, err := mem.VirtualMemory(); err == nil {
-			r.MemoryMiB = int64(m.Total >> 20)
-		}
-	}
-	return r
-}
-
 // view is what the loops and the agent see of the cluster.
 func (n *Node) view() Cluster {
 	if n.env.Wrap != nil {
@@ -270,7 +256,7 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers,
-		Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
+		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
@@ -325,6 +311,9 @@ func (n *Node) newAPI() (err error) {
 	if n.trail != nil {
 		cfg.Audit = n.trail
 	}
+	if n.artifacts != nil {
+		cfg.Artifacts = n.artifacts
+	}
 	n.api, err = httpapi.New(cfg)
 	return err
 }
@@ -361,6 +350,9 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if n.trail != nil {
 		n.wg.Go(func() { n.trail.Run(run) })
+	}
+	if n.artifacts != nil {
+		n.wg.Go(func() { n.artifacts.Run(run) })
 	}
 	n.wg.Go(func() { n.watchCluster(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })

@@ -3,7 +3,10 @@ package node
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"time"
+
+	"github.com/shirou/gopsutil/v4/mem"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -31,14 +34,14 @@ func (n *Node) keepRegistered(ctx context.Context) {
 			async.Sleep(ctx, registerRetry)
 			continue
 		}
-		if !n.mustRegister(s) {
+		if row, _ := s.Nodes.Get(n.cfg.Name); !n.mustRegister(s) && row.ArtifactPlatform == n.artifactPlatform(s) {
 			n.known = true
 			n.registered.Store(true)
 			pause = registerRetry
 			n.ownRowChanged(ctx, s.Index())
 			continue
 		}
-		n.registered.Store(false)
+		n.registered.Store(!n.mustRegister(s)) // a node that only adds to its row stays ready
 		if !n.register(ctx) {
 			async.Sleep(ctx, pause/2+rand.N(pause))
 			pause = min(2*pause, registerRetries)
@@ -56,7 +59,9 @@ func (n *Node) mustRegister(s *fsm.State) bool {
 func (n *Node) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.row})
+	row := n.row
+	row.ArtifactPlatform = n.artifactPlatform(n.cluster.State())
+	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: row})
 	if err == nil {
 		n.log.Info("registered", "incarnation", n.row.Incarnation)
 		return true
@@ -69,7 +74,7 @@ func (n *Node) register(ctx context.Context) bool {
 	return false
 }
 
-// ownRowChanged returns when the node's own row may have changed since an
+// ownRowChanged returns when the node's own row, or the feature level, may have changed since an
 // index.
 func (n *Node) ownRowChanged(ctx context.Context, from uint64) {
 	for set, err := range n.cluster.Watch(ctx, from) {
@@ -77,9 +82,23 @@ func (n *Node) ownRowChanged(ctx context.Context, from uint64) {
 			return
 		}
 		for _, c := range set.Changes {
-			if c.Table == fsm.TableNodes && c.Key == n.cfg.Name {
+			if c.Table == fsm.TableNodes && c.Key == n.cfg.Name || c.Table == fsm.TableClusters {
 				return
 			}
 		}
 	}
+}
+
+// offered is what the node has for instances: as declared, or all there is.
+func (n *Node) offered() fsm.Resources {
+	r := fsm.Resources{CPU: n.cfg.CPU, MemoryMiB: n.cfg.MemoryMiB}
+	if r.CPU == 0 {
+		r.CPU = float64(runtime.NumCPU())
+	}
+	if r.MemoryMiB == 0 {
+		if m, err := mem.VirtualMemory(); err == nil {
+			r.MemoryMiB = int64(m.Total >> 20)
+		}
+	}
+	return r
 }

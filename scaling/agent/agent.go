@@ -59,6 +59,8 @@ type Config struct {
 	Drivers     []driver.Driver
 	// Secrets opens those of templates; without it instances that have some are not started.
 	Secrets Secrets
+	// Artifacts fetches those of templates; without it instances that have one are not started.
+	Artifacts Artifacts
 	// Metrics takes what is measured of the running instances: "cpu" in
 	// percent of the template's cores (of one core when it names none), and
 	// "memory" in percent of its memory (of the node's when it names none).

@@ -18,6 +18,7 @@ type Secrets interface {
 // start has the driver run the instance, with its token and its secrets.
 func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) (driver.Status, error) {
 	spec := w.withToken(driver.SpecOf(row, t))
+	spec.ArtifactDir = w.artifactDir
 	if err := w.addSecrets(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
 	}

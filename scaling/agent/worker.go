@@ -52,7 +52,8 @@ type worker struct {
 	// nodeFault is set if the instance has failed because of this node.
 	nodeFault bool
 	// token is what the instance calls the API with; empty when it has its own.
-	token string
+	token       string
+	artifactDir string // for the launch
 }
 
 // show gives the worker its row of the present state.
@@ -114,7 +115,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 	if !w.claim(ctx) {
 		return driver.Status{}, false
 	}
-	st, err := w.launch(ctx)
+	st, err := w.fetchAndLaunch(ctx)
 	switch {
 	case err == nil:
 		return st, true

@@ -46,6 +46,9 @@ type Config struct {
 	// Private lists directories of which an instance may read its own part only.
 	Private []string
 
+	// Unpacked is the directory beside Dir through which instances reach their artifacts.
+	Unpacked string
+
 	// AllowEnv are variables that templates may set although they make programs
 	// load code.
 	AllowEnv []string

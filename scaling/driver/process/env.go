@@ -57,6 +57,9 @@ func environment(s driver.Spec, address, dir, home, api string) []string {
 		"PACELINE_NODE":     s.Node,
 		"PACELINE_DIR":      filepath.Join(dir, workDir),
 	})
+	if s.ArtifactDir != "" {
+		env["PACELINE_ARTIFACT"] = s.ArtifactDir
+	}
 	if api != "" {
 		env["PACELINE_API"] = api
 	}

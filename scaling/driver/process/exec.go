@@ -4,6 +4,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -20,7 +21,7 @@ import (
 
 // Exec implements [driver.Driver]: the command runs beside the instance, with
 // its environment and as its user, and is killed with its children when ctx
-// ends. It must be on the allow-list.
+// ends. It must be in the artifact or on the allow-list.
 func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 	i, err := d.get(id)
 	if err != nil {
@@ -36,7 +37,8 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 	if err != nil {
 		return fsm.Errorf(fsm.Unavailable, "instance", id, "cannot be checked: %v", err)
 	}
-	file, err := d.allow.resolve(argv[0])
+	artifact := i.record().Artifact
+	file, err := d.resolve(artifact, argv[0])
 	if err == nil {
 		err = u.checkReadable(argv[0], file)
 	}
@@ -50,12 +52,12 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 	}
 	out := &capped{limit: maxExecOutput}
 	cmd := exec.CommandContext(ctx, file)
-	cmd.Args, cmd.Env, cmd.Dir = argv, i.environ(), home
+	cmd.Args, cmd.Env, cmd.Dir = argv, i.environ(), cmp.Or(artifact, home)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	cmd.WaitDelay = time.Second
-	confined, err := d.confine(i.ownPaths()...)
+	confined, err := d.confine(artifact, i.ownPaths()...)
 	if err != nil {
 		return fsm.Errorf(fsm.Unavailable, "instance", id, "cannot be checked: %v", err)
 	}

@@ -24,16 +24,24 @@ import (
 // therefore not confined.
 
 // confinement is the set of rules for one instance.
-type confinement struct{ fd int }
+type confinement struct {
+	fd int
+	// rights are all that the rules decide about.
+	rights uint64
+}
 
 const (
-	landlockFiles = unix.LANDLOCK_ACCESS_FS_READ_FILE | unix.LANDLOCK_ACCESS_FS_WRITE_FILE
+	landlockFiles = unix.LANDLOCK_ACCESS_FS_READ_FILE | unix.LANDLOCK_ACCESS_FS_WRITE_FILE | unix.LANDLOCK_ACCESS_FS_TRUNCATE
+	// With these an instance of the node's user could replace the program of another.
+	landlockEntries = unix.LANDLOCK_ACCESS_FS_REMOVE_DIR | unix.LANDLOCK_ACCESS_FS_REMOVE_FILE | unix.LANDLOCK_ACCESS_FS_MAKE_DIR |
+		unix.LANDLOCK_ACCESS_FS_MAKE_REG | unix.LANDLOCK_ACCESS_FS_MAKE_SYM | unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_SOCK
 	// Since version 2 of Landlock, files can be moved between directories if both permit it.
-	landlockDirs      = landlockFiles | unix.LANDLOCK_ACCESS_FS_REFER
-	landlockSignals   = 1 << 1 // to processes outside; since version 6
-	landlockGetABI    = 1
-	landlockSignalABI = 6
-	landlockReferABI  = 2
+	landlockDirs        = landlockFiles | landlockEntries | unix.LANDLOCK_ACCESS_FS_REFER
+	landlockSignals     = 1 << 1 // to processes outside; since version 6
+	landlockGetABI      = 1
+	landlockSignalABI   = 6
+	landlockTruncateABI = 3
+	landlockReferABI    = 2
 )
 
 // landlockABI is the version of Landlock that the kernel has, 0 for none.
@@ -87,12 +95,15 @@ func (u user) writableAbove(dir string) (found string) {
 }
 
 // confine makes the rules for an instance that has some paths below the private
-// directories for itself; nil if there are none.
-func (d *Driver) confine(own ...string) (*confinement, error) {
+// directories for itself, and may read an artifact; nil if there are none.
+func (d *Driver) confine(artifact string, own ...string) (*confinement, error) {
 	if len(d.private) == 0 {
 		return nil, nil
 	}
 	attr := struct{ files, net, scoped uint64 }{files: landlockDirs}
+	if landlockABI() < landlockTruncateABI {
+		attr.files &^= unix.LANDLOCK_ACCESS_FS_TRUNCATE
+	}
 	size := unsafe.Sizeof(attr.files)
 	if landlockABI() >= landlockSignalABI {
 		attr.scoped, size = landlockSignals, unsafe.Sizeof(attr)
@@ -101,10 +112,13 @@ func (d *Driver) confine(own ...string) (*confinement, error) {
 	if errno != 0 {
 		return nil, fmt.Errorf("make Landlock's rules: %w", errno)
 	}
-	c := &confinement{int(fd)}
+	c := &confinement{int(fd), attr.files}
+	if artifact != "" {
+		c.permit(artifact, unix.LANDLOCK_ACCESS_FS_READ_FILE)
+	}
 	for _, path := range append(own, d.cfg.Allow...) { // programs may lie there, too
 		if resolved, err := filepath.EvalSymlinks(path); err == nil {
-			c.permit(resolved)
+			c.permit(resolved, c.rights)
 		}
 	}
 	c.permitAllBut("/", d.private)
@@ -122,7 +136,7 @@ func (c *confinement) permitAllBut(dir string, private []string) {
 		return
 	}
 	if !slices.ContainsFunc(private, func(p string) bool { return strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/") }) {
-		c.permit(dir)
+		c.permit(dir, c.rights)
 		return
 	}
 	entries, _ := os.ReadDir(dir)
@@ -132,7 +146,7 @@ func (c *confinement) permitAllBut(dir string, private []string) {
 }
 
 // permit opens a path to the instance. One that is gone needs no rule.
-func (c *confinement) permit(path string) {
+func (c *confinement) permit(path string, rights uint64) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return
@@ -142,9 +156,9 @@ func (c *confinement) permit(path string) {
 	if unix.Fstat(fd, &st) != nil || st.Mode&unix.S_IFMT == unix.S_IFLNK {
 		return
 	}
-	rule := unix.LandlockPathBeneathAttr{Allowed_access: landlockFiles, Parent_fd: int32(fd)}
+	rule := unix.LandlockPathBeneathAttr{Allowed_access: rights & landlockFiles, Parent_fd: int32(fd)}
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		rule.Allowed_access = landlockDirs
+		rule.Allowed_access = rights
 	}
 	_, _, _ = unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, uintptr(c.fd), unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0)
 }

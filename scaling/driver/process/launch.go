@@ -3,6 +3,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -12,10 +13,12 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -88,11 +91,7 @@ func (i *instance) again(ctx context.Context, s driver.Spec) (driver.Status, err
 
 // launch starts the process of a new instance, or leaves nothing behind.
 func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
-	file, argv, err := d.command(s)
-	if err == nil {
-		err = d.checkLoaders(s)
-	}
-	if err != nil {
+	if err := d.checkLoaders(s); err != nil {
 		return err
 	}
 	port, err := d.ports.take(s.Port)
@@ -101,7 +100,6 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	}
 	var undo undoList
 	undo.add(func() { d.ports.release(port) })
-	expandPort(argv[1:], port)
 	defer func() {
 		if err != nil {
 			undo.run()
@@ -112,6 +110,14 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err != nil {
 		return cannotLaunch(i.id, err)
 	}
+	if s.ArtifactDir, err = d.reachable(s.ArtifactDir, home); err != nil {
+		return cannotLaunch(i.id, err)
+	}
+	file, argv, err := d.command(s)
+	if err != nil {
+		return err
+	}
+	expandPort(argv[1:], port)
 	secrets, err := d.writeSecrets(i, s)
 	if err != nil {
 		return cannotLaunch(i.id, err)
@@ -123,7 +129,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 		i.env = append(i.env, secretsVariable+"="+secrets)
 	}
 	i.rec = record{
-		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources,
+		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
 		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits,
 	}
 	// From here on a restarted node looks for this process before it may
@@ -131,7 +137,10 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := i.rec.save(i.dir, true); err != nil {
 		return cannotLaunch(i.id, err)
 	}
-	if i.rec.PID, err = d.spawn(i, file, argv, home, group); err != nil {
+	if i.rec.PID, err = d.spawn(i, file, argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
+		if errors.Is(err, os.ErrNotExist) && fsm.InArtifact(s.Command) {
+			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or a C library that this node does not have; install it, or link the program statically")
+		}
 		return unusable(argv[0], err)
 	}
 	d.started(i)
@@ -171,7 +180,7 @@ func (d *Driver) command(s driver.Spec) (file string, argv []string, err error) 
 		argv = append([]string{self}, d.cfg.SelfArgs...)
 		return ownBinary, append(argv, s.Args...), d.cfg.user().checkReadable(s.Command, ownBinary)
 	}
-	if file, err = d.allow.resolve(s.Command); err != nil {
+	if file, err = d.resolve(s.ArtifactDir, s.Command); err != nil {
 		return "", nil, err
 	}
 	return file, append([]string{s.Command}, s.Args...), d.cfg.user().checkReadable(s.Command, file)
@@ -250,7 +259,7 @@ func removeHome(i *instance) {
 
 // spawn executes the process, in a session of its own and with the log as its
 // output, opened for appending so that the log can be cut while it writes.
-func (d *Driver) spawn(i *instance, file string, argv []string, home string, group []string) (int, error) {
+func (d *Driver) spawn(i *instance, file string, argv []string, dir string, group []string) (int, error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return 0, err
@@ -276,15 +285,20 @@ func (d *Driver) spawn(i *instance, file string, argv []string, home string, gro
 		return 0, err
 	}
 	defer leave()
-	confined, err := d.confine(i.ownPaths()...)
+	confined, err := d.confine(i.rec.Artifact, i.ownPaths()...)
 	if err != nil {
 		return 0, err
 	}
 	defer confined.close()
 	var p *os.Process
 	err = d.cfg.user().start(attr, confined, func() (err error) {
-		p, err = os.StartProcess(file, argv, &os.ProcAttr{Dir: home, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr})
-		return err
+		// A program that was just unpacked is busy until each child that was forked meanwhile runs its own.
+		for pause := time.Millisecond; ; pause *= 2 {
+			p, err = os.StartProcess(file, argv, &os.ProcAttr{Dir: dir, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr})
+			if !errors.Is(err, unix.ETXTBSY) || pause > time.Second || !async.Sleep(d.ctx, pause) {
+				return err
+			}
+		}
 	})
 	if err != nil {
 		return 0, err

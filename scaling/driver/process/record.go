@@ -41,6 +41,8 @@ type record struct {
 	Resources fsm.Resources `json:"resources"`
 	Host      string        `json:"host"`
 	Port      int           `json:"port"`
+	// Artifact is the directory with the files of the artifact, if there is one.
+	Artifact string `json:"artifact,omitempty"`
 	// PID, Start and Boot identify the process: a pid alone is used again.
 	PID       int          `json:"pid,omitempty"`
 	Start     uint64       `json:"start,omitempty"`

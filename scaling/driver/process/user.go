@@ -229,7 +229,7 @@ func (c Config) openData() (closed string) {
 	}
 	for _, e := range entries {
 		info, err := e.Info()
-		if err != nil || info.Mode().Perm()&0o077 != 0 && e.Name() != filepath.Base(c.Dir) {
+		if err != nil || info.Mode().Perm()&0o077 != 0 && e.Name() != filepath.Base(c.Dir) && e.Name() != filepath.Base(c.Unpacked) {
 			return closed
 		}
 	}

@@ -1,0 +1,171 @@
+package artifact
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// Run keeps this node's disk and the rows in step until ctx ends. Each duty has its own
+// loop, so that a long download delays no report.
+func (s *Store) Run(ctx context.Context) {
+	ctx = fsm.WithActor(ctx, "node "+s.cfg.Node)
+	var wg sync.WaitGroup
+	wg.Go(func() { s.repeat(ctx, passEvery, s.report) })
+	wg.Go(func() { s.repeat(ctx, passEvery, s.prefetch) })
+	wg.Go(func() { s.repeat(ctx, 5*passEvery, s.scrub) })
+	s.repeat(ctx, sweepEvery, s.collect)
+	wg.Wait()
+}
+
+// repeat runs a pass at intervals, and less often while it fails.
+func (s *Store) repeat(ctx context.Context, every time.Duration, pass func(context.Context, *fsm.State) error) {
+	for pause := every; async.Sleep(ctx, pause); {
+		if err := pass(ctx, s.cfg.Cluster.State()); err == nil {
+			pause = every
+		} else if ctx.Err() == nil {
+			pause = min(2*pause, max(every, retryEvery))
+			s.cfg.Log.Warn("work on artifacts has failed, and will be retried", "err", err)
+		}
+	}
+}
+
+// report tells the cluster where the rows are wrong about this node's disk.
+func (s *Store) report(ctx context.Context, state *fsm.State) error {
+	if state.Artifacts.Len() == 0 || !state.Nodes.Has(s.cfg.Node) {
+		return nil
+	}
+	files, cmd := names(s.cfg.Dir), fsm.ReportArtifacts{Node: s.cfg.Node}
+	for digest, a := range state.Artifacts.All() {
+		switch _, has := slices.BinarySearch(files, strings.TrimPrefix(digest, fsm.DigestPrefix)); {
+		case has == slices.Contains(a.Nodes, s.cfg.Node) || len(cmd.Has)+len(cmd.Lost) == maxReport:
+		case has:
+			cmd.Has = append(cmd.Has, digest)
+		default:
+			cmd.Lost = append(cmd.Lost, digest)
+		}
+	}
+	if len(cmd.Has)+len(cmd.Lost) == 0 {
+		return nil
+	}
+	return s.propose(ctx, cmd)
+}
+
+// expected returns the artifacts that this node may have to start: those of the version that a group
+// has, and of its template's newest.
+func (s *Store) expected(state *fsm.State) map[string]bool {
+	digests := map[string]bool{}
+	n, has := state.Nodes.Get(s.cfg.Node)
+	if !has || !s.cfg.Allow || n.State != fsm.NodeStateReady || state.Artifacts.Len() == 0 {
+		return digests
+	}
+	for _, g := range state.Groups.All() {
+		present, _ := state.TemplateAt(g.Template, g.Version)
+		newest, _ := state.Templates.Get(g.Template)
+		for _, t := range []*fsm.Template{present, newest} {
+			if t != nil && t.Artifact != "" && g.InZone(n.Zone) && slices.Contains(n.Drivers, t.Driver) && state.ArtifactObstacle(n, t) == "" {
+				digests[t.Artifact] = true
+			}
+		}
+	}
+	return digests
+}
+
+func (s *Store) prefetch(ctx context.Context, state *fsm.State) (failed error) {
+	for digest := range s.expected(state) {
+		if _, err := os.Stat(s.tree(digest)); err != nil {
+			_, err = s.Dir(ctx, digest)
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+// scrub hashes one copy that is due, and replaces it if it is damaged.
+func (s *Store) scrub(ctx context.Context, state *fsm.State) error {
+	for digest, a := range state.Artifacts.All() {
+		due := false
+		if slices.Contains(a.Nodes, s.cfg.Node) {
+			s.with(digest, func(e *entry) { due = time.Since(e.hashed) >= scrubEvery })
+		}
+		if due {
+			return s.locked(ctx, digest, func(e *entry) error {
+				e.stamp = "" // the next launch reads the tree, too
+				return s.fetch(ctx, request{Digest: digest, Size: a.Size, From: a.Nodes})
+			})
+		}
+	}
+	return nil
+}
+
+// collect removes the files without a row, and the trees and partial files that this node does not need.
+func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
+	files := slices.Concat(names(s.cfg.Dir), names(s.cfg.Unpacked))
+	if len(files) == 0 {
+		return nil
+	}
+	state, err := s.strongState(ctx)
+	if err != nil {
+		return err
+	}
+	needed, users := s.expected(state), state.ArtifactUsers()
+	for _, i := range state.Instances.All() {
+		if i.Node == s.cfg.Node && !i.State.Terminal() {
+			if t, err := state.TemplateAt(i.Template, i.Version); err == nil {
+				needed[t.Artifact] = true
+			}
+		}
+	}
+	for _, name := range files {
+		switch digest := fsm.DigestPrefix + strings.TrimSuffix(name, partSuffix); {
+		case !fsm.ValidDigest(digest):
+		case len(users[digest]) > 0 && !state.Artifacts.Has(digest):
+			err = errors.Join(err, s.adopt(ctx, digest, users[digest][0]))
+		case needed[digest]:
+			s.with(digest, (*entry).touch)
+		default:
+			err = errors.Join(err, s.discard(digest, state.Artifacts.Has(digest)))
+		}
+	}
+	return err
+}
+
+// adopt makes the row again for a file that a restored template names.
+func (s *Store) adopt(ctx context.Context, digest, name string) error {
+	if state := s.cfg.Cluster.State(); state.Level() < fsm.LevelDeployments || state.Artifacts.Has(digest) {
+		return nil
+	}
+	f, err := os.Open(s.file(digest))
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(f)
+	_, err = s.Upload(ctx, digest, name, -1, f)
+	return err
+}
+
+// discard removes the files of a digest if nobody has touched them for long. They are moved away under
+// the store's mutex, so that whoever touches them finds all or nothing.
+func (s *Store) discard(digest string, keepCopy bool) error {
+	trash := filepath.Join(s.cfg.Dir, tempPrefix+"trash")
+	s.with(digest, func(e *entry) {
+		if len(e.busy) > 0 || time.Since(e.touched) < keepUntouched {
+			return
+		}
+		_ = os.Rename(s.tree(digest), trash) // there may be no tree
+		removeQuietly(s.file(digest) + partSuffix)
+		if !keepCopy {
+			removeQuietly(s.file(digest))
+			delete(s.entries, digest)
+		}
+	})
+	return removeTree(trash)
+}

@@ -1,0 +1,124 @@
+package artifact
+
+import (
+	"archive/tar"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Pack writes an executable, a directory, or the files of a tar or tar.gz as a tar archive,
+// and returns its digest. Only names, contents and executable bits count.
+func Pack(ctx context.Context, w io.Writer, source string) (digest string, err error) {
+	info, err := os.Stat(source)
+	switch {
+	case err != nil:
+		return "", err
+	case info.IsDir():
+		return packDir(ctx, w, source)
+	case !info.Mode().IsRegular():
+		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
+	case info.Size() > fsm.MaxArtifact:
+		return "", errTooLarge()
+	}
+	dir, err := os.MkdirTemp("", "paceline-pack-")
+	if err != nil {
+		return "", err
+	}
+	defer removeQuietly(dir)
+	if err := unpack(ctx, source, dir, filepath.Base(source), func(int64) error { return nil }); err != nil {
+		return "", err
+	}
+	return packDir(ctx, w, dir)
+}
+
+func packDir(ctx context.Context, w io.Writer, dir string) (string, error) {
+	sum, size := sha256.New(), int64(0)
+	archive := tar.NewWriter(io.MultiWriter(w, sum))
+	err := walk(ctx, dir, func(name string, info fs.FileInfo, link string) (err error) {
+		h := &tar.Header{Name: name, Mode: 0o755, Format: tar.FormatGNU}
+		switch {
+		case name == ".":
+			return nil
+		case info.IsDir():
+			h.Typeflag = tar.TypeDir
+		case link != "":
+			h.Typeflag = tar.TypeSymlink
+			if h.Linkname, err = linkTarget(name, link); err != nil {
+				return err
+			}
+		case info.Mode().IsRegular():
+			h.Typeflag, h.Size, h.Mode = tar.TypeReg, info.Size(), int64(readOnly(info.Mode()))
+		default:
+			return errSpecial(name)
+		}
+		if size += tarBlock + h.Size; size > fsm.MaxArtifact {
+			return errTooLarge()
+		}
+		if err := archive.WriteHeader(h); err != nil || h.Size == 0 {
+			return err
+		}
+		return copyFile(ctx, archive, filepath.Join(dir, name))
+	})
+	if err != nil {
+		return "", err
+	}
+	if size == 0 {
+		return "", invalid("has no files")
+	}
+	err = archive.Close()
+	return digestOf(sum), err
+}
+
+func errTooLarge() error {
+	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("leave out data that the program can fetch by itself")
+}
+
+// walk visits a directory and all entries below it, sorted. link is the target of a symbolic link.
+func walk(ctx context.Context, dir string, visit func(name string, info fs.FileInfo, link string) error) error {
+	return fs.WalkDir(os.DirFS(dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		info, err := d.Info()
+		link := ""
+		if err == nil && d.Type() == fs.ModeSymlink {
+			link, err = os.Readlink(filepath.Join(dir, name))
+		}
+		if err != nil {
+			return err
+		}
+		return visit(name, info, link)
+	})
+}
+
+func copyFile(ctx context.Context, w io.Writer, file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(f)
+	_, err = io.Copy(w, &meter{ctx: ctx, r: f, limit: maxUnpacked})
+	return err
+}
+
+func hashFile(ctx context.Context, file string) (string, error) {
+	sum := sha256.New()
+	err := copyFile(ctx, sum, file)
+	return digestOf(sum), err
+}
+
+func digestOf(sum hash.Hash) string { return fsm.DigestPrefix + hex.EncodeToString(sum.Sum(nil)) }
+
+// removeQuietly removes files that nobody needs any more.
+func removeQuietly(path string) { _ = os.RemoveAll(path) }

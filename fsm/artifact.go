@@ -1,0 +1,287 @@
+package fsm
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Artifact is an uploaded executable or archive. Its bytes are on the disks of nodes.
+type Artifact struct {
+	// Digest is "sha256:" and the SHA-256 of the uploaded bytes, in hex.
+	Digest string `json:"digest"`
+	// Name is what the file was called at its first upload.
+	Name string `json:"name,omitempty"`
+	// Size is in bytes.
+	Size int64 `json:"size"`
+	// Tree is a hash of the unpacked files.
+	Tree string `json:"tree"`
+	// Programs are its executables, each with its platform, such as "linux/amd64". A script has none.
+	Programs map[string]string `json:"programs,omitempty"`
+	// MorePrograms says that it has more executables than are listed.
+	MorePrograms bool `json:"morePrograms,omitempty"`
+	// Image is set for an archive of `docker save` with one image.
+	Image *ArtifactImage `json:"image,omitempty"`
+	// Nodes have a copy, as far as they have reported.
+	Nodes []string `json:"nodes,omitempty"`
+	// Senders are the tokens for some groups that have uploaded it, and so may use it. No answer has them.
+	Senders []string `json:"senders,omitempty"`
+	// UploadedBy is who has uploaded it first.
+	UploadedBy string    `json:"uploadedBy,omitempty"`
+	CreatedAt  time.Time `json:"createdAt"`
+	// UnusedSince is set while no template version names it. It is removed a day later.
+	UnusedSince time.Time `json:"unusedSince,omitzero"`
+	Revision    uint64    `json:"revision"`
+}
+
+// ArtifactImage is the container image in an artifact.
+type ArtifactImage struct {
+	// Name is its first tag, if it has one.
+	Name string `json:"name,omitempty"`
+	// ID is the digest of its configuration.
+	ID string `json:"id"`
+	// Platform is what it was built for, such as "linux/amd64".
+	Platform string `json:"platform,omitempty"`
+}
+
+const (
+	// MaxArtifact is the size of the largest artifact in bytes.
+	MaxArtifact int64 = 4 << 30
+	// DigestPrefix begins the digest of an artifact.
+	DigestPrefix = "sha256:"
+
+	artifactGrace  = 24 * time.Hour
+	maxArtifacts   = 4096
+	maxSentByToken = 512
+	maxSenders     = 16
+)
+
+var artifactTable = tableSpec[Artifact]{
+	name: TableArtifacts, noun: "artifact", key: func(a *Artifact) string { return a.Digest },
+}
+
+func (a *Artifact) revision() *uint64 { return &a.Revision }
+
+// ValidDigest reports whether a text can be the digest of an artifact.
+func ValidDigest(s string) bool {
+	hex, is := strings.CutPrefix(s, DigestPrefix)
+	return is && len(hex) == 64 && strings.Trim(hex, "0123456789abcdef") == ""
+}
+
+// ShortDigest returns the beginning of a digest, for people.
+func ShortDigest(s string) string {
+	if !ValidDigest(s) {
+		return s
+	}
+	return s[:len(DigestPrefix)+4] + "…"
+}
+
+// ErrNoArtifact is the error for a digest that the cluster does not know.
+func ErrNoArtifact(digest string) *Error {
+	return Errorf(NotFound, "artifact", digest, "does not exist").WithHint("upload it: paceline artifact upload FILE")
+}
+
+// InArtifact reports whether a command is a path within an artifact.
+func InArtifact(command string) bool {
+	first, _, _ := strings.Cut(path.Clean(command), "/")
+	return command != SampleCommand && first != "" && first != "." && first != ".."
+}
+
+// ArtifactObstacle says what keeps a node from running the artifact of a template, as in
+// "does not allow …"; "" if nothing does.
+func (s *State) ArtifactObstacle(n *Node, t *Template) string {
+	if t.Artifact == "" {
+		return ""
+	}
+	if n.ArtifactPlatform == "" {
+		return "does not allow uploaded programs (--allow-artifacts)"
+	}
+	a, has := s.Artifacts.Get(t.Artifact)
+	if !has { // the template is from a snapshot
+		return fmt.Sprintf("does not have artifact %s (upload it again)", ShortDigest(t.Artifact))
+	}
+	need, have := a.Programs[path.Clean(t.Command)], n.ArtifactPlatform
+	if t.Driver != "process" && a.Image != nil {
+		need, have = a.Image.Platform, "linux/"+path.Base(have) // other systems run containers in a virtual machine
+	}
+	if need != "" && need != have {
+		return fmt.Sprintf("is %s, but the program is for %s", have, need)
+	}
+	return ""
+}
+
+// ArtifactUsers returns for each artifact the templates of which a version names it.
+func (s *State) ArtifactUsers() map[string][]string {
+	users := map[string][]string{}
+	for _, table := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
+		table.rows.Scan(func(_ string, r *row[Template]) bool {
+			if strings.Contains(r.raw, `"artifact":`) { // the other rows need not be decoded
+				t := table.spec.decode(r)
+				users[t.Artifact] = append(users[t.Artifact], t.Name)
+			}
+			return true
+		})
+	}
+	return users
+}
+
+// MayUseArtifact reports whether a token may name an artifact in a template. Knowing the
+// digest is not enough for a token of some groups: its instances could read another team's files.
+func (s *State) MayUseArtifact(t *Token, a *Artifact) bool {
+	return t == nil || len(t.Groups) == 0 || slices.Contains(a.Senders, t.Actor()) || slices.ContainsFunc(s.ArtifactUsers()[a.Digest], t.Covers)
+}
+
+// useArtifact refuses a template that cannot run its artifact, and marks the artifact as used.
+func (tx *Tx) useArtifact(t *Template) error {
+	if t.Artifact == "" {
+		return nil
+	}
+	a, has := tx.Artifacts.Get(t.Artifact)
+	if !has {
+		return ErrNoArtifact(t.Artifact)
+	}
+	if !tx.MayUseArtifact(tx.caller, a) {
+		return ErrNotCovered(tx.caller, "artifact", a.Digest).WithHint("upload it with this token: paceline artifact upload FILE")
+	}
+	if _, has := a.Programs[path.Clean(t.Command)]; !has && !a.MorePrograms && t.Driver == "process" && InArtifact(t.Command) {
+		hint := "it has none; chmod +x the program, and upload it again"
+		if names := sortedKeys(a.Programs); len(names) > 0 {
+			hint = "it has: " + strings.Join(names[:min(len(names), 8)], ", ")
+		}
+		return Errorf(Invalid, "command", t.Command, "is not an executable in artifact %s", ShortDigest(a.Digest)).WithHint("%s", hint)
+	}
+	if !a.UnusedSince.IsZero() {
+		edit(tx, &tx.State.Artifacts, a, func(a *Artifact) { a.UnusedSince = time.Time{} })
+	}
+	return nil
+}
+
+// PutArtifact records that nodes have an artifact on their disks. One that is unused gets
+// a whole day again.
+type PutArtifact struct {
+	Artifact Artifact `json:"artifact"`
+	// Sent says that the caller has sent the bytes, and not only the digest.
+	Sent bool `json:"sent,omitempty"`
+}
+
+// Name implements [Command].
+func (PutArtifact) Name() string { return "PutArtifact" }
+
+// Apply implements [Command]; its value is the [*Artifact].
+func (c PutArtifact) Apply(tx *Tx) (any, error) {
+	a := c.Artifact
+	old, exists := tx.Artifacts.Get(a.Digest)
+	switch {
+	case exists && c.Sent: // the bytes know better than an old row
+		a.Name, a.Nodes, a.Senders, a.UploadedBy, a.CreatedAt, a.UnusedSince = old.Name, old.Nodes, old.Senders, old.UploadedBy, old.CreatedAt, old.UnusedSince
+	case exists:
+		a = *old
+	case !c.Sent || !ValidDigest(a.Digest):
+		return nil, ErrNoArtifact(a.Digest)
+	case tx.Artifacts.Len() >= maxArtifacts:
+		return nil, Errorf(Exhausted, "cluster", "", "has %d artifacts, which is the most", maxArtifacts).
+			WithHint("an artifact is removed a day after no template names it")
+	case tx.sentByCaller() >= maxSentByToken:
+		return nil, Errorf(Exhausted, "token", tx.caller.Name, "has %d artifacts, the most for a token of some groups", maxSentByToken).
+			WithHint("an artifact is removed a day after no template names it")
+	default:
+		a.UploadedBy, a.CreatedAt, a.UnusedSince, tx.created = tx.Meta.Actor, tx.Meta.Time, tx.Meta.Time, true
+	}
+	if !a.UnusedSince.IsZero() {
+		a.UnusedSince = tx.Meta.Time
+	}
+	a.Nodes = tx.knownNodes(slices.Concat(a.Nodes, c.Artifact.Nodes))
+	if t := tx.caller; c.Sent && t != nil && len(t.Groups) > 0 && !slices.Contains(a.Senders, t.Actor()) {
+		a.Senders = append([]string{t.Actor()}, a.Senders[:min(len(a.Senders), maxSenders-1)]...)
+	}
+	return put(tx, &tx.State.Artifacts, &a), nil
+}
+
+// sentByCaller counts the artifacts that the caller has uploaded, if it is a token of some groups.
+func (tx *Tx) sentByCaller() (n int) {
+	for _, a := range tx.Artifacts.All() {
+		if tx.caller != nil && slices.Contains(a.Senders, tx.caller.Actor()) {
+			n++
+		}
+	}
+	return n
+}
+
+// knownNodes returns the names that are nodes of the cluster, sorted, each once.
+func (s *State) knownNodes(names []string) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(n string) bool { return !s.Nodes.Has(n) })
+}
+
+// ReportArtifacts corrects what the rows say about the disk of one node.
+type ReportArtifacts struct {
+	Node string   `json:"node"`
+	Has  []string `json:"has,omitempty"`
+	Lost []string `json:"lost,omitempty"`
+}
+
+// Name implements [Command].
+func (ReportArtifacts) Name() string { return "ReportArtifacts" }
+
+// Apply implements [Command]; it has no value.
+func (c ReportArtifacts) Apply(tx *Tx) (any, error) {
+	for k, digest := range slices.Concat(c.Has, c.Lost) {
+		a, exists := tx.Artifacts.Get(digest)
+		if !exists {
+			continue
+		}
+		nodes := slices.DeleteFunc(slices.Clone(a.Nodes), func(n string) bool { return n == c.Node })
+		if k < len(c.Has) {
+			nodes = append(nodes, c.Node)
+		}
+		if nodes = tx.knownNodes(nodes); !slices.Equal(nodes, a.Nodes) {
+			edit(tx, &tx.State.Artifacts, a, func(a *Artifact) { a.Nodes = nodes })
+		}
+	}
+	return nil, nil
+}
+
+// ArtifactSweep returns what [SweepArtifacts] would do at a time: the rows that it would
+// write, and the digests that it would remove.
+func (s *State) ArtifactSweep(now time.Time) (changed []*Artifact, expired []string) {
+	if s.Artifacts.Len() == 0 {
+		return nil, nil
+	}
+	users := s.ArtifactUsers()
+	for digest, old := range s.Artifacts.All() {
+		a := *old
+		switch {
+		case len(users[digest]) > 0:
+			a.UnusedSince = time.Time{}
+		case a.UnusedSince.IsZero():
+			a.UnusedSince = now
+		case now.Sub(a.UnusedSince) >= artifactGrace:
+			expired = append(expired, digest)
+			continue
+		}
+		if a.Nodes = s.knownNodes(a.Nodes); len(a.Nodes) != len(old.Nodes) || !a.UnusedSince.Equal(old.UnusedSince) {
+			changed = append(changed, &a)
+		}
+	}
+	return changed, expired
+}
+
+// SweepArtifacts marks the artifacts that no template version names, and removes them a day
+// later. It decides where it is applied, so it needs no term.
+type SweepArtifacts struct{}
+
+// Name implements [Command].
+func (SweepArtifacts) Name() string { return "SweepArtifacts" }
+
+// Apply implements [Command]; it has no value.
+func (SweepArtifacts) Apply(tx *Tx) (any, error) {
+	changed, expired := tx.ArtifactSweep(tx.Meta.Time)
+	for _, a := range changed {
+		put(tx, &tx.State.Artifacts, a)
+	}
+	for _, digest := range expired {
+		del(tx, &tx.State.Artifacts, digest)
+	}
+	return nil, nil
+}

@@ -1,0 +1,142 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Artifacts keeps uploaded programs on the disks of the nodes.
+type Artifacts interface {
+	// Upload returns the row of an artifact once enough nodes have it; size is below 0 if it is not known.
+	Upload(ctx context.Context, digest, name string, size int64, body io.Reader) (*fsm.Artifact, error)
+	// Keep does the same from the copies that the nodes have.
+	Keep(ctx context.Context, a *fsm.Artifact) (*fsm.Artifact, error)
+}
+
+func artifactRoutes() []*route {
+	const tag, one = "artifacts", "/v1/artifacts/{sha256}"
+	return []*route{
+		{id: "put-artifact", method: http.MethodPut, path: one, tag: tag, summary: "Upload an executable, a tar or a tar.gz, up to 4 GiB; the answer comes when 3 nodes have it",
+			access: Deployer, anyGroup: true, write: true, level: fsm.LevelDeployments, timeout: uploadTimeout, media: octets, answer: fsm.Artifact{}, handle: putArtifact,
+			query: []param{{name: "name", kind: "string", doc: "What listings call it."}}},
+		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check the copies of an artifact and keep it for another day; 404 says that it has to be uploaded",
+			access: Deployer, anyGroup: true, write: true, level: fsm.LevelDeployments, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
+		{id: "list-artifacts", method: http.MethodGet, path: "/v1/artifacts", tag: tag, summary: "List the artifacts",
+			access: Viewer, read: true, paged: true, answer: client.List[fsm.Artifact]{}, handle: listArtifacts},
+	}
+}
+
+// beginUpload returns the digest in the path and a strong state. No byte reaches a disk
+// without a quorum, or for a token that was revoked.
+func (c *call) beginUpload() (string, *fsm.State, error) {
+	digest := fsm.DigestPrefix + strings.TrimPrefix(c.param("sha256"), fsm.DigestPrefix)
+	if !fsm.ValidDigest(digest) {
+		return "", nil, invalidField("artifact", "", "sha256", "must be the SHA-256 of the file in 64 small hex digits, as sha256sum prints it")
+	}
+	if c.s.cfg.Artifacts == nil {
+		return "", nil, unavailable(c.s.cfg.Node + " keeps no artifacts")
+	}
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return "", nil, err
+	}
+	c.waited, c.index = true, 0 // the answer reflects a later state
+	_ = http.NewResponseController(c.gin.Writer).SetWriteDeadline(time.Now().Add(uploadTimeout + answerTimeout))
+	return digest, s, c.s.Confirm(c.ctx, c.caller, 0)
+}
+
+func putArtifact(c *call) error {
+	name := c.query.Get("name")
+	if len(name) > maxReason {
+		return invalidField("query", "", "name", "is too long")
+	}
+	digest, _, err := c.beginUpload()
+	if err != nil {
+		return err
+	}
+	r := c.gin.Request
+	a, err := c.s.cfg.Artifacts.Upload(c.ctx, digest, name, r.ContentLength, steadyBody{r.Body, http.NewResponseController(c.gin.Writer)})
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, c.viewArtifact(a))
+}
+
+// steadyBody is a body that may take long, but may not stall.
+type steadyBody struct {
+	body io.Reader
+	conn *http.ResponseController
+}
+
+// Read implements [io.Reader].
+func (b steadyBody) Read(p []byte) (int, error) {
+	_ = b.conn.SetReadDeadline(time.Now().Add(bodyTimeout)) // a recorder in a test has none
+	n, err := b.body.Read(p)
+	if err == io.EOF {
+		_ = b.conn.SetReadDeadline(time.Time{}) // it would end the request while the copies are made
+	}
+	return n, err
+}
+
+func keepArtifact(c *call) error {
+	digest, s, err := c.beginUpload()
+	if err != nil {
+		return err
+	}
+	a, has := s.Artifacts.Get(digest)
+	if !has || !s.MayUseArtifact(c.caller, a) {
+		return fsm.ErrNoArtifact(digest)
+	}
+	if a, err = c.s.cfg.Artifacts.Keep(c.ctx, a); err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, c.viewArtifact(a))
+}
+
+func listArtifacts(c *call) error {
+	p, err := c.page()
+	if err != nil {
+		return err
+	}
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	return list(c, p, each(s.Artifacts.From(p.from()), c.viewArtifact), nil, nil)
+}
+
+// viewArtifact leaves out the tokens, and the copies on nodes that are gone.
+func (c *call) viewArtifact(a *fsm.Artifact) *fsm.Artifact {
+	shown := *a
+	shown.Senders, shown.Nodes = nil, liveCopies(c.s.cfg.Cluster.State(), a)
+	return &shown
+}
+
+func liveCopies(s *fsm.State, a *fsm.Artifact) []string {
+	return slices.DeleteFunc(slices.Clone(a.Nodes), func(name string) bool {
+		n, has := s.Nodes.Get(name)
+		return !has || n.State == fsm.NodeStateDown
+	})
+}
+
+// addArtifacts tells of the groups whose artifact no node has any more. They run, but cannot move.
+func (v *overview) addArtifacts() {
+	for digest, a := range v.state.Artifacts.All() {
+		if !a.UnusedSince.IsZero() || len(liveCopies(v.state, a)) > 0 {
+			continue
+		}
+		for name, g := range v.state.Groups.All() {
+			if t, err := v.state.TemplateAt(g.Template, g.Version); err == nil && t.Artifact == digest {
+				v.problem(client.ProblemGroup, name, time.Time{}, "upload it again: paceline artifact upload FILE",
+					"group %s needs artifact %s, which no node that is up has", name, fsm.ShortDigest(digest))
+			}
+		}
+	}
+}

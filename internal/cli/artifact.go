@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func artifactView(a *app) view[fsm.Artifact] {
+	return view[fsm.Artifact]{
+		name: func(r *fsm.Artifact) string { return r.Digest },
+		columns: []column[fsm.Artifact]{
+			{title: "NAME", cell: func(r *fsm.Artifact) string { return dash(r.Name) }},
+			{title: "SIZE", cell: func(r *fsm.Artifact) string { return fileSize(r.Size) }},
+			{title: "COPIES", cell: func(r *fsm.Artifact) string { return strconv.Itoa(len(r.Nodes)) }},
+			{title: "AGE", cell: func(r *fsm.Artifact) string { return a.age(r.CreatedAt) }},
+			{title: "UNUSED", cell: func(r *fsm.Artifact) string { return a.age(r.UnusedSince) }},
+			{title: "DIGEST", cell: func(r *fsm.Artifact) string { return r.Digest }},
+			{title: "BY", wide: true, cell: func(r *fsm.Artifact) string { return dash(r.UploadedBy) }},
+			{title: "NODES", wide: true, cell: func(r *fsm.Artifact) string { return dash(strings.Join(r.Nodes, ",")) }},
+		},
+	}
+}
+
+func fileSize(bytes int64) string {
+	if bytes < 1<<20 {
+		return fmt.Sprintf("%.1f KiB", float64(bytes)/(1<<10))
+	}
+	return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
+}
+
+func artifactCommand(a *app) *cobra.Command {
+	upload := a.verb("upload PATH", "Upload an executable, a directory, a tar or a tar.gz",
+		"paceline artifact upload ./build/web\npaceline artifact upload ./dist -o name", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			up, err := a.uploadArtifact(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+			return showOne(a, a.Out, artifactView(a), up.Artifact)
+		})
+	var p pageFlags
+	list := a.verb("list", "List the artifacts", "paceline artifact list", exactly(0),
+		func(ctx context.Context, c *client.Client, _ []string) error {
+			return listing(ctx, a, false, artifactView(a), pages(&p, c.ListArtifacts))
+		})
+	p.add(list)
+	return noun("artifact", "Uploaded programs", upload, list)
+}
+
+// uploaded is an artifact that the cluster has. Its Image is set for an archive of `docker save`.
+type uploaded struct {
+	*fsm.Artifact
+	// Command is its only executable; "" if it has none or several.
+	Command string
+}
+
+// uploadArtifact uploads an executable, a directory, a tar or a tar.gz unless the cluster has
+// it, and says so in one line.
+func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string) (up uploaded, err error) {
+	packed, err := os.CreateTemp("", "paceline-upload-")
+	if err != nil {
+		return up, err
+	}
+	defer func() { _ = packed.Close() }()
+	_ = os.Remove(packed.Name()) // now, so that nothing is left after a kill
+	digest, err := artifact.Pack(ctx, packed, path)
+	if bad, is := errors.AsType[*fsm.Error](err); is {
+		return up, &usageError{text: path + " " + bad.Message, hint: bad.Hint}
+	} else if err != nil {
+		return up, usagef("%s cannot be packed: %v", path, err)
+	}
+	size, err := packed.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return up, err
+	}
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs // "." has a name, too
+	}
+	name, line := filepath.Base(path), "the cluster has %s, %s, %s, on %d %s\n"
+	if up.Artifact, err = c.KeepArtifact(ctx, digest); client.CodeOf(err) == fsm.NotFound {
+		content := &uploadProgress{file: packed, out: io.Discard, name: clean(name), size: size}
+		if terminal(a.Err) {
+			content.out = a.Err
+		}
+		up.Artifact, err = c.PutArtifact(ctx, digest, name, content, size)
+		_, _ = io.WriteString(content.out, eraseLine)
+		line = "uploaded %s, %s, %s, to %d %s\n"
+	}
+	if err != nil {
+		return up, err
+	}
+	if len(up.Programs) == 1 && up.Image == nil {
+		for command := range up.Programs {
+			up.Command = command
+		}
+	}
+	out, nodes := a.Out, "nodes"
+	if !a.human() {
+		out = a.Err
+	}
+	if len(up.Nodes) == 1 {
+		nodes = "node"
+	}
+	_, err = fmt.Fprintf(out, line, clean(name), fileSize(size), fsm.ShortDigest(digest), len(up.Nodes), nodes)
+	return up, err
+}
+
+const eraseLine = "\r\x1b[K"
+
+// uploadProgress shows how much of a file was read.
+type uploadProgress struct {
+	file  io.ReaderAt
+	out   io.Writer
+	name  string
+	size  int64
+	shown atomic.Int64
+}
+
+// ReadAt implements [io.ReaderAt].
+func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
+	n, err := p.file.ReadAt(b, at)
+	switch percent := 100 * (at + int64(n)) / p.size; {
+	case p.shown.Swap(percent) == percent:
+	case percent == 100:
+		_, _ = fmt.Fprintf(p.out, "%scopying %s to other nodes", eraseLine, p.name)
+	default:
+		_, _ = fmt.Fprintf(p.out, "%suploading %s, %d%% of %s", eraseLine, p.name, percent, fileSize(p.size))
+	}
+	return n, err
+}
+
+// uploadForTemplate uploads the path that --artifact names, and puts its digest into the template. A new
+// template also gets the evident command. A path in a file is not followed: the file may be a stranger's.
+func (a *app) uploadForTemplate(ctx context.Context, c *client.Client, cmd *cobra.Command, template document) error {
+	path, err := cmd.Flags().GetString("artifact")
+	if err != nil || path == "" || strings.HasPrefix(path, fsm.DigestPrefix) {
+		return err
+	}
+	up, err := a.uploadArtifact(ctx, c, path)
+	if err != nil {
+		return err
+	}
+	template["artifact"] = up.Digest
+	if template["command"] == nil && up.Command != "" && cmd.Name() != "update" {
+		template["command"] = up.Command
+	}
+	if template["image"] == nil && up.Image != nil {
+		template["image"] = up.Image.ID
+		if template["driver"] == nil {
+			template["driver"] = "docker"
+		}
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"path/filepath"
+	"runtime"
+
+	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/agent"
+)
+
+// newArtifacts opens the store of uploaded programs, if the node has a data directory.
+func (n *Node) newArtifacts() error {
+	if n.env.Storage != nil {
+		return nil
+	}
+	n.artifacts = artifact.Open(artifact.Config{
+		Node: n.cfg.Name, Cluster: n.cluster, Dir: filepath.Join(n.cfg.DataDir, "artifacts"), Unpacked: n.unpackedDir(),
+		Allow: n.cfg.AllowArtifacts, Free: n.freeBytes, Log: n.log,
+	})
+	n.cluster.WhileLeader("artifact keeper", n.artifacts.Lead)
+	return nil
+}
+
+func (n *Node) unpackedDir() string { return filepath.Join(n.cfg.DataDir, "unpacked") }
+
+func (n *Node) freeBytes() (int64, error) {
+	u, err := disk.Usage(n.cfg.DataDir)
+	if err != nil {
+		return 0, err
+	}
+	return int64(u.Free), nil
+}
+
+// agentArtifacts returns the store for the agent, nil for none.
+func (n *Node) agentArtifacts() agent.Artifacts {
+	if n.artifacts == nil {
+		return nil
+	}
+	return n.artifacts
+}
+
+// artifactPlatform is what the node's row says about uploaded programs. Older nodes would drop it.
+func (n *Node) artifactPlatform(s *fsm.State) string {
+	if !n.cfg.AllowArtifacts || s.Level() < fsm.LevelDeployments {
+		return ""
+	}
+	return runtime.GOOS + "/" + runtime.GOARCH
+}

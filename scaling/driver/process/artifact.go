@@ -1,0 +1,48 @@
+//go:build linux
+
+package process
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// resolve returns the file to execute for a command: one in the artifact, if there is one and
+// the command is relative, or else one on the allow-list.
+func (d *Driver) resolve(artifact, command string) (string, error) {
+	if artifact == "" || !fsm.InArtifact(command) {
+		return d.allow.resolve(command)
+	}
+	f, err := os.OpenInRoot(artifact, filepath.Clean(command))
+	if err != nil {
+		return "", fsm.Errorf(fsm.Invalid, "command", command, "is not in the artifact: %v", err)
+	}
+	_ = f.Close()
+	file := filepath.Join(artifact, command)
+	return file, executable(command, file)
+}
+
+// reachable returns a directory with the files of an artifact that the instance's user can reach. Where
+// the data directory is closed to that user, it is a copy beside the home, which ends with the instance.
+func (d *Driver) reachable(artifact, home string) (string, error) {
+	if artifact == "" || d.homes == d.cfg.Dir {
+		return artifact, nil
+	}
+	dir := filepath.Join(filepath.Dir(home), "artifact")
+	if err := os.CopyFS(dir, os.DirFS(artifact)); err != nil {
+		return "", err
+	}
+	return dir, fs.WalkDir(os.DirFS(artifact), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.Type() == fs.ModeSymlink {
+			return err
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		return os.Chmod(filepath.Join(dir, name), info.Mode().Perm())
+	})
+}
