@@ -113,6 +113,8 @@ type Instance struct {
 	Incarnation int `json:"incarnation,omitempty"`
 	// Address is where it serves, as host:port.
 	Address string `json:"address,omitempty"`
+	// PublicAddress is the IP address that a machine has for the outside, if any.
+	PublicAddress string `json:"publicAddress,omitempty"`
 	// PID is the process on the node.
 	PID int `json:"pid,omitempty"`
 	// Reason says why the instance is in its state.
@@ -248,6 +250,8 @@ type InstanceReport struct {
 	PID         int           `json:"pid,omitempty"`
 	Incarnation int           `json:"incarnation,omitempty"`
 	Reason      string        `json:"reason,omitempty"`
+	// PublicAddress goes with Address. It is used from [LevelDeployments] on.
+	PublicAddress string `json:"publicAddress,omitempty"`
 	// HealthReason goes with Health, also when it is empty.
 	HealthReason string `json:"healthReason,omitempty"`
 	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
@@ -293,7 +297,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 	fill := func(i *Instance) {
 		if r.Address != "" {
-			i.Address = r.Address
+			i.Address, i.PublicAddress = r.Address, r.PublicAddress
 		}
 		if r.PID != 0 {
 			i.PID = r.PID

@@ -140,7 +140,9 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 			n.State, n.Reason, n.Since = old.State, old.Reason, old.Since
 		}
 	}
-	return put(tx, &tx.State.Nodes, &n), nil
+	row := put(tx, &tx.State.Nodes, &n)
+	tx.handOverMachines("")
+	return row, nil
 }
 
 // NodeDown records that a node is gone, as one step: its living instances
@@ -174,15 +176,16 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 	edit(tx, &tx.State.Nodes, n, func(n *Node) {
 		n.State, n.Reason, n.Since = NodeStateDown, c.Reason, tx.Meta.Time
 	})
-	return tx.loseInstances(c.Node)
+	return tx.loseInstances(c.Node, false)
 }
 
 // loseInstances marks the living instances of a node as lost, with one
-// activity for each group.
-func (tx *Tx) loseInstances(node string) (int, error) {
+// activity for each group. Its machines go to other nodes; if there are none, they wait for one until the node is removed.
+func (tx *Tx) loseInstances(node string, removed bool) (int, error) {
+	tx.handOverMachines(node)
 	var living []*Instance
 	for _, i := range tx.Instances.All() {
-		if i.Node == node && !i.State.Terminal() {
+		if i.Node == node && !i.State.Terminal() && (removed || !tx.IsMachine(i)) {
 			living = append(living, i)
 		}
 	}
@@ -233,9 +236,11 @@ func (c DrainNode) Apply(tx *Tx) (any, error) {
 	case NodeStateDown:
 		return nil, Errorf(Conflict, "node", c.Node, "is down")
 	}
-	return edit(tx, &tx.State.Nodes, n, func(n *Node) {
+	n = edit(tx, &tx.State.Nodes, n, func(n *Node) {
 		n.State, n.Reason, n.Since = to, c.Reason, tx.Meta.Time
-	}), nil
+	})
+	tx.handOverMachines("")
+	return n, nil
 }
 
 // RemoveNode forgets a node for good: it has left, or was dead for longer than
@@ -266,7 +271,7 @@ func (c RemoveNode) Apply(tx *Tx) (any, error) {
 	if c.Incarnation != 0 && c.Incarnation != n.Incarnation {
 		return nil, Errorf(Conflict, "node", c.Node, "has come back since")
 	}
-	if _, err := tx.loseInstances(c.Node); err != nil {
+	if _, err := tx.loseInstances(c.Node, true); err != nil {
 		return nil, err
 	}
 	if st, has := tx.StoreOn(c.Node); has {

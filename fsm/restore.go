@@ -227,6 +227,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 // loseStrandedInstances marks the living instances as lost whose node is not a
 // member or is down.
 func (tx *Tx) loseStrandedInstances() {
+	tx.handOverMachines("")
 	var gone []string
 	for _, i := range tx.Instances.All() {
 		n, member := tx.Nodes.Get(i.Node)
@@ -235,7 +236,7 @@ func (tx *Tx) loseStrandedInstances() {
 		}
 	}
 	for _, node := range gone {
-		if _, err := tx.loseInstances(node); err != nil {
+		if _, err := tx.loseInstances(node, !tx.Nodes.Has(node)); err != nil {
 			panic(err) // cannot be; the whole command is dropped then
 		}
 	}

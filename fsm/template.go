@@ -31,7 +31,7 @@ type Template struct {
 	// Args are the arguments of the command. $PORT and ${PORT} in them become the
 	// port of the instance; nothing else is expanded.
 	Args []string `json:"args,omitempty"`
-	// Image is what container drivers run.
+	// Image is what a container or a machine runs. For the driver docker, which it makes the default, the API adds the tag's digest.
 	Image string `json:"image,omitempty"`
 	// InstanceType is for drivers that offer several.
 	InstanceType string    `json:"instanceType,omitempty"`
@@ -44,6 +44,8 @@ type Template struct {
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
 	Stop        *Stop                `json:"stop,omitempty"`
 	Networking  *Networking          `json:"networking,omitempty"`
+	// SecurityGroups are the networks of a container, or what the provisioner gives a machine.
+	SecurityGroups []string `json:"securityGroups,omitempty"`
 	// UserData is handed to drivers that take it.
 	UserData string            `json:"userData,omitempty"`
 	Labels   map[string]string `json:"labels,omitempty"`
@@ -64,7 +66,7 @@ type Resources struct {
 	CPU float64 `json:"cpu,omitempty"`
 	// MemoryMiB is in MiB; 0 in a template means unlimited.
 	MemoryMiB int64 `json:"memoryMiB,omitempty"`
-	// StorageGiB is in GiB; it is reserved, not enforced.
+	// StorageGiB is in GiB; only provisioners and some Docker engines enforce it.
 	StorageGiB int64 `json:"storageGiB,omitempty"`
 }
 
@@ -187,6 +189,7 @@ func (t *Template) Validate() error {
 	f.check(len(t.UserData) <= maxUserData, "userData", "has %d bytes, at most %d are allowed", len(t.UserData), maxUserData)
 	f.check(finite(t.PricePerHour) && t.PricePerHour >= 0, "pricePerHour", "must be 0 or more")
 	f.labels("labels", t.Labels)
+	f.securityGroups("securityGroups", t.SecurityGroups)
 	f.resources("resources", t.Resources)
 	f.environment("environment", t.Environment)
 	f.secrets("secrets", t.Secrets, t.Environment)
@@ -309,7 +312,7 @@ func (PutTemplate) Name() string { return "PutTemplate" }
 // Apply implements [Command]; its value is the current [*Template].
 func (c PutTemplate) Apply(tx *Tx) (any, error) {
 	t := c.Template
-	if err := t.Validate(); err != nil {
+	if err := cmp.Or(t.Validate(), tx.mayJoin(t.SecurityGroups)); err != nil {
 		return nil, err
 	}
 	if err := tx.secretsExist(&t); err != nil {

@@ -100,6 +100,8 @@ func TestTokensOfSomeGroups(t *testing.T) {
 		"a pattern for another's host":       {group("shop-api", "shop-web", "*.example.com"), fsm.Forbidden},
 		"the size of what an admin has made": {bigger, ""},
 		"a port of its own":                  {other, ""},
+		"its own network":                    {fsm.PutTemplate{Template: fsm.Template{Name: "shop-vm", Driver: "webhook", SecurityGroups: []string{"shop-db"}}}, ""},
+		"another's network":                  {fsm.PutTemplate{Template: fsm.Template{Name: "shop-vm", Driver: "webhook", SecurityGroups: []string{"payments"}}}, fsm.Forbidden},
 		"another's shards":                   {fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "shop-carts", Owners: "payments"}}, fsm.Forbidden},
 	} {
 		if err := h.ask(h.actor("shop"), c.cmd); fsm.KindOf(err) != c.kind && (err != nil || c.kind != "") {

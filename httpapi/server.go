@@ -39,6 +39,8 @@ type Config struct {
 	Metrics MetricsSink
 	// Logs reads instances' logs; nil refuses them as unavailable.
 	Logs LogSource
+	// Images resolves the tags of images; nil stores them as they are.
+	Images Images
 	// Traffic tells what the proxies have counted; nil refuses it as unavailable.
 	Traffic TrafficSource
 	// Heartbeats takes those of instances; nil refuses them as unavailable.

@@ -155,7 +155,7 @@ func (v *overview) addInstance(i *fsm.Instance) {
 	if n.State == client.NodeUnreachable {
 		t.outOfReach++
 	}
-	if t := v.template(i.Template, i.Version); t != nil {
+	if t := v.template(i.Template, i.Version); t != nil && t.Driver != fsm.DriverWebhook {
 		n.Used.CPU += t.Resources.CPU
 		n.Used.MemoryMiB += t.Resources.MemoryMiB
 		n.Used.StorageGiB += t.Resources.StorageGiB

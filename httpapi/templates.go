@@ -68,6 +68,9 @@ var templateResource = resource[fsm.Template]{
 		// edited and put back.
 		err := body(&t, func() {
 			sent, t.Name = t.Name, name
+			if t.Driver == "" && t.Image != "" {
+				t.Driver = fsm.DriverDocker
+			}
 			t.Version, t.Revision, t.CreatedAt, t.AllowedEnv = 0, 0, time.Time{}, nil
 		})
 		if err == nil && t.Artifact != "" && c.s.cfg.Cluster.State().Level() < fsm.LevelDeployments {
@@ -77,6 +80,9 @@ var templateResource = resource[fsm.Template]{
 			err = errOldNodes()
 		}
 		if err := sameName("template", "name", name, sent, err); err != nil {
+			return nil, err
+		}
+		if err := c.prepareForDriver(&t); err != nil {
 			return nil, err
 		}
 		cmd := fsm.PutTemplate{Template: t}

@@ -115,7 +115,7 @@ func (f *Fleet) shun(instances []*fsm.Instance) {
 // reserve takes what one instance of a template needs.
 func (p *place) reserve(t *fsm.Template) {
 	p.living++
-	if t == nil {
+	if t == nil || t.Driver == fsm.DriverWebhook {
 		return
 	}
 	p.cpu -= milli(t.Resources.CPU)

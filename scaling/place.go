@@ -91,6 +91,7 @@ func (p *place) barred(t *fsm.Template) string {
 func (p *place) full(t *fsm.Template) string {
 	need := t.Resources
 	switch {
+	case t.Driver == fsm.DriverWebhook: // a machine uses none of the node's room
 	case milli(need.CPU) > 0 && p.cpu < milli(need.CPU):
 		return fmt.Sprintf("does not have %s free", coresText(need.CPU))
 	case need.MemoryMiB > 0 && p.memory < need.MemoryMiB:

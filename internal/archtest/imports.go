@@ -58,6 +58,8 @@ var layers = []layer{
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
+	// It knows the protocol from the documentation alone.
+	{dir: "examples/provisioner", testsMay: []string{"fsm", "scaling/driver"}},
 	{dir: "bench"},
 	{dir: "tools"},
 }

@@ -24,7 +24,12 @@ func instanceView(a *app) view[fsm.Instance] {
 			{title: "STATE", cell: func(i *fsm.Instance) string { return string(i.State) }},
 			{title: "HEALTH", cell: func(i *fsm.Instance) string { return cmp.Or(i.HealthReason, string(i.Health)) }},
 			{title: "TEMPLATE", wide: true, cell: func(i *fsm.Instance) string { return fmt.Sprintf("%s v%d", i.Template, i.Version) }},
-			{title: "ADDRESS", cell: func(i *fsm.Instance) string { return dash(i.Address) }},
+			{title: "ADDRESS", cell: func(i *fsm.Instance) string {
+				if i.PublicAddress != "" {
+					return i.Address + " (public " + i.PublicAddress + ")"
+				}
+				return dash(i.Address)
+			}},
 			{title: "PID", wide: true, cell: func(i *fsm.Instance) string { return strconv.Itoa(i.PID) }},
 			{title: "SINCE", cell: func(i *fsm.Instance) string { return a.age(i.Since) }},
 			{title: "REASON", cell: func(i *fsm.Instance) string { return i.Reason }},

@@ -24,7 +24,7 @@ func templateView(a *app) view[fsm.Template] {
 			{title: "VERSION", cell: func(t *fsm.Template) string { return strconv.Itoa(t.Version) }},
 			{title: "DRIVER", cell: func(t *fsm.Template) string { return t.Driver }},
 			{title: "RUNS", cell: func(t *fsm.Template) string {
-				return dash(strings.TrimSpace(t.Command + t.Image + " " + strings.Join(t.Args, " ")))
+				return dash(strings.TrimSpace(strings.TrimSpace(t.Image+" "+t.Command) + " " + strings.Join(t.Args, " ")))
 			}},
 			{title: "CPU", cell: func(t *fsm.Template) string { return limit(t.Resources.CPU, "") }},
 			{title: "MEMORY", cell: func(t *fsm.Template) string { return limit(float64(t.Resources.MemoryMiB), "MiB") }},
@@ -63,9 +63,9 @@ func templateCommand(a *app) *cobra.Command {
 	return noun("template", "What an instance is", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
 }
 
-// runProcess gives a template that names no driver the one that every node has.
+// runProcess gives a template that names neither a driver nor an image the driver that every node has.
 func runProcess(template document) {
-	if _, given := template["driver"]; !given {
+	if _, given := template["driver"]; !given && template["image"] == nil {
 		template["driver"] = "process"
 	}
 }
@@ -78,7 +78,10 @@ func templateFields(cmd *cobra.Command) *fields {
 	cmd.Flags().String("command", "", "absolute path of the executable, its path in the artifact, or @sample; its arguments go in --arg")
 	f.tie(cmd, "command", "command", func(c *cobra.Command) (any, error) { return executable(c) })
 	f.list(cmd, "arg", "args", "an argument of the command, in which '$PORT' becomes the instance's port; may be repeated, and replaces those that there were")
-	f.text(cmd, "image", "image", "image, for container drivers")
+	f.text(cmd, "image", "image", "image of a container or a machine; it makes docker the default driver")
+	f.text(cmd, "instance-type", "instanceType", "type of a machine, for the driver webhook")
+	f.text(cmd, "user-data", "userData", "text that a machine gets at its start; $PACELINE_USER_DATA for others")
+	f.list(cmd, "security-group", "securityGroups", "network of a container, or security group of a machine; may be repeated")
 	f.pairs(cmd, "env", "environment", "environment variable")
 	cmd.Flags().StringArray("secret", nil, "environment variable with a secret's value (VARIABLE=SECRET, may be repeated)")
 	cmd.Flags().StringArray("secret-file", nil, "file with a secret's value in the directory $PACELINE_SECRETS (FILE=SECRET, may be repeated)")
@@ -87,6 +90,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.pairs(cmd, "label", "labels", "label")
 	f.number(cmd, "cpu", "resources.cpu", "cores of one instance")
 	f.integer(cmd, "memory", "resources.memoryMiB", "MiB of one instance")
+	f.integer(cmd, "storage", "resources.storageGiB", "GiB of disk of one container or machine")
 	f.integer(cmd, "port", "networking.port", "fixed port; a free one by default")
 	f.text(cmd, "check", "healthCheck.type", "type of the health check: http, tcp, grpc, exec, ttl or none")
 	f.text(cmd, "check-http", "healthCheck.path", "path of an HTTP health check; the same as --check http with a path")

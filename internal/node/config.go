@@ -80,6 +80,9 @@ type Config struct {
 	InstanceAddress string
 	InstancePorts   string
 
+	Docker  DockerConfig
+	Webhook WebhookConfig
+
 	EvaluationInterval time.Duration
 	DebugAddr          string
 	LogLevel           string
@@ -159,6 +162,8 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "MiB of memory offered to instances (default: all)")
 	f.StringVar(&c.InstanceAddress, "instance-address", c.InstanceAddress, "IP address that instances listen on (default: the advertised one)")
 	f.StringVar(&c.InstancePorts, "instance-ports", or(c.InstancePorts, "20000-29999"), "range of ports given to instances")
+	c.Docker.flags(f)
+	c.Webhook.flags(f)
 
 	f.DurationVar(&c.EvaluationInterval, "evaluation-interval", or(c.EvaluationInterval, 5*time.Second), "time between two evaluations of the policies")
 	f.StringVar(&c.DebugAddr, "debug-addr", c.DebugAddr, "loopback address for Go's profiles (/debug/pprof); empty for none")
@@ -221,6 +226,11 @@ func (c *Config) normalise() error {
 	c.checkBinds(bad)
 	c.checkOpen(bad)
 	c.checkTraffic(bad)
+	c.Docker.check(bad)
+	c.Webhook.check(bad)
+	if len(c.Allow) > 0 && c.exposesEngine() {
+		bad("allow", "would make programs root, because their user can open the Docker socket; give them an --instance-user that cannot")
+	}
 	if c.DebugAddr != "" && !isLoopback(c.DebugAddr) {
 		bad("debug-addr", "%q must be a loopback address: profiles are for whoever is on the machine", c.DebugAddr)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
@@ -17,7 +18,7 @@ import (
 const endTimeout = 2 * time.Second
 
 // newDrivers takes the drivers of the environment and makes the built-in one,
-// unless another has its name.
+// unless another has its name, and those of the configuration.
 func (n *Node) newDrivers() error {
 	n.drivers = slices.Clone(n.env.Drivers)
 	if !slices.ContainsFunc(n.drivers, func(d driver.Driver) bool { return d.Name() == process.Name }) {
@@ -27,7 +28,14 @@ func (n *Node) newDrivers() error {
 		}
 		n.drivers = append(n.drivers, d)
 	}
+	if err := errors.Join(n.addDockerDriver(), n.addWebhookDriver()); err != nil {
+		return err
+	}
 	for _, d := range n.drivers {
+		if d.Name() == process.Name && n.cfg.exposesEngine() {
+			n.log.Warn("this node starts no processes, because their user could open the Docker socket; give them an --instance-user that cannot")
+			continue
+		}
 		n.row.Drivers = append(n.row.Drivers, d.Name())
 	}
 	return nil
@@ -70,6 +78,9 @@ func (n *Node) endInstances(ctx context.Context) error {
 		problems = append(problems, err)
 	}
 	for _, d := range n.drivers {
+		if d.Name() == fsm.DriverWebhook { // its list is the whole cluster's
+			continue
+		}
 		list, err := d.List(ctx)
 		if err != nil {
 			failed(fmt.Errorf("driver %s cannot list its instances, which may run on: %w", d.Name(), err))

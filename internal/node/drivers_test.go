@@ -2,6 +2,9 @@ package node_test
 
 import (
 	"io"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
@@ -46,5 +49,25 @@ func TestSecondDriver(t *testing.T) {
 	eventually(t, "one of two instances ends", func() bool { return phases()[driver.Running] == 1 })
 	if err := node.StopAll(t.Context(), []*node.Node{n}); err != nil || phases()[driver.Running] != 0 {
 		t.Errorf("%v, after the node's end: %v", err, phases())
+	}
+}
+
+func TestUnsafeDriversAreRefused(t *testing.T) {
+	open := filepath.Join(t.TempDir(), "open")
+	if os.WriteFile(open, nil, 0o600) != nil || os.Chmod(open, 0o666) != nil {
+		t.Fatal("the file cannot be made")
+	}
+	for says, cfg := range map[string]node.Config{
+		"would make programs root": {Allow: []string{"/bin/"}, Docker: node.DockerConfig{On: true, Socket: open}},
+		"never given to instances": {Docker: node.DockerConfig{On: true, Networks: []string{"host"}}},
+		"without a tag":            {Docker: node.DockerConfig{On: true, Images: []string{"shop:1"}}},
+		"--docker is required":     {Docker: node.DockerConfig{Images: []string{"*"}}},
+		"both required":            {Webhook: node.WebhookConfig{URL: "https://10.0.0.1"}},
+		"chmod 600":                {Webhook: node.WebhookConfig{URL: "https://10.0.0.1", KeyFile: open}},
+	} {
+		cfg.Name, cfg.DataDir = "n1", t.TempDir()
+		if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("got %v, want %q", err, says)
+		}
 	}
 }

@@ -255,7 +255,7 @@ func (n *Node) newLoops() error {
 	}
 	view := n.view()
 	n.agent = agent.New(agent.Config{
-		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers,
+		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
@@ -306,7 +306,7 @@ func (n *Node) newAPI() (err error) {
 		Ready: n.ready, Metrics: n, Logs: n, Traffic: n, Heartbeats: n, Sessions: n.sessions, Keys: n.Keys(), Jobs: n.Jobs(), Inviter: n, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.isOpen, Authority: authority,
 		Secure:     func(l net.Listener) net.Listener { return n.secure(l, httpGreeting, refusedHTTP) },
-		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Logger: n.log,
+		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail

@@ -97,8 +97,9 @@ func (n *Node) endWork(ctx context.Context) error {
 // Without it the next start would find that they ended by themselves.
 func (n *Node) reportEnded(ctx context.Context) {
 	var reports []fsm.InstanceReport
-	for id, i := range n.cluster.State().Instances.All() {
-		if i.Node == n.cfg.Name && !i.State.Terminal() {
+	s := n.cluster.State()
+	for id, i := range s.Instances.All() {
+		if i.Node == n.cfg.Name && !i.State.Terminal() && !s.IsMachine(i) {
 			const why = "its node was ended with all its instances"
 			reports = append(reports, fsm.InstanceReport{ID: id, State: fsm.Stopping, Reason: why}, fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: why})
 		}

@@ -48,6 +48,9 @@ func Main(ctx context.Context, args []string, env func(string) string, out io.Wr
 	debug.SetMemoryLimit(memoryGoal)
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	if !misbehave(ctx, env, out) {
+		return 3
+	}
 	if err := serve(ctx, env, out); err != nil {
 		_, _ = fmt.Fprintf(out, "sample: %v\n", err)
 		return 1

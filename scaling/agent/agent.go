@@ -67,6 +67,8 @@ type Config struct {
 	// It may be nil, and must not block.
 	Metrics func(group, instance, metric string, value float64)
 	Logger  *slog.Logger
+	// StrongState reads a state with all that is committed. The driver webhook needs it.
+	StrongState func(context.Context) (*fsm.State, error)
 	// Registerer takes the agent's own series; nil for none.
 	Registerer prometheus.Registerer
 	// MaxStarts is how many instances are launched at once; 8 by default.
@@ -86,6 +88,8 @@ type Agent struct {
 	reports *reporter
 	starts  chan struct{}
 	met     *metrics
+	// machines is the driver webhook, or nil.
+	machines *machines
 
 	// registered and cluster are of the newest state that shows this process's
 	// registration. Only Run uses them.
@@ -119,6 +123,10 @@ func New(cfg Config) *Agent {
 		prober: newProber(), starts: make(chan struct{}, cfg.MaxStarts), met: newMetrics(cfg.Registerer), workers: map[string]*worker{},
 	}
 	for _, d := range cfg.Drivers {
+		if d.Name() == fsm.DriverWebhook {
+			a.machines = &machines{Driver: d, agent: a, starts: make(chan struct{}, cfg.MaxStarts)}
+			d = a.machines
+		}
 		a.drivers[d.Name()] = d
 	}
 	if cfg.Registerer != nil {
@@ -135,6 +143,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.wg.Wait()
 	a.wg.Go(func() { a.reports.run(ctx) })
 	a.wg.Go(func() { a.measure(ctx) })
+	if a.machines != nil {
+		a.machines.begin(ctx)
+	}
 	for ctx.Err() == nil {
 		s := a.cfg.Cluster.State()
 		a.pass(ctx, s)
@@ -252,6 +263,10 @@ func (a *Agent) concerns(c fsm.Change) bool {
 func (a *Agent) tell(ctx context.Context, s *fsm.State, id string, row *fsm.Instance) {
 	v := &view{row: row, term: s.Term()}
 	w := a.worker(id)
+	if w != nil && w.abandon != nil && row == nil {
+		w.abandon()
+		return
+	}
 	if w != nil {
 		w.show(v)
 		return
@@ -259,17 +274,27 @@ func (a *Agent) tell(ctx context.Context, s *fsm.State, id string, row *fsm.Inst
 	if (row == nil || row.State.Terminal()) && !a.runsHere(ctx, id) {
 		return
 	}
-	a.spawn(ctx, id, v)
+	if isMachine := row != nil && s.IsMachine(row); !isMachine || a.machines != nil { // or it waits for a node with the driver
+		a.spawn(ctx, id, v, isMachine)
+	}
 }
 
-func (a *Agent) spawn(ctx context.Context, id string, v *view) {
+func (a *Agent) spawn(ctx context.Context, id string, v *view, isMachine bool) {
 	w := &worker{agent: a, id: id, wake: make(chan struct{}, 1)}
 	w.view.Store(v)
+	if isMachine {
+		ctx, w.abandon = context.WithCancel(ctx)
+	}
 	a.mu.Lock()
 	a.workers[id] = w
 	a.mu.Unlock()
 	a.wg.Go(func() {
 		defer a.drop(w)
+		if isMachine {
+			defer w.abandon()
+			a.machines.run(ctx, w)
+			return
+		}
 		w.run(ctx)
 	})
 }

@@ -89,6 +89,12 @@ func (c *cluster) Watch(ctx context.Context, from uint64) iter.Seq2[fsm.ChangeSe
 	}
 }
 
+func (c *cluster) strongState(context.Context) (*fsm.State, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.State(), c.cut
+}
+
 // lags counts a change, and reports whether the watch ends instead of it.
 func (c *cluster) lags() bool {
 	c.mu.Lock()
@@ -226,7 +232,7 @@ func (w *world) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
-		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers,
+		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
 		Metrics: func(_, id, metric string, v float64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -74,7 +74,7 @@ func merge(old, n fsm.InstanceReport) fsm.InstanceReport {
 		n.Health, n.HealthReason = old.Health, old.HealthReason
 	}
 	if n.Address == "" {
-		n.Address = old.Address
+		n.Address, n.PublicAddress = old.Address, old.PublicAddress
 	}
 	if n.PID == 0 {
 		n.PID = old.PID

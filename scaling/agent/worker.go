@@ -45,6 +45,8 @@ type worker struct {
 	serving atomic.Pointer[driver.Driver]
 	// usage is what the instance used when it was last measured.
 	usage atomic.Pointer[driver.Usage]
+	// abandon ends the worker of a machine, which runs on; nil for other instances.
+	abandon context.CancelFunc
 	// checks is the instance's checker while there is one.
 	checks atomic.Pointer[checker]
 	// flaps is whether the agent counts the instance as flapping.
@@ -78,11 +80,9 @@ func (w *worker) over() bool {
 
 // run lives through the instance's life on this node.
 func (w *worker) run(ctx context.Context) {
-	st, ok := w.obtain(ctx)
-	if !ok {
-		return
+	if st, ok := w.obtain(ctx); ok {
+		w.keep(ctx, st)
 	}
-	w.keep(ctx, st)
 }
 
 // obtain returns the instance's process: one that is there, or a new one.
@@ -147,8 +147,8 @@ func (w *worker) claim(ctx context.Context) bool {
 // launch asks the driver to run the instance, when it is this one's turn.
 func (w *worker) launch(ctx context.Context) (driver.Status, error) {
 	select {
-	case w.agent.starts <- struct{}{}:
-		defer func() { <-w.agent.starts }()
+	case w.agent.startsOf(w) <- struct{}{}:
+		defer func() { <-w.agent.startsOf(w) }()
 	case <-ctx.Done():
 		return driver.Status{}, ctx.Err()
 	}
@@ -433,7 +433,7 @@ func (w *worker) report(r fsm.InstanceReport) {
 // reportRunning says where the instance runs, unless the state knows.
 func (w *worker) reportRunning(st driver.Status, check fsm.HealthCheck) {
 	row := w.rowOrEmpty()
-	r := fsm.InstanceReport{State: fsm.Running, Address: st.Address, PID: st.PID, Incarnation: firstLaunch}
+	r := fsm.InstanceReport{State: fsm.Running, Address: st.Address, PublicAddress: st.PublicAddress, PID: st.PID, Incarnation: firstLaunch}
 	if check.Type == fsm.CheckNone {
 		r.Health = fsm.Healthy
 	}

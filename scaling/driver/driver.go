@@ -87,13 +87,16 @@ type Spec struct {
 	Resources fsm.Resources
 	// Port is the fixed port of the template; 0 lets the driver choose.
 	Port int
+	// InstanceType and SecurityGroups are those of the template.
+	InstanceType   string
+	SecurityGroups []string
 }
 
 // SpecOf returns what is needed to run an instance of a template.
 func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 	s := Spec{
 		ID: i.ID, Group: i.Group, Node: i.Node, Zone: i.Zone, Term: i.Term,
-		Command: t.Command, Args: t.Args, Image: t.Image,
+		Command: t.Command, Args: t.Args, Image: t.Image, InstanceType: t.InstanceType, SecurityGroups: t.SecurityGroups,
 		Environment: t.Environment, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources,
 	}
 	if t.Networking != nil {
@@ -131,8 +134,10 @@ type Status struct {
 	Phase Phase
 	PID   int
 	// Address is "host:port", where the instance was told to listen.
-	Address   string
-	StartedAt time.Time
+	Address string
+	// PublicAddress is the IP address that a machine has for the outside, if any.
+	PublicAddress string
+	StartedAt     time.Time
 	// Adopted says that an earlier process of this node started it.
 	Adopted bool
 	// Limits says how CPU and memory are limited: "cgroup v2", "none asked

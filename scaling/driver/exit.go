@@ -18,6 +18,8 @@ type Exit struct {
 	// the machine was restarted.
 	Note string
 	At   time.Time
+	// NodeFault says that the instance ended with its engine, and not by its own fault.
+	NodeFault bool
 }
 
 // Clean reports whether the instance ended with exit status 0.

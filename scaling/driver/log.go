@@ -26,6 +26,16 @@ func Cut(log []byte, q LogQuery) LogChunk {
 	return LogChunk{Data: bytes.Clone(tail), Offset: end - int64(len(tail)), Next: end}
 }
 
+// CutTail answers a query from the end of a log, which begins at an offset.
+func CutTail(tail []byte, offset int64, q LogQuery) LogChunk {
+	if q.Offset >= 0 {
+		q.Offset = max(0, q.Offset-offset)
+	}
+	c := Cut(tail, q)
+	c.Offset, c.Next = c.Offset+offset, c.Next+offset
+	return c
+}
+
 // LastLines returns the last n lines of text, all of it when n is 0.
 func LastLines(text []byte, n int) []byte {
 	if n <= 0 {

@@ -43,6 +43,8 @@ type Harness struct {
 	// Reopen is a restart of the node: it closes Driver and returns the one of
 	// the next process.
 	Reopen func(t *testing.T) driver.Driver
+	// Remote says that the instances run elsewhere, so Stats and Exec are not offered.
+	Remote bool
 }
 
 // Run tests a driver. open is called for each test and cleans up with t.
@@ -150,7 +152,7 @@ func startsOnceAtOnce(t *testing.T, h *Harness) {
 	ctx := within(t)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	seen := map[int]bool{}
+	seen := map[string]bool{}
 	for range 12 {
 		wg.Go(func() {
 			st, err := h.Driver.Start(ctx, spec)
@@ -160,7 +162,7 @@ func startsOnceAtOnce(t *testing.T, h *Harness) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			seen[st.PID] = true
+			seen[fmt.Sprint(st.PID, " at ", st.Address)] = true
 		})
 	}
 	wg.Wait()
@@ -297,11 +299,15 @@ func unknown(t *testing.T, h *Harness) {
 	wantKind(t, err, fsm.NotFound)
 	_, err = h.Driver.Wait(ctx, "nobody")
 	wantKind(t, err, fsm.NotFound)
+	inside := fsm.NotFound
+	if h.Remote {
+		inside = fsm.NotOffered
+	}
 	_, err = h.Driver.Stats(ctx, "nobody")
-	wantKind(t, err, fsm.NotFound)
+	wantKind(t, err, inside)
 	_, err = h.Driver.Logs(ctx, "nobody", driver.LogQuery{})
 	wantKind(t, err, fsm.NotFound)
-	wantKind(t, h.Driver.Exec(ctx, "nobody", []string{"/bin/true"}), fsm.NotFound)
+	wantKind(t, h.Driver.Exec(ctx, "nobody", []string{"/bin/true"}), inside)
 	wantKind(t, h.Driver.Remove(ctx, "nobody"), fsm.NotFound)
 }
 
@@ -350,6 +356,11 @@ func logs(t *testing.T, h *Harness) {
 
 func stats(t *testing.T, h *Harness) {
 	h.start(t, "a", Serves)
+	if h.Remote {
+		_, err := h.Driver.Stats(within(t), "a")
+		wantKind(t, err, fsm.NotOffered)
+		return
+	}
 	Eventually(t, "the instance uses memory and has a CPU rate", func() bool {
 		u, err := h.Driver.Stats(within(t), "a")
 		return err == nil && u.RSSBytes > 0 && u.MemoryPercent > 0 && u.Processes > 0 && u.HasCPU && u.CPUPercent >= 0

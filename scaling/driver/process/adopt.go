@@ -113,7 +113,7 @@ func (d *Driver) adopt(i *instance, boot string) {
 
 // resume watches a process that runs, or that is waiting to be reaped.
 func (d *Driver) resume(i *instance) {
-	d.ports.adopt(i.rec.Port)
+	d.ports.Adopt(i.rec.Port)
 	d.yield(i)
 	d.follow(i)
 }

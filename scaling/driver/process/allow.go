@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -99,6 +100,11 @@ func notAllowed(command string) *fsm.Error {
 }
 
 func unusable(command string, err error) *fsm.Error {
+	for _, ofNode := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ENOMEM, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE} {
+		if errors.Is(err, ofNode) {
+			return fsm.Errorf(fsm.Unavailable, "command", command, "cannot be launched on this node: %v", err)
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fsm.Errorf(fsm.NotFound, "command", command, "does not exist on this node").
 			WithHint("install it on every node that may run the group")

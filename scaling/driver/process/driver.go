@@ -23,7 +23,7 @@ import (
 type Driver struct {
 	cfg     Config
 	allow   allowList
-	ports   *ports
+	ports   *driver.Ports
 	cgroups *cgroups
 	memory  int64
 	nice    int      // of instances
@@ -60,7 +60,7 @@ func New(cfg Config) (*Driver, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	d := &Driver{
 		cfg: cfg, allow: cfg.Allow, log: cfg.Logger.With("driver", Name), lock: lock,
-		ports:   newPorts(cfg.Host, cfg.PortMin, cfg.PortMax, spread(cfg.Dir)),
+		ports:   driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, spread(cfg.Dir)),
 		cgroups: findCgroups(cfg.Cgroup),
 		nice:    instanceNice(),
 		homes:   cfg.Dir,
@@ -146,7 +146,7 @@ func (d *Driver) Close() error {
 	}
 	d.cancel()
 	d.wg.Wait()
-	d.ports.close()
+	d.ports.Close()
 	return d.lock.Close()
 }
 

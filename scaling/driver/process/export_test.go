@@ -29,3 +29,6 @@ func NoCgroups() string { return findCgroups("").why }
 
 // As runs f with the rights of another user.
 var As = as
+
+// Unusable is the error of a launch that the system has refused.
+var Unusable = unusable

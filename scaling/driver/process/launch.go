@@ -8,9 +8,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -94,12 +92,12 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := d.checkLoaders(s); err != nil {
 		return err
 	}
-	port, err := d.ports.take(s.Port)
+	port, err := d.ports.Take(s.Port)
 	if err != nil {
 		return err
 	}
 	var undo undoList
-	undo.add(func() { d.ports.release(port) })
+	undo.add(func() { d.ports.Release(port) })
 	defer func() {
 		if err != nil {
 			undo.run()
@@ -117,7 +115,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err != nil {
 		return err
 	}
-	expandPort(argv[1:], port)
+	driver.ExpandPort(argv[1:], port)
 	secrets, err := d.writeSecrets(i, s)
 	if err != nil {
 		return cannotLaunch(i.id, err)
@@ -184,17 +182,6 @@ func (d *Driver) command(s driver.Spec) (file string, argv []string, err error) 
 		return "", nil, err
 	}
 	return file, append([]string{s.Command}, s.Args...), d.cfg.user().checkReadable(s.Command, file)
-}
-
-// portInArg is how an argument names the instance's port, as a shell would.
-var portInArg = regexp.MustCompile(`\$PORT\b|\$\{PORT\}`)
-
-// expandPort puts the port in the place of $PORT and ${PORT}, for programs that
-// take it as an argument: no shell does it. Nothing else is expanded.
-func expandPort(args []string, port int) {
-	for n, arg := range args {
-		args[n] = portInArg.ReplaceAllLiteralString(arg, strconv.Itoa(port))
-	}
 }
 
 // checkLoaders refuses variables that make programs load code, if another node

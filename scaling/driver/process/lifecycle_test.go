@@ -375,7 +375,7 @@ func TestPorts(t *testing.T) {
 
 	s := sample("fixed", "listen")
 	s.Port = taken
-	if _, err := n.Start(t.Context(), s); fsm.KindOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is in use") {
+	if _, err := n.Start(t.Context(), s); fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "is in use") {
 		t.Errorf("a port in use: got %v", err)
 	}
 	seen := map[string]string{}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -132,5 +133,13 @@ func TestUnifiedLimits(t *testing.T) {
 	}
 	if _, limits := process.LimitUnified(base, "i1", fsm.Resources{CPU: 1}); !strings.HasPrefix(limits, "none: ") {
 		t.Errorf("a group that exists: got %q", limits)
+	}
+}
+
+func TestLaunchErrorsBlameNodeOrTemplate(t *testing.T) {
+	for errno, want := range map[syscall.Errno]fsm.Kind{syscall.ENOSPC: fsm.Unavailable, syscall.EAGAIN: fsm.Unavailable, syscall.ENOEXEC: fsm.Invalid, syscall.ENOENT: fsm.NotFound} {
+		if got := process.Unusable("/bin/web", &os.PathError{Err: errno}); got.Kind != want {
+			t.Errorf("%v is %s, want %s", errno, got.Kind, want)
+		}
 	}
 }

@@ -118,7 +118,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	removeCgroups(r.Cgroup)
 	removeHome(i)
 	removeSecrets(i)
-	d.ports.release(r.Port)
+	d.ports.Release(r.Port)
 	i.mu.Lock()
 	i.rec.Step, i.rec.Exit = ended, &e
 	if err := i.rec.save(i.dir, false); err != nil {

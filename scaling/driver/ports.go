@@ -1,28 +1,26 @@
-//go:build linux
-
-package process
+package driver
 
 import (
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"regexp"
 	"strconv"
 	"sync"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// ports gives every instance a port of its own.
+// Ports gives every instance a port of its own.
 //
 // A port is held by a socket in the abstract namespace, whose name says
 // address and port. That namespace belongs to the network namespace, as ports
 // do, so that two nodes on one machine do not give the same port away in the
 // time before the instance listens; and the kernel lets go of it when the node
 // dies, by which time the instance itself has the port.
-type ports struct {
+type Ports struct {
 	host     string
 	min, max int
 
@@ -31,12 +29,13 @@ type ports struct {
 	held map[int]net.Listener
 }
 
-func newPorts(host string, low, high, begin int) *ports {
-	return &ports{host: host, min: low, max: high, next: begin % (high - low + 1), held: map[int]net.Listener{}}
+// NewPorts hands out the ports from low to high of a host; begin chooses the first.
+func NewPorts(host string, low, high, begin int) *Ports {
+	return &Ports{host: host, min: low, max: high, next: begin % (high - low + 1), held: map[int]net.Listener{}}
 }
 
-// take reserves a free port, or the fixed one.
-func (p *ports) take(fixed int) (int, error) {
+// Take reserves a free port, or the fixed one.
+func (p *Ports) Take(fixed int) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if fixed != 0 {
@@ -46,7 +45,7 @@ func (p *ports) take(fixed int) (int, error) {
 				"needs CAP_NET_BIND_SERVICE, which this node does not have; grant it, or leave networking.port out and listen on $PORT")
 		}
 		if err != nil || !p.hold(fixed) {
-			return 0, fsm.Errorf(fsm.Conflict, "port", strconv.Itoa(fixed), "is in use on %s", p.host).
+			return 0, fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(fixed), "is in use on %s", p.host).
 				WithHint("leave networking.port out and listen on $PORT, or run at most one instance of the template on a node")
 		}
 		return fixed, nil
@@ -63,9 +62,9 @@ func (p *ports) take(fixed int) (int, error) {
 		WithHint("give the node a larger range of instance ports")
 }
 
-// adopt reserves the port of an instance that runs already, and so may listen
+// Adopt reserves the port of an instance that runs already, and so may listen
 // on it.
-func (p *ports) adopt(port int) {
+func (p *Ports) Adopt(port int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, taken := p.held[port]; !taken && port != 0 && !p.hold(port) {
@@ -73,22 +72,22 @@ func (p *ports) adopt(port int) {
 	}
 }
 
-// release gives a port back.
-func (p *ports) release(port int) {
+// Release gives a port back.
+func (p *Ports) Release(port int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.drop(port)
 }
 
-func (p *ports) drop(port int) {
+func (p *Ports) drop(port int) {
 	if l := p.held[port]; l != nil {
 		_ = l.Close()
 	}
 	delete(p.held, port)
 }
 
-// close gives every port back.
-func (p *ports) close() {
+// Close gives every port back.
+func (p *Ports) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for port := range p.held {
@@ -97,7 +96,7 @@ func (p *ports) close() {
 }
 
 // hold reserves a port among the nodes of this machine.
-func (p *ports) hold(port int) bool {
+func (p *Ports) hold(port int) bool {
 	l, err := net.Listen("unix", fmt.Sprintf("@paceline/port/%s:%d", p.host, port))
 	if err != nil {
 		return false
@@ -107,13 +106,24 @@ func (p *ports) hold(port int) bool {
 }
 
 // free returns nil if a port is nobody's.
-func (p *ports) free(port int) error {
+func (p *Ports) free(port int) error {
 	if _, taken := p.held[port]; taken {
-		return unix.EADDRINUSE
+		return syscall.EADDRINUSE
 	}
 	l, err := net.Listen("tcp", net.JoinHostPort(p.host, strconv.Itoa(port)))
 	if err != nil {
 		return err
 	}
 	return l.Close()
+}
+
+// portInArg is how an argument names the instance's port, as a shell would.
+var portInArg = regexp.MustCompile(`\$PORT\b|\$\{PORT\}`)
+
+// ExpandPort puts the port in the place of $PORT and ${PORT}, for programs that
+// take it as an argument: no shell does it. Nothing else is expanded.
+func ExpandPort(args []string, port int) {
+	for n, arg := range args {
+		args[n] = portInArg.ReplaceAllLiteralString(arg, strconv.Itoa(port))
+	}
 }

@@ -1,0 +1,98 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestMachines orders machines from the example provisioner. The same ones serve after their node's death.
+func TestMachines(t *testing.T) {
+	full(t)
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	outputOf(t, "go", "build", "-o", at("provisioner"), "../examples/provisioner")
+	outputOf(t, os.Getenv(binEnv), "keygen", at("key"))
+	must(t, os.WriteFile(at("sample"), []byte("#!/bin/sh\nexec "+os.Getenv(binEnv)+" sample\n"), 0o700))
+	provisioner := exec.Command(at("provisioner"), "-socket", at("socket"), "-key-file", at("key"), "-images", dir, "-security-groups", "web")
+	must(t, provisioner.Start())
+	t.Cleanup(func() { _ = provisioner.Process.Signal(syscall.SIGTERM); _ = provisioner.Wait() })
+	f := running(t, 3, "--webhook-url", "unix://"+at("socket"), "--webhook-key-file", at("key"))
+	f.cli("template", "create", "web", "--driver", "webhook", "--image", "sample", "--instance-type", "large", "--security-group", "web", "--cpu", "512", "--check-http", "/healthz")
+	f.cli("group", "create", "web", "--template", "web", "--min", "3", "--max", "4")
+	f.converged("web")
+	before, leader := f.ids("web"), f.leader()
+	rest := f.others(leader)
+	leader.kill()
+	f.leader()
+	f.cli("node", "drain", rest[0].name)
+	eventually(t, settleDeadline, "one node has all machines", func() error {
+		for _, i := range f.active("web") {
+			if i.Node != rest[1].name {
+				return fmt.Errorf("%s is on %s", i.ID, i.Node)
+			}
+		}
+		return nil
+	})
+	f.converged("web")
+	if after := f.ids("web"); !slices.Equal(before, after) {
+		t.Errorf("the machines were %v, and are %v", before, after)
+	}
+	if out := f.cli("instance", "list") + f.cli("instance", "logs", before[0]); !strings.Contains(out, "(public 127.0.0.1)") || !strings.Contains(out, "sample: instance") {
+		t.Error(out)
+	}
+	f.cli("group", "delete", "web", "--wait")
+	if out, err := exec.Command("pgrep", "-P", fmt.Sprint(provisioner.Process.Pid)).Output(); err == nil {
+		t.Errorf("machines are left: %s", out)
+	}
+}
+
+// TestContainers runs an image of nothing but our binary, through a crash of its node.
+func TestContainers(t *testing.T) {
+	full(t)
+	if err := exec.Command("docker", "info").Run(); err != nil {
+		t.Skipf("no Docker engine answers: %v", err)
+	}
+	name, bin := fmt.Sprintf("paceline-e2e-%d", os.Getpid()), os.Getenv(binEnv)
+	outputOf(t, "sh", "-c", `tar -C "$0" -c "$1" | docker import - "$2"`, filepath.Dir(bin), filepath.Base(bin), name)
+	t.Cleanup(func() {
+		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, name)
+	})
+	f := running(t, 1, "--docker", "--docker-allow-image", name)
+	if out, code := paceline(t.Context(), "template", "create", "web", "--image", "other", "--endpoint", f.nodes[0].api()); code == 0 || !strings.Contains(out, "--docker-allow-image other") {
+		t.Errorf("an image that is not allowed: %s", out)
+	}
+	if out := f.cli("template", "create", "web", "--image", name, "--command", "/"+filepath.Base(bin), "--arg", "sample", "--check-http", "/healthz"); !strings.Contains(out, name+":latest@sha256:") {
+		t.Errorf("no digest: %s", out)
+	}
+	f.cli("group", "create", "web", "--template", "web", "--min", "2", "--max", "4")
+	f.converged("web")
+	before := f.ids("web")
+	f.nodes[0].kill()
+	f.nodes[0].start()
+	f.whole()
+	f.converged("web")
+	if out := f.cli("instance", "logs", before[0]); !slices.Equal(before, f.ids("web")) || strings.Count(out, "sample: instance") != 1 {
+		t.Errorf("the containers were %v, and are %v: %s", before, f.ids("web"), out)
+	}
+	f.cli("group", "delete", "web", "--wait")
+	if out := outputOf(t, "docker", "ps", "-q", "-f", "ancestor="+name); out != "" {
+		t.Errorf("containers are left: %s", out)
+	}
+}
+
+func outputOf(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(program, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+	return string(out)
+}

@@ -1,0 +1,59 @@
+package httpapi_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+)
+
+// registry has one digest for all tags.
+type registry struct{ digest string }
+
+func (r *registry) ResolveImage(_ context.Context, image string) (string, error) {
+	return image + "@sha256:" + strings.Repeat(r.digest, 64), nil
+}
+
+func TestImageTagsAreStoredAsDigests(t *testing.T) {
+	r := &registry{}
+	a := newAPI(t, func(c *httpapi.Config) { c.Images = r })
+	for _, step := range []struct {
+		method, body, registry, stored string
+		status, version                int
+	}{
+		{"PUT", `{"image":"shop:1"}`, "a", "a", 201, 1},
+		{"PUT", `{"image":"shop:1"}`, "a", "a", 200, 1},
+		{"PATCH", `{"userData":"x"}`, "b", "a", 200, 2},
+		{"PATCH", `{"image":"shop:1"}`, "b", "b", 200, 3},
+	} {
+		r.digest = step.registry
+		got := want[fsm.Template](t, a.do(step.method, "/v1/templates/shop", step.body), step.status)
+		if got.Driver != fsm.DriverDocker || got.Version != step.version || got.Image != "shop:1@sha256:"+strings.Repeat(step.stored, 64) {
+			t.Errorf("%+v: got %+v", step, got)
+		}
+	}
+}
+
+func TestTemplatesThatNoDriverRuns(t *testing.T) {
+	a := newAPI(t)
+	for body, says := range map[string]string{
+		`{"driver":"docker"}`:                                                "is required for the driver docker",
+		`{"image":"shop/../../containers/x"}`:                                "NAME:TAG",
+		`{"image":"sha256:3f1c"}`:                                            "NAME:TAG",
+		`{"image":"shop","securityGroups":["container:db"]}`:                 "securityGroups",
+		`{"image":"shop","securityGroups":["a","a"]}`:                        "twice",
+		`{"image":"shop","healthCheck":{"type":"tcp","port":22}}`:            "one port",
+		`{"driver":"process","command":"@sample","securityGroups":["a"]}`:    "securityGroups",
+		`{"driver":"webhook","healthCheck":{"type":"exec","command":["x"]}}`: "cannot be exec",
+	} {
+		if w := a.do("PUT", "/v1/templates/shop", body); w.Code/100 != 4 || !strings.Contains(w.Body.String(), says) {
+			t.Errorf("%s: %d %s", body, w.Code, w.Body)
+		}
+	}
+	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelDeployments-1))
+	problem(t, old.do("PUT", "/v1/templates/shop", `{"driver":"webhook"}`), http.StatusServiceUnavailable, fsm.Unavailable)
+}

@@ -1,0 +1,223 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// The labels of a container. All are always set, so none can come from its image.
+const (
+	labelOwner    = "paceline.owner"
+	labelInstance = "paceline.instance"
+	labelGroup    = "paceline.group"
+	labelTerm     = "paceline.term"
+	labelAddress  = "paceline.address"
+	labelLimits   = "paceline.limits"
+)
+
+const (
+	// memoryDir keeps the files of secrets off the disks.
+	memoryDir = "/dev/shm"
+	// waitPause keeps two waits for one container apart.
+	waitPause = 20 * time.Millisecond
+)
+
+// inspection is what the engine says about a container.
+type inspection struct {
+	Config struct {
+		Image  string
+		Labels map[string]string
+	}
+	HostConfig struct{ NanoCpus int64 }
+	State      struct {
+		Status                string
+		Running, OOMKilled    bool
+		Pid, ExitCode         int
+		StartedAt, FinishedAt time.Time
+	}
+}
+
+// signals names the exit statuses by which a container's init reports a signal.
+var signals = map[int]string{129: "HUP", 130: "INT", 131: "QUIT", 134: "ABRT", 137: "KILL", 139: "SEGV", 143: "TERM"}
+
+// exit says how the container ended; nil if it runs.
+func (i inspection) exit() *driver.Exit {
+	if i.State.Running {
+		return nil
+	}
+	e := &driver.Exit{Known: true, Code: i.State.ExitCode, Signal: signals[i.State.ExitCode], At: i.State.FinishedAt}
+	if i.State.OOMKilled {
+		e.Note = "out of memory"
+	}
+	return e
+}
+
+// record is kept on disk, because labels cannot take a newer term, and a stopped engine tells nothing.
+type record struct {
+	driver.Status
+	Image string
+	Cores float64
+}
+
+// container is one instance.
+type container struct {
+	id, name, file string
+	engine         engine
+	log            *slog.Logger
+
+	// outOfReach says that the engine has failed since the container was last seen running.
+	outOfReach atomic.Bool
+	output     output
+	measured   atomic.Bool // a stream of statistics is open
+	usage      atomic.Pointer[driver.Usage]
+
+	mu  sync.Mutex
+	rec record
+}
+
+func (c *container) path(rest string) string { return "/containers/" + c.name + rest }
+
+func (c *container) inspect(ctx context.Context) (found inspection, err error) {
+	err = c.engine.call(ctx, http.MethodGet, c.path("/json"), nil, &found)
+	return found, err
+}
+
+func (c *container) current() record {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.rec
+}
+
+func (c *container) hasEnded() bool { return c.current().Phase == driver.Ended }
+
+// load reports whether the record could be read. Labels replace one that is damaged.
+func (c *container) load() bool {
+	raw, err := os.ReadFile(c.file)
+	ok := err == nil && json.Unmarshal(raw, &c.rec) == nil && c.rec.ID == c.id
+	c.rec.Adopted = true
+	return ok
+}
+
+// edit changes the record. A full disk must not keep a container from being stopped, so it only warns.
+func (c *container) edit(change func(*record)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.rec)
+	raw, err := json.Marshal(c.rec)
+	if err == nil {
+		err = os.WriteFile(c.file, raw, 0o600)
+	}
+	if err != nil {
+		c.log.Warn("the record of an instance cannot be written", "instance", c.id, "error", err)
+	}
+}
+
+// begin records that the container has started.
+func (c *container) begin(found inspection, adopted bool) {
+	labels := found.Config.Labels
+	term, _ := strconv.ParseUint(labels[labelTerm], 10, 64) // 0 refuses no order
+	c.edit(func(r *record) {
+		r.Image, r.Cores = found.Config.Image, float64(found.HostConfig.NanoCpus)/1e9
+		r.Status = driver.Status{
+			ID: c.id, Group: labels[labelGroup], Term: term, Phase: driver.Running, PID: found.State.Pid,
+			Address: labels[labelAddress], StartedAt: found.State.StartedAt, Adopted: adopted, Limits: labels[labelLimits],
+		}
+	})
+}
+
+// end records an exit, unless it is nil.
+func (c *container) end(e *driver.Exit) {
+	if e != nil {
+		if e.NodeFault = c.outOfReach.Load(); e.NodeFault {
+			e.Note = cmp.Or(e.Note, "the docker engine was away")
+		}
+		c.removeSecrets()
+		c.edit(func(r *record) { r.Phase, r.Exit = driver.Ended, e })
+	}
+}
+
+func (c *container) fence(term uint64) (err error) {
+	c.edit(func(r *record) { err, r.Term = driver.Fence(c.id, term, r.Term), max(term, r.Term) })
+	return err
+}
+
+func (c *container) signal(ctx context.Context, name string) error {
+	if c.hasEnded() {
+		return nil
+	}
+	err := c.engine.call(ctx, http.MethodPost, c.path("/kill?signal="+url.QueryEscape(name)), nil, nil)
+	if hasStatus(err, http.StatusNotFound, http.StatusConflict) { // it has just ended
+		return nil
+	}
+	return err
+}
+
+// wait returns when the container has ended. An engine that does not answer is an error, never an end.
+func (c *container) wait(ctx context.Context) (driver.Status, error) {
+	for !c.hasEnded() {
+		found, err := c.inspect(ctx)
+		if err == nil && found.State.Running {
+			c.outOfReach.Store(false)
+			err = c.engine.await(ctx, c.path("/wait"), nil)
+		}
+		switch {
+		case hasStatus(err, http.StatusNotFound):
+			c.end(&driver.Exit{Note: "its container was removed", At: time.Now()})
+		case err != nil:
+			if ctx.Err() == nil {
+				c.outOfReach.Store(true)
+			}
+			return driver.Status{}, err
+		case found.State.Running:
+			async.Sleep(ctx, waitPause)
+		default:
+			c.end(found.exit())
+		}
+	}
+	return c.current().Status, nil
+}
+
+// remove deletes the container with its volumes and secrets.
+func (c *container) remove(ctx context.Context) error {
+	defer c.removeSecrets()
+	if err := c.engine.call(ctx, http.MethodDelete, c.path("?force=1&v=1"), nil, nil); !hasStatus(err, http.StatusNotFound) {
+		return err
+	}
+	return nil
+}
+
+// writeSecrets returns a directory to mount. Any user in the container can read it; on the host, its parent keeps others out.
+func (c *container) writeSecrets(files map[string][]byte) (string, error) {
+	parent, err := os.MkdirTemp(memoryDir, c.name+".")
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(parent, "secrets")
+	err = errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755))
+	for name, value := range files {
+		path := filepath.Join(dir, name)
+		err = errors.Join(err, os.WriteFile(path, value, 0o400), os.Chmod(path, 0o444))
+	}
+	return dir, err
+}
+
+func (c *container) removeSecrets() {
+	dirs, _ := filepath.Glob(filepath.Join(memoryDir, c.name+".*")) // the pattern is valid
+	for _, dir := range dirs {
+		_ = os.RemoveAll(dir)
+	}
+}

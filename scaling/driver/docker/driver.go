@@ -1,0 +1,273 @@
+// Package docker runs instances as containers of a Docker engine on the node's machine.
+package docker
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+const (
+	// DefaultSocket is where an engine usually listens.
+	DefaultSocket = "/var/run/docker.sock"
+	// sweepEvery is the time between two comparisons with the engine's list.
+	sweepEvery = 10 * time.Second
+	// briefly bounds the calls for which the node's start or its agent waits.
+	briefly = 5 * time.Second
+)
+
+// Config is what the node's operator decides. Templates cannot change any of it.
+type Config struct {
+	Socket string
+	// Dir keeps the records. With Node it tells this node's containers from others of the engine.
+	Dir  string
+	Node string
+	// Images may be run: a name without a tag, a prefix that ends in "/", or "*".
+	Images []string
+	// Networks may be named as security groups.
+	Networks []string
+	// User is the "uid:gid" of all containers, which then have no capabilities. If it is empty,
+	// they have their image's user, who may be root.
+	User string
+	// Host is the IP address on which ports from PortMin to PortMax are published.
+	Host             string
+	PortMin, PortMax int
+	Logger           *slog.Logger
+}
+
+// Driver is the [driver.Driver] for containers.
+type Driver struct {
+	cfg    Config
+	owner  string
+	engine engine
+	ports  *driver.Ports
+
+	life   context.Context
+	cancel context.CancelFunc
+	tasks  async.Group
+	// starting is shared by launches, so that no image is removed between its loading and its use.
+	starting sync.RWMutex
+
+	mu         sync.Mutex
+	containers map[string]*container
+	busy       map[string]bool // see lock
+	unlocked   async.Signal
+}
+
+// New adopts the node's containers. The engine need not run yet.
+func New(cfg Config) (*Driver, error) {
+	cfg.Host, cfg.Logger = cmp.Or(cfg.Host, "127.0.0.1"), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	d := &Driver{
+		cfg: cfg, owner: fmt.Sprintf("%s-%.4x", cfg.Node, sha256.Sum256([]byte(cfg.Dir))), engine: newEngine(cfg.Socket),
+		ports:      driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, rand.Int()),
+		containers: map[string]*container{}, busy: map[string]bool{},
+	}
+	err := os.MkdirAll(cfg.Dir, 0o700)
+	files, unread := os.ReadDir(cfg.Dir)
+	if err := cmp.Or(err, unread); err != nil {
+		return nil, fsm.Errorf(fsm.Unavailable, "driver", d.Name(), "cannot use its directory: %v", err)
+	}
+	for _, f := range files {
+		if c := d.newContainer(f.Name()); c.load() {
+			d.containers[c.id] = c
+		}
+	}
+	d.life, d.cancel = context.WithCancel(context.Background())
+	first, cancel := context.WithTimeout(d.life, briefly)
+	defer cancel()
+	if err := d.sweep(first); err != nil {
+		cfg.Logger.Warn("no container starts until the docker engine answers", "error", err)
+	}
+	d.tasks.Go(func() {
+		for async.Sleep(d.life, sweepEvery) {
+			if err := d.sweep(d.life); err != nil {
+				cfg.Logger.Debug("containers cannot be listed", "error", err)
+			}
+		}
+	})
+	return d, nil
+}
+
+func (d *Driver) newContainer(id string) *container {
+	return &container{id: id, name: "paceline-" + d.owner + "-" + id, file: filepath.Join(d.cfg.Dir, id), engine: d.engine, log: d.cfg.Logger}
+}
+
+// sweep finds containers by their labels that have no record: the node died during a launch, or the engine obeyed late.
+func (d *Driver) sweep(ctx context.Context) error {
+	var list []struct{ Labels map[string]string }
+	filter := fmt.Sprintf(`{"label":["%s=%s"]}`, labelOwner, d.owner)
+	err := d.engine.call(ctx, http.MethodGet, "/containers/json?all=1&filters="+url.QueryEscape(filter), nil, &list)
+	for _, found := range list {
+		id := found.Labels[labelInstance]
+		if driver.CheckID(id) == nil && d.tryLock(id) {
+			_, failed := d.adopt(ctx, id)
+			d.unlock(id)
+			err = cmp.Or(err, failed)
+		}
+	}
+	return err
+}
+
+// adopt returns the container of a locked id, or nil if it has never run.
+func (d *Driver) adopt(ctx context.Context, id string) (*container, error) {
+	if c, err := d.get(id); err == nil {
+		return c, nil
+	}
+	c := d.newContainer(id)
+	found, err := c.inspect(ctx)
+	switch {
+	case hasStatus(err, http.StatusNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case found.State.Status == "created":
+		return nil, c.remove(ctx)
+	}
+	c.begin(found, true)
+	c.end(found.exit())
+	d.add(c)
+	return c, nil
+}
+
+// lock gives one caller at a time an instance's id or an image's name.
+func (d *Driver) lock(ctx context.Context, key string) error {
+	for {
+		changed := d.unlocked.Wait()
+		if d.tryLock(key) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return unavailable("is still busy with %s", key)
+		}
+	}
+}
+
+func (d *Driver) tryLock(key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	free := !d.busy[key]
+	d.busy[key] = true
+	return free
+}
+
+func (d *Driver) unlock(key string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.busy, key)
+	d.unlocked.Fire()
+}
+
+func (d *Driver) add(c *container) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.containers[c.id] = c
+}
+
+func (d *Driver) get(id string) (*container, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if c, ok := d.containers[id]; ok {
+		return c, nil
+	}
+	return nil, driver.Unknown(id)
+}
+
+func (d *Driver) getRunning(id string) (*container, error) {
+	c, err := d.get(id)
+	if err == nil && c.hasEnded() {
+		return nil, fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+	}
+	return c, err
+}
+
+// Name implements [driver.Driver].
+func (d *Driver) Name() string { return fsm.DriverDocker }
+
+// List implements [driver.Driver]. It does not ask the engine: one that hangs must not hold up other drivers.
+func (d *Driver) List(context.Context) (list []driver.Status, _ error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(d.containers)) {
+		list = append(list, d.containers[id].current().Status)
+	}
+	return list, nil
+}
+
+// Wait implements [driver.Driver].
+func (d *Driver) Wait(ctx context.Context, id string) (driver.Status, error) {
+	c, err := d.get(id)
+	if err != nil {
+		return driver.Status{}, err
+	}
+	return c.wait(ctx)
+}
+
+// Stop implements [driver.Driver].
+func (d *Driver) Stop(ctx context.Context, id string, s driver.StopSpec) (driver.Status, error) {
+	c, err := d.get(id)
+	if err == nil {
+		err = c.fence(s.Term)
+	}
+	if err == nil {
+		err = c.signal(ctx, cmp.Or(s.Signal, "TERM"))
+	}
+	if err != nil {
+		return driver.Status{}, err
+	}
+	grace, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	if st, err := c.wait(grace); err == nil || grace.Err() == nil {
+		return st, err
+	}
+	if err := c.signal(ctx, "KILL"); err != nil {
+		return driver.Status{}, err
+	}
+	return c.wait(ctx)
+}
+
+// Remove implements [driver.Driver]. An artifact's image goes with its last container.
+func (d *Driver) Remove(ctx context.Context, id string) error {
+	c, err := d.get(id)
+	if err != nil {
+		return err
+	}
+	if !c.hasEnded() {
+		return fsm.Errorf(fsm.Conflict, "instance", id, "still runs").WithHint("stop it first")
+	}
+	d.mu.Lock()
+	delete(d.containers, id) // if the engine keeps it, the next sweep brings it back
+	d.mu.Unlock()
+	_ = os.Remove(c.file)
+	ctx, cancel := context.WithTimeout(ctx, briefly)
+	defer cancel()
+	err = c.remove(ctx)
+	if image, _ := fsm.ParseImage(c.current().Image); image.Name == artifactImages && d.starting.TryLock() {
+		defer d.starting.Unlock()
+		_ = d.engine.call(ctx, http.MethodDelete, "/images/"+image.String(), nil, nil) // refused while it is in use
+	}
+	return err
+}
+
+// Close implements [driver.Driver]: the containers run on.
+func (d *Driver) Close() error {
+	d.cancel()
+	d.tasks.Wait()
+	return nil
+}

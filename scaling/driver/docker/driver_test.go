@@ -1,0 +1,203 @@
+//go:build linux
+
+package docker_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
+)
+
+func (n *node) nameOf(id string) string {
+	return fmt.Sprintf("paceline-n1-%.4x-%s", sha256.Sum256([]byte(n.cfg.Dir)), id)
+}
+
+func serves(t *testing.T, st driver.Status) {
+	t.Helper()
+	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	drivertest.Eventually(t, "the container answers", func() bool {
+		resp, err := c.Get("http://" + st.Address + "/healthz")
+		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+	})
+}
+
+func TestContainerIsConfined(t *testing.T) {
+	t.Cleanup(func() { _, _ = ask("DELETE", "/networks/"+own, nil) })
+	n := open(t)
+	_, err := ask("POST", "/networks/create", fmt.Appendf(nil, `{"Name":%q}`, own))
+	must(t, err)
+	s := app("a", "")
+	for network, says := range map[string]string{"host": "of type host", "other": "--docker-allow-network"} {
+		s.SecurityGroups = []string{network}
+		_, err = n.Start(t.Context(), s)
+		wantError(t, err, fsm.Forbidden, says)
+	}
+	s.SecurityGroups, s.Files, s.Resources = []string{"bridge", own}, map[string][]byte{"db.key": []byte("canary")}, fsm.Resources{CPU: 0.5, MemoryMiB: 128, StorageGiB: 20}
+	st, err := n.Start(t.Context(), s)
+	must(t, err)
+	serves(t, st)
+	found, err := ask("GET", "/containers/"+n.nameOf("a")+"/json", nil)
+	for _, want := range []string{`"User":"65534:65534"`, `"CapAdd":null`, `"CapDrop":["ALL"]`, "no-new-privileges", `"NanoCpus":500000000`, `"` + own + `":{`, `"RW":false`} {
+		if !strings.Contains(found, want) || strings.Contains(found, "canary") {
+			t.Errorf("want %s and no secret in %s, %v", want, found, err)
+		}
+	}
+	must(t, n.Exec(t.Context(), "a", []string{"/paceline", "version"}))
+	wantError(t, n.Exec(t.Context(), "a", []string{"/paceline", "agent", "--config", "/run/paceline-secrets/db.key"}), fsm.Unavailable, "canary") // it can read the file
+
+	twin := app("b", "")
+	twin.Port = int(netip.MustParseAddrPort(st.Address).Port())
+	_, err = n.Start(t.Context(), twin)
+	wantError(t, err, fsm.Unavailable, "is in use")
+
+	secrets, _ := filepath.Glob("/dev/shm/" + n.nameOf("a") + ".*")
+	_, err = ask("DELETE", "/containers/"+n.nameOf("a")+"?force=1", nil)
+	must(t, err)
+	st, err = n.Wait(t.Context(), "a")
+	if _, gone := os.Stat(secrets[0]); err != nil || gone == nil || !strings.Contains(st.Reason(), "was removed") {
+		t.Errorf("after docker rm: %s, %v; its secrets: %v", st.Reason(), err, gone)
+	}
+}
+
+func TestOutOfMemory(t *testing.T) {
+	n, s := open(t), app("a", "hoard")
+	if info, _ := ask("GET", "/info", nil); !strings.Contains(info, `"MemoryLimit":true,"SwapLimit":true`) {
+		t.Skip("the engine cannot limit memory")
+	}
+	s.Resources.MemoryMiB = 64
+	_, err := n.Start(t.Context(), s)
+	must(t, err)
+	if st, err := n.Wait(t.Context(), "a"); err != nil || !strings.Contains(st.Reason(), "out of memory") {
+		t.Errorf("%s, %v", st.Reason(), err)
+	}
+}
+
+func TestEngineIsAwayAndRecordsAreLost(t *testing.T) {
+	n := open(t)
+	first, err := n.Start(t.Context(), app("a", ""))
+	must(t, err)
+	socket := n.cfg.Socket
+	n.cfg.Socket += ".absent"
+	n.reopen(t)
+	_, err = n.Start(t.Context(), app("b", ""))
+	wantError(t, err, fsm.Unavailable, "does not answer")
+	_, err = n.Wait(t.Context(), "a")
+	wantError(t, err, fsm.Unavailable, "does not answer")
+	isKnown := func() bool {
+		st, _, _ := driver.Find(t.Context(), n, "a")
+		return st.Phase == driver.Running && st.Address == first.Address && st.Term == 1
+	}
+	drivertest.Eventually(t, "it is known without the engine", isKnown)
+	n.cfg.Socket = socket
+	must(t, os.RemoveAll(n.cfg.Dir))
+	n.reopen(t)
+	drivertest.Eventually(t, "it is found by its labels", isKnown)
+	if list, _ := openAt(t, socket).List(t.Context()); len(list) > 0 {
+		t.Errorf("another node of the engine has %v", list)
+	}
+}
+
+func TestEndWithTheEngineBlamesTheNode(t *testing.T) {
+	n := open(t)
+	_, err := n.Start(t.Context(), app("a", "exit"))
+	must(t, err)
+	socket := n.cfg.Socket
+	n.cfg.Socket = filepath.Join(t.TempDir(), "s")
+	n.reopen(t)
+	_, err = n.Wait(t.Context(), "a")
+	wantError(t, err, fsm.Unavailable, "does not answer")
+	_, err = ask("POST", "/containers/"+n.nameOf("a")+"/wait", nil)
+	must(t, err)
+	must(t, os.Symlink(socket, n.cfg.Socket))
+	if st, err := n.Wait(t.Context(), "a"); err != nil || !st.Exit.NodeFault {
+		t.Errorf("%s, %v", st.Reason(), err)
+	}
+}
+
+func TestDigestOutlivesItsTag(t *testing.T) {
+	n, s := open(t), app("a", "")
+	registry := n.withRegistry(t)
+	_, err := ask("POST", "/images/"+own+"/app/tag?repo="+own+"/moved", nil)
+	must(t, err)
+	s.Image, err = n.Resolve(t.Context(), own+"/moved")
+	must(t, err)
+	_, digest, _ := strings.Cut(s.Image, "@sha256:")
+	t.Cleanup(func() { _, _ = ask("DELETE", "/images/"+own+"/moved:paceline-"+digest, nil) })
+	_, err = ask("DELETE", "/images/"+own+"/moved", nil)
+	must(t, err)
+	_, err = n.Start(t.Context(), s)
+	must(t, err)
+
+	s.ID, s.Image = "b", registry+"allowed@sha256:"+digest
+	_, err = n.Start(t.Context(), s)
+	wantError(t, err, fsm.NotFound, "does not exist")
+	_, err = n.Resolve(t.Context(), registry+"absent")
+	wantError(t, err, fsm.NotFound, "does not exist")
+	_, err = n.Resolve(t.Context(), "127.0.0.1:1/down")
+	wantError(t, err, fsm.Unavailable, "refused")
+	_, err = n.Start(t.Context(), driver.Spec{ID: "c", Image: own + "/app"})
+	wantError(t, err, fsm.Invalid, "command specified")
+}
+
+func TestArchiveIsLoadedOnceAndWithoutItsTags(t *testing.T) {
+	n := open(t)
+	layer, _ := appLayer()
+	dir := saved(t, layer)
+	for _, id := range []string{"a", "b"} {
+		st, err := n.Start(t.Context(), driver.Spec{ID: id, ArtifactDir: dir})
+		must(t, err)
+		serves(t, st)
+		must(t, os.RemoveAll(filepath.Join(dir, "layer.tar")))
+	}
+	if _, err := ask("DELETE", "/images/"+own+"/victim", nil); err == nil {
+		t.Error("the archive has set a tag")
+	}
+}
+
+func TestBadArchives(t *testing.T) {
+	n := openAt(t, listen(t, "unix", "@"+own, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/images/load" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = io.WriteString(w, `{"errorDetail":{"message":"no space left on device"}}`)
+	}))
+	layer := layerOf("a", nil)
+	zipped := func(data []byte) string {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		_, _ = w.Write(data)
+		must(t, w.Close())
+		return b.String()
+	}
+	for _, c := range []struct {
+		file, content, says string
+		kind                fsm.Kind
+	}{
+		{"layer.tar", zipped(layer), "no space left", fsm.Unavailable}, // a good one, and a full disk
+		{"layer.tar", "", "does not match its digest", fsm.Invalid},
+		{"layer.tar", zipped(make([]byte, 4<<20)), "100 times", fsm.Invalid},
+		{"layer.tar", "BZh9", "not by gzip", fsm.Invalid},
+		{"manifest.json", "ELF", "manifest.json", fsm.Invalid},
+		{"manifest.json", "[{},{}]", "has 2 images", fsm.Invalid},
+		{"manifest.json", `[{"Config":"c.json"}]`, "has 0 layers", fsm.Invalid},
+		{"manifest.json", `[{"Config":"c.json","Layers":["../../../etc/passwd"]}]`, "escapes", fsm.Invalid},
+	} {
+		dir := saved(t, layer)
+		must(t, os.WriteFile(filepath.Join(dir, c.file), []byte(c.content), 0o600))
+		_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: dir})
+		wantError(t, err, c.kind, c.says)
+	}
+}

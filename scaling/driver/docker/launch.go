@@ -1,0 +1,201 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+const (
+	// defaultPort is $PORT in a container if neither its template nor its image names one.
+	defaultPort = 8080
+	// secretsMount is $PACELINE_SECRETS in a container.
+	secretsMount = "/run/paceline-secrets"
+	maxProcesses = 4096
+)
+
+// object is a JSON object for the engine.
+type object = map[string]any
+
+// creation is the request for a new container.
+type creation struct {
+	Image, User          string
+	Entrypoint, Cmd, Env []string
+	Labels               map[string]string
+	ExposedPorts         object
+	Healthcheck          object
+	HostConfig           object
+}
+
+// Start implements [driver.Driver].
+func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
+	if err := driver.CheckID(s.ID); err != nil {
+		return driver.Status{}, err
+	}
+	if err := d.lock(ctx, s.ID); err != nil {
+		return driver.Status{}, err
+	}
+	defer d.unlock(s.ID)
+	c, err := d.adopt(ctx, s.ID)
+	switch {
+	case err != nil:
+	case c == nil:
+		c, err = d.launch(ctx, s)
+	case c.hasEnded():
+		err = fsm.Errorf(fsm.Conflict, "instance", s.ID, "has run already and is not started again")
+	default:
+		err = c.fence(s.Term)
+	}
+	if err != nil {
+		return driver.Status{}, err
+	}
+	return c.current().Status, nil
+}
+
+// launch starts a new container, or leaves nothing behind.
+func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) {
+	d.starting.RLock()
+	defer d.starting.RUnlock()
+	if err := d.checkNetworks(ctx, s.SecurityGroups); err != nil {
+		return nil, err
+	}
+	img, err := d.obtainImage(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	// The engine is root, and may publish a port by a packet filter: it must get none that is in use, or that the node could not open.
+	port, err := d.ports.Take(s.Port)
+	if err != nil {
+		return nil, err
+	}
+	defer d.ports.Release(port) // the engine listens on it by then
+	c := d.newContainer(s.ID)
+	if err = d.run(ctx, c, s, d.describe(s, img, port)); err == nil {
+		d.add(c)
+		return c, nil
+	}
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), briefly)
+	defer cancel()
+	_ = c.remove(undo) // or a sweep finds it
+	switch {
+	case mentions(err, "address already in use", "port is already allocated"):
+		err = fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(port), "is in use on %s", d.cfg.Host)
+	case mentions(err, "no space left", "bind source path"):
+	case hasStatus(err, http.StatusBadRequest), mentions(err, "no command specified", "unable to find user"):
+		err = fsm.Errorf(fsm.Invalid, "container", "", "cannot start: %v", err)
+	}
+	return nil, err
+}
+
+// run creates the container, connects it to its networks, and starts it.
+func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req creation) error {
+	if len(s.Files) > 0 {
+		dir, err := c.writeSecrets(s.Files)
+		if err != nil {
+			return fsm.Errorf(fsm.Unavailable, "instance", s.ID, "cannot get its secrets: %v", err)
+		}
+		req.HostConfig["Mounts"] = []object{{"Type": "bind", "Source": dir, "Target": secretsMount, "ReadOnly": true}}
+	}
+	post := func(path string, in any) error { return d.engine.call(ctx, http.MethodPost, path, in, nil) }
+	err := post("/containers/create?name="+c.name, req)
+	if mentions(err, "storage-opt", "storage opt", "quota") {
+		d.cfg.Logger.Warn("the docker engine cannot limit the disk of an instance", "instance", s.ID, "error", err)
+		delete(req.HostConfig, "StorageOpt")
+		req.Labels[labelLimits] += ", but not the disk"
+		err = post("/containers/create?name="+c.name, req)
+	}
+	for k := 1; k < len(s.SecurityGroups) && err == nil; k++ {
+		err = post("/networks/"+url.PathEscape(s.SecurityGroups[k])+"/connect", object{"Container": c.name})
+	}
+	if err == nil {
+		err = post(c.path("/start"), nil)
+	}
+	if err != nil {
+		return err
+	}
+	found, err := c.inspect(ctx)
+	if err == nil {
+		c.begin(found, false)
+	}
+	return err
+}
+
+// checkNetworks refuses networks that the operator has not allowed, and the host's own under any name.
+func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if !slices.Contains(d.cfg.Networks, name) {
+			return fsm.Errorf(fsm.Forbidden, "network", name, "is not allowed on this node; start the node with --docker-allow-network %s", name)
+		}
+		var found struct{ Driver string }
+		if err := d.engine.call(ctx, http.MethodGet, "/networks/"+url.PathEscape(name), nil, &found); err != nil {
+			return err
+		}
+		if found.Driver == "host" || found.Driver == "null" {
+			return fsm.Errorf(fsm.Forbidden, "network", name, "is of type %s, which instances never get; make one with `docker network create`", found.Driver)
+		}
+	}
+	return nil
+}
+
+// describe returns the container of an instance. Of all that concerns the host, a template
+// decides only its limits, its port and its checked networks.
+func (d *Driver) describe(s driver.Spec, img image, published int) creation {
+	inner := cmp.Or(s.Port, img.port(), defaultPort)
+	port := strconv.Itoa(inner) + "/tcp"
+	req := creation{
+		Image: img.reference, User: d.cfg.User, Cmd: slices.Clone(s.Args), Env: environment(s, inner),
+		ExposedPorts: object{port: object{}}, Healthcheck: object{"Test": []string{"NONE"}},
+		Labels: map[string]string{
+			labelOwner: d.owner, labelInstance: s.ID, labelGroup: s.Group, labelTerm: strconv.FormatUint(s.Term, 10),
+			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(published)), labelLimits: "docker engine",
+		},
+		HostConfig: object{
+			"Init": true, "NetworkMode": "bridge", "SecurityOpt": []string{"no-new-privileges"}, "CapDrop": []string{"ALL"},
+			"NanoCpus": int64(s.Resources.CPU * 1e9), "Memory": s.Resources.MemoryMiB << 20, "MemorySwap": s.Resources.MemoryMiB << 20,
+			"PidsLimit":    maxProcesses,
+			"PortBindings": object{port: []object{{"HostIp": d.cfg.Host, "HostPort": strconv.Itoa(published)}}},
+			"LogConfig":    object{"Type": "json-file", "Config": object{"max-size": "2m", "max-file": "2"}},
+		},
+	}
+	driver.ExpandPort(req.Cmd, inner)
+	if s.Command != "" {
+		req.Entrypoint = []string{s.Command}
+	}
+	if d.cfg.User == "" { // what an image needs that begins as root and then changes its user
+		req.HostConfig["CapAdd"] = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
+	}
+	if len(s.SecurityGroups) > 0 {
+		req.HostConfig["NetworkMode"] = s.SecurityGroups[0]
+	}
+	if size := s.Resources.StorageGiB; size > 0 {
+		req.HostConfig["StorageOpt"] = object{"size": strconv.FormatInt(size, 10) + "G"}
+	}
+	return req
+}
+
+func environment(s driver.Spec, port int) (list []string) {
+	env := map[string]string{}
+	maps.Copy(env, s.Environment)
+	maps.Copy(env, map[string]string{
+		"PORT": strconv.Itoa(port), "PACELINE_ADDRESS": "0.0.0.0",
+		"PACELINE_INSTANCE": s.ID, "PACELINE_GROUP": s.Group, "PACELINE_ZONE": s.Zone, "PACELINE_NODE": s.Node,
+	})
+	if s.UserData != "" {
+		env["PACELINE_USER_DATA"] = s.UserData
+	}
+	if len(s.Files) > 0 {
+		env["PACELINE_SECRETS"] = secretsMount
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		list = append(list, name+"="+env[name])
+	}
+	return list
+}

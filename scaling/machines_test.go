@@ -1,0 +1,20 @@
+package scaling_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestMachinesUseNoRoom(t *testing.T) {
+	c := newCluster()
+	c.must(t, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process", fsm.DriverWebhook}, Resources: fsm.Resources{CPU: 1, MemoryMiB: 1024}}},
+		fsm.PutTemplate{Template: fsm.Template{Name: "big", Driver: fsm.DriverWebhook, Resources: fsm.Resources{CPU: 64}, Networking: &fsm.Networking{Port: 80}}},
+		fsm.PutGroup{Group: fsm.Group{Name: "big", Template: "big", MaxSize: 9}}, template("app", 0.5), group("web", 2, 0, 2),
+		fsm.LaunchInstances{Group: "big", Term: 1, Launches: []fsm.Launch{{ID: "a", Node: "n1"}}})
+	for _, name := range []string{"big", "web"} {
+		if p := placeIn(t, c, name, 2, nil); p.Unplaced > 0 {
+			t.Errorf("%s: %s", name, p.Reason)
+		}
+	}
+}
