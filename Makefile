@@ -11,12 +11,15 @@ RACE    ?= $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo -race)
 COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
+# Packages in which the race detector has nothing to watch: the program under test is another
+# process, or there is only one goroutine.
+PLAIN   := /(e2e|archtest|sharding/replica|sharding/multi)$$
 NODES   ?= 3
 SEEDS   ?= 100
 # Each package's tests end within this time, or are stopped with a stack dump.
 TIMEOUT ?= 15m
 # One set of flags for building, vetting and testing, so that Go compiles each package once.
-export GOFLAGS += -trimpath
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 export CGO_ENABLED := 0
 # Else each program with the race detector takes a second to end.
 export GORACE ?= atexit_sleep_ms=0
@@ -46,13 +49,15 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 # Vet is lint's: here it would read all dependencies once more.
 test: bin/testsum ## Run all tests, with the race detector where it is available
 	@$(if $(RACE),,echo "note: no C compiler, so the race detector is off")
-	bin/testsum -- -tags '$(TAGS)' $(RACE) -vet=off -timeout $(TIMEOUT) $(PKGS)
+	@flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
+		plain=$$(echo "$$all" | grep -E '$(PLAIN)'); rest=$$(echo "$$all" | grep -vE '$(PLAIN)'); \
+		bin/testsum $${plain:+-- $$flags $$plain} $${rest:+-- $$flags $(RACE) $$rest}
 
 test-short: bin/testsum ## Run the quick tests only, without the race detector
 	bin/testsum -- -tags '$(TAGS)' -short -timeout $(TIMEOUT) $(PKGS)
 
 sim: bin/testsum ## Simulate 100 clusters under faults, SEEDS=1000 for more; without the race detector, which test has
-	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestRollouts|TestPlantedBugs' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
 	bin/testsum -- -tags '$(TAGS)' -run TestAddressesChangeHands ./cluster
 	bin/testsum -- -tags '$(TAGS)' -run TestLives ./cluster/wal -args -lives 400
 
@@ -66,7 +71,7 @@ nightly: ## Run the long forms of the tests, which take hours
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling
 	$(MAKE) --no-print-directory sim SEEDS=2000
-	PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
+	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x
 
 race: ## Run all tests with the race detector, or fail

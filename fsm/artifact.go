@@ -115,10 +115,10 @@ func (s *State) ArtifactObstacle(n *Node, t *Template) string {
 // ArtifactUsers returns for each artifact the templates of which a version names it.
 func (s *State) ArtifactUsers() map[string][]string {
 	users := map[string][]string{}
-	for _, table := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
-		table.rows.Scan(func(_ string, r *row[Template]) bool {
+	for _, versions := range []*table{&s.Templates.table, &s.TemplateVersions.table} {
+		versions.rows.Scan(func(_ string, r *row) bool {
 			if strings.Contains(r.raw, `"artifact":`) { // the other rows need not be decoded
-				t := table.spec.decode(r)
+				t := versions.spec.decode(r).(*Template)
 				users[t.Artifact] = append(users[t.Artifact], t.Name)
 			}
 			return true

@@ -153,15 +153,20 @@ func (a *app) uploadForTemplate(ctx context.Context, c *client.Client, cmd *cobr
 	if err != nil {
 		return err
 	}
+	up.describe(template, cmd.Name() == "update")
+	return nil
+}
+
+// describe puts the artifact into a template, with its evident command or its image unless they are named.
+func (up uploaded) describe(template document, keepCommand bool) {
 	template["artifact"] = up.Digest
-	if template["command"] == nil && up.Command != "" && cmd.Name() != "update" {
+	if template["command"] == nil && up.Command != "" && !keepCommand {
 		template["command"] = up.Command
 	}
 	if template["image"] == nil && up.Image != nil {
 		template["image"] = up.Image.ID
 		if template["driver"] == nil {
-			template["driver"] = "docker"
+			template["driver"] = fsm.DriverDocker
 		}
 	}
-	return nil
 }

@@ -1,0 +1,237 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// deployment is one run of `paceline deploy`.
+type deployment struct {
+	*app
+	c    *client.Client
+	name string
+	// before is the group as it was; nil for a new one.
+	before *fsm.Group
+	// template and group are the fields that the flags name.
+	template, group document
+	// upload is the new program; its Artifact is nil if the program stays.
+	upload uploaded
+}
+
+func deployCommand(a *app) *cobra.Command {
+	var cmd *cobra.Command
+	var ofTemplate *fields
+	var ofGroup fields
+	var reason *string
+	var detach *bool
+	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out; a bad version is taken back",
+		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
+			"paceline deploy web ./build/web                  # the next version; the settings stay\n"+
+			"paceline deploy web ./dist --command bin/web     # a directory, a tar or a tar.gz\n"+
+			"paceline deploy web --env COLOUR=blue            # the same program, another setting",
+		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
+			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
+			if err := cmp.Or(ofTemplate.fill(cmd, d.template), ofGroup.fill(cmd, d.group)); err != nil {
+				return err
+			}
+			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
+				return err
+			}
+			t, err := d.writeTemplate(ctx)
+			if err != nil {
+				return err
+			}
+			g, err := d.writeGroup(ctx, t, *reason)
+			if err != nil {
+				return err
+			}
+			return d.follow(ctx, g, *detach)
+		})
+	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
+
+PATH is an executable, a directory, a tar, a tar.gz, or an archive of "docker save". The program must listen
+on $PORT. A missing template or group is created, with one instance unless --min says more. Settings that
+are not named stay as they are. Ctrl-C stops the watching, not the rollout.
+
+Exit codes: 0 the version runs everywhere, 1 it has failed, 3 the rollout has stalled or is no longer
+watched, 5 a newer deploy has taken its place.`
+	cmd.GroupID = groupTools
+	ofTemplate = templateFields(cmd)
+	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
+	settingFields(cmd, &ofGroup)
+	reason, detach = reasonFlag(cmd), detachFlag(cmd)
+	return cmd
+}
+
+var strong = client.WithConsistency(client.Strong)
+
+// prepare uploads the program, if a path is given, and reads the group.
+func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
+	if !fsm.ValidName(d.name) {
+		return &usageError{text: fmt.Sprintf("%q is not the name of a group", d.name), hint: "the name comes first: paceline deploy web ./build/web"}
+	}
+	if len(paths) > 0 {
+		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
+			return err
+		}
+	}
+	if d.before, err = d.c.GetGroup(ctx, d.name, strong); err != nil {
+		return ignoreNotFound(err)
+	}
+	return keepListeners(ctx, d.c, cmd, d.name, d.group)
+}
+
+func ignoreNotFound(err error) error {
+	if client.CodeOf(err) == fsm.NotFound {
+		return nil
+	}
+	return err
+}
+
+// writeTemplate returns the version to run. It makes a new one unless the group has an equal one.
+func (d *deployment) writeTemplate(ctx context.Context) (*fsm.Template, error) {
+	name := d.name
+	if d.before != nil {
+		name = d.before.Template
+	}
+	current, err := d.c.GetTemplate(ctx, name, strong)
+	if ignoreNotFound(err) != nil {
+		return nil, err
+	}
+	base := current
+	if d.before != nil { // a newer version was taken back, or is another group's
+		if base, err = d.c.GetTemplateVersion(ctx, name, d.before.Version, strong); err != nil {
+			return nil, err
+		}
+	}
+	next, err := d.describe(base)
+	if err != nil {
+		return nil, err
+	}
+	if current != nil && current.Version != base.Version {
+		_, _ = fmt.Fprintf(d.Err, "note: starting from the settings of v%d, which the group has, not from v%d\n", base.Version, current.Version)
+	}
+	if next.Name = name; base != nil && len(fsm.CompareTemplates(base, next)) == 0 {
+		return base, nil
+	}
+	unchanged := client.IfAbsent()
+	if current != nil {
+		unchanged = client.IfRevision(current.Revision)
+	}
+	next, err = d.c.PutTemplate(ctx, *next, unchanged)
+	if err == nil && base != nil && len(fsm.CompareTemplates(base, next)) == 0 { // the tag of an image has not moved
+		return base, nil
+	}
+	return next, d.overtaken(err, fsm.StaleRevision)
+}
+
+// describe returns a template version, nil for none, with the flags and the program of the deploy.
+func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
+	if base == nil {
+		if base = (&fsm.Template{}); d.upload.Artifact == nil && d.template["command"] == nil && d.template["image"] == nil {
+			return nil, &usageError{text: "PATH is missing: there is no template " + d.name + " yet", hint: "paceline deploy " + d.name + " ./build/" + d.name}
+		}
+	}
+	if up := d.upload; up.Artifact != nil {
+		_, has := up.Programs[path.Clean(base.Command)]
+		up.describe(d.template, has || base.Artifact != "" && path.IsAbs(base.Command)) // an interpreter stays
+	}
+	var row document
+	next := &fsm.Template{}
+	if err := convert(base, &row); err != nil {
+		return nil, err
+	}
+	client.DropCheckFields(row, d.template)
+	row = client.MergePatch(row, d.template)
+	if row["driver"] == "" {
+		delete(row, "driver")
+	}
+	runProcess(row)
+	return next, convert(row, next)
+}
+
+// convert fills one value from another through JSON.
+func convert(from, to any) error {
+	raw, err := json.Marshal(from)
+	if err != nil {
+		return usagef("the input cannot be sent as JSON: %v", err)
+	}
+	return json.Unmarshal(raw, to)
+}
+
+// writeGroup creates the group, or moves it to a version. --min raises a lower maximum that is not named.
+func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, reason string) (*fsm.Group, error) {
+	d.group["template"], d.group["version"] = t.Name, t.Version
+	method, opts, most := http.MethodPatch, []client.Option{client.WithReason(cmp.Or(reason, "a deploy"))}, 0
+	if d.before != nil {
+		most = d.before.MaxSize
+	} else {
+		method, opts = http.MethodPut, append(opts, client.IfAbsent())
+		d.group["minSize"] = cmp.Or(d.group["minSize"], any(1))
+	}
+	if least, named := d.group["minSize"].(int); named && d.group["maxSize"] == nil && max(least, 1) > most {
+		d.group["maxSize"] = max(least, 1)
+	}
+	done, err := submit(ctx, d.c, method, pathOf("group", d.name), d.group, opts...)
+	if err != nil {
+		return nil, d.overtaken(err, fsm.StaleRevision, fsm.NotFound)
+	}
+	for _, x := range done.changes {
+		if x.Field != "version" {
+			_, _ = fmt.Fprintln(d.Err, clean(x.String()))
+		}
+	}
+	g := &fsm.Group{}
+	return g, json.Unmarshal(done.answer.Body, g)
+}
+
+// overtaken explains the errors of some kinds by a write that came between two of the deploy's own.
+func (d *deployment) overtaken(err error, kinds ...fsm.Kind) error {
+	if err == nil || !slices.Contains(kinds, client.CodeOf(err)) {
+		return err
+	}
+	return fsm.Errorf(fsm.Conflict, "group", d.name, "was changed by somebody else during this deploy: %s", problemOf(err).Detail).
+		WithHint("see what runs, then deploy again: paceline rollout list %s", d.name)
+}
+
+// follow finds the rollout that leads to the version which g has, and follows it.
+func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) error {
+	var meta client.Meta
+	st, err := d.c.GroupStatus(ctx, g.Name, strong, client.Capture(&meta))
+	if err != nil {
+		return err
+	}
+	r, want := st.Rollout, fsm.RolloutSucceeded
+	switch {
+	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout):
+		r, err = d.c.GetRollout(ctx, g.Name, g.Rollout, strong)
+	case st.Template != g.Template || st.Version != g.Version:
+		return errMovedOn(st)
+	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
+		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "gets %s without a rollout, because not all nodes are upgraded", g.Release()).
+			WithHint("watch it yourself: paceline group status %s --watch", g.Name)
+	case r == nil || r.State.Terminal():
+		return d.said("%s runs already: %s", g.Release(), clean(st.Explanation))
+	case r.State == fsm.RolloutRollingBack:
+		want = fsm.RolloutRolledBack
+	case r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled:
+		r, err = d.c.ResumeRollout(ctx, g.Name, client.Capture(&meta))
+	}
+	if err != nil {
+		return err
+	}
+	if detach {
+		return showOne(d.app, d.Out, rolloutView(d.app), r)
+	}
+	return d.followRollout(ctx, d.c, r, meta.Index, want)
+}
