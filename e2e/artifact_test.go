@@ -23,7 +23,6 @@ func TestArtifacts(t *testing.T) {
 		if !strings.Contains(out, want) {
 			t.Fatalf("paceline %v does not say %q:\n%s", args, want, out)
 		}
-		t.Log(out)
 		return out
 	}
 	eventually(t, settleDeadline, "nodes that allow artifacts", func() error {

@@ -163,7 +163,7 @@ func TestStatusProblems(t *testing.T) {
 			s.cluster.Must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}},
 				fsm.PutTemplate{Template: fsm.Template{Name: "api", Driver: "process", Artifact: digest, Command: "/bin/sh"}},
 				fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 1}})
-		}, client.ProblemGroup, "group api needs artifact sha256:aaaa…, which no node that is up has", 0},
+		}, client.ProblemGroup, "group api needs artifact sha256:aaaa…, which no node that is up has", -1},
 		"no room": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)

@@ -157,16 +157,13 @@ func (a *app) uploadForTemplate(ctx context.Context, c *client.Client, cmd *cobr
 	return nil
 }
 
-// describe puts the artifact into a template, with its evident command or its image unless they are named.
+// describe puts the artifact into a template, with its evident command or driver unless they are named.
 func (up uploaded) describe(template document, keepCommand bool) {
 	template["artifact"] = up.Digest
 	if template["command"] == nil && up.Command != "" && !keepCommand {
 		template["command"] = up.Command
 	}
-	if template["image"] == nil && up.Image != nil {
-		template["image"] = up.Image.ID
-		if template["driver"] == nil {
-			template["driver"] = fsm.DriverDocker
-		}
+	if template["driver"] == nil && up.Image != nil {
+		template["driver"] = fsm.DriverDocker
 	}
 }
