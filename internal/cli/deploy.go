@@ -151,6 +151,7 @@ func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 	if err := convert(base, &row); err != nil {
 		return nil, err
 	}
+	d.dropProgram(row)
 	client.DropCheckFields(row, d.template)
 	row = client.MergePatch(row, d.template)
 	if row["driver"] == "" {
@@ -158,6 +159,21 @@ func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 	}
 	runProcess(row)
 	return next, convert(row, next)
+}
+
+// dropProgram removes from a template what belongs to a program that the deploy replaces. The
+// command and arguments of a process mean nothing in a container, and the other way round.
+func (d *deployment) dropProgram(row document) {
+	if d.upload.Artifact == nil && d.template["image"] == nil {
+		return
+	}
+	delete(row, "artifact")
+	delete(row, "image")
+	if isProcess := d.upload.Artifact != nil && d.upload.Image == nil; isProcess != (row["driver"] == "process") {
+		delete(row, "driver")
+		delete(row, "command")
+		delete(row, "args")
+	}
 }
 
 // convert fills one value from another through JSON.
