@@ -137,6 +137,7 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 		}
 		r.value(v.Field(s.index[n]))
 	}
+	r.partial = r.partial || s.defaulted&^given != 0
 	for missing := s.needs &^ given; missing != 0; missing &= missing - 1 {
 		field := strings.TrimPrefix(r.path()+"."+s.names[bits.TrailingZeros64(missing)], ".")
 		if !slices.Contains(r.meant, field) {
@@ -286,10 +287,11 @@ type shape struct {
 	own bool // the type reads itself, from a string
 
 	// Of a struct, the fields by their names in JSON.
-	names  []string
-	index  []int // in the struct
-	byName map[string]int
-	needs  uint64 // bit n: field n must be given, and not be null
+	names     []string
+	index     []int // in the struct
+	byName    map[string]int
+	needs     uint64 // bit n: field n must be given, and not be null
+	defaulted uint64 // likewise, for the fields that only a description that was read must have
 }
 
 // shapes remembers the shape of each type.
@@ -314,6 +316,9 @@ func shapeOf(t reflect.Type) *shape {
 			name = cmp.Or(name, f.Name)
 			if slices.Contains(notes[t.Name()].required, name) {
 				s.needs |= 1 << len(s.names)
+			}
+			if slices.Contains(notes[t.Name()].defaulted, name) {
+				s.defaulted |= 1 << len(s.names)
 			}
 			s.byName[name] = len(s.names)
 			s.names, s.index = append(s.names, name), append(s.index, i)

@@ -114,7 +114,7 @@ type faults struct {
 	noun, key string
 	hint      string
 	masked    bool // a map has null for a value
-	partial   bool // a required field is missing
+	partial   bool // a required or defaulted field is missing
 }
 
 // err returns the faults as one error, nil for none.

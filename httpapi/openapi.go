@@ -232,10 +232,12 @@ func headers(more ...string) map[string]*huma.Param {
 type note struct {
 	readOnly, required []string
 	enums              map[string][]any
+	// defaulted fields may be left out, but a description that was read always has them.
+	defaulted []string
 }
 
 var notes = map[string]note{
-	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{"driver"}},
+	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{}, defaulted: []string{"driver"}},
 	"Group": {readOnly: []string{"deleting", "lastScaledAt", "wokenAt", "retriedAt", "createdAt", "updatedAt", "revision"},
 		required: []string{"template", "minSize", "maxSize"}},
 	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{"metric", "operator", "threshold", "direction", "adjustment"},
