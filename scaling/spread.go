@@ -9,9 +9,9 @@ import (
 // spread moves one instance of a quiet group to a node that has been back for a while, if
 // the instance's zone, or its node within the zone, has two more. It launches the new instance,
 // whose row makes the other one leave. Only instances from before the node's return
-// move, so the moving ends.
+// move, so the moving ends. Machines do not run on their node, and stay.
 func (v *view) spread() {
-	if !v.isQuiet() || v.active() >= v.group.MaxSize+v.surge() {
+	if !v.isQuiet() || v.own.template.Driver == fsm.DriverWebhook || v.active() >= v.group.MaxSize+v.surge() {
 		return
 	}
 	name, zones := v.group.Name, v.fleet.zoneCounts(v.group)

@@ -34,6 +34,7 @@ type devOptions struct {
 	dataDir string
 	version string
 	allow   []string
+	docker  bool
 	verbose bool
 }
 
@@ -64,6 +65,7 @@ Without --data-dir everything is forgotten at the end. A second cluster on the s
 	cmd.Flags().IntVar(&o.base, "port-base", node.DefaultPortBase, "first of the 100 ports that the cluster uses")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to keep the data in (default: a temporary one)")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run; repeatable")
+	cmd.Flags().BoolVar(&o.docker, "docker", false, "run containers of any image in this machine's Docker engine")
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' logs, not only their warnings")
 	return cmd
 }
@@ -179,6 +181,9 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
+		}
+		if o.docker {
+			cfg.Docker = node.DockerConfig{On: true, Images: []string{"*"}}
 		}
 		if i == 0 {
 			cfg.DNSAddr = "on"

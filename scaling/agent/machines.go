@@ -163,8 +163,10 @@ func (m *machines) awaitAddress(ctx context.Context, w *worker) (driver.Status, 
 		case st.Address != "" || st.Phase == driver.Ended || !w.wanted():
 			return st, true
 		case time.Since(seen) >= orderPatience:
+			w.nodeFault = true
 			w.settle(ctx, fsm.Failed, "the provisioner does not list its machine")
 		case time.Since(began) >= bootTimeout:
+			w.nodeFault = true
 			w.settle(ctx, fsm.Failed, fmt.Sprintf("the provisioner gave no usable private address within %s", bootTimeout))
 		default:
 			continue

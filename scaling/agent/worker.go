@@ -270,6 +270,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 		case <-ctx.Done():
 			return cutShort, ""
 		case st := <-exit:
+			w.nodeFault = st.Exit != nil && st.Exit.NodeFault
 			return exited, w.reasonOf(st)
 		case <-w.wake:
 			if !w.wanted() {
