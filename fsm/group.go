@@ -188,7 +188,7 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 		g.SecretsAt, g.Rollout = old.SecretsAt, old.Rollout
 		if g.Release() == old.Release() {
 			if r := tx.ActiveRollout(g.Name); r != nil && r.State == RolloutStalled && !reflect.DeepEqual(g.Update, old.Update) {
-				tx.moveRollout(r, RolloutRunning, "") // its obstacle is old news
+				tx.resume(r) // its obstacle is old news
 			}
 			return tx.storeGroup(&g, old), nil
 		}

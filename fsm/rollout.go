@@ -82,7 +82,7 @@ type Rollout struct {
 	Actor string `json:"actor,omitempty"`
 	// Reason says why it was begun.
 	Reason string `json:"reason"`
-	// Changes are the fields that differ between the two versions, at most 16.
+	// Changes are the fields that differ between the two versions, at most 16, and the secrets with a new value.
 	Changes []string `json:"changes,omitempty"`
 	// From is the release to go back to; absent if none has worked yet.
 	From Release `json:"from,omitzero"`
@@ -228,6 +228,9 @@ func (tx *Tx) beginRollout(r Rollout) *Rollout {
 		}
 	}
 	r.Changes = tx.changesBetween(r.From, r.To)
+	for _, h := range tx.heldSecrets.Prefix(RolloutKey(r.Group, r.From.Rollout) + "/") {
+		r.Changes = append(r.Changes, "secret "+h.Secret.Name+" (new value)")
+	}
 	row := put(tx, &tx.State.Rollouts, &r)
 	tx.dropOldRollouts(row)
 	return row

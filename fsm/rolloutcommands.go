@@ -184,9 +184,14 @@ func (c ResumeRollout) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time })
+	return tx.resume(r), nil
+}
+
+// resume lets a rollout run, with a new deadline and without its earlier failures.
+func (tx *Tx) resume(r *Rollout) *Rollout {
 	next := *r
 	next.ProgressAt, next.JudgedFrom = tx.Meta.Time, tx.Meta.Time
-	return tx.moveRollout(&next, RolloutRunning, ""), nil
+	return tx.moveRollout(&next, RolloutRunning, "")
 }
 
 // groupInRollout returns a group with its rollout, and refuses if none is under way.

@@ -397,6 +397,9 @@ func (tx *Tx) checkRoutes(g *Group) error {
 		}
 		if changed && g.Service.sharesHost(other.Service) {
 			if err := tx.mayTouch("group", name); err != nil { // it would lose requests
+				if tx.Level() >= LevelDeployments { // errors become rows
+					return ErrNotCovered(tx.caller, "group", name).WithHint("group %s would take requests from it; choose another host or port", g.Name)
+				}
 				return err
 			}
 		}

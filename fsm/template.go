@@ -403,7 +403,7 @@ func (tx *Tx) checkRunsNowhere(name string) error {
 }
 
 // versionsInUse are the versions of a template that a group or a living instance refers to,
-// or that a group can go back to. The instance may be of a group that has another template by now.
+// or that a group can go back to or has tried lately. The instance may be of a group that has another template by now.
 func (tx *Tx) versionsInUse(name string) map[int]bool {
 	used := map[int]bool{}
 	for _, g := range tx.Groups.All() {
@@ -417,7 +417,7 @@ func (tx *Tx) versionsInUse(name string) map[int]bool {
 		}
 	}
 	for _, r := range tx.Rollouts.All() {
-		for _, to := range r.ways() {
+		for _, to := range append(r.ways(), r.To) {
 			if to.Template == name {
 				used[to.Version] = true
 			}

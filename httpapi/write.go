@@ -172,7 +172,7 @@ func (c *call) condition(exists func(*fsm.State) bool) (*uint64, error) {
 // has an If-None-Match.
 func (c *call) failedCondition(err error) error {
 	var e *fsm.Error
-	if !errors.As(err, &e) || e.Kind != fsm.Conflict || c.gin.Request.Header.Get("If-None-Match") == "" {
+	if !errors.As(err, &e) || e.Kind != fsm.Conflict || e.Message != "exists already" || c.gin.Request.Header.Get("If-None-Match") == "" {
 		return err
 	}
 	refined := *e

@@ -92,7 +92,7 @@ func (v *view) fitsSomewhere() bool {
 		for _, i := range v.all {
 			switch {
 			case i.Node != p.node.Name:
-			case i.NodeFault && !v.outdated(i) && v.wakeAt(i.Since.Add(failurePenalty)):
+			case i.NodeFault && v.isJudged(i) && v.wakeAt(i.Since.Add(failurePenalty)):
 				return false
 			case !i.State.Terminal():
 				taken.reserve(v.fleet.template(i.Template, i.Version))
@@ -199,13 +199,17 @@ func (v *view) obstacle(progressAt time.Time) string {
 	case v.cannotTry():
 		return "no instance can try the version while maxSize is 0"
 	case baked >= v.own.keep: // old instances drain, for as long as their template says
+		if late := those(those(v.ending, v.outdated), v.isOverdue); len(late) > 0 {
+			return fmt.Sprintf("instance %s does not end; look in the log of node %s", late[0].ID, late[0].Node)
+		}
 		return ""
 	case idle && v.out.Placement.Unplaced > 0 && len(v.Avoid) == 0: // a silent node answers soon, or is down
-		return v.noRoom()
+		return v.out.Placement.Reason + v.stopFirst(v.fitsSomewhere())
 	case verdict != "":
 		return verdict
 	case len(faults) >= badLaunches && !v.canRunElsewhere(faults):
-		return "no node can start it: " + faults[len(faults)-1].Reason
+		// Nodes that share a machine learn only by a launch that an old instance has the port.
+		return "no node can start it: " + faults[len(faults)-1].Reason + v.stopFirst(v.own.template != nil && fixedPort(v.own.template) != 0)
 	case v.wakeAt(progressAt.Add(v.bake() + deadline)):
 		return ""
 	case v.oldIsIll():
@@ -214,11 +218,10 @@ func (v *view) obstacle(progressAt time.Time) string {
 	return fmt.Sprintf("no progress for %s: %s", deadline, cmp.Or(v.own.backoff.Reason, "new instances are not healthy yet"))
 }
 
-// noRoom says why new instances find no node, and what helps if old ones are in their way.
-func (v *view) noRoom() string {
-	if v.group.Update.MaxUnavailable > 0 || len(v.old.usable) == 0 || !v.fitsSomewhere() {
-		return v.out.Placement.Reason
+// stopFirst is the advice to stop old instances before new ones start, if that helps and is not done yet.
+func (v *view) stopFirst(helps bool) string {
+	if !helps || v.group.Update.MaxUnavailable > 0 || len(v.old.usable) == 0 {
+		return ""
 	}
-	return fmt.Sprintf("no room for one more instance: %s; to stop an old one first: paceline group update %s --max-unavailable 1",
-		v.out.Placement.Reason, v.group.Name)
+	return "; to stop an old one first: paceline group update " + v.group.Name + " --max-unavailable 1"
 }

@@ -220,6 +220,19 @@ func TestRollingBackSaysWhenItIsStuck(t *testing.T) {
 	}
 }
 
+func TestInstanceThatDoesNotEnd(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{})
+	w.hanging = "n1"
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says("does not end; look in the log of node n1")
+	ill := w.in(fsm.Running)[0]
+	w.report("", fsm.Unhealthy, "", ill)
+	w.want("repairs beside it", w.plan(0).Groups[0].Launches, 1)
+	w.hanging = ""
+	w.until(fsm.RolloutSucceeded)
+}
+
 func TestBackMeansTheLastGoodVersion(t *testing.T) {
 	w := newWorld(t, 6, fsm.Update{})
 	w.deploy(good)

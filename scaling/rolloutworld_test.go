@@ -31,6 +31,7 @@ type world struct {
 	port     int            // of the next version
 	fullDisk string         // a node that can start nothing, and says so
 	crashing string         // a node on which every new instance exits
+	hanging  string         // a node on which nothing ends
 	dbDown   bool
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
@@ -102,6 +103,8 @@ func (w *world) next(i *fsm.Instance) fsm.InstanceReport {
 	switch age, is := w.now.Sub(i.Since), w.behaves[i.Version]; {
 	case i.State == fsm.Planned:
 		r.State, r.Health = fsm.Starting, ""
+	case i.State == fsm.Draining && i.Node == w.hanging:
+		r.State, r.Health = i.State, i.Health
 	case i.State == fsm.Draining:
 		r.State, r.Health = fsm.Stopped, ""
 	case i.State == fsm.Starting && i.Node == w.fullDisk:

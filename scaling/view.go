@@ -128,8 +128,20 @@ func (v *view) ready() int {
 	return count(v.own.usable, serves)
 }
 
-// inFlux is how many instances are on their way in or out.
-func (v *view) inFlux() int { return len(v.ending) + v.usable() - v.ready() }
+// inFlux is how many instances are on their way in or out. One that cannot be stopped must not
+// hold up repairs for ever.
+func (v *view) inFlux() int {
+	return len(v.ending) - count(v.ending, v.isOverdue) + v.usable() - v.ready()
+}
+
+// isOverdue reports whether an instance should have ended long ago, as when its engine is away.
+func (v *view) isOverdue(i *fsm.Instance) bool {
+	if i.State.Active() { // this pass stops it
+		return false
+	}
+	rule := cmp.Or(v.fleet.template(i.Template, i.Version), &fsm.Template{}).StopOrDefault()
+	return v.fleet.now.Sub(i.Since) > rule.Grace.Std()+rule.Timeout.Std()+stopMargin
+}
 
 // victimOrder is who of a side goes first: what does not serve yet, what is not known to be
 // good, then who has the fewest sessions. Among equals it is one of the most

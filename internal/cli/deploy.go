@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +27,8 @@ type deployment struct {
 	template, group document
 	// upload is the new program; its Artifact is nil if the program stays.
 	upload uploaded
+	// newTemplate says that this deploy creates the template.
+	newTemplate bool
 }
 
 func deployCommand(a *app) *cobra.Command {
@@ -78,7 +81,7 @@ var strong = client.WithConsistency(client.Strong)
 // prepare uploads the program, if a path is given, and reads the group.
 func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
 	if !fsm.ValidName(d.name) {
-		return &usageError{text: fmt.Sprintf("%q is not the name of a group", d.name), hint: "the name comes first: paceline deploy web ./build/web"}
+		return &usageError{text: fmt.Sprintf("%q is not the name of a group, which has small letters, digits and dashes", d.name), hint: "the name comes first: paceline deploy web ./build/web"}
 	}
 	if len(paths) > 0 {
 		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
@@ -125,7 +128,7 @@ func (d *deployment) writeTemplate(ctx context.Context) (*fsm.Template, error) {
 		return base, nil
 	}
 	unchanged := client.IfAbsent()
-	if current != nil {
+	if d.newTemplate = current == nil; !d.newTemplate {
 		unchanged = client.IfRevision(current.Revision)
 	}
 	next, err = d.c.PutTemplate(ctx, *next, unchanged)
@@ -200,6 +203,9 @@ func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, reason str
 	}
 	done, err := submit(ctx, d.c, method, pathOf("group", d.name), d.group, opts...)
 	if err != nil {
+		if d.newTemplate { // or the next deploy would inherit its settings; one that a group uses stays
+			_ = d.c.DeleteTemplate(ctx, t.Name, client.IfRevision(t.Revision))
+		}
 		return nil, d.overtaken(err, fsm.StaleRevision, fsm.NotFound)
 	}
 	for _, x := range done.changes {
@@ -237,7 +243,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "gets %s without a rollout, because not all nodes are upgraded", g.Release()).
 			WithHint("watch it yourself: paceline group status %s --watch", g.Name)
 	case r == nil || r.State.Terminal():
-		return d.said("%s runs already: %s", g.Release(), clean(st.Explanation))
+		return d.confirm(ctx, g, meta.Index, detach)
 	case r.State == fsm.RolloutRollingBack:
 		want = fsm.RolloutRolledBack
 	case r.State == fsm.RolloutFailed || r.State == fsm.RolloutStalled:
@@ -249,5 +255,28 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if detach {
 		return showOne(d.app, d.Out, rolloutView(d.app), r)
 	}
-	return d.followRollout(ctx, d.c, r, meta.Index, want)
+	if err := d.followRollout(ctx, d.c, r, meta.Index, want); err != nil || d.before != nil || !d.human() {
+		return err
+	}
+	if g.Service == nil {
+		return d.said("no requests are routed to it; to change that: paceline deploy %s --route", g.Name)
+	}
+	return d.said("every node routes to it: %s; the shared port is 7780 by default", clean(routes(g.Service)))
+}
+
+// confirm says that a group has the version already, once its instances are healthy.
+func (d *deployment) confirm(ctx context.Context, g *fsm.Group, index uint64, detach bool) error {
+	if !detach {
+		if err := d.awaitGroup(ctx, d.c, g.Name, g.Release(), time.Minute, index); err != nil {
+			return err
+		}
+	}
+	if d.human() || g.Rollout == 0 {
+		return d.said("%s runs already", g.Release())
+	}
+	r, err := d.c.GetRollout(ctx, g.Name, g.Rollout, strong)
+	if err != nil {
+		return err
+	}
+	return showOne(d.app, d.Out, rolloutView(d.app), r)
 }

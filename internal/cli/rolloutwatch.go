@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -34,7 +35,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 	})
 	switch again := "the rollout goes on; to watch it: paceline rollout status " + r.Group + " --watch"; {
 	case ctx.Err() != nil:
-		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: again}
+		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
 	case err != nil:
 		p := problemOf(err)
 		if p.Code != fsm.NotFound {
@@ -91,10 +92,15 @@ func (n *narrator) say(format string, args ...any) {
 // tell says what is new in a group's status.
 func (n *narrator) tell(st *client.GroupStatus) {
 	r := st.Rollout
-	if len(n.told) == 0 {
+	if len(n.told) == 0 && r.State != fsm.RolloutRollingBack {
 		n.say("%s   %s", r.Title(), pace(st))
+		for _, change := range r.Changes {
+			if strings.HasPrefix(change, "secret ") { // nobody has typed it
+				n.say("   with %s", change)
+			}
+		}
 		if r.Supersedes > 0 {
-			n.say("   takes the place of rollout %d, which had not ended", r.Supersedes)
+			n.say("   takes the place of rollout %d", r.Supersedes)
 		}
 	}
 	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
@@ -132,9 +138,12 @@ func pace(st *client.GroupStatus) string {
 func (n *narrator) tellProgress(st *client.GroupStatus) {
 	r := st.Rollout
 	for _, i := range st.Instances {
-		if i.Release() == r.To && i.State == fsm.Failed && !i.LaunchedAt.Before(r.StartedAt) {
-			why, _, _ := strings.Cut(i.Reason, lastOutput)
+		switch why, _, _ := strings.Cut(i.Reason, lastOutput); {
+		case i.Release() != r.To || i.LaunchedAt.Before(r.JudgedFrom) || why == "":
+		case i.State == fsm.Failed:
 			n.say("   a launch on %s failed: %s", i.Node, why)
+		case i.State == fsm.Running && i.Health == fsm.Unknown:
+			n.say("   an instance on %s is %s", i.Node, why)
 		}
 	}
 	switch {

@@ -43,6 +43,9 @@ func secretSet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if s.Version > 1 {
+				return a.said("secret %s has version %d; groups get it by a rollout: paceline rollout list", s.Name, s.Version)
+			}
 			return a.said("secret %s has version %d", s.Name, s.Version)
 		})
 }

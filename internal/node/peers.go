@@ -157,6 +157,9 @@ func (n *Node) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 		return chunk, err
 	}
 	answer, err := n.cluster.Call(ctx, i.Node, callLogs, raw)
+	if fsm.KindOf(err) == fsm.NotFound { // it never started, or its log is gone
+		return chunk, err
+	}
 	if err != nil {
 		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "has its log on node %s, which does not answer: %v", i.Node, err)
 	}

@@ -137,7 +137,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	}
 	if i.rec.PID, err = d.spawn(i, file, argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
 		if errors.Is(err, os.ErrNotExist) && fsm.InArtifact(s.Command) {
-			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or a C library that this node does not have; install it, or link the program statically")
+			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or a C library that this node does not have; check a script's first line, also for a Windows line ending, or link a program statically")
 		}
 		return unusable(argv[0], err)
 	}
