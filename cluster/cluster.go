@@ -193,7 +193,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	c.port.Open()
 	for _, loop := range []func(context.Context){
 		c.lead.run, c.follow.run, c.bootstrap, c.seekAdmission, c.seekConfirmation, c.watchProgress, c.watchLeader, c.adjustTimers, c.watchDisk, c.watchDigests,
-		c.watchIdentity, c.watchTwin, func(ctx context.Context) { c.gossip.keepJoining(ctx, c.hasLeader) },
+		c.watchIdentity, c.watchTwin, c.watchLostVote, func(ctx context.Context) { c.gossip.keepJoining(ctx, c.hasLeader) },
 	} {
 		c.wg.Go(func() { loop(c.ctx) })
 	}

@@ -249,7 +249,7 @@ func (c *Cluster) askOnce(ctx context.Context) error {
 			if err != nil || c.identity.HasNewest(key.Secret.Public()) {
 				return err
 			}
-			return c.adopt(key, nil)
+			return c.adopt(key, c.linksTo(key))
 		}
 		switch e := (*fsm.Error)(nil); {
 		case peer.IsStranger(a.err):

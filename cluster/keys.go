@@ -229,6 +229,7 @@ func (c *Cluster) closeCluster(ctx context.Context) error {
 // name.
 func (c *Cluster) keepKeys(ctx context.Context) {
 	followed := uint64(0) // revision of the key that this node has taken over
+	c.linkSavedKey()
 	for ctx.Err() == nil {
 		moved := c.apply.moved.Wait()
 		s := c.State()
@@ -292,6 +293,42 @@ func (c *Cluster) followKey(s *fsm.State, newest *fsm.KeyChain) error {
 		c.log.Info("the cluster key was renewed")
 	}
 	return c.adopt(ClusterKey{key, newest.Revision}, newest.Links)
+}
+
+// linkSavedKey gives links to the key that this node has started with, if its state is older.
+func (c *Cluster) linkSavedKey() {
+	c.roster.adopting <- struct{}{}
+	defer func() { <-c.roster.adopting }()
+	key := ClusterKey{c.identity.ClusterKey(), c.roster.revision.Load()}
+	if links := c.linksTo(key); links != nil {
+		if err := c.identity.Renew(key.Secret, links); err != nil {
+			c.log.Warn("nodes that are behind may not recognise this one", "error", err)
+		}
+	}
+}
+
+// linksTo returns the links for a cluster key that is newer than this node's state, or nil.
+// Without them, a voter that has not heard of this node would not elect it. The newest link is
+// not in the state yet, but the node has both keys and can make it.
+func (c *Cluster) linksTo(key ClusterKey) [][]byte {
+	s := c.State()
+	known, closed := c.chain(s)
+	me, enrolled := s.Members.Get(c.cfg.Name)
+	if !closed || !enrolled || known.Revision > key.Revision {
+		return nil
+	}
+	if bytes.Equal(known.Public, key.Secret.Public()) {
+		return known.Links
+	}
+	before, err := c.identity.Unseal(me.ClusterKey)
+	if err != nil {
+		return nil // the row is that of an earlier machine with this name
+	}
+	link, err := peer.Follow(key.Secret, before)
+	if err != nil {
+		return nil
+	}
+	return append([][]byte{link}, known.Links...)
 }
 
 // adopt makes a cluster key this node's own, unless it has a newer one.

@@ -244,7 +244,8 @@ func (c *Cluster) view(ctx context.Context) []memberView {
 		m := byName[name]
 		if m.server && !m.voter && m.healthy() && !m.never {
 			p, err := c.ask(ctx, c.cfg.Timing.PeerTimeout, name)
-			m.caught = err == nil && !p.Outside && (p.Position+maxLagToVote >= c.apply.position() || c.wasVoter(name))
+			// A node that restarts with an empty log does not vote, however short the leader's is.
+			m.caught = err == nil && !p.Outside && (p.Last > 0 && p.Position+maxLagToVote >= c.apply.position() || c.wasVoter(name))
 		}
 		list = append(list, *m)
 	}
@@ -261,12 +262,12 @@ func (c *Cluster) wasVoter(name string) bool {
 	return was && inc <= row.Inc
 }
 
-// isNewcomer reports whether a node is missing in this node's Raft configuration,
-// and was not removed from it.
+// isNewcomer reports whether a node has no vote in this node's Raft configuration,
+// and was not removed from it. This node may have missed its joining, or only its promotion.
 func (c *Cluster) isNewcomer(name string) bool {
 	row, _ := c.dir.get(name)
 	row.Name = name
-	return c.running.Load() && !c.isConfigured(name) && !c.wasRemoved(row.peerInfo)
+	return c.running.Load() && !slices.Contains(c.voters(), name) && !c.wasRemoved(row.peerInfo)
 }
 
 // isConfigured reports whether Raft's configuration has a node.

@@ -112,6 +112,8 @@ type raftTransport struct {
 	// isNewcomer reports whether a node may have become a voter by an entry that this
 	// node does not have yet.
 	isNewcomer func(name string) bool
+	// candidate is the last request for a pre-vote that this node has got.
+	candidate atomic.Pointer[raft.RequestPreVoteRequest]
 	// term returns this node's term.
 	term func() uint64
 	// heard is called with a leader's term and commit index.
@@ -253,14 +255,17 @@ func (t *raftTransport) acknowledged(id raft.ServerID, req *raft.AppendEntriesRe
 	}
 }
 
-// observe records which entries the leader has, and how this node answers the
-// message.
+// observe records which entries the leader or a candidate has, and how this node
+// answers the leader.
 func (t *raftTransport) observe(rpc raft.RPC) raft.RPC {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		t.dir.holds(string(req.ID), req.LeaderCommitIndex)
 	case *raft.InstallSnapshotRequest:
 		t.installing.Store(true)
+	case *raft.RequestPreVoteRequest:
+		t.candidate.Store(req)
+		return rpc
 	default:
 		return rpc
 	}
