@@ -58,6 +58,7 @@ test-short: bin/testsum ## Run the quick tests only, without the race detector
 
 sim: bin/testsum ## Simulate 100 clusters under faults, SEEDS=1000 for more; without the race detector, which test has
 	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run TestMajorityElects ./internal/sim
 	bin/testsum -- -tags '$(TAGS)' -run TestAddressesChangeHands ./cluster
 	bin/testsum -- -tags '$(TAGS)' -run TestLives ./cluster/wal -args -lives 400
 
