@@ -169,6 +169,13 @@ func TestCompose(t *testing.T) {
 		}
 		return nil
 	})
+	for _, n := range c.nodes {
+		st, err := n.status()
+		must(t, err)
+		if len(st.Insecure) != 1 || !strings.Contains(st.Insecure[0], "--open-api") {
+			t.Errorf("the open doors of %s are %q, want --open-api alone", n.name, st.Insecure)
+		}
+	}
 	s := &series{kind: "docker kill"}
 	for i := range rounds(1, 30) {
 		leader := c.leaderAmong(c.nodes...)

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 )
@@ -68,7 +69,9 @@ func TestInvitations(t *testing.T) {
 			return nil
 		})
 	}
+	lastCommand := time.Now()
 	together(3, f.nodes...)
+	t.Logf("three voters %s after the last command (goal: at most 10 s)", time.Since(lastCommand).Round(time.Millisecond))
 	fromElsewhere(t, f)
 
 	// The invitation is used up; a machine that has joined starts again with it.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -29,6 +30,7 @@ type node struct {
 	public     string   // address of the API where it is not on ip
 	flags      []string // in addition to the fleet's
 	argv       []string // in place of all of them
+	under      []string // a program that becomes the agent, such as prlimit
 
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -90,7 +92,7 @@ func (n *node) launch() error {
 		return err
 	}
 	defer log.Close() //nolint:errcheck // the child has its own copy
-	argv := append([]string{os.Getenv(binEnv)}, n.args()...)
+	argv := slices.Concat(n.under, []string{os.Getenv(binEnv)}, n.args())
 	if n.ns != "" { // "ip netns exec" becomes the agent, with the same pid
 		argv = append([]string{"ip", "netns", "exec", n.ns}, argv...)
 	}

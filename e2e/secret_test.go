@@ -116,7 +116,7 @@ func (f *fleet) nowhere(t *testing.T, c *client.Client, text string) {
 		t.Error("a backup has the secret")
 	}
 	for _, path := range []string{
-		"/v1/secrets", "/v1/templates", "/v1/templates/shop", "/v1/groups/shop", "/v1/groups/shop/status", "/v1/instances", "/v1/activities", "/v1/events", "/v1/status", "/metrics",
+		"/v1/secrets", "/v1/templates", "/v1/templates/shop", "/v1/groups/shop", "/v1/groups/shop/status", "/v1/instances", "/v1/activities", "/v1/events", "/v1/status", "/v1/audit", "/metrics",
 	} {
 		answer, err := c.Raw(context.WithoutCancel(t.Context()), http.MethodGet, path, nil)
 		must(t, err)

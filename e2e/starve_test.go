@@ -75,6 +75,11 @@ func (f *fleet) level(pids []int) {
 
 // clusterMetric reads a series without labels of the node's cluster.
 func (n *node) clusterMetric(name string) (float64, error) {
+	return n.metric("paceline_cluster_" + name)
+}
+
+// metric reads a series without labels.
+func (n *node) metric(name string) (float64, error) {
 	ctx, cancel := n.ctx(attemptDeadline)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.api()+"/metrics", nil)
@@ -88,7 +93,7 @@ func (n *node) clusterMetric(name string) (float64, error) {
 	defer resp.Body.Close() //nolint:errcheck // read to its end
 	lines := bufio.NewScanner(resp.Body)
 	for lines.Scan() {
-		if v, ok := strings.CutPrefix(lines.Text(), "paceline_cluster_"+name+" "); ok {
+		if v, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
 			return strconv.ParseFloat(v, 64)
 		}
 	}

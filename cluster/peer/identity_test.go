@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -169,7 +170,8 @@ func TestParseKey(t *testing.T) {
 	}
 }
 
-// Strangers that open connections and say nothing do not keep members out.
+// Strangers that open connections and never end the handshake do not keep members out, and
+// take little memory.
 func TestSilentStrangers(t *testing.T) {
 	key := peer.NewSecret()
 	p := withKeys(t, map[string]peer.Secret{"a": key, "b": key}, "a", "b")
@@ -178,18 +180,35 @@ func TestSilentStrangers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Discard()
-	for range 1100 {
+	memory := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int((m.HeapInuse + m.StackInuse) >> 20)
+	}
+	before := memory()
+	// One full record of a TLS hello that claims to have 64 KiB.
+	endless := append([]byte{0x16, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff}, make([]byte, 1<<14-4)...)
+	for k := range 1100 {
 		c, err := net.Dial("tcp", first.RemoteAddr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
+		if k%4 > 0 {
+			_, _ = c.Write(endless) // the port may have closed it already
+		}
 	}
 	s, err := p[0].Dial(t.Context(), "b", peer.Idle)
 	if err != nil {
 		t.Fatalf("a member is kept out: %v", err)
 	}
 	s.Discard()
+	more := memory() - before
+	t.Logf("the strangers take %d MiB", more)
+	if more > 64 {
+		t.Error("they may take 64 MiB")
+	}
 }
 
 // A machine whose invitation nobody knows is told so and nothing else, and what it says of
