@@ -71,6 +71,7 @@ type Cluster struct {
 	closing    chan struct{} // see WhenClosed
 	missing    atomic.Pointer[string]
 	idLock     chan struct{} // its holder may change the identity
+	voteLock   chan struct{} // its holder may take a vote away
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wg         async.Group // ends with ctx
@@ -107,7 +108,8 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Name), network: cfg.Network, storage: cfg.Storage,
-		created: time.Now(), stopped: make(chan struct{}), removed: map[string]uint64{}, demoted: map[string]uint64{}, idLock: make(chan struct{}, 1), closing: make(chan struct{}),
+		created: time.Now(), stopped: make(chan struct{}), removed: map[string]uint64{}, demoted: map[string]uint64{},
+		idLock: make(chan struct{}, 1), voteLock: make(chan struct{}, 1), closing: make(chan struct{}),
 		clock: newClock(cfg.Clock),
 	}
 	if c.network == nil {

@@ -313,7 +313,7 @@ func (c *Cluster) takeStep(ctx context.Context, s step) error {
 		c.mu.Unlock()
 	case stepDemote:
 		c.log.Info("a node becomes a non-voter", "member", m.name, "why", s.why)
-		f = c.raft.DemoteVoter(id, 0, c.cfg.Timing.PeerTimeout)
+		return c.takeVote(ctx, m.name, func() error { return c.await(ctx, c.raft.DemoteVoter(id, 0, c.cfg.Timing.PeerTimeout)) })
 	case stepRemove:
 		c.log.Warn("a node is removed", "member", m.name, "why", s.why)
 		return c.removeHere(ctx, m.name)

@@ -15,15 +15,21 @@ import (
 // on the leader.
 func (c *Cluster) removeHere(ctx context.Context, name string) error {
 	var process uint64
-	if row, known := c.dir.get(name); known {
-		process = row.Inc
-		// This process of the node is not admitted again; a later one is.
-		c.mu.Lock()
-		c.removed[name] = row.Inc
-		c.mu.Unlock()
-	}
-	if err := c.await(ctx, c.raft.RemoveServer(raft.ServerID(name), 0, c.cfg.Timing.PeerTimeout)); err != nil {
-		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", err).WithHint("retry")
+	err := c.takeVote(ctx, name, func() error {
+		if row, known := c.dir.get(name); known {
+			process = row.Inc
+			// This process of the node is not admitted again; a later one is.
+			c.mu.Lock()
+			c.removed[name] = row.Inc
+			c.mu.Unlock()
+		}
+		if err := c.await(ctx, c.raft.RemoveServer(raft.ServerID(name), 0, c.cfg.Timing.PeerTimeout)); err != nil {
+			return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", err).WithHint("retry")
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	if row, known := c.dir.get(name); known && row.gossip != StatusDead {
 		// Tell the node, so that it does not ask for admission again. If it
@@ -33,11 +39,44 @@ func (c *Cluster) removeHere(ctx context.Context, name string) error {
 		}
 	}
 	c.dir.forget(name)
-	_, err := c.Propose(fsm.WithActor(ctx, "cluster"), fsm.RemoveNode{Node: name, Process: process})
+	_, err = c.Propose(fsm.WithActor(ctx, "cluster"), fsm.RemoveNode{Node: name, Process: process})
 	if fsm.KindOf(err) == fsm.NotFound {
 		return nil
 	}
 	return err
+}
+
+// takeVote makes a change after which a node is no voter, if a quorum of the other voters answers
+// now: gossip calls a voter alive for seconds after its death. Such changes take turns, because
+// two that each leave a quorum may leave none together. It runs on the leader.
+func (c *Cluster) takeVote(ctx context.Context, name string, change func() error) error {
+	select {
+	case c.voteLock <- struct{}{}:
+		defer func() { <-c.voteLock }()
+	case <-ctx.Done():
+		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: another change of the voters is under way").WithHint("retry")
+	}
+	voters := c.voters()
+	if !slices.Contains(voters, name) {
+		return change()
+	}
+	others, healthy := without(voters, name), 0
+	for answers := range askAll(c.ctx, &c.wg, others, func(node string) bool {
+		if node == c.cfg.Name {
+			return true
+		}
+		p, err := c.ask(ctx, c.cfg.Timing.PeerTimeout, node)
+		return err == nil && !p.Outside
+	}) {
+		if answers {
+			healthy++
+		}
+		if healthy > len(others)/2 {
+			return change()
+		}
+	}
+	return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: only %d of the other %d voters are healthy", healthy, len(others)).
+		WithHint("bring the other voters back first, or use `paceline recover` when they are lost for ever")
 }
 
 // RemoveMember removes another node from the cluster for good. It works on every
@@ -97,15 +136,10 @@ func (c *Cluster) removeChecked(ctx context.Context, method, name string) error 
 		}
 		return peer.ErrNotLeader
 	}
-	voters, healthy, found, isVoter, lives := 0, 0, false, false, false
+	found, lives := false, false
 	for _, m := range c.view(ctx) {
 		if m.name == name {
-			found, isVoter, lives = m.server, m.voter, m.healthy()
-		} else if m.voter {
-			voters++
-			if m.self || m.healthy() && c.Answers(m.name) { // gossip calls a voter alive for seconds after its death
-				healthy++
-			}
+			found, lives = m.server, m.healthy()
 		}
 	}
 	_, registered := c.State().Nodes.Get(name)
@@ -119,9 +153,6 @@ func (c *Cluster) removeChecked(ctx context.Context, method, name string) error 
 		return c.checkShards(name)
 	case !found:
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
-	case isVoter && (voters == 0 || healthy < voters/2+1):
-		return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: only %d of the other %d voters are healthy", healthy, voters).
-			WithHint("bring the other voters back first, or use `paceline recover` when they are lost for ever")
 	}
 	c.log.Info("a node is removed", "member", name, "why", "by request")
 	if err := c.removeHere(ctx, name); err != nil || !c.Closed() {
