@@ -46,11 +46,13 @@ build-xds: ## Build bin/paceline-xds, which has the xDS server for gRPC clients,
 bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 	@cd tools && CGO_ENABLED=0 $(GO) build -o ../bin/testsum ./testsum
 
-# Vet is lint's: here it would read all dependencies once more.
+# Vet is lint's: here it would read all dependencies once more. The tests with real processes
+# come first and wait much, so "go list" compiles the others meanwhile.
 test: bin/testsum ## Run all tests, with the race detector where it is available
 	@$(if $(RACE),,echo "note: no C compiler, so the race detector is off")
 	@flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
 		plain=$$(echo "$$all" | grep -E '$(PLAIN)'); rest=$$(echo "$$all" | grep -vE '$(PLAIN)'); \
+		$(if $(RACE),[ -z "$$plain" ] || CGO_ENABLED=1 nice $(GO) list -tags '$(TAGS)' -race -test -export $$rest >/dev/null 2>&1 &) \
 		bin/testsum $${plain:+-- $$flags $$plain} $${rest:+-- $$flags $(RACE) $$rest}
 
 test-short: bin/testsum ## Run the quick tests only, without the race detector

@@ -2,7 +2,7 @@
 // was skipped, with the reason that each skipped test gave. A test run that
 // left parts out must not look like a complete one.
 //
-// Usage: testsum [-slow 5] -- arguments of go test [-- arguments of another, which runs beside it]
+// Usage: testsum [-slow 5] -- arguments of go test [-- arguments of the next go test]
 package main
 
 import (
@@ -14,7 +14,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
-	"sync"
 	"syscall"
 )
 
@@ -31,28 +30,17 @@ func main() {
 	os.Exit(code)
 }
 
-// run runs go test once for each list of arguments, side by side, and returns the exit status to end with.
-func run(ctx context.Context, slow int, args []string) (int, error) {
-	lists := [][]string{nil}
-	for _, arg := range args {
-		if arg == "--" {
-			lists = append(lists, nil)
-		} else {
-			lists[len(lists)-1] = append(lists[len(lists)-1], arg)
-		}
-	}
-	sums, codes, errs := make([]*Summary, len(lists)), make([]int, len(lists)), make([]error, len(lists))
-	var wg sync.WaitGroup
-	for k, list := range lists {
-		wg.Go(func() { sums[k], codes[k], errs[k] = goTest(ctx, list) })
-	}
-	wg.Wait()
+// run runs go test once for each list of arguments, and returns the exit status to end with.
+func run(ctx context.Context, slow int, args []string) (code int, err error) {
 	var all Summary
-	for _, s := range sums {
+	for rest := append(args, "--"); len(rest) > 0; {
+		end := slices.Index(rest, "--")
+		s, c, e := goTest(ctx, rest[:end])
 		all = Summary{all.Passed + s.Passed, append(all.Failed, s.Failed...), append(all.Skipped, s.Skipped...), append(all.Packages, s.Packages...)}
+		rest, code, err = rest[end+1:], max(code, c), errors.Join(err, e)
 	}
 	all.Print(os.Stdout, slow)
-	return slices.Max(codes), errors.Join(errs...)
+	return code, err
 }
 
 // goTest runs go test, and returns its summary and its verdict.
