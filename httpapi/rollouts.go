@@ -114,9 +114,9 @@ func (v *overview) rolloutProblem(g *fsm.Group) bool {
 	case r == nil || g.Deleting || r.From.IsZero():
 		return false
 	case r.NeedsPerson():
-		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, "see: paceline rollout status "+g.Name, "%s", describeRollout(r))
+		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, fmt.Sprintf("see: paceline rollout status %s", g.Name), "%s", describeRollout(r))
 	case len(held) > 0:
-		v.problem(client.ProblemGroup, g.Name, r.StartedAt, "set a value that works, or try again: paceline group restart "+g.Name,
+		v.problem(client.ProblemGroup, g.Name, r.StartedAt, fmt.Sprintf("set a value that works, or try again: paceline group restart %s", g.Name),
 			"group %s keeps an earlier value of secret %s, because the rollout of the new one was taken back", g.Name, strings.Join(held, ", "))
 	default:
 		return false

@@ -223,5 +223,5 @@ func (v *view) stopFirst(helps bool) string {
 	if !helps || v.group.Update.MaxUnavailable > 0 || len(v.old.usable) == 0 {
 		return ""
 	}
-	return "; to stop an old one first: paceline group update " + v.group.Name + " --max-unavailable 1"
+	return fmt.Sprintf("; to stop an old one first: paceline group update %s --max-unavailable 1", v.group.Name)
 }

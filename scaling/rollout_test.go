@@ -228,7 +228,7 @@ func TestInstanceThatDoesNotEnd(t *testing.T) {
 	w.says("does not end; look in the log of node n1")
 	ill := w.in(fsm.Running)[0]
 	w.report("", fsm.Unhealthy, "", ill)
-	w.want("repairs beside it", w.plan(0).Groups[0].Launches, 1)
+	w.want("launches of both sides beside it", w.plan(0).Groups[0].Launches, 2)
 	w.hanging = ""
 	w.until(fsm.RolloutSucceeded)
 }

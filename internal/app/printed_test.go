@@ -111,7 +111,7 @@ func parse(args []string, whole bool) error {
 // calls returns the arguments of each call of paceline in a piece of shell.
 func calls(t *testing.T, where, text string) [][]string {
 	t.Helper()
-	text = strings.ReplaceAll(text, "…", "")
+	text = strings.NewReplacer("…", "", "%d", "1").Replace(text)
 	file, err := syntax.NewParser().Parse(strings.NewReader(text), where)
 	if err != nil {
 		t.Errorf("%s: %q is no shell: %v", where, text, err)

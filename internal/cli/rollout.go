@@ -105,15 +105,15 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 func wayOn(r *fsm.Rollout) string {
 	back := ""
 	if !r.From.IsZero() && !r.Rollback {
-		back = "; to go back: paceline group rollback " + r.Group
+		back = fmt.Sprintf("; to go back: paceline group rollback %s", r.Group)
 	}
 	switch r.State {
 	case fsm.RolloutPaused:
-		return "to go on: paceline group resume " + r.Group + back
+		return fmt.Sprintf("to go on: paceline group resume %s", r.Group) + back
 	case fsm.RolloutFailed:
-		return "deploy a version that works, or try again: paceline group resume " + r.Group + back
+		return fmt.Sprintf("deploy a version that works, or try again: paceline group resume %s", r.Group) + back
 	case fsm.RolloutStalled:
-		return "it goes on by itself once it can; to watch it: paceline rollout status " + r.Group + " --watch" + back
+		return fmt.Sprintf("it goes on by itself once it can; to watch it: paceline rollout status %s --watch", r.Group) + back
 	}
 	return ""
 }

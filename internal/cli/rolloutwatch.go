@@ -33,7 +33,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		n.tell(st)
 		return r.State.Terminal() || r.NeedsPerson()
 	})
-	switch again := "the rollout goes on; to watch it: paceline rollout status " + r.Group + " --watch"; {
+	switch again := fmt.Sprintf("the rollout goes on; to watch it: paceline rollout status %s --watch", r.Group); {
 	case ctx.Err() != nil:
 		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
 	case err != nil:
@@ -61,14 +61,14 @@ func errRollout(r *fsm.Rollout) error {
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
 	case fsm.RolloutRollingBack:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("going back to %s has stalled: %s", r.From, r.Stuck)
-		p.Hint = "it keeps trying; see: paceline group status " + r.Group
+		p.Hint = fmt.Sprintf("it keeps trying; see: paceline group status %s", r.Group)
 	case fsm.RolloutSuperseded:
 		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
 	case fsm.RolloutFailed:
 		p.Detail = fmt.Sprintf("the rollout of %s has failed", r.To)
 	default:
 		p.Detail = fmt.Sprintf("the rollout of %s was taken back", r.To)
-		p.Hint = "see what its instances have printed: paceline logs " + r.Group
+		p.Hint = fmt.Sprintf("see what its instances have printed: paceline logs %s", r.Group)
 	}
 	p.Detail = clean(p.Detail)
 	return p
