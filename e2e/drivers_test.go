@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // TestMachines orders machines from the example provisioner. The same ones serve after their node's death.
@@ -54,7 +57,7 @@ func TestMachines(t *testing.T) {
 	}
 }
 
-// TestContainers runs an image of nothing but our binary, through a crash of its node.
+// TestContainers runs an image of nothing but our binary, through a crash of its node, and then archives of it.
 func TestContainers(t *testing.T) {
 	full(t)
 	if err := exec.Command("docker", "info").Run(); err != nil {
@@ -64,8 +67,9 @@ func TestContainers(t *testing.T) {
 	outputOf(t, "sh", "-c", `tar -C "$0" -c "$1" | docker import - "$2"`, filepath.Dir(bin), filepath.Base(bin), name)
 	t.Cleanup(func() {
 		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, name)
+		outputOf(t, "sh", "-c", `docker ps -aq -f label=$0 | xargs -r docker rm -f; docker images -q -f label=$0 | xargs -r docker rmi -f`, name+"-saved")
 	})
-	f := running(t, 1, "--docker", "--docker-allow-image", name)
+	f := running(t, 1, "--docker", "--docker-allow-image", name, "--allow-artifacts")
 	if out, code := paceline(t.Context(), "template", "create", "web", "--image", "other", "--endpoint", f.nodes[0].api()); code == 0 || !strings.Contains(out, "--docker-allow-image other") {
 		t.Errorf("an image that is not allowed: %s", out)
 	}
@@ -86,6 +90,31 @@ func TestContainers(t *testing.T) {
 	if out := outputOf(t, "docker", "ps", "-q", "-f", "ancestor="+name); out != "" {
 		t.Errorf("containers are left: %s", out)
 	}
+	deployArchives(t, f, name+"-saved")
+}
+
+// deployArchives deploys two archives of `docker save` whose images the engine does not have, and then a version that never listens.
+func deployArchives(t *testing.T, f *fleet, name string) {
+	bin, archive := os.Getenv(binEnv), filepath.Join(t.TempDir(), "image.tar")
+	for _, version := range []string{"first-archive", "second-archive"} {
+		outputOf(t, "sh", "-ec", `tar -C "$0" -c "$1" | docker import -c "ENTRYPOINT [\"/$1\", \"sample\"]" -c "ENV SAMPLE_GREETING=$3" -c "LABEL $2=1" - $2
+			docker save -o "$4" $2; docker rmi $2`, filepath.Dir(bin), filepath.Base(bin), name, version, archive)
+		t.Log(f.cli("deploy", "saved", archive, "--route", "--bake", "1s"))
+		f.converged("saved")
+		if out := f.cli("instance", "logs", f.ids("saved")[0]); !strings.Contains(out, version) {
+			t.Errorf("want %s: %s", version, out)
+		}
+	}
+	f.cli("deploy", "saved", "--env", "SAMPLE_FAULT=deaf", "--detach")
+	eventually(t, settleDeadline, "the tcp check fails", func() error {
+		if !slices.ContainsFunc(f.active("saved"), func(i fsm.Instance) bool {
+			return strings.Contains(i.Reason, "closed at once") || strings.Contains(i.Reason, "refused")
+		}) {
+			return errors.New(f.cli("instance", "list"))
+		}
+		return nil
+	})
+	f.cli("group", "delete", "saved", "--wait")
 }
 
 func outputOf(t *testing.T, program string, args ...string) string {

@@ -36,3 +36,12 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 	t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
 	return err
 }
+
+// dropProgram prepares a container's template for a patch: a new image or artifact replaces both old ones.
+func dropProgram(row, patch map[string]any) {
+	names := func(field string) bool { return patch[field] != nil && patch[field] != "" }
+	if (row["driver"] == fsm.DriverDocker || patch["driver"] == fsm.DriverDocker) && (names("image") || names("artifact")) {
+		delete(row, "image")
+		delete(row, "artifact")
+	}
+}

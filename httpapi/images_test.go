@@ -57,3 +57,20 @@ func TestTemplatesThatNoDriverRuns(t *testing.T) {
 	old := newServerOn(t, httpapitest.NewAt("n1", fsm.LevelDeployments-1))
 	problem(t, old.do("PUT", "/v1/templates/shop", `{"driver":"webhook"}`), http.StatusServiceUnavailable, fsm.Unavailable)
 }
+
+func TestImageAndArtifactReplaceEachOther(t *testing.T) {
+	a, digest := newAPI(t), fsm.DigestPrefix+strings.Repeat("a", 64)
+	a.cluster.Must(fsm.RegisterNode{Node: fsm.Node{Name: "engine", Incarnation: 1, Drivers: []string{fsm.DriverDocker}, ArtifactPlatform: "linux/amd64"}},
+		fsm.PutArtifact{Artifact: fsm.Artifact{Digest: digest, Image: &fsm.ArtifactImage{}, Nodes: []string{"engine"}}, Sent: true})
+	want[fsm.Template](t, a.do("PUT", "/v1/templates/shop", `{"image":"shop:1"}`), 201)
+	for _, step := range []struct{ patch, image, artifact string }{
+		{`{"artifact":"` + digest + `"}`, "", digest},
+		{`{"image":"shop:2"}`, "shop:2", ""},
+		{`{"image":"shop:3","artifact":"` + digest + `"}`, "shop:3", digest},
+		{`{"image":null}`, "", digest},
+	} {
+		if got := want[fsm.Template](t, a.do("PATCH", "/v1/templates/shop", step.patch), 200); got.Image != step.image || got.Artifact != step.artifact {
+			t.Errorf("%s: got %q and %q", step.patch, got.Image, got.Artifact)
+		}
+	}
+}

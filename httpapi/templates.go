@@ -91,7 +91,10 @@ var templateResource = resource[fsm.Template]{
 			return cmd
 		}, c.judgeLoaders(&cmd)
 	},
-	keep: client.DropCheckFields,
+	keep: func(row, patch map[string]any) {
+		client.DropCheckFields(row, patch)
+		dropProgram(row, patch)
+	},
 }
 
 // judgeLoaders notes in a command which of the template's variables that make

@@ -17,7 +17,12 @@ type Fleet struct {
 	named map[string]*place
 	// groups are the instances of each group, living and ended, oldest first.
 	groups map[string][]*fsm.Instance
+	// zones are the counts of the nodes by zone. What a node that is not ready still runs is about to
+	// leave it, and is left out. A machine stays in its own zone, whichever node supervises it.
+	zones map[groupZone]int
 }
+
+type groupZone struct{ group, zone string }
 
 // place is one node as the placement sees it.
 type place struct {
@@ -55,7 +60,7 @@ type templateKey struct {
 func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	f := &Fleet{
 		templates: newTemplates(s), now: now, named: map[string]*place{},
-		groups: map[string][]*fsm.Instance{},
+		groups: map[string][]*fsm.Instance{}, zones: map[groupZone]int{},
 	}
 	for name, n := range s.Nodes.All() {
 		p := &place{
@@ -85,6 +90,11 @@ func (f *Fleet) occupy(i *fsm.Instance) {
 	current := !grouped || i.Release() == g.Release()
 	if current && (i.State.Active() || i.State == fsm.Failed && f.now.Sub(i.Since) < failurePenalty) {
 		p.counts[i.Group]++
+		if t := f.template(i.Template, i.Version); t != nil && t.Driver == fsm.DriverWebhook {
+			f.zones[groupZone{i.Group, i.Zone}]++
+		} else if p.node.State == fsm.NodeStateReady {
+			f.zones[groupZone{i.Group, p.node.Zone}]++
+		}
 	}
 	if !i.State.Terminal() {
 		p.reserve(f.template(i.Template, i.Version))

@@ -18,3 +18,16 @@ func TestMachinesUseNoRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestMachinesCountInTheirOwnZone(t *testing.T) {
+	c := newCluster()
+	for _, zone := range []string{"a", "b"} {
+		c.must(t, fsm.RegisterNode{Node: fsm.Node{Name: zone + "1", Zone: zone, Incarnation: 1, Drivers: []string{fsm.DriverWebhook}}})
+	}
+	c.must(t, fsm.PutTemplate{Template: fsm.Template{Name: "app", Driver: fsm.DriverWebhook}}, group("web", 2, 0, 2),
+		fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "x", Node: "a1"}}},
+		fsm.DrainNode{Node: "a1", Drain: true}, fsm.DrainNode{Node: "a1"})
+	if got := placeIn(t, c, "web", 1, nil).Nodes; perNode(got)["b1"] != 1 {
+		t.Errorf("the second machine goes to %v", got)
+	}
+}

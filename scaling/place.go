@@ -43,6 +43,7 @@ func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 		best.reserve(t)
 		best.counts[g.Name]++
 		zones[best.node.Zone]++
+		f.zones[groupZone{g.Name, best.node.Zone}]++
 		out.Nodes = append(out.Nodes, best.node.Name)
 	}
 	if out.Unplaced = count - len(out.Nodes); out.Unplaced > 0 {
@@ -51,13 +52,12 @@ func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 	return out
 }
 
-// zoneCounts counts a group's instances by zone. Only nodes that can be chosen weigh in: what
-// a draining node still runs is about to leave it.
+// zoneCounts counts a group's instances in each of its zones.
 func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
 	zones := map[string]int{}
 	for _, p := range f.nodes {
-		if g.InZone(p.node.Zone) && p.node.State == fsm.NodeStateReady {
-			zones[p.node.Zone] += p.counts[g.Name]
+		if g.InZone(p.node.Zone) {
+			zones[p.node.Zone] = f.zones[groupZone{g.Name, p.node.Zone}]
 		}
 	}
 	return zones

@@ -65,7 +65,7 @@ Without --data-dir everything is forgotten at the end. A second cluster on the s
 	cmd.Flags().IntVar(&o.base, "port-base", node.DefaultPortBase, "first of the 100 ports that the cluster uses")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to keep the data in (default: a temporary one)")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run; repeatable")
-	cmd.Flags().BoolVar(&o.docker, "docker", false, "run containers of any image in this machine's Docker engine")
+	cmd.Flags().BoolVar(&o.docker, "docker", false, "run containers of any image in this machine's Docker engine; unless you are root, the nodes then start no processes")
 	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' logs, not only their warnings")
 	return cmd
 }

@@ -79,12 +79,16 @@ func (c *Config) exposesEngine() bool {
 }
 
 func (n *Node) addDockerDriver() error {
-	c := n.cfg.Docker
+	c, dir := n.cfg.Docker, filepath.Join(n.cfg.DataDir, "containers")
 	if !c.On {
+		if docker.HasRunning(dir) {
+			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has containers, which would run on unwatched without --docker").
+				WithHint("start it with --docker and drain it first; or remove the containers yourself, and then %s", dir)
+		}
 		return nil
 	}
 	cfg := docker.Config{
-		Socket: c.Socket, Dir: filepath.Join(n.cfg.DataDir, "containers"), Node: n.cfg.Name,
+		Socket: c.Socket, Dir: dir, Node: n.cfg.Name,
 		Images: c.Images, Networks: c.Networks, Host: n.instanceHost(), Logger: n.log,
 	}
 	uid, gid, err := parseUser(or(n.cfg.InstanceUser, nobody))

@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -69,5 +71,17 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 		if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("got %v, want %q", err, says)
 		}
+	}
+}
+
+func TestRunningContainersNeedTheirDriver(t *testing.T) {
+	cfg := node.Config{Name: "n1", DataDir: t.TempDir()}
+	dir := filepath.Join(cfg.DataDir, "containers")
+	record, err := json.Marshal(driver.Status{ID: "a", Phase: driver.Running})
+	if err := errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), record, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), "without --docker") {
+		t.Errorf("got %v", err)
 	}
 }

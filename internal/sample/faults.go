@@ -14,7 +14,7 @@ import (
 const hoardBytes = 256 << 20
 
 // misbehave prints $SAMPLE_GREETING and acts out $SAMPLE_FAULT, for those who try out how failures
-// are handled: "exit", "ignore-term" or "hoard". It reports whether the application goes on to serve.
+// are handled: "exit", "deaf", "ignore-term" or "hoard". It reports whether the application goes on to serve.
 func misbehave(ctx context.Context, env func(string) string, out io.Writer) bool {
 	fault := env("SAMPLE_FAULT")
 	if fault == "ignore-term" {
@@ -27,5 +27,8 @@ func misbehave(ctx context.Context, env func(string) string, out io.Writer) bool
 		hoard := bytes.Repeat([]byte{1}, hoardBytes)
 		context.AfterFunc(ctx, func() { runtime.KeepAlive(hoard) })
 	}
-	return fault != "exit"
+	if fault == "deaf" { // it never listens
+		<-ctx.Done()
+	}
+	return fault != "exit" && fault != "deaf"
 }

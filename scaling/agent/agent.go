@@ -71,7 +71,7 @@ type Config struct {
 	StrongState func(context.Context) (*fsm.State, error)
 	// Registerer takes the agent's own series; nil for none.
 	Registerer prometheus.Registerer
-	// MaxStarts is how many instances are launched at once; 8 by default.
+	// MaxStarts is how many instances each driver launches at once; 8 by default.
 	MaxStarts int
 	// SampleEvery is how often instances are measured; 2 s by default.
 	SampleEvery time.Duration
@@ -86,7 +86,7 @@ type Agent struct {
 	drivers map[string]driver.Driver
 	prober  *prober
 	reports *reporter
-	starts  chan struct{}
+	starts  map[string]chan struct{} // by driver, so that a slow one holds up no other
 	met     *metrics
 	// machines is the driver webhook, or nil.
 	machines *machines
@@ -120,14 +120,14 @@ func New(cfg Config) *Agent {
 	}
 	a := &Agent{
 		cfg: cfg, log: cfg.Logger.With("part", "agent"), drivers: map[string]driver.Driver{},
-		prober: newProber(), starts: make(chan struct{}, cfg.MaxStarts), met: newMetrics(cfg.Registerer), workers: map[string]*worker{},
+		prober: newProber(), starts: map[string]chan struct{}{}, met: newMetrics(cfg.Registerer), workers: map[string]*worker{},
 	}
 	for _, d := range cfg.Drivers {
 		if d.Name() == fsm.DriverWebhook {
-			a.machines = &machines{Driver: d, agent: a, starts: make(chan struct{}, cfg.MaxStarts)}
+			a.machines = &machines{Driver: d, agent: a}
 			d = a.machines
 		}
-		a.drivers[d.Name()] = d
+		a.drivers[d.Name()], a.starts[d.Name()] = d, make(chan struct{}, cfg.MaxStarts)
 	}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a)
@@ -395,5 +395,17 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 func (a *Agent) Ask(ctx context.Context, address string, c fsm.HealthCheck) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout.Std())
 	defer cancel()
-	return inTurn(ctx, a.prober.questions, func(ctx context.Context) error { return a.prober.ask(ctx, address, c) })
+	proxied := c.Type == fsm.CheckTCP && isContainerAt(a.cfg.Cluster.State(), address)
+	return inTurn(ctx, a.prober.questions, func(ctx context.Context) error { return a.prober.ask(ctx, address, c, proxied) })
+}
+
+// isContainerAt reports whether the running instance at an address is a container.
+func isContainerAt(s *fsm.State, address string) bool {
+	for _, i := range s.Instances.All() {
+		if i.Address == address && i.State == fsm.Running {
+			t, err := s.TemplateAt(i.Template, i.Version)
+			return err == nil && t.Driver == fsm.DriverDocker
+		}
+	}
+	return false
 }

@@ -15,26 +15,35 @@ type Artifacts interface {
 }
 
 // fetchAndLaunch launches the instance once its artifact is here. A download takes no place
-// among the launches.
+// among the launches. Only a container's launch is cancelled: it may pull for minutes, and leaves nothing behind.
 func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error) {
-	if digest := w.template().Artifact; digest != "" {
-		if w.artifactDir, err = w.fetch(ctx, digest); err != nil {
+	t := w.template()
+	if t.Artifact != "" {
+		if w.artifactDir, err = w.fetch(ctx, t.Artifact); err != nil {
 			return driver.Status{}, err
 		}
+	}
+	if t.Driver == fsm.DriverDocker {
+		return whileWanted(ctx, w, w.launch)
 	}
 	return w.launch(ctx)
 }
 
 // fetch returns the directory of an artifact, unless the instance is given up first.
-func (w *worker) fetch(ctx context.Context, digest string) (dir string, err error) {
+func (w *worker) fetch(ctx context.Context, digest string) (string, error) {
 	if w.agent.cfg.Artifacts == nil {
 		return "", fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "keeps no artifacts")
 	}
+	return whileWanted(ctx, w, func(ctx context.Context) (string, error) { return w.agent.cfg.Artifacts.Dir(ctx, digest) })
+}
+
+// whileWanted cancels a step when the instance is given up. A step that succeeds anyway counts, so that its container is stopped.
+func whileWanted[T any](ctx context.Context, w *worker, step func(context.Context) (T, error)) (result T, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer cancel()
-		dir, err = w.agent.cfg.Artifacts.Dir(ctx, digest)
+		result, err = step(ctx)
 	})
 	for w.wanted() && ctx.Err() == nil {
 		select {
@@ -44,8 +53,8 @@ func (w *worker) fetch(ctx context.Context, digest string) (dir string, err erro
 	}
 	cancel()
 	wg.Wait()
-	if !w.wanted() {
-		return "", errNotWanted
+	if err != nil && !w.wanted() {
+		err = errNotWanted
 	}
-	return dir, err
+	return result, err
 }

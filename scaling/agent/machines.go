@@ -31,8 +31,6 @@ const (
 type machines struct {
 	driver.Driver
 	agent *Agent
-	// starts are apart from the agent's, so that a slow provisioner holds up no other driver.
-	starts chan struct{}
 	// unknown says since when running machines have had no row. Only sweep uses it.
 	unknown map[string]time.Time
 	// listed fires when there is a new latest.
@@ -166,7 +164,7 @@ func (m *machines) awaitAddress(ctx context.Context, w *worker) (driver.Status, 
 			w.nodeFault = true
 			w.settle(ctx, fsm.Failed, "the provisioner does not list its machine")
 		case time.Since(began) >= bootTimeout:
-			w.nodeFault = true
+			w.nodeFault = err != nil // or the provisioner works, and the version does not boot
 			w.settle(ctx, fsm.Failed, fmt.Sprintf("the provisioner gave no usable private address within %s", bootTimeout))
 		default:
 			continue
@@ -229,12 +227,4 @@ func (m *machines) begin(ctx context.Context) {
 			m.sweep(ctx)
 		}
 	})
-}
-
-// startsOf returns the slots in which a worker launches.
-func (a *Agent) startsOf(w *worker) chan struct{} {
-	if w.abandon != nil {
-		return a.machines.starts
-	}
-	return a.starts
 }

@@ -15,8 +15,8 @@ import (
 // provisioner is a driver of machines with the faults of a remote one.
 type provisioner struct {
 	*fake.Driver
-	hangs, forgets, losesAnswers atomic.Bool
-	stops                        atomic.Int32
+	hangs, forgets, losesAnswers, neverBoots atomic.Bool
+	stops                                    atomic.Int32
 }
 
 func (p *provisioner) List(ctx context.Context) ([]driver.Status, error) {
@@ -27,7 +27,13 @@ func (p *provisioner) List(ctx context.Context) ([]driver.Status, error) {
 	if p.forgets.Load() {
 		return nil, nil
 	}
-	return p.Driver.List(ctx)
+	list, err := p.Driver.List(ctx)
+	if p.neverBoots.Load() {
+		for k := range list {
+			list[k].Address = ""
+		}
+	}
+	return list, err
 }
 
 func (p *provisioner) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
@@ -190,4 +196,19 @@ func TestMachinesSurviveARestore(t *testing.T) {
 		w.Must(fsm.RemoveNode{Node: node})
 		w.want(t, "a", fsm.Lost, fsm.Unknown)
 	})
+}
+
+func TestMachineThatNeverBootsBlamesItsVersion(t *testing.T) {
+	for _, forgotten := range []bool{false, true} {
+		withMachines(t, func(w *world, p *provisioner) {
+			p.neverBoots.Store(true)
+			w.launch("a")
+			w.pass(9*time.Minute + 30*time.Second)
+			p.forgets.Store(forgotten)
+			w.pass(40 * time.Second)
+			if row := w.want(t, "a", fsm.Failed, fsm.Unknown); row.NodeFault != forgotten {
+				t.Errorf("forgotten: %t, the node's fault: %t", forgotten, row.NodeFault)
+			}
+		})
+	}
 }

@@ -7,7 +7,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strconv"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -18,6 +20,9 @@ const maxProbeBody = 64 << 10
 
 // maxProbeHeader is how much of an answer's headers is read.
 const maxProbeHeader = 16 << 10
+
+// proxyPatience is how long a container engine's proxy gets to close a connection that it cannot pass on.
+const proxyPatience = 250 * time.Millisecond
 
 // userAgent is how a check names itself.
 const userAgent = "paceline-health-check"
@@ -73,11 +78,11 @@ func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) fun
 	if c.Type == fsm.CheckExec {
 		return func(ctx context.Context) error { return d.Exec(ctx, st.ID, c.Command) }
 	}
-	return func(ctx context.Context) error { return p.ask(ctx, st.Address, c) }
+	return func(ctx context.Context) error { return p.ask(ctx, st.Address, c, d.Name() == fsm.DriverDocker) }
 }
 
-// ask makes one check that goes over the network.
-func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck) error {
+// ask makes one check that goes over the network. If proxied, a container engine may accept in the instance's place.
+func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxied bool) error {
 	if host, _, err := net.SplitHostPort(addr); err == nil && c.Port != 0 {
 		addr = net.JoinHostPort(host, strconv.Itoa(c.Port))
 	}
@@ -85,7 +90,10 @@ func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck) error 
 	case fsm.CheckHTTP:
 		return p.http(ctx, "http://"+addr+c.Path)
 	case fsm.CheckTCP:
-		return p.tcp(ctx, addr)
+		if proxied {
+			return p.tcp(ctx, addr, min(proxyPatience, c.Timeout.Std()/2))
+		}
+		return p.tcp(ctx, addr, 0)
 	case fsm.CheckGRPC:
 		return p.grpc(ctx, addr, c.Service)
 	}
@@ -110,12 +118,19 @@ func (p *prober) http(ctx context.Context, url string) error {
 	return nil
 }
 
-func (p *prober) tcp(ctx context.Context, addr string) error {
+// tcp connects. The other side must then send something, or keep the connection for the time of hold.
+func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error {
 	c, err := p.dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return brief(ctx, err)
 	}
-	return c.Close()
+	defer c.Close() //nolint:errcheck // only read
+	if hold > 0 && c.SetReadDeadline(time.Now().Add(hold)) == nil {
+		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			return errors.New("the connection was closed at once; the container must listen on 0.0.0.0:$PORT")
+		}
+	}
+	return nil
 }
 
 // brief says what is wrong without the layers of a network error.

@@ -146,12 +146,6 @@ func (w *worker) claim(ctx context.Context) bool {
 
 // launch asks the driver to run the instance, when it is this one's turn.
 func (w *worker) launch(ctx context.Context) (driver.Status, error) {
-	select {
-	case w.agent.startsOf(w) <- struct{}{}:
-		defer func() { <-w.agent.startsOf(w) }()
-	case <-ctx.Done():
-		return driver.Status{}, ctx.Err()
-	}
 	row := w.row()
 	if row == nil || row.State != fsm.Starting {
 		return driver.Status{}, errNotWanted
@@ -163,6 +157,15 @@ func (w *worker) launch(ctx context.Context) (driver.Status, error) {
 	d, ok := w.agent.drivers[t.Driver]
 	if !ok {
 		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not on node %s", w.agent.cfg.Node)
+	}
+	select {
+	case w.agent.starts[t.Driver] <- struct{}{}:
+		defer func() { <-w.agent.starts[t.Driver] }()
+	case <-ctx.Done():
+		return driver.Status{}, ctx.Err()
+	}
+	if row = w.rowOrEmpty(); row.State != fsm.Starting {
+		return driver.Status{}, errNotWanted
 	}
 	w.driver = d
 	return w.start(ctx, row, t)

@@ -96,8 +96,11 @@ func (a *archive) choose(name string) (err error) {
 		return err
 	}
 	count := len(list)
-	if ref, _ := fsm.ParseImage(name); count > 1 {
+	if ref, _ := fsm.ParseImage(name); name != "" {
 		list = slices.DeleteFunc(list, func(m manifest) bool { return !slices.Contains(m.RepoTags, ref.String()) })
+		if len(list) == 0 {
+			return fmt.Errorf("it has no image %s; name one of its tags, or leave out the template's image or its artifact", name)
+		}
 	}
 	if len(list) != 1 {
 		return fmt.Errorf("it has %d images; save one, or name one as the template's image", count)

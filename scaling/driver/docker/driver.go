@@ -29,12 +29,14 @@ const (
 	sweepEvery = 10 * time.Second
 	// briefly bounds the calls for which the node's start or its agent waits.
 	briefly = 5 * time.Second
+	// ownerFile lies among the records. No instance has this id.
+	ownerFile = ".owner"
 )
 
 // Config is what the node's operator decides. Templates cannot change any of it.
 type Config struct {
 	Socket string
-	// Dir keeps the records. With Node it tells this node's containers from others of the engine.
+	// Dir keeps the records, and the name that tells this node's containers from others of the engine.
 	Dir  string
 	Node string
 	// Images may be run: a name without a tag, a prefix that ends in "/", or "*".
@@ -73,13 +75,13 @@ type Driver struct {
 func New(cfg Config) (*Driver, error) {
 	cfg.Host, cfg.Logger = cmp.Or(cfg.Host, "127.0.0.1"), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	d := &Driver{
-		cfg: cfg, owner: fmt.Sprintf("%s-%.4x", cfg.Node, sha256.Sum256([]byte(cfg.Dir))), engine: newEngine(cfg.Socket),
+		cfg: cfg, engine: newEngine(cfg.Socket),
 		ports:      driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, rand.Int()),
 		containers: map[string]*container{}, busy: map[string]bool{},
 	}
 	err := os.MkdirAll(cfg.Dir, 0o700)
 	files, unread := os.ReadDir(cfg.Dir)
-	if err := cmp.Or(err, unread); err != nil {
+	if err := cmp.Or(err, unread, d.loadOwner()); err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "driver", d.Name(), "cannot use its directory: %v", err)
 	}
 	for _, f := range files {
@@ -101,6 +103,27 @@ func New(cfg Config) (*Driver, error) {
 		}
 	})
 	return d, nil
+}
+
+// loadOwner reads the name on this node's containers, which moves with the directory. The
+// first one comes from the path, so that a node finds its containers after the directory's loss.
+func (d *Driver) loadOwner() error {
+	file := filepath.Join(d.cfg.Dir, ownerFile)
+	stored, err := os.ReadFile(file)
+	if d.owner = string(stored); d.owner != "" || err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	d.owner = fmt.Sprintf("%s-%.4x", d.cfg.Node, sha256.Sum256([]byte(d.cfg.Dir)))
+	return os.WriteFile(file, []byte(d.owner), 0o600)
+}
+
+// HasRunning reports whether a driver's directory has the record of a container that has not ended.
+func HasRunning(dir string) bool {
+	files, _ := os.ReadDir(dir) // most nodes have none
+	return slices.ContainsFunc(files, func(f os.DirEntry) bool {
+		c := &container{id: f.Name(), file: filepath.Join(dir, f.Name())}
+		return c.load() && !c.hasEnded()
+	})
 }
 
 func (d *Driver) newContainer(id string) *container {

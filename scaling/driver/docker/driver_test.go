@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
 
@@ -106,6 +107,16 @@ func TestEngineIsAwayAndRecordsAreLost(t *testing.T) {
 	drivertest.Eventually(t, "it is found by its labels", isKnown)
 	if list, _ := openAt(t, socket).List(t.Context()); len(list) > 0 {
 		t.Errorf("another node of the engine has %v", list)
+	}
+	moved := n.cfg.Dir + "-moved"
+	must(t, os.Rename(n.cfg.Dir, moved))
+	n.cfg.Dir = moved
+	n.reopen(t)
+	must(t, n.Exec(t.Context(), "a", []string{"/paceline", "version"}))
+	ran := docker.HasRunning(moved)
+	_, err = n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Signal: "KILL"})
+	if runs := docker.HasRunning(moved); err != nil || !ran || runs {
+		t.Errorf("a running record before the stop: %t, after it: %t, %v", ran, runs, err)
 	}
 }
 
@@ -200,4 +211,8 @@ func TestBadArchives(t *testing.T) {
 		_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: dir})
 		wantError(t, err, c.kind, c.says)
 	}
+	_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: "shop:2"})
+	wantError(t, err, fsm.Invalid, "has no image shop:2")
+	_, err = n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: own + "/victim"})
+	wantError(t, err, fsm.Unavailable, "no space left")
 }
