@@ -99,6 +99,7 @@ func TestSameContentSameDigest(t *testing.T) {
 	dir := t.TempDir()
 	must(t, errors.Join(os.Mkdir(dir+"/d", 0o700), os.WriteFile(dir+"/d/web", []byte("#!/bin/sh"), 0o700),
 		os.WriteFile(dir+"/a.tar", tarOf(t, "./web*=#!/bin/sh"), 0o600), os.WriteFile(dir+"/a.tgz", zipped(t, tarOf(t, "web*=#!/bin/sh")), 0o600)))
+	must(t, errors.Join(os.Mkdir(dir+"/d/.git", 0o700), os.WriteFile(dir+"/d/.git/config", []byte("left out"), 0o600)))
 	for _, source := range []string{"d", "d/web", "a.tar", "a.tgz"} {
 		var b bytes.Buffer
 		if got, err := artifact.Pack(t.Context(), &b, dir+"/"+source); err != nil || got != want || got != digestOf(b.Bytes()) {

@@ -117,6 +117,7 @@ func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
 		return err
 	}
 	needed, users := s.expected(state), state.ArtifactUsers()
+	addRollbacks(needed, state)
 	for _, i := range state.Instances.All() {
 		if i.Node == s.cfg.Node && !i.State.Terminal() {
 			if t, err := state.TemplateAt(i.Template, i.Version); err == nil {
@@ -138,6 +139,22 @@ func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
 	return err
 }
 
+// addRollbacks adds the artifacts that groups would go back to, so that a rollback needs no room.
+func addRollbacks(digests map[string]bool, state *fsm.State) {
+	for group := range state.Groups.All() {
+		for _, r := range state.Rollouts.Backward(group + "/") {
+			for _, to := range []fsm.Release{r.From, r.Previous} {
+				if t, err := state.TemplateAt(to.Template, to.Version); err == nil {
+					digests[t.Artifact] = true
+				}
+			}
+			if r.State == fsm.RolloutSucceeded {
+				break
+			}
+		}
+	}
+}
+
 // adopt makes the row again for a file that a restored template names.
 func (s *Store) adopt(ctx context.Context, digest, name string) error {
 	if state := s.cfg.Cluster.State(); state.Level() < fsm.LevelDeployments || state.Artifacts.Has(digest) {
@@ -148,7 +165,13 @@ func (s *Store) adopt(ctx context.Context, digest, name string) error {
 		return err
 	}
 	defer closeQuietly(f)
-	_, err = s.Upload(ctx, digest, name, -1, f)
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
+	defer cancel()
+	a := fsm.Artifact{Digest: digest, Name: name, Nodes: []string{s.cfg.Node}}
+	if err := s.receive(ctx, &a, f); err != nil {
+		return err
+	}
+	_, err = s.publish(ctx, fsm.PutArtifact{Artifact: a, Sent: true})
 	return err
 }
 

@@ -15,14 +15,15 @@ import (
 )
 
 // Pack writes an executable, a directory, or the files of a tar or tar.gz as a tar archive,
-// and returns its digest. Only names, contents and executable bits count.
+// and returns its digest. Only names, contents and executable bits count. Of a directory,
+// the directories called .git are left out.
 func Pack(ctx context.Context, w io.Writer, source string) (digest string, err error) {
 	info, err := os.Stat(source)
 	switch {
 	case err != nil:
 		return "", err
 	case info.IsDir():
-		return packDir(ctx, w, source)
+		return packDir(ctx, w, source, ".git")
 	case !info.Mode().IsRegular():
 		return "", invalid("is neither a file nor a directory").WithHint("write it to a file first")
 	case info.Size() > fsm.MaxArtifact:
@@ -36,10 +37,10 @@ func Pack(ctx context.Context, w io.Writer, source string) (digest string, err e
 	if err := unpack(ctx, source, dir, filepath.Base(source), func(int64) error { return nil }); err != nil {
 		return "", err
 	}
-	return packDir(ctx, w, dir)
+	return packDir(ctx, w, dir, "")
 }
 
-func packDir(ctx context.Context, w io.Writer, dir string) (string, error) {
+func packDir(ctx context.Context, w io.Writer, dir, skipDir string) (string, error) {
 	sum, size := sha256.New(), int64(0)
 	archive := tar.NewWriter(io.MultiWriter(w, sum))
 	err := walk(ctx, dir, func(name string, info fs.FileInfo, link string) (err error) {
@@ -47,6 +48,8 @@ func packDir(ctx context.Context, w io.Writer, dir string) (string, error) {
 		switch {
 		case name == ".":
 			return nil
+		case info.IsDir() && info.Name() == skipDir:
+			return fs.SkipDir
 		case info.IsDir():
 			h.Typeflag = tar.TypeDir
 		case link != "":

@@ -1,13 +1,17 @@
 package artifact_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"os"
 	"slices"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 func (w *world) uploadTo(b []byte, want ...string) *fsm.Artifact {
@@ -157,6 +161,53 @@ func TestUnusedArtifactsAreRemoved(t *testing.T) {
 		w.pass(2 * time.Hour)
 		if n.has(unused) || n.unpacked(unused) || !n.has(old) || !n.unpacked(old) || !n.has(newest) {
 			t.Error("not exactly the unused artifact is gone")
+		}
+	})
+}
+
+func TestLimitOfAToken(t *testing.T) {
+	inWorld(t, "a1 b1", func(t *testing.T, w *world) {
+		token := fsm.Token{Name: "ci", Hash: make([]byte, 32), Role: fsm.RoleDeployer, Groups: []string{"shop-*"}}
+		w.Must(fsm.CloseCluster{Key: make([]byte, 32)}, fsm.CreateToken{Token: token})
+		ctx, hangUp := context.WithCancel(fsm.WithActor(t.Context(), token.Actor()))
+		defer hangUp()
+		put := func(k int) error {
+			_, err := w.Propose(ctx, fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digestOf(script(k)), Size: fsm.MaxArtifact - 1}})
+			return err
+		}
+		must(t, errors.Join(put(1), put(2), put(3), put(4), put(4)))
+		refused(t, put(5), fsm.Exhausted, "16 GiB")
+		n, b := w.nodes["a1"], script(6)
+		_, err := n.Upload(ctx, digestOf(b), "", int64(len(b)), iotest.ErrReader(errors.New("was read")))
+		refused(t, err, fsm.Exhausted, "16 GiB")
+		_, err = n.Upload(ctx, digestOf(b), "", -1, bytes.NewReader(b))
+		if refused(t, err, fsm.Exhausted, "16 GiB"); n.has(b) {
+			t.Error("a refused upload is on the disk")
+		}
+
+		w.Must(fsm.DeleteArtifact{Digest: digestOf(script(1))})
+		w.nodes["b1"].hung.Store(true)
+		time.AfterFunc(time.Second, func() { hangUp(); w.down("b1") })
+		_, err = n.Upload(ctx, digestOf(b), "", -1, bytes.NewReader(b))
+		must(t, err) // it has a row, and so it counts
+	})
+}
+
+func TestTreeStaysForARollback(t *testing.T) {
+	inWorld(t, "a1", func(t *testing.T, w *world) {
+		n := w.nodes["a1"]
+		for k := range 3 {
+			_, err := n.Dir(t.Context(), w.uploadTo(script(k), "a1").Digest)
+			must(t, err)
+			w.use("web", script(k))
+			w.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 1}})
+			if w.State().ActiveRollout("web") != nil {
+				w.Must(fsm.AdvanceRollout{Group: "web", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			}
+		}
+		w.start()
+		if w.pass(3 * time.Hour); n.unpacked(script(0)) || !n.unpacked(script(1)) {
+			t.Error("not exactly the tree of the oldest version is gone")
 		}
 	})
 }

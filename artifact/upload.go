@@ -19,11 +19,30 @@ func (s *Store) Upload(ctx context.Context, digest, name string, size int64, bod
 	}
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
+	select {
+	case s.uploads <- struct{}{}: // held until the row counts against the limits
+		defer func() { <-s.uploads }()
+	case <-ctx.Done():
+		return nil, s.blameNode(ctx, ctx.Err())
+	}
 	a := fsm.Artifact{Digest: digest, Name: name, Size: size, Nodes: []string{s.cfg.Node}}
 	if err := s.receive(ctx, &a, body); err != nil {
 		return nil, s.blameNode(ctx, err)
 	}
+	// A sender that hangs up now must not leave files which no limit counts.
+	deadline, _ := ctx.Deadline()
+	ctx, stop := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	defer stop()
 	return s.publish(ctx, fsm.PutArtifact{Artifact: a, Sent: true})
+}
+
+// admit refuses an upload whose row the log would refuse.
+func (s *Store) admit(ctx context.Context, a *fsm.Artifact) error {
+	state, err := s.strongState(ctx)
+	if err != nil {
+		return err
+	}
+	return state.AdmitArtifact(fsm.ActorFrom(ctx), a.Digest, max(a.Size, 1))
 }
 
 // Keep is [Store.Upload] without the bytes, for an artifact that has a row. The error is
@@ -34,11 +53,8 @@ func (s *Store) Keep(ctx context.Context, a *fsm.Artifact) (*fsm.Artifact, error
 
 // receive writes an upload to the disk if it has its digest and can be unpacked, and completes its row.
 func (s *Store) receive(ctx context.Context, a *fsm.Artifact, body io.Reader) error {
-	select {
-	case s.uploads <- struct{}{}:
-		defer func() { <-s.uploads }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := s.admit(ctx, a); err != nil {
+		return err
 	}
 	if err := s.room(a.Size); err != nil {
 		return err
@@ -71,6 +87,9 @@ func (s *Store) receive(ctx context.Context, a *fsm.Artifact, body io.Reader) er
 		return err
 	}
 	if err := inspect(ctx, tree, a); err != nil {
+		return err
+	}
+	if err := s.admit(ctx, a); err != nil { // the size is known now, and other uploads may have ended
 		return err
 	}
 	return s.locked(ctx, a.Digest, func(*entry) error { return s.commit(f.Name(), a.Digest) })

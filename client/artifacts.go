@@ -26,6 +26,11 @@ func (c *Client) KeepArtifact(ctx context.Context, digest string, opts ...Option
 	return send[fsm.Artifact](ctx, c, http.MethodPost, path("artifacts", digest, "keep"), nil, append(opts, c.slow))
 }
 
+// DeleteArtifact removes an artifact that no template version names.
+func (c *Client) DeleteArtifact(ctx context.Context, digest string, opts ...Option) error {
+	return c.act(ctx, http.MethodDelete, path("artifacts", digest), nil, opts)
+}
+
 // ListArtifacts lists a page of the artifacts.
 func (c *Client) ListArtifacts(ctx context.Context, opts ...Option) (*List[fsm.Artifact], error) {
 	return get[List[fsm.Artifact]](ctx, c, path("artifacts"), opts)

@@ -56,6 +56,8 @@ const (
 	maxArtifacts   = 4096
 	maxSentByToken = 512
 	maxSenders     = 16
+
+	maxBytesByToken int64 = 16 << 30
 )
 
 var artifactTable = tableSpec[Artifact]{
@@ -180,13 +182,10 @@ func (c PutArtifact) Apply(tx *Tx) (any, error) {
 		a = *old
 	case !c.Sent || !ValidDigest(a.Digest):
 		return nil, ErrNoArtifact(a.Digest)
-	case tx.Artifacts.Len() >= maxArtifacts:
-		return nil, Errorf(Exhausted, "cluster", "", "has %d artifacts, which is the most", maxArtifacts).
-			WithHint("an artifact is removed a day after no template names it")
-	case tx.sentByCaller() >= maxSentByToken:
-		return nil, Errorf(Exhausted, "token", tx.caller.Name, "has %d artifacts, the most for a token of some groups", maxSentByToken).
-			WithHint("an artifact is removed a day after no template names it")
 	default:
+		if err := tx.artifactLimit(tx.caller, a.Size); err != nil {
+			return nil, err
+		}
 		a.UploadedBy, a.CreatedAt, a.UnusedSince, tx.created = tx.Meta.Actor, tx.Meta.Time, tx.Meta.Time, true
 	}
 	if !a.UnusedSince.IsZero() {
@@ -199,14 +198,56 @@ func (c PutArtifact) Apply(tx *Tx) (any, error) {
 	return put(tx, &tx.State.Artifacts, &a), nil
 }
 
-// sentByCaller counts the artifacts that the caller has uploaded, if it is a token of some groups.
-func (tx *Tx) sentByCaller() (n int) {
-	for _, a := range tx.Artifacts.All() {
-		if tx.caller != nil && slices.Contains(a.Senders, tx.caller.Actor()) {
-			n++
+// AdmitArtifact returns the error that [PutArtifact] would give to an actor because of a limit.
+func (s *State) AdmitArtifact(actor, digest string, size int64) error {
+	tx := Tx{State: s}
+	if err := tx.identify(actor); err != nil || s.Artifacts.Has(digest) {
+		return err
+	}
+	return s.artifactLimit(tx.caller, size)
+}
+
+// artifactLimit refuses a further artifact if the cluster, or a token of some groups, has too much.
+func (s *State) artifactLimit(t *Token, size int64) error {
+	const hint = "an artifact is removed a day after no template names it, or by an admin: paceline artifact delete DIGEST"
+	if s.Artifacts.Len() >= maxArtifacts {
+		return Errorf(Exhausted, "cluster", "", "has %d artifacts, which is the most", maxArtifacts).WithHint(hint)
+	}
+	if t == nil || len(t.Groups) == 0 {
+		return nil
+	}
+	actor, count, bytes := t.Actor(), 0, int64(0)
+	for _, a := range s.Artifacts.All() {
+		if slices.Contains(a.Senders, actor) {
+			count, bytes = count+1, bytes+a.Size
 		}
 	}
-	return n
+	if count >= maxSentByToken || bytes+size > maxBytesByToken {
+		return Errorf(Exhausted, "token", t.Name, "has %d artifacts with %d MiB; a token of some groups may have %d with %d GiB",
+			count, bytes>>20, maxSentByToken, maxBytesByToken>>30).WithHint(hint)
+	}
+	return nil
+}
+
+// DeleteArtifact removes an artifact that no template version names.
+type DeleteArtifact struct {
+	Digest string `json:"digest"`
+}
+
+// Name implements [Command].
+func (DeleteArtifact) Name() string { return "DeleteArtifact" }
+
+// Apply implements [Command]; it has no value.
+func (c DeleteArtifact) Apply(tx *Tx) (any, error) {
+	if !tx.Artifacts.Has(c.Digest) {
+		return nil, ErrNoArtifact(c.Digest).WithHint("give a whole digest of `paceline artifact list`")
+	}
+	if users := tx.ArtifactUsers()[c.Digest]; len(users) > 0 {
+		return nil, Errorf(Conflict, "artifact", ShortDigest(c.Digest), "is used by a version of template %s", users[0]).
+			WithHint("delete the template first; versions that are kept for a rollback count, too")
+	}
+	del(tx, &tx.State.Artifacts, c.Digest)
+	return nil, nil
 }
 
 // knownNodes returns the names that are nodes of the cluster, sorted, each once.

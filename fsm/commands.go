@@ -27,6 +27,7 @@ var commands = []commandEntry{
 	entry[DeleteSecret]().audited(always),
 
 	entry[PutArtifact]().audited(always),
+	entry[DeleteArtifact]().audited(always),
 	entry[ReportArtifacts](),
 	entry[SweepArtifacts](),
 

@@ -108,10 +108,12 @@ func goldenRollouts(t *testing.T, index uint64) fsm.LogEntry {
 // goldenArtifacts is an entry with every command about artifacts.
 func goldenArtifacts(t *testing.T, index uint64) fsm.LogEntry {
 	const digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+	gone := digest[:len(digest)-1] + "0"
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelDeployments},
 		fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest, Name: "web", Size: 9, Tree: digest, Programs: map[string]string{"web": "linux/arm"}}},
 		fsm.PutTemplate{Template: fsm.Template{Name: "uploaded", Driver: "process", Artifact: digest, Command: "web"}},
-		fsm.ReportArtifacts{Node: "n2", Has: []string{digest}}, fsm.SweepArtifacts{})
+		fsm.ReportArtifacts{Node: "n2", Has: []string{digest}}, fsm.SweepArtifacts{},
+		fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: gone}}, fsm.DeleteArtifact{Digest: gone})
 }
 
 // goldenMembers is an entry with every command about who is let in.

@@ -57,7 +57,7 @@ var access = map[string]httpapi.Access{
 	"put-keyspace": httpapi.Deployer, "patch-keyspace": httpapi.Deployer, "delete-keyspace": httpapi.Deployer,
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator,
-	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer,
+	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
 	"get-session-data": httpapi.Operator, "put-session-data": httpapi.Operator, "delete-session-data": httpapi.Operator,

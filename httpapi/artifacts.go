@@ -28,15 +28,21 @@ func artifactRoutes() []*route {
 			query: []param{{name: "name", kind: "string", doc: "What listings call it."}}},
 		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check the copies of an artifact and keep it for another day; 404 says that it has to be uploaded",
 			access: Deployer, anyGroup: true, write: true, level: fsm.LevelDeployments, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
+		{id: "delete-artifact", method: http.MethodDelete, path: one, tag: tag, summary: "Remove an artifact that no template version names",
+			access: Admin, write: true, level: fsm.LevelDeployments, status: http.StatusNoContent, handle: deleteArtifact},
 		{id: "list-artifacts", method: http.MethodGet, path: "/v1/artifacts", tag: tag, summary: "List the artifacts",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Artifact]{}, handle: listArtifacts},
 	}
 }
 
+func (c *call) digest() string {
+	return fsm.DigestPrefix + strings.TrimPrefix(c.param("sha256"), fsm.DigestPrefix)
+}
+
 // beginUpload returns the digest in the path and a strong state. No byte reaches a disk
 // without a quorum, or for a token that was revoked.
 func (c *call) beginUpload() (string, *fsm.State, error) {
-	digest := fsm.DigestPrefix + strings.TrimPrefix(c.param("sha256"), fsm.DigestPrefix)
+	digest := c.digest()
 	if !fsm.ValidDigest(digest) {
 		return "", nil, invalidField("artifact", "", "sha256", "must be the SHA-256 of the file in 64 small hex digits, as sha256sum prints it")
 	}
@@ -100,6 +106,13 @@ func keepArtifact(c *call) error {
 	return c.json(http.StatusOK, c.viewArtifact(a))
 }
 
+func deleteArtifact(c *call) error {
+	if _, err := c.s.cfg.Cluster.Propose(c.ctx, fsm.DeleteArtifact{Digest: c.digest()}); err != nil {
+		return err
+	}
+	return c.empty(http.StatusNoContent)
+}
+
 func listArtifacts(c *call) error {
 	p, err := c.page()
 	if err != nil {
@@ -126,17 +139,31 @@ func liveCopies(s *fsm.State, a *fsm.Artifact) []string {
 	})
 }
 
+const uploadAgain = "upload the same files again (paceline artifact upload FILE), or deploy another version"
+
+// isLostArtifact reports whether no node that is up has an artifact. After a restore it may have no row.
+func isLostArtifact(s *fsm.State, digest string) bool {
+	a, has := s.Artifacts.Get(digest)
+	return !has || len(liveCopies(s, a)) == 0
+}
+
+// lostArtifacts lists the lost artifacts that template versions name, each with one of these templates.
+func lostArtifacts(s *fsm.State) (lost []string) {
+	for digest, users := range s.ArtifactUsers() {
+		if digest != "" && isLostArtifact(s, digest) {
+			lost = append(lost, fsm.ShortDigest(digest)+" of template "+users[0])
+		}
+	}
+	slices.Sort(lost)
+	return lost
+}
+
 // addArtifacts tells of the groups whose artifact no node has any more. They run, but cannot move.
 func (v *overview) addArtifacts() {
-	for digest, a := range v.state.Artifacts.All() {
-		if !a.UnusedSince.IsZero() || len(liveCopies(v.state, a)) > 0 {
-			continue
-		}
-		for name, g := range v.state.Groups.All() {
-			if t, err := v.state.TemplateAt(g.Template, g.Version); err == nil && t.Artifact == digest {
-				v.problem(client.ProblemGroup, name, time.Time{}, "upload it again: paceline artifact upload FILE",
-					"group %s needs artifact %s, which no node that is up has", name, fsm.ShortDigest(digest))
-			}
+	for name, g := range v.state.Groups.All() {
+		if t, err := v.state.TemplateAt(g.Template, g.Version); err == nil && t.Artifact != "" && isLostArtifact(v.state, t.Artifact) {
+			v.problem(client.ProblemGroup, name, time.Time{}, uploadAgain,
+				"group %s needs artifact %s, which no node that is up has", name, fsm.ShortDigest(t.Artifact))
 		}
 	}
 }

@@ -216,5 +216,8 @@ func restoreSnapshot(c *call) error {
 	if lost := c.lostSecrets(); len(lost) > 0 {
 		done.Message += "; these secrets are of another cluster, and have to be set again: " + strings.Join(lost, ", ")
 	}
+	if lost := lostArtifacts(c.s.cfg.Cluster.State()); len(lost) > 0 {
+		done.Message += "; these artifacts are missing, and the versions that name them cannot start: " + strings.Join(lost, ", ") + "; " + uploadAgain
+	}
 	return c.json(http.StatusOK, done)
 }

@@ -57,7 +57,14 @@ func artifactCommand(a *app) *cobra.Command {
 			return listing(ctx, a, false, artifactView(a), pages(&p, c.ListArtifacts))
 		})
 	p.add(list)
-	return noun("artifact", "Uploaded programs", upload, list)
+	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete $DIGEST", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if err := c.DeleteArtifact(ctx, args[0]); err != nil {
+				return err
+			}
+			return a.said("artifact %s was removed; the nodes delete its files within about two hours", fsm.ShortDigest(args[0]))
+		})
+	return noun("artifact", "Uploaded programs", upload, list, remove)
 }
 
 // uploaded is an artifact that the cluster has. Its Image is set for an archive of `docker save`.

@@ -3,6 +3,7 @@ package node
 import (
 	"path/filepath"
 	"runtime"
+	"slices"
 
 	"github.com/shirou/gopsutil/v4/disk"
 
@@ -48,4 +49,28 @@ func (n *Node) artifactPlatform(s *fsm.State) string {
 		return ""
 	}
 	return runtime.GOOS + "/" + runtime.GOARCH
+}
+
+// exposedKeys lists the keys of this node that uploaded programs can read, as open doors.
+func (n *Node) exposedKeys() (doors []string) {
+	c := &n.cfg
+	for _, each := range n.drivers {
+		d, can := each.(interface{ Exposes(file string) bool })
+		if !can || !c.AllowArtifacts || c.exposesEngine() { // in the last case the node starts no processes
+			continue
+		}
+		if d.Exposes(c.DataDir) {
+			return []string{"uploaded programs can read this node's keys, because they have its user and Landlock is not in force; " +
+				"run the node as root with --instance-user, or on Linux 5.19 or later with a --data-dir such as /var/lib/paceline"}
+		}
+		for flag, file := range map[string]string{
+			"cluster-key-file": c.ClusterKeyFile, "token-file": c.TokenFile, "webhook-key-file": c.Webhook.KeyFile, "api-key": c.APIKey, "traffic-key": c.TrafficKey,
+		} {
+			if file != "" && d.Exposes(file) {
+				doors = append(doors, "uploaded programs can read the --"+flag+", because they have this node's user; move it into the data directory")
+			}
+		}
+	}
+	slices.Sort(doors)
+	return doors
 }

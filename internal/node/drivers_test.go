@@ -85,3 +85,30 @@ func TestRunningContainersNeedTheirDriver(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// hiding is a driver whose instances can read all but one directory.
+type hiding struct {
+	driver.Driver
+	dir string
+}
+
+func (h hiding) Exposes(file string) bool { return !strings.HasPrefix(file, h.dir) }
+
+func TestExposedKeysAreNamed(t *testing.T) {
+	n := startOne(t, "", node.Environment{})
+	for _, c := range []struct {
+		cfg  node.Config
+		says string
+	}{
+		{node.Config{AllowArtifacts: true, DataDir: "/data", TokenFile: "/data/tokens"}, ""},
+		{node.Config{AllowArtifacts: true, DataDir: "/data", Webhook: node.WebhookConfig{KeyFile: "/etc/key"}}, "the --webhook-key-file"},
+		{node.Config{AllowArtifacts: true, DataDir: "/home"}, "this node's keys"},
+		{node.Config{AllowArtifacts: true, DataDir: "/home", OpenAPI: "on"}, ""}, // paceline dev
+		{node.Config{DataDir: "/home"}, ""},
+	} {
+		doors := strings.Join(n.DoorsWith(c.cfg, hiding{dir: "/data"}), "\n")
+		if strings.Contains(doors, "uploaded programs can read "+c.says) != (c.says != "") {
+			t.Errorf("got %q, want %q", doors, c.says)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // InstanceUser returns the user that the instances of a node have.
@@ -30,4 +31,9 @@ func AddressOf(t *testing.T, c Config, flag string) string {
 		}
 	}
 	return ""
+}
+
+// DoorsWith lists the open doors that a node would have with another configuration and driver.
+func (n *Node) DoorsWith(c Config, d driver.Driver) []string {
+	return (&Node{cfg: c, cluster: n.cluster, drivers: []driver.Driver{d}}).insecure()
 }

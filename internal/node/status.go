@@ -52,6 +52,8 @@ func (n *Node) insecure() (doors []string) {
 		doors = append(doors, "every program of this machine commands the cluster, because of --open-api")
 	case openContainer:
 		doors = append(doors, "whoever comes by this container's networks commands the cluster, because of --open-api")
+	default: // with an open API, programs need no key
+		doors = append(doors, n.exposedKeys()...)
 	}
 	return doors
 }

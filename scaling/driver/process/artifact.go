@@ -3,9 +3,11 @@
 package process
 
 import (
+	"crypto/rand"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -27,11 +29,12 @@ func (d *Driver) resolve(artifact, command string) (string, error) {
 
 // reachable returns a directory with the files of an artifact that the instance's user can reach. Where
 // the data directory is closed to that user, it is a copy beside the home, which ends with the instance.
+// Landlock does not cover that place, so the copy has a secret name in a directory that only the node can list.
 func (d *Driver) reachable(artifact, home string) (string, error) {
 	if artifact == "" || d.homes == d.cfg.Dir {
 		return artifact, nil
 	}
-	dir := filepath.Join(filepath.Dir(home), "artifact")
+	dir := filepath.Join(filepath.Dir(home), "artifact-"+rand.Text())
 	if err := os.CopyFS(dir, os.DirFS(artifact)); err != nil {
 		return "", err
 	}
@@ -45,4 +48,13 @@ func (d *Driver) reachable(artifact, home string) (string, error) {
 		}
 		return os.Chmod(filepath.Join(dir, name), info.Mode().Perm())
 	})
+}
+
+// execPath returns the path by which a file is executed from the artifact's directory. It hides the name
+// of a copy: the path of a script gets into a command line, which everybody can read.
+func (d *Driver) execPath(artifact, file string) string {
+	if rest, inside := strings.CutPrefix(file, artifact+"/"); inside && artifact != "" && d.homes != d.cfg.Dir {
+		return "./" + rest
+	}
+	return file
 }

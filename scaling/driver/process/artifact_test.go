@@ -21,6 +21,8 @@ cat $1/other/conf && echo BREACH read
 echo x >> $1/own/conf && echo BREACH write
 ln -s /bin/sh $1/other/new && echo BREACH link
 rm -f $1/other/run && echo BREACH remove
+cat $HOME/../artifact/conf || cat $HOME/../*/conf && echo BREACH guess
+grep -a artifact- /proc/$$/cmdline && echo BREACH command line
 echo done; exec sleep 60`
 
 // The permissions of the artifacts allow everything, so only Landlock protects them. Behind a closed

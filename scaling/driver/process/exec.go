@@ -51,7 +51,7 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		_ = as(u.uid, u.gid, func() error { return os.MkdirAll(home, 0o700) })
 	}
 	out := &capped{limit: maxExecOutput}
-	cmd := exec.CommandContext(ctx, file)
+	cmd := exec.CommandContext(ctx, d.execPath(artifact, file))
 	cmd.Args, cmd.Env, cmd.Dir = argv, i.environ(), cmp.Or(artifact, home)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -32,3 +32,8 @@ var As = as
 
 // Unusable is the error of a launch that the system has refused.
 var Unusable = unusable
+
+// ExposesBeside is [Driver.Exposes] for instances of a user, 0 for the node's, that Landlock keeps out of a directory.
+func ExposesBeside(private, file string, uid int) bool {
+	return (&Driver{cfg: Config{UID: uid}, private: []string{private}}).Exposes(file)
+}

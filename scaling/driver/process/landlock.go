@@ -74,6 +74,18 @@ func (c Config) private(secrets string) (dirs []string, why error) {
 	return dirs, nil
 }
 
+// Exposes reports whether instances can read a file because they have the node's user and Landlock does not hide it.
+func (d *Driver) Exposes(file string) bool { return d.cfg.user().own() && !isBelow(file, d.private) }
+
+// isBelow reports whether a file, with links followed, is one of some directories or lies below one.
+func isBelow(file string, dirs []string) bool {
+	file, err := filepath.Abs(file)
+	if err == nil {
+		file, err = filepath.EvalSymlinks(file)
+	}
+	return err == nil && slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(file+"/", dir+"/") })
+}
+
 // writableAbove returns a directory above another one in which a user may make files.
 func (u user) writableAbove(dir string) (found string) {
 	look := func() error {

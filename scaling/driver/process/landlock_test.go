@@ -61,3 +61,16 @@ echo done; exec sleep 60`, key, secrets, bank.PID)))
 		t.Errorf("all it says:\n%s", out)
 	}
 }
+
+func TestExposedFiles(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	data := dir + "/data"
+	if err != nil || os.MkdirAll(data+"/key", 0o700) != nil || os.Mkdir(data+"2", 0o700) != nil || os.Symlink(data+"2", data+"/link") != nil {
+		t.Fatal("the files cannot be made")
+	}
+	for file, want := range map[string]bool{data: false, data + "/key": false, data + "2": true, data + "/link": true} {
+		if process.ExposesBeside(data, file, 0) != want || process.ExposesBeside(data, file, os.Geteuid()+1) {
+			t.Errorf("%s: want %t for the node's user, and false for another", file, want)
+		}
+	}
+}

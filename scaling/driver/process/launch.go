@@ -135,7 +135,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := i.rec.save(i.dir, true); err != nil {
 		return cannotLaunch(i.id, err)
 	}
-	if i.rec.PID, err = d.spawn(i, file, argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
+	if i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
 		if errors.Is(err, os.ErrNotExist) && fsm.InArtifact(s.Command) {
 			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or a C library that this node does not have; check a script's first line, also for a Windows line ending, or link a program statically")
 		}
