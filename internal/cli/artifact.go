@@ -57,7 +57,7 @@ func artifactCommand(a *app) *cobra.Command {
 			return listing(ctx, a, false, artifactView(a), pages(&p, c.ListArtifacts))
 		})
 	p.add(list)
-	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete $DIGEST", exactly(1),
+	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete sha256:3f1c…", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteArtifact(ctx, args[0]); err != nil {
 				return err
