@@ -151,8 +151,7 @@ func even(t testing.TB, count map[string]int, instances, apart int) {
 // instance whichever node it asks, when instances, the leader and all nodes
 // are killed.
 func TestStickySessions(t *testing.T) {
-	t.Parallel()
-	quick(t)
+	quick(t) // not in parallel: its clients never pause, and its nodes would starve the instances of other tests
 	f := running(t, 3)
 	stickyGroup(t, f)
 	list := open(t, f.nodes, 200)

@@ -16,8 +16,7 @@ import (
 // TestStoreFaults does to one node with shards what disks, operators and clients do. Each time writes go on at
 // the others, and all shards are where they should be soon after. No acknowledged write is lost, and none is read old.
 func TestStoreFaults(t *testing.T) {
-	t.Parallel()
-	quick(t)
+	quick(t) // not in parallel: its clients never pause, and its nodes would starve the instances of other tests
 	f := loopFleet(t, 3)
 	create := func(name string) {
 		t.Helper()

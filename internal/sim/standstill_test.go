@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sim"
 )
 
 // TestStandStills sets up what TestMajorityElects has found, because a seed does not repeat the
@@ -26,8 +27,9 @@ func TestStandStills(t *testing.T) {
 			return []*host{n[1], spare}
 		}},
 		{"only the removed voter knows of its removal", 4, func(f *fleet, n []*host) []*host {
-			f.cut(n[1])
-			f.cut(n[2])
+			for _, h := range n[1:3] { // they answer the leader, so it begins, but they die before the entry arrives
+				f.net.SetPath(n[0].ip, h.ip, sim.Path{Delay: 30 * time.Millisecond})
+			}
 			f.beginRemoval(n[3], n[3])
 			return n[1:]
 		}},
