@@ -13,9 +13,9 @@ import (
 // hasRollouts reports whether every node knows rollouts and the surge.
 func (v *view) hasRollouts() bool { return v.fleet.state.Level() >= fsm.LevelDeployments }
 
-// rolloutIs reports whether a rollout is under way, in one of the states.
-func (v *view) rolloutIs(states ...fsm.RolloutState) bool {
-	return v.rollout != nil && slices.Contains(states, v.rollout.State)
+// rolloutIs reports whether a rollout is under way, in a state.
+func (v *view) rolloutIs(state fsm.RolloutState) bool {
+	return v.rollout != nil && v.rollout.State == state
 }
 
 // wayBack finds the release that the group would go back to; zero for none.
@@ -183,7 +183,7 @@ func (v *view) record(p fsm.RolloutProgress, excuse bool) {
 	v.out.Commands = slices.Insert(v.out.Commands, 0, fsm.Command(c))
 }
 
-// obstacle says why a rollout has stalled that last made progress at a time, or "".
+// obstacle says why a rollout has stalled, or "". progressAt is when it last made progress.
 func (v *view) obstacle(progressAt time.Time) string {
 	baked, deadline := count(v.own.usable, v.baked), v.group.Update.DeadlineOrDefault()
 	idle := baked == len(v.own.usable) && len(v.ending)+v.out.Launches == 0

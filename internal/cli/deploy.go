@@ -190,7 +190,9 @@ func convert(from, to any) error {
 
 // writeGroup creates the group, or moves it to a version. --min raises a lower maximum that is not named.
 func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, reason string) (*fsm.Group, error) {
-	d.group["template"], d.group["version"] = t.Name, t.Version
+	if d.before == nil || d.before.Version != t.Version { // naming the old one would undo a deploy that has come between
+		d.group["template"], d.group["version"] = t.Name, t.Version
+	}
 	method, opts, most := http.MethodPatch, []client.Option{client.WithReason(cmp.Or(reason, "a deploy"))}, 0
 	if d.before != nil {
 		most = d.before.MaxSize
@@ -214,7 +216,13 @@ func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, reason str
 		}
 	}
 	g := &fsm.Group{}
-	return g, json.Unmarshal(done.answer.Body, g)
+	if err := json.Unmarshal(done.answer.Body, g); err != nil {
+		return nil, err
+	}
+	if g.Template != t.Name || g.Version != t.Version {
+		return nil, errMovedOn(g.Name, g.Template, g.Version)
+	}
+	return g, nil
 }
 
 // overtaken explains the errors of some kinds by a write that came between two of the deploy's own.
@@ -238,7 +246,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout):
 		r, err = d.c.GetRollout(ctx, g.Name, g.Rollout, strong)
 	case st.Template != g.Template || st.Version != g.Version:
-		return errMovedOn(st)
+		return errMovedOn(st.Group, st.Template, st.Version)
 	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
 		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "gets %s without a rollout, because not all nodes are upgraded", g.Release()).
 			WithHint("watch it yourself: paceline group status %s --watch", g.Name)

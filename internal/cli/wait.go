@@ -137,13 +137,13 @@ func givenUp(st *client.GroupStatus, release fsm.Release) error {
 	case r.To == release && !r.From.IsZero() && (r.State == fsm.RolloutRolledBack || r.State == fsm.RolloutFailed):
 		return fmt.Errorf("group %s has stopped the rollout of %s: %s", st.Group, release, clean(r.Outcome))
 	case r.ID > release.Rollout && !release.SameVersion(fsm.Release{Template: st.Template, Version: st.Version}):
-		return errMovedOn(st)
+		return errMovedOn(st.Group, st.Template, st.Version)
 	}
 	return nil
 }
 
-func errMovedOn(st *client.GroupStatus) error {
-	return fsm.Errorf(fsm.Conflict, "group", st.Group, "has moved on to %s v%d", st.Template, st.Version)
+func errMovedOn(group, template string, version int) error {
+	return fsm.Errorf(fsm.Conflict, "group", group, "has moved on to %s v%d", template, version)
 }
 
 // awaitGone waits until a resource does not exist any more.
