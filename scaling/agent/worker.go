@@ -316,7 +316,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 		if ctx.Err() != nil {
 			return
 		}
-		w.report(fsm.InstanceReport{State: fsm.Stopping, Reason: row.Reason})
+		w.announceStop(ctx, row.Reason)
 	}
 	orphan := w.over()
 	st, ok := w.stop(ctx)
@@ -327,63 +327,6 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	default:
 		w.settle(ctx, fsm.Stopped, why+w.reasonOf(st))
 	}
-}
-
-// drain waits for the template's grace, in which clients go elsewhere. A group
-// with a service has at least the time in which all proxies hear of it. One with
-// sticky sessions ends early when the instance has none: whoever it serves then
-// has one, also for the time of a WebSocket.
-func (w *worker) drain(ctx context.Context, exit <-chan driver.Status) (driver.Status, bool) {
-	grace, early := w.template().StopOrDefault().Grace.Std(), time.Duration(-1)
-	if g := w.group(); g != nil && g.Service != nil {
-		grace = max(grace, drainAtLeast)
-		if g.Service.Stickiness.Strategy == fsm.StickyTable {
-			early = drainAtLeast
-		}
-	}
-	timer, cancel := after(grace)
-	defer cancel()
-	look, stopLooking := after(early)
-	defer func() { stopLooking() }()
-	for {
-		select {
-		case <-look:
-			if w.sessions() == 0 {
-				return driver.Status{}, false
-			}
-			look, stopLooking = after(drainLook)
-		case <-ctx.Done():
-			return driver.Status{}, false
-		case st := <-exit:
-			return st, true
-		case <-timer:
-			return driver.Status{}, false
-		case <-w.wake:
-			if row := w.row(); row == nil || row.State != fsm.Draining {
-				return driver.Status{}, false
-			}
-		}
-	}
-}
-
-// group is that of the instance; nil when it is gone.
-func (w *worker) group() *fsm.Group {
-	g, _ := w.agent.cfg.Cluster.State().Groups.Get(w.rowOrEmpty().Group)
-	return g
-}
-
-// sessions is how many sessions live on the instance.
-func (w *worker) sessions() (n int) {
-	row := w.row()
-	if row == nil {
-		return 0
-	}
-	for _, slot := range w.agent.cfg.Cluster.State().SessionStats(row.Group).Slots {
-		if slot.Instance == w.id {
-			n += slot.Sessions
-		}
-	}
-	return n
 }
 
 // stop ends the instance, however long it takes; it returns false when ctx
