@@ -41,7 +41,7 @@ func (n *Node) newDrivers() error {
 	return nil
 }
 
-func (n *Node) newProcessDriver() (*process.Driver, error) {
+func (n *Node) newProcessDriver() (driver.Driver, error) {
 	from, to, err := n.cfg.portRange()
 	if err != nil {
 		return nil, err
