@@ -76,7 +76,9 @@ func TestHealthAcrossNodes(t *testing.T) {
 }
 
 func heartbeats(t *testing.T, nodes []*node.Node) {
-	propose(t, nodes, template("beat", fsm.HealthCheck{Type: fsm.CheckTTL, TTL: fsm.Duration(time.Hour)}), group("beat", 3))
+	roomy := group("beat", 3)
+	roomy.Group.MaxSize = 5 // at maxSize an unhealthy instance is ended at once, to make room for its replacement
+	propose(t, nodes, template("beat", fsm.HealthCheck{Type: fsm.CheckTTL, TTL: fsm.Duration(time.Hour)}), roomy)
 	waiting := running(t, nodes[0], "beat", 3, fsm.Unknown)
 	for k, i := range waiting {
 		for _, n := range nodes {
