@@ -66,6 +66,9 @@ var commands = []commandEntry{
 	entry[PutPolicy]().audited(always),
 	entry[DeletePolicy]().audited(always),
 	entry[RecordDecision](),
+	entry[RecordRound](),
+	entry[SuspendScaling]().audited(always),
+	entry[ResumeScaling]().audited(always),
 
 	entry[PutKeyspace]().audited(always),
 	entry[DeleteKeyspace]().audited(always),

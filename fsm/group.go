@@ -30,6 +30,8 @@ type Group struct {
 	Service *Service `json:"service,omitempty"`
 	// Update says how rollouts replace the instances.
 	Update Update `json:"update,omitzero"`
+	// Scaling restrains the sizes that policies choose.
+	Scaling Scaling `json:"scaling,omitzero"`
 
 	// Rollout is the id of the rollout that brought the group's version.
 	Rollout int `json:"rollout,omitempty"`
@@ -119,6 +121,7 @@ func (g *Group) Validate() error {
 	}
 	f.labels("labels", g.Labels)
 	g.Update.validate(&f)
+	g.Scaling.validate(&f)
 	if g.Service != nil {
 		g.Service.validate(&f)
 	}
@@ -182,6 +185,9 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	if err := tx.resolveVersion(&g); err != nil {
+		return nil, err
+	}
+	if err := tx.checkCost(&g); err != nil {
 		return nil, err
 	}
 	if exists {
@@ -311,6 +317,8 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	}
 	prefix := c.Group + "/"
 	delPrefix(tx, &tx.State.Policies, prefix)
+	delPrefix(tx, &tx.State.Suspensions, prefix)
+	del(tx, &tx.State.Memories, c.Group)
 	delPrefix(tx, &tx.State.Windows, prefix)
 	delPrefix(tx, &tx.State.Decisions, prefix)
 	delPrefix(tx, &tx.State.Activities, prefix)

@@ -1,14 +1,16 @@
 package fsm
 
-import "time"
+import (
+	"iter"
+	"time"
+)
 
 // How much history a group keeps in the replicated state.
 const (
-	// WindowSamples is the number of samples kept for a group and metric, so
-	// that a new leader is not blind.
-	WindowSamples = 60
-	// DecisionsKept is the number of decisions kept for a group.
-	DecisionsKept = 200
+	// DecisionsKept is the number of decisions kept for a group. Nodes keep older ones on their disks.
+	DecisionsKept = 8
+	// What [RecordDecision] keeps.
+	windowSamples, singleDecisionsKept = 60, 200
 	// ActivitiesKept is the number of activities kept for a group.
 	ActivitiesKept = 100
 )
@@ -19,7 +21,7 @@ type Sample struct {
 	Value float64   `json:"value"`
 }
 
-// Window is the last samples of one metric of a group, oldest first.
+// Window is the last samples of one metric of a group, oldest first. From [LevelAutoscaling] on, [Memory] takes its place.
 type Window struct {
 	Group   string   `json:"group"`
 	Metric  string   `json:"metric"`
@@ -50,6 +52,11 @@ const (
 	VerdictProposed Verdict = "proposed"
 	// VerdictWon proposed the size that was taken.
 	VerdictWon Verdict = "won"
+	// VerdictSuspended is switched off by a [Suspension].
+	VerdictSuspended Verdict = "suspended"
+	// VerdictActive is a schedule in force, VerdictInactive one that is not.
+	VerdictActive   Verdict = "active"
+	VerdictInactive Verdict = "inactive"
 )
 
 // Proposal is what one policy made of an evaluation.
@@ -81,10 +88,11 @@ type Clamp struct {
 	To   int `json:"to"`
 }
 
-// Decision is the record of one evaluation of a group: also when nothing
-// changed.
+// Decision is the record of one evaluation of a group. If it changed nothing, it also stands
+// for the evaluations after it that came to the same verdicts. The state has its Record;
+// Count, Metrics, Proposals, Clamps and the sentences are filled in for a reader.
 type Decision struct {
-	// ID numbers the decisions of a group.
+	// ID numbers the evaluations of a group.
 	ID    uint64    `json:"id"`
 	Group string    `json:"group"`
 	At    time.Time `json:"at"`
@@ -101,10 +109,36 @@ type Decision struct {
 	Winner string `json:"winner,omitempty"`
 	// Reason is the whole decision as one sentence.
 	Reason string `json:"reason"`
+	// Count is how many evaluations in a row it stands for.
+	Count int `json:"count,omitempty"`
+	// Record is all that is needed to decide again.
+	Record *Record `json:"record,omitempty"`
+}
+
+// Record is an evaluation together with what it was based on.
+type Record struct {
+	Basis      Basis      `json:"basis"`
+	Evaluation Evaluation `json:"evaluation"`
+}
+
+// DecisionsOf yields the decisions that the state keeps of a group, newest first, each with its count.
+func (s *State) DecisionsOf(group string) iter.Seq2[string, *Decision] {
+	return func(yield func(string, *Decision) bool) {
+		var next uint64
+		if m, ok := s.Memories.Get(group); ok {
+			next = m.Evaluations + 1
+		}
+		for key, d := range s.Decisions.Backward(group + "/") { // copies: the table is encoded
+			d.Count, next = int(max(next, d.ID+1)-d.ID), d.ID
+			if !yield(key, d) {
+				return
+			}
+		}
+	}
 }
 
 var decisionTable = tableSpec[Decision]{
-	name: "decisions", noun: "decision", encoded: true,
+	name: TableDecisions, noun: "decision", encoded: true,
 	key: func(d *Decision) string { return seqKey(d.Group, d.ID) },
 }
 
@@ -175,7 +209,7 @@ const maxListed = 20
 // RecordDecision is the outcome of one evaluation: its samples, its decision,
 // and the change of size, in one step. It is refused when the group has moved
 // on since the leader looked at it, so that a decision is never carried out
-// twice or on a size that it did not see.
+// twice or on a size that it did not see. From [LevelAutoscaling] on, [RecordRound] takes its place.
 type RecordDecision struct {
 	Decision Decision `json:"decision"`
 	Term     uint64   `json:"term"`
@@ -189,6 +223,9 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 	d := c.Decision
 	if err := tx.fence("group", d.Group, c.Term); err != nil {
 		return nil, err
+	}
+	if tx.Memories.Has(d.Group) {
+		return nil, Errorf(Conflict, "group", d.Group, "was evaluated again meanwhile")
 	}
 	g, err := tx.Groups.Lookup(d.Group)
 	if err != nil {
@@ -212,8 +249,8 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 		tx.sample(d.Group, metric, Sample{At: d.At, Value: d.Metrics[metric]})
 	}
 	row := put(tx, &tx.State.Decisions, &d)
-	if d.ID > DecisionsKept {
-		del(tx, &tx.State.Decisions, seqKey(d.Group, d.ID-DecisionsKept))
+	if d.ID > singleDecisionsKept {
+		del(tx, &tx.State.Decisions, seqKey(d.Group, d.ID-singleDecisionsKept))
 	}
 	return row, nil
 }
@@ -241,7 +278,7 @@ func (tx *Tx) trigger(d *Decision) {
 func (tx *Tx) sample(group, metric string, s Sample) {
 	w := &Window{Group: group, Metric: metric}
 	if old, ok := tx.Windows.Get(group + "/" + metric); ok {
-		keep := old.Samples[max(0, len(old.Samples)-WindowSamples+1):]
+		keep := old.Samples[max(0, len(old.Samples)-windowSamples+1):]
 		w.Samples = append(make([]Sample, 0, len(keep)+1), keep...)
 	}
 	w.Samples = append(w.Samples, s)

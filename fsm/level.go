@@ -24,9 +24,11 @@ const (
 	LevelAudit = 7
 	// LevelDeployments adds rollouts, artifacts, and what containers and machines need.
 	LevelDeployments = 8
+	// LevelAutoscaling adds policies other than steps, restraints, suspensions, and rounds of evaluations.
+	LevelAutoscaling = 9
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelDeployments
+	NewestLevel = LevelAutoscaling
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before

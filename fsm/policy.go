@@ -1,16 +1,36 @@
 package fsm
 
 import (
+	"cmp"
+	"reflect"
 	"slices"
-	"strings"
 	"time"
 )
 
 // PolicyType is the kind of a policy.
 type PolicyType string
 
-// PolicyStep is the policy of a threshold and an adjustment.
-const PolicyStep PolicyType = "step"
+// The types of policies.
+const (
+	// PolicyStep changes the size by an adjustment when a metric is beyond a threshold.
+	PolicyStep PolicyType = "step"
+	// PolicyTarget needs as many instances as carry the present load.
+	PolicyTarget PolicyType = "target"
+	// PolicyPredictive needs as many as carry the load that it expects.
+	PolicyPredictive PolicyType = "predictive"
+	// PolicySchedule sets a floor or a ceiling at certain times.
+	PolicySchedule PolicyType = "schedule"
+)
+
+// PolicyMode says whether a policy is applied.
+type PolicyMode string
+
+// The modes of a policy. One in shadow is never applied, but tells what it would do.
+const (
+	ModeOn     PolicyMode = "on"
+	ModeOff    PolicyMode = "off"
+	ModeShadow PolicyMode = "shadow"
+)
 
 // Operator compares a metric with a threshold.
 type Operator string
@@ -55,31 +75,55 @@ func BuiltinMetrics() []Metric {
 	return []Metric{
 		{"cpu", "% of the template's CPU"}, {"memory", "% of the template's memory"},
 		{"requests", "a second"}, {"inflight", "requests being answered"}, {"responseTime", "ms"},
+		{"waiting", "requests that wait"},
 	}
+}
+
+// IsBuiltin reports whether the cluster measures a metric itself.
+func IsBuiltin(metric string) bool {
+	return slices.ContainsFunc(BuiltinMetrics(), func(m Metric) bool { return m.Name == metric })
 }
 
 // Policy proposes a desired size for a group. A step policy proposes its
 // adjustment when the metric was beyond the threshold for EvaluationPeriods
 // evaluations in a row and the cooldown is over.
 type Policy struct {
-	Group string     `json:"group"`
-	Name  string     `json:"name"`
-	Type  PolicyType `json:"type,omitempty"`
-	// Metric is a built-in ("cpu", "memory": percent of the template's
-	// resources) or the name of a pushed metric; it is averaged over the
-	// group's healthy instances.
-	Metric   string   `json:"metric"`
-	Operator Operator `json:"operator"`
+	Group string `json:"group"`
+	Name  string `json:"name"`
+	// Type is "step" (the default), "target", "predictive" or "schedule".
+	Type PolicyType `json:"type,omitempty"`
+	// Mode is "on" (the default), "off" or "shadow".
+	Mode PolicyMode `json:"mode,omitempty"`
+	// Metric is a built-in one, a pushed one, or the name for the result of Query or Formula.
+	// A step policy sees the mean of the healthy instances, the others see the sum.
+	Metric string `json:"metric,omitempty"`
+	// Query is a Prometheus query that gives the metric, as one number for the group.
+	Query string `json:"query,omitempty"`
+	// Formula computes the metric from others, as one number for the group.
+	Formula string `json:"formula,omitempty"`
+	// Fallback is what the policy proposes when its metric has been missing for a while.
+	Fallback *Fallback `json:"fallback,omitempty"`
+
+	// Target is how much of the metric one instance carries.
+	Target float64 `json:"target,omitempty"`
+	// Above is the percentage of the time that a predictive policy lets the load be above capacity; 1 by default.
+	Above float64 `json:"above,omitempty"`
+	// Schedule is that of a schedule policy.
+	Schedule *Schedule `json:"schedule,omitempty"`
+
+	Operator Operator `json:"operator,omitempty"`
 	// Threshold is what the metric is compared with.
 	Threshold float64 `json:"threshold"`
 	// EvaluationPeriods is how many evaluations in a row must be beyond the threshold;
 	// when a description leaves it out, a new policy gets 2, an old one keeps its own.
 	EvaluationPeriods int `json:"evaluationPeriods,omitempty"`
 	// Direction is "up" or "down".
-	Direction string `json:"direction"`
+	Direction string `json:"direction,omitempty"`
 	// Adjustment is a number of instances, or a percentage of the desired
 	// size (rounded away from the present size, at least one instance).
-	Adjustment int `json:"adjustment"`
+	Adjustment int `json:"adjustment,omitempty"`
+	// Steps are larger adjustments for values further beyond the threshold.
+	Steps []Step `json:"steps,omitempty"`
 	// AdjustmentType is "absolute" (the default) or "percentage".
 	AdjustmentType string `json:"adjustmentType,omitempty"`
 	// Cooldown is how long the policy waits before it changes the size again.
@@ -87,7 +131,7 @@ type Policy struct {
 	// last change of size, whoever made it. It is 5m when a
 	// description leaves it out.
 	Cooldown Duration `json:"cooldown,omitzero"`
-	// Enabled is true unless said otherwise.
+	// Enabled, if false, switches the policy off whatever its mode.
 	Enabled *bool `json:"enabled,omitempty"`
 
 	// LastTriggeredAt is the log time at which the policy last changed the
@@ -97,6 +141,35 @@ type Policy struct {
 	Revision        uint64    `json:"revision"`
 }
 
+// Step is a further threshold of a step policy, with its own adjustment.
+type Step struct {
+	Threshold  float64 `json:"threshold"`
+	Adjustment int     `json:"adjustment"`
+}
+
+// Fallback is a size for times without data.
+type Fallback struct {
+	Size int `json:"size"`
+	// After is how long the size holds first; 5m by default.
+	After Duration `json:"after,omitzero"`
+}
+
+// AfterOrDefault is how long a metric must be missing.
+func (f *Fallback) AfterOrDefault() time.Duration { return f.After.or(5 * time.Minute).Std() }
+
+// Schedule limits a group's size during a period that recurs.
+type Schedule struct {
+	// Cron says when a period begins: minute, hour, day of month, month, day of week.
+	Cron string `json:"cron"`
+	// TimeZone is that of Cron, such as "Europe/Berlin"; UTC by default.
+	TimeZone string `json:"timeZone,omitempty"`
+	// Duration is how long a period lasts.
+	Duration Duration `json:"duration"`
+	// Floor is the least size during a period, Ceiling the greatest.
+	Floor   int  `json:"floor,omitempty"`
+	Ceiling *int `json:"ceiling,omitempty"`
+}
+
 var policyTable = tableSpec[Policy]{
 	name: TablePolicies, noun: "policy",
 	key: func(p *Policy) string { return p.Group + "/" + p.Name },
@@ -104,41 +177,41 @@ var policyTable = tableSpec[Policy]{
 
 func (p *Policy) revision() *uint64 { return &p.Revision }
 
-// On reports whether the policy is enabled.
-func (p *Policy) On() bool { return p.Enabled == nil || *p.Enabled }
+// ModeInForce is the policy's mode, with Enabled taken into account.
+func (p *Policy) ModeInForce() PolicyMode {
+	if !valueOr(p.Enabled, true) {
+		return ModeOff
+	}
+	return cmp.Or(p.Mode, ModeOn)
+}
+
+// On reports whether the policy is applied.
+func (p *Policy) On() bool { return p.ModeInForce() == ModeOn }
+
+// IsStep reports whether it is a step policy.
+func (p *Policy) IsStep() bool { return p.Type == PolicyStep || p.Type == "" }
+
+// TracksLoad reports whether the policy can tell how many instances are needed.
+func (p *Policy) TracksLoad() bool { return p.Type == PolicyTarget || p.Type == PolicyPredictive }
+
+// AboveOrDefault is the share of the time, from 0 to 1, that the load may be above capacity.
+func (p *Policy) AboveOrDefault() float64 { return cmp.Or(p.Above, 1) / 100 }
+
+// Level is the feature level that a valid policy needs.
+func (p *Policy) Level() int {
+	if p.IsStep() && p.Mode == "" && p.Query == "" && p.Formula == "" && p.Fallback == nil && len(p.Steps) == 0 {
+		return LevelFirst
+	}
+	return LevelAutoscaling
+}
 
 // withDefaults fills in what the user left out.
 func (p Policy) withDefaults() Policy {
-	if p.Type == "" {
-		p.Type = PolicyStep
+	if p.IsStep() {
+		p.Type, p.EvaluationPeriods, p.AdjustmentType = PolicyStep, cmp.Or(p.EvaluationPeriods, 1), cmp.Or(p.AdjustmentType, Absolute)
 	}
-	if p.EvaluationPeriods == 0 {
-		p.EvaluationPeriods = 1
-	}
-	if p.AdjustmentType == "" {
-		p.AdjustmentType = Absolute
-	}
-	on := p.On()
-	p.Enabled = &on
+	p.Enabled = new(valueOr(p.Enabled, true))
 	return p
-}
-
-// Validate returns every problem of the policy as one error.
-func (p *Policy) Validate() error {
-	var f fieldErrors
-	f.name("name", p.Name)
-	f.name("group", p.Group)
-	f.check(p.Type == PolicyStep || p.Type == "", "type", "must be step")
-	f.metric("metric", p.Metric)
-	ops := []Operator{Greater, Less, GreaterEqual, LessEqual}
-	f.check(slices.Contains(ops, p.Operator), "operator", "must be one of greater, less, greater_equal, less_equal")
-	f.check(finite(p.Threshold), "threshold", "must be a finite number")
-	f.check(p.EvaluationPeriods >= 0 && p.EvaluationPeriods <= maxPeriods, "evaluationPeriods", "must be between 1 and %d", maxPeriods)
-	f.check(p.Direction == Up || p.Direction == Down, "direction", "must be up or down")
-	f.check(p.Adjustment >= 1 && p.Adjustment <= maxGroupSize, "adjustment", "must be between 1 and %d; the direction says which way", maxGroupSize)
-	f.check(slices.Contains([]string{"", Absolute, Percentage}, p.AdjustmentType), "adjustmentType", "must be absolute or percentage")
-	f.span("cooldown", p.Cooldown, 24*time.Hour)
-	return f.err("policy", strings.Trim(p.Group+"/"+p.Name, "/"))
 }
 
 // PutPolicy creates or replaces a policy of a group.
@@ -167,7 +240,7 @@ func (c PutPolicy) Apply(tx *Tx) (any, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	if _, err := tx.Groups.Lookup(p.Group); err != nil {
+	if err := tx.checkPolicy(&p); err != nil {
 		return nil, err
 	}
 	key := p.Group + "/" + p.Name
@@ -180,20 +253,24 @@ func (c PutPolicy) Apply(tx *Tx) (any, error) {
 	} else if truth {
 		p.LastTriggeredAt = tx.lastScaledBy(p.Group, p.Name)
 	}
-	if truth && c.UsualCooldown && (!exists || old.Cooldown != 0) {
+	wasStep := exists && old.IsStep()
+	if truth && p.IsStep() && c.UsualCooldown && (!wasStep || old.Cooldown != 0) {
 		p.Cooldown = UsualCooldown
 	}
-	if truth && c.Policy.EvaluationPeriods == 0 {
+	if truth && p.IsStep() && c.Policy.EvaluationPeriods == 0 {
 		p.EvaluationPeriods = UsualPeriods
-		if exists {
+		if wasStep {
 			p.EvaluationPeriods = old.EvaluationPeriods
 		}
 	}
 	if err := tx.checkRevision("policy", key, c.IfRevision, have); err != nil {
 		return nil, err
 	}
-	if !exists && tx.countPolicies(p.Group) >= maxPolicies {
+	if !exists && len(tx.Policies.table.keys(p.Group+"/")) >= maxPolicies {
 		return nil, Errorf(Exhausted, "group", p.Group, "has %d policies, the most that are allowed", maxPolicies)
+	}
+	if p.Revision = have; !reflect.DeepEqual(&p, old) {
+		tx.forgetFinding(&p)
 	}
 	tx.created = !exists
 	return put(tx, &tx.State.Policies, &p), nil
@@ -208,14 +285,6 @@ func (tx *Tx) lastScaledBy(group, policy string) time.Time {
 		}
 	}
 	return time.Time{}
-}
-
-func (tx *Tx) countPolicies(group string) int {
-	n := 0
-	for range tx.Policies.Prefix(group + "/") {
-		n++
-	}
-	return n
 }
 
 // DeletePolicy removes a policy.
@@ -239,5 +308,7 @@ func (c DeletePolicy) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 	del(tx, &tx.State.Policies, key)
+	del(tx, &tx.State.Suspensions, key)
+	tx.forgetFinding(p)
 	return p, nil
 }

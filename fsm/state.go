@@ -42,6 +42,8 @@ type State struct {
 	Tokens       Table[Token]
 	Secrets      Table[Secret]
 	Policies     Table[Policy]
+	Suspensions  Table[Suspension]
+	Memories     Table[Memory]
 	Windows      Table[Window]
 	Decisions    Table[Decision]
 	Activities   Table[Activity]
@@ -83,6 +85,8 @@ func NewState() *State {
 		Stores:           newTable(&storeTable),
 		Replicas:         newTable(&replicaTable),
 		Policies:         newTable(&policyTable),
+		Suspensions:      newTable(&suspensionTable),
+		Memories:         newTable(&memoryTable),
 		Windows:          newTable(&windowTable),
 		Decisions:        newTable(&decisionTable),
 		Activities:       newTable(&activityTable),
@@ -173,7 +177,7 @@ func (s *State) tables() []anyTable {
 		&s.Requests.table, &s.RequestOrder.table, &s.Origins.table, &s.Quarantine.table, &s.RemovedNodes.table, &s.restore,
 		&s.Keyspaces.table, &s.Shards.table, &s.Stores.table, &s.Replicas.table,
 		&s.Members.table, &s.KeyChains.table, &s.Invitations.table, &s.Tokens.table, &s.Secrets.table,
-		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table,
+		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table, &s.Suspensions.table, &s.Memories.table,
 	}
 }
 

@@ -55,6 +55,9 @@ type row struct {
 const (
 	TableActivities     = "activities"
 	TableClusters       = "clusters"
+	TableDecisions      = "decisions"
+	TableMemories       = "memories"
+	TableSuspensions    = "suspensions"
 	TableGroups         = "groups"
 	TableInstances      = "instances"
 	TableInvitations    = "invitations"
@@ -156,6 +159,18 @@ func (t *table) walk(s span, yield func(string, any) bool) {
 	} else {
 		t.rows.Ascend(s.from, visit)
 	}
+}
+
+// keys returns the keys that begin with prefix, in order, without decoding a row.
+func (t *table) keys(prefix string) (keys []string) {
+	t.rows.Ascend(prefix, func(key string, _ *row) bool {
+		within := strings.HasPrefix(key, prefix)
+		if within {
+			keys = append(keys, key)
+		}
+		return within
+	})
+	return keys
 }
 
 // get returns the row with a key, or nil.

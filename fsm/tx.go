@@ -103,11 +103,7 @@ func (t *table) del(tx *Tx, key string) {
 // delPrefix removes every row whose key begins with prefix. It collects the
 // keys first: a table must not be changed while it is walked.
 func delPrefix[T any](tx *Tx, t *Table[T], prefix string) {
-	var keys []string
-	for key := range t.Prefix(prefix) {
-		keys = append(keys, key)
-	}
-	for _, key := range keys {
+	for _, key := range t.table.keys(prefix) {
 		del(tx, t, key)
 	}
 }

@@ -138,7 +138,13 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 		r.value(v.Field(s.index[n]))
 	}
 	r.partial = r.partial || s.defaulted&^given != 0
-	for missing := s.needs &^ given; missing != 0; missing &= missing - 1 {
+	needs := s.needs
+	if requires := notes[v.Type().Name()].requires; requires != nil {
+		for _, name := range requires(v.Addr().Interface()) {
+			needs |= 1 << s.byName[name]
+		}
+	}
+	for missing := needs &^ given; missing != 0; missing &= missing - 1 {
 		field := strings.TrimPrefix(r.path()+"."+s.names[bits.TrailingZeros64(missing)], ".")
 		if !slices.Contains(r.meant, field) {
 			r.add(field, "is required")

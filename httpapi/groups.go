@@ -82,6 +82,9 @@ var groupResource = resource[fsm.Group]{
 		if err == nil && g.Update != (fsm.Update{}) {
 			err = c.needLevel(fsm.LevelDeployments) // an older node would drop it
 		}
+		if err == nil && g.Scaling != (fsm.Scaling{}) {
+			err = c.needLevel(fsm.LevelAutoscaling)
+		}
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason")}
 		}, sameName("group", "name", name, sent, err)

@@ -234,19 +234,24 @@ type note struct {
 	enums              map[string][]any
 	// defaulted fields may be left out, but a description that was read always has them.
 	defaulted []string
+	// requires names the fields that are required because of what the others say.
+	requires func(noun any) []string
 }
 
 var notes = map[string]note{
 	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{}, defaulted: []string{"driver"}},
 	"Group": {readOnly: []string{"deleting", "lastScaledAt", "wokenAt", "retriedAt", "createdAt", "updatedAt", "revision"},
 		required: []string{"template", "minSize", "maxSize"}},
-	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{"metric", "operator", "threshold", "direction", "adjustment"},
+	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{}, requires: requiredOfPolicy,
 		enums: map[string][]any{
 			"operator":       {"greater", "less", "greater_equal", "less_equal"},
 			"direction":      {"up", "down"},
 			"adjustmentType": {"absolute", "percentage"},
-			"type":           {"step"},
+			"type":           {"step", "target", "predictive", "schedule"},
+			"mode":           {"on", "off", "shadow"},
 		}},
+	"Fallback":        {required: []string{"size"}},
+	"Step":            {required: []string{"threshold", "adjustment"}},
 	"HealthCheck":     {enums: map[string][]any{"type": {"none", "http", "tcp", "exec"}}},
 	"Stop":            {enums: map[string][]any{"signal": {"TERM", "INT", "QUIT", "HUP", "KILL"}}},
 	"ServiceEndpoint": {enums: map[string][]any{"health": {"unknown", "healthy", "unhealthy"}}},

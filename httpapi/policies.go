@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 func policyRoutes() []*route {
@@ -80,11 +81,40 @@ var policyResource = resource[fsm.Policy]{
 				p.Cooldown = 0
 			}
 		})
+		if err == nil {
+			err = c.checkPolicy(&p)
+		}
 		err = sameName("policy", "name", c.param("policy"), sent, err)
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutPolicy{Policy: p, IfRevision: revision, UsualCooldown: usual}
 		}, sameName("policy", "group", c.param("group"), sentGroup, err)
 	},
+}
+
+// requiredOfPolicy names the fields that a policy of its type must have.
+func requiredOfPolicy(noun any) []string {
+	switch p := noun.(*fsm.Policy); {
+	case p.IsStep():
+		return []string{"metric", "operator", "threshold", "direction", "adjustment"}
+	case p.TracksLoad():
+		return []string{"metric", "target"}
+	}
+	return nil
+}
+
+// checkPolicy checks what the state machine cannot.
+func (c *call) checkPolicy(p *fsm.Policy) error {
+	var problems []fsm.FieldError
+	if p.Schedule != nil {
+		problems = policy.CheckSchedule(p.Schedule, c.s.cfg.Cluster.Now())
+	}
+	if len(problems) > 0 {
+		return &fsm.Error{Kind: fsm.Invalid, Noun: "policy", Key: c.policyKey(), Message: "is not valid", Fields: problems}
+	}
+	if level := p.Level(); level > fsm.LevelFirst {
+		return c.needLevel(level)
+	}
+	return nil
 }
 
 func deletePolicy(c *call) error {
@@ -115,8 +145,11 @@ func listDecisions(c *call) error {
 		return err
 	}
 	changed := c.flag("changed")
-	keep := func(d *fsm.Decision) bool { return !changed || d.From != d.To }
-	return list(c, p, s.Decisions.Backward(g.Name+"/"), p.beyond(), keep)
+	keep := func(d *fsm.Decision) bool {
+		policy.Describe(d)
+		return !changed || d.From != d.To
+	}
+	return list(c, p, s.DecisionsOf(g.Name), p.beyond(), keep)
 }
 
 func listActivities(c *call) error {

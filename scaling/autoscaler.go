@@ -3,12 +3,15 @@ package scaling
 import (
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 // Collector gets the newest samples from all nodes.
@@ -19,14 +22,21 @@ type Collector interface {
 	Collect(ctx context.Context, within time.Duration) ([]MetricSample, error)
 }
 
+// Forecaster tells predictive policies what to expect.
+type Forecaster interface {
+	// Forecast returns, without waiting, the forecasts of those predictive policies of a group that are on.
+	// It reports false while it still completes the history that they are made of.
+	Forecast(policies []*fsm.Policy, now time.Time, horizon time.Duration) ([]fsm.Forecast, bool)
+}
+
 // AutoscalerConfig configures an [Autoscaler]. Zero fields mean the defaults.
 type AutoscalerConfig struct {
 	// Interval is the time between two evaluations of a group.
 	Interval time.Duration
 	// CollectTimeout is how long an evaluation waits for the samples.
 	CollectTimeout time.Duration
-	// MaxGap is [Inputs.MaxGap].
-	MaxGap time.Duration
+	// Forecaster serves predictive policies; without one they follow the present load.
+	Forecaster Forecaster
 	// QuietEvery is how often a decision that has nothing to say (no metric,
 	// no change, the same reason as before) is recorded again.
 	QuietEvery time.Duration
@@ -109,10 +119,9 @@ func (a *Autoscaler) InFlight(instance string) float64 {
 // passed.
 func (a *Autoscaler) firstTick(now time.Time) time.Time {
 	var last time.Time
-	for _, w := range a.cluster.State().Windows.All() {
-		if n := len(w.Samples); n > 0 {
-			last = later(last, w.Samples[n-1].At)
-		}
+	s := a.cluster.State()
+	for _, g := range s.Groups.All() {
+		last = later(last, s.BasisOf(g).Memory.Last.At)
 	}
 	next := last.Add(a.cfg.Interval)
 	if next.Before(now) || next.After(now.Add(a.cfg.Interval)) {
@@ -135,15 +144,24 @@ func (r *run) tick(ctx context.Context) error {
 	r.seen = seen
 	inFlight := inFlightOf(s, samples)
 	r.inFlight.Store(&inFlight)
-	var groups []string
-	for name, g := range s.Groups.All() {
-		if !g.Deleting {
-			groups = append(groups, name)
+	now := r.cluster.Now().Truncate(time.Millisecond)
+	observe := func(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observation {
+		o := fsm.Observation{At: now, Interval: fsm.Duration(r.cfg.Interval)}
+		for _, i := range s.InstancesOf(g.Name) {
+			if serves(i) {
+				o.Serving++
+			}
 		}
+		kept := recorded(b.Policies, values[g.Name])
+		for _, metric := range slices.Sorted(maps.Keys(kept)) {
+			v := kept[metric]
+			o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Value: policy.Round(v), Total: policy.Round(v * float64(o.Serving))})
+		}
+		return o
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Interval)
 	defer cancel()
-	inParallel(len(groups), func(k int) { r.evaluate(ctx, groups[k], values[groups[k]]) })
+	r.evaluateAll(ctx, observe)
 	return nil
 }
 
@@ -183,59 +201,4 @@ func (r *run) samples(ctx context.Context) []MetricSample {
 		r.cfg.Metrics.late.Inc()
 		return nil
 	}
-}
-
-// evaluate decides for one group and records the decision. A group that has
-// moved on between the two is decided for once more, on what it is now.
-func (r *run) evaluate(ctx context.Context, group string, values map[string]float64) {
-	for range 2 {
-		d, ok := r.decide(r.cluster.State(), group, values)
-		if !ok {
-			return
-		}
-		_, err := r.cluster.Propose(ctx, fsm.RecordDecision{Decision: d, Term: r.term})
-		if err == nil {
-			r.cfg.Metrics.decided(&d)
-			return
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		r.cfg.Metrics.failures.WithLabelValues(loopAutoscaler).Inc()
-		r.cfg.Log.Warn("a decision could not be recorded", "group", group, "error", err)
-		if fsm.KindOf(err) != fsm.Conflict {
-			return
-		}
-	}
-}
-
-// decide makes the decision, and says whether it is worth a row.
-func (r *run) decide(s *fsm.State, group string, values map[string]float64) (fsm.Decision, bool) {
-	g, ok := s.Groups.Get(group)
-	if !ok || g.Deleting {
-		return fsm.Decision{}, false
-	}
-	in := Inputs{Group: g, Windows: map[string]*fsm.Window{}, Now: r.cluster.Now(), Interval: r.cfg.Interval, MaxGap: r.cfg.MaxGap}
-	for _, p := range s.Policies.Prefix(group + "/") {
-		in.Policies = append(in.Policies, p)
-		if w, ok := s.Windows.Get(group + "/" + p.Metric); ok {
-			in.Windows[p.Metric] = w
-		}
-	}
-	if len(in.Policies) == 0 {
-		return fsm.Decision{}, false
-	}
-	in.Metrics = recorded(in.Policies, values)
-	r.cfg.Metrics.evaluations.Inc()
-	d := Decide(in)
-	return d, len(d.Metrics) > 0 || d.To != d.From || r.news(s, &d)
-}
-
-// news reports whether a decision without any metric says something that the
-// group's last one did not, or that has not been said for a while.
-func (r *run) news(s *fsm.State, d *fsm.Decision) bool {
-	for _, last := range s.Decisions.Backward(d.Group + "/") {
-		return last.Reason != d.Reason || d.At.Sub(last.At) >= r.cfg.QuietEvery
-	}
-	return true
 }

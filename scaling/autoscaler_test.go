@@ -15,7 +15,37 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
+
+func step(name, direction string, op fsm.Operator, threshold float64, periods, adjustment int) *fsm.Policy {
+	return &fsm.Policy{
+		Group: "web", Name: name, Metric: "cpu", Operator: op, Threshold: threshold,
+		EvaluationPeriods: periods, Direction: direction, Adjustment: adjustment, AdjustmentType: fsm.Absolute,
+	}
+}
+
+func up(periods, adjustment int) *fsm.Policy {
+	return step("up", fsm.Up, fsm.Greater, 70, periods, adjustment)
+}
+
+func down(periods, adjustment int) *fsm.Policy {
+	return step("down", fsm.Down, fsm.Less, 30, periods, adjustment)
+}
+
+// edited returns a changed copy.
+func edited[T any](v *T, f func(*T)) *T {
+	c := *v
+	f(&c)
+	return &c
+}
+
+// memory is that of group web.
+func (c *cluster) memory() fsm.Memory {
+	s := c.State()
+	g, _ := s.Groups.Get("web")
+	return s.BasisOf(g).Memory
+}
 
 // load is a fleet whose instances share an offered load, in percent of one
 // instance: 250 on five healthy instances is 50 each.
@@ -99,11 +129,9 @@ func TestAnHourOfLoadUpAndDown(t *testing.T) {
 		}
 		checkCooldowns(t, c.State())
 		s := c.State()
-		if w, ok := s.Windows.Get("web/cpu"); !ok || len(w.Samples) != fsm.WindowSamples {
-			t.Error("the window of cpu is not full after an hour")
-		}
 		n := 0
 		for _, d := range s.Decisions.Prefix("web/") {
+			policy.Describe(d)
 			if n++; d.Reason == "" || len(d.Proposals) != 2 {
 				t.Fatalf("decision %d: reason %q, %d proposals", d.ID, d.Reason, len(d.Proposals))
 			}
@@ -192,14 +220,8 @@ func TestNewLeaderKeepsTheRhythm(t *testing.T) {
 		stop()
 		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))()
 		elapse(32 * time.Second)
-		w, ok := c.State().Windows.Get("web/cpu")
-		if !ok || len(w.Samples) < 10 {
-			t.Fatal("hardly any samples")
-		}
-		for k := range len(w.Samples) - 1 {
-			if gap := w.Samples[k+1].At.Sub(w.Samples[k].At); gap != 5*time.Second {
-				t.Errorf("samples %d and %d are %s apart, want 5s", k, k+1, gap)
-			}
+		if m := c.memory(); m.Evaluations != 13 || time.Since(m.Last.At) != 4*time.Second {
+			t.Errorf("%d evaluations, the last %s ago; want 13 and 4s", m.Evaluations, time.Since(m.Last.At))
 		}
 	})
 }
@@ -229,7 +251,7 @@ func TestAStuckNodeDoesNotHoldTheEvaluation(t *testing.T) {
 			cfg := scaling.AutoscalerConfig{QuietEvery: time.Nanosecond}
 			defer loops(t, c.autoscaler(t, cfg, stuck{after}, 1))()
 			elapse(59 * time.Second)
-			if n := c.proposed("RecordDecision"); n != 12 {
+			if n := c.proposed("RecordRound"); n != 12 {
 				t.Errorf("%d evaluations in a minute with a collector that is %s late, want 12", n, after)
 			}
 		})
@@ -269,11 +291,11 @@ func TestIdleGroupsWriteNothing(t *testing.T) {
 		c.must(t, group("api", 1, 1, 2))
 		c.must(t, fsm.PutPolicy{Policy: *up(1, 1)})
 		elapse(10*time.Minute + 4*time.Second)
-		if n := c.proposed("RecordDecision"); n < 9 || n > 12 {
+		if n := c.proposed("RecordRound"); n < 9 || n > 12 {
 			t.Errorf("%d entries in 10 minutes without a sample", n)
 		}
 		for _, d := range c.State().Decisions.Prefix("web/") {
-			if !strings.Contains(d.Reason, "no sample of cpu") {
+			if policy.Describe(d); !strings.Contains(d.Reason, "no sample of cpu") {
 				t.Errorf("decision says %q", d.Reason)
 			}
 		}
@@ -293,7 +315,7 @@ func TestADecisionOnAGroupThatMovedOn(t *testing.T) {
 		moved := false
 		c.with(func() {
 			c.refuse = func(cmd fsm.Command) error {
-				if cmd.Name() != "RecordDecision" || moved {
+				if cmd.Name() != "RecordRound" || moved {
 					return nil
 				}
 				moved = true
@@ -371,12 +393,13 @@ func TestWhichSamplesCount(t *testing.T) {
 				from := fixed(func() ([]sample, error) { return k.samples(), nil })
 				defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))()
 				elapse(time.Second)
-				w, ok := c.State().Windows.Get("web/" + cmp.Or(k.metric, "cpu"))
+				m := c.memory()
+				w, ok := m.Last.Reading(cmp.Or(k.metric, "cpu"))
 				if ok == k.none {
 					t.Fatalf("recorded: %v, want %v", ok, !k.none)
 				}
-				if ok && w.Samples[0].Value != k.want {
-					t.Errorf("recorded %v, want %v", w.Samples[0].Value, k.want)
+				if ok && w.Value != k.want {
+					t.Errorf("recorded %v, want %v", w.Value, k.want)
 				}
 			})
 		})
@@ -417,9 +440,8 @@ func TestAPushedSampleCountsOnce(t *testing.T) {
 		})
 		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, still, 1))()
 		elapse(30 * time.Second)
-		w, ok := c.State().Windows.Get("web/cpu")
-		if g, _ := c.State().Groups.Get("web"); !ok || len(w.Samples) != 1 || g.Desired != 2 {
-			t.Errorf("one pushed sample counted as %d, desired is %d", len(w.Samples), g.Desired)
+		if m := c.memory(); m.Evaluations != 2 || m.Last.To != 2 {
+			t.Errorf("%d evaluations, desired is %d; want one with the sample, one without, and 2", m.Evaluations, m.Last.To)
 		}
 	})
 }
@@ -440,8 +462,8 @@ func TestOnlyMetricsOfUseAreRecorded(t *testing.T) {
 		})
 		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))()
 		elapse(time.Minute)
-		if rows := c.State().Windows.Len(); rows != 2 {
-			t.Errorf("%d windows, want 2: cpu and memory", rows)
+		if rows := len(c.memory().Last.Readings); rows != 2 {
+			t.Errorf("%d readings, want 2: cpu and memory", rows)
 		}
 	})
 }

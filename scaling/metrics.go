@@ -144,7 +144,7 @@ func (m *Metrics) carriedOut(c fsm.Command) {
 	}
 }
 
-func (m *Metrics) decided(d *fsm.Decision) {
+func (m *Metrics) decided(d *fsm.Evaluation) {
 	outcome := outcomeNone
 	switch {
 	case d.To > d.From:
@@ -153,7 +153,7 @@ func (m *Metrics) decided(d *fsm.Decision) {
 		outcome = outcomeIn
 	}
 	m.decisions.WithLabelValues(outcome).Inc()
-	for _, q := range d.Proposals {
+	for _, q := range d.Findings {
 		m.proposals.WithLabelValues(string(q.Verdict)).Inc()
 	}
 }

@@ -198,5 +198,5 @@ func coresText(cpu float64) string {
 	if cpu == 1 {
 		return "1 core"
 	}
-	return number(cpu) + " cores"
+	return fmt.Sprintf("%.4g cores", cpu)
 }

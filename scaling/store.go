@@ -2,6 +2,7 @@ package scaling
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -194,3 +195,5 @@ func (r *ring) add(p point, limit int) {
 	}
 	r.newest = later(r.newest, p.at)
 }
+
+func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }

@@ -1,7 +1,8 @@
-package scaling_test
+package policy_test
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,12 +10,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 var noon = time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 
-func policy(name, direction string, op fsm.Operator, threshold float64, periods, adjustment int) *fsm.Policy {
+func step(name, direction string, op fsm.Operator, threshold float64, periods, adjustment int) *fsm.Policy {
 	return &fsm.Policy{
 		Group: "web", Name: name, Metric: "cpu", Operator: op, Threshold: threshold,
 		EvaluationPeriods: periods, Direction: direction, Adjustment: adjustment, AdjustmentType: fsm.Absolute,
@@ -22,11 +23,11 @@ func policy(name, direction string, op fsm.Operator, threshold float64, periods,
 }
 
 func up(periods, adjustment int) *fsm.Policy {
-	return policy("up", fsm.Up, fsm.Greater, 70, periods, adjustment)
+	return step("up", fsm.Up, fsm.Greater, 70, periods, adjustment)
 }
 
 func down(periods, adjustment int) *fsm.Policy {
-	return policy("down", fsm.Down, fsm.Less, 30, periods, adjustment)
+	return step("down", fsm.Down, fsm.Less, 30, periods, adjustment)
 }
 
 // edited returns a changed copy.
@@ -36,13 +37,34 @@ func edited[T any](v *T, f func(*T)) *T {
 	return &c
 }
 
-// window has samples every 5 s, the newest 5 s before noon.
-func window(values ...float64) map[string]*fsm.Window {
-	w := &fsm.Window{Group: "web", Metric: "cpu"}
-	for k, v := range values {
-		w.Samples = append(w.Samples, fsm.Sample{At: noon.Add(-5 * time.Second * time.Duration(len(values)-k)), Value: v})
+const interval = 5 * time.Second
+
+// inputs describe one evaluation at noon, with the breaches that each policy had before.
+type inputs struct {
+	Group    *fsm.Group
+	Policies []*fsm.Policy
+	Metrics  map[string]float64
+	Breaches int
+}
+
+func decide(in inputs) fsm.Decision {
+	b := fsm.NewState().BasisOf(in.Group)
+	b.Policies = slices.SortedFunc(slices.Values(in.Policies), func(a, b *fsm.Policy) int { return strings.Compare(a.Name, b.Name) })
+	b.Memory.Last.At = noon.Add(-interval)
+	for _, p := range b.Policies {
+		b.Memory.Last.Findings = append(b.Memory.Last.Findings, fsm.Finding{Policy: p.Name, Breaches: in.Breaches})
 	}
-	return map[string]*fsm.Window{"cpu": w}
+	o := fsm.Observation{At: noon, Interval: fsm.Duration(interval)}
+	for metric, v := range in.Metrics {
+		o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Value: v, Total: v})
+	}
+	return described(&b, policy.Decide(&b, &o))
+}
+
+func described(b *fsm.Basis, e fsm.Evaluation) fsm.Decision {
+	d := fsm.Decision{From: e.From, To: e.To, Winner: e.Winner, Record: &fsm.Record{Basis: *b, Evaluation: e}}
+	policy.Describe(&d)
+	return d
 }
 
 func web(desired int) *fsm.Group {
@@ -59,7 +81,7 @@ func cpu(v float64) map[string]float64 { return map[string]float64{"cpu": v} }
 // decision is one evaluation and what is expected of it.
 type decision struct {
 	name     string
-	in       scaling.Inputs
+	in       inputs
 	to       int
 	verdicts []fsm.Verdict
 	winner   string
@@ -67,8 +89,7 @@ type decision struct {
 }
 
 func (c decision) check(t *testing.T) {
-	c.in.Now, c.in.Interval = noon, 5*time.Second
-	d := scaling.Decide(c.in)
+	d := decide(c.in)
 	if d.To != c.to || d.From != c.in.Group.Desired || d.Winner != c.winner {
 		t.Errorf("got %d → %d by %q, want → %d by %q", d.From, d.To, d.Winner, c.to, c.winner)
 	}
@@ -93,82 +114,78 @@ func TestDecide(t *testing.T) {
 	for _, c := range []decision{
 		{
 			name: "acts at once with one period",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(85.2)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(85.2)},
 			to:   5, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon},
 			says: "scale out from 3 to 5: up: cpu is 85.2, above 70 for 1 of 1 evaluations; proposes 5",
 		}, {
 			name: "waits for all periods",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(3, 2)}, Windows: window(40, 80), Metrics: cpu(85.2)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(3, 2)}, Breaches: 1, Metrics: cpu(85.2)},
 			to:   3, verdicts: []fsm.Verdict{fsm.VerdictPending},
 			says: "no change: up: cpu is 85.2, above 70 for 2 of 3 evaluations; waiting",
 		}, {
 			name: "acts after all periods",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(3, 2)}, Windows: window(71, 80), Metrics: cpu(85)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(3, 2)}, Breaches: 2, Metrics: cpu(85)},
 			to:   5, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "3 of 3",
 		}, {
 			name: "the threshold itself is not above it",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(70)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(70)},
 			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNotBreached}, says: "cpu is 70, not above 70",
 		}, {
 			name: "no sample, no change, and it says so",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Windows: window(99, 99, 99)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Breaches: 3},
 			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no change: up: no sample of cpu",
 		}, {
 			name: "NaN is no sample",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.NaN())},
-			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no sample",
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.NaN())},
+			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value of cpu",
 		}, {
 			name: "infinity is no sample",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.Inf(1))},
-			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no sample",
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.Inf(1))},
+			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value of cpu",
 		}, {
 			name: "disabled",
-			in:   scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) { p.Enabled = &off })}, Metrics: cpu(99)},
+			in:   inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) { p.Enabled = &off })}, Metrics: cpu(99)},
 			to:   3, verdicts: []fsm.Verdict{fsm.VerdictDisabled}, says: "the policy is disabled",
 		}, {
 			name: "clamped to maxSize",
-			in:   scaling.Inputs{Group: web(9), Policies: []*fsm.Policy{up(1, 5)}, Metrics: cpu(99)},
+			in:   inputs{Group: web(9), Policies: []*fsm.Policy{up(1, 5)}, Metrics: cpu(99)},
 			to:   10, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "proposes 14, maxSize allows 10",
 		}, {
 			name: "at maxSize already",
-			in:   scaling.Inputs{Group: web(10), Policies: []*fsm.Policy{up(1, 5)}, Metrics: cpu(99)},
+			in:   inputs{Group: web(10), Policies: []*fsm.Policy{up(1, 5)}, Metrics: cpu(99)},
 			to:   10, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "no change: up: cpu is 99, above 70",
 		}, {
 			name: "clamped to minSize",
-			in:   scaling.Inputs{Group: web(2), Policies: []*fsm.Policy{down(1, 5)}, Metrics: cpu(1)},
+			in:   inputs{Group: web(2), Policies: []*fsm.Policy{down(1, 5)}, Metrics: cpu(1)},
 			to:   1, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "minSize allows 1",
 		}, {
 			name: "out beats in",
-			in: scaling.Inputs{Group: web(5), Policies: []*fsm.Policy{
-				up(1, 1), policy("shrink", fsm.Down, fsm.Greater, 0, 1, 1),
+			in: inputs{Group: web(5), Policies: []*fsm.Policy{
+				up(1, 1), step("shrink", fsm.Down, fsm.Greater, 0, 1, 1),
 			}, Metrics: cpu(99)},
 			to: 6, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictProposed, fsm.VerdictWon}, says: "scale out from 5 to 6",
 		}, {
 			name: "the largest wins among outs",
-			in: scaling.Inputs{Group: web(5), Policies: []*fsm.Policy{
-				policy("a", fsm.Up, fsm.Greater, 70, 1, 1), policy("b", fsm.Up, fsm.Greater, 90, 1, 3), policy("c", fsm.Up, fsm.Greater, 80, 1, 2),
+			in: inputs{Group: web(5), Policies: []*fsm.Policy{
+				step("a", fsm.Up, fsm.Greater, 70, 1, 1), step("b", fsm.Up, fsm.Greater, 90, 1, 3), step("c", fsm.Up, fsm.Greater, 80, 1, 2),
 			}, Metrics: cpu(99)},
 			to: 8, winner: "b", verdicts: []fsm.Verdict{fsm.VerdictProposed, fsm.VerdictWon, fsm.VerdictProposed}, says: "scale out from 5 to 8",
 		}, {
 			name: "the largest wins among ins",
-			in: scaling.Inputs{Group: web(8), Policies: []*fsm.Policy{
-				policy("a", fsm.Down, fsm.Less, 70, 1, 5), policy("b", fsm.Down, fsm.Less, 90, 1, 2),
+			in: inputs{Group: web(8), Policies: []*fsm.Policy{
+				step("a", fsm.Down, fsm.Less, 70, 1, 5), step("b", fsm.Down, fsm.Less, 90, 1, 2),
 			}, Metrics: cpu(9)},
 			to: 6, winner: "b", verdicts: []fsm.Verdict{fsm.VerdictProposed, fsm.VerdictWon}, says: "scale in from 8 to 6",
 		}, {
 			name: "equal proposals: the first name wins",
-			in: scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{
-				policy("b", fsm.Up, fsm.Greater, 70, 1, 1), policy("a", fsm.Up, fsm.Greater, 70, 1, 1),
+			in: inputs{Group: web(3), Policies: []*fsm.Policy{
+				step("b", fsm.Up, fsm.Greater, 70, 1, 1), step("a", fsm.Up, fsm.Greater, 70, 1, 1),
 			}, Metrics: cpu(99)},
 			to: 4, winner: "a", verdicts: []fsm.Verdict{fsm.VerdictWon, fsm.VerdictProposed}, says: "a: cpu",
 		}, {
 			name: "no policy",
-			in:   scaling.Inputs{Group: web(3), Metrics: cpu(99)},
+			in:   inputs{Group: web(3), Metrics: cpu(99)},
 			to:   3, says: "the group has no policy",
-		}, {
-			name: "a group that is being deleted stays",
-			in:   scaling.Inputs{Group: edited(web(0), func(g *fsm.Group) { g.Deleting, g.MinSize = true, 0 }), Policies: []*fsm.Policy{up(1, 1)}, Metrics: cpu(99)},
-			to:   0, verdicts: []fsm.Verdict{fsm.VerdictProposed}, says: "being deleted",
 		},
 	} {
 		t.Run(c.name, c.check)
@@ -180,7 +197,7 @@ func TestCooldowns(t *testing.T) {
 	for _, c := range []decision{
 		{
 			name: "to shrink, cooldown since anybody's last change",
-			in: scaling.Inputs{
+			in: inputs{
 				Group: edited(web(10), func(g *fsm.Group) { g.LastScaledAt = noon.Add(-18 * time.Second) }),
 				Policies: []*fsm.Policy{edited(down(1, 1), func(p *fsm.Policy) {
 					p.Cooldown, p.LastTriggeredAt = fsm.Duration(time.Minute), noon.Add(-time.Hour)
@@ -189,14 +206,14 @@ func TestCooldowns(t *testing.T) {
 			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 42s since the group's last change of size",
 		}, {
 			name: "to shrink, cooldown since the group was created",
-			in: scaling.Inputs{
+			in: inputs{
 				Group:    edited(web(10), func(g *fsm.Group) { g.CreatedAt = noon.Add(-5 * time.Second) }),
 				Policies: []*fsm.Policy{edited(down(1, 1), func(p *fsm.Policy) { p.Cooldown = fsm.Duration(time.Minute) })}, Metrics: cpu(1),
 			},
 			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 55s since the group's last change of size",
 		}, {
 			name: "to grow, no cooldown since somebody else's change",
-			in: scaling.Inputs{
+			in: inputs{
 				Group: edited(web(3), func(g *fsm.Group) { g.LastScaledAt = noon.Add(-5 * time.Second) }),
 				Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) {
 					p.Cooldown, p.LastTriggeredAt = fsm.Duration(time.Hour), noon.Add(-time.Hour)
@@ -205,61 +222,42 @@ func TestCooldowns(t *testing.T) {
 			to: 5, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "scale out from 3 to 5",
 		}, {
 			name: "a group that a request has woken grows at once",
-			in: scaling.Inputs{
+			in: inputs{
 				Group:    edited(woken(5*time.Second), func(g *fsm.Group) { g.LastScaledAt = g.WokenAt }),
 				Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) { p.Cooldown = fsm.Duration(time.Hour) })}, Metrics: cpu(99),
 			},
 			to: 3, winner: "up", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "scale out from 1 to 3",
 		}, {
 			name: "cooldown since the policy's own last trigger",
-			in: scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) {
+			in: inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) {
 				p.Cooldown, p.LastTriggeredAt = fsm.Duration(time.Minute), noon.Add(-59*time.Second)
 			})}, Metrics: cpu(99)},
 			to: 3, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 1s since the policy's last change",
 		}, {
 			name: "cooldown over",
-			in: scaling.Inputs{
+			in: inputs{
 				Group:    edited(web(3), func(g *fsm.Group) { g.LastScaledAt = noon.Add(-time.Minute) }),
 				Policies: []*fsm.Policy{edited(down(1, 2), func(p *fsm.Policy) { p.Cooldown = fsm.Duration(time.Minute) })}, Metrics: cpu(1),
 			},
 			to: 1, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "scale in",
 		}, {
 			name: "a group that was just woken is not put back to 0",
-			in:   scaling.Inputs{Group: woken(59 * time.Second), Policies: []*fsm.Policy{down(1, 1)}, Metrics: cpu(1)},
+			in:   inputs{Group: woken(59 * time.Second), Policies: []*fsm.Policy{down(1, 1)}, Metrics: cpu(1)},
 			to:   1, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "no change: down: cpu is 1, below 30 for 1 of 1 evaluations; proposes 0, wokenAt allows 1",
 		}, {
 			name: "one that was woken a while ago is",
-			in:   scaling.Inputs{Group: woken(time.Minute), Policies: []*fsm.Policy{down(1, 1)}, Metrics: cpu(1)},
+			in:   inputs{Group: woken(time.Minute), Policies: []*fsm.Policy{down(1, 1)}, Metrics: cpu(1)},
 			to:   0, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "scale in from 1 to 0",
 		}, {
 			name: "cooldown since a request woke the group",
-			in: scaling.Inputs{
+			in: inputs{
 				Group:    edited(woken(2*time.Minute), func(g *fsm.Group) { g.LastScaledAt = g.WokenAt }),
 				Policies: []*fsm.Policy{edited(down(1, 1), func(p *fsm.Policy) { p.Cooldown = fsm.Duration(5 * time.Minute) })}, Metrics: cpu(1),
 			},
-			to: 1, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 3m0s",
+			to: 1, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 3m ",
 		},
 	} {
 		t.Run(c.name, c.check)
-	}
-}
-
-// TestStreakIsBrokenByAMissingSample would pass vacuously if the newest sample
-// were missing, so the gap is in the middle of the window.
-func TestStreakIsBrokenByAMissingSample(t *testing.T) {
-	in := scaling.Inputs{Group: web(3), Policies: []*fsm.Policy{up(4, 1)}, Windows: window(90, 90, 90), Metrics: cpu(90), Now: noon, Interval: 5 * time.Second}
-	if d := scaling.Decide(in); d.To != 4 {
-		t.Fatalf("without a gap the size is %d, want 4: %s", d.To, d.Reason)
-	}
-	samples := in.Windows["cpu"].Samples
-	in.Windows["cpu"].Samples = append(samples[:1:1], samples[2:]...)
-	d := scaling.Decide(in)
-	if d.To != 3 || d.Proposals[0].Breaches != 2 {
-		t.Errorf("with a gap: size %d after %d breaches, want 3 after 2", d.To, d.Proposals[0].Breaches)
-	}
-	in.MaxGap = time.Minute
-	if d := scaling.Decide(in); d.Proposals[0].Breaches != 3 {
-		t.Errorf("with a longer MaxGap: %d breaches, want 3", d.Proposals[0].Breaches)
 	}
 }
 
@@ -280,10 +278,10 @@ func TestPercentageIsRoundedAwayAndAtLeastOne(t *testing.T) {
 		{fsm.Down, 1, 1, 0, 0, 100, 9, 1},
 		{fsm.Down, 4, 400, 0, 0, 100, 9, 1},
 	} {
-		p := policy("p", c.direction, fsm.Greater, c.limit, 1, c.by)
+		p := step("p", c.direction, fsm.Greater, c.limit, 1, c.by)
 		p.AdjustmentType = fsm.Percentage
 		g := &fsm.Group{Name: "web", MinSize: c.low, MaxSize: c.high, Desired: c.from}
-		d := scaling.Decide(scaling.Inputs{Group: g, Policies: []*fsm.Policy{p}, Metrics: cpu(c.metric), Now: noon})
+		d := decide(inputs{Group: g, Policies: []*fsm.Policy{p}, Metrics: cpu(c.metric)})
 		if d.To != c.to {
 			t.Errorf("%s %d %% of %d: got %d, want %d", c.direction, c.by, c.from, d.To, c.to)
 		}
@@ -309,12 +307,12 @@ func drawPolicy(t *rapid.T, name string) *fsm.Policy {
 	return p
 }
 
-func drawInputs(t *rapid.T) scaling.Inputs {
+func drawInputs(t *rapid.T) inputs {
 	lowest := rapid.IntRange(0, 50).Draw(t, "min")
 	highest := rapid.IntRange(lowest, 200).Draw(t, "max")
-	in := scaling.Inputs{
-		Group: &fsm.Group{Name: "web", MinSize: lowest, MaxSize: highest, Desired: rapid.IntRange(lowest, highest).Draw(t, "desired")},
-		Now:   noon, Interval: 5 * time.Second, Metrics: map[string]float64{}, Windows: map[string]*fsm.Window{},
+	in := inputs{
+		Group:   &fsm.Group{Name: "web", MinSize: lowest, MaxSize: highest, Desired: rapid.IntRange(lowest, highest).Draw(t, "desired")},
+		Metrics: map[string]float64{}, Breaches: rapid.IntRange(0, 5).Draw(t, "breaches"),
 	}
 	if rapid.Bool().Draw(t, "scaled") {
 		in.Group.LastScaledAt = noon.Add(-time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "scaledAgo")))
@@ -323,8 +321,6 @@ func drawInputs(t *rapid.T) scaling.Inputs {
 		if rapid.Bool().Draw(t, "has "+m) {
 			in.Metrics[m] = rapid.Float64().Draw(t, m) // NaN and Inf included
 		}
-		values := rapid.SliceOfN(rapid.Float64Range(-200, 200), 0, 60).Draw(t, "window")
-		in.Windows[m] = window(values...)["cpu"]
 	}
 	for k := range rapid.IntRange(0, 5).Draw(t, "policies") {
 		in.Policies = append(in.Policies, drawPolicy(t, string(rune('a'+k))))
@@ -335,7 +331,7 @@ func drawInputs(t *rapid.T) scaling.Inputs {
 func TestDecideProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := drawInputs(t)
-		d := scaling.Decide(in)
+		d := decide(in)
 		if d.To < in.Group.MinSize || d.To > in.Group.MaxSize {
 			t.Fatalf("size %d is outside [%d, %d]", d.To, in.Group.MinSize, in.Group.MaxSize)
 		}
@@ -348,13 +344,13 @@ func TestDecideProperties(t *testing.T) {
 			}
 		}
 		checkWinner(t, in, d)
-		if again := scaling.Decide(in); again.To != d.To || again.Reason != d.Reason {
+		if again := decide(in); again.To != d.To || again.Reason != d.Reason {
 			t.Fatalf("not a pure function: %q, then %q", d.Reason, again.Reason)
 		}
 	})
 }
 
-func checkWinner(t *rapid.T, in scaling.Inputs, d fsm.Decision) {
+func checkWinner(t *rapid.T, in inputs, d fsm.Decision) {
 	byName := map[string]*fsm.Policy{}
 	for _, p := range in.Policies {
 		byName[p.Name] = p
@@ -369,11 +365,11 @@ func checkWinner(t *rapid.T, in scaling.Inputs, d fsm.Decision) {
 		if q.Verdict == fsm.VerdictWon {
 			wins++
 		}
-		since := in.Now.Sub(in.Group.LastScaledAt)
+		since := noon.Sub(in.Group.LastScaledAt)
 		if p.Direction == fsm.Down && !in.Group.LastScaledAt.IsZero() && since < p.Cooldown.Std() {
 			t.Fatalf("%s proposes %s after the last change, within its cooldown of %s", p.Name, since, p.Cooldown)
 		}
-		if own := in.Now.Sub(p.LastTriggeredAt); !p.LastTriggeredAt.IsZero() && own < p.Cooldown.Std() {
+		if own := noon.Sub(p.LastTriggeredAt); !p.LastTriggeredAt.IsZero() && own < p.Cooldown.Std() {
 			t.Fatalf("%s proposes %s after its last trigger, within its cooldown of %s", p.Name, own, p.Cooldown)
 		}
 		if !p.On() || q.Value == nil || !p.Operator.Holds(*q.Value, p.Threshold) || q.Breaches < q.Periods {
@@ -393,20 +389,5 @@ func checkWinner(t *rapid.T, in scaling.Inputs, d fsm.Decision) {
 		t.Fatalf("scaled in although a policy wants out")
 	case d.To > d.From && byName[d.Winner].Direction != fsm.Up, d.To < d.From && byName[d.Winner].Direction != fsm.Down:
 		t.Fatalf("%s of direction %s moves %d to %d", d.Winner, byName[d.Winner].Direction, d.From, d.To)
-	}
-}
-
-func BenchmarkDecide(b *testing.B) {
-	values := make([]float64, fsm.WindowSamples)
-	for k := range values {
-		values[k] = 90
-	}
-	in := scaling.Inputs{
-		Group: web(3), Policies: []*fsm.Policy{up(3, 1), down(10, 1)}, Windows: window(values...),
-		Metrics: cpu(90), Now: noon, Interval: 5 * time.Second,
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		scaling.Decide(in)
 	}
 }

@@ -1,0 +1,77 @@
+package fsm
+
+import "time"
+
+// MaxWindow is the longest window of a [Restraint].
+const MaxWindow = time.Hour
+
+// Scaling restrains the sizes that a group's policies choose.
+type Scaling struct {
+	// Grow and Shrink restrain changes in one direction each.
+	Grow   Restraint `json:"grow,omitzero"`
+	Shrink Restraint `json:"shrink,omitzero"`
+	// MaxHourlyCost limits the size to what this pays for at the template's pricePerHour; 0 for no limit.
+	MaxHourlyCost float64 `json:"maxHourlyCost,omitempty"`
+}
+
+// Restraint slows changes of size in one direction. What is left out has its default.
+type Restraint struct {
+	// Window is how long a change must have been needed without a break.
+	Window *Duration `json:"window,omitempty"`
+	// Cooldown is the pause before the next change. To grow, it counts from the last growth by
+	// a policy; to shrink, from any change of size.
+	Cooldown *Duration `json:"cooldown,omitempty"`
+	// Rate is the most instances in a minute, RatePercent the same as a percentage of the size.
+	// The larger one counts; without either there is no limit.
+	Rate        int `json:"rate,omitempty"`
+	RatePercent int `json:"ratePercent,omitempty"`
+	// Tolerance is by how many percent the load must pass the point at which another size fits.
+	Tolerance *float64 `json:"tolerance,omitempty"`
+}
+
+// HasRate reports whether the rate is limited.
+func (r *Restraint) HasRate() bool { return r.Rate > 0 || r.RatePercent > 0 }
+
+func (s *Scaling) validate(f *fieldErrors) {
+	s.Grow.validate(f, "scaling.grow.")
+	s.Shrink.validate(f, "scaling.shrink.")
+	f.check(finite(s.MaxHourlyCost) && s.MaxHourlyCost >= 0, "scaling.maxHourlyCost", "must be above 0, or 0 for no limit")
+}
+
+func (r *Restraint) validate(f *fieldErrors, prefix string) {
+	f.span(prefix+"window", valueOr(r.Window, 0), MaxWindow)
+	f.span(prefix+"cooldown", valueOr(r.Cooldown, 0), 24*time.Hour)
+	f.check(r.Rate >= 0 && r.Rate <= maxGroupSize, prefix+"rate", "must be between 0 and %d", maxGroupSize)
+	f.check(r.RatePercent >= 0 && r.RatePercent <= maxGroupSize, prefix+"ratePercent", "must be between 0 and %d", maxGroupSize)
+	tolerance := valueOr(r.Tolerance, 0)
+	f.check(tolerance >= 0 && tolerance <= 100, prefix+"tolerance", "must be between 0 and 100 percent")
+}
+
+// Affords is how many instances MaxHourlyCost pays for at a price.
+func (s *Scaling) Affords(price float64) int {
+	if s.MaxHourlyCost == 0 || price == 0 {
+		return maxGroupSize
+	}
+	return int(min(s.MaxHourlyCost/price+1e-9, maxGroupSize)) // 0.3/0.1 is a little less than 3
+}
+
+// PriceOf is what one instance of a group costs in an hour; 0 if its template does not say.
+func (s *State) PriceOf(g *Group) float64 {
+	t, err := s.TemplateAt(g.Template, g.Version)
+	if err != nil {
+		return 0
+	}
+	return t.PricePerHour
+}
+
+// checkCost refuses a limit of cost that cannot be computed or kept.
+func (tx *Tx) checkCost(g *Group) error {
+	if g.Scaling.MaxHourlyCost == 0 {
+		return nil
+	}
+	var f fieldErrors
+	price, least := tx.PriceOf(g), max(g.MinSize, 1)
+	f.check(price > 0, "scaling.maxHourlyCost", "needs a pricePerHour, which template %s v%d does not have", g.Template, g.Version)
+	f.check(g.Scaling.Affords(price) >= least, "scaling.maxHourlyCost", "does not pay for a size of %d at %v an hour for each instance", least, price)
+	return f.err("group", g.Name)
+}

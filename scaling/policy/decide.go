@@ -1,0 +1,150 @@
+package policy
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Decide evaluates the policies of a group. The largest proposal wins, and then passes the restraints
+// and limits. The evaluation shares the observation's slices.
+func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
+	d := newDecider(b, o)
+	for _, p := range b.Policies {
+		if p.ModeInForce() != fsm.ModeShadow {
+			d.ask(p)
+		}
+	}
+	d.choose()
+	d.restrain()
+	d.limit()
+	return d.Evaluation
+}
+
+// decider is an evaluation in the making.
+type decider struct {
+	fsm.Evaluation
+	basis        *fsm.Basis
+	grow, shrink restraint
+}
+
+func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
+	d := decider{basis: b, Evaluation: fsm.Evaluation{
+		Observation: *o, From: b.Desired, Need: b.Desired, To: b.Desired, Findings: make([]fsm.Finding, 0, len(b.Policies)),
+	}}
+	d.grow, d.shrink = restraintsOf(b)
+	return d
+}
+
+// ask adds a policy's finding.
+func (d *decider) ask(p *fsm.Policy) {
+	f := fsm.Finding{Policy: p.Name}
+	switch {
+	case !p.On():
+		f.Verdict = fsm.VerdictDisabled
+	case d.basis.Suspension(p.Name, d.At) != nil:
+		f.Verdict = fsm.VerdictSuspended
+	case p.Schedule != nil:
+		d.schedule(p, &f)
+	default:
+		d.measure(p, &f)
+	}
+	d.Findings = append(d.Findings, f)
+}
+
+// applies reports whether a policy is on and not suspended.
+func (d *decider) applies(p *fsm.Policy) bool {
+	return p.On() && d.basis.Suspension(p.Name, d.At) == nil
+}
+
+// measure evaluates a policy that looks at a metric.
+func (d *decider) measure(p *fsm.Policy, f *fsm.Finding) {
+	last := d.basis.Memory.Last.Finding(p.Name)
+	f.Carry = last.Carry
+	r, ok := readingFor(p, &d.Observation)
+	switch {
+	case !ok:
+		d.fallBack(p, f, last.Since)
+		d.Blind = d.Blind || p.TracksLoad() && !f.Proposes()
+	case p.IsStep():
+		d.step(p, f, r.Value, last.Breaches)
+		d.Blind = d.Blind || r.Partial && f.Proposes()
+	default:
+		var room [fsm.RecentSamples]float64
+		f.Load = Round(d.loadToCarry(p, f, d.basis.Memory.AppendTotals(room[:0], p.Metric, &d.Observation)))
+		f.Verdict, f.Size = fsm.VerdictProposed, d.sizeFor(f.Load/d.capacity(p))
+		d.Blind = d.Blind || r.Partial
+	}
+}
+
+// readingFor returns the reading of a policy's metric, and whether it is of use. A negative value is
+// taken for an error code, unless the policy asks about negative values.
+func readingFor(p *fsm.Policy, o *fsm.Observation) (fsm.Reading, bool) {
+	r, ok := o.Reading(p.Metric)
+	signed := p.Threshold < 0 || p.Threshold == 0 && p.Operator == fsm.Less
+	return r, ok && (signed || r.Value >= 0 && r.Total >= 0)
+}
+
+// fallBack notes since when a policy has had no data, and proposes its fallback when that is due.
+func (d *decider) fallBack(p *fsm.Policy, f *fsm.Finding, since int64) {
+	f.Verdict = fsm.VerdictNoData
+	if d.From == 0 && fsm.IsBuiltin(p.Metric) {
+		return // there is nothing to measure
+	}
+	if f.Since = since; since == 0 || since > d.At.Unix() {
+		f.Since = d.At.Unix()
+	}
+	if p.Fallback != nil && d.At.Sub(time.Unix(f.Since, 0)) >= p.Fallback.AfterOrDefault() {
+		f.Verdict, f.Size = fsm.VerdictProposed, p.Fallback.Size
+	}
+}
+
+// capacity is what one instance carries of a policy's metric.
+func (d *decider) capacity(p *fsm.Policy) float64 {
+	if d.Weight > 0 {
+		return p.Target * d.Weight
+	}
+	return p.Target
+}
+
+// sizeFor rounds a need up. Within the tolerances the size stays.
+func (d *decider) sizeFor(need float64) int {
+	if need > float64(d.From)*(1+d.grow.tolerance) {
+		return ceil(need)
+	}
+	return min(d.From, ceil(need*(1+d.shrink.tolerance)))
+}
+
+// choose makes the largest proposal the winner; of equal ones, the first by name.
+func (d *decider) choose() {
+	var winner *fsm.Finding
+	for k := range d.Findings {
+		if f := &d.Findings[k]; f.Proposes() && (winner == nil || f.Size > winner.Size) {
+			winner = f
+		}
+	}
+	if winner != nil {
+		winner.Verdict, d.Winner, d.Need, d.To = fsm.VerdictWon, winner.Policy, winner.Size, winner.Size
+	}
+}
+
+// Replay decides again on what a record has, and reports whether the answer is the same.
+func Replay(r *fsm.Record) (fsm.Evaluation, bool) {
+	was, e := &r.Evaluation, Decide(&r.Basis, &r.Evaluation.Observation)
+	return e, e.To == was.To && e.Need == was.Need && e.Winner == was.Winner && slices.Equal(e.Clamps, was.Clamps) &&
+		slices.EqualFunc(e.Findings, was.Findings, func(a, b fsm.Finding) bool { return a.Verdict == b.Verdict && a.Size == b.Size })
+}
+
+// ceil rounds up to a size that fits an int on every platform.
+func ceil(v float64) int { return int(math.Ceil(min(v, 1e6) - 1e-9)) }
+
+// Round keeps four digits of a value, and all before the point. More would only fill the log.
+func Round(v float64) float64 {
+	scale := 1.0
+	for a := math.Abs(v); a != 0 && a*scale < 1000 && scale < 1e18; {
+		scale *= 10
+	}
+	return math.Round(v*scale) / scale
+}

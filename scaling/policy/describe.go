@@ -1,0 +1,288 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Describe fills in the metrics, proposals and sentences of a decision from its record, if it has one.
+func Describe(decision *fsm.Decision) {
+	if decision.Record == nil {
+		return
+	}
+	d := deciderOf(decision.Record)
+	decision.Metrics, decision.Proposals, decision.Clamps, decision.Reason = map[string]float64{}, nil, d.Clamps, d.reason()
+	for _, r := range d.Readings {
+		if _, ok := d.Reading(r.Metric); ok {
+			decision.Metrics[r.Metric] = r.Value
+		}
+	}
+	for _, p := range d.basis.Policies {
+		f := d.Finding(p.Name)
+		if f.Verdict == "" {
+			continue
+		}
+		q := fsm.Proposal{
+			Policy: p.Name, Metric: p.Metric, Operator: p.Operator, Threshold: p.Threshold, Periods: p.EvaluationPeriods,
+			Breaches: f.Breaches, Size: f.Size, Verdict: f.Verdict, Reason: d.findingText(p),
+		}
+		if r, ok := readingFor(p, &d.Observation); ok {
+			q.Value = &r.Value
+		}
+		if won := d.Finding(d.Winner); f.Verdict == fsm.VerdictProposed && won.Proposes() {
+			q.Reason += fmt.Sprintf("; %s won with %d", d.Winner, won.Size)
+		}
+		decision.Proposals = append(decision.Proposals, q)
+	}
+}
+
+// Reason is an evaluation as one sentence.
+func Reason(r *fsm.Record) string { return deciderOf(r).reason() }
+
+// deciderOf returns the decider as it was at the end of a recorded evaluation.
+func deciderOf(r *fsm.Record) *decider {
+	d := newDecider(&r.Basis, &r.Evaluation.Observation)
+	d.Evaluation = r.Evaluation
+	return &d
+}
+
+func (d *decider) reason() string {
+	text := "no change: "
+	switch {
+	case d.To > d.From:
+		text = fmt.Sprintf("scale out from %d to %d: ", d.From, d.To)
+	case d.To < d.From:
+		text = fmt.Sprintf("scale in from %d to %d: ", d.From, d.To)
+	}
+	p := d.tellingPolicy()
+	if p == nil {
+		return text + "the group has no policy that is on"
+	}
+	text += p.Name + ": " + d.findingText(p)
+	for _, c := range d.Clamps {
+		if p.Schedule == nil || c.Limit != limitFloor && c.Limit != limitCeiling || d.Finding(p.Name).Verdict != fsm.VerdictActive {
+			text += ", " + d.clampText(c)
+		}
+	}
+	return text
+}
+
+// tellingPolicy is the winner, or else the policy that came closest to acting.
+func (d *decider) tellingPolicy() (best *fsm.Policy) {
+	order := []fsm.Verdict{
+		fsm.VerdictDisabled, fsm.VerdictInactive, fsm.VerdictSuspended, fsm.VerdictActive, fsm.VerdictNotBreached,
+		fsm.VerdictNoData, fsm.VerdictPending, fsm.VerdictCooldown, fsm.VerdictWon,
+	}
+	highest := -1
+	for _, p := range d.basis.Policies {
+		if p.Name == d.Winner {
+			return p
+		}
+		if rank := slices.Index(order, d.Finding(p.Name).Verdict); rank > highest {
+			best, highest = p, rank
+		}
+	}
+	return best
+}
+
+// findingText is what a policy made of the evaluation, as a sentence.
+func (d *decider) findingText(p *fsm.Policy) string {
+	f := d.Finding(p.Name)
+	r, ok := readingFor(p, &d.Observation)
+	switch {
+	case f.Verdict == "":
+		return "is new or has changed, and counts from the next evaluation"
+	case f.Verdict == fsm.VerdictDisabled:
+		return "the policy is disabled"
+	case f.Verdict == fsm.VerdictSuspended:
+		return d.suspensionText(p.Name)
+	case p.Schedule != nil:
+		return d.scheduleText(p.Schedule, f)
+	case !ok:
+		return d.missingText(p, f, r)
+	case p.IsStep():
+		return d.stepText(p, f, r.Value)
+	}
+	text := amount(p.Metric, r.Total)
+	if w, ok := d.Reading("waiting"); ok && p.Metric == "requests" && w.Total >= 1 {
+		text += fmt.Sprintf(" and %.0f that wait", w.Total)
+	}
+	if expected, ok := d.Forecast(p.Name); ok {
+		text += fmt.Sprintf(", up to %s expected within %s", number(expected), span(d.Startup.Std()+d.Interval.Std()))
+	} else if p.Type == fsm.PolicyPredictive {
+		text += " (no forecast does better yet)"
+	}
+	work := ceil(f.Load / d.capacity(p))
+	text += fmt.Sprintf("; with a reserve that is %s, work for %d", number(f.Load), work)
+	if work != f.Size {
+		text += fmt.Sprintf(", too close to change from %d (tolerance)", f.Size)
+	}
+	return text
+}
+
+func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) string {
+	text := fmt.Sprintf("no sample of %s in this evaluation; it is needed every %s", p.Metric, d.Interval)
+	switch {
+	case r.Metric != "":
+		text = fmt.Sprintf("no value of %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
+	case f.Since == 0:
+		return fmt.Sprintf("no sample of %s, because the group has no instance", p.Metric)
+	}
+	switch since := time.Unix(f.Since, 0); {
+	case f.Proposes():
+		text += fmt.Sprintf("; after %s without one it proposes its fallback, %d", span(d.At.Sub(since).Truncate(time.Second)), f.Size)
+	case p.Fallback != nil && f.Since != 0:
+		text += fmt.Sprintf("; its fallback, %d, follows in %s", p.Fallback.Size, d.until(since.Add(p.Fallback.AfterOrDefault())))
+	}
+	return text
+}
+
+func (d *decider) stepText(p *fsm.Policy, f fsm.Finding, value float64) string {
+	if f.Verdict == fsm.VerdictNotBreached {
+		return fmt.Sprintf("%s is %s, not %s", p.Metric, number(value), thresholdText(p))
+	}
+	text := fmt.Sprintf("%s is %s, %s for %d of %d evaluations", p.Metric, number(value), thresholdText(p), f.Breaches, max(p.EvaluationPeriods, 1))
+	switch {
+	case f.Proposes():
+		return fmt.Sprintf("%s; proposes %d", text, f.Size)
+	case f.Verdict == fsm.VerdictPending:
+		return text + "; waiting"
+	}
+	text += "; cooldown for another " + d.until(stepCooldownEnd(d.basis, p))
+	if waitsForGroup(d.basis, p) {
+		return text + " since the group's last change of size"
+	}
+	return text + " since the policy's last change"
+}
+
+func thresholdText(p *fsm.Policy) string {
+	words := map[fsm.Operator]string{fsm.Greater: "above", fsm.Less: "below", fsm.GreaterEqual: "at or above", fsm.LessEqual: "at or below"}
+	return words[p.Operator] + " " + number(p.Threshold)
+}
+
+func (d *decider) scheduleText(s *fsm.Schedule, f fsm.Finding) string {
+	const layout = "Mon 2 Jan 15:04 MST"
+	start, err := periodStart(s, d.At)
+	switch {
+	case err != nil:
+		return "its schedule " + err.Error()
+	case f.Proposes():
+		return fmt.Sprintf("its period has ended; proposes minSize, %d", f.Size)
+	case f.Verdict == fsm.VerdictActive:
+		return fmt.Sprintf("%s until %s", boundsText(s), start.Add(s.Duration.Std()).Format(layout))
+	}
+	return fmt.Sprintf("waits for %s, then %s", start.Format(layout), boundsText(s))
+}
+
+func boundsText(s *fsm.Schedule) string {
+	switch {
+	case s.Ceiling == nil:
+		return fmt.Sprintf("at least %d", s.Floor)
+	case s.Floor == 0:
+		return fmt.Sprintf("at most %d", *s.Ceiling)
+	}
+	return fmt.Sprintf("%d to %d", s.Floor, *s.Ceiling)
+}
+
+func (d *decider) suspensionText(policy string) string {
+	s := d.basis.Suspension(policy, d.At)
+	if s == nil {
+		return "was suspended"
+	}
+	text := "suspended"
+	if s.Group == "" {
+		text = "all groups are suspended"
+	}
+	if !s.Until.IsZero() {
+		text += " for another " + d.until(s.Until)
+	}
+	return text + ": " + s.Reason
+}
+
+// clampText says what has held the size, and for how long.
+func (d *decider) clampText(c fsm.Clamp) string {
+	waits := "shrinking waits"
+	if d.grows() {
+		waits = "growing waits"
+	}
+	if c.To != d.From {
+		waits = "further " + waits
+	}
+	switch c.Limit {
+	case limitData:
+		return "nothing shrinks while a metric, or a node's part of it, is missing"
+	case limitHistory:
+		return "nothing shrinks while the leader completes its history"
+	case limitBreach:
+		return fmt.Sprintf("nothing shrinks while %s is beyond its threshold", d.breachedPolicy())
+	case limitWindow:
+		mark, _ := d.windowMark()
+		window, what := d.restraint().window, "the need was"
+		if mark.Assumed {
+			what = "it began at or was set to"
+		}
+		return fmt.Sprintf("%s for %s: %s %d within the last %s (window)", waits, d.until(time.Unix(mark.At, 0).Add(window)), what, mark.Size, span(window))
+	case limitCooldown:
+		return fmt.Sprintf("%s for %s: it changed within the last %s (cooldown)", waits, d.until(d.cooldownEnd()), span(d.restraint().cooldown))
+	case limitFloor, limitCeiling:
+		return fmt.Sprintf("a schedule's %s is %d", c.Limit, c.To)
+	case limitSuspended:
+		return d.suspensionText("")
+	}
+	return fmt.Sprintf("%s allows %d", c.Limit, c.To)
+}
+
+// Rule says in a few words what a policy does.
+func Rule(p *fsm.Policy) string {
+	switch s := p.Schedule; {
+	case s != nil:
+		return fmt.Sprintf("%s for %s from %q %s", boundsText(s), span(s.Duration.Std()), s.Cron, cmp.Or(s.TimeZone, "UTC"))
+	case p.Type == fsm.PolicyTarget:
+		return amount(p.Metric, p.Target) + " for each instance"
+	case p.Type == fsm.PolicyPredictive:
+		return fmt.Sprintf("%s for each instance, above that ≤ %s%% of the time", amount(p.Metric, p.Target), number(100*p.AboveOrDefault()))
+	}
+	unit := ""
+	if p.AdjustmentType == fsm.Percentage {
+		unit = "%"
+	}
+	text := fmt.Sprintf("%s %s, %d in a row: %s by %d%s", p.Metric, thresholdText(p), p.EvaluationPeriods, p.Direction, p.Adjustment, unit)
+	for _, s := range p.Steps {
+		text += fmt.Sprintf(", by %d%s beyond %s", s.Adjustment, unit, number(s.Threshold))
+	}
+	return text
+}
+
+// amount is a value with the unit of its metric.
+func amount(metric string, v float64) string {
+	switch metric {
+	case "requests":
+		return number(v) + " requests/s"
+	case "cpu", "memory":
+		return number(v) + "% " + metric
+	}
+	return number(v) + " " + metric
+}
+
+// number writes a value with as many digits as a reader wants to see.
+func number(v float64) string {
+	if a := math.Abs(v); a >= 1000 && a < 1e15 {
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(v, 'g', 4, 64)
+}
+
+// until is the time from the evaluation to t.
+func (d *decider) until(t time.Time) string { return span(max(0, t.Sub(d.At))) }
+
+// span writes "5m" for "5m0s". It rounds up: "for another 0s" would be a lie.
+func span(d time.Duration) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((d + time.Second - 1).Truncate(time.Second).String())
+}

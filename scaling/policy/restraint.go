@@ -1,0 +1,193 @@
+package policy
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// What can hold a size, as [fsm.Clamp] names it, in the order in which they apply.
+const (
+	limitData      = "missingData"
+	limitHistory   = "history"
+	limitBreach    = "breach"
+	limitWindow    = "window"
+	limitCooldown  = "cooldown"
+	limitRate      = "rate"
+	limitCeiling   = "ceiling"
+	limitFloor     = "floor"
+	limitCost      = "maxHourlyCost"
+	limitMax       = "maxSize"
+	limitMin       = "minSize"
+	limitWoken     = "wokenAt"
+	limitSuspended = "suspension"
+)
+
+// wakeHold is how long a group that a request has woken is not put back to 0.
+const wakeHold = time.Minute
+
+// restraint is a [fsm.Restraint] with its defaults. The tolerance is a share, not a percentage.
+type restraint struct {
+	window, cooldown  time.Duration
+	rate, ratePercent int
+	tolerance         float64
+}
+
+// restraintsOf returns a group's restraints. One with step policies alone has no defaults:
+// these have their own periods and cooldowns.
+func restraintsOf(b *fsm.Basis) (grow, shrink restraint) {
+	if tracksLoad(b) {
+		grow, shrink = defaultGrow, defaultShrink
+	}
+	return grow.with(&b.Scaling.Grow), shrink.with(&b.Scaling.Shrink)
+}
+
+func tracksLoad(b *fsm.Basis) bool {
+	return slices.ContainsFunc(b.Policies, func(p *fsm.Policy) bool { return p.TracksLoad() && p.On() })
+}
+
+func (r restraint) with(named *fsm.Restraint) restraint {
+	if named.Window != nil {
+		r.window = named.Window.Std()
+	}
+	if named.Cooldown != nil {
+		r.cooldown = named.Cooldown.Std()
+	}
+	if named.Tolerance != nil {
+		r.tolerance = *named.Tolerance / 100
+	}
+	r.rate, r.ratePercent = named.Rate, named.RatePercent
+	return r
+}
+
+// clamp sets the size, and notes the limit if that changes it.
+func (d *decider) clamp(limit string, size int) (changed bool) {
+	if size == d.To {
+		return false
+	}
+	d.Clamps, d.To = append(d.Clamps, fsm.Clamp{Limit: limit, From: d.To, To: size}), size
+	return true
+}
+
+// hold lets the change go no further than a size. It never reverses it.
+func (d *decider) hold(limit string, size int) {
+	d.clamp(limit, min(max(size, min(d.From, d.To)), max(d.From, d.To)))
+}
+
+// restrain slows the change that has won.
+func (d *decider) restrain() {
+	switch {
+	case d.To == d.From:
+		return
+	case d.To > d.From:
+	case d.Blind:
+		d.hold(limitData, d.From)
+	case d.CatchingUp:
+		d.hold(limitHistory, d.From)
+	case d.breachedPolicy() != "":
+		d.hold(limitBreach, d.From)
+	}
+	if mark, ok := d.windowMark(); ok {
+		d.hold(limitWindow, mark.Size)
+	}
+	if d.At.Before(d.cooldownEnd()) {
+		d.hold(limitCooldown, d.From)
+	}
+	if r := d.restraint(); r.rate > 0 || r.ratePercent > 0 {
+		d.hold(limitRate, d.sizeWithinRate(r))
+	}
+}
+
+func (d *decider) grows() bool { return d.Need > d.From }
+
+// restraint is that of the direction in which the need lies.
+func (d *decider) restraint() *restraint {
+	if d.grows() {
+		return &d.grow
+	}
+	return &d.shrink
+}
+
+// breachedPolicy names a step policy that waits to grow a group which tracks its load; "" for none.
+func (d *decider) breachedPolicy() string {
+	for _, p := range d.basis.Policies {
+		if p.Direction == fsm.Up && d.Finding(p.Name).Breaches > 0 && tracksLoad(d.basis) {
+			return p.Name
+		}
+	}
+	return ""
+}
+
+// windowMark returns the need within the window that allows the least change. Of those
+// that allow none it is the newest, whose end the group waits for.
+func (d *decider) windowMark() (mark fsm.Mark, found bool) {
+	m, window := &d.basis.Memory, d.restraint().window
+	marks, sign, unknown := m.Highs, 1, m.Assumes(d.From, d.At)
+	if d.grows() {
+		marks, sign, unknown = m.Lows, -1, len(m.Lows) == 0
+	}
+	now := d.At.Unix()
+	if unknown {
+		return fsm.Mark{At: now, Size: d.From, Assumed: true}, window > 0
+	}
+	for _, next := range marks {
+		if age := time.Duration(now-next.At) * time.Second; age >= 0 && age < window && (!found || sign*next.Size >= sign*d.From) {
+			mark, found = next, true
+		}
+	}
+	return mark, found
+}
+
+// cooldownEnd is when the group may next change in the direction of its need.
+func (d *decider) cooldownEnd() time.Time {
+	switch {
+	case d.restraint().cooldown == 0:
+		return time.Time{}
+	case d.grows():
+		return d.basis.Memory.GrewAt.Add(d.grow.cooldown)
+	}
+	return d.basis.ScaledAt.Add(d.shrink.cooldown)
+}
+
+// sizeWithinRate is as far as the group may go after the changes of the last minute.
+func (d *decider) sizeWithinRate(r *restraint) int {
+	start := d.From
+	for _, c := range d.basis.Memory.Changes {
+		if d.At.Unix()-c.At < 60 && c.Size > 0 == d.grows() {
+			start -= c.Size
+		}
+	}
+	most := max(1, r.rate, percentOf(start, r.ratePercent))
+	if d.grows() {
+		return start + most
+	}
+	return start - most
+}
+
+// limit keeps the size within its bounds. A later one overrules an earlier one.
+func (d *decider) limit() {
+	b := d.basis
+	if !slices.ContainsFunc(b.Policies, d.applies) {
+		return
+	}
+	floor, ceiling := d.schedulesInForce()
+	if ceiling != nil && d.clamp(limitCeiling, min(d.To, *ceiling.Schedule.Ceiling)) && d.To < d.From {
+		d.Winner = ceiling.Name
+	}
+	if floor != nil && d.clamp(limitFloor, max(d.To, floor.Schedule.Floor)) && d.To > d.From {
+		d.Winner = floor.Name
+	}
+	// A rollback may bring a price that the limit does not pay even once.
+	if affords := max(1, b.Scaling.Affords(b.Price)); affords < b.MaxSize && d.clamp(limitCost, min(d.To, affords)) && d.To < d.From {
+		d.Winner = ""
+	}
+	d.clamp(limitMax, min(d.To, b.MaxSize))
+	d.clamp(limitMin, max(d.To, b.MinSize))
+	if d.To == 0 && d.From > 0 && d.At.Sub(b.WokenAt) < wakeHold+d.Startup.Std() {
+		d.clamp(limitWoken, 1) // its first instance may not even have served the request that woke it
+	}
+	if b.Suspension("", d.At) != nil {
+		d.clamp(limitSuspended, d.From)
+	}
+}
