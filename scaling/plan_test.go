@@ -395,7 +395,7 @@ func TestExplain(t *testing.T) {
 	}
 	s.must(t, fsm.DeleteGroup{Group: "web"})
 	says("being deleted; 2 instances left")
-	if _, err := scaling.Explain(s.State(), "nope", noon, scaling.Limits{}, nil); fsm.KindOf(err) != fsm.NotFound {
+	if _, err := scaling.Explain(s.State(), "nope", time.Now(), scaling.Limits{}, nil); fsm.KindOf(err) != fsm.NotFound {
 		t.Errorf("an unknown group gives %v", err)
 	}
 }
