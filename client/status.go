@@ -124,6 +124,10 @@ type GroupSummary struct {
 // PolicySummary is one policy of a group, with what it saw last.
 type PolicySummary struct {
 	Name string `json:"name"`
+	// Rule says in a few words what it does.
+	Rule string `json:"rule"`
+	// Mode is "on", "off" or "shadow".
+	Mode fsm.PolicyMode `json:"mode"`
 	// Metric is what the policy looks at.
 	Metric string `json:"metric"`
 	// Operator compares the metric with Threshold.

@@ -41,6 +41,9 @@ type Observation struct {
 	CatchingUp bool `json:"catchingUp,omitempty"`
 }
 
+// Horizon is how far a forecast must look: until an instance serves that the next evaluation launches.
+func (o *Observation) Horizon() time.Duration { return o.Startup.Std() + o.Interval.Std() }
+
 // Reading returns a metric's reading, and whether it has a value.
 func (o *Observation) Reading(metric string) (Reading, bool) {
 	for k := range o.Readings {

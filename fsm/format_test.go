@@ -92,7 +92,16 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27))
+}
+
+// goldenAutoscaling is an entry with every command about rounds and suspensions.
+func goldenAutoscaling(t *testing.T, index uint64) fsm.LogEntry {
+	round := fsm.RecordRound{Term: 1, Revision: 1 << 20}
+	round.Add("idle", fullEvaluation(), "more load")
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelAutoscaling},
+		fsm.PutPolicy{Policy: fsm.Policy{Group: "idle", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 100}},
+		fsm.SetDesired{Group: "idle", To: 1}, round, fsm.SuspendScaling{Reason: "an upgrade"}, fsm.ResumeScaling{})
 }
 
 // goldenRollouts is an entry with every command about rollouts.

@@ -152,6 +152,8 @@ type PutGroup struct {
 	KeepDesired bool `json:"keepDesired,omitempty"`
 	// Reason is that of the rollout, if one begins.
 	Reason string `json:"reason,omitempty"`
+	// Policies are put together with the group, from [LevelAutoscaling] on.
+	Policies []Policy `json:"policies,omitempty"`
 }
 
 // Name implements [Command].
@@ -159,6 +161,24 @@ func (PutGroup) Name() string { return "PutGroup" }
 
 // Apply implements [Command]; its value is the [*Group].
 func (c PutGroup) Apply(tx *Tx) (any, error) {
+	g, err := c.put(tx)
+	if err != nil {
+		return nil, err
+	}
+	if len(c.Policies) > 0 && g.MinSize == g.MaxSize {
+		return nil, Errorf(Invalid, "group", g.Name, "cannot scale: minSize and maxSize are both %d", g.MinSize).WithHint("name a larger maximum with --max")
+	}
+	created := tx.created
+	for _, p := range c.Policies {
+		if _, err := (PutPolicy{Policy: p}).Apply(tx); err != nil {
+			return nil, err
+		}
+	}
+	tx.created = created
+	return g, nil
+}
+
+func (c PutGroup) put(tx *Tx) (*Group, error) {
 	g := c.Group
 	old, exists := tx.Groups.Get(g.Name)
 	if c.KeepDesired {

@@ -224,9 +224,10 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 	if err := tx.fence("group", d.Group, c.Term); err != nil {
 		return nil, err
 	}
-	if tx.Memories.Has(d.Group) {
+	if m, ok := tx.Memories.Get(d.Group); ok && m.Last.Interval != 0 { // only a round sets it
 		return nil, Errorf(Conflict, "group", d.Group, "was evaluated again meanwhile")
 	}
+	del(tx, &tx.State.Memories, d.Group)
 	g, err := tx.Groups.Lookup(d.Group)
 	if err != nil {
 		return nil, err

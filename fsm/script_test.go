@@ -81,6 +81,9 @@ func (s *script) apply(t *testing.T, d *datadriven.TestData) string {
 	for line := range strings.Lines(d.Input) {
 		name, body, _ := strings.Cut(strings.TrimSpace(line), " ")
 		body = sessionNames.ReplaceAllStringFunc(body, sessionKeys)
+		if name == "RecordRound" {
+			body = s.packRound(t, body)
+		}
 		list = append(list, fsm.Envelope{
 			Name: name, Body: []byte(body), Actor: "script", RequestID: id, Fingerprint: fingerprint, Ignorable: d.HasArg("ignorable"),
 		})
@@ -180,6 +183,8 @@ func (s *script) table(t *testing.T, d *datadriven.TestData) string {
 		dump(t, &b, &st.Shards)
 	case "policies":
 		dump(t, &b, &st.Policies)
+	case "memories":
+		dump(t, &b, &st.Memories)
 	case "windows":
 		dump(t, &b, &st.Windows)
 	case "decisions":

@@ -36,6 +36,8 @@ var access = map[string]httpapi.Access{
 	"metrics":        httpapi.Viewer,
 	"list-templates": httpapi.Viewer, "get-template": httpapi.Viewer, "put-template": httpapi.Deployer, "patch-template": httpapi.Deployer, "delete-template": httpapi.Deployer,
 	"list-groups": httpapi.Viewer, "get-group": httpapi.Viewer, "get-group-status": httpapi.Viewer,
+	"get-why": httpapi.Viewer, "list-suspensions": httpapi.Viewer, "suspend-autoscaler": httpapi.Operator, "resume-autoscaler": httpapi.Operator,
+	"suspend-scaling": httpapi.Operator, "resume-scaling": httpapi.Operator, "suspend-policy": httpapi.Operator, "resume-policy": httpapi.Operator,
 	"put-group": httpapi.Deployer, "patch-group": httpapi.Deployer, "delete-group": httpapi.Deployer, "scale-group": httpapi.Operator, "retry-group": httpapi.Operator,
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
 	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "resume-group": httpapi.Operator,

@@ -73,6 +73,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return templateEvent(c, row)
 	case *fsm.Policy:
 		return policyEvent(c, row)
+	case *fsm.Suspension:
+		return suspensionEvent(c, row)
 	case *fsm.Keyspace:
 		return keyspaceEvent(c, row)
 	case *fsm.Token:
@@ -91,7 +93,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts,
+	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableSuspensions,
 }
 
 // unheard reports whether a change never becomes an event: that of a session

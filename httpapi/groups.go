@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/http"
@@ -21,9 +22,9 @@ func groupRoutes() []*route {
 		{id: "get-group", method: http.MethodGet, path: one, tag: tag, summary: "Read a group",
 			access: Viewer, read: true, answer: fsm.Group{}, handle: getGroup},
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam}},
 		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a group (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam}},
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then remove it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
@@ -85,9 +86,10 @@ var groupResource = resource[fsm.Group]{
 		if err == nil && g.Scaling != (fsm.Scaling{}) {
 			err = c.needLevel(fsm.LevelAutoscaling)
 		}
+		set, setErr := c.defaultSet()
 		return func(revision *uint64) fsm.Command {
-			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason")}
-		}, sameName("group", "name", name, sent, err)
+			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set}
+		}, sameName("group", "name", name, sent, cmp.Or(err, setErr))
 	},
 	keep: func(row, patch map[string]any) {
 		if _, named := patch["template"]; named {

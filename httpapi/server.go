@@ -33,6 +33,8 @@ type Config struct {
 	// Explain says in a sentence why a group is as it is; nil for a plain
 	// account of its instances.
 	Explain func(group string) string
+	// Forecast tells what a predictive policy expects, and whether it has a forecast; nil for none.
+	Forecast func(ctx context.Context, p *fsm.Policy, now time.Time, horizon time.Duration) (float64, bool)
 	// Ready adds checks to /readyz.
 	Ready func() []client.Check
 	// Metrics takes pushed samples; nil refuses them as unavailable.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 func statusRoutes() []*route {
@@ -214,13 +215,15 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 
 func (v *overview) policies(group string) []client.PolicySummary {
 	list := []client.PolicySummary{}
-	for _, p := range v.state.Policies.Prefix(group + "/") {
+	g, _ := v.state.Groups.Get(group)
+	b := v.state.BasisOf(g)
+	for _, p := range b.Policies {
 		row := client.PolicySummary{
-			Name: p.Name, Metric: p.Metric, Operator: p.Operator, Threshold: p.Threshold, Direction: p.Direction, Enabled: p.On(),
+			Name: p.Name, Rule: policy.Rule(p), Mode: p.ModeInForce(),
+			Metric: p.Metric, Operator: p.Operator, Threshold: p.Threshold, Direction: p.Direction, Enabled: p.On(),
 		}
-		if w, ok := v.state.Windows.Get(group + "/" + p.Metric); ok && len(w.Samples) > 0 {
-			last := w.Samples[len(w.Samples)-1]
-			row.Value, row.At = &last.Value, last.At
+		if r, ok := b.Memory.Last.Reading(p.Metric); ok {
+			row.Value, row.At = &r.Value, b.Memory.Last.At
 		}
 		list = append(list, row)
 	}

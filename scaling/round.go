@@ -54,7 +54,7 @@ func (r *run) evaluate(s *fsm.State, group string, observe observer) *evaluated 
 	}
 	o := observe(s, g, b)
 	if r.cfg.Forecaster != nil {
-		forecasts, complete := r.cfg.Forecaster.Forecast(b.Policies, o.At, o.Startup.Std()+o.Interval.Std())
+		forecasts, complete := r.cfg.Forecaster.Forecast(b.Policies, o.At, o.Horizon())
 		o.Forecasts, o.CatchingUp = forecasts, !complete
 	}
 	r.cfg.Metrics.evaluations.Inc()

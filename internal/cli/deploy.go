@@ -54,7 +54,7 @@ func deployCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			g, err := d.writeGroup(ctx, t, *reason)
+			g, err := d.writeGroup(ctx, t, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "a deploy"))))
 			if err != nil {
 				return err
 			}
@@ -189,11 +189,11 @@ func convert(from, to any) error {
 }
 
 // writeGroup creates the group, or moves it to a version. --min raises a lower maximum that is not named.
-func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, reason string) (*fsm.Group, error) {
+func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []client.Option) (*fsm.Group, error) {
 	if d.before == nil || d.before.Version != t.Version { // naming the old one would undo a deploy that has come between
 		d.group["template"], d.group["version"] = t.Name, t.Version
 	}
-	method, opts, most := http.MethodPatch, []client.Option{client.WithReason(cmp.Or(reason, "a deploy"))}, 0
+	method, most := http.MethodPatch, 0
 	if d.before != nil {
 		most = d.before.MaxSize
 	} else {

@@ -39,7 +39,7 @@ func groupView(a *app) view[fsm.Group] {
 func groupCommand(a *app) *cobra.Command {
 	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true}
 	return noun("group", "Instances of a template, kept at a size",
-		groupStatus(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
+		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
 		groupRollback(a), groupRestart(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupWatch(a))
 }
 
@@ -62,12 +62,14 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	f.list(cmd, "zone", "zones", "a zone to place instances in; may be repeated")
 	serviceFields(cmd, f)
 	updateFields(cmd, f)
+	scalingFields(cmd, f)
 }
 
 // Examples of the verbs that all resources have.
 const (
 	createGroup = "paceline group create web --template web --min 2 --max 6 --wait\n" +
 		"paceline group create web --template web --min 2 --max 6 --route --host shop.example.org --sessions sticky\n" +
+		"paceline group create web --template web --min 1 --max 20 --route --scale-on requests=100\n" +
 		"paceline group create -f web-group.yaml"
 	updateGroup = "paceline group update web --max 10\n" +
 		"paceline group update web --template web --wait   # move to the template's current version\n" +

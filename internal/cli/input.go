@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -185,6 +186,19 @@ func (f *fields) integer(c *cobra.Command, flag, path, help string) {
 func (f *fields) number(c *cobra.Command, flag, path, help string) {
 	c.Flags().Float64(flag, 0, help)
 	f.tie(c, flag, path, func(c *cobra.Command) (any, error) { return c.Flags().GetFloat64(flag) })
+}
+
+// percent wants the sign, or nobody could tell whether 0.5 is a half or half a percent.
+func (f *fields) percent(c *cobra.Command, flag, path, help string) {
+	c.Flags().String(flag, "", help)
+	f.tie(c, flag, path, func(c *cobra.Command) (any, error) {
+		text, signed := strings.CutSuffix(c.Flag(flag).Value.String(), "%")
+		v, err := strconv.ParseFloat(text, 64)
+		if err != nil || !signed && v != 0 {
+			return nil, fmt.Errorf("--%s must be a percentage, such as 5%%", flag)
+		}
+		return v, nil
+	})
 }
 
 func (f *fields) span(c *cobra.Command, flag, path, help string) {

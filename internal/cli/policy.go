@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -9,26 +10,33 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
-func policyView(a *app) view[fsm.Policy] {
+// policyView shows policies, with their status where that is known.
+func policyView(a *app, status map[string]fsm.PolicyStatus) view[fsm.Policy] {
 	return view[fsm.Policy]{
 		name: func(p *fsm.Policy) string { return p.Name },
 		columns: []column[fsm.Policy]{
 			{title: "GROUP", wide: true, cell: func(p *fsm.Policy) string { return p.Group }},
 			{title: "NAME", cell: func(p *fsm.Policy) string { return p.Name }},
-			{title: "WHEN", cell: func(p *fsm.Policy) string {
-				return fmt.Sprintf("%s %s %s, %d in a row", p.Metric, sign(p.Operator), plain(p.Threshold), p.EvaluationPeriods)
-			}},
-			{title: "THEN", cell: func(p *fsm.Policy) string {
-				unit := ""
-				if p.AdjustmentType == fsm.Percentage {
-					unit = "%"
+			{title: "TYPE", cell: func(p *fsm.Policy) string { return string(p.Type) }},
+			{title: "MODE", cell: func(p *fsm.Policy) string {
+				if status[p.Name].Verdict == fsm.VerdictSuspended {
+					return string(fsm.VerdictSuspended)
 				}
-				return fmt.Sprintf("%s by %d%s", p.Direction, p.Adjustment, unit)
+				return string(p.ModeInForce())
 			}},
-			{title: "COOLDOWN", cell: func(p *fsm.Policy) string { return p.Cooldown.String() }},
-			{title: "ENABLED", cell: func(p *fsm.Policy) string { return strconv.FormatBool(p.On()) }},
+			{title: "RULE", cell: policy.Rule},
+			{title: "COOLDOWN", cell: func(p *fsm.Policy) string {
+				if left := status[p.Name].CooldownLeft; left > 0 {
+					return left.String() + " left"
+				}
+				if !p.IsStep() {
+					return "-"
+				}
+				return p.Cooldown.String()
+			}},
 			{title: "TRIGGERED", cell: func(p *fsm.Policy) string { return a.age(p.LastTriggeredAt) }},
 			{title: "REVISION", wide: true, cell: func(p *fsm.Policy) string { return strconv.FormatUint(p.Revision, 10) }},
 		},
@@ -36,28 +44,18 @@ func policyView(a *app) view[fsm.Policy] {
 }
 
 // signs are the operators as people write them. The table is never changed.
-var signs = []struct {
-	sign     string
-	operator fsm.Operator
-	shown    string
-}{{">", fsm.Greater, ">"}, {"<", fsm.Less, "<"}, {">=", fsm.GreaterEqual, "≥"}, {"<=", fsm.LessEqual, "≤"}}
-
-func sign(o fsm.Operator) string {
-	for _, s := range signs {
-		if s.operator == o {
-			return s.shown
-		}
-	}
-	return string(o)
-}
+var signs = map[string]fsm.Operator{">": fsm.Greater, "<": fsm.Less, ">=": fsm.GreaterEqual, "<=": fsm.LessEqual}
 
 func policyCommand(a *app) *cobra.Command {
 	r := resource[fsm.Policy]{
-		app: a, kind: "policy", group: true, view: policyView(a), names: []namer{groupNames, policyNames}, fields: policyFields, after: a.tellUnknownMetric,
+		app: a, kind: "policy", group: true, view: policyView(a, nil), names: []namer{groupNames, policyNames}, fields: policyFields, after: a.tellUnknownMetric,
 	}
-	create := r.create("paceline policy create web busy --metric cpu --operator '>' --threshold 70 --direction up --adjustment 1\n" +
+	create := r.create("paceline policy create web load --type target --metric requests --target 100\n" +
+		"paceline policy create web ahead --type predictive --metric requests --target 100 --above 1% --mode shadow\n" +
+		"paceline policy create web office --type schedule --cron '0 8 * * mon-fri' --time-zone Europe/Berlin --duration 10h --floor 4\n" +
+		"paceline policy create web busy --metric cpu --operator '>' --threshold 70 --direction up --adjustment 1\n" +
 		"paceline policy create web -f busy.yaml")
-	update := r.update("paceline policy update web busy --threshold 80\npaceline policy update web busy --enabled=false")
+	update := r.update("paceline policy update web busy --threshold 80\npaceline policy update web busy --mode off")
 	return noun("policy", "Rules that scale a group", create, update, r.put(), policyGet(a), policyList(a), policyDelete(a))
 }
 
@@ -65,32 +63,44 @@ func policyCommand(a *app) *cobra.Command {
 func policyFields(cmd *cobra.Command) *fields {
 	f := &fields{}
 	metrics := make([]string, 0, 8)
-	help := "what is compared, the mean of the healthy instances"
+	help := "what the policy looks at"
 	for _, m := range fsm.BuiltinMetrics() {
 		metrics = append(metrics, m.Name+"\t"+m.Unit)
 		help += "; " + m.Name + ": " + m.Unit
 	}
-	f.text(cmd, "metric", "metric", help+"; or the name of a metric that you push")
-	cmd.Flags().String("operator", "", "greater, less, greater_equal or less_equal; or >, <, >=, <=")
+	f.text(cmd, "metric", "metric", help+"; or the name of a metric that you push, or for the result of --query or --formula")
+	f.text(cmd, "type", "type", "step (the default), target, predictive or schedule")
+	f.tie(cmd, "mode", "enabled", func(*cobra.Command) (any, error) { return true, nil }) // or the mode would not count
+	f.text(cmd, "mode", "mode", "on (the default), off, or shadow: only say what it would do")
+	f.text(cmd, "query", "query", "a Prometheus query that gives the metric")
+	f.text(cmd, "formula", "formula", "computes the metric from others, such as 'requests + 5 * jobs'")
+	f.integer(cmd, "fallback", "fallback.size", "the size to propose when the metric has been missing for a while")
+	f.span(cmd, "fallback-after", "fallback.after", "how long it must be missing; 5m by default")
+	f.number(cmd, "target", "target", "target, predictive: how much of the metric one instance carries; a reserve is added")
+	f.percent(cmd, "above", "above", "predictive: how much of the time the load may be above capacity; 1% by default")
+	f.text(cmd, "cron", "schedule.cron", "schedule: when a period begins: minute, hour, day of month, month, day of week")
+	f.text(cmd, "time-zone", "schedule.timeZone", "schedule: such as Europe/Berlin; UTC by default")
+	f.span(cmd, "duration", "schedule.duration", "schedule: how long a period lasts")
+	f.integer(cmd, "floor", "schedule.floor", "schedule: least size during a period")
+	f.integer(cmd, "ceiling", "schedule.ceiling", "schedule: greatest size during a period")
+	cmd.Flags().StringArray("step", nil, "step: a further THRESHOLD=ADJUSTMENT, such as 90=3; may be repeated")
+	f.tie(cmd, "step", "steps", readSteps)
+	cmd.Flags().String("operator", "", "step: greater, less, greater_equal or less_equal; or >, <, >=, <=")
 	f.tie(cmd, "operator", "operator", func(c *cobra.Command) (any, error) {
 		o, err := c.Flags().GetString("operator")
-		for _, s := range signs {
-			if s.sign == o {
-				return s.operator, err
-			}
-		}
-		return o, err
+		return cmp.Or(signs[o], fsm.Operator(o)), err
 	})
-	f.number(cmd, "threshold", "threshold", "what the metric is compared with")
-	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("evaluations in a row, one every 5s, that must be beyond it; %d for a new policy", fsm.UsualPeriods))
-	f.text(cmd, "direction", "direction", "up or down")
-	f.integer(cmd, "adjustment", "adjustment", "by how much to change the size")
-	f.text(cmd, "adjustment-type", "adjustmentType", "absolute or percentage")
-	f.span(cmd, "cooldown", "cooldown", "to grow, least time since the policy's last change; to shrink, since anybody's; 5m by default")
+	f.number(cmd, "threshold", "threshold", "step: what the metric is compared with")
+	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("step: evaluations in a row, one every 5s, that must be beyond it; %d for a new policy", fsm.UsualPeriods))
+	f.text(cmd, "direction", "direction", "step: up or down")
+	f.integer(cmd, "adjustment", "adjustment", "step: by how much to change the size")
+	f.text(cmd, "adjustment-type", "adjustmentType", "step: absolute or percentage")
+	f.span(cmd, "cooldown", "cooldown", "step: to grow, least time since the policy's last change; to shrink, since anybody's; 5m by default")
 	f.boolean(cmd, "enabled", "enabled", "false switches it off")
 	words := map[string][]string{
 		"operator": {"greater", "less", "greater_equal", "less_equal"}, "direction": {"up", "down"},
 		"adjustment-type": {"absolute", "percentage"}, "metric": metrics,
+		"type": {"step", "target", "predictive", "schedule"}, "mode": {"on", "off", "shadow"},
 	}
 	for flag, list := range words {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(list, cobra.ShellCompDirectiveNoFileComp))
@@ -98,9 +108,23 @@ func policyFields(cmd *cobra.Command) *fields {
 	return f
 }
 
+func readSteps(c *cobra.Command) (any, error) {
+	list, err := c.Flags().GetStringArray("step")
+	steps := make([]fsm.Step, len(list))
+	for k, text := range list {
+		if _, err := fmt.Sscanf(text, "%g=%d\n", &steps[k].Threshold, &steps[k].Adjustment); err != nil {
+			return nil, fmt.Errorf("--step %q is not THRESHOLD=ADJUSTMENT, such as 90=3", text)
+		}
+	}
+	return steps, err
+}
+
 // tellUnknownMetric says that a policy waits for values of a metric which the
 // cluster does not measure itself, and has not recorded for the group yet.
 func (a *app) tellUnknownMetric(ctx context.Context, c *client.Client, p *fsm.Policy) error {
+	if p.Metric == "" || p.DefinesMetric() {
+		return nil
+	}
 	known := &cobra.Command{SuggestionsMinimumDistance: 2} // cobra finds what is like a word
 	for _, m := range fsm.BuiltinMetrics() {
 		if m.Name == p.Metric {
@@ -134,7 +158,7 @@ func policyGet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return showOne(a, a.Out, policyView(a), p)
+			return showOne(a, a.Out, policyView(a, nil), p)
 		})
 	return a.live(cmd, groupNames, policyNames)
 }
@@ -144,10 +168,20 @@ func policyList(a *app) *cobra.Command {
 	var again *bool
 	cmd := a.verb("list GROUP", "List a group's policies", "paceline policy list web", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			status := map[string]fsm.PolicyStatus{}
 			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Policy], error) {
-				return c.ListPolicies(ctx, args[0], opts...)
+				list, err := c.ListPolicies(ctx, args[0], opts...)
+				if err != nil || !a.human() {
+					return list, err
+				}
+				if why, err := c.Why(ctx, args[0]); err == nil { // a node of the release before cannot tell
+					for _, st := range why.Policies {
+						status[st.Policy] = st
+					}
+				}
+				return list, nil
 			})
-			return listing(ctx, a, *again, policyView(a), read)
+			return listing(ctx, a, *again, policyView(a, status), read)
 		})
 	p.add(cmd)
 	again = watchFlag(cmd)

@@ -68,7 +68,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	}
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if verb == "update" && file == "" && !f.given(cmd) {
+			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil {
 				return &usageError{text: "nothing to change was given", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, err := r.app.readDocument(file, r.kind)
@@ -95,7 +95,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 					return err
 				}
 			}
-			return r.write(ctx, c, verb, append(args[:before:before], name), d, w.options(), *wait)
+			return r.write(ctx, c, verb, append(args[:before:before], name), d, append(w.options(), scaleOn(cmd)...), *wait)
 		})
 	f = r.fields(cmd)
 	switch verb {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 const (
@@ -192,12 +193,19 @@ func groupSummaryView(a *app) view[client.GroupSummary] {
 	}
 }
 
+var signOf = map[fsm.Operator]string{fsm.Greater: ">", fsm.Less: "<", fsm.GreaterEqual: "≥", fsm.LessEqual: "≤"}
+
 // policiesOf tells each policy with the last value of its metric, a line for each.
 func policiesOf(g *client.GroupSummary) string {
 	var lines []string
 	for _, p := range g.Policies {
-		line := fmt.Sprintf("%s: %s %s %s", p.Name, p.Metric, sign(p.Operator), plain(p.Threshold))
+		line := p.Name + ": " + p.Rule
+		if sign, isStep := signOf[p.Operator]; isStep {
+			line = fmt.Sprintf("%s: %s %s %s", p.Name, p.Metric, sign, plain(p.Threshold))
+		}
 		switch {
+		case p.Mode == fsm.ModeShadow:
+			line += " (shadow)"
 		case !p.Enabled:
 			line += " (off)"
 		case p.Value != nil:

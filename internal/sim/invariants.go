@@ -40,6 +40,8 @@ type invariants struct {
 	pastSizes map[string][]pastSize
 	// declared holds the groups as the users declared them, with their limits.
 	declared map[string]fsm.Group
+	// memories are those of an autoscaler that is never lost, by group.
+	memories map[string]fsm.Memory
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
@@ -67,6 +69,7 @@ func newInvariants(w *World) *invariants {
 		w: w, applied: map[string][]uint64{}, requests: map[string][]uint64{}, claims: map[string]claim{},
 		seen: map[string]bool{}, lastChange: map[string]time.Time{}, declared: map[string]fsm.Group{},
 		recovered: map[string]time.Time{}, lastLoss: map[string]time.Time{}, pastSizes: map[string][]pastSize{},
+		memories: map[string]fsm.Memory{},
 	}
 	for _, g := range autoGroups() {
 		inv.declared[g.Name] = g
@@ -93,6 +96,7 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 	// entry's other effects, such as a node that came back.
 	for _, c := range o.Changes {
 		inv.checkChange(next, c)
+		inv.checkScaling(prev, next, c)
 	}
 	for k, c := range e.Commands {
 		if o.Errs[k] != nil || o.Results[k].Replayed {
@@ -139,11 +143,10 @@ func (inv *invariants) checkCommand(prev, next *fsm.State, term uint64, c fsm.En
 			inv.checkMinSize(prev, next)
 			inv.checkUpdateCapacity(prev, next, d.Instances)
 		}
-	case "RecordDecision":
-		var d fsm.RecordDecision
+	case "RecordDecision", "RecordRound":
+		var d fsm.RecordRound // both have the term
 		if inv.decode(c, &d) {
 			inv.checkFencing(c.Name, d.Term, term, next)
-			inv.checkCooldown(prev, next, &d.Decision)
 		}
 	case "NodeDown":
 		var d fsm.NodeDown
@@ -262,31 +265,6 @@ func countHealthy(s *fsm.State, group string) (n int) {
 // be based on the state before.
 func (inv *invariants) changedRecently(s *fsm.State, group string) bool {
 	return s.Time().Sub(inv.lastChange[group]) < maxPlanAge || s.Time().Sub(inv.lastChange[""]) < maxPlanAge
-}
-
-// checkCooldown checks that a decision to scale respects the policy's cooldown,
-// also after a change of leader (I9).
-func (inv *invariants) checkCooldown(prev, next *fsm.State, d *fsm.Decision) {
-	inv.decisions++
-	if d.From == d.To {
-		return
-	}
-	inv.scalings++
-	p, okP := declaredPolicy(d.Group, d.Winner)
-	g, okG := prev.Groups.Get(d.Group)
-	if !okP || !okG {
-		return
-	}
-	var last time.Time // growing: of this policy; shrinking: of any change
-	if p.Direction == fsm.Down {
-		last = g.LastScaledAt
-	}
-	if row, ok := prev.Policies.Get(d.Group + "/" + d.Winner); ok && row.LastTriggeredAt.After(last) {
-		last = row.LastTriggeredAt
-	}
-	if gap := next.Time().Sub(last); !last.IsZero() && gap < p.Cooldown.Std() {
-		inv.w.violate("I9 cooldown", "policy %s of group %s acted %s after the last change, its cooldown is %s (index %d)", d.Winner, d.Group, gap, p.Cooldown.Std(), next.Index())
-	}
 }
 
 // checkChange checks one changed row, and records when groups, nodes and

@@ -24,22 +24,22 @@ const (
 func autoGroups() []fsm.Group {
 	return []fsm.Group{
 		{Name: "web", Template: checkedTemplate, MinSize: 2, MaxSize: 8, Desired: 3},
-		{Name: "jobs", Template: appTemplate, MinSize: 1, MaxSize: 6, Desired: 2},
+		{Name: "jobs", Template: appTemplate, MinSize: 1, MaxSize: 6, Desired: 2, Scaling: fsm.Scaling{
+			Shrink: fsm.Restraint{Window: new(fsm.Duration(4 * time.Second)), Cooldown: new(fsm.Duration(2 * time.Second)), Rate: 8},
+		}},
 		{Name: "fixed", Template: appTemplate, MinSize: 3, MaxSize: 3, Desired: 3},
 	}
 }
 
 // autoPolicies returns the scaling policies of autoGroups.
 func autoPolicies() []fsm.Policy {
-	var list []fsm.Policy
-	for _, g := range []string{"web", "jobs"} {
-		list = append(list,
-			fsm.Policy{Group: g, Name: "up", Metric: loadMetric, Operator: fsm.Greater, Threshold: 70, EvaluationPeriods: 2,
-				Direction: fsm.Up, Adjustment: 2, Cooldown: fsm.Duration(4 * time.Second)},
-			fsm.Policy{Group: g, Name: "down", Metric: loadMetric, Operator: fsm.Less, Threshold: 30, EvaluationPeriods: 2,
-				Direction: fsm.Down, Adjustment: 1, Cooldown: fsm.Duration(5 * time.Second)})
+	return []fsm.Policy{
+		{Group: "web", Name: "up", Metric: loadMetric, Operator: fsm.Greater, Threshold: 70, EvaluationPeriods: 2,
+			Direction: fsm.Up, Adjustment: 2, Cooldown: fsm.Duration(4 * time.Second)},
+		{Group: "web", Name: "down", Metric: loadMetric, Operator: fsm.Less, Threshold: 30, EvaluationPeriods: 2,
+			Direction: fsm.Down, Adjustment: 1, Cooldown: fsm.Duration(5 * time.Second)},
+		{Group: "jobs", Name: "load", Type: fsm.PolicyTarget, Metric: loadMetric, Target: 40},
 	}
-	return list
 }
 
 // declaredPolicy returns a policy as it was declared at the start.

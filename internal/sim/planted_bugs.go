@@ -39,6 +39,8 @@ const (
 	BugEarlyEnd Bug = "outdated instances end too early"
 	// BugNoCooldown: the autoscaler does not see cooldowns.
 	BugNoCooldown Bug = "cooldowns are ignored"
+	// BugNoWindow: the autoscaler does not see what was needed before.
+	BugNoWindow Bug = "windows are forgotten"
 	// BugEarlyStart: the agent starts instances before the log has its claim.
 	BugEarlyStart Bug = "instances start before their claim"
 	// BugCorruptRow: a row changes in one node's memory.
@@ -65,7 +67,7 @@ const (
 func Bugs() []Bug {
 	return []Bug{
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
-		BugAboveMax, BugNoCooldown, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
+		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail,
 	}
 }
@@ -124,6 +126,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugNoCooldown:
 		return &withoutCooldowns{Cluster: c}
+	case BugNoWindow:
+		return &withoutWindows{Cluster: c}
 	case BugEarlyStart:
 		return &earlyClaims{Cluster: c, claimed: map[string]bool{}}
 	}
@@ -179,10 +183,26 @@ func (b *withoutCooldowns) State() *fsm.State {
 	var list []fsm.Command
 	for _, p := range s.Policies.All() {
 		q := *p
-		q.Cooldown = 0
-		list = append(list, fsm.PutPolicy{Policy: q})
+		if q.Cooldown, q.EvaluationPeriods = 0, 1; q.IsStep() { // a changed policy counts its periods anew
+			list = append(list, fsm.PutPolicy{Policy: q})
+		}
 	}
 	return stateAfter(s, list...)
+}
+
+// withoutWindows hides the window of the group that has one.
+type withoutWindows struct{ node.Cluster }
+
+// State returns the cluster's state, in which that group may shrink at once.
+func (b *withoutWindows) State() *fsm.State {
+	s := b.Cluster.State()
+	g, ok := s.Groups.Get("jobs")
+	if !ok {
+		return s
+	}
+	put := fsm.PutGroup{Group: *g}
+	put.Group.Scaling.Shrink.Window = new(fsm.Duration)
+	return stateAfter(s, put)
 }
 
 // stateAfter returns a state changed by commands that are not in the log. Its

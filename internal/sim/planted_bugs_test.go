@@ -30,6 +30,7 @@ var planted = []struct {
 	{sim.BugDoubleLaunch, []sim.FaultKind{sim.EndInstance}, []string{"launches are wanted"}},
 	{sim.BugAboveMax, []sim.FaultKind{sim.EndInstance}, []string{"I7 limits"}},
 	{sim.BugNoCooldown, []sim.FaultKind{}, []string{"I9 cooldown"}},
+	{sim.BugNoWindow, []sim.FaultKind{}, []string{"same decisions"}},
 	{sim.BugEarlyStart, []sim.FaultKind{}, []string{"claim before launch"}},
 	{sim.BugCorruptRow, []sim.FaultKind{}, []string{"I2 equal states"}},
 	{sim.BugOtherSnapshot, []sim.FaultKind{}, []string{"I2 equal states"}},

@@ -94,4 +94,5 @@ func TestRollouts(t *testing.T) {
 		}
 	}
 	t.Logf("%d leaders lost during rollouts, %d launches: 0 bounds broken, 0 duplicates, every group whole and of one good version", sum.LossesInRollouts, sum.Launches)
+	t.Logf("%d decisions, %d changes of size: all as an autoscaler makes them that is never lost", sum.Decisions, sum.Scalings)
 }

@@ -115,7 +115,7 @@ func (d *decider) findingText(p *fsm.Policy) string {
 		text += fmt.Sprintf(" and %.0f that wait", w.Total)
 	}
 	if expected, ok := d.Forecast(p.Name); ok {
-		text += fmt.Sprintf(", up to %s expected within %s", number(expected), span(d.Startup.Std()+d.Interval.Std()))
+		text += fmt.Sprintf(", up to %s expected within %s", number(expected), span(d.Horizon()))
 	} else if p.Type == fsm.PolicyPredictive {
 		text += " (no forecast does better yet)"
 	}

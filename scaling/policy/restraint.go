@@ -78,7 +78,7 @@ func (d *decider) hold(limit string, size int) {
 // restrain slows the change that has won.
 func (d *decider) restrain() {
 	switch {
-	case d.To == d.From:
+	case min(max(d.To, d.basis.MinSize), d.basis.MaxSize) == d.From:
 		return
 	case d.To > d.From:
 	case d.Blind:

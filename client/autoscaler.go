@@ -1,0 +1,50 @@
+package client
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Why explains the desired size of a group.
+func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Why, error) {
+	return get[fsm.Why](ctx, c, path("groups", group, "why"), opts)
+}
+
+// ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".
+func ScaleOn(text string) Option { return WithFilter("scaleOn", text) }
+
+// SuspendRequest asks for a [fsm.Suspension].
+type SuspendRequest struct {
+	// Reason tells others why.
+	Reason string `json:"reason"`
+	// For is how long it lasts; without it, until it is ended.
+	For fsm.Duration `json:"for,omitzero"`
+}
+
+func suspensionPath(group, policy string) string {
+	switch {
+	case policy != "":
+		return path("groups", group, "policies", policy, "suspension")
+	case group != "":
+		return path("groups", group, "suspension")
+	}
+	return path("autoscaler", "suspension")
+}
+
+// SuspendScaling suspends a policy. An empty policy means all of the group, an empty group all groups.
+func (c *Client) SuspendScaling(ctx context.Context, group, policy string, req SuspendRequest, opts ...Option) (*fsm.Suspension, error) {
+	return send[fsm.Suspension](ctx, c, http.MethodPut, suspensionPath(group, policy), req, opts)
+}
+
+// ResumeScaling ends what [Client.SuspendScaling] has begun with the same names.
+func (c *Client) ResumeScaling(ctx context.Context, group, policy string, opts ...Option) error {
+	_, err := c.Raw(ctx, http.MethodDelete, suspensionPath(group, policy), nil, opts...)
+	return err
+}
+
+// Suspensions lists those in force.
+func (c *Client) Suspensions(ctx context.Context, opts ...Option) (*List[fsm.Suspension], error) {
+	return get[List[fsm.Suspension]](ctx, c, path("autoscaler", "suspensions"), opts)
+}

@@ -1,0 +1,169 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func groupWhy(a *app) *cobra.Command {
+	var again *bool
+	cmd := a.verb("why NAME", "Why a group has its size, and what would change it", "paceline group why web\npaceline group why web --watch", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			read := func(ctx context.Context, opts ...client.Option) (*fsm.Why, error) {
+				return c.Why(ctx, args[0], opts...)
+			}
+			return watch(ctx, a, *again, read, a.showWhy)
+		})
+	again = watchFlag(cmd)
+	return a.live(cmd, groupNames)
+}
+
+func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
+	if !a.human() {
+		return a.encodeLine(w, why)
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	line := func(label, text string) { _, _ = fmt.Fprintf(table, "%s\t%s\n", label, clean(text)) }
+	_, _ = fmt.Fprintln(table, why.Summary)
+	for _, p := range why.Policies {
+		line("  "+p.Policy, p.Reason)
+	}
+	for _, text := range why.Held {
+		line("  held", text)
+	}
+	if len(why.Next) > 0 {
+		line("next", strings.Join(why.Next, "; "))
+	}
+	if len(why.Policies) == 0 {
+		line("hint", fmt.Sprintf("paceline group update %s --max 10 --scale-on requests=100", why.Group))
+	}
+	return table.Flush()
+}
+
+// scalingFields are the flags that say how a group is scaled.
+func scalingFields(cmd *cobra.Command, f *fields) {
+	cmd.Flags().String("scale-on", "", "METRIC=TARGET, such as requests=100, what one instance carries: sets the default policies")
+	f.number(cmd, "max-hourly-cost", "scaling.maxHourlyCost", "policies choose no size that costs more, by the template's price; 0 for no limit")
+	for _, way := range []string{"grow", "shrink"} {
+		path, rate := "scaling."+way+".", way+"-rate"
+		f.span(cmd, way+"-window", path+"window", way+" only when that has been needed for so long")
+		f.span(cmd, way+"-cooldown", path+"cooldown", "pause after a change before the group may "+way)
+		f.percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the point by so much, such as 10%")
+		cmd.Flags().String(rate, "", way+" by at most so many instances a minute, such as 4 or 25%; 0 for no limit")
+		f.tie(cmd, rate, path+"ratePercent", rateReader(rate, true))
+		f.tie(cmd, rate, path+"rate", rateReader(rate, false))
+	}
+}
+
+// rateReader reads a flag if it is a percentage, or if it is not; the other form is set to 0.
+func rateReader(flag string, percent bool) func(*cobra.Command) (any, error) {
+	return func(c *cobra.Command) (any, error) {
+		text, isPercent := strings.CutSuffix(c.Flag(flag).Value.String(), "%")
+		n, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, fmt.Errorf("--%s must be a whole number or a percentage, such as 4 or 25%%", flag)
+		}
+		if isPercent != percent {
+			return 0, nil
+		}
+		return n, nil
+	}
+}
+
+// scaleOn returns the options for a command's --scale-on, if that is given.
+func scaleOn(cmd *cobra.Command) []client.Option {
+	if !cmd.Flags().Changed("scale-on") {
+		return nil
+	}
+	return []client.Option{client.ScaleOn(cmp.Or(cmd.Flag("scale-on").Value.String(), "="))}
+}
+
+func autoscalerCommand(a *app) *cobra.Command {
+	return noun("autoscaler", "Suspend and resume automatic scaling", autoscalerSuspend(a), autoscalerResume(a), autoscalerSuspensions(a))
+}
+
+func suspensionView(a *app) view[fsm.Suspension] {
+	return view[fsm.Suspension]{
+		name: func(s *fsm.Suspension) string { return s.Group + "/" + s.Policy },
+		columns: []column[fsm.Suspension]{
+			{title: "GROUP", cell: func(s *fsm.Suspension) string { return cmp.Or(s.Group, "(all)") }},
+			{title: "POLICY", cell: func(s *fsm.Suspension) string { return cmp.Or(s.Policy, "(all)") }},
+			{title: "SINCE", cell: func(s *fsm.Suspension) string { return a.stamp(s.Since) }},
+			{title: "UNTIL", cell: func(s *fsm.Suspension) string {
+				if s.Until.IsZero() {
+					return "resumed"
+				}
+				return s.Until.Local().Format(time.DateTime)
+			}},
+			{title: "BY", cell: func(s *fsm.Suspension) string { return dash(s.Actor) }},
+			{title: "REASON", cell: func(s *fsm.Suspension) string { return s.Reason }},
+		},
+	}
+}
+
+// scopedVerb is a command about one policy, one group, or with --all every group.
+func scopedVerb(a *app, verb, short, example string, run func(ctx context.Context, c *client.Client, group, policy string) error) *cobra.Command {
+	var all bool
+	cmd := a.verb(verb+" [GROUP] [POLICY]", short, example, checked(cobra.MaximumNArgs(2)),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if all == (len(args) > 0) || slices.Contains(args, "") {
+				return usagef("name a group, or a group and a policy, or give --all")
+			}
+			args = append(args, "", "")
+			return run(ctx, c, args[0], args[1])
+		})
+	cmd.Flags().BoolVar(&all, "all", false, "the autoscaler as a whole")
+	return a.live(cmd, groupNames, policyNames)
+}
+
+func autoscalerSuspend(a *app) *cobra.Command {
+	var req client.SuspendRequest
+	cmd := scopedVerb(a, "suspend", "Keep policies from changing sizes; failed instances are still replaced",
+		"paceline autoscaler suspend web --for 2h --reason 'load test'\npaceline autoscaler suspend web busy --reason 'its metric is wrong'\n"+
+			"paceline autoscaler suspend --all --for 30m --reason 'database upgrade'",
+		func(ctx context.Context, c *client.Client, group, policy string) error {
+			if req.Reason == "" {
+				return usagef("--reason is required: it tells others why nothing scales")
+			}
+			s, err := c.SuspendScaling(ctx, group, policy, req)
+			if err != nil {
+				return err
+			}
+			return showOne(a, a.Out, suspensionView(a), s)
+		})
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "why; required")
+	cmd.Flags().DurationVar((*time.Duration)(&req.For), "for", 0, "how long; until it is resumed by default")
+	return cmd
+}
+
+func autoscalerResume(a *app) *cobra.Command {
+	return scopedVerb(a, "resume", "End the suspension that was begun with the same names", "paceline autoscaler resume web\npaceline autoscaler resume --all",
+		func(ctx context.Context, c *client.Client, group, policy string) error {
+			if err := c.ResumeScaling(ctx, group, policy); err != nil {
+				return err
+			}
+			return a.said("the suspension has ended")
+		})
+}
+
+func autoscalerSuspensions(a *app) *cobra.Command {
+	var p pageFlags
+	cmd := a.verb("suspensions", "List the suspensions in force", "paceline autoscaler suspensions", exactly(0),
+		func(ctx context.Context, c *client.Client, _ []string) error {
+			return listing(ctx, a, false, suspensionView(a), pages(&p, c.Suspensions))
+		})
+	p.add(cmd)
+	return cmd
+}

@@ -1,0 +1,139 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Explain says why a group has its size, and what would change it. It evaluates the policies
+// in shadow, with the forecasts that it is given for them.
+func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) fsm.Why {
+	e := b.Memory.Last
+	why := fsm.Why{Group: group, Desired: b.Desired, At: e.At, Summary: summary(group, &b, now), Policies: []fsm.PolicyStatus{}}
+	e.Forecasts = slices.Concat(e.Forecasts, shadows)
+	b.Memory.Last.To = e.From // else a change by this evaluation would look like one by a user
+	d := deciderOf(&fsm.Record{Basis: b, Evaluation: e})
+	for _, p := range b.Policies {
+		why.Policies = append(why.Policies, d.statusOf(p, now))
+	}
+	if b.Suspension("", now) != nil {
+		d.At = now
+		why.Held = []string{d.suspensionText("")}
+		return why
+	}
+	if len(b.Policies) == 0 || b.Desired != e.To {
+		return why
+	}
+	for _, c := range e.Clamps {
+		why.Held = append(why.Held, d.clampText(c))
+	}
+	for _, p := range b.Policies {
+		why.Next = append(why.Next, d.nextChanges(p)...)
+	}
+	return why
+}
+
+// maxAge is how old the newest evaluation may be before a reader is told. Without samples there is one a minute.
+const maxAge = 90 * time.Second
+
+func summary(group string, b *fsm.Basis, now time.Time) string {
+	e, size := &b.Memory.Last, fmt.Sprintf("%d instances", b.Desired)
+	if b.Desired == 1 {
+		size = "1 instance"
+	}
+	switch {
+	case len(b.Policies) == 0:
+		return fmt.Sprintf("%s keeps %s: it has no policy", group, size)
+	case e.At.IsZero():
+		return fmt.Sprintf("%s keeps %s: it has not been evaluated yet", group, size)
+	case now.Sub(e.At) > maxAge:
+		return fmt.Sprintf("%s keeps %s; the newest evaluation that this node knows is %s old", group, size, span(now.Sub(e.At)))
+	case b.Desired != e.To:
+		return fmt.Sprintf("%s was set to %s after its last evaluation", group, size)
+	case e.To > e.From:
+		return fmt.Sprintf("%s grows from %d to %s", group, e.From, size)
+	case e.To < e.From:
+		return fmt.Sprintf("%s shrinks from %d to %s", group, e.From, size)
+	}
+	return fmt.Sprintf("%s keeps %s", group, size)
+}
+
+func (d *decider) statusOf(p *fsm.Policy, now time.Time) fsm.PolicyStatus {
+	st, suffix := fsm.PolicyStatus{Policy: p.Name, Mode: p.ModeInForce()}, ""
+	if st.Mode == fsm.ModeShadow && !d.At.IsZero() {
+		d, suffix = d.whatIf(p, 1), " (shadow, changes nothing)"
+	}
+	f := d.Finding(p.Name)
+	st.Verdict, st.Reason = f.Verdict, d.findingText(p)+suffix
+	if f.Proposes() {
+		st.Size = &f.Size
+	}
+	left := stepCooldownEnd(d.basis, p).Sub(now)
+	if p.TracksLoad() {
+		left = max(d.basis.Memory.GrewAt.Add(d.grow.cooldown).Sub(now), d.basis.ScaledAt.Add(d.shrink.cooldown).Sub(now))
+	}
+	st.CooldownLeft = fsm.Duration(max(0, left).Round(time.Second))
+	return st
+}
+
+// whatIf asks one policy again, as if it were on and its recent load were a multiple of what it is.
+func (d *decider) whatIf(p *fsm.Policy, factor float64) *decider {
+	b, o, on := *d.basis, d.Observation, *p
+	on.Mode, b.Policies = fsm.ModeOn, []*fsm.Policy{&on}
+	totals := slices.Clone(b.Memory.Totals(p.Metric))
+	for k, v := range totals {
+		if v != fsm.NoSample {
+			totals[k] *= factor
+		}
+	}
+	// The memory has this observation already.
+	b.Memory.Loads, b.Memory.Last.At = []fsm.RecentLoad{{Metric: p.Metric, Totals: totals[:max(0, len(totals)-1)]}}, o.At.Add(-o.Interval.Std())
+	o.Readings = slices.Clone(o.Readings)
+	for k, r := range o.Readings {
+		if r.Metric == p.Metric {
+			o.Readings[k].Total *= factor
+		}
+	}
+	again := newDecider(&b, &o)
+	again.ask(&on)
+	return &again
+}
+
+// nextChanges says at which loads a target policy would change the size.
+func (d *decider) nextChanges(p *fsm.Policy) (list []string) {
+	r, ok := readingFor(p, &d.Observation)
+	if f := d.Finding(p.Name); p.Type != fsm.PolicyTarget || !f.Proposes() || !ok || r.Total == 0 {
+		return nil
+	}
+	// mostFor is the greatest load at which the policy proposes no more than a size.
+	mostFor := func(size int) string {
+		low, high := 0.0, 2*float64(size)*d.capacity(p)
+		for range 20 {
+			if middle := (low + high) / 2; d.whatIf(p, middle/r.Total).Findings[0].Size > size {
+				high = middle
+			} else {
+				low = middle
+			}
+		}
+		return amount(p.Metric, low)
+	}
+	b := d.basis
+	least, most := b.MinSize, min(b.MaxSize, b.Scaling.Affords(b.Price))
+	floor, ceiling := d.schedulesInForce()
+	if floor != nil {
+		least = max(least, floor.Schedule.Floor)
+	}
+	if ceiling != nil {
+		most = min(most, *ceiling.Schedule.Ceiling)
+	}
+	if d.To < most {
+		list = append(list, "grows above about "+mostFor(d.To))
+	}
+	if d.To > least {
+		list = append(list, fmt.Sprintf("shrinks after %s at or below about %s", span(d.shrink.window), mostFor(d.To-1)))
+	}
+	return list
+}
