@@ -7,6 +7,7 @@ import (
 
 // Reading is one metric of a group at one evaluation.
 type Reading struct {
+	// Metric is its name.
 	Metric string `json:"metric"`
 	// Value is the mean of the instances, Total their sum. A number for the group as a whole is both.
 	Value float64 `json:"value"`
@@ -19,15 +20,17 @@ type Reading struct {
 
 // Forecast is the load that a predictive policy expects at most, until an instance launched now serves.
 type Forecast struct {
-	Policy string  `json:"policy"`
-	Load   float64 `json:"load"`
+	Policy string `json:"policy"`
+	// Load is a total of the policy's metric.
+	Load float64 `json:"load"`
 }
 
 // Observation is what the leader has found out about a group for one evaluation.
 type Observation struct {
 	At time.Time `json:"at"`
 	// Interval is the time between two evaluations.
-	Interval Duration  `json:"interval,omitzero"`
+	Interval Duration `json:"interval,omitzero"`
+	// Readings lacks the metrics without a sample.
 	Readings []Reading `json:"readings,omitempty"`
 	// Serving is the number of healthy instances.
 	Serving int `json:"serving,omitempty"`
@@ -131,6 +134,7 @@ func (e *Evaluation) triggers(policy string) bool {
 
 // Basis is all that an evaluation of a group needs from the state.
 type Basis struct {
+	// MinSize, MaxSize and Desired are the group's.
 	MinSize int     `json:"minSize"`
 	MaxSize int     `json:"maxSize"`
 	Desired int     `json:"desired"`

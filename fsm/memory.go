@@ -38,6 +38,7 @@ type Memory struct {
 
 // RecentLoad has a total for each of the last intervals, oldest first; -1 where there was none.
 type RecentLoad struct {
+	// Metric is what the Totals are of.
 	Metric string    `json:"metric"`
 	Totals []float64 `json:"totals"`
 }
@@ -45,8 +46,9 @@ type RecentLoad struct {
 // Mark is a number of instances at a time.
 type Mark struct {
 	// At is in seconds of Unix time.
-	At   int64 `json:"at"`
-	Size int   `json:"size"`
+	At int64 `json:"at"`
+	// Size is a need, or a difference between two sizes.
+	Size int `json:"size"`
 	// Assumed is set for a size that the group had while its need was not known.
 	Assumed bool `json:"assumed,omitempty"`
 }

@@ -143,12 +143,14 @@ type Policy struct {
 
 // Step is a further threshold of a step policy, with its own adjustment.
 type Step struct {
+	// Beyond Threshold, Adjustment takes the place of the policy's own.
 	Threshold  float64 `json:"threshold"`
 	Adjustment int     `json:"adjustment"`
 }
 
 // Fallback is a size for times without data.
 type Fallback struct {
+	// Size is what the policy proposes then.
 	Size int `json:"size"`
 	// After is how long the size holds first; 5m by default.
 	After Duration `json:"after,omitzero"`

@@ -4,8 +4,9 @@ import "time"
 
 // Why explains the desired size of a group. It is worked out for a reader, and is no row of the state.
 type Why struct {
-	Group   string `json:"group"`
-	Desired int    `json:"desired"`
+	Group string `json:"group"`
+	// Desired is the size now.
+	Desired int `json:"desired"`
 	// At is the time of the newest evaluation; absent before the first.
 	At time.Time `json:"at,omitzero"`
 	// Summary is the outcome in a few words.

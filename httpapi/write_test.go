@@ -136,7 +136,7 @@ func TestRetriedWriteKeepsItsRevision(t *testing.T) {
 		{"replace a group", "PUT", "/v1/groups/web", `{"template":"web","minSize":0,"maxSize":6}`, `{"template":"web","minSize":0,"maxSize":7}`, 200},
 		{"patch a group", "PATCH", "/v1/groups/web", `{"maxSize":6}`, `{"maxSize":7}`, 200},
 		{"patch a template", "PATCH", "/v1/templates/web", `{"pricePerHour":6}`, `{"pricePerHour":7}`, 200},
-		{"patch a policy", "PATCH", "/v1/groups/web/policies/busy", `{"threshold":6}`, `{"threshold":7}`, 200},
+		{"patch a policy", "PATCH", "/v1/groups/web/policies/busy", `{"threshold":60}`, `{"threshold":65}`, 200},
 		{"write session data", "PUT", "/v1/groups/shared/sessions/anna/data", "A", "B", 201},
 	} {
 		t.Run(c.name, func(t *testing.T) {
