@@ -95,6 +95,8 @@ type Evaluation struct {
 	From int `json:"from"`
 	Need int `json:"need"`
 	To   int `json:"to"`
+	// ShrinkWindow is how long the need is remembered.
+	ShrinkWindow Duration `json:"shrinkWindow,omitzero"`
 	// Blind is set if the need may be larger, because data is missing.
 	Blind bool `json:"blind,omitempty"`
 	// Clamps lead from Need to To.
@@ -118,9 +120,12 @@ func (e *Evaluation) Repeats(last *Evaluation) bool {
 	return !last.At.IsZero() && e.From == e.To && last.From == e.From && last.To == e.To &&
 		slices.EqualFunc(e.Clamps, last.Clamps, func(a, b Clamp) bool { return a.Limit == b.Limit }) &&
 		slices.EqualFunc(e.Findings, last.Findings, func(a, b Finding) bool {
-			return a.Policy == b.Policy && a.Since == b.Since && (a.Verdict == b.Verdict || a.Proposes() && b.Proposes())
+			return a.Policy == b.Policy && (a.Since == b.Since || !last.isOfRound()) && (a.Verdict == b.Verdict || a.Proposes() && b.Proposes())
 		})
 }
+
+// isOfRound is false for an evaluation that was read from the row of a [RecordDecision].
+func (e *Evaluation) isOfRound() bool { return e.Interval != 0 }
 
 // triggers reports whether the evaluation starts a policy's cooldown. Policies that proposed to grow
 // beside the winner have what they wanted: else each would add instances for the same load in turn.

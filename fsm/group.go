@@ -152,7 +152,8 @@ type PutGroup struct {
 	KeepDesired bool `json:"keepDesired,omitempty"`
 	// Reason is that of the rollout, if one begins.
 	Reason string `json:"reason,omitempty"`
-	// Policies are put together with the group, from [LevelAutoscaling] on.
+	// Policies are put together with the group, from [LevelAutoscaling] on. One that exists with
+	// the same type and metric gets only the new target.
 	Policies []Policy `json:"policies,omitempty"`
 }
 
@@ -170,6 +171,11 @@ func (c PutGroup) Apply(tx *Tx) (any, error) {
 	}
 	created := tx.created
 	for _, p := range c.Policies {
+		if old, ok := tx.Policies.Get(p.Group + "/" + p.Name); ok && old.Type == p.Type && old.Metric == p.Metric {
+			target := p.Target
+			p = *old
+			p.Target = target
+		}
 		if _, err := (PutPolicy{Policy: p}).Apply(tx); err != nil {
 			return nil, err
 		}

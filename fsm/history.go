@@ -224,7 +224,7 @@ func (c RecordDecision) Apply(tx *Tx) (any, error) {
 	if err := tx.fence("group", d.Group, c.Term); err != nil {
 		return nil, err
 	}
-	if m, ok := tx.Memories.Get(d.Group); ok && m.Last.Interval != 0 { // only a round sets it
+	if m, ok := tx.Memories.Get(d.Group); ok && m.Last.isOfRound() {
 		return nil, Errorf(Conflict, "group", d.Group, "was evaluated again meanwhile")
 	}
 	del(tx, &tx.State.Memories, d.Group)

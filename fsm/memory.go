@@ -12,8 +12,6 @@ const (
 	NoSample = -1
 	// maxMarks bounds each list of needs.
 	maxMarks = 12
-	// maxBlind is how long the need may be unknown before the present size counts as needed.
-	maxBlind = time.Minute
 )
 
 // Memory is what a group's evaluations hand to the next one, whichever leader makes it.
@@ -30,8 +28,7 @@ type Memory struct {
 	Lows  []Mark `json:"lows,omitempty"`
 	// Changes are those of the last minute, as differences, if a rate is limited.
 	Changes []Mark `json:"changes,omitempty"`
-	// SeenAt is the last evaluation that was not blind, GrewAt the last that raised the size.
-	SeenAt   time.Time `json:"seenAt,omitzero"`
+	// GrewAt is the last evaluation that raised the size.
 	GrewAt   time.Time `json:"grewAt,omitzero"`
 	Revision uint64    `json:"revision,omitempty"`
 }
@@ -88,12 +85,19 @@ func (m *Memory) AppendTotals(to []float64, metric string, o *Observation) []flo
 	return append(to, NoSample)
 }
 
-// IsStale reports whether the recent needs are unknown.
-func (m *Memory) IsStale(now time.Time) bool { return now.Sub(m.SeenAt).Abs() > maxBlind }
-
-// Assumes reports whether a size counts as needed now, because the recent needs are
-// unknown, or because a user or a request has just raised the group to it.
-func (m *Memory) Assumes(size int, now time.Time) bool { return size > m.Last.To || m.IsStale(now) }
+// Needs returns the marks of a window for growing or for shrinking, as an evaluation finds them. The present
+// size counts as needed if nothing is known of half the window, or if a user or a request has just raised it.
+func (m *Memory) Needs(grow bool, window time.Duration, e *Evaluation) []Mark {
+	marks := m.Highs
+	if grow {
+		marks = m.Lows
+	}
+	known := len(marks) > 0 && e.At.Sub(time.Unix(marks[len(marks)-1].At, 0)).Abs() <= max(window/2, 3*e.Interval.Std())
+	if known && (grow || e.From <= m.Last.To) {
+		return marks
+	}
+	return withMark(marks, Mark{At: e.At.Unix(), Size: e.From, Assumed: true}, grow, window)
+}
 
 // remember adds an evaluation. It makes new slices: the old ones belong to a published row.
 func (m *Memory) remember(b *Basis, e *Evaluation) {
@@ -104,7 +108,7 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 		}
 	}
 	m.Loads = loads
-	m.rememberNeed(&b.Scaling, e)
+	m.Highs, m.Lows = m.needsAfter(false, e.ShrinkWindow.Std(), e), m.needsAfter(true, valueOr(b.Scaling.Grow.Window, 0).Std(), e)
 	now := e.At.Unix()
 	m.Changes = slices.DeleteFunc(slices.Clone(m.Changes), func(c Mark) bool { return c.At <= now-60 || c.At > now })
 	if e.To != e.From && (b.Scaling.Grow.HasRate() || b.Scaling.Shrink.HasRate()) {
@@ -113,50 +117,34 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 	if e.To > e.From {
 		m.GrewAt = e.At
 	}
-	if !e.Blind {
-		m.SeenAt = e.At
-	}
 	m.Evaluations, m.Last = m.Evaluations+1, *e
 }
 
-func (m *Memory) rememberNeed(s *Scaling, e *Evaluation) {
-	need, size := Mark{At: e.At.Unix(), Size: e.Need}, Mark{At: e.At.Unix(), Size: e.From, Assumed: true}
-	if m.Assumes(e.From, e.At) {
-		m.Highs = withMark(m.Highs, size, 1)
+func (m *Memory) needsAfter(grow bool, window time.Duration, e *Evaluation) []Mark {
+	if window == 0 {
+		return nil
 	}
-	// A single missing sample must not begin a window anew.
-	known := !e.Blind || e.Need > e.From
-	if known {
-		m.Highs = withMark(m.Highs, need, 1)
+	marks := m.Needs(grow, window, e)
+	if e.Blind && e.Need <= e.From { // a single missing sample must not begin a window anew
+		return marks
 	}
-	switch {
-	case valueOr(s.Grow.Window, 0) == 0:
-		m.Lows = nil
-	case len(m.Lows) == 0 || !known && m.IsStale(e.At):
-		m.Lows = []Mark{size}
-	case known:
-		m.Lows = withMark(m.Lows, need, -1)
-	}
+	return withMark(marks, Mark{At: e.At.Unix(), Size: e.Need}, grow, window)
 }
 
-// withMark returns the marks that are larger than a new one (sign 1) or smaller (-1), followed
-// by it. If they are too many, the two that are closest in time become one that restrains as both did.
-func withMark(marks []Mark, next Mark, sign int) []Mark {
-	out := make([]Mark, 0, len(marks)+1)
+// withMark returns the marks within a window that restrain more than a new one, followed by it. If they are too
+// many, two in the same tenth of the window become one. So a need holds at most a tenth longer than it should.
+func withMark(marks []Mark, next Mark, grow bool, window time.Duration) []Mark {
+	out, seconds := make([]Mark, 0, len(marks)+1), int64(window/time.Second)
 	for _, m := range marks {
-		if sign*m.Size > sign*next.Size && m.At <= next.At && next.At-m.At < int64(MaxWindow/time.Second) {
+		if m.Size != next.Size && m.Size < next.Size == grow && m.At <= next.At && next.At-m.At <= seconds {
 			out = append(out, m)
 		}
 	}
-	if len(out) >= maxMarks {
-		closest := 1
-		for k := 2; k < len(out); k++ {
-			if out[k].At-out[k-1].At < out[closest].At-out[closest-1].At {
-				closest = k
-			}
+	for k, tenth := len(out)-1, seconds/10+1; k > 0 && len(out) >= maxMarks; k-- {
+		if out[k-1].At/tenth == out[k].At/tenth {
+			out[k-1].At = out[k].At
+			out = slices.Delete(out, k, k+1)
 		}
-		out[closest-1].At = out[closest].At
-		out = slices.Delete(out, closest, closest+1)
 	}
 	return append(out, next)
 }
@@ -190,9 +178,20 @@ func (tx *Tx) forgetFinding(p *Policy) {
 	edit(tx, &tx.State.Memories, m, func(m *Memory) {
 		m.Last.Findings = slices.Clone(m.Last.Findings)
 		for k, f := range m.Last.Findings {
-			if f.Policy == p.Name {
-				m.Last.Findings[k] = Finding{Policy: p.Name}
+			if f.Policy != p.Name {
+				continue
+			}
+			m.Last.Findings[k] = Finding{Policy: p.Name}
+			if old, stays := tx.Policies.Get(p.Group + "/" + p.Name); stays && old.Schedule != nil && p.Schedule != nil {
+				m.Last.Findings[k].Carry = f.Carry // the size to go back to
 			}
 		}
 	})
+}
+
+// renewMemories gives every memory a new revision, so that no round from before a restore is applied after it.
+func (tx *Tx) renewMemories() {
+	for _, group := range tx.Memories.table.keys("") {
+		tx.forgetFinding(&Policy{Group: group})
+	}
 }

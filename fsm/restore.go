@@ -221,6 +221,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)
 	tx.keepKeyspaces(&old)
+	tx.renewMemories()
 	return nil, nil
 }
 

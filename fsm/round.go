@@ -107,9 +107,14 @@ type packer struct {
 // evaluation defines the format for both directions. A new field goes to the end of its record.
 func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	readings, findings, clamps, forecasts := len(e.Readings), len(e.Findings), len(e.Clamps), len(e.Forecasts)
-	p.record(group, &readings, &findings, &e.From, &e.Need, &e.To, &e.Serving, &e.Startup, &e.Winner,
+	p.record(group, &readings, &findings, &e.From, &e.Need, &e.To, &e.Serving, &e.Startup, &e.ShrinkWindow, &e.Winner,
 		&clamps, &forecasts, &e.Weight, cause, &e.Blind, &e.CatchingUp)
-	packEach(p, &e.Readings, readings, func(r *Reading) { p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem) })
+	packEach(p, &e.Readings, readings, func(r *Reading) {
+		if !finite(r.Value) || !finite(r.Total) {
+			r = &Reading{Metric: r.Metric, Problem: "it is not a finite number"}
+		}
+		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem)
+	})
 	packEach(p, &e.Findings, findings, func(f *Finding) {
 		p.record(&f.Policy, (*string)(&f.Verdict), &f.Size, &f.Load, &f.Carry[0], &f.Carry[1], &f.Breaches, &f.Since)
 	})

@@ -38,7 +38,7 @@ func fullEvaluation() *fsm.Evaluation {
 			Forecasts: []fsm.Forecast{{Policy: "load", Load: 790}},
 		},
 		Findings: []fsm.Finding{{Policy: "load", Verdict: fsm.VerdictWon, Size: 7, Breaches: 2, Load: 600, Carry: [2]float64{0.8, -3}, Since: start.Unix()}},
-		From:     1, Need: 7, To: 2, Blind: true, Winner: "load", Clamps: []fsm.Clamp{{Limit: "maxSize", From: 7, To: 2}},
+		From:     1, Need: 7, To: 2, ShrinkWindow: fsm.Duration(time.Minute), Blind: true, Winner: "load", Clamps: []fsm.Clamp{{Limit: "maxSize", From: 7, To: 2}},
 	}
 }
 

@@ -35,12 +35,13 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 		Observation: *o, From: b.Desired, Need: b.Desired, To: b.Desired, Findings: make([]fsm.Finding, 0, len(b.Policies)),
 	}}
 	d.grow, d.shrink = restraintsOf(b)
+	d.ShrinkWindow = fsm.Duration(d.shrink.window)
 	return d
 }
 
 // ask adds a policy's finding.
 func (d *decider) ask(p *fsm.Policy) {
-	f := fsm.Finding{Policy: p.Name}
+	f := fsm.Finding{Policy: p.Name, Carry: d.basis.Memory.Last.Finding(p.Name).Carry}
 	switch {
 	case !p.On():
 		f.Verdict = fsm.VerdictDisabled
@@ -62,7 +63,6 @@ func (d *decider) applies(p *fsm.Policy) bool {
 // measure evaluates a policy that looks at a metric.
 func (d *decider) measure(p *fsm.Policy, f *fsm.Finding) {
 	last := d.basis.Memory.Last.Finding(p.Name)
-	f.Carry = last.Carry
 	r, ok := readingFor(p, &d.Observation)
 	switch {
 	case !ok:
@@ -70,7 +70,7 @@ func (d *decider) measure(p *fsm.Policy, f *fsm.Finding) {
 		d.Blind = d.Blind || p.TracksLoad() && !f.Proposes()
 	case p.IsStep():
 		d.step(p, f, r.Value, last.Breaches)
-		d.Blind = d.Blind || r.Partial && f.Proposes()
+		d.Blind = d.Blind || r.Partial
 	default:
 		var room [fsm.RecentSamples]float64
 		f.Load = Round(d.loadToCarry(p, f, d.basis.Memory.AppendTotals(room[:0], p.Metric, &d.Observation)))

@@ -132,7 +132,7 @@ func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) strin
 	switch {
 	case r.Metric != "":
 		text = fmt.Sprintf("no value of %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
-	case f.Since == 0:
+	case d.From == 0 && fsm.IsBuiltin(p.Metric):
 		return fmt.Sprintf("no sample of %s, because the group has no instance", p.Metric)
 	}
 	switch since := time.Unix(f.Since, 0); {
@@ -174,9 +174,9 @@ func (d *decider) scheduleText(s *fsm.Schedule, f fsm.Finding) string {
 	case err != nil:
 		return "its schedule " + err.Error()
 	case f.Proposes():
-		return fmt.Sprintf("its period has ended; proposes minSize, %d", f.Size)
+		return fmt.Sprintf("its period has ended; proposes %d, as before it", f.Size)
 	case f.Verdict == fsm.VerdictActive:
-		return fmt.Sprintf("%s until %s", boundsText(s), start.Add(s.Duration.Std()).Format(layout))
+		return fmt.Sprintf("%s in the period until %s", boundsText(s), start.Add(s.Duration.Std()).Format(layout))
 	}
 	return fmt.Sprintf("waits for %s, then %s", start.Format(layout), boundsText(s))
 }

@@ -77,9 +77,12 @@ func (d *decider) hold(limit string, size int) {
 
 // restrain slows the change that has won.
 func (d *decider) restrain() {
-	switch {
-	case min(max(d.To, d.basis.MinSize), d.basis.MaxSize) == d.From:
+	if d.To == d.From {
 		return
+	}
+	switch least, most := d.bounds(); {
+	case d.To < d.From && d.From <= least, d.To > d.From && d.From >= most:
+		return // a limit holds it, whenever the restraints end
 	case d.To > d.From:
 	case d.Blind:
 		d.hold(limitData, d.From)
@@ -87,6 +90,7 @@ func (d *decider) restrain() {
 		d.hold(limitHistory, d.From)
 	case d.breachedPolicy() != "":
 		d.hold(limitBreach, d.From)
+		d.Need = d.From // so that the window holds it when the breach pauses
 	}
 	if mark, ok := d.windowMark(); ok {
 		d.hold(limitWindow, mark.Size)
@@ -122,17 +126,10 @@ func (d *decider) breachedPolicy() string {
 // windowMark returns the need within the window that allows the least change. Of those
 // that allow none it is the newest, whose end the group waits for.
 func (d *decider) windowMark() (mark fsm.Mark, found bool) {
-	m, window := &d.basis.Memory, d.restraint().window
-	marks, sign, unknown := m.Highs, 1, m.Assumes(d.From, d.At)
-	if d.grows() {
-		marks, sign, unknown = m.Lows, -1, len(m.Lows) == 0
-	}
-	now := d.At.Unix()
-	if unknown {
-		return fsm.Mark{At: now, Size: d.From, Assumed: true}, window > 0
-	}
-	for _, next := range marks {
-		if age := time.Duration(now-next.At) * time.Second; age >= 0 && age < window && (!found || sign*next.Size >= sign*d.From) {
+	window := d.restraint().window
+	for _, next := range d.basis.Memory.Needs(d.grows(), window, &d.Evaluation) {
+		age := time.Duration(d.At.Unix()-next.At) * time.Second
+		if age < window && (!found || next.Size == d.From || next.Size < d.From == d.grows()) {
 			mark, found = next, true
 		}
 	}
@@ -163,6 +160,21 @@ func (d *decider) sizeWithinRate(r *restraint) int {
 		return start + most
 	}
 	return start - most
+}
+
+// bounds returns the sizes between which limit keeps the group.
+func (d *decider) bounds() (least, most int) {
+	b := d.basis
+	most = max(b.MinSize, min(b.MaxSize, max(1, b.Scaling.Affords(b.Price))))
+	least = b.MinSize
+	floor, ceiling := d.schedulesInForce()
+	if floor != nil {
+		least = min(most, max(least, floor.Schedule.Floor))
+	}
+	if ceiling != nil {
+		most = max(least, min(most, *ceiling.Schedule.Ceiling))
+	}
+	return least, most
 }
 
 // limit keeps the size within its bounds. A later one overrules an earlier one.

@@ -26,21 +26,40 @@ func (d *decider) schedule(p *fsm.Policy, f *fsm.Finding) {
 	if p.Schedule.Floor > 0 {
 		lead = d.Startup.Std()
 	}
+	before := d.sizeBeforeSchedules()
 	switch {
 	case !d.At.Add(lead).Before(start), last.Since == start.Unix(): // a shorter start-up time does not end it again
-		f.Verdict, f.Since = fsm.VerdictActive, start.Unix()
-	case p.Schedule.Floor > 0 && (last.Verdict == fsm.VerdictActive || last.Proposes()) && d.isLeftToSchedules():
-		f.Verdict, f.Size = fsm.VerdictProposed, d.basis.MinSize
+		f.Verdict, f.Since, f.Carry[0] = fsm.VerdictActive, start.Unix(), float64(before+1)
+	case f.Carry[0] > 0 && d.mustRestore(p.Schedule, before):
+		f.Verdict, f.Size = fsm.VerdictProposed, before
 	default:
-		f.Verdict = fsm.VerdictInactive
+		f.Verdict, f.Carry[0] = fsm.VerdictInactive, 0
 	}
 }
 
-// isLeftToSchedules reports whether nobody else would take back what a floor has added.
-func (d *decider) isLeftToSchedules() bool {
+// sizeBeforeSchedules is the size that the group had before the present periods, or that a user has
+// set since. Their findings carry it, plus one.
+func (d *decider) sizeBeforeSchedules() int {
 	b := d.basis
-	return d.From > b.MinSize && d.From == b.Memory.Last.To &&
-		!slices.ContainsFunc(b.Policies, func(p *fsm.Policy) bool { return p.On() && p.Schedule == nil })
+	for _, p := range b.Policies {
+		if p.Schedule == nil || d.From != b.Memory.Last.To || !d.applies(p) {
+			continue
+		}
+		if carried := int(b.Memory.Last.Finding(p.Name).Carry[0]); carried > 0 {
+			return min(max(carried-1, b.MinSize), b.MaxSize)
+		}
+	}
+	return d.From
+}
+
+// mustRestore reports whether a schedule has moved the group from a size to which no other policy can bring it back.
+func (d *decider) mustRestore(s *fsm.Schedule, size int) bool {
+	way, moved := fsm.Down, s.Floor > size
+	if size > d.From {
+		way, moved = fsm.Up, s.Ceiling != nil && *s.Ceiling < size
+	}
+	return moved && size != d.From && (d.From == 0 ||
+		!slices.ContainsFunc(d.basis.Policies, func(p *fsm.Policy) bool { return p.On() && (p.TracksLoad() || p.Direction == way) }))
 }
 
 // schedulesInForce returns the active policies with the highest floor and the lowest ceiling; nil for none.
@@ -122,7 +141,7 @@ func periodStart(s *fsm.Schedule, now time.Time) (_ time.Time, err error) {
 
 func parseCalendar(s *fsm.Schedule) (c calendar, err error) {
 	const form = `must be minute, hour, day of month, month and day of week, such as "0 8 * * mon-fri"`
-	if len(strings.Fields(s.Cron)) != 5 || strings.ContainsAny(s.Cron, "=@") {
+	if len(strings.Fields(s.Cron)) != 5 || strings.ContainsAny(s.Cron, "=@#") {
 		return c, errors.New(form)
 	}
 	parser, parserErr := cron.NewDefaultParser(cron.StandardOptions)

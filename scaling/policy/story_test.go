@@ -71,7 +71,7 @@ func TestWindows(t *testing.T) {
 	s.run(5, idle).want(1, "scale in") // the missing sample did not begin it anew
 	s.Desired = 4
 	s.run(300, idle).want(4, "was set to 4")
-	s.run(600).run(5, idle).want(4, "waits for 5m") // nobody knows what was needed meanwhile
+	s.run(600).run(5, idle).want(4, "(window)") // nobody knows what was needed meanwhile
 	s.run(55, flood).want(4, "growing waits for 5s")
 	s.run(5, flood).want(10, "maxSize allows 10")
 }
@@ -115,7 +115,10 @@ func TestWhatOnlyHoldsShrinking(t *testing.T) {
 	s.run(60, idle).want(5, "completes its history")
 	s.run(5, part(flood)).want(10, "scale out")
 	newStory(t, down(1, 1)).run(5, part(reading("cpu", 1))).want(5, "a node's part")
-	newStory(t, target("load", "jobs"), up(60, 1)).run(60, idle, reading("cpu", 99)).want(5, "up is beyond its threshold")
+	s = newStory(t, target("load", "jobs"), up(60, 1))
+	s.Scaling.Shrink.Window = minutes(1)
+	s.run(120, idle, reading("cpu", 99)).want(5, "up is beyond its threshold")
+	s.run(5, idle).want(5, "(window)")
 }
 
 func TestSteps(t *testing.T) {
@@ -147,13 +150,34 @@ func TestSchedules(t *testing.T) {
 	s := newStory(t, period("cap", "10 12 * * *", "", 0, new(3)), period("sale", "5 13 * * *", "Europe/Berlin", 8, nil))
 	s.seen.Startup = *minutes(1)
 	s.run(235).want(5, "waits for")
-	s.run(5).want(8, "at least 8 until Mon 2 Nov 13:15 CET")
+	s.run(5).want(8, "at least 8 in the period until Mon 2 Nov 13:15 CET")
 	s.seen.Startup = 0
 	s.run(5).want(8, "at least 8")
 	s.run(650).want(8, "no change") // the floor beats the ceiling
-	s.run(5).want(1, "its period has ended")
-	s.Desired = 6
 	s.run(5).want(3, "at most 3")
+	s.run(300).want(5, "proposes 5, as before it")
+}
+
+func TestScheduleTakesBackOnlyItsOwn(t *testing.T) {
+	const soon = "1 12 * * *"
+	newStory(t, period("low", soon, "", 2, nil)).run(900).want(5, "")
+	newStory(t, period("high", soon, "", 9, nil), up(1, 1)).run(900).want(5, "")
+	s := newStory(t, period("high", soon, "", 8, nil)).run(300)
+	s.Desired = 9
+	s.run(600).want(9, "")
+	s = newStory(t, target("load", "cpu"), period("night", soon, "", 0, new(0)))
+	s.MinSize = 0
+	s.run(300).want(0, "")
+	s.run(600).want(5, "")
+}
+
+func TestRareSamplesStillShrink(t *testing.T) {
+	s := newStory(t, target("load", "jobs"))
+	s.Scaling.Shrink.Window = minutes(5)
+	for range 7 {
+		s.run(65).run(5, idle)
+	}
+	s.want(1, "")
 }
 
 func TestDaylightSaving(t *testing.T) {
@@ -209,6 +233,9 @@ func TestWindowHoldsEveryNeed(t *testing.T) {
 			needs = append(needs, s.run(5, reading("jobs", load)).last.Evaluation.Need)
 			if most := slices.Max(needs[max(0, len(needs)-36):]); s.Desired < most {
 				t.Fatalf("the size is %d, and %d were needed within the window", s.Desired, most)
+			}
+			if most := slices.Max(needs[max(0, len(needs)-40):]); s.Desired > most {
+				t.Fatalf("the size is %d, and only %d were needed within 1.1 windows", s.Desired, most)
 			}
 		}
 		var read fsm.Record

@@ -2,7 +2,9 @@ package policy
 
 import (
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -30,8 +32,9 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 	for _, c := range e.Clamps {
 		why.Held = append(why.Held, d.clampText(c))
 	}
-	for _, p := range b.Policies {
-		why.Next = append(why.Next, d.nextChanges(p)...)
+	why.Next = d.nextChanges()
+	if b.Scaling.MaxHourlyCost > 0 && b.Price == 0 {
+		why.Next = append(why.Next, "maxHourlyCost limits nothing, because this version of the template has no price")
 	}
 	return why
 }
@@ -64,7 +67,12 @@ func summary(group string, b *fsm.Basis, now time.Time) string {
 func (d *decider) statusOf(p *fsm.Policy, now time.Time) fsm.PolicyStatus {
 	st, suffix := fsm.PolicyStatus{Policy: p.Name, Mode: p.ModeInForce()}, ""
 	if st.Mode == fsm.ModeShadow && !d.At.IsZero() {
-		d, suffix = d.whatIf(p, 1), " (shadow, changes nothing)"
+		if suffix = " (shadow, changes nothing)"; p.EvaluationPeriods > 1 {
+			suffix = " (shadow: judged by one evaluation, changes nothing)"
+			p = new(*p)
+			p.EvaluationPeriods = 1
+		}
+		d = d.whatIf(p, 1)
 	}
 	f := d.Finding(p.Name)
 	st.Verdict, st.Reason = f.Verdict, d.findingText(p)+suffix
@@ -102,38 +110,41 @@ func (d *decider) whatIf(p *fsm.Policy, factor float64) *decider {
 	return &again
 }
 
-// nextChanges says at which loads a target policy would change the size.
-func (d *decider) nextChanges(p *fsm.Policy) (list []string) {
-	r, ok := readingFor(p, &d.Observation)
-	if f := d.Finding(p.Name); p.Type != fsm.PolicyTarget || !f.Proposes() || !ok || r.Total == 0 {
-		return nil
+// nextChanges says at which loads the policies that track them would change the size.
+func (d *decider) nextChanges() (list []string) {
+	least, most := d.bounds()
+	if loads := d.loadsFor(d.To); d.To < most && len(loads) > 0 {
+		list = append(list, "grows above about "+strings.Join(loads, " or "))
 	}
-	// mostFor is the greatest load at which the policy proposes no more than a size.
-	mostFor := func(size int) string {
-		low, high := 0.0, 2*float64(size)*d.capacity(p)
-		for range 20 {
-			if middle := (low + high) / 2; d.whatIf(p, middle/r.Total).Findings[0].Size > size {
-				high = middle
-			} else {
-				low = middle
-			}
-		}
-		return amount(p.Metric, low)
-	}
-	b := d.basis
-	least, most := b.MinSize, min(b.MaxSize, b.Scaling.Affords(b.Price))
-	floor, ceiling := d.schedulesInForce()
-	if floor != nil {
-		least = max(least, floor.Schedule.Floor)
-	}
-	if ceiling != nil {
-		most = min(most, *ceiling.Schedule.Ceiling)
-	}
-	if d.To < most {
-		list = append(list, "grows above about "+mostFor(d.To))
-	}
-	if d.To > least {
-		list = append(list, fmt.Sprintf("shrinks after %s at or below about %s", span(d.shrink.window), mostFor(d.To-1)))
+	if loads := d.loadsFor(d.To - 1); d.To > least && len(loads) > 0 {
+		list = append(list, fmt.Sprintf("shrinks after %s at or below about %s", span(d.shrink.window), strings.Join(loads, " and ")))
 	}
 	return list
+}
+
+// loadsFor lists, for each tracked metric, the greatest load at which no policy proposes more than a size. Forecasts are left out.
+func (d *decider) loadsFor(size int) (loads []string) {
+	present := *d
+	present.Forecasts = nil
+	for _, r := range d.Readings {
+		most := math.Inf(1)
+		for _, p := range d.basis.Policies {
+			if f := d.Finding(p.Name); p.Metric != r.Metric || !p.TracksLoad() || !f.Proposes() || r.Total <= 0 {
+				continue
+			}
+			low, high := 0.0, 2*float64(size)*d.capacity(p)
+			for range 20 {
+				if middle := (low + high) / 2; present.whatIf(p, middle/r.Total).Findings[0].Size > size {
+					high = middle
+				} else {
+					low = middle
+				}
+			}
+			most = min(most, low)
+		}
+		if !math.IsInf(most, 1) {
+			loads = append(loads, amount(r.Metric, most))
+		}
+	}
+	return loads
 }
