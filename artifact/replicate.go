@@ -26,7 +26,9 @@ func candidates(state *fsm.State, a *fsm.Artifact) (holders, others []string) {
 		case n.State == fsm.NodeStateDown:
 		case slices.Contains(a.Nodes, name):
 			holders = append(holders, name)
-			zones[n.Zone]++
+			if n.State == fsm.NodeStateReady {
+				zones[n.Zone]++
+			}
 		default:
 			others = append(others, name)
 		}
@@ -129,16 +131,21 @@ func (s *Store) sweep(ctx context.Context, state *fsm.State) error {
 	return s.propose(ctx, fsm.SweepArtifacts{})
 }
 
-// repair has copies made of the artifacts that have too few. The nodes report them.
+// repair has copies made of the artifacts that have too few on ready nodes. The nodes report them.
 func (s *Store) repair(ctx context.Context, state *fsm.State) (failed error) {
+	notReady := func(node string) bool {
+		n, has := state.Nodes.Get(node)
+		return !has || n.State != fsm.NodeStateReady
+	}
 	for digest, a := range state.Artifacts.All() {
-		if len(a.Nodes) >= copies && !slices.ContainsFunc(a.Nodes, func(n string) bool { return !state.Nodes.Has(n) || isDown(state, n) }) {
+		if len(a.Nodes) >= copies && !slices.ContainsFunc(a.Nodes, notReady) {
 			continue
 		}
 		holders, others := candidates(s.cfg.Cluster.State(), a)
 		if len(holders) == 0 {
 			continue // the status tells of it
 		}
+		holders, others = slices.DeleteFunc(holders, notReady), slices.DeleteFunc(others, notReady) // a draining node may leave at any moment
 		if have, err := s.spread(ctx, a, holders, others); len(have) < min(copies, len(holders)+len(others)) {
 			failed = cmp.Or[error](err, fsm.Errorf(fsm.Exhausted, "artifact", digest, "has only %d of %d copies; no other node has room", len(have), copies))
 		}

@@ -211,3 +211,16 @@ func TestTreeStaysForARollback(t *testing.T) {
 		}
 	})
 }
+
+func TestCopiesLeaveDrainingNodes(t *testing.T) {
+	inWorld(t, "a1 a2 b1 c1", func(t *testing.T, w *world) {
+		b := script(1)
+		for _, name := range w.uploadTo(b, "a1", "b1", "c1").Nodes {
+			w.Must(fsm.DrainNode{Node: name, Drain: true})
+		}
+		w.start()
+		if w.pass(time.Minute); !w.nodes["a2"].has(b) {
+			t.Error("the only node that stays has no copy")
+		}
+	})
+}
