@@ -133,7 +133,7 @@ func (m *machines) watch(ctx context.Context) {
 func (m *machines) run(ctx context.Context, w *worker) {
 	w.driver = m
 	row, ok := w.row(), true
-	st := driver.Status{ID: w.id, Phase: driver.Running, Address: row.Address, PublicAddress: row.PublicAddress}
+	st := machineOf(row)
 	if row.State == fsm.Planned {
 		st, ok = w.claimAndStart(ctx)
 	}
@@ -146,6 +146,11 @@ func (m *machines) run(ctx context.Context, w *worker) {
 	if ctx.Err() == nil && w.row().State == fsm.Failed {
 		w.stop(ctx) // also of a machine that was never listed: its start may still be on its way
 	}
+}
+
+// machineOf returns a machine as its row describes it.
+func machineOf(row *fsm.Instance) driver.Status {
+	return driver.Status{ID: row.ID, Phase: driver.Running, Address: row.Address, PublicAddress: row.PublicAddress}
 }
 
 // awaitAddress waits until a machine has booted, has ended, or is not wanted. Otherwise it reports the failure and returns false.

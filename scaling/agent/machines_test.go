@@ -212,3 +212,22 @@ func TestMachineThatNeverBootsBlamesItsVersion(t *testing.T) {
 		})
 	}
 }
+
+func TestMachineComesBackToANodeThatStillClaimsIt(t *testing.T) {
+	withMachines(t, func(w *world, _ *provisioner) {
+		w.set(func(c *cluster) { c.cut = errors.New("cut off") })
+		w.launch("a")
+		w.pass(time.Second)
+		w.set(func(c *cluster) { // the agent sees all of this at once
+			w.Must(fsm.NodeDown{Node: node, Incarnation: epoch, Term: 1})
+			w.order("a")
+			w.Must(fsm.ReportInstances{Node: "n2", NodeIncarnation: 1, Reports: []fsm.InstanceReport{
+				{ID: "a", State: fsm.Starting}, {ID: "a", State: fsm.Running, Address: "10.0.0.9:80", Incarnation: 1},
+			}}, fsm.DrainNode{Node: "n2", Drain: true}, withWebhook(node, epoch))
+			c.cut = nil
+		})
+		w.pass(time.Minute)
+		w.want(t, "a", fsm.Running, fsm.Healthy)
+		w.wantRuns("a", true)
+	})
+}

@@ -120,6 +120,8 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 	case err == nil:
 		return st, true
 	case ctx.Err() != nil: // the next process of this node finds out
+	case errors.Is(err, errNotWanted) && w.abandon != nil && w.wanted(): // another node has ordered the machine, and handed it back
+		return machineOf(w.rowOrEmpty()), true
 	case errors.Is(err, errNotWanted):
 		w.settle(ctx, fsm.Stopped, err.Error())
 	default:
