@@ -13,6 +13,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -113,7 +114,9 @@ func (a *archive) choose(name string) (err error) {
 	if a.config, err = a.readJSON(list[0].Config, &config); err != nil {
 		return err
 	}
-	a.tag, a.layers, a.digests = fmt.Sprintf("%s:%x", artifactImages, sha256.Sum256(a.config)), list[0].Layers, config.RootFS.Digests
+	// The directory is named by the artifact's digest. An archive with another's configuration must not find that one's image loaded.
+	sum := sha256.Sum256(slices.Concat([]byte(filepath.Base(a.root.Name())), a.config))
+	a.tag, a.layers, a.digests = fmt.Sprintf("%s:%x", artifactImages, sum), list[0].Layers, config.RootFS.Digests
 	if len(a.layers) != len(a.digests) || len(a.layers) > maxLayers {
 		return fmt.Errorf("it has %d layers for an image of %d; at most %d are allowed", len(a.layers), len(a.digests), maxLayers)
 	}

@@ -95,6 +95,7 @@ func New(cfg Config) (*Driver, error) {
 	if err := d.sweep(first); err != nil {
 		cfg.Logger.Warn("no container starts until the docker engine answers", "error", err)
 	}
+	d.recordEnds(first)
 	d.tasks.Go(func() {
 		for async.Sleep(d.life, sweepEvery) {
 			if err := d.sweep(d.life); err != nil {
@@ -103,6 +104,21 @@ func New(cfg Config) (*Driver, error) {
 		}
 	})
 	return d, nil
+}
+
+// recordEnds finds the containers that have ended while the node was away, as in a reboot. The agent
+// would blame their version if they were listed as running first.
+func (d *Driver) recordEnds(ctx context.Context) {
+	for _, c := range d.containers {
+		if c.hasEnded() {
+			continue
+		}
+		if found, err := c.inspect(ctx); err == nil {
+			c.end(found.exit())
+		} else if !hasStatus(err, http.StatusNotFound) {
+			c.outOfReach.Store(true)
+		}
+	}
 }
 
 // loadOwner reads the name on this node's containers, which moves with the directory. The

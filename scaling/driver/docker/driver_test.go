@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -215,4 +217,42 @@ func TestBadArchives(t *testing.T) {
 	wantError(t, err, fsm.Invalid, "has no image shop:2")
 	_, err = n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: own + "/victim"})
 	wantError(t, err, fsm.Unavailable, "no space left")
+}
+
+// The agent blames the node for an instance that it finds ended, and the version for one that ends later.
+func TestContainerThatEndedWithItsNodeIsListedAsEnded(t *testing.T) {
+	var rebooted atomic.Bool
+	n := openAt(t, listen(t, "unix", "@"+own+"-reboot", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/containers/json" {
+			_, _ = io.WriteString(w, `[{"Labels":{"paceline.instance":"a"}}]`)
+			return
+		}
+		_, _ = fmt.Fprintf(w, `{"State":{"Running":%t,"ExitCode":255}}`, !rebooted.Load())
+	}))
+	for _, want := range []driver.Phase{driver.Running, driver.Ended} {
+		rebooted.Store(want == driver.Ended)
+		drivertest.Eventually(t, "a new driver knows the phase", func() bool {
+			st, _, _ := driver.Find(t.Context(), n.reopen(t), "a")
+			return st.Phase == want
+		})
+	}
+}
+
+func TestArchiveCannotBorrowALoadedImage(t *testing.T) {
+	var asked sync.Map // the engine has an image when it is asked again, after the load
+	n := openAt(t, listen(t, "unix", "@"+own+"-borrow", func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, again := asked.LoadOrStore(r.URL.Path, true)
+		if r.Method == http.MethodGet && (!again || strings.HasPrefix(r.URL.Path, "/containers")) {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		_, _ = io.WriteString(w, `{"Architecture":"loaded"}`)
+	}))
+	whole, hollow := saved(t, layerOf("a", nil)), t.TempDir()
+	must(t, os.CopyFS(hollow, os.DirFS(whole)))
+	must(t, os.Truncate(filepath.Join(hollow, "layer.tar"), 0))
+	_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: whole})
+	wantError(t, err, fsm.Invalid, "processor loaded")
+	_, err = n.Start(t.Context(), driver.Spec{ID: "b", ArtifactDir: hollow})
+	wantError(t, err, fsm.Invalid, "does not match its digest")
 }
