@@ -223,6 +223,12 @@ type ScaleRequest struct {
 	Reason string `json:"reason,omitempty"`
 }
 
+// ProtectRequest protects an instance from scale-in.
+type ProtectRequest struct {
+	// For is how long the protection lasts; without it, until somebody ends it.
+	For fsm.Duration `json:"for,omitzero"`
+}
+
 // MetricSample is one pushed value.
 type MetricSample struct {
 	// Metric is the name that policies use.

@@ -50,6 +50,7 @@ var commands = []commandEntry{
 
 	entry[LaunchInstances](),
 	entry[StopInstances]().audited(ofClients),
+	entry[ProtectInstance]().audited(always),
 	entry[ReportInstances](),
 	entry[ForgetInstances](),
 

@@ -101,7 +101,8 @@ func goldenAutoscaling(t *testing.T, index uint64) fsm.LogEntry {
 	round.Add("idle", fullEvaluation(), "more load")
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelAutoscaling},
 		fsm.PutPolicy{Policy: fsm.Policy{Group: "idle", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 100}},
-		fsm.SetDesired{Group: "idle", To: 1}, round, fsm.SuspendScaling{Reason: "an upgrade"}, fsm.ResumeScaling{})
+		fsm.SetDesired{Group: "idle", To: 1}, round, fsm.SuspendScaling{Reason: "an upgrade"}, fsm.ResumeScaling{},
+		fsm.ProtectInstance{Instance: "01C", Protect: true, For: fsm.Duration(time.Hour)})
 }
 
 // goldenRollouts is an entry with every command about rollouts.

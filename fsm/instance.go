@@ -97,6 +97,11 @@ type Instance struct {
 	// HealthSince is the log time at which Health last changed while the instance
 	// ran.
 	HealthSince time.Time `json:"healthSince,omitzero"`
+	// HealthyAt is the log time at which the instance was healthy for the first time.
+	// It is kept from [LevelAutoscaling] on.
+	HealthyAt time.Time `json:"healthyAt,omitzero"`
+	// Protection, while it is in force, spares the instance in a scale-in.
+	Protection *Protection `json:"protection,omitempty"`
 	// StableAt is the log time at which the instance has been healthy for 30 s
 	// without a break. It may lie ahead, and is dropped when the instance does
 	// not stay healthy until then.
@@ -155,6 +160,9 @@ func (tx *Tx) step(i *Instance, to InstanceState, reason string, change func(*In
 			i.Health, i.HealthReason, i.HealthSince = Unknown, "", time.Time{}
 			i.dropStable(tx)
 		}
+		if !to.Active() {
+			i.Protection = nil
+		}
 		if change != nil {
 			change(i)
 		}
@@ -172,6 +180,9 @@ func (i *Instance) setHealth(tx *Tx, to Health, reason string) {
 		i.dropStable(tx)
 	case to == Healthy && i.State == Running && i.StableAt.IsZero() && tx.Level() >= LevelTruth:
 		i.StableAt = tx.Meta.Time.Add(stableAfter)
+		if i.HealthyAt.IsZero() && tx.Level() >= LevelAutoscaling {
+			i.HealthyAt = tx.Meta.Time
+		}
 	}
 	if to != i.Health && tx.Level() >= LevelTruth {
 		i.HealthSince = tx.Meta.Time
@@ -198,6 +209,9 @@ func (tx *Tx) forget(group, id string) {
 type StopInstances struct {
 	Instances []string `json:"instances"`
 	Cause     string   `json:"cause,omitempty"`
+	// SpareProtected skips instances that were protected after the plan was made.
+	// It is used from [LevelAutoscaling] on.
+	SpareProtected bool `json:"spareProtected,omitempty"`
 	// Term fences a control loop's proposal; 0 for a user's.
 	Term uint64 `json:"term,omitempty"`
 }
@@ -219,7 +233,7 @@ func (c StopInstances) Apply(tx *Tx) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !i.State.Active() {
+		if !i.State.Active() || c.SpareProtected && i.Protection.InForce(tx.Meta.Time) {
 			continue
 		}
 		to := Draining

@@ -167,6 +167,6 @@ func (c *call) holderInstance(token string) (*fsm.Token, error) {
 	if name, open := own[c.route.own]; open && c.param(c.route.own) == name {
 		return &fsm.Token{Role: string(Instance)}, nil
 	}
-	return nil, fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is for its own heartbeats and shards, and the metrics and session data of group %s", i.ID, i.Group).
+	return nil, fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is for its own heartbeats, protection and shards, and the metrics and session data of group %s", i.ID, i.Group).
 		WithHint("use a token of role %s", c.route.access)
 }

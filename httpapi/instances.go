@@ -36,6 +36,10 @@ func instanceRoutes() []*route {
 		{id: "stop-instance", method: http.MethodDelete, path: one, tag: tag, summary: "Drain an instance, then end it",
 			access: Operator, write: true, answer: fsm.Instance{}, status: http.StatusAccepted, handle: stopInstance,
 			query: []param{{name: "reason", kind: "string", doc: "Why; it is shown in the group's activities."}}},
+		{id: "protect-instance", method: http.MethodPut, path: one + "/protection", tag: tag, summary: "Protect an instance from scale-in",
+			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: fsm.Instance{}, handle: protectInstance},
+		{id: "unprotect-instance", method: http.MethodDelete, path: one + "/protection", tag: tag, summary: "End an instance's protection from scale-in",
+			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, handle: unprotectInstance},
 		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Say for an instance with a ttl check whether it can serve",
 			access: Operator, own: "instance", body: client.Heartbeat{}, answer: client.HeartbeatTaken{}, handle: sendHeartbeat},
 		{id: "get-instance-logs", method: http.MethodGet, path: one + "/logs", tag: tag, summary: "Read an instance's output",
@@ -109,6 +113,25 @@ func stopInstance(c *call) error {
 	}
 	c.etag(i.Revision)
 	return c.json(http.StatusAccepted, i)
+}
+
+func protectInstance(c *call) error {
+	var req client.ProtectRequest
+	if err := c.body(&req, nil); err != nil {
+		return err
+	}
+	return c.saveProtection(fsm.ProtectInstance{Instance: c.param("instance"), Protect: true, For: req.For})
+}
+
+func unprotectInstance(c *call) error {
+	return c.saveProtection(fsm.ProtectInstance{Instance: c.param("instance")})
+}
+
+func (c *call) saveProtection(cmd fsm.ProtectInstance) error {
+	if err := c.needLevel(fsm.LevelAutoscaling); err != nil {
+		return err
+	}
+	return save(c, cmd, func(s *fsm.State) *fsm.Table[fsm.Instance] { return &s.Instances }, cmd.Instance)
 }
 
 // sendHeartbeat hands what an instance says about itself to its node.

@@ -39,6 +39,7 @@ func TestAnInstanceMayDoNothingElse(t *testing.T) {
 	mine := strings.NewReplacer("{group}", "cart", "{instance}", "01MINE", "{session}", "s", "{template}", "web", "{policy}", "busy", "{node}", "n1", "{service}", "cart", "{keyspace}", "carts")
 	others := strings.NewReplacer("{group}", "web", "{instance}", "01SIBLING", "{session}", "s", "{keyspace}", "orders")
 	bodies := map[string]string{
+		"protect-instance": `{"for":"1m"}`, "unprotect-instance": "",
 		"send-heartbeat": `{"status":"pass"}`, "push-metrics": `{"samples":[{"metric":"queue","value":1}]}`,
 		"lookup-key": "", "get-instance-shards": "", "release-shards": `{"shards":[]}`,
 		"put-session-data": "x", "get-session-data": "", "delete-session-data": "",

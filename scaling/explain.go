@@ -23,6 +23,8 @@ type GroupExplanation struct {
 	// one, and are not replaced.
 	Suspect  int `json:"suspect,omitempty"`
 	Draining int `json:"draining"`
+	// Protected instances are spared by a scale-in.
+	Protected int `json:"protected,omitempty"`
 	// Outdated instances are active ones of another version than the group's.
 	Outdated int `json:"outdated,omitempty"`
 	// Failures is the number of failures in a row, and LastFailure the reason
@@ -53,7 +55,7 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 	plan := p.planGroup(f, g)
 	e := GroupExplanation{
 		Group: group, Desired: g.Desired, Active: before.active(), Draining: len(before.ending),
-		Failures: plan.Backoff.Failures, LastFailure: plan.Backoff.Reason,
+		Protected: count(before.all, before.isProtected), Failures: plan.Backoff.Failures, LastFailure: plan.Backoff.Reason,
 		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
 	}
 	e.count(before)
@@ -113,6 +115,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	}
 	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
+	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in", e.Protected)
 	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
 	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
 	if !e.NextLaunchAt.IsZero() {

@@ -29,7 +29,7 @@ func (v *view) spread() {
 		if from.node.Zone == to.node.Zone {
 			more = from.counts[name] - to.counts[name]
 		}
-		return more >= 2 && i.LaunchedAt.Before(to.node.Since)
+		return more >= 2 && i.LaunchedAt.Before(to.node.Since) && !v.isProtected(i)
 	})
 	if len(crowded) == 0 {
 		return

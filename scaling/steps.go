@@ -23,9 +23,22 @@ func (v *view) trim() {
 	if extra := len(v.old.usable) - v.old.keep; extra > 0 {
 		v.stop(take(&v.old.usable, extra, v.victimOrder(&v.old)), "gives way to "+v.own.release.String())
 	}
-	if extra := len(v.own.usable) - v.own.keep; extra > 0 {
-		v.stop(take(&v.own.usable, extra, v.victimOrder(&v.own)), fmt.Sprintf("scale-in: desired is %d", v.group.Desired))
+	if len(v.own.usable) > v.own.keep {
+		v.scaleIn()
 	}
+}
+
+// scaleIn drains the surplus of the group's own release. Protected instances stay, up to the maximum size.
+func (v *view) scaleIn() {
+	protected := those(v.own.usable, v.isProtected)
+	for _, i := range protected {
+		v.wakeAt(i.Protection.Until)
+	}
+	keep := max(v.own.keep, min(len(protected), v.group.MaxSize))
+	v.stopWith(take(&v.own.usable, len(v.own.usable)-keep, v.victimOrder(&v.own)), fsm.StopInstances{
+		Cause:          fmt.Sprintf("scale-in: desired is %d", v.group.Desired),
+		SpareProtected: len(protected) <= keep && v.fleet.state.Level() >= fsm.LevelAutoscaling,
+	})
 }
 
 // fill launches what a side lacks, as far as its back-off, the launch rate, the

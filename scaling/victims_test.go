@@ -2,7 +2,9 @@ package scaling_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling"
@@ -82,4 +84,63 @@ func TestScaleInKeepsTheSpread(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The two instances of zone a have no sessions, but one of them must stay.
+func TestZonesGoBeforeSessions(t *testing.T) {
+	sticky := group("web", 6, 1, 6)
+	sticky.Group.Service = &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}}
+	s := newScene(t, sticky)
+	s.step(0)
+	s.settle()
+	var keys []byte
+	for _, i := range s.in(fsm.Running) {
+		if key := fsm.SessionKey(i.ID); i.Zone != "a" {
+			s.Report(i.ID, "", "") // with an address it takes sessions
+			keys = append(keys, key[:]...)
+		}
+	}
+	s.must(t, fsm.AssignSessions{Group: "web", Keys: keys}, fsm.SetDesired{Group: "web", To: 3})
+	s.step(0)
+	zones := map[string]bool{}
+	for _, i := range s.in(fsm.Running) {
+		zones[i.Zone] = true
+	}
+	s.want("zones", len(zones), 3)
+}
+
+func TestScaleInSparesProtectedInstances(t *testing.T) {
+	s := newScene(t, group("web", 5, 0, 5))
+	s.step(0)
+	s.settle()
+	list := s.in(fsm.Running)
+	s.must(t, fsm.ProtectInstance{Instance: list[4].ID, Protect: true, For: fsm.Duration(time.Hour)},
+		fsm.ProtectInstance{Instance: list[3].ID, Protect: true}, fsm.SetDesired{Group: "web", To: 0})
+	p := s.plan(0)
+	s.must(t, fsm.ProtectInstance{Instance: list[2].ID, Protect: true}) // it overtakes the plan
+	s.must(t, p.Commands()...)
+	s.settle()
+	if left := s.in(fsm.Running); len(left) != 3 || left[0].ID != list[2].ID || !p.Wake.Equal(left[2].Protection.Until) {
+		t.Fatalf("%d are left, and the next pass is at %s", len(left), p.Wake)
+	}
+	if e, _ := scaling.Explain(s.State(), "web", s.State().Time(), scaling.Limits{}, nil); !strings.Contains(e.Sentence, "3 of 0 running; 3 protected") {
+		t.Errorf("the group says %q", e.Sentence)
+	}
+	s.want("commands while they are protected", len(s.plan(time.Minute).Commands()), 0)
+	s.want("drains when a protection has ended", s.plan(time.Hour).Groups[0].Drains, 1)
+	s.must(t, group("web", 0, 0, 1))
+	s.step(0)
+	s.want("instances at maxSize 1", len(s.in(fsm.Running)), 1)
+}
+
+func TestGrowingDoesNotWaitForADrain(t *testing.T) {
+	s := newScene(t, group("web", 5, 1, 5))
+	s.step(0)
+	s.settle()
+	for _, size := range []int{1, 5} {
+		s.must(t, fsm.SetDesired{Group: "web", To: size})
+		s.step(0)
+	}
+	s.want("draining", len(s.in(fsm.Draining)), 4)
+	s.want("planned", len(s.in(fsm.Planned)), 4)
 }

@@ -107,6 +107,8 @@ func (v *view) spared(i *fsm.Instance) bool {
 	return yes
 }
 
+func (v *view) isProtected(i *fsm.Instance) bool { return i.Protection.InForce(v.fleet.now) }
+
 func sick(i *fsm.Instance) bool { return i.State == fsm.Running && i.Health == fsm.Unhealthy }
 
 func serves(i *fsm.Instance) bool { return i.Serves() }
@@ -144,8 +146,8 @@ func (v *view) isOverdue(i *fsm.Instance) bool {
 }
 
 // victimOrder is who of a side goes first: what does not serve yet, what is not known to be
-// good, then who has the fewest sessions. Among equals it is one of the most
-// crowded zone and node, then who has the fewest requests, and the newest.
+// good, then one of the most crowded zone. There it is who has the fewest sessions, then one of the
+// most crowded node, who has the fewest requests, and the newest. Protected instances go last.
 func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
 	good := func(i *fsm.Instance) bool { return !v.updating || v.baked(i) }
 	if s == &v.old {
@@ -163,14 +165,15 @@ func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
 			inFlight[i.ID] = v.InFlight(i.ID)
 		}
 	}
-	dear := func(a, b *fsm.Instance) int {
-		return cmp.Or(cmp.Compare(victimRank(a), victimRank(b)), falseFirst(good(a), good(b)), cmp.Compare(sessions[a.ID], sessions[b.ID]))
+	useful := func(a, b *fsm.Instance) int {
+		return cmp.Or(falseFirst(v.isProtected(a), v.isProtected(b)), cmp.Compare(victimRank(a), victimRank(b)), falseFirst(good(a), good(b)))
 	}
+	dear := func(a, b *fsm.Instance) int { return cmp.Or(useful(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID])) }
 	order := func(a, b *fsm.Instance) int {
 		return cmp.Or(dear(a, b), cmp.Compare(inFlight[a.ID], inFlight[b.ID]), b.LaunchedAt.Compare(a.LaunchedAt), cmp.Compare(b.ID, a.ID))
 	}
 	order = crowdedFirst(s.usable, dear, order, func(i *fsm.Instance) string { return i.Node })
-	return crowdedFirst(s.usable, dear, order, func(i *fsm.Instance) string { return i.Zone })
+	return crowdedFirst(s.usable, useful, order, func(i *fsm.Instance) string { return i.Zone })
 }
 
 // crowdedFirst refines an order of those that go first: among equals by dear, it takes
@@ -206,13 +209,14 @@ func leaverOrder(a, b *fsm.Instance) int {
 
 // stop adds commands that drain instances, and counts them as ending.
 func (v *view) stop(list []*fsm.Instance, cause string) {
-	if len(list) == 0 {
-		return
-	}
+	v.stopWith(list, fsm.StopInstances{Cause: shorten(cause)})
+}
+
+// stopWith is stop with a command to complete.
+func (v *view) stopWith(list []*fsm.Instance, c fsm.StopInstances) {
 	for chunk := range slices.Chunk(list, idsPerCommand) {
-		v.out.Commands = append(v.out.Commands, fsm.StopInstances{
-			Instances: ids(chunk), Cause: shorten(cause), Term: v.Term,
-		})
+		c.Instances, c.Term = ids(chunk), v.Term
+		v.out.Commands = append(v.out.Commands, c)
 	}
 	v.out.Drains += len(list)
 	v.ending = append(v.ending, list...)

@@ -21,7 +21,7 @@ func instanceView(a *app) view[fsm.Instance] {
 			{title: "GROUP", cell: func(i *fsm.Instance) string { return i.Group }},
 			{title: "NODE", cell: func(i *fsm.Instance) string { return i.Node }},
 			{title: "ZONE", wide: true, cell: func(i *fsm.Instance) string { return dash(i.Zone) }},
-			{title: "STATE", cell: func(i *fsm.Instance) string { return string(i.State) }},
+			{title: "STATE", cell: func(i *fsm.Instance) string { return string(i.State) + protectionNote(i.Protection, a.Now()) }},
 			{title: "HEALTH", cell: func(i *fsm.Instance) string { return cmp.Or(i.HealthReason, string(i.Health)) }},
 			{title: "TEMPLATE", wide: true, cell: func(i *fsm.Instance) string { return fmt.Sprintf("%s v%d", i.Template, i.Version) }},
 			{title: "ADDRESS", cell: func(i *fsm.Instance) string {
@@ -37,8 +37,20 @@ func instanceView(a *app) view[fsm.Instance] {
 	}
 }
 
+// protectionNote is what follows the state of a protected instance.
+func protectionNote(p *fsm.Protection, now time.Time) string {
+	switch {
+	case !p.InForce(now):
+		return ""
+	case p.Until.IsZero():
+		return " (protected)"
+	}
+	return fmt.Sprintf(" (protected for %s)", p.Until.Sub(now).Round(time.Second))
+}
+
 func instanceCommand(a *app) *cobra.Command {
-	return noun("instance", "One running copy on one node", instanceList(a), instanceGet(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a))
+	return noun("instance", "One running copy on one node", instanceList(a), instanceGet(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a),
+		instanceProtect(a), instanceUnprotect(a))
 }
 
 func instanceList(a *app) *cobra.Command {
@@ -100,6 +112,32 @@ func instanceStop(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&reason, "reason", "", "why; shown in the group's activities")
 	wait = waitFlag(cmd, "the instance has ended")
 	return cmd
+}
+
+func instanceProtect(a *app) *cobra.Command {
+	var length time.Duration
+	cmd := a.instanceVerb("protect ID", "Protect an instance from scale-in",
+		"paceline instance protect 7QK3ZN\npaceline instance protect $PACELINE_INSTANCE --for 30m --endpoint $PACELINE_API",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			i, err := c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
+			if err != nil {
+				return err
+			}
+			return showOne(a, a.Out, instanceView(a), i)
+		})
+	cmd.Flags().DurationVar(&length, "for", 0, "how long (default: until you unprotect it)")
+	return cmd
+}
+
+func instanceUnprotect(a *app) *cobra.Command {
+	return a.instanceVerb("unprotect ID", "End an instance's protection from scale-in", "paceline instance unprotect 7QK3ZN",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			i, err := c.UnprotectInstance(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return showOne(a, a.Out, instanceView(a), i)
+		})
 }
 
 func instanceHeartbeat(a *app) *cobra.Command {
