@@ -104,7 +104,7 @@ func requiredOfPolicy(noun any) []string {
 
 // checkPolicy checks what the state machine cannot.
 func (c *call) checkPolicy(p *fsm.Policy) error {
-	var problems []fsm.FieldError
+	problems := policy.CheckFormula(p)
 	if p.Schedule != nil {
 		problems = policy.CheckSchedule(p.Schedule, c.s.cfg.Cluster.Now())
 	}

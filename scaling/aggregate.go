@@ -1,18 +1,9 @@
 package scaling
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-)
-
-// The metrics of which each node's proxy sees a part: what an instance has is
-// the sum of the parts of some, and the mean of those of others.
-var (
-	summedMetrics   = []string{"requests", "inflight"}
-	averagedMetrics = []string{"responseTime"}
 )
 
 // cursor remembers, for the samples that concern a group as a whole, up to
@@ -25,6 +16,57 @@ type cursor map[cursorKey]time.Time
 // same clock.
 type cursorKey struct{ node, group, metric string }
 
+// collection is the samples that count in one round.
+type collection struct {
+	byGroup map[string][]*MetricSample
+	// proxies are the nodes whose proxy has reported; lacksProxy is set if that of a living node has not.
+	proxies    map[string]bool
+	lacksProxy bool
+	// inFlight is the requests that the proxies say an instance has.
+	inFlight map[string]float64
+	// seen is the cursor for the next round. A series that gave nothing this time is
+	// forgotten: what it gave before is older than what the next collection asks for.
+	seen cursor
+}
+
+// newCollection sorts samples by group. It keeps a node's newest for an instance, and those for
+// a whole group that no round has counted. allAnswered says that no node has failed to answer.
+func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen cursor) *collection {
+	c := &collection{
+		byGroup: make(map[string][]*MetricSample, s.Groups.Len()), proxies: map[string]bool{}, inFlight: map[string]float64{}, seen: cursor{},
+	}
+	kept := make([]*MetricSample, 0, len(samples))
+	for k := range samples {
+		switch m, last := &samples[k], len(kept)-1; {
+		case !isFinite(m.Value):
+		case m.Instance == FromProxy && m.Group == "":
+			c.proxies[m.Node] = true
+		case m.Instance == "":
+			key := cursorKey{m.Node, m.Group, m.Metric}
+			if c.seen[key] = later(later(seen[key], c.seen[key]), m.At); m.At.After(seen[key]) {
+				kept = append(kept, m)
+			}
+		case last < 0 || !m.sameSeries(kept[last]):
+			kept = append(kept, m)
+		case m.At.After(kept[last].At):
+			kept[last] = m
+		}
+	}
+	for _, m := range kept {
+		if m.Metric == metricInFlight && m.Value != 0 {
+			c.inFlight[m.Instance] += m.Value
+		}
+		c.byGroup[m.Group] = append(c.byGroup[m.Group], m)
+	}
+	for name, n := range s.Nodes.All() {
+		c.lacksProxy = c.lacksProxy || n.State != fsm.NodeStateDown && n.Traffic != "" && !c.proxies[name]
+	}
+	if s.Level() < fsm.LevelAutoscaling { // the proxies of an older release report only on instances
+		c.lacksProxy = c.lacksProxy && !allAnswered
+	}
+	return c
+}
+
 // mean is an average in the making.
 type mean struct {
 	sum float64
@@ -33,112 +75,5 @@ type mean struct {
 
 func (m *mean) add(v float64) { m.sum, m.n = m.sum+v, m.n+1 }
 
-// aggregate turns samples into one value for each group and metric.
-//
-// A value that was pushed for the group as a whole goes before what was
-// measured on its instances: the user has said what to scale on. Otherwise the
-// newest reading of each healthy instance counts, averaged over them. Of what the
-// proxies see of an instance each node has a part.
-//
-// It returns the values by group and metric, and the next cursor.
-func aggregate(s *fsm.State, samples []MetricSample, seen cursor) (map[string]map[string]float64, cursor) {
-	type groupMetric struct{ group, metric string }
-	type reading struct{ metric, instance, node string }
-	whole, single := map[groupMetric]*mean{}, map[reading]MetricSample{}
-	// A series that gave nothing this time is forgotten: what it gave before
-	// is older than what the next collection asks for.
-	next := cursor{}
-	for _, m := range samples {
-		switch {
-		case !isFinite(m.Value):
-		case m.Instance != "":
-			key := reading{metric: m.Metric, instance: m.Instance}
-			if slices.Contains(summedMetrics, m.Metric) || slices.Contains(averagedMetrics, m.Metric) {
-				key.node = m.Node
-			}
-			if have, ok := single[key]; countsFor(s, m) && (!ok || m.At.After(have.At)) {
-				single[key] = m
-			}
-		default:
-			at := cursorKey{m.Node, m.Group, m.Metric}
-			next[at] = later(later(seen[at], next[at]), m.At)
-			if m.At.After(seen[at]) {
-				addTo(whole, groupMetric{m.Group, m.Metric}, m.Value)
-			}
-		}
-	}
-	parts, groupOf := map[reading]*mean{}, map[string]string{}
-	for key, m := range single {
-		addTo(parts, reading{metric: key.metric, instance: key.instance}, m.Value)
-		groupOf[m.Instance] = m.Group
-	}
-	measured := map[groupMetric]*mean{}
-	for key, p := range parts {
-		value := p.sum
-		if !slices.Contains(summedMetrics, key.metric) {
-			value /= float64(p.n)
-		}
-		addTo(measured, groupMetric{groupOf[key.instance], key.metric}, value)
-	}
-	maps.Copy(measured, whole)
-	values := map[string]map[string]float64{}
-	for key, m := range measured {
-		if values[key.group] == nil {
-			values[key.group] = map[string]float64{}
-		}
-		values[key.group][key.metric] = m.sum / float64(m.n)
-	}
-	return values, next
-}
-
-// inFlightOf adds up the requests that the proxies say the instances have.
-func inFlightOf(s *fsm.State, samples []MetricSample) map[string]float64 {
-	type reading struct{ instance, node string }
-	newest := map[reading]MetricSample{}
-	for _, m := range samples {
-		key := reading{m.Instance, m.Node}
-		if m.Metric == "inflight" && m.Instance != "" && isFinite(m.Value) && countsFor(s, m) && m.At.After(newest[key].At) {
-			newest[key] = m
-		}
-	}
-	sum := map[string]float64{}
-	for key, m := range newest {
-		sum[key.instance] += m.Value
-	}
-	return sum
-}
-
-func addTo[K comparable](means map[K]*mean, key K, v float64) {
-	if means[key] == nil {
-		means[key] = &mean{}
-	}
-	means[key].add(v)
-}
-
-// countsFor reports whether a sample comes from a healthy instance of the
-// group that it names.
-func countsFor(s *fsm.State, m MetricSample) bool {
-	i, ok := s.Instances.Get(m.Instance)
-	return ok && i.Group == m.Group && serves(i)
-}
-
-// recorded keeps the metrics that a decision carries: those of the policies,
-// and the built-in ones. Others would add windows to the replicated state that
-// nothing reads and only the end of the group removes.
-func recorded(policies []*fsm.Policy, values map[string]float64) map[string]float64 {
-	builtin := fsm.BuiltinMetrics()
-	names := make([]string, 0, len(policies)+len(builtin))
-	for _, p := range policies {
-		names = append(names, p.Metric)
-	}
-	for _, m := range builtin {
-		names = append(names, m.Name)
-	}
-	out := map[string]float64{}
-	for _, name := range names {
-		if v, ok := values[name]; ok && len(out) < maxMetrics {
-			out[name] = v
-		}
-	}
-	return out
-}
+// value is the average; 0 of nothing.
+func (m *mean) value() float64 { return m.sum / float64(max(m.n, 1)) }

@@ -3,8 +3,6 @@ package scaling
 import (
 	"context"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +16,8 @@ import (
 type Collector interface {
 	// Collect returns the samples that each node has taken within the last
 	// so much time, by the node's own clock. It returns what it has when ctx
-	// ends: with an error, when a node did not answer.
+	// ends: with an error, when a node did not answer. The samples that a node
+	// has of one instance and metric stand together.
 	Collect(ctx context.Context, within time.Duration) ([]MetricSample, error)
 }
 
@@ -33,8 +32,10 @@ type Forecaster interface {
 type AutoscalerConfig struct {
 	// Interval is the time between two evaluations of a group.
 	Interval time.Duration
-	// CollectTimeout is how long an evaluation waits for the samples.
+	// CollectTimeout is how long an evaluation waits for samples and queries.
 	CollectTimeout time.Duration
+	// Querier answers the queries of policies; without one they have no value.
+	Querier Querier
 	// Forecaster serves predictive policies; without one they follow the present load.
 	Forecaster Forecaster
 	// QuietEvery is how often a decision that has nothing to say (no metric,
@@ -75,6 +76,8 @@ type run struct {
 	*Autoscaler
 	term uint64
 	seen cursor
+	// formulas are those of the last round, parsed.
+	formulas map[string]*policy.Formula
 	// first is true until samples were collected once in this term.
 	first bool
 	// collectors are waited for before the run ends.
@@ -138,27 +141,7 @@ func (r *run) tick(ctx context.Context) error {
 	if r.cluster.State().Policies.Len() == 0 {
 		return nil // nothing is collected or written for nobody
 	}
-	samples := r.samples(ctx)
-	s := r.cluster.State()
-	values, seen := aggregate(s, samples, r.seen)
-	r.seen = seen
-	inFlight := inFlightOf(s, samples)
-	r.inFlight.Store(&inFlight)
-	now := r.cluster.Now().Truncate(time.Millisecond)
-	observe := func(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observation {
-		o := fsm.Observation{At: now, Interval: fsm.Duration(r.cfg.Interval)}
-		for _, i := range s.InstancesOf(g.Name) {
-			if serves(i) {
-				o.Serving++
-			}
-		}
-		kept := recorded(b.Policies, values[g.Name])
-		for _, metric := range slices.Sorted(maps.Keys(kept)) {
-			v := kept[metric]
-			o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Value: policy.Round(v), Total: policy.Round(v * float64(o.Serving))})
-		}
-		return o
-	}
+	observe := r.gather(ctx)
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Interval)
 	defer cancel()
 	r.evaluateAll(ctx, observe)
@@ -168,12 +151,12 @@ func (r *run) tick(ctx context.Context) error {
 // samples collects, for a bounded time, whatever the collector does. One that
 // is late is left to end by itself, and its samples come with the next
 // collection; meanwhile no other is begun.
-func (r *run) samples(ctx context.Context) []MetricSample {
+func (r *run) samples(ctx context.Context) (samples []MetricSample, allAnswered bool) {
 	select {
 	case r.busy <- struct{}{}:
 	default:
 		r.cfg.Metrics.late.Inc()
-		return nil
+		return nil, false
 	}
 	within := 2 * r.cfg.Interval
 	if r.first {
@@ -181,24 +164,25 @@ func (r *run) samples(ctx context.Context) []MetricSample {
 		within = r.cfg.Interval
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.CollectTimeout)
-	result := make(chan []MetricSample, 1)
+	var got []MetricSample
+	result := make(chan error, 1)
 	r.collectors.Go(func() {
 		defer func() { <-r.busy }()
 		defer cancel()
-		got, err := r.collect.Collect(ctx, within)
-		if err != nil {
+		var err error
+		if got, err = r.collect.Collect(ctx, within); err != nil {
 			r.cfg.Log.Debug("not all nodes gave their metrics", "error", err)
 		}
-		result <- got
+		result <- err
 	})
 	timer := time.NewTimer(r.cfg.CollectTimeout + r.cfg.CollectTimeout/4)
 	defer timer.Stop()
 	select {
-	case got := <-result:
+	case err := <-result:
 		r.first = false
-		return got
+		return got, err == nil
 	case <-timer.C:
 		r.cfg.Metrics.late.Inc()
-		return nil
+		return nil, false
 	}
 }

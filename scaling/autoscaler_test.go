@@ -410,7 +410,7 @@ func TestWhichSamplesCount(t *testing.T) {
 // in another group.
 func withInstances(t *testing.T) *cluster {
 	c := newCluster()
-	c.must(t, node("n1", "a", 16), template("app", 0), group("web", 3, 1, 5), group("other", 1, 1, 5),
+	c.must(t, node("n1", "a", 16), template("app", 0), routed(group("web", 3, 1, 5)), group("other", 1, 1, 5),
 		fsm.PutPolicy{Policy: *up(60, 1)},
 		fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: "n1"}, {ID: "i2", Node: "n1"}, {ID: "i3", Node: "n1"}}},
 		fsm.LaunchInstances{Group: "other", Term: 1, Launches: []fsm.Launch{{ID: "o1", Node: "n1"}}})

@@ -1,5 +1,16 @@
 package scaling
 
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Gather begins a round, and returns how it observes a group.
+func (a *Autoscaler) Gather(ctx context.Context) func(*fsm.State, *fsm.Group, *fsm.Basis) fsm.Observation {
+	return (&run{Autoscaler: a, busy: make(chan struct{}, 1)}).gather(ctx)
+}
+
 // Remembered is how many instances are known to have been asked about, or are
 // to be.
 func (r *Reconciler) Remembered() int {

@@ -38,6 +38,13 @@ const (
 	questionMargin    = 2 * time.Second
 	// maxMetrics is the most metrics of a group that a decision may carry.
 	maxMetrics = 32
+	// warmUp is how long a newly healthy instance is left out of means.
+	warmUp = time.Minute
+	// A group's start-up time is the median of its last startupsCounted starts, at most
+	// maxStartup; before the first one it is defaultStartup.
+	startupsCounted = 5
+	maxStartup      = time.Hour
+	defaultStartup  = time.Minute
 	// maxNodesNamed bounds the node names in a placement's reason.
 	maxNodesNamed = 3
 	// inFluxShare: when a group is at its maximum, at most one in this many

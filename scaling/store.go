@@ -1,7 +1,6 @@
 package scaling
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -15,11 +14,19 @@ type MetricSample struct {
 	// Node is where the sample was measured or accepted.
 	Node  string `json:"node"`
 	Group string `json:"group"`
-	// Instance is empty for a value of the group as a whole.
+	// Instance is empty for a value of the group as a whole, or [FromProxy].
 	Instance string    `json:"instance,omitempty"`
 	Metric   string    `json:"metric"`
 	Value    float64   `json:"value"`
 	At       time.Time `json:"at"`
+}
+
+// FromProxy stands in the place of an instance for what one node's proxy sees of a whole group.
+// Such a sample without a group says that the proxy has reported: what it has left out is 0.
+const FromProxy = "@proxy"
+
+func (m *MetricSample) sameSeries(other *MetricSample) bool {
+	return m.Instance == other.Instance && m.Metric == other.Metric && m.Node == other.Node && m.Group == other.Group
 }
 
 // StoreLimits bounds a [Store]. Zero fields mean the defaults.
@@ -27,7 +34,7 @@ type StoreLimits struct {
 	// Groups is the most groups, Metrics the most metrics of one group, and
 	// Series the most pairs of metric and instance over all groups.
 	Groups, Metrics, Series int
-	// Samples is the most samples of a series; the oldest make room.
+	// Samples is the most samples of a whole group's metric; the oldest make room.
 	Samples int
 	// KeepFor is how long a sample is kept at most.
 	KeepFor time.Duration
@@ -95,7 +102,11 @@ func (s *Store) Push(group, metric, instance string, value float64, at time.Time
 			return err
 		}
 	}
-	r.add(point{at, value}, s.limits.Samples)
+	if instance == "" {
+		r.add(point{at, value}, s.limits.Samples)
+	} else if !at.Before(r.newest) {
+		r.add(point{at, value}, 1)
+	}
 	return nil
 }
 
@@ -154,15 +165,16 @@ func (s *Store) sweep(now time.Time) {
 	}
 }
 
-// Since returns the samples that are newer than a time, in the order of group,
-// metric, instance and time.
+// Since returns the samples that are newer than a time, series by series and
+// oldest first. Of an instance it returns only the newest.
 func (s *Store) Since(after time.Time) []MetricSample {
 	s.mu.Lock()
-	var out []MetricSample
+	out := make([]MetricSample, 0, len(s.series))
 	for key, r := range s.series {
 		if !r.newest.After(after) {
 			continue
 		}
+		first := len(out)
 		for _, p := range r.samples {
 			if p.at.After(after) {
 				out = append(out, MetricSample{
@@ -170,12 +182,9 @@ func (s *Store) Since(after time.Time) []MetricSample {
 				})
 			}
 		}
+		slices.SortFunc(out[first:], func(a, b MetricSample) int { return a.At.Compare(b.At) })
 	}
 	s.mu.Unlock()
-	slices.SortFunc(out, func(a, b MetricSample) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Metric, b.Metric),
-			cmp.Compare(a.Instance, b.Instance), a.At.Compare(b.At))
-	})
 	return out
 }
 

@@ -16,7 +16,7 @@ func TestStoreKeepsTheNewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scaling.NewStore("n1", scaling.StoreLimits{Samples: 4})
 		for k := range 10 {
-			if err := s.Push("web", "cpu", "i1", float64(k), time.Now()); err != nil {
+			if err := s.Push("web", "cpu", "", float64(k), time.Now()); err != nil {
 				t.Fatal(err)
 			}
 			elapse(time.Second)
@@ -27,6 +27,12 @@ func TestStoreKeepsTheNewest(t *testing.T) {
 		}
 		if got := s.Since(time.Now().Add(-2 * time.Second)); len(got) != 1 || got[0].Value != 9 {
 			t.Errorf("since 2 s ago: %v, want 9 alone", got)
+		}
+		for _, age := range []time.Duration{2, 1, 3} {
+			_ = s.Push("web", "cpu", "i1", float64(age), time.Now().Add(-age))
+		}
+		if got := s.Since(time.Now().Add(-time.Second)); len(got) != 1 || got[0].Value != 1 {
+			t.Errorf("of an instance: %v, want the newest alone", got)
 		}
 	})
 }

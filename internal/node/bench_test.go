@@ -53,7 +53,7 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 }
 
 // startNodes runs a cluster of three nodes with nothing in it.
-func startNodes(b testing.TB, traffic bool) []*node.Node {
+func startNodes(b testing.TB, traffic bool, changes ...func(*node.Config, *node.Environment)) []*node.Node {
 	b.Helper()
 	dir := b.TempDir()
 	var joins, peers []string
@@ -67,7 +67,11 @@ func startNodes(b testing.TB, traffic bool) []*node.Node {
 			BootstrapExpect: 3, Join: joins, Logger: slog.New(slog.DiscardHandler), LogStore: "wal",
 			APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0",
 		}
-		n, err := node.New(cfg.WithDefaults(), node.Environment{NoAPI: !traffic, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
+		env := node.Environment{NoAPI: !traffic, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}}
+		for _, change := range changes {
+			change(&cfg, &env)
+		}
+		n, err := node.New(cfg.WithDefaults(), env)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -83,6 +83,8 @@ type Config struct {
 	Docker  DockerConfig
 	Webhook WebhookConfig
 
+	Prometheus PrometheusConfig
+
 	EvaluationInterval time.Duration
 	DebugAddr          string
 	LogLevel           string
@@ -164,6 +166,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.InstancePorts, "instance-ports", or(c.InstancePorts, "20000-29999"), "range of ports given to instances")
 	c.Docker.flags(f)
 	c.Webhook.flags(f)
+	c.Prometheus.flags(f)
 
 	f.DurationVar(&c.EvaluationInterval, "evaluation-interval", or(c.EvaluationInterval, 5*time.Second), "time between two evaluations of the policies")
 	f.StringVar(&c.DebugAddr, "debug-addr", c.DebugAddr, "loopback address for Go's profiles (/debug/pprof); empty for none")
@@ -228,6 +231,7 @@ func (c *Config) normalise() error {
 	c.checkTraffic(bad)
 	c.Docker.check(bad)
 	c.Webhook.check(bad)
+	c.Prometheus.check(bad)
 	if len(c.Allow) > 0 && c.exposesEngine() {
 		bad("allow", "would make programs root, because their user can open the Docker socket; give them an --instance-user that cannot")
 	}

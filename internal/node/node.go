@@ -253,6 +253,10 @@ func (n *Node) newLoops() error {
 	if err != nil {
 		return err
 	}
+	querier, err := n.cfg.Prometheus.querier()
+	if err != nil {
+		return err
+	}
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
@@ -261,7 +265,7 @@ func (n *Node) newLoops() error {
 	newID := func() string { return ulid.Make().String() }
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
 	autoscaler := scaling.NewAutoscaler(scaling.AutoscalerConfig{
-		Interval: n.cfg.EvaluationInterval, Log: n.log, Metrics: metrics,
+		Interval: n.cfg.EvaluationInterval, Querier: querier, Log: n.log, Metrics: metrics,
 	}, view, n)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: newID, InFlight: autoscaler.InFlight, Witness: n.witness(), Log: n.log, Metrics: metrics,

@@ -32,6 +32,8 @@ const maxPulls = 16
 
 type samplesRequest struct {
 	Within time.Duration `json:"within"`
+	// Packed asks for [scaling.PackSamples] in the place of JSON; from [fsm.LevelAutoscaling] on.
+	Packed bool `json:"packed,omitempty"`
 }
 
 type logsRequest struct {
@@ -58,7 +60,11 @@ func (n *Node) handlePeers() {
 		if err := json.Unmarshal(raw, &req); err != nil {
 			return nil, err
 		}
-		return json.Marshal(n.samples.Since(time.Now().Add(-req.Within)))
+		list := n.appendDemand(n.samples.Since(time.Now().Add(-req.Within)))
+		if req.Packed {
+			return scaling.PackSamples(list), nil
+		}
+		return json.Marshal(list)
 	})
 	n.cluster.Handle(callBeat, func(ctx context.Context, raw []byte) ([]byte, error) {
 		var req beatRequest
@@ -86,13 +92,18 @@ func (n *Node) handlePeers() {
 
 // Collect implements [scaling.Collector].
 func (n *Node) Collect(ctx context.Context, within time.Duration) (all []scaling.MetricSample, err error) {
-	raw, err := json.Marshal(samplesRequest{Within: within})
+	req := samplesRequest{Within: within, Packed: n.cluster.State().Level() >= fsm.LevelAutoscaling}
+	raw, err := json.Marshal(req)
 	if err != nil {
 		return nil, err
 	}
-	err = n.askAll(ctx, callSamples, raw, func(_ string, answer []byte) error {
+	err = n.askAll(ctx, callSamples, raw, func(_ string, answer []byte) (err error) {
+		if req.Packed {
+			all, err = scaling.UnpackSamples(all, answer)
+			return err
+		}
 		var list []scaling.MetricSample
-		err := json.Unmarshal(answer, &list)
+		err = json.Unmarshal(answer, &list)
 		all = append(all, list...)
 		return err
 	})

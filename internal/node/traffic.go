@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 // newProxy makes the node's data plane.
@@ -68,6 +69,26 @@ func (n *Node) sampleTraffic(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// appendDemand adds what arrives and waits at the node's proxy at this moment.
+func (n *Node) appendDemand(list []scaling.MetricSample) []scaling.MetricSample {
+	now := time.Now()
+	add := func(group, metric string, v float64) {
+		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
+	}
+	visit := func(group string, arriving, waiting float64) {
+		if arriving > 0 {
+			add(group, "requests", arriving)
+		}
+		if waiting > 0 {
+			add(group, "waiting", waiting)
+		}
+	}
+	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
+		add("", "", 0)
+	}
+	return list
 }
 
 // publicTraffic is the traffic address as other machines see it.

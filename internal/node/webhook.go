@@ -39,15 +39,24 @@ func (n *Node) addWebhookDriver() error {
 		return fsm.Errorf(fsm.Invalid, "configuration", "", "--webhook-key-file cannot be read: %v", err)
 	}
 	cfg := webhook.Config{URL: c.URL, Key: bytes.TrimSpace(key), Cluster: func() string { return n.cluster.State().ClusterID() }}
-	if c.CAFile != "" {
-		cfg.Roots = x509.NewCertPool()
-		if pem, err := os.ReadFile(c.CAFile); err != nil || !cfg.Roots.AppendCertsFromPEM(pem) {
-			return fsm.Errorf(fsm.Invalid, "configuration", "", "--webhook-ca-file %q must be a readable file of PEM certificates", c.CAFile)
-		}
+	if cfg.Roots, err = readRoots("webhook-ca-file", c.CAFile); err != nil {
+		return err
 	}
 	d, err := webhook.New(cfg)
 	if err == nil {
 		n.drivers = append(n.drivers, d)
 	}
 	return err
+}
+
+// readRoots returns the certificate authorities in the file that a flag names; nil without a file.
+func readRoots(flag, file string) (*x509.CertPool, error) {
+	if file == "" {
+		return nil, nil
+	}
+	roots := x509.NewCertPool()
+	if pem, err := os.ReadFile(file); err != nil || !roots.AppendCertsFromPEM(pem) {
+		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "--%s %q must be a readable file of PEM certificates", flag, file)
+	}
+	return roots, nil
 }

@@ -36,6 +36,7 @@ type exchange struct {
 	replay    bool // the body is in w.body: the request can be sent again
 	sent      bool // a part of a body that is not kept has been read
 	delivered bool // an instance has had the request, and may have acted on it
+	alone     bool // the present attempt found no other request of this proxy at its instance
 	retries   int  // since the beginning, or the last waitForCapacity
 	before    int  // retries before that
 	wait      queueWait
@@ -148,7 +149,7 @@ func (x *exchange) repeatable() bool {
 // an idle connection, if there is one and fresh is not set.
 func (x *exchange) attempt(u *upstream, fresh bool) (*upConn, *failure) {
 	p := x.from.p
-	x.attemptAt = p.clock.now()
+	x.attemptAt, x.alone = p.clock.now(), u.stats.inflight.Load() == 1
 	c, err := x.t.connect(p, u, fresh)
 	if err != nil {
 		x.t.release(u.instance, x.attemptAt, unknownLatency)

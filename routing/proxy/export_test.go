@@ -233,3 +233,38 @@ func TimesOut(first time.Duration, unresponsive bool, probes int) (list []time.D
 	e.eject(now, first)
 	return append(list, e.until-now)
 }
+
+// Backlog is the estimate of an instance's queue.
+type Backlog struct {
+	b     backlog
+	total reading
+}
+
+// Answered notes an answer.
+func (b *Backlog) Answered(took time.Duration, alone bool) {
+	b.total = reading{b.total.requests + 1, b.total.latency + uint64(took)}
+	b.b.answered(took, alone)
+}
+
+// Waiting judges as one of three proxies, and returns the estimate.
+func (b *Backlog) Waiting(now time.Duration, pending int) float64 {
+	b.b.judge(now, b.total, pending, 3)
+	return b.b.waiting(pending)
+}
+
+// Arrivals is how many requests have come for a service.
+func (p *Proxy) Arrivals(group string) uint64 {
+	return p.plan.Load().targets[group].arrivals.count.Load()
+}
+
+// ArrivalRate is the rate after so many arrivals in each second, with a mark every other one.
+func ArrivalRate(window time.Duration, counts ...uint64) float64 {
+	var a arrivals
+	for k, n := range counts {
+		if k%2 == 0 {
+			a.mark(time.Duration(k) * time.Second)
+		}
+		a.count.Add(n)
+	}
+	return a.rate(time.Duration(len(counts))*time.Second, window)
+}

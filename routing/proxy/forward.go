@@ -21,6 +21,7 @@ func (x *exchange) forward(c *upConn) bool {
 	x.status, x.head = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
+	c.inst.backlog.answered(took, x.alone)
 	if x.status == http.StatusSwitchingProtocols {
 		if !x.mayUpgrade(c) {
 			x.drop(c, unknownLatency)

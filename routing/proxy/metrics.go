@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // collector gives the counters to Prometheus. They are kept as plain atomics,
@@ -147,10 +149,12 @@ func durations(d *prometheus.Desc, c *counters, labels ...string) prometheus.Met
 }
 
 // Sample pushes what policies can scale on, for each instance that this node routes to or
-// runs: "requests" a second and the mean "responseTime" in ms since the last call, and
-// "inflight". Requests that wait for an instance count as in flight, in equal shares, so
-// that a policy sees the whole demand. It is called by one goroutine.
+// runs: the mean "responseTime" in ms since the last call, and "inflight". Requests that
+// wait for an instance count as in flight, in equal shares. While the leader may be too old
+// to know [Proxy.Demand], it also pushes the answers a second as "requests".
 func (p *Proxy) Sample(node string, push func(group, instance, metric string, value float64)) {
+	p.sampling.Lock()
+	defer p.sampling.Unlock()
 	pl, now := p.plan.Load(), p.clock.now()
 	if pl == nil {
 		return
@@ -160,21 +164,26 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 	if span <= 0 {
 		return
 	}
+	pending, isUpgrading := p.pending(), p.cfg.Cluster.State().Level() < fsm.LevelAutoscaling
 	for _, t := range pl.targets {
+		t.arrivals.mark(now)
 		share := t.waitingShare()
 		for _, u := range t.all {
-			total, waiting := u.stats.requests.Load(), 0.0
+			total, inFlight := u.stats.requests.Load(), float64(u.stats.inflight.Load())
 			if share > 0 && slices.Contains(t.ups, u) {
-				waiting = share
+				inFlight += share
 			}
-			if total == 0 && waiting == 0 && u.Node != node {
+			if total == 0 && inFlight == 0 && u.Node != node {
 				continue
 			}
 			sum := u.stats.latencySum.Load()
 			before := u.before
 			u.before = reading{total, sum}
-			push(t.group, u.id, "requests", float64(total-before.requests)/span)
-			push(t.group, u.id, "inflight", float64(u.stats.inflight.Load())+waiting)
+			u.backlog.judge(now, u.before, pending[u.instance], len(pl.nodes))
+			if isUpgrading {
+				push(t.group, u.id, "requests", float64(total-before.requests)/span)
+			}
+			push(t.group, u.id, "inflight", inFlight)
 			if n := total - before.requests; n > 0 {
 				mean := time.Duration((sum - before.latency) / n)
 				push(t.group, u.id, "responseTime", float64(mean)/float64(time.Millisecond))

@@ -58,7 +58,7 @@ paceline_proxy_requests_total{code="none",group="web"} 0
 	f.ask(get).want(t, 200, "*")
 	samples := map[string]float64{}
 	f.p.Sample("n1", func(group, instance, metric string, v float64) { samples[group+instance+metric] = v })
-	if samples["webi1requests"] <= 0 || samples["webi1responseTime"] <= 0 {
+	if samples["webi1responseTime"] <= 0 {
 		t.Errorf("samples: %v", samples)
 	}
 }

@@ -97,6 +97,7 @@ func (p *Proxy) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *t
 	svc := p.services[g.Name]
 	if svc == nil {
 		svc = &service{group: g.Name}
+		svc.arrivals.mark(p.clock.now())
 		p.services[g.Name] = svc
 	}
 	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load()}

@@ -73,7 +73,10 @@ type Proxy struct {
 	tunnels atomic.Int64
 	wake    chan struct{} // an instance was ejected
 	probes  chan struct{} // a slot for each check under way
-	sampled time.Duration // when Sample was called last; its own
+
+	// sampling guards what Sample and Demand keep. Requests never take it.
+	sampling sync.Mutex
+	sampled  time.Duration // when Sample was called last
 
 	nodeProbes nodeProbes
 

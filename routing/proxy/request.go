@@ -37,6 +37,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, count func(*target
 		return decline(to, w, nil, pl.unrouted())
 	}
 	t := pl.targets[group]
+	t.arrivals.count.Add(1)
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
 		return decline(to, w, t, answer{status: http.StatusBadRequest, code: "invalid",
 			message: "the path has a . or .. segment, which could lead out of the service's path prefix"})

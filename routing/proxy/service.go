@@ -13,13 +13,14 @@ import (
 
 // service is the part of a service's state that survives a new plan.
 type service struct {
-	group  string
-	stats  counters
-	events eventCounters
-	budget budget
-	rate   bucket
-	client clientLimits
-	queue  queue // those that found no instance
+	group    string
+	arrivals arrivals
+	stats    counters
+	events   eventCounters
+	budget   budget
+	rate     bucket
+	client   clientLimits
+	queue    queue // those that found no instance
 	// refused are those that found only instances that take no connections.
 	refused queue
 	conns   atomic.Int64

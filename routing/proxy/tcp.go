@@ -24,6 +24,7 @@ func (c *conn) passThrough() {
 		return
 	}
 	t := pl.targets[group]
+	t.arrivals.count.Add(1)
 	now := c.now()
 	if !c.count(t, now) {
 		t.events.connLimited.Add(1)

@@ -28,6 +28,7 @@ type instance struct {
 	load            balance.Load
 	stats           counters
 	ejection        ejection
+	backlog         backlog
 	before          reading  // of the last sample; Sample's own
 	progress        progress // the janitor's own
 	dialled         *connSet[*upConn]

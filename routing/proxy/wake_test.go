@@ -168,6 +168,10 @@ func TestWaitingIsInFlight(t *testing.T) {
 	if samples["i1 inflight"] != 4 || samples["i2 inflight"] != 0 {
 		t.Errorf("samples: %v", samples)
 	}
+	f.p.Demand(time.Hour, func(_ string, arriving, waiting float64) { samples["requests"], samples["waiting"] = arriving, waiting })
+	if samples["requests"] <= 0 || samples["waiting"] != 3 {
+		t.Errorf("the demand before any answer: %v", samples)
+	}
 	close(release)
 	for range 4 {
 		r := <-replies

@@ -1,0 +1,95 @@
+package node_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// slowServers is a driver whose instances answer one request after another, 100 a second.
+type slowServers struct {
+	driver.Driver
+	t *testing.T
+}
+
+func (d slowServers) Start(ctx context.Context, spec driver.Spec) (driver.Status, error) {
+	var (
+		mu   sync.Mutex
+		free time.Time // kept by the clock, so that a busy machine does not lower the capacity
+	)
+	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		wait := max(0, time.Until(free)) + time.Second/100
+		free = time.Now().Add(wait)
+		mu.Unlock()
+		async.Sleep(r.Context(), wait)
+	}))
+	context.AfterFunc(d.t.Context(), s.Close)
+	status, err := d.Driver.Start(ctx, spec)
+	status.Address = s.Listener.Addr().String()
+	return status, err
+}
+
+// offer sends 400 requests a second through all nodes, whether or not they are answered, until the test ends.
+func offer(t *testing.T, nodes []*node.Node) {
+	var wg sync.WaitGroup
+	transport := &http.Transport{MaxIdleConnsPerHost: 200, MaxConnsPerHost: 200}
+	t.Cleanup(transport.CloseIdleConnections)
+	t.Cleanup(wg.Wait)
+	wg.Go(func() {
+		for k, began := 0, time.Now(); t.Context().Err() == nil; k++ {
+			async.Sleep(t.Context(), max(0, time.Duration(k)*time.Second/400-time.Since(began)))
+			wg.Go(func() {
+				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+nodes[k%len(nodes)].Traffic(), nil)
+				if resp, err := transport.RoundTrip(req); err == nil {
+					_ = resp.Body.Close()
+				}
+			})
+		}
+	})
+}
+
+// Two instances get the requests of four, and carry 20 % less than the policy says. Sized by
+// their answers, they would stay two.
+func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
+	t.Parallel()
+	nodes := startNodes(t, true, func(c *node.Config, env *node.Environment) {
+		c.EvaluationInterval, env.Drivers[0] = 150*time.Millisecond, slowServers{env.Drivers[0], t}
+	})
+	web := fsm.Group{Name: "web", Template: "web", MinSize: 1, Desired: 2, MaxSize: 12, Service: &fsm.Service{}}
+	load := fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 125, Mode: fsm.ModeShadow}
+	propose(t, nodes, template("web", fsm.HealthCheck{Type: fsm.CheckNone}), fsm.PutGroup{Group: web}, fsm.PutPolicy{Policy: load})
+	for _, n := range nodes {
+		running(t, n, "web", 2, fsm.Healthy)
+	}
+	offer(t, nodes)
+	var seen time.Time
+	await := func(what string, holds func(e *fsm.Evaluation, waiting float64) bool) {
+		eventually(t, what, func() bool {
+			e := nodes[0].Cluster().State().BasisOf(&web).Memory.Last
+			w, ok := e.Reading("waiting")
+			if r, _ := e.Reading("requests"); e.At.After(seen) {
+				seen = e.At
+				t.Logf("%d serve, %v arrive, %v wait: need %d, size %d", e.Serving, r.Total, w.Total, e.Need, e.To)
+			}
+			return ok && !w.Partial && holds(&e, w.Total)
+		})
+	}
+	await("requests wait inside the instances", func(_ *fsm.Evaluation, waiting float64) bool { return waiting > 20 })
+	load.Mode = fsm.ModeOn
+	propose(t, nodes, fsm.PutPolicy{Policy: load})
+	await("the group has grown, and none waits", func(e *fsm.Evaluation, waiting float64) bool { return e.Serving > 4 && waiting == 0 })
+	for _, a := range nodes[0].Cluster().State().Activities.Prefix("web/") {
+		if a.Type == fsm.ActivityScaled && a.To < a.From {
+			t.Errorf("it has shrunk from %d to %d: %s", a.From, a.To, a.Cause)
+		}
+	}
+}

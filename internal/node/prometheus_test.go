@@ -1,0 +1,21 @@
+package node_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/internal/node"
+)
+
+func TestRefusedPrometheusSettings(t *testing.T) {
+	for want, p := range map[string]node.PrometheusConfig{
+		"must be a URL":                {URL: "prometheus:9090"},
+		"must not contain credentials": {URL: "http://me:hunter2@prometheus"},
+		"auth-file cannot be read":     {URL: "http://prometheus", AuthFile: "/no/such/file"},
+	} {
+		_, err := node.New(node.Config{Name: "n1", DataDir: t.TempDir(), Prometheus: p}.WithDefaults(), node.Environment{})
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

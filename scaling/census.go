@@ -1,0 +1,200 @@
+package scaling
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// The built-in metrics; see [fsm.BuiltinMetrics].
+const (
+	metricCPU          = "cpu"
+	metricMemory       = "memory"
+	metricRequests     = "requests"
+	metricWaiting      = "waiting"
+	metricInFlight     = "inflight"
+	metricResponseTime = "responseTime"
+)
+
+// isShare reports whether a metric is a percentage of what an instance has.
+func isShare(metric string) bool { return metric == metricCPU || metric == metricMemory }
+
+// isProxied reports whether each node's proxy sees a part of a metric.
+func isProxied(metric string) bool {
+	return metric == metricRequests || metric == metricWaiting || metric == metricInFlight || metric == metricResponseTime
+}
+
+// census is the living instances of one group in a round. It turns their samples into readings.
+type census struct {
+	*inputs
+	group   *fsm.Group
+	last    *fsm.Observation
+	samples []*MetricSample
+	// members are in the order of their ids.
+	members []member
+	// serving counts the healthy ones, protected those of them that are, and weights adds up their weights.
+	serving, protected int
+	weights            float64
+	// startups are those of the group's template version, oldest first.
+	startups []time.Duration
+}
+
+type member struct {
+	id     string
+	serves bool
+	weight float64
+	// age is the time since it first was healthy.
+	age time.Duration
+	// parts are its samples of the metric that is being read, and newest is the last of them.
+	parts  mean
+	newest *MetricSample
+}
+
+// take begins the census of a group. It reuses the memory of the one before.
+func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
+	*c = census{inputs: c.inputs, group: g, last: last, samples: c.byGroup[g.Name], members: c.members[:0], startups: c.startups[:0]}
+	for id, i := range s.InstancesOf(g.Name) {
+		if !i.HealthyAt.IsZero() && i.Template == g.Template && i.Version == g.Version {
+			c.startups = append(c.startups, i.HealthyAt.Sub(i.LaunchedAt))
+		}
+		if i.State.Terminal() {
+			continue
+		}
+		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), age: c.now.Sub(later(i.HealthyAt, i.Since))}
+		if c.members = append(c.members, m); m.serves {
+			c.serving, c.weights = c.serving+1, c.weights+m.weight
+			if i.Protection.InForce(c.now) {
+				c.protected++
+			}
+		}
+	}
+}
+
+// startup returns the median of the version's last starts, or else the last one known.
+func (c *census) startup() fsm.Duration {
+	recent := c.startups[max(0, len(c.startups)-startupsCounted):]
+	if len(recent) == 0 {
+		return cmp.Or(c.last.Startup, fsm.Duration(defaultStartup))
+	}
+	slices.Sort(recent)
+	return fsm.Duration(min(max(recent[len(recent)/2].Round(time.Millisecond), time.Millisecond), maxStartup))
+}
+
+// measure returns the reading of a measured or pushed metric, if there is one. A value that
+// was pushed for the group goes before all others: the user has said what to scale on.
+func (c *census) measure(metric string) (fsm.Reading, bool) {
+	pushed, atProxies := c.distribute(metric)
+	instances := float64(max(c.serving, 1))
+	if pushed.n > 0 {
+		r := fsm.Reading{Value: pushed.value(), Total: pushed.value()}
+		if isShare(metric) {
+			r.Total *= max(c.weights, 1)
+		} else if isProxied(metric) {
+			r.Total *= instances
+		}
+		return r, true
+	}
+	r, found := c.ofInstances(metric)
+	switch {
+	case isShare(metric):
+		r.Total = c.totalOfShares(metric, r.Value)
+	case !isProxied(metric):
+	case metric == metricResponseTime:
+		r.Total, r.Partial = r.Value*instances, c.lacksProxy
+	case c.group.Service == nil: // instances push it
+	case metric == metricInFlight:
+		if c.serving == 0 && r.Total == 0 { // no instance has a share of the waiting requests
+			_, r.Total = c.distribute(metricWaiting)
+			r.Value = r.Total
+		}
+		r.Partial, found = c.lacksProxy, found || len(c.proxies) > 0
+	default:
+		r.Total += atProxies
+		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy, found || len(c.proxies) > 0
+	}
+	return r, found
+}
+
+// distribute hands the members their samples of a metric. It returns the others: those
+// that were pushed for the group, and the sum of the proxies' parts.
+func (c *census) distribute(metric string) (pushed mean, atProxies float64) {
+	for k := range c.members {
+		c.members[k].parts, c.members[k].newest = mean{}, nil
+	}
+	for _, s := range c.samples {
+		switch {
+		case s.Metric != metric:
+		case s.Instance == "":
+			pushed.add(s.Value)
+		case s.Instance == FromProxy:
+			atProxies += s.Value
+		case metric == metricRequests && c.group.Service != nil && c.proxies[s.Node]: // answers, which were counted as arrivals
+		default:
+			if k, ok := slices.BinarySearchFunc(c.members, s.Instance, func(m member, id string) int { return strings.Compare(m.id, id) }); ok {
+				m := &c.members[k]
+				if m.parts.add(s.Value); m.newest == nil || s.At.After(m.newest.At) {
+					m.newest = s
+				}
+			}
+		}
+	}
+	return pushed, atProxies
+}
+
+// ofInstances returns the sum of all members, and the mean of the healthy ones that have warmed
+// up, or of all healthy ones if none has. It reports whether a healthy one has a sample.
+func (c *census) ofInstances(metric string) (r fsm.Reading, found bool) {
+	var healthy, warm mean
+	for k := range c.members {
+		m := &c.members[k]
+		if m.newest == nil {
+			r.Partial = r.Partial || c.owesSample(m)
+			continue
+		}
+		v := m.newest.Value
+		if metric == metricResponseTime {
+			v = m.parts.value()
+		} else if isProxied(metric) && c.group.Service != nil {
+			v = m.parts.sum
+		}
+		if r.Total += v; m.serves {
+			if healthy.add(v); m.age >= warmUp {
+				warm.add(v)
+			}
+		}
+	}
+	if r.Value = healthy.value(); warm.n > 0 {
+		r.Value = warm.value()
+	}
+	return r, healthy.n > 0
+}
+
+// owesSample reports whether a member has been healthy for long enough to have been measured.
+func (c *census) owesSample(m *member) bool { return m.serves && m.age >= 2*c.interval }
+
+// totalOfShares adds up the cpu or memory of the healthy members, each times its weight, as its
+// capacity is. One that warms up counts with at most the usual value, and a silent one with that.
+func (c *census) totalOfShares(metric string, usual float64) (total float64) {
+	anyWarm := slices.ContainsFunc(c.members, func(m member) bool { return m.serves && m.newest != nil && m.age >= warmUp })
+	for k := range c.members {
+		switch m := &c.members[k]; {
+		case m.newest == nil && c.owesSample(m):
+			total += m.weight * usual
+		case m.newest == nil || !m.serves:
+		case m.age < warmUp && anyWarm:
+			total += m.weight * min(m.newest.Value, usual)
+		default:
+			total += m.weight * m.newest.Value
+		}
+	}
+	// The instances of a surge may share the load, or bring their own, as they do with memory.
+	// The truth lies between the two, and within those bounds the total stays what it was.
+	if size := max(c.group.Desired, c.protected); c.serving > size {
+		before, _ := c.last.Reading(metric)
+		return min(max(before.Total, total*float64(size)/float64(c.serving)), total)
+	}
+	return total
+}

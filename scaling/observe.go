@@ -1,0 +1,179 @@
+package scaling
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
+)
+
+// Querier answers the queries of policies.
+type Querier interface {
+	// Query returns one number, at the latest when ctx ends. The text of an error is
+	// replicated and shown to every viewer: it must not contain secrets.
+	Query(ctx context.Context, query string) (float64, error)
+}
+
+// inputs is all that a round has gathered.
+type inputs struct {
+	*collection
+	now      time.Time
+	interval time.Duration
+	// answers are by query, formulas by their text.
+	answers     map[string]fsm.Reading
+	formulas    map[string]*policy.Formula
+	nodeWeights map[string]float64
+}
+
+// gather collects the samples and runs the queries, both at once and for a bounded time.
+func (r *run) gather(ctx context.Context) observer {
+	in := &inputs{
+		interval: r.cfg.Interval, answers: map[string]fsm.Reading{}, formulas: map[string]*policy.Formula{}, nodeWeights: map[string]float64{},
+	}
+	for _, p := range r.cluster.State().Policies.All() {
+		if p.Query != "" {
+			in.answers[p.Query] = fsm.Reading{Problem: "the leader knows no Prometheus; start every node with --prometheus-url"}
+		} else if p.Formula != "" {
+			in.formulas[p.Formula] = r.formulas[p.Formula]
+		}
+	}
+	var queries sync.WaitGroup
+	if r.cfg.Querier != nil {
+		queries.Go(func() { r.query(ctx, in.answers) })
+	}
+	samples, allAnswered := r.samples(ctx)
+	queries.Wait()
+
+	s := r.cluster.State()
+	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
+	for name, n := range s.Nodes.All() {
+		in.nodeWeights[name] = float64(n.Weight())
+	}
+	r.seen, r.formulas = in.seen, in.formulas
+	r.inFlight.Store(new(in.inFlight))
+	return (&reader{census: census{inputs: in}, builtin: fsm.BuiltinMetrics()}).observe
+}
+
+// query fills in the answer to each query. Their order changes, so that slow ones do not always hold up the same others.
+func (r *run) query(ctx context.Context, answers map[string]fsm.Reading) {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.CollectTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	queries := slices.Collect(maps.Keys(answers))
+	inParallel(len(queries), func(k int) {
+		v, err := r.cfg.Querier.Query(ctx, queries[k])
+		mu.Lock()
+		defer mu.Unlock()
+		answers[queries[k]] = resultOf("the query", v, err)
+	})
+}
+
+// resultOf makes a reading of what a query or a formula gave.
+func resultOf(source string, v float64, err error) fsm.Reading {
+	switch {
+	case err != nil:
+		return fsm.Reading{Problem: shorten(strings.ToValidUTF8(err.Error(), "?"))}
+	case !isFinite(v):
+		return fsm.Reading{Problem: source + " gives no finite number; does it divide by 0?"}
+	case v < 0:
+		return fsm.Reading{Problem: source + " gives a negative number"}
+	}
+	return fsm.Reading{Value: v, Total: v}
+}
+
+// reader makes the observations of a round, one group after another.
+type reader struct {
+	census
+	builtin  []fsm.Metric
+	policies []*fsm.Policy
+	// readings are those of the present group so far.
+	readings []fsm.Reading
+}
+
+// observe reads the metrics of a group's policies and formulas, and the built-in ones.
+// Others are not recorded: clients make up names.
+func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observation {
+	r.take(s, g, &b.Memory.Last.Observation)
+	r.policies, r.readings = b.Policies, r.readings[:0]
+	for _, m := range r.builtin {
+		r.read(m.Name)
+	}
+	for _, p := range b.Policies {
+		r.read(p.Metric)
+	}
+	for k := len(r.readings) - 1; k >= 0 && len(r.readings) > maxMetrics; k-- {
+		if !slices.ContainsFunc(b.Policies, func(p *fsm.Policy) bool { return p.Metric == r.readings[k].Metric }) {
+			r.readings = slices.Delete(r.readings, k, k+1)
+		}
+	}
+	o := fsm.Observation{At: r.now, Interval: fsm.Duration(r.interval), Serving: r.serving, Startup: r.startup()}
+	o.Readings = append(o.Readings, r.readings...)
+	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
+	if r.weights > float64(r.serving) {
+		o.Weight = policy.Round(r.weights / float64(r.serving))
+	}
+	return o
+}
+
+// read returns a metric's reading, if it has one, and adds it to the group's readings once.
+func (r *reader) read(metric string) (out fsm.Reading, found bool) {
+	for k := range r.readings {
+		if r.readings[k].Metric == metric {
+			return r.readings[k], true
+		}
+	}
+	// A formula that comes back to its own result finds this entry, and so ends.
+	place := len(r.readings)
+	r.readings = append(r.readings, fsm.Reading{Metric: metric, Problem: "formulas depend on each other"})
+	switch k := slices.IndexFunc(r.policies, func(p *fsm.Policy) bool { return p.DefinesMetric() && p.Metric == metric }); {
+	case k < 0:
+		out, found = r.measure(metric)
+	case r.policies[k].Query != "":
+		out, found = r.answers[r.policies[k].Query]
+	default:
+		out, found = r.compute(r.policies[k].Formula), true
+	}
+	if !found {
+		r.readings = r.readings[:place]
+		return fsm.Reading{}, false
+	}
+	if !isFinite(out.Value) || !isFinite(out.Total) {
+		out = fsm.Reading{Problem: "its samples are too large to add up"}
+	}
+	out.Metric, out.Value, out.Total = metric, policy.Round(out.Value), policy.Round(out.Total)
+	r.readings[place] = out
+	return out, true
+}
+
+// compute evaluates a formula on the totals of other metrics.
+func (r *reader) compute(text string) fsm.Reading {
+	f := r.formulas[text]
+	if f == nil {
+		var err error
+		if f, err = policy.ParseFormula(text); err != nil {
+			return fsm.Reading{Problem: shorten("the formula " + err.Error())}
+		}
+		r.formulas[text] = f
+	}
+	totals, partial := make([]float64, len(f.Metrics)), false
+	for k, metric := range f.Metrics {
+		switch in, found := r.read(metric); {
+		case !found:
+			return fsm.Reading{Problem: "its input " + metric + " has no sample"}
+		case in.Problem != "":
+			return fsm.Reading{Problem: shorten("its input " + metric + " has no value: " + in.Problem)}
+		case in.Total < 0:
+			return fsm.Reading{Problem: "its input " + metric + " is negative"}
+		default:
+			totals[k], partial = in.Total, partial || in.Partial
+		}
+	}
+	out := resultOf("the formula", f.Evaluate(r.group.Desired, totals), nil)
+	out.Partial = partial
+	return out
+}

@@ -1,0 +1,146 @@
+package promquery
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// maxAnswer is far more bytes than one number needs.
+	maxAnswer = 64 << 10
+	// idleConnections is as many as the autoscaler runs queries at once.
+	idleConnections = 16
+)
+
+// Config says where Prometheus is.
+type Config struct {
+	// URL is the part before /api/v1.
+	URL string
+	// AuthFile, if set, holds a bearer token or USER:PASSWORD. It is read for each query, so it may be replaced.
+	AuthFile string
+	// Roots verify the server's certificate; nil for those of the system.
+	Roots *x509.CertPool
+}
+
+// Client runs instant queries. It is safe for concurrent use.
+type Client struct {
+	cfg Config
+	// A transport follows no redirect, so the credentials go nowhere else.
+	transport *http.Transport
+}
+
+// New returns a client.
+func New(cfg Config) *Client {
+	return &Client{cfg, &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: cfg.Roots, MinVersion: tls.VersionTLS12},
+		MaxIdleConnsPerHost: idleConnections, MaxConnsPerHost: 2 * idleConnections, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: 10 * time.Second,
+	}}
+}
+
+// Query returns the present value of a query that gives a scalar or a single series.
+func (c *Client) Query(ctx context.Context, query string) (float64, error) {
+	req, err := c.request(ctx, query)
+	if err != nil {
+		return 0, err
+	}
+	var body []byte
+	resp, err := c.transport.RoundTrip(req)
+	if err == nil {
+		body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+		_ = resp.Body.Close()
+	}
+	var untrusted *tls.CertificateVerificationError
+	switch {
+	case err == nil:
+		return number(resp.StatusCode, body)
+	case ctx.Err() != nil:
+		return 0, errors.New("the Prometheus server did not answer in time")
+	case errors.As(err, &untrusted):
+		return 0, errors.New("the certificate of Prometheus is not trusted; see --prometheus-ca-file")
+	}
+	return 0, errors.New("the leader cannot reach Prometheus")
+}
+
+func (c *Client) request(ctx context.Context, query string) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(c.cfg.URL, "/")+"/api/v1/query?query="+url.QueryEscape(query), nil)
+	if err != nil {
+		return nil, errors.New("the leader's --prometheus-url is not a URL")
+	}
+	if c.cfg.AuthFile == "" {
+		return req, nil
+	}
+	raw, err := os.ReadFile(c.cfg.AuthFile)
+	if err != nil {
+		return nil, errors.New("the leader cannot read its --prometheus-auth-file")
+	}
+	secret := strings.TrimSpace(string(raw))
+	if user, password, isBasic := strings.Cut(secret, ":"); isBasic {
+		req.SetBasicAuth(user, password)
+	} else {
+		req.Header.Set("Authorization", "Bearer "+secret)
+	}
+	return req, nil
+}
+
+var errNotPrometheus = errors.New("the answer is not from Prometheus; check --prometheus-url")
+
+// number reads an answer of the query API.
+func number(status int, body []byte) (float64, error) {
+	var answer struct {
+		Status, ErrorType, Error string
+		Data                     struct {
+			ResultType string
+			Result     json.RawMessage
+		}
+	}
+	switch err := json.Unmarshal(body, &answer); {
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		return 0, errors.New("the Prometheus server denies access; check --prometheus-auth-file")
+	case answer.ErrorType == "bad_data": // other errors may name the servers behind it
+		return 0, fmt.Errorf("the query is not valid: %.160s", strings.TrimPrefix(answer.Error, `invalid parameter "query": `))
+	case status != http.StatusOK:
+		return 0, fmt.Errorf("the Prometheus server answers %d %s", status, http.StatusText(status))
+	case len(body) == maxAnswer:
+		return 0, errors.New("the query gives far more than one number; wrap it in sum()")
+	case err != nil || answer.Status != "success":
+		return 0, errNotPrometheus
+	}
+	return single(answer.Data.ResultType, answer.Data.Result)
+}
+
+// single returns the only value of a result.
+func single(resultType string, result []byte) (v float64, err error) {
+	series := make([]struct{ Value [2]any }, 1) // a time, and a number as a string
+	switch resultType {
+	case "scalar":
+		err = json.Unmarshal(result, &series[0].Value)
+	case "vector":
+		err = json.Unmarshal(result, &series)
+	case "matrix":
+		return 0, errors.New("the query gives a range, not one number; use a function such as rate()")
+	}
+	switch {
+	case err != nil:
+		return 0, errNotPrometheus
+	case len(series) == 0:
+		return 0, errors.New(`the query matches no series; if that means 0, add "or vector(0)"`)
+	case len(series) > 1:
+		return 0, fmt.Errorf("the query gives %d series, not one; wrap it in sum()", len(series))
+	}
+	text, _ := series[0].Value[1].(string)
+	if v, err = strconv.ParseFloat(text, 64); err != nil {
+		return 0, errors.New("the query gives a string or a histogram, not a number")
+	}
+	return v, nil
+}

@@ -1,0 +1,102 @@
+package promquery_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/promquery"
+)
+
+// expect checks a part of an error, or a value written as "= 7".
+func expect(ctx context.Context, t *testing.T, cfg promquery.Config, query, want string) {
+	t.Helper()
+	v, err := promquery.New(cfg).Query(ctx, query)
+	got := fmt.Sprint("= ", v)
+	if err != nil {
+		got = err.Error()
+	}
+	if !strings.Contains(got, want) || strings.Contains(got, "127.0.0.1") || strings.Contains(got, "secret") {
+		t.Errorf("%.60s: %s, want %s", query, got, want)
+	}
+}
+
+func file(t *testing.T, content string) string {
+	name := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
+func TestFailures(t *testing.T) {
+	slow, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, password, _ := r.BasicAuth()
+		switch query := r.FormValue("query"); {
+		case password != "secret" && r.Header.Get("Authorization") != "Bearer secret":
+			w.WriteHeader(http.StatusUnauthorized)
+		case query == "slow":
+			giveUp()
+			<-r.Context().Done()
+		case query == "moved":
+			http.Redirect(w, r, "/secret", http.StatusFound)
+		default:
+			_, _ = w.Write([]byte(query))
+		}
+	}))
+	vector := func(series string) string {
+		return `{"status":"success","data":{"resultType":"vector","result":[` + series + `]}}`
+	}
+	cfg, seven := promquery.Config{URL: s.URL, AuthFile: file(t, "secret\n")}, `{"value":[1,"7"]}`
+	for query, want := range map[string]string{
+		vector(seven): "= 7", vector(""): "no series", vector(seven + "," + seven): "2 series", vector("{}"): "not a number",
+		"<html>secret": "not from Prometheus", "moved": "302 Found", strings.Repeat("x", 70_000): "far more than one number",
+	} {
+		expect(t.Context(), t, cfg, query, want)
+	}
+	expect(slow, t, cfg, "slow", "did not answer in time")
+	for auth, want := range map[string]string{file(t, "me:secret"): "= 7", "": "denies access", "/no/secret": "cannot read"} {
+		expect(t.Context(), t, promquery.Config{URL: s.URL, AuthFile: auth}, vector(seven), want)
+	}
+	s.Close()
+	expect(t.Context(), t, promquery.Config{URL: "http://127.0.0.1:1"}, "down", "cannot reach")
+}
+
+func TestARealPrometheus(t *testing.T) {
+	if _, err := exec.LookPath("prometheus"); err != nil {
+		t.Skip("prometheus is not installed")
+	}
+	free := httptest.NewServer(nil)
+	free.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	server := exec.CommandContext(ctx, "prometheus", "--config.file", file(t, ""), "--storage.tsdb.path", t.TempDir(),
+		"--web.listen-address", free.Listener.Addr().String())
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Wait() })
+	cfg := promquery.Config{URL: free.URL + "/"}
+	for c := promquery.New(cfg); async.Sleep(ctx, 20*time.Millisecond); {
+		if _, err := c.Query(ctx, "1"); err == nil {
+			break
+		}
+	}
+	for query, want := range map[string]string{
+		"1 + 2": "= 3", "sum(vector(2.5))": "= 2.5", "0 / 0": "= NaN", "1 / 0": "= +Inf", "-1": "= -1", "jobs or vector(0)": "= 0",
+		"jobs": "no series", "jobs[1m]": "a range", `"7"`: "not a number", "sum(": "parse error",
+		`vector(1) or label_replace(vector(2), "a", "b", "", "")`: "2 series",
+	} {
+		expect(ctx, t, cfg, query, want)
+	}
+}
