@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -10,23 +11,103 @@ import (
 // rate by default: the state remembers what those need only for groups that name them.
 var (
 	defaultGrow   = restraint{}
-	defaultShrink = restraint{window: 5 * time.Minute, tolerance: 0.05}
+	defaultShrink = restraint{window: 10 * time.Minute, tolerance: 0.04}
 )
 
-// DefaultSet returns the policies of a user who names only a metric and a target.
+// Run `make bench-scaling` after changing one of these.
+const (
+	// headroom is the reserve on a perfectly even load.
+	headroom = 0.05
+	// learnOver is how long a policy remembers swings of the load and shortfalls of the instances.
+	learnOver = 3 * time.Hour
+	// clearWithin is the time in which added instances should work off the waiting requests.
+	clearWithin = 10 * time.Second
+	// maxShortfall bounds how much less than its target an instance is believed to carry.
+	// Requests that wait at a lower load wait for something else, such as a database.
+	maxShortfall = 0.5
+)
+
+// What a policy keeps in [fsm.Finding.Carry].
+const (
+	carrySwing     = iota // the mean change of the load within a minute
+	carryShortfall        // the share of its target that an instance fails to carry
+)
+
+// DefaultSet returns the policies of a user who names only a metric and a target. The first keeps
+// the reserve. The second only has to foresee rises that recur, so its promise is loose and costs little.
 func DefaultSet(group, metric string, target float64) []fsm.Policy {
-	return []fsm.Policy{{Group: group, Name: "load", Type: fsm.PolicyTarget, Metric: metric, Target: target}}
+	return []fsm.Policy{
+		{Group: group, Name: "load", Type: fsm.PolicyTarget, Metric: metric, Target: target},
+		{Group: group, Name: "pattern", Type: fsm.PolicyPredictive, Metric: metric, Target: target, Above: 25},
+	}
 }
 
-// loadToCarry returns the load that a target or predictive policy wants room for, with its reserve.
-// totals are the recent ones, ending with the present. It may change f.Carry.
-func (d *decider) loadToCarry(p *fsm.Policy, _ *fsm.Finding, totals []float64) float64 {
-	load := totals[len(totals)-1] / 0.85
-	if expected, ok := d.Forecast(p.Name); ok {
+// loadToCarry returns the load that a target or predictive policy wants room for: the present load,
+// its rise until a new instance serves, its usual swing, and the headroom; or the forecast, if that
+// is more. totals are the recent ones, ending with the present. It updates f.Carry.
+func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) float64 {
+	recent, peak := recentOf(totals), slices.Max(totals)
+	// A young group averages over its life so far.
+	weight := max(d.interval()/learnOver.Seconds(), 1/float64(d.basis.Memory.Evaluations+fsm.RecentSamples))
+	swing := &f.Carry[carrySwing]
+	*swing += min(weight, 1) * (recent.swing() - *swing)
+
+	// The peak bounds the reserve, so that no load needs no instance.
+	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + min(*swing, 2*peak)
+	// The margin of a forecast is rarely 0, and must not keep an idle group awake.
+	if expected, ok := d.Forecast(p.Name); ok && (peak > 0 || expected >= d.capacity(p)) {
 		load = max(load, expected)
 	}
-	if w, ok := d.Reading("waiting"); ok && p.Metric == "requests" {
-		load += min(load, w.Total)
+	if p.Metric == "requests" {
+		load = d.allowForWaiting(p, &f.Carry[carryShortfall], load, recent[0])
 	}
 	return load
+}
+
+// allowForWaiting raises a load for the requests that wait, and for instances that carry less than
+// their target. It learns that shortfall from the number of answers while requests wait.
+func (d *decider) allowForWaiting(p *fsm.Policy, shortfall *float64, load, arriving float64) float64 {
+	last, each := &d.basis.Memory.Last, d.capacity(p)
+	waiting, waited := waitingAt(&d.Observation), waitingAt(&last.Observation)
+	stated := each * float64(max(d.Serving, 1))
+	// A queue counts when it lasts, and delays requests by 2 ms.
+	queued := min(waiting, waited) >= max(1, 0.002*arriving)
+
+	*shortfall *= max(0, 1-d.interval()/learnOver.Seconds())
+	answered := arriving - (waiting-waited)/d.interval()
+	switch unused := max(0, 1-answered/stated); {
+	case waiting == 0:
+		*shortfall = min(*shortfall, unused)
+	case queued && d.Serving > 0 && d.Serving == last.Serving && unused > *shortfall:
+		*shortfall += (min(unused, maxShortfall) - *shortfall) / 2
+	}
+	if *shortfall < 0.001 {
+		*shortfall = 0
+	}
+
+	load = max(load/(1-*shortfall), arriving/(1-*shortfall)+min(waiting/clearWithin.Seconds(), arriving))
+	if !queued {
+		return load
+	}
+	// Clients that wait for their answers send no more than the group answers, so arrivals understate the need.
+	least := d.From
+	if arriving > stated*(1-maxShortfall) {
+		least = max(least, d.Serving+1)
+	}
+	return max(load, (float64(least)-0.5)*each)
+}
+
+func waitingAt(o *fsm.Observation) float64 {
+	if r, ok := o.Reading("waiting"); ok {
+		return max(r.Total, 0)
+	}
+	return 0
+}
+
+// interval returns the seconds between two evaluations.
+func (d *decider) interval() float64 {
+	if d.Interval <= 0 {
+		return 5
+	}
+	return d.Interval.Std().Seconds()
 }
