@@ -114,6 +114,9 @@ bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux);
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
 
+bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 draws other loads
+	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/backtest
+
 bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the way (Linux)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
@@ -160,4 +163,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-rollout measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean

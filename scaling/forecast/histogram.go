@@ -46,9 +46,8 @@ func (h *histogram) margin(above float64) float64 {
 	return edge(0)
 }
 
-// loss returns the pinball loss of the margin: waste and shortfall, weighed as the promise weighs them.
-func (h *histogram) loss(above float64) float64 {
-	margin, sum := h.margin(above), 0.0
+// loss returns the pinball loss of a margin: waste and shortfall, weighed as the promise weighs them.
+func (h *histogram) loss(margin, above float64) (sum float64) {
 	for i, n := range &h.counts {
 		if n != 0 {
 			short := edge(i) - margin

@@ -26,7 +26,8 @@ const (
 // Span is how much history a bound depends on.
 const Span = kept * time.Minute
 
-// skill is the share of the reference's loss that a predictor must stay under.
+// skill is the share of the reactive answer's loss that a bound must stay under.
+// The reactive answer is the last minute's peak without a margin.
 const skill = 0.9
 
 // Model forecasts one metric of one group. It is not safe for concurrent use.
@@ -40,8 +41,9 @@ type Model struct {
 	weekly, daily [predictors]histogram
 	counted       int64
 
-	best   predictor // reference if none has skill
-	margin float64
+	hasSkill bool
+	best     predictor
+	margin   float64
 }
 
 // New returns a model whose bound the load exceeds for at most the share above
@@ -61,7 +63,7 @@ func (m *Model) Add(minute int64, mean, peak float64) {
 
 // Bound returns the highest load to expect from the start of the current Unix
 // minute until one horizon after its end. It reports false if the history is
-// too short, ended more than three minutes ago, or tells nothing about the future.
+// too short, ended more than three minutes ago, or predicts no better than the present load.
 func (m *Model) Bound(minute int64) (load float64, ok bool) {
 	newest := m.past.newest
 	if minute < newest || minute > newest+maxAge {
@@ -71,7 +73,7 @@ func (m *Model) Bound(minute int64) (load float64, ok bool) {
 		m.countErrors()
 		m.choose()
 	}
-	if m.best == reference {
+	if !m.hasSkill {
 		return 0, false
 	}
 	root := max(0, m.best.predict(&m.past, newest, max(minute-newest, 1)+m.horizon)+m.margin)
@@ -112,14 +114,15 @@ func (m *Model) tally(errs *[predictors]histogram, last, n int64, sign int16) {
 
 // choose picks the predictor with the least loss, and its margin.
 func (m *Model) choose() {
-	m.best = reference
-	if float64(m.weekly[reference].total) < min(max(3*hour, 2/m.above), day) {
+	m.hasSkill = false
+	if float64(m.weekly[usual].total) < min(max(3*hour, 2/m.above), day) {
 		return
 	}
-	least := skill * m.weekly[reference].loss(m.above)
-	for p := reference + 1; p < predictors; p++ {
-		if loss := m.weekly[p].loss(m.above); loss < least {
-			m.best, least = p, loss
+	least := skill * m.weekly[lastMinute].loss(0, m.above)
+	for p := range predictors {
+		errs := &m.weekly[p]
+		if loss := errs.loss(errs.margin(m.above), m.above); loss < least {
+			m.hasSkill, m.best, least = true, p, loss
 		}
 	}
 	// The day's errors keep the promise when load becomes rougher than the week's.

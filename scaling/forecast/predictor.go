@@ -6,7 +6,7 @@ import "slices"
 type predictor int
 
 const (
-	reference  predictor = iota // the usual load of a day; skill is measured against it
+	usual      predictor = iota // load returns to the mean of the last day
 	lastMinute                  // load stays as it is
 	tenMinutes                  // load returns to its recent mean
 	sameMinute                  // load changes as it did in the last hours
@@ -18,7 +18,7 @@ const (
 // predict returns the root of the peak of the n minutes after a known minute.
 func (p predictor) predict(s *series, minute, n int64) float64 {
 	switch p {
-	case reference:
+	case usual:
 		return s.meanPeak(minute, 16, 89)
 	case tenMinutes:
 		return s.meanPeak(minute, 10, 1)

@@ -141,9 +141,12 @@ func Replay(r *fsm.Record) (fsm.Evaluation, bool) {
 func ceil(v float64) int { return int(math.Ceil(min(v, 1e6) - 1e-9)) }
 
 // Round keeps four digits of a value, and all before the point. More would only fill the log.
-func Round(v float64) float64 {
+func Round(v float64) float64 { return roundTo(v, 1000) }
+
+// roundTo keeps as many digits of a value as a power of ten has.
+func roundTo(v, power float64) float64 {
 	scale := 1.0
-	for a := math.Abs(v); a != 0 && a*scale < 1000 && scale < 1e18; {
+	for a := math.Abs(v); a != 0 && a*scale < power && scale < 1e18; {
 		scale *= 10
 	}
 	return math.Round(v*scale) / scale

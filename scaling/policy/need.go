@@ -61,6 +61,9 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	if p.Metric == "requests" {
 		load = d.allowForWaiting(p, &f.Carry[carryShortfall], load, recent[0])
 	}
+	for k, v := range f.Carry {
+		f.Carry[k] = roundTo(v, 10_000) // short in the log; with a digit less, it would stop fading
+	}
 	return load
 }
 
