@@ -120,7 +120,9 @@ func pulse(minute, period, length float64) float64 {
 }
 
 // syntheticTraces were used, with the recorded ones, to choose the defaults.
-func syntheticTraces(seed uint64) []trace {
+func syntheticTraces(seed uint64) []trace { return append(noisyTraces(seed), shapedTraces(seed)...) }
+
+func noisyTraces(seed uint64) []trace {
 	g := generator{rand.New(rand.NewPCG(seed, 1))}
 	calm, rough, walk, erratic, burst := g.noise(0.8, 0.03), g.noise(0.5, 0.25), g.noise(0.995, 0.5), g.noise(0.3, 0.6), g.bursts(120, 0.9)
 	return []trace{
@@ -133,8 +135,7 @@ func syntheticTraces(seed uint64) []trace {
 	}
 }
 
-// heldOutTraces had no part in choosing the defaults. Whoever tunes on them must write new ones.
-func heldOutTraces(seed uint64) []trace {
+func shapedTraces(seed uint64) []trace {
 	g := generator{rand.New(rand.NewPCG(seed, 2))}
 	mild, jitter, swell, crowd := g.noise(0.6, 0.06), g.noise(0.4, 0.2), g.noise(0.9, 0.45), g.bursts(700, 0.98)
 	plateau, arrived := 1.0, 0.0
@@ -155,5 +156,19 @@ func heldOutTraces(seed uint64) []trace {
 		g.trace("jitter", 10*time.Second, func(m float64) float64 { return daily(m) * jitter() }),
 		g.trace("swell", 5*time.Minute, func(m float64) float64 { return daily(m) * swell() }),
 		g.trace("waves", 30*time.Second, func(m float64) float64 { return mild() * (2 + math.Sin(m/7) + 0.5*math.Sin(m/31)) }),
+	}
+}
+
+// heldOutTraces had no part in choosing the defaults. Whoever tunes on them must write new ones.
+func heldOutTraces(seed uint64) []trace {
+	g := generator{rand.New(rand.NewPCG(seed, 3))}
+	mild, fast, slow, gust, news := g.noise(0.7, 0.08), g.noise(0.5, 0.12), g.noise(0.99, 0.3), g.noise(0.5, 0.5), g.bursts(240, 0.96)
+	return []trace{
+		g.trace("two-peaks", time.Minute, func(m float64) float64 { return mild() * (daily(m) + daily(2*m)) * (1 + m/20000) }),
+		g.trace("nightly-batch", time.Minute, func(m float64) float64 { return mild() * (daily(m) + 2*pulse(m+1320, 1440, 45)) }),
+		g.trace("two-scales", 30*time.Second, func(m float64) float64 { return daily(m) * fast() * slow() }),
+		g.trace("gusts", 4*time.Minute, func(m float64) float64 { return daily(m) * gust() }),
+		g.trace("news", 2*time.Minute, func(m float64) float64 { return mild() * daily(m) * (1 + news()) }),
+		g.trace("sawtooth", time.Minute, func(m float64) float64 { return mild() * (0.5 + math.Mod(m, 170)/170) }),
 	}
 }

@@ -17,7 +17,11 @@ var (
 // Run `make bench-scaling` after changing one of these.
 const (
 	// headroom is the reserve on a perfectly even load.
-	headroom = 0.05
+	headroom = 0.1
+	// swingShare is how much of the usual swing is added to it.
+	swingShare = 0.75
+	// noiseShare is how much of the noise a gain must exceed to count as a rise.
+	noiseShare = 1.15
 	// learnOver is how long a policy remembers swings of the load and shortfalls of the instances.
 	learnOver = 3 * time.Hour
 	// clearWithin is the time in which added instances should work off the waiting requests.
@@ -53,7 +57,7 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	*swing += min(weight, 1) * (recent.swing() - *swing)
 
 	// The peak bounds the reserve, so that no load needs no instance.
-	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + min(*swing, 2*peak)
+	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + min(*swing*swingShare, 2*peak)
 	// The margin of a forecast is rarely 0, and must not keep an idle group awake.
 	if expected, ok := d.Forecast(p.Name); ok && (peak > 0 || expected >= d.capacity(p)) {
 		load = max(load, expected)

@@ -70,10 +70,10 @@ func TestNeedFollowsTheShapeOfTheLoad(t *testing.T) {
 		then        []float64 // after an even 1000; -1 is missing
 		least, most float64
 	}{
-		"even":             {[]float64{1000}, 1050, 1050},
-		"a gap":            {[]float64{-1, -1, 1000}, 1050, 1050},
+		"even":             {[]float64{1000}, 1100, 1100},
+		"a gap":            {[]float64{-1, -1, 1000}, 1100, 1100},
 		"a ramp continues": {[]float64{1050, 1100, 1150, 1200, 1250, 1300, 1350, 1400}, 2000, 2300},
-		"a jump does not":  {[]float64{1400, 1400, 1400}, 1400, 1500},
+		"a jump does not":  {[]float64{1400, 1400, 1400}, 1500, 1600},
 	} {
 		g := newSized(11)
 		for range 100 {

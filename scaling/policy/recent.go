@@ -57,7 +57,7 @@ func (r *recent) rise(ahead float64) float64 {
 	if gain <= 0 {
 		return 0
 	}
-	return max(0, gain-0.75*r.noise()) / levelSpan * min(ahead+riseLag, maxAhead)
+	return max(0, gain-noiseShare*r.noise()) / levelSpan * min(ahead+riseLag, maxAhead)
 }
 
 // noise returns the mean second difference of the totals, which is 0 for a straight line.
