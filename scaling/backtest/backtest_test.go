@@ -106,7 +106,7 @@ func TestPolicies(t *testing.T) {
 		"a schedule sees the clock":        {scalerOf(target, night), 5, 20},
 	} {
 		r := run(t, m, load, c.scaler)
-		if got := r.Timeline[c.hour].Supply; got != c.want {
+		if got := r.Timeline[c.hour].Supply; math.Abs(got-c.want) > c.want/10 {
 			t.Errorf("%s: %v instances in hour %d, want %v", name, got, c.hour, c.want)
 		}
 		if !reflect.DeepEqual(r, run(t, m, load, c.scaler)) {

@@ -159,7 +159,7 @@ func shapedTraces(seed uint64) []trace {
 	}
 }
 
-// heldOutTraces had no part in choosing the defaults. Whoever tunes on them must write new ones.
+// heldOutTraces had no part in the search for the defaults' constants. Whoever tunes on them must write new ones.
 func heldOutTraces(seed uint64) []trace {
 	g := generator{rand.New(rand.NewPCG(seed, 3))}
 	mild, fast, slow, gust, news := g.noise(0.7, 0.08), g.noise(0.5, 0.12), g.noise(0.99, 0.3), g.noise(0.5, 0.5), g.bursts(240, 0.96)

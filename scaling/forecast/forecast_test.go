@@ -104,6 +104,7 @@ func TestNoBound(t *testing.T) {
 		"short history": {minutes(100, 0.01, diurnal), 0},
 		"old history":   {minutes(day, 0.01, diurnal), 5},
 		"even load":     {minutes(day, 0, func(int) float64 { return 100 }), 0},
+		"fallen idle":   {append(minutes(day, 0.5, diurnal), make([]float64, 10)...), 0},
 		"no load":       {make([]float64, day), 0},
 	} {
 		if bound, ok := boundAfter(c.loads, c.later); ok {

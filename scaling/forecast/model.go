@@ -76,7 +76,12 @@ func (m *Model) Bound(minute int64) (load float64, ok bool) {
 	if !m.hasSkill {
 		return 0, false
 	}
-	root := max(0, m.best.predict(&m.past, newest, max(minute-newest, 1)+m.horizon)+m.margin)
+	predicted := m.best.predict(&m.past, newest, max(minute-newest, 1)+m.horizon)
+	// After ten idle minutes only a recurring rise counts, or the margin would keep a group awake for days.
+	if m.past.meanPeak(newest, 10, 1) == 0 && (m.best == usual || predicted <= 0) {
+		return 0, false
+	}
+	root := max(0, predicted+m.margin)
 	return root * root, true
 }
 
@@ -118,10 +123,12 @@ func (m *Model) choose() {
 	if float64(m.weekly[usual].total) < min(max(3*hour, 2/m.above), day) {
 		return
 	}
-	least := skill * m.weekly[lastMinute].loss(0, m.above)
+	// Judged by a loose promise, a predictor would gain nothing from foreseeing one jump a day.
+	strict := min(m.above, 0.01)
+	least := skill * m.weekly[lastMinute].loss(0, strict)
 	for p := range predictors {
 		errs := &m.weekly[p]
-		if loss := errs.loss(errs.margin(m.above), m.above); loss < least {
+		if loss := errs.loss(errs.margin(strict), strict); loss < least {
 			m.hasSkill, m.best, least = true, p, loss
 		}
 	}

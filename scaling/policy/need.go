@@ -11,7 +11,7 @@ import (
 // rate by default: the state remembers what those need only for groups that name them.
 var (
 	defaultGrow   = restraint{}
-	defaultShrink = restraint{window: 10 * time.Minute, tolerance: 0.04}
+	defaultShrink = restraint{window: 10*time.Minute + 30*time.Second, tolerance: 0.04}
 )
 
 // Run `make bench-scaling` after changing one of these.
