@@ -57,6 +57,8 @@ type Config struct {
 	Artifacts Artifacts
 	// Audit tells who has changed what; nil refuses it as unavailable.
 	Audit AuditTrail
+	// History tells the past load and cost of groups; nil refuses it as unavailable.
+	History History
 	// Inviter lets machines join the cluster; nil refuses it as unavailable.
 	Inviter Inviter
 	// Jobs computes over that data; nil refuses it as unavailable.

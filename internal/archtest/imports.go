@@ -37,7 +37,7 @@ var layers = []layer{
 	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/fsmtest", "scaling/agent"}},
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},
 	{dir: "client", may: []string{"fsm"}, testsMay: []string{"httpapi"}},
-	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "httpapi/ui"},
 	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "internal/fsmtest"}},
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
@@ -50,7 +50,7 @@ var layers = []layer{
 	{dir: "internal/sample"},
 	{dir: "internal/archtest", testsMay: []string{"fsm"}},
 	{dir: "internal/top", may: []string{"fsm", "client"}},
-	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/policy", "internal/top"}, testsMay: []string{"httpapi", "internal/fsmtest"}},
+	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/top"}, testsMay: []string{"httpapi", "internal/fsmtest"}},
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
 	{dir: "internal/node", may: everything},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},
