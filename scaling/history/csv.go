@@ -72,7 +72,7 @@ func ReadCSV(r io.Reader) (*Series, error) {
 			return nil, badFile("has an error in line %d: %v", bad.Line, bad.Err)
 		}
 		if err != nil {
-			return nil, err
+			return nil, badFile("cannot be read: %v", err)
 		}
 		if err := take(fields); err != nil {
 			line, _ := in.FieldPos(0)
@@ -82,7 +82,7 @@ func ReadCSV(r io.Reader) (*Series, error) {
 }
 
 func badFile(format string, args ...any) *fsm.Error {
-	return fsm.Errorf(fsm.Invalid, "the CSV file", "", format, args...)
+	return fsm.Errorf(fsm.Invalid, "", "", "the CSV file "+format, args...)
 }
 
 // boundedText refuses a long file, and a long line, for each field of which encoding/csv would allocate.
@@ -102,10 +102,10 @@ func (b *boundedText) Read(p []byte) (int, error) {
 		}
 	}
 	if b.total += n; b.total > MaxCSVBytes {
-		return 0, badFile("has more than %d MiB; use a part of it, or longer steps", MaxCSVBytes>>20)
+		return 0, fmt.Errorf("it has more than %d MiB; use a part of it, or longer steps", MaxCSVBytes>>20)
 	}
 	if b.line > maxLine {
-		return 0, badFile("has a line of more than %d KiB; %s", maxLine>>10, columnsHint)
+		return 0, fmt.Errorf("it has a line of more than %d KiB; %s", maxLine>>10, columnsHint)
 	}
 	return n, err
 }

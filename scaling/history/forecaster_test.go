@@ -1,0 +1,84 @@
+package history_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/history"
+)
+
+const horizon = 65 * time.Second
+
+func ahead() *fsm.Policy {
+	return &fsm.Policy{Group: "web", Name: "ahead", Type: fsm.PolicyPredictive, Metric: "requests", Target: 100}
+}
+
+// waves is three days of load that is high in the first half of each hour.
+func waves(scale int) string {
+	var csv strings.Builder
+	csv.WriteString("t_seconds,requests\n")
+	for k := range 3 * 1440 {
+		fmt.Fprintf(&csv, "%d,%d\n", 60*k, scale*(1000-900*(k/30%2)+k%7))
+	}
+	return csv.String()
+}
+
+// lead returns what a node's forecaster says about group web.
+func (w *world) lead(m *member) func(*fsm.Policy) ([]fsm.Forecast, bool) {
+	f := history.NewForecaster(m.Store)
+	w.background(func(ctx context.Context) { _ = f.Run(ctx, 1) })
+	return func(p *fsm.Policy) ([]fsm.Forecast, bool) { return f.Forecast([]*fsm.Policy{p}, time.Now(), horizon) }
+}
+
+func TestSameBoundsOnEveryLeader(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		a, b := w.start("a"), w.startIn("b", t.TempDir(), true)
+		b.old.Store(true) // misses the imports
+		first := w.lead(a)
+		first(ahead())
+		for _, scale := range []int{5, 1} {
+			w.mustImport(a, waves(scale))
+			<-time.After(time.Second)
+		}
+		for k := range 30 {
+			w.evaluate(2, load(float64(1000+k)))
+			got, complete := first(ahead())
+			if k%12 > 0 && k%12 < 11 {
+				continue
+			}
+			want, ok := a.Forecast(t.Context(), ahead(), time.Now(), horizon)
+			if !ok || !complete || len(got) != 1 || got[0].Load != want || want < 900 || want > 2500 {
+				t.Fatalf("round %d: the leader expects %v, a new model %v", k, got, want)
+			}
+		}
+		second := w.lead(b)
+		second(ahead())
+		<-time.After(time.Second)
+		want, _ := first(ahead())
+		if got, complete := second(ahead()); !complete || !slices.Equal(got, want) {
+			t.Errorf("a leader that had gaps expects %v, want %v", got, want)
+		}
+	})
+}
+
+func TestCatchingUpEnds(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		a := w.start("a")
+		w.mustImport(a, waves(1))
+		a.slow.Store(true)
+		ask, shadow := w.lead(w.start("b")), ahead()
+		shadow.Mode = fsm.ModeShadow
+		for _, want := range []bool{false, false, true} {
+			_, complete := ask(ahead())
+			if _, unconcerned := ask(shadow); complete != want || !unconcerned {
+				t.Errorf("at %s: complete %v, in shadow %v", time.Now(), complete, unconcerned)
+			}
+			<-time.After(30 * time.Second)
+		}
+	})
+}

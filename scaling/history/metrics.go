@@ -1,0 +1,27 @@
+package history
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+type metrics struct {
+	bytes    *prometheus.GaugeVec
+	failures *prometheus.CounterVec
+	fetched  prometheus.Counter
+	writes   prometheus.Histogram
+}
+
+func newMetrics(r prometheus.Registerer) metrics {
+	with := promauto.With(r)
+	return metrics{
+		bytes: with.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "paceline_history_bytes", Help: "Size of the rows in this node's history of groups."}, []string{"tier"}),
+		failures: with.NewCounterVec(prometheus.CounterOpts{
+			Name: "paceline_history_failures_total", Help: "Failures of the history: disk, damage, overflow or peer."}, []string{"cause"}),
+		fetched: with.NewCounter(prometheus.CounterOpts{
+			Name: "paceline_history_fetched_rows_total", Help: "Rows of history fetched from other nodes."}),
+		writes: with.NewHistogram(prometheus.HistogramOpts{
+			Name: "paceline_history_write_seconds", Help: "Duration of a write to the history.", Buckets: []float64{.01, .1, 1, 10}}),
+	}
+}
