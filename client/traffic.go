@@ -55,5 +55,10 @@ func (c *Client) Traffic(ctx context.Context, opts ...Option) (*Traffic, error) 
 	return get[Traffic](ctx, c, path("traffic"), opts)
 }
 
-// WithSince leaves out what came until a time.
-func WithSince(t time.Time) Option { return query("since", strconv.FormatInt(t.UnixMilli(), 10)) }
+// WithSince leaves out what came until a time. The zero time leaves out nothing.
+func WithSince(t time.Time) Option {
+	if t.IsZero() {
+		return query("since", "")
+	}
+	return query("since", strconv.FormatInt(t.UnixMilli(), 10))
+}

@@ -49,6 +49,7 @@ var access = map[string]httpapi.Access{
 	"stop-instance": httpapi.Operator, "send-heartbeat": httpapi.Operator, "get-instance-logs": httpapi.Operator,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
 	"leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
+	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,
 	"list-audit": httpapi.Admin, "verify-audit": httpapi.Admin,
 	"list-invitations": httpapi.Viewer, "create-invitation": httpapi.Admin, "delete-invitation": httpapi.Admin,
 	"get-status": httpapi.Viewer, "get-cluster": httpapi.Viewer, "transfer-leadership": httpapi.Admin, "save-snapshot": httpapi.Admin, "restore-snapshot": httpapi.Admin,

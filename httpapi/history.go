@@ -1,9 +1,13 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
+	"net/http"
+	"strings"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
@@ -14,4 +18,106 @@ type History interface {
 	Series(ctx context.Context, g *fsm.Group, q history.Query) (*history.Series, error)
 	// Usage sums the hours that begin in [from, to), the present one included.
 	Usage(ctx context.Context, g *fsm.Group, from, to time.Time) (history.Usage, error)
+	// Decisions returns those before the oldest one of the state, newest first.
+	Decisions(ctx context.Context, g *fsm.Group, oldest *fsm.Decision, q history.DecisionQuery) ([]*fsm.Decision, error)
+	// Import adds a series to the history of all nodes.
+	Import(ctx context.Context, g *fsm.Group, s *history.Series) (history.Imported, error)
+}
+
+const (
+	mediaCSV = "text/csv"
+	// maxCSVFiles bounds the imports and exports at one time. Each may take 100 MB.
+	maxCSVFiles   = 4
+	importTimeout = 2 * time.Minute
+)
+
+func seriesRoutes() []*route {
+	const tag, path = "why", "/v1/groups/{group}/history"
+	return []*route{
+		{id: "export-history", method: http.MethodGet, path: path, tag: tag, summary: "A group's past load and size, as CSV",
+			access: Viewer, produces: mediaCSV, handle: withCSVFile(exportHistory),
+			query: []param{
+				sinceParam, {name: "metrics", kind: "string", doc: "Only these metrics, separated by commas."},
+				{name: "step", kind: "string", enum: []string{"1m", "10s"}, doc: "Minutes, the default, are kept for 15 days; steps of 10s for a day."},
+			}},
+		{id: "import-history", method: http.MethodPost, path: path, tag: tag, summary: "Add past load from a CSV file; minutes that were measured stay as they are",
+			access: Operator, write: true, noted: true, timeout: importTimeout, media: mediaCSV, answer: client.HistoryImport{}, handle: withCSVFile(importHistory)},
+	}
+}
+
+// withCSVFile lets a handler run if this node has a history, and room for another file.
+func withCSVFile(handle func(*call) error) func(*call) error {
+	return func(c *call) error {
+		if c.s.cfg.History == nil {
+			return unavailable(c.s.cfg.Node + " keeps no history")
+		}
+		defer c.s.csvFiles.Add(-1)
+		if c.s.csvFiles.Add(1) > maxCSVFiles {
+			return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is busy with %d imports and exports", maxCSVFiles).WithHint("try again shortly")
+		}
+		return handle(c)
+	}
+}
+
+func exportHistory(c *call) error {
+	g, err := c.historyGroup(c.consistent())
+	if err != nil {
+		return err
+	}
+	q := history.Query{From: c.since(), Metrics: strings.FieldsFunc(c.query.Get("metrics"), func(r rune) bool { return r == ',' })}
+	if c.query.Get("step") == "10s" {
+		q.Step = history.FineStep
+	}
+	series, err := c.s.cfg.History.Series(c.ctx, g, q)
+	if err != nil {
+		return err
+	}
+	const hint = "a group is recorded while it has a policy; one in shadow is enough"
+	if series.Len() == 0 {
+		return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history for this time").WithHint(hint)
+	}
+	for _, name := range q.Metrics {
+		if series.Metric(name) == nil {
+			return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history of metric %.64q for this time", name).WithHint("name no metric to see all")
+		}
+	}
+	var out bytes.Buffer
+	if err := series.WriteCSV(&out); err != nil {
+		return err
+	}
+	c.send(http.StatusOK, []string{mediaCSV}, out.Bytes())
+	return nil
+}
+
+func (c *call) historyGroup(s *fsm.State, err error) (*fsm.Group, error) {
+	if err != nil {
+		return nil, err
+	}
+	return s.Groups.Lookup(c.param("group"))
+}
+
+func importHistory(c *call) error {
+	g, err := c.historyGroup(c.fresh(c.s.cfg.Cluster.StrongState))
+	if err != nil {
+		return err
+	}
+	// No command carries the import, so the log cannot refuse a token that was revoked.
+	if err := c.s.Confirm(c.ctx, c.caller, 0); err != nil {
+		return err
+	}
+	if err := c.checkMedia(mediaCSV); err != nil {
+		return err
+	}
+	conn := http.NewResponseController(c.gin.Writer)
+	_ = conn.SetReadDeadline(time.Now().Add(importTimeout)) // a recorder in a test has none
+	_ = conn.SetWriteDeadline(time.Now().Add(importTimeout + answerTimeout))
+	series, err := history.ReadCSV(c.gin.Request.Body)
+	if err != nil {
+		return err
+	}
+	done, err := c.s.cfg.History.Import(c.ctx, g, series)
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, client.HistoryImport(done))
 }

@@ -136,7 +136,7 @@ func requestBody(reg huma.Registry, r *route) *huma.RequestBody {
 		media = "application/json"
 	}
 	switch {
-	case media == octets:
+	case media == octets || media == mediaCSV:
 		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{media: {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}}}
 	case r.body == nil:
 		return nil

@@ -121,12 +121,13 @@ func keys[V any](m map[string]V) func(func(string) bool) {
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
-	a := newAPI(t)
+	a := newAPI(t, withHistory(t))
+	want[any](t, a.do("POST", "/v1/groups/web/history", "t_seconds,cpu\n0,1\n60,2", "Content-Type: text/csv"), 200)
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
 	c := readContract(t, a)
-	real := strings.NewReplacer("{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
+	real := strings.NewReplacer("{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
 		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice")
 	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
 		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none")

@@ -128,28 +128,11 @@ func deletePolicy(c *call) error {
 func historyRoutes() []*route {
 	const tag = "why"
 	return []*route{
-		{id: "list-decisions", method: http.MethodGet, path: "/v1/groups/{group}/decisions", tag: tag,
-			summary: "Why a group scaled or did not, newest first", access: Viewer, read: true, paged: true,
-			query:  []param{{name: "changed", kind: "boolean", doc: "Only decisions that changed the size."}},
-			answer: client.List[fsm.Decision]{}, handle: listDecisions},
 		{id: "list-activities", method: http.MethodGet, path: "/v1/groups/{group}/activities", tag: tag,
 			summary: "What was done to a group, newest first", access: Viewer, read: true, paged: true,
 			query:  []param{{name: "type", kind: "string", doc: "Only activities of this type, such as scaled."}},
 			answer: client.List[fsm.Activity]{}, handle: listActivities},
 	}
-}
-
-func listDecisions(c *call) error {
-	p, s, g, err := c.groupPage()
-	if err != nil {
-		return err
-	}
-	changed := c.flag("changed")
-	keep := func(d *fsm.Decision) bool {
-		policy.Describe(d)
-		return !changed || d.From != d.To
-	}
-	return list(c, p, s.DecisionsOf(g.Name), p.beyond(), keep)
 }
 
 func listActivities(c *call) error {

@@ -100,7 +100,7 @@ func routes() []*route {
 		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
 		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(),
-		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(),
+		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(),
 	)
 }

@@ -114,6 +114,7 @@ type Server struct {
 	turn      atomic.Uint64 // of the instances that sessions are routed to
 	leaving   atomic.Pointer[string]
 	blocked   atomic.Int64
+	csvFiles  atomic.Int64 // imports and exports under way
 
 	http    http.Server
 	start   sync.Once

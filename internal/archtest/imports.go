@@ -39,7 +39,7 @@ var layers = []layer{
 	{dir: "client", may: []string{"fsm"}, testsMay: []string{"httpapi"}},
 	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "httpapi/ui"},
-	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "internal/fsmtest"}},
+	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "scaling/history", "internal/fsmtest"}},
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
 	{dir: "internal/fsmtest", may: []string{"fsm"}},
 	{dir: "internal/audit", may: []string{"fsm", "client"}},

@@ -89,7 +89,7 @@ func New(o Options) *cobra.Command {
 	root.AddGroup(&cobra.Group{ID: groupResources, Title: "Resources:"}, &cobra.Group{ID: groupTools, Title: "Tools:"})
 	root.AddCommand(
 		statusCommand(a), deployCommand(a), logsCommand(a), templateCommand(a), groupCommand(a), rolloutCommand(a), policyCommand(a), autoscalerCommand(a), instanceCommand(a), serviceCommand(a), sessionCommand(a), keyspaceCommand(a), shardCommand(a), kvCommand(a), jobCommand(a),
-		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
+		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
 	)
 	return root
 }

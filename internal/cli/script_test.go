@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 func TestMain(m *testing.M) {
@@ -43,7 +44,7 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"advance": advance, "report": report, "launch": launch, "forget": forget, "broken": broken, "code": code, "follows": follows, "unheard": unheard,
+			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "code": code, "follows": follows, "unheard": unheard,
 		},
 	})
 }
@@ -57,13 +58,15 @@ func setup(e *testscript.Env) error {
 	if err := os.WriteFile(file, []byte(tokens), 0o600); err != nil {
 		return err
 	}
+	past, stop := httpapitest.History(cluster, e.WorkDir)
+	e.Defer(stop)
 	serve := func(tokenFile string) (*httptest.Server, error) {
 		var open func(remote, local netip.Addr) bool
 		if tokenFile == "" {
 			open = httpapitest.Open
 		}
 		s, err := httpapi.New(httpapi.Config{
-			Open: open,
+			Open: open, History: past,
 			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{},
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
@@ -108,6 +111,20 @@ func report(ts *testscript.TestScript, _ bool, args []string) {
 		health = fsm.Health(args[2])
 	}
 	clusterOf(ts).Report(args[0], fsm.InstanceState(args[1]), health)
+}
+
+// rounds GROUP CPU... evaluates a group once for each value, as the autoscaler does.
+func rounds(ts *testscript.TestScript, _ bool, args []string) {
+	c := clusterOf(ts)
+	for _, text := range args[1:] {
+		cpu, err := strconv.ParseFloat(text, 64)
+		ts.Check(err)
+		g, _ := c.State().Groups.Get(args[0])
+		b, round := c.State().BasisOf(g), fsm.RecordRound{Term: fsmtest.Term, Revision: c.State().Revision()}
+		e := policy.Decide(&b, &fsm.Observation{At: c.Now(), Interval: fsm.Duration(time.Second), Readings: []fsm.Reading{{Metric: "cpu", Value: cpu, Total: cpu}}})
+		round.Add(g.Name, &e, "")
+		c.Must(round)
+	}
 }
 
 // launch GROUP ID places an instance as the reconciler does.

@@ -20,7 +20,9 @@ func decisionView(a *app) view[fsm.Decision] {
 	return view[fsm.Decision]{
 		name: func(d *fsm.Decision) string { return strconv.FormatUint(d.ID, 10) },
 		columns: []column[fsm.Decision]{
+			{title: "ID", cell: func(d *fsm.Decision) string { return strconv.FormatUint(d.ID, 10) }},
 			{title: "TIME", cell: func(d *fsm.Decision) string { return a.stamp(d.At) }},
+			{title: "COUNT", cell: func(d *fsm.Decision) string { return strconv.Itoa(max(d.Count, 1)) }},
 			{title: "SIZE", cell: func(d *fsm.Decision) string { return change(d.From, d.To) }},
 			{title: "WINNER", cell: func(d *fsm.Decision) string { return dash(d.Winner) }},
 			{title: "REASON", cell: func(d *fsm.Decision) string { return d.Reason }},
@@ -65,18 +67,18 @@ func plain(v float64) string { return strconv.FormatFloat(math.Round(v*1e6)/1e6,
 
 func groupDecisions(a *app) *cobra.Command {
 	var p pageFlags
-	var changed bool
+	var filter decisionFilter
 	var again *bool
 	cmd := a.verb("decisions NAME", "Why a group scaled, or did not",
 		"paceline group decisions web\npaceline group decisions web --changed\npaceline group decisions web -o wide   # what each policy proposed", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			only := ""
-			if changed {
-				only = "true"
+			only, err := filter.options(a)
+			if err != nil {
+				return err
 			}
 			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Decision], error) {
-				l, err := c.Decisions(ctx, args[0], append(opts, client.WithFilter("changed", only))...)
-				if err == nil && len(l.Items) == 0 && !changed {
+				l, err := c.Decisions(ctx, args[0], append(opts, only...)...)
+				if err == nil && len(l.Items) == 0 && filter == (decisionFilter{}) {
 					_, _ = fmt.Fprintln(a.Err, "hint: policies are evaluated every 5s; a group without one has no decisions, see: paceline policy --help")
 				}
 				return l, err
@@ -84,7 +86,7 @@ func groupDecisions(a *app) *cobra.Command {
 			return listing(ctx, a, *again, decisionView(a), read)
 		})
 	p.add(cmd)
-	cmd.Flags().BoolVar(&changed, "changed", false, "only those that changed the size")
+	filter.add(cmd)
 	again = watchFlag(cmd)
 	return a.live(cmd, groupNames)
 }

@@ -55,18 +55,29 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 // startNodes runs a cluster of three nodes with nothing in it.
 func startNodes(b testing.TB, traffic bool, changes ...func(*node.Config, *node.Environment)) []*node.Node {
 	b.Helper()
+	return startWith(b, traffic, threeConfigs(b), changes...)
+}
+
+func threeConfigs(b testing.TB) (configs []node.Config) {
+	b.Helper()
 	dir := b.TempDir()
 	var joins, peers []string
 	for range 3 {
 		joins, peers = append(joins, freeAddr(b)), append(peers, freeAddr(b))
 	}
-	var nodes []*node.Node
 	for k := range 3 {
-		cfg := node.Config{
+		configs = append(configs, node.Config{
 			Name: fmt.Sprintf("n%d", k+1), DataDir: filepath.Join(dir, fmt.Sprint(k)), PeerAddr: peers[k], GossipAddr: joins[k],
 			BootstrapExpect: 3, Join: joins, Logger: slog.New(slog.DiscardHandler), LogStore: "wal",
 			APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0",
-		}
+		})
+	}
+	return configs
+}
+
+func startWith(b testing.TB, traffic bool, configs []node.Config, changes ...func(*node.Config, *node.Environment)) (nodes []*node.Node) {
+	b.Helper()
+	for _, cfg := range configs {
 		env := node.Environment{NoAPI: !traffic, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}}
 		for _, change := range changes {
 			change(&cfg, &env)

@@ -25,6 +25,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
+	"github.com/pacelinehq/paceline/scaling/history"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/job"
 	"github.com/pacelinehq/paceline/sharding/resp"
@@ -93,6 +94,7 @@ type Node struct {
 	store      *store.Store     // nil without a directory
 	jobs       *job.Jobs        // over what the stores have; nil as well
 	artifacts  *artifact.Store  // nil as well
+	history    *history.Store   // nil as well
 	dns        *dnsServer       // nil when it is off
 	redis      []*redisServer
 	redisPorts redisAddresses
@@ -265,7 +267,7 @@ func (n *Node) newLoops() error {
 	newID := func() string { return ulid.Make().String() }
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
 	autoscaler := scaling.NewAutoscaler(scaling.AutoscalerConfig{
-		Interval: n.cfg.EvaluationInterval, Querier: querier, Log: n.log, Metrics: metrics,
+		Interval: n.cfg.EvaluationInterval, Querier: querier, Forecaster: n.newHistory(), Log: n.log, Metrics: metrics,
 	}, view, n)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: newID, InFlight: autoscaler.InFlight, Witness: n.witness(), Log: n.log, Metrics: metrics,
@@ -318,6 +320,9 @@ func (n *Node) newAPI() (err error) {
 	if n.artifacts != nil {
 		cfg.Artifacts = n.artifacts
 	}
+	if n.history != nil {
+		cfg.History, cfg.Forecast = n.history, n.history.Forecast
+	}
 	n.api, err = httpapi.New(cfg)
 	return err
 }
@@ -357,6 +362,9 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	if n.artifacts != nil {
 		n.wg.Go(func() { n.artifacts.Run(run) })
+	}
+	if n.history != nil {
+		n.wg.Go(func() { n.history.Run(run) })
 	}
 	n.wg.Go(func() { n.watchCluster(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })

@@ -1,0 +1,37 @@
+package client
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// HistoryImport is the outcome of an import into a group's history.
+type HistoryImport struct {
+	// From and To are the part of the file that is young enough to be kept.
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+	// Missing are the nodes that do not have it yet. They fetch it later.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// Decision returns one decision of a group, with its record.
+func (c *Client) Decision(ctx context.Context, group string, id uint64, opts ...Option) (*fsm.Decision, error) {
+	return get[fsm.Decision](ctx, c, path("groups", group, "decisions", strconv.FormatUint(id, 10)), opts)
+}
+
+// ExportHistory returns a group's past load and size as CSV. It takes [WithSince]
+// and the filters "step" and "metrics". The caller closes the result.
+func (c *Client) ExportHistory(ctx context.Context, group string, opts ...Option) (io.ReadCloser, error) {
+	return c.open(ctx, newRequest(http.MethodGet, path("groups", group, "history"), opts))
+}
+
+// ImportHistory adds a CSV file to a group's history on all nodes. It replaces no minute that was measured.
+func (c *Client) ImportHistory(ctx context.Context, group string, csv []byte, opts ...Option) (*HistoryImport, error) {
+	opts = append(opts, c.slow, WithHeader("Content-Type", "text/csv"), func(r *request) { r.body = csv })
+	return send[HistoryImport](ctx, c, http.MethodPost, path("groups", group, "history"), nil, opts)
+}
