@@ -84,7 +84,9 @@ func (tx *Tx) recordEvaluation(group string, e *Evaluation, cause string, seen u
 // addDecision stores an evaluation with its basis, and drops the oldest.
 func (tx *Tx) addDecision(group string, b Basis, e *Evaluation, cause string) {
 	// Only what deciding reads is kept.
-	b.Memory.Last.Observation, b.Memory.Last.Clamps = Observation{At: b.Memory.Last.At}, nil
+	last := &b.Memory.Last
+	waiting := slices.DeleteFunc(slices.Clone(last.Readings), func(r Reading) bool { return r.Metric != "waiting" })
+	last.Observation, last.Clamps = Observation{At: last.At, Serving: last.Serving, Readings: waiting}, nil
 	b.Suspensions = slices.DeleteFunc(slices.Clone(b.Suspensions), func(s *Suspension) bool { return !s.InForce(e.At) })
 	put(tx, &tx.State.Decisions, &Decision{
 		ID: b.Memory.Evaluations + 1, Group: group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Reason: cause, Record: &Record{b, *e},

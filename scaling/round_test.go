@@ -105,6 +105,21 @@ func replayed(t *testing.T, c *cluster) (list []string) {
 	return list
 }
 
+// TestReplayWithAQueue: the record keeps what a policy reads of the evaluation before.
+func TestReplayWithAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withInstances(t)
+		c.must(t, tracking("web", "load", fsm.PolicyTarget, "requests"))
+		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
+			return []scaling.MetricSample{{Group: "web", Metric: "requests", Value: 60, At: time.Now()}, {Group: "web", Metric: "waiting", Value: 20, At: time.Now()}}, nil
+		}), 1))()
+		elapse(time.Minute)
+		if list := replayed(t, c); len(list) < 2 {
+			t.Errorf("the queue has changed no verdict: %q", list)
+		}
+	})
+}
+
 // TestStepsGoOnDuringAnUpgrade: breaches count below the level of rounds, and across the change to it.
 func TestStepsGoOnDuringAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

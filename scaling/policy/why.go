@@ -97,6 +97,11 @@ func (d *decider) whatIf(p *fsm.Policy, factor float64) *decider {
 			totals[k] *= factor
 		}
 	}
+	for _, other := range d.basis.Policies { // a policy in shadow has learnt nothing itself
+		if !p.On() && other.On() && other.TracksLoad() && other.Metric == p.Metric {
+			b.Memory.Last.Findings = []fsm.Finding{{Policy: p.Name, Carry: d.Finding(other.Name).Carry}}
+		}
+	}
 	// The memory has this observation already.
 	b.Memory.Loads, b.Memory.Last.At = []fsm.RecentLoad{{Metric: p.Metric, Totals: totals[:max(0, len(totals)-1)]}}, o.At.Add(-o.Interval.Std())
 	o.Readings = slices.Clone(o.Readings)
