@@ -1,6 +1,6 @@
 // The state of the whole page: what the nodes told last. Pages read it and
 // never write it.
-import { follow, get, learn, list } from './net.js'
+import { call, follow, get, learn, list } from './net.js'
 
 export const state = {
   ready: false,
@@ -8,7 +8,7 @@ export const state = {
   problems: [],                          // what the nodes say is wrong
   elections: [],                         // the last changes of leader, as events
   activities: [],                        // of all groups, newest first
-  decisions: {}, policies: {}, past: {}, // by group, for the groups that are looked at
+  decisions: {}, policies: {}, past: {}, why: {}, series: {}, // by group, for the groups that are looked at
   traffic: { at: [], groups: {}, now: null, missing: [] }, // by group and step; now is the last step
   events: [],                            // since the page was opened, newest first
 }
@@ -75,11 +75,24 @@ async function readResources() {
 async function readWatched() {
   if (!watched) return
   const name = watched
-  const [decisions, policies, past] = await Promise.all(['decisions?limit=200', 'policies', 'activities'].map(what => get(`/v1/groups/${name}/${what}`)))
-  state.decisions[name] = decisions.items.reverse()
-  state.policies[name] = policies.items
-  state.past[name] = past.items
+  const read = what => get(`/v1/groups/${name}/${what}`)
+  await Promise.allSettled([ // a node may be unable to tell the history
+    read('policies').then(list => { state.policies[name] = list.items }),
+    read('activities').then(list => { state.past[name] = list.items }),
+    read('why').then(why => { state.why[name] = why }),
+    read('decisions?limit=200').then(list => { state.decisions[name] = list.items.reverse() }),
+    readSeries(name),
+  ])
   changed()
+}
+
+/** Reads the last minutes of a group's metrics, as columns by their names. */
+async function readSeries(name) {
+  const res = await call(`/v1/groups/${name}/history?step=10s&since=16m`, { headers: { Accept: 'text/csv' } })
+  if (!res.ok) return
+  const [names, ...rows] = (await res.text()).trim().split('\n').map(line => line.split(','))
+  const value = (text, k) => k === 0 ? Date.parse(text) : text === '' ? null : Number(text)
+  state.series[name] = Object.fromEntries(names.map((column, k) => [column, rows.map(row => value(row[k], k))]))
 }
 
 const FIGURES = ['requests', 'errors', 'p50Ms', 'p99Ms', 'healthy']
