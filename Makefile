@@ -132,7 +132,7 @@ test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
 demo: build ## Three nodes, load, a killed leader: the failover story, measured
-	bin/paceline demo
+	bin/paceline demo --page bin/backtest.html
 
 dev: build ## A local cluster to play with; NODES=3 sets its size
 	bin/paceline dev --nodes $(NODES)

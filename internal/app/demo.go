@@ -51,6 +51,7 @@ happen.`,
 		Args:    cli.NoArgs,
 		RunE:    playDemo(&o, demo.RunLocks),
 	}
+	cmd.Flags().StringVar(&o.Page, "page", "", "file for the page of the backtest (default: a new one in the temporary directory)")
 	cmd.AddCommand(shards, locks)
 	cmd.PersistentFlags().StringVar(&o.Dir, "dir", "", "directory for the nodes' data and logs, kept afterwards (default: a temporary one)")
 	return cmd

@@ -24,7 +24,9 @@ type Options struct {
 	// Dir is where the nodes keep their data; empty for a temporary one that
 	// is removed at the end.
 	Dir string
-	Out io.Writer
+	// Page is the file for the page of the backtest; empty for a temporary one, which stays.
+	Page string
+	Out  io.Writer
 }
 
 // limit bounds a whole demo.
@@ -38,6 +40,7 @@ const groupName = "web"
 // story is one run.
 type story struct {
 	out   io.Writer
+	page  string
 	fleet *fleet
 	began time.Time
 	facts []string
@@ -74,7 +77,7 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 	if err != nil {
 		return err
 	}
-	s := &story{out: o.Out, fleet: f, began: time.Now()}
+	s := &story{out: o.Out, page: o.Page, fleet: f, began: time.Now()}
 	defer s.cleanUp()
 	if err := play(s, ctx); err != nil {
 		return fmt.Errorf("%w (the nodes' logs are in %s)", err, dir)
@@ -84,7 +87,7 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 }
 
 func (s *story) play(ctx context.Context) error {
-	return inOrder(ctx, s.form, s.declare, s.grow, s.crash, s.carryOn, s.comeBack, s.deploy, s.shrink)
+	return inOrder(ctx, s.form, s.declare, s.grow, s.crash, s.carryOn, s.comeBack, s.deploy, s.shrink, s.backtest)
 }
 
 func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
@@ -142,13 +145,13 @@ func (s *story) allReady(ctx context.Context) error {
 	})
 }
 
-// declare applies a template, a group and two policies.
+// declare applies a template, and a group with the default set of policies.
 func (s *story) declare(ctx context.Context) error {
-	s.heading("2. A template, a group of 2 to 6 instances with a service, and two policies")
+	s.heading("2. A template, and a group of 2 to 7 instances with a service and --scale-on requests=10")
 	c := s.fleet.client
 	at := time.Now()
 	_, err := c.PutTemplate(ctx, fsm.Template{
-		Name: groupName, Driver: "process", Command: fsm.SampleCommand,
+		Name: groupName, Driver: "process", Command: fsm.SampleCommand, PricePerHour: 0.07,
 		Resources:   fsm.Resources{CPU: 0.2, MemoryMiB: 64},
 		HealthCheck: &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(time.Second), Timeout: fsm.Duration(2 * time.Second), Fall: 5},
 		// A second in which draining sessions move before the process is told to end.
@@ -158,19 +161,11 @@ func (s *story) declare(ctx context.Context) error {
 		return err
 	}
 	if _, err := c.PutGroup(ctx, fsm.Group{
-		Name: groupName, Template: groupName, MinSize: 2, MaxSize: 6, Desired: 2,
+		Name: groupName, Template: groupName, MinSize: 2, MaxSize: 7, Desired: 2,
 		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}},
-	}); err != nil {
+		Scaling: fsm.Scaling{Shrink: fsm.Restraint{Window: new(fsm.Duration(4 * time.Second))}}, // nobody watches for ten minutes
+	}, client.ScaleOn("requests=10")); err != nil {
 		return err
-	}
-	for _, p := range []fsm.Policy{
-		{Name: "busy", Metric: "cpu", Operator: fsm.Greater, Threshold: 60, EvaluationPeriods: 2, Direction: fsm.Up, Adjustment: 2, Cooldown: fsm.Duration(4 * time.Second)},
-		{Name: "quiet", Metric: "cpu", Operator: fsm.Less, Threshold: 15, EvaluationPeriods: 3, Direction: fsm.Down, Adjustment: 2, Cooldown: fsm.Duration(4 * time.Second)},
-	} {
-		p.Group = groupName
-		if _, err := c.PutPolicy(ctx, p); err != nil {
-			return err
-		}
 	}
 	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy == 2 }, "2 healthy instances")
 	if err != nil {
@@ -190,7 +185,7 @@ const workMs = 15
 
 // grow drives load until the autoscaler has doubled the group.
 func (s *story) grow(ctx context.Context) error {
-	s.heading("3. Load worth 0.45 cores, on instances of 0.2 cores each: the group grows")
+	s.heading("3. 30 requests a second, on instances that carry 10 each: the group grows")
 	s.addLoad(ctx, 30)
 	at := time.Now()
 	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 4 }, "4 healthy instances under load")
@@ -199,34 +194,19 @@ func (s *story) grow(ctx context.Context) error {
 	}
 	s.say("%d instances healthy %s after the load began, on %s", st.Healthy, round(time.Since(at)), places(st))
 	s.fact("load to twice the size     %s", round(time.Since(at)))
-	return s.why(ctx, "busy")
+	return s.why(ctx)
 }
 
 // carryOn adds load, so that the new leader has to scale as well.
 func (s *story) carryOn(ctx context.Context) error {
 	s.heading("5. More load: the next leader scales on, with one node missing")
 	s.addLoad(ctx, 30)
-	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 6 }, "6 healthy instances under more load")
+	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 7 }, "7 healthy instances under more load")
 	if err != nil {
 		return err
 	}
 	s.say("%d instances healthy, on %s", st.Healthy, places(st))
-	return s.why(ctx, "busy")
-}
-
-// why prints the newest decision that a policy won.
-func (s *story) why(ctx context.Context, policy string) error {
-	list, err := s.fleet.client.Decisions(ctx, groupName)
-	if err != nil {
-		return err
-	}
-	for _, d := range list.Items {
-		if d.Winner == policy && d.From != d.To {
-			s.say("why: %d → %d, %s", d.From, d.To, d.Reason)
-			return nil
-		}
-	}
-	return fmt.Errorf("no decision of the policy %s is recorded", policy)
+	return s.why(ctx)
 }
 
 // crash kills the leader while writes go on, and waits for the next one.
@@ -342,7 +322,7 @@ func (s *story) shrink(ctx context.Context) error {
 		return err
 	}
 	s.say("back to %d instances %s later, on %s", st.Healthy, round(time.Since(at)), places(st))
-	return s.why(ctx, "quiet")
+	return s.why(ctx)
 }
 
 func (s *story) summary() {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -34,7 +35,7 @@ func (s *story) deploy(ctx context.Context) error {
 // command runs paceline in the demo's directory and tells what it prints, which must include a text.
 func (s *story) command(ctx context.Context, want string, args ...string) error {
 	s.say("$ paceline %s", strings.Join(args, " "))
-	node := s.fleet.agents[0]
+	node := s.fleet.agents[max(0, slices.IndexFunc(s.fleet.agents, (*agent).running))]
 	cmd := exec.CommandContext(ctx, node.binary, append(args, "--endpoint", node.api)...)
 	var complaint strings.Builder
 	cmd.Dir, cmd.Stderr = s.fleet.dir, &complaint
