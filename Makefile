@@ -121,6 +121,9 @@ bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
+pictures: build ## Draw docs/img/scaling-*.svg with paceline backtest
+	tools/scaling-pictures.sh bin/paceline docs/img
+
 measure-vanish: ## How long a vanished or frozen node holds up clients (root), and what gossip makes of lost packets
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run MeasureVanish -v ./e2e
 	$(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run MeasureGossip ./internal/sim -gossip.only 'memberlist,few news,paceline' -gossip.hours 6
@@ -163,4 +166,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout pictures measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean

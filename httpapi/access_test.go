@@ -64,6 +64,7 @@ var access = map[string]httpapi.Access{
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
+	"run-backtest": httpapi.Viewer, "advise-group": httpapi.Viewer, "get-cost": httpapi.Viewer, "list-costs": httpapi.Viewer,
 	"get-session-data": httpapi.Operator, "put-session-data": httpapi.Operator, "delete-session-data": httpapi.Operator,
 }
 

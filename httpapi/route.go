@@ -101,7 +101,7 @@ func routes() []*route {
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
 		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
-		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(),
+		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
 	)
 }
 

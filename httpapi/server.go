@@ -116,6 +116,8 @@ type Server struct {
 	blocked   atomic.Int64
 	csvFiles  atomic.Int64 // imports and exports under way
 
+	simulating sync.Mutex // held by the backtest that runs
+
 	http    http.Server
 	start   sync.Once
 	life    context.Context // ends every request

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/whatif"
+	"github.com/pacelinehq/paceline/internal/whatif/page"
+)
+
+const backtestHelp = `Try scaling settings on recorded load. Nothing is changed.
+
+The load is a group's history, or a CSV file, which needs no cluster. Each --with changes one
+setting; all of them are tried together:
+
+  POLICY=on, POLICY=off
+  POLICY.SETTING=VALUE   target, above, metric; threshold, operator, periods, direction, adjustment,
+                         adjustment-type, cooldown; cron, time-zone, duration, floor, ceiling
+  NEW.type=TYPE          adds a policy, such as ahead.type=predictive
+  grow.SETTING=VALUE     window, cooldown, rate, tolerance; the same for shrink
+  min=N, max=N, max-hourly-cost=AMOUNT`
+
+// backtestRun is one use of the backtest command.
+type backtestRun struct {
+	*app
+	source           loadSource
+	req              client.BacktestRequest
+	html, svg, title string
+}
+
+func backtestCommand(a *app) *cobra.Command {
+	r := &backtestRun{app: a}
+	cmd := a.verb("backtest [GROUP]", "Try scaling settings on recorded load",
+		"paceline backtest web --days 14 --with ahead=on --compare hpa,knative,aws --html week.html\n"+
+			"paceline backtest web --with load.target=80 --with shrink.window=10m\n"+
+			"paceline backtest -f load.csv --scale-on requests=100", checked(cobra.MaximumNArgs(1)), r.run)
+	cmd.Long, cmd.GroupID = backtestHelp, groupTools
+	f := cmd.Flags()
+	f.StringArrayVar(&r.req.With, "with", nil, "a setting to change, such as ahead=on; may be repeated")
+	f.StringSliceVar(&r.req.Compare, "compare", nil, "models of other autoscalers: "+strings.Join(whatif.Models(), ", "))
+	f.StringVar(&r.html, "html", "", "write a page with charts to this file")
+	f.StringVar(&r.svg, "svg", "", "write one small chart to this file")
+	f.StringVar(&r.title, "title", "", "the title of the page or chart")
+	r.source.add(cmd)
+	r.source.fields.percent(cmd, "peer-target", "input.model.peerTarget", "model: the utilisation that other autoscalers aim at; 70% by default")
+	_ = cmd.RegisterFlagCompletionFunc("compare", cobra.FixedCompletions(whatif.Models(), cobra.ShellCompDirectiveNoFileComp))
+	return a.live(cmd, groupNames)
+}
+
+func (r *backtestRun) run(ctx context.Context, c *client.Client, args []string) error {
+	if r.html != "" {
+		r.req.Points = page.HTMLPoints
+	} else if r.svg != "" {
+		r.req.Points = page.SVGPoints
+	}
+	subject, err := r.source.read(r.app, args, &r.req)
+	if err != nil {
+		return err
+	}
+	var b *client.Backtest
+	if subject != nil {
+		b, err = whatif.Backtest(ctx, *subject, r.req)
+	} else {
+		b, err = c.Backtest(ctx, args[0], r.req)
+	}
+	if err != nil {
+		return err
+	}
+	return cmp.Or(r.showReport(b, b.Group, backtestText(b)), r.draw(b, r.html, page.HTML), r.draw(b, r.svg, page.SVG))
+}
+
+// draw writes a page or a picture, if it has a path.
+func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.Backtest, string) []byte) error {
+	if path == "" {
+		return nil
+	}
+	if err := os.WriteFile(path, render(b, r.title), 0o666); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(r.Err, "wrote", path)
+	return err
+}
+
+func groupAdvise(a *app) *cobra.Command {
+	var source loadSource
+	cmd := a.verb("advise NAME", "Propose the scaling settings that did best on the group's history",
+		"paceline group advise web\npaceline group advise web --days 14 --above 0.1% --capacity 120", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			var req client.AdviceRequest
+			subject, err := source.read(a, args, &req)
+			if err != nil {
+				return err
+			}
+			var advice *client.Advice
+			if subject != nil {
+				advice, err = whatif.Advise(ctx, *subject, req)
+			} else {
+				advice, err = c.Advise(ctx, args[0], req)
+			}
+			if err != nil {
+				return err
+			}
+			text := backtestText(&advice.Backtest) + "\n" + advice.Summary + "\n"
+			if len(advice.Commands) > 0 {
+				text += "It was chosen on this load, and other days may differ. To apply it:\n" + indent(strings.Join(advice.Commands, "\n")) + "\n"
+			}
+			return a.showReport(advice, args[0], text)
+		})
+	source.add(cmd)
+	source.fields.percent(cmd, "above", "above", "the goal: how much of the time the load may be above capacity; 1% by default")
+	return a.live(cmd, groupNames)
+}
+
+// showReport writes a text for people, or the report itself for programs.
+func (a *app) showReport(report any, name, text string) error {
+	if !a.human() {
+		return showOne(a, a.Out, view[any]{name: func(*any) string { return name }}, &report)
+	}
+	_, err := fmt.Fprint(a.Out, clean(text))
+	return err
+}
+
+// backtestText returns the heading, the table with its numbers aligned right, and the notes.
+func backtestText(b *client.Backtest) string {
+	var text strings.Builder
+	text.WriteString(whatif.Heading(b) + "\n\n")
+	rows := whatif.Table(b)
+	widths := make([]int, len(rows[0]))
+	for _, row := range rows {
+		for k, cell := range row {
+			widths[k] = max(widths[k], len(cell))
+		}
+	}
+	for _, row := range rows {
+		fmt.Fprintf(&text, "%-*s", widths[0], row[0])
+		for k, cell := range row[1:] {
+			fmt.Fprintf(&text, "   %*s", widths[k+1], cell)
+		}
+		text.WriteByte('\n')
+	}
+	for _, note := range b.Notes {
+		text.WriteString("note: " + note + "\n")
+	}
+	return text.String()
+}
+
+// decodeInto reads a document into a value, and refuses fields that the value does not have.
+func decodeInto(v any, d document, source string) error {
+	raw, err := d.json()
+	if err != nil {
+		return err
+	}
+	in := json.NewDecoder(bytes.NewReader(raw))
+	in.DisallowUnknownFields()
+	if err := in.Decode(v); err != nil {
+		return usagef("%s cannot be read: %s", source, strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return nil
+}
