@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,8 @@ import (
 const (
 	// fillEvery is how often a node compares without a reason, fillRetry how soon after a first failure.
 	fillEvery, fillRetry = 5 * time.Minute, 5 * time.Second
+	// fillPatience is how long a request stays open while no node answers. They may all be of an older version.
+	fillPatience = 30 * time.Second
 	// fillPeers is how many nodes it compares with.
 	fillPeers   = 4
 	callTimeout = 5 * time.Second
@@ -142,19 +145,29 @@ func (f *filler) await(ctx context.Context, request uint64) bool {
 }
 
 func (f *filler) run(ctx context.Context) {
+	var giveUp time.Time // zero unless a request is open and no node has answered
 	for retry := fillRetry; ctx.Err() == nil; async.Sleep(ctx, pause) {
 		if !f.store.cfg.Cluster.Confirmed() { // it may not know the other nodes yet
 			continue
 		}
 		woken, wait := f.wake.Wait(), fillEvery
 		request := f.requested.Load()
-		if f.pass(ctx) {
+		awaited := request > f.served.Load()
+		nodes := f.choose(awaited)
+		failed := f.pass(ctx, nodes)
+		if failed == 0 {
 			retry = fillRetry
 		} else {
 			wait, retry = retry, min(2*retry, fillEvery)
 		}
-		f.served.Store(request)
-		f.passed.Fire()
+		giveUp = cmp.Or(giveUp, time.Now().Add(fillPatience))
+		if awaited && failed > 0 && failed == len(nodes) && time.Now().Before(giveUp) {
+			wait, retry = time.Second, fillRetry
+		} else {
+			giveUp = time.Time{}
+			f.served.Store(request)
+			f.passed.Fire()
+		}
 		select {
 		case <-woken:
 		case <-time.After(wait):
@@ -178,18 +191,33 @@ func (f *filler) peers() (up, down []string) {
 	return up, down
 }
 
-// pass fills from a few nodes, and reports whether none has failed.
-func (f *filler) pass(ctx context.Context) bool {
+// choose returns the nodes for a pass. A pass that is awaited includes the
+// oldest member: in a cluster that has just grown, most others are empty.
+func (f *filler) choose(awaited bool) []string {
 	up, _ := f.peers()
-	ok := true
-	for _, node := range up[:min(len(up), fillPeers)] {
+	nodes := up[:min(len(up), fillPeers)]
+	var oldest *fsm.Node
+	for _, name := range up {
+		if n, ok := f.store.cfg.Cluster.State().Nodes.Get(name); ok && (oldest == nil || n.JoinedAt.Before(oldest.JoinedAt)) {
+			oldest = n
+		}
+	}
+	if awaited && oldest != nil && !slices.Contains(nodes, oldest.Name) {
+		nodes[len(nodes)-1] = oldest.Name
+	}
+	return nodes
+}
+
+// pass fills from nodes, and returns how many have failed.
+func (f *filler) pass(ctx context.Context, nodes []string) (failed int) {
+	for _, node := range nodes {
 		if err := f.fillFrom(ctx, node); err != nil {
-			ok = false
+			failed++
 			f.store.metrics.failures.WithLabelValues("peer").Inc()
 			f.store.cfg.Log.Debug("the history could not be compared", "with", node, "error", err)
 		}
 	}
-	return ok
+	return failed
 }
 
 // announce has all other nodes fill from this one, and returns those that have not.
@@ -226,6 +254,9 @@ func (f *filler) ask(ctx context.Context, node string, q *request, timeout time.
 
 // fillFrom merges what another node has into this node's history.
 func (f *filler) fillFrom(ctx context.Context, node string) error {
+	if err := f.store.checkSpace(); err != nil {
+		return err
+	}
 	theirs, err := f.ask(ctx, node, &request{}, callTimeout)
 	if err != nil {
 		return err

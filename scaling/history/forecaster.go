@@ -19,7 +19,7 @@ const (
 	useAfter = 5 * time.Second
 	// maxCatchUp is how long a group waits for a model, maxFill the part of that for the gaps.
 	maxCatchUp, maxFill = time.Minute, 40 * time.Second
-	// forgetAfter is how long a model is kept that nobody asks.
+	// forgetAfter is how long a model is kept that nobody asks, beyond its horizon, which includes the time between two rounds.
 	forgetAfter = 10 * time.Minute
 )
 
@@ -155,8 +155,8 @@ func (f *Forecaster) Forecast(policies []*fsm.Policy, now time.Time, horizon tim
 
 // Run fills the gaps of the history, and then keeps the models up to date until ctx ends.
 func (f *Forecaster) Run(ctx context.Context, _ uint64) error {
-	f.forget(0)
-	defer f.forget(0)
+	f.forgetAll()
+	defer f.forgetAll()
 	// Asking as the last leader did has most models ready for the first round.
 	s, state := f.store, f.store.cfg.Cluster.State()
 	for _, p := range state.Policies.All() {
@@ -169,7 +169,7 @@ func (f *Forecaster) Run(ctx context.Context, _ uint64) error {
 	cancel()
 	for ; ctx.Err() == nil; async.Sleep(ctx, pause) {
 		added, revised, due := f.added.Wait(), s.revised.Wait(), time.After(s.untilNext(time.Minute, settle))
-		f.update(ctx, f.forget(forgetAfter))
+		f.update(ctx, f.forgetIdle())
 		select {
 		case <-added:
 		case <-revised:
@@ -180,11 +180,17 @@ func (f *Forecaster) Run(ctx context.Context, _ uint64) error {
 	return nil
 }
 
-// forget drops the models that nobody has asked for some time, and returns the others.
-func (f *Forecaster) forget(idle time.Duration) map[modelSpec]*tracked {
+func (f *Forecaster) forgetAll() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.models, func(_ modelSpec, m *tracked) bool { return time.Since(m.lastAsk) >= idle })
+	clear(f.models)
+}
+
+// forgetIdle drops the models that nobody has asked for some time, and returns the others.
+func (f *Forecaster) forgetIdle() map[modelSpec]*tracked {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.models, func(spec modelSpec, m *tracked) bool { return time.Since(m.lastAsk) >= spec.horizon+forgetAfter })
 	return maps.Clone(f.models)
 }
 

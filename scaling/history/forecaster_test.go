@@ -38,9 +38,10 @@ func (w *world) lead(m *member) func(*fsm.Policy) ([]fsm.Forecast, bool) {
 func TestSameBoundsOnEveryLeader(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a, b := w.start("a"), w.startIn("b", t.TempDir(), true)
-		b.old.Store(true) // misses the imports
 		first := w.lead(a)
 		first(ahead())
+		<-time.After(time.Second)
+		b.old.Store(true) // misses the imports
 		for _, scale := range []int{5, 1} {
 			w.mustImport(a, waves(scale))
 			<-time.After(time.Second)
@@ -79,6 +80,20 @@ func TestCatchingUpEnds(t *testing.T) {
 				t.Errorf("at %s: complete %v, in shadow %v", time.Now(), complete, unconcerned)
 			}
 			<-time.After(30 * time.Second)
+		}
+	})
+}
+
+func TestModelOutlastsALongInterval(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const interval = 12 * time.Minute
+		f := history.NewForecaster(w.startIn("a", t.TempDir(), true).Store)
+		w.background(func(ctx context.Context) { _ = f.Run(ctx, 1) })
+		for _, want := range []bool{false, true, true} {
+			if _, complete := f.Forecast([]*fsm.Policy{ahead()}, time.Now(), time.Minute+interval); complete != want {
+				t.Errorf("at %s: complete %v", time.Now(), complete)
+			}
+			<-time.After(interval)
 		}
 	})
 }

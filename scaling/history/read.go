@@ -16,16 +16,18 @@ const readPatience = 2 * time.Second
 
 // read runs a transaction that sees all that was recorded. It refuses while this node knows that it is behind.
 func (s *Store) read(ctx context.Context, do func(txn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, readPatience)
-	defer cancel()
-	if !s.cfg.Cluster.Confirmed() || !s.filler.await(ctx, s.filler.gap.Load()) {
-		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "has not yet completed its history from the other nodes").
-			WithHint("try again shortly, or ask another node")
-	}
 	if err := s.checkSpace(); err != nil {
 		return s.unavailable(err)
 	}
-	s.flush()
+	ctx, cancel := context.WithTimeout(ctx, readPatience)
+	defer cancel()
+	if !s.cfg.Cluster.Confirmed() || !s.filler.await(ctx, s.lastGap()) {
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "has not yet completed its history from the other nodes").
+			WithHint("try again shortly, or ask another node")
+	}
+	if err := s.writePending(); err != nil {
+		return err
+	}
 	return s.view(do)
 }
 

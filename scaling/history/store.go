@@ -75,6 +75,7 @@ type Store struct {
 	flushing sync.Mutex // makes a reader wait for rows that are on their way to the file
 	mu       sync.Mutex // never held during I/O
 	pending  batch
+	dropped  bool // rows were lost, and no reader has asked for a pass since
 
 	// fedUntil is the second up to which forecasts have read. A change of an
 	// earlier minute raises the revision of its series, which some series share.
@@ -122,22 +123,51 @@ func (s *Store) hold(add func(batch)) {
 	defer s.mu.Unlock()
 	if s.pending.len() >= maxPending {
 		s.metrics.failures.WithLabelValues("overflow").Inc()
+		s.dropped = true
 		return
 	}
 	add(s.pending)
 }
 
-// flush writes the rows that wait. If the disk refuses them, they are a gap like any other.
+// flush writes the rows that wait, and logs a failure.
 func (s *Store) flush() {
+	if err := s.writePending(); err != nil {
+		s.cfg.Log.Warn("the history cannot be written; the gap is filled from other nodes later", "error", err)
+	}
+}
+
+// writePending writes the rows that wait. If the disk refuses them, the changes
+// of size wait for the next write, because no other node may have them.
+func (s *Store) writePending() error {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	s.mu.Lock()
 	b := s.pending
 	s.pending = newBatch()
 	s.mu.Unlock()
-	if err := s.write(b); err != nil {
-		s.cfg.Log.Warn("the history cannot be written; the gap is filled from other nodes later", "error", err)
+	err := s.write(b)
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.dropped = true
+		for a, value := range b.decisions {
+			if a.Tier == changesTier && s.pending.len() < maxPending {
+				s.pending.decisions[a] = value
+			}
+		}
 	}
+	return err
+}
+
+// lastGap returns the request for a pass that a reader must wait for. It makes a new one if rows were dropped.
+func (s *Store) lastGap() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dropped {
+		s.dropped = false
+		s.filler.noteGap()
+	}
+	return s.filler.gap.Load()
 }
 
 // write merges a batch into the file, all or nothing, and drops what is too old or too much.

@@ -225,5 +225,6 @@ func TestRules(t *testing.T) {
 		{Name: "rows are checked", File: "file.go", With: "r.checksum() != binary.BigEndian.Uint64(stored)", Without: "false"},
 		{Name: "a changed past rebuilds", File: "forecaster.go", With: "revision != f.revision", Without: "false"},
 		{Name: "a leader fills first", File: "forecaster.go", With: "s.filler.request()", Without: "0"},
+		{Name: "dropped rows are a gap", File: "store.go", With: "if s.dropped {", Without: "if false {"},
 	}, ".")
 }
