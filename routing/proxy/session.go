@@ -41,6 +41,7 @@ const provisionalTTL = 30 * time.Second
 //	no cookie ──► assigned by the cluster ──► cookie
 //	                 └─ no quorum ──► hashed ──► provisional cookie ──► assigned later
 //	cookie ──► its instance lives ──► that instance
+//	              ├─ it does not answer ──► its successor, if it has stopped; else a stand-in
 //	              └─ it has ended ──► assigned anew ──► cookie
 type sessionState struct {
 	ticket session.Ticket
@@ -92,29 +93,44 @@ func newSessionID() string {
 	return hex.EncodeToString(key[:])
 }
 
-// ofSession returns the instance that a sticky session lives on, or nil when
+// sessionInstance returns the instance that a sticky session lives on, or nil when
 // the balancer is to choose.
 func (x *exchange) sessionInstance() *upstream {
 	s := &x.session
-	if x.t.spec.Stickiness.Strategy != fsm.StickyTable || s.failed || x.from.p.sessionKeys() == nil {
+	if x.t.spec.Stickiness.Strategy != fsm.StickyTable || x.from.p.sessionKeys() == nil {
 		return nil // before there are keys no cookie could tell of the session
 	}
-	if s.placed {
-		u := x.t.tags[s.ticket.Instance]
-		lives := u != nil && u.Incarnation == int(s.ticket.Incarnation)
-		if lives && !s.ticket.Provisional {
-			if x.cookieDue() && !x.refresh(u) {
-				return x.assign()
-			}
-			if u.ejection.out.Load() {
-				// It keeps the session. Until it is back the same one answers
-				// for it, whichever proxy is asked.
-				return x.t.hashed(s.ticket.Session)
-			}
-			return u
-		}
+	u := x.instanceOfCookie()
+	switch {
+	case s.failed && (!s.placed || s.ticket.Provisional):
+		return nil
+	case s.failed:
+		return x.successor(u)
+	case u == nil || s.ticket.Provisional || x.cookieDue() && !x.refresh(u):
+		return x.assign()
+	case !u.ejection.out.Load():
+		return u
 	}
-	return x.assign()
+	if next := x.successor(u); next != nil {
+		return next
+	}
+	// It keeps the session. Until it is back the same one answers for it, whichever proxy is asked.
+	return x.t.hashed(s.ticket.Session)
+}
+
+// successor returns the instance to which the cluster moves a session whose own instance does not
+// answer, or nil if the session stays. own is nil when it has left the plan. A draining instance
+// may have stopped before this node hears of it, so only the cluster can tell. An answer by a
+// stand-in would then move the client twice.
+func (x *exchange) successor(own *upstream) *upstream {
+	if own != nil && !own.Draining {
+		return nil
+	}
+	a, err := x.askCluster()
+	if err != nil || own != nil && a.Instance == own.Instance {
+		return nil
+	}
+	return x.adopt(a)
 }
 
 // ttl is how long a session lives without use, in the unit of cookies.
@@ -171,22 +187,38 @@ func (x *exchange) keepSession() (rest func()) {
 
 // assign asks the cluster for the session's instance.
 func (x *exchange) assign() *upstream {
-	s, p := &x.session, x.from.p
+	s := &x.session
 	if !s.known {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known = true
 	}
-	ctx, cancel := context.WithTimeout(p.life, assignTimeout)
-	defer cancel()
-	a, err := p.cfg.Sessions.AssignAt(ctx, x.t.group, s.ticket.Session, x.placeOfCookie())
+	a, err := x.askCluster()
 	if err != nil {
 		return x.provisional(err)
 	}
+	return x.adopt(a)
+}
+
+// askCluster returns the session's assignment. It proposes the instance of the cookie: the
+// client may have data there, whether the cluster knows of it or not.
+func (x *exchange) askCluster() (fsm.Assignment, error) {
+	var at session.Place
+	if u := x.instanceOfCookie(); u != nil {
+		at = session.Place{Instance: u.Instance, Incarnation: u.Incarnation}
+	}
+	ctx, cancel := context.WithTimeout(x.from.p.life, assignTimeout)
+	defer cancel()
+	return x.from.p.cfg.Sessions.AssignAt(ctx, x.t.group, x.session.ticket.Session, at)
+}
+
+// adopt writes an assignment into the session's cookie, and returns its instance.
+func (x *exchange) adopt(a fsm.Assignment) *upstream {
+	s, p := &x.session, x.from.p
 	tag := session.InstanceTag(a.Instance)
 	u := x.t.tags[tag]
 	if u == nil { // the plan is a moment behind the state
 		if t := p.replanned(x.t.group); t != nil {
-			x.t = t
+			x.t, x.w.pick.Tried = t, x.w.tried[:0:maxAttempts]
 			u = t.tags[tag]
 		}
 	}
@@ -196,18 +228,14 @@ func (x *exchange) assign() *upstream {
 	return u
 }
 
-// placeOfCookie returns the instance that the session's cookie names, if that process still
-// serves. The client may have data there, whether the cluster knows of it or not.
-func (x *exchange) placeOfCookie() session.Place {
+// instanceOfCookie returns the instance that the session's cookie names, or nil if the plan
+// does not have that process.
+func (x *exchange) instanceOfCookie() *upstream {
 	s := &x.session
-	if !s.placed {
-		return session.Place{}
+	if u := x.t.tags[s.ticket.Instance]; s.placed && u != nil && u.Incarnation == int(s.ticket.Incarnation) {
+		return u
 	}
-	u := x.t.tags[s.ticket.Instance]
-	if u == nil || u.Incarnation != int(s.ticket.Incarnation) {
-		return session.Place{}
-	}
-	return session.Place{Instance: u.Instance, Incarnation: u.Incarnation}
+	return nil
 }
 
 // provisional places a session when the cluster cannot agree. Every node that sees the
@@ -222,8 +250,8 @@ func (x *exchange) provisional(err error) *upstream {
 		s.refuse = true
 		return nil
 	}
-	u := x.t.tags[s.ticket.Instance]
-	if !s.placed || u == nil || u.Incarnation != int(s.ticket.Incarnation) { // it has no place yet
+	u := x.instanceOfCookie()
+	if u == nil { // it has no place yet
 		u = x.t.hashed(s.ticket.Session)
 	}
 	if u == nil {

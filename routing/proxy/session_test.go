@@ -31,15 +31,15 @@ func newStickyFleet(t *testing.T, st fsm.Stickiness, more ...func(*fsm.Service))
 }
 
 // newSessionFleet is a fleet with a real manager of sessions.
-func newSessionFleet(t *testing.T, s fsm.Service) *fleet {
+func newSessionFleet(t *testing.T, s fsm.Service, more ...option) *fleet {
 	t.Helper()
-	return newFleet(t, s, withConfig(func(cfg *proxy.Config) {
+	return newFleet(t, s, append(more, withConfig(func(cfg *proxy.Config) {
 		c := cfg.Cluster.(*cluster)
 		c.Must(fsm.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]})
 		m := session.NewManager(c, nil)
 		t.Cleanup(m.Close)
 		cfg.Sessions, cfg.Proposer = m, c
-	}))
+	}))...)
 }
 
 // named answers each request with a name and with the session that the proxy

@@ -5,20 +5,16 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// sessionNotice is the time in which all proxies hear that the sessions of an instance must move.
-const sessionNotice = 250 * time.Millisecond
-
-// announceStop reports a drained instance as stopping. If it still has sessions, it waits until the
-// proxies know. One that met the closed port first would send a session to a stand-in, and then move it again.
+// announceStop reports a drained instance as stopping. If it still has sessions, it waits for the
+// report to commit: a proxy that meets the closed port asks the cluster where they go.
 func (w *worker) announceStop(ctx context.Context, reason string) {
 	sessions := w.sessions()
 	w.report(fsm.InstanceReport{State: fsm.Stopping, Reason: reason})
-	if sessions > 0 && w.sleepUpTo(ctx, drainAtLeast, func() bool { return w.rowOrEmpty().State != fsm.Draining }) {
-		async.Sleep(ctx, sessionNotice)
+	if sessions > 0 {
+		w.sleepUpTo(ctx, drainAtLeast, func() bool { return w.rowOrEmpty().State != fsm.Draining })
 	}
 }
 
