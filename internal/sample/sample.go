@@ -28,9 +28,6 @@ const (
 	headerTimeout  = 5 * time.Second
 	// drainTimeout bounds the wait for requests in flight.
 	drainTimeout = 30 * time.Second
-	// memoryGoal is what the garbage collector aims at; the sample is small, so
-	// that a laptop runs a hundred of it.
-	memoryGoal = 6 << 20
 	// procs is how many cores one instance can burn.
 	procs = 2
 )
@@ -45,7 +42,6 @@ func Main(ctx context.Context, args []string, env func(string) string, out io.Wr
 	}
 	runtime.GOMAXPROCS(min(procs, runtime.GOMAXPROCS(0)))
 	debug.SetGCPercent(50)
-	debug.SetMemoryLimit(memoryGoal)
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if !misbehave(ctx, env, out) {
