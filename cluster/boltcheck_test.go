@@ -60,14 +60,14 @@ func readsAll(path string) (err error) {
 	defer func() { err = errors.Join(err, s.Close()) }()
 	first, _ := s.FirstIndex()
 	last, _ := s.LastIndex()
-	if first != 121 || last != 300 {
-		return fmt.Errorf("it has the entries from %d to %d", first, last)
-	}
 	for i := first; i <= last; i++ {
 		var l raft.Log
 		if err := s.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
 			return err // a damaged value is for who reads it
 		}
+	}
+	if first != 121 || last != 300 {
+		return fmt.Errorf("it has the entries from %d to %d", first, last)
 	}
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm", "LastVoteCand"} {
 		if _, err := s.Get([]byte(key)); err != nil {
