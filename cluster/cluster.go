@@ -74,8 +74,9 @@ type Cluster struct {
 	voteLock   chan struct{} // its holder may take a vote away
 	ctx        context.Context
 	cancel     context.CancelFunc
-	wg         async.Group // ends with ctx
-	raftWG     async.Group // ends with Raft
+	wg         async.Group   // ends with ctx
+	raftWG     async.Group   // ends with Raft
+	raftDown   chan struct{} // closed when Raft has shut down
 	stopped    chan struct{}
 
 	mu      sync.Mutex
@@ -108,7 +109,7 @@ func Open(cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.Name), network: cfg.Network, storage: cfg.Storage,
-		created: time.Now(), stopped: make(chan struct{}), removed: map[string]uint64{}, demoted: map[string]uint64{},
+		created: time.Now(), stopped: make(chan struct{}), raftDown: make(chan struct{}), removed: map[string]uint64{}, demoted: map[string]uint64{},
 		idLock: make(chan struct{}, 1), voteLock: make(chan struct{}, 1), closing: make(chan struct{}),
 		clock: newClock(cfg.Clock),
 	}

@@ -204,3 +204,6 @@ func (c *Cluster) ClosePort() { c.port.Close() }
 
 // HearNewcomer returns a request for a vote as a node's Raft sees it.
 var HearNewcomer = hearNewcomer
+
+// AwaitFuture is awaitFuture.
+var AwaitFuture = awaitFuture

@@ -151,17 +151,17 @@ func (c *Cluster) commitHere(ctx context.Context, id fsm.BatchID, envs []fsm.Env
 // ends: the entry may still be committed later.
 func (c *Cluster) append(ctx context.Context, data []byte) (batchReply, error) {
 	start := time.Now()
-	done := make(chan raft.ApplyFuture, 1)
+	var f raft.ApplyFuture
+	done := make(chan error, 1)
 	if !c.raftWG.Go(func() {
-		f := c.raft.Apply(data, 0)
-		_ = f.Error() // waits; read again below
-		done <- f
+		f = c.raft.Apply(data, 0)
+		done <- awaitFuture(f, c.raftDown)
 	}) {
 		return batchReply{}, peer.ErrNotLeader
 	}
 	select {
-	case f := <-done:
-		if err := f.Error(); err != nil {
+	case err := <-done:
+		if err != nil {
 			return batchReply{}, appendError(err)
 		}
 		c.met.commit.Observe(time.Since(start).Seconds())

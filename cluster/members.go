@@ -324,7 +324,7 @@ func (c *Cluster) takeStep(ctx context.Context, s step) error {
 // await waits for one of Raft's futures, or until ctx ends.
 func (c *Cluster) await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
-	if !c.raftWG.Go(func() { done <- f.Error() }) {
+	if !c.raftWG.Go(func() { done <- awaitFuture(f, c.raftDown) }) {
 		return errStopped()
 	}
 	select {

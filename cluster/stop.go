@@ -94,6 +94,7 @@ func (c *Cluster) shutDown(leave bool) {
 	if c.gossip != nil {
 		c.gossip.stop(leave)
 	}
+	close(c.raftDown)
 	c.raftWG.Wait()
 	c.wg.Wait()
 	if c.stores.Close != nil {
