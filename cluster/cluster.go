@@ -386,7 +386,7 @@ func (c *Cluster) raftConfig() *raft.Config {
 	conf.LeaderLeaseTimeout, conf.CommitTimeout = t.Lease, t.Commit
 	conf.MaxAppendEntries = maxAppendEntries
 	// Entries are batches already; an unbuffered channel means that an entry
-	// is either refused or answered, also when Raft stops.
+	// is either refused or appended, also when Raft stops.
 	conf.BatchApplyCh = false
 	conf.ShutdownOnRemove = false
 	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // raftStream is the stream layer of Raft's transport. Its streams run over the
@@ -102,6 +103,9 @@ type raftTransport struct {
 	inbox chan raft.RPC
 	done  chan struct{}
 	wg    sync.WaitGroup
+	// handlers runs Raft's handler of heartbeats. Raft's shutdown does not wait for it, and it
+	// panics if it saves a new term after the store has closed.
+	handlers async.Group
 	// mute makes every append and heartbeat fail, so that followers do not take a
 	// stuck leader for a healthy one.
 	mute atomic.Bool
@@ -204,7 +208,9 @@ func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 			t.silence.note(string(req.ID), req.Term, time.Now())
 		}
-		handle(rpc)
+		if !t.handlers.Go(func() { handle(rpc) }) {
+			rpc.Respond(nil, raft.ErrTransportShutdown)
+		}
 	})
 }
 
@@ -220,6 +226,7 @@ func (t *raftTransport) Close() error {
 		close(t.done)
 	}
 	err := t.NetworkTransport.Close()
+	t.handlers.Wait()
 	t.wg.Wait()
 	return err
 }
