@@ -82,7 +82,7 @@ func readsAll(path string) (err error) {
 	return s.DeleteRange(first, first+50)
 }
 
-// TestDamagedPagesAreFound zeroes each page of a store, and flips bits in each.
+// TestDamagedPagesAreFound zeroes pages of a store, and flips bits in them.
 // Either that is found, or bbolt works with the file as before. A panic of
 // bbolt's own goroutines would end the test.
 func TestDamagedPagesAreFound(t *testing.T) {
@@ -119,7 +119,7 @@ func TestDamagedPagesAreFound(t *testing.T) {
 	if harmless != 1 {
 		t.Fatalf("a sound file is refused: %v", cluster.CheckBolt(path))
 	}
-	for at := 0; at < len(sound); at += page {
+	for at := 0; at < len(sound); at += page * form(3, 1) {
 		try(fmt.Sprintf("page %d of zeros", at/page), func(b []byte) { clear(b[at : at+page]) })
 		for k := range 3 { // the header and the first elements, and anywhere
 			bit := r.IntN(8 * []int{16, 128, page}[k%3])

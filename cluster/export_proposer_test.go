@@ -71,8 +71,12 @@ func (t *TestProposer) Propose(ctx context.Context, c fsm.Command) error {
 // Close ends the proposer.
 func (t *TestProposer) Close() { t.p.close() }
 
-// Limit is the number of writes that may wait.
-func (t *TestProposer) Limit() int { return maxQueued }
+// Fill queues empty writes, for which no goroutine waits, until only so much room is left.
+func (t *TestProposer) Fill(room int) {
+	for range maxQueued - room {
+		_ = t.p.enqueue(&waiter{done: make(chan struct{})})
+	}
+}
 
 // NewGather returns the decision of a gather on a queue: a batch that took the
 // usual time was answered a while ago and left others waiting.

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -100,22 +101,28 @@ func (w *writers) end(t testing.TB, n *node) {
 	}
 }
 
+// other returns the node that is not among the followers. On a starved machine one of them may
+// lead by now, and to end that one would fail its own writers.
+func (f *fleet) other(followers []*node) *node {
+	return f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return !slices.Contains(followers, n) })]
+}
+
 func TestLeaderKilledUnderLoad(t *testing.T) {
 	f := running(t, 3)
-	w := write(t, 8, f.followers()...)
-	for range 1 {
-		w.progress(t, 200)
-		f.kill(f.leader())
-		w.progress(t, 200)
-	}
+	followers := f.followers()
+	w := write(t, 8, followers...)
+	w.progress(t, 200)
+	f.kill(f.other(followers))
+	w.progress(t, 200)
 	w.end(t, f.leader())
 }
 
 func TestLeaderStoppedUnderLoad(t *testing.T) {
 	f := running(t, 3)
-	w := write(t, 8, f.followers()...)
+	followers := f.followers()
+	w := write(t, 8, followers...)
 	w.progress(t, 200)
-	f.stop(f.leader())
+	f.stop(f.other(followers))
 	w.progress(t, 200)
 	w.end(t, f.leader())
 }

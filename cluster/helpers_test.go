@@ -324,3 +324,11 @@ func within(t testing.TB) context.Context {
 	t.Cleanup(cancel)
 	return ctx
 }
+
+// form returns what a test usually works with, or what it does in `make nightly`.
+func form[T any](short, long T) T {
+	if os.Getenv("PACELINE_LONG") != "" {
+		return long
+	}
+	return short
+}

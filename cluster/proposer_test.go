@@ -292,7 +292,9 @@ func TestQueueIsBounded(t *testing.T) {
 	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for range p.Limit() {
+		const room = 100
+		p.Fill(room)
+		for range room {
 			wg.Go(func() { _ = p.Propose(ctx, put("t")) }) // ends with ctx
 		}
 		synctest.Wait()

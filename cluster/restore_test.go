@@ -13,8 +13,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
-// restoredTemplates are in the snapshot of bigSnapshot; they take 8 pieces.
-const restoredTemplates = 20
+// restoredTemplates are in the snapshot of bigSnapshot; they take 3 pieces, or 8.
+var restoredTemplates = form(6, 20)
 
 func bigSnapshot(t testing.TB) []byte {
 	t.Helper()
@@ -62,7 +62,7 @@ func TestLeaderDiesWhileRestoring(t *testing.T) {
 	snapshot := bigSnapshot(t)
 	eachStore(t, func(t *testing.T, store option) {
 		f := running(t, 3, store)
-		for round, pieces := range []int{1, 4, 8, 9} {
+		for round, pieces := range form([]int{2, 3}, []int{1, 4, 8, 9}) {
 			old := fmt.Sprintf("old-%d", round)
 			leader, other := f.leader(), f.followers()[round%2]
 			mustPut(t, leader.Cluster, old)
@@ -113,7 +113,7 @@ func TestInterruptedRestore(t *testing.T) {
 		if _, err := asked.Propose(within(t), cmd); err != nil {
 			t.Fatal(err)
 		}
-		if asked.State().Restoring().Pieces == 3 {
+		if asked.State().Restoring().Pieces == 2 {
 			break
 		}
 	}
