@@ -158,7 +158,9 @@ func (c *composed) container(n *node) string {
 // loss of its leader's container, and heals when every container is created
 // again, with other addresses, each time by itself.
 func TestCompose(t *testing.T) {
-	t.Parallel()
+	if !isFull() && os.Getenv("PACELINE_E2E_COMPOSE") == "" {
+		t.Skip("`make test-compose` runs it")
+	}
 	c := compose(t)
 	eventually(t, time.Minute, "healthy containers", func() error {
 		for _, n := range c.nodes {

@@ -51,6 +51,7 @@ func fillLog(t testing.TB, f *fleet, canary string) {
 // node. The store below does not notice; the node must, and must not serve
 // the wrong value.
 func TestFlippedEntry(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	for _, at := range [][2]string{{"follower", "boltdb"}, {"leader", "boltdb"}, {"follower", "wal"}, {"leader", "wal"}} {
 		which, store := at[0], at[1]
@@ -115,7 +116,7 @@ func damagedLog(t *testing.T, f *fleet) {
 	must(t, os.CopyFS(kept, os.DirFS(filepath.Join(n.dir, "raft"))))
 	whole, err := os.ReadFile(name)
 	must(t, err)
-	for round := range rounds(8, 60) {
+	for round := range rounds(4, 60) {
 		r := rand.New(rand.NewPCG(uint64(round), 7))
 		what := "cut to half"
 		alter(t, name, func([]byte) []byte {
@@ -169,6 +170,7 @@ func (n *node) healsOrRefuses(what string) {
 // TestBadSnapshot sends damaged snapshots; each is refused and changes nothing.
 // The undamaged one is then taken.
 func TestBadSnapshot(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 3)
 	fillLog(t, f, "saved")

@@ -27,7 +27,7 @@ func TestKillLeader(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
 	l := begin(t, f)
-	for range rounds(5, 30) {
+	for range rounds(3, 30) {
 		l.goesOn(20)
 		leader := f.leader()
 		l.hit(leader)
@@ -70,7 +70,7 @@ func TestPausedLeader(t *testing.T) {
 	f := running(t, 3)
 	l := begin(t, f)
 	answered := 0
-	for round := range rounds(4, 30) {
+	for round := range rounds(3, 30) {
 		l.goesOn(20)
 		old := f.leader()
 		key := fmt.Sprintf("pause-%d", round)

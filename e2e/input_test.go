@@ -36,6 +36,7 @@ func (n *node) refuses(text string) {
 
 // TestForeignData starts nodes with data that is not theirs.
 func TestForeignData(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 3)
 	other := running(t, 3)
@@ -306,6 +307,7 @@ func TestOnce(t *testing.T) {
 // TestHangingClients opens connections that send nothing: others are served,
 // and a node that is told to stop does not wait for them.
 func TestHangingClients(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 3)
 	n := f.leader()

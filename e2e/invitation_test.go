@@ -29,6 +29,7 @@ func (n *node) here(args ...string) (string, error) {
 // TestInvitations makes a closed cluster of three machines with nothing prepared: three
 // commands and one invitation, as the README shows them.
 func TestInvitations(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := newFleet(t, 3)
 	wire(t, f)

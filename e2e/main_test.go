@@ -31,6 +31,9 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if !isFull() {
+		_ = flag.Set("test.parallel", "4") // whatever the number of cores: the parallel tests mostly wait
+	}
 	flag.Parse()
 	dir, err := os.MkdirTemp("", "paceline-e2e-bin-")
 	if err == nil {

@@ -13,6 +13,7 @@ import (
 // TestMulti cuts a node off until it has lost its place in the plan. Both sides take writes. After the heal all nodes answer the
 // same, and the later write has won.
 func TestMulti(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	const keys = 60
 	f, w := cutFleet(t, 3)

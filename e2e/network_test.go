@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -40,13 +41,17 @@ func cutFleet(t testing.TB, n int) (*fleet, *network) {
 	return f, w
 }
 
+// networks counts the networks of this process, so that each has its own names and addresses.
+var networks atomic.Uint32
+
 // wire gives each node of a fleet a network namespace, and connects them.
 func wire(t testing.TB, f *fleet) *network {
 	t.Helper()
 	needs(t, "ip")
-	w := &network{t: t, prefix: fmt.Sprintf("pl%d", os.Getpid()), subnet: fmt.Sprintf("10.%d.%d", 200+rand.N(50), rand.N(256))}
+	k := networks.Add(1) % 256
+	w := &network{t: t, prefix: fmt.Sprintf("pl%dx%d", os.Getpid(), k), subnet: fmt.Sprintf("10.%d.%d", 200+rand.N(50), k)}
 	t.Cleanup(w.remove)
-	w.remove() // of an earlier test in this process
+	w.remove() // of a killed process that had this pid
 	w.do("ip", "netns", "add", w.ns("sw"))
 	w.do("ip", "-n", w.ns("sw"), "link", "add", "br0", "type", "bridge")
 	w.do("ip", "-n", w.ns("sw"), "link", "set", "br0", "up")
@@ -55,7 +60,7 @@ func wire(t testing.TB, f *fleet) *network {
 	w.do("ip", "addr", "add", w.subnet+".254/24", "dev", w.host())
 	for i, node := range f.nodes {
 		node.ns, node.ip = w.ns(node.name), fmt.Sprintf("%s.%d", w.subnet, i+1)
-		end := fmt.Sprintf("v%d", i)
+		end := fmt.Sprintf("%sv%d", w.prefix, i)
 		w.do("ip", "netns", "add", node.ns)
 		w.plug(end, fmt.Sprintf("p%d", i+1))
 		w.do("ip", "link", "set", end, "netns", node.ns)
@@ -85,7 +90,7 @@ func (w *network) do(argv ...string) {
 	}
 }
 
-// remove deletes every namespace of this process, and the cables with them.
+// remove deletes every namespace of the network, and the cables with them.
 func (w *network) remove() {
 	_ = exec.Command("ip", "link", "del", w.host()).Run()
 	out, err := exec.Command("ip", "netns", "list").Output()

@@ -96,6 +96,7 @@ func TestReplaceNode(t *testing.T) {
 
 // TestRemoveDead removes a node that will never come back.
 func TestRemoveDead(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 4)
 	dead := f.others(f.leader())[0]
@@ -270,6 +271,7 @@ func TestUpgrade(t *testing.T) {
 
 // TestTokens serves with tokens, and changes them without a restart.
 func TestTokens(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	file := filepath.Join(t.TempDir(), "tokens")
 	must(t, os.WriteFile(file, []byte("admin:first-admin-token\noperator:first-operator-token\nviewer:first-viewer-token\n"), 0o600))

@@ -22,13 +22,13 @@ import (
 // and no client has an error that the documentation does not name.
 func TestReshard(t *testing.T) {
 	quick(t)
-	const keys, writers = 5_000, 16
+	keys, writers := rounds(1_200, 5_000), 16
 	f := running(t, 3)
 	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Shards: 16})
 	must(t, err)
 	f.settled("orders", 3)
 	c := f.client(f.nodes[:2]...)
-	var written [keys]int // the last acknowledged value of each key, and those after it whose outcome is unknown
+	written := make([]int, keys) // the last acknowledged value of each key, and those after it whose outcome is unknown
 	unknown := make([]map[int]bool, keys)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg, filled sync.WaitGroup

@@ -24,6 +24,7 @@ import (
 // the memory of no other process' environment or command line, in backups, in answers, in
 // logs, and in what a node prints when it crashes. A new value reaches the instances.
 func TestSecrets(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 3)
 	first, second := "canary-"+strings.Repeat("x", 20), "robin-"+strings.Repeat("y", 20)

@@ -23,6 +23,7 @@ import (
 // TestShardedApplication writes to the example application while its instances come, go, are
 // killed and are frozen for longer than they may be. No acknowledged write is lost.
 func TestShardedApplication(t *testing.T) {
+	parallelIfPaced(t)
 	quick(t)
 	dir, err := os.MkdirTemp("", "paceline-shards-") // the instances' user must get in
 	must(t, err)
@@ -52,6 +53,9 @@ func TestShardedApplication(t *testing.T) {
 	f.written(writers)
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 		victim := f.active("store")[0].PID
+		if victim == 0 { // the signal would go to the test itself
+			t.Fatal("the oldest instance has no process")
+		}
 		must(t, syscall.Kill(victim, sig))
 		f.placed("orders")
 		f.written(writers)
@@ -85,6 +89,14 @@ type keyWriter struct {
 	acknowledged int
 	unanswered   map[int]bool
 	lost         string
+}
+
+// parallelIfPaced lets a test with key writers run beside others in the short form. In the long
+// form the writers never pause, and their nodes would starve the instances of other tests.
+func parallelIfPaced(t *testing.T) {
+	if !isFull() {
+		t.Parallel()
+	}
 }
 
 // writeKeys has writers write to their URLs until finish is called, which fails the test if one of them has lost anything.
@@ -124,6 +136,9 @@ func (w *keyWriter) run(ctx context.Context) {
 		w.mu.Lock()
 		w.acknowledged = n
 		w.mu.Unlock()
+		if !isFull() {
+			time.Sleep(pollPause) //archtest:ok the load's own rhythm
+		}
 	}
 }
 

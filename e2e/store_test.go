@@ -19,6 +19,7 @@ import (
 // TestStore writes to a keyspace that the nodes keep while a node joins, nodes are killed and frozen, and
 // all are killed at once. No acknowledged write is lost, and none is read old.
 func TestStore(t *testing.T) {
+	parallelIfPaced(t)
 	quick(t)
 	f := running(t, 3)
 	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Shards: 64})

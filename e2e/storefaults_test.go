@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -16,7 +15,8 @@ import (
 // TestStoreFaults does to one node with shards what disks, operators and clients do. Each time writes go on at
 // the others, and all shards are where they should be soon after. No acknowledged write is lost, and none is read old.
 func TestStoreFaults(t *testing.T) {
-	quick(t) // not in parallel: its clients never pause, and its nodes would starve the instances of other tests
+	parallelIfPaced(t)
+	quick(t)
 	f := loopFleet(t, 3)
 	create := func(name string) {
 		t.Helper()
@@ -64,7 +64,7 @@ func TestStoreFaults(t *testing.T) {
 		}, victim.start},
 		{"thousands of clients of Redis are idle", func() {
 			for range 4000 {
-				c, err := net.DialTimeout("tcp", victim.ip+":7705", time.Second)
+				c, err := net.DialTimeout("tcp", victim.ip+":7705", settleDeadline)
 				must(t, err)
 				t.Cleanup(func() { _ = c.Close() })
 			}

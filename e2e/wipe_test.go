@@ -44,6 +44,7 @@ func TestNewDisk(t *testing.T) {
 // at the worst time: it has acknowledged a write that only the dead leader has
 // as well. The two nodes without that write must not go on as a majority.
 func TestWipedVoter(t *testing.T) {
+	t.Parallel()
 	quick(t)
 	f := running(t, 3)
 	leader := f.leader()
