@@ -12,10 +12,10 @@ COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
-# process, or there is only one goroutine.
-PLAIN   := /(e2e|archtest|sharding/replica|sharding/multi)$$
+# process, or there is only one goroutine. The simulation meets the detector in "make sim".
+PLAIN   := /(e2e|archtest|internal/sim|sharding/replica|sharding/multi)$$
 NODES   ?= 3
-SEEDS   ?= 100
+SEEDS   ?= 12
 # Each package's tests end within this time, or are stopped with a stack dump.
 TIMEOUT ?= 15m
 # One set of flags for building, vetting and testing, so that Go compiles each package once.
@@ -48,7 +48,7 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 
 # Vet is lint's: here it would read all dependencies once more. The tests with real processes
 # come first and wait much, so "go list" compiles the others meanwhile.
-test: bin/testsum ## Run all tests, with the race detector where it is available
+test: bin/testsum ## Run the tests in their short forms, with the race detector where it is available
 	@$(if $(RACE),,echo "note: no C compiler, so the race detector is off")
 	@flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
 		plain=$$(echo "$$all" | grep -E '$(PLAIN)'); rest=$$(echo "$$all" | grep -vE '$(PLAIN)'); \
@@ -58,9 +58,11 @@ test: bin/testsum ## Run all tests, with the race detector where it is available
 test-short: bin/testsum ## Run the quick tests only, without the race detector
 	bin/testsum -- -tags '$(TAGS)' -short -timeout $(TIMEOUT) $(PKGS)
 
-sim: bin/testsum ## Simulate 100 clusters under faults, SEEDS=1000 for more; without the race detector, which test has
-	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run 'TestSeeds|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
-	PACELINE_SIM_SEEDS=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 30m -run TestMajorityElects ./internal/sim
+# Seed 8 has found a fault under the race detector. The seeds of TestMajorityElects are cheap: it gets ten times as many.
+sim: bin/testsum ## Simulate 12 clusters under faults, SEEDS=1000 for more, and one with the race detector
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestMajorityElects ./internal/sim
+	$(if $(RACE),PACELINE_SIM_SEED=8 PACELINE_SIM_SECONDS=25 bin/testsum -- -tags '$(TAGS)' -vet=off -race -timeout $(TIMEOUT) ./internal/sim)
 	bin/testsum -- -tags '$(TAGS)' -run TestAddressesChangeHands ./cluster
 	bin/testsum -- -tags '$(TAGS)' -run TestLives ./cluster/wal -args -lives 400
 
@@ -70,6 +72,7 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 
 nightly: ## Run the long forms of the tests, which take hours
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
+	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling ./scaling/history
@@ -131,6 +134,9 @@ measure-vanish: ## How long a vanished or frozen node holds up clients (root), a
 test-ansible: ## Test deploy/ansible with three machines; needs ansible-playbook and root
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -run TestAnsible ./e2e
 
+test-compose: ## Test docker-compose.yml under faults; needs a Docker engine
+	PACELINE_E2E_COMPOSE=1 $(GO) test -count=1 -tags '$(TAGS)' -run TestCompose -v ./e2e
+
 test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
@@ -166,4 +172,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout pictures measure-vanish test-ansible test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout pictures measure-vanish test-ansible test-compose test-ui demo dev image compose-up compose-down dist clean

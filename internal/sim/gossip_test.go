@@ -232,9 +232,7 @@ func (c *gossipNodes) shutdown() {
 // while a quarter of the packets is lost, and soon notices a node that vanishes.
 // Three nodes are the hardest case, because news has the fewest ways to spread.
 func TestGossipAtLoss(t *testing.T) {
-	if raceDetector {
-		t.Skip("`make sim` runs it: it takes minutes with the race detector, which would watch memberlist only")
-	}
+	onlyInSim(t)
 	const span, deaths = 8 * time.Minute, 3
 	for _, tt := range []struct {
 		nodes  int

@@ -35,9 +35,7 @@ func TestMajorityElects(t *testing.T) {
 // The planted bug: a machine loses its own key at a restart. That goes unnoticed until the
 // majority needs one that was away while the cluster key was renewed.
 func TestMajorityElectsFindsLostKeys(t *testing.T) {
-	if raceDetector {
-		t.Skip("`make sim` runs it")
-	}
+	onlyInSim(t)
 	for seed := 1; seed <= 300; seed++ {
 		err := runWalk(t, seed, map[string]int{}, func(h *host) { h.change(func() { h.keys.Own = peer.NewSecret() }) })
 		if err != nil && strings.Contains(err.Error(), "the majority") {

@@ -45,9 +45,7 @@ var planted = []struct {
 }
 
 func TestPlantedBugs(t *testing.T) {
-	if raceDetector {
-		t.Skip("make sim plants them: it takes minutes with the race detector, which two of them trip, and the seeds have run with it")
-	}
+	onlyInSim(t)
 	for _, p := range planted {
 		t.Run(strings.ReplaceAll(string(p.bug), " ", "-")+"/"+strings.ReplaceAll(p.seenBy[0], " ", "-"), func(t *testing.T) {
 			t.Parallel()

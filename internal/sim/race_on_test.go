@@ -8,15 +8,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/sim"
 )
 
-// seeds is how many seeds to run: with the race detector each takes several
-// times as long, and "make nightly" runs more.
-func seeds(short bool) int {
-	if short {
-		return 1
-	}
-	return 2
-}
-
 // faults leaves out new addresses: hashicorp/raft reads a peer without its lock while the address changes.
 // `make sim` has them.
 func faults() []sim.FaultKind {

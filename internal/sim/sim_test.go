@@ -51,11 +51,20 @@ func envInt(name string, def int) int {
 	return def
 }
 
+// onlyInSim skips a test that takes too long for `make test`, or with the race detector.
+func onlyInSim(t *testing.T) {
+	t.Helper()
+	if raceDetector || os.Getenv("PACELINE_SIM_SEEDS") == "" {
+		t.Skip("`make sim` runs it, by setting PACELINE_SIM_SEEDS")
+	}
+}
+
 func TestSeeds(t *testing.T) {
-	first, count := 1, envInt("PACELINE_SIM_SEEDS", seeds(testing.Short()))
+	first, count := 1, envInt("PACELINE_SIM_SEEDS", 2)
 	if s := envInt("PACELINE_SIM_SEED", 0); s > 0 {
 		first, count = s, 1
 	}
+	load := time.Duration(envInt("PACELINE_SIM_SECONDS", 0)) * time.Second
 	var mu sync.Mutex
 	var sum sim.Stats
 	began := time.Now()
@@ -63,7 +72,7 @@ func TestSeeds(t *testing.T) {
 		for seed := first; seed < first+count; seed++ {
 			t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 				t.Parallel()
-				r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults(), Keyspace: seed%2 == 0})
+				r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults(), Load: load, Keyspace: seed%2 == 0})
 				mu.Lock()
 				sum.Add(r.Stats)
 				mu.Unlock()
