@@ -119,6 +119,7 @@ bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux);
 
 bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 draws other loads
 	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/backtest
+	$(GO) test -count=1 -tags '$(TAGS)' -run 'TestLostLeaders|TestCostOfARound|TestStateOfAGroup' -v ./scaling -groups 1000
 
 bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the way (Linux)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
