@@ -33,13 +33,6 @@ func down(periods, adjustment int) *fsm.Policy {
 	return step("down", fsm.Down, fsm.Less, 30, periods, adjustment)
 }
 
-// edited returns a changed copy.
-func edited[T any](v *T, f func(*T)) *T {
-	c := *v
-	f(&c)
-	return &c
-}
-
 // memory is that of group web.
 func (c *cluster) memory() fsm.Memory {
 	s := c.State()
