@@ -101,6 +101,10 @@ func scrape(c *call) error {
 }
 
 func openAPI(c *call) error {
-	c.send(http.StatusOK, []string{"application/openapi+json"}, c.s.openapi)
+	doc, err := c.s.openapi()
+	if err != nil {
+		return err
+	}
+	c.send(http.StatusOK, []string{"application/openapi+json"}, doc)
 	return nil
 }

@@ -133,9 +133,7 @@ func (s *Server) build() error {
 	s.metrics.alias(noMethod, noRoute)
 	s.engine.NoRoute(func(c *gin.Context) { s.serve(c, noRoute) })
 	s.engine.NoMethod(func(c *gin.Context) { s.serve(c, noMethod) })
-	doc, err := document(s.routes)
-	s.openapi = doc
-	return err
+	return nil
 }
 
 func unknownPath(c *call) error {

@@ -101,7 +101,7 @@ type Server struct {
 	log        *slog.Logger
 	engine     *gin.Engine
 	routes     []*route
-	openapi    []byte
+	openapi    func() ([]byte, error) // made at its first use: it costs more than all the rest of New
 	fileTokens atomic.Pointer[[]*fsm.Token]
 	sessions   signin.Sessions[*fsm.Token]
 	held       tokenWatch
@@ -153,6 +153,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.routes = routes()
+	s.openapi = sync.OnceValues(func() ([]byte, error) { return document(s.routes) })
 	var err error
 	if s.metrics, err = newMetrics(cfg.Registerer, s.routes); err != nil {
 		return nil, err
@@ -217,7 +218,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 }
 
 // OpenAPI returns the OpenAPI 3.1 document, as served at /openapi.json.
-func (s *Server) OpenAPI() []byte { return s.openapi }
+func (s *Server) OpenAPI() []byte {
+	doc, _ := s.openapi() // it depends on the routes alone, and a test compares it
+	return doc
+}
 
 // headKey is set in the context of a request that was HEAD.
 type headKey struct{}
