@@ -128,6 +128,7 @@ func TestDamagedLogJoinsAgain(t *testing.T) {
 			if old, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, "set-aside-*", "*")); len(old) == 0 {
 				t.Error("the old log was not kept")
 			}
+			f.killAll() // or it would take CPU time from the next fleet
 		}
 	})
 }

@@ -41,6 +41,7 @@ func TestNoRequestIsLost(t *testing.T) {
 			defer finished[k].Store(each + 1)
 			c := dial(t, f.addr)
 			for j := range each {
+				_ = c.SetDeadline(time.Now().Add(patience)) // for each request, not for all
 				r := c.ask([]string{get, post("hello"), post(strings.Repeat("x", 20_000))}[(j+k)%3])
 				if r.StatusCode != 200 || r.err != nil {
 					t.Errorf("got %d %q, %v", r.StatusCode, r.body, r.err)
