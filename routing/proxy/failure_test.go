@@ -12,7 +12,8 @@ import (
 
 // An answer that is none, and what the client sees of it.
 func TestBadAnswers(t *testing.T) {
-	timeouts := fsm.Timeouts{Request: fsm.Duration(50 * time.Millisecond), Stall: fsm.Duration(50 * time.Millisecond)}
+	const short = fsm.Duration(300 * time.Millisecond) // only where a case waits for it
+	timeouts := map[string]fsm.Timeouts{"slow head": {Request: short}, "until close, reset": {Stall: short}, "body stalls": {Stall: short}}
 	for _, tt := range []struct {
 		name, request string
 		instance      func(*rawConn)
@@ -52,7 +53,7 @@ func TestBadAnswers(t *testing.T) {
 		{"body stalls", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"); c.head() }, 200, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{Timeouts: timeouts, Retry: fsm.Retry{Attempts: 1}})
+			f := newFleet(t, fsm.Service{Timeouts: timeouts[tt.name], Retry: fsm.Retry{Attempts: 1}})
 			f.script("i1", tt.instance)
 			c := dial(t, f.addr)
 			r := c.ask(tt.request)
