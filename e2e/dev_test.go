@@ -29,6 +29,7 @@ func alone(t *testing.T, script string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-ec", "ip link set lo up\n"+script)
 	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // as the nodes of other tests: Linux shares CPU time by session
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, 5*time.Second
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
