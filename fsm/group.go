@@ -163,24 +163,12 @@ func (PutGroup) Name() string { return "PutGroup" }
 // Apply implements [Command]; its value is the [*Group].
 func (c PutGroup) Apply(tx *Tx) (any, error) {
 	g, err := c.put(tx)
+	if err == nil && len(c.Policies) > 0 {
+		err = tx.putPolicySet(g, c.Policies)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if len(c.Policies) > 0 && g.MinSize == g.MaxSize {
-		return nil, Errorf(Invalid, "group", g.Name, "cannot scale: minSize and maxSize are both %d", g.MinSize).WithHint("name a larger maximum with --max")
-	}
-	created := tx.created
-	for _, p := range c.Policies {
-		if old, ok := tx.Policies.Get(p.Group + "/" + p.Name); ok && old.Type == p.Type && old.Metric == p.Metric {
-			target := p.Target
-			p = *old
-			p.Target = target
-		}
-		if _, err := (PutPolicy{Policy: p}).Apply(tx); err != nil {
-			return nil, err
-		}
-	}
-	tx.created = created
 	return g, nil
 }
 
@@ -256,6 +244,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 	if g.Desired != old.Desired {
 		g.LastScaledAt = tx.Meta.Time
 		tx.record(g.Name, Activity{Type: ActivityScaled, From: old.Desired, To: g.Desired, Cause: "the group was changed"})
+		tx.addOutsideChange(old, g.Desired, "the group was changed")
 	}
 	row := put(tx, &tx.State.Groups, g)
 	tx.dropUnusedVersions(old.Template)
@@ -382,6 +371,7 @@ func (c SetDesired) Apply(tx *Tx) (any, error) {
 	if cause == "" {
 		cause = "scaled by hand"
 	}
+	tx.addOutsideChange(g, c.To, cause)
 	return tx.setDesired(g, c.From, c.To, cause, "")
 }
 
@@ -427,6 +417,7 @@ func (c WakeGroup) Apply(tx *Tx) (any, error) {
 		return g, nil
 	}
 	tx.record(g.Name, Activity{Type: ActivityScaled, To: wokenSize, Cause: "woken by a request"})
+	tx.addOutsideChange(g, wokenSize, "woken by a request")
 	return edit(tx, &tx.State.Groups, g, func(g *Group) {
 		g.Desired = wokenSize
 		g.LastScaledAt, g.WokenAt, g.UpdatedAt = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time

@@ -17,7 +17,7 @@ const (
 // Memory is what a group's evaluations hand to the next one, whichever leader makes it.
 type Memory struct {
 	Group string `json:"group,omitempty"`
-	// Evaluations counts them. Last is the newest.
+	// Evaluations counts them, and the changes of size between them. Last is the newest.
 	Evaluations uint64     `json:"evaluations,omitempty"`
 	Last        Evaluation `json:"last,omitzero"`
 	// Loads are the recent totals of the metrics that policies track.

@@ -22,6 +22,9 @@ func (p *Policy) Validate() error {
 	f.name("group", p.Group)
 	f.check(slices.Contains([]PolicyMode{"", ModeOn, ModeOff, ModeShadow}, p.Mode), "mode", "must be on, off or shadow")
 	switch {
+	case p.Type == "" && (p.Target != 0 || p.Schedule != nil):
+		f.add("type", "is required with these fields: target, predictive or schedule")
+		return f.err("policy", p.Group+"/"+p.Name)
 	case p.IsStep():
 		p.validateStep(&f)
 	case p.TracksLoad():

@@ -81,21 +81,36 @@ func (tx *Tx) recordEvaluation(group string, e *Evaluation, cause string, seen u
 	return true
 }
 
-// addDecision stores an evaluation with its basis, and drops the oldest.
+// addDecision stores an evaluation with its basis.
 func (tx *Tx) addDecision(group string, b Basis, e *Evaluation, cause string) {
 	// Only what deciding reads is kept.
 	last := &b.Memory.Last
 	waiting := slices.DeleteFunc(slices.Clone(last.Readings), func(r Reading) bool { return r.Metric != "waiting" })
 	last.Observation, last.Clamps = Observation{At: last.At, Serving: last.Serving, Readings: waiting}, nil
 	b.Suspensions = slices.DeleteFunc(slices.Clone(b.Suspensions), func(s *Suspension) bool { return !s.InForce(e.At) })
-	put(tx, &tx.State.Decisions, &Decision{
+	tx.putDecision(&Decision{
 		ID: b.Memory.Evaluations + 1, Group: group, At: e.At, From: e.From, To: e.To, Winner: e.Winner, Reason: cause, Record: &Record{b, *e},
 	})
-	keys := tx.Decisions.table.keys(group + "/")
+	delPrefix(tx, &tx.State.Windows, group+"/")
+}
+
+// addOutsideChange lists a change of size by a user or a request among the decisions, if the group has had policies.
+func (tx *Tx) addOutsideChange(g *Group, to int, cause string) {
+	m, ok := tx.Memories.Get(g.Name)
+	if !ok || to == g.Desired {
+		return
+	}
+	m = edit(tx, &tx.State.Memories, m, func(m *Memory) { m.Evaluations++ })
+	tx.putDecision(&Decision{ID: m.Evaluations, Group: g.Name, At: tx.Meta.Time, From: g.Desired, To: to, Reason: cause})
+}
+
+// putDecision stores a decision and drops the oldest.
+func (tx *Tx) putDecision(d *Decision) {
+	put(tx, &tx.State.Decisions, d)
+	keys := tx.Decisions.table.keys(d.Group + "/")
 	for _, key := range keys[:max(0, len(keys)-DecisionsKept)] {
 		del(tx, &tx.State.Decisions, key)
 	}
-	delPrefix(tx, &tx.State.Windows, group+"/")
 }
 
 // packer writes evaluations as numbers, or reads them, in a fifth of the bytes of their JSON. A record is

@@ -71,7 +71,33 @@ func (tx *Tx) checkCost(g *Group) error {
 	}
 	var f fieldErrors
 	price, least := tx.PriceOf(g), max(g.MinSize, 1)
-	f.check(price > 0, "scaling.maxHourlyCost", "needs a pricePerHour, which template %s v%d does not have", g.Template, g.Version)
+	f.check(price > 0, "scaling.maxHourlyCost", "needs a pricePerHour (--price), which template %s v%d does not have", g.Template, g.Version)
 	f.check(g.Scaling.Affords(price) >= least, "scaling.maxHourlyCost", "does not pay for a size of %d at %v an hour for each instance", least, price)
 	return f.err("group", g.Name)
+}
+
+// putPolicySet gives a group policies on one metric, unless they could never scale it.
+func (tx *Tx) putPolicySet(g *Group, set []Policy) error {
+	switch metric := set[0].Metric; {
+	case g.MinSize == g.MaxSize:
+		return Errorf(Invalid, "group", g.Name, "cannot scale: minSize and maxSize are both %d", g.MinSize).WithHint("name a larger maximum with --max")
+	case g.Service != nil || !IsBuiltin(metric):
+	case metric != "cpu" && metric != "memory":
+		return Errorf(Invalid, "group", g.Name, "has no route, so nobody measures %s", metric).WithHint("add --route")
+	case g.MinSize == 0:
+		return Errorf(Invalid, "group", g.Name, "could not leave size 0, where it has no %s", metric).WithHint("add --min 1, or --route, so that a request wakes it")
+	}
+	created := tx.created
+	for _, p := range set {
+		if old, ok := tx.Policies.Get(p.Group + "/" + p.Name); ok && old.Type == p.Type && old.Metric == p.Metric {
+			target := p.Target
+			p = *old
+			p.Target = target
+		}
+		if _, err := (PutPolicy{Policy: p}).Apply(tx); err != nil {
+			return err
+		}
+	}
+	tx.created = created
+	return nil
 }

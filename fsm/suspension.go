@@ -82,7 +82,7 @@ func (c ResumeScaling) Apply(tx *Tx) (any, error) {
 	}
 	s, ok := tx.Suspensions.Get(c.Group + "/" + c.Policy)
 	if !ok || !s.InForce(tx.Meta.Time) {
-		return nil, notFound("suspension", "").WithHint("see what is suspended: paceline autoscaler suspensions")
+		return nil, Errorf(NotFound, "suspension", "", "of exactly this scope does not exist").WithHint("a wider one may be in force: paceline autoscaler suspensions")
 	}
 	return edit(tx, &tx.State.Suspensions, s, func(s *Suspension) { s.Until = tx.Meta.Time }), nil
 }

@@ -94,6 +94,8 @@ var policyResource = resource[fsm.Policy]{
 // requiredOfPolicy names the fields that a policy of its type must have.
 func requiredOfPolicy(noun any) []string {
 	switch p := noun.(*fsm.Policy); {
+	case p.Type == "" && (p.Target != 0 || p.Schedule != nil):
+		return nil // the type is missing, which its own rules say
 	case p.IsStep():
 		return []string{"metric", "operator", "threshold", "direction", "adjustment"}
 	case p.TracksLoad():

@@ -186,8 +186,8 @@ func (v *overview) addGroups() {
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
 		}
-		stuck := v.rolloutProblem(g)
-		if v.groupProblem(g, t, &row) || stuck {
+		stuck, unscaled := v.rolloutProblem(g), v.scalingProblem(g, &row)
+		if v.groupProblem(g, t, &row) || stuck || unscaled {
 			v.out.Groups = append(v.out.Groups, row)
 		} else {
 			fine = append(fine, row)

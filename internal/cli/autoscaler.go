@@ -90,6 +90,14 @@ func scaleOn(cmd *cobra.Command) []client.Option {
 	return []client.Option{client.ScaleOn(cmp.Or(cmd.Flag("scale-on").Value.String(), "="))}
 }
 
+// tellPushedMetric says if --scale-on names a metric that the cluster does not measure.
+func (a *app) tellPushedMetric(cmd *cobra.Command, group string) {
+	text, _ := cmd.Flags().GetString("scale-on") // empty for a command without the flag
+	if metric, _, ok := strings.Cut(text, "="); ok && fsm.ValidMetric(metric) && !fsm.IsBuiltin(metric) {
+		_, _ = fmt.Fprintf(a.Err, "note: %s is not built in, as requests and cpu are; send it every 2s: paceline metrics push %s %s=VALUE\n", metric, group, metric)
+	}
+}
+
 func autoscalerCommand(a *app) *cobra.Command {
 	return noun("autoscaler", "Suspend and resume automatic scaling", autoscalerSuspend(a), autoscalerResume(a), autoscalerSuspensions(a))
 }

@@ -40,7 +40,7 @@ func backtestCommand(a *app) *cobra.Command {
 	r := &backtestRun{app: a}
 	cmd := a.verb("backtest [GROUP]", "Try scaling settings on recorded load",
 		"paceline backtest web --days 14 --with ahead=on --compare hpa,knative,aws --html week.html\n"+
-			"paceline backtest web --with load.target=80 --with shrink.window=10m\n"+
+			"paceline backtest web --with load.target=80 --with pattern.target=80 --with shrink.window=10m\n"+
 			"paceline backtest -f load.csv --scale-on requests=100", checked(cobra.MaximumNArgs(1)), r.run)
 	cmd.Long, cmd.GroupID = backtestHelp, groupTools
 	f := cmd.Flags()

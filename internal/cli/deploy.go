@@ -54,6 +54,7 @@ func deployCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.tellPushedMetric(cmd, d.name)
 			g, err := d.writeGroup(ctx, t, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "a deploy"))))
 			if err != nil {
 				return err

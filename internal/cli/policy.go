@@ -48,7 +48,10 @@ var signs = map[string]fsm.Operator{">": fsm.Greater, "<": fsm.Less, ">=": fsm.G
 
 func policyCommand(a *app) *cobra.Command {
 	r := resource[fsm.Policy]{
-		app: a, kind: "policy", group: true, view: policyView(a, nil), names: []namer{groupNames, policyNames}, fields: policyFields, after: a.tellUnknownMetric,
+		app: a, kind: "policy", group: true, view: policyView(a, nil), names: []namer{groupNames, policyNames}, fields: policyFields,
+		after: func(ctx context.Context, c *client.Client, p *fsm.Policy) error {
+			return cmp.Or(a.tellLowerTarget(ctx, c, p), a.tellUnknownMetric(ctx, c, p))
+		},
 	}
 	create := r.create("paceline policy create web load --type target --metric requests --target 100\n" +
 		"paceline policy create web ahead --type predictive --metric requests --target 100 --above 1% --mode shadow\n" +
@@ -117,6 +120,23 @@ func readSteps(c *cobra.Command) (any, error) {
 		}
 	}
 	return steps, err
+}
+
+// tellLowerTarget says that another policy on the same metric will overrule this one.
+func (a *app) tellLowerTarget(ctx context.Context, c *client.Client, p *fsm.Policy) error {
+	if !p.TracksLoad() || !p.On() {
+		return nil
+	}
+	list, err := c.ListPolicies(ctx, p.Group)
+	if err != nil {
+		return err
+	}
+	for _, q := range list.Items {
+		if q.Name != p.Name && q.TracksLoad() && q.On() && q.Metric == p.Metric && q.Target < p.Target {
+			_, _ = fmt.Fprintf(a.Err, "note: policy %s has a lower target, %s, and the largest need wins; change it too\n", q.Name, plain(q.Target))
+		}
+	}
+	return nil
 }
 
 // tellUnknownMetric says that a policy waits for values of a metric which the

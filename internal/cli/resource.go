@@ -95,6 +95,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 					return err
 				}
 			}
+			r.app.tellPushedMetric(cmd, name)
 			return r.write(ctx, c, verb, append(args[:before:before], name), d, append(w.options(), scaleOn(cmd)...), *wait)
 		})
 	f = r.fields(cmd)

@@ -25,7 +25,6 @@ func (s *story) backtest(ctx context.Context) (err error) {
 	if s.page, err = filepath.Abs(s.page); err != nil {
 		return err
 	}
-	s.say("half a minute only shows how it works; docs/backtest.md does it with weeks of real load")
 	s.fact("page of the backtest       %s", s.page)
 	return s.command(ctx, "as it was", "backtest", groupName, "--compare", "hpa,knative,aws", "--html", s.page)
 }

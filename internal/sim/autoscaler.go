@@ -23,7 +23,7 @@ func (inv *invariants) checkScaling(prev, next *fsm.State, c fsm.Change) {
 func (inv *invariants) checkSameDecision(prev *fsm.State, m *fsm.Memory) {
 	g, exists := prev.Groups.Get(m.Group)
 	own, known := inv.memories[m.Group]
-	if !exists || !known || m.Evaluations == own.Evaluations { // a policy was put
+	if !exists || !known || m.Last.At.Equal(own.Last.At) { // a user has set a policy or the size
 		inv.memories[m.Group] = *m
 		return
 	}

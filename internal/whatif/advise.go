@@ -64,7 +64,7 @@ func Advise(ctx context.Context, subject Subject, req client.AdviceRequest) (*cl
 		}
 	}
 	advice.With, advice.Commands = chosen.with, chosen.commands
-	advice.Summary = fmt.Sprintf("Keep the settings: none of %d others did clearly better.", tried)
+	advice.Summary = fmt.Sprintf("Keep the settings of the policies: none of %d others did clearly better.", tried)
 	if len(chosen.with) > 0 {
 		advice.Backtest.Runs = append(advice.Backtest.Runs, best)
 		advice.Summary = fmt.Sprintf("The best of %d other settings %s.", tried, tradeOff(best, current))

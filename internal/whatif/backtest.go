@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -47,6 +48,9 @@ func Backtest(ctx context.Context, subject Subject, req client.BacktestRequest) 
 			return nil, err
 		}
 		s.report.Runs = append(s.report.Runs, run)
+	}
+	if s.report.Scored.Std() < 30*time.Minute {
+		s.note("so short a load proves nothing: the first seconds decide, and a window has hardly ended")
 	}
 	return &s.report, nil
 }

@@ -54,9 +54,9 @@ func (r *recorder) record(state *fsm.State, c fsm.Change) {
 	case *fsm.Decision:
 		r.recordDecision(state, row)
 	case *fsm.Memory:
-		// A change of a policy also writes the row, or makes one without an observation.
+		// A change of a policy or of the size also writes the row, or makes one without an observation.
 		old, _ := c.Old().(*fsm.Memory)
-		if row.Last.Interval != 0 && (old == nil || old.Evaluations != row.Evaluations) {
+		if row.Last.Interval != 0 && (old == nil || !old.Last.At.Equal(row.Last.At)) {
 			r.recordEvaluation(state, row.Group, &row.Last)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/spell"
 )
 
 // Describe fills in the metrics, proposals and sentences of a decision from its record, if it has one.
@@ -120,7 +121,10 @@ func (d *decider) findingText(p *fsm.Policy) string {
 		text += " (no forecast does better yet)"
 	}
 	work := ceil(f.Load / d.capacity(p))
-	text += fmt.Sprintf("; with a reserve that is %s, work for %d", number(f.Load), work)
+	text += fmt.Sprintf("; smoothed and with a reserve %s, work for %d", number(f.Load), work)
+	if _, expects := d.Forecast(p.Name); r.Total == 0 && f.Load > 0 && !expects {
+		text += fmt.Sprintf(" (the reserve ends after %s without load)", span(fsm.RecentSamples*d.Interval.Std()))
+	}
 	if work != f.Size {
 		text += fmt.Sprintf(", too close to change from %d (tolerance)", f.Size)
 	}
@@ -134,6 +138,14 @@ func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) strin
 		text = fmt.Sprintf("no value of %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
 	case d.From == 0 && fsm.IsBuiltin(p.Metric):
 		return fmt.Sprintf("no sample of %s, because the group has no instance", p.Metric)
+	case p.Metric == "requests":
+		text = "no sample of requests; it is measured only for a group with a route"
+	case !fsm.IsBuiltin(p.Metric):
+		var builtin []string
+		for _, m := range fsm.BuiltinMetrics() {
+			builtin = append(builtin, m.Name)
+		}
+		text += spell.DidYouMean(spell.Nearest(p.Metric, builtin))
 	}
 	switch since := time.Unix(f.Since, 0); {
 	case f.Proposes():
@@ -247,7 +259,7 @@ func Rule(p *fsm.Policy) string {
 	case p.Type == fsm.PolicyTarget:
 		return amount(p.Metric, p.Target) + " for each instance"
 	case p.Type == fsm.PolicyPredictive:
-		return fmt.Sprintf("%s for each instance, above that ≤ %s%% of the time", amount(p.Metric, p.Target), number(100*p.AboveOrDefault()))
+		return fmt.Sprintf("%s for each instance, by a forecast that is too low ≤ %s%% of the time", amount(p.Metric, p.Target), number(100*p.AboveOrDefault()))
 	}
 	unit := ""
 	if p.AdjustmentType == fsm.Percentage {

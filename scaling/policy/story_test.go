@@ -2,6 +2,7 @@ package policy_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -251,4 +252,17 @@ func TestWindowHoldsEveryNeed(t *testing.T) {
 			t.Fatalf("the replay does not notice another target")
 		}
 	})
+}
+
+// TestNextComesTrue: the load that is named right after a drop is the one at which the group grows.
+func TestNextComesTrue(t *testing.T) {
+	s := newStory(t, target("load", "jobs"))
+	s.Scaling.Shrink.Window = minutes(60)
+	s.run(3000, reading("jobs", 400)).run(5, reading("jobs", 1))
+	var limit float64
+	if _, err := fmt.Sscanf(policy.Explain("web", s.Basis, nil, s.seen.At).Next[0], "grows above about %g", &limit); err != nil {
+		t.Fatal(err)
+	}
+	s.run(120, reading("jobs", 400)).run(120, reading("jobs", 0.95*limit)).want(5, "")
+	s.run(120, reading("jobs", 1.05*limit)).want(6, "")
 }

@@ -72,7 +72,7 @@ func (d *decider) statusOf(p *fsm.Policy, now time.Time) fsm.PolicyStatus {
 			p = new(*p)
 			p.EvaluationPeriods = 1
 		}
-		d = d.whatIf(p, 1)
+		d = d.whatIf(p, d.basis.Memory.Totals(p.Metric))
 	}
 	f := d.Finding(p.Name)
 	st.Verdict, st.Reason = f.Verdict, d.findingText(p)+suffix
@@ -87,16 +87,10 @@ func (d *decider) statusOf(p *fsm.Policy, now time.Time) fsm.PolicyStatus {
 	return st
 }
 
-// whatIf asks one policy again, as if it were on and its recent load were a multiple of what it is.
-func (d *decider) whatIf(p *fsm.Policy, factor float64) *decider {
+// whatIf asks one policy again, as if it were on. totals are its recent ones, ending with the present.
+func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 	b, o, on := *d.basis, d.Observation, *p
 	on.Mode, b.Policies = fsm.ModeOn, []*fsm.Policy{&on}
-	totals := slices.Clone(b.Memory.Totals(p.Metric))
-	for k, v := range totals {
-		if v != fsm.NoSample {
-			totals[k] *= factor
-		}
-	}
 	for _, other := range d.basis.Policies { // a policy in shadow has learnt nothing itself
 		if !p.On() && other.On() && other.TracksLoad() && other.Metric == p.Metric {
 			b.Memory.Last.Findings = []fsm.Finding{{Policy: p.Name, Carry: d.Finding(other.Name).Carry}}
@@ -104,12 +98,6 @@ func (d *decider) whatIf(p *fsm.Policy, factor float64) *decider {
 	}
 	// The memory has this observation already.
 	b.Memory.Loads, b.Memory.Last.At = []fsm.RecentLoad{{Metric: p.Metric, Totals: totals[:max(0, len(totals)-1)]}}, o.At.Add(-o.Interval.Std())
-	o.Readings = slices.Clone(o.Readings)
-	for k, r := range o.Readings {
-		if r.Metric == p.Metric {
-			o.Readings[k].Total *= factor
-		}
-	}
 	again := newDecider(&b, &o)
 	again.ask(&on)
 	return &again
@@ -121,25 +109,27 @@ func (d *decider) nextChanges() (list []string) {
 	if loads := d.loadsFor(d.To); d.To < most && len(loads) > 0 {
 		list = append(list, "grows above about "+strings.Join(loads, " or "))
 	}
-	if loads := d.loadsFor(d.To - 1); d.To > least && len(loads) > 0 {
+	if loads := d.loadsFor(d.To - 1); d.To > least && !d.Blind && d.breachedPolicy() == "" && len(loads) > 0 {
 		list = append(list, fmt.Sprintf("shrinks after %s at or below about %s", span(d.shrink.window), strings.Join(loads, " and ")))
 	}
 	return list
 }
 
-// loadsFor lists, for each tracked metric, the greatest load at which no policy proposes more than a size. Forecasts are left out.
+// loadsFor lists, for each tracked metric, the greatest steady load at which no policy proposes more than a size. Forecasts and queues are left out.
 func (d *decider) loadsFor(size int) (loads []string) {
 	present := *d
 	present.Forecasts = nil
 	for _, r := range d.Readings {
 		most := math.Inf(1)
 		for _, p := range d.basis.Policies {
-			if f := d.Finding(p.Name); p.Metric != r.Metric || !p.TracksLoad() || !f.Proposes() || r.Total <= 0 {
+			if _, ok := readingFor(p, &d.Observation); !ok || p.Metric != r.Metric || !p.TracksLoad() || !d.applies(p) {
 				continue
 			}
 			low, high := 0.0, 2*float64(size)*d.capacity(p)
 			for range 20 {
-				if middle := (low + high) / 2; present.whatIf(p, middle/r.Total).Findings[0].Size > size {
+				middle := (low + high) / 2
+				present.Readings = []fsm.Reading{{Metric: r.Metric, Total: middle}}
+				if present.whatIf(p, slices.Repeat([]float64{middle}, fsm.RecentSamples)).Findings[0].Size > size {
 					high = middle
 				} else {
 					low = middle

@@ -88,7 +88,7 @@ async function readWatched() {
 
 /** Reads the last minutes of a group's metrics, as columns by their names. */
 async function readSeries(name) {
-  const res = await call(`/v1/groups/${name}/history?step=10s&since=16m`, { headers: { Accept: 'text/csv' } })
+  const res = await call(`/v1/groups/${name}/history?step=10s&since=${Date.now() - 16 * 60_000}`, { headers: { Accept: 'text/csv' } })
   if (!res.ok) return
   const [names, ...rows] = (await res.text()).trim().split('\n').map(line => line.split(','))
   const value = (text, k) => k === 0 ? Date.parse(text) : text === '' ? null : Number(text)
