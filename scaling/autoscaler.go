@@ -78,6 +78,8 @@ type run struct {
 	seen cursor
 	// formulas are those of the last round, parsed.
 	formulas map[string]*policy.Formula
+	// timedOut is when a query last began, if it then ran out of time.
+	timedOut map[string]time.Time
 	// first is true until samples were collected once in this term.
 	first bool
 	// collectors are waited for before the run ends.

@@ -8,7 +8,12 @@ import (
 
 // Gather begins a round, and returns how it observes a group.
 func (a *Autoscaler) Gather(ctx context.Context) func(*fsm.State, *fsm.Group, *fsm.Basis) fsm.Observation {
-	return (&run{Autoscaler: a, busy: make(chan struct{}, 1)}).gather(ctx)
+	return a.Rounds()(ctx)
+}
+
+// Rounds returns a Gather whose rounds belong to one term.
+func (a *Autoscaler) Rounds() func(context.Context) observer {
+	return (&run{Autoscaler: a, busy: make(chan struct{}, 1)}).gather
 }
 
 // Remembered is how many instances are known to have been asked about, or are

@@ -59,18 +59,27 @@ func (r *run) gather(ctx context.Context) observer {
 	return (&reader{census: census{inputs: in}, builtin: fsm.BuiltinMetrics()}).observe
 }
 
-// query fills in the answer to each query. Their order changes, so that slow ones do not always hold up the same others.
+// query fills in the answer to each query. Queries that ran out of time go last and take turns, so that they hold up no others.
 func (r *run) query(ctx context.Context, answers map[string]fsm.Reading) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.CollectTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	queries := slices.Collect(maps.Keys(answers))
+	slices.SortFunc(queries, func(a, b string) int { return r.timedOut[a].Compare(r.timedOut[b]) })
+	timedOut := map[string]time.Time{}
 	inParallel(len(queries), func(k int) {
+		began, hasTurn := time.Now(), ctx.Err() == nil
 		v, err := r.cfg.Querier.Query(ctx, queries[k])
 		mu.Lock()
 		defer mu.Unlock()
 		answers[queries[k]] = resultOf("the query", v, err)
+		if !hasTurn {
+			timedOut[queries[k]] = r.timedOut[queries[k]]
+		} else if ctx.Err() != nil {
+			timedOut[queries[k]] = began
+		}
 	})
+	r.timedOut = timedOut
 }
 
 // resultOf makes a reading of what a query or a formula gave.

@@ -24,7 +24,7 @@ func routed(g fsm.PutGroup) fsm.PutGroup {
 type literal struct{}
 
 func (literal) Query(ctx context.Context, query string) (float64, error) {
-	if v, err := strconv.ParseFloat(query, 64); err == nil {
+	if v, err := strconv.ParseFloat(query, 64); err == nil && ctx.Err() == nil {
 		return v, nil
 	}
 	<-ctx.Done()
@@ -140,6 +140,25 @@ func TestEveryPolicyKeepsItsReading(t *testing.T) {
 		}
 		if r := c.observe(t, nil, fsm.Observation{}, "n1 n2").Readings; len(r) != 32 || !strings.Contains(r[0].Problem, "--prometheus-url") {
 			t.Errorf("the readings are %v", r)
+		}
+	})
+}
+
+func TestSlowQueriesHoldUpNoOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := warmAndCold(t)
+		c.must(t, policyOn("fast", "7", ""))
+		for k := range 31 {
+			c.must(t, policyOn(fmt.Sprint("x", k), fmt.Sprint("slow", k), ""))
+		}
+		s, none := c.State(), fixed(func() ([]scaling.MetricSample, error) { return nil, nil })
+		g, _ := s.Groups.Get("web")
+		gather := scaling.NewAutoscaler(scaling.AutoscalerConfig{Querier: literal{}}, c, none).Rounds()
+		for round := range 30 {
+			o := gather(t.Context())(s, g, new(s.BasisOf(g)))
+			if r, ok := o.Reading("fast"); !ok && round > 0 { // the first round finds out which are slow
+				t.Fatalf("round %d: %s", round, r.Problem)
+			}
 		}
 	})
 }
