@@ -71,13 +71,18 @@ func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
 		running(t, n, "web", 2, fsm.Healthy)
 	}
 	offer(t, nodes)
-	var seen time.Time
+	var last fsm.Memory
 	await := func(what string, holds func(e *fsm.Evaluation, waiting float64) bool) {
 		eventually(t, what, func() bool {
-			e := nodes[0].Cluster().State().BasisOf(&web).Memory.Last
+			m := nodes[0].Cluster().State().BasisOf(&web).Memory
+			e := m.Last
 			w, ok := e.Reading("waiting")
-			if r, _ := e.Reading("requests"); e.At.After(seen) {
-				seen = e.At
+			if r, _ := e.Reading("requests"); e.At.After(last.Last.At) {
+				// The shrink window would hide a wrong need from a test of the size.
+				if waited, _ := last.Last.Reading("waiting"); m.Evaluations == last.Evaluations+1 && min(waited.Total, w.Total) > 20 && e.Need < e.From {
+					t.Errorf("the need falls from %d to %d while requests wait", e.From, e.Need)
+				}
+				last = m
 				t.Logf("%d serve, %v arrive, %v wait: need %d, size %d", e.Serving, r.Total, w.Total, e.Need, e.To)
 			}
 			return ok && !w.Partial && holds(&e, w.Total)
@@ -87,9 +92,4 @@ func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
 	load.Mode = fsm.ModeOn
 	propose(t, nodes, fsm.PutPolicy{Policy: load})
 	await("the group has grown, and none waits", func(e *fsm.Evaluation, waiting float64) bool { return e.Serving > 4 && waiting == 0 })
-	for _, a := range nodes[0].Cluster().State().Activities.Prefix("web/") {
-		if a.Type == fsm.ActivityScaled && a.To < a.From {
-			t.Errorf("it has shrunk from %d to %d: %s", a.From, a.To, a.Cause)
-		}
-	}
 }
