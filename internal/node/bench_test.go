@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -99,13 +100,19 @@ func startWith(b testing.TB, traffic bool, configs []node.Config, changes ...fun
 
 func freeAddr(b testing.TB) string {
 	b.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
+	// Below the ports that the system hands out, or another test could get it before the node does.
+	for range 4000 {
+		addr := fmt.Sprintf("127.0.0.1:%d", 12000+(os.Getpid()*101+int(portsTried.Add(1)))%4000)
+		if l, err := net.Listen("tcp", addr); err == nil {
+			_ = l.Close()
+			return addr
+		}
 	}
-	defer l.Close()
-	return l.Addr().String()
+	b.Fatal("no port from 12000 to 15999 is free")
+	return ""
 }
+
+var portsTried atomic.Int32
 
 // BenchmarkSessions assigns new sessions through all three nodes, in commands
 // of a number of keys, with fsync. The nodes share this process.
