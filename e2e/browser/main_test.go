@@ -79,6 +79,7 @@ func freePorts() int {
 func prepare() {
 	put("/v1/templates/web", `{"driver":"process","command":"@sample","resources":{"cpu":0.1,"memoryMiB":32}}`)
 	put("/v1/groups/web", `{"template":"web","minSize":1,"maxSize":5,"desired":2,"service":{}}`)
+	put("/v1/groups/web/policies/load", `{"type":"target","metric":"requests","target":100,"mode":"shadow"}`)
 	put("/v1/groups/images", `{"template":"web","minSize":1,"maxSize":3}`)
 }
 

@@ -121,3 +121,15 @@ func TestKeyboard(t *testing.T) {
 		t.Errorf("after a search: %s", got)
 	}
 }
+
+// A group's page draws the metric of a policy, and says what the policy makes of it.
+func TestPolicyIsShown(t *testing.T) {
+	ctx := open(t, "/ui/groups/web", "light", 1280)
+	if !eval[bool](t, ctx, `(async () => {
+	  const shown = () => document.querySelector('svg[aria-label^="requests:"] path.line')?.getAttribute('d') && /requests\/s/.test(document.querySelector('.why').textContent)
+	  for (let i = 0; i < 300 && !shown(); i++) await new Promise(r => setTimeout(r, 100))
+	  return Boolean(shown())
+	})()`) {
+		t.Error("the curve or the sentence is missing")
+	}
+}

@@ -54,7 +54,7 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	// A young group averages over its life so far.
 	weight := max(d.interval()/learnOver.Seconds(), 1/float64(d.basis.Memory.Evaluations+fsm.RecentSamples))
 	swing := &f.Carry[carrySwing]
-	*swing += min(weight, 1) * (recent.swing() - *swing)
+	*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
 
 	// The peak bounds the reserve, so that no load needs no instance.
 	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + min(*swing*swingShare, 2*peak)
@@ -77,14 +77,16 @@ func (d *decider) allowForWaiting(p *fsm.Policy, shortfall *float64, load, arriv
 	last, each := &d.basis.Memory.Last, d.capacity(p)
 	waiting, waited := waitingAt(&d.Observation), waitingAt(&last.Observation)
 	stated := each * float64(max(d.Serving, 1))
-	// A queue counts when it lasts, and delays requests by 2 ms.
-	queued := min(waiting, waited) >= max(1, 0.002*arriving)
+	// A queue counts when it lasts, has a request for each instance, and delays requests by 2 ms.
+	queued := min(waiting, waited) >= max(1, float64(d.Serving), 0.002*arriving)
 
 	*shortfall *= max(0, 1-d.interval()/learnOver.Seconds())
 	answered := arriving - (waiting-waited)/d.interval()
 	switch unused := max(0, 1-answered/stated); {
 	case waiting == 0:
 		*shortfall = min(*shortfall, unused)
+	case queued && arriving <= stated*(1-maxShortfall) && unused >= maxShortfall && d.Serving == last.Serving:
+		*shortfall = 0 // more instances have not helped
 	case queued && d.Serving > 0 && d.Serving == last.Serving && unused > *shortfall:
 		*shortfall += (min(unused, maxShortfall) - *shortfall) / 2
 	}

@@ -107,3 +107,22 @@ func TestNeedStaysFiniteAndReturnsToZero(t *testing.T) {
 		}
 	})
 }
+
+func TestNeedRecoversFromFalseAlarms(t *testing.T) {
+	for name, c := range map[string]struct {
+		requests, waiting float64
+		evaluations       int
+	}{"an outlier": {1e9, 0, 2}, "a few requests that wait": {1000, 3, 120}, "a slow database": {1000, 500, 120}} {
+		g := newSized(11)
+		for k := range 2400 + c.evaluations + 240 {
+			if k >= 2400 && k < 2400+c.evaluations {
+				g.evaluate(c.requests, c.waiting)
+			} else {
+				g.evaluate(1000, 0)
+			}
+		}
+		if g.Desired > 12 {
+			t.Errorf("20 minutes after %s, work for 11 has %d instances", name, g.Desired)
+		}
+	}
+}

@@ -47,7 +47,11 @@ func (r *recent) level(age int) (mean float64) {
 }
 
 // swing returns by how much the load has changed within the last minute.
-func (r *recent) swing() float64 { return math.Abs(r.level(0) - r.level(swingSpan)) }
+// It is at most ten times the lower load and one instance's, or an outlier would be remembered for days.
+func (r *recent) swing(capacity float64) float64 {
+	now, then := r.level(0), r.level(swingSpan)
+	return min(math.Abs(now-then), 10*(min(now, then)+capacity))
+}
 
 // rise returns how much the load will gain within some evaluations if it keeps climbing.
 // It takes the smaller of the last two gains, less the noise, so a jump or a blip counts little.
