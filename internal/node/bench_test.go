@@ -102,13 +102,13 @@ func freeAddr(b testing.TB) string {
 	b.Helper()
 	// Below the ports that the system hands out, or another test could get it before the node does.
 	for range 2000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10000+(os.Getpid()*101+int(portsTried.Add(1)))%2000)
+		addr := fmt.Sprintf("127.0.0.1:%d", 4000+(os.Getpid()*101+int(portsTried.Add(1)))%2000)
 		if l, err := net.Listen("tcp", addr); err == nil {
 			_ = l.Close()
 			return addr
 		}
 	}
-	b.Fatal("no port from 10000 to 11999 is free")
+	b.Fatal("no port from 4000 to 5999 is free")
 	return ""
 }
 
