@@ -185,6 +185,9 @@ func (s *Store) HandOver(ctx context.Context) {
 	}
 	e.leaving.Store(true)
 	for leads := true; leads; {
+		if e.see(e.cluster.State()) != nil { // in the middle of a split, the store seems to lead nothing
+			return
+		}
 		leads = false
 		e.each(func(s *shard) {
 			if s.Leads() && e.successor(s) != 0 {
