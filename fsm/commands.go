@@ -47,6 +47,7 @@ var commands = []commandEntry{
 	entry[RestartGroup]().audited(always),
 	entry[PauseRollout]().audited(always),
 	entry[ResumeRollout]().audited(always),
+	entry[PromoteRollout]().audited(always),
 
 	entry[LaunchInstances](),
 	entry[StopInstances]().audited(ofClients),

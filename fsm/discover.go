@@ -70,6 +70,8 @@ func (tx *Tx) indexServices() {
 			touch(changedEndpoint(c))
 		case groupTable.name:
 			touch(changedService(c))
+		case rolloutTable.name:
+			touch(changedSplit(c))
 		case nodeTable.name:
 			tx.reweighed(c, touch)
 		}
@@ -122,4 +124,14 @@ func changedService(c Change) string {
 		return ""
 	}
 	return c.Key
+}
+
+// changedSplit returns the group whose traffic a change of a rollout divides in another way, or "".
+func changedSplit(c Change) string {
+	before, _ := c.Old().(*Rollout)
+	after, _ := c.New().(*Rollout)
+	if after == nil || before.trafficSplit() == after.trafficSplit() {
+		return ""
+	}
+	return after.Group
 }

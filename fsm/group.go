@@ -121,6 +121,7 @@ func (g *Group) Validate() error {
 	}
 	f.labels("labels", g.Labels)
 	g.Update.validate(&f)
+	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
 	g.Scaling.validate(&f)
 	if g.Service != nil {
 		g.Service.validate(&f)

@@ -100,7 +100,7 @@ type Instance struct {
 	// HealthyAt is the log time at which the instance was healthy for the first time.
 	// It is kept from [LevelAutoscaling] on.
 	HealthyAt time.Time `json:"healthyAt,omitzero"`
-	// Protection, while it is in force, spares the instance in a scale-in.
+	// Protection, while it is in force, spares the instance in a scale-in and in a rollout.
 	Protection *Protection `json:"protection,omitempty"`
 	// StableAt is the log time at which the instance has been healthy for 30 s
 	// without a break. It may lie ahead, and is dropped when the instance does
@@ -111,6 +111,8 @@ type Instance struct {
 	Trial bool `json:"trial,omitempty"`
 	// Moves is the instance on a crowded node whose place this one takes.
 	Moves string `json:"moves,omitempty"`
+	// BaselineOf is the id of the rollout whose canaries are compared with this instance.
+	BaselineOf int `json:"baselineOf,omitempty"`
 	// NodeFault says that the instance failed because of its node, such as a full disk.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing

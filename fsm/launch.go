@@ -23,6 +23,8 @@ type LaunchInstances struct {
 	// [LevelDeployments] on.
 	Release Release `json:"release,omitzero"`
 	Moves   string  `json:"moves,omitempty"`
+	// BaselineOf becomes [Instance.BaselineOf]. It is used from [LevelCanaries] on.
+	BaselineOf int `json:"baselineOf,omitempty"`
 	// Template and Version stand for Release at earlier levels.
 	Template string `json:"template,omitempty"`
 	Version  int    `json:"version,omitempty"`
@@ -46,7 +48,7 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 			active++
 		}
 	}
-	if n := active + len(c.Launches); n > g.MaxSize && n > g.MaxSize+c.surge(tx.State, g) {
+	if n := active + len(c.Launches); n > g.MaxSize && n > c.ceiling(tx.State, g) {
 		return nil, Errorf(Conflict, "group", c.Group, "would have %d instances, above maxSize %d", n, g.MaxSize)
 	}
 	if c.Release, err = c.release(tx.State, g); err != nil {
@@ -68,12 +70,12 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 	return placed, nil
 }
 
-// surge is how far the launches may take a group above its maximum.
-func (c LaunchInstances) surge(s *State, g *Group) int {
+// ceiling is the most active instances that the launches may leave.
+func (c LaunchInstances) ceiling(s *State, g *Group) int {
 	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) {
-		return 0
+		return g.MaxSize
 	}
-	return g.Update.Surge(g.MaxSize)
+	return s.Ceiling(g, g.Update.Surge(g.MaxSize))
 }
 
 // release returns what is launched, and refuses what the group has given up since the plan was made.
@@ -101,7 +103,7 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
 	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
 	return put(tx, &tx.State.Instances, &Instance{
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
-		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves,
+		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf,
 		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown,
 		Trial: c.Trial, Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
 	}), nil

@@ -26,9 +26,11 @@ const (
 	LevelDeployments = 8
 	// LevelAutoscaling adds policies other than steps, restraints, suspensions, and rounds of evaluations.
 	LevelAutoscaling = 9
+	// LevelCanaries adds shares of traffic in rollouts, runs, and changes of several resources at once.
+	LevelCanaries = 10
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelAutoscaling
+	NewestLevel = LevelCanaries
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before

@@ -2,7 +2,7 @@ package fsm
 
 import "time"
 
-// Protection keeps a scale-in from ending an instance.
+// Protection keeps a scale-in or a rollout from ending an instance.
 type Protection struct {
 	// Until is when it ends; absent if it lasts until somebody ends it.
 	Until time.Time `json:"until,omitzero"`

@@ -96,6 +96,11 @@ type Rollout struct {
 	Rollback bool `json:"rollback,omitempty"`
 	// Supersedes is the id of the rollout that this one has ended.
 	Supersedes int `json:"supersedes,omitempty"`
+	// Shares are the percentages of traffic that the new release must carry, one stage after another, before
+	// old instances stop: the canary steps, and 100 for a blue/green switch.
+	Shares []int `json:"shares,omitempty"`
+	// ShareSince is when the present share was set, or its measurement began anew.
+	ShareSince time.Time `json:"shareSince,omitzero"`
 	RolloutProgress
 	// StartedAt is when it began.
 	StartedAt time.Time `json:"startedAt"`
@@ -120,6 +125,16 @@ type RolloutProgress struct {
 	Outcome string `json:"outcome,omitempty"`
 	// Stuck says why rolling back makes no progress. It keeps trying.
 	Stuck string `json:"stuck,omitempty"`
+	// Waiting says what a running rollout waits for. It and the fields below are used from [LevelCanaries] on.
+	Waiting string `json:"waiting,omitempty"`
+	// Passed is the number of stages that are over.
+	Passed int `json:"passed,omitempty"`
+	// Share is the percentage of requests and new sessions that a stage gives to the new release now.
+	Share int `json:"share,omitempty"`
+	// Canary is the last measurement of the new release.
+	Canary Measurement `json:"canary,omitzero"`
+	// Baseline is the last measurement of equally fresh old instances.
+	Baseline Measurement `json:"baseline,omitzero"`
 }
 
 const (
@@ -196,7 +211,7 @@ func (s *State) LastGood(g *Group) Release {
 			}
 		}
 		return g.Release()
-	case r == nil, r.Rollback && (r.State != RolloutStalled || r.Replaced > 0):
+	case r == nil, r.HasSwitched(), r.Rollback && (r.State != RolloutStalled || r.Replaced > 0):
 		return g.Release()
 	case !r.From.IsZero():
 		return r.From
@@ -211,13 +226,14 @@ func (s *State) LastGood(g *Group) Release {
 
 // beginRollout stores a rollout of a group, in the place of one that is under way. The caller
 // gives the group the release r.To.
-func (tx *Tx) beginRollout(r Rollout) *Rollout {
-	r.ID, r.Actor, r.State = 1, tx.Meta.Actor, cmp.Or(r.State, RolloutRunning)
+func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
+	r.Group, r.ID, r.Actor, r.State = g.Name, 1, tx.Meta.Actor, cmp.Or(r.State, RolloutRunning)
 	r.StartedAt, r.ProgressAt, r.JudgedFrom = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time
 	if last := tx.LastRollout(r.Group); last != nil {
 		r.ID = last.ID + 1
 		if !last.State.Terminal() {
 			r.Supersedes = last.ID
+			tx.drainIdleSide(last, "its rollout was superseded")
 			tx.moveRollout(last, RolloutSuperseded, fmt.Sprintf("rollout %d to %s took its place", r.ID, r.To))
 		}
 	}
@@ -225,6 +241,8 @@ func (tx *Tx) beginRollout(r Rollout) *Rollout {
 		r.To.Rollout, r.Previous = r.ID, r.From
 		if r.From.SameVersion(r.To) {
 			r.Previous = tx.previous(r.Group, r.From)
+		} else if !r.From.IsZero() {
+			r.Shares = g.Update.shares()
 		}
 	}
 	r.Changes = tx.changesBetween(r.From, r.To)
@@ -299,7 +317,13 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 		if to == RolloutRollingBack && r.State != to {
 			r.Step, r.ProgressAt, r.JudgedFrom = 0, tx.Meta.Time, tx.Meta.Time
 		}
+		if to != r.State {
+			r.Waiting = ""
+		}
 		r.State, r.Outcome = to, outcome
+		if to == RolloutRollingBack || to == RolloutFailed || r.trafficSplit().IsZero() {
+			r.Share = 0
+		}
 		if to.Terminal() {
 			r.EndedAt, r.Stuck = tx.Meta.Time, ""
 		}
@@ -310,7 +334,7 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 // the release that it leads to. old is nil for a new group.
 func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if old == nil {
-		r := tx.beginRollout(Rollout{Group: g.Name, To: g.Release(), Reason: cmp.Or(reason, "the group was created")})
+		r := tx.beginRollout(g, Rollout{To: g.Release(), Reason: cmp.Or(reason, "the group was created")})
 		if g.setRelease(r.To); g.Desired == 0 {
 			tx.moveRollout(r, RolloutSucceeded, NotTried)
 		}
@@ -323,7 +347,7 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if err := tx.checkLaunchable(g.Release()); err != nil {
 		return err
 	}
-	g.setRelease(tx.beginRollout(Rollout{Group: g.Name, From: tx.LastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
+	g.setRelease(tx.beginRollout(g, Rollout{From: tx.LastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
 	return nil
 }
 

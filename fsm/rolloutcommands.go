@@ -11,6 +11,8 @@ type AdvanceRollout struct {
 	RolloutProgress
 	// Excuse says that the launches so far do not count against the version.
 	Excuse bool `json:"excuse,omitempty"`
+	// Remeasure discards what the proxies have measured. It is used from [LevelCanaries] on.
+	Remeasure bool `json:"remeasure,omitempty"`
 }
 
 // Name implements [Command].
@@ -32,8 +34,13 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", g.Name, "still has instances of another release")
 	}
 	next := *r
-	if next.Step, next.Stuck = c.Step, c.Stuck; c.Replaced > r.Replaced {
-		next.Replaced, next.ProgressAt = c.Replaced, tx.Meta.Time
+	next.RolloutProgress = c.RolloutProgress
+	next.State, next.Replaced = r.State, max(r.Replaced, c.Replaced)
+	if c.Replaced > r.Replaced || c.Passed > r.Passed || c.Share != r.Share {
+		next.ProgressAt = tx.Meta.Time
+	}
+	if c.Share != r.Share || c.Remeasure {
+		next.ShareSince = tx.Meta.Time
 	}
 	if c.Excuse {
 		next.JudgedFrom = tx.Meta.Time
@@ -80,7 +87,7 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := tx.beginRollout(Rollout{Group: g.Name, From: tx.LastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
+	r := tx.beginRollout(g, Rollout{From: tx.LastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
 	tx.giveRelease(g, to)
 	return r, nil
 }
@@ -133,11 +140,11 @@ func (c RestartGroup) Apply(tx *Tx) (any, error) {
 // restart begins a rollout to the group's version. It inherits a pause, or it would
 // spread a version that somebody holds back.
 func (tx *Tx) restart(g *Group, reason string) *Rollout {
-	r := Rollout{Group: g.Name, From: tx.LastGood(g), To: g.Release(), Reason: reason}
+	r := Rollout{From: tx.LastGood(g), To: g.Release(), Reason: reason}
 	if last := tx.ActiveRollout(g.Name); last != nil && last.State == RolloutPaused {
 		r.RolloutProgress = RolloutProgress{State: RolloutPaused, Step: last.Step, Outcome: last.Outcome}
 	}
-	row := tx.beginRollout(r)
+	row := tx.beginRollout(g, r)
 	tx.giveRelease(g, row.To)
 	return row
 }

@@ -1,6 +1,9 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Update says how a group's rollouts replace its instances.
 type Update struct {
@@ -16,6 +19,44 @@ type Update struct {
 	Deadline Duration `json:"deadline,omitzero"`
 	// AutoRollback takes a failed version back without being asked; true by default.
 	AutoRollback *bool `json:"autoRollback,omitempty"`
+	// Canary lists rising percentages of traffic, up to 50, at which a new version is compared with the old one
+	// before it replaces it. A last step of 100 may be left out.
+	Canary []int `json:"canary,omitempty"`
+	// CanaryTime is the least time that each canary step lasts; 2m by default.
+	CanaryTime Duration `json:"canaryTime,omitzero"`
+	// BlueGreen starts all new instances, and then switches all traffic at once.
+	BlueGreen bool `json:"blueGreen,omitempty"`
+	// Keep is how long the old instances stay after a blue/green switch; 5m by default.
+	Keep *Duration `json:"keep,omitempty"`
+}
+
+// UsesStages reports whether a field is set that needs [LevelCanaries].
+func (u Update) UsesStages() bool {
+	return len(u.Canary) > 0 || u.CanaryTime != 0 || u.BlueGreen || u.Keep != nil
+}
+
+// shares returns the stages of a rollout to another version.
+func (u Update) shares() (list []int) {
+	list = append(list, u.canarySteps()...)
+	if u.BlueGreen {
+		list = append(list, AllTraffic)
+	}
+	return list
+}
+
+func (u Update) canarySteps() []int {
+	if n := len(u.Canary); n > 1 && u.Canary[n-1] == AllTraffic {
+		return u.Canary[:n-1]
+	}
+	return u.Canary
+}
+
+// StageTime is how long the stage with a share lasts at least.
+func (u Update) StageTime(share int) time.Duration {
+	if share == AllTraffic {
+		return valueOr(u.Keep, Duration(5*time.Minute)).Std()
+	}
+	return u.CanaryTime.or(2 * time.Minute).Std()
 }
 
 // Surge is how many instances may run above a size.
@@ -37,6 +78,14 @@ func (u Update) validate(f *fieldErrors) {
 	f.check(surge != 0 || u.MaxUnavailable != 0, "update.maxSurge", "cannot be 0 with maxUnavailable 0: no instance could be replaced")
 	f.span("update.bake", Duration(u.BakeOrDefault()), time.Hour)
 	f.span("update.deadline", u.Deadline, 24*time.Hour)
+	f.span("update.canaryTime", u.CanaryTime, 24*time.Hour)
+	f.span("update.keep", valueOr(u.Keep, 0), 7*24*time.Hour)
+	if steps := u.canarySteps(); len(steps) > 0 {
+		f.check(len(steps) <= maxCanarySteps, "update.canary", "has %d steps, at most %d are allowed", len(steps), maxCanarySteps)
+		f.check(slices.IsSorted(steps) && len(slices.Compact(slices.Clone(steps))) == len(steps), "update.canary", "must rise from step to step")
+		f.check(slices.Min(steps) >= 1 && slices.Max(steps) <= maxCanaryShare, "update.canary",
+			"must have steps from 1 to %d percent: the old instances to compare with get the same share", maxCanaryShare)
+	}
 }
 
 func valueOr[T any](p *T, def T) T {
