@@ -125,6 +125,10 @@ bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
+bench-canary: ## The judge on 10,000 generated canaries, then bad versions and shares through real proxies (Linux)
+	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/canary
+	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 4 -timeout 30m -run TestCanary -v ./e2e
+
 pictures: build ## Draw docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
 
@@ -173,4 +177,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout pictures measure-vanish test-ansible test-compose test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures measure-vanish test-ansible test-compose test-ui demo dev image compose-up compose-down dist clean

@@ -252,12 +252,12 @@ func (c *Client) StopInstance(ctx context.Context, id string, opts ...Option) (*
 	return send[fsm.Instance](ctx, c, http.MethodDelete, path("instances", id), nil, opts)
 }
 
-// ProtectInstance keeps a scale-in from ending an instance. It fails with a conflict if the instance drains already.
+// ProtectInstance keeps a scale-in or a rollout from ending an instance. It fails with a conflict if the instance drains already.
 func (c *Client) ProtectInstance(ctx context.Context, id string, req ProtectRequest, opts ...Option) (*fsm.Instance, error) {
 	return send[fsm.Instance](ctx, c, http.MethodPut, path("instances", id, "protection"), req, opts)
 }
 
-// UnprotectInstance ends an instance's protection from scale-in.
+// UnprotectInstance ends an instance's protection from scale-in and rollouts.
 func (c *Client) UnprotectInstance(ctx context.Context, id string, opts ...Option) (*fsm.Instance, error) {
 	return send[fsm.Instance](ctx, c, http.MethodDelete, path("instances", id, "protection"), nil, opts)
 }

@@ -34,6 +34,21 @@ func (c *Client) RestartGroup(ctx context.Context, group string, opts ...Option)
 	return send[fsm.Rollout](ctx, c, http.MethodPost, path("groups", group, "restart"), nil, opts)
 }
 
+// PromoteRequest says which stages of a rollout are skipped.
+type PromoteRequest struct {
+	// All skips all canary steps, and not only the present one.
+	All bool `json:"all,omitempty"`
+	// Rollout, if given, refuses the request when another rollout is under way.
+	Rollout int `json:"rollout,omitempty"`
+	// Share, if given, refuses the request when the rollout is at the stage of another share.
+	Share int `json:"share,omitempty"`
+}
+
+// PromoteRollout skips a canary step, or stops keeping the old side of a blue/green switch.
+func (c *Client) PromoteRollout(ctx context.Context, group string, req PromoteRequest, opts ...Option) (*fsm.Rollout, error) {
+	return send[fsm.Rollout](ctx, c, http.MethodPost, path("groups", group, "promote"), req, opts)
+}
+
 // PauseRollout holds a group's rollout at its step.
 func (c *Client) PauseRollout(ctx context.Context, group string, opts ...Option) (*fsm.Rollout, error) {
 	return send[fsm.Rollout](ctx, c, http.MethodPost, path("groups", group, "pause"), nil, opts)

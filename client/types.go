@@ -223,7 +223,7 @@ type ScaleRequest struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// ProtectRequest protects an instance from scale-in.
+// ProtectRequest protects an instance from scale-in and rollouts.
 type ProtectRequest struct {
 	// For is how long the protection lasts; without it, until somebody ends it.
 	For fsm.Duration `json:"for,omitzero"`

@@ -92,7 +92,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.
@@ -113,6 +113,18 @@ func goldenRollouts(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.PutSecret{Secret: "password", Key: "k1", Sealed: []byte{2}}, fsm.PauseRollout{Group: g}, fsm.ResumeRollout{Group: g},
 		fsm.AdvanceRollout{Group: g, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutRunning, Step: 1}},
 		fsm.RestartGroup{Group: g}, fsm.RollBackGroup{Group: g})
+}
+
+// goldenStages is an entry with a canary.
+func goldenStages(t *testing.T, index uint64) fsm.LogEntry {
+	g := fsm.PutGroup{Group: fsm.Group{Name: "staged", Template: "staged", MaxSize: 1,
+		Service: &fsm.Service{PathPrefix: "/staged"}, Update: fsm.Update{Canary: []int{5, 25}, BlueGreen: true}}}
+	version := func(arg string) fsm.Command {
+		return fsm.PutTemplate{Template: fsm.Template{Name: "staged", Driver: "process", Command: fsm.SampleCommand, Args: []string{arg}}}
+	}
+	progress := fsm.RolloutProgress{State: fsm.RolloutRunning, Share: 5, Waiting: "too few requests", Canary: fsm.Measurement{Requests: 3, Errors: 1}}
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, version("a"), g, version("b"), g,
+		fsm.AdvanceRollout{Group: "staged", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: progress}, fsm.PromoteRollout{Group: "staged"})
 }
 
 // goldenArtifacts is an entry with every command about artifacts.

@@ -72,7 +72,7 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 
 // ceiling is the most active instances that the launches may leave.
 func (c LaunchInstances) ceiling(s *State, g *Group) int {
-	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) {
+	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) && s.TrafficSplit(g.Name).IsZero() {
 		return g.MaxSize
 	}
 	return s.Ceiling(g, g.Update.Surge(g.MaxSize))

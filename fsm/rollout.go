@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -173,6 +174,9 @@ func (r *Rollout) Title() string {
 	return fmt.Sprintf("%s → %s", r.From, r.To)
 }
 
+// FromName names the version to go back to, as in "v7"; with its template if that is another one.
+func (r *Rollout) FromName() string { return strings.TrimPrefix(r.From.String(), r.To.Template+" ") }
+
 // ways lists the releases that a group can go back to because of this rollout.
 func (r *Rollout) ways() []Release {
 	switch {
@@ -317,7 +321,7 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 		if to == RolloutRollingBack && r.State != to {
 			r.Step, r.ProgressAt, r.JudgedFrom = 0, tx.Meta.Time, tx.Meta.Time
 		}
-		if to != r.State {
+		if to != r.State && to != RolloutRunning && to != RolloutStalled {
 			r.Waiting = ""
 		}
 		r.State, r.Outcome = to, outcome

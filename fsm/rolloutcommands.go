@@ -36,7 +36,7 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	next := *r
 	next.RolloutProgress = c.RolloutProgress
 	next.State, next.Replaced = r.State, max(r.Replaced, c.Replaced)
-	if c.Replaced > r.Replaced || c.Passed > r.Passed || c.Share != r.Share {
+	if c.Replaced > r.Replaced || c.Passed > r.Passed || c.Share != r.Share || c.Waiting == "" && r.Waiting != "" {
 		next.ProgressAt = tx.Meta.Time
 	}
 	if c.Share != r.Share || c.Remeasure {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 const (
@@ -40,15 +41,25 @@ func (r *Rollout) HasSwitched() bool { return r.Share == AllTraffic }
 func InstancesFor(share, size int) int { return max(1, (size*share+AllTraffic-1)/AllTraffic) }
 
 // stageSurge is how many instances the stages of a rollout may run above a size.
-func (r *Rollout) stageSurge(size int) (most int) {
+func (r *Rollout) stageSurge(size int) int {
+	var canaries, baseline int
 	for _, share := range r.Shares {
-		n := InstancesFor(share, size)
-		if share < AllTraffic {
-			n *= 2 // with their baseline
+		if canaries = InstancesFor(share, size); share < AllTraffic {
+			baseline = canaries
 		}
-		most = max(most, n)
 	}
-	return most
+	return canaries + baseline
+}
+
+// DescribeStages names the rollout's stages, as in "canary 5 %, canary 25 %, blue/green".
+func (r *Rollout) DescribeStages() string {
+	names := make([]string, len(r.Shares))
+	for k, share := range r.Shares {
+		if names[k] = "blue/green"; share < AllTraffic {
+			names[k] = fmt.Sprintf("canary %d %%", share)
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // Ceiling is the most active instances that a group may have while it runs two releases.

@@ -40,7 +40,7 @@ var access = map[string]httpapi.Access{
 	"suspend-scaling": httpapi.Operator, "resume-scaling": httpapi.Operator, "suspend-policy": httpapi.Operator, "resume-policy": httpapi.Operator,
 	"put-group": httpapi.Deployer, "patch-group": httpapi.Deployer, "delete-group": httpapi.Deployer, "scale-group": httpapi.Operator, "retry-group": httpapi.Operator,
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
-	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "resume-group": httpapi.Operator,
+	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
 	"list-template-versions": httpapi.Viewer, "get-template-version": httpapi.Viewer, "diff-template-versions": httpapi.Viewer,
 	"list-policies": httpapi.Viewer, "get-policy": httpapi.Viewer, "put-policy": httpapi.Operator, "patch-policy": httpapi.Operator, "delete-policy": httpapi.Operator,
 	"list-decisions": httpapi.Viewer, "list-activities": httpapi.Viewer, "push-metrics": httpapi.Operator,

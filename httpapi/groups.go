@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -80,8 +81,11 @@ var groupResource = resource[fsm.Group]{
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})
-		if err == nil && g.Update != (fsm.Update{}) {
+		if err == nil && !reflect.ValueOf(g.Update).IsZero() {
 			err = c.needLevel(fsm.LevelDeployments) // an older node would drop it
+		}
+		if err == nil && g.Update.UsesStages() {
+			err = c.needLevel(fsm.LevelCanaries)
 		}
 		if err == nil && g.Scaling != (fsm.Scaling{}) {
 			err = c.needLevel(fsm.LevelAutoscaling)

@@ -31,6 +31,8 @@ func rolloutRoutes() []*route {
 			}, rolloutReason, param{name: "version", kind: "integer", doc: "An earlier version that has worked in this group."}),
 		act("restart", "Replace all instances by a rollout to the same version",
 			func(c *call, g string) fsm.Command { return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")} }, rolloutReason),
+		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop keeping the old side of a blue/green switch",
+			access: Operator, write: true, level: fsm.LevelCanaries, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
 		act("pause", "Hold the rollout at its step", func(_ *call, g string) fsm.Command { return fsm.PauseRollout{Group: g} }),
 		act("resume", "Let a paused, stalled or failed rollout go on", func(_ *call, g string) fsm.Command { return fsm.ResumeRollout{Group: g} }),
 	}
@@ -69,6 +71,14 @@ func getRollout(c *call) error {
 	})
 }
 
+func promoteRollout(c *call) error {
+	var req client.PromoteRequest
+	if err := c.body(&req, nil); err != nil {
+		return err
+	}
+	return steerRollout(c, fsm.PromoteRollout{Group: c.param("group"), All: req.All, Rollout: req.Rollout, Share: req.Share})
+}
+
 // steerRollout has a command applied and answers with the rollout that it was about. A request
 // that is sent again gets that rollout too, and not one that has begun since.
 func steerRollout(c *call, cmd fsm.Command) error {
@@ -90,7 +100,7 @@ func steerRollout(c *call, cmd fsm.Command) error {
 	return errOutcomeLost()
 }
 
-// rolloutEvent tells that a rollout has begun or has another state.
+// rolloutEvent tells that a rollout has begun, or has another state or share.
 func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 	e := client.Event{Type: "rollout." + string(r.State), Group: r.Group, Template: r.To.Template, Message: describeRollout(r)}
 	old, _ := c.Old().(*fsm.Rollout)
@@ -98,6 +108,10 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 		e.Type, e.Actor = "rollout.started", r.Actor
 		e.Message = fmt.Sprintf("rollout %d of group %s (%s) has begun: %s", r.ID, r.Group, r.Title(), r.Reason)
 		return e, !r.IsFirst() // the group's activity tells
+	}
+	if old.State == r.State && r.Share > old.Share {
+		e.Type, e.Message = "rollout.shifted", fmt.Sprintf("%s gets %d %% of the traffic of group %s", r.To, r.Share, r.Group)
+		return e, true
 	}
 	return e, old.State != r.State && (!r.IsFirst() || r.Outcome != fsm.NotTried)
 }

@@ -38,6 +38,8 @@ type census struct {
 	// serving counts the healthy ones, protected those of them that are, and weights adds up their weights.
 	serving, protected int
 	weights            float64
+	// isSplit says that a rollout runs instances beside the group's, which get a share of the traffic or none.
+	isSplit bool
 	// startups are those of the group's template version, oldest first.
 	startups []time.Duration
 }
@@ -56,6 +58,7 @@ type member struct {
 // take begins the census of a group. It reuses the memory of the one before.
 func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
 	*c = census{inputs: c.inputs, group: g, last: last, samples: c.byGroup[g.Name], members: c.members[:0], startups: c.startups[:0]}
+	c.isSplit = !s.TrafficSplit(g.Name).IsZero()
 	for id, i := range s.InstancesOf(g.Name) {
 		if !i.HealthyAt.IsZero() && i.Template == g.Template && i.Version == g.Version {
 			c.startups = append(c.startups, i.HealthyAt.Sub(i.LaunchedAt))
@@ -114,6 +117,13 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 	default:
 		r.Total += atProxies
 		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy, found || len(c.proxies) > 0
+	}
+	if size := max(c.group.Desired, 1); c.isSplit && c.serving > size { // canaries and an idle side must not lower the mean
+		if isShare(metric) {
+			r.Value = r.Total / c.weights * instances / float64(size)
+		} else if isProxied(metric) && metric != metricResponseTime {
+			r.Value = r.Total / float64(size)
+		}
 	}
 	return r, found
 }

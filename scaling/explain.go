@@ -104,7 +104,8 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Suspect > 0, "%d of them not replaced, because another node gets good answers", e.Suspect)
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
-	say(e.Outdated > 0 && baking, "the next one leaves when its replacement has been healthy for %s", v.bake())
+	say(v.stage() > 0, "the new version gets %d %% of the traffic", v.traffic.Share)
+	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one leaves when its replacement has been healthy for %s", v.bake())
 	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "no reason known"))
 	moving := 0
@@ -115,7 +116,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	}
 	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
-	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in", e.Protected)
+	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)
 	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
 	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
 	if !e.NextLaunchAt.IsZero() {

@@ -23,6 +23,8 @@ type Planner struct {
 	// Spared are unhealthy instances that keep their place: another node says
 	// that they answer (its name is the value), or is still asking ("").
 	Spared map[string]string
+	// Evidence is what the proxies have measured of canaries, by group.
+	Evidence map[string]*Evidence
 }
 
 // Plan is what one reconcile pass wants done.
@@ -102,6 +104,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 		v.trim()
 		v.fill(&v.own)
 		v.fill(&v.old)
+		v.fill(&v.baseline)
 		v.retire()
 		v.advance()
 		v.spread()

@@ -33,8 +33,10 @@ type ReconcilerConfig struct {
 	Witness    Witness
 	AskEvery   time.Duration
 	SuspectFor time.Duration
-	Log        *slog.Logger
-	Metrics    *Metrics
+	// Proxies measure canaries; without them no canary is judged.
+	Proxies Proxies
+	Log     *slog.Logger
+	Metrics *Metrics
 }
 
 // Reconciler keeps what runs equal to what is wanted. It runs on the leader.
@@ -46,12 +48,13 @@ type ReconcilerConfig struct {
 // A pass reads one state, plans, and proposes. Events only wake it; nothing is
 // carried from one pass to the next but the index that the state must have
 // reached for its own last proposals to be visible, and what other nodes say
-// about unhealthy instances.
+// about unhealthy instances and canaries.
 type Reconciler struct {
 	cfg      ReconcilerConfig
 	cluster  Cluster
 	nodes    Liveness
 	suspects atomic.Pointer[suspects] // of the term that runs
+	evidence atomic.Pointer[map[string]*Evidence]
 }
 
 // NewReconciler returns a reconciler. nodes may be nil when nothing is known
@@ -78,6 +81,7 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 	events := make(chan struct{}, 1)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { r.watch(ctx, events) })
+	watcher.Go(func() { r.gatherEvidence(ctx, events) })
 	d := newSuspects(r.cfg, func() { notify(events) })
 	r.suspects.Store(d)
 	defer r.suspects.CompareAndSwap(d, nil)
@@ -124,6 +128,9 @@ func (r *Reconciler) pass(ctx context.Context, term uint64, d *suspects, seen *u
 	began := time.Now()
 	planner := Planner{
 		Limits: r.cfg.Limits, Term: term, NewID: r.cfg.NewID, InFlight: r.cfg.InFlight, Spared: d.look(ctx, s, began),
+	}
+	if e := r.evidence.Load(); e != nil {
+		planner.Evidence = *e
 	}
 	plan := r.plan(planner, s)
 	r.cfg.Metrics.planned(&plan, time.Since(began))

@@ -63,6 +63,14 @@ func (v *view) split() {
 	if v.own.want = v.own.keep; !v.updating {
 		return
 	}
+	if share := v.stage(); share > 0 {
+		v.sizeStage(share)
+		return
+	}
+	if v.traffic.Main() == fsm.PoolCanary { // old instances are only the last resort
+		v.old.keep = max(0, desired-count(v.own.usable, serves))
+		return
+	}
 	baked := count(v.own.usable, v.baked)
 	step := min(v.own.keep, baked+v.surge()+unavailable)
 	switch {
@@ -70,7 +78,9 @@ func (v *view) split() {
 		step = min(step, max(baked, v.rollout.Step))
 	case v.rolloutIs(fsm.RolloutFailed):
 		v.own.keep = max(0, desired-count(v.old.usable, serves)) // a scale-in takes the bad version first
-		step = min(baked, v.own.keep)
+		if step = min(baked, v.own.keep); !v.traffic.IsZero() {
+			step = 0 // it gets no traffic
+		}
 	}
 	if unavailable > 0 && !v.fitsSomewhere() {
 		unavailable = 0
@@ -110,6 +120,9 @@ func (v *view) floor() int {
 	if !v.updating {
 		return v.group.Desired
 	}
+	if !v.traffic.IsZero() { // the main side must be whole
+		return v.group.Desired + v.ready() - count(v.mainSide().usable, serves)
+	}
 	return min(v.group.Desired, v.old.keep+count(v.own.usable, v.baked))
 }
 
@@ -122,8 +135,8 @@ func (v *view) conclude() bool {
 	alone := !slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return !i.State.Terminal() && v.outdated(i) })
 	// A smaller size must not end a rollout that waits for a person.
 	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
-	complete := alone && baked >= v.own.keep && !waits
-	switch verdict := v.verdict(); {
+	complete := alone && baked >= v.own.keep && !waits && v.stage() == 0
+	switch verdict := cmp.Or(v.condemnCanary(&p), v.verdict()); {
 	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack
 	case complete && baked > 0:
@@ -137,7 +150,7 @@ func (v *view) conclude() bool {
 	default:
 		p.State, p.Outcome = fsm.RolloutFailed, verdict
 	}
-	v.record(p, false)
+	v.record(fsm.AdvanceRollout{RolloutProgress: p})
 	return true
 }
 
@@ -149,37 +162,51 @@ func (v *view) advance() {
 	if v.rollout == nil || v.rolloutIs(fsm.RolloutFailed) {
 		return
 	}
-	p := v.rollout.RolloutProgress
-	replaced := max(p.Replaced, count(v.own.usable, v.baked))
-	switch p.State {
+	c := fsm.AdvanceRollout{RolloutProgress: v.rollout.RolloutProgress, Excuse: v.oldIsIll() && len(v.badLaunches()) > 0}
+	p, obstacle := &c.RolloutProgress, ""
+	if v.stage() > 0 {
+		c.Remeasure = v.advanceStage(p)
+		obstacle = v.stageObstacle(p.Waiting)
+	} else {
+		obstacle = v.advanceReplacing(p)
+	}
+	switch obstacle = strings.ToValidUTF8(obstacle, "?"); p.State { // or the log would never store what is proposed
 	case fsm.RolloutRollingBack:
-		at := v.rollout.ProgressAt
-		for _, i := range those(v.own.usable, serves) {
-			at = later(at, i.Since)
-		}
-		p.Stuck = v.obstacle(at)
-	case fsm.RolloutPaused:
-		p.Replaced = replaced
-	default:
-		at := v.rollout.ProgressAt
-		if replaced > p.Replaced {
-			at = v.fleet.now
-		}
-		p = fsm.RolloutProgress{State: fsm.RolloutRunning, Step: v.own.want, Replaced: replaced, Outcome: v.obstacle(at)}
-		if p.Outcome != "" {
+		p.Stuck = obstacle
+	case fsm.RolloutRunning, fsm.RolloutStalled:
+		if p.State, p.Step, p.Outcome = fsm.RolloutRunning, v.own.want, obstacle; obstacle != "" {
 			p.State = fsm.RolloutStalled
 		}
 	}
-	p.Outcome, p.Stuck = strings.ToValidUTF8(p.Outcome, "?"), strings.ToValidUTF8(p.Stuck, "?") // or the log would never store what is proposed
-	if excuse := v.oldIsIll() && len(v.badLaunches()) > 0; excuse || p != v.rollout.RolloutProgress {
-		v.record(p, excuse)
+	if c.Excuse || c.Remeasure || *p != v.rollout.RolloutProgress {
+		v.record(c)
 	}
+}
+
+// advanceReplacing counts the instances that were replaced. It returns why the rollout has stalled, or "".
+func (v *view) advanceReplacing(p *fsm.RolloutProgress) (obstacle string) {
+	at := v.rollout.ProgressAt
+	if p.State == fsm.RolloutRollingBack {
+		for _, i := range those(v.own.usable, serves) {
+			at = later(at, i.Since)
+		}
+	} else if baked := count(v.own.usable, v.baked); baked > p.Replaced {
+		p.Replaced, at = baked, v.fleet.now
+	}
+	waited, endless := p.Waiting != "", false
+	switch p.Waiting, endless = v.awaitedProtection(); {
+	case endless:
+		return p.Waiting
+	case waited || p.Waiting != "": // the deadline begins after the wait
+		return ""
+	}
+	return v.obstacle(at)
 }
 
 // record puts a rollout's progress before the group's other commands. If a user has changed
 // the rollout meanwhile, it is refused, and the others are not proposed.
-func (v *view) record(p fsm.RolloutProgress, excuse bool) {
-	c := fsm.AdvanceRollout{Group: v.group.Name, Revision: v.rollout.Revision, Term: v.Term, RolloutProgress: p, Excuse: excuse}
+func (v *view) record(c fsm.AdvanceRollout) {
+	c.Group, c.Revision, c.Term = v.group.Name, v.rollout.Revision, v.Term
 	v.out.Commands = slices.Insert(v.out.Commands, 0, fsm.Command(c))
 }
 

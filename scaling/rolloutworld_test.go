@@ -21,18 +21,22 @@ const (
 	neverHealthy = "never healthy"
 	diesLate     = "dies late"
 	fallsIll     = "falls ill"
+	wrong        = "answers wrongly"
+	slow         = "answers slowly"
 )
 
 // world plays the reconciler and the nodes of group web, second by second.
 type world struct {
 	*scene
-	now      time.Time
-	behaves  map[int]string // by version
-	port     int            // of the next version
-	fullDisk string         // a node that can start nothing, and says so
-	crashing string         // a node on which every new instance exits
-	hanging  string         // a node on which nothing ends
-	dbDown   bool
+	now                           time.Time
+	behaves                       map[int]string // by version
+	port                          int            // of the next version
+	fullDisk                      string         // a node that can start nothing, and says so
+	crashing                      string         // a node on which every new instance exits
+	hanging                       string         // a node on which nothing ends
+	silent                        string         // a node that does not answer
+	dbDown, noTraffic, coldStarts bool
+	evidence                      scaling.Evidence
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
 }
@@ -46,7 +50,9 @@ func newWorld(t *testing.T, size int, u fsm.Update, prepare ...func(*world)) *wo
 		f(w)
 	}
 	g := group("web", size, 0, max(size, 1))
-	g.Group.Update = u
+	if g.Group.Update = u; u.UsesStages() {
+		g.Group.Service = &fsm.Service{}
+	}
 	w.must(t, w.version(good), g)
 	w.until(fsm.RolloutSucceeded)
 	return w
@@ -86,19 +92,23 @@ func (w *world) tick() {
 		}
 	}
 	_, _, before := tally(w.State(), "web")
-	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id}.Plan(w.State(), w.now)
+	main := len(w.pool(w.split().Main()))
+	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure()}.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()
 	_, active, healthy := tally(w.State(), "web")
 	if healthy < min(before, g.Desired-g.Update.MaxUnavailable) {
 		w.t.Fatalf("a plan has left %d of %d healthy: %+v", healthy, g.Desired, p.Commands())
 	}
+	if now := w.split(); !now.IsZero() && len(w.pool(now.Main())) < min(main, g.Desired) && w.rollout().State != fsm.RolloutRollingBack {
+		w.t.Fatalf("a plan has left too few instances where the traffic goes: %+v", p.Commands())
+	}
 	w.fewest, w.most = min(w.fewest, healthy), max(w.most, active)
 }
 
 // next is what the node of an instance reports now.
 func (w *world) next(i *fsm.Instance) fsm.InstanceReport {
-	r := fsm.InstanceReport{ID: i.ID, State: fsm.Running, Health: fsm.Healthy}
+	r := fsm.InstanceReport{ID: i.ID, State: fsm.Running, Health: fsm.Healthy, Address: i.Node + ":80"}
 	failed := fsm.InstanceReport{ID: i.ID, State: fsm.Failed, Reason: "exit status 3"}
 	switch age, is := w.now.Sub(i.Since), w.behaves[i.Version]; {
 	case i.State == fsm.Planned:
@@ -194,7 +204,7 @@ func TestRandomRollouts(t *testing.T) {
 	for seed := range max(walks, 10) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 14))
-			u := []fsm.Update{{}, {}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, {MaxSurge: new(12)}}[rng.IntN(5)]
+			u := []fsm.Update{{}, {}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, {MaxSurge: new(12)}, canarySteps, blueGreen, bothStages}[seed%8]
 			w := newWorld(t, 12, u)
 			for range 40 {
 				w.disturb(rng)
@@ -232,7 +242,7 @@ func (w *world) disturb(rng *rand.Rand) {
 	case 5:
 		w.dbDown = rng.IntN(4) == 0
 	case 6: // some of these are refused
-		verbs := []fsm.Command{fsm.RollBackGroup{Group: "web"}, fsm.RestartGroup{Group: "web"}, fsm.PauseRollout{Group: "web"}, fsm.ResumeRollout{Group: "web"}}
+		verbs := []fsm.Command{fsm.RollBackGroup{Group: "web"}, fsm.RestartGroup{Group: "web"}, fsm.PauseRollout{Group: "web"}, fsm.ResumeRollout{Group: "web"}, fsm.PromoteRollout{Group: "web"}}
 		_, _ = w.Propose(w.t.Context(), verbs[rng.IntN(len(verbs))])
 	}
 }

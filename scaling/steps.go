@@ -12,7 +12,7 @@ import (
 
 // remove empties a group that is being deleted and then removes it.
 func (v *view) remove() {
-	v.stop(slices.Concat(v.own.usable, v.old.usable, v.leaving), "the group was deleted")
+	v.stop(slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving), "the group was deleted")
 	if v.active() == 0 && len(v.ending) == 0 {
 		v.out.Commands = append(v.out.Commands, fsm.RemoveGroup{Group: v.group.Name})
 	}
@@ -20,31 +20,35 @@ func (v *view) remove() {
 
 // trim drains the usable instances that a side has beyond its number.
 func (v *view) trim() {
-	if extra := len(v.old.usable) - v.old.keep; extra > 0 {
-		v.stop(take(&v.old.usable, extra, v.victimOrder(&v.old)), "gives way to "+v.own.release.String())
-	}
-	if len(v.own.usable) > v.own.keep {
-		v.scaleIn()
-	}
+	v.shrink(&v.old, fsm.LevelCanaries, "gives way to %s", v.own.release)
+	v.shrink(&v.baseline, fsm.LevelCanaries, "no canary is compared with it any more")
+	v.shrink(&v.own, fsm.LevelAutoscaling, "scale-in: desired is %d", v.group.Desired)
 }
 
-// scaleIn drains the surplus of the group's own release. Protected instances stay, up to the maximum size.
-func (v *view) scaleIn() {
-	protected := those(v.own.usable, v.isProtected)
+// shrink drains the surplus of a side. From a level on, protected instances stay, up to the maximum size.
+func (v *view) shrink(s *side, level int, cause string, args ...any) {
+	if len(s.usable) <= s.keep {
+		return
+	}
+	protects := v.fleet.state.Level() >= level
+	protected := those(s.usable, func(i *fsm.Instance) bool { return protects && v.isProtected(i) })
 	for _, i := range protected {
 		v.wakeAt(i.Protection.Until)
 	}
-	keep := max(v.own.keep, min(len(protected), v.group.MaxSize))
-	v.stopWith(take(&v.own.usable, len(v.own.usable)-keep, v.victimOrder(&v.own)), fsm.StopInstances{
-		Cause:          fmt.Sprintf("scale-in: desired is %d", v.group.Desired),
-		SpareProtected: len(protected) <= keep && v.fleet.state.Level() >= fsm.LevelAutoscaling,
+	keep := max(s.keep, min(len(protected), v.group.MaxSize))
+	v.stopWith(take(&s.usable, len(s.usable)-keep, v.victimOrder(s)), fsm.StopInstances{
+		Cause:          fmt.Sprintf(cause, args...),
+		SpareProtected: len(protected) <= keep && protects,
 	})
 }
 
 // fill launches what a side lacks, as far as its back-off, the launch rate, the
 // surge, the maximum size and the nodes allow.
 func (v *view) fill(s *side) {
-	missing := min(s.want-len(s.usable), max(v.own.keep, v.group.Desired+v.surge())-v.usable())
+	missing := s.want - len(s.usable)
+	if v.traffic.IsZero() { // with a split, no side can stand in for another
+		missing = min(missing, max(v.own.keep, v.group.Desired+v.surge())-v.usable())
+	}
 	if missing <= 0 || s.template == nil {
 		return
 	}
@@ -73,8 +77,8 @@ func (v *view) fill(s *side) {
 // ceiling is the most active instances that a launch may leave. The surge is for
 // instances that run beside those of another release.
 func (v *view) ceiling(s *side) int {
-	if v.hasRollouts() && (s == &v.old || slices.ContainsFunc(slices.Concat(v.old.usable, v.leaving), v.outdated)) {
-		return v.group.MaxSize + v.surge()
+	if v.hasRollouts() && (s != &v.own || slices.ContainsFunc(slices.Concat(v.old.usable, v.leaving), v.outdated) || !v.traffic.IsZero()) {
+		return v.fleet.state.Ceiling(v.group, v.surge())
 	}
 	return v.group.MaxSize
 }
@@ -164,6 +168,9 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 		v.out.Replacements += len(c.Launches)
 	}
 	c.Group, c.Term, c.Cause = v.group.Name, v.Term, shorten(c.Cause)
+	if s == &v.baseline {
+		c.BaselineOf = v.rollout.ID
+	}
 	if v.hasRollouts() {
 		c.Release = s.release
 	} else if s == &v.old && v.fleet.state.Level() >= fsm.LevelTruth {
@@ -178,6 +185,9 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 	if b := s.backoff; trial {
 		return true, fmt.Sprintf("a trial after %s in a row; the last one: %s", plural(b.Failures, "failure"), cmp.Or(b.Reason, "no reason known"))
+	}
+	if s == &v.baseline {
+		return false, "a fresh baseline for the canaries of " + v.own.release.String()
 	}
 	if s == &v.own && v.updating {
 		return true, "rolls out " + s.release.String()
@@ -219,9 +229,12 @@ func (v *view) leaveCause() string {
 	return strings.Join(causes, " and ")
 }
 
-// retire drains leaving instances whose replacements are healthy.
+// retire drains leaving instances whose replacements are healthy, and those that a split can do without.
 func (v *view) retire() {
 	cause := v.leaveCause()
+	isSpare := func(i *fsm.Instance) bool { return v.traffic.PoolOf(i) != v.traffic.Main() }
+	v.stop(those(v.leaving, isSpare), cause)
+	v.leaving = slices.DeleteFunc(v.leaving, isSpare)
 	v.stop(take(&v.leaving, v.budget(false), leaverOrder), cause+"; enough others are healthy")
 }
 

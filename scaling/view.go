@@ -23,15 +23,18 @@ type view struct {
 	// are others, or there is a release to go back to.
 	updating bool
 
-	// own has the group's release, and old all others.
-	own, old side
+	// traffic is how the rollout divides the requests.
+	traffic fsm.TrafficSplit
+
+	// own has the group's release, baseline the instances that canaries are compared with, and old all others.
+	own, old, baseline side
 	// leaving instances are active, but unhealthy or being moved to another node; ending
 	// ones drain or stop; ended ones are rows only.
 	leaving, ending, ended []*fsm.Instance
 	out                    GroupPlan
 }
 
-// side is one of the two parts that a group's size is split into.
+// side is one of the parts that a group's size is split into.
 type side struct {
 	// release is what the side launches; template is nil if it cannot launch.
 	release  fsm.Release
@@ -47,6 +50,7 @@ type side struct {
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
+	v.traffic = f.state.TrafficSplit(g.Name)
 	v.sort()
 	v.back = v.wayBack()
 	v.updating = !v.back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
@@ -56,6 +60,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	}
 	v.out.Backoff = v.own.backoff
 	v.split()
+	v.sizeBaseline()
 	return v
 }
 
@@ -75,6 +80,8 @@ func (v *view) sort() {
 			v.ending = append(v.ending, i)
 		case !v.fleet.ready(i.Node) || sick(i) && !v.spared(i) || moved[i.ID]:
 			v.leaving = append(v.leaving, i)
+		case v.traffic.PoolOf(i) == fsm.PoolBaseline:
+			v.baseline.usable = append(v.baseline.usable, i)
 		case v.outdated(i):
 			v.old.usable = append(v.old.usable, i)
 		default:
@@ -116,8 +123,10 @@ func serves(i *fsm.Instance) bool { return i.Serves() }
 // hasFailed reports whether an instance has ended by itself, or was ended because it was unhealthy.
 func hasFailed(i *fsm.Instance) bool { return i.State == fsm.Failed || i.UnhealthyReason != "" }
 
-// usable is the number of usable instances of both sides, with those that this pass launches.
-func (v *view) usable() int { return len(v.own.usable) + len(v.old.usable) + v.out.Launches }
+// usable is the number of usable instances of all sides, with those that this pass launches.
+func (v *view) usable() int {
+	return len(v.own.usable) + len(v.old.usable) + len(v.baseline.usable) + v.out.Launches
+}
 
 // active is the number that the state holds against the group's maximum.
 func (v *view) active() int { return v.usable() + len(v.leaving) }
@@ -125,7 +134,7 @@ func (v *view) active() int { return v.usable() + len(v.leaving) }
 // ready is how many of the usable instances serve. In an update, new ones count once they have baked.
 func (v *view) ready() int {
 	if v.updating {
-		return count(v.old.usable, serves) + count(v.own.usable, v.baked)
+		return count(v.old.usable, serves) + count(v.baseline.usable, serves) + count(v.own.usable, v.baked)
 	}
 	return count(v.own.usable, serves)
 }

@@ -40,6 +40,7 @@ func deployCommand(a *app) *cobra.Command {
 	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out; a bad version is taken back",
 		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
 			"paceline deploy web ./build/web                  # the next version; the settings stay\n"+
+			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
 			"paceline deploy web ./dist --command bin/web     # a directory, a tar or a tar.gz\n"+
 			"paceline deploy web --env COLOUR=blue            # the same program, another setting",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {

@@ -116,7 +116,7 @@ func instanceStop(a *app) *cobra.Command {
 
 func instanceProtect(a *app) *cobra.Command {
 	var length time.Duration
-	cmd := a.instanceVerb("protect ID", "Protect an instance from scale-in",
+	cmd := a.instanceVerb("protect ID", "Protect an instance from scale-in and rollouts",
 		"paceline instance protect 7QK3ZN\npaceline instance protect $PACELINE_INSTANCE --for 30m --endpoint $PACELINE_API",
 		func(ctx context.Context, c *client.Client, args []string) error {
 			i, err := c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
@@ -130,7 +130,7 @@ func instanceProtect(a *app) *cobra.Command {
 }
 
 func instanceUnprotect(a *app) *cobra.Command {
-	return a.instanceVerb("unprotect ID", "End an instance's protection from scale-in", "paceline instance unprotect 7QK3ZN",
+	return a.instanceVerb("unprotect ID", "End an instance's protection from scale-in and rollouts", "paceline instance unprotect 7QK3ZN",
 		func(ctx context.Context, c *client.Client, args []string) error {
 			i, err := c.UnprotectInstance(ctx, args[0])
 			if err != nil {

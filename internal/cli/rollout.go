@@ -92,6 +92,12 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 	line("state", string(r.State))
 	line("why", r.Outcome)
 	line("stuck", r.Stuck)
+	line("stages", r.DescribeStages())
+	if r.Share > 0 {
+		line("share", fmt.Sprintf("%d %% of the traffic, for %s now", r.Share, a.age(r.ShareSince)))
+	}
+	line("measured", comparison(r))
+	line("waiting", r.Waiting)
 	if !r.State.Terminal() {
 		line("replaced", fmt.Sprintf("%d of %d", min(r.Replaced, st.Desired), st.Desired))
 		line("now", st.Explanation)
@@ -106,6 +112,9 @@ func wayOn(r *fsm.Rollout) string {
 	back := ""
 	if !r.From.IsZero() && !r.Rollback {
 		back = fmt.Sprintf("; to go back: paceline group rollback %s", r.Group)
+	}
+	if share := r.NextShare(); share > 0 && share < fsm.AllTraffic && r.State == fsm.RolloutStalled {
+		back = fmt.Sprintf("; to skip the step: paceline group promote %s", r.Group) + back
 	}
 	switch r.State {
 	case fsm.RolloutPaused:
@@ -191,4 +200,5 @@ func updateFields(cmd *cobra.Command, f *fields) {
 	f.span(cmd, "bake", "update.bake", "time that a new instance must be healthy before an old one stops; 10s by default")
 	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout has stalled; 10m by default")
 	f.boolean(cmd, "auto-rollback", "update.autoRollback", "take a failed version back; on unless --auto-rollback=false is given")
+	stageFields(cmd, f)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -14,7 +15,7 @@ import (
 // followRollout tells how a rollout goes until it has ended or needs a person. It fails
 // unless the rollout reaches the wanted state. index is that of a state which has the rollout.
 func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
-	n := &narrator{out: a.Out, told: map[string]bool{}, served: !r.State.Terminal()}
+	n := &narrator{out: a.Out, told: map[string]bool{}, toldAt: map[string]time.Time{}, served: !r.State.Terminal()}
 	if !a.human() {
 		n.out = io.Discard
 	}
@@ -76,8 +77,9 @@ func errRollout(r *fsm.Rollout) error {
 
 // narrator tells the story of a rollout, each line once.
 type narrator struct {
-	out  io.Writer
-	told map[string]bool
+	out    io.Writer
+	told   map[string]bool
+	toldAt map[string]time.Time
 	// served stays set while the release to go back to has had all its instances healthy.
 	served bool
 }
@@ -106,6 +108,7 @@ func (n *narrator) tell(st *client.GroupStatus) {
 	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
 	switch r.State {
 	case fsm.RolloutRunning:
+		n.tellStage(r)
 		n.tellProgress(st)
 	case fsm.RolloutPaused:
 		n.say("   %s; %s", r.Outcome, wayOn(r))
@@ -123,6 +126,8 @@ func pace(st *client.GroupStatus) string {
 		text = "1 instance"
 	}
 	switch {
+	case len(st.Rollout.Shares) > 0:
+		return text + "; " + st.Rollout.DescribeStages()
 	case st.Desired == 0 && st.MaxSize > 0 && !st.Rollout.IsFirst() && !st.Rollout.Rollback:
 		return "the group has size 0, so one instance tries it"
 	case st.Desired == 0 || st.Rollout.From.IsZero():
@@ -173,16 +178,25 @@ const lastOutput = "; last output: "
 
 func (n *narrator) tellFailure(r *fsm.Rollout) {
 	why, output, printed := strings.Cut(r.Outcome, lastOutput)
-	if !strings.HasPrefix(why, "taken back") {
+	share := r.NextShare()
+	isCanary := share > 0 && share < fsm.AllTraffic && !r.ShareSince.IsZero()
+	if figures := comparison(r); isCanary && figures != "" {
+		n.say("   canary   %d %% of requests   %s", share, figures)
+	}
+	if strings.Contains(why, "launches failed") {
 		why = "stopped after " + why
 	}
 	if n.say("%s   %s", r.Title(), why); printed {
 		n.say("     %s", output)
 	}
-	switch back := strings.TrimPrefix(r.From.String(), r.To.Template+" "); {
+	switch back := r.FromName(); {
+	case r.Waiting != "":
+		n.say("   waiting: %s", r.Waiting)
 	case r.From.IsZero():
 		n.say("there is no version to go back to, so the group keeps trying this one")
-	case r.State == fsm.RolloutRolledBack && n.served:
+	case r.State == fsm.RolloutRolledBack && n.served && isCanary:
+		n.say("rolled back to %s, which served %d %% all the time", back, fsm.AllTraffic-share)
+	case r.State == fsm.RolloutRolledBack && n.served && r.ShareSince.IsZero():
 		n.say("rolled back to %s, which served all the time", back)
 	case r.State == fsm.RolloutRolledBack:
 		n.say("rolled back to %s", back)

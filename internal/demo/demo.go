@@ -177,7 +177,7 @@ func (s *story) declare(ctx context.Context) error {
 
 // addLoad drives requests at the group that burn so much of a core.
 func (s *story) addLoad(ctx context.Context, perSecond int) {
-	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), perSecond, workMs))
+	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), loadUsers, perSecond, workMs))
 }
 
 // workMs is the CPU time that one request of the load takes.

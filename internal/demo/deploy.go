@@ -14,7 +14,7 @@ import (
 
 // deploy rolls out a good version and a broken one under load, by the commands that a user types.
 func (s *story) deploy(ctx context.Context) error {
-	s.heading("7. Still under load: a new version, and then one that cannot start")
+	s.heading("7. Still under load: a new version, one that cannot start, and one that runs and is wrong")
 	at := time.Now()
 	if err := s.command(ctx, "replaced", "deploy", groupName, "--env", "COLOUR=blue", "--bake", "1s", "--max-surge", "2"); err != nil {
 		return err
@@ -29,6 +29,20 @@ func (s *story) deploy(ctx context.Context) error {
 		return err
 	}
 	s.fact("bad deploy to rolled back  %s", round(time.Since(at)))
+	return s.badCanary(ctx)
+}
+
+// badCanary deploys a version that passes its health check and fails one request in five.
+func (s *story) badCanary(ctx context.Context) error {
+	const rate = 200
+	s.say("%d new visitors a second arrive; the next version is healthy, and fails one request in five", rate)
+	visitors := startLoad(ctx, s.loads[0].proxies, 60*rate, rate, 0)
+	defer visitors.end()
+	at := time.Now()
+	if err := s.command(ctx, "worse than", "deploy", groupName, "--env", "SAMPLE_FAULT=flaky", "--canary", "10%,25%"); err != nil {
+		return err
+	}
+	s.fact("bad canary to rolled back  %s, %d wrong answers to %d visitors", round(time.Since(at)), visitors.retried.Load(), visitors.sent.Load())
 	return nil
 }
 

@@ -47,10 +47,10 @@ const (
 
 // startLoad begins to request from a group through proxies. Each request burns
 // workMs of CPU time.
-func startLoad(ctx context.Context, proxies []string, rate, workMs int) *load {
+func startLoad(ctx context.Context, proxies []string, users, rate, workMs int) *load {
 	ctx, cancel := context.WithCancel(ctx)
 	l := &load{http: &http.Client{Timeout: 5 * time.Second}, rate: rate, workMs: workMs, proxies: proxies, stop: cancel}
-	for k := range loadUsers {
+	for k := range users {
 		l.users = append(l.users, &user{next: k})
 	}
 	due := make(chan struct{}, loadWorkers)

@@ -270,7 +270,7 @@ func (n *Node) newLoops() error {
 		Interval: n.cfg.EvaluationInterval, Querier: querier, Forecaster: n.newHistory(), Log: n.log, Metrics: metrics,
 	}, view, n)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
-		NewID: newID, InFlight: autoscaler.InFlight, Witness: n.witness(), Log: n.log, Metrics: metrics,
+		NewID: newID, InFlight: autoscaler.InFlight, Witness: n.witness(), Proxies: n, Log: n.log, Metrics: metrics,
 	}, view, view)
 	n.cluster.WhileLeader("reconciler", n.reconciler.Run)
 	n.cluster.WhileLeader("node watcher", watcher.Run)

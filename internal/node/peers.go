@@ -25,6 +25,7 @@ const (
 	callSuspects = "doubts" // which unhealthy instances the leader spares; named by the release before
 	callPorts    = "ports"  // what keeps a node from opening ports of services
 	callTraffic  = "traffic"
+	callTallies  = "tallies"
 )
 
 // maxPulls bounds the nodes that are asked at the same time.
@@ -51,6 +52,7 @@ func (n *Node) handlePeers() {
 	n.handleQuestions()
 	n.handlePorts()
 	n.handleTraffic()
+	n.cluster.Handle(callTallies, n.serveTallies)
 	if n.trail != nil {
 		n.cluster.Handle(callAudit, n.trail.Serve)
 	}

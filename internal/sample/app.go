@@ -15,6 +15,7 @@ import (
 
 // app is the state of one running sample.
 type app struct {
+	fault    string
 	who      identity
 	failing  atomic.Bool
 	requests atomic.Int64
@@ -31,7 +32,7 @@ type identity struct {
 }
 
 func newApp(env func(string) string) *app {
-	return &app{who: identity{
+	return &app{fault: env("SAMPLE_FAULT"), who: identity{
 		Instance: env("PACELINE_INSTANCE"), Group: env("PACELINE_GROUP"), Zone: env("PACELINE_ZONE"),
 		Node: env("PACELINE_NODE"), PID: os.Getpid(),
 	}}
@@ -53,9 +54,16 @@ func (a *app) routes() http.Handler {
 // counted counts the requests that are work, which health checks are not.
 func (a *app) counted(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		a.requests.Add(1)
+		n := a.requests.Add(1)
 		a.inflight.Add(1)
 		defer a.inflight.Add(-1)
+		if a.fault == "flaky" && n%flakyEvery == 0 {
+			http.Error(w, "SAMPLE_FAULT is flaky", http.StatusInternalServerError)
+			return
+		}
+		if a.fault == "slow" {
+			async.Sleep(r.Context(), slowDelay)
+		}
 		h(w, r)
 	})
 }

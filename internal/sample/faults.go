@@ -8,10 +8,17 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	"time"
 )
 
 // hoardBytes is what the fault "hoard" takes.
 const hoardBytes = 256 << 20
+
+// The fault "flaky" fails one request in flakyEvery, and "slow" delays each. Both pass the health check.
+const (
+	flakyEvery = 5
+	slowDelay  = 80 * time.Millisecond
+)
 
 // misbehave prints $SAMPLE_GREETING and acts out $SAMPLE_FAULT, for those who try out how failures
 // are handled: "exit", "deaf", "ignore-term" or "hoard". It reports whether the application goes on to serve.

@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// stageFields are the flags for canaries and blue/green.
+func stageFields(cmd *cobra.Command, f *fields) {
+	cmd.Flags().String("canary", "", "`shares` of traffic at which a new version is compared with the old one, such as 5%,25%; none ends that")
+	f.tie(cmd, "canary", "update.canary", func(c *cobra.Command) (any, error) { return parseShares(c.Flag("canary").Value.String()) })
+	f.span(cmd, "canary-time", "update.canaryTime", "least time of each canary step; 2m by default")
+	f.boolean(cmd, "blue-green", "update.blueGreen", "start all new instances, then switch all traffic at once")
+	f.span(cmd, "keep", "update.keep", "time that the old instances stay after a blue/green switch; 5m by default")
+}
+
+// parseShares wants the percent sign: other tools count instances here.
+func parseShares(text string) ([]int, error) {
+	shares := []int{}
+	if text == "none" {
+		return shares, nil
+	}
+	for part := range strings.SplitSeq(strings.ReplaceAll(text, " ", ""), ",") {
+		digits, signed := strings.CutSuffix(part, "%")
+		share, err := strconv.Atoi(digits)
+		if err != nil || !signed {
+			return nil, fmt.Errorf("--canary %q must be whole percentages, such as 5%%,25%%, or none", text)
+		}
+		shares = append(shares, share)
+	}
+	return shares, nil
+}
+
+func groupPromote(a *app) *cobra.Command {
+	var all bool
+	cmd := a.rolloutVerb("promote", "Skip a canary step, or stop keeping the old side of a blue/green switch", "paceline group promote web\npaceline group promote web --all",
+		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
+			st, err := c.GroupStatus(ctx, group, strong)
+			if err != nil {
+				return nil, err
+			}
+			req := client.PromoteRequest{All: all}
+			if r := st.Rollout; r != nil { // a step that passes by itself meanwhile must not cost the next one
+				req.Rollout, req.Share = r.ID, r.NextShare()
+			}
+			return c.PromoteRollout(ctx, group, req, opts...)
+		})
+	cmd.Flags().BoolVar(&all, "all", false, "skip all canary steps")
+	return cmd
+}
+
+// comparison puts the canaries' measurement beside that of their baseline; "" if there is none.
+func comparison(r *fsm.Rollout) string {
+	c, b := r.Canary, r.Baseline
+	if c.Requests == 0 {
+		return ""
+	}
+	rate := func(n, of uint64) string {
+		if of == 0 {
+			return "no requests"
+		}
+		return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(of))
+	}
+	text := fmt.Sprintf("errors %s (%s: %s)", rate(c.Errors, c.Requests), r.FromName(), rate(b.Errors, b.Requests))
+	if c.ClientErrors+b.ClientErrors > 0 {
+		text += fmt.Sprintf("   4xx %s (%s)", rate(c.ClientErrors, c.Requests), rate(b.ClientErrors, b.Requests))
+	}
+	return text + fmt.Sprintf("   p99 %s (%s)", millis(c.P99), millis(b.P99))
+}
+
+func millis(d fsm.Duration) string {
+	if d.Std() < 10*time.Millisecond {
+		return fmt.Sprintf("%.1f ms", d.Std().Seconds()*1000)
+	}
+	return fmt.Sprintf("%d ms", d.Std().Milliseconds())
+}
+
+// retellEvery is how often the narrator repeats a line in which only numbers have changed.
+const retellEvery = 15 * time.Second
+
+// tellStage says which share the new version has, how it does, and what the rollout waits for.
+func (n *narrator) tellStage(r *fsm.Rollout) {
+	for _, share := range r.Shares[:r.Passed] {
+		if share < fsm.AllTraffic {
+			n.say("   the step of %d %% is over", share)
+		}
+	}
+	switch figures := comparison(r); {
+	case r.HasSwitched():
+		n.say("   all traffic goes to %s       back at once: paceline group rollback %s", r.To, r.Group)
+	case r.Share > 0 && r.Share == r.NextShare() && figures != "":
+		n.retell(r, fmt.Sprintf("   canary   %d %% of requests   %s", r.Share, figures))
+	}
+	if r.Waiting != "" {
+		n.retell(r, "   waiting: "+r.Waiting)
+	}
+}
+
+// retell says a line, unless one with other numbers was said in this stage a moment ago.
+func (n *narrator) retell(r *fsm.Rollout, line string) {
+	key := fmt.Sprint(r.Passed, strings.FieldsFunc(line, func(c rune) bool { return !unicode.IsLetter(c) }))
+	if now := time.Now(); now.Sub(n.toldAt[key]) >= retellEvery {
+		n.toldAt[key] = now
+		n.say("%s", line)
+	}
+}

@@ -1,0 +1,191 @@
+package scaling
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+// stage returns the share of the canary step or the blue/green switch that the rollout has to pass; 0 for none.
+//
+//	launch ──all are ready──► share is set ──its time is over, and a canary is sound──► passed
+//	                               └──the canary is worse, or has crashed──► the version has failed
+func (v *view) stage() int {
+	if !v.isTrying() || v.rolloutIs(fsm.RolloutFailed) || v.group.Closed() {
+		return 0
+	}
+	return v.rollout.NextShare()
+}
+
+// sizeStage gives the sides their numbers during a stage. The old side stays whole, so that
+// going back takes no launch.
+func (v *view) sizeStage(share int) {
+	n := fsm.InstancesFor(share, v.group.Desired)
+	if share < fsm.AllTraffic { // a size that goes up and down must not restart the measurement each time
+		n = max(n, min(len(v.own.usable), fsm.InstancesFor(share, v.group.MaxSize)))
+	}
+	if v.rolloutIs(fsm.RolloutPaused) && v.traffic.Share != share {
+		n = min(n, v.rollout.Step)
+	}
+	v.own.want, v.own.keep = n, n
+	v.old.want = max(v.group.Desired, 1)
+	v.old.keep = v.old.want
+}
+
+// sizeBaseline gives each canary an old instance that is as fresh.
+func (v *view) sizeBaseline() {
+	b := &v.baseline
+	b.release, b.template, b.launched, b.backoff = v.old.release, v.old.template, v.old.launched, v.old.backoff
+	switch share := v.stage(); {
+	case share > 0 && share < fsm.AllTraffic:
+		if b.want, b.keep = v.own.want, v.own.want; v.canaryIsFresher() {
+			b.keep-- // its successor is launched at once
+		}
+	case v.traffic.IsJudged(): // the last step's share lasts until the switch
+		b.keep = len(b.usable)
+	}
+	b.keep = max(b.keep, v.group.Desired-count(v.mainSide().usable, serves))
+}
+
+// canaryIsFresher reports whether a canary serves that was launched after the whole baseline was healthy.
+func (v *view) canaryIsFresher() bool {
+	return slices.ContainsFunc(those(v.own.usable, serves), func(c *fsm.Instance) bool {
+		return count(v.baseline.usable, func(b *fsm.Instance) bool { return serves(b) && b.HealthyAt.Before(c.LaunchedAt) }) == len(v.baseline.usable)
+	})
+}
+
+// mainSide returns the side that must be able to carry all traffic of a split.
+func (v *view) mainSide() *side {
+	if v.traffic.Main() == fsm.PoolCanary || v.rolloutIs(fsm.RolloutRollingBack) {
+		return &v.own
+	}
+	return &v.old
+}
+
+// isOnTrial reports whether an instance is a canary or of its baseline.
+func (v *view) isOnTrial(i *fsm.Instance) bool { return v.traffic.PoolOf(i) != fsm.PoolStable }
+
+// lacking says which instances the stage still waits for, or "".
+func (v *view) lacking() string {
+	ready := count(v.own.usable, serves)
+	if v.stage() == fsm.AllTraffic {
+		ready = count(v.own.usable, v.baked)
+	}
+	if ready < max(v.own.want, 1) {
+		return fmt.Sprintf("%d of %d new instances are ready", ready, max(v.own.want, 1))
+	}
+	if ready = count(v.baseline.usable, serves); ready < v.baseline.want {
+		return fmt.Sprintf("%d of %d fresh instances of %s to compare with are ready", ready, v.baseline.want, v.rollout.FromName())
+	}
+	return ""
+}
+
+// judge returns what the measurement says of the canaries. A measurement is spoiled once an instance
+// on trial has come or gone, or its node was silent: those errors and cold starts are not the version's.
+func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
+	if !v.traffic.IsJudged() {
+		return verdict, false
+	}
+	e := v.Evidence[v.group.Name]
+	known := e != nil && e.Split == v.traffic
+	for _, i := range those(v.all, v.isOnTrial) {
+		switch {
+		case i.HealthyAt.IsZero():
+		case later(i.HealthyAt, i.Since).After(v.traffic.Since):
+			return canary.Verdict{Reason: "measuring anew, because an instance has come or gone"}, true
+		case known && i.State.Active() && !slices.Contains(e.Nodes, i.Node):
+			return canary.Verdict{Reason: fmt.Sprintf("measuring anew, because node %s does not answer", i.Node)}, true
+		}
+	}
+	if !known {
+		return canary.Verdict{Canary: v.rollout.Canary, Baseline: v.rollout.Baseline}, false
+	}
+	return canary.Judge(&e.Tally, v.rollout.FromName()), false
+}
+
+// condemnCanary says why the canaries have failed, or "". It writes the measurement that shows it into p.
+func (v *view) condemnCanary(p *fsm.RolloutProgress) string {
+	if !v.traffic.IsJudged() {
+		return ""
+	}
+	crashed := those(v.all, func(i *fsm.Instance) bool {
+		return i.State == fsm.Failed && !i.NodeFault && !i.HealthyAt.IsZero() && !i.Since.Before(v.traffic.Since)
+	})
+	if len(crashed) > 0 && !slices.ContainsFunc(crashed, v.outdated) {
+		return "a canary crashed: " + cmp.Or(crashed[0].Reason, "no reason known")
+	}
+	verdict, _ := v.judge()
+	isFair := v.traffic.Share == v.stage() && v.lacking() == "" && !v.canaryIsFresher()
+	if verdict.Outcome != canary.Failing && (verdict.Outcome != canary.Slow || !isFair) {
+		return ""
+	}
+	p.Canary, p.Baseline = verdict.Canary, verdict.Baseline
+	return verdict.Reason
+}
+
+// advanceStage sets the share of a stage, passes the stage, or says what it waits for. It reports
+// whether the proxies are to measure anew.
+func (v *view) advanceStage(p *fsm.RolloutProgress) (remeasure bool) {
+	share := v.stage()
+	verdict, spoiled := v.judge()
+	p.Canary, p.Baseline, p.Waiting = verdict.Canary, verdict.Baseline, v.lacking()
+	lasts := v.group.Update.StageTime(share)
+	switch early := v.wakeAt(v.traffic.Since.Add(lasts)); {
+	case v.rolloutIs(fsm.RolloutPaused):
+		p.Waiting = ""
+	case p.Waiting != "":
+	case p.Share != share:
+		p.Share, p.Canary, p.Baseline = share, fsm.Measurement{}, fsm.Measurement{}
+	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound:
+		p.Waiting = cmp.Or(verdict.Reason, v.rollout.Waiting) // until the proxies have reported
+	case early && share < fsm.AllTraffic:
+		p.Waiting = fmt.Sprintf("no harm so far; the step lasts %s", lasts)
+	case early:
+		p.Waiting = fmt.Sprintf("the instances of %s stay for %s", v.rollout.FromName(), lasts)
+	default:
+		p.Passed++
+	}
+	return spoiled
+}
+
+// stageObstacle says why a stage has stalled, or "".
+func (v *view) stageObstacle(waiting string) string {
+	deadline := v.group.Update.DeadlineOrDefault()
+	allowed := v.bake() + deadline
+	if v.traffic.Share == v.stage() {
+		allowed += v.group.Update.StageTime(v.stage())
+	}
+	switch {
+	case waiting == "":
+		return ""
+	case v.lacking() != "" && v.out.Placement.Unplaced > 0 && len(v.ending)+v.out.Launches+len(v.Avoid) == 0:
+		return v.out.Placement.Reason + "; canaries and blue/green need room beside the old instances"
+	case v.wakeAt(v.rollout.ProgressAt.Add(allowed)):
+		return ""
+	}
+	return strings.TrimSuffix(fmt.Sprintf("no progress for %s: %s; %s", deadline, waiting, cmp.Or(v.own.backoff.Reason, v.old.backoff.Reason)), "; ")
+}
+
+// awaitedProtection says which protected instance keeps the rollout from going on, or "", and
+// whether its protection has no end.
+func (v *view) awaitedProtection() (text string, endless bool) {
+	if len(v.old.usable) <= v.old.keep {
+		return "", false
+	}
+	var end time.Time
+	for _, i := range those(v.old.usable, v.isProtected) {
+		if i.Protection.Until.IsZero() {
+			return fmt.Sprintf("instance %s is protected without an end; to end that: paceline instance unprotect %[1]s", i.ID), true
+		}
+		if i.Protection.Until.After(end) {
+			end = i.Protection.Until
+			text = fmt.Sprintf("instance %s is protected until %s UTC", i.ID, end.UTC().Format(time.DateTime))
+		}
+	}
+	return text, false
+}

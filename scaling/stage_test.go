@@ -1,0 +1,216 @@
+package scaling_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+var (
+	canarySteps = fsm.Update{Canary: []int{5, 25, 100}, CanaryTime: fsm.Duration(30 * time.Second), Deadline: fsm.Duration(time.Minute)}
+	blueGreen   = fsm.Update{BlueGreen: true, Keep: new(fsm.Duration(time.Minute))}
+	bothStages  = fsm.Update{Canary: []int{50}, CanaryTime: canarySteps.CanaryTime, BlueGreen: true, Keep: blueGreen.Keep}
+)
+
+// measure plays the proxies for a second.
+func (w *world) measure() map[string]*scaling.Evidence {
+	split := w.split()
+	if w.evidence.Split != split {
+		w.evidence.Tally = canary.Tally{Split: split}
+	}
+	w.evidence.Nodes = slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(n string) bool { return n == w.silent })
+	for pool, side := range map[fsm.Pool]*canary.Side{fsm.PoolCanary: &w.evidence.Canary, fsm.PoolBaseline: &w.evidence.Baseline} {
+		list := w.pool(pool)
+		for k := 0; k < canary.Cohorts && len(list) > 0 && !w.noTraffic; k++ {
+			c, i, took := &side.Cohorts[k], list[k%len(list)], 20*time.Millisecond
+			if w.behaves[i.Version] == slow || w.coldStarts && w.now.Sub(i.HealthyAt) < 20*time.Second {
+				took *= 10
+			}
+			if w.behaves[i.Version] == wrong || i.Node == w.silent {
+				c.Errors++
+			}
+			c.Attempts += 5
+			c.Latency[canary.LatencyBucket(took)] += 5
+		}
+	}
+	return map[string]*scaling.Evidence{"web": &w.evidence}
+}
+
+func (w *world) split() fsm.TrafficSplit { return w.State().TrafficSplit("web") }
+
+// pool returns the instances that serve in a pool.
+func (w *world) pool(p fsm.Pool) []*fsm.Instance {
+	return slices.DeleteFunc(w.in(fsm.Running), func(i *fsm.Instance) bool { return !i.Serves() || w.split().PoolOf(i) != p })
+}
+
+// reaches waits for a share, and checks the pools at the moment when it is set.
+func (w *world) reaches(share, stable, canaries, baseline int) {
+	w.t.Helper()
+	for k := 0; w.split().Share != share; k++ {
+		if w.tick(); k > 300 {
+			w.t.Fatalf("the share is not %d: %+v", share, w.rollout())
+		}
+	}
+	w.want("stable instances", len(w.pool(fsm.PoolStable)), stable)
+	w.want("canaries", len(w.pool(fsm.PoolCanary)), canaries)
+	w.want("baseline instances", len(w.pool(fsm.PoolBaseline)), baseline)
+}
+
+// onCanary returns a group of six whose new version has just got 5 %.
+func onCanary(t *testing.T, behaviour string, prepare ...func(*world)) *world {
+	w := newWorld(t, 6, canarySteps, prepare...)
+	w.deploy(behaviour)
+	w.reaches(5, 6, 1, 1)
+	return w
+}
+
+func (w *world) crash(i *fsm.Instance, nodeFault bool) {
+	n, _ := w.State().Nodes.Get(i.Node)
+	w.must(w.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: n.Incarnation,
+		Reports: []fsm.InstanceReport{{ID: i.ID, State: fsm.Failed, Reason: "signal: killed", NodeFault: nodeFault}}})
+}
+
+func TestCanarySteps(t *testing.T) {
+	for size, canaries := range map[int][2]int{1: {1, 1}, 3: {1, 1}, 21: {2, 6}} {
+		w := newWorld(t, size, canarySteps)
+		w.coldStarts = true
+		w.deploy(good)
+		w.reaches(5, size, canaries[0], canaries[0])
+		w.run(29 * time.Second)
+		w.want("stages passed before their time", w.rollout().Passed, 0)
+		w.reaches(25, size, canaries[1], canaries[1])
+		w.until(fsm.RolloutSucceeded)
+		w.serving(map[int]int{3: size})
+		w.want("fewest healthy", w.fewest, size)
+	}
+}
+
+func TestBadCanaryIsTakenBack(t *testing.T) {
+	for behaviour, why := range map[string]string{wrong: "worse than v2", slow: "worse than v2", diesLate: "a canary crashed: exit status 3", fallsIll: "launches failed"} {
+		t.Run(behaviour, func(t *testing.T) {
+			w := onCanary(t, behaviour)
+			stable := fmt.Sprint(w.pool(fsm.PoolStable))
+			w.until(fsm.RolloutRollingBack)
+			w.says(why)
+			if split := w.split(); split.IsZero() || split.Share != 0 || w.rollout().Passed != 0 {
+				t.Errorf("with the verdict the split is %+v", split)
+			}
+			if w.until(fsm.RolloutRolledBack); !w.split().IsZero() || fmt.Sprint(w.pool(fsm.PoolStable)) != stable {
+				t.Errorf("the old instances were touched, or a split is left: %+v", w.split())
+			}
+		})
+	}
+}
+
+func TestFaultsOfOthersDoNotCondemnACanary(t *testing.T) {
+	for name, fault := range map[string]func(*world, *fsm.Instance){
+		"its node is lost":         func(w *world, i *fsm.Instance) { w.setNode(i.Node, false) },
+		"its node freezes":         func(w *world, i *fsm.Instance) { w.silent = i.Node; w.run(20 * time.Second); w.silent = "" },
+		"its successor is cold":    func(w *world, i *fsm.Instance) { w.crash(i, true) },
+		"an old one crashes, too":  func(w *world, i *fsm.Instance) { w.crash(i, false); w.crash(w.pool(fsm.PoolStable)[0], false) },
+		"the group grows fourfold": func(w *world, _ *fsm.Instance) { w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 24, 24 }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := onCanary(t, good, func(w *world) { w.coldStarts = true })
+			w.run(25 * time.Second)
+			fault(w, w.pool(fsm.PoolCanary)[0])
+			w.until(fsm.RolloutSucceeded)
+		})
+	}
+}
+
+func TestCanaryWithoutTrafficWaits(t *testing.T) {
+	w := onCanary(t, good, func(w *world) { w.noTraffic = true })
+	w.until(fsm.RolloutStalled)
+	w.says("too few requests")
+	w.must(t, fsm.PromoteRollout{Group: "web"})
+	w.reaches(25, 6, 2, 2)
+	w.until(fsm.RolloutStalled)
+	w.noTraffic = false
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestPausedCanaryIsStillJudged(t *testing.T) {
+	w := onCanary(t, good)
+	w.must(t, fsm.PauseRollout{Group: "web"})
+	w.run(time.Minute)
+	w.want("stages passed", w.rollout().Passed, 0)
+	w.behaves[3] = wrong
+	w.until(fsm.RolloutRolledBack)
+}
+
+func TestBadCanaryWithoutAutoRollbackGetsNoTraffic(t *testing.T) {
+	w := onCanary(t, wrong)
+	w.change(func(g *fsm.Group) { g.Update.AutoRollback = new(false) })
+	w.until(fsm.RolloutFailed)
+	w.want("share", w.split().Share, 0)
+	w.run(3 * time.Second)
+	w.serving(map[int]int{2: 6})
+	w.behaves[3] = good
+	w.must(t, fsm.ResumeRollout{Group: "web"})
+	w.reaches(5, 6, 1, 1)
+}
+
+func TestSupersededCanaryLeavesAtOnce(t *testing.T) {
+	w := onCanary(t, wrong)
+	w.deploy(good)
+	w.serving(map[int]int{2: 7})
+	w.reaches(5, 6, 1, 1)
+}
+
+func TestCanaryWithoutRoom(t *testing.T) {
+	w := newWorld(t, 3, canarySteps, func(w *world) { w.port = 8080 })
+	w.deploy(good)
+	w.want("seconds until it says so", int(w.until(fsm.RolloutStalled).Seconds()), 1)
+	w.says("need room beside the old instances")
+}
+
+func TestBlueGreen(t *testing.T) {
+	switched := func() *world {
+		w := newWorld(t, 4, blueGreen)
+		w.deploy(good)
+		w.reaches(100, 4, 4, 0)
+		return w
+	}
+	w := switched()
+	for _, size := range []int{6, 2} {
+		w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 6, size })
+		w.run(20 * time.Second)
+		w.serving(map[int]int{2: size, 3: size})
+	}
+	w.want("seconds that were left of keep, and the drain", int(w.until(fsm.RolloutSucceeded).Seconds()), 22)
+
+	w = switched()
+	w.must(t, fsm.RollBackGroup{Group: "web"})
+	w.want("share in the same entry", w.split().Share, 0)
+	w.until(fsm.RolloutRolledBack)
+	w.want("most active", w.most, 8)
+
+	w = switched() // the next deploy must not send traffic back to the version before
+	w.deploy(exits)
+	w.serving(map[int]int{3: 4})
+	w.until(fsm.RolloutRolledBack)
+	w.serving(map[int]int{3: 4})
+}
+
+func TestRolloutWaitsForProtection(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{Deadline: fsm.Duration(30 * time.Second)})
+	id := w.in(fsm.Running)[0].ID
+	w.must(t, fsm.ProtectInstance{Instance: id, Protect: true})
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says("paceline instance unprotect " + id)
+	w.must(t, fsm.ProtectInstance{Instance: id, Protect: true, For: fsm.Duration(2 * time.Minute)})
+	w.run(119 * time.Second)
+	w.serving(map[int]int{2: 1, 3: 3})
+	if r := w.rollout(); r.State != fsm.RolloutRunning || !strings.Contains(r.Waiting, id+" is protected until") {
+		t.Errorf("while it waits: %+v", r)
+	}
+	w.until(fsm.RolloutSucceeded)
+}
