@@ -135,7 +135,8 @@ func (v *view) conclude() bool {
 	alone := !slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return !i.State.Terminal() && v.outdated(i) })
 	// A smaller size must not end a rollout that waits for a person.
 	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
-	complete := alone && baked >= v.own.keep && !waits && v.stage() == 0
+	staging := v.stage() > 0 || len(v.baseline.usable) > count(v.baseline.usable, v.isProtected)
+	complete := alone && baked >= v.own.keep && !waits && !staging
 	switch verdict := cmp.Or(v.condemnCanary(&p), v.verdict()); {
 	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack
