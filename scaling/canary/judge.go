@@ -131,7 +131,7 @@ func compareLatency(t *Tally, repaired float64) (proven, leans bool) {
 		if baseline[bucket] == baseline[bucket+1] {
 			continue // an empty bucket shows no more than the one below it
 		}
-		slower := max(bucket+1, LatencyBucket(upperBound(bucket)+latencyMargin))
+		slower := LatencyBucket(upperBound(bucket) + latencyMargin) // at least the next bucket
 		var c, b [Cohorts]fraction
 		for k := range Cohorts {
 			above := float64(baseline[bucket+1][k])
