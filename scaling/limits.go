@@ -23,6 +23,8 @@ const (
 	failurePenalty = 5 * time.Minute
 	// badLaunches is how many launches must fail before their version has failed.
 	badLaunches = 3
+	// minSlowTime is how long a canary is measured before slowness counts against it.
+	minSlowTime = 10 * time.Second
 	// stopMargin is how much longer than its template says an instance may take to end.
 	stopMargin = 2 * time.Minute
 	// spreadAfter is how long a node must be back before instances move to it.

@@ -105,7 +105,11 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 	if !known {
 		return canary.Verdict{Canary: v.rollout.Canary, Baseline: v.rollout.Baseline}, false
 	}
-	return canary.Judge(&e.Tally, v.rollout.FromName()), false
+	verdict = canary.Judge(&e.Tally, v.rollout.FromName())
+	if verdict.Outcome == canary.Slow && v.wakeAt(v.traffic.Since.Add(minSlowTime)) {
+		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, which may be a short stall"
+	}
+	return verdict, false
 }
 
 // condemnCanary says why the canaries have failed, or "". It writes the measurement that shows it into p.

@@ -214,3 +214,10 @@ func TestRolloutWaitsForProtection(t *testing.T) {
 	}
 	w.until(fsm.RolloutSucceeded)
 }
+
+func TestShortStallIsNoVerdict(t *testing.T) {
+	w := onCanary(t, slow)
+	if w.run(9 * time.Second); w.rollout().State != fsm.RolloutRunning {
+		t.Errorf("after nine slow seconds: %+v", w.rollout())
+	}
+}
