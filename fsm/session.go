@@ -122,9 +122,9 @@ func (a *assigner) want(group string, list []WantedPlace) error {
 }
 
 // place returns the place of the slot for the session at k: that which it has
-// had without the cluster, or the emptiest.
-func (a *assigner) place(k int) (at int, err error) {
-	if at, err = a.pick(); err != nil || a.wanted == nil {
+// had without the cluster, or the emptiest of a pool.
+func (a *assigner) place(k int, pool Pool) (at int, err error) {
+	if at, err = a.pick(pool); err != nil || a.wanted == nil {
 		return at, err
 	}
 	if wanted, takes := a.pickOf(a.wanted[k]); takes {
@@ -135,7 +135,11 @@ func (a *assigner) place(k int) (at int, err error) {
 
 // create makes the session at a place, which was not there before the command.
 func (a *assigner) create(k int) error {
-	at, err := a.place(k)
+	pool := a.split.Main()
+	if a.split.IsJudged() {
+		pool = a.split.PoolAt(SequencePoint(a.set.totals.Assigned))
+	}
+	at, err := a.place(k, pool)
 	if err != nil {
 		return err
 	}
@@ -165,7 +169,7 @@ func (a *assigner) renew(k int) error {
 	moves := a.view.life[at] == slotGone
 	if moves {
 		var err error
-		if at, err = a.place(k); err != nil {
+		if at, err = a.place(k, a.split.Main()); err != nil {
 			return err
 		}
 		r.slot, r.epoch = a.set.slots[at].number, r.epoch+1
@@ -271,7 +275,7 @@ func (c RehomeSessions) Apply(tx *Tx) (any, error) {
 		_, is := slices.BinarySearch(gone, r.slot)
 		return is
 	}, func(r *sessionRow) error {
-		at, err := d.pick()
+		at, err := d.pick(d.split.Main())
 		if err != nil {
 			return err
 		}

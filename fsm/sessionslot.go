@@ -70,10 +70,22 @@ type slotOwner struct {
 // run and are healthy, or, when there is none, those that run and have not been
 // checked yet. An instance that fails its checks never gets a session to keep: the
 // proxies can still send it a request that has nowhere else to go.
+// During a split they are those of the main pool.
 func (s *State) SessionTakers(group string) []*Instance {
-	list := s.serving(group)
+	return s.SessionTakersIn(group, s.TrafficSplit(group).Main())
+}
+
+// SessionTakersIn is [State.SessionTakers] for the sessions that are meant for a pool.
+func (s *State) SessionTakersIn(group string, want Pool) []*Instance {
+	list, split := s.serving(group), s.TrafficSplit(group)
 	takes := takers(list)
-	return slices.DeleteFunc(list, func(i *Instance) bool { return !takes(i) })
+	var pools [NumPools][]*Instance
+	for _, i := range list {
+		if p := split.PoolOf(i); takes(i) {
+			pools[p] = append(pools[p], i)
+		}
+	}
+	return pools[split.Resolve(want, func(p Pool) bool { return len(pools[p]) > 0 })]
 }
 
 // serving returns the instances of a group that have begun to serve and not ended.
@@ -137,9 +149,12 @@ type sessionDraft struct {
 	view    slotView
 	token   uint64
 	changed bool
-	heap    []int // places of the slots that take sessions, least loaded first
-	grown   int   // where in the heap the slot is that was picked last
-	// owners are the places of the slots in the heap, and inHeap where in the
+	// split is read for each command, and not kept in the view: it changes while no instance does.
+	split     TrafficSplit
+	heaps     [NumPools][]int // places of the slots that take sessions, least loaded first
+	grown     int             // where in its heap the slot is that was picked last
+	grownPool Pool
+	// owners are the places of the slots in the heaps, and inHeap where in their
 	// heap they are; made when a certain slot is asked for.
 	owners map[slotOwner]int
 	inHeap []int
@@ -149,7 +164,7 @@ type sessionDraft struct {
 // than every revision at which a session was written, and saving makes the
 // revision at least as great.
 func (tx *Tx) draftSessions(group string) *sessionDraft {
-	d := &sessionDraft{tx: tx, token: tx.State.revision + 1}
+	d := &sessionDraft{tx: tx, token: tx.State.revision + 1, split: tx.TrafficSplit(group)}
 	old := tx.Sessions.get(group)
 	if old == nil {
 		old = newSessionSet(group)
@@ -234,43 +249,45 @@ func (d *sessionDraft) count(at, by int) {
 }
 
 // pick returns the place of the slot with the fewest sessions of those that
-// take new ones, the lowest number of several. The caller stores one session
-// there.
-func (d *sessionDraft) pick() (at int, err error) {
-	if d.heap == nil {
-		if err := d.makeHeap(); err != nil {
+// take new ones for a pool, the lowest number of several. The caller stores one
+// session there.
+func (d *sessionDraft) pick(want Pool) (at int, err error) {
+	if d.heaps[PoolStable] == nil {
+		if err := d.makeHeaps(); err != nil {
 			return 0, err
 		}
 	} else {
-		d.sink(d.grown) // the slot picked before has one more
+		d.sink(d.heaps[d.grownPool], d.grown) // the slot picked before has one more
 	}
-	d.grown = 0
-	if len(d.heap) == 0 {
+	d.grown, d.grownPool = 0, d.split.Resolve(want, func(p Pool) bool { return len(d.heaps[p]) > 0 })
+	if len(d.heaps[d.grownPool]) == 0 {
 		return 0, Errorf(Unavailable, "group", d.set.group, "has no instance that can take a session").
 			WithHint("wait until an instance of the group is running and healthy, then try again")
 	}
-	return d.heap[0], nil
+	return d.heaps[d.grownPool][0], nil
 }
 
 // pickOf is pick for the slot of a certain owner, which must follow it; ok is
 // false when that takes no sessions.
 func (d *sessionDraft) pickOf(owner slotOwner) (at int, ok bool) {
 	if d.owners == nil {
-		d.owners, d.inHeap = make(map[slotOwner]int, len(d.heap)), make([]int, len(d.set.slots))
-		for k, at := range d.heap {
-			slot := &d.set.slots[at]
-			d.owners[slotOwner{slot.instance, slot.incarnation}], d.inHeap[at] = at, k
+		d.owners, d.inHeap = make(map[slotOwner]int, len(d.set.slots)), make([]int, len(d.set.slots))
+		for _, h := range d.heaps {
+			for k, at := range h {
+				slot := &d.set.slots[at]
+				d.owners[slotOwner{slot.instance, slot.incarnation}], d.inHeap[at] = at, k
+			}
 		}
 	}
 	if at, ok = d.owners[owner]; ok {
-		d.grown = d.inHeap[at]
+		d.grown, d.grownPool = d.inHeap[at], d.poolOf(at)
 	}
 	return at, ok
 }
 
-// makeHeap gives slots to the instances that have none and orders those that
+// makeHeaps gives slots to the instances that have none and orders those that
 // take sessions.
-func (d *sessionDraft) makeHeap() error {
+func (d *sessionDraft) makeHeaps() error {
 	if len(d.view.fresh) > 0 {
 		var numbers SlotNumbers
 		if have, ok := d.tx.SlotNumbers.Get(clusterKey); ok {
@@ -287,21 +304,32 @@ func (d *sessionDraft) makeHeap() error {
 		put(d.tx, &d.tx.State.SlotNumbers, &numbers)
 		d.view.fresh, d.changed = nil, true
 	}
-	d.heap = make([]int, 0, len(d.set.slots))
+	d.heaps[PoolStable] = make([]int, 0, len(d.set.slots))
 	for at, life := range d.view.life {
 		if life == slotTakes {
-			d.heap = append(d.heap, at)
+			p := d.poolOf(at)
+			d.heaps[p] = append(d.heaps[p], at)
 		}
 	}
-	for k := len(d.heap)/2 - 1; k >= 0; k-- {
-		d.sink(k)
+	for _, h := range d.heaps {
+		for k := len(h)/2 - 1; k >= 0; k-- {
+			d.sink(h, k)
+		}
 	}
 	return nil
 }
 
-// sink moves the slot at a place of the heap down to where it belongs.
-func (d *sessionDraft) sink(k int) {
-	h := d.heap
+// poolOf returns the pool of a slot that takes sessions.
+func (d *sessionDraft) poolOf(at int) Pool {
+	if d.split.IsZero() {
+		return PoolStable
+	}
+	i, _ := d.tx.Instances.Get(d.set.slots[at].instance)
+	return d.split.PoolOf(i)
+}
+
+// sink moves the slot at a place of a heap down to where it belongs.
+func (d *sessionDraft) sink(h []int, k int) {
 	for {
 		least := k
 		for _, c := range []int{2*k + 1, 2*k + 2} {

@@ -3,6 +3,8 @@ package fsm
 import (
 	"math/bits"
 	"time"
+
+	"github.com/zeebo/xxh3"
 )
 
 // Pool is a set of a group's instances that gets a share of its traffic.
@@ -78,4 +80,22 @@ func (t TrafficSplit) PoolAt(point uint64) Pool {
 		return PoolBaseline
 	}
 	return PoolStable
+}
+
+// HashPoint returns the number for [TrafficSplit.PoolAt] of a client's hash. It is the same
+// throughout a rollout, and differs in the next, so that other clients try that one first.
+func (t TrafficSplit) HashPoint(hash uint64) uint64 { return hashNumber(hash, uint64(t.New.Rollout)) }
+
+// SessionPoint is [TrafficSplit.HashPoint] for the key of a session.
+func (t TrafficSplit) SessionPoint(key [16]byte) uint64 { return t.HashPoint(xxh3.Hash(key[:])) }
+
+// Resolve returns the pool that takes the traffic meant for one: itself if it can serve, else
+// the main pool, else old instances, and canaries as the last resort.
+func (t TrafficSplit) Resolve(want Pool, canServe func(Pool) bool) Pool {
+	for _, p := range [...]Pool{want, t.Main(), PoolStable, PoolBaseline, PoolCanary} {
+		if canServe(p) {
+			return p
+		}
+	}
+	return want
 }

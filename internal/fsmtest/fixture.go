@@ -2,6 +2,7 @@ package fsmtest
 
 import (
 	"cmp"
+	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -31,8 +32,46 @@ func (c *Cluster) Group(name string, s *fsm.Service) {
 
 // Run makes an instance of a group that runs on a node at an address.
 func (c *Cluster) Run(group, id, node, addr string, h fsm.Health) {
+	c.run(fsm.LaunchInstances{Group: group}, id, node, addr, h)
+}
+
+// BeginRollout gives a group a new version, with a canary step and a blue/green switch to pass.
+func (c *Cluster) BeginRollout(group string) {
+	if c.State().Level() < fsm.LevelCanaries {
+		c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries})
+	}
+	old, _ := c.State().Groups.Get(group)
+	g := *old
+	g.Version, g.Update = g.Version+1, fsm.Update{Canary: []int{5}, BlueGreen: true}
+	g.Service = cmp.Or(g.Service, &fsm.Service{})
+	t := fsm.Template{Name: g.Template, Driver: "process", Command: fsm.SampleCommand, Args: []string{strconv.Itoa(g.Version)}}
+	c.Must(fsm.PutTemplate{Template: t}, fsm.PutGroup{Group: g})
+}
+
+// RunIn makes a healthy instance in a pool of a group's rollout.
+func (c *Cluster) RunIn(pool fsm.Pool, group, id, node, addr string) {
+	r, launch := c.State().ActiveRollout(group), fsm.LaunchInstances{Group: group}
+	if pool != fsm.PoolCanary {
+		launch.Release = r.From
+	}
+	if pool == fsm.PoolBaseline {
+		launch.BaselineOf = r.ID
+	}
+	c.run(launch, id, node, addr, fsm.Healthy)
+}
+
+// SetShare gives the new version of a group's rollout a percentage of the traffic.
+func (c *Cluster) SetShare(group string, share int) {
+	r := c.State().ActiveRollout(group)
+	advance := fsm.AdvanceRollout{Group: group, Revision: r.Revision, Term: Term, RolloutProgress: r.RolloutProgress}
+	advance.Share = share
+	c.Must(advance)
+}
+
+func (c *Cluster) run(launch fsm.LaunchInstances, id, node, addr string, h fsm.Health) {
+	launch.Term, launch.Launches = Term, []fsm.Launch{{ID: id, Node: node}}
 	c.Must(
-		fsm.LaunchInstances{Group: group, Term: Term, Launches: []fsm.Launch{{ID: id, Node: node}}},
+		launch,
 		fsm.ReportInstances{Node: node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{
 			{ID: id, State: fsm.Starting, Address: addr, PID: 4242, Incarnation: 1},
 			{ID: id, State: fsm.Running, Health: h},
