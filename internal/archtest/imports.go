@@ -32,7 +32,7 @@ var layers = []layer{
 	{dir: "scaling", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "sharding", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "sharding/store/storetest", may: []string{"fsm", "sharding", "internal/fsmtest"}},
-	{dir: "routing", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "routing", may: []string{"fsm", "scaling/canary"}, testsMay: []string{"internal/fsmtest"}},
 	// A module of its own, which has grpc-go for the tests of the agent, too.
 	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/fsmtest", "scaling/agent"}},
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},

@@ -32,6 +32,7 @@ type exchange struct {
 	t      *target
 	began  time.Duration
 	client netip.Addr // the user's address, if a trusted proxy names it
+	point  uint64     // see splitPoint; 0 until it is drawn
 
 	replay    bool // the body is in w.body: the request can be sent again
 	sent      bool // a part of a body that is not kept has been read
@@ -104,6 +105,7 @@ func (x *exchange) run() bool {
 			x.t.claim(u.instance)
 			c, fail = x.attempt(u, true)
 		}
+		x.recordAttempt(c, fail)
 		x.delivered = x.delivered || fail == nil || !fail.refused
 		switch {
 		case fail != nil && x.upload != nil && x.upload.gone:
@@ -323,7 +325,7 @@ func (x *exchange) nextAttempt(free bool) bool {
 	}
 	x.session.failed = true
 	switch {
-	case x.retries+1 >= min(x.t.spec.Retry.Attempts, maxAttempts) || x.t.set.Len() <= len(x.w.pick.Tried):
+	case x.retries+1 >= min(x.t.spec.Retry.Attempts, maxAttempts) || !x.t.hasUntried(&x.w.pick):
 		return false
 	case free:
 		x.t.events.moved.Add(1)
@@ -416,7 +418,7 @@ func (x *exchange) choose() *upstream {
 	case x.retries == 0:
 		r.Hash = x.t.hash.of(x.client, &x.w.req)
 	}
-	if _, u = x.t.pick(r); u == nil && x.retries == 0 {
+	if _, u = x.t.pick(r, x.t.poolFor(x.splitPoint(), x.up != nil)); u == nil && x.retries == 0 {
 		x.from.p.waitForInstance(x.t, &x.wait, func(woken bool) (done bool) {
 			u, done = x.chooseAgain(woken)
 			return done
@@ -442,6 +444,6 @@ func (x *exchange) chooseAgain(woken bool) (u *upstream, done bool) {
 		}
 	}
 	x.w.pick.Tried = x.w.tried[:0:maxAttempts]
-	_, u = x.t.pick(&x.w.pick)
+	_, u = x.t.pick(&x.w.pick, x.t.poolFor(x.splitPoint(), x.up != nil))
 	return u, u != nil
 }

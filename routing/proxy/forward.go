@@ -41,6 +41,7 @@ func (x *exchange) forward(c *upConn) bool {
 	again, err := x.to.reply(x, c, early)
 	x.joinUpload(c)
 	x.err = err
+	x.recordBrokenBody(c.resp.Status)
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and
 	// the client's with it, so that nobody takes a part for the whole.

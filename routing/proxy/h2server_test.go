@@ -72,7 +72,7 @@ func eachProtocol(t *testing.T, s fsm.Service, test func(t *testing.T, f *fleet,
 			}
 			f := newFleet(t, s, opts...)
 			tr, done := rt.make()
-			t.Cleanup(done)
+			defer done() // before the proxy stops, which would wait for idle clients
 			test(t, f, func(method, path string, body io.Reader) (*http.Response, error) {
 				req, err := http.NewRequestWithContext(t.Context(), method, rt.scheme+"://"+f.addr+path, body)
 				if err != nil {

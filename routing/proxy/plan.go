@@ -9,7 +9,6 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing"
-	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -108,12 +107,14 @@ func (p *Proxy) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *t
 		return before
 	}
 	t := &target{service: svc, spec: g.Service.WithDefaults(), stamp: stamp, all: map[string]*upstream{}, tags: map[[16]byte]*upstream{}}
+	t.split = s.TrafficSplit(g.Name)
+	t.tally = tallyFor(t.split, before)
 	t.hash = newHashSource(&t.spec)
 	for _, code := range t.spec.Retry.Statuses {
 		t.retryOn[code] = true
 	}
 	usable, steady := p.findUpstreams(s, t, before)
-	if err := t.choose(n, p.cfg.Zone, usable, steady); err != nil {
+	if err := t.fillPools(n, p.cfg.Zone, usable, steady); err != nil {
 		p.log.Warn("a service is not balanced as it asks for", "group", t.group, "err", err)
 	}
 	return t
@@ -132,11 +133,11 @@ func (p *Proxy) findUpstreams(s *fsm.State, t, before *target) (usable, steady [
 		if before != nil {
 			u = before.all[e.Instance]
 		}
-		switch {
+		switch pool := t.split.PoolOf(i); {
 		case u == nil || u.Incarnation != e.Incarnation || u.Address != e.Address:
-			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, dialled: &p.dialled}}
-		case u.Endpoint != e:
-			u = &upstream{e, u.instance}
+			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, dialled: &p.dialled}, pool}
+		case u.Endpoint != e || u.pool != pool:
+			u = &upstream{e, u.instance, pool}
 		}
 		switch {
 		case u.since != 0 || e.Health != fsm.Healthy:
@@ -156,46 +157,6 @@ func (p *Proxy) findUpstreams(s *fsm.State, t, before *target) (usable, steady [
 		}
 	}
 	return usable, steady
-}
-
-// choose makes the balancer's set. It has the usable instances, or all that do not drain
-// when too few are usable to carry the load.
-func (t *target) choose(n *plan, zone string, usable, steady []*upstream) error {
-	t.ups = usable
-	// Those that are starting were never healthy: they would refuse, and do not
-	// make a group look ill.
-	if known := healthyEnough(steady); len(usable)*100 < len(known)**t.spec.Balancer.PanicThresholdPercent {
-		t.ups, t.panic = reachable(known), true
-	}
-	ends := make([]balance.Endpoint, len(t.ups))
-	for k, u := range t.ups {
-		weight := 1
-		if info, ok := n.nodes[u.Node]; ok {
-			weight = info.weight
-		}
-		ends[k] = balance.Endpoint{Key: u.Instance, Zone: u.Zone, Weight: weight, Since: u.since, Load: &u.load}
-	}
-	b := t.spec.Balancer
-	if t.spec.Stickiness.Strategy == fsm.StickyHash {
-		b.Policy = fsm.BalanceHash
-	}
-	cfg := balance.Config{
-		Policy: b.Policy, BoundedLoadPercent: b.BoundedLoadPercent, SlowStart: b.SlowStart.Std(),
-		ZoneAware: b.ZoneAware && zone != "", Zone: zone, ZoneShare: n.zoneShare,
-	}
-	var err error
-	if t.set, err = balance.New(cfg, ends); err == nil {
-		return nil
-	}
-	// The state has checked all of this but what follows from the nodes' rows.
-	// Better far instances, or any, than none.
-	cfg.ZoneAware = false
-	if set, again := balance.New(cfg, ends); again == nil {
-		t.set = set
-		return err
-	}
-	t.set, _ = balance.New(balance.Config{Policy: fsm.BalanceRandom}, ends)
-	return err
 }
 
 // reachable leaves out the instances of dead nodes, unless there are no

@@ -197,6 +197,9 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	return err
 }
 
+// whyFailures is the reason to eject an instance that can be reached.
+const whyFailures = "failures"
+
 // noteFailure counts a failed attempt against an instance, and ejects it when
 // there were too many in a row or it refuses connections.
 func (p *Proxy) noteFailure(t *target, i *instance, refused bool) {
@@ -205,7 +208,7 @@ func (p *Proxy) noteFailure(t *target, i *instance, refused bool) {
 	if !refused && int(n) < t.spec.Health.ConsecutiveFailures || i.ejection.out.Load() {
 		return
 	}
-	why := "failures"
+	why := whyFailures
 	if refused {
 		why = "no connection"
 	}
@@ -229,6 +232,9 @@ func (p *Proxy) eject(t *target, i *instance, first time.Duration, certain bool,
 	}
 	if !i.ejection.eject(p.clock.now(), first) {
 		return
+	}
+	if !certain {
+		p.recordEjection(t, i, why != whyFailures)
 	}
 	t.events.ejections.Add(1)
 	t.service.ejected.Add(1)
@@ -274,6 +280,7 @@ func (p *Proxy) tidy() {
 	pl := p.plan.Load()
 	for _, t := range pl.targets {
 		p.wakeGroup(t.service)
+		p.confirmEjections(pl, t)
 		for _, u := range t.all {
 			u.expire(now - idleUpstream)
 			if u.ejection.due(now) {

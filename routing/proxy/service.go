@@ -1,14 +1,11 @@
 package proxy
 
 import (
-	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/balance"
 )
 
 // service is the part of a service's state that survives a new plan.
@@ -24,6 +21,7 @@ type service struct {
 	// refused are those that found only instances that take no connections.
 	refused queue
 	conns   atomic.Int64
+	turns   atomic.Uint64 // draws from [fsm.SequencePoint]
 	// waking is set while a command that wakes the group is under way, and
 	// wakeAfter is when the next may be sent; the janitor's own.
 	waking    atomic.Bool
@@ -58,8 +56,11 @@ type eventCounters struct {
 type target struct {
 	*service
 	spec    fsm.Service // with its defaults
-	set     *balance.Set
-	ups     []*upstream            // at the same places as in set
+	split   fsm.TrafficSplit
+	tally   *tally // nil unless the split is judged
+	pools   [fsm.NumPools]pool
+	order   [fsm.NumPools][]*pool  // where the requests meant for a pool go, best first
+	ups     []*upstream            // those of all pools
 	all     map[string]*upstream   // by instance id: also those that drain or are ejected
 	tags    map[[16]byte]*upstream // the same by the tag that cookies have
 	retryOn [600]bool
@@ -74,41 +75,6 @@ type targetStamp struct {
 	index   uint64 // of the service; see fsm.ServiceIndex
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
 	ejected uint64 // counts the changes of ejections
-}
-
-// pick chooses an instance that was not tried and is not full, or returns nil. The request
-// counts as in flight there from then on.
-func (t *target) pick(r *balance.Request) (int, *upstream) {
-	limit, tried := int64(t.spec.Limits.MaxInFlightPerInstance), len(r.Tried)
-	for {
-		k := t.set.Pick(r)
-		if k >= 0 && !t.ups[k].stats.begin(limit) { // it is full, which is not to have been tried
-			if len(r.Tried) < cap(r.Tried) {
-				r.Tried = append(r.Tried, int32(k))
-				continue
-			}
-			k = t.anyFree(r.Tried[:tried], limit)
-		}
-		r.Tried = r.Tried[:tried]
-		if k < 0 {
-			return -1, nil
-		}
-		t.ups[k].load.Begin()
-		return k, t.ups[k]
-	}
-}
-
-// anyFree returns any instance that is neither full nor tried, or -1. It is for when the
-// balancer keeps finding full ones.
-func (t *target) anyFree(tried []int32, limit int64) int {
-	first := rand.N(len(t.ups))
-	for n := range t.ups {
-		k := (first + n) % len(t.ups)
-		if !slices.Contains(tried, int32(k)) && t.ups[k].stats.begin(limit) {
-			return k
-		}
-	}
-	return -1
 }
 
 // claim counts a request as in flight at an instance that was not picked.

@@ -115,7 +115,7 @@ func (x *exchange) sessionInstance() *upstream {
 		return next
 	}
 	// It keeps the session. Until it is back the same one answers for it, whichever proxy is asked.
-	return x.t.hashed(s.ticket.Session)
+	return x.t.hashed(s.ticket.Session, x.t.split.Main())
 }
 
 // successor returns the instance to which the cluster moves a session whose own instance does not
@@ -252,7 +252,7 @@ func (x *exchange) provisional(err error) *upstream {
 	}
 	u := x.instanceOfCookie()
 	if u == nil { // it has no place yet
-		u = x.t.hashed(s.ticket.Session)
+		u = x.t.hashed(s.ticket.Session, x.t.poolFor(x.splitPoint(), s.placed))
 	}
 	if u == nil {
 		return nil
@@ -264,9 +264,9 @@ func (x *exchange) provisional(err error) *upstream {
 }
 
 // hashed returns the instance that every proxy picks for a session that cannot go to
-// its own, of those that get requests.
-func (t *target) hashed(key [16]byte) *upstream {
-	return fsm.Rendezvous(key, t.ups, func(u *upstream) string { return u.Instance })
+// its own, of those that get the requests for a pool.
+func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
+	return fsm.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
 }
 
 var errRefused = errors.New("the cluster has no quorum to place a new session")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"time"
 
 	"github.com/pires/go-proxyproto"
@@ -54,8 +55,9 @@ func (c *conn) passThrough() {
 // nil when there is none in time.
 func (c *conn) dial(t *target, now time.Duration) (*upConn, *upstream) {
 	var w queueWait
+	point := t.connectionPoint(hashAddr(c.peer))
 	for {
-		up, u := c.dialAny(t, &w, now)
+		up, u := c.dialAny(t, &w, point, now)
 		if up != nil || u == nil || !c.p.waitWhileRefused(t, &w) {
 			return up, u
 		}
@@ -67,12 +69,12 @@ func (c *conn) dial(t *target, now time.Duration) (*upConn, *upstream) {
 
 // dialAny tries one instance after another. Without a connection, it returns the last
 // instance if it is worth trying again, or nil.
-func (c *conn) dialAny(t *target, w *queueWait, now time.Duration) (up *upConn, u *upstream) {
+func (c *conn) dialAny(t *target, w *queueWait, point uint64, now time.Duration) (up *upConn, u *upstream) {
 	var tried [maxAttempts]int32
 	r := balance.Request{Hash: hashAddr(c.peer), Now: now, Tried: tried[:0:maxAttempts]}
 	local := false
 	for try := range min(t.spec.Retry.Attempts, maxAttempts) {
-		k, next := t.pick(&r)
+		k, next := t.pick(&r, t.poolFor(point, try > 0 || w.pause > 0))
 		if next == nil && try == 0 {
 			c.p.waitForInstance(t, w, func(bool) bool {
 				newest := c.p.plan.Load().targets[t.group]
@@ -80,7 +82,7 @@ func (c *conn) dialAny(t *target, w *queueWait, now time.Duration) (up *upConn, 
 					return true
 				}
 				t, r.Tried = newest, tried[:0:maxAttempts]
-				k, next = t.pick(&r)
+				k, next = t.pick(&r, t.poolFor(point, try > 0 || w.pause > 0))
 				return next != nil
 			})
 		}
@@ -88,13 +90,16 @@ func (c *conn) dialAny(t *target, w *queueWait, now time.Duration) (up *upConn, 
 			break
 		}
 		u = next
+		began := c.now()
 		up, err := t.connect(c.p, u, true)
 		if err == nil {
 			u.ejection.succeeded()
+			c.p.recordAnswer(t, u, point, http.StatusOK, c.now()-began)
 			return up, u
 		}
 		t.release(u.instance, c.now(), unknownLatency)
 		fail := noConnection(err)
+		c.p.recordFailure(t, u, point, fail)
 		if local = fail.local; fail.blames() {
 			c.p.noteFailure(t, u.instance, true)
 		}

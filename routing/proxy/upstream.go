@@ -18,6 +18,7 @@ import (
 type upstream struct {
 	fsm.Endpoint
 	*instance
+	pool fsm.Pool
 }
 
 // instance is what this node knows of one incarnation of an instance. It

@@ -15,7 +15,7 @@ type Proposer interface {
 // closed reports whether a service has no instance and will get none, so that
 // waiting for one is useless.
 func (p *Proxy) closed(t *target) bool {
-	if t.set.Len() > 0 {
+	if len(t.ups) > 0 {
 		return false
 	}
 	g, ok := p.cfg.Cluster.State().Groups.Get(t.group)

@@ -1,0 +1,150 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/http1"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+// tally counts the attempts at canaries and their baseline. It lives as long as its split.
+type tally struct {
+	mu      sync.Mutex
+	counts  canary.Tally
+	pending []pendingEjection
+}
+
+// pendingEjection is an ejection that counts if the instance's node turns out to be alive.
+type pendingEjection struct {
+	u        *upstream
+	isOutage bool
+}
+
+// Tallies returns, for each group whose canaries are judged, what this proxy has measured
+// since the group's split last changed. The tallies are copies.
+func (p *Proxy) Tallies() map[string]*canary.Tally {
+	out, pl := map[string]*canary.Tally{}, p.plan.Load()
+	if pl == nil {
+		return out
+	}
+	for group, t := range pl.targets {
+		if t.tally != nil {
+			t.tally.mu.Lock()
+			counts := t.tally.counts
+			t.tally.mu.Unlock()
+			out[group] = &counts
+		}
+	}
+	return out
+}
+
+// tallyFor returns the tally of a split, which may be that of the last target; nil if it is not judged.
+func tallyFor(split fsm.TrafficSplit, before *target) *tally {
+	switch {
+	case !split.IsJudged():
+		return nil
+	case before != nil && before.split == split:
+		return before.tally
+	}
+	return &tally{counts: canary.Tally{Split: split}}
+}
+
+// record changes the counts of an instance's side under the tally's lock, if the instance is measured.
+func (p *Proxy) record(t *target, u *upstream, change func(*canary.Side)) {
+	if t.tally == nil || u.pool == fsm.PoolStable || u.Draining {
+		return
+	}
+	if now := p.plan.Load().targets[t.group]; now != nil && now.all[u.id] != nil && now.all[u.id].Draining {
+		return // it began to drain during the attempt
+	}
+	side := &t.tally.counts.Canary
+	if u.pool == fsm.PoolBaseline {
+		side = &t.tally.counts.Baseline
+	}
+	t.tally.mu.Lock()
+	defer t.tally.mu.Unlock()
+	change(side)
+}
+
+// recordAnswer counts an attempt when the head of its answer arrives: a stream may outlast the split.
+func (p *Proxy) recordAnswer(t *target, u *upstream, point uint64, status int, took time.Duration) {
+	p.record(t, u, func(s *canary.Side) {
+		c := &s.Cohorts[point%canary.Cohorts]
+		c.Attempts++
+		c.Latency[canary.LatencyBucket(took)]++
+		switch {
+		case status >= http.StatusInternalServerError:
+			c.Errors++
+		case status >= http.StatusBadRequest:
+			c.ClientErrors++
+		}
+	})
+}
+
+// recordFailure counts an attempt without an answer, unless the client or a machine is at fault.
+func (p *Proxy) recordFailure(t *target, u *upstream, point uint64, fail *failure) {
+	if fail.local || errors.Is(fail.err, errClientGone) || u.ejection.nodeDead.Load() {
+		return
+	}
+	p.record(t, u, func(s *canary.Side) {
+		c := &s.Cohorts[point%canary.Cohorts]
+		c.Attempts++
+		c.Errors++
+	})
+}
+
+// recordAttempt counts the outcome of [exchange.attempt].
+func (x *exchange) recordAttempt(c *upConn, fail *failure) {
+	switch {
+	case x.t.tally == nil:
+	case fail == nil:
+		x.from.p.recordAnswer(x.t, x.up, x.splitPoint(), c.resp.Status, x.from.now()-x.attemptAt)
+	case x.upload == nil || !x.upload.gone:
+		x.from.p.recordFailure(x.t, x.up, x.splitPoint(), fail)
+	}
+}
+
+// recordBrokenBody turns an answer that was counted as good into an error, if the instance broke it off.
+func (x *exchange) recordBrokenBody(status int) {
+	if x.t.tally == nil || x.err == nil || status >= http.StatusBadRequest || x.upload != nil && x.upload.err != nil {
+		return
+	}
+	var read *http1.ReadError
+	if errors.As(x.err, &read) {
+		cohort := x.splitPoint() % canary.Cohorts
+		x.from.p.record(x.t, x.up, func(s *canary.Side) { s.Cohorts[cohort].Errors++ })
+	}
+}
+
+// recordEjection leaves an ejection to confirmEjections.
+func (p *Proxy) recordEjection(t *target, i *instance, isOutage bool) {
+	if u := t.all[i.id]; u != nil {
+		p.record(t, u, func(*canary.Side) { t.tally.pending = append(t.tally.pending, pendingEjection{u, isOutage}) })
+	}
+}
+
+// confirmEjections counts the pending ejections of instances whose node answers. A node that
+// dies also makes connections fail, and that says nothing about a version.
+func (p *Proxy) confirmEjections(pl *plan, t *target) {
+	if t.tally == nil {
+		return
+	}
+	t.tally.mu.Lock()
+	defer t.tally.mu.Unlock()
+	t.tally.pending = slices.DeleteFunc(t.tally.pending, func(e pendingEjection) bool {
+		return p.background(func() {
+			switch {
+			case p.probeAPI(pl.nodes[e.u.Node].api) != probeOpen:
+			case e.isOutage:
+				p.record(t, e.u, func(s *canary.Side) { s.Outages++ })
+			default:
+				p.record(t, e.u, func(s *canary.Side) { s.Ejections++ })
+			}
+		})
+	})
+}
