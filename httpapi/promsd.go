@@ -30,7 +30,7 @@ func prometheusTargets(c *call) error {
 	}
 	out := []targetGroup{}
 	add := func(g *fsm.Group) {
-		for _, e := range endpointsOf(s, g.Name) {
+		for _, e := range endpointsAmong(s, s.InstancesOf(g.Name)) {
 			out = append(out, targetGroup{Targets: []string{e.Address}, Labels: targetLabels(g, &e)})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"net/http"
 	"net/url"
 	"slices"
@@ -52,8 +53,13 @@ func passing(e *client.ServiceEndpoint) bool { return e.Health == fsm.Healthy &&
 
 // endpointsOf lists what a group offers, in the order of the instances' ids.
 func endpointsOf(s *fsm.State, group string) []client.ServiceEndpoint {
+	return endpointsAmong(s, s.MainInstances(group))
+}
+
+// endpointsAmong lists the endpoints of some instances.
+func endpointsAmong(s *fsm.State, instances iter.Seq2[string, *fsm.Instance]) []client.ServiceEndpoint {
 	list := []client.ServiceEndpoint{}
-	for _, i := range s.InstancesOf(group) {
+	for _, i := range instances {
 		e, ok := i.Endpoint()
 		if !ok {
 			continue
@@ -91,7 +97,7 @@ func summaryOf(s *fsm.State, g *fsm.Group) *client.ServiceSummary {
 	if g.Service != nil {
 		sum.Hosts, sum.PathPrefix, sum.Listeners = g.Service.Hosts, g.Service.PathPrefix, g.Service.WithDefaults().Listeners
 	}
-	for _, i := range s.InstancesOf(g.Name) {
+	for _, i := range s.MainInstances(g.Name) {
 		e, ok := i.Endpoint()
 		switch {
 		case !ok:

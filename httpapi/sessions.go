@@ -107,7 +107,9 @@ func routeSession(c *call) error {
 	case fsm.StickyTable:
 		i, err = c.assigned(group, key, &out)
 	case fsm.StickyHash:
-		i = fsm.Rendezvous(key, s.SessionTakers(group), func(i *fsm.Instance) string { return i.ID })
+		split := s.TrafficSplit(group)
+		takers := s.SessionTakersIn(group, split.PoolAt(split.SessionPoint(key)))
+		i = fsm.Rendezvous(key, takers, func(i *fsm.Instance) string { return i.ID })
 	default:
 		if list := s.SessionTakers(group); len(list) > 0 {
 			i = list[(c.s.turn.Add(1)-1)%uint64(len(list))]

@@ -169,5 +169,5 @@ func (c *Coordinator) wait(ctx context.Context, index uint64, most time.Duration
 
 func matters(c fsm.Change) bool {
 	return c.Table == fsm.TableKeyspaces || c.Table == fsm.TableShards || c.Table == fsm.TableInstances ||
-		c.Table == fsm.TableNodes || c.Table == fsm.TableStores
+		c.Table == fsm.TableNodes || c.Table == fsm.TableStores || c.Table == fsm.TableServiceIndexes // moves with a traffic split
 }

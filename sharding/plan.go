@@ -74,7 +74,7 @@ func candidates(s *fsm.State, k *fsm.Keyspace, shards []fsm.Shard) (list []owner
 	for _, shard := range shards {
 		owns[shard.Owner] = true
 	}
-	for id, i := range s.InstancesOf(k.Owners) {
+	for id, i := range s.MainInstances(k.Owners) {
 		if fit := i.Health == fsm.Healthy; i.State == fsm.Running && (fit || owns[id]) {
 			list = append(list, owner{id, fit})
 		}

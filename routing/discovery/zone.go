@@ -237,7 +237,7 @@ func (c *services) of(s *fsm.State, group string) []target {
 		}
 	}
 	v := &service{}
-	for _, i := range s.InstancesOf(group) {
+	for _, i := range s.MainInstances(group) {
 		e, ok := i.Endpoint()
 		if !ok || e.Draining || e.Health != fsm.Healthy {
 			continue

@@ -49,7 +49,7 @@ func serviceOf(s *fsm.State, g *fsm.Group) service {
 	}
 	svc.spec = svc.spec.WithDefaults()
 	seen := map[netip.AddrPort]int{}
-	for _, i := range s.InstancesOf(g.Name) {
+	for _, i := range s.MainInstances(g.Name) {
 		e, ok := i.Endpoint()
 		if !ok || e.Draining || e.Health != fsm.Healthy {
 			continue
