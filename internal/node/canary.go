@@ -11,7 +11,7 @@ import (
 func (n *Node) serveTallies(context.Context, []byte) ([]byte, error) {
 	var tallies map[string]*canary.Tally
 	if n.proxy != nil {
-		tallies = nil // TALLIES
+		tallies = n.proxy.Tallies()
 	}
 	return json.Marshal(tallies)
 }
