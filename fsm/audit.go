@@ -20,7 +20,7 @@ type AuditRecord struct {
 	Via string `json:"via,omitempty"`
 	// Command is the change that was asked for, as the log names it.
 	Command string `json:"command,omitempty"`
-	// Rows are what the command has changed, at most 16.
+	// Rows are what the command has changed: at most 16, but every resource of an apply.
 	Rows []AuditRow `json:"rows,omitempty"`
 	// Uses are the secrets of a template that was written.
 	Uses []string `json:"uses,omitempty"`
@@ -107,7 +107,7 @@ func (a *AuditRecord) add(c Change, value any) {
 			return
 		}
 	}
-	if len(a.Rows) < maxAuditRows {
+	if len(a.Rows) < maxAuditRows || a.Command == (ApplyDescriptions{}).Name() && c.Table != TableInstances && c.Table != TableRollouts {
 		a.Rows = append(a.Rows, row)
 	}
 	if t, is := after.(*Template); is {

@@ -81,6 +81,8 @@ var commands = []commandEntry{
 	entry[ChangeReplicas](),
 	entry[SplitShards](),
 
+	entry[ApplyDescriptions]().audited(always),
+
 	entry[StageRestore](),
 	entry[CommitRestore]().audited(always),
 	entry[CancelRestore](),

@@ -92,7 +92,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.
@@ -103,6 +103,14 @@ func goldenAutoscaling(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.PutPolicy{Policy: fsm.Policy{Group: "idle", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 100}},
 		fsm.SetDesired{Group: "idle", To: 1}, round, fsm.SuspendScaling{Reason: "an upgrade"}, fsm.ResumeScaling{},
 		fsm.ProtectInstance{Instance: "01C", Protect: true, For: fsm.Duration(time.Hour)})
+}
+
+// goldenApply is an entry that changes several resources at once.
+func goldenApply(t *testing.T, index uint64) fsm.LogEntry {
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.ApplyDescriptions{
+		Groups: []fsm.PutGroup{{Group: fsm.Group{Name: "described", Template: "secretive", MaxSize: 1}}},
+		Delete: []fsm.Ref{{Kind: fsm.KindGroup, Name: "rolling"}},
+	})
 }
 
 // goldenRollouts is an entry with every command about rollouts.

@@ -125,9 +125,9 @@ func (tx *Tx) checkPolicy(p *Policy) error {
 		f.check(valueOr(s.Ceiling, g.MinSize) >= g.MinSize, "schedule.ceiling", "is below the group's minSize, %d", g.MinSize)
 	}
 	f.check(p.Fallback == nil || !p.On() || p.Fallback.Size <= g.MaxSize, "fallback.size", "is above the group's maxSize, %d", g.MaxSize)
-	for _, q := range tx.Policies.Prefix(p.Group + "/") {
+	for key, q := range tx.Policies.Prefix(p.Group + "/") {
 		switch {
-		case q.Name == p.Name:
+		case q.Name == p.Name, tx.pending[Ref{KindPolicy, key}]:
 		case p.Metric == q.Metric && p.DefinesMetric() && q.DefinesMetric():
 			f.add("metric", "is defined by policy %s already; name it without a query or formula to use it", q.Name)
 		case !p.On() || !q.On():

@@ -391,6 +391,9 @@ func (tx *Tx) checkRoutes(g *Group) error {
 		if name == g.Name || other.Service == nil {
 			continue
 		}
+		if services++; tx.pending[Ref{KindGroup, name}] {
+			continue
+		}
 		if why := g.Service.clash(other.Service); why != "" {
 			return Errorf(Conflict, "group", g.Name, "has a service that overlaps with that of group %q: %s", name, why).
 				WithHint("give one of them another host, path prefix or port")
@@ -403,7 +406,6 @@ func (tx *Tx) checkRoutes(g *Group) error {
 				return err
 			}
 		}
-		services++
 	}
 	if services >= maxServices {
 		return Errorf(Exhausted, "group", g.Name, "would be service number %d, at most %d are allowed", services+1, maxServices)
@@ -455,24 +457,30 @@ func (s *Service) OwnPorts() (ports []int) {
 
 // clash says which requests two services would both take, or "".
 func (s *Service) clash(o *Service) string {
-	a, b := s.WithDefaults(), o.WithDefaults()
-	for _, x := range a.Listeners {
-		for _, y := range b.Listeners {
+	for _, x := range s.listenersOrShared() {
+		for _, y := range o.listenersOrShared() {
 			switch {
 			case x.Port != y.Port:
 			case x.Protocol == ProtocolTCP || y.Protocol == ProtocolTCP:
 				return fmt.Sprintf("a tcp listener has port %d for itself", x.Port)
-			case strings.TrimSuffix(a.PathPrefix, "/") != strings.TrimSuffix(b.PathPrefix, "/"):
-			case len(a.Hosts) == 0 && len(b.Hosts) == 0:
-				return fmt.Sprintf("both take any host with the path prefix %q", orString(a.PathPrefix, "/"))
+			case strings.TrimSuffix(s.PathPrefix, "/") != strings.TrimSuffix(o.PathPrefix, "/"):
+			case len(s.Hosts) == 0 && len(o.Hosts) == 0:
+				return fmt.Sprintf("both take any host with the path prefix %q", orString(s.PathPrefix, "/"))
 			default:
-				for _, h := range a.Hosts {
-					if slices.Contains(b.Hosts, h) {
-						return fmt.Sprintf("both take host %s with the path prefix %q", h, orString(a.PathPrefix, "/"))
+				for _, h := range s.Hosts {
+					if slices.Contains(o.Hosts, h) {
+						return fmt.Sprintf("both take host %s with the path prefix %q", h, orString(s.PathPrefix, "/"))
 					}
 				}
 			}
 		}
 	}
 	return ""
+}
+
+func (s *Service) listenersOrShared() []Listener {
+	if len(s.Listeners) == 0 {
+		return []Listener{{}}
+	}
+	return s.Listeners
 }

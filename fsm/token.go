@@ -143,9 +143,9 @@ func ErrNotCovered(t *Token, noun, name string) *Error {
 // requests from the other by a longer path or a plainer name.
 func (s *Service) sharesHost(o *Service) bool {
 	common := func(x Listener) bool {
-		return slices.ContainsFunc(o.WithDefaults().Listeners, func(y Listener) bool { return x.Port == y.Port })
+		return slices.ContainsFunc(o.listenersOrShared(), func(y Listener) bool { return x.Port == y.Port })
 	}
-	if !slices.ContainsFunc(s.WithDefaults().Listeners, common) {
+	if !slices.ContainsFunc(s.listenersOrShared(), common) {
 		return false
 	}
 	if len(s.Hosts) == 0 || len(o.Hosts) == 0 {

@@ -63,6 +63,9 @@ type Tx struct {
 	// created is set by a command that has made the row which it returns.
 	created bool
 	reset   bool // the state was replaced as a whole
+	// pending are the rows that the command will still write. A conflict with one of them is
+	// checked when it is written, so that two groups can swap their routes.
+	pending map[Ref]bool
 }
 
 // put stores a row, stamps its revision, and records the change. The row must

@@ -1,0 +1,232 @@
+package fsm
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+)
+
+// MaxApplied bounds the resources that one [ApplyDescriptions] describes or deletes.
+const MaxApplied = 1000
+
+// ApplyDescriptions writes and deletes several resources: all of them, or none. It is
+// proposed from [LevelCanaries] on. The Op of an error is the [Ref] of the resource that caused it.
+type ApplyDescriptions struct {
+	Templates []PutTemplate `json:"templates,omitempty"`
+	Groups    []PutGroup    `json:"groups,omitempty"`
+	Policies  []PutPolicy   `json:"policies,omitempty"`
+	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
+	Delete    []Ref         `json:"delete,omitempty"`
+	// Plan, if given, refuses changes that have another hash.
+	Plan string `json:"plan,omitempty"`
+}
+
+// Name implements [Command].
+func (ApplyDescriptions) Name() string { return "ApplyDescriptions" }
+
+// Apply implements [Command]; its value is the [*Plan].
+func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
+	steps, err := c.steps()
+	if err != nil {
+		return nil, err
+	}
+	a := applier{tx: tx, scaled: map[string]bool{}, resized: map[string]bool{}}
+	tx.pending = map[Ref]bool{}
+	defer func() { tx.pending, tx.created = nil, false }()
+	for _, s := range steps {
+		tx.pending[s.Ref] = s.put != nil && !a.isStored(s)
+	}
+	for _, p := range c.Policies {
+		a.scaled[p.Policy.Group] = true
+	}
+	plan := &Plan{Items: make([]PlanItem, len(steps))}
+	for k, s := range steps {
+		plan.Items[k] = PlanItem{Ref: s.Ref, Result: PlanUnchanged}
+		if err := a.take(s, &plan.Items[k]); err != nil {
+			located := *asError(err)
+			located.Op = s.String()
+			return nil, &located
+		}
+		delete(tx.pending, s.Ref)
+	}
+	for k, i := range plan.Items {
+		if i.Kind == KindTemplate && i.Result == PlanChanged {
+			plan.Items[k].explainOutdated(tx.State)
+		}
+	}
+	return plan, plan.seal(tx.State, c.Plan)
+}
+
+// Preview returns what the command would do to a state if an actor proposed it.
+func (c ApplyDescriptions) Preview(s *State, actor string) (*Plan, error) {
+	sealed, err := Seal(c, actor, "") // the limit of size, and the same values as from the log
+	if err != nil {
+		return nil, err
+	}
+	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: s.time}}
+	res, err := tx.applyOne(sealed)
+	plan, _ := res.Value.(*Plan)
+	return plan, err
+}
+
+// steps puts the writes and deletions in order, whatever their order in the files.
+func (c ApplyDescriptions) steps() (steps []applyStep, err error) {
+	for _, p := range c.Templates {
+		steps = append(steps, applyStep{Ref{KindTemplate, p.Template.Name}, p})
+	}
+	for _, p := range c.Groups {
+		steps = append(steps, applyStep{Ref{KindGroup, p.Group.Name}, p})
+	}
+	for _, p := range c.Policies {
+		steps = append(steps, applyStep{Ref{KindPolicy, p.Policy.Group + "/" + p.Policy.Name}, p})
+	}
+	for _, p := range c.Keyspaces {
+		steps = append(steps, applyStep{Ref{KindKeyspace, p.Keyspace.Name}, p})
+	}
+	for _, r := range c.Delete {
+		steps = append(steps, applyStep{Ref: r})
+	}
+	seen := map[Ref]bool{}
+	for _, s := range steps {
+		switch {
+		case !slices.Contains(describedKinds, s.Kind):
+			return nil, ErrUnknownKind(s.Kind)
+		case seen[s.Ref]:
+			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")
+		}
+		seen[s.Ref] = true
+	}
+	slices.SortFunc(steps, func(a, b applyStep) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.Name, b.Name)) })
+	return steps, CheckApplied(len(steps))
+}
+
+// ErrUnknownKind is the error for a kind that files cannot describe.
+func ErrUnknownKind(kind string) error {
+	return Errorf(Invalid, "kind", short(kind), "must be template, group, policy or keyspace")
+}
+
+// CheckApplied refuses more than [MaxApplied] resources.
+func CheckApplied(n int) error {
+	if n <= MaxApplied {
+		return nil
+	}
+	return Errorf(TooLarge, "plan", "", "has %d resources, at most %d are allowed", n, MaxApplied).WithHint("apply the files in parts, and prune by name")
+}
+
+// applyStep writes a resource, or deletes it if put is nil.
+type applyStep struct {
+	Ref
+	put Command
+}
+
+// rank orders steps. Deletions come first and make room, except those of templates, which groups must leave first.
+func (s applyStep) rank() int {
+	rank := slices.Index(describedKinds, s.Kind)
+	switch {
+	case s.put != nil:
+		return rank
+	case s.Kind == KindTemplate:
+		return len(describedKinds)
+	}
+	return -rank
+}
+
+// applier takes the steps of one [ApplyDescriptions].
+type applier struct {
+	tx      *Tx
+	scaled  map[string]bool // groups with a described policy
+	resized map[string]bool // groups whose limits have changed
+}
+
+// isStored reports whether a template or policy is described exactly as it is. It is not checked
+// again then: a secret may be gone since, and an export must still have an empty plan.
+func (a applier) isStored(s applyStep) bool {
+	switch old := a.tx.tableOf(s.Kind).get(s.Name).(type) {
+	case *Template:
+		return old.sameSpec(new(s.put.(PutTemplate).Template))
+	case *Policy:
+		return reflect.DeepEqual(describe(old), describe(s.put.(PutPolicy).Policy.withDefaults()))
+	}
+	return false
+}
+
+func (a applier) take(s applyStep, i *PlanItem) error {
+	switch put := s.put.(type) {
+	case nil:
+		return a.delete(i)
+	case PutGroup:
+		return a.writeGroup(put, i)
+	case PutPolicy:
+		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
+			return asError(err).WithHint("describe the group as well, or drop policy %s", s.Name)
+		}
+		if a.resized[s.Scope()] { // it must fit the new limits
+			return a.write(put, i, "")
+		}
+	}
+	if !a.tx.pending[s.Ref] {
+		return nil
+	}
+	return a.write(s.put, i, "")
+}
+
+// write applies a command and notes what it has changed, except one ignored field. A
+// write that changes nothing is undone, so that it leaves no revision and no event.
+func (a applier) write(put Command, i *PlanItem, ignored string) error {
+	old, mark, revision := a.tx.tableOf(i.Kind).get(i.Name), len(a.tx.changes), a.tx.State.revision
+	row, err := put.Apply(a.tx)
+	if err != nil {
+		return err
+	}
+	before, after := describe(old), describe(row)
+	delete(before, ignored)
+	delete(after, ignored)
+	if reflect.DeepEqual(before, after) {
+		a.tx.rollback(mark, revision)
+		return nil
+	}
+	i.Result, i.Changes, i.facts = PlanChanged, Compare(before, after), []any{before, after}
+	if old == nil {
+		i.Result = PlanCreated
+	}
+	i.explainWrite(old, row)
+	return nil
+}
+
+func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
+	old, exists := a.tx.Groups.Get(i.Name)
+	if exists && !put.KeepDesired && (a.scaled[i.Name] || a.tx.hasPolicies(i.Name)) {
+		if put.KeepDesired = true; put.Group.Desired != old.Desired {
+			i.say("desired %d is ignored: its policies choose the size", put.Group.Desired)
+		}
+	}
+	last, ignored := a.tx.LastRollout(i.Name), ""
+	if put.KeepDesired {
+		ignored = "desired"
+	}
+	if err := a.write(put, i, ignored); err != nil {
+		return err
+	}
+	g, _ := a.tx.Groups.Get(i.Name)
+	a.resized[i.Name] = exists && (g.MinSize != old.MinSize || g.MaxSize != old.MaxSize)
+	i.explainRollout(a.tx.State, g, last)
+	return nil
+}
+
+func (a applier) delete(i *PlanItem) error {
+	old, mark := a.tx.tableOf(i.Kind).get(i.Name), len(a.tx.changes)
+	_, err := i.deletion().Apply(a.tx)
+	if i.Kind == KindTemplate && KindOf(err) == Conflict { // a deleted group needs it until its instances have ended
+		i.Result = PlanKept
+		i.say("stays for now: it %s", asError(err).Message)
+		return nil
+	}
+	if err != nil || len(a.tx.changes) == mark {
+		return err
+	}
+	before := describe(old)
+	delete(before, "desired")
+	i.Result, i.facts = PlanDeleted, []any{before}
+	i.explainDeletion(a.tx.State, old)
+	return nil
+}

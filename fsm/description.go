@@ -1,0 +1,120 @@
+package fsm
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+// The kinds of resources that files describe.
+const (
+	KindTemplate = "template"
+	KindGroup    = "group"
+	KindPolicy   = "policy"
+	KindKeyspace = "keyspace"
+)
+
+// describedKinds are in the order in which they need each other.
+var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindKeyspace}
+
+// Ref names a resource that files can describe.
+type Ref struct {
+	// Kind is template, group, policy or keyspace.
+	Kind string `json:"kind"`
+	// Name is the resource's name; for a policy it is GROUP/NAME.
+	Name string `json:"name"`
+}
+
+// String returns the reference as in "policy/web/night".
+func (r Ref) String() string { return r.Kind + "/" + r.Name }
+
+// Scope is the name that a token must cover: the resource's own, or that of a policy's group.
+func (r Ref) Scope() string {
+	name, _, _ := strings.Cut(r.Name, "/")
+	return name
+}
+
+func (r Ref) deletion() Command {
+	switch r.Kind {
+	case KindTemplate:
+		return DeleteTemplate{Template: r.Name}
+	case KindGroup:
+		return DeleteGroup{Group: r.Name}
+	case KindPolicy:
+		group, name, _ := strings.Cut(r.Name, "/")
+		return DeletePolicy{Group: group, Policy: name}
+	}
+	return DeleteKeyspace{Keyspace: r.Name}
+}
+
+// tableOf returns the table of one of the describedKinds.
+func (s *State) tableOf(kind string) *table {
+	switch kind {
+	case KindTemplate:
+		return &s.Templates.table
+	case KindGroup:
+		return &s.Groups.table
+	case KindPolicy:
+		return &s.Policies.table
+	}
+	return &s.Keyspaces.table
+}
+
+// Describable lists the resources that a token covers, except groups that are being deleted and their policies.
+func (s *State) Describable(t *Token) (list []Ref) {
+	for _, kind := range describedKinds {
+		for _, name := range s.tableOf(kind).keys("") {
+			r := Ref{kind, name}
+			g, _ := s.Groups.Get(r.Scope())
+			isLeaving := (kind == KindGroup || kind == KindPolicy) && g.Deleting
+			if t.Covers(r.Scope()) && !isLeaving {
+				list = append(list, r)
+			}
+		}
+	}
+	return list
+}
+
+// Export returns a description that leaves a resource as it is. It omits what the cluster may
+// still change by itself, so that an old file does not undo such a change.
+func (s *State) Export(r Ref) map[string]any {
+	row := s.tableOf(r.Kind).get(r.Name)
+	d := describe(row)
+	omit := func(field string, when bool) {
+		if when {
+			delete(d, field)
+		}
+	}
+	switch row := row.(type) {
+	case *Template:
+		delete(d, "version")
+	case *Group:
+		t, ok := s.Templates.Get(row.Template)
+		omit("version", ok && t.Version == row.Version)
+		omit("desired", row.Desired == row.MinSize || s.hasPolicies(row.Name))
+	case *Policy:
+		omit("threshold", !row.IsStep())
+		omit("enabled", valueOr(row.Enabled, true))
+		if row.IsStep() {
+			d["cooldown"] = row.Cooldown // also 0, which is not the default
+		}
+	case *Keyspace:
+		omit("replicas", row.Grows)
+		omit("minInSync", row.Grows)
+	}
+	return d
+}
+
+func (s *State) hasPolicies(group string) bool { return len(s.Policies.table.keys(group+"/")) > 0 }
+
+// describe returns the fields of a row without the cluster's own notes; nil for no row.
+func describe(row any) (d map[string]any) {
+	raw, _ := json.Marshal(row) // a row is an object in JSON
+	_ = decodeJSON(raw, &d)
+	for _, field := range []string{
+		"revision", "createdAt", "updatedAt", "allowedEnv", "rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt",
+		"lastTriggeredAt", "id", "grows", "firstShards",
+	} {
+		delete(d, field)
+	}
+	return d
+}

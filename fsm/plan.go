@@ -1,0 +1,189 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Plan says what applying descriptions would do, or has done.
+type Plan struct {
+	// Items has one entry for each resource that is described or pruned.
+	Items []PlanItem `json:"items,omitempty"`
+	// Hash stands for the changes, including the values that are not shown. It is absent if nothing changes.
+	Hash string `json:"hash,omitempty"`
+}
+
+// PlanItem is what becomes of one resource.
+type PlanItem struct {
+	Ref
+	// Result is created, changed, unchanged, deleted, or kept: a pruned template that is still in use.
+	Result string `json:"result"`
+	// Changes are the fields that differ.
+	Changes []Difference `json:"changes,omitempty"`
+	// Consequences are sentences for people. Their numbers of instances are not part of the hash.
+	Consequences []string `json:"consequences,omitempty"`
+	// Rollout is the id of the rollout that a group has under way afterwards.
+	Rollout int `json:"rollout,omitempty"`
+	// RollsBack says that this rollout is being taken back.
+	RollsBack bool `json:"rollsBack,omitempty"`
+
+	// facts are what the hash covers if the item changes anything.
+	facts []any
+}
+
+// The results of a [PlanItem].
+const (
+	PlanCreated   = "created"
+	PlanChanged   = "changed"
+	PlanUnchanged = "unchanged"
+	PlanDeleted   = "deleted"
+	PlanKept      = "kept"
+)
+
+const planHashBytes = 6
+
+// seal gives the plan its hash, and refuses it if another one is wanted. A plan that changes
+// nothing is never refused, so an apply may be repeated.
+//
+// Hashes end up in build logs and cover passwords, so they are keyed with the cookie keys, which no API shows.
+func (p *Plan) seal(s *State, want string) error {
+	var facts []any
+	for _, i := range p.Items {
+		if i.Result != PlanUnchanged && i.Result != PlanKept {
+			facts = append(facts, i.Ref, i.facts)
+		}
+	}
+	if len(facts) == 0 {
+		return nil
+	}
+	raw, _ := json.Marshal(facts) // they come from rows
+	for _, key := range s.CookieKeys() {
+		mac := hmac.New(sha256.New, append([]byte("plan"), key.Secret[:]...))
+		mac.Write(raw)
+		if p.Hash = hex.EncodeToString(mac.Sum(nil)[:planHashBytes]); want == "" || want == p.Hash {
+			return nil
+		}
+	}
+	if p.Hash == "" {
+		return Errorf(Unavailable, "cluster", "", "has just started and has no key for plans yet")
+	}
+	return Errorf(Conflict, "plan", short(want), "is not what would happen now; nothing was changed").
+		WithHint("the cluster, the files or --prune differ, or the plan is too old; make a new plan and review it")
+}
+
+func (i *PlanItem) say(format string, args ...any) {
+	i.Consequences = append(i.Consequences, fmt.Sprintf(format, args...))
+}
+
+// explainDeletion says what is lost with a row. The hash tells it from a later row of the same name.
+func (i *PlanItem) explainDeletion(s *State, row any) {
+	switch row := row.(type) {
+	case *Template:
+		i.facts = append(i.facts, row.Revision)
+		i.say("no group can roll back to its versions")
+	case *Group:
+		i.facts = append(i.facts, row.CreatedAt)
+		living := 0
+		for _, instance := range s.InstancesOf(row.Name) {
+			if !instance.State.Terminal() {
+				living++
+			}
+		}
+		i.say("deletes %s, with the group's policies and sessions", countInstances(living))
+	case *Keyspace:
+		i.facts = append(i.facts, row.CreatedAt, row.ID)
+		if row.Owners == "" {
+			i.say("ALL ITS DATA IS LOST")
+		} else {
+			i.say("the instances of group %s lose their shards", row.Owners)
+		}
+	}
+}
+
+// explainWrite says what follows from a row that was written; old is nil for a new one.
+func (i *PlanItem) explainWrite(old, row any) {
+	switch old := old.(type) {
+	case *Keyspace:
+		if k := row.(*Keyspace); k.Replicas < old.Replicas {
+			i.say("drops %d of the %d copies of its data", old.Replicas-k.Replicas, old.Replicas)
+		}
+	case *Group:
+		g := row.(*Group)
+		if g.Desired > old.Desired {
+			i.say("starts %s", countInstances(g.Desired-old.Desired))
+		} else if g.Desired < old.Desired {
+			i.say("deletes %s", countInstances(old.Desired-g.Desired))
+		}
+		if old.Service != nil && g.Service == nil {
+			i.say("no longer gets requests")
+		}
+	}
+}
+
+// explainRollout says what a write has done to a group's rollouts; last was the newest one before it.
+func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
+	r := s.LastRollout(g.Name)
+	if r != nil && !r.State.Terminal() {
+		i.Rollout, i.RollsBack = r.ID, r.State == RolloutRollingBack
+	}
+	if r == last {
+		return
+	}
+	t, _ := s.TemplateAt(g.Template, g.Version) // the write has checked it
+	i.facts = append(i.facts, r.ID, r.State, r.Supersedes, r.Shares, describe(t))
+	switch {
+	case i.Result == PlanCreated:
+		i.say("starts %s of %s", countInstances(g.Desired), r.To)
+	case i.RollsBack:
+		i.say("takes back rollout %d (%s)", r.ID, r.Title())
+	case last != nil && r.ID == last.ID:
+		i.say("resumes rollout %d (%s)", r.ID, r.Title())
+	default:
+		i.say("begins a rollout of %s (%s)%s", countInstances(g.Desired), r.Title(), stagesText(r.Shares))
+		if r.Supersedes != 0 {
+			i.say("supersedes rollout %d (%s), which is %s", last.ID, last.Title(), last.State)
+		}
+		if last != nil && (last.To.SameVersion(r.To) || last.Rollback && last.From.SameVersion(r.To)) {
+			i.say("tries %s again, which was taken back: %s", r.To, cmp.Or(last.Outcome, last.Reason))
+		}
+	}
+}
+
+// explainOutdated names the groups that do not follow a template to its new version.
+func (i *PlanItem) explainOutdated(s *State) {
+	t, _ := s.Templates.Get(i.Name)
+	for name, g := range s.Groups.All() {
+		if g.Template == t.Name && g.Version != t.Version && !g.Deleting {
+			i.say("group %s stays on version %d; to move it, describe it without a version", name, g.Version)
+		}
+	}
+}
+
+func stagesText(shares []int) (text string) {
+	var steps []string
+	for _, share := range shares {
+		if share < AllTraffic {
+			steps = append(steps, fmt.Sprintf("%d %%", share))
+		}
+	}
+	if len(steps) > 0 {
+		text = "; canary at " + strings.Join(steps, ", ")
+	}
+	if slices.Contains(shares, AllTraffic) {
+		text += "; blue/green switch"
+	}
+	return text
+}
+
+func countInstances(n int) string {
+	if n == 1 {
+		return "1 instance"
+	}
+	return fmt.Sprintf("%d instances", n)
+}
