@@ -35,6 +35,7 @@ var access = map[string]httpapi.Access{
 	"index": httpapi.Public, "livez": httpapi.Public, "readyz": httpapi.Public, "openapi": httpapi.Public,
 	"metrics":        httpapi.Viewer,
 	"list-templates": httpapi.Viewer, "get-template": httpapi.Viewer, "put-template": httpapi.Deployer, "patch-template": httpapi.Deployer, "delete-template": httpapi.Deployer,
+	"plan": httpapi.Operator, "apply": httpapi.Operator, "export": httpapi.Viewer,
 	"list-groups": httpapi.Viewer, "get-group": httpapi.Viewer, "get-group-status": httpapi.Viewer,
 	"get-why": httpapi.Viewer, "list-suspensions": httpapi.Viewer, "suspend-autoscaler": httpapi.Operator, "resume-autoscaler": httpapi.Operator,
 	"suspend-scaling": httpapi.Operator, "resume-scaling": httpapi.Operator, "suspend-policy": httpapi.Operator, "resume-policy": httpapi.Operator,

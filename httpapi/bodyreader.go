@@ -94,6 +94,8 @@ func (r *bodyReader) value(v reflect.Value) bool {
 		r.fields(v, s, kind)
 	case kind == 'n':
 		r.skip()
+	case v.Type() == reflect.TypeFor[json.RawMessage](): // it is read later, as a body of its own
+		return r.scalar(v)
 	case v.Kind() == reflect.Map && kind == '{':
 		r.entries(v)
 	case v.Kind() == reflect.Slice && kind == '[':

@@ -29,6 +29,8 @@ type call struct {
 	requestID string
 	caller    *fsm.Token // whose rights count; of no role on public routes
 	query     url.Values // nil when there is none
+	// params replaces the parameters of the path while one description of many is read.
+	params map[string]string
 
 	// complete says that a leader has confirmed the state that the request looks
 	// at: what is not there does not exist.
@@ -274,6 +276,9 @@ func tagOf(revision uint64) string {
 
 // param returns a parameter of the path, unescaped.
 func (c *call) param(name string) string {
+	if c.params != nil {
+		return c.params[name]
+	}
 	v := c.gin.Param(name)
 	if c.gin.Request.URL.RawPath == "" {
 		return v // the router has seen the path unescaped

@@ -99,7 +99,7 @@ func routes() []*route {
 	return slices.Concat(
 		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
-		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(),
+		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
 	)

@@ -66,6 +66,9 @@ func TestDeniedByDefault(t *testing.T) {
 		if r.ID == "put-artifact" || r.ID == "keep-artifact" { // an artifact is of no group; its use is checked
 			continue
 		}
+		if r.ID == "plan" || r.ID == "apply" { // see TestApplyChecksEachItem
+			continue
+		}
 		theirs := strings.Replace(r.Path, "{instance}", instance, 1)
 		problem(t, a.do(r.Method, none.Replace(theirs), "", limited), http.StatusForbidden, fsm.Forbidden)
 		if path := own.Replace(r.Path); r.Data == "" && r.Access != httpapi.Admin && path != r.Path && !strings.Contains(path, "{") {

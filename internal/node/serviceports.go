@@ -141,6 +141,12 @@ func (p portGuard) Propose(ctx context.Context, c fsm.Command) (fsm.Result, erro
 		if err := p.node.checkPorts(ctx, &c.Group); err != nil {
 			return fsm.Result{}, err
 		}
+	case fsm.ApplyDescriptions:
+		for _, put := range c.Groups {
+			if err := p.node.checkPorts(ctx, &put.Group); err != nil {
+				return fsm.Result{}, err
+			}
+		}
 	case fsm.ReportPort:
 		if c.Problem != "" && p.node.usesOfPorts(ctx, []int{c.Port}).problem(c.Node, c.Port) == "" {
 			return fsm.Result{}, nil

@@ -1,0 +1,193 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func applyRoutes() []*route {
+	const tag = "files"
+	return []*route{
+		// Not for viewers: a plan tells whether a guessed value of the environment is right.
+		{id: "plan", method: http.MethodPost, path: "/v1/plan", tag: tag, summary: "Show what applying descriptions would change",
+			access: Operator, anyGroup: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: planDescriptions},
+		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply all descriptions or none; each needs the rights of its own PUT or DELETE",
+			access: Operator, anyGroup: true, write: true, level: fsm.LevelCanaries, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
+			query: []param{rolloutReason}},
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Describe the templates, groups, policies and keyspaces that the token covers",
+			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
+	}
+}
+
+func planDescriptions(c *call) error {
+	var b batch
+	if err := b.read(c); err != nil {
+		return err
+	}
+	plan, err := b.command.Preview(b.state, c.caller.Actor())
+	if err != nil {
+		return b.locate(err)
+	}
+	return c.json(http.StatusOK, plan)
+}
+
+func applyDescriptions(c *call) error {
+	var b batch
+	if err := b.read(c); err != nil {
+		return err
+	}
+	res, err := c.write(b.command)
+	if err != nil {
+		return b.locate(err)
+	}
+	plan, _ := res.Value.(*fsm.Plan) // a repeated request has none
+	return c.json(http.StatusOK, cmp.Or(plan, &fsm.Plan{Hash: b.request.Plan}))
+}
+
+func exportDescriptions(c *call) error {
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	if !c.complete { // what an export lacks may be pruned later
+		return c.unconfirmed()
+	}
+	out := client.ApplyRequest{Items: []client.Description{}}
+	for _, r := range s.Describable(c.caller) {
+		fields := s.Export(r)
+		if environment, has := fields["environment"].(map[string]any); has && !c.reveals(r.Name) {
+			for name := range environment {
+				environment[name] = nil
+			}
+		}
+		raw, err := json.Marshal(fields)
+		if err != nil {
+			return err
+		}
+		out.Items = append(out.Items, client.Description{Kind: r.Kind, Name: r.Name, Fields: raw})
+	}
+	return c.json(http.StatusOK, out)
+}
+
+// batch is a request with descriptions, and the command that was made of it on a strongly read state.
+type batch struct {
+	request client.ApplyRequest
+	command fsm.ApplyDescriptions
+	state   *fsm.State
+}
+
+func (b *batch) read(c *call) (err error) {
+	req := &b.request
+	if err := c.body(req, nil); err != nil {
+		return err
+	}
+	switch {
+	case req.Prune && (len(req.Items) == 0 || len(req.Delete) > 0):
+		return invalidField("body", "", "prune", "needs items, and cannot be combined with delete")
+	case req.Prune && req.Plan == "" && c.route.write:
+		return invalidField("body", "", "plan", "is required with prune: nothing is deleted that was not shown or named")
+	}
+	if b.state, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
+		return err
+	}
+	if b.state.Level() < fsm.LevelCanaries {
+		return errOldNodes()
+	}
+	described := map[fsm.Ref]bool{}
+	for _, d := range req.Items {
+		described[d.Ref()] = true
+	}
+	b.command = fsm.ApplyDescriptions{Plan: req.Plan, Delete: req.Delete}
+	if req.Prune {
+		b.command.Delete = slices.DeleteFunc(b.state.Describable(c.caller), func(r fsm.Ref) bool { return described[r] })
+	}
+	if err := fsm.CheckApplied(len(req.Items) + len(b.command.Delete)); err != nil {
+		return err
+	}
+	for _, r := range b.command.Delete {
+		if err := c.admitItem(r, http.MethodDelete); err != nil {
+			return err
+		}
+	}
+	for _, d := range req.Items {
+		if err := b.add(c, d); err != nil {
+			return inSource(d, err)
+		}
+	}
+	return nil
+}
+
+// add reads a description as the PUT of its resource does.
+func (b *batch) add(c *call, d client.Description) error {
+	if err := c.admitItem(d.Ref(), http.MethodPut); err != nil {
+		return err
+	}
+	put := *c
+	put.params = map[string]string{d.Kind: d.Name}
+	body := func(v any, prepare func()) error { return decode(d.Fields, v, prepare) }
+	switch d.Kind {
+	case fsm.KindTemplate:
+		return appendPut(&b.command.Templates, templateResource, &put, body)
+	case fsm.KindGroup:
+		return appendPut(&b.command.Groups, groupResource, &put, body)
+	case fsm.KindPolicy:
+		put.params["group"], put.params["policy"], _ = strings.Cut(d.Name, "/")
+		return appendPut(&b.command.Policies, policyResource, &put, body)
+	case fsm.KindKeyspace:
+		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
+	}
+	return fsm.ErrUnknownKind(d.Kind)
+}
+
+func appendPut[C fsm.Command, T any](list *[]C, r resource[T], c *call, body decoder) error {
+	command, err := r.read(c, body)
+	if err == nil {
+		*list = append(*list, command(nil).(C))
+	}
+	return err
+}
+
+// locate adds to an error of the command where the description stands that caused it.
+func (b *batch) locate(err error) error {
+	var e *fsm.Error
+	for _, d := range b.request.Items {
+		if errors.As(err, &e) && e.Op == d.Ref().String() {
+			return inSource(d, err)
+		}
+	}
+	return err
+}
+
+func inSource(d client.Description, err error) error {
+	var e *fsm.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	plain := *e
+	plain.Fields = nil
+	return &fsm.Error{Kind: e.Kind, Noun: cmp.Or(d.Source, d.Ref().String()), Message: plain.Error(), Hint: e.Hint, Fields: e.Fields}
+}
+
+// admitItem asks for the rights that a resource's own route asks for. A plan needs only the reach.
+func (c *call) admitItem(r fsm.Ref, method string) (err error) {
+	switch {
+	case !c.caller.Covers(r.Scope()):
+		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
+	case !c.route.write:
+	case r.Kind != fsm.KindPolicy && !Access(c.caller.Role).allows(Deployer):
+		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "needs role %s, the token has role %s", Deployer, c.caller.Role).WithHint("use a token of role %s", Deployer)
+	case r.Kind == fsm.KindKeyspace && method == http.MethodDelete && !c.caller.MayUseData(r.Name, true):
+		err = errNoData(r.Name, true)
+	}
+	if err != nil {
+		c.note(err)
+	}
+	return err
+}
