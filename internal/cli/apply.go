@@ -3,10 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,13 +68,9 @@ func itemOf(source string, d document) (item, error) {
 func (a *app) items(paths []string) ([]item, error) {
 	var list []item
 	for _, path := range paths {
-		files := []string{path}
-		if info, err := os.Stat(path); err == nil && info.IsDir() {
-			files = nil
-			for _, pattern := range []string{"*.json", "*.yaml", "*.yml"} {
-				more, _ := filepath.Glob(filepath.Join(path, pattern)) // the pattern is a good one
-				files = append(files, more...)
-			}
+		files, err := a.filesOf(path)
+		if err != nil {
+			return nil, err
 		}
 		for _, file := range files {
 			docs, err := a.readDocuments(file)
@@ -106,52 +99,66 @@ func (a *app) items(paths []string) ([]item, error) {
 	return list, nil
 }
 
-// applied is what became of an item.
-type applied struct {
-	Kind    string           `json:"kind"`
-	Name    string           `json:"name"` // with that of its group before it: web/busy
-	Result  string           `json:"result"`
-	Changes []fsm.Difference `json:"changes,omitempty"`
+// filesOf returns the files with descriptions in a directory, or the path itself if it is not a directory.
+func (a *app) filesOf(path string) (files []string, err error) {
+	if info, _ := os.Stat(path); info == nil || !info.IsDir() {
+		return []string{path}, nil
+	}
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return nil, usagef("%v", err)
+	}
+	for _, e := range entries {
+		switch file := filepath.Join(path, e.Name()); {
+		case slices.Contains([]string{".json", ".yaml", ".yml"}, filepath.Ext(file)):
+			files = append(files, file)
+		case e.IsDir() && !strings.HasPrefix(e.Name(), "."):
+			_, _ = fmt.Fprintf(a.Err, "note: directory %s is read only with an -f of its own\n", file)
+		}
+	}
+	return files, nil
 }
 
-var appliedView = view[applied]{
-	name: func(x *applied) string { return x.Kind + "/" + x.Name },
-	columns: []column[applied]{
-		{title: "KIND", cell: func(x *applied) string { return x.Kind }},
-		{title: "NAME", cell: func(x *applied) string { return x.Name }},
-		{title: "RESULT", cell: func(x *applied) string { return x.Result }},
-		{title: "CHANGES", cell: func(x *applied) string {
-			texts := make([]string, len(x.Changes))
-			for i, c := range x.Changes {
-				texts[i] = c.String()
+var appliedView = view[fsm.PlanItem]{
+	name: (*fsm.PlanItem).String,
+	columns: []column[fsm.PlanItem]{
+		{title: "KIND", cell: func(i *fsm.PlanItem) string { return i.Kind }},
+		{title: "NAME", cell: func(i *fsm.PlanItem) string { return i.Name }},
+		{title: "RESULT", cell: func(i *fsm.PlanItem) string { return i.Result }},
+		{title: "CHANGES", cell: func(i *fsm.PlanItem) string {
+			if i.Result != fsm.PlanChanged {
+				return "-"
 			}
-			return dash(strings.Join(texts, ", "))
+			return strings.Join(changeTexts(i), ", ")
 		}},
 	},
 }
 
 func applyCommand(a *app) *cobra.Command {
-	var files []string
+	var f fileFlags
+	var hash string
 	var wait *time.Duration
-	cmd := a.verb("apply -f FILE", "Create or change all that files describe",
-		"paceline apply -f web.yaml\npaceline apply -f shop/ --wait\n"+
+	var cmd *cobra.Command
+	cmd = a.verb("apply -f FILE", "Create or change all that files describe",
+		"paceline apply -f web.yaml\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
 			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
-			if len(files) == 0 {
-				return &usageError{text: "no file was given", hint: "paceline apply -f FILE"}
+			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
+				return usagef("--plan is empty; give it the hash from the last line of a plan")
 			}
-			items, err := a.items(files)
+			req, err := f.request(a)
 			if err != nil {
 				return err
 			}
-			return a.apply(ctx, c, items, *wait)
+			req.Plan = hash
+			return a.apply(ctx, c, req, *wait)
 		})
-	cmd.Long = `Create or change all that files describe.
+	cmd.Long = `Create or change all that files describe, in one step: everything or nothing.
 
 A file has one or more YAML documents, or one of JSON. Each says its kind (template, group,
-policy or keyspace), its name, a policy also its group, and the fields of the API. Templates are
-written first, then groups, policies and keyspaces. A field that is left out gets its default; a group's desired size and a policy's
-evaluationPeriods stay as they are. Such a file is:
+policy or keyspace), its name, a policy also its group, and the fields of the API. A field that
+is left out gets its default; a group's desired size and a policy's evaluationPeriods stay as
+they are. Nothing is deleted without --prune, which needs --plan or names. Such a file is:
 
   kind: template
   name: web
@@ -163,65 +170,75 @@ evaluationPeriods stay as they are. Such a file is:
   template: web
   minSize: 2
   maxSize: 5`
-	cmd.GroupID = groupTools
-	cmd.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON file, a directory of them, or - for standard input; may be repeated")
-	wait = waitFlag(cmd, "every instance of the groups is healthy")
+	f.add(cmd)
+	cmd.Flags().StringVar(&hash, "plan", "", "make only the changes of the plan with this `hash`; exit code 5 if they would be others")
+	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
 	return cmd
 }
 
-// apply writes the items in turn until one fails, and shows what became of each.
-func (a *app) apply(ctx context.Context, c *client.Client, items []item, wait time.Duration) error {
-	var list []applied
-	var templates []*fsm.Template
-	var groups []*written
-	var failure error
-	for _, i := range items {
-		w, err := submit(ctx, c, http.MethodPut, pathOf(i.kind, i.names...), i.fields)
+// apply makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
+func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, wait time.Duration) error {
+	var meta client.Meta
+	plan, err := c.Plan(ctx, req, client.Capture(&meta))
+	if err != nil {
+		return hintAtUpgrade(err)
+	}
+	if req.Prune && req.Plan == "" && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Result == fsm.PlanDeleted }) {
+		if err := a.showPlan(plan); err != nil {
+			return err
+		}
+		return &usageError{text: "nothing was changed: --prune deletes only what was shown or named", hint: "if this plan is right, add --plan " + plan.Hash}
+	}
+	if req.Plan = plan.Hash; plan.Hash != "" {
+		done, err := c.Apply(ctx, req, client.Capture(&meta))
 		if err != nil {
-			failure = i.failed(err, len(items)-len(list))
-			break
+			return err
 		}
-		list = append(list, applied{i.kind, strings.Join(i.names, "/"), w.result, w.changes})
-		if i.kind == "group" {
-			groups = append(groups, w)
-		}
-		if i.kind == "template" && w.result == changed {
-			t := &fsm.Template{}
-			if err := json.Unmarshal(w.answer.Body, t); err != nil {
-				return err
-			}
-			templates = append(templates, t)
+		if len(done.Items) > 0 {
+			plan = done
 		}
 	}
-	if len(list) > 0 || failure == nil {
-		if err := showList(a, a.Out, appliedView, list, ""); err != nil {
-			return errors.Join(failure, err)
+	if err := showList(a, a.Out, appliedView, plan.Items, ""); err != nil {
+		return err
+	}
+	for _, i := range plan.Items {
+		for _, text := range i.Consequences {
+			_, _ = fmt.Fprintf(a.Err, "%s %s: %s\n", i.Kind, i.Name, clean(text))
 		}
 	}
-	if failure != nil {
-		return failure
+	deadline := time.Now().Add(wait)
+	for _, i := range plan.Items {
+		if wait > 0 && i.Kind == fsm.KindGroup {
+			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, meta.Index))
+		}
 	}
-	for _, t := range templates {
-		a.warnUntold(a.tellOutdated(ctx, c, t))
+	return err
+}
+
+// awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
+func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem, deadline time.Time, index uint64) error {
+	left := func() time.Duration { return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond) }
+	if i.Result == fsm.PlanDeleted {
+		read := func(ctx context.Context, opts ...client.Option) (*fsm.Group, error) {
+			return c.GetGroup(ctx, i.Name, opts...)
+		}
+		return awaitGone(ctx, a, left(), "group "+i.Name, index, read)
 	}
-	for _, w := range groups {
-		if err := a.awaitWritten(ctx, c, w, wait); err != nil {
+	if i.Rollout != 0 {
+		r, err := c.GetRollout(ctx, i.Name, i.Rollout, client.WithConsistency(client.Strong))
+		if err != nil {
+			return err
+		}
+		want, teller := fsm.RolloutSucceeded, *a
+		if i.RollsBack {
+			want = fsm.RolloutRolledBack
+		}
+		teller.Out, teller.output = a.Err, "table"
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if err := teller.followRollout(ctx, c, r, index, want); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// failed says which item an error is of.
-func (i item) failed(err error, left int) error {
-	var p *client.Problem
-	if !errors.As(err, &p) {
-		return err
-	}
-	located := *p
-	located.Detail = fmt.Sprintf("%s was not applied: %s", i.source, p.Detail)
-	if left > 1 {
-		located.Detail += fmt.Sprintf(" (not tried: %d more)", left-1)
-	}
-	return &located
+	return a.awaitGroup(ctx, c, i.Name, fsm.Release{}, left(), index)
 }

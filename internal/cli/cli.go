@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -91,7 +92,7 @@ func New(o Options) *cobra.Command {
 		statusCommand(a), deployCommand(a), logsCommand(a), templateCommand(a), groupCommand(a), rolloutCommand(a), policyCommand(a), autoscalerCommand(a), instanceCommand(a), serviceCommand(a), sessionCommand(a), keyspaceCommand(a), shardCommand(a), kvCommand(a), jobCommand(a),
 		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
 	)
-	root.AddCommand(backtestCommand(a), costCommand(a))
+	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a))
 	return root
 }
 
@@ -107,6 +108,9 @@ func Run(ctx context.Context, root *cobra.Command, args []string) int {
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return ExitOK
+	}
+	if errors.Is(err, errDiffers) {
+		return ExitDiffers
 	}
 	tell(root.ErrOrStderr(), c, outputOf(args), err)
 	return codeOf(err)

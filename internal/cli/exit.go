@@ -33,9 +33,11 @@ const (
 	ExitNoLeader = 6
 	// ExitDenied is a missing token, or one without the role.
 	ExitDenied = 7
+	// ExitDiffers is a plan that has changes.
+	ExitDiffers = 10
 )
 
-const exitHelp = "Exit codes: 0 ok, 1 error, 2 usage, 3 timeout, 4 not found, 5 conflict, 6 no leader, 7 denied."
+const exitHelp = "Exit codes: 0 ok, 1 error, 2 usage, 3 timeout, 4 not found, 5 conflict, 6 no leader, 7 denied, 10 a plan has changes."
 
 // usageError is a mistake in the command line.
 type usageError struct{ text, hint string }

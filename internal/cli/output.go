@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -161,8 +162,16 @@ func (a *app) encodeRaw(w io.Writer, raw []byte) error {
 	return err
 }
 
+var (
+	// notInYAML matches the characters that JSON may leave unescaped and YAML may not.
+	notInYAML = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
+	// needsQuotes matches texts that the library would not read back from the style that it chooses.
+	needsQuotes = regexp.MustCompile(`^\s|^<<$|[\x{85}\x{2028}\x{2029}]`)
+)
+
 // toYAML keeps the order of the fields: JSON is YAML, in another style.
 func toYAML(raw []byte) ([]byte, error) {
+	raw = notInYAML.ReplaceAllFunc(raw, func(b []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(b)[0]) })
 	var doc yaml.Node
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
 		return nil, err
@@ -172,7 +181,9 @@ func toYAML(raw []byte) ([]byte, error) {
 }
 
 func block(n *yaml.Node) {
-	n.Style = 0
+	if !needsQuotes.MatchString(n.Value) {
+		n.Style = 0
+	}
 	for _, child := range n.Content {
 		block(child)
 	}

@@ -28,10 +28,10 @@ func TestNotesDoNotFailAWrite(t *testing.T) {
 	}))
 	defer node.Close()
 	for _, command := range []string{
-		"template update web --memory 128", "policy update web busy --threshold 3", "apply -f -",
+		"template update web --memory 128", "policy update web busy --threshold 3",
 	} {
 		var out, told strings.Builder
-		root := cli.New(cli.Options{In: strings.NewReader(`{"kind":"template","name":"web"}`), Out: &out, Err: &told})
+		root := cli.New(cli.Options{Out: &out, Err: &told})
 		code := cli.Run(t.Context(), root, append(strings.Fields(command), "--endpoint", node.URL))
 		if code != cli.ExitOK || !strings.Contains(out.String(), "web") || !strings.Contains(told.String(), "warning: it was written, but") {
 			t.Errorf("%s: exit code %d\n%s%s", command, code, &out, &told)

@@ -54,6 +54,7 @@ type clusterKey struct{}
 func setup(e *testscript.Env) error {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
+	cluster.Must(fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})
 	file := e.WorkDir + "/tokens"
 	if err := os.WriteFile(file, []byte(tokens), 0o600); err != nil {
 		return err

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func exportCommand(a *app) *cobra.Command {
+	cmd := a.verb("export [DIRECTORY]", "Write templates, groups, policies and keyspaces as files",
+		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if !a.human() && a.output != "yaml" {
+				return &usageError{text: "export writes YAML only", hint: "for JSON: paceline api GET /v1/export"}
+			}
+			all, err := c.Export(ctx, client.WithConsistency(client.Strong))
+			if err != nil {
+				return err
+			}
+			files := map[string][]byte{}
+			for _, d := range all.Items {
+				text, err := a.exportDocument(d)
+				if err != nil {
+					return err
+				}
+				name := d.Ref().Scope() + ".yaml"
+				files[name] = append(files[name], text...)
+			}
+			if len(args) > 0 && args[0] != "-" {
+				return a.writeExport(args[0], files)
+			}
+			for _, name := range slices.Sorted(maps.Keys(files)) {
+				if _, err := a.Out.Write(files[name]); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	cmd.Long = cmd.Short + `.
+
+Their plan is empty. They go to standard output, or into a directory that has no descriptions yet.
+They contain the values of the environment, but no secrets, artifacts or data.`
+	cmd.GroupID = groupTools
+	return cmd
+}
+
+// exportDocument renders a description as YAML that begins with its kind and name, and warns of what it cannot carry.
+func (a *app) exportDocument(d client.Description) ([]byte, error) {
+	var fields map[string]any
+	if err := json.Unmarshal(d.Fields, &fields); err != nil {
+		return nil, err
+	}
+	out := bytes.NewBufferString("---\n")
+	warn := func(text string) {
+		fmt.Fprintf(out, "# %s %s %s\n", d.Kind, d.Name, text)
+		_, _ = fmt.Fprintf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
+	}
+	if environment, _ := fields["environment"].(map[string]any); slices.Contains(slices.Collect(maps.Values(environment)), nil) {
+		warn("has null for values that this token may not see; fill them in before a plan")
+	}
+	if d.Kind == fsm.KindGroup && fields["version"] != nil {
+		warn("is pinned to an older version of its template, which only this cluster has")
+	}
+	head := document{"kind": d.Kind, "name": fields["name"]}
+	delete(fields, "name")
+	for _, part := range []document{head, fields} {
+		raw, err := part.json()
+		if err == nil {
+			raw, err = toYAML(raw)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out.Write(raw)
+	}
+	return out.Bytes(), nil
+}
+
+// writeExport never overwrites descriptions, and never mixes new ones with old ones. Only the
+// user may read the files: the environment may have passwords.
+func (a *app) writeExport(dir string, files map[string][]byte) error {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
+		return err
+	}
+	old, err := a.filesOf(dir)
+	if err != nil {
+		return err
+	}
+	if len(old) > 0 {
+		return &usageError{text: old[0] + " exists already", hint: "export into a new directory"}
+	}
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, files[name], 0o600); err != nil {
+			return fmt.Errorf("the export is incomplete: %w", err)
+		}
+		_, _ = fmt.Fprintln(a.Out, path)
+	}
+	return nil
+}

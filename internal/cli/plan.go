@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// errDiffers ends a plan that has changes. It is an exit code without a message.
+var errDiffers = errors.New("the cluster differs from the files")
+
+// pruneAll is the value of a --prune that names nothing.
+const pruneAll = "all"
+
+// fileFlags are the flags that plan and apply share.
+type fileFlags struct{ files, prune []string }
+
+func (f *fileFlags) add(cmd *cobra.Command) {
+	cmd.GroupID = groupTools
+	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of them, or - for standard input; may be repeated")
+	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all that the files do not describe, or only a `list`: --prune=group/old,policy/web/night")
+	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
+}
+
+// request reads the files.
+func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
+	if len(f.files) == 0 {
+		return req, &usageError{text: "no file was given", hint: "name a file or a directory with -f"}
+	}
+	if req.Prune = slices.Equal(f.prune, []string{pruneAll}); !req.Prune {
+		for _, text := range f.prune {
+			kind, name, _ := strings.Cut(text, "/")
+			if name == "" {
+				return req, usagef("--prune has %q, which is not KIND/NAME, such as group/old", text)
+			}
+			req.Delete = append(req.Delete, fsm.Ref{Kind: kind, Name: name})
+		}
+	}
+	items, err := a.items(f.files)
+	for _, i := range items {
+		raw, err := i.fields.json()
+		if err != nil {
+			return req, usagef("%s: %v", i.source, err)
+		}
+		req.Items = append(req.Items, client.Description{Kind: i.kind, Name: strings.Join(i.names, "/"), Source: i.source, Fields: raw})
+	}
+	return req, err
+}
+
+func planCommand(a *app) *cobra.Command {
+	var f fileFlags
+	cmd := a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", exactly(0),
+		func(ctx context.Context, c *client.Client, _ []string) error {
+			req, err := f.request(a)
+			if err != nil {
+				return err
+			}
+			plan, err := c.Plan(ctx, req)
+			if err != nil {
+				return hintAtUpgrade(err)
+			}
+			if err := a.showPlan(plan); err != nil || plan.Hash == "" {
+				return err
+			}
+			return errDiffers
+		})
+	cmd.Long = cmd.Short + `, and what follows from it.
+
+The exit code is 10 if there is a difference, and 0 if there is none. The last line has the
+plan's hash: with --plan HASH, apply makes these changes and refuses any others.
+-o wide also shows the fields of new resources.`
+	f.add(cmd)
+	return cmd
+}
+
+// hintAtUpgrade explains the answer of a node that is too old to make plans.
+func hintAtUpgrade(err error) error {
+	var p *client.Problem
+	if errors.As(err, &p) && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "/v1/plan"`) {
+		p.Hint = "this node runs an older version; upgrade every node first, or use the paceline of that version"
+	}
+	return err
+}
+
+var planSigns = map[string]string{fsm.PlanCreated: "+", fsm.PlanChanged: "~", fsm.PlanDeleted: "-", fsm.PlanUnchanged: "=", fsm.PlanKept: "="}
+
+// showPlan writes a plan as a diff.
+func (a *app) showPlan(plan *fsm.Plan) error {
+	if a.output == "json" || a.output == "yaml" {
+		return a.encode(a.Out, plan)
+	}
+	items := slices.DeleteFunc(slices.Clone(plan.Items), func(i fsm.PlanItem) bool {
+		return planSigns[i.Result] == "=" && (len(i.Consequences) == 0 || !a.human())
+	})
+	if !a.human() {
+		return showRows(a, a.Out, appliedView, items)
+	}
+	width := 0
+	for _, i := range items {
+		width = max(width, len(i.String()))
+	}
+	var b strings.Builder
+	for _, i := range items {
+		lines := i.Consequences
+		if i.Result != fsm.PlanCreated || a.output == "wide" {
+			lines = append(changeTexts(&i), lines...)
+		}
+		text := strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n"+strings.Repeat(" ", width+5))
+		fmt.Fprintln(&b, strings.TrimSpace(fmt.Sprintf("%s %-*s   %s", planSigns[i.Result], width, i.Kind+" "+i.Name, text)))
+	}
+	if plan.Hash == "" {
+		fmt.Fprintln(&b, "no changes")
+	} else {
+		fmt.Fprintln(&b, "plan", plan.Hash)
+	}
+	_, err := io.WriteString(a.Out, clean(b.String()))
+	return err
+}
+
+func changeTexts(i *fsm.PlanItem) (texts []string) {
+	for _, c := range i.Changes {
+		texts = append(texts, c.String())
+	}
+	return texts
+}
