@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -165,14 +164,7 @@ func TestRolloutIsJudged(t *testing.T) {
 // with the exit code that its comment names, or with 0.
 func TestDeploymentsGuide(t *testing.T) {
 	t.Parallel()
-	raw, err := os.ReadFile("../docs/deployments.md")
-	must(t, err)
-	script := within + "make() { mkdir bin; cp -L paceline bin/; }\n"
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(raw), -1) {
-		script += block[1]
-	}
-	script = regexp.MustCompile(`(?m)^(.*?) +# exit code (\d)$`).ReplaceAllString(script, `code=0; $1 || code=$$?; [ $$code = $2 ]`)
-	out := alone(t, strings.Replace(script, "paceline dev &\n", "paceline dev &\nuntil_ok paceline node get n3\nuntil_ok paceline health --ready\n", 1))
+	out := runGuide(t, "../docs/deployments.md", "make() { mkdir bin; cp -L paceline bin/; }\n")
 	for _, part := range []string{"3 of 3 healthy", "3 of 3 replaced", "runs already", "no such key db_url", "rolled back to v2", "web v2 → v1", "is paused"} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%q is missing in\n%s", part, out)
