@@ -216,3 +216,19 @@ func BenchmarkObserve(b *testing.B) {
 		}
 	}
 }
+
+func TestIdleSideDoesNotLowerTheMean(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := warmAndCold(t)
+		c.BeginRollout("web")
+		c.RunIn(fsm.PoolCanary, "web", "i4", "n1", fsmtest.Address)
+		elapse(2 * time.Minute)
+		last := fsm.Observation{Readings: []fsm.Reading{{Metric: "cpu", Total: 240}}}
+		o := c.observe(t, nil, last, "n1 n2 n1/@proxy/requests=240 n1/i1/cpu=80 n2/i2/cpu=80 n1/i3/cpu=80 n1/i4/cpu=0")
+		for _, metric := range []string{"cpu", "requests"} {
+			if r, _ := o.Reading(metric); r.Value != 80 {
+				t.Errorf("%s is %v for each instance, want 80", metric, r.Value)
+			}
+		}
+	})
+}
