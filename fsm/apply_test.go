@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
@@ -17,10 +18,10 @@ func routedGroups(n int) fsm.ApplyDescriptions {
 	return c
 }
 
-func applyToNewCluster(t testing.TB, c fsm.ApplyDescriptions) fsm.Outcome {
-	e := entryOf(t, 1, fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}, c)
-	out, err := fsm.NewMachine().Apply([]fsm.LogEntry{e})
-	if err != nil || out[0].Errs[3] != nil {
+func applyToNewCluster(t testing.TB, commands ...fsm.Command) fsm.Outcome {
+	setup := []fsm.Command{fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}}
+	out, err := fsm.NewMachine().Apply([]fsm.LogEntry{entryOf(t, 1, append(setup, commands...)...)})
+	if err != nil || errors.Join(out[0].Errs...) != nil {
 		t.Fatal(err, out)
 	}
 	return out[0]
@@ -43,4 +44,21 @@ func BenchmarkLargestApply(b *testing.B) {
 	for b.Loop() {
 		applyToNewCluster(b, routedGroups(fsm.MaxApplied-1))
 	}
+}
+
+// Never change these hashes. Apply checks them, so a version that computes others would refuse
+// log entries that the rest of the cluster has applied. A new fact needs a new feature level.
+func TestPlanHashesNeverChange(t *testing.T) {
+	fleet := func(n int, plan string) fsm.ApplyDescriptions {
+		c := routedGroups(1)
+		c.Templates[0].Template.HealthCheck = &fsm.HealthCheck{Type: fsm.CheckTCP, Rise: n}
+		c.Groups[0].Group.Update.Canary = []int{5}
+		c.Policies = []fsm.PutPolicy{{Policy: fsm.Policy{Group: "g0", Name: "p", Type: fsm.PolicyTarget, Metric: "cpu", Target: float64(n) / 3}}}
+		c.Keyspaces, c.Plan = []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: "k", Shards: 16, Frozen: n == 2}}}, plan
+		return c
+	}
+	prune := func(plan string, refs ...fsm.Ref) fsm.Command { return fsm.ApplyDescriptions{Delete: refs, Plan: plan} }
+	applyToNewCluster(t, fleet(1, "6d56edb25b75"), fleet(2, "0ae641eca259"), fleet(3, "ce137706227d"),
+		prune("22546cf974c2", fsm.Ref{Kind: "group", Name: "g0"}, fsm.Ref{Kind: "policy", Name: "g0/p"}, fsm.Ref{Kind: "keyspace", Name: "k"}),
+		fsm.RemoveGroup{Group: "g0"}, prune("b523b8ac90af", fsm.Ref{Kind: "template", Name: "web"}))
 }
