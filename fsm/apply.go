@@ -37,7 +37,9 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		tx.pending[s.Ref] = s.put != nil && !a.isStored(s)
 	}
 	for _, p := range c.Policies {
-		a.scaled[p.Policy.Group] = true
+		if p.Policy.Mode != ModeShadow {
+			a.scaled[p.Policy.Group] = true
+		}
 	}
 	plan := &Plan{Items: make([]PlanItem, len(steps))}
 	for k, s := range steps {
@@ -134,7 +136,7 @@ func (s applyStep) rank() int {
 // applier takes the steps of one [ApplyDescriptions].
 type applier struct {
 	tx      *Tx
-	scaled  map[string]bool // groups with a described policy
+	scaled  map[string]bool // groups with a described policy that is not in shadow
 	resized map[string]bool // groups whose limits have changed
 }
 
@@ -195,7 +197,7 @@ func (a applier) write(put Command, i *PlanItem, ignored string) error {
 
 func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	old, exists := a.tx.Groups.Get(i.Name)
-	if exists && !put.KeepDesired && (a.scaled[i.Name] || a.tx.hasPolicies(i.Name)) {
+	if exists && !put.KeepDesired && (a.scaled[i.Name] || a.tx.isAutoscaled(i.Name, a.tx.pending)) {
 		if put.KeepDesired = true; put.Group.Desired != old.Desired {
 			i.say("desired %d is ignored: its policies choose the size", put.Group.Desired)
 		}

@@ -90,7 +90,7 @@ func (s *State) Export(r Ref) map[string]any {
 	case *Group:
 		t, ok := s.Templates.Get(row.Template)
 		omit("version", ok && t.Version == row.Version)
-		omit("desired", row.Desired == row.MinSize || s.hasPolicies(row.Name))
+		omit("desired", row.Desired == row.MinSize || s.isAutoscaled(row.Name, nil))
 	case *Policy:
 		omit("threshold", !row.IsStep())
 		omit("enabled", valueOr(row.Enabled, true))
@@ -104,7 +104,16 @@ func (s *State) Export(r Ref) map[string]any {
 	return d
 }
 
-func (s *State) hasPolicies(group string) bool { return len(s.Policies.table.keys(group+"/")) > 0 }
+// isAutoscaled reports whether a group has a policy that is neither in shadow nor about to be replaced.
+// One that is off counts: switching it off in an emergency must not bring back the size in the files.
+func (s *State) isAutoscaled(group string, replaced map[Ref]bool) bool {
+	for key, p := range s.Policies.Prefix(group + "/") {
+		if p.Mode != ModeShadow && !replaced[Ref{KindPolicy, key}] {
+			return true
+		}
+	}
+	return false
+}
 
 // describe returns the fields of a row without the cluster's own notes; nil for no row.
 func describe(row any) (d map[string]any) {

@@ -32,6 +32,8 @@ type PlanItem struct {
 	Rollout int `json:"rollout,omitempty"`
 	// RollsBack says that this rollout is being taken back.
 	RollsBack bool `json:"rollsBack,omitempty"`
+	// Retries says that the group gets a version that was taken back before.
+	Retries bool `json:"retries,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.
 	facts []any
@@ -133,6 +135,9 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 		i.Rollout, i.RollsBack = r.ID, r.State == RolloutRollingBack
 	}
 	if r == last {
+		if r != nil && (r.NeedsPerson() || r.State == RolloutPaused) {
+			i.say("rollout %d (%s) is %s; see: paceline rollout status %s", r.ID, r.Title(), r.State, g.Name)
+		}
 		return
 	}
 	t, _ := s.TemplateAt(g.Template, g.Version) // the write has checked it
@@ -149,10 +154,43 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 		if r.Supersedes != 0 {
 			i.say("supersedes rollout %d (%s), which is %s", last.ID, last.Title(), last.State)
 		}
-		if last != nil && (last.To.SameVersion(r.To) || last.Rollback && last.From.SameVersion(r.To)) {
-			i.say("tries %s again, which was taken back: %s", r.To, cmp.Or(last.Outcome, last.Reason))
+	}
+	if back := s.takenBackBy(t, last); back != nil {
+		i.Retries = true
+		i.say("tries %s again, which was taken back: %s", g.Release(), cmp.Or(back.Outcome, back.Reason))
+	}
+}
+
+// takenBackBy returns the rollout, up to last, that took back the newest attempt at a template's
+// content; nil for none. Numbers cannot tell: an old file makes a new version after a hotfix.
+func (s *State) takenBackBy(t *Template, last *Rollout) *Rollout {
+	if last == nil {
+		return nil
+	}
+	isSame := func(r Release) bool {
+		other, err := s.TemplateAt(r.Template, r.Version)
+		return err == nil && other.sameSpec(t)
+	}
+	leftBehind := 0 // the id of a rollout that a rollback or a restart of the old version has superseded
+	for _, r := range s.Rollouts.Backward(last.Group + "/") {
+		if r.ID >= last.ID {
+			r = last // as it was before the write
+		}
+		isRestart, isUndone := r.From.SameVersion(r.To), r.State == RolloutRollingBack || r.State == RolloutRolledBack
+		switch {
+		case isRestart:
+		case isSame(r.To) && (isUndone || r.ID == leftBehind):
+			return r
+		case isSame(r.To):
+			return nil
+		case r.Rollback && !isUndone && isSame(r.From):
+			return r
+		}
+		if (isRestart || r.Rollback) && !isSame(r.To) {
+			leftBehind = r.Supersedes
 		}
 	}
+	return nil
 }
 
 // explainOutdated names the groups that do not follow a template to its new version.

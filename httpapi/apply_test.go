@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // files makes a request of lines such as "group web {…}", "delete group web", "prune" and "plan HASH".
@@ -199,4 +200,54 @@ func TestApplyWaitsForTheUpgrade(t *testing.T) {
 	a := withKey(newServerOn(t, httpapitest.NewAt("n1", fsm.LevelCanaries-1)))
 	a.apply(503, "keyspace k {}")
 	problem(t, a.do("POST", "/v1/plan", files("keyspace k {}")), 503, fsm.Unavailable)
+}
+
+func TestPlanKnowsWhatWasTakenBack(t *testing.T) {
+	version := func(arg string) []string {
+		return []string{templateLine("shop", `,"args":["`+arg+`"]`), groupLine("shop", "shop", 1, "")}
+	}
+	for history, retries := range map[string]bool{
+		"back":                           true,
+		"back restart":                   true,
+		"back rolled_back restart":       true,
+		"back rolled_back fix succeeded": true,
+		"succeeded back":                 true,
+		"succeeded back restart":         true,
+		"fix":                            false,
+		"succeeded fix succeeded":        false,
+		"back bad succeeded fix":         false,
+	} {
+		a := withKey(newAPI(t))
+		for step := range strings.FieldsSeq("good succeeded bad " + history) {
+			switch step {
+			case "good", "bad", "fix":
+				a.apply(200, version(step)...)
+			case "back":
+				a.cluster.Must(fsm.RollBackGroup{Group: "shop"})
+			case "restart":
+				a.cluster.Must(fsm.RestartGroup{Group: "shop"})
+			default:
+				a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutState(step)}})
+			}
+		}
+		if got := a.do("POST", "/v1/plan", files(version("bad")...)).Body.String(); strings.Contains(got, "was taken back") != retries {
+			t.Errorf("%s: %s", history, got)
+		}
+	}
+}
+
+func TestShadowPolicyLeavesTheSizeToTheFiles(t *testing.T) {
+	a := withKey(newAPI(t))
+	for _, c := range []struct {
+		mode          string
+		desired, want int
+	}{{"shadow", 2, 2}, {"shadow", 3, 3}, {"on", 4, 3}, {"off", 4, 3}, {"shadow", 4, 4}} {
+		a.apply(200, groupLine("shop", "web", 5, fmt.Sprint(`,"desired":`, c.desired)), `policy shop/p {"type":"target","metric":"cpu","target":50,"mode":"`+c.mode+`"}`)
+		if g, _ := a.cluster.State().Groups.Get("shop"); g.Desired != c.want {
+			t.Errorf("%+v: the size is %d", c, g.Desired)
+		}
+	}
+	if got := a.do("GET", "/v1/export", "").Body.String(); !strings.Contains(got, `"desired":4`) {
+		t.Errorf("the export has lost the size: %s", got)
+	}
 }
