@@ -173,6 +173,7 @@ they are. Nothing is deleted without --prune, which needs --plan or names. Such 
 	f.add(cmd)
 	cmd.Flags().StringVar(&hash, "plan", "", "make only the changes of the plan with this `hash`; exit code 5 if they would be others")
 	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
+	cmd.Flags().Lookup("wait").NoOptDefVal = waitToEnd
 	return cmd
 }
 
@@ -183,11 +184,11 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	if err != nil {
 		return hintAtUpgrade(err)
 	}
-	if req.Prune && req.Plan == "" && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Result == fsm.PlanDeleted }) {
+	if why := reasonToReview(plan, req.Prune); why != "" && req.Plan == "" {
 		if err := a.showPlan(plan); err != nil {
 			return err
 		}
-		return &usageError{text: "nothing was changed: --prune deletes only what was shown or named", hint: "if this plan is right, add --plan " + plan.Hash}
+		return &usageError{text: "nothing was changed: " + why, hint: "if this plan is right, add --plan " + plan.Hash}
 	}
 	if req.Plan = plan.Hash; plan.Hash != "" {
 		done, err := c.Apply(ctx, req, client.Capture(&meta))
@@ -209,15 +210,33 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	deadline := time.Now().Add(wait)
 	for _, i := range plan.Items {
 		if wait > 0 && i.Kind == fsm.KindGroup {
-			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, meta.Index))
+			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, wait, meta.Index))
 		}
 	}
 	return err
 }
 
+// reasonToReview says why a plan may only be applied with its hash; "" if it needs none.
+func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
+	for _, i := range plan.Items {
+		switch {
+		case prunesAll && i.Result == fsm.PlanDeleted:
+			return "--prune deletes only what was shown or named"
+		case i.Retries:
+			return "group " + i.Name + " would get a version that was taken back; correct its template, or pin the group with version"
+		}
+	}
+	return ""
+}
+
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
-func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem, deadline time.Time, index uint64) error {
-	left := func() time.Duration { return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond) }
+func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {
+	left := func() time.Duration {
+		if wait == noTimeLimit { // a rollout ends or stalls by itself, but a group may stay unhealthy
+			return time.Minute
+		}
+		return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond)
+	}
 	if i.Result == fsm.PlanDeleted {
 		read := func(ctx context.Context, opts ...client.Option) (*fsm.Group, error) {
 			return c.GetGroup(ctx, i.Name, opts...)

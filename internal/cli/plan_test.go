@@ -33,7 +33,7 @@ func randomFleet(t *rapid.T) (docs []string) {
 		docs = append(docs, fmt.Sprintf("{kind: template, name: %s, command: '@sample', environment: {V: %q}, %s}", name, text,
 			oneOf("", "args: []", "stop: {}", "labels: {'<<': x}", "resources: {cpu: 0.25, memoryMiB: 10000000}", "pricePerHour: 0.0000001", "healthCheck: {type: tcp, interval: 90s}")),
 			fmt.Sprintf("{kind: group, name: %s, template: %s, minSize: %d, maxSize: %d, service: {hosts: [%s]}, %s}", name, oneOf(names...), number(0, 2), number(3, 6), hosts[k],
-				oneOf("", "desired: 3", "zones: []", "update: {canary: [5, 25], bake: 0s}", "scaling: {shrink: {window: 1m}}")))
+				oneOf("", "desired: 3", "zones: []", "update: {canary: []}", "update: {canary: [5, 25], bake: 0s}", "scaling: {shrink: {window: 1m}}")))
 		low := number(0, 80)
 		const step = "{kind: policy, group: %s, name: %s, direction: %[2]s, metric: cpu, operator: %s, threshold: %d, adjustment: 1, %s}"
 		maybe(step, name, "up", "greater", low+5, oneOf("", "cooldown: 0s", "cooldown: 1m", "evaluationPeriods: 4"))

@@ -20,6 +20,10 @@ import (
 const (
 	watchEach   = 30 * time.Second
 	clearScreen = "\x1b[H\x1b[2J"
+
+	// waitToEnd is the value of a bare --wait that follows rollouts; it stands for noTimeLimit.
+	waitToEnd   = "end"
+	noTimeLimit = 100 * 365 * 24 * time.Hour
 )
 
 // waitFlag adds --wait[=30s] to a command; 0 means not to wait. A wrong time is
@@ -28,6 +32,9 @@ func waitFlag(c *cobra.Command, until string) *time.Duration {
 	span := new(time.Duration)
 	c.Flags().Func("wait", "wait until "+until+"; exit code 3 when the `time` is over first", func(s string) error {
 		d, err := time.ParseDuration(s)
+		if s == waitToEnd && c.Flags().Lookup("wait").NoOptDefVal == s {
+			d, err = noTimeLimit, nil
+		}
 		if err != nil || d <= 0 {
 			return errors.New("must be a time such as 30s")
 		}
