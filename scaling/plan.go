@@ -102,6 +102,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 	case v.conclude(): // the next pass plans for what follows
 	default:
 		v.trim()
+		v.retireSpares()
 		v.fill(&v.own)
 		v.fill(&v.old)
 		v.fill(&v.baseline)

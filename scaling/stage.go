@@ -30,7 +30,7 @@ func (v *view) sizeStage(share int) {
 		n = max(n, min(len(v.own.usable), fsm.InstancesFor(share, v.group.MaxSize)))
 	}
 	if v.rolloutIs(fsm.RolloutPaused) && v.traffic.Share != share {
-		n = min(n, v.rollout.Step)
+		n = min(n, max(v.rollout.Step, v.neededOnTrial()))
 	}
 	v.own.want, v.own.keep = n, n
 	v.old.want = max(v.group.Desired, 1)
@@ -43,20 +43,54 @@ func (v *view) sizeBaseline() {
 	b.release, b.template, b.launched, b.backoff = v.old.release, v.old.template, v.old.launched, v.old.backoff
 	switch share := v.stage(); {
 	case share > 0 && share < fsm.AllTraffic:
-		if b.want, b.keep = v.own.want, v.own.want; v.canaryIsFresher() {
-			b.keep-- // its successor is launched at once
+		b.want, b.keep = v.own.want, v.own.want
+	case share > 0: // the last step's share lasts until the switch
+		if b.want = v.neededOnTrial(); b.want > 0 {
+			b.keep = max(b.want, len(b.usable))
 		}
-	case v.traffic.IsJudged(): // the last step's share lasts until the switch
-		b.keep = len(b.usable)
 	}
 	b.keep = max(b.keep, v.group.Desired-count(v.mainSide().usable, serves))
 }
 
-// canaryIsFresher reports whether a canary serves that was launched after the whole baseline was healthy.
-func (v *view) canaryIsFresher() bool {
-	return slices.ContainsFunc(those(v.own.usable, serves), func(c *fsm.Instance) bool {
-		return count(v.baseline.usable, func(b *fsm.Instance) bool { return serves(b) && b.HealthyAt.Before(c.LaunchedAt) }) == len(v.baseline.usable)
-	})
+// neededOnTrial is how many canaries, and how many instances of the baseline, their present share needs.
+func (v *view) neededOnTrial() int {
+	if !v.traffic.IsJudged() || v.stage() == 0 {
+		return 0
+	}
+	return fsm.InstancesFor(v.traffic.Share, v.group.Desired)
+}
+
+// retireSpares drains the leaving instances outside the main pool, so that they take none of its room or
+// budget. Those that a share needs stay until their replacements serve, if a surge leaves room for these.
+func (v *view) retireSpares() {
+	cause := v.leaveCause()
+	serving := [fsm.NumPools]int{fsm.PoolCanary: count(v.own.usable, serves), fsm.PoolBaseline: count(v.baseline.usable, serves)}
+	var main, spare []*fsm.Instance
+	for _, i := range v.leaving {
+		switch pool := v.traffic.PoolOf(i); {
+		case pool == v.traffic.Main():
+			main = append(main, i)
+		case serves(i) && serving[pool] < v.neededOnTrial() && v.surge() > 0:
+			serving[pool]++
+			v.lingering++
+		default:
+			spare = append(spare, i)
+		}
+	}
+	v.leaving = main
+	v.stop(spare, cause)
+}
+
+// coldUntil returns when the canaries that lack an equally fresh instance in the baseline have served
+// for the time of a step; zero if there are none.
+func (v *view) coldUntil() (until time.Time) {
+	for _, c := range those(v.own.usable, serves) {
+		isAsFresh := func(i *fsm.Instance) bool { return !i.HealthyAt.Before(c.LaunchedAt) }
+		if count(v.own.usable, isAsFresh) > count(v.baseline.usable, isAsFresh) {
+			until = later(until, c.HealthyAt.Add(v.group.Update.StageTime(v.traffic.Share)))
+		}
+	}
+	return until
 }
 
 // mainSide returns the side that must be able to carry all traffic of a split.
@@ -106,7 +140,12 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 		return canary.Verdict{Canary: v.rollout.Canary, Baseline: v.rollout.Baseline}, false
 	}
 	verdict = canary.Judge(&e.Tally, v.rollout.FromName())
-	if verdict.Outcome == canary.Slow && v.wakeAt(v.traffic.Since.Add(minSlowTime)) {
+	switch warm := v.coldUntil(); {
+	case verdict.Outcome != canary.Slow:
+	case v.traffic.Since.Before(warm):
+		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, but a canary is fresher than its baseline"
+		return verdict, !v.wakeAt(warm)
+	case v.wakeAt(v.traffic.Since.Add(minSlowTime)):
 		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, which may be a short stall"
 	}
 	return verdict, false
@@ -124,7 +163,7 @@ func (v *view) condemnCanary(p *fsm.RolloutProgress) string {
 		return "a canary crashed: " + cmp.Or(crashed[0].Reason, "no reason known")
 	}
 	verdict, _ := v.judge()
-	isFair := v.traffic.Share == v.stage() && v.lacking() == "" && !v.canaryIsFresher()
+	isFair := v.traffic.Share == v.stage() && v.lacking() == ""
 	if verdict.Outcome != canary.Failing && (verdict.Outcome != canary.Slow || !isFair) {
 		return ""
 	}

@@ -221,3 +221,68 @@ func TestShortStallIsNoVerdict(t *testing.T) {
 		t.Errorf("after nine slow seconds: %+v", w.rollout())
 	}
 }
+
+// atHalf returns a group of twelve whose new version has just got 50 %, with a switch to follow.
+func atHalf(t *testing.T) *world {
+	w := newWorld(t, 12, bothStages)
+	w.deploy(good)
+	w.reaches(50, 12, 6, 6)
+	return w
+}
+
+// holds lets time pass, and checks that pools never have fewer instances than a number.
+func (w *world) holds(d time.Duration, least int, pools ...fsm.Pool) {
+	w.t.Helper()
+	for range d / time.Second {
+		w.tick()
+		for _, p := range pools {
+			if n := len(w.pool(p)); n < least {
+				w.t.Fatalf("pool %d has %d instances, want at least %d", p, n, least)
+			}
+		}
+	}
+}
+
+func TestDrainLeavesEachShareItsInstances(t *testing.T) {
+	w := atHalf(t)
+	w.must(t, fsm.DrainNode{Node: "n1", Drain: true})
+	w.holds(25*time.Second, 6, fsm.PoolCanary, fsm.PoolBaseline)
+	if slices.ContainsFunc(w.in(fsm.Running), func(i *fsm.Instance) bool { return i.Node == "n1" }) {
+		t.Error("the node is not empty")
+	}
+}
+
+func TestDrainTakesTheIdleSideFirst(t *testing.T) {
+	w := newWorld(t, 12, blueGreen)
+	w.deploy(good)
+	w.run(6 * time.Second)
+	w.must(t, fsm.DrainNode{Node: "n1", Drain: true})
+	w.reaches(100, 12, 12, 0)
+}
+
+func TestSeveralColdCanariesAreNoVerdict(t *testing.T) {
+	for behaviour, end := range map[string]fsm.RolloutState{good: fsm.RolloutSucceeded, slow: fsm.RolloutRolledBack} {
+		w := atHalf(t)
+		w.run(25 * time.Second)
+		w.coldStarts, w.behaves[3] = true, behaviour
+		for _, i := range w.pool(fsm.PoolCanary)[:4] {
+			w.crash(i, true)
+		}
+		w.until(end)
+	}
+}
+
+func TestClosedGroupKeepsNoBaseline(t *testing.T) {
+	w := onCanary(t, good)
+	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 0, 0 })
+	w.run(3 * time.Second)
+	w.serving(map[int]int{})
+}
+
+func TestShareBetweenStagesFollowsTheSize(t *testing.T) {
+	w := atHalf(t)
+	w.must(t, fsm.PromoteRollout{Group: "web"}, fsm.PauseRollout{Group: "web"})
+	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 20, 20 })
+	w.run(15 * time.Second)
+	w.reaches(50, 20, 10, 10)
+}

@@ -229,12 +229,9 @@ func (v *view) leaveCause() string {
 	return strings.Join(causes, " and ")
 }
 
-// retire drains leaving instances whose replacements are healthy, and those that a split can do without.
+// retire drains leaving instances whose replacements are healthy.
 func (v *view) retire() {
 	cause := v.leaveCause()
-	isSpare := func(i *fsm.Instance) bool { return v.traffic.PoolOf(i) != v.traffic.Main() }
-	v.stop(those(v.leaving, isSpare), cause)
-	v.leaving = slices.DeleteFunc(v.leaving, isSpare)
 	v.stop(take(&v.leaving, v.budget(false), leaverOrder), cause+"; enough others are healthy")
 }
 

@@ -31,7 +31,9 @@ type view struct {
 	// leaving instances are active, but unhealthy or being moved to another node; ending
 	// ones drain or stop; ended ones are rows only.
 	leaving, ending, ended []*fsm.Instance
-	out                    GroupPlan
+	// lingering counts the instances on trial that were taken off leaving, because their share still needs them.
+	lingering int
+	out       GroupPlan
 }
 
 // side is one of the parts that a group's size is split into.
@@ -129,7 +131,7 @@ func (v *view) usable() int {
 }
 
 // active is the number that the state holds against the group's maximum.
-func (v *view) active() int { return v.usable() + len(v.leaving) }
+func (v *view) active() int { return v.usable() + len(v.leaving) + v.lingering }
 
 // ready is how many of the usable instances serve. In an update, new ones count once they have baked.
 func (v *view) ready() int {
