@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
@@ -285,4 +286,76 @@ func TestShareBetweenStagesFollowsTheSize(t *testing.T) {
 	w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = 20, 20 })
 	w.run(15 * time.Second)
 	w.reaches(50, 20, 10, 10)
+}
+
+func TestDrainWithoutSurgeMovesTheCanary(t *testing.T) {
+	w := newWorld(t, 1, fsm.Update{Canary: []int{5}, CanaryTime: canarySteps.CanaryTime, MaxSurge: new(0), MaxUnavailable: 1})
+	w.deploy(good)
+	w.reaches(5, 1, 1, 1)
+	w.must(t, fsm.DrainNode{Node: w.pool(fsm.PoolCanary)[0].Node, Drain: true})
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestScaleInKeepsTheCanaries(t *testing.T) {
+	w := atHalf(t)
+	w.must(t, fsm.SetDesired{Group: "web", To: 4})
+	w.holds(5*time.Second, 6, fsm.PoolCanary, fsm.PoolBaseline)
+}
+
+func TestShareWaitsForBakeAndBaseline(t *testing.T) {
+	for _, k := range []struct {
+		update    fsm.Update
+		behaviour string
+	}{{blueGreen, diesLate}, {canarySteps, good}} {
+		w := newWorld(t, 3, k.update)
+		w.behaves[2] = neverHealthy
+		w.deploy(k.behaviour)
+		w.run(7 * time.Second)
+		w.want("share", w.split().Share, 0)
+	}
+}
+
+func TestEvidenceOfAnEarlierMeasurementIsIgnored(t *testing.T) {
+	w := onCanary(t, wrong)
+	for range 10 {
+		w.measure()
+	}
+	stale := w.measure()
+	w.now = w.now.Add(time.Second)
+	w.crash(w.pool(fsm.PoolCanary)[0], true)
+	for range 2 { // the first pass begins a new measurement
+		w.must(t, scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: stale}.Plan(w.State(), w.now).Commands()...)
+	}
+	w.want("share", w.split().Share, 5)
+}
+
+func TestOnlyCrashesUnderTrafficCondemn(t *testing.T) {
+	w := onCanary(t, good)
+	w.change(func(g *fsm.Group) { g.Update.AutoRollback = new(false) })
+	w.crash(w.pool(fsm.PoolCanary)[0], false)
+	w.until(fsm.RolloutFailed)
+	w.must(t, fsm.ResumeRollout{Group: "web"})
+	w.reaches(5, 6, 1, 1)
+	w.must(t, fsm.PromoteRollout{Group: "web"})
+	w.tick()
+	for _, i := range w.in(fsm.Planned) {
+		if i.Version == 3 {
+			w.crash(i, false)
+		}
+	}
+	w.until(fsm.RolloutSucceeded)
+}
+
+func TestProtectionHoldsNoRolloutDuringAnUpgrade(t *testing.T) {
+	w := newWorld(t, 3, fsm.Update{}, func(w *world) {
+		w.cluster = newClusterAt(fsm.LevelCanaries - 1)
+		w.Clock = func() time.Time { return w.now }
+		w.fleet(t)
+	})
+	w.must(t, fsm.ProtectInstance{Instance: w.in(fsm.Running)[0].ID, Protect: true})
+	w.deploy(good)
+	if w.tick(); w.rollout().Waiting != "" {
+		t.Errorf("older nodes would drop a field of %+v", w.rollout())
+	}
+	w.until(fsm.RolloutSucceeded)
 }
