@@ -176,7 +176,10 @@ func (v *view) condemnCanary(p *fsm.RolloutProgress) string {
 func (v *view) advanceStage(p *fsm.RolloutProgress) (remeasure bool) {
 	share := v.stage()
 	verdict, spoiled := v.judge()
-	p.Canary, p.Baseline, p.Waiting = verdict.Canary, verdict.Baseline, v.lacking()
+	if n, was := verdict.Canary.Requests, p.Canary.Requests; n < was || n > was+was/20 { // a long step must not write every second
+		p.Canary, p.Baseline = verdict.Canary, verdict.Baseline
+	}
+	p.Waiting = v.lacking()
 	lasts := v.group.Update.StageTime(share)
 	switch early := v.wakeAt(v.traffic.Since.Add(lasts)); {
 	case v.rolloutIs(fsm.RolloutPaused):

@@ -82,6 +82,8 @@ type narrator struct {
 	toldAt map[string]time.Time
 	// served stays set while the release to go back to has had all its instances healthy.
 	served bool
+	// share is the greatest share of traffic that the new release was seen with.
+	share int
 }
 
 func (n *narrator) say(format string, args ...any) {
@@ -105,6 +107,7 @@ func (n *narrator) tell(st *client.GroupStatus) {
 			n.say("   takes the place of rollout %d", r.Supersedes)
 		}
 	}
+	n.share = max(n.share, r.Share)
 	n.served = n.served && st.Desired > 0 && st.Healthy >= st.Desired && r.Replaced == 0
 	switch r.State {
 	case fsm.RolloutRunning:
@@ -178,8 +181,8 @@ const lastOutput = "; last output: "
 
 func (n *narrator) tellFailure(r *fsm.Rollout) {
 	why, output, printed := strings.Cut(r.Outcome, lastOutput)
-	share := r.NextShare()
-	isCanary := share > 0 && share < fsm.AllTraffic && !r.ShareSince.IsZero()
+	share := n.share
+	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
 	if figures := comparison(r); isCanary && figures != "" {
 		n.say("   canary   %d %% of requests   %s", share, figures)
 	}
