@@ -49,6 +49,11 @@ var commands = []commandEntry{
 	entry[ResumeRollout]().audited(always),
 	entry[PromoteRollout]().audited(always),
 
+	entry[StartRun]().audited(always),
+	entry[PlaceRun](),
+	entry[StopRun]().audited(ofClients),
+	entry[AnswerRun]().audited(always),
+
 	entry[LaunchInstances](),
 	entry[StopInstances]().audited(ofClients),
 	entry[ProtectInstance]().audited(always),
@@ -91,6 +96,7 @@ var commands = []commandEntry{
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs
 // once an entry, after its last command.
 var afterEntry = []func(*Tx){
+	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,
 	(*Tx).indexServices,
 	(*Tx).withhold, // last: nobody reads the rows of private tables after it

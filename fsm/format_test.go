@@ -92,7 +92,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.
@@ -133,6 +133,17 @@ func goldenStages(t *testing.T, index uint64) fsm.LogEntry {
 	progress := fsm.RolloutProgress{State: fsm.RolloutRunning, Share: 5, Waiting: "too few requests", Canary: fsm.Measurement{Requests: 3, Errors: 1}}
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, version("a"), g, version("b"), g,
 		fsm.AdvanceRollout{Group: "staged", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: progress}, fsm.PromoteRollout{Group: "staged"})
+}
+
+// goldenRuns is an entry with every command about runs.
+func goldenRuns(t *testing.T, index uint64) fsm.LogEntry {
+	const g = "migrating"
+	spec := fsm.RunSpec{Command: []string{"/web", "migrate"}}
+	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.RegisterNode{Node: fsm.Node{Name: "runner", Incarnation: 1}},
+		fsm.PutTemplate{Template: fsm.Template{Name: g, Driver: "process", Command: "/web", RunFirst: &spec}},
+		fsm.PutGroup{Group: fsm.Group{Name: g, Template: g}}, fsm.StartRun{Group: g, RunSpec: spec},
+		fsm.PlaceRun{Group: g, Run: 1, Term: 1, Launch: fsm.Launch{ID: "01RUN", Node: "runner"}},
+		fsm.StopRun{Group: g, Run: 1}, fsm.AnswerRun{Group: g, Run: 1, Answer: fsm.AcceptRun})
 }
 
 // goldenArtifacts is an entry with every command about artifacts.

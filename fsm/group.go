@@ -321,6 +321,9 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	if !g.Deleting {
 		return nil, Errorf(Conflict, "group", c.Group, "is not being deleted")
 	}
+	if runs := tx.LivingRuns(c.Group); len(runs) > 0 {
+		return nil, Errorf(Conflict, "group", c.Group, "still has run %d, which is %s", runs[0].ID, runs[0].State)
+	}
 	var ids []string
 	for id, i := range tx.InstancesOf(c.Group) {
 		if !i.State.Terminal() {
@@ -339,6 +342,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Decisions, prefix)
 	delPrefix(tx, &tx.State.Activities, prefix)
 	delPrefix(tx, &tx.State.Rollouts, prefix)
+	delPrefix(tx, &tx.State.Runs, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.dropSessions(c.Group)
 	del(tx, &tx.State.Groups, c.Group)

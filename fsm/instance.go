@@ -272,6 +272,9 @@ type InstanceReport struct {
 	HealthReason string `json:"healthReason,omitempty"`
 	// NodeFault goes with [Failed]. It is used from [LevelDeployments] on.
 	NodeFault bool `json:"nodeFault,omitempty"`
+	// ExitCode, if it is known, goes with the end of a [Run]. NotBegun says that its command has certainly not begun.
+	ExitCode *int `json:"exitCode,omitempty"`
+	NotBegun bool `json:"notBegun,omitempty"`
 	// TokenSHA256 goes with [Starting]: the hash of the token that the instance
 	// gets. It is used from [LevelTruth] on.
 	TokenSHA256 []byte `json:"tokenSha256,omitempty"`
@@ -303,7 +306,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 	counted := 0
 	for _, r := range c.Reports {
 		i, ok := tx.Instances.Get(r.ID)
-		if ok && i.Node == c.Node && tx.report(i, r) {
+		if ok && i.Node == c.Node && tx.report(i, r) || !ok && tx.reportRun(c.Node, r) {
 			counted++
 		}
 	}

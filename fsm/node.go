@@ -183,6 +183,7 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 // activity for each group. Its machines go to other nodes; if there are none, they wait for one until the node is removed.
 func (tx *Tx) loseInstances(node string, removed bool) (int, error) {
 	tx.handOverMachines(node)
+	tx.loseRuns(node)
 	var living []*Instance
 	for _, i := range tx.Instances.All() {
 		if i.Node == node && !i.State.Terminal() && (removed || !tx.IsMachine(i)) {

@@ -218,6 +218,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	for name := range tx.Groups.All() {
 		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
+	tx.loseRestoredRuns()
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)
 	tx.keepKeyspaces(&old)

@@ -97,6 +97,8 @@ type Rollout struct {
 	Rollback bool `json:"rollback,omitempty"`
 	// Supersedes is the id of the rollout that this one has ended.
 	Supersedes int `json:"supersedes,omitempty"`
+	// Run is the id of the run that must be done before the first launch: the runFirst of the version.
+	Run int `json:"run,omitempty"`
 	// Shares are the percentages of traffic that the new release must carry, one stage after another, before
 	// old instances stop: the canary steps, and 100 for a blue/green switch.
 	Shares []int `json:"shares,omitempty"`
@@ -128,6 +130,8 @@ type RolloutProgress struct {
 	Stuck string `json:"stuck,omitempty"`
 	// Waiting says what a running rollout waits for. It and the fields below are used from [LevelCanaries] on.
 	Waiting string `json:"waiting,omitempty"`
+	// AsksAbout is the id of the run that a person must retry or accept before the rollout goes on.
+	AsksAbout int `json:"asksAbout,omitempty"`
 	// Passed is the number of stages that are over.
 	Passed int `json:"passed,omitempty"`
 	// Share is the percentage of requests and new sessions that a stage gives to the new release now.
@@ -160,7 +164,7 @@ func (r *Rollout) IsFirst() bool { return r.ID == 1 && r.From.IsZero() }
 
 // NeedsPerson reports whether the rollout is unlikely to end by itself.
 func (r *Rollout) NeedsPerson() bool {
-	return r.State == RolloutStalled || r.State == RolloutFailed || r.Stuck != ""
+	return r.State == RolloutStalled || r.State == RolloutFailed || r.Stuck != "" || r.AsksAbout != 0
 }
 
 // Title says what the rollout does, as in "web v7 → v8".
@@ -328,6 +332,9 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 		if to == RolloutRollingBack || to == RolloutFailed || r.trafficSplit().IsZero() {
 			r.Share = 0
 		}
+		if to != RolloutPaused && to != RolloutFailed {
+			r.AsksAbout = 0
+		}
 		if to.Terminal() {
 			r.EndedAt, r.Stuck = tx.Meta.Time, ""
 		}
@@ -338,8 +345,8 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 // the release that it leads to. old is nil for a new group.
 func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if old == nil {
-		r := tx.beginRollout(g, Rollout{To: g.Release(), Reason: cmp.Or(reason, "the group was created")})
-		if g.setRelease(r.To); g.Desired == 0 {
+		r := tx.beginRollout(g, Rollout{To: g.Release(), Run: tx.runFirstFor(g), Reason: cmp.Or(reason, "the group was created")})
+		if g.setRelease(r.To); g.Desired == 0 && r.Run == 0 {
 			tx.moveRollout(r, RolloutSucceeded, NotTried)
 		}
 		return nil
@@ -351,7 +358,7 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 	if err := tx.checkLaunchable(g.Release()); err != nil {
 		return err
 	}
-	g.setRelease(tx.beginRollout(g, Rollout{From: tx.LastGood(old), To: g.Release(), Reason: cmp.Or(reason, "a new version")}).To)
+	g.setRelease(tx.beginRollout(g, Rollout{From: tx.LastGood(old), To: g.Release(), Run: tx.runFirstFor(g), Reason: cmp.Or(reason, "a new version")}).To)
 	return nil
 }
 

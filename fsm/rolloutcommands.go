@@ -30,6 +30,9 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	if err := cmp.Or(CheckRevision("rollout", c.Group, &c.Revision, r.Revision), r.checkStep(c.State)); err != nil {
 		return nil, err
 	}
+	if err := tx.checkRunFirst(g.Name); err != nil && c.State.Terminal() {
+		return nil, err
+	}
 	if c.State.Terminal() && tx.runsOtherRelease(g) {
 		return nil, Errorf(Conflict, "group", g.Name, "still has instances of another release")
 	}
@@ -140,9 +143,9 @@ func (c RestartGroup) Apply(tx *Tx) (any, error) {
 // restart begins a rollout to the group's version. It inherits a pause, or it would
 // spread a version that somebody holds back.
 func (tx *Tx) restart(g *Group, reason string) *Rollout {
-	r := Rollout{From: tx.LastGood(g), To: g.Release(), Reason: reason}
+	r := Rollout{From: tx.LastGood(g), To: g.Release(), Run: tx.wantedRun(g.Name), Reason: reason}
 	if last := tx.ActiveRollout(g.Name); last != nil && last.State == RolloutPaused {
-		r.RolloutProgress = RolloutProgress{State: RolloutPaused, Step: last.Step, Outcome: last.Outcome}
+		r.RolloutProgress = RolloutProgress{State: RolloutPaused, Step: last.Step, Outcome: last.Outcome, AsksAbout: last.AsksAbout}
 	}
 	row := tx.beginRollout(g, r)
 	tx.giveRelease(g, row.To)
@@ -183,6 +186,9 @@ func (c ResumeRollout) Apply(tx *Tx) (any, error) {
 	g, r, err := tx.groupInRollout(c.Group)
 	if err != nil {
 		return nil, err
+	}
+	if run := tx.AwaitedRun(g.Name); run != nil && run.State.Terminal() {
+		return nil, tx.checkRunFirst(g.Name)
 	}
 	if r.State == RolloutRunning {
 		return r, nil

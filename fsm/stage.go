@@ -107,6 +107,9 @@ func (c PromoteRollout) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := tx.checkRunFirst(c.Group); err != nil {
+		return nil, err
+	}
 	if why := c.objection(r); why != "" {
 		return nil, Errorf(Conflict, "group", c.Group, "cannot be promoted: %s", why).WithHint("see: paceline rollout status %s", c.Group)
 	}

@@ -20,6 +20,7 @@ type State struct {
 	TemplateVersions Table[Template]
 	Groups           Table[Group]
 	Rollouts         Table[Rollout]
+	Runs             Table[Run]
 	heldSecrets      Table[heldSecret] // see SecretFor
 	Instances        Table[Instance]
 	GroupInstances   Table[GroupInstance]
@@ -69,6 +70,7 @@ func NewState() *State {
 		TemplateVersions: newTable(&templateVersionTable),
 		Groups:           newTable(&groupTable),
 		Rollouts:         newTable(&rolloutTable),
+		Runs:             newTable(&runTable),
 		heldSecrets:      newTable(&heldSecretTable),
 		Instances:        newTable(&instanceTable),
 		GroupInstances:   newTable(&groupInstanceTable),
@@ -177,7 +179,7 @@ func (s *State) tables() []anyTable {
 		&s.Requests.table, &s.RequestOrder.table, &s.Origins.table, &s.Quarantine.table, &s.RemovedNodes.table, &s.restore,
 		&s.Keyspaces.table, &s.Shards.table, &s.Stores.table, &s.Replicas.table,
 		&s.Members.table, &s.KeyChains.table, &s.Invitations.table, &s.Tokens.table, &s.Secrets.table,
-		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table, &s.Suspensions.table, &s.Memories.table,
+		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table, &s.Suspensions.table, &s.Memories.table, &s.Runs.table,
 	}
 }
 

@@ -69,6 +69,7 @@ const (
 	TableQuarantine     = "quarantine"
 	TableReplicas       = "replicas"
 	TableRollouts       = "rollouts"
+	TableRuns           = "runs"
 	TableArtifacts      = "artifacts"
 	TableSecrets        = "secrets"
 	TableServiceIndexes = "serviceIndexes"

@@ -31,6 +31,8 @@ type Template struct {
 	// Args are the arguments of the command. $PORT and ${PORT} in them become the
 	// port of the instance; nothing else is expanded.
 	Args []string `json:"args,omitempty"`
+	// RunFirst runs once in each group before the first launch of this version, as a migration does.
+	RunFirst *RunSpec `json:"runFirst,omitempty"`
 	// Image is what a container or a machine runs. For the driver docker, which it makes the default, the API adds the tag's digest.
 	Image string `json:"image,omitempty"`
 	// InstanceType is for drivers that offer several.
@@ -186,6 +188,9 @@ func (t *Template) Validate() error {
 	f.name("name", t.Name)
 	f.check(t.Driver != "", "driver", "is required; \"process\" is built in")
 	t.validateCommand(&f)
+	if t.RunFirst != nil {
+		t.RunFirst.validate(&f, "runFirst.", t)
+	}
 	f.check(len(t.UserData) <= maxUserData, "userData", "has %d bytes, at most %d are allowed", len(t.UserData), maxUserData)
 	f.check(finite(t.PricePerHour) && t.PricePerHour >= 0, "pricePerHour", "must be 0 or more")
 	f.labels("labels", t.Labels)
@@ -321,6 +326,11 @@ func (c PutTemplate) Apply(tx *Tx) (any, error) {
 	if err := tx.useArtifact(&t); err != nil {
 		return nil, err
 	}
+	if t.RunFirst != nil {
+		if err := tx.useArtifact(t.RunFirst.Template(&t)); err != nil {
+			return nil, err
+		}
+	}
 	t.Version, t.CreatedAt = 1, tx.Meta.Time
 	old, exists := tx.Templates.Get(t.Name)
 	if !exists {
@@ -421,6 +431,11 @@ func (tx *Tx) versionsInUse(name string) map[int]bool {
 			if to.Template == name {
 				used[to.Version] = true
 			}
+		}
+	}
+	for _, r := range tx.Runs.All() {
+		if r.Release.Template == name && !r.State.Terminal() {
+			used[r.Release.Version] = true
 		}
 	}
 	return used

@@ -1,0 +1,152 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+)
+
+// runFirstFor returns the id of the run that must be done before a group's new version is launched; 0 for
+// none. A version gets another run only if its last one is known to have failed, or a person has allowed it.
+func (tx *Tx) runFirstFor(g *Group) int {
+	t, err := tx.TemplateAt(g.Template, g.Version)
+	if err != nil || t.RunFirst == nil {
+		return 0
+	}
+	for _, r := range tx.Runs.Backward(g.Name + "/") {
+		same := r.First && r.Release.SameVersion(g.Release()) && !r.CreatedAt.Before(t.CreatedAt) // not of a deleted template of that name
+		if same && (r.IsDone() || r.State.Unclaimed() || r.holdsRollouts()) {
+			return r.ID
+		}
+	}
+	release := Release{Template: g.Template, Version: g.Version, Rollout: 1} // of the next rollout, which holds no earlier secrets
+	if last := tx.LastRollout(g.Name); last != nil {
+		release.Rollout = last.ID + 1
+	}
+	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: *t.RunFirst, First: true}).ID
+}
+
+// forwardRollout returns the rollout that brings a group a new version, or nil. Ways back and
+// restarts of a good version wait for no run.
+func (s *State) forwardRollout(group string) *Rollout {
+	if r := s.ActiveRollout(group); r != nil && !r.Rollback && r.State != RolloutRollingBack && !r.From.SameVersion(r.To) {
+		return r
+	}
+	return nil
+}
+
+// wantedRun returns the id of the runFirst of the version that a group is moving to; 0 for none.
+func (s *State) wantedRun(group string) int {
+	if r := s.forwardRollout(group); r != nil {
+		return r.Run
+	}
+	return 0
+}
+
+// wantsRun reports whether there is still a reason to begin a run.
+func (s *State) wantsRun(r *Run) bool {
+	_, err := s.livingGroup(r.Group)
+	return err == nil && (!r.First || s.wantedRun(r.Group) == r.ID)
+}
+
+// AwaitedRun returns the run that keeps a group from launching its new version, or nil: the runFirst of
+// any version that may still be at work, and then the rollout's own until it is done.
+func (s *State) AwaitedRun(group string) (own *Run) {
+	rollout := s.forwardRollout(group)
+	if rollout == nil {
+		return nil
+	}
+	for _, r := range s.Runs.Prefix(group + "/") {
+		if r.holdsRollouts() {
+			return r
+		}
+		if r.ID == rollout.Run && !r.IsDone() {
+			own = r
+		}
+	}
+	return own
+}
+
+// MayPlace reports whether it is a run's turn to get a node.
+func (s *State) MayPlace(r *Run) bool {
+	return r.State == RunPending && s.wantsRun(r) && (!r.First || s.AwaitedRun(r.Group) == r && s.ActiveRollout(r.Group).State != RolloutPaused)
+}
+
+// checkRunFirst refuses while a group's rollout waits for a run.
+func (s *State) checkRunFirst(group string) error {
+	switch r := s.AwaitedRun(group); {
+	case r == nil:
+		return nil
+	case r.State.Terminal():
+		return Errorf(Conflict, "group", group, "needs an answer about %s, whose outcome is %q", r.Title(), r.State).WithHint("%s", AnswerHint(group, r.ID))
+	default:
+		return Errorf(Conflict, "group", group, "waits for %s", r.Title()).WithHint("see: paceline runs logs %s %d", group, r.ID)
+	}
+}
+
+// cancelUnwantedRuns cancels the unclaimed runs whose rollout or group the entry has given up.
+func (tx *Tx) cancelUnwantedRuns() {
+	if tx.Runs.Len() == 0 {
+		return
+	}
+	for _, c := range tx.changes {
+		if c.Table != TableGroups && c.Table != TableRuns { // giving a rollout up changes its group
+			continue
+		}
+		group, _, _ := strings.Cut(c.Key, "/")
+		for _, r := range tx.LivingRuns(group) {
+			if r.State.Unclaimed() && !tx.wantsRun(r) {
+				tx.moveRun(r, RunCanceled, "it is no longer wanted")
+			}
+		}
+	}
+}
+
+// RunAnswer is a person's decision about a runFirst that has not succeeded.
+type RunAnswer string
+
+// The two answers.
+const (
+	// RetryRun lets the command of the group's present version run, once.
+	RetryRun RunAnswer = "retry"
+	// AcceptRun takes the run as done.
+	AcceptRun RunAnswer = "accept"
+)
+
+// AnswerHint names the commands that give the two answers.
+func AnswerHint(group string, run int) string {
+	return fmt.Sprintf("to run it again: paceline runs retry %s %d; to take it as done: paceline runs accept %s %d", group, run, group, run)
+}
+
+// AnswerRun lets a rollout go on that waits for a run which has ended without success. A run takes one answer.
+type AnswerRun struct {
+	Group  string    `json:"group"`
+	Run    int       `json:"run"`
+	Answer RunAnswer `json:"answer"`
+}
+
+// Name implements [Command].
+func (AnswerRun) Name() string { return "AnswerRun" }
+
+// Apply implements [Command]; its value is the [*Rollout].
+func (c AnswerRun) Apply(tx *Tx) (any, error) {
+	g, rollout, err := tx.groupInRollout(c.Group)
+	if err != nil {
+		return nil, err
+	}
+	r := tx.AwaitedRun(c.Group)
+	switch {
+	case c.Answer != RetryRun && c.Answer != AcceptRun:
+		return nil, Errorf(Invalid, "answer", "", "must be %s or %s", RetryRun, AcceptRun)
+	case r == nil || r.ID != c.Run || !r.State.Terminal():
+		return nil, Errorf(Conflict, "group", c.Group, "needs no answer about run %d", c.Run).WithHint("see: paceline rollout status %s", c.Group)
+	case c.Answer == RetryRun && rollout.Run == 0:
+		return nil, Errorf(Conflict, "group", c.Group, "is moving to %s, which has no runFirst", rollout.To).
+			WithHint("finish the work by hand, then: paceline runs accept %s %d", c.Group, r.ID)
+	}
+	edit(tx, &tx.State.Runs, r, func(r *Run) { r.Answer = c.Answer })
+	next := *rollout
+	if c.Answer == RetryRun && r.ID == rollout.Run {
+		next.Run = tx.addRun(Run{Group: g.Name, Release: rollout.To, RunSpec: r.RunSpec, First: true}).ID
+	}
+	return tx.resume(&next), nil
+}
