@@ -96,6 +96,9 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	if v.group.Deleting {
 		parts[0] = fmt.Sprintf("being deleted; %s left", plural(e.Active+e.Draining, "instance"))
 	}
+	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
+		say(r.First || v.group.Deleting, "%s is %s", r.Title(), r.State)
+	}
 	begun := e.Active - e.Running
 	say(begun > 0, "%d starting", begun)
 	unknown := e.Running - e.Healthy - e.Unhealthy

@@ -74,6 +74,7 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 		f.groups[i.Group] = append(f.groups[i.Group], i)
 		f.occupy(i)
 	}
+	f.reserveRuns()
 	return f
 }
 

@@ -51,6 +51,8 @@ type GroupPlan struct {
 	// Placement is the pass's placement, with its reason when it fell short.
 	Placement Placement
 	Wake      time.Time
+	// RunNodes are the nodes that get runs.
+	RunNodes []string
 }
 
 // Commands are all commands of the plan, in order.
@@ -67,6 +69,7 @@ func (p Plan) targets() []string {
 	var list []string
 	for _, g := range p.Groups {
 		list = append(list, g.Placement.Nodes...)
+		list = append(list, g.RunNodes...)
 	}
 	slices.Sort(list)
 	return slices.Compact(list)
@@ -99,6 +102,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 	switch {
 	case g.Deleting:
 		v.remove()
+	case v.awaitRun():
 	case v.conclude(): // the next pass plans for what follows
 	default:
 		v.trim()
@@ -111,6 +115,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 		v.spread()
 		v.forget()
 	}
+	v.planRuns()
 	return v.out
 }
 

@@ -252,7 +252,7 @@ func (r *Reconciler) watch(ctx context.Context, events chan<- struct{}) {
 // windows and activities are many and never do by themselves.
 func relevant(set fsm.ChangeSet) bool {
 	return set.Reset || slices.ContainsFunc(set.Changes, func(c fsm.Change) bool {
-		return c.Table == fsm.TableGroups || c.Table == fsm.TableInstances || c.Table == fsm.TableNodes || c.Table == fsm.TableRollouts
+		return c.Table == fsm.TableGroups || c.Table == fsm.TableInstances || c.Table == fsm.TableNodes || c.Table == fsm.TableRollouts || c.Table == fsm.TableRuns
 	})
 }
 

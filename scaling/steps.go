@@ -13,7 +13,7 @@ import (
 // remove empties a group that is being deleted and then removes it.
 func (v *view) remove() {
 	v.stop(slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving), "the group was deleted")
-	if v.active() == 0 && len(v.ending) == 0 {
+	if v.active() == 0 && len(v.ending) == 0 && len(v.fleet.state.LivingRuns(v.group.Name)) == 0 {
 		v.out.Commands = append(v.out.Commands, fsm.RemoveGroup{Group: v.group.Name})
 	}
 }

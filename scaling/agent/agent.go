@@ -182,6 +182,11 @@ func (a *Agent) pass(ctx context.Context, s *fsm.State) {
 			a.tell(ctx, s, id, row)
 		}
 	}
+	for _, r := range s.Runs.All() {
+		if !r.State.Terminal() {
+			a.tellRun(ctx, s, r)
+		}
+	}
 	for _, id := range a.known() {
 		a.tell(ctx, s, id, a.rowOf(s, id))
 	}
@@ -213,8 +218,8 @@ func (a *Agent) compare(ctx context.Context, s *fsm.State, d driver.Driver, st d
 
 // rowOf is the row of an instance if it is one of this node, or nil.
 func (a *Agent) rowOf(s *fsm.State, id string) *fsm.Instance {
-	row, ok := s.Instances.Get(id)
-	if !ok || row.Node != a.cfg.Node {
+	row, err := s.InstanceOrRun(id)
+	if err != nil || row.Node != a.cfg.Node {
 		return nil
 	}
 	return row
@@ -243,6 +248,9 @@ func (a *Agent) apply(ctx context.Context, changes fsm.ChangeSet) (again bool) {
 			again = true
 		case c.Table == fsm.TableInstances && a.concerns(c) && a.trusted(s):
 			a.tell(ctx, s, c.Key, a.rowOf(s, c.Key))
+		case c.Table == fsm.TableRuns && a.trusted(s):
+			a.tellRun(ctx, s, c.Old())
+			a.tellRun(ctx, s, c.New())
 		}
 	}
 	return again
@@ -275,12 +283,12 @@ func (a *Agent) tell(ctx context.Context, s *fsm.State, id string, row *fsm.Inst
 		return
 	}
 	if isMachine := row != nil && s.IsMachine(row); !isMachine || a.machines != nil { // or it waits for a node with the driver
-		a.spawn(ctx, id, v, isMachine)
+		a.spawn(ctx, id, v, isMachine, s.RunByInstance(id))
 	}
 }
 
-func (a *Agent) spawn(ctx context.Context, id string, v *view, isMachine bool) {
-	w := &worker{agent: a, id: id, wake: make(chan struct{}, 1)}
+func (a *Agent) spawn(ctx context.Context, id string, v *view, isMachine bool, once *fsm.Run) {
+	w := &worker{agent: a, id: id, once: once, wake: make(chan struct{}, 1)}
 	w.view.Store(v)
 	if isMachine {
 		ctx, w.abandon = context.WithCancel(ctx)

@@ -12,6 +12,7 @@ type metrics struct {
 	flaps      prometheus.Counter
 	flapping   prometheus.Gauge
 	heartbeats prometheus.Counter
+	runs       *prometheus.CounterVec
 }
 
 // newMetrics makes the series, all at zero, and registers them unless reg is
@@ -29,12 +30,17 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Instances of this node that are held as unhealthy because their health changed too often."))),
 		heartbeats: prometheus.NewCounter(prometheus.CounterOpts(opts("heartbeats_total",
 			"Heartbeats of instances of this node that were taken."))),
+		runs: prometheus.NewCounterVec(prometheus.CounterOpts(opts("runs_total",
+			"Commands that have run once on this node, by outcome.")), []string{"outcome"}),
 	}
 	for _, h := range []fsm.Health{fsm.Healthy, fsm.Unhealthy} {
 		m.edges.WithLabelValues(string(h))
 	}
+	for _, s := range []fsm.RunState{fsm.RunSucceeded, fsm.RunFailed, fsm.RunUnknown} {
+		m.runs.WithLabelValues(string(s))
+	}
 	if reg != nil {
-		reg.MustRegister(m.edges, m.flaps, m.flapping, m.heartbeats)
+		reg.MustRegister(m.edges, m.flaps, m.flapping, m.heartbeats, m.runs)
 	}
 	return m
 }

@@ -17,12 +17,17 @@ type Secrets interface {
 
 // start has the driver run the instance, with its token and its secrets.
 func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) (driver.Status, error) {
+	if w.once != nil {
+		t = w.once.Template(t)
+	}
 	spec := w.withToken(driver.SpecOf(row, t))
 	spec.ArtifactDir = w.artifactDir
 	if err := w.addSecrets(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
 	}
-	return w.driver.Start(ctx, spec)
+	st, err := w.driver.Start(ctx, spec)
+	w.notBegun = provesNotBegun(t.Driver, err)
+	return st, err
 }
 
 // addSecrets gives the instance the secrets of its template. They are in its own process

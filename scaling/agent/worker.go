@@ -56,6 +56,10 @@ type worker struct {
 	// token is what the instance calls the API with; empty when it has its own.
 	token       string
 	artifactDir string // for the launch
+	// once is the run that the worker holds in the place of an instance, or nil. exitCode and notBegun go with its end.
+	once     *fsm.Run
+	exitCode *int
+	notBegun bool
 }
 
 // show gives the worker its row of the present state.
@@ -115,6 +119,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 	if !w.claim(ctx) {
 		return driver.Status{}, false
 	}
+	w.notBegun = true
 	st, err := w.fetchAndLaunch(ctx)
 	switch {
 	case err == nil:
@@ -192,6 +197,10 @@ func (w *worker) keep(ctx context.Context, st driver.Status) {
 	ctx, cancel := context.WithCancel(ctx)
 	exit, done := w.watchExit(ctx)
 	defer func() { cancel(); <-done }()
+	if w.once != nil {
+		w.finishRun(ctx, st, exit)
+		return
+	}
 	why, reason := w.supervise(ctx, st, exit)
 	switch why {
 	case exited:
@@ -358,7 +367,9 @@ func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 // settle reports how the instance ended, until the state shows it.
 func (w *worker) settle(ctx context.Context, state fsm.InstanceState, reason string) {
 	for !w.over() {
-		w.report(fsm.InstanceReport{State: state, Reason: reason, NodeFault: w.nodeFault && state == fsm.Failed})
+		w.report(fsm.InstanceReport{
+			State: state, Reason: reason, NodeFault: w.nodeFault && state == fsm.Failed, ExitCode: w.exitCode, NotBegun: w.once != nil && w.notBegun,
+		})
 		if !w.sleepUpTo(ctx, settleEvery, w.over) {
 			return
 		}

@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// tellRun shows a state to the worker of a row, if the row is a run of this node.
+func (a *Agent) tellRun(ctx context.Context, s *fsm.State, row any) {
+	if r, _ := row.(*fsm.Run); r != nil && r.Node == a.cfg.Node {
+		a.tell(ctx, s, r.Instance, a.rowOf(s, r.Instance))
+	}
+}
+
+// finishRun holds a run until its end, and reports its exit status. A run is neither checked nor measured.
+func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan driver.Status) {
+	if w.rowOrEmpty().State == fsm.Starting {
+		w.report(fsm.InstanceReport{State: fsm.Running})
+	}
+	ended := false
+	for !ended && w.wanted() {
+		select {
+		case st = <-exit:
+			ended = true
+		case <-w.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+	if !ended {
+		if st, ended = w.stop(ctx); !ended {
+			return
+		}
+	}
+	w.exitCode = exitCode(st.Exit)
+	reason := cmp.Or(st.Reason(), "its process is gone")
+	if w.once.First && w.exitCode != nil && *w.exitCode != 0 { // viewers read reasons, and other runs may print data
+		reason = w.reasonOf(st)
+	}
+	w.settle(ctx, fsm.Stopped, reason)
+	if r := w.agent.cfg.Cluster.State().RunByInstance(w.id); r != nil && r.State.Terminal() {
+		w.agent.met.runs.WithLabelValues(string(r.State)).Inc()
+	}
+}
+
+// signalNumbers are those that are the same on all systems.
+var signalNumbers = map[string]int{"HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "ABRT": 6, "FPE": 8, "KILL": 9, "SEGV": 11, "PIPE": 13, "ALRM": 14, "TERM": 15}
+
+// exitCode is the status that a shell would show; nil if the end says nothing about the command.
+func exitCode(e *driver.Exit) *int {
+	switch {
+	case e == nil || !e.Known || e.NodeFault:
+		return nil
+	case e.Signal != "":
+		return new(128 + signalNumbers[e.Signal])
+	}
+	return new(e.Code)
+}
+
+// provesNotBegun reports whether the error of a Start proves that nothing has run. An engine
+// may have started a container before its answer was lost.
+func provesNotBegun(driverName string, err error) bool {
+	switch fsm.KindOf(err) {
+	case fsm.Invalid, fsm.Forbidden, fsm.NotFound, fsm.Exhausted:
+		return true
+	case fsm.Unavailable:
+		return driverName != fsm.DriverDocker
+	}
+	return false
+}

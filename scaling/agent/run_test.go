@@ -1,0 +1,43 @@
+package agent_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/fake"
+)
+
+func TestARunEndsWhileItsNodeRestarts(t *testing.T) {
+	for exit, want := range map[*driver.Exit]fsm.RunState{
+		{Known: true}:                  fsm.RunSucceeded,
+		{Known: true, Code: 3}:         fsm.RunFailed,
+		{Known: true, Signal: "USR1"}:  fsm.RunFailed,
+		{Known: true, NodeFault: true}: fsm.RunUnknown,
+		{}:                             fsm.RunUnknown,
+		nil:                            fsm.RunUnknown, // the machine has lost all trace of it
+	} {
+		inBubble(t, func(t *fsm.Template) { t.Driver, t.Command = "process", "/web" }, func(w *world) {
+			w.stop()
+			w.driver = fake.New("process", fake.Hooks{})
+			w.drivers = []driver.Driver{w.driver}
+			w.start()
+			w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}},
+				fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+			w.pass(time.Second)
+			if w.restart(); exit == nil {
+				w.driver.EndAll()
+			} else {
+				w.driver.End("r1", *exit, "")
+			}
+			w.register()
+			w.start()
+			w.pass(time.Second)
+			if r := w.State().RunByInstance("r1"); r.State != want {
+				t.Errorf("after %+v the run is %s, want %s", exit, r.State, want)
+			}
+			w.onceEach()
+		})
+	}
+}

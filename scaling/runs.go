@@ -1,0 +1,105 @@
+package scaling
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// reserveRuns takes from the nodes what their living runs need.
+func (f *Fleet) reserveRuns() {
+	for _, r := range f.state.Runs.All() {
+		if p := f.named[r.Node]; p != nil && !r.State.Terminal() {
+			p.reserve(f.templateOfRun(r))
+		}
+	}
+}
+
+// templateOfRun returns what a run is launched from, or nil.
+func (f *Fleet) templateOfRun(r *fsm.Run) *fsm.Template {
+	if t := f.template(r.Release.Template, r.Release.Version); t != nil {
+		return r.Template(t)
+	}
+	return nil
+}
+
+// planRuns places the runs that users have asked for, and stops runs whose time is over. A group
+// that is deleted waits for its runFirst.
+func (v *view) planRuns() {
+	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
+		cause := ""
+		switch {
+		case r.State == fsm.RunStopping, r.State == fsm.RunPending && r.First:
+		case v.group.Deleting && !r.First:
+			cause = "the group was deleted"
+		case r.State == fsm.RunPending:
+			cause = v.placeRun(r)
+		case !v.wakeAt(r.PlacedAt.Add(r.Timeout.Std())):
+			cause = "timed out after " + r.Timeout.String()
+		}
+		if cause != "" {
+			v.out.Commands = append(v.out.Commands, fsm.StopRun{Group: r.Group, Run: r.ID, Cause: shorten(cause), Term: v.Term})
+		}
+	}
+}
+
+// placeRun gives a run a node, or says why none will take it. A silent node is no reason: it answers soon, or is down.
+func (v *view) placeRun(r *fsm.Run) (obstacle string) {
+	t := v.fleet.templateOfRun(r)
+	if t == nil {
+		return r.Release.String() + " was deleted"
+	}
+	for name, p := range v.fleet.named {
+		p.shunned = slices.Contains(r.FaultyNodes, name)
+	}
+	best := pick(v.fleet.candidates(v.group, t), r.Group, t, nil)
+	if best != nil {
+		best.reserve(t)
+		v.out.RunNodes = append(v.out.RunNodes, best.node.Name)
+		v.out.Commands = append(v.out.Commands, fsm.PlaceRun{Group: r.Group, Run: r.ID, Launch: fsm.Launch{ID: v.NewID(), Node: best.node.Name}, Term: v.Term})
+	} else if len(v.Avoid) == 0 {
+		_, obstacle = v.fleet.why(v.group, t)
+	}
+	return obstacle
+}
+
+// awaitRun plans for a group whose rollout waits for a run, and reports whether it does. The old
+// release holds the whole size meanwhile.
+func (v *view) awaitRun() bool {
+	r := v.fleet.state.AwaitedRun(v.group.Name)
+	if r == nil {
+		return false
+	}
+	v.old.want, v.old.keep = v.group.Desired, v.group.Desired
+	v.trim()
+	v.fill(&v.old)
+	v.retire()
+	v.forget()
+	obstacle := ""
+	if v.fleet.state.MayPlace(r) {
+		obstacle = v.placeRun(r)
+	}
+	if p := v.progressAt(r, obstacle); p != v.rollout.RolloutProgress {
+		c := fsm.AdvanceRollout{Group: r.Group, Revision: v.rollout.Revision, Term: v.Term, RolloutProgress: p}
+		v.out.Commands = append(v.out.Commands, c)
+	}
+	return true
+}
+
+// progressAt is the state of a rollout that waits for a run. obstacle says why the run finds no node.
+func (v *view) progressAt(r *fsm.Run, obstacle string) fsm.RolloutProgress {
+	switch failure := fmt.Sprintf("%s failed: %s", r.Title(), r.Reason); {
+	case r.State == fsm.RunUnknown:
+		return fsm.RolloutProgress{State: fsm.RolloutPaused, AsksAbout: r.ID, Outcome: fmt.Sprintf("it is not known whether %s has finished: %s", r.Title(), r.Reason)}
+	case r.State.Terminal() && v.group.Update.RollsBack() && !v.back.IsZero():
+		return fsm.RolloutProgress{State: fsm.RolloutRollingBack, Outcome: failure}
+	case r.State.Terminal():
+		return fsm.RolloutProgress{State: fsm.RolloutFailed, AsksAbout: r.ID, Outcome: failure}
+	case v.rolloutIs(fsm.RolloutPaused):
+		return v.rollout.RolloutProgress
+	case obstacle != "":
+		return fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: fmt.Sprintf("%s cannot begin: %s", r.Title(), obstacle)}
+	}
+	return fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: fmt.Sprintf("%s of %s must end first", r.Title(), r.Release)}
+}
