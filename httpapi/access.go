@@ -114,13 +114,13 @@ func (c *call) touches() (noun, name string, err error) {
 	if id == "" {
 		return "", "", nil
 	}
-	i, known := c.s.cfg.Cluster.State().Instances.Get(id)
-	if !known {
+	i, err := c.s.cfg.Cluster.State().InstanceOrRun(id)
+	if err != nil {
 		s, err := c.fresh(c.s.cfg.Cluster.StrongState)
 		if err != nil {
 			return "", "", err
 		}
-		if i, err = s.Instances.Lookup(id); err != nil {
+		if i, err = s.InstanceOrRun(id); err != nil {
 			return "", "", err
 		}
 	}

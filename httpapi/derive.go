@@ -69,6 +69,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return groupEvent(c, row)
 	case *fsm.Rollout:
 		return rolloutEvent(c, row)
+	case *fsm.Run:
+		return runEvent(c, row)
 	case *fsm.Template:
 		return templateEvent(c, row)
 	case *fsm.Policy:
@@ -93,7 +95,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableSuspensions,
+	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
 }
 
 // unheard reports whether a change never becomes an event: that of a session

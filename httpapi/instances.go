@@ -169,7 +169,7 @@ func sendHeartbeat(c *call) error {
 // instanceLogs sends the log in chunks: once, or for as long as the instance
 // and the client live.
 func instanceLogs(c *call) error {
-	i, err := c.s.cfg.Cluster.State().Instances.Lookup(c.param("instance"))
+	i, err := c.s.cfg.Cluster.State().InstanceOrRun(c.param("instance"))
 	if err != nil {
 		return err
 	}

@@ -126,8 +126,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
+	a.cluster.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}})
 	c := readContract(t, a)
-	real := strings.NewReplacer("{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
+	real := strings.NewReplacer("{run}", "1", "{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
 		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice")
 	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
 		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none")

@@ -125,7 +125,7 @@ func describeRollout(r *fsm.Rollout) string {
 func (v *overview) rolloutProblem(g *fsm.Group) bool {
 	r, held := v.state.LastRollout(g.Name), v.state.HeldSecrets(g)
 	switch {
-	case r == nil || g.Deleting || r.From.IsZero():
+	case r == nil || g.Deleting || r.From.IsZero() && r.AsksAbout == 0:
 		return false
 	case r.NeedsPerson():
 		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, fmt.Sprintf("see: paceline rollout status %s", g.Name), "%s", describeRollout(r))

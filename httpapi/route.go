@@ -99,7 +99,7 @@ func routes() []*route {
 	return slices.Concat(
 		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
-		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(),
+		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
 	)

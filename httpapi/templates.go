@@ -79,6 +79,9 @@ var templateResource = resource[fsm.Template]{
 		if err == nil && len(t.Secrets) > 0 && c.s.cfg.Cluster.State().Level() < fsm.LevelTokens { // an older node would drop them
 			err = errOldNodes()
 		}
+		if err == nil && t.RunFirst != nil {
+			err = c.needLevel(fsm.LevelCanaries)
+		}
 		if err := sameName("template", "name", name, sent, err); err != nil {
 			return nil, err
 		}

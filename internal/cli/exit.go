@@ -63,6 +63,9 @@ func codeOf(err error) int {
 	if errors.As(err, &u) {
 		return ExitUsage
 	}
+	if run, is := errors.AsType[runError](err); is {
+		return run.exitCode()
+	}
 	kind := client.CodeOf(err)
 	var f *fsm.Error
 	if errors.As(err, &f) {

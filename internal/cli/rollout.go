@@ -113,6 +113,9 @@ func wayOn(r *fsm.Rollout) string {
 	if !r.From.IsZero() && !r.Rollback {
 		back = fmt.Sprintf("; to go back: paceline group rollback %s", r.Group)
 	}
+	if r.AsksAbout != 0 {
+		return fsm.AnswerHint(r.Group, r.AsksAbout) + back
+	}
 	if share := r.NextShare(); share > 0 && share < fsm.AllTraffic && r.State == fsm.RolloutStalled {
 		back = fmt.Sprintf("; to skip the step: paceline group promote %s", r.Group) + back
 	}

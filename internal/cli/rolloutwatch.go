@@ -31,6 +31,9 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 			return false
 		}
 		r = st.Rollout
+		if want == fsm.RolloutSucceeded {
+			a.tellRunFirst(ctx, c, n, *st)
+		}
 		n.tell(st)
 		return r.State.Terminal() || r.NeedsPerson()
 	})
@@ -63,6 +66,8 @@ func errRollout(r *fsm.Rollout) error {
 	case fsm.RolloutRollingBack:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("going back to %s has stalled: %s", r.From, r.Stuck)
 		p.Hint = fmt.Sprintf("it keeps trying; see: paceline group status %s", r.Group)
+	case fsm.RolloutPaused:
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s is paused and needs an answer", r.To)
 	case fsm.RolloutSuperseded:
 		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
 	case fsm.RolloutFailed:
@@ -70,6 +75,9 @@ func errRollout(r *fsm.Rollout) error {
 	default:
 		p.Detail = fmt.Sprintf("the rollout of %s was taken back", r.To)
 		p.Hint = fmt.Sprintf("see what its instances have printed: paceline logs %s", r.Group)
+		if strings.HasPrefix(r.Outcome, fmt.Sprintf("run %d ", r.Run)) {
+			p.Hint = fmt.Sprintf("to read its output again: paceline runs logs %s %d", r.Group, r.Run)
+		}
 	}
 	p.Detail = clean(p.Detail)
 	return p
@@ -84,6 +92,8 @@ type narrator struct {
 	served bool
 	// share is the greatest share of traffic that the new release was seen with.
 	share int
+	// toldRun is the id of the run whose output was printed.
+	toldRun int
 }
 
 func (n *narrator) say(format string, args ...any) {
@@ -195,6 +205,7 @@ func (n *narrator) tellFailure(r *fsm.Rollout) {
 	switch back := r.FromName(); {
 	case r.Waiting != "":
 		n.say("   waiting: %s", r.Waiting)
+	case r.AsksAbout != 0:
 	case r.From.IsZero():
 		n.say("there is no version to go back to, so the group keeps trying this one")
 	case r.State == fsm.RolloutRolledBack && n.served && isCanary:

@@ -78,6 +78,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	cmd.Flags().String("command", "", "absolute path of the executable, its path in the artifact, or @sample; its arguments go in --arg")
 	f.tie(cmd, "command", "command", func(c *cobra.Command) (any, error) { return executable(c) })
 	f.list(cmd, "arg", "args", "an argument of the command, in which '$PORT' becomes the instance's port; may be repeated, and replaces those that there were")
+	runFirstFields(cmd, f)
 	f.text(cmd, "image", "image", "image of a container or a machine; it makes docker the default driver")
 	f.text(cmd, "instance-type", "instanceType", "type of a machine, for the driver webhook")
 	f.text(cmd, "user-data", "userData", "text that a machine gets at its start; $PACELINE_USER_DATA for others")

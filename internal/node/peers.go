@@ -158,7 +158,7 @@ func (n *Node) PushMetrics(_ context.Context, group string, samples []client.Met
 // Logs implements [httpapi.LogSource]: it reads them here or asks the node
 // that runs the instance.
 func (n *Node) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (chunk httpapi.LogChunk, err error) {
-	i, err := n.cluster.State().Instances.Lookup(instance)
+	i, err := n.cluster.State().InstanceOrRun(instance)
 	if err != nil {
 		return chunk, err
 	}
@@ -219,13 +219,13 @@ func (n *Node) localLogs(ctx context.Context, instance string, q httpapi.LogQuer
 	deadline := time.Now().Add(q.Wait)
 	for {
 		// The end is looked up first: what is written before it is then read.
-		i, ok := n.cluster.State().Instances.Get(instance)
+		i, _ := n.cluster.State().InstanceOrRun(instance)
 		c, err := n.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail})
 		if err != nil {
 			return httpapi.LogChunk{}, err
 		}
 		chunk := httpapi.LogChunk{Data: c.Data, Next: c.Next}
-		chunk.Ended = len(c.Data) == 0 && (!ok || i.State.Terminal())
+		chunk.Ended = len(c.Data) == 0 && (i == nil || i.State.Terminal())
 		if len(chunk.Data) > 0 || chunk.Ended || ctx.Err() != nil || !time.Now().Before(deadline) {
 			return chunk, nil
 		}

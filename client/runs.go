@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// RunRequest asks for a command to run once.
+type RunRequest struct {
+	// Command is the executable, named as in a template, and its arguments. No shell reads it.
+	Command []string `json:"command"`
+	// Timeout is how long it may take before it is stopped; 1h by default, 24h at most.
+	Timeout fsm.Duration `json:"timeout,omitzero"`
+	// Version is one of the group's template; by default the one that the group has.
+	Version int `json:"version,omitempty"`
+}
+
+// StartRun has a command run once for a group. It does not wait for the end.
+func (c *Client) StartRun(ctx context.Context, group string, req RunRequest, opts ...Option) (*fsm.Run, error) {
+	return send[fsm.Run](ctx, c, http.MethodPost, path("groups", group, "runs"), req, opts)
+}
+
+// Runs lists a group's runs, newest first.
+func (c *Client) Runs(ctx context.Context, group string, opts ...Option) (*List[fsm.Run], error) {
+	return get[List[fsm.Run]](ctx, c, path("groups", group, "runs"), opts)
+}
+
+// GetRun reads a run.
+func (c *Client) GetRun(ctx context.Context, group string, id int, opts ...Option) (*fsm.Run, error) {
+	return get[fsm.Run](ctx, c, path("groups", group, "runs", strconv.Itoa(id)), opts)
+}
+
+// RunLogs reads the next part of a run's output, from a byte on. The caller closes it.
+func (c *Client) RunLogs(ctx context.Context, r *fsm.Run, offset int64, opts ...Option) (*Log, error) {
+	return c.InstanceLogs(ctx, r.Instance, LogOptions{}, append([]Option{query("offset", strconv.FormatInt(offset, 10))}, opts...)...)
+}
+
+// StopRun tells a run to end.
+func (c *Client) StopRun(ctx context.Context, group string, id int, opts ...Option) (*fsm.Run, error) {
+	return send[fsm.Run](ctx, c, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), "stop"), nil, opts)
+}
+
+// AnswerRun lets the rollout go on that asks about a run.
+func (c *Client) AnswerRun(ctx context.Context, group string, id int, answer fsm.RunAnswer, opts ...Option) (*fsm.Rollout, error) {
+	return send[fsm.Rollout](ctx, c, http.MethodPost, path("groups", group, "runs", strconv.Itoa(id), string(answer)), nil, opts)
+}

@@ -1,0 +1,37 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+)
+
+const runBody = `{"command":["/bin/true"]}`
+
+func TestARepeatedRequestGetsItsOwnRun(t *testing.T) {
+	a := newAPI(t)
+	for k, key := range []string{"a", "b", "a", "b"} {
+		if r := want[fsm.Run](t, a.do("POST", "/v1/groups/web/runs", runBody, "Idempotency-Key: "+key), http.StatusAccepted); r.ID != k%2+1 {
+			t.Errorf("request %d with key %s has got run %d", k, key, r.ID)
+		}
+	}
+}
+
+func TestRunsWaitForTheLastUpgrade(t *testing.T) {
+	a := newAPI(t)
+	a.cluster.Replace(httpapitest.NewAt("n1", fsm.LevelCanaries-1).State())
+	problem(t, a.do("POST", "/v1/groups/web/runs", runBody), http.StatusServiceUnavailable, fsm.Unavailable)
+	problem(t, a.do("PUT", "/v1/templates/web", `{"driver":"process","command":"/web","runFirst":`+runBody+`}`), http.StatusServiceUnavailable, fsm.Unavailable)
+}
+
+func TestARunTakesTheRightToTheTemplate(t *testing.T) {
+	a := newClosed(t)
+	shop := a.makeToken(`{"name":"shop","role":"deployer","groups":["shop"]}`)
+	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web"}},
+		fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
+		fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "R", Node: "n1"}})
+	problem(t, a.do("POST", "/v1/groups/shop/runs", runBody, shop), http.StatusForbidden, fsm.Forbidden)
+	problem(t, a.do("GET", "/v1/instances/R/logs", "", shop), http.StatusForbidden, fsm.Forbidden)
+}

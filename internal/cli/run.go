@@ -1,0 +1,276 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	runPoll = 200 * time.Millisecond // between two looks at a run that prints nothing
+	// exitNoStatus is the exit code for a run without a status of its own, as with `docker run`.
+	exitNoStatus = 125
+)
+
+// runError is a run that has not succeeded.
+type runError struct{ run *fsm.Run }
+
+// Error implements error.
+func (e runError) Error() string {
+	why, _, _ := strings.Cut(e.run.Reason, lastOutput)
+	if e.run.State == fsm.RunUnknown {
+		return clean(fmt.Sprintf("it is not known whether %s has finished: %s", e.run.Title(), why))
+	}
+	return clean(fmt.Sprintf("%s %s: %s", e.run.Title(), e.run.State, why))
+}
+
+// Unwrap gives the error its form for programs.
+func (e runError) Unwrap() error {
+	return &client.Problem{Title: "Run", Code: "run_failed", Detail: e.Error()}
+}
+
+func (e runError) exitCode() int { return cmp.Or(*cmp.Or(e.run.ExitCode, new(0)), exitNoStatus) }
+
+func runView(a *app) view[fsm.Run] {
+	return view[fsm.Run]{
+		name: func(r *fsm.Run) string { return strconv.Itoa(r.ID) },
+		columns: []column[fsm.Run]{
+			{title: "ID", cell: func(r *fsm.Run) string { return strconv.Itoa(r.ID) }},
+			{title: "VERSION", cell: func(r *fsm.Run) string { return r.Release.String() }},
+			{title: "COMMAND", cell: func(r *fsm.Run) string { return strings.Join(r.Command, " ") }},
+			{title: "STATE", cell: func(r *fsm.Run) string { return string(r.State) }},
+			{title: "FIRST", wide: true, cell: func(r *fsm.Run) string { return strconv.FormatBool(r.First) }},
+			{title: "ANSWER", wide: true, cell: func(r *fsm.Run) string { return dash(string(r.Answer)) }},
+			{title: "NODE", cell: func(r *fsm.Run) string { return dash(r.Node) }},
+			{title: "AGE", cell: func(r *fsm.Run) string { return a.age(r.CreatedAt) }},
+			{title: "BY", cell: func(r *fsm.Run) string { return dash(r.Actor) }},
+			{title: "REASON", cell: func(r *fsm.Run) string { return dash(r.Reason) }},
+		},
+	}
+}
+
+func runCommand(a *app) *cobra.Command {
+	var req client.RunRequest
+	var detach bool
+	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a command once, with a group's program, settings and secrets",
+		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all", groupAndCommand,
+		func(ctx context.Context, c *client.Client, args []string) error {
+			req.Command = args[1:]
+			r, err := c.StartRun(context.WithoutCancel(ctx), args[0], req) // an interrupt needs the run's id to stop it
+			if err != nil {
+				return err
+			}
+			if detach {
+				return showOne(a, a.Out, runView(a), r)
+			}
+			return a.runToEnd(ctx, &runReader{app: a, c: c, run: r})
+		})
+	cmd.Long = `Run a command once on one node, print its output, and exit with its status.
+
+COMMAND is a path in the group's artifact or image, or an absolute path that the nodes allow. It gets no
+shell and no input, and it is never repeated. Ctrl-C stops it; a second Ctrl-C stops the waiting.
+The exit code is 125 if it could not start, or if its outcome is not known. See also: paceline runs --help`
+	cmd.GroupID = groupTools
+	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "time after which the command is stopped; 1h by default")
+	cmd.Flags().IntVar(&req.Version, "version", 0, "a version of the group's template; the group's own by default")
+	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return at once instead of waiting for the end")
+	return a.live(cmd, groupNames)
+}
+
+func groupAndCommand(c *cobra.Command, args []string) error {
+	if c.ArgsLenAtDash() != 1 || len(args) < 2 {
+		return &usageError{text: "name one group, then --, then the command", hint: "paceline run web -- bin/web migrate; for earlier runs: paceline runs list web"}
+	}
+	return nil
+}
+
+// runToEnd follows a run, and stops it when the user interrupts.
+func (a *app) runToEnd(ctx context.Context, f *runReader) error {
+	err := f.read(ctx, true)
+	if ctx.Err() != nil {
+		again, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		_, _ = fmt.Fprintf(a.Err, "stopping run %d\n", f.run.ID)
+		if _, err = f.c.StopRun(again, f.run.Group, f.run.ID); err == nil {
+			err = f.read(again, true)
+		}
+	}
+	if err != nil {
+		last := *f.run
+		last.State, last.Reason = fsm.RunUnknown, fmt.Sprintf("%s; see: paceline runs list %s", problemOf(err).Detail, last.Group)
+		return runError{&last}
+	}
+	if !a.human() {
+		err = showOne(a, a.Out, runView(a), f.run)
+	}
+	if f.run.State != fsm.RunSucceeded {
+		return runError{f.run}
+	}
+	return err
+}
+
+// runReader copies the output of a run. Where standard output has a format for programs, it goes to standard error.
+type runReader struct {
+	*app
+	c      *client.Client
+	run    *fsm.Run
+	offset int64
+}
+
+// read copies what the run has printed; with follow, until it has ended. It looks at the state
+// first, so it has all output of a run that it sees ended.
+func (f *runReader) read(ctx context.Context, follow bool) error {
+	out := f.logOutput(f.Out)
+	if !f.human() {
+		out = &terminalText{to: f.Err}
+	}
+	for {
+		r, err := f.c.GetRun(ctx, f.run.Group, f.run.ID, strong)
+		if err != nil {
+			return err
+		}
+		f.run = r
+		switch err = ignoreNotFound(f.copy(ctx, out)); { // it may not have begun
+		case !follow:
+			return err
+		case r.State.Terminal():
+			if err != nil {
+				_, _ = fmt.Fprintf(f.Err, "-- the output may be incomplete: %s\n", clean(problemOf(err).Detail))
+			}
+			return nil
+		case !async.Sleep(ctx, runPoll):
+			return ctx.Err()
+		}
+	}
+}
+
+// copy writes the output that is new.
+func (f *runReader) copy(ctx context.Context, out io.Writer) error {
+	for f.run.Instance != "" {
+		log, err := f.c.RunLogs(ctx, f.run, f.offset, client.Once())
+		if err != nil {
+			return err
+		}
+		if log.Offset > f.offset {
+			_, _ = fmt.Fprintf(f.Err, "-- %d bytes of output are no longer kept\n", log.Offset-f.offset)
+		}
+		n, err := io.Copy(out, log)
+		_ = log.Close()
+		if f.offset = log.Offset; n == 0 || err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tellRunFirst prints the output of a rollout's runFirst, once, from its start to its end.
+func (a *app) tellRunFirst(ctx context.Context, c *client.Client, n *narrator, st client.GroupStatus) {
+	rollout := *st.Rollout
+	if rollout.Run == 0 || rollout.Run == n.toldRun {
+		return
+	}
+	r, err := c.GetRun(ctx, rollout.Group, rollout.Run, strong)
+	if err != nil || r.State.Unclaimed() {
+		return
+	}
+	n.toldRun = r.ID
+	if r.State.Terminal() && r.EndedAt.Before(rollout.StartedAt) || r.IsDone() && r.EndedAt.Before(rollout.JudgedFrom) { // old news
+		return
+	}
+	if st.Rollout = &rollout; rollout.State != fsm.RolloutRunning {
+		rollout.State = "" // the headline only: the outcome comes after the output
+	}
+	n.tell(&st)
+	n.say("   output of %s on %s:", r.Title(), dash(r.Node))
+	_ = (&runReader{app: a, c: c, run: r}).read(ctx, true) // the rollout tells how it has ended
+}
+
+func runsCommand(a *app) *cobra.Command {
+	stop := a.runVerb("stop", "Tell a run to end", func(ctx context.Context, c *client.Client, group string, id int) error {
+		r, err := c.StopRun(ctx, group, id)
+		if err != nil {
+			return err
+		}
+		return showOne(a, a.Out, runView(a), r)
+	})
+	var follow bool
+	logs := a.runVerb("logs", "Read the output of a run", func(ctx context.Context, c *client.Client, group string, id int) error {
+		if err := (&runReader{app: a, c: c, run: &fsm.Run{Group: group, ID: id}}).read(ctx, follow); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+	logs.Flags().BoolVarP(&follow, "follow", "f", false, "go on until the run has ended")
+	return noun("runs", "Commands that run once, such as migrations", runsList(a), logs, stop,
+		runsAnswer(a, fsm.RetryRun, "Run a migration again that a rollout asks about"),
+		runsAnswer(a, fsm.AcceptRun, "Take a migration as done that a rollout asks about"))
+}
+
+// runVerb makes a verb about one run.
+func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client.Client, group string, id int) error) *cobra.Command {
+	return a.live(a.verb(verb+" GROUP ID", short, "paceline runs "+verb+" web 1", exactly(2), func(ctx context.Context, c *client.Client, args []string) error {
+		id, err := strconv.Atoi(args[1])
+		if err != nil {
+			return &usageError{text: fmt.Sprintf("%q is not the number of a run", args[1]), hint: "see: paceline runs list " + args[0]}
+		}
+		return do(ctx, c, args[0], id)
+	}), groupNames)
+}
+
+func runsList(a *app) *cobra.Command {
+	var p pageFlags
+	var again *bool
+	cmd := a.verb("list GROUP", "List a group's runs, newest first", "paceline runs list web", exactly(1), func(ctx context.Context, c *client.Client, args []string) error {
+		return listing(ctx, a, *again, runView(a), pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
+			return c.Runs(ctx, args[0], opts...)
+		}))
+	})
+	p.add(cmd)
+	again = watchFlag(cmd)
+	return a.live(cmd, groupNames)
+}
+
+func runsAnswer(a *app, answer fsm.RunAnswer, short string) *cobra.Command {
+	var detach *bool
+	cmd := a.runVerb(string(answer), short, func(ctx context.Context, c *client.Client, group string, id int) error {
+		var meta client.Meta
+		r, err := c.AnswerRun(ctx, group, id, answer, client.Capture(&meta))
+		if err != nil {
+			return err
+		}
+		if *detach {
+			return showOne(a, a.Out, rolloutView(a), r)
+		}
+		return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutSucceeded)
+	})
+	detach = detachFlag(cmd)
+	return cmd
+}
+
+// runFirstFields are the flags of a template's runFirst.
+func runFirstFields(cmd *cobra.Command, f *fields) {
+	line := cmd.Flags().String("run-first", "", "command that runs once before the first launch of each new version, such as 'bin/web migrate'; '' removes it")
+	f.tie(cmd, "run-first", "runFirst", func(*cobra.Command) (any, error) {
+		if strings.ContainsAny(*line, "'\"\\&|;<>$`") {
+			return nil, &usageError{text: "--run-first is split at spaces, and no shell reads it", hint: "put the line into a script, or give runFirst.command as a list in a file"}
+		}
+		if words := strings.Fields(*line); len(words) > 0 {
+			return map[string]any{"command": words}, nil
+		}
+		return nil, nil
+	})
+	f.span(cmd, "run-first-timeout", "runFirst.timeout", "time after which that command is stopped; 1h by default")
+}
