@@ -156,6 +156,9 @@ func (w *World) notConvergedGroups(s *fsm.State, say func(string, ...any)) {
 		if r := s.ActiveRollout(g.Name); r != nil {
 			say("the rollout of group %s is %s: %s", g.Name, r.State, r.Outcome)
 		}
+		for _, r := range s.LivingRuns(g.Name) {
+			say("%s of group %s is %s", r.Title(), g.Name, r.State)
+		}
 		counts := map[string]int{}
 		for _, i := range s.InstancesOf(g.Name) {
 			if !i.State.Terminal() {

@@ -70,6 +70,7 @@ func (m *machine) recordLaunch(ctx context.Context, s driver.Spec) error {
 		index = c.State().Index()
 	}
 	m.w.launches.record(launch{id: s.ID, group: s.Group, node: m.name, term: s.Term, index: index, at: time.Since(m.w.began)})
+	m.w.checkMigration(s)
 	if slices.Contains(s.Args, brokenVersion) {
 		return fsm.Errorf(fsm.Invalid, "instance", s.ID, "cannot start")
 	}

@@ -326,6 +326,9 @@ func (i *injection) updateGroup() {
 	for _, t := range autoTemplates() {
 		if t.Name == g.Template {
 			t.Labels = map[string]string{"release": i.f.At.String()}
+			if i.w.opt.Migrations {
+				addMigration(&t, fmt.Sprint(g.Name, "-", i.f.At))
+			}
 			if g.Name == list[0].Name && i.f.Pick%2 == 0 && i.w.hasGoodVersion(g.Name) {
 				t.Args = []string{brokenVersion}
 			}

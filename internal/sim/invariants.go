@@ -275,6 +275,10 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		old, _ := c.Old().(*fsm.Instance)
 		now, _ := c.New().(*fsm.Instance)
 		inv.checkInstanceStep(s, c.Key, old, now)
+	case fsm.TableRuns:
+		if r, _ := c.New().(*fsm.Run); r != nil && r.State == fsm.RunStarting {
+			inv.claims[r.Instance] = claim{s.Index(), r.Node}
+		}
 	case fsm.TableNodes:
 		old, _ := c.Old().(*fsm.Node)
 		now, _ := c.New().(*fsm.Node)

@@ -37,6 +37,8 @@ const (
 	BugAboveMax Bug = "launches exceed the maximum"
 	// BugEarlyEnd: outdated instances end before their replacements serve.
 	BugEarlyEnd Bug = "outdated instances end too early"
+	// BugRepeatedRun: a runFirst whose outcome is not known is repeated without a person's answer.
+	BugRepeatedRun Bug = "a runFirst is repeated"
 	// BugNoCooldown: the autoscaler does not see cooldowns.
 	BugNoCooldown Bug = "cooldowns are ignored"
 	// BugNoWindow: the autoscaler does not see what was needed before.
@@ -68,7 +70,7 @@ func Bugs() []Bug {
 	return []Bug{
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
-		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail,
+		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
 	}
 }
 

@@ -36,6 +36,7 @@ var planted = []struct {
 	{sim.BugOtherSnapshot, []sim.FaultKind{}, []string{"I2 equal states"}},
 	{sim.BugLeftOver, []sim.FaultKind{}, []string{"orphan"}},
 	{sim.BugEarlyEnd, []sim.FaultKind{sim.NewVersion}, []string{"updates keep capacity"}},
+	{sim.BugRepeatedRun, []sim.FaultKind{sim.NewVersion}, []string{"runFirst once"}},
 	{sim.BugWrongClocks, []sim.FaultKind{}, []string{"log time"}},
 	{sim.BugLostRecords, []sim.FaultKind{sim.PowerAll}, []string{"linearizability: register key"}},
 	{sim.BugCachedKeys, []sim.FaultKind{}, []string{"linearizability: register key"}},
@@ -50,7 +51,7 @@ func TestPlantedBugs(t *testing.T) {
 		t.Run(strings.ReplaceAll(string(p.bug), " ", "-")+"/"+strings.ReplaceAll(p.seenBy[0], " ", "-"), func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(tries) {
-				r := simulate(t, sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Keyspace: strings.Contains(p.seenBy[0], "key")})
+				r := simulate(t, sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Migrations: p.bug == sim.BugRepeatedRun, Keyspace: strings.Contains(p.seenBy[0], "key")})
 				if by := seen(r.Violations, p.seenBy); by != "" {
 					t.Logf("seen with seed %d of %d: %s", seed+1, tries, by)
 					return

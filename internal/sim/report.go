@@ -22,12 +22,16 @@ type Stats struct {
 	Registers, RegisterOps                 int
 	// LossesInRollouts counts the changes of leader while a rollout was under way.
 	LossesInRollouts int
+	// Migrations counts the runFirst commands that began, and Questions those that a rollout asked about.
+	Migrations, Questions int
 }
 
 // Add adds the figures of another run.
 func (s *Stats) Add(o Stats) {
 	s.Virtual += o.Virtual
 	s.LossesInRollouts += o.LossesInRollouts
+	s.Migrations += o.Migrations
+	s.Questions += o.Questions
 	s.Converged = max(s.Converged, o.Converged)
 	s.Ops, s.Acked, s.Refused = s.Ops+o.Ops, s.Acked+o.Acked, s.Refused+o.Refused
 	s.Unknown, s.Reads = s.Unknown+o.Unknown, s.Reads+o.Reads
@@ -70,6 +74,7 @@ func (w *World) report(schedule []Fault) *Report {
 	}
 	s := &r.Stats
 	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
+	s.Migrations, s.Questions = len(w.migrations.begun), len(w.migrations.answered)
 	s.Virtual, s.Terms, s.Entries = time.Since(w.began), w.checker.terms(), int(w.checker.pos)
 	s.Decisions, s.Scalings, s.Launches = w.checker.invariants.decisions, w.checker.invariants.scalings, len(w.launches.list())
 	for _, m := range w.machines {

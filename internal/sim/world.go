@@ -42,6 +42,8 @@ type Options struct {
 	Clients int
 	// Keyspace adds a keyspace, with clients that read and write its keys.
 	Keyspace bool
+	// Migrations gives every new version a runFirst.
+	Migrations bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -84,6 +86,7 @@ type World struct {
 	log            *runLog
 	checker        *checker
 	launches       *launches
+	migrations     *migrations
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -108,7 +111,7 @@ func Run(o Options) *Report {
 	o = o.withDefaults()
 	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
 	w.log = &runLog{began: w.began, verbose: o.Verbose}
-	w.launches = newLaunches(w)
+	w.launches, w.migrations = newLaunches(w), newMigrations()
 	w.history = &history{began: w.began}
 	w.checker = newChecker(w)
 	w.netFaults = newNetFaults(w)
@@ -125,6 +128,9 @@ func Run(o Options) *Report {
 	var wg sync.WaitGroup
 	wg.Go(func() { w.checker.run(ctx) })
 	if w.startCluster(ctx) {
+		if o.Migrations {
+			wg.Go(func() { w.attendMigrations(ctx) })
+		}
 		w.runLoad(ctx, schedule)
 		w.converge(ctx)
 	}
