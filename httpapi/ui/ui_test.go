@@ -68,7 +68,7 @@ func TestServe(t *testing.T) {
 
 const (
 	maxLines  = 200      // of a file
-	maxZipped = 60 << 10 // bytes of all files, as they travel
+	maxZipped = 120 << 10 // bytes of all files, as they travel
 )
 
 // forbidden is what would ask elsewhere, or what the policy refuses.

@@ -1,6 +1,7 @@
 // Starts the page: picks what the address asks for, and draws it after each
 // news. Addresses are plain paths, so that each view can be linked to.
 import { h, render } from './dom.js'
+import { closeSheet, sheet } from './act.js'
 import { bar, notice } from './bar.js'
 import { closeDialog, keys } from './keys.js'
 import { enter, login } from './login.js'
@@ -11,13 +12,16 @@ import { group } from './pages/group.js'
 import { instance } from './pages/instance.js'
 import { nodes } from './pages/nodes.js'
 import { overview } from './pages/overview.js'
+import { api } from './pages/api.js'
+import { keyspaces } from './pages/keyspaces.js'
+import { traffic } from './pages/traffic.js'
 
-const pages = { '': overview, groups: group, instances: instance, nodes, events }
+const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
 const $ = id => document.getElementById(id)
 
 /** Draws everything that is out of date. */
 export function draw() {
-  const [, , page = '', name = ''] = location.pathname.split('/').map(decodeURIComponent)
+  const [, , page = '', name = '', part = ''] = location.pathname.split('/').map(decodeURIComponent)
   const view = pages[page] ?? overview
   watch(page === 'groups' ? name : '')
   render($('bar'), bar(page))
@@ -30,10 +34,13 @@ export function draw() {
     render($('page'), h('p', { class: 'wait' }, link.problem || 'Asking the nodes …'))
     return
   }
-  const { title, body, after } = view(name, draw)
+  const { title, body, after } = view(name, draw, part)
   document.title = title ? `${title} · Paceline` : 'Paceline'
   render($('page'), h('div', { key: page + '/' + name, class: 'view ' + (page || 'overview') }, body))
   after?.($('page'))
+  const form = sheet()
+  render($('sheet'), form)
+  if (!!form !== $('sheet').open) $('sheet')[form ? 'showModal' : 'close']()
 }
 
 /** Goes to a page of ours; the browser's back button returns. */
@@ -56,6 +63,7 @@ addEventListener('click', e => {
   e.preventDefault()
   go(a.getAttribute('href'))
 })
+$('sheet').oncancel = closeSheet
 keys(go)
 const key = new URLSearchParams(location.hash.slice(1)).get('login') // of `paceline ui`
 if (key) history.replaceState(null, '', location.pathname)

@@ -82,13 +82,13 @@ export async function login(secret) {
 }
 
 /** Changes something; the error says what the node said. */
-export async function send(method, path, body) {
+export async function send(method, path, body, headers) {
   const res = await call(path, {
     method, body: JSON.stringify(body),
-    headers: { 'Content-Type': 'application/json', 'Idempotency-Key': crypto.randomUUID?.() ?? String(Math.random()) },
+    headers: { 'Content-Type': 'application/json', 'Idempotency-Key': crypto.randomUUID?.() ?? String(Math.random()), ...headers },
   })
   if (!res.ok) throw await problem(res)
-  return res.json()
+  return res.status === 204 ? null : res.json()
 }
 
 /** Follows events for ever, at any node, from where the last one ended. */

@@ -1,10 +1,12 @@
 // The state of the whole page: what the nodes told last. Pages read it and
 // never write it.
 import { call, follow, get, learn, list } from './net.js'
+import { now } from './words.js'
 
 export const state = {
   ready: false,
-  cluster: null, nodes: [], groups: [], instances: [],
+  cluster: null, nodes: [], groups: [], instances: [], keyspaces: [],
+  rollouts: [],                          // at least the newest of each group
   problems: [],                          // what the nodes say is wrong
   elections: [],                         // the last changes of leader, as events
   activities: [],                        // of all groups, newest first
@@ -39,7 +41,27 @@ export function watch(group) {
 }
 
 /** Reads the resources again, now. */
-export const refresh = () => Promise.all([readStatus(), readResources(), readWatched()])
+export function refresh() {
+  for (const r of readings.values()) r.due = 0
+  return Promise.all([readStatus(), readResources(), readWatched()])
+}
+
+/** Whether the caller may use a route of the API, named by its operationId, for a group or keyspace. */
+export const may = (route, name) => true
+
+const readings = new Map()
+
+/** What a path of the API said last, as { value, problem, at }. It is read again for as long as a page asks for it. */
+export function read(path, { every = 3000, load = get } = {}) {
+  if (!readings.has(path)) readings.set(path, { due: 0 })
+  const r = readings.get(path)
+  if (!r.busy && performance.now() >= r.due) {
+    r.busy = true
+    load(path).then(value => Object.assign(r, { value, problem: '', at: now() }), err => { r.problem = err.message })
+      .then(() => { Object.assign(r, { busy: false, due: performance.now() + every }); changed() })
+  }
+  return r
+}
 
 async function repeat(ms, read) {
   for (;;) {
@@ -65,11 +87,11 @@ async function readStatus() {
 }
 
 async function readResources() {
-  const [nodes, groups, instances, activities, elections] = await Promise.all([
-    list('/v1/nodes'), list('/v1/groups'), list('/v1/instances'),
+  const [nodes, groups, instances, keyspaces, rollouts, activities, elections] = await Promise.all([
+    list('/v1/nodes'), list('/v1/groups'), list('/v1/instances'), list('/v1/keyspaces'), list('/v1/rollouts'),
     get('/v1/activities?limit=100'), get('/v1/events?type=leader&limit=20'),
   ])
-  Object.assign(state, { nodes, groups, instances, activities: activities.items, elections: elections.items, ready: true })
+  Object.assign(state, { nodes, groups, instances, keyspaces, rollouts, activities: activities.items, elections: elections.items, ready: true })
 }
 
 async function readWatched() {

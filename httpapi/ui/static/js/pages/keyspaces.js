@@ -1,0 +1,3 @@
+import { h } from '../dom.js'
+
+export const keyspaces = () => ({ title: 'keyspaces', body: h('h1', null, 'keyspaces') })

@@ -1,0 +1,21 @@
+// Small parts that many pages share.
+import { h } from './dom.js'
+import { go } from './main.js'
+
+/** A table that scrolls by itself on a narrow screen. A heading that begins with # is of a column of numbers. */
+export const table = (name, heads, rows) => h('div', { class: 'scroll', role: 'group', 'aria-label': name, tabindex: 0 }, h('table', { class: 'list' },
+  h('thead', null, h('tr', null, heads.map(t => h('th', { scope: 'col', class: t[0] === '#' ? 'n' : null }, t.replace(/^#/, ''))))),
+  h('tbody', null, rows)))
+
+/** Draws the value of a reading, or says why there is none. */
+export const known = (reading, view) => reading.value === undefined ? h('p', { class: 'wait' }, reading.problem || 'Asking …') : view(reading.value)
+
+/** A parameter of the address, or ''. */
+export const param = name => new URLSearchParams(location.search).get(name) ?? ''
+
+/** Changes parameters of the address; an empty value removes one. */
+export function setParams(values, options = { replace: true }) {
+  const url = new URL(location)
+  for (const [name, value] of Object.entries(values)) value ? url.searchParams.set(name, value) : url.searchParams.delete(name)
+  go(url.href, options)
+}
