@@ -92,7 +92,7 @@ func errNoData(keyspace string, change bool) *fsm.Error {
 // checkReach refuses changes of groups that the token is not for. What is read of them is
 // hidden where it may be secret.
 func (c *call) checkReach() error {
-	if len(c.caller.Groups) == 0 || c.route.anyGroup || !c.route.access.allows(Operator) {
+	if !limitedToNames(c.caller, c.route) {
 		return nil
 	}
 	noun, name, err := c.touches()
@@ -102,10 +102,18 @@ func (c *call) checkReach() error {
 	return fsm.ErrNotCovered(c.caller, noun, name)
 }
 
+// limitedToNames reports whether a token may use a route only for the names that it covers.
+func limitedToNames(t *fsm.Token, r *route) bool {
+	return len(t.Groups) > 0 && !r.anyGroup && r.access.allows(Operator)
+}
+
+// scopedNouns are the parameters of a path that a token can be limited to.
+var scopedNouns = []string{"group", "service", "template", "keyspace", "secret"}
+
 // touches returns what the route's path names that tokens can be limited to; "" for the
 // whole cluster.
 func (c *call) touches() (noun, name string, err error) {
-	for _, noun := range []string{"group", "service", "template", "keyspace", "secret"} {
+	for _, noun := range scopedNouns {
 		if name := c.param(noun); name != "" {
 			return noun, name, nil
 		}

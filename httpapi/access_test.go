@@ -33,7 +33,8 @@ const goodTokens = "# who may what\nviewer:" + viewerToken + "\noperator: " + op
 // route that is new or has another level must be changed here as well.
 var access = map[string]httpapi.Access{
 	"index": httpapi.Public, "livez": httpapi.Public, "readyz": httpapi.Public, "openapi": httpapi.Public,
-	"metrics":        httpapi.Viewer,
+	"metrics":   httpapi.Viewer,
+	"get-state": httpapi.Viewer, "whoami": httpapi.Viewer,
 	"list-templates": httpapi.Viewer, "get-template": httpapi.Viewer, "put-template": httpapi.Deployer, "patch-template": httpapi.Deployer, "delete-template": httpapi.Deployer,
 	"plan": httpapi.Operator, "apply": httpapi.Operator, "export": httpapi.Viewer,
 	"list-groups": httpapi.Viewer, "get-group": httpapi.Viewer, "get-group-status": httpapi.Viewer,

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -28,20 +29,24 @@ func listAllActivities(c *call) error {
 	if err != nil {
 		return err
 	}
-	since, out := c.since(), client.List[*fsm.Activity]{Items: []*fsm.Activity{}}
+	items := newestActivities(s, c.since(), p.limit)
+	if err := c.found(len(items)); err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, client.List[*fsm.Activity]{Items: items})
+}
+
+func newestActivities(s *fsm.State, since time.Time, limit int) []*fsm.Activity {
+	items := []*fsm.Activity{}
 	for name := range s.Groups.All() {
 		n := 0
 		for _, a := range s.Activities.Backward(name + "/") {
-			if n++; n > p.limit || !a.At.After(since) {
+			if n++; n > limit || !a.At.After(since) {
 				break
 			}
-			out.Items = append(out.Items, a)
+			items = append(items, a)
 		}
 	}
-	slices.SortStableFunc(out.Items, func(a, b *fsm.Activity) int { return b.At.Compare(a.At) })
-	out.Items = out.Items[:min(p.limit, len(out.Items))]
-	if err := c.found(len(out.Items)); err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, out)
+	slices.SortStableFunc(items, func(a, b *fsm.Activity) int { return b.At.Compare(a.At) })
+	return items[:min(limit, len(items))]
 }

@@ -124,6 +124,15 @@ func (h *hub) after(p place) (sets []fsm.ChangeSet, lagged bool, news <-chan str
 	return append([]fsm.ChangeSet(nil), sets...), false, h.news
 }
 
+// reaches reports whether the known change sets go back to a cursor, and are of the same
+// history: no entry up to its index is newer than its time.
+func (h *hub) reaches(at stateCursor) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := sort.Search(len(h.sets), func(i int) bool { return h.sets[i].Index > at.index })
+	return i > 0 && h.sets[i-1].Time.UnixMilli() <= at.milli
+}
+
 // recent returns the known change sets, oldest first.
 func (h *hub) recent() []fsm.ChangeSet {
 	h.mu.Lock()

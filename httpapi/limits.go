@@ -88,3 +88,9 @@ const (
 	staleNotReady     = 10 * time.Second
 	defaultRetryAfter = time.Second
 )
+
+// The pace of GET /v1/state.
+const (
+	stateBatch = 50 * time.Millisecond // changes within this time share one update
+	statePulse = time.Second           // an empty update lets a reader tell a quiet node from a frozen one
+)

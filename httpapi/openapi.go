@@ -125,7 +125,7 @@ func headerParams(r *route) []*huma.Param {
 		list = add(list, "If-Match", "Write only if the resource still has this ETag; * if it exists.")
 		list = add(list, "If-None-Match", "* writes only if the resource does not exist.")
 	}
-	if r.id == "list-events" || r.service {
+	if r.id == "list-events" || r.id == "get-state" || r.service {
 		list = add(list, "Last-Event-ID", "Resume a stream after this event.")
 	}
 	return list
@@ -189,7 +189,7 @@ func success(reg huma.Registry, r *route, status int) *huma.Response {
 	if r.answer != nil {
 		resp.Content["application/json"] = &huma.MediaType{Schema: reg.Schema(reflect.TypeOf(r.answer), true, "")}
 	}
-	if r.id == "list-events" || r.id == "run-job" || r.service {
+	if r.id == "list-events" || r.id == "get-state" || r.id == "run-job" || r.service {
 		resp.Content["text/event-stream"] = &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
 	}
 	return resp

@@ -98,7 +98,7 @@ func Routes() []RouteInfo {
 func routes() []*route {
 	return slices.Concat(
 		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
-		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), probeRoutes(),
+		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
 		rolloutRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),

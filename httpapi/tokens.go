@@ -29,6 +29,8 @@ func tokenRoutes() []*route {
 			access: Viewer, answer: client.SignedIn{}, headers: []string{"Set-Cookie"}, handle: signIn},
 		{id: "sign-out", method: http.MethodDelete, path: "/v1/session", tag: tag, summary: "Sign out of the web UI",
 			access: Viewer, status: http.StatusNoContent, handle: signOut},
+		{id: "whoami", method: http.MethodGet, path: "/v1/whoami", tag: tag, summary: "The caller's role, and the operations that it may use",
+			access: Viewer, answer: client.Caller{}, handle: whoami},
 	}
 }
 

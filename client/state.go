@@ -1,0 +1,54 @@
+package client
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// StateUpdate is one message of GET /v1/state: all rows, or the rows that have changed.
+// Each table maps keys to rows; null stands for a row that was removed.
+type StateUpdate struct {
+	// Index is the entry of the log that the reader's rows reflect after this update.
+	Index uint64 `json:"index"`
+	// Full says that these rows replace all that the reader has.
+	Full bool `json:"full,omitempty"`
+	// Now is the cluster's time.
+	Now time.Time `json:"now"`
+	// StaleMs is the age of the answering node's state.
+	StaleMs int64 `json:"staleMs"`
+	// Nodes are the nodes, by name.
+	Nodes map[string]*fsm.Node `json:"nodes,omitempty"`
+	// Groups are the groups, by name.
+	Groups map[string]*fsm.Group `json:"groups,omitempty"`
+	// Instances are the instances, by id.
+	Instances map[string]*fsm.Instance `json:"instances,omitempty"`
+	// Keyspaces are the keyspaces, by name.
+	Keyspaces map[string]*fsm.Keyspace `json:"keyspaces,omitempty"`
+	// Rollouts are the rollouts. Their keys sort by group, then from old to new.
+	Rollouts map[string]*fsm.Rollout `json:"rollouts,omitempty"`
+	// Activities are the new activities, newest first; in a full update the last 100.
+	Activities []*fsm.Activity `json:"activities,omitempty"`
+	// Events are the events since the previous update, oldest first. A full update has none.
+	Events []Event `json:"events,omitempty"`
+}
+
+// Caller says who sent a request, and what they may do.
+type Caller struct {
+	// Name is the name of the token, if it has one.
+	Name string `json:"name,omitempty"`
+	// Role is viewer, operator, deployer or admin.
+	Role string `json:"role"`
+	// ExpiresAt is when the token expires.
+	ExpiresAt time.Time `json:"expiresAt,omitzero"`
+	// Routes are the operations that the caller may use, by operationId.
+	Routes map[string]RouteScope `json:"routes"`
+}
+
+// RouteScope limits an operation to some names. An absent list sets no limit.
+type RouteScope struct {
+	// Names are patterns; one must match the group, template, keyspace or secret in the path.
+	Names []string `json:"names,omitempty"`
+	// Data are patterns; one must match the keyspace whose data the operation uses.
+	Data []string `json:"data,omitempty"`
+}

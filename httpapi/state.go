@@ -1,0 +1,159 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+func stateRoutes() []*route {
+	return []*route{{
+		id: "get-state", method: http.MethodGet, path: "/v1/state", tag: "events", access: Viewer, stream: true,
+		summary: "All nodes, groups, instances, keyspaces and rollouts; with Accept: text/event-stream their changes follow",
+		answer:  client.StateUpdate{}, handle: getState,
+	}}
+}
+
+// stateCursor names the last entry of the log that a reader has. The time tells it from
+// the entry with the same index in a cluster that was founded again or recovered.
+type stateCursor struct {
+	index uint64
+	milli int64
+}
+
+func getState(c *call) error {
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	if err := c.found(s.Groups.Len()); err != nil {
+		return err
+	}
+	if !c.wantsStream() {
+		u, _ := allRows(s)
+		return c.json(http.StatusOK, c.dated(u))
+	}
+	at, resumes, err := c.resumeAt(s)
+	if err != nil {
+		return err
+	}
+	return c.stream(func(out *stream) error { return c.followState(out, at, !resumes) })
+}
+
+// resumeAt reads Last-Event-ID and reports whether this node can continue from there. A
+// node that is behind the reader catches up first, so that rows never go back in time.
+func (c *call) resumeAt(s *fsm.State) (at stateCursor, ok bool, err error) {
+	id := c.gin.Request.Header.Get("Last-Event-ID")
+	if id == "" {
+		return at, false, nil
+	}
+	index, milli, _ := strings.Cut(id, "@")
+	if at.index, err = strconv.ParseUint(index, 10, 63); err == nil {
+		at.milli, err = strconv.ParseInt(milli, 10, 64)
+	}
+	if err != nil {
+		return at, false, invalidField("request", "", "Last-Event-ID", "is not an id of this stream, such as 42@1767225600000; leave it out to get all rows")
+	}
+	if s.Index() < at.index {
+		if s, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
+			return at, false, fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is behind index %d and hears no leader", at.index)
+		}
+	}
+	return at, at.index <= s.Index() && c.s.hub.reaches(at), nil
+}
+
+// followState sends updates for as long as the client listens. The reader holds a
+// cursor and no queue: if it falls behind the hub, it gets all rows again.
+func (c *call) followState(out *stream, at stateCursor, full bool) error {
+	out.open(typeEvents)
+	for ; c.s.cfg.Cluster.Halted() == nil; full = false {
+		sets, hole, news := c.s.hub.after(place{index: at.index})
+		sets = slices.DeleteFunc(sets, func(set fsm.ChangeSet) bool { return set.Index <= at.index })
+		var u *client.StateUpdate
+		if full || hole || slices.ContainsFunc(sets, func(set fsm.ChangeSet) bool { return set.Reset }) {
+			u, at = allRows(c.s.cfg.Cluster.State())
+		} else {
+			u, at = changedRows(sets, at)
+		}
+		data, err := json.Marshal(c.dated(u))
+		if err != nil {
+			return err
+		}
+		if out.ctx.Err() != nil || out.write(fmt.Appendf(nil, "id: %d@%d\ndata: %s\n\n", at.index, at.milli, data)) != nil {
+			break
+		}
+		if len(sets) >= maxSetsAtOnce-1 { // more are waiting
+			continue
+		}
+		select {
+		case <-news:
+			async.Sleep(out.ctx, stateBatch)
+		case <-time.After(statePulse):
+		case <-out.ctx.Done():
+		}
+	}
+	return io.EOF
+}
+
+// dated adds the cluster's time and the age of this node's state.
+func (c *call) dated(u *client.StateUpdate) *client.StateUpdate {
+	u.Now, u.StaleMs = c.s.cfg.Cluster.Now(), c.s.cfg.Cluster.Stale().Milliseconds()
+	return u
+}
+
+// allRows returns a full update. It has only tables that every token may list unmasked.
+func allRows(s *fsm.State) (*client.StateUpdate, stateCursor) {
+	return &client.StateUpdate{
+		Index: s.Index(), Full: true,
+		Nodes: maps.Collect(s.Nodes.All()), Groups: maps.Collect(s.Groups.All()), Instances: maps.Collect(s.Instances.All()),
+		Keyspaces: maps.Collect(s.Keyspaces.All()), Rollouts: maps.Collect(s.Rollouts.All()),
+		Activities: newestActivities(s, time.Time{}, DefaultPage),
+	}, stateCursor{s.Index(), s.Time().UnixMilli()}
+}
+
+// changedRows merges change sets into one update, with the last version of each row.
+func changedRows(sets []fsm.ChangeSet, at stateCursor) (*client.StateUpdate, stateCursor) {
+	u := &client.StateUpdate{}
+	for _, set := range sets {
+		at = stateCursor{set.Index, set.Time.UnixMilli()}
+		u.Events = append(u.Events, eventsOf(set)...)
+		for _, change := range set.Changes {
+			switch change.Table {
+			case fsm.TableNodes:
+				putRow(&u.Nodes, change)
+			case fsm.TableGroups:
+				putRow(&u.Groups, change)
+			case fsm.TableInstances:
+				putRow(&u.Instances, change)
+			case fsm.TableKeyspaces:
+				putRow(&u.Keyspaces, change)
+			case fsm.TableRollouts:
+				putRow(&u.Rollouts, change)
+			case fsm.TableActivities:
+				if a, ok := change.New().(*fsm.Activity); ok {
+					u.Activities = append(u.Activities, a)
+				}
+			}
+		}
+	}
+	slices.Reverse(u.Activities)
+	u.Index = at.index
+	return u, at
+}
+
+func putRow[T any](rows *map[string]*T, change fsm.Change) {
+	if *rows == nil {
+		*rows = map[string]*T{}
+	}
+	(*rows)[change.Key], _ = change.New().(*T) // nil if it was removed
+}
