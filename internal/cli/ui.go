@@ -109,6 +109,9 @@ func (d *uiDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusForbidden, fsm.Forbidden, "a web page of another site may not change anything here")
 	case r.URL.Path == "/v1/session" && r.Method == http.MethodPost:
 		d.signIn(w, r)
+	case r.URL.Path == "/v1/session" && r.Method == http.MethodDelete:
+		d.sessions.End(r, time.Now())
+		w.WriteHeader(http.StatusNoContent)
 	case !signedIn && !isUIFile(r):
 		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "the link was used already, or is of an earlier `paceline ui`; run it again")
 	default:

@@ -1,7 +1,7 @@
 // Judges the cluster: is everything fine, and if not, what is wrong, since
 // when, and what is being done? Pure, so that it can be tested without a page.
 import { memo } from './memo.js'
-import { ago, count, names, num } from './words.js'
+import { ago, count, names, now, num, sentence } from './words.js'
 
 const silent = memo(members => new Set(members.filter(m => m.status !== 'alive' && m.status !== 'left').map(m => m.name)))
 const byGroup = memo(instances => Map.groupBy(instances, i => i.group))
@@ -14,14 +14,14 @@ export const instancesOf = (state, group) => byGroup(state.instances).get(group)
 /** How a group stands. An instance on a node that is out of reach counts as nothing. */
 export function tally(group, state) {
   const down = unreachable(state)
-  const mine = instancesOf(state, group.name).filter(i => !down.has(i.node))
-  const running = mine.filter(i => i.state === 'running')
-  return {
-    healthy: running.filter(i => i.health === 'healthy').length,
-    unhealthy: running.filter(i => i.health === 'unhealthy').length,
-    coming: mine.filter(i => i.state === 'planned' || i.state === 'starting').length + running.filter(i => i.health === 'unknown').length,
-    leaving: mine.filter(i => i.state === 'draining' || i.state === 'stopping').length,
+  const t = { healthy: 0, unhealthy: 0, coming: 0, leaving: 0 }
+  for (const i of instancesOf(state, group.name)) {
+    if (down.has(i.node)) continue
+    if (i.state === 'running') t[i.health === 'unknown' ? 'coming' : i.health]++
+    else if (i.state === 'planned' || i.state === 'starting') t.coming++
+    else if (i.state === 'draining' || i.state === 'stopping') t.leaving++
   }
+  return t
 }
 
 /**
@@ -33,9 +33,10 @@ export function judge(state) {
   const [worst, ...more] = ['bad', 'watch', 'ok'].flatMap(level => found.filter(p => p.level === level))
   if (!worst && state.groups.length === 0) return { level: 'ok', title: 'All is well', detail: 'There is no group yet, so nothing runs.', more: [] }
   if (!worst) return { level: 'ok', title: 'All is well', detail: 'Every group has its size' + (state.traffic.now?.errors === 0 ? ', and no request fails.' : '.'), more: [] }
+  if (worst.level === 'ok' && more.length > 2) return { level: 'ok', title: 'All is well', detail: `${more.length + 1} groups are growing.`, more: [] }
   if (worst.level === 'ok') return { level: 'ok', title: 'All is well', detail: names([worst, ...more].map(p => p.title)) + '.', more: [] }
-  const { now } = state.traffic // says something only when it was read after the trouble began
-  const answered = worst.level === 'watch' && now?.errors === 0 && now.at > (worst.since ?? 0)
+  const step = state.traffic.now // says something only when it was read after the trouble began
+  const answered = worst.level === 'watch' && step?.errors === 0 && step.at > (worst.since ?? 0)
   return { ...worst, title: worst.title + (answered ? `. ${worst.answered ?? 'Requests are answered.'}` : ''), more: more.filter(p => p.level !== 'ok') }
 }
 
@@ -47,7 +48,7 @@ function ofCluster(state) {
   }
   for (const name of unreachable(state)) {
     const { status, lastContactMs } = members.find(m => m.name === name)
-    const since = Date.now() - lastContactMs
+    const since = now() - lastContactMs
     found.push({
       level: 'watch', title: `${name} ${status === 'dead' ? 'is down' : 'does not answer'}`, answered: 'The others answer all requests.', since, href: '/ui/nodes#' + name,
       detail: `Silent for ${ago(since)}. ${fate(name, state)}`,
@@ -87,12 +88,10 @@ function ofGroup(group, state) {
 function ofNodes({ problems, elections }) {
   const told = problems.filter(p => p.kind === 'state' || p.kind === 'quarantined')
     .map(p => ({ level: 'watch', title: sentence(p.message), detail: sentence(p.hint), since: Date.parse(p.since) || 0 }))
-  const recent = elections.filter(e => Date.now() - Date.parse(e.at) < 600_000).length
+  const recent = elections.filter(e => now() - Date.parse(e.at) < 600_000).length
   if (recent > 3) told.push({ level: 'watch', title: `${recent} elections of a leader in 10 minutes`, detail: 'Changes wait during each. The usual cause is a machine or a network with too much to do.', href: '/ui/events' })
   return told
 }
-
-const sentence = text => text ? text[0].toUpperCase() + text.slice(1) : ''
 
 function ofTraffic({ traffic }) {
   return Object.entries(traffic.now?.groups ?? {}).flatMap(([group, { requests, errors }]) => {

@@ -4,7 +4,7 @@ import { link, login as signIn } from './net.js'
 import { refresh } from './store.js'
 
 /** Signs in, and reads what there is to see. */
-export const enter = token => (token ? signIn(token).then(refresh) : Promise.resolve()).catch(() => {})
+export const enter = token => token ? signIn(token).then(refresh) : Promise.resolve()
 
 export function login(draw) {
   const onsubmit = e => {

@@ -1,14 +1,19 @@
 // Small parts that many pages share.
 import { h } from './dom.js'
 import { go } from './main.js'
+import { ago, now, sentence } from './words.js'
 
 /** A table that scrolls by itself on a narrow screen. A heading that begins with # is of a column of numbers. */
 export const table = (name, heads, rows) => h('div', { class: 'scroll', role: 'group', 'aria-label': name, tabindex: 0 }, h('table', { class: 'list' },
   h('thead', null, h('tr', null, heads.map(t => h('th', { scope: 'col', class: t[0] === '#' ? 'n' : null }, t.replace(/^#/, ''))))),
   h('tbody', null, rows)))
 
-/** Draws the value of a reading, or says why there is none. */
-export const known = (reading, view) => reading.value === undefined ? h('p', { class: 'wait' }, reading.problem || 'Asking …') : view(reading.value)
+/** Draws the value of a reading, or says why there is none. A value that could not be read again comes with its age. */
+export function known({ value, problem, at, every }, view) {
+  if (value === undefined) return h('p', { class: 'wait' }, problem || 'Asking …')
+  if (!problem && !(now() - at > every + 10_000)) return view(value)
+  return [view(value), h('p', { class: 'outdated' }, `This is ${ago(Math.min(at, now() - 2000))} old. `, sentence(problem) || 'Asking …')]
+}
 
 /** A parameter of the address, or ''. */
 export const param = name => new URLSearchParams(location.search).get(name) ?? ''

@@ -1,147 +1,118 @@
-// The state of the whole page: what the nodes told last. Pages read it and
-// never write it.
-import { call, follow, get, learn, list } from './net.js'
+// The state of the whole page: what the nodes told last. Pages read it and never
+// write it. A list or a row is replaced when it changes, and only then: see memo.js.
+import { follow, get, learn, link, sleep } from './net.js'
+import { addSteps } from './steps.js'
 import { now } from './words.js'
 
-export const state = {
+const empty = () => ({
   ready: false,
+  caller: null,   // the answer of /v1/whoami
   cluster: null, nodes: [], groups: [], instances: [], keyspaces: [],
-  rollouts: [],                          // at least the newest of each group
-  problems: [],                          // what the nodes say is wrong
-  elections: [],                         // the last changes of leader, as events
-  activities: [],                        // of all groups, newest first
-  decisions: {}, policies: {}, past: {}, why: {}, series: {}, // by group, for the groups that are looked at
+  rollouts: [],   // the newest of each group
+  problems: [],   // what the nodes say is wrong
+  elections: [],  // the last changes of leader, as events
+  activities: [], // the last 100 of all groups, newest first
+  events: [],     // the last 500 since the page was opened, newest first
   traffic: { at: [], groups: {}, now: null, missing: [] }, // by group and step; now is the last step
-  events: [],                            // since the page was opened, newest first
-}
+})
 
-const HOUR = 3600_000
+export const state = empty()
+
+const tables = { nodes: new Map(), groups: new Map(), instances: new Map(), keyspaces: new Map(), rollouts: new Map() }
+const readings = new Map()
+const KEPT = 50 // readings that no page asks for, so that "back" draws at once
 let changed = () => {}
-let watched = ''
 
 /** Begins to follow the cluster; onChange is called after each news. */
-export function start(onChange) {
+export async function start(onChange) {
   let frame = 0
   changed = () => { frame ||= requestAnimationFrame(() => { frame = 0; onChange() }) }
-  repeat(2000, readStatus)
-  repeat(2500, readTraffic)
-  repeat(15_000, readResources) // events say when; this is for what they might miss
-  repeat(5000, readWatched)
-  follow(event => {
-    state.events = [event, ...state.events].slice(0, 500)
-    soon()
-  })
-}
-
-/** Names the group whose decisions are wanted too. */
-export function watch(group) {
-  if (watched === group) return
-  watched = group
-  readWatched().catch(() => {})
-}
-
-/** Reads the resources again, now. */
-export function refresh() {
-  for (const r of readings.values()) r.due = 0
-  return Promise.all([readStatus(), readResources(), readWatched()])
-}
-
-/** Whether the caller may use a route of the API, named by its operationId, for a group or keyspace. */
-export const may = (route, name) => true
-
-const readings = new Map()
-
-/** What a path of the API said last, as { value, problem, at }. It is read again for as long as a page asks for it. */
-export function read(path, { every = 3000, load = get } = {}) {
-  if (!readings.has(path)) readings.set(path, { due: 0 })
-  const r = readings.get(path)
-  if (!r.busy && performance.now() >= r.due) {
-    r.busy = true
-    load(path).then(value => Object.assign(r, { value, problem: '', at: now() }), err => { r.problem = err.message })
-      .then(() => { Object.assign(r, { busy: false, due: performance.now() + every }); changed() })
-  }
-  return r
-}
-
-async function repeat(ms, read) {
-  for (;;) {
-    await read().catch(() => {})
-    changed()
-    await new Promise(done => setTimeout(done, document.hidden ? 5 * ms : ms))
+  follow(apply)
+  for (; ; await sleep(1000)) {
+    poll()
+    changed() // ages grow also when nothing arrives
   }
 }
 
-// soon reads once for many events that come together.
-let timer = 0
-function soon() {
-  timer ||= setTimeout(() => {
-    timer = 0
-    refresh().then(changed, () => {})
-  }, 150)
-}
-
-async function readStatus() {
-  const { cluster, problems } = await get('/v1/status')
-  Object.assign(state, { cluster, problems })
-  learn(cluster.members)
-}
-
-async function readResources() {
-  const [nodes, groups, instances, keyspaces, rollouts, activities, elections] = await Promise.all([
-    list('/v1/nodes'), list('/v1/groups'), list('/v1/instances'), list('/v1/keyspaces'), list('/v1/rollouts'),
-    get('/v1/activities?limit=100'), get('/v1/events?type=leader&limit=20'),
-  ])
-  Object.assign(state, { nodes, groups, instances, keyspaces, rollouts, activities: activities.items, elections: elections.items, ready: true })
-}
-
-async function readWatched() {
-  if (!watched) return
-  const name = watched
-  const read = what => get(`/v1/groups/${name}/${what}`)
-  await Promise.allSettled([ // a node may be unable to tell the history
-    read('policies').then(list => { state.policies[name] = list.items }),
-    read('activities').then(list => { state.past[name] = list.items }),
-    read('why').then(why => { state.why[name] = why }),
-    read('decisions?limit=200').then(list => { state.decisions[name] = list.items.reverse() }),
-    readSeries(name),
-  ])
+/** Takes an update of /v1/state. */
+export function apply(update) {
+  for (const [name, rows] of Object.entries(tables)) {
+    if (update.full) rows.clear()
+    else if (!update[name]) continue
+    for (const [key, row] of Object.entries(update[name] ?? {})) row ? rows.set(key, row) : rows.delete(key)
+    const sorted = [...rows.keys()].sort().map(key => rows.get(key))
+    state[name] = name === 'rollouts' ? sorted.filter((r, i) => r.group !== sorted[i + 1]?.group) : sorted
+  }
+  if (update.full || update.activities || update.groups) {
+    const seen = new Set(), isFirst = key => !seen.has(key) && seen.add(key)
+    state.activities = [...update.activities ?? [], ...update.full ? [] : state.activities]
+      .filter(a => tables.groups.has(a.group) && isFirst(`${a.group}/${a.id}`)).slice(0, 100)
+  }
+  if (update.full) {
+    state.events = [] // they would have a gap
+    state.ready = true
+    refresh()
+  } else if (update.events) {
+    state.events = [...update.events.toReversed(), ...state.events].slice(0, 500)
+    for (const r of readings.values()) if (r.every <= 15_000) r.due = Math.min(r.due, r.begun + 1000)
+  }
   changed()
 }
 
-/** Reads the last minutes of a group's metrics, as columns by their names. */
-async function readSeries(name) {
-  const res = await call(`/v1/groups/${name}/history?step=10s&since=${Date.now() - 16 * 60_000}`, { headers: { Accept: 'text/csv' } })
-  if (!res.ok) return
-  const [names, ...rows] = (await res.text()).trim().split('\n').map(line => line.split(','))
-  const value = (text, k) => k === 0 ? Date.parse(text) : text === '' ? null : Number(text)
-  state.series[name] = Object.fromEntries(names.map((column, k) => [column, rows.map(row => value(row[k], k))]))
+/** Drops all that was read, when its reader is signed out. */
+export function forget() {
+  Object.assign(state, empty())
+  for (const map of [readings, ...Object.values(tables)]) map.clear()
 }
 
-const FIGURES = ['requests', 'errors', 'p50Ms', 'p99Ms', 'healthy']
+/** Has every reading read again. */
+export async function refresh() {
+  for (const r of readings.values()) r.due = 0
+  poll()
+  changed()
+}
+
+/** Whether the caller may use a route of the API, named by its operationId, for a group or keyspace. */
+export function may(route, name) {
+  const scope = state.caller?.routes[route]
+  return Boolean(scope) && [scope.names, scope.data].every(patterns => !patterns || Boolean(name) && patterns.some(p => glob(p).test(name)))
+}
+
+const glob = pattern => new RegExp(`^${pattern.replaceAll('*', '.*')}$`)
 
 /**
- * Adds the steps of traffic that are new. While a node does not answer, the last ones are asked for again: of a step that
- * is told twice, the telling with more requests knows more nodes.
+ * What a path of the API said last, as { value, problem, status, at }. It is read again for as long as a visible page asks for it.
+ * After a failure the value stays, unless the answer was that it is gone or forbidden.
  */
-async function readTraffic() {
-  const t = state.traffic
-  const news = await get(`/v1/traffic?since=${Math.max(0, (t.at.at(-1) ?? 0) - (t.missing.length ? 60_000 : 0))}`)
-  t.missing = news.missing
-  if (news.at.length === 0) return
-  const places = list => new Map(list.map((at, i) => [at, i]))
-  const before = places(t.at), after = places(news.at)
-  t.at = [...new Set([...t.at, ...news.at])].sort((a, b) => a - b).slice(-HOUR / news.stepMs)
-  const groups = {}, now = { at: t.at.at(-1), requests: 0, errors: 0, groups: {}, nodes: news.nodes, instances: news.instances }
-  for (const name of new Set([...Object.keys(t.groups), ...Object.keys(news.groups)])) {
-    const old = t.groups[name], fresh = news.groups[name]
-    const told = t.at.map(at => {
-      const i = before.get(at), k = after.get(at)
-      return k === undefined || old?.requests[i] > (fresh?.requests?.[k] ?? 0) ? [old, i] : [fresh, k]
-    })
-    groups[name] = Object.fromEntries(FIGURES.map(f => [f, told.map(([g, i]) => g?.[f]?.[i] ?? null)]))
-    now.groups[name] = Object.fromEntries(FIGURES.map(f => [f, groups[name][f].at(-1)]))
-    now.requests += now.groups[name].requests ?? 0
-    now.errors += now.groups[name].errors ?? 0
-  }
-  Object.assign(t, { groups, now })
+export function read(path, { every = 3000, load = get } = {}) {
+  if (!readings.has(path)) readings.set(path, { due: 0 })
+  const r = readings.get(path), time = r.asked = performance.now()
+  if (r.busy || time < r.due || document.hidden || link.locked) return r
+  Object.assign(r, { busy: true, every, begun: time, due: Infinity }) // a refresh meanwhile lowers due, and so is not lost
+  load(path).then(value => Object.assign(r, { value, problem: '', status: 200, at: now() }), err => {
+    Object.assign(r, { problem: err.message, status: err.status }, [403, 404].includes(err.status) && { value: undefined })
+  }).then(() => {
+    Object.assign(r, { busy: false, due: Math.min(r.due, performance.now() + (r.problem ? Math.min(every, 3000) : every)) })
+    changed()
+  })
+  return r
+}
+
+/** Reads what is no row of the replicated state, and evicts readings that no page asks for. */
+function poll() {
+  const keep = (name, every, path, take) => read(name, { every, load: () => get(path).then(take) })
+  keep('state.caller', 60_000, '/v1/whoami', caller => { state.caller = caller })
+  keep('state.elections', 20_000, '/v1/events?type=leader&limit=20', list => { state.elections = list.items })
+  keep('state.cluster', 1500, '/v1/status', ({ cluster, problems }) => {
+    Object.assign(state, { cluster, problems })
+    learn(cluster.members)
+  })
+  const t = state.traffic // while a node does not answer, the last minute is asked for again
+  const since = Math.max(0, (t.at.at(-1) ?? 0) - (t.missing.length ? 60_000 : 0))
+  const traffic = keep('state.traffic', 1500, '/v1/traffic?since=' + since, news => addSteps(t, news))
+  if (traffic.problem && now() - traffic.at > 15_000) t.now = null
+
+  const idle = r => performance.now() - r.asked
+  const unused = [...readings].filter(([, r]) => idle(r) > 3000).sort(([, a], [, b]) => b.asked - a.asked)
+  if (!document.hidden) unused.forEach(([path, r], i) => { if (i >= KEPT || idle(r) > 60_000) readings.delete(path) })
 }

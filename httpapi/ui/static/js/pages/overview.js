@@ -1,28 +1,37 @@
 // Is everything fine? If not: what, and why. Then the line-up, then what
 // happened.
 import { h } from '../dom.js'
+import { isCutOff } from '../bar.js'
 import { chart, heat, room, timeAxis, timeScale } from '../chart.js'
 import { judge, tally } from '../judge.js'
 import { lineup } from '../lineup.js'
+import { memo } from '../memo.js'
 import { move } from '../motion.js'
 import { state } from '../store.js'
 import { story, telling } from '../story.js'
 import { num } from '../words.js'
 
+const MORE = 4 // problems that are listed below the worst one
+const HEAT = 8 // rows of latencies
+
 export function overview() {
-  return { title: '', body: [verdict(judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
+  return { title: '', body: [verdict(isCutOff() ? unknown() : judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
 }
+
+const unknown = () => ({ level: 'watch', title: 'The state of the cluster is unknown', detail: `Last seen: ${judge(state).title}`, more: [] })
 
 /** What to do on a cluster that runs nothing yet. */
 const first = () => h('section', { class: 'first' }, h('p', null, 'Run your first group, in a terminal:'), h('pre', { tabindex: 0, 'aria-label': 'Commands' },
   'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
 
 function verdict({ level, title, detail, href, more }) {
-  return h('section', { class: 'verdict ' + level, 'aria-live': 'polite' },
-    h('h1', null, href ? h('a', { href }, title) : title),
+  const list = problems => h('ul', null, problems.map(p => h('li', { key: p.title, class: p.level },
+    h('b', null, p.href ? h('a', { href: p.href }, p.title) : p.title), ' ', h('span', null, p.detail))))
+  return h('section', { class: 'verdict ' + level },
+    h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),
     h('p', null, detail),
-    more.length > 0 && h('ul', null, more.map(p => h('li', { key: p.title, class: p.level },
-      h('b', null, p.href ? h('a', { href: p.href }, p.title) : p.title), ' ', h('span', null, p.detail)))),
+    more.length > 0 && list(more.slice(0, MORE)),
+    more.length > MORE && h('details', null, h('summary', null, `${more.length - MORE} more`), list(more.slice(MORE))),
     facts())
 }
 
@@ -39,20 +48,30 @@ function facts() {
 const fact = (name, value, more) => h('div', { key: name }, h('dt', null, name), h('dd', null, value, ' ', h('small', null, more)))
 
 /** All groups together; a time at which no group is known stays a gap. */
-function sum(key) {
-  const { at, groups } = state.traffic
-  return at.map((_, i) => Object.values(groups).reduce((n, g) => g[key][i] == null ? n : (n ?? 0) + g[key][i], null))
+function sum(groups, key) {
+  const total = state.traffic.at.map(() => null)
+  for (const g of Object.values(groups)) g[key].forEach((v, i) => { if (v != null) total[i] += v })
+  return total
 }
+
+const totals = memo(groups => ({ requests: sum(groups, 'requests'), errors: sum(groups, 'errors') }))
+const volume = memo(g => g.requests.reduce((n, v) => n + v, 0))
+const told = memo(telling)
 
 function traffic() {
   const { at, groups } = state.traffic
   const wide = room(), scale = timeScale(wide > 900 ? (wide - 48) / 2 : wide, { since: at[0] })
+  const { requests, errors } = totals(groups)
+  const services = state.groups.filter(g => g.service && groups[g.name]).map(g => g.name)
+  const busiest = services.toSorted((a, b) => volume(groups[b]) - volume(groups[a])).slice(0, HEAT).sort()
   return h('section', null, h('h2', null, 'Traffic'),
-    chart({ title: 'Requests/s', scale, height: 132, lines: [{ name: 'answered', at, values: sum('requests'), class: 'main' }, { name: 'failing', at, values: sum('errors'), class: 'bad', quiet: true }] }),
-    heat({ title: 'Latency, p99', scale, at, rows: state.groups.filter(g => g.service && groups[g.name]).map(({ name }) => ({ name, values: groups[name].p99Ms })) }),
+    chart({ title: 'Requests/s', scale, height: 132,
+      lines: [{ name: 'answered', at, values: requests, class: 'main' }, { name: 'failing', at, values: errors, class: 'bad', quiet: true }] }),
+    heat({ title: 'Latency, p99' + (services.length > HEAT ? `, the ${HEAT} busiest` : ''), scale, at,
+      rows: busiest.map(name => ({ name, values: groups[name].p99Ms })) }),
     timeAxis(scale))
 }
 
 function recent() {
-  return h('section', null, h('h2', null, 'What happened'), story(telling(state.activities).slice(0, 6)), h('p', null, h('a', { href: '/ui/events' }, 'All events')))
+  return h('section', null, h('h2', null, 'What happened'), story(told(state.activities).slice(0, 6)), h('p', null, h('a', { href: '/ui/events' }, 'All events')))
 }
