@@ -145,6 +145,9 @@ test-compose: ## Test docker-compose.yml under faults; needs a Docker engine
 test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
+bench-ui: ## Time one update of a large cluster on each page of the web UI, and its memory over an hour of events
+	cd e2e/browser && $(GO) test -run '^$$' -bench . -benchtime 1x
+
 demo: build ## Three nodes, load, a killed leader: the failover story, measured
 	bin/paceline demo --page bin/backtest.html
 
@@ -177,4 +180,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures measure-vanish test-ansible test-compose test-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

@@ -22,6 +22,11 @@ const until = `const until = async (what, holds) => {
   }
   const $ = s => document.querySelector(s)`
 
+// signOut signs out, and waits until the session is worth nothing.
+const signOut = `const headers = { 'Paceline-Session': sessionStorage.session }
+  $('.sign-out').click()
+  await until('the session has ended', async () => $('.login') && (await fetch('/v1/whoami', { headers })).status === 401)`
+
 // node is a closed cluster of one, with a home directory of its own.
 type node struct {
 	t    *testing.T
@@ -68,6 +73,7 @@ func (n *node) run(args ...string) string {
 // Whoever has a token signs in, stays so when the page is loaded again, and keeps nothing
 // in the browser that opens the API without the cookie.
 func TestLogin(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	token := n.run("token", "create", "anna", "--role", "viewer")
 	ctx := browser(t)
@@ -85,11 +91,32 @@ func TestLogin(t *testing.T) {
 		t.Errorf("the browser keeps %s", got)
 	}
 	must(t, chromedp.Do(ctx, chromedp.Reload(), chromedp.WaitReady(".view")))
+	drive(t, ctx, `same([store.may('list-groups'), store.may('scale-group', 'web')], [true, false])`)
+	sweep(t, ctx, []sight{{path: "/ui/"}, {prepare: signOut}})
+
+	// What a token may not do is absent, and nothing stays on the page when it is revoked.
+	n.run("template", "create", "web", "--command", "@sample")
+	for _, group := range []string{"shop-web", "bank"} {
+		n.run("group", "create", group, "--template", "web", "--min", "0", "--max", "1")
+	}
+	token = n.run("token", "create", "ben", "--role", "operator", "--groups", "shop-*")
+	drive(t, ctx, `
+	  await signIn('`+token+`')
+	  await visit('/ui/groups/bank')
+	  same([$('[data-route=scale-group]'), store.may('drain-node')], [null, false])
+	  await visit('/ui/groups/shop-web')
+	  await openSheet('scale-group')
+	  same(['$PACELINE_TOKEN', '`+token+`', sessionStorage.session].map(s => text('#sheet').includes(s)), [true, false, false])`)
+	n.run("token", "delete", "ben")
+	drive(t, ctx, `
+	  await until('signed out', () => text('.login').includes('signed out'))
+	  same([$('#sheet').open, text('html').includes('shop-web'), state.groups, location.pathname], [false, false, [], '/ui/groups/shop-web'])`)
 }
 
 // Another program on the same host gets the cookie, as browsers know no ports. It can
 // neither read nor change anything with it, and nor can its pages.
 func TestOtherPortsOfTheHost(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	token := n.run("token", "create", "anna", "--role", "admin")
 	ctx := browser(t)
@@ -140,6 +167,7 @@ func TestOtherPortsOfTheHost(t *testing.T) {
 
 // The link of `paceline ui` opens the page signed in, once.
 func TestUICommand(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	out := n.start("ui", "--no-open")
 	out.Scan()
@@ -149,6 +177,7 @@ func TestUICommand(t *testing.T) {
 	}
 	first := browser(t)
 	must(t, chromedp.Do(first, chromedp.Navigate(link), chromedp.WaitReady(".view")))
+	drive(t, first, signOut)
 	second := browser(t)
 	must(t, chromedp.Do(second, chromedp.Navigate(link), chromedp.WaitReady(".login input")))
 	if got := eval[string](t, second, `document.querySelector('.login [role=alert]').textContent`); !strings.Contains(got, "used already") {

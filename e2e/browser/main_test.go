@@ -2,13 +2,16 @@ package browser_test
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -16,6 +19,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	clog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
+	cpage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
@@ -28,6 +32,12 @@ var base string
 
 // binary is the program under test.
 var binary string
+
+// chrome is the one browser process. Each test has a profile of its own in it.
+var chrome context.Context
+
+// portsTaken counts the ranges of ports that were given out.
+var portsTaken atomic.Int32
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
@@ -60,19 +70,28 @@ func run(m *testing.M) int {
 		_ = cluster.Wait()
 	}()
 	base = fmt.Sprintf("http://127.0.0.1:%d", port)
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium()), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors)
+	ctx, cancel := chromedp.NewExecAllocator(context.Background(), opts...)
+	defer cancel()
+	chrome, cancel = chromedp.NewContext(ctx)
+	defer cancel()
+	if err := chromedp.Do(chrome, chromedp.Navigate("about:blank")); err != nil {
+		panic(err)
+	}
 	prepare()
 	return m.Run()
 }
 
 // freePorts finds 100 ports of which the first is free, as a development cluster needs.
 func freePorts() int {
-	for port := 30100; port < 32000; port += 100 {
+	for range 26 {
+		port := 30100 + 100*int((portsTaken.Add(1)-1)%26)
 		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
 			_ = l.Close()
 			return port
 		}
 	}
-	panic("no free ports from 30100 to 32000")
+	panic("no free ports from 30100 to 32700")
 }
 
 // prepare waits for the cluster, and gives it a group that is large enough to be seen.
@@ -126,19 +145,18 @@ func open(t *testing.T, path, scheme string, width int64) context.Context {
 
 // browser gives an empty tab of a real browser, on which an exception, a breach of the
 // policy and a request to elsewhere fail the test.
-func browser(t *testing.T) context.Context {
+func browser(t testing.TB) context.Context {
 	t.Helper()
 	if chromium() == "" {
 		t.Skip("needs Chromium; on Debian: apt-get install chromium")
 	}
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium()), chromedp.NoSandbox, chromedp.DisableGPU)
-	ctx, cancel := chromedp.NewExecAllocator(t.Context(), opts...)
-	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx)
+	ctx, cancel := chromedp.NewContext(chrome, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
 	ctx, cancel = context.WithTimeout(ctx, patience)
 	t.Cleanup(cancel)
 	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank")))
+	_, err := chromedp.Call(ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
+	must(t, err)
 	must(t, chromedp.Listen(ctx, func(ev any) {
 		switch e := ev.(type) {
 		case *runtime.EventExceptionThrown:
@@ -148,7 +166,7 @@ func browser(t *testing.T) context.Context {
 				t.Error(e.Entry.Text)
 			}
 		case *network.EventRequestWillBeSent:
-			if !strings.HasPrefix(e.Request.URL, "http://127.0.0.1:") {
+			if !ownAddress.MatchString(e.Request.URL) {
 				t.Errorf("request to %s", e.Request.URL)
 			}
 		}
@@ -156,14 +174,32 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-func must(t *testing.T, err error) {
+var ownAddress = regexp.MustCompile(`^(blob:)?https?://127\.0\.0\.1:`)
+
+// onLoad has a script run in each new document of a tab, before the page's own.
+func onLoad(t testing.TB, ctx context.Context, js string) {
+	t.Helper()
+	_, err := chromedp.Call(ctx, cpage.AddScriptToEvaluateOnNewDocument, cpage.AddScriptToEvaluateOnNewDocumentParams{Source: js})
+	must(t, err)
+}
+
+//go:embed testdata/prelude.js
+var prelude string
+
+// drive runs statements in the page, after those of testdata/prelude.js, and gives the text that they return.
+func drive(t testing.TB, ctx context.Context, js string) string {
+	t.Helper()
+	return eval[string](t, ctx, "(async () => {"+prelude+";"+js+"\nreturn ''})()")
+}
+
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func eval[T any](t *testing.T, ctx context.Context, js string) T {
+func eval[T any](t testing.TB, ctx context.Context, js string) T {
 	t.Helper()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](js, chromedp.EvalAwaitPromise))
 	must(t, err)

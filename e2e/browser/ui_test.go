@@ -7,60 +7,21 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// lowContrast lists texts whose contrast with what is behind them is below
-// that of WCAG AA.
-const lowContrast = `(() => {
-  const c = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
-  const rgb = css => { c.clearRect(0, 0, 1, 1); c.fillStyle = css; c.fillRect(0, 0, 1, 1); return [...c.getImageData(0, 0, 1, 1).data] }
-  const lum = ([r, g, b]) => [r, g, b].map(v => (v /= 255) <= .03928 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4).reduce((s, v, i) => s + v * [.2126, .7152, .0722][i], 0)
-  const behind = e => { for (; e; e = e.parentElement) { const b = rgb(getComputedStyle(e).backgroundColor); if (b[3] > 250) return b } return rgb('white') }
-  const bad = new Set()
-  const walk = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT)
-  for (let n; n = walk.nextNode();) {
-    const e = n.parentElement, s = getComputedStyle(e)
-    if (!n.data.trim() || !e.getClientRects().length || e.closest(':disabled, noscript, .skip')) continue
-    const a = lum(rgb(e.namespaceURI.endsWith('svg') ? s.fill : s.color)), b = lum(behind(e))
-    const ratio = (Math.max(a, b) + .05) / (Math.min(a, b) + .05), large = parseFloat(s.fontSize) >= 24
-    if (ratio < (large ? 3 : 4.5)) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + n.data.trim().slice(0, 30))
-  }
-  return [...bad].join('\n')
-})()`
-
-const nameless = `[...document.querySelectorAll('a, button, input, [role=img], [tabindex]')].filter(e => e.id !== 'page' &&
-  !(e.getAttribute('aria-label') || e.textContent.trim() || e.title)).map(e => e.outerHTML.slice(0, 90)).join('\n')`
-
-// Each text can be read, each control and picture has a name, and no page is wider
-// than the screen, in light and dark, on a desk and on a phone.
+// Every page passes the sweep.
 func TestPages(t *testing.T) {
-	for _, path := range []string{"/ui/", "/ui/groups/web", "/ui/nodes", "/ui/events"} {
-		for scheme, width := range map[string]int64{"light": 1280, "dark": 390} {
-			t.Run(scheme+path, func(t *testing.T) {
-				ctx := open(t, path, scheme, width)
-				for what, js := range map[string]string{
-					"texts with too little contrast": lowContrast, "elements without a name": nameless,
-					"wider than the screen": `document.documentElement.scrollWidth > innerWidth ? document.documentElement.scrollWidth + ' px' : ''`,
-				} {
-					if bad := eval[string](t, ctx, js); bad != "" {
-						t.Errorf("%s:\n%s", what, bad)
-					}
-				}
-			})
-		}
-	}
+	sweep(t, open(t, "/ui/", "light", 1280), []sight{
+		{path: "/ui/", ready: ".lineup a.mark"},
+		{path: "/ui/groups/web", ready: "[data-route=scale-group]"},
+		{path: "/ui/nodes"},
+		{path: "/ui/events"},
+		{path: "/ui/constructor"},
+		{path: "/ui/%ff", prepare: `$('.find').click()`},
+	})
 }
 
-// The checks of TestPages find what they look for.
-func TestChecksFind(t *testing.T) {
-	ctx := open(t, "/ui/nodes", "light", 1280)
-	eval[bool](t, ctx, `(() => {
-	  const p = document.createElement('button')
-	  document.body.append(p, 'x')
-	  document.querySelector('h1').style.color = '#ddd'
-	  return true
-	})()`)
-	if eval[string](t, ctx, lowContrast) == "" || eval[string](t, ctx, nameless) == "" {
-		t.Error("a pale text or a button without a name is not found")
-	}
+// So does a large cluster with long names.
+func TestPagesOfLargeCluster(t *testing.T) {
+	sweep(t, openLarge(t), []sight{{path: "/ui/", ready: ".spark"}})
 }
 
 // TestKeepsPlace reads in the middle of the events while new ones arrive.
@@ -90,28 +51,79 @@ func TestKeepsPlace(t *testing.T) {
 	}
 }
 
-// TestNodeDies cuts the page off from its own node, and then from all.
-func TestNodeDies(t *testing.T) {
-	ctx := open(t, "/ui/", "light", 1280)
-	got := eval[string](t, ctx, `(async () => {
-	  const wait = ms => new Promise(r => setTimeout(r, ms))
-	  const fresh = () => document.querySelector('.fresh').textContent
-	  const real = window.fetch, before = fresh()
-	  await wait(3000)
-	  window.fetch = (url, o) => String(url).startsWith(location.origin) ? Promise.reject(new TypeError('cut off')) : real(url, o)
-	  for (let i = 0; i < 80 && fresh().slice(0, 12) === before.slice(0, 12); i++) await wait(100)
-	  if (fresh().slice(0, 12) === before.slice(0, 12)) return 'no other node took over: ' + fresh()
-	  if (document.querySelector('#notice p')) return 'a notice while a node answers'
-	  window.fetch = () => Promise.reject(new TypeError('cut off'))
-	  for (let i = 0; i < 120 && !document.querySelector('#notice p'); i++) await wait(100)
-	  if (!document.querySelector('#notice p')) return 'old data is shown as new'
-	  window.fetch = real
-	  for (let i = 0; i < 80 && document.querySelector('#notice p'); i++) await wait(100)
-	  return document.querySelector('#notice p') ? 'it does not come back' : ''
-	})()`)
-	if got != "" {
-		t.Error(got)
-	}
+// Back and forward lead to the same place, and leave no sheet open.
+func TestBackAndForward(t *testing.T) {
+	drive(t, openLarge(t), `
+	  await until('the charts', () => $('.spark'))
+	  scrollTo(0, 900)
+	  $('.lineup a[href$="/web"]').click()
+	  await openSheet('scale-group')
+	  history.back()
+	  await until('the overview, at its place', () => $('.overview') && scrollY === 900 && !$('#sheet').open)
+	  history.forward()
+	  await until('the group', () => $('.view.groups') && !$('#sheet').open)
+
+	  $('.find').click()
+	  type('#dialog input', 'carts')
+	  same($('#found a').pathname, '/ui/keyspaces/carts')`)
+}
+
+func TestWrongClock(t *testing.T) {
+	ctx := browser(t)
+	onLoad(t, ctx, `{ const real = Date.now; window.skew = 3 * 86400_000; Date.now = () => real() + skew }`)
+	must(t, chromedp.Do(ctx, chromedp.Navigate(base+"/ui/"), chromedp.WaitReady(".story time")))
+	drive(t, ctx, `
+	  const { now } = await import('/ui/js/words.js')
+	  for (window.skew of [skew, -skew]) {
+	    draw()
+	    same([Math.abs(now() - new Date()) < 3600_000, text('.story time').endsWith(' d'), text('#notice')], [true, false, ''])
+	  }`)
+}
+
+// A reading keeps its value through a failure and says so, rests in a hidden tab, and is evicted.
+func TestReadings(t *testing.T) {
+	t.Parallel()
+	drive(t, open(t, "/ui/nodes", "light", 1280), `
+	  const { known } = await import('/ui/js/parts.js')
+	  let loads = 0, failure
+	  const ask = () => store.read('x', { every: 1e9, load: async () => { loads++; if (failure) throw failure; return 'seven' } })
+	  const again = async () => { store.refresh(); ask(); await sleep(0); return JSON.stringify(known(ask(), v => v)) }
+	  same([await again(), loads], ['"seven"', 1])
+	  failure = new Error('no answer')
+	  same(/seven.* old.*No answer/.test(await again()), true)
+	  failure.status = 404
+	  same(/seven/.test(await again()), false)
+
+	  const hide = value => { Object.defineProperty(document, 'hidden', { value, configurable: true }); document.dispatchEvent(new Event('visibilitychange')) }
+	  const ids = []
+	  intercept('/v1/state', (pass, o) => { ids.push(o.headers['Last-Event-ID']); return pass() })
+	  hide(true)
+	  await again()
+	  same(loads, 3)
+	  hide(false)
+	  await until('the stream resumes', () => ids[0])
+
+	  const real = performance.now.bind(performance)
+	  const old = ask()
+	  performance.now = () => real() + 61_000
+	  store.refresh()
+	  same(ask() === old, false)`)
+}
+
+// Rendering gives what was described, and a control keeps its focus while its siblings come and go.
+func TestRender(t *testing.T) {
+	drive(t, open(t, "/ui/nodes", "light", 1280), `
+	  const { h, render } = await import('/ui/js/dom.js'), box = document.body.appendChild(document.createElement('div'))
+	  const kids = n => [n & 1 ? h('p', null, n) : null, n & 2 ? h('p', { key: 1 }) : null, n & 4 ? 'text' : null,
+	    h('input', { key: 2, ...n & 8 && { title: n } }), n & 16 ? h('b') : h('i', { key: 3 })]
+	  for (let from = 0; from < 32; from++) for (let to = 0; to < 32; to++) {
+	    const fresh = document.createElement('div')
+	    render(box, kids(from))
+	    box.querySelector('input').focus()
+	    render(box, kids(to))
+	    render(fresh, kids(to))
+	    same([box.innerHTML, document.activeElement.localName], [fresh.innerHTML, 'input'])
+	  }`)
 }
 
 func TestKeyboard(t *testing.T) {

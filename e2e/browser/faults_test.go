@@ -1,0 +1,104 @@
+package browser_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// trio is a closed cluster of three processes.
+type trio struct {
+	node
+	args  map[string][]string
+	procs map[string]*exec.Cmd
+}
+
+func newTrio(t *testing.T) *trio {
+	dir, ports := t.TempDir(), []int{freePorts(), freePorts(), freePorts()}
+	c := &trio{node: node{t: t, base: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}, args: map[string][]string{}, procs: map[string]*exec.Cmd{}}
+	c.env = append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+c.base)
+	key := filepath.Join(dir, "key")
+	c.run("keygen", key)
+	join := fmt.Sprintf("127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d", ports[0]+1, ports[1]+1, ports[2]+1)
+	for i, name := range []string{"n1", "n2", "n3"} {
+		c.args[name] = []string{
+			"agent", "--name", name, "--data-dir", filepath.Join(dir, name), "--port-base", fmt.Sprint(ports[i]),
+			"--bootstrap-expect", "3", "--join", join, "--cluster-key-file", key,
+		}
+		c.boot(name)
+		t.Cleanup(func() { c.kill(name) })
+	}
+	c.run("api", "GET", "/readyz")
+	return c
+}
+
+func (c *trio) boot(name string) {
+	c.procs[name] = exec.Command(binary, c.args[name]...)
+	c.procs[name].Env = c.env
+	must(c.t, c.procs[name].Start())
+}
+
+func (c *trio) kill(name string) {
+	_ = c.procs[name].Process.Kill()
+	_ = c.procs[name].Wait()
+}
+
+// A signed-in page lives through a frozen node, a lost quorum, the death of all nodes, and their restart.
+func TestNodesFail(t *testing.T) {
+	t.Parallel()
+	ctx := browser(t)
+	c := newTrio(t)
+	token := c.run("token", "create", "anna", "--role", "admin")
+	c.run("template", "create", "web", "--command", "@sample")
+	c.run("group", "create", "web", "--template", "web", "--min", "0", "--max", "1")
+	must(t, chromedp.Do(ctx, chromedp.Navigate(strings.Replace(c.base, "http", "https", 1)+"/ui/groups/web"), chromedp.WaitReady(".login")))
+	drive(t, ctx, `await signIn('`+token+`'); await openSheet('scale-group'); type('[name=reason]', 'typed')`)
+
+	must(t, c.procs["n1"].Process.Signal(syscall.SIGSTOP))
+	second := drive(t, ctx, `await until('another node takes over', () => /live from n[23]/.test(text('.fresh')) && !text('#notice')); return link.node`)
+
+	c.kill("n1")
+	c.kill(second)
+	drive(t, ctx, `
+	  await until('the last node takes over', () => link.node !== '`+second+`' && !state.cluster.leader)
+	  confirm()
+	  await until('no quorum', () => text('#notice').includes('hears no leader') && / old/.test(text('.fresh')) && $('#sheet-failure'))
+	  same($('[name=reason]').value, 'typed')
+	  await visit('/ui/')
+	  same(text('h1'), 'There is no leader')`)
+
+	c.kill("n2")
+	c.kill("n3")
+	drive(t, ctx, `await until('no node', () => text('#notice').includes('No node answers') && text('h1').includes('unknown') && $('.lineup'))`)
+
+	c.boot("n1") // it has forgotten the session
+	drive(t, ctx, `await until('the token stands in', () => !sessionStorage.session)`)
+	c.boot("n2")
+	c.run("group", "create", "later", "--template", "web", "--min", "0", "--max", "1")
+	drive(t, ctx, `
+	  await until('it is live again', () => text('.fresh').includes('live') && text('.lineup').includes('later'))
+	  same(JSON.stringify({ ...sessionStorage, ...localStorage }).includes('`+token+`'), false)`)
+}
+
+// The page passes a node that is too old for the stream, and offers a reload once its own node has another version.
+func TestUpgradeUnderPage(t *testing.T) {
+	t.Parallel()
+	ctx := browser(t)
+	onLoad(t, ctx, `{
+	  const real = fetch
+	  window.fetch = async (url, o) => url === location.origin + '/v1/state' ? new Response('{}', { status: 404 }) : real(url, o)
+	}`)
+	must(t, chromedp.Do(ctx, chromedp.Navigate(base+"/ui/"), chromedp.WaitReady(".view")))
+	drive(t, ctx, `
+	  const own = state.nodes.find(n => n.api === location.host)
+	  same([link.node === own.name, text('#notice')], [false, ''])
+	  store.apply({ nodes: { [own.name]: { ...own, version: 'v99' } } })
+	  draw()
+	  same([text('#notice').startsWith(own.name + ' now runs v99'), text('#notice button')], [true, 'Reload'])`)
+}

@@ -1,0 +1,173 @@
+package browser_test
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+)
+
+// lowContrast lists texts whose contrast with what is behind them is below
+// that of WCAG AA.
+const lowContrast = `(() => {
+  const c = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
+  const colours = {}, rgb = css => colours[css] ??= paint(css)
+  const paint = css => { c.clearRect(0, 0, 1, 1); c.fillStyle = css; c.fillRect(0, 0, 1, 1); return [...c.getImageData(0, 0, 1, 1).data] }
+  const lum = ([r, g, b]) => [r, g, b].map(v => (v /= 255) <= .03928 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4).reduce((s, v, i) => s + v * [.2126, .7152, .0722][i], 0)
+  const behind = e => { for (; e; e = e.parentElement) { const b = rgb(getComputedStyle(e).backgroundColor); if (b[3] > 250) return b } return rgb('white') }
+  const bad = new Set()
+  const walk = document.createTreeWalker(document.querySelector('dialog[open]') ?? document.body, NodeFilter.SHOW_TEXT)
+  for (let n; n = walk.nextNode();) {
+    const e = n.parentElement, s = getComputedStyle(e)
+    if (!n.data.trim() || !e.getClientRects().length || e.closest(':disabled, noscript, .skip')) continue
+    const a = lum(rgb(e.namespaceURI.endsWith('svg') ? s.fill : s.color)), b = lum(behind(e))
+    const ratio = (Math.max(a, b) + .05) / (Math.min(a, b) + .05), large = parseFloat(s.fontSize) >= 24
+    if (ratio < (large ? 3 : 4.5)) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + n.data.trim().slice(0, 30))
+  }
+  return [...bad].join('\n')
+})()`
+
+const nameless = `[...document.querySelectorAll('a, button, input, select, textarea, summary, dialog[open], [role=img], [tabindex]')].filter(e => e.id !== 'page' &&
+  !(e.ariaLabel || e.title || e.labels?.[0]?.textContent.trim() || document.getElementById(e.getAttribute('aria-labelledby'))?.textContent ||
+    !e.matches('select, textarea, dialog') && e.textContent.trim())).map(e => e.outerHTML.slice(0, 90)).join('\n')`
+
+//go:embed testdata/checks.js
+var sweepChecks string
+
+// sight is one state of the UI.
+type sight struct {
+	path    string // empty to stay on the page
+	ready   string // a selector that matches once the page has its data
+	prepare string // statements for drive, run before the checks
+}
+
+// sweep checks sights, and the sheet of each kind of act on them, in light and dark, on a desk and on
+// a phone. The tab must show a page of the UI. With PACELINE_UI_SHOTS=DIR it saves pictures.
+func sweep(t testing.TB, ctx context.Context, sights []sight) {
+	t.Helper()
+	emulateScheme(t, ctx, "light")
+	drive(t, ctx, "const contrast = () => "+lowContrast+", names = () => "+nameless+"\n"+sweepChecks)
+	for _, s := range sights {
+		drive(t, ctx, fmt.Sprintf("await visit(%q, %q);\n%s", s.path, s.ready, s.prepare))
+		for i, width := range []int64{390, 1280} {
+			must(t, chromedp.Do(ctx, chromedp.EmulateViewport(width, 800)))
+			for where := s.path; ; {
+				inspect(t, ctx, fmt.Sprintf("%s at %d px", where, width))
+				if i == 0 {
+					checkCommand(t, where, eval[string](t, ctx, `document.querySelector('#sheet form:valid [data-as=CLI]')?.textContent ?? ''`))
+				}
+				sheet := eval[string](t, ctx, `sweep.nextSheet()`)
+				if sheet == "" {
+					break
+				}
+				where = s.path + ", sheet " + sheet
+			}
+		}
+	}
+}
+
+func inspect(t testing.TB, ctx context.Context, where string) {
+	t.Helper()
+	for _, scheme := range []string{"dark", "light"} {
+		emulateScheme(t, ctx, scheme)
+		if found := eval[string](t, ctx, `sweep.check()`); found != "" {
+			t.Errorf("%s, %s:\n%s", where, scheme, found)
+		}
+		if dir := os.Getenv("PACELINE_UI_SHOTS"); dir != "" {
+			png, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
+			must(t, err)
+			name := regexp.MustCompile(`\W+`).ReplaceAllString(t.Name()+" "+where+" "+scheme, "-")
+			must(t, os.WriteFile(filepath.Join(dir, name+".png"), png, 0o600))
+		}
+	}
+}
+
+func emulateScheme(t testing.TB, ctx context.Context, scheme string) {
+	t.Helper()
+	_, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
+		{Name: "prefers-color-scheme", Value: scheme}, {Name: "prefers-reduced-motion", Value: "reduce"},
+	}})
+	must(t, err)
+}
+
+// checkCommand runs a command line against a server that refuses everything. The line parses if it gets that far.
+func checkCommand(t testing.TB, where, line string) {
+	t.Helper()
+	if line == "" {
+		return
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusForbidden)
+		_, _ = w.Write([]byte(`{"status":403,"code":"forbidden","detail":"the line has parsed"}`))
+	}))
+	defer server.Close()
+	if out, _ := runLine(t, server.URL, line); !strings.Contains(out, "the line has parsed") {
+		t.Errorf("%s: the command does not parse: %s\n%s", where, line, out)
+	}
+}
+
+// runLine gives a line to a shell in which paceline is the program under test.
+func runLine(t testing.TB, endpoint, line string) (string, error) {
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `paceline() { "$0" "$@"; }; `+line, binary)
+	cmd.Env = append(os.Environ(), "HOME="+t.TempDir(), "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+endpoint)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// findings collects the errors that would fail a test.
+type findings struct {
+	testing.TB
+	mu   sync.Mutex
+	text string
+}
+
+func (f *findings) Errorf(format string, args ...any) { f.Error(fmt.Sprintf(format, args...)) }
+
+func (f *findings) Error(args ...any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.text += strings.ReplaceAll(fmt.Sprint(args...), "\n", " ") + "\n"
+}
+
+// Each check finds a planted violation.
+func TestSweepFinds(t *testing.T) {
+	f := &findings{TB: t}
+	ctx := browser(f)
+	eval[string](t, ctx, `void (new Image().src = 'http://127.0.0.2:9/') ?? ''`)
+	must(t, chromedp.Do(ctx, chromedp.Navigate(base+"/ui/none"), chromedp.WaitReady(".view")))
+	sweep(f, ctx, []sight{{prepare: `
+	  const { h, render } = await import('/ui/js/dom.js'), { act } = await import('/ui/js/act.js')
+	  render(document.body.appendChild(document.createElement('div')), [
+	    h('p', { id: 'pale' }, 'pale'), h('p', { id: 'wide' }), h('p', { id: 'mouse', onclick() {} }, 'x'), h('p', { id: 'moves' }), h('p', { style: 'top: 0' }),
+	    h('button', { id: 'skipped', tabindex: -1 }, 'x'), h('button', { id: 'ringless' }, 'x'), h('button', { id: 'mute' }),
+	    act({ route: 'scale-group', label: 'Plant', title: 'Plant', says: () => [h('select', null, h('option', null, 'x')), h('pre', null, 'x'.repeat(70))],
+	      request: () => ({ method: 'POST', path: '/', cli: ['group', 'scale', 'web'] }) })])
+	  $('#pale').style.color = 'light-dark(#000, #333)'
+	  $('#wide').style.cssText = 'width: 500px; height: 1px'
+	  $('#ringless').style.outline = 'none'
+	  $('#moves').animate({ translate: '9px' }, 1)
+	  setTimeout(() => { throw new Error('planted') })`}})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, want := range []string{
+		`exception: .*planted`, `Content Security Policy`, `request to http://127.0.0.2`, `dark: contrast: .*pale`, `no name: <button id="mute"`,
+		`keyboard: <p id="mouse"`, `keyboard: <button id="skipped"`, `focus: <button id="ringless"`, `motion: <p id="moves"`, `390 px.*sideways: <html`,
+		`sheet Plant.*no name: <select`, `sheet Plant at 390.*sideways: <dialog`, `sheet Plant: the command does not parse`,
+	} {
+		if !regexp.MustCompile(want).MatchString(f.text) {
+			t.Errorf("%s is not found in\n%s", want, f.text)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+// Makes the page see 50 nodes, 100 groups and 2,000 instances, with an hour of traffic. The rows are copies of real
+// ones. Other requests go to the real cluster, which knows the group "web" and the node "n1".
+{
+  const real = fetch, range = (n, make) => Array.from({ length: n }, (_, i) => make(i))
+  const by = (key, rows) => Object.fromEntries(rows.map(r => [r[key], r]))
+  const nodes = range(50, i => i === 1 ? 'n'.repeat(63) : 'n' + (i + 1)), groups = range(100, i => ['web', 'a'.repeat(63)][i] ?? 'group-' + i)
+  const zone = n => 'abc'[n % 3], id = n => '01LARGE' + String(n).padStart(19, '0')
+  let sample, stream, made = 2000, skipped = 0
+  const time = () => Date.now() + skipped, stamp = () => new Date(time()).toISOString()
+  const instance = n => {
+    const on = (n + Math.floor(n / 100) * 7) % 50
+    return { ...sample, id: id(n), group: groups[n % 100], node: nodes[on], zone: zone(on), state: 'running', health: 'healthy', since: stamp() }
+  }
+  const send = rows => stream.enqueue(new TextEncoder().encode(`id: 1@1\ndata: ${JSON.stringify({ index: made, now: stamp(), staleMs: 0, ...rows })}\n\n`))
+
+  window.large = {
+    send,
+    skip(ms) { skipped += ms },
+    /** An update in which one instance is replaced. */
+    next() {
+      const i = instance(made++), { group, node } = i, at = stamp()
+      return {
+        instances: { [id(made - 2001)]: null, [i.id]: i },
+        activities: [{ id: made, group, at, type: 'replaced', count: 1, cause: `${i.id} was unhealthy` }],
+        events: [{ id: made + '.1', index: made, at, type: 'instance.running', group, node, instance: i.id, message: `instance ${i.id} runs on ${node}` }],
+      }
+    },
+    traffic(since) {
+      const last = Math.floor(time() / 5000) * 5000, at = range(720, i => last - (719 - i) * 5000).filter(t => t > since)
+      const wave = (k, size) => at.map(t => size * (2 + Math.sin(t / 1e5 + k)))
+      const figures = k => ({ requests: wave(k, 110 - k), errors: wave(k, 0), p50Ms: wave(k, 4), p99Ms: wave(k, 40), healthy: at.map(() => 20) })
+      return { stepMs: 5000, at, missing: [], instances: {}, nodes: Object.fromEntries(nodes.map(n => [n, 240])),
+        groups: Object.fromEntries(groups.map((g, k) => [g, figures(k)])) }
+    },
+  }
+
+  const answers = {
+    async '/v1/state'(url, signal) {
+      const s = await (await real(url)).json()
+      sample = Object.values(s.instances ?? {}).find(i => i.group === 'web')
+      const body = new ReadableStream({ start(controller) { stream = controller } }), pulse = setInterval(send, 1000)
+      signal.onabort = () => { clearInterval(pulse); stream.error(signal.reason) }
+      send({
+        full: true, instances: by('id', range(2000, i => instance(made - 2000 + i))), keyspaces: { carts: { name: 'carts' } },
+        nodes: by('name', nodes.map((name, i) => ({ ...Object.values(s.nodes)[0], name, zone: zone(i) }))),
+        groups: by('name', groups.map(name => ({ ...s.groups.web, name, desired: 20, maxSize: 40 }))),
+      })
+      return new Response(body, { headers: { 'Paceline-Served-By': nodes[1] } })
+    },
+    async '/v1/status'(url) {
+      const { cluster } = await (await real(url)).json()
+      const members = nodes.map((name, i) => ({ name, zone: zone(i), status: 'alive', role: i < 3 ? 'voter' : 'nonvoter', lastContactMs: 10 }))
+      return Response.json({ problems: [], cluster: { ...cluster, leader: nodes[1], members } })
+    },
+    '/v1/traffic': async url => Response.json(large.traffic(Number(url.searchParams.get('since')))),
+  }
+  window.fetch = (address, options) => {
+    const url = new URL(address, location)
+    return answers[url.pathname]?.(url, options?.signal) ?? real(address, options)
+  }
+}
