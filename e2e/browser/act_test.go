@@ -46,11 +46,11 @@ func TestTwoPeopleScale(t *testing.T) {
 	drive(t, ctx, closed)
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\r"), chromedp.WaitVisible("#sheet input")))
 	drive(t, ctx, `
-	  type('[name=desired]', 0)
-	  type('[name=reason]', 'x'.repeat(5000))
+	  $('#sheet form').noValidate = true
+	  type('[name=desired]', 0.5)
 	  confirm()
-	  await until('the field is marked', () => $('[name=reason][aria-invalid=true]:focus') && text('#sheet-failure code') === 'reason')
-	  type('[name=reason]', '')`)
+	  await until('the field is marked', () => $('[name=desired][aria-invalid=true]:focus') && text('#sheet-failure code') === 'desired')
+	  type('[name=desired]', 0)`)
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("\r")))
 	drive(t, ctx, closed+`same([await size(), text('#notice')], [0, ''])`)
 }

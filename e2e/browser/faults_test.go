@@ -34,7 +34,9 @@ func newTrio(t *testing.T) *trio {
 		c.boot(name)
 		t.Cleanup(func() { c.kill(name) })
 	}
-	c.run("api", "GET", "/readyz")
+	for _, port := range ports {
+		waitUntilReady(t, port)
+	}
 	return c
 }
 

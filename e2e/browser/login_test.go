@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 )
@@ -42,8 +43,21 @@ func newNode(t *testing.T) *node {
 	n := &node{t: t, base: fmt.Sprintf("http://127.0.0.1:%d", port)}
 	n.env = append(os.Environ(), "HOME="+t.TempDir(), "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+n.base)
 	n.start("agent", "--name", "n1", "--data-dir", t.TempDir(), "--port-base", fmt.Sprint(port), "--log-level", "error")
-	n.run("api", "GET", "/readyz")
+	waitUntilReady(t, port)
 	return n
+}
+
+func waitUntilReady(t *testing.T, port int) {
+	t.Helper()
+	for end, tick := time.Now().Add(patience), time.Tick(50*time.Millisecond); time.Now().Before(end); <-tick {
+		if res, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/readyz", port)); err == nil {
+			_ = res.Body.Close()
+			if res.StatusCode == http.StatusOK {
+				return
+			}
+		}
+	}
+	t.Fatalf("the node at port %d is not ready", port)
 }
 
 // start runs a command until the test ends, and returns its first lines.

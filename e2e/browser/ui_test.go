@@ -54,12 +54,12 @@ func TestKeepsPlace(t *testing.T) {
 // Back and forward lead to the same place, and leave no sheet open.
 func TestBackAndForward(t *testing.T) {
 	drive(t, openLarge(t), `
-	  await until('the charts', () => $('.spark'))
-	  scrollTo(0, 900)
+	  $('.lineup-pages a:last-child').click()
+	  scrollTo(0, 600)
 	  $('.lineup a[href$="/web"]').click()
 	  await openSheet('scale-group')
 	  history.back()
-	  await until('the overview, at its place', () => $('.overview') && scrollY === 900 && !$('#sheet').open)
+	  await until('the overview, at its place', () => $('.lineup a[href$="/web"]') && scrollY === 600 && !$('#sheet').open)
 	  history.forward()
 	  await until('the group', () => $('.view.groups') && !$('#sheet').open)
 

@@ -39,7 +39,7 @@ function facts() {
   const { cluster: { leader, quorum }, traffic: { now }, groups } = state
   const rate = now?.requests
   return h('dl', { class: 'facts' },
-    fact('Healthy instances', groups.reduce((n, g) => n + tally(g, state).healthy, 0), `of ${groups.reduce((n, g) => n + g.desired, 0)}`),
+    fact('Healthy instances', num(groups.reduce((n, g) => n + tally(g, state).healthy, 0)), `of ${num(groups.reduce((n, g) => n + g.desired, 0))}`),
     fact('Requests a second', num(rate), rate && now.errors === 0 ? 'none failing' : now && `${num(now.errors)} failing`),
     fact('Leader', leader || 'none', `${quorum.healthy} of ${quorum.voters} voters healthy`),
     fact('Can lose', quorum.canLose, quorum.canLose === 1 ? 'more node' : 'more nodes'))
