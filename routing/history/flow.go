@@ -1,6 +1,7 @@
 package history
 
 import (
+	"maps"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/proxy"
@@ -13,6 +14,8 @@ type Flow struct {
 	// Latency has pairs of a bucket of [proxy.Count] and the answers in it, in the order
 	// of the buckets: most are empty.
 	Latency []uint64 `json:"l,omitempty"`
+	// Failures counts by the name of a [proxy.Cause]; nil while nothing fails.
+	Failures map[string]uint64 `json:"f,omitempty"`
 }
 
 // since is the flow between two readings of a counter. One that has fallen has begun
@@ -27,11 +30,28 @@ func since(before, now proxy.Count) Flow {
 			f.Latency = append(f.Latency, uint64(k), n-before.Latency[k])
 		}
 	}
+	for cause, n := range now.Failures {
+		if n > before.Failures[cause] {
+			f.Failures = addFailures(f.Failures, proxy.Cause(cause).String(), n-before.Failures[cause])
+		}
+	}
 	return f
 }
 
-func (f Flow) plus(o Flow) Flow {
-	sum := Flow{Requests: f.Requests + o.Requests, Errors: f.Errors + o.Errors}
+func addFailures(sums map[string]uint64, cause string, n uint64) map[string]uint64 {
+	if sums == nil {
+		sums = map[string]uint64{}
+	}
+	sums[cause] += n
+	return sums
+}
+
+// Plus returns the sum of two flows.
+func (f Flow) Plus(o Flow) Flow {
+	sum := Flow{Requests: f.Requests + o.Requests, Errors: f.Errors + o.Errors, Failures: maps.Clone(f.Failures)}
+	for cause, n := range o.Failures {
+		sum.Failures = addFailures(sum.Failures, cause, n)
+	}
 	var buckets [proxy.LatencyBuckets]uint64
 	for _, pairs := range [][]uint64{f.Latency, o.Latency} {
 		for i := 0; i+1 < len(pairs); i += 2 {

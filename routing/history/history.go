@@ -119,6 +119,6 @@ func Sum(nodes map[string][]Step, after, last int64) map[int64]*Step {
 
 func addAll(sums, more map[string]Flow) {
 	for name, f := range more {
-		sums[name] = sums[name].plus(f)
+		sums[name] = sums[name].Plus(f)
 	}
 }

@@ -14,6 +14,7 @@ type answer struct {
 	message    string
 	retryAfter time.Duration // 0 for none
 	close      bool
+	cause      Cause // of a status of class 5xx
 }
 
 // problem is the document of an [answer].

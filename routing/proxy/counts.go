@@ -13,6 +13,8 @@ type Count struct {
 	Requests uint64
 	// Errors are the answers of class 5xx and the requests without any.
 	Errors uint64
+	// Failures counts the errors of a service, and what its rate limit refused, by [Cause].
+	Failures [numCauses]uint64
 	// Latency counts the answers by the time until their head.
 	Latency [LatencyBuckets]uint64
 }
@@ -25,9 +27,26 @@ func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 		return
 	}
 	for _, t := range pl.targets {
-		visit(t.group, "", t.stats.total())
+		c := t.stats.total()
+		c.Failures = failuresByCause(t.service)
+		visit(t.group, "", c)
 		for _, u := range t.all {
 			visit(t.group, u.id, u.stats.total())
+		}
+	}
+}
+
+// Ejections calls visit for each instance that this node has ejected.
+func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Duration)) {
+	pl := p.plan.Load()
+	if pl == nil {
+		return
+	}
+	for _, t := range pl.targets {
+		for _, u := range t.all {
+			if why, since, isOut := u.ejection.reason(); isOut {
+				visit(t.group, u.id, why, p.clock.now()-since)
+			}
 		}
 	}
 }

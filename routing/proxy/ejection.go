@@ -28,6 +28,8 @@ type ejection struct {
 	span    time.Duration // of the present or last time out
 	back    time.Duration // when it came back last
 	probing bool
+	since   time.Duration // when it was ejected
+	why     string
 }
 
 // succeeded notes an answer that is no failure.
@@ -40,7 +42,7 @@ func (e *ejection) succeeded() {
 // eject takes the instance out for a while, first for the given time, and reports whether
 // it was in. The time doubles, up to a limit, whenever the instance fails again soon
 // after its return.
-func (e *ejection) eject(now, first time.Duration) bool {
+func (e *ejection) eject(now, first time.Duration, why string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.out.Load() {
@@ -51,7 +53,7 @@ func (e *ejection) eject(now, first time.Duration) bool {
 	} else {
 		e.span = min(2*e.span, maxEjection)
 	}
-	e.until = now + e.span
+	e.until, e.since, e.why = now+e.span, now, why
 	e.out.Store(true)
 	return true
 }
@@ -97,4 +99,11 @@ func (e *ejection) postpone() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.probing = false
+}
+
+// reason returns why and since when the instance is ejected, if it is.
+func (e *ejection) reason() (why string, since time.Duration, isOut bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.why, e.since, e.out.Load()
 }

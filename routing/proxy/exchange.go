@@ -345,17 +345,17 @@ func (x *exchange) replyFailure(fail *failure) bool {
 		x.t.events.clientGone.Add(1)
 		return false
 	}
-	a := answer{status: http.StatusBadGateway, code: "unavailable"}
+	a := answer{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken}
 	var timeout net.Error
 	switch {
 	case fail.refused && x.from.p.closed(x.t):
 		return x.replyNoInstance()
 	case fail.refused:
-		a.message, a.retryAfter = "no connection to an instance could be made", time.Second
+		a.cause, a.message, a.retryAfter = causeNoConnection, "no connection to an instance could be made", time.Second
 	case errors.Is(fail.err, os.ErrDeadlineExceeded), errors.As(fail.err, &timeout) && timeout.Timeout():
-		a.status, a.message = http.StatusGatewayTimeout, "the instance did not answer in time"
+		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not answer in time"
 	case fail.unresponsive:
-		a.message = "the instance has stopped answering; it may have carried out the request"
+		a.cause, a.message = causeTimeout, "the instance has stopped answering; it may have carried out the request"
 	default:
 		a.message = "the instance broke the connection off"
 	}
@@ -366,7 +366,7 @@ func (x *exchange) replyFailure(fail *failure) bool {
 func (x *exchange) replyNoInstance() bool {
 	a := answer{
 		status: http.StatusServiceUnavailable, code: "unavailable", message: "no instance of the service can take the request",
-		retryAfter: time.Second,
+		retryAfter: time.Second, cause: causeNoInstance,
 	}
 	if x.from.p.closed(x.t) {
 		a.message = "the service is to have no instances: its group has maxSize 0 or is being deleted"
@@ -377,6 +377,7 @@ func (x *exchange) replyNoInstance() bool {
 // replyError sends an answer of the proxy itself, and reports whether the client may
 // send another request.
 func (x *exchange) replyError(a answer) bool {
+	x.t.events.failed[a.cause].Add(1)
 	x.status = a.status
 	x.head = x.from.now() - x.began
 	a.close = a.close || x.sent || !x.replay

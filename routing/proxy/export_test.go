@@ -222,7 +222,7 @@ func TimesOut(first time.Duration, unresponsive bool, probes int) (list []time.D
 	var e ejection
 	e.unresponsive.Store(unresponsive)
 	now := time.Second
-	e.eject(now, first)
+	e.eject(now, first, whyFailures)
 	for range probes {
 		now = e.until
 		e.probed(now, false)
@@ -230,7 +230,7 @@ func TimesOut(first time.Duration, unresponsive bool, probes int) (list []time.D
 	}
 	e.probed(now, true)
 	e.unresponsive.Store(unresponsive)
-	e.eject(now, first)
+	e.eject(now, first, whyFailures)
 	return append(list, e.until-now)
 }
 

@@ -82,7 +82,7 @@ func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error
 		var read *http1.ReadError
 		if errors.As(err, &read) && !read.Started { // not even the head has been written
 			x.joinUpload(up)
-			return x.replyError(answer{status: 502, code: "unavailable", message: "the instance's answer is not valid HTTP/1.1", close: true}), err
+			return x.replyError(answer{status: 502, code: "unavailable", cause: causeBroken, message: "the instance's answer is not valid HTTP/1.1", close: true}), err
 		}
 		if tcp, ok := c.nc.(*net.TCPConn); ok && framing == framingClose {
 			_ = tcp.SetLinger(0) // a plain end would make a part look like the whole

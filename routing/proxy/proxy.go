@@ -230,7 +230,7 @@ func (p *Proxy) eject(t *target, i *instance, first time.Duration, certain bool,
 		t.events.ejectionCapped.Add(1)
 		return
 	}
-	if !i.ejection.eject(p.clock.now(), first) {
+	if !i.ejection.eject(p.clock.now(), first, why) {
 		return
 	}
 	if !certain {

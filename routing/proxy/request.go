@@ -44,7 +44,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, count func(*target
 	}
 	if !count(t, now) {
 		t.events.connLimited.Add(1)
-		return decline(to, w, t, answer{status: http.StatusServiceUnavailable, code: "exhausted",
+		return decline(to, w, t, answer{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
 			message: "the service has as many connections as it allows", retryAfter: time.Second, close: true})
 	}
 	client := from.clientOf(req)
@@ -103,6 +103,7 @@ func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) 
 func decline(to downstream, w *work, t *target, a answer) bool {
 	a.close = a.close || w.req.Body != http1.BodyNone
 	if t != nil {
+		t.events.failed[a.cause].Add(1)
 		t.stats.count(a.status, 0)
 	}
 	return to.answer(a)

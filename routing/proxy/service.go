@@ -50,6 +50,7 @@ type eventCounters struct {
 	upgrades       atomic.Uint64
 	clientGone     atomic.Uint64
 	badCookies     atomic.Uint64
+	failed         [numCauses]atomic.Uint64 // see failuresByCause
 }
 
 // target is a service as one plan has it. It is immutable.

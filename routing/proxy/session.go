@@ -351,5 +351,5 @@ func (x *exchange) appendSetCookie(b []byte) []byte {
 // replyNoQuorum answers a new session that cannot be placed.
 func (x *exchange) replyNoQuorum() bool {
 	x.err = errRefused
-	return x.replyError(answer{status: http.StatusServiceUnavailable, code: "no_leader", message: errRefused.Error(), retryAfter: time.Second})
+	return x.replyError(answer{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errRefused.Error(), retryAfter: time.Second})
 }
