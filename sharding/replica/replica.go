@@ -257,6 +257,14 @@ func (r *Replica) Bytes() int { return r.table.bytes }
 // Values is how many there are, with those that have expired since.
 func (r *Replica) Values() int { return r.table.values }
 
+// Received is how many values have arrived: those of the copy that is being built, if there is one.
+func (r *Replica) Received() int {
+	if r.next != nil && r.cleaner == nil {
+		return r.next.values
+	}
+	return r.table.values
+}
+
 // Expiring reports whether any value will expire.
 func (r *Replica) Expiring() bool { return r.table.expiring > 0 }
 

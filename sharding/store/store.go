@@ -116,6 +116,7 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callMulti, s.serveMulti)
 	cfg.Cluster.Handle(callBehind, s.serveBehind)
 	cfg.Cluster.Handle(callLoad, s.serveLoad)
+	cfg.Cluster.Handle(callCopies, s.serveCopies)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {

@@ -1,0 +1,87 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+const (
+	callCopies = "shard-copies"
+	// previewBytes is how much of a value a [Copy] has.
+	previewBytes = 256
+)
+
+// Copy is what one node holds of a shard right now, committed or not.
+type Copy struct {
+	// Keys grows while the node receives the shard.
+	Keys int `json:"keys"`
+	// Revision, Size and Preview describe the value of one key. Revision is 0 if there is none.
+	Revision uint64 `json:"revision,omitempty"`
+	Size     int    `json:"size,omitempty"`
+	Preview  []byte `json:"preview,omitempty"`
+}
+
+type copiesQuestion struct {
+	Keyspace uint64 `json:"keyspace"`
+	Division int    `json:"division"`
+	Shards   []int  `json:"shards"`
+	Key      []byte `json:"key"`
+}
+
+// Copies asks each node for its copies of some shards, and of a key unless that is "". It returns them by
+// node and shard. A node that does not answer is absent.
+func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][]int, key string) map[string]map[int]Copy {
+	out := map[string]map[int]Copy{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for node, list := range shards {
+		wg.Go(func() {
+			raw, _ := json.Marshal(copiesQuestion{k.ID, k.Division(), list, []byte(key)}) // numbers and bytes always encode
+			var part map[int]Copy
+			answer, err := s.cfg.Cluster.Call(ctx, node, callCopies, raw)
+			if err != nil || json.Unmarshal(answer, &part) != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			out[node] = part
+		})
+	}
+	wg.Wait()
+	return out
+}
+
+// serveCopies leaves out the shards that this store does not know, as when it has not seen a split yet.
+func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
+	e := s.engine.Load()
+	if e == nil {
+		return nil, errClosed()
+	}
+	var q copiesQuestion
+	if err := json.Unmarshal(raw, &q); err != nil {
+		return nil, err
+	}
+	out := map[int]Copy{}
+	for _, n := range q.Shards {
+		own := e.shard(replica.ID{Keyspace: q.Keyspace, Shard: n, Division: q.Division})
+		if own == nil {
+			continue
+		}
+		own.mu.Lock()
+		tx := own.begin(e.cluster.Now(), true)
+		c := Copy{Keys: tx.shard.Values()}
+		if own.multi == nil {
+			c.Keys = own.Received()
+		}
+		if v := tx.shard.Newest(string(q.Key)); v != nil && v.Live(tx.now) {
+			c.Revision, c.Size, c.Preview = uint64(v.Number), len(v.Value), []byte(v.Value[:min(len(v.Value), previewBytes)])
+		}
+		own.mu.Unlock()
+		out[n] = c
+	}
+	return json.Marshal(out)
+}
