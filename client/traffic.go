@@ -38,7 +38,7 @@ type TrafficSeries struct {
 	Healthy []*int `json:"healthy"`
 }
 
-// InstanceTraffic is the traffic of one instance in the last step.
+// InstanceTraffic is the traffic of an instance or a service in one step.
 type InstanceTraffic struct {
 	// Requests are those a second.
 	Requests float64 `json:"requests"`
@@ -48,6 +48,51 @@ type InstanceTraffic struct {
 	P50Ms *float64 `json:"p50Ms"`
 	// P99Ms is the time that 99 % of the answers did not exceed.
 	P99Ms *float64 `json:"p99Ms"`
+}
+
+// TrafficDetails tells where requests arrive, why they fail and how long they take, for one
+// service or for all together.
+type TrafficDetails struct {
+	// StepMs is the length of a step.
+	StepMs int64 `json:"stepMs"`
+	// Steps are those of the last 15 minutes, the oldest first.
+	Steps []TrafficStep `json:"steps"`
+	// BoundsMs has the upper bound of each bucket of latency.
+	BoundsMs []float64 `json:"boundsMs"`
+	// Groups have the last step of each service. One without requests may be absent.
+	Groups map[string]InstanceTraffic `json:"groups"`
+	// Nodes have the same for each node at which requests arrive. One that has not recorded the step is absent.
+	Nodes map[string]map[string]InstanceTraffic `json:"nodes"`
+	// Ejections are in force now.
+	Ejections []Ejection `json:"ejections"`
+	// Missing are the nodes whose part is not in the figures: they did not answer, or their version is too old.
+	Missing []string `json:"missing"`
+}
+
+// TrafficStep is the traffic within one step.
+type TrafficStep struct {
+	// At is the end of the step, in milliseconds since 1970.
+	At int64 `json:"at"`
+	InstanceTraffic
+	// Failures counts requests by cause: instance_5xx, no_instance, no_connection, timeout, broken,
+	// connection_limit, no_quorum, unanswered, and rate_limit, which is not among the errors.
+	Failures map[string]uint64 `json:"failures,omitempty"`
+	// Latency is the histogram, as pairs of an index of boundsMs and a number of requests.
+	Latency []uint64 `json:"latency,omitempty"`
+}
+
+// Ejection says that one node avoids an instance for a while.
+type Ejection struct {
+	// Group is that of the instance.
+	Group string `json:"group"`
+	// Instance is the id of the instance.
+	Instance string `json:"instance"`
+	// By is the node that has ejected it. Each node decides for itself.
+	By string `json:"by"`
+	// Reason is what the node saw, such as "failures" or "no connection".
+	Reason string `json:"reason"`
+	// Since is when the node ejected it.
+	Since time.Time `json:"since"`
 }
 
 // Traffic reads the traffic of the last hour, from all nodes.

@@ -62,6 +62,7 @@ var access = map[string]httpapi.Access{
 	"get-session-stats": httpapi.Viewer, "get-session": httpapi.Viewer, "route-session": httpapi.Operator, "delete-session": httpapi.Operator,
 	"list-keyspaces": httpapi.Viewer, "get-keyspace": httpapi.Viewer, "get-keyspace-status": httpapi.Viewer, "list-shards": httpapi.Viewer, "lookup-key": httpapi.Viewer,
 	"put-keyspace": httpapi.Deployer, "patch-keyspace": httpapi.Deployer, "delete-keyspace": httpapi.Deployer,
+	"get-shard-map": httpapi.Viewer, "get-key-copies": httpapi.Viewer, "get-traffic-details": httpapi.Viewer,
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator,
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
@@ -73,7 +74,7 @@ var access = map[string]httpapi.Access{
 
 // dataRoutes take a right to the data of a keyspace, whatever the role is.
 var dataRoutes = map[string]string{
-	"get-key": "read", "list-keys": "read", "run-job": "read", "put-key": "write", "delete-key": "write", "delete-keyspace": "write",
+	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "run-job": "read", "put-key": "write", "delete-key": "write", "delete-keyspace": "write",
 }
 
 var (

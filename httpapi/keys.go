@@ -28,6 +28,8 @@ type Keys interface {
 	List(ctx context.Context, keyspace, prefix, after string, limit int) (list []store.Value, more bool, err error)
 	// Load returns what the shards have and are asked for, and the nodes that do not answer.
 	Load(ctx context.Context, keyspace string) (list []store.Load, silent []string, err error)
+	// Copies returns what nodes hold of some shards and of a key, by node and shard. A node that does not answer is absent.
+	Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][]int, key string) map[string]map[int]store.Copy
 	// Split divides the shards of a keyspace until there are so many.
 	Split(ctx context.Context, keyspace string, shards int) (*fsm.Keyspace, error)
 	// Keyspace returns a keyspace whose data the nodes keep.
@@ -56,6 +58,9 @@ func keyRoutes() []*route {
 		{id: "list-keys", method: http.MethodGet, path: all, tag: tag, summary: "List keys and values in the order of the keys",
 			access: Viewer, data: dataRead, paged: true, answer: client.List[client.KeyValue]{}, handle: listKeys,
 			query: []param{level, {name: "prefix", kind: "string", doc: "Only keys that begin so."}}},
+		{id: "get-key-copies", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/copies", tag: tag, summary: "Compare the copies of a key on the nodes of its shard",
+			access: Viewer, data: dataRead, read: true, answer: client.KeyCopies{}, handle: getKeyCopies,
+			query: []param{{name: "key", kind: "string", doc: "The key."}}},
 		{id: "get-keyspace-load", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/load", tag: tag, summary: "What the shards of a keyspace have and are asked for, the greatest first",
 			access: Viewer, answer: client.KeyspaceLoad{}, handle: keyspaceLoad,
 			query: []param{

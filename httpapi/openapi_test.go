@@ -140,7 +140,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 			}
 			if r.Method == http.MethodGet {
 				path := real.Replace(r.Path)
-				if r.ID == "lookup-key" {
+				if r.ID == "lookup-key" || r.ID == "get-key-copies" {
 					path += "?key=x"
 				}
 				w := a.do(r.Method, path, "")

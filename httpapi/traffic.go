@@ -12,6 +12,8 @@ import (
 // TrafficSource tells the traffic of all nodes after a time.
 type TrafficSource interface {
 	TrafficSince(ctx context.Context, since time.Time) (*client.Traffic, error)
+	// TrafficDetails tells of one group, or of all if it is "".
+	TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error)
 }
 
 func trafficRoutes() []*route {
@@ -19,6 +21,10 @@ func trafficRoutes() []*route {
 		id: "get-traffic", method: http.MethodGet, path: "/v1/traffic", tag: "services", access: Viewer,
 		summary: "An hour of requests, errors and latencies of each service, from all nodes",
 		query:   []param{sinceParam}, answer: client.Traffic{}, handle: getTraffic,
+	}, {
+		id: "get-traffic-details", method: http.MethodGet, path: "/v1/traffic/details", tag: "services", access: Viewer,
+		summary: "Traffic by service and node, failures by cause, histograms of latency, and ejected instances",
+		query:   []param{{name: "group", kind: "string", doc: "Only the service of this group."}}, answer: client.TrafficDetails{}, handle: getTrafficDetails,
 	}}
 }
 
@@ -38,6 +44,17 @@ func getTraffic(c *call) error {
 		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
 	}
 	t, err := c.s.cfg.Traffic.TrafficSince(c.ctx, c.since())
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, t)
+}
+
+func getTrafficDetails(c *call) error {
+	if c.s.cfg.Traffic == nil {
+		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
+	}
+	t, err := c.s.cfg.Traffic.TrafficDetails(c.ctx, c.query.Get("group"))
 	if err != nil {
 		return err
 	}

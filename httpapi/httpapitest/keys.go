@@ -93,3 +93,17 @@ func (k Keys) List(_ context.Context, keyspace, _, _ string, _ int) (list []stor
 	v, err := k.alice(keyspace, "alice")
 	return []store.Value{v}, false, err
 }
+
+// Copies implements [httpapi.Keys]. Each shard has one key, and the node n3 does not answer.
+func (k Keys) Copies(_ context.Context, keyspace *fsm.Keyspace, shards map[string][]int, key string) map[string]map[int]store.Copy {
+	v, _ := k.alice(keyspace.Name, key)
+	out := map[string]map[int]store.Copy{}
+	for node, list := range shards {
+		out[node] = map[int]store.Copy{}
+		for _, n := range list {
+			out[node][n] = store.Copy{Keys: 1, Revision: v.Revision, Size: len(v.Value), Preview: v.Value}
+		}
+	}
+	delete(out, "n3")
+	return out
+}

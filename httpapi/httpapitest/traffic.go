@@ -24,3 +24,12 @@ func (Traffic) TrafficSince(_ context.Context, since time.Time) (*client.Traffic
 	}
 	return t, nil
 }
+
+// TrafficDetails implements httpapi.TrafficSource.
+func (Traffic) TrafficDetails(context.Context, string) (*client.TrafficDetails, error) {
+	groups := map[string]client.InstanceTraffic{"web": {Requests: 12}}
+	return &client.TrafficDetails{
+		StepMs: 5000, Steps: []client.TrafficStep{{At: 1_000_000, InstanceTraffic: groups["web"], Latency: []uint64{0, 60}}}, BoundsMs: []float64{8},
+		Groups: groups, Nodes: map[string]map[string]client.InstanceTraffic{"n1": groups}, Ejections: []client.Ejection{}, Missing: []string{"n2"},
+	}, nil
+}

@@ -60,6 +60,7 @@ func (n *Node) recordTraffic(ctx context.Context) {
 }
 
 func (n *Node) handleTraffic() {
+	n.cluster.Handle(callTrafficDetails, n.serveTrafficDetails)
 	n.cluster.Handle(callTraffic, func(_ context.Context, raw []byte) ([]byte, error) {
 		var after int64
 		if err := json.Unmarshal(raw, &after); err != nil {

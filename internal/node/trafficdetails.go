@@ -1,0 +1,107 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/routing/history"
+	"github.com/pacelinehq/paceline/routing/proxy"
+)
+
+const (
+	callTrafficDetails = "traffic-details"
+	// detailedSteps is how far back the details of traffic reach.
+	detailedSteps = int64(15 * time.Minute / history.Length)
+)
+
+type detailsQuestion struct {
+	Group string `json:"group"`
+	Last  int64  `json:"last"`
+}
+
+type detailsAnswer struct {
+	history.Report
+	Ejections []client.Ejection `json:"ejections"`
+}
+
+func (n *Node) serveTrafficDetails(_ context.Context, raw []byte) ([]byte, error) {
+	var q detailsQuestion
+	if err := json.Unmarshal(raw, &q); err != nil {
+		return nil, err
+	}
+	a := detailsAnswer{Report: history.Reduce(n.traffic.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
+	if n.proxy != nil {
+		n.proxy.Ejections(func(group, instance, why string, age time.Duration) {
+			if q.Group == "" || q.Group == group {
+				a.Ejections = append(a.Ejections, client.Ejection{Group: group, Instance: instance, By: n.cfg.Name, Reason: why, Since: n.cluster.Now().Add(-age).UTC()})
+			}
+		})
+	}
+	return json.Marshal(a)
+}
+
+// TrafficDetails implements [httpapi.TrafficSource].
+func (n *Node) TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error) {
+	raw, err := json.Marshal(detailsQuestion{group, history.StepAt(n.cluster.Now().Add(-trafficSettled))})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
+	defer cancel()
+	answers := map[string]detailsAnswer{}
+	_ = n.askAll(ctx, callTrafficDetails, raw, func(node string, answer []byte) error { // a node that fails is named as missing
+		var a detailsAnswer
+		err := json.Unmarshal(answer, &a)
+		if err == nil {
+			answers[node] = a
+		}
+		return err
+	})
+	out := detailsView(answers)
+	for name := range n.cluster.State().Nodes.All() {
+		if _, ok := answers[name]; !ok {
+			out.Missing = append(out.Missing, name)
+		}
+	}
+	return out, nil
+}
+
+// detailsView adds up the answers of the nodes.
+func detailsView(answers map[string]detailsAnswer) *client.TrafficDetails {
+	out := &client.TrafficDetails{
+		StepMs: history.Length.Milliseconds(), Steps: []client.TrafficStep{}, Groups: map[string]client.InstanceTraffic{},
+		Nodes: map[string]map[string]client.InstanceTraffic{}, Ejections: []client.Ejection{}, Missing: []string{},
+	}
+	steps, groups := map[int64]history.Flow{}, map[string]history.Flow{}
+	for node, a := range answers {
+		out.Ejections = append(out.Ejections, a.Ejections...)
+		for number, f := range a.Steps {
+			steps[number] = steps[number].Plus(f)
+		}
+		if a.Groups != nil {
+			out.Nodes[node] = map[string]client.InstanceTraffic{}
+		}
+		for name, f := range a.Groups {
+			out.Nodes[node][name], groups[name] = flowView(f), groups[name].Plus(f)
+		}
+	}
+	slices.SortFunc(out.Ejections, func(a, b client.Ejection) int {
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.By, b.By))
+	})
+	for name, f := range groups {
+		out.Groups[name] = flowView(f)
+	}
+	for bucket := range proxy.LatencyBuckets {
+		out.BoundsMs = append(out.BoundsMs, float64(proxy.LatencyBound(bucket))/float64(time.Millisecond))
+	}
+	for _, number := range slices.Sorted(maps.Keys(steps)) {
+		f := steps[number]
+		out.Steps = append(out.Steps, client.TrafficStep{At: history.EndOf(number).UnixMilli(), InstanceTraffic: flowView(f), Failures: f.Failures, Latency: f.Latency})
+	}
+	return out
+}
