@@ -1,3 +1,95 @@
+// Are all shards served? Where is the load, what moves, and where is a key?
 import { h } from '../dom.js'
+import { lookup } from '../keyspaces/lookup.js'
+import { holders, isMeasured, moves, shards, strip } from '../keyspaces/shards.js'
+import { TROUBLES, bytes, keptBy, sentence, worst } from '../keyspaces/words.js'
+import { known, param, table } from '../parts.js'
+import { read, state } from '../store.js'
+import { firstSteps, outdated, paged, some, sum, verdict } from '../traffic/common.js'
+import { count, num } from '../words.js'
 
-export const keyspaces = () => ({ title: 'keyspaces', body: h('h1', null, 'keyspaces') })
+export const keyspaces = (name, draw) => ({ title: name || 'Keyspaces', body: name ? one(name, draw) : list() })
+
+let last = {} // the map that was drawn last: it stays while another part is being read, so that the strip keeps the focus
+
+function readMap(k, shard) {
+  const reading = read(`/v1/keyspaces/${k.name}/map${shard < 0 ? '' : '?shard=' + shard}`, { every: 2000 })
+  if (reading.value || last.name !== k.name) last = { ...reading, name: k.name, shard }
+  return { ...last, problem: reading.problem }
+}
+
+function one(name, draw) {
+  const k = state.keyspaces.find(k => k.name === name), back = h('p', { class: 'trail' }, h('a', { href: '/ui/keyspaces' }, 'All keyspaces'))
+  if (!k) return [back, h('h1', null, `There is no keyspace ${name}`)]
+  const asked = parseInt(param('shard')), shard = asked < k.shards ? asked : -1
+  const reading = readMap(k, shard), status = read(`/v1/keyspaces/${name}/status`, { every: 2000 })
+  return [back, outdated(reading), known(reading, map => {
+    const partOf = n => map.parts.find(p => p.first <= n && n <= p.last)
+    return [
+      verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
+      strip(k, map, partOf(shard)),
+      shards(k, map.shards, partOf(reading.shard)),
+      h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Held by'), known(status, s => holders(k, s)))),
+      moves(k, map),
+    ]
+  })]
+}
+
+function judge(k, map, status) {
+  const counts = {}
+  for (const p of map.parts) for (const s in p.states) counts[s] = (counts[s] ?? 0) + p.states[s]
+  const trouble = worst(counts), silent = map.silent && `No answer from ${some(map.silent)}`
+  const about = `${count(k.shards, 'shard')} by ${k.strategy}, ${keptBy(k)}${k.frozen ? ', frozen' : ''}.`
+  if (!trouble) return { level: silent ? 'watch' : 'ok', title: silent ? `${silent} for ${k.name}` : `All shards of ${k.name} are in place`, detail: about }
+  const onclick = e => {
+    e.preventDefault()
+    document.getElementById('moves').scrollIntoView()
+  }
+  return {
+    level: trouble.level, title: sentence(trouble, k.name),
+    detail: [silent && silent + '. ', status && worst(status) ? status.explanation + (trouble.level === 'bad' ? '' : '.') : about,
+      map.moving > 0 && [' ', h('a', { href: '#moves', onclick }, 'See the moves')]],
+  }
+}
+
+function facts(k, { parts }) {
+  const total = (field, unit) => parts.some(p => p.measured) ? (parts.every(isMeasured) ? '' : '≥ ') + unit(sum(parts, p => p.use[field])) : '–'
+  return [
+    ['Requests a second', total('requests', num), k.replication === 'multi' && 'at one copy'],
+    ['Keys', total('keys', num)], ['Data', total('bytes', bytes), 'each copy'],
+  ]
+}
+
+// All keyspaces. Only those on the page in sight are read, and the first line claims no more than that.
+
+function current(k, what) {
+  const reading = read(`/v1/keyspaces/${k.name}/${what}`, { every: 5000 })
+  return reading.problem ? undefined : reading.value
+}
+
+function list() {
+  if (state.keyspaces.length === 0) {
+    return [h('h1', null, 'There is no keyspace yet'),
+      firstSteps('A keyspace spreads keys over the nodes. Create one, in a terminal:', 'paceline keyspace create orders\npaceline kv put orders/alice 42')]
+  }
+  return paged('keyspaces', state.keyspaces, 12, page => {
+    const rows = page.map(k => ({ k, status: current(k, 'status') })).map(r => ({ ...r, trouble: r.status && worst(r.status) }))
+    return [verdict(judgeAll(rows)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Kept', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
+  })
+}
+
+function judgeAll(rows) {
+  const all = state.keyspaces, detail = `${count(all.length, 'keyspace')} with ${count(sum(all, k => k.shards), 'shard')}.`
+  const first = TROUBLES.map(t => rows.find(r => r.trouble?.level === t.level)).find(Boolean)
+  if (first) return { level: first.trouble.level, title: sentence(first.trouble, first.k.name), detail }
+  if (rows.some(r => !r.status)) return { level: 'unknown', title: 'Keyspaces', detail }
+  return { level: 'ok', title: `All shards ${rows.length < all.length ? 'on this page ' : ''}are in place`, detail }
+}
+
+function row({ k, status, trouble }) {
+  const load = k.owners ? undefined : current(k, 'load?limit=1')
+  return h('tr', { key: k.name }, h('th', { scope: 'row', class: 'prose' }, h('a', { href: '/ui/keyspaces/' + k.name }, k.name)),
+    h('td', { class: trouble?.tone }, trouble ? `${num(trouble.n)} ${trouble.text}` : status ? 'in place' : '–'),
+    h('td', null, `${num(k.shards)} by ${k.strategy}`), h('td', { class: 'none' }, keptBy(k)),
+    [num(load?.requests), num(load?.keys), bytes(load?.bytes)].map(text => h('td', { class: 'n' }, load?.silent && '≥ ', text)))
+}

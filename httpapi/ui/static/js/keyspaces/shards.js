@@ -1,0 +1,109 @@
+// The tables of a keyspace: shards, moves, and who holds how many.
+import { h } from '../dom.js'
+import { setParams, table } from '../parts.js'
+import { instanceLink, paged, strength } from '../traffic/common.js'
+import { names, num } from '../words.js'
+import { TROUBLES, bytes, span, start, worst } from './words.js'
+
+const number = text => h('td', { class: 'n' }, text)
+const without = (list = [], others = []) => list.filter(item => !others.includes(item))
+
+function place(k, s) {
+  if (k.owners) return s.owner ? [instanceLink(s.owner), ` on ${s.node}`] : '–'
+  if (k.replication === 'multi' || !s.node) return s.inSync?.join(', ') || '–'
+  return [h('b', null, s.node), without(s.inSync, [s.node]).map(node => ', ' + node)]
+}
+
+export function shards(k, list, chosen) {
+  const heads = k.owners ? ['Owner'] : [k.replication === 'multi' ? 'Copies' : 'Leader, copies', '#Requests/s', '#Keys', '#Data']
+  const row = s => {
+    const t = worst({ [s.state]: 1 })
+    return h('tr', { key: s.shard }, h('th', { scope: 'row' }, s.shard), h('td', { class: 'none' }, span(k, s.shard)),
+      h('td', { class: t?.tone }, t?.text ?? 'in place'), h('td', null, place(k, s)),
+      !k.owners && [num(s.use?.requests), num(s.use?.keys), bytes(s.use?.bytes)].map(number))
+  }
+  return h('section', { key: 'shards', id: 'shards' },
+    h('div', { class: 'lead' }, h('h2', null, chosen ? nameOf(chosen) : list.length ? 'Busiest shards' : 'Shards'),
+      chosen && !k.owners && h('button', { class: 'act', onclick: () => setParams({ shard: '', shards: '' }) }, 'Show the busiest')),
+    list.length ? paged('shards', list, 16, page => table('Shards', ['Shard', 'Holds', 'State', ...heads], page.map(row)))
+      : h('p', { class: 'none' }, 'Choose a part of the strip to see its shards.'))
+}
+
+/** Where a shard comes from and goes to, and how far it is. */
+function journey(k, m) {
+  if (k.owners) return [instanceLink(m.owner), instanceLink(m.next), `waits for its owner to release it, at most ${k.releaseTimeout}`]
+  const coming = without(m.target, m.inSync), leaving = without(m.inSync, m.target)
+  if (coming.length === 0) return leaving.length ? [names(leaving), '–', 'copied; drops the old copy'] : [m.node, m.target[0], 'hands over the lead']
+  return [names(leaving) || m.node, names(coming), coming.map(node => {
+    const has = m.copied?.[node], all = m.use?.keys
+    if (has == null || all == null) return h('div', { class: 'short' }, `${has == null ? node : m.node ?? 'its leader'} does not report`)
+    return h('div', null, h('progress', { max: 1, value: String(all ? Math.min(1, has / all) : 1), 'aria-label': `Shard ${m.shard} on ${node}` }),
+      `${num(Math.min(has, all))} of ${num(all)} keys`)
+  })]
+}
+
+export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', id: 'moves' },
+  h('h2', null, 'Moves ', h('small', null, `${num(map.moving)} to go`, map.moving > map.moves.length && `, the first ${map.moves.length} are shown`)),
+  table('Moves', ['Shard', 'From', 'To', 'Progress'], map.moves.map(m =>
+    h('tr', { key: m.shard }, h('th', { scope: 'row' }, m.shard), journey(k, m).map(cell => h('td', null, cell))))))
+
+export function holders(k, status) {
+  const columns = k.owners ? { shards: '#Shards', leaving: '#Leaving', coming: '#Coming' }
+    : { replicas: '#Copies', ...k.replication === 'multi' ? { behind: '#Behind' } : { leads: '#Leads' }, coming: '#Coming' }
+  const row = o => h('tr', { key: o.instance ?? o.node },
+    h('th', { scope: 'row', class: 'prose' }, o.instance ? [instanceLink(o.instance), h('small', null, `on ${o.node}`)] : o.node),
+    Object.keys(columns).map(field => number(num(o[field] ?? 0))))
+  const list = status.nodes ?? status.owners
+  return list.length ? paged('holders', list, 10, page => table('Holders', [k.owners ? 'Instance' : 'Node', ...Object.values(columns)], page.map(row)))
+    : h('p', { class: 'none' }, 'Nobody holds a shard yet.')
+}
+
+// All shards side by side, in the order of their slots or keys. The strip is a slider: a click or an arrow key chooses a part.
+
+const nameOf = p => p.first === p.last ? `Shard ${p.first}` : `Shards ${p.first}–${p.last}`
+export const isMeasured = p => p.measured > p.last - p.first
+
+function rows(k, parts, chosen) {
+  const row = (name, remark, cell) => [h('p', null, h('b', null, name), remark), h('div', { class: 'band' }, parts.map(p => {
+    const [look, text] = cell(p)
+    return h('i', { class: p === chosen ? look + ' chosen' : look, title: `${nameOf(p)}, ${span(k, p.first, p.last)}: ${text}` })
+  }))]
+  const heat = (name, field, unit) => {
+    const max = Math.max(...parts.map(p => p.use[field]))
+    return row(name, [max > 0 && h('span', null, `strongest: ${unit(max)}`), !parts.every(isMeasured) && key('silent', 'not known')],
+      p => isMeasured(p) ? ['g' + strength(p.use[field], max), unit(p.use[field])] : ['silent', 'not known'])
+  }
+  const seen = TROUBLES.filter(t => parts.some(p => worst(p.states)?.level === t.level))
+  return [
+    !k.owners && [heat('Requests', 'requests', n => `${num(n)}/s`), heat('Data', 'bytes', bytes)],
+    row('State', seen.length ? seen.map(t => key('is-' + t.states[0], t.text)) : h('span', null, 'all in place'), p => {
+      const t = worst(p.states)
+      return t ? ['is-' + t.states[0], `${t.n} ${t.text}`] : ['is-settled', 'in place']
+    }),
+  ]
+}
+
+const key = (look, text) => h('span', null, h('i', { class: look }), text)
+
+export function strip(k, map, chosen) {
+  const { parts } = map, at = parts.indexOf(chosen), n = parts.length
+  const choose = i => setParams({ shard: String(parts[Math.max(0, Math.min(n - 1, i))].first), shards: '' })
+  const onclick = e => {
+    const box = e.currentTarget.getBoundingClientRect()
+    choose(Math.floor((e.clientX - box.left) / box.width * n))
+  }
+  const onkeydown = e => {
+    const to = { ArrowLeft: at - 1, ArrowRight: at + 1, PageUp: at - 8, PageDown: at + 8, Home: 0, End: n - 1 }[e.key]
+    if (to === undefined || e.altKey || e.metaKey) return
+    e.preventDefault()
+    e.stopPropagation()
+    choose(to)
+  }
+  const every = Math.ceil(n / (innerWidth < 640 ? 4 : 8)), percent = i => `${100 * i / n}%`
+  return h('div', {
+    key: 'strip', class: n > 32 ? 'shardstrip fine' : 'shardstrip', role: 'slider', tabindex: 0, onclick, onkeydown, 'aria-label': 'Shards',
+    'aria-valuemin': 0, 'aria-valuemax': n - 1, 'aria-valuenow': Math.max(0, at), 'aria-valuetext': chosen ? nameOf(chosen) : 'none chosen',
+  }, rows(k, parts, chosen), h('svg', { height: 28, 'aria-hidden': 'true' },
+    parts.map((p, i) => i % every === 0 && h('svg', { x: percent(i), width: percent(every * 0.95) },
+      h('line', { y1: 8, y2: 26 }), h('text', { x: 5, y: 23 }, start(k, p.first))))))
+}

@@ -1,0 +1,38 @@
+// Keyspaces and shards as people read them.
+import { count, num } from '../words.js'
+
+const SLOTS = 16384
+
+export function bytes(n) {
+  if (n == null) return '–'
+  const unit = Math.min(4, Math.floor(Math.log2(n || 1) / 10))
+  return `${num(n / 1024 ** unit)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][unit]}`
+}
+
+/** The slots or keys of the shards from first to last. */
+export function span(k, first, last = first) {
+  if (k.strategy !== 'range') return `slots ${first * SLOTS / k.shards}–${(last + 1) * SLOTS / k.shards - 1}`
+  const from = k.splits?.[first - 1], to = k.splits?.[last]
+  return from && to ? `keys from “${from}”, below “${to}”` : from ? `keys from “${from}”` : to ? `keys below “${to}”` : 'all keys'
+}
+
+/** The slot or key at which a shard begins. */
+export const start = (k, n) => k.strategy === 'range' ? k.splits?.[n - 1] ?? 'first key' : `${n ? '' : 'slot '}${n * SLOTS / k.shards}`
+
+export const keptBy = k => k.owners ? `owned by group ${k.owners}`
+  : [count(k.replicas, 'copy', 'copies'), k.replication === 'multi' && 'all take writes', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
+
+/** The states of a shard that need a mark, the worst first. */
+export const TROUBLES = [
+  { states: ['leaderless', 'unowned'], level: 'bad', text: 'not served', tone: 'failing' },
+  { states: ['short'], level: 'watch', text: 'short of copies', tone: 'short' },
+  { states: ['moving', 'releasing'], level: 'ok', text: 'moving' },
+]
+
+/** The worst trouble among counts of shards by state, with the number of shards that have it. */
+export function worst(counts) {
+  const trouble = TROUBLES.find(t => t.states.some(s => counts[s] > 0))
+  return trouble && { ...trouble, n: trouble.states.reduce((n, s) => n + (counts[s] ?? 0), 0) }
+}
+
+export const sentence = (t, name) => `${count(t.n, 'shard')} of ${name} ${t.n === 1 ? 'is' : 'are'} ${t.text}`

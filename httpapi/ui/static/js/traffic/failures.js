@@ -1,0 +1,76 @@
+// Why requests fail, and which instances the proxies avoid.
+import { h } from '../dom.js'
+import { memo } from '../memo.js'
+import { table } from '../parts.js'
+import { state } from '../store.js'
+import { ago, clock, count, now, num } from '../words.js'
+import { instanceLink, paged, some, sum } from './common.js'
+
+const CAUSES = {
+  instance_5xx: ['An instance answered with an error', '5xx · read its output'],
+  no_instance: ['No instance could take the request', '503 · none is healthy, or all are full'],
+  no_connection: ['No instance accepted a connection', '502 · check that they listen on their port'],
+  timeout: ['An instance did not answer in time', '504 or 502 · it is overloaded, or it hangs'],
+  broken: ['An instance broke the connection', '502 · it crashed, or its answer was not HTTP'],
+  connection_limit: ['The limit of connections was reached', '503 · see the limits of the service'],
+  no_quorum: ['A new session found no leader', '503 · the cluster needs a quorum to place it'],
+  unanswered: ['No answer was sent', 'the client left, or a TCP connection found no instance'],
+  rate_limit: ['The rate limit refused the request', '429 · not counted as failing'],
+}
+const REASONS = { failures: 'too many failures in a row', 'no connection': 'it accepts no connections' }
+
+/** The causes that occurred, in an order that does not change. */
+const causesOf = memo(d => [...new Set(d.steps.flatMap(s => Object.keys(s.failures ?? {})))].sort().map(cause => ({
+  cause, text: CAUSES[cause]?.[0] ?? cause, hint: CAUSES[cause]?.[1], isError: cause !== 'rate_limit',
+  rate: (d.steps.at(-1).failures?.[cause] ?? 0) * 1000 / d.stepMs,
+  total: sum(d.steps, s => s.failures?.[cause]),
+  last: d.steps.findLast(s => s.failures?.[cause]).at,
+})))
+
+export const ejectedOf = memo(d => [...Map.groupBy(d.ejections, e => e.instance).values()])
+
+/** Says whether requests are answered. name is that of a service, or '' for all. */
+export function judgeTraffic(d, name) {
+  const step = d.steps.at(-1), to = name && ` to ${name}`, out = ejectedOf(d).length
+  const causes = causesOf(d).filter(c => c.rate > 0).sort((a, b) => b.rate - a.rate), main = causes.find(c => c.isError)
+  const lately = Math.round(sum(d.steps.slice(-60_000 / d.stepMs), s => s.errors) * d.stepMs / 1000) // rare failures miss most steps
+  const notes = [
+    !main && lately > 0 && `${count(lately, 'request')} failed in the last minute.`,
+    main && `Main cause: ${main.text[0].toLowerCase() + main.text.slice(1)}.`,
+    causes.some(c => !c.isError) && 'A rate limit refuses some requests.',
+    out > 0 && `${count(out, 'instance is', 'instances are')} ejected.`,
+    d.missing.length > 0 && `Not counted: ${some(d.missing)} (no answer, or an older version).`,
+  ].filter(Boolean)
+  const say = (title, level = notes.length ? 'watch' : 'ok') =>
+    ({ level, title, detail: notes.join(' ') || `Counted by the proxies of all nodes, every ${d.stepMs / 1000} seconds.` })
+  if (!step) return say('Nothing has been counted yet', 'unknown')
+  if (step.errors > 0) {
+    const failing = Object.keys(d.groups).filter(g => d.groups[g].errors > 0)
+    const share = 100 * step.errors / (sum(failing, g => d.groups[g].requests) || step.requests)
+    return say(`${share < 0.1 ? 'Under 0.1' : num(share)} % of requests ${failing.length ? `to ${some(failing)} ` : ''}fail`, share < 1 ? 'watch' : 'bad')
+  }
+  if (d.missing.length) return say(`No request${to} fails on the nodes that report`)
+  return say(step.requests ? `All requests${to} are answered` : `No requests${to} right now`)
+}
+
+export function failures(d) {
+  const row = c => h('tr', { key: c.cause }, h('th', { scope: 'row', class: 'prose' }, c.text, h('small', null, c.hint)),
+    h('td', { class: c.rate && c.isError ? 'n failing' : 'n' }, num(c.rate)), h('td', { class: 'n' }, num(c.total)),
+    h('td', { class: 'n' }, c.rate ? 'now' : clock(c.last)))
+  return h('section', { id: 'failures' }, h('h2', null, 'Failures by cause'), causesOf(d).length
+    ? table('Failures by cause', ['Cause', '#A second', '#In 15 min', '#Last'], causesOf(d).map(row))
+    : h('p', { class: 'none' }, 'None counted in the last 15 minutes.'))
+}
+
+export function ejections(d) {
+  const row = list => {
+    const { instance, group } = list[0], node = state.instances.find(i => i.id === instance)?.node
+    const reasons = [...Map.groupBy(list, e => e.reason)].map(([reason, same]) =>
+      [REASONS[reason] ?? reason, h('small', { title: same.map(e => e.by).join(', ') }, 'ejected by ', some(same.map(e => e.by)))])
+    return h('tr', { key: instance }, h('th', { scope: 'row', class: 'prose' }, instanceLink(instance), h('small', null, group, node && ` on ${node}`)),
+      h('td', { class: 'prose' }, reasons), h('td', { class: 'n' }, ago(Math.min(...list.map(e => Date.parse(e.since))), now())))
+  }
+  return h('section', { id: 'ejected' }, h('h2', null, 'Ejected instances'), d.ejections.length
+    ? paged('ejections', ejectedOf(d), 8, page => table('Ejected instances', ['Instance', 'Reason', '#For'], page.map(row)))
+    : h('p', { class: 'none' }, 'None. A node ejects an instance that fails, and tries it again later.'))
+}
