@@ -264,6 +264,19 @@ func (s *State) dryRunFrom(list []Envelope, from int, now time.Time) (at int, wh
 	return at, nil
 }
 
+// Suppose returns the state that commands would lead to at a time, or the first refusal.
+// It works on a copy: s stays as it is.
+func (s *State) Suppose(now time.Time, list ...Command) (*State, error) {
+	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: later(s.time, now)}}
+	tx.State.index, tx.State.time = tx.Meta.Index, tx.Meta.Time
+	for _, c := range list {
+		if _, err := c.Apply(tx); err != nil {
+			return nil, err
+		}
+	}
+	return tx.State, nil
+}
+
 // asError makes any error a value that is equal on all replicas.
 func asError(err error) *Error {
 	var e *Error

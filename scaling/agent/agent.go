@@ -88,6 +88,7 @@ type Agent struct {
 	reports *reporter
 	starts  map[string]chan struct{} // by driver, so that a slow one holds up no other
 	met     *metrics
+	checks  checkLog
 	// machines is the driver webhook, or nil.
 	machines *machines
 
@@ -121,6 +122,7 @@ func New(cfg Config) *Agent {
 	a := &Agent{
 		cfg: cfg, log: cfg.Logger.With("part", "agent"), drivers: map[string]driver.Driver{},
 		prober: newProber(), starts: map[string]chan struct{}{}, met: newMetrics(cfg.Registerer), workers: map[string]*worker{},
+		checks: checkLog{results: map[string][]CheckResult{}},
 	}
 	for _, d := range cfg.Drivers {
 		if d.Name() == fsm.DriverWebhook {
@@ -177,6 +179,7 @@ func (a *Agent) pass(ctx context.Context, s *fsm.State) {
 	if !a.trusted(s) {
 		return
 	}
+	a.checks.prune(s)
 	for id, row := range s.Instances.All() {
 		if row.Node == a.cfg.Node && !row.State.Terminal() {
 			a.tell(ctx, s, id, row)
@@ -369,6 +372,9 @@ func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.
 	return driver.LogChunk{}, driver.Unknown(id).
 		WithHint("it has not been started yet, or its log was removed with it")
 }
+
+// Checks returns the last health checks of an instance of this node, oldest first.
+func (a *Agent) Checks(id string) []CheckResult { return a.checks.of(id) }
 
 // Heartbeat takes what an instance of this node says about itself: nil that it
 // can serve, or an error that says why not. It returns how long that counts.

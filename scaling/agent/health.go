@@ -61,6 +61,8 @@ type edge struct {
 
 // checker checks one instance.
 type checker struct {
+	id    string
+	log   *checkLog
 	spec  fsm.HealthCheck
 	track tracker
 	damp  damper
@@ -75,9 +77,9 @@ type checker struct {
 }
 
 // newChecker goes on from what the row says.
-func newChecker(spec fsm.HealthCheck, row *fsm.Instance, probe func(context.Context) error) *checker {
+func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe func(context.Context) error) *checker {
 	return &checker{
-		spec: spec, probe: probe, edges: make(chan edge),
+		id: row.ID, log: log, spec: spec, probe: probe, edges: make(chan edge),
 		beats: make(chan error), done: make(chan struct{}),
 		track: tracker{health: row.Health, rise: spec.Rise, fall: spec.Fall},
 		damp:  newDamper(row.Health, row.HealthReason == fsm.HealthFlapping, spec.Interval.Std()),
@@ -93,8 +95,9 @@ func (c *checker) run(ctx context.Context) {
 	}
 	wait := min(firstCheck, c.spec.Interval.Std())
 	for async.Sleep(ctx, jitter(wait)) {
+		begun := time.Now()
 		err := c.ask(ctx)
-		if ctx.Err() != nil || !c.take(ctx, err) {
+		if ctx.Err() != nil || !c.take(ctx, time.Since(begun), err) {
 			return
 		}
 		wait = min(2*wait, c.spec.Interval.Std())
@@ -120,7 +123,7 @@ func (c *checker) listen(ctx context.Context) {
 			return
 		}
 		timer.Reset(ttl)
-		if !c.take(ctx, err) {
+		if !c.take(ctx, 0, err) {
 			return
 		}
 	}
@@ -139,7 +142,8 @@ func (c *checker) beat(ctx context.Context, err error) bool {
 
 // take draws the conclusions from one answer, and reports whether ctx still
 // lives.
-func (c *checker) take(ctx context.Context, err error) bool {
+func (c *checker) take(ctx context.Context, took time.Duration, err error) bool {
+	c.log.add(c.id, took, err)
 	if err != nil {
 		c.lastError.Store(&err)
 	}
