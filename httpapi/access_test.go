@@ -50,6 +50,7 @@ var access = map[string]httpapi.Access{
 	"list-instances": httpapi.Viewer, "list-group-instances": httpapi.Viewer, "get-instance": httpapi.Viewer,
 	"protect-instance": httpapi.Operator, "unprotect-instance": httpapi.Operator,
 	"stop-instance": httpapi.Operator, "send-heartbeat": httpapi.Operator, "get-instance-logs": httpapi.Operator,
+	"preview-drain": httpapi.Operator, "list-instance-checks": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
 	"leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
 	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,

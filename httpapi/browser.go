@@ -73,7 +73,7 @@ func (s *Server) allowMembersPages(w http.ResponseWriter, r *http.Request) (answ
 	h := w.Header()
 	h.Add("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", origin)
-	h.Set("Access-Control-Expose-Headers", strings.Join([]string{client.HeaderIndex, client.HeaderServedBy, client.HeaderStale, "ETag"}, ", "))
+	h.Set("Access-Control-Expose-Headers", strings.Join([]string{client.HeaderIndex, client.HeaderServedBy, client.HeaderStale, client.HeaderLogOffset, "ETag"}, ", "))
 	if r.Method != http.MethodOptions {
 		return false
 	}

@@ -24,6 +24,7 @@ func eventRoutes() []*route {
 			{name: "group", kind: "string", doc: "Only events of this group."},
 			{name: "instance", kind: "string", doc: "Only events of this instance."},
 			{name: "node", kind: "string", doc: "Only events of this node."},
+			{name: "text", kind: "string", doc: "Only events whose type or message contains this text, in upper or lower case."},
 		},
 		answer: client.List[client.Event]{}, handle: events,
 	}}
@@ -67,6 +68,7 @@ func (c *call) wantsStream() bool {
 // keepEvent makes the filter of the request.
 func (c *call) keepEvent() func(*client.Event) bool {
 	group, instance, node := c.query.Get("group"), c.query.Get("instance"), c.query.Get("node")
+	text := strings.ToLower(c.query.Get("text"))
 	var types []string
 	if v := c.query.Get("type"); v != "" {
 		types = strings.Split(v, ",")
@@ -77,7 +79,8 @@ func (c *call) keepEvent() func(*client.Event) bool {
 		}
 		ofType := func(t string) bool { return e.Type == t || strings.HasPrefix(e.Type, t+".") }
 		return (group == "" || e.Group == group) && (instance == "" || e.Instance == instance) &&
-			(node == "" || e.Node == node) && (len(types) == 0 || slices.ContainsFunc(types, ofType))
+			(node == "" || e.Node == node) && (len(types) == 0 || slices.ContainsFunc(types, ofType)) &&
+			(text == "" || strings.Contains(strings.ToLower(e.Type+" "+e.Message), text))
 	}
 }
 

@@ -68,7 +68,7 @@ func TestRecentEvents(t *testing.T) {
 		seen[e.ID] = true
 	}
 	for query, types := range map[string]string{
-		"?type=group.scaled": "group.scaled", "?type=node": "node.draining node.joined",
+		"?type=group.scaled": "group.scaled", "?text=HAS+joined": "node.joined", "?type=node": "node.draining node.joined",
 		"?type=policy,node.joined": "policy.deleted policy.created policy.created node.joined", "?node=n9": "",
 		"?instance=" + httpapitest.InstanceID(2) + "&type=instance": "instance.starting instance.planned",
 	} {

@@ -42,6 +42,8 @@ func instanceRoutes() []*route {
 			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, handle: unprotectInstance},
 		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Say for an instance with a ttl check whether it can serve",
 			access: Operator, own: "instance", body: client.Heartbeat{}, answer: client.HeartbeatTaken{}, handle: sendHeartbeat},
+		{id: "list-instance-checks", method: http.MethodGet, path: one + "/checks", tag: tag, summary: "The last health checks of an instance, from its node",
+			access: Viewer, read: true, answer: client.CheckHistory{}, handle: listInstanceChecks},
 		{id: "get-instance-logs", method: http.MethodGet, path: one + "/logs", tag: tag, summary: "Read an instance's output",
 			access: Operator, stream: true, produces: "text/plain", headers: []string{client.HeaderLogOffset}, handle: instanceLogs,
 			query: []param{

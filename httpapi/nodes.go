@@ -20,6 +20,8 @@ func nodeRoutes() []*route {
 			access: Viewer, read: true, answer: fsm.Node{}, handle: getNode},
 		{id: "drain-node", method: http.MethodPost, path: one + "/drain", tag: tag, summary: "Move a node's instances elsewhere and place none there",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(true)},
+		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "What a drain would move where, and what would find no place",
+			access: Operator, read: true, answer: client.List[client.DrainMove]{}, handle: previewDrain},
 		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Let a node take instances again",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(false)},
 		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make this very node leave the cluster",

@@ -41,6 +41,8 @@ type Config struct {
 	Metrics MetricsSink
 	// Logs reads instances' logs; nil refuses them as unavailable.
 	Logs LogSource
+	// Fleet previews drains and reads health checks; nil refuses them as unavailable.
+	Fleet Fleet
 	// Images resolves the tags of images; nil stores them as they are.
 	Images Images
 	// Traffic tells what the proxies have counted; nil refuses it as unavailable.

@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,9 +63,14 @@ func nodeGet(a *app) *cobra.Command {
 
 func nodeDrain(a *app) *cobra.Command {
 	var reason string
+	var dryRun bool
 	var wait *time.Duration
-	cmd := a.verb("drain NAME", "Move a node's instances elsewhere and place none there", "paceline node drain n1 --reason 'new kernel' --wait", exactly(1),
+	cmd := a.verb("drain NAME", "Move a node's instances elsewhere and place none there",
+		"paceline node drain n1 --dry-run\npaceline node drain n1 --reason 'new kernel' --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			if dryRun {
+				return a.previewDrain(ctx, c, args[0])
+			}
 			var meta client.Meta
 			n, err := c.DrainNode(ctx, args[0], client.DrainRequest{Reason: reason}, client.Capture(&meta))
 			if err != nil {
@@ -75,8 +82,38 @@ func nodeDrain(a *app) *cobra.Command {
 			return showOne(a, a.Out, nodeView(a), n)
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; show what would move where, and what would find no place")
 	wait = waitFlag(cmd, "no instance lives on the node")
 	return a.live(cmd, nodeNames)
+}
+
+// previewDrain shows what draining a node would do.
+func (a *app) previewDrain(ctx context.Context, c *client.Client, node string) error {
+	moves, err := c.PreviewDrain(ctx, node)
+	if err != nil {
+		return err
+	}
+	if len(moves.Items) == 0 && a.human() {
+		return a.said("node %s has nothing to move", node)
+	}
+	targets := func(m *client.DrainMove) string {
+		var list []string
+		for _, to := range slices.Sorted(maps.Keys(m.To)) {
+			list = append(list, fmt.Sprintf("%d to %s", m.To[to], to))
+		}
+		return dash(strings.Join(list, ", "))
+	}
+	return showList(a, a.Out, view[client.DrainMove]{
+		name: func(m *client.DrainMove) string { return m.Name },
+		columns: []column[client.DrainMove]{
+			{title: "KIND", cell: func(m *client.DrainMove) string { return m.Kind }},
+			{title: "NAME", cell: func(m *client.DrainMove) string { return m.Name }},
+			{title: "WOULD MOVE", cell: targets},
+			{title: "STAY", cell: func(m *client.DrainMove) string { return fmt.Sprint(m.Stay) }},
+			{title: "END", cell: func(m *client.DrainMove) string { return fmt.Sprint(m.End) }},
+			{title: "REASON", cell: func(m *client.DrainMove) string { return m.Reason }},
+		},
+	}, moves.Items, "")
 }
 
 // awaitEmpty waits until nothing lives on a node.

@@ -111,6 +111,12 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 			t.Errorf("got %s: %q", i.ID, i.Reason)
 		}
 	}
+	for _, n := range nodes { // every node tells the history, the newest first
+		h, err := clientOf(t, n).ListInstanceChecks(t.Context(), away.ID)
+		if err != nil || h.Type != fsm.CheckTTL || len(h.Items) != 4 || h.Items[0].Problem != "the queue is stuck" || h.Items[1].Problem != "" {
+			t.Errorf("the checks, by %s: %+v, %v", n.API(), h, err)
+		}
+	}
 	propose(t, nodes, template("none", fsm.HealthCheck{Type: fsm.CheckNone}), group("none", 3))
 	for _, i := range running(t, nodes[0], "none", 3, fsm.Healthy) {
 		_, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), i.ID, client.Heartbeat{Status: client.HeartbeatPass})
@@ -130,6 +136,10 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 	_, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), "gone-1", client.Heartbeat{Status: client.HeartbeatPass})
 	if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is lost and takes no heartbeats") {
 		t.Errorf("an instance that is lost with its node: %v", err)
+	}
+	_, err = nodes[0].Checks(t.Context(), &fsm.Instance{ID: "gone-1", Node: "n9"})
+	if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "node n9, which does not answer") {
+		t.Errorf("its checks: %v", err)
 	}
 }
 

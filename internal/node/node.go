@@ -312,7 +312,7 @@ func (n *Node) newAPI() (err error) {
 		Ready: n.ready, Metrics: n, Logs: n, Traffic: n, Heartbeats: n, Sessions: n.sessions, Keys: n.Keys(), Jobs: n.Jobs(), Inviter: n, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.isOpen, Authority: authority,
 		Secure:     func(l net.Listener) net.Listener { return n.secure(l, httpGreeting, refusedHTTP) },
-		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n, Logger: n.log,
+		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n, Fleet: n, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail

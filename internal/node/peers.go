@@ -49,6 +49,7 @@ type beatRequest struct {
 
 // handlePeers answers the other nodes.
 func (n *Node) handlePeers() {
+	n.cluster.Handle(callChecks, n.serveChecks)
 	n.handleQuestions()
 	n.handlePorts()
 	n.handleTraffic()

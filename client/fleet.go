@@ -1,0 +1,52 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// DrainMove is what a drain does with the instances of one group, or with the shard copies of one keyspace.
+type DrainMove struct {
+	// Kind is "group" or "keyspace".
+	Kind string `json:"kind"`
+	// Name is that of the group or keyspace.
+	Name string `json:"name"`
+	// Count is how many the node has: the sum of To, Stay and End.
+	Count int `json:"count"`
+	// To is how many go to each other node.
+	To map[string]int `json:"to"`
+	// Stay is how many find no place and remain on the node.
+	Stay int `json:"stay"`
+	// End is how many end without a replacement.
+	End int `json:"end"`
+	// Reason explains an outcome other than a plain move.
+	Reason string `json:"reason,omitempty"`
+}
+
+// PreviewDrain returns what draining a node would do if every replacement became healthy. It changes nothing.
+func (c *Client) PreviewDrain(ctx context.Context, name string, opts ...Option) (*List[DrainMove], error) {
+	return get[List[DrainMove]](ctx, c, path("nodes", name, "drain"), opts)
+}
+
+// CheckHistory has the last health checks of an instance.
+type CheckHistory struct {
+	// Type is that of the health check, such as "http"; "none" for an instance that is not checked.
+	Type string `json:"type"`
+	// Items are the last 100 checks since the instance's node started, newest first.
+	Items []CheckResult `json:"items"`
+}
+
+// CheckResult is the outcome of one health check or heartbeat.
+type CheckResult struct {
+	// At is when the check ended, by the clock of the instance's node.
+	At time.Time `json:"at"`
+	// TookMs is how long the check took; absent for a heartbeat.
+	TookMs float64 `json:"tookMs,omitempty"`
+	// Problem says why the check failed; absent if it passed.
+	Problem string `json:"problem,omitempty"`
+}
+
+// ListInstanceChecks reads the last health checks of an instance from its node.
+func (c *Client) ListInstanceChecks(ctx context.Context, id string, opts ...Option) (*CheckHistory, error) {
+	return get[CheckHistory](ctx, c, path("instances", id, "checks"), opts)
+}
