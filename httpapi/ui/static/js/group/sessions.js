@@ -1,0 +1,56 @@
+// A group's sessions: how many there are, how evenly they are spread, and where one of them lives.
+import { h } from '../dom.js'
+import { act } from '../act.js'
+import { instancesOf } from '../judge.js'
+import { known, param, setParams } from '../parts.js'
+import { read, state } from '../store.js'
+import { count, num, short } from '../words.js'
+import { advice, answer, instanceLink, pagedTable, pathOf, sentence, span, versionName, when } from './shared.js'
+
+export const sessions = g => known(read(pathOf(g, 'sessions')), s => {
+  const how = advice('To keep each client on one instance:', `paceline group update ${g.name}${g.service ? '' : ' --route'} --sessions sticky`)
+  switch (s.strategy) {
+  case 'sticky': return sticky(g, s)
+  case 'shared': return answer(`Any instance serves any session; their data has ${count(s.dataEntries, 'entry', 'entries')} and ${count(s.dataBytes, 'byte')}`)
+  case 'hash': return answer('A hash picks the instance of each session, so none is stored or counted')
+  case 'stateless': return [answer('The group keeps no sessions: any instance answers any request'), how]
+  default: return [answer('The group gets no requests, so it has no sessions'), how]
+  }
+})
+
+function sticky(g, s) {
+  const slots = s.slots ?? [], most = Math.max(1, ...slots.map(slot => slot.sessions))
+  const instances = new Map(instancesOf(state, g.name).map(i => [i.id, i]))
+  const used = slots.filter(slot => slot.lives && slot.sessions).length
+  return [
+    answer([s.sessions ? `${count(s.sessions, 'sticky session')} on ${count(used, 'instance')}` : 'There is no session now',
+      s.orphaned > 0 && h('span', { class: 'short' }, `; ${count(s.orphaned, 'waits', 'wait')} for a new instance`)]),
+    h('p', { class: 'none' }, `A session is remembered for up to ${span(g.service?.stickiness?.ttl ?? '30m')} after its last use. `,
+      `So far: ${num(s.assigned)} begun, ${num(s.moved)} moved, ${num(s.expired)} expired, ${num(s.deleted)} forgotten.`),
+    lookUp(g),
+    slots.length > 0 && pagedTable('Sessions by instance', ['Instance', 'Node', 'Version', '#Sessions', 'Spread'], slots, slot => {
+      const i = slot.lives && instances.get(slot.instance)
+      return h('tr', { key: slot.slot }, h('th', { scope: 'row' }, i ? instanceLink(i) : [h('code', null, short(slot.instance)), !slot.lives && ' has ended']),
+        h('td', null, i ? i.node : '–'), h('td', null, i ? versionName(i, g) : '–'), h('td', { class: 'n' }, num(slot.sessions)),
+        h('td', { class: 'spread' }, h('svg', { 'aria-hidden': 'true' }, h('rect', { width: 100 * slot.sessions / most + '%', height: 8, rx: 2 }))))
+    }),
+  ]
+}
+
+function lookUp(g) {
+  const id = param('session'), path = pathOf(g, 'sessions/' + encodeURIComponent(id))
+  const onsubmit = e => { e.preventDefault(); setParams({ session: e.target.elements.session.value.trim() }) }
+  const found = /^\.\.?$/.test(id) ? { problem: 'a browser cannot ask for this id' } : id && read(path) // the path would be the group's
+  return h('div', { class: 'session-finder' },
+    h('form', { class: 'acts', onsubmit }, h('input', { type: 'search', name: 'session', placeholder: 'Id of a session', 'aria-label': 'Id of a session' }),
+      h('button', { class: 'act' }, 'Look up')),
+    h('div', { role: 'status' }, found.problem ? h('p', null, h('code', null, id), ': ', sentence(found.problem)) : found && known(found, s => h('p', null,
+      h('code', null, id), s.lives ? ' lives on ' : ' has lost its instance ', h('a', { href: '/ui/instances/' + s.instance }, short(s.instance)),
+      s.node && ` on ${s.node}`, s.epoch > 0 && `, after ${count(s.epoch, 'move')}`, '. ',
+      h('span', { 'aria-live': 'off' }, 'Last recorded use: ', when(s.seen), '. '),
+      act({
+        route: 'delete-session', group: g.name, label: 'Forget', title: `Forget the session ${id}`, done: () => setParams({ session: '' }),
+        says: () => h('p', null, 'The cluster forgets where it lives. A client that has its cookie stays where it is until the cookie ends.'),
+        request: () => ({ method: 'DELETE', path, cli: ['session', 'delete', g.name, ...id[0] === '-' ? ['--'] : [], id] }),
+      })))))
+}
