@@ -61,6 +61,8 @@ type RollBackGroup struct {
 	// Version chooses an earlier good version of the group's template; 0 for the last one.
 	Version int    `json:"version,omitempty"`
 	Reason  string `json:"reason,omitempty"`
+	// Rollout, if given, must be the group's newest one. It is used from [LevelCanaries] on.
+	Rollout int `json:"rollout,omitempty"`
 }
 
 // Name implements [Command].
@@ -69,7 +71,7 @@ func (RollBackGroup) Name() string { return "RollBackGroup" }
 // Apply implements [Command]; its value is the [*Rollout].
 func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	g, err := tx.livingGroup(c.Group)
-	if err := cmp.Or(err, checkReason(c.Group, c.Reason)); err != nil {
+	if err := cmp.Or(err, checkReason(c.Group, c.Reason), tx.CheckNewestRollout(c.Group, c.Rollout)); err != nil {
 		return nil, err
 	}
 	asked := func(r Release) bool { return c.Version == 0 || r.Template == g.Template && r.Version == c.Version }
@@ -155,6 +157,8 @@ func (tx *Tx) restart(g *Group, reason string) *Rollout {
 // PauseRollout holds a group's rollout at its step.
 type PauseRollout struct {
 	Group string `json:"group"`
+	// Rollout, if given, must be the group's newest one. It is used from [LevelCanaries] on.
+	Rollout int `json:"rollout,omitempty"`
 }
 
 // Name implements [Command].
@@ -163,7 +167,7 @@ func (PauseRollout) Name() string { return "PauseRollout" }
 // Apply implements [Command]; its value is the [*Rollout].
 func (c PauseRollout) Apply(tx *Tx) (any, error) {
 	_, r, err := tx.groupInRollout(c.Group)
-	if err != nil {
+	if err := cmp.Or(err, tx.CheckNewestRollout(c.Group, c.Rollout)); err != nil {
 		return nil, err
 	}
 	if err := r.checkStep(RolloutPaused); err != nil {
@@ -176,6 +180,8 @@ func (c PauseRollout) Apply(tx *Tx) (any, error) {
 // longer count.
 type ResumeRollout struct {
 	Group string `json:"group"`
+	// Rollout, if given, must be the group's newest one. It is used from [LevelCanaries] on.
+	Rollout int `json:"rollout,omitempty"`
 }
 
 // Name implements [Command].
@@ -184,7 +190,7 @@ func (ResumeRollout) Name() string { return "ResumeRollout" }
 // Apply implements [Command]; its value is the [*Rollout].
 func (c ResumeRollout) Apply(tx *Tx) (any, error) {
 	g, r, err := tx.groupInRollout(c.Group)
-	if err != nil {
+	if err := cmp.Or(err, tx.CheckNewestRollout(c.Group, c.Rollout)); err != nil {
 		return nil, err
 	}
 	if run := tx.AwaitedRun(g.Name); run != nil && run.State.Terminal() {
@@ -218,6 +224,14 @@ func (s *State) groupInRollout(name string) (*Group, *Rollout, error) {
 		return nil, nil, Errorf(Conflict, "group", name, "has no rollout under way").WithHint("see: paceline rollout list %s", name)
 	}
 	return g, r, nil
+}
+
+// CheckNewestRollout refuses an act that was meant for another rollout than a group's newest. The id 0 means any.
+func (s *State) CheckNewestRollout(group string, id int) error {
+	if r := s.LastRollout(group); id != 0 && r != nil && r.ID != id {
+		return Errorf(Conflict, "group", group, "is at rollout %d (%s), not %d", r.ID, r.Title(), id).WithHint("see: paceline rollout status %s", group)
+	}
+	return nil
 }
 
 // giveRelease stores a group with another release.

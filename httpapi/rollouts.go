@@ -13,10 +13,16 @@ import (
 
 func rolloutRoutes() []*route {
 	const tag, group = "rollouts", "/v1/groups/{group}"
-	act := func(verb, summary string, command func(c *call, group string) fsm.Command, query ...param) *route {
+	act := func(verb, summary string, command func(c *call, group string, rollout int) fsm.Command, query ...param) *route {
 		return &route{id: verb + "-group", method: http.MethodPost, path: group + "/" + verb, tag: tag, summary: summary, query: query,
 			access: Operator, write: true, level: fsm.LevelDeployments, answer: fsm.Rollout{},
-			handle: func(c *call) error { return steerRollout(c, command(c, c.param("group"))) }}
+			handle: func(c *call) error {
+				id, err := c.expectedRollout()
+				if err != nil {
+					return err
+				}
+				return steerRollout(c, command(c, c.param("group"), id))
+			}}
 	}
 	return []*route{
 		{id: "list-all-rollouts", method: http.MethodGet, path: "/v1/rollouts", tag: tag, summary: "List the newest rollout of each group",
@@ -26,19 +32,39 @@ func rolloutRoutes() []*route {
 		{id: "get-rollout", method: http.MethodGet, path: group + "/rollouts/{rollout}", tag: tag, summary: "Read a rollout",
 			access: Viewer, read: true, answer: fsm.Rollout{}, handle: getRollout},
 		act("rollback", "Take back the rollout that is under way, or go back to the good version before the present one",
-			func(c *call, g string) fsm.Command {
-				return fsm.RollBackGroup{Group: g, Version: c.number("version", 0), Reason: c.query.Get("reason")}
-			}, rolloutReason, param{name: "version", kind: "integer", doc: "An earlier version that has worked in this group."}),
+			func(c *call, g string, id int) fsm.Command {
+				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.number("version", 0), Reason: c.query.Get("reason")}
+			}, rolloutReason, ifRollout, param{name: "version", kind: "integer", doc: "An earlier version that has worked in this group."}),
 		act("restart", "Replace all instances by a rollout to the same version",
-			func(c *call, g string) fsm.Command { return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")} }, rolloutReason),
+			func(c *call, g string, _ int) fsm.Command {
+				return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")}
+			}, rolloutReason),
 		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop keeping the old side of a blue/green switch",
 			access: Operator, write: true, level: fsm.LevelCanaries, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
-		act("pause", "Hold the rollout at its step", func(_ *call, g string) fsm.Command { return fsm.PauseRollout{Group: g} }),
-		act("resume", "Let a paused, stalled or failed rollout go on", func(_ *call, g string) fsm.Command { return fsm.ResumeRollout{Group: g} }),
+		act("pause", "Hold the rollout at its step",
+			func(_ *call, g string, id int) fsm.Command { return fsm.PauseRollout{Group: g, Rollout: id} }, ifRollout),
+		act("resume", "Let a paused, stalled or failed rollout go on",
+			func(_ *call, g string, id int) fsm.Command { return fsm.ResumeRollout{Group: g, Rollout: id} }, ifRollout),
 	}
 }
 
 var rolloutReason = param{name: "reason", kind: "string", doc: "Why; it is shown in the rollout."}
+
+var ifRollout = param{name: "rollout", kind: "integer", doc: "Only if this is the id of the group's newest rollout."}
+
+// expectedRollout returns the rollout that a command is to insist on; 0 for any. Older nodes would ignore it, and
+// a rollback must work during an upgrade too, so until then this node checks it beforehand.
+func (c *call) expectedRollout() (int, error) {
+	id := c.number(ifRollout.name, 0)
+	if id == 0 || c.needLevel(fsm.LevelCanaries) == nil {
+		return id, nil
+	}
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil || s.Requests.Has(fsm.RequestIDFrom(c.ctx)) { // a request that is sent again gets its first answer
+		return 0, err
+	}
+	return 0, s.CheckNewestRollout(c.param("group"), id)
+}
 
 func listAllRollouts(c *call) error {
 	p, err := c.page()

@@ -1,10 +1,12 @@
 package httpapi_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
 // TestRestartSentAgain gets its own rollout, not a newer one, and begins none.
@@ -22,4 +24,20 @@ func TestRestartSentAgain(t *testing.T) {
 		t.Errorf("the newest rollout is %+v", newest)
 	}
 	problem(t, a.do("GET", "/v1/groups/web/rollouts/x", ""), 404, fsm.NotFound)
+}
+
+// An act that names a rollout does not hit a newer one, also while older nodes are members.
+func TestActOnOlderRollout(t *testing.T) {
+	for _, level := range []int{fsm.LevelCanaries - 1, fsm.LevelCanaries} {
+		a := newServerOn(t, httpapitest.NewAt("n1", level))
+		want[fsm.Template](t, a.do("PUT", "/v1/templates/web", `{"driver":"process","command":"@sample"}`), 201)
+		want[fsm.Group](t, a.do("PUT", "/v1/groups/web", `{"template":"web","minSize":0,"maxSize":1}`), 201)
+		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
+		for verb := range strings.FieldsSeq("pause resume rollback") {
+			problem(t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=1", ""), 409, fsm.Conflict)
+			want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/"+verb+"?rollout=2", "", "Idempotency-Key: "+verb), 200)
+		}
+		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/restart", ""), 200)
+		want[fsm.Rollout](t, a.do("POST", "/v1/groups/web/rollback?rollout=2", "", "Idempotency-Key: rollback"), 200)
+	}
 }
