@@ -96,7 +96,7 @@ function marker(d, x, y, chosen) {
 }
 
 const { compare } = new Intl.Collator('en', { numeric: true })
-const byNode = memo(instances => living(instances).toSorted((a, b) => compare(a.node, b.node)))
+const byNode = memo(instances => [...Map.groupBy(living(instances), i => i.node)].sort(([a], [b]) => compare(a, b)).flatMap(([, list]) => list))
 
 function instances(g) {
   const mine = byNode(instancesOf(state, g.name))
