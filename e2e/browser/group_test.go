@@ -87,7 +87,7 @@ func (p groupPage) policies() {
 	  await act('Add a policy', { name: 'busy', target: 5, type: 'step', threshold: 70, steps: '90=3', 'fallback.size': 2 })
 	  await see('.group-part', /1 policy is on.*Adds 1 instance when cpu is above 70.*3 instances beyond 90.*proposes 2/)
 	  await press('Add a policy'); await fill({ name: 'busy', target: 1 }); await refused(/exists/)
-	  await press('Change policy busy'); await fill({ cooldown: 'soon' }); await refused(/cooldown.*duration/)
+	  await press('Change policy busy'); await fill({ cooldown: 'soon' }); await refused(/not valid/)
 	  await act('Change policy busy', { threshold: 0, 'fallback.size': '' })
 	  await see('.group-entries p', /above 0 .*beyond 90, then waits 5m\.$/)
 	  await act('Put in shadow'); await see('.mode', /in shadow/)
