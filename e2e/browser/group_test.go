@@ -182,7 +182,7 @@ func (p groupPage) words() {
 		`state: 'failed', from: undefined`: `keeps trying.*\| Resume$`,
 		`state: 'rolling_back', stuck: 1`:  `stuck on its way back.*\| $`,
 	} {
-		p.do(`const { headline, gate, millis } = await import('/ui/js/group/gate.js'), { steering } = await import('/ui/js/group/steer.js')
+		p.do(`const { headline, gate, millis, steering } = await import('/ui/js/group/rollout.js')
 		  const g = { name: 'web', template: 'web', desired: 3 }
 		  const r = { state: 'running', from: { ...g, version: 1 }, to: { ...g, version: 2 }, ` + rollout + ` }
 		  const got = [headline(r, g), gate(r, g), steering(g, r).filter(Boolean).map(button => button.kids)].join(' | ')

@@ -1,12 +1,11 @@
 // A group's rollouts: who began each and why, what it changed, and how it ended.
 import { h } from '../dom.js'
-import { known } from '../parts.js'
-import { read } from '../store.js'
-import { count } from '../words.js'
-import { finding, goesBack, hasEnded, headline, isRestart, needsPerson, rate } from './gate.js'
-import { changesLink, origin, p99 } from './rollout.js'
-import { advice, answer, entries, entry, pathOf, versionName } from './shared.js'
-import { goBack } from './steer.js'
+import { instancesOf } from '../judge.js'
+import { known, param, setParams, table } from '../parts.js'
+import { may, read, state } from '../store.js'
+import { count, num } from '../words.js'
+import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, needsPerson, origin, p99, rate } from './rollout.js'
+import { advice, answer, entries, entry, hrefOf, itemsOf, living, pagedTable, pathOf, versionName, when } from './shared.js'
 
 export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
   answer(items.length === 0 ? 'No rollout is on record' : hasEnded(items[0]) ? `The group is on ${versionName(g, g)}` : `Rollout ${items[0].id} is under way`),
@@ -23,5 +22,39 @@ export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
 const measured = m => `${rate(m, 'errors')} errors in ${count(m?.requests, 'request')}, p99 ${p99(m)}`
 
 /** The newest rollout that shows that another version of the group's template has worked. */
-export const wayBack = (g, rollouts, version) => version !== g.version &&
+const wayBack = (g, rollouts, version) => version !== g.version &&
   rollouts.find(r => r.state === 'succeeded' && r.to.template === g.template && r.to.version === version)
+
+// The versions of a group's template, and what differs between two of them.
+
+export function versions(g) {
+  if (!may('list-template-versions', g.template)) return answer(`Your token may not read the template ${g.template}`)
+  const rollouts = itemsOf(g, 'rollouts') ?? []
+  const running = Map.groupBy(living(instancesOf(state, g.name)).filter(i => i.template === g.template), i => i.version)
+  const fate = t => rollouts.find(r => r.to.template === g.template && r.to.version === t.version)?.state.replace('_', ' ').replace('rolled', 'taken')
+  return known(read(`/v1/templates/${g.template}/versions?limit=1000`), ({ items }) => [
+    answer(`The group ${rollouts[0] && !hasEnded(rollouts[0]) ? 'moves to' : 'is on'} v${g.version} of the template ${g.template}`
+      + (items[0].version > g.version ? `; the newest is v${items[0].version}` : '')),
+    items.length > 1 ? comparison(g, items.map(t => t.version)) : advice('No other version is kept. To make one:', `paceline deploy ${g.name} PATH`),
+    h('h2', null, 'Versions that are kept'),
+    pagedTable('Versions', ['Version', 'Created', 'Program', 'Last rollout', '#Instances', '#Way back'], items, t => h('tr', { key: t.version },
+      h('th', { scope: 'row' }, h('a', { href: hrefOf(g, 'versions?to=' + t.version), 'data-row': '' }, 'v' + t.version)), h('td', null, when(t.createdAt)),
+      h('td', null, h('code', null, t.image ?? t.command, ' ', t.artifact?.slice(0, 19))), h('td', null, fate(t) ?? '–'),
+      h('td', { class: 'n' }, num(running.get(t.version)?.length ?? 0)),
+      h('td', { class: 'n' }, wayBack(g, rollouts, t.version) && goBack(g, rollouts[0], { template: g.template, version: t.version })))),
+  ])
+}
+
+function comparison(g, kept) {
+  const to = parseInt(param('to')) || kept[0], from = parseInt(param('from')) || (kept.find(v => v < to) ?? kept[0])
+  const choose = (name, label, chosen) => h('label', null, label, ' ',
+    h('select', { name, value: String(chosen), 'aria-label': `Version to compare ${name}`, onchange: e => setParams({ from, to, [name]: e.target.value }) },
+      [...new Set([...kept, chosen])].map(v => h('option', { key: v, value: String(v), selected: v === chosen }, 'v' + v))))
+  const value = (tag, v) => h('td', null, v == null ? h('small', null, 'not set') : h(tag, null, typeof v === 'string' ? v : JSON.stringify(v)))
+  return h('section', { class: 'version-diff', 'aria-label': 'Differences' },
+    h('div', { class: 'acts' }, choose('from', 'From', from), choose('to', 'to', to)),
+    known(read(`/v1/templates/${g.template}/diff?from=${from}&to=${to}`), ({ items }) => items.length === 0 ? h('p', { class: 'none' }, 'Nothing differs.')
+      : table('Fields that differ', [count(items.length, 'field differs', 'fields differ'), 'v' + from, 'v' + to], items.map(d => h('tr', { key: d.field },
+        h('th', { scope: 'row' }, h('code', null, d.field)),
+        (d.from ?? d.to) == null ? h('td', { colspan: 2 }, h('small', null, 'not shown: it may be a secret')) : [value('del', d.from), value('ins', d.to)])))))
+}

@@ -4,7 +4,6 @@ import { act } from '../act.js'
 import { known } from '../parts.js'
 import { read } from '../store.js'
 import { count, names } from '../words.js'
-import { addPolicy, changeOf, editPolicy, OPERATORS } from './policyform.js'
 import { answer, entries, entry, pathOf, span, when } from './shared.js'
 
 const MODES = {
@@ -43,7 +42,7 @@ function row(g, p, status, isLast) {
     })),
     act({
       route: 'delete-policy', group: g.name, label: 'Delete', title: `Delete policy ${p.name}`,
-      says: says('Its settings are lost. To keep them, switch it off instead.'),
+      says: says('Its settings are lost.', mode !== 'off' && ' To keep them, switch it off instead.'),
       request: () => ({ ...changeOf(g, p), method: 'DELETE', cli: ['policy', 'delete', g.name, p.name, '--if-revision', String(p.revision)] }),
     }))
 }
@@ -60,4 +59,110 @@ function rule(p) {
   return [`${p.direction === 'up' ? 'Adds' : 'Removes'} ${amount(p.adjustment)} when ${p.metric} is ${OPERATORS[p.operator]} ${p.threshold}`,
     p.evaluationPeriods > 1 && ` for ${p.evaluationPeriods} evaluations`, p.steps?.map(s => `, ${amount(s.adjustment)} beyond ${s.threshold}`),
     p.cooldown && `, then waits ${span(p.cooldown)}`, '.']
+}
+
+// The form of a policy. An edit sends only the fields that were changed; the node checks them.
+
+const OPERATORS = { greater: 'above', greater_equal: 'at least', less: 'below', less_equal: 'at most' }
+const TYPES = { target: 'Target: follow the load', predictive: 'Predictive: forecast the load', step: 'Step: act at a threshold', schedule: 'Schedule' }
+const METRICS = ['requests', 'cpu', 'memory', 'inflight', 'waiting', 'responseTime']
+const LOAD = ['target', 'predictive'], STEP = ['step'], CLOCK = ['schedule'], MEASURED = [...LOAD, ...STEP], ALL = Object.keys(TYPES)
+const number = { type: 'number', step: 'any' }, whole = { type: 'number', min: 0 }, required = true
+
+// Each field has its path in the API, its flag in the CLI, and the types of policy that have it. A rare one is folded away.
+const field = (path, flag, label, types, { options, rare, ...input }) => ({ path, flag, label, types, options, rare, input })
+const OF_NEW = [
+  field('name', '', 'Name', ALL, { required, maxlength: 63, pattern: '[^.].*' }),
+  field('type', 'type', 'Type', ALL, { options: TYPES }),
+  field('mode', 'mode', 'Mode', ALL, { options: { on: 'On', shadow: 'In shadow: changes nothing', off: 'Off' } }),
+]
+const FIELDS = [
+  field('metric', 'metric', 'Metric', MEASURED, { required, list: 'metrics' }),
+  field('target', 'target', 'One instance carries', LOAD, { ...number, required }),
+  field('above', 'above', 'Overload, % of the time', ['predictive'], { ...number, placeholder: 1 }),
+  field('operator', 'operator', 'When it is', STEP, { options: OPERATORS }),
+  field('threshold', 'threshold', 'Threshold', STEP, { ...number, required }),
+  field('evaluationPeriods', 'periods', 'Evaluations in a row', STEP, { ...whole, min: 1, required }),
+  field('direction', 'direction', 'Then', STEP, { options: { up: 'grow', down: 'shrink' } }),
+  field('adjustment', 'adjustment', 'By', STEP, { ...whole, min: 1, required }),
+  field('adjustmentType', 'adjustment-type', 'Unit', STEP, { options: { absolute: 'instances', percentage: '% of the size' } }),
+  field('cooldown', 'cooldown', 'Cooldown', STEP, { required }),
+  field('schedule.cron', 'cron', 'Begins (cron)', CLOCK, { required, placeholder: '0 8 * * mon-fri' }),
+  field('schedule.timeZone', 'time-zone', 'Time zone', CLOCK, { placeholder: 'UTC' }),
+  field('schedule.duration', 'duration', 'Lasts', CLOCK, { required, placeholder: '10h' }),
+  field('schedule.floor', 'floor', 'Least size', CLOCK, whole),
+  field('schedule.ceiling', 'ceiling', 'Greatest size', CLOCK, whole),
+  field('steps', 'step', 'Further steps', STEP, { rare: true, placeholder: '80=2 90=3', pattern: String.raw`( *-?\d+(\.\d+)?=\d+( +|$))*` }),
+  field('query', 'query', 'Prometheus query', MEASURED, { rare: true }),
+  field('formula', 'formula', 'Formula', MEASURED, { rare: true, placeholder: 'requests + 5 * jobs' }),
+  field('fallback.size', 'fallback', 'Size without data', MEASURED, { ...whole, rare: true }),
+  field('fallback.after', 'fallback-after', 'After no data for', MEASURED, { rare: true, placeholder: '5m' }),
+]
+
+/** The fields that a draft has. A time for the fallback without its size would mean size 0. */
+const fieldsOf = (draft, all) => all.filter(f => f.types.includes(draft.type) && (f.path !== 'fallback.after' || draft['fallback.size']))
+
+// A sheet keeps the act that opened it, and so the draft of that drawing.
+function addPolicy(g) {
+  const all = [...OF_NEW, ...FIELDS], draft = {
+    name: '', type: 'target', mode: 'on', metric: g.service ? 'requests' : 'cpu',
+    operator: 'greater', evaluationPeriods: '2', direction: 'up', adjustment: '1', adjustmentType: 'absolute', cooldown: '5m',
+  }
+  return act({
+    route: 'put-policy', group: g.name, label: 'Add a policy', title: `Add a policy to ${g.name}`, says: () => form(draft, all),
+    request: () => {
+      const given = fieldsOf(draft, all).filter(f => f.flag && draft[f.path]), name = draft.name || 'NAME'
+      return {
+        method: 'PUT', path: pathOf(g, 'policies/' + encodeURIComponent(name)), headers: { 'If-None-Match': '*' },
+        body: bodyOf(draft, given), cli: ['policy', 'create', g.name, name, ...flagsOf(draft, given)],
+      }
+    },
+  })
+}
+
+function editPolicy(g, p) {
+  const before = Object.fromEntries(FIELDS.map(f => [f.path, String(f.path.split('.').reduce((o, name) => o?.[name], p) ?? '')]))
+  Object.assign(before, { cooldown: span(p.cooldown ?? '0s'), steps: (p.steps ?? []).map(s => `${s.threshold}=${s.adjustment}`).join(' ') })
+  const draft = { ...before, type: p.type ?? 'step' }
+  return act({
+    route: 'patch-policy', group: g.name, label: 'Change', title: `Change policy ${p.name}`, says: () => form(draft, FIELDS),
+    request: () => {
+      const changed = fieldsOf(draft, FIELDS).filter(f => draft[f.path] !== before[f.path])
+      return changeOf(g, p, bodyOf(draft, changed), changed.every(f => draft[f.path]) ? flagsOf(draft, changed) : undefined) // no flag removes a field
+    },
+  })
+}
+
+/** A patch that is refused if the policy has changed since it was read. */
+const changeOf = (g, p, body, flags) => ({
+  method: 'PATCH', path: pathOf(g, 'policies/' + p.name), headers: { 'If-Match': `"${p.revision}"` }, body,
+  cli: flags && ['policy', 'update', g.name, p.name, ...flags, '--if-revision', String(p.revision)],
+})
+
+const words = text => text.split(' ').filter(Boolean)
+const flagsOf = (draft, fields) => fields.flatMap(f => (f.path === 'steps' ? words(draft.steps) : [draft[f.path]]).flatMap(text => ['--' + f.flag, text]))
+
+function bodyOf(draft, fields) {
+  const body = {}
+  for (const f of fields) {
+    const text = draft[f.path], [outer, inner] = f.path.split('.')
+    const value = text === '' ? null : f.input.type === 'number' ? Number(text) : text
+    body[outer] = inner ? { ...body[outer], [inner]: value } : value
+  }
+  body.steps &&= words(body.steps).map(s => s.split('=').map(Number)).map(([threshold, adjustment]) => ({ threshold, adjustment }))
+  if (body.fallback?.size === null) body.fallback = null
+  return body
+}
+
+function form(draft, all) {
+  const control = ({ path, label, options, input }) => {
+    const props = { ...input, name: path, value: draft[path] ?? '', oninput: e => { draft[path] = e.target.value } }
+    return h('label', { key: path, class: 'field' }, h('small', null, label), options
+      ? h('select', props, Object.entries(options).map(([value, text]) => h('option', { value, selected: value === draft[path] }, text)))
+      : h('input', { ...props, autocomplete: 'off' }))
+  }
+  const fields = fieldsOf(draft, all), rare = fields.filter(f => f.rare)
+  return h('div', { class: 'policy-form' }, h('div', null, fields.filter(f => !f.rare).map(control)),
+    h('datalist', { id: 'metrics' }, METRICS.map(name => h('option', null, name))),
+    rare.length > 0 && h('details', null, h('summary', null, 'More settings'), h('div', null, rare.map(control))))
 }

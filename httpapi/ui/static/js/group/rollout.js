@@ -1,12 +1,11 @@
 // The rollout under way: both versions as rows of marks, with what was measured of each.
 import { h } from '../dom.js'
+import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
 import { state } from '../store.js'
 import { ago, ms, now, num, short } from '../words.js'
-import { finding, gate, goesBack, hasEnded, headline, isRestart, millis, needsPerson, nextShare, rate, stages } from './gate.js'
-import { output } from './runs.js'
-import { capital, hrefOf, itemsOf, living, lookOf, versionName, when } from './shared.js'
-import { steering } from './steer.js'
+import { output, runAct } from './runs.js'
+import { capital, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
 const REMEMBER = 90_000 // a rollout stays in sight so long after its end
 const CROWD = 24        // more marks than that become counts
@@ -70,5 +69,120 @@ function marks(instances) {
   return instances.map(i => {
     const text = `${short(i.id)} on ${i.node}: ${looks[lookOf(i)]}`
     return h('a', { key: i.id, class: 'mark ' + lookOf(i), href: '/ui/instances/' + i.id, title: text, 'aria-label': text })
+  })
+}
+
+// A rollout in words: where it stands, and what lets it go on. Pure.
+
+export const hasEnded = r => ['succeeded', 'rolled_back', 'superseded'].includes(r.state)
+export const goesBack = r => r.state === 'rolling_back' || r.state === 'rolled_back'
+/** The share of the stage that the rollout has to pass; undefined if none is left. */
+const nextShare = r => r.shares?.[r.passed ?? 0]
+export const isRestart = r => r.from?.template === r.to.template && r.from.version === r.to.version
+export const needsPerson = r => r.state === 'stalled' || r.state === 'failed' || Boolean(r.stuck || r.asksAbout)
+
+export function headline(r, g) {
+  const to = versionName(r.to, g), it = `The ${isRestart(r) ? 'restart of' : r.rollback ? 'return to' : 'rollout of'} ${to}`
+  if (r.asksAbout) return `${it} waits for your answer`
+  const stands = {
+    paused: 'is paused', stalled: 'has stalled', failed: 'has failed', succeeded: 'has succeeded', superseded: 'was superseded',
+    rolling_back: r.stuck ? 'is stuck on its way back' : 'is being taken back', rolled_back: 'was taken back',
+  }[r.state]
+  if (stands) return `${it} ${stands}`
+  if (r.share) return r.share === 100 ? `${to} has all the traffic` : `${to} is on trial with ${r.share} % of the traffic`
+  return r.replaced ? `${it} has replaced ${Math.min(r.replaced, g.desired)} of ${g.desired}` : `${it} has begun`
+}
+
+/** What the leader says about the rollout. */
+export const finding = r => sentence(r.outcome || r.waiting) + sentence(r.stuck)
+
+/** What must happen for the rollout to go on. */
+export function gate(r, g, migrating) {
+  const { canaryTime = '2m', bake = '10s', keep = '5m', autoRollback = true } = g.update ?? {}
+  const share = nextShare(r), to = versionName(r.to, g), from = r.from && versionName(r.from, g)
+  const otherwise = autoRollback ? 'it is taken back' : 'the rollout stops and waits for you'
+  if (hasEnded(r)) return ''
+  if (r.asksAbout) return 'Look at the machine and the database first. Then run the migration again, or take it as done.'
+  if (goesBack(r)) return `It ends when the new instances have stopped and ${from} fills the group.`
+  if (r.state === 'paused') return `It stays at this step until you resume it.${from && !r.rollback ? ` If ${to} fails meanwhile, ${otherwise}.` : ''}`
+  if (r.state === 'failed') return from ? `${from} fills the group until you resume or go back.` : 'No version has worked yet, so the group keeps trying.'
+  if (migrating) return `No instance of ${to} starts before its migration has succeeded.`
+  if (share < 100) return `The step passes after ${span(canaryTime)}, once enough requests show ${to} no worse than ${from}. If it is worse, ${otherwise}.`
+  if (share && r.share === 100) return `${from} stays for ${span(keep)} after the switch, so going back takes no launch.`
+  if (share) return `All traffic switches at once when every instance of ${to} has been healthy for ${span(bake)}.`
+  return r.rollback || !from ? `It ends when healthy instances of ${to} fill the group.` : `A new instance counts once it has been healthy for ${span(bake)}.`
+}
+
+/** The stages as { name, stands }, which is "passed", "now", "stopped" or "ahead". */
+function stages(r, migrating) {
+  const names = [...r.run ? ['Migration'] : [], ...(r.shares ?? []).map(s => s < 100 ? `Canary ${s} %` : 'Switch'), 'All instances']
+  const at = r.state === 'succeeded' ? names.length : migrating ? 0 : (r.passed ?? 0) + (r.run ? 1 : 0)
+  return names.map((name, k) => ({ name, stands: k < at ? 'passed' : k > at ? 'ahead' : goesBack(r) || r.state === 'failed' ? 'stopped' : 'now' }))
+}
+
+const UNITS = { ns: 1e-6, µs: 1e-3, ms: 1, s: 1000, m: 60_000, h: 3600_000 }
+
+/** The milliseconds of a duration of the API, such as "1m3.5s". */
+export const millis = text => [...text.matchAll(/([\d.]+)(\D+)/g)].reduce((sum, [, n, unit]) => sum + n * UNITS[unit], 0)
+
+/** A count of a measurement as a share of its requests. One error in a million is not 0. */
+export function rate(m, field) {
+  if (!m?.requests) return '–'
+  const percent = 100 * m[field] / m.requests
+  return `${percent === 0 ? 0 : percent < 0.1 ? '< 0.1' : percent.toFixed(1)} %`
+}
+
+// The acts on a rollout. Each names the rollout or run that it was offered for, so that it never hits a newer one.
+
+/** The acts that the state of a rollout allows. */
+export function steering(g, r) {
+  if (hasEnded(r) || goesBack(r)) return []
+  const back = r.from && !r.rollback && goBack(g, r, r.from)
+  if (r.asksAbout) {
+    return [
+      runAct(g, r.asksAbout, 'retry', 'Run again', 'The migration runs again. It may have done some or all of its work already, and may still be running.'),
+      runAct(g, r.asksAbout, 'accept', 'Take as done', 'The migration does not run again. The rollout goes on as if it had succeeded.'), back]
+  }
+  const steer = (verb, label, text) => act({
+    route: verb + '-group', group: g.name, label, title: `${label} the rollout of ${versionName(r.to, g)}`, says: () => h('p', null, text),
+    request: () => ({ method: 'POST', path: pathOf(g, `${verb}?rollout=${r.id}`), cli: ['group', verb, g.name] }),
+  })
+  return [
+    ['running', 'stalled'].includes(r.state) && steer('pause', 'Pause', 'It stays at its step, and each version keeps its traffic. Scaling goes on.'),
+    r.state !== 'running' && steer('resume', 'Resume', 'It goes on with a new deadline. Launches that have failed so far no longer count.'),
+    promote(g, r), back]
+}
+
+function promote(g, r) {
+  const [share, ...later] = r.shares?.slice(r.passed ?? 0) ?? [], to = versionName(r.to, g)
+  if (!nextShare(r) || share === 100 && r.share !== 100) return null
+  let all = false
+  const then = next => next < 100 ? `gets ${next} % of the traffic` : next ? 'gets all traffic once its instances are ready' : 'replaces all old instances'
+  return act({
+    route: 'promote-group', group: g.name, label: 'Promote', title: `Promote ${to}`,
+    says: () => [
+      h('p', null, share === 100 ? 'The old instances stop now. After that, going back takes new launches.'
+        : `The step of ${share} % ends without a verdict, and ${to} ${then(later.find(s => !all || s === 100))}.`, r.state === 'paused' && ' The pause ends.'),
+      later[0] < 100 && h('label', null, h('input', { type: 'checkbox', oninput: e => { all = e.target.checked } }), ' Skip the later canary steps too')],
+    request: () => ({
+      method: 'POST', path: pathOf(g, 'promote'), body: { rollout: r.id, share, all }, cli: ['group', 'promote', g.name, ...all ? ['--all'] : []],
+    }),
+  })
+}
+
+/** Goes back to a release that has worked; newest is the group's newest rollout. */
+export function goBack(g, newest, release) {
+  const name = versionName(release, g), version = release.template === g.template && release.version
+  let reason = ''
+  return act({
+    route: 'rollback-group', group: g.name, label: 'Go back', title: `Go back to ${name}`,
+    says: () => [
+      h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} ends. `,
+        `Instances of ${name} fill the group, without canary steps. No migration is undone.`),
+      h('label', { class: 'field' }, 'Why (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
+    request: () => ({
+      method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
+      cli: ['group', 'rollback', g.name, ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []],
+    }),
   })
 }
