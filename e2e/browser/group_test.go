@@ -44,11 +44,12 @@ type groupPage struct {
 }
 
 func TestGroupPage(t *testing.T) {
-	ctx := open(t, "/ui/", "light", 1280)
 	for name, test := range map[string]func(groupPage){
 		"policies": groupPage.policies, "sessions": groupPage.sessions, "canary": groupPage.canary, "migration": groupPage.migration, "words": groupPage.words,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := open(t, "/ui/", "light", 1280)
 			test(groupPage{t, func(js string) string { return eval[string](t, ctx, js) }, "page-" + name})
 		})
 	}
