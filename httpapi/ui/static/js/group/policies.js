@@ -136,7 +136,7 @@ function editPolicy(g, p) {
 /** A patch that is refused if the policy has changed since it was read. */
 const changeOf = (g, p, body, flags) => ({
   method: 'PATCH', path: pathOf(g, 'policies/' + p.name), headers: { 'If-Match': `"${p.revision}"` }, body,
-  cli: flags && ['policy', 'update', g.name, p.name, ...flags, '--if-revision', String(p.revision)],
+  cli: flags?.length ? ['policy', 'update', g.name, p.name, ...flags, '--if-revision', String(p.revision)] : undefined,
 })
 
 const words = text => text.split(' ').filter(Boolean)
