@@ -96,7 +96,7 @@ func (p groupPage) policies() {
 	  await press('Change policy busy'); await fill({ threshold: 50 })`)
 	p.cli("policy update @ busy --threshold 80 --enabled=false")
 	p.do(`await see('.group-entries', /above 80/)
-	  await wait('draft', () => $('[name=threshold]').value === '50'); await refused(/revision|changed/)
+	  await wait('draft', () => $('[name=threshold]').value === '50'); await refused(/is at revision/)
 	  await act('Switch on'); await see('.mode', /on/)
 	  await act('Delete policy busy')
 	  await act('Add a policy', { name: 'night', type: 'schedule', 'schedule.cron': '0 22 * * *', 'schedule.duration': '8h', 'schedule.ceiling': 0 })
