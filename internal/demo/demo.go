@@ -35,7 +35,10 @@ const limit = 2 * time.Minute
 // shardsLimit is longer: a dead node is waited for, and all keys are written and read.
 const shardsLimit = 4 * time.Minute
 
-const groupName = "web"
+const (
+	groupName   = "web"
+	canaryGroup = "shop" // also the host that its visitors ask for
+)
 
 // story is one run.
 type story struct {
@@ -177,7 +180,7 @@ func (s *story) declare(ctx context.Context) error {
 
 // addLoad drives requests at the group that burn so much of a core.
 func (s *story) addLoad(ctx context.Context, perSecond int) {
-	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), loadUsers, perSecond, workMs))
+	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), groupName, loadUsers, perSecond, workMs))
 }
 
 // workMs is the CPU time that one request of the load takes.
@@ -333,7 +336,7 @@ func (s *story) summary() {
 	fmt.Fprintf(s.out, "  whole demo                 %s\n", round(time.Since(s.began)))
 }
 
-// cleanUp ends the group, then the nodes, so that nothing is left running.
+// cleanUp ends the groups, then the nodes, so that nothing is left running.
 func (s *story) cleanUp() {
 	for _, l := range s.loads {
 		l.end()
@@ -342,10 +345,11 @@ func (s *story) cleanUp() {
 	defer cancel()
 	pids := s.instancePIDs(ctx)
 	if len(pids) > 0 {
+		_, _ = s.fleet.client.DeleteGroup(ctx, canaryGroup) // the story may have ended before it
 		if _, err := s.fleet.client.DeleteGroup(ctx, groupName); err == nil {
-			_ = s.until(ctx, "the group to end", func() (bool, error) {
-				_, err := s.fleet.client.GetGroup(ctx, groupName)
-				return err != nil, nil //nolint:nilerr // gone is what is waited for
+			_ = s.until(ctx, "the groups to end", func() (bool, error) {
+				left, err := s.fleet.client.ListGroups(ctx)
+				return err != nil || len(left.Items) == 0, nil //nolint:nilerr // without an answer, waiting is of no use
 			})
 		}
 	}
@@ -371,7 +375,8 @@ func (s *story) instancePIDs(ctx context.Context) []int {
 func endLeftovers(pids []int) {
 	for _, pid := range pids {
 		env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-		if err != nil || !strings.Contains(string(env), "PACELINE_GROUP="+groupName) {
+		isOf := func(group string) bool { return strings.Contains(string(env), "PACELINE_GROUP="+group) }
+		if err != nil || !isOf(groupName) && !isOf(canaryGroup) {
 			continue
 		}
 		if p, err := os.FindProcess(pid); err == nil {

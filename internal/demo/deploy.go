@@ -33,13 +33,18 @@ func (s *story) deploy(ctx context.Context) error {
 }
 
 // badCanary deploys a version that passes its health check and fails one request in five.
+// It takes a group of its own, of a fixed size. A verdict needs several times the load that web can carry:
+// web's autoscaler would keep a reserve for that swing, and the backtest would show nothing but that peak.
 func (s *story) badCanary(ctx context.Context) error {
 	const rate = 200
-	s.say("%d new visitors a second arrive; the next version is healthy, and fails one request in five", rate)
-	visitors := startLoad(ctx, s.loads[0].proxies, 60*rate, rate, 0)
+	if err := s.command(ctx, canaryGroup, "deploy", canaryGroup, "--command", "@sample", "--check-http", "/healthz", "--cpu", "0.1", "--min", "2", "--host", canaryGroup); err != nil {
+		return err
+	}
+	s.say("%d visitors a second arrive at %s; its next version is healthy, and fails one request in five", rate, canaryGroup)
+	visitors := startLoad(ctx, s.loads[0].proxies, canaryGroup, loadUsers, rate, 0)
 	defer visitors.end()
 	at := time.Now()
-	if err := s.command(ctx, "worse than", "deploy", groupName, "--env", "SAMPLE_FAULT=flaky", "--canary", "10%,25%"); err != nil {
+	if err := s.command(ctx, "worse than", "deploy", canaryGroup, "--env", "SAMPLE_FAULT=flaky", "--canary", "10%,25%"); err != nil {
 		return err
 	}
 	s.fact("bad canary to rolled back  %s, %d wrong answers to %d visitors", round(time.Since(at)), visitors.retried.Load(), visitors.sent.Load())

@@ -20,6 +20,7 @@ import (
 // users, each with a session, who take the nodes in turn.
 type load struct {
 	http    *http.Client
+	host    string
 	rate    int
 	workMs  int
 	proxies []string
@@ -45,11 +46,11 @@ const (
 	loadTries   = 3
 )
 
-// startLoad begins to request from a group through proxies. Each request burns
+// startLoad begins to request from a host through proxies. Each request burns
 // workMs of CPU time.
-func startLoad(ctx context.Context, proxies []string, users, rate, workMs int) *load {
+func startLoad(ctx context.Context, proxies []string, host string, users, rate, workMs int) *load {
 	ctx, cancel := context.WithCancel(ctx)
-	l := &load{http: &http.Client{Timeout: 5 * time.Second}, rate: rate, workMs: workMs, proxies: proxies, stop: cancel}
+	l := &load{http: &http.Client{Timeout: 5 * time.Second}, host: host, rate: rate, workMs: workMs, proxies: proxies, stop: cancel}
 	for k := range users {
 		l.users = append(l.users, &user{next: k})
 	}
@@ -129,6 +130,7 @@ func (l *load) get(ctx context.Context, u *user, url string) (instance string, e
 	if err != nil {
 		return "", err
 	}
+	req.Host = l.host
 	if u.cookie != "" {
 		req.Header.Set("Cookie", u.cookie)
 	}
