@@ -14,7 +14,7 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer) metrics {
 	with := promauto.With(r)
-	return metrics{
+	m := metrics{
 		bytes: with.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "paceline_history_bytes", Help: "Size of the rows in this node's history of groups."}, []string{"tier"}),
 		failures: with.NewCounterVec(prometheus.CounterOpts{
@@ -24,4 +24,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 		writes: with.NewHistogram(prometheus.HistogramOpts{
 			Name: "paceline_history_write_seconds", Help: "Duration of a write to the history.", Buckets: []float64{.01, .1, 1, 10}}),
 	}
+	for _, cause := range []string{"disk", "damage", "overflow", "peer"} {
+		m.failures.WithLabelValues(cause) // an alert sees the first failure only if it has seen the zero
+	}
+	return m
 }
