@@ -1,0 +1,152 @@
+# promtool test rules alerts_test.yml
+# In each case all is well for half an hour and no alert fires; then the fault begins.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="paceline"}', values: 1x30 0x30}
+    promql_expr_test:
+      - &quiet {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineNodeDown"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="paceline"}', values: 1x30 0x30}
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineClusterDown"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_leader{instance="n1"}', values: 1x30 0x30}
+      - {series: 'paceline_cluster_leader{instance="n2"}', values: 0x61}
+      - &up {series: 'up{job="paceline"}', values: 1x61}
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineNoLeader"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_leader_gains_total', values: 0x20 1x9 1+1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineLeaderChangesOften"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_serving', values: 1x30 0x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineNodeNotServing"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_stale_seconds', values: 0x30 0+60x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineNodeStale"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_heartbeat_seconds_bucket{le="0.05"}', values: 0+60x30 1800x30}
+      - {series: 'paceline_cluster_heartbeat_seconds_bucket{le="1"}', values: 0+60x61}
+      - {series: 'paceline_cluster_heartbeat_seconds_bucket{le="+Inf"}', values: 0+60x61}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineSlowHeartbeats"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_log_store_seconds_bucket{le="0.05"}', values: 0+60x30 1800x30}
+      - {series: 'paceline_cluster_log_store_seconds_bucket{le="1"}', values: 0+60x61}
+      - {series: 'paceline_cluster_log_store_seconds_bucket{le="+Inf"}', values: 0+60x61}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineSlowDisk"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_disk_handovers_total', values: 0x55 1x5}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineDiskHandover"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_digest_mismatches_total', values: 0x55 1x5}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStateDiffers"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_cluster_proposals_total{outcome="ok"}', values: 0+60x61}
+      - {series: 'paceline_cluster_proposals_total{outcome="no_leader"}', values: 0x30 0+60x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineWritesFail"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_history_failures_total{cause="disk"}', values: 0x30 0+60x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineHistoryFails"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_group_desired{group="web"}', values: 3x61}
+      - {series: 'paceline_group_healthy{group="web"}', values: 3x25 2x35}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineGroupLacksInstances"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_group_desired{group="web"}', values: 0x30 1x30}
+      - {series: 'paceline_group_healthy{group="web"}', values: 0x61}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineGroupDown"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_scaling_backoff_groups', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineInstancesCrash"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_scaling_suspect_instances', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineInstancesSuspect"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_agent_flapping_instances', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineInstancesFlap"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_proxy_requests_total{group="web",code="2xx"}', values: 0+600x61}
+      - {series: 'paceline_proxy_requests_total{group="web",code="5xx"}', values: 0+6x30 180+60x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineRequestsFail"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_keyspace_shards{keyspace="carts",state="settled"}', values: 16x61}
+      - {series: 'paceline_keyspace_shards{keyspace="carts",state="leaderless"}', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineShardsUnserved"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_keyspace_shards{keyspace="carts",state="short"}', values: 0x30 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineShardsLackReplicas"})', eval_time: 1h, exp_samples: [{value: 1}]}
