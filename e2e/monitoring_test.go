@@ -115,7 +115,7 @@ func TestMonitoringNames(t *testing.T) {
 	t.Parallel()
 	n, queries := running(t, 1).nodes[0], deployedQueries(t)
 	for _, command := range []string{
-		"deploy web --command @sample --cpu 0.1 --route", "keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
+		"deploy web --command @sample --cpu 0.1 --route --detach", "keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
 	} {
 		if out, code := paceline(t.Context(), append(strings.Fields(command), "--endpoint", n.api())...); code != 0 {
 			t.Fatalf("%s: %s", command, out)
