@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -36,19 +37,11 @@ func uiCommand(a *app) *cobra.Command {
 			if _, err := c.Cluster(ctx); err != nil {
 				return err
 			}
-			l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+			ended, err := UI{Port: port, NoOpen: quiet, Out: a.Out, Err: a.Err}.Start(ctx, c)
 			if err != nil {
 				return err
 			}
-			door := newUIDoor(c, l.Addr().String())
-			link := "http://" + door.host + "/ui/#login=" + door.key
-			_, _ = fmt.Fprintf(a.Out, "the web UI is at %s\nthe link is good once, and the page as long as this command runs; Ctrl-C ends it\n", link)
-			if !quiet {
-				openBrowser(link)
-			}
-			s := &http.Server{Handler: door, ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(a.Err, "", 0)}
-			defer context.AfterFunc(ctx, func() { _ = s.Close() })()
-			if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
 				return err
 			}
 			return nil
@@ -57,6 +50,38 @@ func uiCommand(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&quiet, "no-open", false, "only print the link: where others use this machine as well, they could see it while the browser starts")
 	cmd.Flags().IntVar(&port, "port", 0, "port of this machine to serve it at (default: a free one)")
 	return cmd
+}
+
+// UI serves a cluster's web UI to one browser of this machine.
+type UI struct {
+	// Port is on loopback; 0 for a free one.
+	Port   int
+	NoOpen bool
+	// Demo, if set, answers the signed-in browser below /demo/.
+	Demo     http.Handler
+	Out, Err io.Writer
+}
+
+// Start prints the link, opens it, and serves until ctx ends. The channel tells why serving has ended.
+func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", u.Port))
+	if err != nil {
+		return nil, err
+	}
+	door := newUIDoor(c, l.Addr().String(), u.Demo)
+	link := "http://" + door.host + "/ui/#login=" + door.key
+	if u.Demo != nil {
+		link += "&demo"
+	}
+	_, _ = fmt.Fprintf(u.Out, "the web UI is at %s\nthe link is good once, and the page as long as this command runs; Ctrl-C ends it\n", link)
+	if !u.NoOpen {
+		openBrowser(link)
+	}
+	s := &http.Server{Handler: door, ReadHeaderTimeout: uiHeaderTime, ErrorLog: log.New(u.Err, "", 0)}
+	context.AfterFunc(ctx, func() { _ = s.Close() })
+	ended := make(chan error, 1)
+	go func() { ended <- s.Serve(l) }()
+	return ended, nil
 }
 
 func openBrowser(link string) {
@@ -77,16 +102,18 @@ type uiDoor struct {
 	sessions signin.Sessions[struct{}]
 	pages    *http.CrossOriginProtection
 	proxy    *httputil.ReverseProxy
+	demo     http.Handler // or nil
 
 	mu  sync.Mutex
 	key string // of the link; "" when it was used
 }
 
-func newUIDoor(c *client.Client, host string) *uiDoor {
+func newUIDoor(c *client.Client, host string, demo http.Handler) *uiDoor {
 	return &uiDoor{
-		host: host, key: rand.Text(), pages: http.NewCrossOriginProtection(),
+		host: host, demo: demo, key: rand.Text(), pages: http.NewCrossOriginProtection(),
 		proxy: &httputil.ReverseProxy{
 			Transport: c, FlushInterval: -1, // events go on at once
+			ErrorLog: log.New(io.Discard, "", 0), // a stream that breaks with its node is no news: the page opens another
 			Rewrite: func(r *httputil.ProxyRequest) {
 				for _, own := range []string{"Cookie", signin.Header, "Origin", "Referer", "Sec-Fetch-Site"} {
 					r.Out.Header.Del(own)
@@ -114,6 +141,8 @@ func (d *uiDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	case !signedIn && !isUIFile(r):
 		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "the link was used already, or is of an earlier `paceline ui`; run it again")
+	case d.demo != nil && strings.HasPrefix(r.URL.Path, "/demo/"):
+		d.demo.ServeHTTP(w, r)
 	default:
 		r.Body = http.MaxBytesReader(w, r.Body, maxInput)
 		d.proxy.ServeHTTP(w, r)

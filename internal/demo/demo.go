@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -27,6 +28,9 @@ type Options struct {
 	// Page is the file for the page of the backtest; empty for a temporary one, which stays.
 	Page string
 	Out  io.Writer
+	// ServeUI, if set, begins to serve the cluster's web UI and the story's routes to one viewer.
+	// The story then waits for that viewer's buttons.
+	ServeUI func(*client.Client, *http.ServeMux) error
 }
 
 // limit bounds a whole demo.
@@ -48,6 +52,11 @@ type story struct {
 	began time.Time
 	facts []string
 	loads []*load
+
+	timeout *time.Timer // ends a story that is stuck
+	stage   stage
+	serveUI func(*client.Client, *http.ServeMux) error
+	watched bool // the stage is being served
 }
 
 // Run plays the failover, and returns an error if anything in it did not happen.
@@ -62,8 +71,10 @@ func RunShards(ctx context.Context, o Options) error {
 func RunLocks(ctx context.Context, o Options) error { return run(ctx, o, limit, (*story).playLocks) }
 
 func run(ctx context.Context, o Options, limit time.Duration, play func(*story, context.Context) error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+	playing, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
+	defer timeout.Stop()
 	dir := o.Dir
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "paceline-demo-"); err != nil {
@@ -80,17 +91,25 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 	if err != nil {
 		return err
 	}
-	s := &story{out: o.Out, page: o.Page, fleet: f, began: time.Now()}
+	s := &story{out: o.Out, page: o.Page, fleet: f, began: time.Now(), timeout: timeout, serveUI: o.ServeUI}
 	defer s.cleanUp()
-	if err := play(s, ctx); err != nil {
-		return fmt.Errorf("%w (the nodes' logs are in %s)", err, dir)
+	switch err = play(s, playing); {
+	case s.watched && ctx.Err() != nil: // the viewer has seen enough
+		return nil
+	case err != nil:
+		err = fmt.Errorf("%w (the nodes' logs are in %s)", err, dir)
+	default:
+		s.summary()
 	}
-	s.summary()
-	return nil
+	s.linger(ctx, err)
+	return err
 }
 
 func (s *story) play(ctx context.Context) error {
-	return inOrder(ctx, s.form, s.declare, s.grow, s.crash, s.carryOn, s.comeBack, s.deploy, s.shrink, s.backtest)
+	return inOrder(ctx, s.form, s.openUI, s.declare, s.grow,
+		s.waitForButton("Kill the leader", "100 writes a second begin. A second later the leader gets SIGKILL, with no chance to hand over."), s.crash,
+		s.waitForButton("Continue", "Next: more load, the dead node comes back, and three deploys, two of them bad."),
+		s.carryOn, s.comeBack, s.deploy, s.shrink, s.backtest)
 }
 
 func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
@@ -104,14 +123,19 @@ func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
 
 // say prints one line of the story with the time since its beginning.
 func (s *story) say(format string, args ...any) {
-	fmt.Fprintf(s.out, "%6.1fs  %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
+	line := fmt.Sprintf(format, args...)
+	fmt.Fprintf(s.out, "%6.1fs  %s\n", time.Since(s.began).Seconds(), line)
+	s.stage.editStep(func(st *step) { st.Lines = append(st.Lines, line) })
 }
 
 func (s *story) fact(format string, args ...any) {
 	s.facts = append(s.facts, fmt.Sprintf(format, args...))
 }
 
-func (s *story) heading(text string) { fmt.Fprintf(s.out, "\n%s\n", text) }
+func (s *story) heading(text string) {
+	fmt.Fprintf(s.out, "\n%s\n", text)
+	s.stage.edit(func(sc *scene) { sc.Steps = append(sc.Steps, step{Title: text}) })
+}
 
 // form starts three nodes at once.
 func (s *story) form(ctx context.Context) error {
@@ -127,7 +151,6 @@ func (s *story) form(ctx context.Context) error {
 	took := time.Since(at)
 	s.say("%s leads in term %d, %s after the processes were started", st.Leader, st.Term, round(took))
 	s.fact("start to leader            %s", round(took))
-	s.say("http://%s/ui/ shows it all in a browser, and goes on when that node dies", s.fleet.agents[0].api)
 	return s.allReady(ctx)
 }
 
@@ -227,7 +250,7 @@ func (s *story) crash(ctx context.Context) error {
 		}
 	}()
 	if !async.Sleep(ctx, time.Second) {
-		return err
+		return context.Cause(ctx)
 	}
 	st, err := s.fleet.client.GroupStatus(ctx, groupName)
 	if err != nil {
@@ -244,11 +267,12 @@ func (s *story) crash(ctx context.Context) error {
 		return err
 	}
 	if !async.Sleep(ctx, 2*time.Second) {
-		return err
+		return context.Cause(ctx)
 	}
 	ended = true
 	p.end(ctx)
 	first, gap, failed, total := p.failover(at)
+	s.stage.editStep(func(st *step) { st.Failover = &failoverChart{milliseconds(first), failed, p.since(at)} })
 	s.say("%s leads in term %d", after.Leader, after.Term)
 	s.say("first write acknowledged %s after the kill; longest pause %s; %d of %d writes failed", round(first), round(gap), failed, total)
 	s.fact("SIGKILL to next write      %s (longest pause %s), %d of %d writes failed", round(first), round(gap), failed, total)
@@ -345,13 +369,18 @@ func (s *story) cleanUp() {
 	defer cancel()
 	pids := s.instancePIDs(ctx)
 	if len(pids) > 0 {
-		_, _ = s.fleet.client.DeleteGroup(ctx, canaryGroup) // the story may have ended before it
-		if _, err := s.fleet.client.DeleteGroup(ctx, groupName); err == nil {
-			_ = s.until(ctx, "the groups to end", func() (bool, error) {
-				left, err := s.fleet.client.ListGroups(ctx)
-				return err != nil || len(left.Items) == 0, nil //nolint:nilerr // without an answer, waiting is of no use
-			})
-		}
+		_ = s.until(ctx, "the groups to end", func() (bool, error) {
+			left, err := s.fleet.client.ListGroups(ctx)
+			if err != nil {
+				return false, err
+			}
+			for _, g := range left.Items {
+				if !g.Deleting {
+					_, _ = s.fleet.client.DeleteGroup(ctx, g.Name) // or in the next round
+				}
+			}
+			return len(left.Items) == 0, nil
+		})
 	}
 	s.fleet.stopAll()
 	endLeftovers(pids)
@@ -415,7 +444,7 @@ func (s *story) until(ctx context.Context, what string, ok func() (bool, error))
 		}
 		last = err
 		if !async.Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("waited in vain for %s: %w", what, errors.Join(last, ctx.Err()))
+			return fmt.Errorf("waited in vain for %s: %w", what, errors.Join(last, context.Cause(ctx)))
 		}
 	}
 }

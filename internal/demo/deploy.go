@@ -37,7 +37,8 @@ func (s *story) deploy(ctx context.Context) error {
 // web's autoscaler would keep a reserve for that swing, and the backtest would show nothing but that peak.
 func (s *story) badCanary(ctx context.Context) error {
 	const rate = 200
-	if err := s.command(ctx, canaryGroup, "deploy", canaryGroup, "--command", "@sample", "--check-http", "/healthz", "--cpu", "0.1", "--min", "2", "--host", canaryGroup); err != nil {
+	if err := s.command(ctx, canaryGroup, "deploy", canaryGroup,
+		"--command", "@sample", "--check-http", "/healthz", "--cpu", "0.1", "--min", "2", "--bake", "200ms", "--host", canaryGroup); err != nil {
 		return err
 	}
 	s.say("%d visitors a second arrive at %s; its next version is healthy, and fails one request in five", rate, canaryGroup)

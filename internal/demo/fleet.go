@@ -163,5 +163,5 @@ func (f *fleet) leader(ctx context.Context, not string) (*client.ClusterStatus, 
 			break
 		}
 	}
-	return nil, fmt.Errorf("no leader in time: %w", errors.Join(last, ctx.Err()))
+	return nil, fmt.Errorf("no leader in time: %w", errors.Join(last, context.Cause(ctx)))
 }

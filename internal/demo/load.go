@@ -263,3 +263,13 @@ func (p *probe) failover(at time.Time) (first, gap time.Duration, failed, total 
 	}
 	return first, gap, failed, total
 }
+
+// since returns when each write was begun and answered, in milliseconds since a time.
+func (p *probe) since(at time.Time) (list [][2]float64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range p.writes {
+		list = append(list, [2]float64{milliseconds(w.began.Sub(at)), milliseconds(w.acked.Sub(at))})
+	}
+	return list
+}

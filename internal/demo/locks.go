@@ -51,7 +51,7 @@ type locks struct {
 func (s *story) playLocks(ctx context.Context) error {
 	l := &locks{story: s}
 	defer func() { l.a.close(); l.b.close() }()
-	return inOrder(ctx, s.form, l.prepare, l.take, l.crash, l.release, s.playRedis)
+	return inOrder(ctx, s.form, s.openUI, l.prepare, l.take, l.crash, l.release, s.playRedis)
 }
 
 // prepare finds the node that has the lock, and connects the clients to the two others.
@@ -131,7 +131,7 @@ func (l *locks) crash(ctx context.Context) error {
 			}
 		}
 		if !async.Sleep(ctx, 10*time.Millisecond) {
-			return ctx.Err()
+			return context.Cause(ctx)
 		}
 	}
 	if refused == 0 {

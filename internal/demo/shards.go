@@ -25,7 +25,7 @@ const (
 
 // playShards writes keys, adds a node, kills another one, and verifies every key.
 func (s *story) playShards(ctx context.Context) error {
-	if err := inOrder(ctx, s.form, s.fillKeyspace); err != nil {
+	if err := inOrder(ctx, s.form, s.openUI, s.fillKeyspace); err != nil {
 		return err
 	}
 	t := &traffic{story: s}
@@ -157,7 +157,7 @@ func (t *traffic) report(what string) error {
 func (t *traffic) join(ctx context.Context) error {
 	t.heading("3. A fourth node joins, while clients read and write")
 	if !async.Sleep(ctx, time.Second) {
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 	at := time.Now()
 	if err := t.fleet.spare.start(); err != nil {
