@@ -1,0 +1,88 @@
+// The parameters of an operation as a form, the request as a line for curl, and for a GET its answer.
+// The values are in the address; nothing is sent before a click.
+import { h } from '../dom.js'
+import { call } from '../net.js'
+import { param, setParams } from '../parts.js'
+import { may, state } from '../store.js'
+import { ms } from '../words.js'
+import { typeName } from './schema.js'
+
+const MAX_CHARS = 50_000
+const MAX_MS = 10_000 // streams and blocking reads do not end by themselves
+let answer = null // to the last try
+
+export function request(op, draw) {
+  const given = where => op.parameters.filter(p => p.in === where && param(p.name)).map(p => [p.name, param(p.name)])
+  const query = String(new URLSearchParams(given('query')))
+  const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(param(name)) || name.toUpperCase()) + (query && '?' + query)
+  const types = Object.keys(op.responses[200]?.content ?? {}), accept = types.find(t => t === 'application/json') ?? types[0] ?? '*/*'
+  const isFile = accept === 'application/octet-stream', line = curl(op, path, given('header'), isFile)
+  const canTry = op.method === 'GET' && !isFile && (op.role === 'public' || may(op.operationId, param('group') || param('keyspace') || undefined))
+  const onsubmit = e => {
+    e.preventDefault()
+    if (canTry) send(op.operationId, path, { Accept: accept, ...Object.fromEntries(given('header')) }, draw)
+  }
+  return h('form', { onsubmit }, h('h2', null, 'Request'), op.parameters.map(input),
+    h('pre', { class: 'curl' }, line),
+    h('div', { class: 'acts' }, canTry && h('button', { class: 'apply' }, 'Send'),
+      navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: () => navigator.clipboard.writeText(line).catch(() => {}) }, 'Copy as curl')),
+    h('p', { role: 'status' }, answer?.id === op.operationId && answer.says),
+    answer?.id === op.operationId && answer.text && h('pre', { class: 'answer', tabindex: 0 }, answer.text))
+}
+
+function input(p) {
+  const rows = { group: state.groups, node: state.nodes, keyspace: state.keyspaces }[p.name]
+  const choices = p.schema.enum ?? rows?.map(r => r.name) ?? (p.schema.type === 'boolean' && ['true', 'false'])
+  return h('label', { key: p.name, class: 'field' },
+    h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, in the ${p.in}`, p.required && ', required')),
+    h('input', {
+      name: p.name, 'aria-label': p.name, required: p.required, autocomplete: 'off', list: choices && 'choices-' + p.name,
+      value: param(p.name), oninput: e => setParams({ [p.name]: e.target.value }),
+    }),
+    choices && h('datalist', { id: 'choices-' + p.name }, choices.map(c => h('option', null, c))),
+    p.description && h('small', null, p.description))
+}
+
+const quote = text => `'${text.replaceAll("'", "'\\''")}'`
+
+function curl(op, path, headers, isFile) {
+  const nodes = state.cluster.members.map(m => m.api).filter(Boolean)
+  const host = nodes.includes(location.host) ? location.host : nodes[0] ?? location.host // `paceline ui` answers browsers only
+  const types = Object.keys(op.requestBody?.content ?? {}), type = types.find(t => t.endsWith('json')) ?? types[0]
+  return [
+    `curl ${op.method === 'GET' ? '' : `-X ${op.method} `}${quote(`${location.protocol}//${host}${path}`)}`,
+    op.role !== 'public' && sessionStorage.getItem('session') && '-H "Authorization: Bearer $PACELINE_TOKEN"',
+    ...headers.map(pair => '-H ' + quote(pair.join(': '))),
+    type && `-H 'Content-Type: ${type}' --data-binary @${type.endsWith('json') ? 'body.json' : 'FILE'}`,
+    isFile && '-o FILE',
+  ].filter(Boolean).join(' \\\n  ')
+}
+
+async function send(id, path, headers, draw) {
+  answer?.stop.abort()
+  const a = answer = { id, says: 'Asking …', text: '', stop: new AbortController() }, began = performance.now()
+  const timer = setTimeout(() => a.stop.abort(), MAX_MS)
+  draw()
+  try {
+    const res = await call(path, { headers, signal: a.stop.signal })
+    a.says = `${res.status} ${res.statusText} from ${res.headers.get('Paceline-Served-By') ?? '–'} in ${ms(performance.now() - began)}.`
+    const reader = res.body?.pipeThrough(new TextDecoderStream()).getReader()
+    for (let part; reader && a.text.length <= MAX_CHARS && !(part = await reader.read()).done;) a.text += part.value
+    if (a.text.length > MAX_CHARS) a.says += ' This is only the beginning; curl gets it all.'
+    a.text = indent(a.text.slice(0, MAX_CHARS))
+  } catch (err) {
+    a.says = a.stop.signal.aborted ? `${a.says} Stopped after ${MAX_MS / 1000} s; curl keeps listening.` : `The request has failed: ${err.message}`
+  }
+  clearTimeout(timer)
+  a.stop.abort()
+  draw()
+}
+
+/** Indents JSON, unless that would round one of its numbers. */
+function indent(text) {
+  try {
+    return /[:,[]\s*-?\d{16}/.test(text) ? text : JSON.stringify(JSON.parse(text), null, 2)
+  } catch {
+    return text
+  }
+}
