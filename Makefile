@@ -132,6 +132,9 @@ bench-canary: ## The judge on 10,000 generated canaries, then bad versions and s
 pictures: build ## Draw docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
 
+screenshots: build ## Photograph the web UI of a busy cluster into docs/img/ui-*.png; needs Chromium and three minutes
+	cd e2e/browser && PACELINE_BIN='$(CURDIR)/bin/paceline' $(GO) test -count=1 -v -run '^TestScreenshots$$' . -screenshots '$(CURDIR)/docs/img' $(ARGS)
+
 measure-vanish: ## How long a vanished or frozen node holds up clients (root), and what gossip makes of lost packets
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run MeasureVanish -v ./e2e
 	$(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run MeasureGossip ./internal/sim -gossip.only 'memberlist,few news,paceline' -gossip.hours 6
@@ -180,4 +183,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
