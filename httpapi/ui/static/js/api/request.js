@@ -17,7 +17,8 @@ export function request(op, draw) {
   const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(param(name)) || name.toUpperCase()) + (query && '?' + query)
   const types = Object.keys(op.responses[200]?.content ?? {}), accept = types.find(t => t === 'application/json') ?? types[0] ?? '*/*'
   const isFile = accept === 'application/octet-stream', line = curl(op, path, given('header'), isFile)
-  const canTry = op.method === 'GET' && !isFile && (op.role === 'public' || may(op.operationId, param('group') || param('keyspace') || undefined))
+  const canTry = op.method === 'GET' && !isFile && (op.role === 'public' || may(op.operationId, param('group') || param('keyspace') || param('template')))
+  const copy = () => navigator.clipboard.writeText(line).catch(() => {}) // the line can still be selected
   const onsubmit = e => {
     e.preventDefault()
     if (canTry) send(op.operationId, path, { Accept: accept, ...Object.fromEntries(given('header')) }, draw)
@@ -25,7 +26,7 @@ export function request(op, draw) {
   return h('form', { onsubmit }, h('h2', null, 'Request'), op.parameters.map(input),
     h('pre', { class: 'curl' }, line),
     h('div', { class: 'acts' }, canTry && h('button', { class: 'apply' }, 'Send'),
-      navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: () => navigator.clipboard.writeText(line).catch(() => {}) }, 'Copy as curl')),
+      navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: copy }, 'Copy as curl')),
     h('p', { role: 'status' }, answer?.id === op.operationId && answer.says),
     answer?.id === op.operationId && answer.text && h('pre', { class: 'answer', tabindex: 0 }, answer.text))
 }
@@ -48,9 +49,11 @@ const quote = text => `'${text.replaceAll("'", "'\\''")}'`
 function curl(op, path, headers, isFile) {
   const nodes = state.cluster.members.map(m => m.api).filter(Boolean)
   const host = nodes.includes(location.host) ? location.host : nodes[0] ?? location.host // `paceline ui` answers browsers only
+  const scheme = host === location.host ? location.protocol : host.startsWith('127.') ? 'http:' : 'https:' // no token in plain text
   const types = Object.keys(op.requestBody?.content ?? {}), type = types.find(t => t.endsWith('json')) ?? types[0]
   return [
-    `curl ${op.method === 'GET' ? '' : `-X ${op.method} `}${quote(`${location.protocol}//${host}${path}`)}`,
+    `curl ${op.method === 'GET' ? '' : `-X ${op.method} `}${quote(`${scheme}//${host}${path}`)}`,
+    scheme === 'https:' && '--cacert paceline-ca.pem',
     op.role !== 'public' && sessionStorage.getItem('session') && '-H "Authorization: Bearer $PACELINE_TOKEN"',
     ...headers.map(pair => '-H ' + quote(pair.join(': '))),
     type && `-H 'Content-Type: ${type}' --data-binary @${type.endsWith('json') ? 'body.json' : 'FILE'}`,

@@ -24,7 +24,8 @@ function index(doc, all) {
     h('div', { class: 'head' },
       h('h1', { 'aria-live': 'polite' }, words.length ? `Found ${found.length} of ${all.length} operations` : `The API has ${count(all.length, 'operation')}`),
       h('input', {
-        type: 'search', 'aria-label': 'Search the operations', placeholder: 'Path, word or role', value: param('q'), oninput: e => setParams({ q: e.target.value }),
+        type: 'search', 'aria-label': 'Search the operations', placeholder: 'Path, word or role',
+        value: param('q'), oninput: e => setParams({ q: e.target.value }),
       })),
     h('p', { class: 'none' }, found.length ? doc.info.description : 'Try fewer words, or a part of a path, such as "groups".'),
     [...new Set([...about.keys(), ...byTag.keys()])].filter(tag => byTag.has(tag)).map(tag => h('section', { key: tag },
