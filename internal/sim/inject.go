@@ -323,6 +323,9 @@ func (i *injection) operate() {
 func (i *injection) updateGroup() {
 	list := autoGroups()
 	g := list[i.f.Variant%uint64(len(list))]
+	if i.w.opt.Stages {
+		addStages(&g, i.w.opt.Seed)
+	}
 	for _, t := range autoTemplates() {
 		if t.Name == g.Template {
 			t.Labels = map[string]string{"release": i.f.At.String()}

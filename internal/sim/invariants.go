@@ -45,6 +45,7 @@ type invariants struct {
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
+	shares                                     int // that were checked when they were set
 	lossesInRollouts                           int // changes of leader while a rollout was under way
 }
 
@@ -203,7 +204,7 @@ func (inv *invariants) checkLaunchWanted(s *fsm.State, group string) {
 		}
 	}
 	if outdated > 0 || s.ActiveRollout(group) != nil && !s.ActiveRollout(group).IsFirst() {
-		wanted += g.Update.Surge(wanted)
+		wanted += g.Update.Surge(wanted) + stageRoom(s, g, wanted)
 	}
 	if usable > wanted {
 		inv.w.violate("launches are wanted", "group %s has %d usable instances after a launch at index %d, at most %d were desired: %s",
@@ -234,8 +235,7 @@ func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string
 			continue
 		}
 		g, ok := next.Groups.Get(i.Group)
-		bad := next.Time().Sub(inv.lastLoss[i.Group]) < maxPlanAge || next.Time().Sub(inv.lastLoss[""]) < maxPlanAge
-		if !ok || i.Release() == g.Release() || bad || onDrainedNode(prev, i) {
+		if !ok || i.Release() == g.Release() || inv.lostRecently(next, i.Group) || inv.lostRecently(next, "") || onDrainedNode(prev, i) {
 			continue
 		}
 		if n := countHealthy(next, i.Group); n < g.Desired {
@@ -267,6 +267,11 @@ func (inv *invariants) changedRecently(s *fsm.State, group string) bool {
 	return s.Time().Sub(inv.lastChange[group]) < maxPlanAge || s.Time().Sub(inv.lastChange[""]) < maxPlanAge
 }
 
+// lostRecently reports whether a group lost capacity so recently that a proposal may not know it.
+func (inv *invariants) lostRecently(s *fsm.State, group string) bool {
+	return s.Time().Sub(inv.lastLoss[group]) < maxPlanAge
+}
+
 // checkChange checks one changed row, and records when groups, nodes and
 // instances changed.
 func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
@@ -275,6 +280,10 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		old, _ := c.Old().(*fsm.Instance)
 		now, _ := c.New().(*fsm.Instance)
 		inv.checkInstanceStep(s, c.Key, old, now)
+	case fsm.TableRollouts:
+		old, _ := c.Old().(*fsm.Rollout)
+		now, _ := c.New().(*fsm.Rollout)
+		inv.checkNewShare(s, old, now)
 	case fsm.TableRuns:
 		if r, _ := c.New().(*fsm.Run); r != nil && r.State == fsm.RunStarting {
 			inv.claims[r.Instance] = claim{s.Index(), r.Node}
@@ -354,9 +363,10 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 		if g.MinSize != d.MinSize || g.MaxSize != d.MaxSize {
 			inv.w.violate("I7 limits", "group %s has limits [%d, %d] that no user gave, at index %d", name, g.MinSize, g.MaxSize, next.Index())
 		}
+		inv.checkSharesEnd(next, g)
 		n, surge := countActive(next, name), 0
 		if r := next.LastRollout(name); r != nil && !r.IsFirst() {
-			surge = d.Update.Surge(d.MaxSize)
+			surge = d.Update.Surge(d.MaxSize) + stageRoom(next, g, d.MaxSize)
 		}
 		if n > d.MaxSize+surge {
 			inv.w.violate("I7 limits", "group %s has %d active instances at index %d, above its maximum %d", name, n, next.Index(), d.MaxSize)

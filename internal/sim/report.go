@@ -24,6 +24,8 @@ type Stats struct {
 	LossesInRollouts int
 	// Migrations counts the runFirst commands that began, and Questions those that a rollout asked about.
 	Migrations, Questions int
+	// Shares counts the shares of traffic that were checked when they were set.
+	Shares int
 }
 
 // Add adds the figures of another run.
@@ -31,6 +33,7 @@ func (s *Stats) Add(o Stats) {
 	s.Virtual += o.Virtual
 	s.LossesInRollouts += o.LossesInRollouts
 	s.Migrations += o.Migrations
+	s.Shares += o.Shares
 	s.Questions += o.Questions
 	s.Converged = max(s.Converged, o.Converged)
 	s.Ops, s.Acked, s.Refused = s.Ops+o.Ops, s.Acked+o.Acked, s.Refused+o.Refused
@@ -74,6 +77,7 @@ func (w *World) report(schedule []Fault) *Report {
 	}
 	s := &r.Stats
 	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
+	s.Shares = w.checker.invariants.shares
 	s.Migrations, s.Questions = len(w.migrations.begun), len(w.migrations.answered)
 	s.Virtual, s.Terms, s.Entries = time.Since(w.began), w.checker.terms(), int(w.checker.pos)
 	s.Decisions, s.Scalings, s.Launches = w.checker.invariants.decisions, w.checker.invariants.scalings, len(w.launches.list())

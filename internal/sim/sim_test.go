@@ -97,12 +97,16 @@ func TestRollouts(t *testing.T) {
 	faults := []sim.FaultKind{sim.KillLeader, sim.KillLeader, sim.KillLeader, sim.IsolateLeader, sim.PowerNode, sim.NewVersion, sim.NewVersion, sim.NewVersion}
 	var sum sim.Stats
 	for seed := 1; sum.LossesInRollouts < losses; seed++ {
-		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Migrations: seed%4 != 0})
+		r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults, Clients: 1, Load: 2 * time.Minute, Migrations: seed%4 != 0, Stages: seed%3 != 0})
 		if sum.Add(r.Stats); len(r.Violations) > 0 || seed > losses {
 			t.Fatalf("seed %d, %d losses: %s\nsee %s", seed, sum.LossesInRollouts, strings.Join(r.Violations, "\n"), dump(t, r))
 		}
 	}
 	t.Logf("%d leaders lost during rollouts, %d launches: 0 bounds broken, 0 duplicates, every group whole and of one good version", sum.LossesInRollouts, sum.Launches)
 	t.Logf("%d runFirst commands, %d questions to a person: none begun twice unasked, none skipped, 0 stuck", sum.Migrations, sum.Questions)
+	if sum.Shares == 0 {
+		t.Error("no share of traffic was checked")
+	}
+	t.Logf("%d shares of traffic: none without its instances, none left behind", sum.Shares)
 	t.Logf("%d decisions, %d changes of size: all as an autoscaler makes them that is never lost", sum.Decisions, sum.Scalings)
 }

@@ -44,6 +44,8 @@ type Options struct {
 	Keyspace bool
 	// Migrations gives every new version a runFirst.
 	Migrations bool
+	// Stages gives rollouts canary steps and blue/green switches.
+	Stages bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -130,6 +132,9 @@ func Run(o Options) *Report {
 	if w.startCluster(ctx) {
 		if o.Migrations {
 			wg.Go(func() { w.attendMigrations(ctx) })
+		}
+		if o.Stages {
+			wg.Go(func() { w.promoteCanaries(ctx) })
 		}
 		w.runLoad(ctx, schedule)
 		w.converge(ctx)
