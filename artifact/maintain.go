@@ -125,6 +125,13 @@ func (s *Store) collect(ctx context.Context, _ *fsm.State) error {
 			}
 		}
 	}
+	for _, r := range state.Runs.All() {
+		if r.Node == s.cfg.Node && !r.State.Terminal() {
+			if t, err := state.TemplateAt(r.Release.Template, r.Release.Version); err == nil {
+				needed[t.Artifact] = true
+			}
+		}
+	}
 	for _, name := range files {
 		switch digest := fsm.DigestPrefix + strings.TrimSuffix(name, partSuffix); {
 		case !fsm.ValidDigest(digest):

@@ -212,6 +212,23 @@ func TestTreeStaysForARollback(t *testing.T) {
 	})
 }
 
+func TestTreeStaysUnderARun(t *testing.T) {
+	inWorld(t, "a1", func(t *testing.T, w *world) {
+		n := w.nodes["a1"]
+		_, err := n.Dir(t.Context(), w.uploadTo(script(0), "a1").Digest)
+		must(t, err)
+		w.use("web", script(0))
+		w.Must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web"}},
+			fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"program"}}},
+			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r", Node: "a1"}},
+			fsm.DrainNode{Node: "a1", Drain: true})
+		w.start()
+		if w.pass(3 * time.Hour); !n.unpacked(script(0)) {
+			t.Error("the run has lost its files")
+		}
+	})
+}
+
 func TestCopiesLeaveDrainingNodes(t *testing.T) {
 	inWorld(t, "a1 a2 b1 c1", func(t *testing.T, w *world) {
 		b := script(1)

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,8 +30,13 @@ func alone(t *testing.T, script string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-ec", "ip link set lo up\n"+script)
 	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // as the nodes of other tests: Linux shares CPU time by session
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, 5*time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Setsid:    true,            // as the nodes of other tests: Linux shares CPU time by session
+		Pdeathsig: syscall.SIGKILL, // a test binary that times out cancels nothing, and unshare ignores SIGTERM
+	}
+	cmd.WaitDelay = 5 * time.Second
+	runtime.LockOSThread() // Pdeathsig comes when the thread ends
+	defer runtime.UnlockOSThread()
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Run(); err != nil {

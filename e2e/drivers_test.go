@@ -86,11 +86,31 @@ func TestContainers(t *testing.T) {
 	if out := f.cli("instance", "logs", before[0]); !slices.Equal(before, f.ids("web")) || strings.Count(out, "sample: instance") != 1 {
 		t.Errorf("the containers were %v, and are %v: %s", before, f.ids("web"), out)
 	}
+	runInContainers(t, f, "/"+filepath.Base(bin))
 	f.cli("group", "delete", "web", "--wait")
 	if out := outputOf(t, "docker", "ps", "-q", "-f", "ancestor="+name); out != "" {
 		t.Errorf("containers are left: %s", out)
 	}
 	deployArchives(t, f, name+"-saved")
+}
+
+// runInContainers checks the output and the exit status of runs, and of a runFirst, in the image of group web.
+func runInContainers(t *testing.T, f *fleet, program string) {
+	for _, c := range []struct {
+		args []string
+		code int
+		says string
+	}{
+		{[]string{"run", "web", "--", program, "run", "--help"}, 0, "Run a command once"},
+		{[]string{"run", "web", "--", program, "--nonsense"}, 2, "unknown flag"},
+		{[]string{"run", "web", "--", "/none"}, 127, "No such file"},
+		{[]string{"deploy", "web", "--run-first", program + " --nonsense"}, 1, "unknown flag"},
+		{[]string{"deploy", "web", "--run-first", program + " run --help", "--bake", "100ms"}, 0, "Run a command once"},
+	} {
+		if out, code := paceline(t.Context(), append([]string{"--endpoint", f.nodes[0].api()}, c.args...)...); code != c.code || !strings.Contains(out, c.says) {
+			t.Errorf("%v: exit code %d, want %d and %q: %s", c.args, code, c.code, c.says, out)
+		}
+	}
 }
 
 // deployArchives deploys two archives of `docker save` whose images the engine does not have, and then a version that never listens.

@@ -172,3 +172,23 @@ func TestDeploymentsGuide(t *testing.T) {
 		}
 	}
 }
+
+// A drain waits for a migration, and the end of `paceline dev` does not make a success of it.
+func TestInterruptedMigration(t *testing.T) {
+	full(t)
+	t.Parallel()
+	out := alone(t, within+`
+mkdir shop; printf '#!/bin/sh\ntrap "exit 0" TERM; echo begun; sleep 600 & wait\n' > shop/migrate; chmod +x shop/migrate
+up() { paceline dev --nodes 1 --data-dir data >/dev/null & until_ok paceline health --ready; until_ok paceline node get n1; }
+begun() { paceline runs logs shop 1 | grep begun; }
+ended() { paceline runs list shop -o json | grep endedAt; }
+up; until_ok paceline deploy shop shop --command migrate --run-first migrate --detach; until_ok begun
+paceline node drain n1 --wait=2s || true
+kill $!; wait
+up; until_ok ended; paceline runs list shop`)
+	for _, part := range []string{"run 1 (migrate) of group shop still lives on node n1", " unknown "} {
+		if !strings.Contains(out, part) {
+			t.Errorf("%q is missing in\n%s", part, out)
+		}
+	}
+}

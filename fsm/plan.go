@@ -155,9 +155,29 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 			i.say("supersedes rollout %d (%s), which is %s", last.ID, last.Title(), last.State)
 		}
 	}
+	i.explainRunFirst(s, g.Name)
 	if back := s.takenBackBy(t, last); back != nil {
 		i.Retries = true
 		i.say("tries %s again, which was taken back: %s", g.Release(), cmp.Or(back.Outcome, back.Reason))
+	}
+}
+
+// explainRunFirst says which command a group's rollout runs or waits for before its first launch.
+func (i *PlanItem) explainRunFirst(s *State, group string) {
+	switch r := s.AwaitedRun(group); {
+	case r == nil, r.State.Unclaimed():
+	case r.State.Terminal():
+		i.say("needs an answer about %s, whose outcome is %q", r.Title(), r.State)
+	default:
+		i.say("waits for %s of %s", r.Title(), r.Release)
+	}
+	switch own, err := s.LookupRun(group, s.wantedRun(group)); {
+	case err != nil:
+	case own.IsDone():
+		i.say("does not repeat %s, which is done", own.Title())
+	case own.State.Unclaimed():
+		i.facts = append(i.facts, own.Command)
+		i.say("runs %.80q first; a rollback does not undo that", strings.Join(own.Command, " "))
 	}
 }
 

@@ -208,6 +208,9 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	if r == nil || len(r.Rest) > 0 || c != (CommitRestore{ID: r.ID, Pieces: r.Pieces, Bytes: r.Bytes, Checksum: r.Checksum}) {
 		return nil, errRestoreLost()
 	}
+	if err := tx.checkNoMigration(); err != nil {
+		return nil, err
+	}
 	next, old := *r.state, *tx.State
 	next.keep(&old)
 	next.restore = restoreTable{}

@@ -138,6 +138,10 @@ func (r *Run) Title() string {
 	return fmt.Sprintf("run %d (%.80s)", r.ID, strings.Join(r.Command, " "))
 }
 
+func (r *Run) stopHint() string {
+	return fmt.Sprintf("wait for its end, or stop it: paceline runs stop %s %d", r.Group, r.ID)
+}
+
 // IsDone reports whether the run has succeeded, or a person takes it as done.
 func (r *Run) IsDone() bool { return r.State == RunSucceeded || r.Answer == AcceptRun }
 
@@ -274,6 +278,17 @@ func (tx *Tx) loseRuns(node string) {
 			tx.moveRun(r, RunUnknown, "node "+node+" was lost")
 		}
 	}
+}
+
+// checkNoMigration refuses a restore while a runFirst is at work. Its node would stop it halfway, and no
+// rollout would ask about it. One that was told to stop is no obstacle, so a restore is always possible.
+func (s *State) checkNoMigration() error {
+	for _, r := range s.Runs.All() {
+		if r.First && r.State.Claimed() && r.State != RunStopping {
+			return Errorf(Conflict, "group", r.Group, "has %s at work, which a restore would cut short", r.Title()).WithHint("%s", r.stopHint())
+		}
+	}
+	return nil
 }
 
 // loseRestoredRuns gives up the living runs of a restored snapshot: even a pending one may have run since it was taken.

@@ -388,9 +388,14 @@ func (c DeleteTemplate) Apply(tx *Tx) (any, error) {
 	return t, nil
 }
 
-// checkRunsNowhere refuses when a template still runs: instances of a group
+// checkRunsNowhere refuses when a template still runs: in a run, or in instances of a group
 // that has another template by now, and that were not replaced yet.
 func (tx *Tx) checkRunsNowhere(name string) error {
+	for _, r := range tx.Runs.All() {
+		if r.Release.Template == name && !r.State.Terminal() {
+			return Errorf(Conflict, "template", name, "is used by group %q: %s is %s", r.Group, r.Title(), r.State).WithHint("%s", r.stopHint())
+		}
+	}
 	group, first, n := "", "", 0
 	for id, i := range tx.Instances.All() {
 		if i.Template != name || i.State.Terminal() {

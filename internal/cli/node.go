@@ -83,7 +83,7 @@ func nodeDrain(a *app) *cobra.Command {
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; show what would move where, and what would find no place")
-	wait = waitFlag(cmd, "no instance lives on the node")
+	wait = waitFlag(cmd, "no instance or run lives on the node")
 	return a.live(cmd, nodeNames)
 }
 
@@ -132,11 +132,41 @@ func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, spa
 		}
 		return n
 	}
-	return await(ctx, a, span, index, read,
+	ctx, cancel := context.WithTimeout(ctx, span)
+	defer cancel()
+	err := await(ctx, a, span, index, read,
 		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
 		func(l *client.List[fsm.Instance]) string {
 			return fmt.Sprintf("%d instances still live on node %s", living(l), node)
 		})
+	if err != nil {
+		return err
+	}
+	return a.awaitRuns(ctx, c, node, span, index)
+}
+
+// awaitRuns waits for the end of the runs on a drained node. They cannot move, and it gets no new ones.
+func (a *app) awaitRuns(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
+	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
+	say := func(l *client.List[fsm.Run]) string {
+		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
+			return fmt.Sprintf("%s of group %s still lives on node %s", l.Items[k].Title(), l.Items[k].Group, node)
+		}
+		return ""
+	}
+	for g, err := range client.Pages(ctx, c.ListGroups, strong) {
+		if err != nil {
+			return err
+		}
+		read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
+			return c.Runs(ctx, g.Name, append(opts, client.WithLimit(maxPage))...)
+		}
+		err = await(ctx, a, span, index, read, func(l *client.List[fsm.Run]) bool { return say(l) == "" }, say)
+		if ignoreNotFound(err) != nil { // the group is gone, or the node is of an earlier release
+			return err
+		}
+	}
+	return nil
 }
 
 func nodeUndrain(a *app) *cobra.Command {

@@ -31,7 +31,8 @@ func randomFleet(t *rapid.T) (docs []string) {
 	for k, name := range names {
 		text := oneOf("", "1.10", "null", "~", "yes", "<<", "a: b #c", " two\n lines\n", "\n", "\ta\nb", "---", "é😀", "2024-01-01", "\u0085", "\x7f")
 		docs = append(docs, fmt.Sprintf("{kind: template, name: %s, command: '@sample', environment: {V: %q}, %s}", name, text,
-			oneOf("", "args: []", "stop: {}", "labels: {'<<': x}", "resources: {cpu: 0.25, memoryMiB: 10000000}", "pricePerHour: 0.0000001", "healthCheck: {type: tcp, interval: 90s}")),
+			oneOf("", "args: []", "runFirst: {command: [/up, '1.10']}", "runFirst: {command: [/up], timeout: 90s}",
+				"stop: {}", "labels: {'<<': x}", "resources: {cpu: 0.25, memoryMiB: 10000000}", "pricePerHour: 0.0000001", "healthCheck: {type: tcp, interval: 90s}")),
 			fmt.Sprintf("{kind: group, name: %s, template: %s, minSize: %d, maxSize: %d, service: {hosts: [%s]}, %s}", name, oneOf(names...), number(0, 2), number(3, 6), hosts[k],
 				oneOf("", "desired: 3", "zones: []", "update: {canary: []}", "update: {canary: [5, 25], bake: 0s}", "scaling: {shrink: {window: 1m}}")))
 		low := number(0, 80)

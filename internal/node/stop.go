@@ -96,12 +96,17 @@ func (n *Node) endWork(ctx context.Context) error {
 // reportEnded says that all instances of this node were told to end and have.
 // Without it the next start would find that they ended by themselves.
 func (n *Node) reportEnded(ctx context.Context) {
+	const why = "its node was ended with all its instances"
 	var reports []fsm.InstanceReport
 	s := n.cluster.State()
 	for id, i := range s.Instances.All() {
 		if i.Node == n.cfg.Name && !i.State.Terminal() && !s.IsMachine(i) {
-			const why = "its node was ended with all its instances"
 			reports = append(reports, fsm.InstanceReport{ID: id, State: fsm.Stopping, Reason: why}, fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: why})
+		}
+	}
+	for _, r := range s.Runs.All() {
+		if r.Node == n.cfg.Name && r.State.Claimed() { // no exit status: a 0 in answer to the signal would count as success
+			reports = append(reports, fsm.InstanceReport{ID: r.Instance, State: fsm.Stopped, Reason: why})
 		}
 	}
 	if _, _, led := n.cluster.Leader(); len(reports) == 0 || !led {
