@@ -67,7 +67,7 @@ func TestServe(t *testing.T) {
 }
 
 const (
-	maxLines  = 200      // of a file
+	maxLines  = 200       // of a file
 	maxZipped = 120 << 10 // bytes of all files, as they travel
 )
 

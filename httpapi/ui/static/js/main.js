@@ -7,7 +7,6 @@ import { closeDialog, keys } from './keys.js'
 import { enter, login } from './login.js'
 import { link } from './net.js'
 import { forget, start, state } from './store.js'
-import { watch } from './watch.js'
 import { events } from './pages/events.js'
 import { group } from './pages/group.js'
 import { instance } from './pages/instance.js'
@@ -33,7 +32,6 @@ function address() {
 /** Draws everything that is out of date. */
 export function draw() {
   const [page = '', name = '', part = ''] = address()
-  watch(page === 'groups' ? name : '')
   render($('bar'), bar(page))
   render($('notice'), notice())
   if (link.locked) {
