@@ -78,7 +78,5 @@ func TestDemo(t *testing.T) {
 			t.Errorf("the page lacks %q: %s", want, told)
 		}
 	}
-	if bad := eval[string](t, ctx, lowContrast) + eval[string](t, ctx, nameless); bad != "" {
-		t.Errorf("too pale, or without a name:\n%s", bad)
-	}
+	sweep(t, ctx, []sight{{}})
 }

@@ -39,7 +39,7 @@ const groupScript = `
 // groupPage is the page of a group that one test has to itself.
 type groupPage struct {
 	*testing.T
-	eval func(js string) string
+	tab  context.Context
 	name string
 }
 
@@ -49,8 +49,7 @@ func TestGroupPage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ctx := open(t, "/ui/", "light", 1280)
-			test(groupPage{t, func(js string) string { return eval[string](t, ctx, js) }, "page-" + name})
+			test(groupPage{t, open(t, "/ui/", "light", 1280), "page-" + name})
 		})
 	}
 }
@@ -77,10 +76,13 @@ func (p groupPage) cli(line string) []byte {
 // do runs steps of groupScript, and checks that the page that they leave can be read.
 func (p groupPage) do(steps string) {
 	p.Helper()
-	if bad := p.eval(`(async () => {` + groupScript + steps + `})().then(() => ` + lowContrast + `, e => e.message)`); bad != "" {
+	if bad := eval[string](p.T, p.tab, `(async () => {`+groupScript+steps+`})().then(() => `+lowContrast+`, e => e.message)`); bad != "" {
 		p.Fatal(bad)
 	}
 }
+
+// sweep checks the page as it is, and its sheets.
+func (p groupPage) sweep() { sweep(p.T, p.tab, []sight{{}}) }
 
 func (p groupPage) policies() {
 	p.create("policies", "--min 0")
@@ -104,6 +106,7 @@ func (p groupPage) policies() {
 	  const tab = $('.group-parts [href$=sessions]')
 	  tab.focus(); tab.click(); await see('.group-part', /no sessions/); await wait('focus', () => document.activeElement === tab)
 	  history.back(); await see('.group-entries', /night/)`)
+	p.sweep()
 }
 
 func (p groupPage) sessions() {
@@ -112,8 +115,9 @@ func (p groupPage) sessions() {
 	p.do(`await see('.group-part', /1 sticky session on 1 instance/)
 	  for (const [session, answer] of [['..', /cannot ask/], ['bob', /bob: /], ['anna', /anna lives on/]]) {
 	    await fill({ session }); $('.session-finder form').requestSubmit(); await see('.session-finder', answer)
-	  }
-	  await act('Forget'); await see('.group-part', /no session now.*1 forgotten/)`)
+	  }`)
+	p.sweep()
+	p.do(`await act('Forget'); await see('.group-part', /no session now.*1 forgotten/)`)
 }
 
 // A version that fails one request in five is steered by hand, and then taken back by the judge.
@@ -122,8 +126,9 @@ func (p groupPage) canary() {
 	p.cli("deploy @ --env SAMPLE_FAULT=flaky --memory 48 --canary 5%,25%,50% --detach")
 	p.do(`await see('.rollout', /v2 is on trial with 5 %.*passes after 2m.*v1 old, 95 % baseline.*v2 new, 5 %.*Errors –/)
 	  await wait('marks', () => ['.side.old', '.side.new'].map(s => $(s).querySelectorAll('.mark').length).join() === '2,1')
-	  await see('.version-diff', /SAMPLE_FAULT not shown.*memoryMiB 32 48/)
-	  await act('Pause'); await see('.rollout h2', /is paused/)
+	  await see('.version-diff', /SAMPLE_FAULT not shown.*memoryMiB 32 48/)`)
+	p.sweep()
+	p.do(`await act('Pause'); await see('.rollout h2', /is paused/)
 	  await act('Resume'); await press('Promote')`)
 	p.cli("group promote @ --detach")
 	p.do(`await refused(/moved on/); await see('.stages [aria-current]', /Canary 25/)
@@ -132,6 +137,7 @@ func (p groupPage) canary() {
 	p.do(`await see('.rollout', /taken back.*Canary 50 % stopped/)
 	  await see('.side.old', /Errors 0 %.*p99 \d/); await see('.side.new', /Errors \d\d\.\d %.*p99 \d/)
 	  $('.group-parts [href$=rollouts]').click(); await see('.group-entries', /v1 → v2.*taken back.*Canary: \d\d\.\d % errors/)`)
+	p.sweep()
 	p.cli("deploy @ --env COLOUR=blue --detach")
 	p.do(`await see('.rollout h2', /v3/); await press('Go back to v1')`)
 	p.cli("deploy @ --env COLOUR=green --detach")
@@ -170,6 +176,7 @@ func (p groupPage) migration() {
 	    await act(answer + ': run ' + run)
 	  }
 	  await see('.stages', /Migration passed/); await see('.group-entries', /Run 2.*taken as done.*Run 1.*run it again/)`)
+	p.sweep()
 }
 
 // Each state of a rollout is told, and offers only the acts that the cluster would take.

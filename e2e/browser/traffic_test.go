@@ -68,6 +68,7 @@ func TestTrafficTellsWhatFails(t *testing.T) {
 	  same(title([], []), 'Nothing has been counted yet')
 	  same(title([{ requests: 5 }], []), 'All requests are answered')
 	  same(title([{ requests: 5 }], ['n3']), 'No request fails on the nodes that report')`)
+	sweep(t, ctx, []sight{{}, {path: "/ui/traffic", ready: ".matrix"}})
 }
 
 func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
@@ -95,6 +96,7 @@ func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
 	  same(compare({ inSync, copies: { a } }), 'The copies that answer agree.')
 	  same(compare({ inSync, copies: { a, b: {} } }).slice(0, 17), 'The copies differ')
 	  same(compare({ inSync, copies: {} }), 'No copy answers.')`)
+	sweep(t, ctx, []sight{{}, {path: "/ui/keyspaces", ready: "tbody"}})
 }
 
 func TestKeyCopiesNeedTheDataRight(t *testing.T) {
@@ -104,6 +106,7 @@ func TestKeyCopiesNeedTheDataRight(t *testing.T) {
 	token := n.run("token", "create", "anna", "--role", "viewer")
 	ctx := browser(t)
 	must(t, chromedp.Do(ctx, chromedp.Navigate(n.base+"/ui/keyspaces/vault?key=pin"), chromedp.WaitReady(".login input")))
+	sweep(t, ctx, []sight{{}})
 	eval[bool](t, ctx, `(async () => {
 	  `+until+`
 	  $('.login input').value = '`+token+`'

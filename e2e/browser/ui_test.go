@@ -7,13 +7,18 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// Every page passes the sweep.
+// Every page passes the sweep. Those that need data of their own are swept by their tests.
 func TestPages(t *testing.T) {
 	sweep(t, open(t, "/ui/", "light", 1280), []sight{
 		{path: "/ui/", ready: ".lineup a.mark"},
 		{path: "/ui/groups/web", ready: "[data-route=scale-group]"},
 		{path: "/ui/nodes"},
+		{path: "/ui/nodes/n1"},
+		{path: "/ui/", ready: ".lineup a.mark", prepare: `await visit('/ui/instances/' + state.instances.find(i => i.group === 'web' && i.state === 'running').id, '.log div')`},
 		{path: "/ui/events"},
+		{path: "/ui/events/audit", ready: "tbody tr"},
+		{path: "/ui/api", ready: "a[href^='/ui/api/']"},
+		{path: "/ui/api/put-group", ready: ".curl"},
 		{path: "/ui/constructor"},
 		{path: "/ui/%ff", prepare: `$('.find').click()`},
 	})
@@ -21,7 +26,7 @@ func TestPages(t *testing.T) {
 
 // So does a large cluster with long names.
 func TestPagesOfLargeCluster(t *testing.T) {
-	sweep(t, openLarge(t), []sight{{path: "/ui/", ready: ".spark"}})
+	sweep(t, openLarge(t), []sight{{path: "/ui/", ready: ".spark"}, {path: "/ui/nodes"}, {path: "/ui/traffic", ready: ".matrix"}})
 }
 
 // TestKeepsPlace reads in the middle of the events while new ones arrive.

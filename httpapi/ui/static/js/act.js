@@ -94,7 +94,7 @@ function failure({ phase, error: { status, message, detail = message, hint, erro
 }
 
 /** Where curl reaches the API: not at the page's address, whose node may be dead, or which may be that of `paceline ui`. */
-function apiOrigin() {
+export function apiOrigin() {
   const { members } = state.cluster, api = members.find(m => m.name === link.node)?.api
   if (members.some(m => m.api === location.host)) return `${location.protocol}//${api ?? location.host}`
   if (!api || !signedIn() || location.protocol === 'https:') return location.origin

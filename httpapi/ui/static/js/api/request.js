@@ -1,7 +1,9 @@
 // The parameters of an operation as a form, the request as a line for curl, and for a GET its answer.
 // The values are in the address; nothing is sent before a click.
 import { h } from '../dom.js'
-import { call } from '../net.js'
+import { apiOrigin } from '../act.js'
+import { call, signedIn } from '../net.js'
+import { asCurl } from '../shell.js'
 import { param, setParams } from '../parts.js'
 import { may, state } from '../store.js'
 import { ms } from '../words.js'
@@ -44,18 +46,10 @@ function input(p) {
     p.description && h('small', null, p.description))
 }
 
-const quote = text => `'${text.replaceAll("'", "'\\''")}'`
-
 function curl(op, path, headers, isFile) {
-  const nodes = state.cluster.members.map(m => m.api).filter(Boolean)
-  const host = nodes.includes(location.host) ? location.host : nodes[0] ?? location.host // `paceline ui` answers browsers only
-  const scheme = host === location.host ? location.protocol : host.startsWith('127.') ? 'http:' : 'https:' // no token in plain text
   const types = Object.keys(op.requestBody?.content ?? {}), type = types.find(t => t.endsWith('json')) ?? types[0]
   return [
-    `curl ${op.method === 'GET' ? '' : `-X ${op.method} `}${quote(`${scheme}//${host}${path}`)}`,
-    scheme === 'https:' && '--cacert paceline-ca.pem',
-    op.role !== 'public' && sessionStorage.getItem('session') && '-H "Authorization: Bearer $PACELINE_TOKEN"',
-    ...headers.map(pair => '-H ' + quote(pair.join(': '))),
+    asCurl({ method: op.method, path, headers: Object.fromEntries(headers) }, apiOrigin(), op.role !== 'public' && signedIn()),
     type && `-H 'Content-Type: ${type}' --data-binary @${type.endsWith('json') ? 'body.json' : 'FILE'}`,
     isFile && '-o FILE',
   ].filter(Boolean).join(' \\\n  ')
