@@ -41,12 +41,16 @@ func BenchmarkUpdate(b *testing.B) {
 			drive(b, ctx, fmt.Sprintf(`await visit(%q, '.view')
 			  const { addSteps } = await import('/ui/js/steps.js'), { now, setClock } = await import('/ui/js/words.js')
 			  window.rows = () => store.apply(large.next())
-			  window.traffic = () => { large.skip(5000); setClock(now() + 5000); addSteps(state.traffic, large.traffic(state.traffic.at.at(-1))) }
+			  window.traffic = () => {
+			    large.skip(5000); setClock(now() + 5000); addSteps(state.traffic, large.traffic(state.traffic.at.at(-1)))
+			    if (location.pathname === '/ui/traffic') store.read('/v1/traffic/details').value = large.details()
+			  }
 			  window.median = (n, update) => Array.from({ length: n }, () => {
 			    const begun = performance.now()
 			    update(); draw(); document.body.offsetHeight
 			    return performance.now() - begun
 			  }).sort((a, b) => a - b)[n >> 1]
+			  traffic()
 			  for (let i = 0; i < 500; i++) rows()
 			  median(20, rows)`, path))
 			for _, update := range []string{"rows", "traffic"} {

@@ -18,8 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// lowContrast lists texts whose contrast with what is behind them is below
-// that of WCAG AA.
+// lowContrast lists texts whose contrast with what is behind them is below 4.5:1.
 const lowContrast = `(() => {
   const c = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
   const colours = {}, rgb = css => colours[css] ??= paint(css)
@@ -32,8 +31,8 @@ const lowContrast = `(() => {
     const e = n.parentElement, s = getComputedStyle(e)
     if (!n.data.trim() || !e.getClientRects().length || e.closest(':disabled, noscript, .skip')) continue
     const a = lum(rgb(e.namespaceURI.endsWith('svg') ? s.fill : s.color)), b = lum(behind(e))
-    const ratio = (Math.max(a, b) + .05) / (Math.min(a, b) + .05), large = parseFloat(s.fontSize) >= 24
-    if (ratio < (large ? 3 : 4.5)) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + n.data.trim().slice(0, 30))
+    const ratio = (Math.max(a, b) + .05) / (Math.min(a, b) + .05)
+    if (ratio < 4.5) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + n.data.trim().slice(0, 30))
   }
   return [...bad].join('\n')
 })()`

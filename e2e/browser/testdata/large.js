@@ -25,6 +25,13 @@
         events: [{ id: made + '.1', index: made, at, type: 'instance.running', group, node, instance: i.id, message: `instance ${i.id} runs on ${node}` }],
       }
     },
+    details() {
+      const last = Math.floor(time() / 5000) * 5000, each = (names, make) => Object.fromEntries(names.map((name, k) => [name, make(k)]))
+      const figures = k => ({ requests: 50 * (2 + Math.sin(last / 1e4 + k)), errors: 0, p50Ms: 4, p99Ms: 40 })
+      return { stepMs: 5000, boundsMs: range(24, k => 2 ** (k / 2)), ejections: [], missing: [],
+        steps: range(180, i => ({ at: last - (179 - i) * 5000, ...figures(i), latency: range(24, k => (last / 5000 + i * k) % 90) })),
+        groups: each(groups, figures), nodes: each(nodes, n => each(groups, k => figures(n + k))) }
+    },
     traffic(since) {
       const last = Math.floor(time() / 5000) * 5000, at = range(720, i => last - (719 - i) * 5000).filter(t => t > since)
       const wave = (k, size) => at.map(t => size * (2 + Math.sin(t / 1e5 + k)))
@@ -52,6 +59,7 @@
       const members = nodes.map((name, i) => ({ name, zone: zone(i), status: 'alive', role: i < 3 ? 'voter' : 'nonvoter', lastContactMs: 10 }))
       return Response.json({ problems: [], cluster: { ...cluster, leader: nodes[1], members } })
     },
+    '/v1/traffic/details': async () => Response.json(large.details()),
     '/v1/traffic': async url => Response.json(large.traffic(Number(url.searchParams.get('since')))),
   }
   window.fetch = (address, options) => {

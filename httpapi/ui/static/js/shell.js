@@ -10,7 +10,7 @@ export const asCLI = ({ cli }) => ['paceline', ...cli].map(quote).join(' ')
 export function asCurl({ method, path, body, headers }, origin, needsToken) {
   const all = Object.entries({ ...(body !== undefined && { 'Content-Type': 'application/json' }), ...headers })
   return [
-    'curl -X', method, quote(new URL(origin + path).href),
+    'curl', method !== 'GET' && '-X ' + method, quote(new URL(origin + path).href),
     origin.startsWith('https:') && '--cacert paceline-ca.pem',
     needsToken && '-H "Authorization: Bearer $PACELINE_TOKEN"',
     ...all.filter(([name]) => !/^(authorization|paceline-session)$/i.test(name)).map(([name, value]) => '-H ' + quote(`${name}: ${value}`)),
