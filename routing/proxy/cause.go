@@ -4,7 +4,7 @@ package proxy
 type Cause uint8
 
 const (
-	noCause Cause = iota
+	_ Cause = iota
 	// The proxy counts these causes when it answers with a status of class 5xx itself.
 	causeNoInstance
 	causeNoConnection
