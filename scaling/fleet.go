@@ -87,18 +87,36 @@ func (f *Fleet) occupy(i *fsm.Instance) {
 	if !ok {
 		return
 	}
-	g, grouped := f.state.Groups.Get(i.Group)
-	current := !grouped || i.Release() == g.Release()
-	if current && (i.State.Active() || i.State == fsm.Failed && f.now.Sub(i.Since) < failurePenalty) {
-		p.counts[i.Group]++
-		if t := f.template(i.Template, i.Version); t != nil && t.Driver == fsm.DriverWebhook {
-			f.zones[groupZone{i.Group, i.Zone}]++
-		} else if p.node.State == fsm.NodeStateReady {
-			f.zones[groupZone{i.Group, p.node.Zone}]++
-		}
+	if g, grouped := f.state.Groups.Get(i.Group); !grouped || i.Release() == g.Release() {
+		f.count(i)
 	}
 	if !i.State.Terminal() {
 		p.reserve(f.template(i.Template, i.Version))
+	}
+}
+
+// count adds an instance to the spread of its group, if it is active or has failed lately.
+func (f *Fleet) count(i *fsm.Instance) {
+	p, ok := f.named[i.Node]
+	if !ok || !i.State.Active() && (i.State != fsm.Failed || f.now.Sub(i.Since) >= failurePenalty) {
+		return
+	}
+	p.counts[i.Group]++
+	if t := f.template(i.Template, i.Version); t != nil && t.Driver == fsm.DriverWebhook {
+		f.zones[groupZone{i.Group, i.Zone}]++
+	} else if p.node.State == fsm.NodeStateReady {
+		f.zones[groupZone{i.Group, p.node.Zone}]++
+	}
+}
+
+// spreadAmong makes a group's further placements spread among these instances only.
+func (f *Fleet) spreadAmong(group string, instances []*fsm.Instance) {
+	for _, p := range f.nodes {
+		delete(p.counts, group)
+		delete(f.zones, groupZone{group, p.node.Zone})
+	}
+	for _, i := range instances {
+		f.count(i)
 	}
 }
 

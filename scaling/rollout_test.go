@@ -380,7 +380,7 @@ func TestRolloutRules(t *testing.T) {
 		{Name: "old ones wait", File: "rollout.go", With: "desired-min(step, baked+unavailable)", Without: "desired-step"},
 		{Name: "the node's fault", File: "verdict.go", With: " && !i.NodeFault", Without: ""},
 		{Name: "old ones are well", File: "verdict.go", With: " || !v.oldIsWell() {", Without: " {"},
-		{Name: "an outage is excused", File: "rollout.go", With: "Excuse: excuse", Without: "Excuse: false"},
+		{Name: "an outage is excused", File: "rollout.go", With: "Excuse: v.oldIsIll()", Without: "Excuse: false"},
 		{Name: "two nodes", File: "verdict.go", With: "if oneNode &&", Without: "if false && oneNode &&"},
 		{Name: "the next launch goes elsewhere", File: "fleet.go", With: "strikes[name] >= enough", Without: `name == ""`},
 	}, "^TestRollout|Version|Judged")

@@ -359,3 +359,18 @@ func TestProtectionHoldsNoRolloutDuringAnUpgrade(t *testing.T) {
 	}
 	w.until(fsm.RolloutSucceeded)
 }
+
+func TestOldSideGrowsEvenlyBesideACanary(t *testing.T) {
+	w := onCanary(t, good, func(w *world) { w.noTraffic = true })
+	for size := 7; size <= 12; size++ {
+		w.change(func(g *fsm.Group) { g.MaxSize, g.Desired = size, size })
+		w.run(3 * time.Second)
+	}
+	zones := map[string]int{}
+	for _, i := range w.pool(fsm.PoolStable) {
+		zones[i.Zone]++
+	}
+	for zone, n := range zones {
+		w.want("old instances in zone "+zone, n, 12/len(zones))
+	}
+}

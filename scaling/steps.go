@@ -60,6 +60,9 @@ func (v *view) fill(s *side) {
 	if allowed <= 0 {
 		return
 	}
+	if s != &v.own { // own is filled first, by the counts that the fleet begins with
+		v.fleet.spreadAmong(v.group.Name, s.usable)
+	}
 	v.fleet.shun(s.launched)
 	p := Place(v.fleet, v.group, s.template, allowed)
 	c := fsm.LaunchInstances{Trial: trial}
