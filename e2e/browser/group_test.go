@@ -128,7 +128,10 @@ func (p groupPage) canary() {
 	  await wait('marks', () => ['.side.old', '.side.new'].map(s => $(s).querySelectorAll('.mark').length).join() === '2,1')
 	  await see('.version-diff', /SAMPLE_FAULT not shown.*memoryMiB 32 48/)`)
 	p.sweep()
-	p.do(`await act('Pause'); await see('.rollout h2', /is paused/)
+	p.do(`const { judge } = await import('/ui/js/judge.js'), { state } = await import('/ui/js/store.js')
+	  const alone = { groups: [], problems: [], elections: [], traffic: {}, rollouts: state.rollouts.filter(r => r.share) }
+	  await wait('word on the overview', () => /gives v2 5 %/.test(judge({ ...state, ...alone }).detail))
+	  await act('Pause'); await see('.rollout h2', /is paused/)
 	  await act('Resume'); await press('Promote')`)
 	p.cli("group promote @ --detach")
 	p.do(`await refused(/moved on/); await see('.stages [aria-current]', /Canary 25/)

@@ -11,7 +11,7 @@ const healthy = `(() => {
   const running = (id, node, health = 'healthy') => ({ id, node, group: 'web', state: 'running', health, since })
   return {
     cluster: { leader: 'n1', quorum: { voters: 3, healthy: 3, canLose: 1 }, members: ['n1', 'n2', 'n3'].map(name => ({ name, status: 'alive', lastContactMs: 10 })) },
-    groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], elections: [],
+    groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], elections: [], rollouts: [],
     traffic: { now: { at: Date.now(), requests: 10, errors: 0, groups: { web: { requests: 10, errors: 0 } } } },
   }
 })()`

@@ -20,6 +20,7 @@ func TestPages(t *testing.T) {
 		{path: "/ui/api", ready: "a[href^='/ui/api/']"},
 		{path: "/ui/api/put-group", ready: ".curl"},
 		{path: "/ui/constructor"},
+		{path: "/ui/instances/..%2Ftokens%3F", prepare: `await until('a refusal', () => $('h1').textContent === 'There is no such page')`},
 		{path: "/ui/%ff", prepare: `$('.find').click()`},
 	})
 }

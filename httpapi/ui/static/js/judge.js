@@ -29,11 +29,11 @@ export function tally(group, state) {
  * users now, "watch" may after one more failure, "ok" does not.
  */
 export function judge(state) {
-  const found = [...ofTraffic(state), ...ofCluster(state), ...state.groups.flatMap(g => ofGroup(g, state)), ...ofNodes(state)]
+  const found = [...ofTraffic(state), ...ofCluster(state), ...state.groups.flatMap(g => ofGroup(g, state)), ...ofNodes(state), ...ofRollouts(state)]
   const [worst, ...more] = ['bad', 'watch', 'ok'].flatMap(level => found.filter(p => p.level === level))
   if (!worst && state.groups.length === 0) return { level: 'ok', title: 'All is well', detail: 'There is no group yet, so nothing runs.', more: [] }
   if (!worst) return { level: 'ok', title: 'All is well', detail: 'Every group has its size' + (state.traffic.now?.errors === 0 ? ', and no request fails.' : '.'), more: [] }
-  if (worst.level === 'ok' && more.length > 2) return { level: 'ok', title: 'All is well', detail: `${more.length + 1} groups are growing.`, more: [] }
+  if (worst.level === 'ok' && more.length > 2) return { level: 'ok', title: 'All is well', detail: `${new Set([worst, ...more].map(p => p.href)).size} groups are changing.`, more: [] }
   if (worst.level === 'ok') return { level: 'ok', title: 'All is well', detail: names([worst, ...more].map(p => p.title)) + '.', more: [] }
   const step = state.traffic.now // says something only when it was read after the trouble began
   const answered = worst.level === 'watch' && step?.errors === 0 && step.at > (worst.since ?? 0)
@@ -83,6 +83,13 @@ function ofGroup(group, state) {
   if (t.unhealthy || told) return [{ level: 'watch', title: `${group.name} has ${t.healthy} of ${group.desired} instances`, detail, href }]
   return unreachable(state).size ? [] : [{ level: 'ok', title: `${group.name} grows to ${group.desired}`, detail, href }]
 }
+
+/** Rollouts under way, which explain instances above a group's size. The nodes tell of those that need a person. */
+const ofRollouts = ({ rollouts }) => rollouts.filter(r => r.from && !r.endedAt).map(r => {
+  const does = r.state === 'rolling_back' ? `goes back to v${r.from.version}` : r.state === 'paused' ? `is paused on its way to v${r.to.version}`
+    : r.share ? `gives v${r.to.version} ${r.share} % of its traffic` : `moves to v${r.to.version}`
+  return { level: 'ok', title: `${r.group} ${does}`, href: '/ui/groups/' + r.group }
+})
 
 /** What the nodes say about themselves, and how calmly they are led. */
 function ofNodes({ problems, elections }) {

@@ -21,13 +21,8 @@ const $ = id => document.getElementById(id)
 
 const nowhere = () => ({ title: 'No such page', body: [h('h1', null, 'There is no such page'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })
 
-function address() {
-  try {
-    return location.pathname.split('/').slice(2).map(decodeURIComponent)
-  } catch {
-    return ['%']
-  }
-}
+// Names go into the paths of requests, so a link must not be able to bring a slash or a query along.
+const address = () => /^[\w./-]*$/.test(location.pathname) ? location.pathname.split('/').slice(2) : ['%']
 
 /** Draws everything that is out of date. */
 export function draw() {
