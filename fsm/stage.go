@@ -114,6 +114,7 @@ func (c PromoteRollout) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", c.Group, "cannot be promoted: %s", why).WithHint("see: paceline rollout status %s", c.Group)
 	}
 	next := *r
+	next.Waiting = ""
 	for next.Passed++; c.All && next.NextShare() > 0 && next.NextShare() < AllTraffic; {
 		next.Passed++
 	}
