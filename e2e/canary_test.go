@@ -54,14 +54,18 @@ func (f *fleet) amongVisitors(rate int, args ...string) (answers map[string]int,
 func TestCanaryIsJudged(t *testing.T) {
 	t.Parallel()
 	quick(t)
-	share, rate, runs := rounds(25, 5), rounds(600, 50), rounds(1, 5)
+	share, runs := rounds(25, 5), rounds(1, 5)
 	for _, fault := range []string{"flaky", "slow", "none"}[:rounds(1, 3)] {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			f := deployed(t, 3, 200*time.Millisecond)
+			rate := rounds(600, 50)
+			if fault == "none" { // it takes 200 requests to pass
+				rate *= 4
+			}
 			for run := range runs {
 				answers, out, code := f.amongVisitors(rate, "deploy", "web", "--sessions", "stateless", "--canary", fmt.Sprint(share, "%"),
-					"--env", "SAMPLE_FAULT="+fault, "--label", fmt.Sprint("run=", run))
+					"--canary-time", "30s", "--env", "SAMPLE_FAULT="+fault, "--label", fmt.Sprint("run=", run))
 				if fault == "none" && code == 0 && answers[""] == 0 {
 					t.Log("an equal version: rolled out, 0 requests failed")
 					continue
