@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -121,7 +123,7 @@ func keys[V any](m map[string]V) func(func(string) bool) {
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
-	a := newAPI(t, withHistory(t))
+	a := newAPI(t, withHistory(t), func(c *httpapi.Config) { c.Fleet = fakeFleet{} })
 	want[any](t, a.do("POST", "/v1/groups/web/history", "t_seconds,cpu\n0,1\n60,2", "Content-Type: text/csv"), 200)
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
@@ -177,4 +179,14 @@ func TestEveryFieldIsDescribed(t *testing.T) {
 			}
 		}
 	}
+}
+
+type fakeFleet struct{}
+
+func (fakeFleet) PreviewDrain(*fsm.State, string) ([]client.DrainMove, error) {
+	return []client.DrainMove{{To: map[string]int{"n2": 1}}}, nil
+}
+
+func (fakeFleet) Checks(context.Context, *fsm.Instance) ([]client.CheckResult, error) {
+	return []client.CheckResult{{}}, nil
 }
