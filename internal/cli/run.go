@@ -224,7 +224,7 @@ func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client
 	return a.live(a.verb(verb+" GROUP ID", short, "paceline runs "+verb+" web 1", exactly(2), func(ctx context.Context, c *client.Client, args []string) error {
 		id, err := strconv.Atoi(args[1])
 		if err != nil {
-			return &usageError{text: fmt.Sprintf("%q is not the number of a run", args[1]), hint: "see: paceline runs list " + args[0]}
+			return &usageError{text: fmt.Sprintf("%q is not the number of a run", args[1]), hint: fmt.Sprintf("see: paceline runs list %s", args[0])}
 		}
 		return do(ctx, c, args[0], id)
 	}), groupNames)
