@@ -185,6 +185,9 @@ func (v *view) advanceStage(p *fsm.RolloutProgress) (remeasure bool) {
 	case v.rolloutIs(fsm.RolloutPaused):
 		p.Waiting = ""
 	case p.Waiting != "":
+		if protected, _ := v.awaitedProtection(); protected != "" { // it may take the room
+			p.Waiting += "; " + protected
+		}
 	case p.Share != share:
 		p.Share, p.Canary, p.Baseline = share, fsm.Measurement{}, fsm.Measurement{}
 	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound:

@@ -374,3 +374,17 @@ func TestOldSideGrowsEvenlyBesideACanary(t *testing.T) {
 		w.want("old instances in zone "+zone, n, 12/len(zones))
 	}
 }
+
+func TestNewerRolloutSparesProtectedInstancesAboveMaxSize(t *testing.T) {
+	w := onCanary(t, good)
+	for _, i := range w.in(fsm.Running) {
+		w.must(t, fsm.ProtectInstance{Instance: i.ID, Protect: true, For: fsm.Duration(5 * time.Minute)})
+	}
+	w.deploy(good)
+	w.run(2 * time.Minute)
+	w.want("stopped instances", len(w.in(fsm.Stopped)), 0)
+	if r := w.rollout(); !strings.Contains(r.Waiting, "is protected until") {
+		t.Errorf("it does not say what takes its room: %+v", r)
+	}
+	w.until(fsm.RolloutSucceeded)
+}

@@ -25,7 +25,8 @@ func (v *view) trim() {
 	v.shrink(&v.own, fsm.LevelAutoscaling, "scale-in: desired is %d", v.group.Desired)
 }
 
-// shrink drains the surplus of a side. From a level on, protected instances stay, up to the maximum size.
+// shrink drains the surplus of a side. From a level on, protected instances stay: those of the
+// group's own release up to the maximum size.
 func (v *view) shrink(s *side, level int, cause string, args ...any) {
 	if len(s.usable) <= s.keep {
 		return
@@ -35,7 +36,10 @@ func (v *view) shrink(s *side, level int, cause string, args ...any) {
 	for _, i := range protected {
 		v.wakeAt(i.Protection.Until)
 	}
-	keep := max(s.keep, min(len(protected), v.group.MaxSize))
+	keep := max(s.keep, len(protected))
+	if s == &v.own || v.group.Closed() {
+		keep = max(s.keep, min(keep, v.group.MaxSize))
+	}
 	v.stopWith(take(&s.usable, len(s.usable)-keep, v.victimOrder(s)), fsm.StopInstances{
 		Cause:          fmt.Sprintf(cause, args...),
 		SpareProtected: len(protected) <= keep && protects,
