@@ -33,7 +33,7 @@ func parseShares(text string) ([]int, error) {
 		digits, signed := strings.CutSuffix(part, "%")
 		share, err := strconv.Atoi(digits)
 		if err != nil || !signed {
-			return nil, fmt.Errorf("--canary %q must be whole percentages, such as 5%%,25%%, or none", text)
+			return nil, fmt.Errorf("--canary %q must be whole percentages with their sign, such as 5%%,25%%, or none", text)
 		}
 		shares = append(shares, share)
 	}
@@ -102,6 +102,9 @@ func (n *narrator) tellStage(r *fsm.Rollout) {
 	}
 	if r.Waiting != "" {
 		n.retell(r, "   waiting: "+r.Waiting)
+		if r.Share > 0 && r.Share == r.NextShare() && r.Canary.Requests == 0 {
+			n.say("   to go on without waiting: paceline group promote %s", r.Group)
+		}
 	}
 }
 

@@ -262,6 +262,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if err != nil {
 		return err
 	}
+	if b := d.before; b != nil && b.Rollout == g.Rollout && (!slices.Equal(b.Update.Canary, g.Update.Canary) || b.Update.BlueGreen != g.Update.BlueGreen) {
+		_, _ = fmt.Fprintf(d.Err, "note: the rollout under way keeps its steps; to skip them: paceline group promote %s --all\n", g.Name)
+	}
 	if detach {
 		return showOne(d.app, d.Out, rolloutView(d.app), r)
 	}

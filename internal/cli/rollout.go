@@ -30,7 +30,7 @@ func rolloutView(a *app) view[fsm.Rollout] {
 }
 
 func rolloutCommand(a *app) *cobra.Command {
-	return noun("rollout", "The move of a group to another version", rolloutList(a), rolloutStatus(a))
+	return noun("rollout", "The move of a group to another version; promote, pause and rollback are verbs of group", rolloutList(a), rolloutStatus(a))
 }
 
 func rolloutList(a *app) *cobra.Command {
