@@ -64,24 +64,17 @@ type laneConn struct {
 	addr string
 }
 
-func (p *Port) lane(k laneKey) *laneConn {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	l := p.lanes[k]
-	if l == nil {
-		l = &laneConn{busy: make(chan struct{}, 1)}
-		p.lanes[k] = l
-	}
-	return l
-}
-
 // caller returns a live stream to a node.
 func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, error) {
 	addr, known := p.cfg.Members.Addr(node)
 	if !known {
 		return nil, errUnknown(node)
 	}
-	l := p.lane(laneKey{node, lane})
+	found, has := p.lanes.Load(laneKey{node, lane})
+	if !has {
+		found, _ = p.lanes.LoadOrStore(laneKey{node, lane}, &laneConn{busy: make(chan struct{}, 1)})
+	}
+	l := found.(*laneConn)
 	select {
 	case l.busy <- struct{}{}:
 	case <-ctx.Done():

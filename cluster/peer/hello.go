@@ -188,9 +188,9 @@ func (p *Port) secure(c *conn, dialled, plain bool) (s *Stream, err error) {
 	if s.Conn, s.proof, err = id.secure(raw, dialled); err != nil {
 		return nil, err
 	}
-	p.mu.Lock()
+	p.conns.mu.Lock()
 	c.key = s.proof.key
-	p.mu.Unlock()
+	p.conns.mu.Unlock()
 	if id.invitation == nil { // EndStrangers may have looked before the key was there
 		again, err := id.check(s.Conn.(*secured).ConnectionState().PeerCertificates)
 		if err != nil || again.member != s.proof.member {
@@ -264,7 +264,7 @@ func (p *Port) dial(ctx context.Context, addr, node string, kind Kind, plain boo
 	if err != nil {
 		return nil, err
 	}
-	c := p.track(raw, kind, false)
+	c := p.conns.track(raw, kind, false)
 	if c == nil {
 		return nil, net.ErrClosed
 	}

@@ -141,17 +141,14 @@ type Port struct {
 	open     chan struct{}
 	ctx      context.Context
 	cancel   context.CancelFunc
-	wg       sync.WaitGroup // serves what was accepted
-	callers  async.Group    // reads and writes what was dialled for calls
+	conns    connSet
+	callers  async.Group // reads and writes what was dialled for calls
 	greeting handshakes
 
-	mu       sync.RWMutex
-	methods  map[string]Handler
-	streams  map[Kind]func(*Stream)
-	lanes    map[laneKey]*laneConn
-	conns    map[*conn]struct{}
-	accepted int
-	closed   bool
+	mu      sync.RWMutex
+	methods map[string]Handler
+	streams map[Kind]func(*Stream)
+	lanes   sync.Map // laneKey to *laneConn
 }
 
 // New returns a port that does not listen yet.
@@ -161,7 +158,7 @@ func New(cfg Config) *Port {
 	}
 	p := &Port{
 		cfg: cfg, log: cfg.Logger, open: make(chan struct{}),
-		methods: map[string]Handler{}, streams: map[Kind]func(*Stream){}, lanes: map[laneKey]*laneConn{}, conns: map[*conn]struct{}{},
+		methods: map[string]Handler{}, streams: map[Kind]func(*Stream){}, conns: connSet{all: map[*conn]struct{}{}},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.HandleStream(Idle, (*Stream).WaitEnd)
@@ -197,7 +194,7 @@ func (p *Port) Listen(addr string) (net.Addr, error) {
 // Serve accepts streams until Close. Until [Port.Open] others get the
 // handshake, which says who this is, and all but idle and gossip streams wait.
 func (p *Port) Serve() {
-	p.wg.Go(func() {
+	p.conns.serving.Go(func() {
 		for {
 			raw, err := p.listener.Accept()
 			if err != nil {
@@ -217,9 +214,9 @@ func (p *Port) Serve() {
 
 // Accept serves a connection that came in, here or at another address of the node.
 func (p *Port) Accept(raw net.Conn) {
-	if c := p.track(raw, 0, true); c != nil {
+	if c := p.conns.track(raw, 0, true); c != nil {
 		go func() {
-			defer p.wg.Done()
+			defer p.conns.serving.Done()
 			p.welcome(c)
 		}()
 	}
@@ -234,14 +231,14 @@ func (p *Port) Closed() <-chan struct{} { return p.ctx.Done() }
 // Close ends the port and every stream at once, and waits for their handlers.
 func (p *Port) Close() {
 	p.cancel()
-	p.mu.Lock()
-	p.closed = true
-	p.mu.Unlock()
+	p.conns.mu.Lock()
+	p.conns.closed = true
+	p.conns.mu.Unlock()
 	if p.listener != nil {
 		discard(p.listener)
 	}
-	p.end(func(*conn) bool { return true })
-	p.wg.Wait()
+	p.conns.end(func(*conn) bool { return true })
+	p.conns.serving.Wait()
 	p.callers.Wait()
 }
 
@@ -249,27 +246,37 @@ func (p *Port) Close() {
 // that have the newest cluster key can come again.
 func (p *Port) EndStrangers() {
 	if id := p.cfg.Identity; id != nil {
-		p.end(func(c *conn) bool { return c.key != nil && id.roster.MemberOf(c.key) == "" })
+		p.conns.end(func(c *conn) bool { return c.key != nil && id.roster.MemberOf(c.key) == "" })
 	}
 }
 
 // EndPlain ends the streams of nodes that have shown no key.
-func (p *Port) EndPlain() { p.end(func(c *conn) bool { return c.key == nil }) }
+func (p *Port) EndPlain() { p.conns.end(func(c *conn) bool { return c.key == nil }) }
 
 // Cut ends the streams of a kind that this node has dialled.
 func (p *Port) Cut(kind Kind) {
-	p.end(func(c *conn) bool { return !c.accepted && c.kind == kind })
+	p.conns.end(func(c *conn) bool { return !c.accepted && c.kind == kind })
 }
 
-func (p *Port) end(which func(*conn) bool) {
-	p.mu.Lock()
+// connSet is the connections of a port.
+type connSet struct {
+	serving sync.WaitGroup // what was accepted
+
+	mu       sync.Mutex
+	all      map[*conn]struct{}
+	accepted int
+	closed   bool
+}
+
+func (s *connSet) end(which func(*conn) bool) {
+	s.mu.Lock()
 	var list []*conn
-	for c := range p.conns {
+	for c := range s.all {
 		if which(c) {
 			list = append(list, c)
 		}
 	}
-	p.mu.Unlock()
+	s.mu.Unlock()
 	for _, c := range list {
 		discard(c)
 	}
@@ -278,26 +285,26 @@ func (p *Port) end(which func(*conn) bool) {
 // conn is a connection that the port can end.
 type conn struct {
 	net.Conn
-	port     *Port
+	set      *connSet
 	accepted bool
 	kind     Kind              // of a dialled stream
-	key      ed25519.PublicKey // of the other side, guarded by port.mu
+	key      ed25519.PublicKey // of the other side, guarded by set.mu
 	once     sync.Once
 }
 
 // track registers a connection, or ends it when the port is closed or full.
-func (p *Port) track(raw net.Conn, kind Kind, accepted bool) *conn {
-	c := &conn{Conn: raw, port: p, accepted: accepted, kind: kind}
-	p.mu.Lock()
-	full := p.closed || (accepted && p.accepted >= maxConns)
+func (s *connSet) track(raw net.Conn, kind Kind, accepted bool) *conn {
+	c := &conn{Conn: raw, set: s, accepted: accepted, kind: kind}
+	s.mu.Lock()
+	full := s.closed || (accepted && s.accepted >= maxConns)
 	if !full {
-		p.conns[c] = struct{}{}
+		s.all[c] = struct{}{}
 		if accepted {
-			p.accepted++
-			p.wg.Add(1) // before Close can wait
+			s.accepted++
+			s.serving.Add(1) // before Close can wait
 		}
 	}
-	p.mu.Unlock()
+	s.mu.Unlock()
 	if full {
 		discard(raw)
 		return nil
@@ -309,12 +316,12 @@ func (p *Port) track(raw net.Conn, kind Kind, accepted bool) *conn {
 func (c *conn) Close() error {
 	err := net.ErrClosed
 	c.once.Do(func() {
-		c.port.mu.Lock()
-		delete(c.port.conns, c)
+		c.set.mu.Lock()
+		delete(c.set.all, c)
 		if c.accepted {
-			c.port.accepted--
+			c.set.accepted--
 		}
-		c.port.mu.Unlock()
+		c.set.mu.Unlock()
 		err = c.Conn.Close()
 	})
 	return err
