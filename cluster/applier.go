@@ -1,29 +1,16 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 )
-
-// stopReason is why a node has stopped applying entries.
-//
-//	applying ──corrupt entry, digest differs──► stopped (heals) ──state of a peer──► applying
-//	    └──────entry of a newer version───────► stopped (until a newer binary)
-type stopReason struct {
-	err   error
-	heals bool
-}
 
 // applied is the result of one entry, as Raft's future returns it.
 type applied struct {
@@ -32,46 +19,31 @@ type applied struct {
 	err         error
 }
 
-// applier applies committed entries to the machine and wakes those who wait for
+// settler is given each outcome before the replica's position moves past it.
+type settler interface {
+	settle(o *fsm.Outcome, data []byte)
+}
+
+// applyObserver is told, under the applier's lock, that applying has stopped, or that a command
+// has replaced the state by a snapshot.
+type applyObserver interface {
+	halted(why stopReason)
+	restored(index uint64)
+}
+
+// applier applies committed entries to the replica and wakes those who wait for
 // them. Raft uses it as its FSM through raftFSM.
 type applier struct {
-	log     *slog.Logger
-	machine *fsm.Machine
-	changes changeRing
-	recent  recentBatches
-	watch   stopwatch
-	clock   *clock
-	trail   Trail
-	// settle is called with each outcome before the position moves past it.
-	settle func(o *fsm.Outcome, data []byte)
-	// halted is called when applying stops.
-	halted func(stopReason)
-	// restored is called when a command has replaced the state by a snapshot.
-	restored func(index uint64)
-
-	// pos is the index up to which this node has applied. Unlike the state's
-	// index it also counts Raft's configuration entries.
-	pos   atomic.Uint64
-	moved async.Signal
-	fresh freshness
-	stop  atomic.Pointer[stopReason]
+	*replica
+	trail    Trail
+	settler  settler
+	observer applyObserver
 
 	mu        sync.Mutex // apply, restore and heal exclude each other
 	held      []fsm.LogEntry
 	heldBytes int
 	heldFrom  uint64 // a healing state must have at least this index
 	heldPos   uint64
-}
-
-// position returns the index up to which this node has applied.
-func (a *applier) position() uint64 { return a.pos.Load() }
-
-// advance moves the position forward and wakes those who wait for it.
-func (a *applier) advance(to uint64) {
-	if to > a.pos.Load() {
-		a.pos.Store(to)
-		a.moved.Fire()
-	}
 }
 
 // apply applies entries in order and returns one result for each.
@@ -181,10 +153,10 @@ func (a *applier) publish(entries []fsm.LogEntry, outcomes []fsm.Outcome) {
 			sets = append(sets, fsm.ChangeSet{Index: o.Index, Time: o.Time, Changes: o.Changes, Reset: o.Reset})
 		}
 		if o.Reset {
-			a.restored(o.Index)
+			a.observer.restored(o.Index)
 		}
 		a.clock.applied(o.Time)
-		a.settle(o, entries[i].Data)
+		a.settler.settle(o, entries[i].Data)
 	}
 	a.changes.add(sets)
 	if to > 0 {
@@ -205,15 +177,16 @@ func (a *applier) halt(why stopReason) {
 	if a.stop.CompareAndSwap(nil, &why) {
 		a.heldFrom, a.held, a.heldBytes = a.machine.State().Index(), nil, 0
 		a.heldPos = a.pos.Load()
-		a.halted(why)
+		a.moved.Fire()
+		a.observer.halted(why)
 	}
 }
 
 // diverged stops applying because the state differs from that of the majority.
-func (a *applier) diverged(err error) {
+func (a *applier) diverged(majority []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.halt(stopReason{err: err, heals: true})
+	a.halt(stopReason{err: errDiverged, heals: true, majority: majority})
 }
 
 // hold keeps entries until the node has healed. Beyond its limit it drops them,
@@ -286,26 +259,6 @@ func (a *applier) restore(r io.Reader) error {
 	a.install(s)
 	a.stop.Store(nil)
 	return nil
-}
-
-// waitFor waits until this node has applied up to an index, with an entry of at
-// least the given term. The term matters after a node's log was replaced: it has
-// then applied other entries up to the same index.
-func (a *applier) waitFor(ctx context.Context, term, index uint64) error {
-	for {
-		moved := a.moved.Wait()
-		if why := a.stop.Load(); why != nil {
-			return notServing(why.err)
-		}
-		if a.position() >= index && a.machine.State().Term() >= term {
-			return nil
-		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 // notServing returns the error of a node whose state must not be read.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -69,20 +68,6 @@ func (k keptAuthority) open() (a *Authority, err error) {
 	}
 	a.key, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), k.Key)
 	return a, err
-}
-
-// Authority returns the cluster's. It waits until this node has joined a closed cluster.
-func (c *Cluster) Authority(ctx context.Context) (*Authority, error) {
-	v, revision, err := c.vault(ctx)
-	if err != nil {
-		return nil, err
-	}
-	a, err := v.Authority.open()
-	if err != nil {
-		return nil, err
-	}
-	a.Revision = revision
-	return a, nil
 }
 
 // Issue returns a certificate for a node that is reached at some addresses and names.

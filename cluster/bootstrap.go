@@ -17,7 +17,21 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// bootstrapState is this node's part in bootstrapping a cluster. Every node has
+// raftFounder is Raft as founding needs it.
+type raftFounder interface {
+	raftView
+	bootstrap(first servers) error
+	campaign(ctx context.Context)
+}
+
+// gatekeeper is the part of a closed cluster that founders ask. An open one lets everybody in.
+type gatekeeper interface {
+	askIn(ctx context.Context) error
+	knowsCluster() bool
+	closeCluster(ctx context.Context) error
+}
+
+// founding is this node's part in bootstrapping a cluster. Every node has
 // the same configuration and none is special; the node with the lowest name asks.
 //
 //	waiting ──all expected names known──► asking (lowest name) ──all promise──► founded
@@ -27,12 +41,19 @@ import (
 //
 // A node promises itself to one set of founders only, and to none once it has a
 // log. So two sets of founders can never both get all their promises.
-type bootstrapState struct {
+type founding struct {
+	*process
+	raft   raftFounder
+	peers  caller
+	door   gatekeeper
+	writes writer
+
 	mu       sync.Mutex
-	promised []string // the set this node has promised itself to
-	asker    string
-	askerInc uint64
-	why      string // why it waits, for the log and the status
+	promised founders // the zero value before the first promise
+}
+
+func newFounding(p *process, r raftFounder, peers caller, door gatekeeper, w writer) *founding {
+	return &founding{process: p, raft: r, peers: peers, door: door, writes: w}
 }
 
 // founders is the set of nodes that an asker proposes as the first voters.
@@ -44,130 +65,99 @@ type founders struct {
 }
 
 // names returns the founders' names, in order.
-func (f founders) names() []string {
-	list := make([]string, len(f.Members))
-	for i, m := range f.Members {
+func (set founders) names() []string {
+	list := make([]string, len(set.Members))
+	for i, m := range set.Members {
 		list[i] = m.Name
 	}
 	return list
 }
 
-// hasLog reports whether this node's log has a Raft configuration.
-func (c *Cluster) hasLog() bool {
-	return len(c.raft.GetConfiguration().Configuration().Servers) > 0
-}
-
-// bootstrap tries to bootstrap the cluster until this node has a log.
-func (c *Cluster) bootstrap(ctx context.Context) {
-	asked := time.Now()
-	for !c.hasLog() {
-		changed := c.dir.changed.Wait()
-		wait := c.cfg.Timing.Heartbeat
-		if time.Since(asked) > c.cfg.Timing.Rejoin {
+// run tries to bootstrap the cluster until this node has a log.
+func (f *founding) run(ctx context.Context) {
+	defer f.self.waiting.Store("")
+	for asked := time.Now(); len(f.raft.servers()) == 0; {
+		changed := f.dir.changed.Wait()
+		if time.Since(asked) > f.cfg.Timing.Rejoin {
 			// A cluster that refuses this node is not to be founded a second time.
-			if err := c.askIn(ctx); err != nil {
-				c.fail(err)
+			if err := f.door.askIn(ctx); err != nil {
+				f.fail(err)
 				return
 			}
 			asked = time.Now()
 		}
-		if why := c.tryBootstrap(ctx); why != "" {
-			c.logBootstrapWait(why)
+		if why := f.tryBootstrap(ctx); why != "" && f.self.waiting.Swap(why) != why {
+			f.log.Info("waiting for the cluster: " + why)
 		}
-		t := time.NewTimer(wait/2 + rand.N(wait))
-		select {
-		case <-changed:
-		case <-t.C:
-		case <-ctx.Done():
-		}
-		t.Stop()
-		if ctx.Err() != nil || !async.Sleep(ctx, retryWaitMin) {
+		if wait := f.cfg.Timing.Heartbeat; !waitChange(ctx, changed, wait/2+rand.N(wait)) || !async.Sleep(ctx, retryWaitMin) {
 			return
 		}
-	}
-	c.bootstrapping.mu.Lock()
-	c.bootstrapping.why = ""
-	c.bootstrapping.mu.Unlock()
-}
-
-// logBootstrapWait logs why there is no cluster yet, once for each reason.
-func (c *Cluster) logBootstrapWait(why string) {
-	c.bootstrapping.mu.Lock()
-	fresh := c.bootstrapping.why != why
-	c.bootstrapping.why = why
-	c.bootstrapping.mu.Unlock()
-	if fresh {
-		c.log.Info("waiting for the cluster: " + why)
 	}
 }
 
 // tryBootstrap makes one attempt and returns the reason when it fails.
-func (c *Cluster) tryBootstrap(ctx context.Context) string {
-	if why := c.unusable.Load(); why != nil {
+func (f *founding) tryBootstrap(ctx context.Context) string {
+	if f.self.role() == roleDamaged {
 		return "a leader that has a majority without this node has to take it in"
 	}
-	if c.foundedElsewhere.Load() {
+	if f.door.knowsCluster() {
 		return "this node has the key of a cluster whose leader has to take it in; to found another cluster, empty the whole data directory"
 	}
-	if c.cfg.NonVoter {
+	if f.cfg.NonVoter {
 		return "this node is a non-voter; a leader has to take it in"
 	}
 	var candidates []peerInfo
-	for _, row := range c.dir.all() {
-		if row.status(row.Name == c.cfg.Name, c.cfg.Timing.PeerTimeout) != StatusAlive || row.NonVoter {
+	for _, row := range f.dir.all() {
+		if row.status(row.Name == f.cfg.Name, f.cfg.Timing.PeerTimeout) != StatusAlive || row.NonVoter {
 			continue
 		}
-		if row.Cluster != "" && row.Name != c.cfg.Name {
+		if row.Cluster != "" && row.Name != f.cfg.Name {
 			return "a cluster exists; its leader has to take this node in"
 		}
 		candidates = append(candidates, row.peerInfo)
 	}
-	if c.dir.me().Cluster != "" {
+	if f.dir.me().Cluster != "" {
 		return "this node's log is empty, but it belongs to a cluster; its leader has to take it in"
 	}
-	if n := c.cfg.BootstrapExpect; len(candidates) < n {
+	if n := f.cfg.BootstrapExpect; len(candidates) < n {
 		return fmt.Sprintf("%d of %d expected nodes are known", len(candidates), n)
 	}
-	set := founders{Expect: c.cfg.BootstrapExpect, Asker: c.cfg.Name, Inc: c.cfg.Incarnation, Members: candidates[:c.cfg.BootstrapExpect]}
-	if set.Members[0].Name != c.cfg.Name {
+	set := founders{Expect: f.cfg.BootstrapExpect, Asker: f.cfg.Name, Inc: f.cfg.Incarnation, Members: candidates[:f.cfg.BootstrapExpect]}
+	if set.Members[0].Name != f.cfg.Name {
 		return "node " + set.Members[0].Name + " has to found the cluster"
 	}
-	return c.bootstrapWith(ctx, set)
+	return f.bootstrapWith(ctx, set)
 }
 
 // bootstrapWith collects the promises of all founders and then tells them to
 // begin. It returns the reason when it fails.
-func (c *Cluster) bootstrapWith(ctx context.Context, set founders) string {
+func (f *founding) bootstrapWith(ctx context.Context, set founders) string {
 	body, err := json.Marshal(set)
 	if err != nil {
 		return err.Error()
 	}
-	if err := c.promiseTo(ctx, set); err != nil {
+	if err := f.promiseTo(ctx, set); err != nil {
 		return err.Error()
 	}
-	if why := c.askFounders(ctx, set, methodPrepare, body); why != "" {
+	if why := f.askFounders(ctx, set, methodPrepare, body); why != "" {
 		return why
 	}
-	if err := c.bootstrapLog(set); err != nil {
+	if err := f.bootstrapLog(set); err != nil {
 		return err.Error()
 	}
 	// Without this message the others would learn of it from Raft.
-	c.askFounders(ctx, set, methodBootstrap, body)
+	f.askFounders(ctx, set, methodBootstrap, body)
 	// No other node can have been elected: campaign without waiting for a timeout.
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Heartbeat)
-	defer cancel()
-	if err := c.trans.runNow(ctx, c.cfg.Name); err != nil {
-		c.log.Debug("the first election waits for a timeout", "error", err)
-	}
+	f.raft.campaign(ctx)
 	return ""
 }
 
 // askFounders sends a message to the other founders and returns the first
 // refusal.
-func (c *Cluster) askFounders(ctx context.Context, set founders, method string, body []byte) string {
-	others, agreed := without(set.names(), c.cfg.Name), 0
-	for refusal := range askAll(ctx, &c.wg, others, func(node string) string {
-		if _, err := c.callFor(ctx, c.cfg.Timing.PeerTimeout, node, method, body); err != nil {
+func (f *founding) askFounders(ctx context.Context, set founders, method string, body []byte) string {
+	others, agreed := without(set.names(), f.cfg.Name), 0
+	for refusal := range askAll(ctx, &f.wg, others, func(node string) string {
+		if _, err := f.peers.call(ctx, f.cfg.Timing.PeerTimeout, node, method, body); err != nil {
 			return fmt.Sprintf("node %s: %v", node, err)
 		}
 		return ""
@@ -183,89 +173,87 @@ func (c *Cluster) askFounders(ctx context.Context, set founders, method string, 
 	return ""
 }
 
-// serveBootstrap registers the founders' side of bootstrapping.
-func (c *Cluster) serveBootstrap() {
-	c.Handle(methodPrepare, func(ctx context.Context, req []byte) ([]byte, error) {
-		var set founders
-		if err := json.Unmarshal(req, &set); err != nil {
-			return nil, err
-		}
-		return nil, c.promiseTo(ctx, set)
-	})
-	c.Handle(methodBootstrap, func(_ context.Context, req []byte) ([]byte, error) {
-		var set founders
-		if err := json.Unmarshal(req, &set); err != nil {
-			return nil, err
-		}
-		return nil, c.bootstrapLog(set)
-	})
+// servePrepare and serveBootstrap are the other founders' side of bootstrapWith.
+func (f *founding) servePrepare(ctx context.Context, req []byte) ([]byte, error) {
+	var set founders
+	if err := json.Unmarshal(req, &set); err != nil {
+		return nil, err
+	}
+	return nil, f.promiseTo(ctx, set)
+}
+
+func (f *founding) serveBootstrap(_ context.Context, req []byte) ([]byte, error) {
+	var set founders
+	if err := json.Unmarshal(req, &set); err != nil {
+		return nil, err
+	}
+	return nil, f.bootstrapLog(set)
 }
 
 // promiseTo promises this node to a set of founders, or returns why it cannot.
-func (c *Cluster) promiseTo(ctx context.Context, set founders) error {
+func (f *founding) promiseTo(ctx context.Context, set founders) error {
 	names := set.names()
 	refuse := func(format string, args ...any) error {
-		return fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, format, args...)
+		return fsm.Errorf(fsm.Conflict, "node", f.cfg.Name, format, args...)
 	}
 	switch {
-	case set.Expect != c.cfg.BootstrapExpect:
-		return refuse("expects %d nodes, not %d; bootstrap-expect must be the same on all nodes", c.cfg.BootstrapExpect, set.Expect)
-	case c.hasLog() || c.dir.me().Cluster != "" || c.unusable.Load() != nil:
+	case set.Expect != f.cfg.BootstrapExpect:
+		return refuse("expects %d nodes, not %d; bootstrap-expect must be the same on all nodes", f.cfg.BootstrapExpect, set.Expect)
+	case len(f.raft.servers()) > 0 || f.dir.me().Cluster != "" || f.self.role() == roleDamaged:
 		return refuse("belongs to a cluster already")
-	case !slices.Contains(names, c.cfg.Name):
+	case !slices.Contains(names, f.cfg.Name):
 		return refuse("is not one of %s", strings.Join(names, ", "))
 	}
-	b := &c.bootstrapping
-	b.mu.Lock()
-	bound, asker, inc := b.promised, b.asker, b.askerInc
-	b.mu.Unlock()
-	if bound != nil && !slices.Equal(bound, names) && asker != set.Asker && c.lives(ctx, asker, inc) {
-		return refuse("has promised itself to %s", strings.Join(bound, ", "))
+	bound := f.promise()
+	if bound.Members != nil && !slices.Equal(bound.names(), names) && bound.Asker != set.Asker && f.lives(ctx, bound.Asker, bound.Inc) {
+		return refuse("has promised itself to %s", strings.Join(bound.names(), ", "))
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.promised != nil && b.askerInc != inc {
-		return refuse("has just promised itself to %s", strings.Join(b.promised, ", "))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.promised.Members != nil && f.promised.Inc != bound.Inc {
+		return refuse("has just promised itself to %s", strings.Join(f.promised.names(), ", "))
 	}
-	b.promised, b.asker, b.askerInc = names, set.Asker, set.Inc
+	if f.promised = set; set.Asker == f.cfg.Name {
+		f.self.on(asksItself)
+	} else {
+		f.self.on(promises)
+	}
 	return nil
 }
 
+// promise returns the founders to whom this node has promised itself.
+func (f *founding) promise() founders {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.promised
+}
+
 // lives reports whether the process with an incarnation still answers.
-func (c *Cluster) lives(ctx context.Context, name string, inc uint64) bool {
-	if name == c.cfg.Name {
-		return inc == c.cfg.Incarnation
+func (f *founding) lives(ctx context.Context, name string, inc uint64) bool {
+	if name == f.cfg.Name {
+		return inc == f.cfg.Incarnation
 	}
-	addr, ok := c.dir.addr(name)
-	if !ok {
-		return false
-	}
-	now, err := c.port.Probe(ctx, addr, name)
+	now, err := f.peers.probe(ctx, f.cfg.Timing.PeerTimeout, name)
 	return err == nil && now.Inc == inc
 }
 
 // bootstrapLog begins this node's log with the founders' configuration. The entry
 // is the same on all founders, byte for byte, so any number of them may write it.
-func (c *Cluster) bootstrapLog(set founders) error {
-	c.bootstrapping.mu.Lock()
-	bound := slices.Equal(c.bootstrapping.promised, set.names())
-	c.bootstrapping.mu.Unlock()
-	if !bound {
-		return fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, "has not promised itself to these founders")
+func (f *founding) bootstrapLog(set founders) error {
+	if !slices.Equal(f.promise().names(), set.names()) {
+		return fsm.Errorf(fsm.Conflict, "node", f.cfg.Name, "has not promised itself to these founders")
 	}
-	var conf raft.Configuration
+	var first servers
 	for _, m := range set.Members {
-		conf.Servers = append(conf.Servers, raft.Server{
-			Suffrage: raft.Voter, ID: raft.ServerID(m.Name), Address: raft.ServerAddress(m.Peer),
-		})
+		first = append(first, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.Name), Address: raft.ServerAddress(m.Peer)})
 	}
 	// This comes first: a founder that dies in between starts again without a log.
-	if err := c.becomeMember(0); err != nil {
+	if err := f.self.admit(0); err != nil {
 		return err
 	}
-	err := c.raft.BootstrapCluster(conf).Error()
+	err := f.raft.bootstrap(first)
 	if err == nil {
-		c.log.Info("the cluster is founded", "voters", strings.Join(set.names(), ","))
+		f.log.Info("the cluster is founded", "voters", strings.Join(set.names(), ","))
 	}
 	if err == raft.ErrCantBootstrap {
 		return nil // Raft has already copied the log from another founder
@@ -273,100 +261,12 @@ func (c *Cluster) bootstrapLog(set founders) error {
 	return err
 }
 
-// nameCluster gives a new cluster its id. Each leader runs it.
-func (c *Cluster) nameCluster(ctx context.Context, _ uint64) error {
-	if c.State().ClusterID() != "" {
-		return c.closeCluster(ctx)
-	}
-	_, err := c.Propose(fsm.WithActor(ctx, "cluster"), fsm.InitCluster{ID: ulid.Make().String()})
-	if err != nil {
-		return err
-	}
-	return c.closeCluster(ctx)
-}
-
-// watchIdentity writes the cluster's id into the data directory, and announces it
-// by gossip, once the state has it.
-func (c *Cluster) watchIdentity(ctx context.Context) {
-	for {
-		moved := c.apply.moved.Wait()
-		id := c.State().ClusterID()
-		c.mu.Lock()
-		have := c.id
-		c.mu.Unlock()
-		if id != "" && id != have.Cluster {
-			if have.Cluster != "" {
-				c.fail(fsm.Errorf(fsm.Conflict, "data directory", c.cfg.DataDir, "belongs to cluster %s, but the log is that of %s", have.Cluster, id))
-				return
-			}
-			if err := c.changeIdentity(func(i *identity) { i.Cluster = id }); err != nil {
-				c.log.Error("the identity file cannot be written", "error", err)
-				if !async.Sleep(ctx, c.cfg.Timing.Reconcile) {
-					return
-				}
-				continue
-			}
-			c.dir.setSelf(func(i *peerInfo) { i.Cluster = id })
-			c.gossip.announce()
-		}
-		if id != "" {
-			return
-		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
-			return
+// nameCluster gives a new cluster its id and its key. Each leader runs it.
+func (f *founding) nameCluster(ctx context.Context, _ uint64) error {
+	if f.replica.State().ClusterID() == "" {
+		if err := record(ctx, f.writes, fsm.InitCluster{ID: ulid.Make().String()}); err != nil {
+			return err
 		}
 	}
-}
-
-// checkTwin returns an error if this process must stop, because another one that
-// started earlier runs under the same node name.
-func (c *Cluster) checkTwin(ctx context.Context) error {
-	c.dir.mu.RLock()
-	twin := c.dir.twin
-	c.dir.mu.RUnlock()
-	if twin.Inc == 0 || twin.Inc > c.cfg.Incarnation || twin.Peer == c.dir.me().Peer {
-		return nil
-	}
-	other, err := c.port.Probe(ctx, twin.Peer, c.cfg.Name)
-	if err != nil || other.Inc == c.cfg.Incarnation {
-		return nil // the other process is gone, or it is this one
-	}
-	return fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, "is already running, at %s", twin.Peer).
-		WithHint("two nodes must not share a name; give one of them another --name and an empty --data-dir")
-}
-
-// claimName tells the other nodes that this process now owns its name.
-func (c *Cluster) claimName() {
-	c.dir.setSelf(func(i *peerInfo) { i.Tentative = false })
-	c.gossip.announce()
-}
-
-// watchTwin repeats checkTwin when the address book changes. It claims the name
-// once this node has met another one.
-func (c *Cluster) watchTwin(ctx context.Context) {
-	var checked peerInfo
-	for {
-		changed := c.dir.changed.Wait()
-		c.dir.mu.RLock()
-		twin := c.dir.twin
-		c.dir.mu.RUnlock()
-		claim := c.dir.me().Tentative && !c.dir.alone()
-		if twin != checked || claim {
-			if err := c.checkTwin(ctx); err != nil {
-				c.fail(err)
-				return
-			}
-			checked = twin
-		}
-		if claim {
-			c.claimName()
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	return f.door.closeCluster(ctx)
 }

@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
 const (
@@ -143,61 +140,4 @@ func medianClock(clocks []time.Duration, log time.Duration, known bool) time.Dur
 		return high
 	}
 	return low
-}
-
-// Now returns the cluster's time as this node knows it. Compare it with the times
-// in the state, because machines' clocks differ.
-func (c *Cluster) Now() time.Time {
-	t, _ := c.clock.now()
-	if s := c.State().Time(); s.After(t) {
-		return s
-	}
-	return t.UTC()
-}
-
-// hearClocks reads the members' clocks, and returns once a quorum of the voters
-// is known, this node included. A new leader needs answers from a quorum for its
-// first entry anyway. It waits longer for the first entry of all: a time that is too
-// late cannot be taken back.
-func (c *Cluster) hearClocks(ctx context.Context) {
-	patience := c.cfg.Timing.Heartbeat
-	if !c.clock.known.Load() {
-		patience = c.cfg.Timing.PeerTimeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	voters := c.voters()
-	unknown := slices.DeleteFunc(without(voters, c.cfg.Name), c.clock.knows)
-	known, need := len(voters)-len(unknown), len(voters)/2+1
-	if known >= need {
-		return
-	}
-	for answered := range askAll(ctx, &c.wg, unknown, func(node string) bool {
-		// Answers that come later are used by the next adjustment.
-		_, err := c.ask(c.ctx, patience, node)
-		return err == nil
-	}) {
-		if answered {
-			known++
-		}
-		if known >= need {
-			return
-		}
-	}
-}
-
-// keepTime keeps the cluster's time near the members' clocks. It runs on the
-// leader.
-func (c *Cluster) keepTime(ctx context.Context, _ uint64) error {
-	for {
-		for range askAll(ctx, &c.wg, without(c.members(), c.cfg.Name), func(node string) bool {
-			_, err := c.ask(ctx, c.cfg.Timing.Heartbeat, node) // a silent one does not count
-			return err == nil
-		}) {
-		}
-		c.clock.adjust()
-		if !async.Sleep(ctx, clockEvery) {
-			return nil
-		}
-	}
 }

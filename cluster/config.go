@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -178,8 +179,8 @@ func (c Config) normalised() (Config, error) {
 	if c.Timing == (Timing{}) {
 		c.Timing = LAN()
 	}
-	c.MaxVoters = orDefault(c.MaxVoters, 5)
-	c.DeadVoterGrace = orDefault(c.DeadVoterGrace, 10*time.Minute)
+	c.MaxVoters = cmp.Or(c.MaxVoters, 5)
+	c.DeadVoterGrace = cmp.Or(c.DeadVoterGrace, 10*time.Minute)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -212,11 +213,14 @@ func (c Config) normalised() (Config, error) {
 	return c, nil
 }
 
+// joinPeers returns the join addresses without the node's own.
+func (c Config) joinPeers(me peerInfo) []string { return without(c.Join, me.Gossip, c.GossipAddr) }
+
 // self returns the node's entry in the address book, before it listens.
 func (c Config) self() peerInfo {
 	return peerInfo{
 		Name: c.Name, Zone: c.Zone, Inc: c.Incarnation, Expect: c.BootstrapExpect, NonVoter: c.NonVoter, Level: fsm.NewestLevel, Tentative: true,
-		Peer: orDefault(c.AdvertisePeer, c.PeerAddr), Gossip: orDefault(c.AdvertiseGossip, c.GossipAddr), API: c.APIAddr,
+		Peer: cmp.Or(c.AdvertisePeer, c.PeerAddr), Gossip: cmp.Or(c.AdvertiseGossip, c.GossipAddr), API: c.APIAddr,
 	}
 }
 
@@ -279,15 +283,6 @@ func hostOf(addr string) string {
 		return host
 	}
 	return addr
-}
-
-// orDefault returns v, or def when v is the zero value.
-func orDefault[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
 }
 
 // advertised returns the address to advertise for a listener on bound. It finds

@@ -87,10 +87,12 @@ type directory struct {
 	rows map[string]*peerRow
 	// twin is another process that uses this node's name.
 	twin peerInfo
+	// banned has the incarnations of the nodes that this process has removed as the leader.
+	banned map[string]uint64
 }
 
 func newDirectory(self peerInfo) *directory {
-	d := &directory{self: self.Name, rows: map[string]*peerRow{}}
+	d := &directory{self: self.Name, rows: map[string]*peerRow{}, banned: map[string]uint64{}}
 	d.rows[self.Name] = &peerRow{peerInfo: self, gossip: StatusAlive, since: time.Now(), heard: time.Now()}
 	return d
 }
@@ -192,6 +194,30 @@ func (d *directory) forget(name string) {
 	}
 	d.mu.Unlock()
 	d.changed.Fire()
+}
+
+// ban keeps a process of a node from being admitted again. A later one is.
+func (d *directory) ban(name string, inc uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.banned[name] = inc
+}
+
+// isBanned reports whether a process of a node is not to be admitted again.
+func (d *directory) isBanned(name string, inc uint64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if inc > d.banned[name] {
+		delete(d.banned, name)
+	}
+	return d.banned[name] != 0
+}
+
+// namesake returns the other process that uses this node's name, if one was heard of.
+func (d *directory) namesake() peerInfo {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return d.twin
 }
 
 // get returns the entry of a node.

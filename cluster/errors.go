@@ -7,8 +7,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// errMuted is the answer of a leader whose disk has stalled.
-var errMuted = errors.New("this node's disk has stalled; it does not act as the leader")
+// errStalled is the answer of a leader whose disk has stalled.
+var errStalled = errors.New("this node's disk has stalled; it does not act as the leader")
 
 // errMalformed is the error for a message of another node that cannot be decoded.
 var errMalformed = errors.New("the message does not have its form")
@@ -45,4 +45,10 @@ func errUnknownOutcome() error {
 func errQueueFull() error {
 	return fsm.Errorf(fsm.Exhausted, "node", "", "holds as many waiting writes as it may").
 		WithHint("retry later, or send fewer writes at once")
+}
+
+// isTold reports whether an error is one for users, as opposed to one of the network.
+func isTold(err error) bool {
+	_, is := errors.AsType[*fsm.Error](err)
+	return is
 }

@@ -17,7 +17,7 @@ import (
 
 // PoisonOn makes the dry run of a command panic, as a bug in it would.
 func (c *Cluster) PoisonOn(poison func(fsm.Envelope) bool) {
-	c.dryRun = func(s *fsm.State, list []fsm.Envelope, now time.Time) map[int]error {
+	c.writes.committer.(*forwarder).dryRun = func(s *fsm.State, list []fsm.Envelope, now time.Time) map[int]error {
 		bad := map[int]error{}
 		for k, env := range list {
 			if poison(env) {
@@ -30,25 +30,25 @@ func (c *Cluster) PoisonOn(poison func(fsm.Envelope) bool) {
 
 // Diverge replaces a node's state by another, as damaged memory would.
 func (c *Cluster) Diverge(change func(*fsm.State) *fsm.State) {
-	c.apply.mu.Lock()
-	defer c.apply.mu.Unlock()
-	c.apply.machine.Replace(change(c.apply.machine.State()))
+	c.applier.mu.Lock()
+	defer c.applier.mu.Unlock()
+	c.machine.Replace(change(c.machine.State()))
 }
 
 // Refuses reports whether the node would not take a process of a node in again.
 func (c *Cluster) Refuses(name string, incarnation uint64) bool {
-	return c.wasRemoved(peerInfo{Name: name, Inc: incarnation})
+	return c.wasRemoved(name, incarnation)
 }
 
 // ForgetBatch makes a node forget what it waits for, so that it learns the
 // outcome from the leader only: as after a snapshot that covers the entry.
 func (c *Cluster) ForgetBatch() {
-	c.apply.settle = func(*fsm.Outcome, []byte) {}
+	c.applier.settler = nobody{}
 }
 
 // SnapshotNow takes a Raft snapshot.
 func (c *Cluster) SnapshotNow() error {
-	err := c.raft.Snapshot().Error()
+	err := c.consensus.raft.Load().Snapshot().Error()
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
@@ -89,7 +89,7 @@ func NewPipeline(inner raft.AppendPipeline, wg *sync.WaitGroup) raft.AppendPipel
 // Configured returns the addresses in Raft's configuration.
 func (c *Cluster) Configured() map[string]string {
 	addrs := map[string]string{}
-	for _, s := range c.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range c.consensus.servers() {
 		addrs[string(s.ID)] = string(s.Address)
 	}
 	return addrs
@@ -192,18 +192,83 @@ var CheckBolt = checkBolt
 // ReplaceNewest deletes the newest applied entry, and any after it, as Raft does
 // before it takes others.
 func (c *Cluster) ReplaceNewest() error {
-	last, err := c.logs.LastIndex()
+	last, err := c.consensus.files.logs.LastIndex()
 	if err != nil {
 		return err
 	}
-	return c.logs.DeleteRange(c.apply.position(), last)
+	return c.consensus.files.logs.DeleteRange(c.position(), last)
 }
 
 // ClosePort ends the node's streams to others, while its gossip goes on.
-func (c *Cluster) ClosePort() { c.port.Close() }
+func (c *Cluster) ClosePort() { c.peers.port.Close() }
 
 // HearNewcomer returns a request for a vote as a node's Raft sees it.
 var HearNewcomer = hearNewcomer
 
 // AwaitFuture is awaitFuture.
 var AwaitFuture = awaitFuture
+
+// NewLogStore puts a logStore before a store; lost is told when Raft would have
+// to be started again.
+func NewLogStore(below raft.LogStore, snaps raft.SnapshotStore, lost func(error)) raft.LogStore {
+	return newLogStore(below, snaps, onLost(lost))
+}
+
+type onLost func(error)
+
+func (f onLost) lostPlace(err error)  { f(err) }
+func (onLost) appended(time.Duration) {}
+func (onLost) replaces(_, _ uint64)   {}
+
+// CachedBytes is the size of a logStore's cache.
+func CachedBytes(s raft.LogStore) int { return s.(*logStore).bytes }
+
+// NewGather returns the decision of a gather on a queue: a batch that took the
+// usual time was answered a while ago and left others waiting.
+func NewGather(answered, left int, usual, ago time.Duration) func(queued, flying int, since time.Duration) time.Duration {
+	var g gather
+	now := time.Now()
+	then := now.Add(-ago)
+	g.answered(flight{answered, then.Add(-usual)}, left, then)
+	return func(queued, flying int, since time.Duration) time.Duration {
+		f := flight{size: flying}
+		if flying > 0 {
+			f.since = now.Add(-since)
+		}
+		return g.hold(queued, f, now)
+	}
+}
+
+// The proposer, with its writes and batches.
+type (
+	Proposer = proposer
+	Write    = write
+	Batch    = batch
+)
+
+// The events of a proposer.
+var (
+	Add     = (*proposer).add
+	Seal    = (*proposer).seal
+	Send    = (*proposer).send
+	Refused = (*proposer).refused
+	Lost    = (*proposer).lost
+	Settle  = (*proposer).settle
+	GiveUp  = (*proposer).giveUp
+	Close   = (*proposer).close
+	Idle    = (*proposer).idle
+)
+
+// NewWrite returns a write of a command.
+func NewWrite(env fsm.Envelope) *Write { return &write{env: env} }
+
+// ID returns the batch's id.
+func (b *batch) ID() fsm.BatchID { return b.id }
+
+// Answers passes on the new answers, as the shell does.
+func (p *proposer) Answers(to func(fsm.Envelope, fsm.Result, error)) {
+	for _, w := range p.answered {
+		to(w.env, w.res, w.err)
+	}
+	p.answered = nil
+}

@@ -2,20 +2,10 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
 	"sync"
 	"time"
 )
-
-// follower makes this node apply committed entries without waiting for Raft's
-// next message. That message can take a commit timeout when there is little
-// traffic. A write accepted here, or a strong read, would wait for it.
-type follower struct {
-	c    *Cluster
-	wake chan struct{}
-
-	mu     sync.Mutex
-	target notice
-}
 
 // notice says that the entry at index is committed. The entry is of the leader's
 // own term.
@@ -24,19 +14,52 @@ type notice struct {
 	term, index uint64
 }
 
-func newFollower(c *Cluster) *follower {
-	return &follower{c: c, wake: make(chan struct{}, 1)}
+func (n notice) encode() []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(nil, n.term), n.index)
 }
 
-// to waits until this node has applied the entry of a notice.
-func (f *follower) to(ctx context.Context, n notice) error {
+// decodePair reads two numbers, such as those of a notice, and returns what follows them.
+func decodePair(b []byte) (first, second uint64, rest []byte, err error) {
+	first, k := binary.Uvarint(b)
+	second, m := binary.Uvarint(b[max(k, 0):])
+	if k <= 0 || m <= 0 {
+		return 0, 0, nil, errMalformed
+	}
+	return first, second, b[k+m:], nil
+}
+
+// raftFollower is Raft as the follower needs it.
+type raftFollower interface {
+	raftView
+	arrived() (uint64, <-chan struct{})
+	announce(ctx context.Context, n notice)
+}
+
+// follower makes this node apply committed entries without waiting for Raft's
+// next message. That message can take a commit timeout when there is little
+// traffic. A write accepted here, or a strong read, would wait for it.
+type follower struct {
+	*process
+	raft raftFollower
+	wake chan struct{}
+
+	mu     sync.Mutex
+	target notice
+}
+
+func newFollower(p *process, r raftFollower) *follower {
+	return &follower{process: p, raft: r, wake: make(chan struct{}, 1)}
+}
+
+// catchUp waits until this node has applied the entry of a notice.
+func (f *follower) catchUp(ctx context.Context, n notice) error {
 	f.aim(n)
-	return f.c.apply.waitFor(ctx, n.term, n.index)
+	return f.replica.waitFor(ctx, n)
 }
 
 // aim sets the entry up to which this node should apply soon. It does not wait.
 func (f *follower) aim(n notice) {
-	if f.c.apply.position() >= n.index || n.leader == f.c.cfg.Name {
+	if f.replica.position() >= n.index || n.leader == f.cfg.Name {
 		return
 	}
 	f.mu.Lock()
@@ -44,53 +67,46 @@ func (f *follower) aim(n notice) {
 		f.target = n
 	}
 	f.mu.Unlock()
-	select {
-	case f.wake <- struct{}{}:
-	default:
+	poke(f.wake)
+}
+
+// serveCommitted receives a leader's announcement of a commit. Raft ignores it
+// when it is of an earlier term.
+func (f *follower) serveCommitted(_ context.Context, req []byte) ([]byte, error) {
+	term, index, leader, err := decodePair(req)
+	if err == nil && f.self.role().hears() {
+		f.aim(notice{string(leader), term, index})
 	}
+	return nil, err
 }
 
 // run passes notices to Raft until ctx ends.
 func (f *follower) run(ctx context.Context) {
-	for {
-		select {
-		case <-f.wake:
-		case <-ctx.Done():
-			return
-		}
-		for wait := time.Millisecond; ; wait = min(wait*2, f.c.cfg.Timing.Commit) {
+	for waitChange(ctx, f.wake, 0) {
+		for wait := time.Millisecond; ; wait = min(wait*2, f.cfg.Timing.Commit) {
 			f.mu.Lock()
 			n := f.target
 			f.mu.Unlock()
-			moved, coming := f.c.apply.moved.Wait(), f.c.logs.coming.Wait()
-			if f.c.apply.position() >= n.index || f.c.raft.CurrentTerm() != n.term {
+			moved := f.replica.moved.Wait()
+			arrived, coming := f.raft.arrived()
+			s := f.raft.status()
+			if f.replica.position() >= n.index || s.term != n.term {
 				break
 			}
 			// The entry may still be on its way to the disk: Raft handles
 			// messages in order, so it has the entry when it reads this one.
-			if f.c.logs.arrived.Load() >= n.index && f.c.raft.CommitIndex() < n.index {
-				f.tell(ctx, n)
+			if arrived >= n.index && s.commit < n.index {
+				f.raft.announce(ctx, n)
 			}
-			t := time.NewTimer(wait)
 			select {
 			case <-moved:
 			case <-coming:
-			case <-t.C:
+			case <-time.After(wait):
 			case <-f.wake:
 				wait = time.Millisecond
 			case <-ctx.Done():
-				t.Stop()
 				return
 			}
-			t.Stop()
 		}
 	}
-}
-
-// tell passes one notice to Raft.
-func (f *follower) tell(ctx context.Context, n notice) {
-	ctx, cancel := context.WithTimeout(ctx, f.c.cfg.Timing.Heartbeat)
-	defer cancel()
-	// An error means that Raft is busy or stopping; the loop tries again.
-	_ = f.c.trans.commitNotice(ctx, n.leader, n.term, n.index)
 }

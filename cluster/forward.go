@@ -6,33 +6,11 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
-)
-
-// The methods of the peer port that this package answers itself.
-const (
-	methodPropose   = "raft.propose"
-	methodReadIndex = "raft.readIndex"
-	methodCommitted = "raft.committed"
-	methodApplied   = "raft.applied"
-	methodTerm      = "raft.term"
-	methodStatus    = "raft.status"
-	methodDigest    = "raft.digest"
-	methodAdmit     = "raft.admit"
-	methodLeave     = "raft.leave"
-	methodRemove    = "raft.remove"
-	methodRenew     = "raft.renew"
-	methodReset     = "raft.reset"
-	methodTransfer  = "raft.transfer"
-	methodRemoved   = "raft.removed"
-	methodBye       = "gossip.bye"
-	methodPrepare   = "boot.prepare"
-	methodBootstrap = "boot.found"
 )
 
 // batchReply is the leader's reply to a batch that it has committed. The
@@ -57,28 +35,20 @@ func encodeBatch(id fsm.BatchID, envs []fsm.Envelope) []byte {
 
 // decodeBatch reverses encodeBatch.
 func decodeBatch(b []byte) (id fsm.BatchID, envs []fsm.Envelope, err error) {
-	var numbers [3]uint64
-	for i := range numbers {
-		v, n := binary.Uvarint(b)
-		if n <= 0 {
-			return id, nil, errMalformed
-		}
-		numbers[i], b = v, b[n:]
-		if i == 0 {
-			if v > uint64(len(b)) {
-				return id, nil, errMalformed
-			}
-			id.Node, b = string(b[:v]), b[v:]
-		}
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return id, nil, errMalformed
 	}
-	id.Boot, id.Seq = numbers[1], numbers[2]
+	id.Node = string(b[n:][:size])
+	if id.Boot, id.Seq, b, err = decodePair(b[n:][size:]); err != nil {
+		return id, nil, err
+	}
 	envs, err = fsm.DecodeCommands(b)
 	return id, envs, err
 }
 
 func (r batchReply) encode() ([]byte, error) {
-	b := binary.AppendUvarint(nil, r.Index)
-	b = binary.AppendUvarint(b, r.Term)
+	b := binary.AppendUvarint(binary.AppendUvarint(nil, r.Index), r.Term)
 	if !r.Duplicate && len(r.Errs) == 0 {
 		return b, nil
 	}
@@ -87,38 +57,49 @@ func (r batchReply) encode() ([]byte, error) {
 }
 
 func decodeBatchReply(b []byte) (r batchReply, err error) {
-	index, n := binary.Uvarint(b)
-	if n <= 0 {
-		return r, errMalformed
-	}
-	term, m := binary.Uvarint(b[n:])
-	if m <= 0 {
-		return r, errMalformed
-	}
-	if tail := b[n+m:]; len(tail) > 0 {
+	index, term, tail, err := decodePair(b)
+	if len(tail) > 0 {
 		err = json.Unmarshal(tail, &r)
 	}
 	r.Index, r.Term = index, term
 	return r, err
 }
 
-// sendBatch sends a batch to the leader once and returns the reply.
-func (c *Cluster) sendBatch(ctx context.Context, leader string, b *batch) (batchReply, error) {
-	if leader == c.cfg.Name {
-		return c.commitHere(ctx, b.id, b.envs)
+// raftAppender is Raft as the forwarder needs it.
+type raftAppender interface {
+	raftView
+	append(ctx context.Context, data []byte) (batchReply, error)
+}
+
+// forwarder takes batches to the leader, and there into the log.
+type forwarder struct {
+	*process
+	raft  raftAppender
+	peers caller
+	// commands are the names of the commands that this version knows. dryRun
+	// tries commands out and returns those that panic.
+	commands []string
+	dryRun   func(*fsm.State, []fsm.Envelope, time.Time) map[int]error
+}
+
+func newForwarder(p *process, r raftAppender, peers caller) *forwarder {
+	return &forwarder{process: p, raft: r, peers: peers, commands: slices.Sorted(slices.Values(fsm.CommandNames())), dryRun: (*fsm.State).DryRun}
+}
+
+// commit implements [committer].
+func (f *forwarder) commit(ctx context.Context, leader string, id fsm.BatchID, envs []fsm.Envelope) (batchReply, error) {
+	if leader == f.cfg.Name {
+		return f.commitHere(ctx, id, envs)
 	}
-	if b.encoded == nil {
-		b.encoded = encodeBatch(b.id, b.envs)
-	}
-	resp, err := c.port.Call(ctx, leader, peer.Core, methodPropose, b.encoded)
+	resp, err := f.peers.call(ctx, 0, leader, methodPropose, encodeBatch(id, envs))
 	if err != nil {
 		return batchReply{}, err
 	}
 	return decodeBatchReply(resp)
 }
 
-// handlePropose commits a batch that another node has accepted.
-func (c *Cluster) handlePropose(ctx context.Context, req []byte) ([]byte, error) {
+// servePropose commits a batch that another node has accepted.
+func (f *forwarder) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) > maxForwardedBytes {
 		return nil, fsm.Errorf(fsm.TooLarge, "batch", "", "has %d bytes, at most %d are allowed", len(req), maxForwardedBytes)
 	}
@@ -129,7 +110,7 @@ func (c *Cluster) handlePropose(ctx context.Context, req []byte) ([]byte, error)
 	if from := peer.CallerFrom(ctx); from != id.Node { // the audit trail says who took a request
 		return nil, fsm.Errorf(fsm.Forbidden, "batch", "", "of node %s was sent by node %s", id.Node, from)
 	}
-	r, err := c.commitHere(ctx, id, envs)
+	r, err := f.commitHere(ctx, id, envs)
 	if err != nil {
 		return nil, err
 	}
@@ -137,54 +118,14 @@ func (c *Cluster) handlePropose(ctx context.Context, req []byte) ([]byte, error)
 }
 
 // commitHere commits a batch, with this node as the leader.
-func (c *Cluster) commitHere(ctx context.Context, id fsm.BatchID, envs []fsm.Envelope) (batchReply, error) {
-	now, known := c.clock.now()
-	if !known || !c.actsAsLeader() {
+func (f *forwarder) commitHere(ctx context.Context, id fsm.BatchID, envs []fsm.Envelope) (batchReply, error) {
+	now, known := f.replica.clock.now()
+	if !known || !f.raft.status().leads() {
 		return batchReply{}, peer.ErrNotLeader
 	}
-	entry := fsm.Entry{Time: now, Batch: id, Commands: c.screened(envs, now)}
-	r, err := c.append(ctx, entry.Encode())
-	return c.apply.recent.answer(id, r), err
-}
-
-// append has an encoded entry committed and applied. When ctx ends, only the wait
-// ends: the entry may still be committed later.
-func (c *Cluster) append(ctx context.Context, data []byte) (batchReply, error) {
-	start := time.Now()
-	var f raft.ApplyFuture
-	done := make(chan error, 1)
-	if !c.raftWG.Go(func() {
-		f = c.raft.Apply(data, 0)
-		done <- awaitFuture(f, c.raftDown)
-	}) {
-		return batchReply{}, peer.ErrNotLeader
-	}
-	select {
-	case err := <-done:
-		if err != nil {
-			return batchReply{}, appendError(err)
-		}
-		c.met.commit.Observe(time.Since(start).Seconds())
-		a, ok := f.Response().(*applied)
-		if !ok {
-			return batchReply{}, errUnknownOutcome()
-		}
-		if a.err != nil {
-			return batchReply{}, notServing(a.err)
-		}
-		return replyOf(a), nil
-	case <-ctx.Done():
-		return batchReply{}, ctx.Err()
-	}
-}
-
-// appendError converts an error of Raft. Only a peer.ErrNotLeader guarantees that
-// nothing was appended.
-func appendError(err error) error {
-	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		return peer.ErrNotLeader
-	}
-	return errors.Join(errUnknownOutcome(), err)
+	entry := fsm.Entry{Time: now, Batch: id, Commands: f.screened(envs, now)}
+	r, err := f.raft.append(ctx, entry.Encode())
+	return f.replica.recent.answer(id, r), err
 }
 
 // replyOf returns the leader's reply for an applied entry.
@@ -194,14 +135,10 @@ func replyOf(a *applied) batchReply {
 		if err == nil {
 			continue
 		}
-		var e *fsm.Error
-		if !errors.As(err, &e) {
-			e = fsm.Errorf(fsm.Internal, "command", "", "%v", err)
-		}
 		if r.Errs == nil {
 			r.Errs = map[int]*fsm.Error{}
 		}
-		r.Errs[k] = e
+		r.Errs[k] = commandError(err)
 	}
 	return r
 }
@@ -215,10 +152,10 @@ var rejectedMark = []byte(rejectedName)
 
 // screened returns the commands with the harmful ones replaced: unknown commands,
 // and those that panic in a dry run. In the log they would stop every replica.
-func (c *Cluster) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope {
-	bad := c.dryRun(c.apply.machine.State(), envs, now)
+func (f *forwarder) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope {
+	bad := f.dryRun(f.replica.State(), envs, now)
 	for k, env := range envs {
-		if err := c.known(env); err != nil {
+		if err := f.known(env); err != nil {
 			if bad == nil {
 				bad = map[int]error{}
 			}
@@ -231,7 +168,7 @@ func (c *Cluster) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope {
 	envs = append([]fsm.Envelope(nil), envs...)
 	for k := range envs {
 		if err := bad[k]; err != nil {
-			c.log.Error("a command was not proposed", "command", envs[k].Name, "error", err)
+			f.log.Error("a command was not proposed", "command", envs[k].Name, "error", err)
 			envs[k] = rejection(err)
 		}
 	}
@@ -239,8 +176,8 @@ func (c *Cluster) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope {
 }
 
 // known returns an error for a command that this version does not know.
-func (c *Cluster) known(env fsm.Envelope) error {
-	if c.commands[env.Name] || env.Ignorable {
+func (f *forwarder) known(env fsm.Envelope) error {
+	if _, is := slices.BinarySearch(f.commands, env.Name); is || env.Ignorable {
 		return nil
 	}
 	return fsm.Errorf(fsm.Internal, "command", env.Name, "is not known to the leader").
@@ -249,15 +186,16 @@ func (c *Cluster) known(env fsm.Envelope) error {
 
 // rejection returns the replacement for a refused command, with its error.
 func rejection(err error) fsm.Envelope {
-	var e *fsm.Error
-	if !errors.As(err, &e) {
-		e = fsm.Errorf(fsm.Internal, "command", "", "%v", err)
-	}
-	body, merr := json.Marshal(e)
-	if merr != nil {
-		body = nil
-	}
+	body, _ := json.Marshal(commandError(err)) // without a body the command still changes nothing
 	return fsm.Envelope{Name: rejectedName, Body: body, Ignorable: true}
+}
+
+// commandError returns the error of a command in the form in which it travels.
+func commandError(err error) *fsm.Error {
+	if e, is := errors.AsType[*fsm.Error](err); is {
+		return e
+	}
+	return fsm.Errorf(fsm.Internal, "command", "", "%v", err)
 }
 
 // withRejections adds to the errors of a batch those of the commands that the leader

@@ -28,7 +28,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 }
 
 // pass waits until appends may be sent to a peer.
-func (g *gate) pass(id raft.ServerID, done <-chan struct{}, leads func() bool) error {
+func (g *gate) pass(id raft.ServerID, done <-chan struct{}, r raftView) error {
 	g.mu.Lock()
 	open := g.shut[id]
 	g.mu.Unlock()
@@ -44,7 +44,7 @@ func (g *gate) pass(id raft.ServerID, done <-chan struct{}, leads func() bool) e
 		case <-done:
 			return net.ErrClosed
 		case <-check.C:
-			if !leads() {
+			if r.status().state != raft.Leader {
 				return peer.ErrNotLeader
 			}
 		}

@@ -58,13 +58,3 @@ func (g *gather) hold(queued int, newest flight, now time.Time) time.Duration {
 	}
 	return 0
 }
-
-// hold returns how long the queue should still grow, 0 when it should be sent
-// now. The caller holds the lock.
-func (p *proposer) hold(now time.Time) time.Duration {
-	var newest flight
-	if b := p.flying[p.seq]; b != nil {
-		newest = b.flight
-	}
-	return p.gather.hold(len(p.queue), newest, now)
-}

@@ -30,11 +30,11 @@ type gossip struct {
 	dir    *directory
 	timing Timing
 	join   []string
-	// members returns the peer ports of the nodes in Raft's configuration, where gossip's
-	// streams are taken as well. It is nil in an open cluster.
-	members func() []string
-	list    *memberlist.Memberlist
-	wg      async.Group
+	raft   raftView
+	// closed says that the peer ports in Raft's configuration take gossip's streams as well.
+	closed bool
+	list   *memberlist.Memberlist
+	wg     async.Group
 
 	// announcing keeps two announcements from overtaking each other. It is a
 	// channel because its holder waits, and virtual time stands still while a
@@ -166,7 +166,7 @@ func lastLine(err error) string {
 // keepJoining regularly contacts the join peers that are not members. This
 // connects nodes that start together, healed partitions, and nodes that have
 // moved.
-func (g *gossip) keepJoining(ctx context.Context, met func() bool) {
+func (g *gossip) keepJoining(ctx context.Context) {
 	wait := g.timing.Rejoin / 32
 	for async.Sleep(ctx, wait/2+rand.N(wait)) {
 		if missing := g.missing(); len(missing) > 0 {
@@ -176,7 +176,7 @@ func (g *gossip) keepJoining(ctx context.Context, met func() bool) {
 		}
 		// Be quick while the cluster is being founded, slow afterwards.
 		wait = min(wait*2, g.timing.Rejoin)
-		if !met() {
+		if !hasLeader(g.raft) {
 			wait = min(wait, g.timing.Rejoin/8)
 		}
 	}
@@ -192,10 +192,12 @@ func (g *gossip) missing() []string {
 		}
 	}
 	list := slices.Clone(g.join)
-	if g.members != nil {
-		list = append(list, g.members()...)
+	if all := g.raft.servers(); g.closed {
+		for _, name := range all.names() {
+			list = append(list, all.addr(name))
+		}
 	}
-	return slices.DeleteFunc(list, func(addr string) bool { return alive[addr] })
+	return slices.DeleteFunc(list, func(addr string) bool { return addr == "" || alive[addr] })
 }
 
 // announce spreads the node's own entry after a change.

@@ -2,124 +2,207 @@ package cluster
 
 import (
 	"context"
-	"io"
+	"encoding/binary"
+	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
+	"strings"
+	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// healState is the set of nodes from which a state may be copied.
-type healState struct {
-	mu   sync.Mutex
-	good []string // nodes of the majority; empty means all nodes
+// healWait is the average time between two attempts to heal.
+const healWait = 200 * time.Millisecond
+
+// errDiverged is the reason to stop when this node's state differs from the
+// majority's.
+var errDiverged = errors.New("the state differs from that of the majority at the same index")
+
+// raftMender is Raft as the healer needs it.
+type raftMender interface {
+	raftView
+	resign(ctx context.Context)
+	shortenLog(index uint64)
 }
 
-// from sets the trusted nodes; nil means all.
-func (h *healState) from(names []string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.good = slices.Clone(names)
+// stateSource reaches other nodes, and copies their states.
+type stateSource interface {
+	caller
+	fetchState(ctx context.Context, node string) (*fsm.State, error)
 }
 
-// trusts reports whether a node's state may be copied.
-func (h *healState) trusts(name string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.good) == 0 || slices.Contains(h.good, name)
+// healer keeps this node's replica equal to the others. It owns the applier, compares digests,
+// and replaces a state that is damaged.
+type healer struct {
+	*process
+	raft    raftMender
+	peers   stateSource
+	applier *applier
 }
 
-// onHalt hands leadership over and starts healing after this node has stopped
-// applying. The applier's lock is held.
-func (c *Cluster) onHalt(why stopReason) {
-	c.log.Error("this node has stopped applying the log", "error", why.err, "heals", why.heals)
-	c.apply.moved.Fire()
-	c.wg.Go(func() {
-		if c.actsAsLeader() {
-			if err := c.transferHere(c.ctx, ""); err != nil {
-				c.log.Warn("leadership could not be handed over", "error", err)
-			}
-		}
-		if why.heals {
-			c.healUntilWell(c.ctx)
-		}
-	})
+func newHealer(p *process, r raftMender, peers stateSource, s settler) *healer {
+	h := &healer{process: p, raft: r, peers: peers}
+	h.applier = &applier{replica: p.replica, trail: p.cfg.Trail, settler: s, observer: h}
+	return h
 }
 
-// healUntilWell copies the state of other nodes until one is new enough.
-func (c *Cluster) healUntilWell(ctx context.Context) {
-	for c.apply.stop.Load() != nil {
-		for _, name := range c.digestPeers() {
-			if !c.heal.trusts(name) {
-				continue
-			}
-			s, err := c.fetchState(ctx, name)
-			if err != nil {
-				c.log.Warn("the state of a peer could not be fetched", "peer", name, "error", err)
-				continue
-			}
-			if c.apply.heal(s) {
-				c.healed(name, s)
-				return
-			}
-		}
-		if !async.Sleep(ctx, healWait/2+rand.N(healWait)) {
-			return
+// watchDigests regularly compares this node's state with those of other nodes at
+// the same index. Replicas that applied the same log are equal. A node that
+// differs has read damaged memory or disk, and must not answer.
+func (h *healer) watchDigests(ctx context.Context) {
+	for async.Sleep(ctx, h.cfg.Timing.Digest/2+rand.N(h.cfg.Timing.Digest)) {
+		if h.replica.Halted() == nil {
+			h.compareDigests(ctx)
 		}
 	}
 }
 
-// healed records that this node has copied another node's state.
-func (c *Cluster) healed(from string, s *fsm.State) {
-	c.heal.from(nil)
-	c.met.heals.Inc()
-	c.setAlarm("")
-	c.log.Info("this node has healed", "from", from, "index", s.Index())
-	// The damaged part of the log must not be read again at the next start.
-	c.shortenLog(s.Index())
+// compareDigests compares this node's state with that of the other nodes at the same
+// index. If most of them agree on another one, this node's state is replaced.
+func (h *healer) compareDigests(ctx context.Context) {
+	s := h.replica.State()
+	// The others get a moment to reach the index as well.
+	if s.Index() == 0 || !async.Sleep(ctx, h.cfg.Timing.Heartbeat/2) {
+		return
+	}
+	mine := s.Digest()
+	voices := map[uint64][]string{mine: {h.cfg.Name}}
+	heard := 1
+	for v := range askAll(ctx, &h.wg, h.digestPeers(), func(node string) voice { return h.askDigest(ctx, node, s.Index()) }) {
+		if v.known {
+			voices[v.digest] = append(voices[v.digest], v.node)
+			heard++
+		}
+	}
+	if len(voices) == 1 {
+		h.setAlarm("")
+		return
+	}
+	h.met.mismatches.Inc()
+	h.judge(s.Index(), mine, voices, heard)
 }
 
-// shortenLog takes a Raft snapshot that covers an entry, so that the next start
-// does not read the entry again. It waits until Raft itself has applied the
-// entry, which after a start happens later than in this node's state.
-func (c *Cluster) shortenLog(index uint64) {
-	c.raftWG.Go(func() {
-		for wait := retryWaitMax; async.Sleep(c.ctx, wait); wait = min(wait*2, c.cfg.Timing.Reconcile) {
-			if !c.running.Load() || c.raft.AppliedIndex() < index {
-				continue
+// judge decides which nodes have a wrong state. It needs at least three answers,
+// and a majority of them.
+func (h *healer) judge(index, mine uint64, voices map[uint64][]string, heard int) {
+	for digest, names := range voices {
+		if heard < 3 || len(names)*2 <= heard {
+			continue
+		}
+		if digest != mine {
+			h.log.Error("this node's state differs from the majority's; it stops answering and heals", "index", index, "majority", strings.Join(names, ","))
+			h.applier.diverged(names)
+			return
+		}
+		var wrong []string
+		for d, n := range voices {
+			if d != mine {
+				wrong = append(wrong, n...)
 			}
-			if covered, err := c.logs.covered(); err == nil && covered >= index {
+		}
+		h.setAlarm("the state of node " + strings.Join(wrong, ", ") + " differs from the majority's")
+		return
+	}
+	h.setAlarm("nodes differ in their state and no majority says which is right")
+}
+
+// voice is one node's digest at the index of the comparison.
+type voice struct {
+	node   string
+	digest uint64
+	known  bool
+}
+
+// askDigest returns a node's digest at an index.
+func (h *healer) askDigest(ctx context.Context, node string, index uint64) voice {
+	resp, err := h.peers.call(ctx, h.cfg.Timing.PeerTimeout, node, methodDigest, binary.AppendUvarint(nil, index))
+	if err != nil || len(resp) != 8 {
+		return voice{}
+	}
+	h.dir.holds(node, index)
+	return voice{node, binary.BigEndian.Uint64(resp), true}
+}
+
+// digestPeers returns the nodes to compare with: some live members, in random order.
+func (h *healer) digestPeers() []string {
+	list := slices.DeleteFunc(h.raft.servers().names(), func(name string) bool {
+		row, known := h.dir.get(name)
+		return !known || !h.isAlive(row)
+	})
+	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list[:min(len(list), maxDigestPeers)]
+}
+
+// serveDigest returns this node's digest at an index, or nothing.
+func (h *healer) serveDigest(_ context.Context, req []byte) ([]byte, error) {
+	index, n := binary.Uvarint(req)
+	if n <= 0 {
+		return nil, errMalformed
+	}
+	digest, known := h.replica.machine.DigestAt(index)
+	if !known || h.replica.Halted() != nil || index > h.raft.status().last { // a healed state may be ahead of the log
+		return nil, nil
+	}
+	return binary.BigEndian.AppendUint64(nil, digest), nil
+}
+
+// setAlarm sets the alarm that the status shows, "" for none, and logs a new one.
+func (h *healer) setAlarm(text string) {
+	if h.replica.alarm.Swap(text) != text && text != "" {
+		h.log.Error("digest alarm: " + text)
+	}
+}
+
+// halted implements [applyObserver]. It hands leadership over and starts healing.
+func (h *healer) halted(why stopReason) {
+	h.log.Error("this node has stopped applying the log", "error", why.err, "heals", why.heals)
+	h.wg.Go(func() {
+		h.raft.resign(h.ctx)
+		for why.heals && h.replica.Halted() != nil {
+			if h.heal(h.ctx, why.majority) || !async.Sleep(h.ctx, healWait/2+rand.N(healWait)) {
 				return
-			}
-			if err := c.raft.Snapshot().Error(); err != nil {
-				c.log.Info("no Raft snapshot could be taken yet", "error", err)
 			}
 		}
 	})
+}
+
+// heal copies the state of other nodes until one is new enough, and reports whether one was. It
+// trusts the given nodes, or all when there are none.
+func (h *healer) heal(ctx context.Context, trusted []string) bool {
+	for _, name := range h.digestPeers() {
+		if len(trusted) > 0 && !slices.Contains(trusted, name) {
+			continue
+		}
+		s, err := h.peers.fetchState(ctx, name)
+		if err != nil {
+			h.log.Warn("the state of a peer could not be fetched", "peer", name, "error", err)
+		} else if h.applier.heal(s) {
+			h.met.heals.Inc()
+			h.setAlarm("")
+			h.log.Info("this node has healed", "from", name, "index", s.Index())
+			h.raft.shortenLog(s.Index()) // the damaged part of the log must not be read again at the next start
+			return true
+		}
+	}
+	return false
+}
+
+// restored implements [applyObserver].
+func (h *healer) restored(index uint64) {
+	h.log.Warn("the state was replaced by a restored user snapshot", "index", index)
+	h.raft.shortenLog(index)
 }
 
 // serveState sends this node's state to a peer.
-func (c *Cluster) serveState(s *peer.Stream) {
+func (h *healer) serveState(s *peer.Stream) {
 	defer s.Discard()
-	if c.apply.stop.Load() != nil {
+	if h.replica.Halted() != nil {
 		return
 	}
-	if err := c.State().WriteSnapshot(s.Moving(c.cfg.Timing.PeerTimeout)); err != nil {
-		c.log.Warn("sending the state failed", "peer", s.Peer.From, "error", err)
+	if err := h.replica.State().WriteSnapshot(s.Moving(h.cfg.Timing.PeerTimeout)); err != nil {
+		h.log.Warn("sending the state failed", "peer", s.Peer.From, "error", err)
 	}
-}
-
-// fetchState reads and checks the state of a peer.
-func (c *Cluster) fetchState(ctx context.Context, node string) (*fsm.State, error) {
-	s, err := c.port.Dial(ctx, node, kindState)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Discard()
-	stop := context.AfterFunc(ctx, s.Discard)
-	defer stop()
-	return fsm.ReadSnapshot(io.LimitReader(s.Moving(c.cfg.Timing.PeerTimeout), maxSnapshot))
 }

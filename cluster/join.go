@@ -7,6 +7,8 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
@@ -39,10 +41,19 @@ const (
 	joinPatience = 5 * time.Second
 )
 
+// door lets machines into a closed cluster, and asks the members to let this one in.
+type door struct {
+	*keyring
+	founded atomic.Bool // a join peer has said that it belongs to a cluster
+}
+
+// knowsCluster reports whether this node has heard of a cluster, or has had its key.
+func (d *door) knowsCluster() bool { return d.founded.Load() || d.HasKey() && d.cfg.Keys.Revision != 0 }
+
 // serveJoin answers a machine that wants to join.
-func (c *Cluster) serveJoin(s *peer.Stream) {
+func (d *door) serveJoin(s *peer.Stream) {
 	defer s.Discard()
-	ctx, cancel := context.WithTimeout(c.ctx, joinTimeout)
+	ctx, cancel := context.WithTimeout(d.ctx, joinTimeout)
 	defer cancel()
 	var req joinRequest
 	if err := s.SetDeadline(time.Now().Add(joinTimeout)); err != nil {
@@ -51,31 +62,31 @@ func (c *Cluster) serveJoin(s *peer.Stream) {
 	if err := json.NewDecoder(io.LimitReader(s, maxJoinMessage)).Decode(&req); err != nil {
 		return
 	}
-	reply := joinReply{Founded: c.dir.me().Cluster != "" || c.State().ClusterID() != ""}
-	key, err := c.takeIn(ctx, s, req)
+	reply := joinReply{Founded: d.dir.me().Cluster != "" || d.replica.State().ClusterID() != ""}
+	key, err := d.takeIn(ctx, s, req)
 	if err == nil {
 		reply.Key, reply.Revision = key.Secret.Text(), key.Revision
-	} else if !asError(err, &reply.Error) {
+	} else if !errors.As(err, &reply.Error) {
 		reply.Error = fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot let a machine in now: %v", err)
 	}
 	if fsm.KindOf(err) == fsm.Conflict {
-		c.log.Warn("a machine was not let in", "name", s.Peer.From, "remote", s.RemoteAddr(), "error", err)
+		d.log.Warn("a machine was not let in", "name", s.Peer.From, "remote", s.RemoteAddr(), "error", err)
 	}
 	_ = json.NewEncoder(s).Encode(reply) // the machine asks again
 }
 
 // takeIn makes a machine a member, and returns the cluster key.
-func (c *Cluster) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (ClusterKey, error) {
-	if leader, _ := c.route(); leader == "" || !c.running.Load() {
+func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (ClusterKey, error) {
+	if !hasLeader(d.raft) {
 		return ClusterKey{}, errLeaderless()
 	}
-	if _, closed := c.chain(c.State()); !closed {
+	if _, closed := d.roster.chain(d.replica.State()); !closed {
 		return ClusterKey{}, fsm.Errorf(fsm.Unavailable, "cluster", "", "is not founded yet")
 	}
-	if _, invited := c.State().InvitationByKey(s.Invitation()); !s.IsMember() && !invited {
+	if _, invited := d.replica.State().InvitationByKey(s.Invitation()); !s.IsMember() && !invited {
 		return ClusterKey{}, fsm.ErrNotInvited()
 	}
-	key, state, err := c.newestKey(ctx)
+	key, state, err := d.roster.newestKey(ctx)
 	if err != nil {
 		return key, err
 	}
@@ -84,7 +95,7 @@ func (c *Cluster) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (
 	if taken && bytes.Equal(m.Key, n.Key) {
 		return key, nil
 	}
-	if taken && c.runsElsewhere(ctx, n.Node, n.Key) {
+	if taken && d.runsElsewhere(ctx, n.Node, n.Key) {
 		return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "is already running, on another machine").
 			WithHint("give this node another --name; or, to replace the other one, run `paceline node remove %s --force` first", n.Node)
 	}
@@ -97,29 +108,88 @@ func (c *Cluster) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (
 		cmd = fsm.AdmitMember{NewMember: n}
 	} else {
 		i, _ := state.InvitationByKey(s.Invitation())
-		if i != nil && i.ID == fsm.KeyFileInvitation && req.HasLog && !c.isConfigured(n.Node) {
+		if i != nil && i.ID == fsm.KeyFileInvitation && req.HasLog && !slices.Contains(d.raft.servers().names(), n.Node) {
 			return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "was removed from the cluster").
 				WithHint("run `paceline node invite` on a member, and start the node with what it prints")
 		}
 		cmd = fsm.UseInvitation{NewMember: n, Invitation: s.Invitation(), From: hostOf(s.RemoteAddr().String())}
 	}
-	if _, err := c.Propose(fsm.WithActor(ctx, "cluster"), cmd); err != nil {
+	if err := record(ctx, d.writes, cmd); err != nil {
 		return key, err
 	}
-	key, _, err = c.newestKey(ctx) // it may have been renewed meanwhile
+	key, _, err = d.roster.newestKey(ctx) // it may have been renewed meanwhile
 	return key, err
 }
 
 // runsElsewhere reports whether a node answers whose key is not the given one.
-func (c *Cluster) runsElsewhere(ctx context.Context, name string, key []byte) bool {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.PeerTimeout/4)
+func (d *door) runsElsewhere(ctx context.Context, name string, key []byte) bool {
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.Timing.PeerTimeout/4)
 	defer cancel()
-	s, err := c.port.Dial(ctx, name, peer.Idle)
+	s, err := d.port.Dial(ctx, name, peer.Idle)
 	if err != nil {
 		return false
 	}
 	defer s.Discard()
 	return !bytes.Equal(s.Key(), key)
+}
+
+// askIn has the join peers take this node in, if there is a cluster already: its key may
+// not be that of the founders any more. It returns an error when they refuse.
+func (d *door) askIn(ctx context.Context) error {
+	if !d.Closed() {
+		return nil
+	}
+	for began := time.Now(); ; {
+		err := d.askOnce(ctx)
+		if err == nil || isFinal(err, began) || !async.Sleep(ctx, retryWaitMax) {
+			return err
+		}
+	}
+}
+
+// askOnce asks all join peers, and returns the error of one that refuses, unless others
+// speak to this node: then it is the one that does not belong to them.
+func (d *door) askOnce(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startJoinWait)
+	defer cancel()
+	j := Joining{Name: d.cfg.Name, Identity: d.identity, HasLog: d.dir.me().Cluster != ""}
+	type answer struct {
+		addr  string
+		reply joinReply
+		err   error
+	}
+	var refused error
+	welcome := false
+	for a := range askAll(ctx, &d.wg, d.cfg.joinPeers(d.dir.me()), func(addr string) (a answer) {
+		a.addr = addr
+		a.reply, a.err = j.ask(ctx, d.port, addr)
+		return a
+	}) {
+		if a.reply.Founded {
+			d.founded.Store(true)
+		}
+		if a.err == nil {
+			key, err := a.reply.key()
+			if err != nil || d.identity.HasNewest(key.Secret.Public()) {
+				return err
+			}
+			return d.roster.adopt(key, d.roster.linksTo(key))
+		}
+		switch {
+		case peer.IsStranger(a.err):
+			refused = a.err
+		case peer.IsRefused(a.err):
+			refused = fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "does not let this node in: %v", a.err)
+		case isRefusal(a.err):
+			refused = a.err
+		case isTold(a.err):
+			welcome = true
+		}
+	}
+	if welcome {
+		return nil
+	}
+	return refused
 }
 
 // Joining is a machine that asks to be taken in.
@@ -208,62 +278,3 @@ func (Joining) Addr(string) (string, bool) { return "", false }
 
 // Heard implements [peer.Members].
 func (Joining) Heard(string) {}
-
-// askIn has the join peers take this node in, if there is a cluster already: its key may
-// not be that of the founders any more. It returns an error when they refuse.
-func (c *Cluster) askIn(ctx context.Context) error {
-	if !c.Closed() {
-		return nil
-	}
-	for began := time.Now(); ; {
-		err := c.askOnce(ctx)
-		if err == nil || isFinal(err, began) || !async.Sleep(ctx, retryWaitMax) {
-			return err
-		}
-	}
-}
-
-// askOnce asks all join peers, and returns the error of one that refuses, unless others
-// speak to this node: then it is the one that does not belong to them.
-func (c *Cluster) askOnce(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startJoinWait)
-	defer cancel()
-	j := Joining{Name: c.cfg.Name, Identity: c.identity, HasLog: c.dir.me().Cluster != ""}
-	type answer struct {
-		addr  string
-		reply joinReply
-		err   error
-	}
-	var refused error
-	welcome := false
-	for a := range askAll(ctx, &c.wg, c.gossip.join, func(addr string) (a answer) {
-		a.addr = addr
-		a.reply, a.err = j.ask(ctx, c.port, addr)
-		return a
-	}) {
-		if a.reply.Founded {
-			c.foundedElsewhere.Store(true)
-		}
-		if a.err == nil {
-			key, err := a.reply.key()
-			if err != nil || c.identity.HasNewest(key.Secret.Public()) {
-				return err
-			}
-			return c.adopt(key, c.linksTo(key))
-		}
-		switch e := (*fsm.Error)(nil); {
-		case peer.IsStranger(a.err):
-			refused = a.err
-		case peer.IsRefused(a.err):
-			refused = fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "does not let this node in: %v", a.err)
-		case isRefusal(a.err):
-			refused = a.err
-		case asError(a.err, &e):
-			welcome = true
-		}
-	}
-	if welcome {
-		return nil
-	}
-	return refused
-}

@@ -1,11 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,15 @@ type leaderJob struct {
 	run  func(ctx context.Context, term uint64) error
 }
 
+// raftLeader is Raft as leadership needs it.
+type raftLeader interface {
+	raftAppender
+	elections() <-chan bool
+	setLeaderTerm(term uint64) (former uint64)
+	campaign(ctx context.Context)
+	transfer(ctx context.Context, to string) error
+}
+
 // leadership runs the leader's tasks for exactly as long as this node leads.
 //
 //	follower ──elected──► settling ──own entry applied──► leading
@@ -29,20 +39,24 @@ type leaderJob struct {
 //
 // The tasks of one term end before those of the next begin.
 type leadership struct {
-	c      *Cluster
-	notify chan bool
-	jobs   []leaderJob
-	// ready is the term in which this node leads and has applied everything
-	// of earlier terms, or 0.
-	ready atomic.Uint64
+	*process
+	raft  raftLeader
+	peers caller
+	jobs  []leaderJob
+}
+
+func newLeadership(p *process, r raftLeader, peers caller) *leadership {
+	l := &leadership{process: p, raft: r, peers: peers}
+	l.jobs = []leaderJob{{"keep the time", l.keepTime}, {"announce commits", l.announceCommits}}
+	return l
 }
 
 // WhileLeader registers a task that runs each time this node becomes the leader,
 // after it has applied everything that earlier leaders committed. The context
 // ends with the leadership; term is for fencing. A task that fails or panics is
 // repeated with growing pauses. Register tasks before [Cluster.Start].
-func (c *Cluster) WhileLeader(name string, run func(ctx context.Context, term uint64) error) {
-	c.lead.jobs = append(c.lead.jobs, leaderJob{name, run})
+func (l *leadership) WhileLeader(name string, run func(ctx context.Context, term uint64) error) {
+	l.jobs = append(l.jobs, leaderJob{name, run})
 }
 
 // run starts and ends periods of leadership as Raft reports them, until ctx ends.
@@ -51,30 +65,27 @@ func (l *leadership) run(ctx context.Context) {
 	close(idle)
 	end := func() {}
 	var since time.Time
-	for {
+	for ctx.Err() == nil {
+		leads := false
 		select {
-		case leads := <-l.notify:
-			term := l.ready.Swap(0)
-			if term != 0 {
-				l.c.apply.heard(notice{term: term, index: l.c.raft.CommitIndex()}) // from itself
-			}
-			end()
-			l.c.moved.Fire()
-			if !leads {
-				l.c.log.Info("leadership lost")
-				// After a very short term the node would only lose it again, as with a full disk.
-				if term != 0 && time.Since(since) >= steadyTerm {
-					l.c.wg.Go(func() { l.c.standAgain(ctx, term) })
-				}
-				continue
-			}
+		case leads = <-l.raft.elections():
+		case <-ctx.Done():
+		}
+		end()
+		term := l.raft.setLeaderTerm(0)
+		if term != 0 {
+			l.replica.heard(notice{term: term, index: l.raft.status().commit}) // from itself
+		}
+		switch {
+		case leads:
 			since = time.Now()
 			end, idle = l.begin(ctx, idle)
-		case <-ctx.Done():
-			l.ready.Store(0)
-			end()
-			<-idle
-			return
+		case ctx.Err() == nil:
+			l.log.Info("leadership lost")
+			// After a very short term the node would only lose it again, as with a full disk.
+			if term != 0 && time.Since(since) >= steadyTerm {
+				l.wg.Go(func() { l.standAgain(ctx, term) })
+			}
 		}
 	}
 }
@@ -82,42 +93,33 @@ func (l *leadership) run(ctx context.Context) {
 // begin starts a period of leadership, after the work of the one before has
 // ended. end ends it; done closes when its work has ended.
 func (l *leadership) begin(ctx context.Context, before <-chan struct{}) (end func(), done chan struct{}) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, end = context.WithCancel(ctx)
 	done = make(chan struct{})
-	if !l.c.wg.Go(func() { l.term(ctx, before, done) }) {
-		close(done)
-	}
-	return cancel, done
+	l.wg.Go(func() {
+		defer close(done)
+		<-before
+		l.lead(ctx)
+	})
+	return end, done
 }
 
-// term runs one period of leadership.
-func (l *leadership) term(ctx context.Context, before <-chan struct{}, done chan<- struct{}) {
-	defer close(done)
-	<-before
-	l.c.met.changes.Inc()
-	l.c.clock.lead(true)
-	defer l.c.clock.lead(false)
+// lead runs one period of leadership.
+func (l *leadership) lead(ctx context.Context) {
+	l.met.changes.Inc()
+	l.replica.clock.lead(true)
+	defer l.replica.clock.lead(false)
 	term, err := l.settleIn(ctx)
 	if err != nil {
-		l.c.log.Info("leadership was lost before it began", "error", err)
+		l.log.Info("leadership was lost before it began", "error", err)
 		return
 	}
-	l.ready.Store(term)
-	l.c.moved.Fire()
-	l.c.log.Info("leading", "term", term, "index", l.c.apply.position())
-	finished := make(chan struct{}, len(l.jobs))
-	started := 0
+	l.raft.setLeaderTerm(term)
+	l.log.Info("leading", "term", term, "index", l.replica.position())
+	var jobs sync.WaitGroup
 	for _, j := range l.jobs {
-		if l.c.wg.Go(func() {
-			l.keep(ctx, j, term)
-			finished <- struct{}{}
-		}) {
-			started++
-		}
+		jobs.Go(func() { l.keep(ctx, j, term) })
 	}
-	for range started {
-		<-finished
-	}
+	jobs.Wait()
 }
 
 // settleIn commits an entry of this term and waits until it is applied, and with
@@ -126,18 +128,16 @@ func (l *leadership) term(ctx context.Context, before <-chan struct{}, done chan
 // position would stay behind the commit index that readers wait for.
 func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
 	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
-		term := l.c.raft.CurrentTerm()
-		l.c.hearClocks(ctx)
-		l.c.clock.adjust()
-		r, err := l.c.append(ctx, l.firstEntry(term).Encode())
-		if err == nil && r.Term == term && l.c.raft.State() == raft.Leader {
+		term := l.raft.status().term
+		l.hearClocks(ctx)
+		l.replica.clock.adjust()
+		r, err := l.raft.append(ctx, l.firstEntry(term).Encode())
+		leads := l.raft.status().state == raft.Leader
+		if err == nil && r.Term == term && leads {
 			return term, nil
 		}
-		if ctx.Err() != nil || l.c.raft.State() != raft.Leader {
-			return 0, fmt.Errorf("settling in: %w", orError(err, peer.ErrNotLeader))
-		}
-		if !async.Sleep(ctx, wait) {
-			return 0, ctx.Err()
+		if !leads || !async.Sleep(ctx, wait) {
+			return 0, cmp.Or(err, ctx.Err(), peer.ErrNotLeader)
 		}
 	}
 }
@@ -145,22 +145,14 @@ func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
 // firstEntry returns the first entry of a leader. It records who leads, once
 // every member knows that command.
 func (l *leadership) firstEntry(term uint64) *fsm.Entry {
-	e := &fsm.Entry{Time: l.c.Now()}
-	if l.c.State().Level() < fsm.LevelTruth {
+	e := &fsm.Entry{Time: l.replica.Now()}
+	if l.replica.State().Level() < fsm.LevelTruth {
 		return e
 	}
-	if env, err := fsm.Seal(fsm.RecordLeader{Node: l.c.cfg.Name, Term: term}, "cluster", ""); err == nil {
+	if env, err := fsm.Seal(fsm.RecordLeader{Node: l.cfg.Name, Term: term}, "cluster", ""); err == nil {
 		e.Commands = []fsm.Envelope{env}
 	}
 	return e
-}
-
-// orError returns err, or def when err is nil.
-func orError(err, def error) error {
-	if err == nil {
-		return def
-	}
-	return err
 }
 
 // keep repeats a task until it returns without error or leadership ends.
@@ -170,7 +162,7 @@ func (l *leadership) keep(ctx context.Context, j leaderJob, term uint64) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		l.c.log.Error("the leader's work failed; it will be tried again", "job", j.name, "error", err, "pause", wait)
+		l.log.Error("the leader's work failed; it will be tried again", "job", j.name, "error", err, "pause", wait)
 		if !async.Sleep(ctx, wait) {
 			return
 		}
@@ -187,77 +179,121 @@ func (l *leadership) once(ctx context.Context, j leaderJob, term uint64) (err er
 	return j.run(ctx, term)
 }
 
-// actsAsLeader reports whether Raft sees this node as the leader and its disk
-// lets it act as one.
-func (c *Cluster) actsAsLeader() bool {
-	return c.running.Load() && !c.trans.mute.Load() && c.raft.State() == raft.Leader
+// hearClocks reads the members' clocks, and returns once a quorum of the voters
+// is known, this node included. A new leader needs answers from a quorum for its
+// first entry anyway. It waits longer for the first entry of all: a time that is too
+// late cannot be taken back.
+func (l *leadership) hearClocks(ctx context.Context) {
+	patience := l.cfg.Timing.Heartbeat
+	if !l.replica.clock.known.Load() {
+		patience = l.cfg.Timing.PeerTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	voters := l.raft.servers().voters()
+	unknown := slices.DeleteFunc(without(voters, l.cfg.Name), l.replica.clock.knows)
+	known, need := len(voters)-len(unknown), len(voters)/2+1
+	if known >= need {
+		return
+	}
+	for answered := range askAll(ctx, &l.wg, unknown, func(node string) bool {
+		// Answers that come later are used by the next adjustment.
+		_, err := l.peers.ask(l.ctx, patience, node)
+		return err == nil
+	}) {
+		if answered {
+			known++
+		}
+		if known >= need {
+			return
+		}
+	}
 }
 
-// route returns the name of the leader that this node knows, "" for none, and a
-// channel that closes when the leader may have changed.
-func (c *Cluster) route() (string, <-chan struct{}) {
-	changed := c.moved.Wait()
-	if !c.running.Load() {
-		return "", changed
+// keepTime keeps the cluster's time near the members' clocks. It runs on the
+// leader.
+func (l *leadership) keepTime(ctx context.Context, _ uint64) error {
+	for {
+		for range askAll(ctx, &l.wg, without(l.raft.servers().names(), l.cfg.Name), func(node string) bool {
+			_, err := l.peers.ask(ctx, l.cfg.Timing.Heartbeat, node) // a silent one does not count
+			return err == nil
+		}) {
+		}
+		l.replica.clock.adjust()
+		if !async.Sleep(ctx, clockEvery) {
+			return nil
+		}
 	}
-	if hint, ok := c.hint.Load().(leaderHint); ok && c.trans.mute.Load() {
-		return hint.name, changed
-	}
-	_, id := c.raft.LeaderWithID()
-	return string(id), changed
 }
 
-// leaderHint is the leader found by other means while this node's Raft is stuck.
-type leaderHint struct{ name string }
+// announceAfter is how long the leader waits for a further entry before it
+// announces a commit. A further entry would carry the news itself.
+const announceAfter = time.Millisecond
+
+// announceCommits tells the followers about a commit when no further entry
+// follows. Raft would tell them only with its next message, up to a commit
+// timeout later, and their proxies would use outdated routes until then. It runs
+// on the leader. A follower that misses the message hears about the commit from
+// Raft.
+func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	var busy sync.Map // a node that does not answer is asked once at a time
+	told := l.replica.position()
+	for l.replica.waitUntil(ctx, func() bool { return l.replica.position() > told }) && async.Sleep(ctx, announceAfter) {
+		if told = l.replica.position(); l.raft.status().last > told {
+			continue // the next entry brings the news
+		}
+		word := append(notice{term: term, index: told}.encode(), l.cfg.Name...)
+		for _, name := range l.others(l.raft.servers().names()) {
+			if _, is := busy.Swap(name, true); !is {
+				calls.Go(func() {
+					defer busy.Delete(name)
+					_, _ = l.peers.call(ctx, l.cfg.Timing.Heartbeat, name, methodCommitted, word)
+				})
+			}
+		}
+	}
+	return nil
+}
+
+// standAgain makes this node a candidate again after it gave up leadership in a
+// term because its followers answered late. It waits until a quorum answers that
+// the term has not changed.
+func (l *leadership) standAgain(ctx context.Context, term uint64) {
+	able := func() bool {
+		s := l.raft.status()
+		return s.state == raft.Follower && s.term == term && !s.stalled && l.replica.Halted() == nil
+	}
+	for !l.confirmTerm(ctx, l.peers, l.raft.servers().voters(), term, "") { // until Raft's own timer ends the wait
+		if !able() || !async.Sleep(ctx, retryWaitMax) {
+			return
+		}
+	}
+	if able() && l.raft.servers().isVoter(l.cfg.Name) {
+		l.log.Info("the followers answer again; running for leader", "term", term)
+		l.raft.campaign(ctx)
+	}
+}
 
 // Leader returns the leader's name and its address for clients.
-func (c *Cluster) Leader() (name, apiAddr string, ok bool) {
-	name, _ = c.route()
-	row, _ := c.dir.get(name)
+func (l *leadership) Leader() (name, apiAddr string, ok bool) {
+	name, _ = l.raft.leader()
+	row, _ := l.dir.get(name)
 	return name, row.API, name != ""
 }
 
 // TransferLeadership hands leadership to the named voter or, with "", to the one
 // with the longest log. It works on every node.
-func (c *Cluster) TransferLeadership(ctx context.Context, to string) error {
-	leader, _ := c.route()
-	switch leader {
-	case "":
+func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
+	leader, _ := l.raft.leader()
+	if leader == "" {
 		return errLeaderless()
-	case c.cfg.Name:
-		return c.transferHere(ctx, to)
 	}
-	_, err := c.port.Call(ctx, leader, peer.Core, methodTransfer, []byte(to))
+	_, err := l.peers.call(ctx, 0, leader, methodTransfer, []byte(to))
 	return transferError(err)
 }
 
-// transferError turns an error of Raft's transfer into one with a hint.
-func transferError(err error) error {
-	if err == nil || fsm.KindOf(err) != fsm.Internal {
-		return err
-	}
-	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
-		WithHint("retry; the target must be a living voter")
-}
-
-// transferHere hands leadership over, with this node as the leader.
-func (c *Cluster) transferHere(ctx context.Context, to string) error {
-	voters := c.voters()
-	if len(voters) == 1 {
-		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is one voter only")
-	}
-	var f raft.Future
-	switch {
-	case to == "":
-		f = c.raft.LeadershipTransfer()
-	case to == c.cfg.Name:
-		return nil
-	default:
-		addr, known := c.dir.addr(to)
-		if !known || !slices.Contains(voters, to) {
-			return fsm.Errorf(fsm.NotFound, "voter", to, "does not exist").WithHint("see `paceline cluster status` for the voters")
-		}
-		f = c.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr))
-	}
-	return transferError(c.await(ctx, f))
+func (l *leadership) serveTransfer(ctx context.Context, to []byte) ([]byte, error) {
+	return nil, l.raft.transfer(ctx, string(to))
 }

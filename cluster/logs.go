@@ -37,21 +37,15 @@ import (
 // start when more than 8,192 entries follow the snapshot.
 type logStore struct {
 	raft.LogStore
-	watch   *stopwatch
-	observe func(time.Duration)
-	// covered returns the index up to which the newest snapshot replaces the log.
-	// lost is called when Raft has to be restarted.
-	covered func() (uint64, error)
-	lost    func(error)
+	snaps    raft.SnapshotStore
+	observer logObserver
+	watch    stopwatch
 	// arrived is the newest index that was given to the store. coming wakes those
 	// who wait for it.
 	arrived atomic.Uint64
 	coming  async.Signal
 	// committed is the newest entry of this log that is known to be committed.
 	committed atomic.Uint64
-	// replaces is called with the range of entries that Raft deletes to replace
-	// them.
-	replaces func(from, to uint64)
 	// failing says that the last append failed because of the disk or its sender;
 	// see fromOutside.
 	failing atomic.Bool
@@ -64,17 +58,26 @@ type logStore struct {
 	high  uint64
 }
 
-// newLogStore wraps a log store. It calls observe with the duration of each
-// append, and lost when Raft has to be restarted.
-func newLogStore(store raft.LogStore, snaps raft.SnapshotStore, observe func(time.Duration), lost func(error)) *logStore {
-	covered := func() (uint64, error) {
-		list, err := snaps.List()
-		if err != nil || len(list) == 0 {
-			return 0, err
-		}
-		return list[0].Index, nil // newest first
+// logObserver is told what happens to the log.
+type logObserver interface {
+	appended(took time.Duration)
+	// lostPlace says that Raft has to be restarted: it and the store disagree about the log.
+	lostPlace(err error)
+	// replaces names the entries that Raft deletes to replace them.
+	replaces(from, to uint64)
+}
+
+func newLogStore(store raft.LogStore, snaps raft.SnapshotStore, o logObserver) *logStore {
+	return &logStore{LogStore: store, snaps: snaps, observer: o}
+}
+
+// covered returns the index up to which the newest snapshot replaces the log.
+func (s *logStore) covered() (uint64, error) {
+	list, err := s.snaps.List()
+	if err != nil || len(list) == 0 {
+		return 0, err
 	}
-	return &logStore{LogStore: store, watch: &stopwatch{}, observe: observe, covered: covered, lost: lost}
+	return list[0].Index, nil // newest first
 }
 
 // StoreLog implements [raft.LogStore].
@@ -95,7 +98,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	s.mu.Unlock()
 	if lost {
-		s.lost(err)
+		s.observer.lostPlace(err)
 	}
 	return err
 }
@@ -118,7 +121,7 @@ func (s *logStore) store(logs []*raft.Log) error {
 	s.watch.begin(start)
 	err := s.LogStore.StoreLogs(logs)
 	s.watch.end()
-	s.observe(time.Since(start))
+	s.observer.appended(time.Since(start))
 	return err
 }
 
@@ -206,8 +209,8 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if covered, err := s.covered(); err == nil && to >= last && from > covered && s.replaces != nil {
-		s.replaces(from, to)
+	if covered, err := s.covered(); err == nil && to >= last && from > covered {
+		s.observer.replaces(from, to)
 	}
 	s.mu.Lock()
 	s.reset()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,205 +14,57 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// steadyTime is how long a node must be alive before its new address is written
-// into Raft's configuration. This is not urgent, because the address book has the
-// new address. And it avoids a data race in Raft, whose replication reads the old
-// address without a lock while it logs a broken stream.
-const steadyTime = time.Second
-
-// maxLagToVote is how many entries a node may be behind when it becomes a voter.
-const maxLagToVote = 200
-
-// minVoters is the number of voters that always stay. A cluster with fewer could
-// not lose one.
-const minVoters = 3
-
-// memberView is the leader's view of one node.
-type memberView struct {
-	name    string
-	zone    string
-	peer    string
-	status  MemberStatus
-	since   time.Time // of status
-	known   bool      // in the address book
-	server  bool      // in Raft's configuration
-	voter   bool
-	address string // in Raft's configuration
-	never   bool   // is configured as a non-voter
-	self    bool   // is the leader, whose view this is
-	caught  bool   // is up to date
-	old     bool   // does not know the cluster's feature level
+// raftConfigurer is Raft as the members need it.
+type raftConfigurer interface {
+	raftView
+	reconfigure(ctx context.Context, change raft.ConfigurationChangeCommand, name, addr string) (index uint64, err error)
+	transfer(ctx context.Context, to string) error
 }
 
-func (m memberView) healthy() bool { return m.status == StatusAlive }
-
-// step is one change of Raft's configuration. The leader makes one at a time.
-type step struct {
-	action stepAction
-	member memberView
-	why    string
+// keyRenewer shuts removed nodes out of a closed cluster.
+type keyRenewer interface {
+	Closed() bool
+	renewKey(ctx context.Context, removed string, reset bool) error
 }
 
-// stepAction is the kind of a step.
-type stepAction int
-
-const (
-	stepNone stepAction = iota
-	stepAdd             // as a non-voter, first of all
-	stepReaddress
-	stepPromote
-	stepDemote
-	stepRemove
-)
-
-// plan returns the next change of the members, if one is due. It is a pure
-// function.
-//
-//	known by gossip ──add──► non-voter ──caught up, voters wanted──► voter
-//	                             ▲──────all alive, one too many───────┘
-//	voter or non-voter ──dead for longer than grace, quorum stays healthy──► removed
-func plan(members []memberView, now time.Time, maxVoters, expect int, grace time.Duration) step {
-	for _, m := range members {
-		switch {
-		case m.known && !m.server && m.healthy() && !m.old:
-			return addressFree(members, step{stepAdd, m, "it has joined"})
-		case m.server && m.known && m.healthy() && m.address != m.peer && now.Sub(m.since) > steadyTime:
-			return addressFree(members, step{stepReaddress, m, "it has another address"})
-		}
-	}
-	voters, healthy, able := 0, 0, 0
-	zones := map[string]int{}
-	for _, m := range members {
-		if m.voter {
-			voters++
-			if m.healthy() {
-				healthy++
-				zones[m.zone]++
-			}
-		}
-		if m.server && m.healthy() && (m.voter || !m.never) {
-			able++
-		}
-	}
-	// An even number of voters tolerates no more failures than one voter less.
-	want := min(maxVoters, able)
-	if want%2 == 0 {
-		want--
-	}
-	if healthy < want {
-		if m, ok := bestCandidate(members, zones); ok {
-			return step{stepPromote, m, "a voter is wanted"}
-		}
-	}
-	// When a failed voter comes back, there is one voter too many. While a voter is
-	// away no other is demoted. Three voters always stay, because fewer would
-	// keep fewer copies of acknowledged writes.
-	if healthy == voters && voters > max(want, minVoters) {
-		if m, ok := leastNeeded(members, zones, now); ok {
-			return step{stepDemote, m, "there is a voter too many"}
-		}
-	}
-	floor := min(minVoters, expect)
-	for _, m := range members {
-		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
-		switch {
-		case !gone:
-		case !m.voter:
-			return step{stepRemove, m, "it was gone for longer than the grace time"}
-		case voters-1 >= floor && healthy >= (voters-1)/2+1 && healthy > voters/2:
-			return step{stepRemove, m, "it was gone for longer than the grace time"}
-		}
-	}
-	return step{}
+// members changes who belongs to the cluster. Any node takes a request; the leader acts.
+type members struct {
+	*process
+	raft     raftConfigurer
+	peers    caller
+	writes   writer
+	keys     keyRenewer
+	voteLock chan struct{} // its holder may take a vote away
+	demoted  sync.Map      // by name, the incarnations of voters that were admitted with an empty log
 }
 
-// addressFree returns the step, or first a step that takes the new address from
-// its former owner in Raft's configuration. Raft refuses to give two nodes one
-// address, so a new node at the address of a lost one would wait for ever, as
-// would two nodes that have exchanged addresses. When two live nodes claim the
-// same address, neither gets the other's: Raft's refusal is logged, and the
-// operator has to correct one of them.
-func addressFree(members []memberView, s step) step {
-	for _, other := range members {
-		claims := other.known && other.healthy() && other.peer == other.address
-		if other.server && other.name != s.member.name && other.address == s.member.peer && !claims {
-			other.peer = string(raftAddress(other.name))
-			return step{stepReaddress, other, "its address is another node's now"}
-		}
-	}
-	return s
+func newMembers(p *process, r raftConfigurer, peers caller, w writer, keys keyRenewer) *members {
+	return &members{process: p, raft: r, peers: peers, writes: w, keys: keys, voteLock: make(chan struct{}, 1)}
 }
 
-// leastNeeded returns the voter to demote, from the zone with the most voters. It
-// is never the leader, and there is none while a voter has only just come back.
-func leastNeeded(members []memberView, zones map[string]int, now time.Time) (least memberView, ok bool) {
-	for _, m := range members {
-		switch {
-		case !m.voter:
+// tend keeps Raft's configuration in line with the nodes that exist. It runs on the leader.
+func (ms *members) tend(ctx context.Context, _ uint64) error {
+	for ctx.Err() == nil {
+		changed := ms.dir.changed.Wait()
+		s := plan(ms.view(ctx), time.Now(), ms.cfg.MaxVoters, ms.cfg.BootstrapExpect, ms.cfg.DeadVoterGrace)
+		if s.action == stepNone {
+			ms.raiseLevel(ctx)
+			ms.dropAbandonedRestore(ctx)
+		} else if err := ms.takeStep(ctx, s); err == nil {
+			async.Sleep(ctx, retryWaitMin)
 			continue
-		case now.Sub(m.since) <= steadyTime:
-			return memberView{}, false
-		case m.self:
-			continue
+		} else if ctx.Err() == nil {
+			ms.log.Warn("changing the members failed; it will be tried again", "member", s.member.name, "error", err)
 		}
-		if !ok || zones[m.zone] >= zones[least.zone] {
-			least, ok = m, true
-		}
+		waitChange(ctx, changed, ms.cfg.Timing.Reconcile)
+		async.Sleep(ctx, retryWaitMax/5) // several entries of the address book change together
 	}
-	return least, ok
-}
-
-// bestCandidate returns the non-voter to promote, from the zone with the fewest
-// voters.
-func bestCandidate(members []memberView, zones map[string]int) (best memberView, ok bool) {
-	for _, m := range members {
-		if !m.server || m.voter || m.never || !m.healthy() || !m.caught {
-			continue
-		}
-		if !ok || zones[m.zone] < zones[best.zone] {
-			best, ok = m, true
-		}
-	}
-	return best, ok
-}
-
-// tendMembers keeps Raft's configuration in line with the nodes that exist. It
-// runs on the leader.
-func (c *Cluster) tendMembers(ctx context.Context, _ uint64) error {
-	for {
-		changed := c.dir.changed.Wait()
-		s := plan(c.view(ctx), time.Now(), c.cfg.MaxVoters, c.cfg.BootstrapExpect, c.cfg.DeadVoterGrace)
-		if s.action != stepNone {
-			if err := c.takeStep(ctx, s); err != nil {
-				if ctx.Err() != nil {
-					return nil
-				}
-				c.log.Warn("changing the members failed; it will be tried again", "member", s.member.name, "error", err)
-			} else if async.Sleep(ctx, retryWaitMin) {
-				continue
-			}
-		} else {
-			c.raiseLevel(ctx)
-			c.dropAbandonedRestore(ctx)
-		}
-		t := time.NewTimer(c.cfg.Timing.Reconcile)
-		select {
-		case <-changed:
-			// Several entries of the address book change together.
-			async.Sleep(ctx, retryWaitMax/5)
-		case <-t.C:
-		case <-ctx.Done():
-		}
-		t.Stop()
-		if ctx.Err() != nil {
-			return nil
-		}
-	}
+	return nil
 }
 
 // view returns what this node knows about every member.
-func (c *Cluster) view(ctx context.Context) []memberView {
-	quiet := 2 * c.cfg.Timing.PeerTimeout
+func (ms *members) view(ctx context.Context) []memberView {
+	quiet := 2 * ms.cfg.Timing.PeerTimeout
 	byName := map[string]*memberView{}
 	var order []string
 	row := func(name string) *memberView {
@@ -221,21 +74,21 @@ func (c *Cluster) view(ctx context.Context) []memberView {
 		}
 		return byName[name]
 	}
-	for _, s := range c.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range ms.raft.servers() {
 		m := row(string(s.ID))
 		m.server, m.voter, m.address = true, s.Suffrage == raft.Voter, string(s.Address)
 	}
-	cluster, level := c.dir.me().Cluster, c.State().Level()
+	cluster, level := ms.dir.me().Cluster, ms.replica.State().Level()
 	if level == fsm.LevelFirst {
 		level = 0 // processes of the first release do not say their level
 	}
-	for _, r := range c.dir.all() {
-		if peer.Foreign(r.Cluster, cluster) || c.wasRemoved(r.peerInfo) {
+	for _, r := range ms.dir.all() {
+		if peer.Foreign(r.Cluster, cluster) || ms.wasRemoved(r.Name, r.Inc) {
 			continue
 		}
 		m := row(r.Name)
 		m.known, m.zone, m.peer, m.never = true, r.Zone, r.Peer, r.NonVoter
-		m.self, m.old = r.Name == c.cfg.Name, r.Level < level
+		m.self, m.old = r.Name == ms.cfg.Name, r.Level < level
 		m.status, m.since = r.status(m.self, quiet), r.since
 	}
 	slices.Sort(order)
@@ -243,9 +96,9 @@ func (c *Cluster) view(ctx context.Context) []memberView {
 	for _, name := range order {
 		m := byName[name]
 		if m.server && !m.voter && m.healthy() && !m.never {
-			p, err := c.ask(ctx, c.cfg.Timing.PeerTimeout, name)
+			p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
 			// A node that restarts with an empty log does not vote, however short the leader's is.
-			m.caught = err == nil && !p.Outside && (p.Last > 0 && p.Position+maxLagToVote >= c.apply.position() || c.wasVoter(name))
+			m.caught = err == nil && !p.Outside && (p.Last > 0 && p.Position+maxLagToVote >= ms.replica.position() || ms.wasVoter(name))
 		}
 		list = append(list, *m)
 	}
@@ -254,131 +107,310 @@ func (c *Cluster) view(ctx context.Context) []memberView {
 
 // wasVoter reports whether a node lost its vote because its log was empty. It
 // becomes a voter again without first catching up.
-func (c *Cluster) wasVoter(name string) bool {
-	row, _ := c.dir.get(name)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	inc, was := c.demoted[name]
-	return was && inc <= row.Inc
-}
-
-// isNewcomer reports whether a node has no vote in this node's Raft configuration,
-// and was not removed from it. This node may have missed its joining, or only its promotion.
-func (c *Cluster) isNewcomer(name string) bool {
-	row, _ := c.dir.get(name)
-	row.Name = name
-	return c.running.Load() && !slices.Contains(c.voters(), name) && !c.wasRemoved(row.peerInfo)
-}
-
-// isConfigured reports whether Raft's configuration has a node.
-func (c *Cluster) isConfigured(name string) bool { return slices.Contains(c.members(), name) }
-
-// wasRemoved reports whether this process of a node was removed. The state knows
-// all removals; this process remembers its own until they are in the state.
-func (c *Cluster) wasRemoved(i peerInfo) bool {
-	if c.State().NodeRemoved(i.Name, i.Inc) {
-		return true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	inc, was := c.removed[i.Name]
-	if was && i.Inc > inc {
-		delete(c.removed, i.Name)
-		return false
-	}
-	return was
+func (ms *members) wasVoter(name string) bool {
+	row, _ := ms.dir.get(name)
+	inc, was := ms.demoted.Load(name)
+	return was && inc.(uint64) <= row.Inc
 }
 
 // takeStep makes one change of the members.
-func (c *Cluster) takeStep(ctx context.Context, s step) error {
-	m := s.member
-	id, addr := raft.ServerID(m.name), raft.ServerAddress(m.peer)
-	var f raft.IndexFuture
+func (ms *members) takeStep(ctx context.Context, s step) error {
+	m, change := s.member, raft.AddNonvoter
 	switch s.action {
 	case stepAdd:
-		c.log.Info("a node joins", "member", m.name, "address", m.peer)
-		f = c.raft.AddNonvoter(id, addr, 0, c.cfg.Timing.PeerTimeout)
+		ms.log.Info("a node joins", "member", m.name, "address", m.peer)
 	case stepReaddress:
-		c.log.Info("a node is given another address", "member", m.name, "why", s.why, "from", m.address, "to", m.peer)
+		ms.log.Info("a node is given another address", "member", m.name, "why", s.why, "from", m.address, "to", m.peer)
 		if m.voter {
-			f = c.raft.AddVoter(id, addr, 0, c.cfg.Timing.PeerTimeout)
-		} else {
-			f = c.raft.AddNonvoter(id, addr, 0, c.cfg.Timing.PeerTimeout)
+			change = raft.AddVoter
 		}
 	case stepPromote:
-		c.log.Info("a node becomes a voter", "member", m.name)
-		f = c.raft.AddVoter(id, addr, 0, c.cfg.Timing.PeerTimeout)
-		c.mu.Lock()
-		delete(c.demoted, m.name)
-		c.mu.Unlock()
+		ms.log.Info("a node becomes a voter", "member", m.name)
+		ms.demoted.Delete(m.name)
+		change = raft.AddVoter
 	case stepDemote:
-		c.log.Info("a node becomes a non-voter", "member", m.name, "why", s.why)
-		return c.takeVote(ctx, m.name, func() error { return c.await(ctx, c.raft.DemoteVoter(id, 0, c.cfg.Timing.PeerTimeout)) })
-	case stepRemove:
-		c.log.Warn("a node is removed", "member", m.name, "why", s.why)
-		return c.removeHere(ctx, m.name)
-	}
-	return c.await(ctx, f)
-}
-
-// await waits for one of Raft's futures, or until ctx ends.
-func (c *Cluster) await(ctx context.Context, f raft.Future) error {
-	done := make(chan error, 1)
-	if !c.raftWG.Go(func() { done <- awaitFuture(f, c.raftDown) }) {
-		return errStopped()
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// serveMembers registers the methods for status, admission and removal.
-func (c *Cluster) serveMembers() {
-	c.Handle(methodStatus, c.handleStatus)
-	c.Handle(methodAdmit, c.admit)
-	for _, method := range []string{methodLeave, methodRemove, methodRenew, methodReset} {
-		c.Handle(method, func(ctx context.Context, req []byte) ([]byte, error) {
-			if !c.actsAsLeader() {
-				return nil, peer.ErrNotLeader
-			}
-			return nil, c.removeChecked(ctx, method, string(req))
+		ms.log.Info("a node becomes a non-voter", "member", m.name, "why", s.why)
+		return ms.takeVote(ctx, m.name, func() error {
+			_, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, m.name, "")
+			return err
 		})
+	case stepRemove:
+		ms.log.Warn("a node is removed", "member", m.name, "why", s.why)
+		return ms.removeHere(ctx, m.name)
 	}
-	c.Handle(methodRemoved, func(context.Context, []byte) ([]byte, error) {
-		if err := c.markLeft(); err != nil {
-			return nil, err
-		}
-		c.mu.Lock()
-		leaving := c.leaving
-		c.mu.Unlock()
-		if leaving { // this node has asked for its removal, and stops gracefully
-			return nil, nil
-		}
-		c.fail(fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, "was removed from the cluster").
-			WithHint("to let it join again, empty its directory %s, and start it with what `paceline node invite` prints on a member", c.cfg.DataDir))
-		return nil, nil
-	})
+	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
+	return err
 }
 
-// sayBye tells the other nodes that this process stops, so that they need not
-// detect it.
-func (c *Cluster) sayBye(ctx context.Context) {
-	body, err := json.Marshal(c.dir.me())
-	if err != nil {
+// raiseLevel raises the feature level of the state to the highest one that every
+// member knows. It runs on the leader. A member that has been silent since this
+// process started counts as one that knows nothing, so it holds the level back
+// until it answers or is removed.
+func (ms *members) raiseLevel(ctx context.Context) {
+	now := ms.replica.State().Level()
+	to := fsm.NewestLevel
+	for _, s := range ms.raft.servers() {
+		row, _ := ms.dir.get(string(s.ID))
+		to = min(to, row.Level)
+	}
+	if now == 0 || to <= now {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, byeTimeout)
+	if err := record(ctx, ms.writes, fsm.RaiseLevel{To: to}); ctx.Err() != nil {
+		return
+	} else if err != nil {
+		ms.log.Warn("the feature level could not be raised; it will be tried again", "to", to, "error", err)
+		return
+	}
+	ms.log.Info("every member knows the new feature level", "feature_level", to)
+}
+
+// dropAbandonedRestore deletes the pieces of a restore that was interrupted. It
+// runs on the leader.
+func (ms *members) dropAbandonedRestore(ctx context.Context) {
+	r := ms.replica.State().Restoring()
+	if r == nil || !r.Abandoned(ms.replica.Now()) {
+		return
+	}
+	ms.log.Warn("dropping a restore that was interrupted", "pieces", r.Pieces, "last", r.At)
+	if err := record(ctx, ms.writes, fsm.CancelRestore{ID: r.ID, Pieces: r.Pieces}); err != nil {
+		ms.log.Warn("an interrupted restore could not be dropped; it will be tried again", "error", err)
+	}
+}
+
+// serveAdmit takes the vote of a node without a log away, with a majority that does
+// not include that node. From then on, no node that lacks this entry can win an
+// election, whatever the admitted node has forgotten. It runs on the leader; plan
+// makes the node a voter again later.
+func (ms *members) serveAdmit(ctx context.Context, req []byte) ([]byte, error) {
+	var who peerInfo
+	if err := json.Unmarshal(req, &who); err != nil {
+		return nil, err
+	}
+	term := ms.raft.leaderTerm()
+	if term == 0 || who.Name == ms.cfg.Name {
+		return nil, peer.ErrNotLeader
+	}
+	if row, known := ms.dir.get(who.Name); !known || row.Inc != who.Inc {
+		return nil, fsm.Errorf(fsm.Conflict, "node", who.Name, "is not known by this process yet").WithHint("it is tried again")
+	}
+	if !ms.confirmTerm(ctx, ms.peers, ms.raft.servers().voters(), term, who.Name) {
+		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "has no majority without node %s", who.Name).
+			WithHint("bring another voter back")
+	}
+	ms.log.Warn("a node has no log; the others go on without its vote until it takes part again", "member", who.Name)
+	voted := ms.raft.servers().isVoter(who.Name)
+	index, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, who.Name, "")
+	if err != nil {
+		return nil, fsm.Errorf(fsm.Unavailable, "node", who.Name, "could not be admitted: %v", err).WithHint("it is tried again")
+	}
+	if voted {
+		ms.demoted.Store(who.Name, who.Inc)
+	}
+	return notice{term: ms.raft.status().term, index: index}.encode(), nil
+}
+
+// RemoveMember removes another node from the cluster for good. It works on every
+// node. It fails when the remaining voters would have no healthy quorum. Without
+// force it also fails while the leader sees the node alive.
+func (ms *members) RemoveMember(ctx context.Context, name string, force bool) error {
+	if name == ms.cfg.Name {
+		return fsm.Errorf(fsm.Conflict, "node", name, "cannot remove itself").WithHint("use `paceline node leave`, or ask another node")
+	}
+	if force {
+		return ms.removeAnywhere(ctx, methodLeave, name)
+	}
+	return ms.removeAnywhere(ctx, methodRemove, name)
+}
+
+// RenewKey replaces the cluster key. With reset all else that lets somebody in is replaced
+// or revoked, too. It works on every node.
+func (ms *members) RenewKey(ctx context.Context, reset bool) error {
+	if !ms.keys.Closed() {
+		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no key").WithHint("docs/security.md says how to close the cluster")
+	}
+	if reset {
+		return ms.removeAnywhere(ctx, methodReset, "")
+	}
+	return ms.removeAnywhere(ctx, methodRenew, "")
+}
+
+// removeAnywhere asks the leader to remove a node. methodLeave removes any node,
+// methodRemove only one that is not alive.
+func (ms *members) removeAnywhere(ctx context.Context, method, name string) error {
+	ctx, cancel := withDeadline(fsm.WithRequestID(ctx, ""), defaultProposeWait) // a removal is several writes
 	defer cancel()
-	var told async.Group
-	for _, r := range c.dir.all() {
-		if r.Name != c.cfg.Name && r.status(false, c.cfg.Timing.PeerTimeout) == StatusAlive {
-			told.Go(func() {
-				_, _ = c.port.Call(ctx, r.Name, peer.Core, methodBye, body) // gossip says it as well
-			})
+	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
+		err := peer.ErrNotLeader
+		if leader, _ := ms.raft.leader(); leader != "" {
+			_, err = ms.peers.call(ctx, 0, leader, method, []byte(name))
+		}
+		if name == ms.cfg.Name && peer.IsStranger(err) {
+			return nil // the cluster has renewed its key without this node
+		}
+		if err == nil || isTold(err) {
+			return err
+		}
+		if !async.Sleep(ctx, wait) {
+			return errLeaderless()
 		}
 	}
-	told.Wait()
+}
+
+// serveRemoval returns the leader's side of removeAnywhere.
+func (ms *members) serveRemoval(method string) peer.Handler {
+	return func(ctx context.Context, name []byte) ([]byte, error) {
+		if !ms.raft.status().leads() {
+			return nil, peer.ErrNotLeader
+		}
+		return nil, ms.removeChecked(ctx, method, string(name))
+	}
+}
+
+// removeChecked removes a node if the remaining voters have a healthy quorum. It
+// runs on the leader.
+func (ms *members) removeChecked(ctx context.Context, method, name string) error {
+	if method == methodRenew || method == methodReset {
+		return ms.keys.renewKey(ctx, "", method == methodReset)
+	}
+	if name == ms.cfg.Name && method != methodRemove {
+		// A leader does not remove itself: the next one does.
+		if err := ms.raft.transfer(ctx, ""); err != nil {
+			return err
+		}
+		return peer.ErrNotLeader
+	}
+	found, lives := false, false
+	for _, m := range ms.view(ctx) {
+		if m.name == name {
+			found, lives = m.server, m.healthy()
+		}
+	}
+	_, registered := ms.replica.State().Nodes.Get(name)
+	_, known := ms.replica.State().Members.Get(name)
+	found = found || registered || known // an earlier removal may have lost its leader half-way
+	switch {
+	case lives && method == methodRemove:
+		return fsm.Errorf(fsm.Conflict, "node", name, "is alive").
+			WithHint("to shut it down in order: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
+	case method == methodRemove && ms.checkShards(name) != nil:
+		return ms.checkShards(name)
+	case !found:
+		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
+	}
+	ms.log.Info("a node is removed", "member", name, "why", "by request")
+	if err := ms.removeHere(ctx, name); err != nil || !ms.keys.Closed() {
+		return err
+	}
+	return ms.keys.renewKey(ctx, name, false)
+}
+
+// removeHere removes a node from Raft's configuration and from the state. It runs
+// on the leader.
+func (ms *members) removeHere(ctx context.Context, name string) error {
+	var process uint64
+	err := ms.takeVote(ctx, name, func() error {
+		if row, known := ms.dir.get(name); known {
+			process = row.Inc
+			ms.dir.ban(name, row.Inc)
+		}
+		if _, err := ms.raft.reconfigure(ctx, raft.RemoveServer, name, ""); err != nil {
+			return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: %v", err).WithHint("retry")
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if row, known := ms.dir.get(name); known && row.gossip != StatusDead {
+		// Tell the node, so that it does not ask for admission again. If it
+		// cannot be told, it is not admitted before its next start.
+		if _, err := ms.peers.call(ctx, ms.cfg.Timing.PeerTimeout, name, methodRemoved, nil); err != nil {
+			ms.log.Info("the removed node could not be told", "member", name, "error", err)
+		}
+	}
+	ms.dir.forget(name)
+	err = record(ctx, ms.writes, fsm.RemoveNode{Node: name, Process: process})
+	if fsm.KindOf(err) == fsm.NotFound {
+		return nil
+	}
+	return err
+}
+
+// takeVote makes a change after which a node is no voter, if a quorum of the other voters answers
+// now: gossip calls a voter alive for seconds after its death. Such changes take turns, because
+// two that each leave a quorum may leave none together. It runs on the leader.
+func (ms *members) takeVote(ctx context.Context, name string, change func() error) error {
+	select {
+	case ms.voteLock <- struct{}{}:
+		defer func() { <-ms.voteLock }()
+	case <-ctx.Done():
+		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: another change of the voters is under way").WithHint("retry")
+	}
+	voters := ms.raft.servers().voters()
+	if !slices.Contains(voters, name) {
+		return change()
+	}
+	others, healthy := without(voters, name), 0
+	for answers := range askAll(ms.ctx, &ms.wg, others, func(node string) bool {
+		if node == ms.cfg.Name {
+			return true
+		}
+		p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, node)
+		return err == nil && !p.Outside
+	}) {
+		if answers {
+			healthy++
+		}
+		if healthy > len(others)/2 {
+			return change()
+		}
+	}
+	return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: only %d of the other %d voters are healthy", healthy, len(others)).
+		WithHint("bring the other voters back first, or use `paceline recover` when they are lost for ever")
+}
+
+// checkShards refuses to let a node go that has data which its keyspace cannot do without.
+func (ms *members) checkShards(name string) error {
+	keyspace, needed := ms.replica.State().NeedsStoreOf(name)
+	if !needed {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "node", name, "still keeps shards of keyspace %s", keyspace).
+		WithHint("drain it with `paceline node drain %s`, and wait until `paceline keyspace status %s` does not show it any more", name, keyspace)
+}
+
+// leave has this node removed.
+func (ms *members) leave(ctx context.Context) error {
+	if slices.Equal(ms.raft.servers().voters(), []string{ms.cfg.Name}) {
+		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("stop it instead")
+	}
+	if err := ms.checkShards(ms.cfg.Name); err != nil {
+		return err
+	}
+	ms.self.on(leaves)
+	if err := ms.removeAnywhere(ctx, methodLeave, ms.cfg.Name); err != nil {
+		ms.self.on(stays)
+		return err
+	}
+	return ms.markLeft()
+}
+
+// serveRemoved stops this node after its removal. One that has asked for it stops by itself.
+func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
+	err := ms.markLeft()
+	if err == nil && ms.self.role() != roleLeaving {
+		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
+			WithHint("to let it join again, empty its directory %s, and start it with what `paceline node invite` prints on a member", ms.cfg.DataDir))
+	}
+	return nil, err
+}
+
+// markLeft records in the data directory that this node has left its cluster.
+func (ms *members) markLeft() error {
+	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
+		return fsm.Errorf(fsm.Unavailable, "data directory", ms.cfg.DataDir, "could not be marked as left: %v", err).
+			WithHint("empty the directory before the node is started again")
+	}
+	return nil
 }

@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"time"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -10,7 +8,8 @@ import (
 
 // metrics are the node's metrics. All of them exist from the start.
 type metrics struct {
-	proposals  *prometheus.CounterVec
+	all        []prometheus.Collector
+	proposals  map[string]prometheus.Counter // by outcome
 	latency    prometheus.Histogram
 	commit     prometheus.Histogram
 	batchSize  prometheus.Histogram
@@ -32,29 +31,31 @@ type metrics struct {
 
 var latencyBuckets = prometheus.ExponentialBuckets(0.0002, 2, 16)
 
-// newMetrics creates the metrics and registers them, unless the registry is nil.
-func newMetrics(c *Cluster, r prometheus.Registerer) (*metrics, error) {
+func metricOpts(name, help string) prometheus.Opts {
+	return prometheus.Opts{Namespace: "paceline", Subsystem: "cluster", Name: name, Help: help}
+}
+
+func newMetrics() *metrics {
+	proposals := prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("proposals_total", "Writes accepted by this node, by what became of them.")), []string{"outcome"})
+	queueDepth := prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("queue_commands", "Writes that wait to be sent.")))
+	all := []prometheus.Collector{proposals, queueDepth}
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Namespace: "paceline", Subsystem: "cluster", Name: name, Help: help})
+		c := prometheus.NewCounter(prometheus.CounterOpts(metricOpts(name, help)))
+		all = append(all, c)
+		return c
 	}
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
-		return prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: "paceline", Subsystem: "cluster", Name: name, Help: help, Buckets: buckets})
-	}
-	gauge := func(name, help string, f func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "paceline", Subsystem: "cluster", Name: name, Help: help}, f)
+		h := prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: "paceline", Subsystem: "cluster", Name: name, Help: help, Buckets: buckets})
+		all = append(all, h)
+		return h
 	}
 	m := &metrics{
-		proposals: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "paceline", Subsystem: "cluster", Name: "proposals_total", Help: "Writes accepted by this node, by what became of them.",
-		}, []string{"outcome"}),
+		proposals: map[string]prometheus.Counter{}, queueDepth: queueDepth,
 		latency:    histogram("proposal_seconds", "Time from accepting a write to its answer.", latencyBuckets),
 		commit:     histogram("commit_seconds", "Time from appending an entry to its commit, on the leader.", latencyBuckets),
 		batchSize:  histogram("batch_commands", "Commands in a batch of this node.", prometheus.ExponentialBuckets(1, 2, 11)),
 		logStore:   histogram("log_store_seconds", "Time of an append to the log store.", latencyBuckets),
 		heartbeats: histogram("heartbeat_seconds", "Time until a follower has answered a heartbeat, on the leader.", latencyBuckets),
-		queueDepth: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "paceline", Subsystem: "cluster", Name: "queue_commands", Help: "Writes that wait to be sent.",
-		}),
 		retries:    counter("forward_retries_total", "Further attempts to have a batch committed."),
 		changes:    counter("leader_gains_total", "Times that this node became the leader."),
 		readRounds: counter("read_rounds_total", "Quorum rounds for strong reads, on the leader."),
@@ -68,25 +69,10 @@ func newMetrics(c *Cluster, r prometheus.Registerer) (*metrics, error) {
 		unsealed:   counter("unsealed_packets_total", "Gossip packets that were refused because they were not sealed with the cluster key."),
 	}
 	for _, o := range []string{"ok", "error", "no_leader", "unknown", "refused"} {
-		m.proposals.WithLabelValues(o)
+		m.proposals[o] = proposals.WithLabelValues(o)
 	}
-	if r == nil {
-		return m, nil
-	}
-	for _, col := range []prometheus.Collector{
-		m.proposals, m.latency, m.commit, m.batchSize, m.logStore, m.heartbeats, m.queueDepth, m.retries, m.changes,
-		m.readRounds, m.readers, m.mismatches, m.heals, m.handovers, m.elections, m.replaced, m.searches, m.unsealed,
-		gauge("term", "Raft term.", func() float64 { return float64(c.term()) }),
-		gauge("applied_index", "Index up to which this node has applied.", func() float64 { return float64(c.apply.position()) }),
-		gauge("leader", "1 while this node is the leader.", func() float64 { return asFloat(c.actsAsLeader()) }),
-		gauge("stale_seconds", "Age of this node's state.", func() float64 { return c.Stale().Seconds() }),
-		gauge("serving", "0 while this node has stopped applying.", func() float64 { return asFloat(c.apply.stop.Load() == nil) }),
-	} {
-		if err := r.Register(col); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+	m.all = all
+	return m
 }
 
 func asFloat(b bool) float64 {
@@ -96,20 +82,17 @@ func asFloat(b bool) float64 {
 	return 0
 }
 
-// observeProposal records the outcome and the duration of a write.
-func (m *metrics) observeProposal(err error, d time.Duration) {
-	outcome := "ok"
+// outcomeOf returns the label for the end of a write.
+func outcomeOf(err error) string {
 	switch fsm.KindOf(err) {
 	case "":
+		return "ok"
 	case fsm.NoLeader:
-		outcome = "no_leader"
+		return "no_leader"
 	case fsm.UnknownOutcome:
-		outcome = "unknown"
+		return "unknown"
 	case fsm.Exhausted, fsm.Unavailable:
-		outcome = "refused"
-	default:
-		outcome = "error"
+		return "refused"
 	}
-	m.proposals.WithLabelValues(outcome).Inc()
-	m.latency.Observe(d.Seconds())
+	return "error"
 }

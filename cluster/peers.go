@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"io"
 	"iter"
 	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,51 +21,66 @@ const (
 	kindState peer.Kind = 's' // the state, streamed to the dialler
 )
 
-// addressBook gives the peer port this node's address book.
-type addressBook struct{ c *Cluster }
+// The methods of the peer port that this package answers itself.
+const (
+	methodPropose   = "raft.propose"
+	methodReadIndex = "raft.readIndex"
+	methodCommitted = "raft.committed"
+	methodApplied   = "raft.applied"
+	methodTerm      = "raft.term"
+	methodStatus    = "raft.status"
+	methodDigest    = "raft.digest"
+	methodAdmit     = "raft.admit"
+	methodLeave     = "raft.leave"
+	methodRemove    = "raft.remove"
+	methodRenew     = "raft.renew"
+	methodReset     = "raft.reset"
+	methodTransfer  = "raft.transfer"
+	methodRemoved   = "raft.removed"
+	methodBye       = "gossip.bye"
+	methodPrepare   = "boot.prepare"
+	methodBootstrap = "boot.found"
+)
 
-// Hello implements [peer.Members].
-func (b addressBook) Hello(to string) peer.Hello {
-	me := b.c.dir.me()
-	return peer.Hello{Cluster: me.Cluster, From: me.Name, To: to, Inc: me.Inc, Held: b.c.heldBy(to)}
+// peers is this node's end of the peer port.
+type peers struct {
+	*process
+	raft raftView
+	port *peer.Port
 }
 
-// Addr implements [peer.Members].
-func (b addressBook) Addr(node string) (string, bool) { return b.c.dir.addr(node) }
-
-// Heard implements [peer.Members].
-func (b addressBook) Heard(node string) { b.c.dir.seen(node) }
+func newPeers(p *process, r raftView, identity *peer.Identity) *peers {
+	return &peers{process: p, raft: r, port: peer.New(peer.Config{
+		Name: p.cfg.Name, Members: addressBook{p.dir, r}, Network: p.cfg.Network, Identity: identity, Silence: p.cfg.Timing.PeerTimeout, Logger: p.log,
+	})}
+}
 
 // Handle registers a method of the peer port.
-func (c *Cluster) Handle(method string, h func(ctx context.Context, req []byte) ([]byte, error)) {
-	c.port.Handle(method, h)
+func (p *peers) Handle(method string, h func(ctx context.Context, req []byte) ([]byte, error)) {
+	p.port.Handle(method, h)
 }
 
 // Call sends a request to a node and returns its reply. The node may be this one.
-func (c *Cluster) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	return c.callOn(ctx, node, peer.Bulk, method, req)
+func (p *peers) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return p.callOn(ctx, node, peer.Bulk, method, req)
 }
 
 // CallData is [Cluster.Call] on a stream of its own, for what stores send to each other.
-func (c *Cluster) CallData(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	return c.callOn(ctx, node, peer.Data, method, req)
+func (p *peers) CallData(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return p.callOn(ctx, node, peer.Data, method, req)
 }
 
 // CallFiles is [Cluster.Call] on a stream of its own, for the copying of large files.
-func (c *Cluster) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
-	return c.callOn(ctx, node, peer.Files, method, req)
+func (p *peers) CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	return p.callOn(ctx, node, peer.Files, method, req)
 }
 
-func (c *Cluster) callOn(ctx context.Context, node string, lane peer.Lane, method string, req []byte) ([]byte, error) {
-	if _, has := ctx.Deadline(); !has {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.cfg.Timing.PeerTimeout)
-		defer cancel()
-	}
-	resp, err := c.port.Call(ctx, node, lane, method, req)
-	var e *fsm.Error
+func (p *peers) callOn(ctx context.Context, node string, lane peer.Lane, method string, req []byte) ([]byte, error) {
+	ctx, cancel := withDeadline(ctx, p.cfg.Timing.PeerTimeout)
+	defer cancel()
+	resp, err := p.port.Call(ctx, node, lane, method, req)
 	switch {
-	case err == nil || errors.As(err, &e):
+	case err == nil || isTold(err):
 		return resp, err
 	case errors.Is(err, peer.ErrNotLeader):
 		return nil, errLeaderless()
@@ -93,12 +108,157 @@ func (e *callError) Error() string { return e.told.Error() }
 // Unwrap lets callers find both.
 func (e *callError) Unwrap() []error { return []error{e.why, e.told} }
 
-// callFor calls a method of this package on a node, with a time limit.
-func (c *Cluster) callFor(ctx context.Context, d time.Duration, node, method string, req []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	return c.port.Call(ctx, node, peer.Core, method, req)
+// call implements [caller].
+func (p *peers) call(ctx context.Context, limit time.Duration, node, method string, req []byte) ([]byte, error) {
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	return p.port.Call(ctx, node, peer.Core, method, req)
 }
+
+// probe implements [caller].
+func (p *peers) probe(ctx context.Context, limit time.Duration, node string) (peer.Hello, error) {
+	addr, known := p.dir.addr(node)
+	if !known {
+		return peer.Hello{}, peer.ErrNotSent
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return p.port.Probe(ctx, addr, node)
+}
+
+// hold keeps an idle stream to a node until the stream or ctx ends, and returns the incarnation
+// of the process at the other end. The operating system ends it when that process dies.
+func (p *peers) hold(ctx context.Context, node string) (inc uint64, err error) {
+	s, err := p.port.Dial(ctx, node, peer.Idle)
+	if err != nil {
+		return 0, err
+	}
+	defer context.AfterFunc(ctx, s.Discard)()
+	s.WaitEnd()
+	return s.Peer.Inc, ctx.Err()
+}
+
+// fetchState reads and checks the state of a peer.
+func (p *peers) fetchState(ctx context.Context, node string) (*fsm.State, error) {
+	s, err := p.port.Dial(ctx, node, kindState)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Discard()
+	defer context.AfterFunc(ctx, s.Discard)()
+	return fsm.ReadSnapshot(io.LimitReader(s.Moving(p.cfg.Timing.PeerTimeout), maxSnapshot))
+}
+
+// progress is a node's report on itself: its log, its term and the leader it
+// knows.
+type progress struct {
+	Last     uint64 `json:"last"`
+	Position uint64 `json:"position"`
+	Term     uint64 `json:"term"`
+	Leader   string `json:"leader,omitempty"`
+	// Clock is the machine's time in nanoseconds; nodes of the first release send
+	// 0.
+	Clock int64 `json:"clock,omitempty"`
+	// Outside says that the node takes no part in Raft yet.
+	Outside bool `json:"outside,omitempty"`
+	// Unreachable says that the node named in the request cannot be dialled.
+	Unreachable bool `json:"unreachable,omitempty"`
+}
+
+// serveStatus returns this node's progress. If the request names a node, it also
+// reports whether that node can be reached from here.
+func (p *peers) serveStatus(ctx context.Context, req []byte) ([]byte, error) {
+	leader, _ := p.raft.leader()
+	s := p.raft.status()
+	mine := progress{Last: s.last, Position: p.replica.position(), Term: s.term, Leader: leader, Outside: !p.self.role().hears()}
+	mine.Clock = p.replica.clock.wall().UnixNano()
+	if _, known := p.dir.get(string(req)); known {
+		_, err := p.probe(ctx, p.cfg.Timing.Redial, string(req))
+		mine.Unreachable = err != nil && !errors.Is(err, peer.ErrSlow)
+	}
+	return json.Marshal(mine)
+}
+
+// ask implements [caller]. It also records the time of the node's clock.
+func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its progress, err error) {
+	resp, err := p.call(ctx, limit, node, methodStatus, nil)
+	if err == nil {
+		err = json.Unmarshal(resp, &its)
+	}
+	if err == nil && its.Clock != 0 {
+		p.replica.clock.heard(node, time.Unix(0, its.Clock))
+	}
+	return its, err
+}
+
+// serveTerm is a voter's part of [process.confirmTerm].
+func (p *peers) serveTerm(context.Context, []byte) ([]byte, error) {
+	if !p.self.role().hears() {
+		return nil, peer.ErrNotLeader // it has forgotten its term
+	}
+	return binary.AppendUvarint(nil, p.raft.status().term), nil
+}
+
+// Alive reports whether a node's process is alive, and whether the node is known
+// at all. Gossip alone is not enough: who has recorded old packets can send them
+// again. So a node is dialled that gossip calls dead, or that was not heard for a
+// while.
+func (p *peers) Alive(node string) (alive, known bool) {
+	row, known := p.dir.get(node)
+	if !known || !p.raft.status().started {
+		return false, known
+	}
+	limit := p.cfg.Timing.Lease
+	if row.gossip == StatusAlive {
+		limit = p.cfg.Timing.PeerTimeout
+	}
+	return row.gossip == StatusAlive && time.Since(row.heard) < 5*limit || p.runs(row.peerInfo, limit), true
+}
+
+// Answers reports whether a node's process can be reached from here now, whatever
+// gossip says. Its time limit allows for a busy machine.
+func (p *peers) Answers(node string) bool {
+	row, known := p.dir.get(node)
+	return known && p.raft.status().started && p.runs(row.peerInfo, p.cfg.Timing.PeerTimeout/4)
+}
+
+// runs reports whether a process answers in time.
+func (p *peers) runs(i peerInfo, limit time.Duration) bool {
+	if i.Name == p.cfg.Name {
+		return true
+	}
+	now, err := p.probe(p.ctx, limit, i.Name)
+	return err == nil && now.Inc == i.Inc
+}
+
+// addressBook gives the peer port this node's address book.
+type addressBook struct {
+	dir  *directory
+	raft raftView
+}
+
+// Hello implements [peer.Members]. It says up to which index the other node is known to have
+// acknowledged all committed entries. On the leader, entries acknowledged in its own term count
+// as soon as they are committed, because a leader never replaces them.
+func (b addressBook) Hello(to string) peer.Hello {
+	me := b.dir.me()
+	row, _ := b.dir.get(to)
+	if term := b.raft.leaderTerm(); term != 0 && row.acked.term == term {
+		if s := b.raft.status(); s.term == term { // the commit index was read in that term
+			row.held = max(row.held, min(row.acked.index, s.commit))
+		}
+	}
+	return peer.Hello{Cluster: me.Cluster, From: me.Name, To: to, Inc: me.Inc, Held: row.held}
+}
+
+// Addr implements [peer.Members].
+func (b addressBook) Addr(node string) (string, bool) { return b.dir.addr(node) }
+
+// Heard implements [peer.Members].
+func (b addressBook) Heard(node string) { b.dir.seen(node) }
 
 // askAll asks all nodes at the same time and yields their answers as they arrive,
 // until ctx ends.
@@ -121,27 +281,6 @@ func askAll[T any](ctx context.Context, g *async.Group, nodes []string, ask func
 			}
 		}
 	}
-}
-
-// members lists the nodes in Raft's configuration, including this one.
-func (c *Cluster) members() []string {
-	return c.servers(func(raft.Server) bool { return true })
-}
-
-// voters lists the voters in Raft's configuration.
-func (c *Cluster) voters() []string {
-	return c.servers(func(s raft.Server) bool { return s.Suffrage == raft.Voter })
-}
-
-// servers lists the nodes in Raft's configuration that match a filter.
-func (c *Cluster) servers(which func(raft.Server) bool) []string {
-	var list []string
-	for _, s := range c.raft.GetConfiguration().Configuration().Servers {
-		if which(s) {
-			list = append(list, string(s.ID))
-		}
-	}
-	return list
 }
 
 // without returns the names except the given ones.

@@ -1,500 +1,196 @@
 package cluster
 
 import (
-	"context"
-	"errors"
-	"math/rand/v2"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// waiter is one write whose caller waits. The proposer's lock guards the fields
-// below done.
-type waiter struct {
-	env  fsm.Envelope
-	done chan struct{}
+// stage is how far a write has come.
+//
+//	queued ──seal──► sealed ──send──► sent ──lost──► uncertain ◄─┐ send, refused, lost
+//	                    ▲──────refused───┘               └───────┘
+//	each stage ──settle, giveUp, close──► settled
+//
+// A sealed batch has its id, and is known not to be in any log: it may still lose writes whose
+// callers give up. From then on the content stays the same, and the state machine drops
+// repetitions of the id. So a write is applied once at most, and never after its caller was
+// told that it was not.
+type stage int
 
-	batch    *batch
-	gone     bool // the caller has given up, and the write must not be sent
-	finished bool
+const (
+	queued stage = iota
+	sealed
+	sent
+	uncertain
+	settled
+)
+
+// write is one command whose caller waits.
+type write struct {
+	env      fsm.Envelope
+	batch    *batch // nil while it is queued
+	answered bool
 	res      fsm.Result
 	err      error
+	done     chan struct{} // for the shell
 }
 
-// batch is a group of writes that are sent together and always keep the same id.
-//
-//	queued ──sealed──► dirty ──answered, or applied here──► settled
-//	            ▲        │
-//	            └─clean──┘   the attempt is known to have appended nothing
-//
-// A clean batch may still change. Once an attempt may have been appended, the
-// content stays the same, and the machine drops repetitions.
+// batch is a group of writes that are sent together, always under the same id.
 type batch struct {
 	id      fsm.BatchID
-	waiters []*waiter
-	dirty   bool
-	live    int
-	dead    chan struct{} // closed when no caller waits any more
-	done    chan struct{} // closed when settled
-	settled bool
+	stage   stage
+	writes  []*write
+	waiting int // writes without an answer
 	flight  flight
-	// unsure says that some attempt may have been appended. It stays true.
-	unsure bool
-
-	envs    []fsm.Envelope // frozen while dirty
-	encoded []byte
 }
 
-// proposer sends this node's writes to the leader in batches. It repeats each
-// batch until this node has seen the outcome.
+// proposer decides which writes of this node go to the leader together, and what their callers
+// are told. It is a pure machine; [writes] has the lock, the goroutines and the timers.
 type proposer struct {
-	node string
-	boot uint64
-	met  *metrics
-	// route returns the leader or "", and a channel that closes on a change.
-	route func() (name string, changed <-chan struct{})
-	// send sends a batch to the leader once.
-	send func(ctx context.Context, leader string, b *batch) (batchReply, error)
-	// follow waits until this node has applied up to the reply's index.
-	follow func(ctx context.Context, leader string, r batchReply) error
-
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     async.Group
-	wake   chan struct{}
-
-	mu     sync.Mutex
-	queue  []*waiter
+	last   fsm.BatchID // of the newest batch
+	queue  []*write
 	bytes  int
-	seq    uint64
-	flying map[uint64]*batch
+	flying []*batch // sealed and not settled, the oldest first
 	gather gather
 	closed bool
+	// answered collects the writes that have got their answer. The shell empties it.
+	answered []*write
 }
 
-func newProposer(node string, boot uint64, met *metrics) *proposer {
-	p := &proposer{node: node, boot: boot, met: met, wake: make(chan struct{}, 1), flying: map[uint64]*batch{}}
-	p.ctx, p.cancel = context.WithCancel(context.Background())
-	return p
-}
-
-// propose has a command applied and returns its result.
-func (p *proposer) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	env, err := fsm.Seal(cmd, fsm.ActorFrom(ctx), fsm.RequestIDFrom(ctx))
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	env.Fingerprint, env.Client = fsm.FingerprintFrom(ctx), fsm.ClientFrom(ctx)
-	if _, has := ctx.Deadline(); !has {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultProposeWait)
-		defer cancel()
-	}
-	start := time.Now()
-	w := &waiter{env: env, done: make(chan struct{})}
-	if err := p.enqueue(w); err != nil {
-		p.met.proposals.WithLabelValues("refused").Inc()
-		return fsm.Result{}, err
-	}
-	select {
-	case <-w.done:
-	case <-ctx.Done():
-		p.giveUp(w, time.Since(start))
-	}
-	p.met.observeProposal(w.err, time.Since(start))
-	return w.res, w.err
-}
-
-// enqueue adds a write to the queue, unless the queue is full or closed.
-func (p *proposer) enqueue(w *waiter) error {
-	p.mu.Lock()
+// add queues a write, unless the queue is full or closed.
+func (p *proposer) add(w *write) error {
 	switch {
 	case p.closed:
-		p.mu.Unlock()
 		return errStopped()
 	case len(p.queue) >= maxQueued || p.bytes+len(w.env.Body) > maxQueuedBytes:
-		p.mu.Unlock()
 		return errQueueFull()
 	}
 	p.queue = append(p.queue, w)
 	p.bytes += len(w.env.Body)
-	p.met.queueDepth.Set(float64(len(p.queue)))
-	// Only two writes wake run: the first one starts its timer, and the last
-	// expected one ends the wait.
-	due := len(p.queue) == 1 || p.hold(time.Now()) == 0
-	p.mu.Unlock()
-	if due {
-		p.poke()
-	}
 	return nil
 }
 
-// poke makes run look at the queue.
-func (p *proposer) poke() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
+// due reports whether a batch can be sealed, and for how long the queue should grow before.
+func (p *proposer) due(now time.Time) (hold time.Duration, possible bool) {
+	// The state machine has to remember all batches under way.
+	if len(p.queue) == 0 || len(p.flying) >= maxBatchesFlying || len(p.flying) > 0 && p.last.Seq-p.flying[0].id.Seq >= maxBatchSpread {
+		return 0, false
 	}
+	var newest flight
+	if n := len(p.flying); n > 0 && p.flying[n-1].id == p.last {
+		newest = p.flying[n-1].flight
+	}
+	return p.gather.hold(len(p.queue), newest, now), true
 }
 
-// giveUp ends a wait. The error says whether the write can still be applied.
-func (p *proposer) giveUp(w *waiter, waited time.Duration) {
-	leader, _ := p.route()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if w.finished {
-		return
-	}
-	w.finished = true
-	b := w.batch
-	switch {
-	case b != nil && b.dirty:
-		w.err = errUnknownOutcome()
-	case leader == "":
-		w.gone, w.err = true, errNoLeader(waited)
-	default:
-		w.gone, w.err = true, errOverloaded(waited)
-	}
-	if b != nil {
-		if b.live--; b.live == 0 {
-			close(b.dead)
-		}
-	}
-}
-
-// run forms batches and sends them until the proposer is closed.
-func (p *proposer) run() {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		name, changed := p.route()
-		if name == "" {
-			select {
-			case <-changed:
-				continue
-			case <-p.ctx.Done():
-				return
-			}
-		}
-		b, hold := p.next()
-		if b != nil {
-			if !p.wg.Go(func() { p.carry(b) }) {
-				return
-			}
-			continue
-		}
-		var held <-chan time.Time
-		if hold > 0 {
-			timer.Reset(hold)
-			held = timer.C
-		}
-		select {
-		case <-p.wake:
-		case <-held:
-		case <-changed:
-		case <-p.ctx.Done():
-			return
-		}
-	}
-}
-
-// next takes a batch off the queue. It returns nil when there is none to send,
-// and for how long the queue should still grow.
-func (p *proposer) next() (*batch, time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.queue) == 0 || len(p.flying) >= maxBatchesFlying || !p.withinSpread() {
-		return nil, 0
-	}
-	now := time.Now()
-	if hold := p.hold(now); hold > 0 {
+// seal takes a batch off the queue. It returns nil when none is due, and then for how long the
+// queue should still grow.
+func (p *proposer) seal(now time.Time) (*batch, time.Duration) {
+	if hold, possible := p.due(now); !possible || hold > 0 {
 		return nil, hold
 	}
-	b := &batch{dead: make(chan struct{}), done: make(chan struct{})}
+	b := &batch{stage: sealed, writes: make([]*write, 0, min(len(p.queue), maxBatchCommands))}
 	size, taken := 0, 0
-	for _, w := range p.queue {
-		if len(b.waiters) >= maxBatchCommands || size >= maxBatchBytes {
-			break
-		}
-		taken++
+	for ; taken < len(p.queue) && len(b.writes) < maxBatchCommands && size < maxBatchBytes; taken++ {
+		w := p.queue[taken]
 		p.bytes -= len(w.env.Body)
-		if w.gone {
-			continue
+		if !w.answered {
+			w.batch, b.writes = b, append(b.writes, w)
+			size += len(w.env.Body)
 		}
-		w.batch = b
-		b.waiters = append(b.waiters, w)
-		size += len(w.env.Body)
 	}
-	clear(p.queue[:taken])
-	if p.queue = p.queue[taken:]; len(p.queue) == 0 {
-		p.queue = nil
-	}
-	p.met.queueDepth.Set(float64(len(p.queue)))
-	if len(b.waiters) == 0 {
+	p.queue = slices.Delete(p.queue, 0, taken)
+	if len(b.writes) == 0 {
 		return nil, 0
 	}
-	p.seq++
-	b.id = fsm.BatchID{Node: p.node, Boot: p.boot, Seq: p.seq}
-	b.live = len(b.waiters)
-	b.flight = flight{size: b.live, since: now}
-	p.flying[p.seq] = b
+	p.last.Seq++
+	b.id, b.waiting, b.flight = p.last, len(b.writes), flight{size: len(b.writes), since: now}
+	p.flying = append(p.flying, b)
 	return b, 0
 }
 
-// withinSpread reports whether the machine still knows all batches under way.
-func (p *proposer) withinSpread() bool {
-	for seq := range p.flying {
-		if p.seq-seq >= maxBatchSpread {
-			return false
-		}
+// send begins an attempt and returns its commands, nil when the batch is settled.
+func (p *proposer) send(b *batch) []fsm.Envelope {
+	switch b.stage {
+	case settled:
+		return nil
+	case sealed:
+		b.writes = slices.DeleteFunc(b.writes, func(w *write) bool { return w.answered })
+		b.stage = sent
 	}
-	return true
+	envs := make([]fsm.Envelope, len(b.writes))
+	for k, w := range b.writes {
+		envs[k] = w.env
+	}
+	return envs
 }
 
-// carry sends a batch until it is settled or no caller waits for it.
-func (p *proposer) carry(b *batch) {
-	defer func() {
-		p.mu.Lock()
-		delete(p.flying, b.id.Seq)
-		p.mu.Unlock()
-		p.poke()
-	}()
-	wait := retryWaitMin
-	for attempt := 0; ; attempt++ {
-		leader, changed := p.route()
-		if leader != "" {
-			if !p.seal(b) {
-				return
-			}
-			if attempt > 0 {
-				p.met.retries.Inc()
-			}
-			if p.attempt(b, leader, changed) {
-				return
-			}
-			before := leader
-			if leader, changed = p.route(); leader != before {
-				wait = retryWaitMin
-				if leader != "" {
-					continue
-				}
-			}
-		}
-		t := time.NewTimer(wait/2 + rand.N(wait))
-		select {
-		case <-changed:
-		case <-t.C:
-			wait = min(wait*2, retryWaitMax)
-		case <-b.done:
-		case <-b.dead:
-		case <-p.ctx.Done():
-		}
-		t.Stop()
-		if p.over(b) {
-			return
-		}
+// refused ends an attempt that is known to have appended nothing.
+func (p *proposer) refused(b *batch) {
+	if b.stage == sent {
+		b.stage = sealed
 	}
 }
 
-// over reports whether a batch need not be sent any more.
-func (p *proposer) over(b *batch) bool {
-	select {
-	case <-b.done:
-		return true
-	case <-b.dead:
-		return true
-	case <-p.ctx.Done():
-		return true
-	default:
-		return false
+// lost ends an attempt that may have been appended.
+func (p *proposer) lost(b *batch) {
+	if b.stage == sent {
+		b.stage = uncertain
 	}
 }
 
-// seal closes a batch to changes. It reports whether any callers still wait for it.
-func (p *proposer) seal(b *batch) bool {
-	p.mu.Lock()
-	if b.settled {
-		p.mu.Unlock()
-		return false
-	}
-	frozen := b.dirty
-	if !frozen {
-		kept := b.waiters[:0:0]
-		for _, w := range b.waiters {
-			if !w.gone {
-				kept = append(kept, w)
-			}
-		}
-		frozen = len(kept) == len(b.waiters) && b.envs != nil
-		b.waiters, b.dirty = kept, len(kept) > 0
-	}
-	p.mu.Unlock()
-	if len(b.waiters) == 0 {
-		return false
-	}
-	if !frozen {
-		b.envs, b.encoded = make([]fsm.Envelope, len(b.waiters)), nil
-		for k, w := range b.waiters {
-			b.envs[k] = w.env
-		}
-		p.met.batchSize.Observe(float64(len(b.envs)))
-	}
-	return true
-}
-
-// attempt sends a batch once, until the leader changes. It reports whether the
-// batch is finished.
-func (p *proposer) attempt(b *batch, leader string, changed <-chan struct{}) bool {
-	ctx, cancel := context.WithCancel(p.ctx)
-	defer cancel()
-	type outcome struct {
-		reply batchReply
-		err   error
-	}
-	definite := false
-	defer func() {
-		p.mu.Lock()
-		b.unsure = b.unsure || !definite
-		b.dirty = b.unsure
-		p.mu.Unlock()
-	}()
-	result := make(chan outcome, 1)
-	if !p.wg.Go(func() {
-		r, err := p.send(ctx, leader, b)
-		result <- outcome{r, err}
-	}) {
-		definite = true
-		return true
-	}
-	for {
-		select {
-		case o := <-result:
-			if o.err == nil {
-				return p.conclude(ctx, b, leader, o.reply)
-			}
-			definite = errors.Is(o.err, peer.ErrNotLeader) || errors.Is(o.err, peer.ErrNotSent)
-			return p.over(b)
-		case <-changed:
-			var now string
-			if now, changed = p.route(); now != leader {
-				return p.over(b)
-			}
-		case <-b.done:
-			return true
-		case <-b.dead:
-			return true
-		case <-p.ctx.Done():
-			return true
-		}
-	}
-}
-
-// conclude waits until this node has applied a committed batch, or takes the
-// results from the leader's reply if it never will.
-func (p *proposer) conclude(ctx context.Context, b *batch, leader string, r batchReply) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stop := make(chan struct{})
-	defer close(stop)
-	p.wg.Go(func() {
-		select {
-		case <-b.done:
-		case <-b.dead:
-		case <-stop:
-		}
-		cancel()
-	})
-	err := p.follow(ctx, leader, r)
-	if p.over(b) {
-		return true
-	}
-	if err != nil && ctx.Err() != nil {
-		return false
-	}
-	results, errs := make([]fsm.Result, len(b.waiters)), make([]error, len(b.waiters))
-	for k := range b.waiters {
-		results[k] = fsm.Result{Index: r.Index, Replayed: true}
-		if r.Duplicate {
-			errs[k] = errUnknownOutcome()
-		} else if e := r.Errs[k]; e != nil {
-			errs[k] = e
-		}
-	}
-	p.deliver(b, results, errs)
-	return true
-}
-
-// settle delivers the results of a batch that this node has just applied.
-func (p *proposer) settle(o *fsm.Outcome, data []byte) {
-	if o.Batch.Node != p.node || o.Batch.Boot != p.boot || o.Duplicate || o.Skipped {
+// settle gives the callers of a batch their results. It ignores batches of other processes, and
+// those for which nobody waits.
+func (p *proposer) settle(id fsm.BatchID, results []fsm.Result, errs []error, now time.Time) {
+	at := slices.IndexFunc(p.flying, func(b *batch) bool { return b.id == id && len(b.writes) == len(results) })
+	if at < 0 {
 		return
 	}
-	p.mu.Lock()
-	b := p.flying[o.Batch.Seq]
-	ours := b != nil && len(o.Results) == len(b.waiters)
-	p.mu.Unlock()
-	if !ours {
-		return
+	b := p.flying[at]
+	for k, w := range b.writes {
+		p.answer(w, results[k], errs[k])
 	}
-	p.deliver(b, o.Results, withRejections(o.Errs, data))
+	p.gather.answered(b.flight, len(p.queue), now)
 }
 
-// deliver returns the results of a batch to the waiting callers.
-func (p *proposer) deliver(b *batch, results []fsm.Result, errs []error) {
-	p.mu.Lock()
-	if b.settled {
-		p.mu.Unlock()
-		return
+// giveUp ends the wait for a write: with notApplied if that is certain, and otherwise with an
+// unknown outcome.
+func (p *proposer) giveUp(w *write, notApplied error) {
+	if w.batch != nil && w.batch.stage != sealed {
+		notApplied = errUnknownOutcome()
 	}
-	b.settled = true
-	delete(p.flying, b.id.Seq)
-	for k, w := range b.waiters {
-		if !w.finished {
-			w.finished, w.res, w.err = true, results[k], errs[k]
-			close(w.done)
-		}
-	}
-	p.gather.answered(b.flight, len(p.queue), time.Now())
-	p.mu.Unlock()
-	close(b.done)
-	p.poke()
+	p.answer(w, fsm.Result{}, notApplied)
 }
 
-// close refuses further writes and returns an error to all waiting callers.
+// close refuses further writes and gives up all others.
 func (p *proposer) close() {
-	p.mu.Lock()
 	p.closed = true
-	fail := func(w *waiter, err error) {
-		if !w.finished {
-			w.finished, w.gone, w.err = true, true, err
-			close(w.done)
-		}
-	}
-	for _, w := range p.queue {
-		fail(w, errStopped())
-	}
-	p.queue = nil
+	all := p.queue
+	p.queue, p.bytes = nil, 0
 	for _, b := range p.flying {
-		for _, w := range b.waiters {
-			if b.dirty {
-				fail(w, errUnknownOutcome())
-			} else {
-				fail(w, errStopped())
-			}
-		}
+		all = append(all, b.writes...)
 	}
-	p.mu.Unlock()
-	p.cancel()
-	p.wg.Wait()
+	for _, w := range all {
+		p.giveUp(w, errStopped())
+	}
 }
 
-// idle reports whether no write is waiting or under way.
-func (p *proposer) idle() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.queue) == 0 && len(p.flying) == 0
+// answer gives a write its first and only answer. A batch is settled with its last write.
+func (p *proposer) answer(w *write, res fsm.Result, err error) {
+	if w.answered {
+		return
+	}
+	w.answered, w.res, w.err = true, res, err
+	p.answered = append(p.answered, w)
+	if b := w.batch; b != nil {
+		if b.waiting--; b.waiting == 0 {
+			b.stage = settled
+			p.flying = slices.DeleteFunc(p.flying, func(other *batch) bool { return other == b })
+		}
+	}
 }
+
+// idle reports whether no write is queued or under way.
+func (p *proposer) idle() bool { return len(p.queue) == 0 && len(p.flying) == 0 }

@@ -1,327 +1,162 @@
 package cluster_test
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"sync"
+	"maps"
+	"slices"
+	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// script is a leader as the proposer sees it: what each attempt comes to.
-type script struct {
-	mu       sync.Mutex
-	leader   string
-	changed  chan struct{}
-	attempts []cluster.Attempt
-	answer   func(n int, a cluster.Attempt) error
+var errNotApplied = errors.New("not applied")
+
+// attempt is a batch on its way. It may reach the log any time later, and more than once.
+type attempt struct {
+	batch *cluster.Batch
+	envs  []fsm.Envelope
 }
 
-func newScript(leader string, answer func(n int, a cluster.Attempt) error) *script {
-	return &script{leader: leader, answer: answer}
+// proposerModel is a proposer with its callers, a network and a state machine.
+type proposerModel struct {
+	p       cluster.Proposer
+	now     time.Time
+	writes  []*cluster.Write
+	idle    []*cluster.Batch // sealed, and without a running attempt
+	running []attempt
+	stray   []attempt // attempts whose answer was lost
+
+	seen    map[fsm.BatchID]bool
+	applied map[string]uint64 // the index, by the write's name
+	answers map[string]error
 }
 
-func (s *script) route() (string, <-chan struct{}) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.leader, s.changed
-}
-
-func (s *script) elect(name string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.leader = name
-	close(s.changed)
-	s.changed = make(chan struct{})
-}
-
-func (s *script) send(ctx context.Context, a cluster.Attempt) error {
-	s.mu.Lock()
-	s.attempts = append(s.attempts, a)
-	n := len(s.attempts)
-	s.mu.Unlock()
-	err := s.answer(n, a)
-	if errors.Is(err, errHang) {
-		<-ctx.Done()
-		return ctx.Err()
+func pick[T any](t *rapid.T, list *[]T, remove bool) T {
+	if len(*list) == 0 {
+		t.Skip("there is none")
 	}
-	return err
+	at := rapid.IntRange(0, len(*list)-1).Draw(t, "which")
+	v := (*list)[at]
+	if remove {
+		*list = slices.Delete(*list, at, at+1)
+	}
+	return v
 }
 
-var (
-	errHang = errors.New("never answers")
-	errLost = errors.New("the connection was lost")
-)
-
-// sends runs body in virtual time with a proposer that speaks to a script.
-func sends(t *testing.T, s *script, body func(t *testing.T, p *cluster.TestProposer)) {
-	synctest.Test(t, func(t *testing.T) {
-		s.changed = make(chan struct{}) // of the bubble
-		p := cluster.NewTestProposer(t.Context(), s.route, s.send)
-		body(t, p)
-		p.Close()
-	})
-}
-
-func TestLostAnswerIsAskedForUnderTheSameID(t *testing.T) {
-	s := newScript("a", func(n int, _ cluster.Attempt) error {
-		if n < 4 {
-			return errLost
-		}
-		return nil
-	})
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		if err := p.Propose(t.Context(), put("t")); err != nil {
-			t.Fatal(err)
-		}
-	})
-	for _, a := range s.attempts {
-		if a.ID != s.attempts[0].ID || a.Commands != 1 {
-			t.Errorf("an attempt is %+v, the first was %+v", a, s.attempts[0])
-		}
+func (m *proposerModel) Add(*rapid.T) {
+	if w := cluster.NewWrite(fsm.Envelope{Name: strconv.Itoa(len(m.writes))}); cluster.Add(&m.p, w) == nil {
+		m.writes = append(m.writes, w)
 	}
 }
 
-func TestWriteWaitsForALeader(t *testing.T) {
-	s := newScript("", func(int, cluster.Attempt) error { return nil })
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		done := make(chan error, 1)
-		go func() { done <- p.Propose(t.Context(), put("t")) }()
-		synctest.Wait()
-		if len(s.attempts) != 0 {
-			t.Error("it was sent to nobody")
-		}
-		s.elect("a")
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
+func (m *proposerModel) Seal(*rapid.T) {
+	m.now = m.now.Add(time.Hour)
+	if b, _ := cluster.Seal(&m.p, m.now); b != nil {
+		m.idle = append(m.idle, b)
+	}
 }
 
-func TestGivingUpSaysWhatIsKnown(t *testing.T) {
-	notLeader := func(int, cluster.Attempt) error { return cluster.ErrNotLeader }
-	cases := []struct {
-		what   string
-		leader string
-		answer func(int, cluster.Attempt) error
-		want   fsm.Kind
-	}{
-		{"no leader at all", "", nil, fsm.NoLeader},
-		{"only definite refusals", "a", notLeader, fsm.Unavailable},
-		{"an answer that never comes", "a", func(int, cluster.Attempt) error { return errHang }, fsm.UnknownOutcome},
-		{"a lost answer, then refusals", "a", func(n int, a cluster.Attempt) error {
-			if n == 1 {
-				return errLost
+func (m *proposerModel) Send(t *rapid.T) {
+	b := pick(t, &m.idle, true)
+	if envs := cluster.Send(&m.p, b); envs != nil {
+		m.running = append(m.running, attempt{b, envs})
+	}
+}
+
+func (m *proposerModel) Refuse(t *rapid.T) {
+	a := pick(t, &m.running, true)
+	cluster.Refused(&m.p, a.batch)
+	m.idle = append(m.idle, a.batch)
+}
+
+func (m *proposerModel) Lose(t *rapid.T) {
+	a := pick(t, &m.running, true)
+	cluster.Lost(&m.p, a.batch)
+	m.idle, m.stray = append(m.idle, a.batch), append(m.stray, a)
+}
+
+func (m *proposerModel) Commit(t *rapid.T)     { m.apply(t, pick(t, &m.running, true)) }
+func (m *proposerModel) CommitLate(t *rapid.T) { m.apply(t, pick(t, &m.stray, false)) }
+func (m *proposerModel) GiveUp(t *rapid.T) {
+	cluster.GiveUp(&m.p, pick(t, &m.writes, false), errNotApplied)
+}
+
+// apply is the state machine: it drops a batch whose id it has seen.
+func (m *proposerModel) apply(t *rapid.T, a attempt) {
+	if m.seen[a.batch.ID()] {
+		return
+	}
+	m.seen[a.batch.ID()] = true
+	results := make([]fsm.Result, len(a.envs))
+	for k, env := range a.envs {
+		if m.applied[env.Name] != 0 {
+			t.Fatalf("write %s is applied twice", env.Name)
+		}
+		results[k].Index = uint64(len(m.applied) + 1)
+		m.applied[env.Name] = results[k].Index
+	}
+	cluster.Settle(&m.p, a.batch.ID(), results, make([]error, len(results)), m.now)
+}
+
+func (m *proposerModel) Check(t *rapid.T) {
+	m.p.Answers(func(env fsm.Envelope, res fsm.Result, err error) {
+		if _, twice := m.answers[env.Name]; twice || err == nil && (res.Index == 0 || res.Index != m.applied[env.Name]) {
+			t.Fatalf("write %s, applied at %d, gets the answer %+v; a second one: %t", env.Name, m.applied[env.Name], res, twice)
+		}
+		m.answers[env.Name] = err
+	})
+	for name := range maps.Keys(m.applied) {
+		if err, answered := m.answers[name]; !answered || err != nil && fsm.KindOf(err) != fsm.UnknownOutcome {
+			t.Fatalf("write %s is applied; its caller has an answer: %t, %v", name, answered, err)
+		}
+	}
+}
+
+func TestProposerAppliesOnceInAnyOrder(t *testing.T) {
+	for range form(10, 1000) {
+		rapid.Check(t, func(t *rapid.T) {
+			m := &proposerModel{seen: map[fsm.BatchID]bool{}, applied: map[string]uint64{}, answers: map[string]error{}}
+			t.Repeat(rapid.StateMachineActions(m))
+			cluster.Close(&m.p)
+			for _, a := range slices.Concat(m.running, m.stray) {
+				m.apply(t, a)
 			}
-			return cluster.ErrNotLeader
-		}, fsm.UnknownOutcome},
-	}
-	for _, c := range cases {
-		s := newScript(c.leader, c.answer)
-		sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			if err := p.Propose(ctx, put("t")); fsm.KindOf(err) != c.want {
-				t.Errorf("%s: %v", c.what, err)
-			}
-		})
-	}
-}
-
-// TestAbandonedWriteIsNotSentLater: who was told "not applied" must be right.
-func TestAbandonedWriteIsNotSentLater(t *testing.T) {
-	s := newScript("", func(int, cluster.Attempt) error { return nil })
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if err := p.Propose(ctx, put("t")); fsm.KindOf(err) != fsm.NoLeader {
-			t.Errorf("it ended with %v", err)
-		}
-		s.elect("a")
-		if err := p.Propose(t.Context(), put("next")); err != nil {
-			t.Error(err)
-		}
-	})
-	if len(s.attempts) != 1 || s.attempts[0].Commands != 1 {
-		t.Errorf("the attempts are %+v", s.attempts)
-	}
-}
-
-// TestAbandonedWriteLeavesACleanBatch: the same within a batch that was
-// refused before.
-func TestAbandonedWriteLeavesACleanBatch(t *testing.T) {
-	allow := make(chan struct{})
-	s := newScript("a", func(int, cluster.Attempt) error {
-		select {
-		case <-allow:
-			return nil
-		default:
-			return cluster.ErrNotLeader
-		}
-	})
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		var wg sync.WaitGroup
-		wg.Go(func() {
-			if err := p.Propose(ctx, put("short")); err == nil {
-				t.Error("it was applied")
+			m.Add(t)
+			if m.Check(t); len(m.answers) != len(m.writes) || !cluster.Idle(&m.p) {
+				t.Fatalf("after the end, %d of %d writes have an answer", len(m.answers), len(m.writes))
 			}
 		})
-		wg.Go(func() {
-			if err := p.Propose(t.Context(), put("long")); err != nil {
-				t.Error(err)
-			}
-		})
-		time.Sleep(1500 * time.Millisecond) //archtest:ok virtual time of testing/synctest
-		close(allow)
-		wg.Wait()
-	})
-	if last := s.attempts[len(s.attempts)-1]; last.Commands != 1 {
-		t.Errorf("the last attempt carries %d commands", last.Commands)
 	}
 }
 
-func TestFrozenLeaderHoldsNobody(t *testing.T) {
-	s := newScript("a", func(_ int, a cluster.Attempt) error {
-		if a.Leader == "a" {
-			return errHang
-		}
-		return nil
-	})
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		done := make(chan error, 1)
-		go func() { done <- p.Propose(t.Context(), put("t")) }()
-		synctest.Wait()
-		s.elect("b")
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	if len(s.attempts) != 2 || s.attempts[0].ID != s.attempts[1].ID {
-		t.Errorf("the attempts are %+v", s.attempts)
+func TestProposerIsBounded(t *testing.T) {
+	var p cluster.Proposer
+	var err error
+	queued := -1
+	for ; err == nil; queued++ {
+		err = cluster.Add(&p, cluster.NewWrite(fsm.Envelope{}))
 	}
-}
-
-func TestBatchesAreBounded(t *testing.T) {
-	var most, flying, worst int
-	var mu sync.Mutex
-	var gate chan struct{}
-	s := newScript("a", nil)
-	s.answer = func(_ int, a cluster.Attempt) error {
-		mu.Lock()
-		most = max(most, a.Commands)
-		flying++
-		worst = max(worst, flying)
-		mu.Unlock()
-		<-gate
-		mu.Lock()
-		flying--
-		mu.Unlock()
-		return nil
+	if queued != 65_536 || fsm.KindOf(err) != fsm.Exhausted {
+		t.Errorf("after %d writes: %v", queued, err)
 	}
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		gate = make(chan struct{})
-		var wg sync.WaitGroup
-		for i := range 5000 {
-			wg.Go(func() {
-				if err := p.Propose(t.Context(), put(fmt.Sprintf("t-%d", i))); err != nil {
-					t.Error(err)
-				}
-			})
+	// The first batch is slow. Newer ones must not push it out of the state machine's memory of 64.
+	now := time.Now()
+	slow, _ := cluster.Seal(&p, now)
+	newest := slow
+	for b, _ := cluster.Seal(&p, now); b != nil; b, _ = cluster.Seal(&p, now) {
+		size := len(cluster.Send(&p, b))
+		if third, _ := cluster.Seal(&p, now); third != nil || size != 1024 {
+			t.Fatalf("a batch has %d commands, and a third one is under way: %t", size, third != nil)
 		}
-		synctest.Wait()
-		close(gate)
-		wg.Wait()
-	})
-	if most > 1024 || worst > 2 || len(s.attempts) < 5 {
-		t.Errorf("%d commands in a batch, %d batches at once, %d batches", most, worst, len(s.attempts))
+		cluster.Settle(&p, b.ID(), make([]fsm.Result, size), make([]error, size), now)
+		newest = b
 	}
-}
-
-// TestSlowBatchStaysInTheWindow: newer batches must not push one that is still
-// on its way out of the machine's memory, where it would count as applied.
-func TestSlowBatchStaysInTheWindow(t *testing.T) {
-	var allow chan struct{}
-	s := newScript("a", nil)
-	s.answer = func(_ int, a cluster.Attempt) error {
-		if a.ID.Seq == 1 {
-			<-allow
-		}
-		return nil
+	if ahead := newest.ID().Seq - slow.ID().Seq; ahead != 48 {
+		t.Errorf("the newest batch is %d ahead of the slow one", ahead)
 	}
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		allow = make(chan struct{})
-		slow := make(chan error, 1)
-		go func() { slow <- p.Propose(t.Context(), put("slow")) }()
-		synctest.Wait()
-		var wg sync.WaitGroup
-		for range 4 {
-			wg.Go(func() {
-				for i := range 40 {
-					if err := p.Propose(t.Context(), put(fmt.Sprintf("t-%d", i))); err != nil {
-						t.Error(err)
-					}
-				}
-			})
-		}
-		synctest.Wait()
-		s.mu.Lock()
-		for _, a := range s.attempts {
-			if a.ID.Seq > 63 {
-				t.Errorf("batch %d was sent while batch 1 was on its way", a.ID.Seq)
-				break
-			}
-		}
-		s.mu.Unlock()
-		close(allow)
-		if err := <-slow; err != nil {
-			t.Error(err)
-		}
-		wg.Wait()
-	})
-}
-
-func TestQueueIsBounded(t *testing.T) {
-	s := newScript("", nil)
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		ctx, cancel := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		const room = 100
-		p.Fill(room)
-		for range room {
-			wg.Go(func() { _ = p.Propose(ctx, put("t")) }) // ends with ctx
-		}
-		synctest.Wait()
-		if err := p.Propose(ctx, put("t")); fsm.KindOf(err) != fsm.Exhausted {
-			t.Errorf("beyond the limit: %v", err)
-		}
-		cancel()
-		wg.Wait()
-	})
-}
-
-func TestClosingAnswersEverybody(t *testing.T) {
-	s := newScript("a", func(int, cluster.Attempt) error { return errHang })
-	sends(t, s, func(t *testing.T, p *cluster.TestProposer) {
-		errs := make(chan error, 10)
-		for range 10 {
-			go func() { errs <- p.Propose(t.Context(), put("t")) }()
-		}
-		synctest.Wait()
-		p.Close()
-		for range 10 {
-			if k := fsm.KindOf(<-errs); k != fsm.Unavailable && k != fsm.UnknownOutcome {
-				t.Errorf("a write ended with %s", k)
-			}
-		}
-		if err := p.Propose(t.Context(), put("t")); fsm.KindOf(err) != fsm.Unavailable {
-			t.Errorf("after the end: %v", err)
-		}
-	})
 }

@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
-	"io"
 	"log/slog"
 	"math"
 
@@ -90,7 +90,7 @@ func recoverStores(dataDir string, o RecoverOptions, stores Stores, report *Reco
 	// GetConfiguration changes its conf so that Raft would not start. The recovery
 	// needs the original.
 	reading := *conf
-	old, err := raft.GetConfiguration(&reading, raftFSM{applier: offlineApplier(o.Logger)}, stores.Log, stores.Stable, snaps, trans)
+	old, err := raft.GetConfiguration(&reading, raftFSM{applier: offlineApplier()}, stores.Log, stores.Stable, snaps, trans)
 	if err != nil {
 		return recoverError(dataDir, err)
 	}
@@ -98,14 +98,14 @@ func recoverStores(dataDir string, o RecoverOptions, stores Stores, report *Reco
 	if err != nil {
 		return err
 	}
-	a := offlineApplier(o.Logger)
+	a := offlineApplier()
 	if err := replayAll(a, stores, snaps, report); err != nil {
 		return recoverError(dataDir, err)
 	}
 	if o.DryRun {
 		return nil
 	}
-	if err := raft.RecoverCluster(conf, raftFSM{applier: offlineApplier(o.Logger)}, stores.Log, stores.Stable, snaps, trans, next); err != nil {
+	if err := raft.RecoverCluster(conf, raftFSM{applier: offlineApplier()}, stores.Log, stores.Stable, snaps, trans, next); err != nil {
 		return recoverError(dataDir, err)
 	}
 	if err := skipTerms(stores.Stable); err != nil {
@@ -133,9 +133,16 @@ func recoverError(dir string, err error) error {
 }
 
 // offlineApplier returns an applier for use without a running node.
-func offlineApplier(log *slog.Logger) *applier {
-	return &applier{log: log, machine: fsm.NewMachine(), clock: newClock(nil), settle: func(*fsm.Outcome, []byte) {}, halted: func(stopReason) {}, restored: func(uint64) {}, trail: noTrail{}}
+func offlineApplier() *applier {
+	return &applier{replica: newReplica(newClock(nil), nil), trail: noTrail{}, settler: nobody{}, observer: nobody{}}
 }
+
+// nobody listens to an offline applier.
+type nobody struct{}
+
+func (nobody) settle(*fsm.Outcome, []byte) {}
+func (nobody) halted(stopReason)           {}
+func (nobody) restored(uint64)             {}
 
 // nextConfiguration returns the Raft configuration with the new voters.
 func nextConfiguration(o RecoverOptions, old raft.Configuration, report *RecoverReport) (next raft.Configuration, err error) {
@@ -178,7 +185,7 @@ func replayAll(a *applier, stores Stores, snaps snapshotStore, report *RecoverRe
 		if err != nil {
 			return err
 		}
-		if err := restoreFrom(a, r); err != nil {
+		if err := (raftFSM{applier: a}).Restore(r); err != nil {
 			return err
 		}
 		report.SnapshotIndex, report.LastIndex, report.LastTerm = meta.Index, meta.Index, meta.Term
@@ -198,13 +205,7 @@ func replayAll(a *applier, stores Stores, snaps snapshotStore, report *RecoverRe
 		report.LastIndex, report.LastTerm = l.Index, l.Term
 	}
 	s := a.machine.State()
-	report.ClusterID = orDefault(s.ClusterID(), report.ClusterID)
+	report.ClusterID = cmp.Or(s.ClusterID(), report.ClusterID)
 	report.Groups, report.Instances = s.Groups.Len(), s.Instances.Len()
 	return nil
-}
-
-// restoreFrom restores a snapshot and closes it.
-func restoreFrom(a *applier, r io.ReadCloser) error {
-	defer closeQuietly(r)
-	return a.restore(r)
 }

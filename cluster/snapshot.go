@@ -2,42 +2,80 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"io"
+	"maps"
 
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 )
+
+// recoveryUse is what the keys in a saved snapshot are sealed for.
+const recoveryUse = "paceline recovery"
+
+// backups saves and restores the state of the whole cluster.
+type backups struct {
+	*secrets
+	reads strongReader
+}
+
+// SaveSnapshot writes a state with every write that was acknowledged before the call. If there
+// is a recovery key, it opens the secrets.
+func (b *backups) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	s, err := b.reads.StrongState(ctx)
+	if err != nil {
+		return err
+	}
+	newest, closed := s.NewestKey()
+	if !closed || len(newest.Recovery) == 0 {
+		return s.ForBackup(nil).WriteSnapshot(w)
+	}
+	v, _, err := b.vault(ctx)
+	if err != nil {
+		return err
+	}
+	keys, err := json.Marshal(v.Data)
+	if err != nil {
+		return err
+	}
+	sealed, err := peer.SealTo(newest.Recovery, recoveryUse, keys)
+	if err != nil {
+		return err
+	}
+	return s.ForBackup(&fsm.KeyChain{Recovery: newest.Recovery, Vault: sealed}).WriteSnapshot(w)
+}
 
 // RestoreSnapshot checks a snapshot and replaces the state of the whole cluster
 // by it. [fsm.CommitRestore] says what the cluster keeps. It works on every node.
 // When it fails the state is unchanged, unless the error is [fsm.UnknownOutcome]. A recovery
 // key opens the secrets of another cluster; it may be "".
-func (c *Cluster) RestoreSnapshot(ctx context.Context, r io.Reader, recovery string) error {
+func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader, recovery string) error {
 	s, err := fsm.ReadSnapshot(io.LimitReader(r, maxSnapshot))
 	if err != nil {
 		return err
 	}
-	if err := c.restorable(ctx, s); err != nil {
+	if err := b.restorable(ctx, s); err != nil {
 		return err
 	}
 	if recovery != "" {
-		if err := c.recoverKeys(ctx, s, recovery); err != nil {
+		if err := b.recoverKeys(ctx, s, recovery); err != nil {
 			return err
 		}
 	}
-	c.log.Warn("restoring a snapshot", "index", s.Index(), "taken", s.Time())
+	b.log.Warn("restoring a snapshot", "index", s.Index(), "taken", s.Time())
 	// The request id stands for the whole restore, so only the last command has it.
 	part, staged := fsm.WithRequestID(ctx, ""), ""
 	for cmd := range s.RestoreCommands() {
 		piece, isPiece := cmd.(fsm.StageRestore)
 		var res fsm.Result
 		if isPiece {
-			_, err = c.Propose(part, cmd)
+			_, err = b.writes.Propose(part, cmd)
 		} else {
-			res, err = c.Propose(ctx, cmd)
+			res, err = b.writes.Propose(ctx, cmd)
 		}
 		if staged != "" && (err != nil || res.Replayed) {
 			// If this fails as well, the leader drops the pieces after a while.
-			_, _ = c.Propose(context.WithoutCancel(part), fsm.CancelRestore{ID: staged})
+			_, _ = b.writes.Propose(context.WithoutCancel(part), fsm.CancelRestore{ID: staged})
 		}
 		if isPiece && fsm.KindOf(err) == fsm.UnknownOutcome {
 			return fsm.Errorf(fsm.Unavailable, "snapshot", "", "was not restored, because the cluster took too long to accept it").
@@ -54,40 +92,38 @@ func (c *Cluster) RestoreSnapshot(ctx context.Context, r io.Reader, recovery str
 // restorable returns an error when some member could not restore the snapshot. It
 // first waits a moment, because a new cluster reaches its feature level shortly
 // after it was founded.
-func (c *Cluster) restorable(ctx context.Context, s *fsm.State) error {
-	ctx, cancel := context.WithTimeout(ctx, 4*c.cfg.Timing.Reconcile)
+func (b *backups) restorable(ctx context.Context, s *fsm.State) error {
+	ctx, cancel := context.WithTimeout(ctx, 4*b.cfg.Timing.Reconcile)
 	defer cancel()
-	for need := max(fsm.LevelTruth, s.Level()); ; {
-		moved := c.apply.moved.Wait()
-		if c.State().Level() >= need {
-			return nil
-		}
-		select {
-		case <-moved:
-			continue
-		case <-ctx.Done():
-		}
-		return fsm.Errorf(fsm.Unavailable, "snapshot", "", "cannot be restored until every node runs a version that knows it").
-			WithHint("start the newest version on every node (`paceline node list` shows them), then restore the snapshot again")
+	if b.replica.waitUntil(ctx, func() bool { return b.replica.State().Level() >= max(fsm.LevelTruth, s.Level()) }) {
+		return nil
 	}
+	return fsm.Errorf(fsm.Unavailable, "snapshot", "", "cannot be restored until every node runs a version that knows it").
+		WithHint("start the newest version on every node (`paceline node list` shows them), then restore the snapshot again")
 }
 
-// onRestore shortens the log after a restored snapshot has replaced this node's
-// state. The applier's lock is held.
-func (c *Cluster) onRestore(index uint64) {
-	c.log.Warn("the state was replaced by a restored user snapshot", "index", index)
-	c.shortenLog(index)
-}
-
-// dropAbandonedRestore deletes the pieces of a restore that was interrupted. It
-// runs on the leader.
-func (c *Cluster) dropAbandonedRestore(ctx context.Context) {
-	r := c.State().Restoring()
-	if r == nil || !r.Abandoned(c.Now()) {
-		return
+// recoverKeys takes the keys over that open the secrets of a snapshot.
+func (b *backups) recoverKeys(ctx context.Context, s *fsm.State, recovery string) error {
+	key, err := peer.ParseRecoveryKey(recovery)
+	if err != nil {
+		return err
 	}
-	c.log.Warn("dropping a restore that was interrupted", "pieces", r.Pieces, "last", r.At)
-	if _, err := c.Propose(fsm.WithActor(ctx, "cluster"), fsm.CancelRestore{ID: r.ID, Pieces: r.Pieces}); err != nil {
-		c.log.Warn("an interrupted restore could not be dropped; it will be tried again", "error", err)
+	row, has := s.NewestKey()
+	if !has || len(row.Recovery) == 0 {
+		return fsm.Errorf(fsm.Invalid, "snapshot", "", "was saved by a cluster without a recovery key").WithHint("restore it without one, and set its secrets again")
 	}
+	data, err := key.OpenSealed(recoveryUse, row.Vault)
+	var keys map[string][]byte
+	if err != nil || json.Unmarshal(data, &keys) != nil {
+		return fsm.Errorf(fsm.Invalid, "recovery key", "", "is not the one that the cluster had when it saved the snapshot")
+	}
+	return b.updateKeyChain(ctx, func(now *fsm.KeyChain, clusterKey peer.Secret, cmd *fsm.UpdateKeyChain) error {
+		v, err := openVault(clusterKey, now.Vault)
+		if err != nil {
+			return err
+		}
+		maps.Copy(v.Data, keys)
+		cmd.Vault, err = v.seal(clusterKey)
+		return err
+	})
 }

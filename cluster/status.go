@@ -1,10 +1,10 @@
 package cluster
 
 import (
-	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // The roles of a member in Raft.
@@ -62,18 +62,16 @@ type Quorum struct {
 
 // Status returns this node's view of the cluster.
 func (c *Cluster) Status() Status {
-	s := Status{Node: c.cfg.Name, ClusterID: c.dir.me().Cluster, Index: c.apply.position(), Members: []Member{}}
-	c.mu.Lock()
-	s.Problem, s.DigestAlarm, s.LogStoreMs = c.problem, c.alarm, float64(c.append0.Microseconds())/1000
-	c.mu.Unlock()
-	if !c.running.Load() {
-		s.Problem = orDefault(s.Problem, "the node has not started")
+	s := Status{Node: c.cfg.Name, ClusterID: c.dir.me().Cluster, Index: c.position(), Members: []Member{}, Problem: c.trouble()}
+	now := c.consensus.status()
+	if !now.started {
 		return s
 	}
-	s.Leader, _ = c.route()
-	s.Term, s.Commit, s.Last = c.raft.CurrentTerm(), c.raft.CommitIndex(), c.raft.LastIndex()
-	s.Problem = orDefault(s.Problem, c.trouble(s))
-	for _, server := range c.raft.GetConfiguration().Configuration().Servers {
+	s.Leader, _ = c.consensus.leader()
+	s.Term, s.Commit, s.Last = now.term, now.commit, now.last
+	s.DigestAlarm, _ = c.alarm.Load().(string)
+	s.LogStoreMs = float64(c.consensus.files.took.Load()) / 1000
+	for _, server := range c.consensus.servers() {
 		m := c.member(server)
 		s.Members = append(s.Members, m)
 		if m.Role == RoleVoter {
@@ -88,24 +86,24 @@ func (c *Cluster) Status() Status {
 }
 
 // trouble returns the reason why this node does not serve, or "".
-func (c *Cluster) trouble(s Status) string {
-	if why := c.unusable.Load(); why != nil {
-		return why.Error() + "; this node waits for a leader that has a majority without it"
-	}
-	if why := c.apply.stop.Load(); why != nil {
-		return "the node has stopped applying the log: " + why.err.Error()
-	}
-	if c.trans.mute.Load() {
+func (c *Cluster) trouble() string {
+	waiting, _ := c.self.waiting.Load().(string)
+	switch now, stop := c.consensus.status(), c.replica.stop.Load(); {
+	case c.Err() != nil:
+		return c.Err().Error()
+	case !now.started:
+		return "the node has not started"
+	case c.self.role() == roleDamaged:
+		return c.self.damage.Error() + "; this node waits for a leader that has a majority without it"
+	case stop != nil:
+		return "the node has stopped applying the log: " + stop.err.Error()
+	case now.stalled:
 		return "the disk has stalled"
-	}
-	c.bootstrapping.mu.Lock()
-	defer c.bootstrapping.mu.Unlock()
-	switch {
-	case s.Leader != "":
+	case hasLeader(c.consensus):
 		return ""
-	case c.bootstrapping.why != "":
-		return "waiting for the cluster: " + c.bootstrapping.why
-	case standing(c.standing.Load()) != standingMember:
+	case waiting != "":
+		return "waiting for the cluster: " + waiting
+	case c.self.role().seeksAdmission():
 		return "no leader; this node started without a log and takes no part before a leader has admitted it"
 	}
 	return "no leader"
@@ -131,53 +129,40 @@ func (c *Cluster) member(s raft.Server) Member {
 	return m
 }
 
-// Alive reports whether a node's process is alive, and whether the node is known
-// at all. Gossip alone is not enough: who has recorded old packets can send them
-// again. So a node is dialled that gossip calls dead, or that was not heard for a
-// while.
-func (c *Cluster) Alive(node string) (alive, known bool) {
-	row, known := c.dir.get(node)
-	if !known || !c.running.Load() {
-		return false, known
-	}
-	limit := c.cfg.Timing.Lease
-	if row.gossip == StatusAlive {
-		limit = c.cfg.Timing.PeerTimeout
-	}
-	if node == c.cfg.Name || row.gossip == StatusAlive && time.Since(row.heard) < 5*limit {
-		return true, true
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, limit)
-	defer cancel()
-	return c.lives(ctx, node, row.Inc), true
-}
-
-// Answers reports whether a node's process can be reached from here now, whatever
-// gossip says. Its time limit allows for a busy machine.
-func (c *Cluster) Answers(node string) bool {
-	row, known := c.dir.get(node)
-	if !known || !c.running.Load() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timing.PeerTimeout/4)
-	defer cancel()
-	return c.lives(ctx, node, row.Inc)
-}
-
 // Ready returns nil when this node serves reads and writes, and otherwise the
 // reason.
 func (c *Cluster) Ready() error {
-	if why := c.unusable.Load(); why != nil {
-		return why
-	}
-	if why := c.apply.stop.Load(); why != nil {
-		return notServing(why.err)
-	}
-	if !c.hasLeader() {
+	switch halted := c.Halted(); {
+	case c.self.role() == roleDamaged:
+		return c.self.damage
+	case halted != nil:
+		return halted
+	case !hasLeader(c.consensus):
 		return errLeaderless()
-	}
-	if !c.Confirmed() {
+	case !c.Confirmed():
 		return errUnconfirmed()
+	}
+	return nil
+}
+
+// register adds the node's metrics to a registry, unless that is nil.
+func (c *Cluster) register(r prometheus.Registerer) error {
+	if r == nil {
+		return nil
+	}
+	gauge := func(name, help string, f func() float64) prometheus.Collector {
+		return prometheus.NewGaugeFunc(prometheus.GaugeOpts(metricOpts(name, help)), f)
+	}
+	for _, metric := range append(c.met.all,
+		gauge("term", "Raft term.", func() float64 { return float64(c.consensus.status().term) }),
+		gauge("applied_index", "Index up to which this node has applied.", func() float64 { return float64(c.position()) }),
+		gauge("leader", "1 while this node is the leader.", func() float64 { return asFloat(c.consensus.status().leads()) }),
+		gauge("stale_seconds", "Age of this node's state.", func() float64 { return c.Stale().Seconds() }),
+		gauge("serving", "0 while this node has stopped applying.", func() float64 { return asFloat(c.Halted() == nil) }),
+	) {
+		if err := r.Register(metric); err != nil {
+			return err
+		}
 	}
 	return nil
 }

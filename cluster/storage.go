@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -165,7 +166,7 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 	case last > 0:
 		has = LogStoreBolt
 	}
-	want := orDefault(d.logStore, orDefault(has, LogStoreWAL))
+	want := cmp.Or(d.logStore, cmp.Or(has, LogStoreWAL))
 	if has == LogStoreWAL && want != has {
 		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "holds a Raft log of the wal store").
 			WithHint("start without --raft-log-store; to change the store, remove the node, empty its directory and let it join again")

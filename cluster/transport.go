@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -19,22 +18,18 @@ import (
 // raftStream is the stream layer of Raft's transport. Its streams run over the
 // peer port.
 type raftStream struct {
-	port *peer.Port
-	dir  *directory
-	// configured returns a node's address from Raft's configuration, or "".
-	configured func(name string) string
-	hears      func(peer.Hello) bool
-	accept     chan net.Conn
-	done       chan struct{}
-	once       sync.Once
+	*process
+	raft   raftView
+	port   *peer.Port
+	accept chan net.Conn
+	done   chan struct{}
+	once   sync.Once
 }
 
-// newRaftStream returns a stream layer that refuses all streams with nodes for
-// which hears is false. Even a heartbeat would make the sender count this node.
-func newRaftStream(port *peer.Port, dir *directory, configured func(name string) string, hears func(peer.Hello) bool) *raftStream {
-	s := &raftStream{port: port, dir: dir, configured: configured, hears: hears, accept: make(chan net.Conn), done: make(chan struct{})}
+func newRaftStream(p *process, r raftView, port *peer.Port) *raftStream {
+	s := &raftStream{process: p, raft: r, port: port, accept: make(chan net.Conn), done: make(chan struct{})}
 	port.HandleStream(kindRaft, func(stream *peer.Stream) {
-		if !hears(stream.Peer) {
+		if !s.hears(stream.Peer) {
 			stream.Discard()
 			return
 		}
@@ -47,6 +42,24 @@ func newRaftStream(port *peer.Port, dir *directory, configured func(name string)
 		}
 	})
 	return s
+}
+
+// hears reports whether this node exchanges Raft messages with a peer. Even a heartbeat would
+// make the sender count this node. A peer may remember acknowledgements that are missing in
+// this node's log. The log is then an old copy, so the node restarts and stays outside.
+func (s *raftStream) hears(other peer.Hello) bool {
+	if !s.self.role().hears() {
+		return false
+	}
+	now := s.raft.status()
+	if !now.started || other.Held <= max(now.last, s.self.identity().Since) {
+		return true
+	}
+	if s.self.on(distrusted) {
+		s.log.Error("another node remembers more of this one than its log has", "peer", other.From, "index", now.last, "remembered", other.Held)
+		s.wg.Go(func() { s.distrustLog(now.last, other.Held) })
+	}
+	return false
 }
 
 // Accept implements [net.Listener].
@@ -77,7 +90,7 @@ func (s *raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 	}
 	at, known := s.dir.addr(name)
 	if !known {
-		at = s.configured(name)
+		at = s.raft.servers().addr(name)
 	}
 	if at == "" {
 		return nil, peer.ErrNotSent
@@ -99,30 +112,17 @@ func (s *raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 // messages to its own Raft.
 type raftTransport struct {
 	*raft.NetworkTransport
-	dir   *directory // is told what others have acknowledged
+	node  *process
+	raft  raftView
 	inbox chan raft.RPC
 	done  chan struct{}
 	wg    sync.WaitGroup
 	// handlers runs Raft's handler of heartbeats. Raft's shutdown does not wait for it, and it
 	// panics if it saves a new term after the store has closed.
 	handlers async.Group
-	// mute makes every append and heartbeat fail, so that followers do not take a
-	// stuck leader for a healthy one.
-	mute atomic.Bool
-	gate gate
-	// leads reports whether this node leads, and votes whether it may take part
-	// in elections. Both are set before Raft starts.
-	leads, votes func() bool
-	// isNewcomer reports whether a node may have become a voter by an entry that this
-	// node does not have yet.
-	isNewcomer func(name string) bool
+	gate     gate
 	// candidate is the last request for a pre-vote that this node has got.
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
-	// term returns this node's term.
-	term func() uint64
-	// heard is called with a leader's term and commit index.
-	heard      func(term, commit uint64)
-	heartbeats prometheus.Observer
 	// silence measures late heartbeats.
 	silence silence
 	// refused counts the appends that this node has refused. installing says that
@@ -132,28 +132,23 @@ type raftTransport struct {
 }
 
 // newRaftTransport returns a transport over the given stream layer.
-func newRaftTransport(stream *raftStream, log *raftLogger, timeout time.Duration) *raftTransport {
+func newRaftTransport(p *process, r raftView, stream *raftStream) *raftTransport {
 	t := &raftTransport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			ServerAddressProvider: stream.dir, Stream: stream, Logger: log, Timeout: timeout,
+			ServerAddressProvider: p.dir, Stream: stream, Logger: &raftLogger{log: p.log}, Timeout: p.cfg.Timing.PeerTimeout,
 			MaxPool: 3, MsgpackUseNewTimeFormat: true,
 		}),
-		dir:   stream.dir,
-		inbox: make(chan raft.RPC),
-		done:  make(chan struct{}),
+		node: p, raft: r, inbox: make(chan raft.RPC), done: make(chan struct{}),
 	}
 	t.wg.Go(func() {
 		for {
 			select {
 			case rpc := <-t.NetworkTransport.Consumer():
-				if t.refuses(rpc) || !t.votes() && abstain(rpc) {
+				if t.refuses(rpc) || !t.node.self.role().votes() && abstain(rpc) {
 					continue
 				}
-				if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-					t.heard(req.Term, req.LeaderCommitIndex)
-				}
 				rpc = t.observe(rpc)
-				rpc.Command = hearNewcomer(rpc.Command, t.dir.self, t.isNewcomer)
+				rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
 				select {
 				case t.inbox <- rpc:
 				case <-t.done:
@@ -194,7 +189,7 @@ func (t *raftTransport) refuses(rpc raft.RPC) bool {
 
 // believes reports whether a term is possible.
 func (t *raftTransport) believes(term uint64) bool {
-	now := t.term()
+	now := t.raft.status().term
 	return term <= now || term-now <= maxTermJump
 }
 
@@ -233,19 +228,19 @@ func (t *raftTransport) Close() error {
 
 // AppendEntries implements [raft.Transport].
 func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.mute.Load() {
-		return errMuted
+	if t.raft.status().stalled { // followers must not take a stuck leader for a healthy one
+		return errStalled
 	}
 	heartbeat := isHeartbeat(req)
 	if !heartbeat {
-		if err := t.gate.pass(id, t.done, t.leads); err != nil {
+		if err := t.gate.pass(id, t.done, t.raft); err != nil {
 			return err
 		}
 	}
 	sent := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if heartbeat && err == nil {
-		t.heartbeats.Observe(time.Since(sent).Seconds())
+		t.node.met.heartbeats.Observe(time.Since(sent).Seconds())
 	}
 	t.gate.note(id, heartbeat, err)
 	if err == nil && !heartbeat {
@@ -258,7 +253,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 // append.
 func (t *raftTransport) acknowledged(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	if resp.Success {
-		t.dir.acknowledged(string(id), req.Term, req.PrevLogEntry+uint64(len(req.Entries)), req.LeaderCommitIndex)
+		t.node.dir.acknowledged(string(id), req.Term, req.PrevLogEntry+uint64(len(req.Entries)), req.LeaderCommitIndex)
 	}
 }
 
@@ -267,7 +262,10 @@ func (t *raftTransport) acknowledged(id raft.ServerID, req *raft.AppendEntriesRe
 func (t *raftTransport) observe(rpc raft.RPC) raft.RPC {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		t.dir.holds(string(req.ID), req.LeaderCommitIndex)
+		t.node.dir.holds(string(req.ID), req.LeaderCommitIndex)
+		if req.Term >= t.raft.status().term { // a former leader does not know the newest entries
+			t.node.replica.heard(notice{term: req.Term, index: req.LeaderCommitIndex})
+		}
 	case *raft.InstallSnapshotRequest:
 		t.installing.Store(true)
 	case *raft.RequestPreVoteRequest:
@@ -294,6 +292,13 @@ func (t *raftTransport) observe(rpc raft.RPC) raft.RPC {
 		}
 	})
 	return rpc
+}
+
+// isNewcomer reports whether a node has no vote in this node's Raft configuration,
+// and was not removed from it. This node may have missed its joining, or only its promotion.
+func (t *raftTransport) isNewcomer(name string) bool {
+	row, _ := t.node.dir.get(name)
+	return t.raft.status().started && !t.raft.servers().isVoter(name) && !t.node.wasRemoved(name, row.Inc)
 }
 
 // hearNewcomer returns a request for a vote as Raft has to see it. hashicorp/raft
@@ -339,7 +344,7 @@ func abstain(rpc raft.RPC) bool {
 
 // RequestVote implements [raft.Transport].
 func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if !t.votes() {
+	if !t.node.self.role().votes() {
 		return errAbstains
 	}
 	err := t.NetworkTransport.RequestVote(id, to, req, resp)
@@ -351,7 +356,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req
 
 // RequestPreVote implements [raft.WithPreVote].
 func (t *raftTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if !t.votes() {
+	if !t.node.self.role().votes() {
 		return errAbstains
 	}
 	err := t.NetworkTransport.RequestPreVote(id, to, req, resp)
@@ -384,25 +389,4 @@ func (t *raftTransport) inject(ctx context.Context, cmd any) (raft.RPCResponse, 
 // header returns the header of a Raft message from the named node.
 func header(name string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(raftAddress(name))}
-}
-
-// runNow makes this node a candidate at once, like the target of a leadership
-// transfer. Votes, terms and log checks are as in any election.
-func (t *raftTransport) runNow(ctx context.Context, me string) error {
-	if !t.votes() {
-		return errAbstains
-	}
-	_, err := t.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: header(me)})
-	return err
-}
-
-// commitNotice tells this node's Raft that the entry at index, of the leader's
-// own term, is committed. The leader would send the same message itself a little
-// later.
-func (t *raftTransport) commitNotice(ctx context.Context, leader string, term, index uint64) error {
-	_, err := t.inject(ctx, &raft.AppendEntriesRequest{
-		RPCHeader: header(leader), Term: term,
-		PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,
-	})
-	return err
 }

@@ -49,25 +49,16 @@ func openVault(key peer.Secret, sealed []byte) (v vault, err error) {
 	return v, json.Unmarshal(b, &v)
 }
 
-// nextVault returns the vault for a new cluster key. A new one takes the place of one that
-// cannot be opened: nothing may stop the removal of a node.
-func (c *Cluster) nextVault(sealed []byte, before peer.Secret) (vault, error) {
-	v, err := openVault(before, sealed)
-	if err != nil {
-		c.log.Error("the vault was lost: clients need new tokens, and secrets have to be set again", "error", err)
-		return newVault(c.Now())
-	}
-	v.addDataKey()
-	return v, nil
-}
+// secrets seals and opens what the vault has the keys for.
+type secrets struct{ *keyring }
 
 // vault returns that of this node's state, and the revision of the cluster key that it was
 // sealed with. It waits until the node has joined.
-func (c *Cluster) vault(ctx context.Context) (v vault, revision uint64, err error) {
-	if !c.Closed() {
+func (sc *secrets) vault(ctx context.Context) (v vault, revision uint64, err error) {
+	if !sc.Closed() {
 		return v, 0, errNoVault()
 	}
-	key, s, err := c.newestKey(ctx)
+	key, s, err := sc.roster.newestKey(ctx)
 	if err != nil {
 		return v, 0, err
 	}
@@ -81,8 +72,8 @@ func errNoVault() error {
 }
 
 // SealSecret returns the command that gives a secret a value.
-func (c *Cluster) SealSecret(ctx context.Context, name string, value []byte) (fsm.PutSecret, error) {
-	v, _, err := c.vault(ctx)
+func (sc *secrets) SealSecret(ctx context.Context, name string, value []byte) (fsm.PutSecret, error) {
+	v, _, err := sc.vault(ctx)
 	if err != nil {
 		return fsm.PutSecret{}, err
 	}
@@ -90,8 +81,8 @@ func (c *Cluster) SealSecret(ctx context.Context, name string, value []byte) (fs
 }
 
 // OpenSecret returns the value of a secret.
-func (c *Cluster) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error) {
-	v, _, err := c.vault(ctx)
+func (sc *secrets) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error) {
+	v, _, err := sc.vault(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -100,4 +91,57 @@ func (c *Cluster) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
 		return nil, fsm.Errorf(fsm.Unavailable, "secret", s.Name, "was sealed by another cluster").WithHint("set it again: paceline secret set %s < FILE", s.Name)
 	}
 	return peer.Secret(key).OpenData("secret "+s.Name, s.Sealed)
+}
+
+// Authority returns the cluster's. It waits until this node has joined a closed cluster.
+func (sc *secrets) Authority(ctx context.Context) (*Authority, error) {
+	v, revision, err := sc.vault(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a, err := v.Authority.open()
+	if err != nil {
+		return nil, err
+	}
+	a.Revision = revision
+	return a, nil
+}
+
+// NewRecoveryKey returns a key that opens the secrets of all snapshots that are saved from now
+// on, also in another cluster. It is kept nowhere.
+func (sc *secrets) NewRecoveryKey(ctx context.Context, replace bool) (string, error) {
+	key := peer.NewSecret()
+	err := sc.updateKeyChain(ctx, func(now *fsm.KeyChain, _ peer.Secret, cmd *fsm.UpdateKeyChain) error {
+		if len(now.Recovery) > 0 && !replace {
+			return fsm.Errorf(fsm.Conflict, "recovery key", "", "was made before, and is good for later snapshots as well").
+				WithHint("if it is lost, make another one with --replace; snapshots that were saved until then need the old one")
+		}
+		cmd.Recovery = key.SealKey()
+		return nil
+	})
+	return key.RecoveryText(), err
+}
+
+// updateKeyChain changes the row of the cluster key without changing that key. change is called
+// again when the row was another one than this node knew.
+func (sc *secrets) updateKeyChain(ctx context.Context, change func(now *fsm.KeyChain, key peer.Secret, cmd *fsm.UpdateKeyChain) error) error {
+	const tries = 5
+	for try := 1; ; try++ {
+		if !sc.Closed() {
+			return errNoVault()
+		}
+		key, s, err := sc.roster.newestKey(ctx)
+		if err != nil {
+			return err
+		}
+		now, _ := s.NewestKey()
+		cmd := fsm.UpdateKeyChain{Replaces: now.Revision}
+		if err := change(now, key.Secret, &cmd); err != nil {
+			return err
+		}
+		_, err = sc.writes.Propose(fsm.WithRequestID(ctx, ""), cmd)
+		if fsm.KindOf(err) != fsm.Conflict || try == tries {
+			return err
+		}
+	}
 }

@@ -1,0 +1,381 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"reflect"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// consensus runs hashicorp/raft, and is the only part that gives it orders.
+type consensus struct {
+	*process
+	*raftState
+	files  *raftFiles
+	stream *raftStream
+	trans  *raftTransport // there once Raft starts
+	// leaderships has true when this node becomes the leader, and false when that ends.
+	leaderships chan bool
+	futures     async.Group   // ends with Raft
+	down        chan struct{} // closed when Raft has shut down
+}
+
+func newConsensus(p *process, state *raftState, port *peer.Port) *consensus {
+	return &consensus{
+		process: p, raftState: state, files: &raftFiles{process: p}, stream: newRaftStream(p, state, port),
+		leaderships: make(chan bool, 64), down: make(chan struct{}),
+	}
+}
+
+// start starts Raft, and applies the entries that an earlier process of this node knew to be
+// committed. Raft applies them only after a leader has said how far the log is committed.
+func (c *consensus) start(a *applier) error {
+	c.trans = newRaftTransport(c.process, c.raftState, c.stream)
+	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
+	committed := logs.recall() // before Raft appends anything
+	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, c.files.Stable, snaps, c.trans)
+	if err != nil {
+		return errors.Join(errUnusable(c.cfg.DataDir, err), c.trans.Close())
+	}
+	c.raft.Store(r)
+	if err := a.replay(logs, committed); err != nil {
+		c.log.Warn("the log could not be replayed; it will be when there is a leader", "error", err)
+	}
+	seen := make(chan raft.Observation, 64)
+	r.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
+		_, is := o.Data.(raft.LeaderObservation)
+		return is
+	}))
+	c.wg.Go(func() {
+		for {
+			select {
+			case <-seen:
+				c.moved.Fire()
+				name, _ := c.leader()
+				c.log.Info("the leader is "+cmp.Or(name, "not known"), "term", r.CurrentTerm())
+			case <-c.ctx.Done():
+				return
+			}
+		}
+	})
+	return nil
+}
+
+// config returns the configuration of hashicorp/raft.
+func (c *consensus) config() *raft.Config {
+	t := c.cfg.Timing
+	conf := raft.DefaultConfig()
+	conf.LocalID = raft.ServerID(c.cfg.Name)
+	conf.HeartbeatTimeout, conf.ElectionTimeout = t.Heartbeat, t.Election
+	conf.LeaderLeaseTimeout, conf.CommitTimeout = t.Lease, t.Commit
+	conf.MaxAppendEntries = maxAppendEntries
+	// Entries are batches already; an unbuffered channel means that an entry
+	// is either refused or appended, also when Raft stops.
+	conf.BatchApplyCh = false
+	conf.ShutdownOnRemove = false
+	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = t.SnapshotInterval, t.SnapshotThreshold, t.TrailingLogs
+	conf.NotifyCh = c.leaderships
+	conf.Logger = &raftLogger{log: c.log, peers: &seldom{}}
+	conf.NoLegacyTelemetry = true
+	return conf
+}
+
+// stop shuts Raft down, and ends the waits for its futures.
+func (c *consensus) stop() {
+	if r := c.raft.Load(); r != nil {
+		if err := r.Shutdown().Error(); err != nil {
+			c.log.Warn("stopping raft failed", "error", err)
+		}
+	}
+	close(c.down)
+}
+
+// await gives Raft an order and waits for its end. When ctx ends, only the wait ends.
+func (c *consensus) await(ctx context.Context, order func() error) error {
+	done := make(chan error, 1)
+	if !c.futures.Go(func() { done <- order() }) {
+		return errStopped()
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// awaitFuture returns the error of a future, or [raft.ErrRaftShutdown] once down is closed.
+//
+// hashicorp/raft never answers for an entry that is committed but not yet applied when it shuts
+// down. Its futures have the field ShutdownCh for that case, but it leaves the field empty for
+// entries, and their type is private.
+func awaitFuture(f raft.Future, down chan struct{}) error {
+	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
+		field.Set(reflect.ValueOf(down))
+	}
+	return f.Error()
+}
+
+// append has an encoded entry committed and applied. Only [peer.ErrNotLeader] guarantees that
+// nothing was appended.
+func (c *consensus) append(ctx context.Context, data []byte) (batchReply, error) {
+	var f raft.ApplyFuture
+	start := time.Now()
+	err := c.await(ctx, func() error {
+		f = c.raft.Load().Apply(data, 0)
+		err := awaitFuture(f, c.down)
+		if err == nil { // here, because the caller may have its answer already
+			c.met.commit.Observe(time.Since(start).Seconds())
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return batchReply{}, peer.ErrNotLeader
+	case err != nil:
+		return batchReply{}, errors.Join(errUnknownOutcome(), err)
+	}
+	a, ok := f.Response().(*applied)
+	if !ok {
+		return batchReply{}, errUnknownOutcome()
+	}
+	if a.err != nil {
+		return batchReply{}, notServing(a.err)
+	}
+	return replyOf(a), nil
+}
+
+// reconfigure makes one change of Raft's configuration, and returns the index of its entry.
+func (c *consensus) reconfigure(ctx context.Context, change raft.ConfigurationChangeCommand, name, addr string) (uint64, error) {
+	r, id, limit := c.raft.Load(), raft.ServerID(name), c.cfg.Timing.PeerTimeout
+	var f raft.IndexFuture
+	switch change {
+	case raft.AddVoter:
+		f = r.AddVoter(id, raft.ServerAddress(addr), 0, limit)
+	case raft.AddNonvoter:
+		f = r.AddNonvoter(id, raft.ServerAddress(addr), 0, limit)
+	case raft.DemoteVoter:
+		f = r.DemoteVoter(id, 0, limit)
+	default:
+		f = r.RemoveServer(id, 0, limit)
+	}
+	if err := c.await(ctx, func() error { return awaitFuture(f, c.down) }); err != nil {
+		return 0, err
+	}
+	return f.Index(), nil
+}
+
+// bootstrap begins this node's log with a configuration.
+func (c *consensus) bootstrap(first servers) error {
+	return c.raft.Load().BootstrapCluster(raft.Configuration{Servers: first}).Error()
+}
+
+// transfer hands leadership to a voter or, with "", to the one with the longest log.
+func (c *consensus) transfer(ctx context.Context, to string) error {
+	all, r := c.servers(), c.raft.Load()
+	var f raft.Future
+	switch addr, known := c.dir.addr(to); {
+	case len(all.voters()) == 1:
+		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is one voter only")
+	case to == "":
+		f = r.LeadershipTransfer()
+	case to == c.cfg.Name:
+		return nil
+	case !known || !all.isVoter(to):
+		return fsm.Errorf(fsm.NotFound, "voter", to, "does not exist").WithHint("see `paceline cluster status` for the voters")
+	default:
+		f = r.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr))
+	}
+	return transferError(c.await(ctx, func() error { return awaitFuture(f, c.down) }))
+}
+
+// transferError turns an error of Raft's transfer into one with a hint.
+func transferError(err error) error {
+	if err == nil || fsm.KindOf(err) != fsm.Internal {
+		return err
+	}
+	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
+		WithHint("retry; the target must be a living voter")
+}
+
+// resign hands leadership over, if this node leads and another one can.
+func (c *consensus) resign(ctx context.Context) {
+	if !c.status().leads() || len(c.servers().voters()) < 2 {
+		return
+	}
+	if err := c.transfer(ctx, ""); err != nil {
+		c.log.Warn("leadership could not be handed over", "error", err)
+	}
+}
+
+// campaign makes this node a candidate at once, like the target of a leadership transfer.
+// Votes, terms and log checks are as in any election.
+func (c *consensus) campaign(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, c.patience())
+	defer cancel()
+	err := errAbstains
+	if c.self.role().votes() {
+		_, err = c.trans.inject(limited, &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)})
+	}
+	if err != nil && ctx.Err() == nil {
+		c.log.Warn("running for leader failed", "error", err)
+	}
+}
+
+// voteFor makes this node vote for the leader of a term. Raft stores the vote on disk.
+func (c *consensus) voteFor(ctx context.Context, leader string, term uint64) error {
+	r, err := c.trans.inject(ctx, &raft.RequestVoteRequest{RPCHeader: header(leader), Term: term, LastLogTerm: term, LastLogIndex: math.MaxUint64})
+	if err != nil {
+		return err
+	}
+	if vote, ok := r.Response.(*raft.RequestVoteResponse); !ok || !vote.Granted {
+		return peer.ErrNotLeader // there is a newer one
+	}
+	return nil
+}
+
+// elections returns the channel that says when this node's leadership begins and ends.
+func (c *consensus) elections() <-chan bool { return c.leaderships }
+
+// stall makes a leader fall silent, or lets it act again. Without heartbeats and without their
+// streams, the followers do not take a stalled node for a healthy leader.
+func (c *consensus) stall(stalled bool) {
+	defer c.moved.Fire()
+	if stalled {
+		c.successor.Store(new(string))
+		c.stream.port.Cut(kindRaft)
+	} else {
+		c.successor.Store(nil)
+		if !c.status().leads() {
+			return // another node has taken over
+		}
+	}
+	select { // Raft has not noticed this change of leadership
+	case c.leaderships <- !stalled:
+	case <-c.ctx.Done():
+	}
+}
+
+// tellToCampaign sends a follower the last message of a leadership transfer. Raft's own
+// transfer needs its main loop, which waits for the disk.
+func (c *consensus) tellToCampaign(name string) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)}
+	return c.trans.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
+}
+
+// stuckFor returns how long the append or the apply has been running, 0 when none is.
+func (c *consensus) stuckFor() time.Duration {
+	return max(c.files.logs.watch.running(), c.replica.watch.running())
+}
+
+// refusals returns how many appends this node has refused, and whether its disk or a snapshot
+// explains that it takes no entries.
+func (c *consensus) refusals() (count int64, excused bool) {
+	return c.trans.refused.Load(), c.stuckFor() > 0 || c.files.logs.failing.Load() || c.trans.installing.Load()
+}
+
+// patience returns how long this node currently waits for a leader. One that cannot write its log lets the others go
+// first: it would win election after election, and lose each term with its first entry.
+func (c *consensus) patience() time.Duration {
+	if c.files.logs.failing.Load() {
+		return 2 * c.cfg.Timing.Patience
+	}
+	return c.cfg.Timing.patience(c.trans.silence.longest(time.Now()))
+}
+
+// adjustTimers keeps Raft's timers equal to this node's patience. A leader uses
+// the shortest timer, because its heartbeat interval depends on it.
+func (c *consensus) adjustTimers(ctx context.Context) {
+	for r := c.raft.Load(); ctx.Err() == nil; {
+		changed, wait := c.moved.Wait(), c.patience()
+		if r.State() == raft.Leader {
+			wait = c.cfg.Timing.Heartbeat
+		}
+		if conf := r.ReloadableConfig(); conf.HeartbeatTimeout != wait {
+			conf.HeartbeatTimeout, conf.ElectionTimeout = wait, max(wait, c.cfg.Timing.Election)
+			if err := r.ReloadConfig(conf); err != nil {
+				c.log.Warn("the time to wait for a leader cannot be changed", "to", wait, "error", err)
+			}
+		}
+		waitChange(ctx, changed, c.cfg.Timing.Heartbeat)
+	}
+}
+
+// watchLostVote makes this node a candidate when only it has the entry that takes its vote
+// away. The others still need that vote, and their logs are too short to get it. Raft's rules
+// have such a node campaign without counting itself, commit the entry, and step down (Ongaro's
+// thesis, 4.2.2). hashicorp/raft does all of that except beginning the campaign.
+func (c *consensus) watchLostVote(ctx context.Context) {
+	for blocked := false; async.Sleep(ctx, c.cfg.Timing.Patience); {
+		before := blocked // the others get time to do without this node
+		if blocked = c.blocksElection(c.trans.candidate.Swap(nil)); blocked && before {
+			c.log.Warn("the leader died while it took this node's vote away; running for leader to finish that")
+			c.campaign(ctx)
+		}
+	}
+}
+
+// blocksElection reports whether a candidate has asked for a vote that this node has lost by an
+// uncommitted entry, which the candidate lacks.
+func (c *consensus) blocksElection(candidate *raft.RequestPreVoteRequest) bool {
+	s := c.status()
+	if candidate == nil || hasLeader(c) || s.state != raft.Follower || c.servers().isVoter(c.cfg.Name) {
+		return false
+	}
+	for index := s.last; index > max(s.commit, c.replica.position()); index-- {
+		var l raft.Log
+		if c.files.logs.GetLog(index, &l) != nil {
+			return false
+		}
+		if l.Type == raft.LogConfiguration {
+			return candidate.LastLogTerm < l.Term || candidate.LastLogTerm == l.Term && candidate.LastLogIndex < index
+		}
+	}
+	return false
+}
+
+// shortenLog takes a Raft snapshot that covers an entry, so that the next start
+// does not read the entry again. It waits until Raft itself has applied the
+// entry, which after a start happens later than in this node's state.
+func (c *consensus) shortenLog(index uint64) {
+	c.futures.Go(func() {
+		for wait := retryWaitMax; async.Sleep(c.ctx, wait); wait = min(wait*2, c.cfg.Timing.Reconcile) {
+			r := c.raft.Load()
+			if r == nil || r.AppliedIndex() < index {
+				continue
+			}
+			if covered, err := c.files.logs.covered(); err == nil && covered >= index {
+				return
+			}
+			if err := r.Snapshot().Error(); err != nil {
+				c.log.Info("no Raft snapshot could be taken yet", "error", err)
+			}
+		}
+	})
+}
+
+// announce tells this node's Raft that an entry of the leader's own term is committed. The
+// leader would send the same message itself a little later.
+func (c *consensus) announce(ctx context.Context, n notice) {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Heartbeat)
+	defer cancel()
+	// An error means that Raft is busy or stopping.
+	_, _ = c.trans.inject(ctx, &raft.AppendEntriesRequest{
+		RPCHeader: header(n.leader), Term: n.term, PrevLogEntry: n.index, PrevLogTerm: n.term, LeaderCommitIndex: n.index,
+	})
+}
+
+// arrived returns the newest entry that was given to the log store, and a channel that closes
+// with the next one.
+func (c *consensus) arrived() (uint64, <-chan struct{}) {
+	coming := c.files.logs.coming.Wait()
+	return c.files.logs.arrived.Load(), coming
+}

@@ -1,0 +1,347 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Other is another node, as a [World] shows it.
+type Other struct {
+	Err             error // of every request
+	Inc, Term, Last uint64
+	Leader          string
+	SeesNoLeader    bool
+	Differs         bool // its digest is not that of this node
+	Old             bool // it is of the first release
+	serve           peer.Handler
+}
+
+// World is what the parts of node n1 see of Raft, the disk, the other nodes and each other.
+// Raft's configuration has the voters n1, n2 and n3.
+type World struct {
+	Leader     string
+	Term, Last uint64
+	Stuck      time.Duration
+	Others     map[string]*Other
+	NoLog      bool
+	// Commit answers an attempt to have a batch committed.
+	Commit func(ctx context.Context, leader string, id fsm.BatchID) error
+}
+
+// Fake implements the interfaces that parts take, and records their orders.
+type Fake struct {
+	Storage
+	p      *process
+	state  raftState
+	events chan bool
+	cut    chan struct{}
+
+	mu     sync.Mutex
+	world  World
+	orders []string
+}
+
+// WithFake runs a test in virtual time, with n2 as the leader of term 5.
+func WithFake(t *testing.T, test func(*testing.T, *Fake)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &Fake{events: make(chan bool, 8), cut: make(chan struct{})}
+		f.world = World{Leader: "n2", Term: 5, Last: 10, Others: map[string]*Other{"n2": {Inc: 1, Term: 5, Last: 10}, "n3": {Inc: 1, Term: 5, Last: 10}}}
+		var err error
+		f.p, err = newProcess(Config{Name: "n1", Incarnation: 1, Storage: f, PeerAddr: "127.0.0.1:1", GossipAddr: "127.0.0.1:2", BootstrapExpect: 3, Join: []string{"127.0.0.1:3"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.p.self.on(started)
+		defer f.p.wg.Wait()
+		defer f.p.cancel()
+		test(t, f)
+	})
+}
+
+// Set changes the world, and lets the parts react.
+func (f *Fake) Set(change func(*World)) {
+	f.mu.Lock()
+	led := f.world.Leader == "n1"
+	change(&f.world)
+	f.mu.Unlock()
+	w := f.now()
+	for name, o := range w.Others {
+		i := peerInfo{Name: name, Peer: name + ":1", Inc: 1, Level: fsm.NewestLevel}
+		if o.Old {
+			i.Level = 0
+		}
+		f.p.dir.learn(i)
+		f.p.dir.mark(name, 1, StatusAlive)
+	}
+	if w.NoLog {
+		f.p.self.on(logEmpty)
+	} else {
+		f.p.self.on(logComplete)
+	}
+	if leads := w.Leader == "n1"; leads != led {
+		f.events <- leads
+	}
+	f.state.moved.Fire()
+	synctest.Wait()
+}
+
+// Orders lets time pass, and returns the orders since the last call.
+func (f *Fake) Orders(after time.Duration) string {
+	<-time.After(after)
+	synctest.Wait()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer func() { f.orders = nil }()
+	return strings.Join(f.orders, ", ")
+}
+
+// Order records an order.
+func (f *Fake) Order(format string, args ...any) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.orders = append(f.orders, fmt.Sprintf(format, args...))
+}
+
+// BreakStream ends the idle stream to the leader.
+func (f *Fake) BreakStream() { f.cut <- struct{}{} }
+
+// Role says what the node's role lets it do.
+func (f *Fake) Role() (hears, votes, isConfirmed bool) {
+	r := f.p.self.role()
+	return r.hears(), r.votes(), r.isConfirmed()
+}
+
+func (f *Fake) run(loops ...func(context.Context)) {
+	for _, loop := range loops {
+		f.p.wg.Go(func() { loop(f.p.ctx) })
+	}
+	synctest.Wait()
+}
+
+// RunFailover runs that part.
+func (f *Fake) RunFailover() {
+	part := newFailover(f.p, f, f)
+	f.run(part.watchLeader, part.watchDisk)
+}
+
+// RunLeadership runs that part with a job.
+func (f *Fake) RunLeadership(job func(context.Context, uint64) error) {
+	part := newLeadership(f.p, f, f)
+	part.WhileLeader("job", job)
+	f.run(part.run)
+}
+
+// RunAdmission runs that part.
+func (f *Fake) RunAdmission() { f.run(newAdmission(f.p, f, f, f).seek) }
+
+// RunHealer runs that part, with a state of one entry.
+func (f *Fake) RunHealer() (halted func() error) {
+	part := newHealer(f.p, f, f, nobody{})
+	part.applier.apply([]*raft.Log{{Index: 1, Term: 1, Data: (&fsm.Entry{Time: time.Now()}).Encode()}})
+	f.run(part.watchDigests)
+	return f.p.replica.Halted
+}
+
+// RunWrites runs that part.
+func (f *Fake) RunWrites() (w writer, stop func()) {
+	part := newWrites(f.p, f, f, f)
+	f.run(part.run, part.run)
+	return part, part.close
+}
+
+// Reads returns that part.
+func (f *Fake) Reads() strongReader {
+	f.state.ready.Store(f.now().Term)
+	part := newReads(f.p, f, f, f)
+	f.now().Others["n1"] = &Other{serve: part.serveReadIndex}
+	return part
+}
+
+// Members returns that part.
+func (f *Fake) Members() (remove func(name string) error, admit func(name string) error) {
+	f.state.ready.Store(f.now().Term)
+	part := newMembers(f.p, f, f, f, f)
+	return func(name string) error { return part.removeChecked(f.p.ctx, methodLeave, name) }, func(name string) error {
+		req, _ := json.Marshal(peerInfo{Name: name, Inc: 1})
+		_, err := part.serveAdmit(f.p.ctx, req)
+		return err
+	}
+}
+
+// Founding returns that part: its own attempt, and its answer to another asker.
+func (f *Fake) Founding() (try func() string, promise func(asker string, names ...string) error) {
+	part := newFounding(f.p, f, f, f, f)
+	return func() string { return part.tryBootstrap(f.p.ctx) }, func(asker string, names ...string) error {
+		set := founders{Expect: 3, Asker: asker, Inc: 1}
+		for _, name := range names {
+			set.Members = append(set.Members, peerInfo{Name: name})
+		}
+		return part.promiseTo(f.p.ctx, set)
+	}
+}
+
+func (f *Fake) now() World {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.world
+}
+
+func (f *Fake) other(name string) Other {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return *f.world.Others[name]
+}
+
+// Raft.
+
+func (f *Fake) leader() (string, <-chan struct{}) {
+	changed := f.state.moved.Wait()
+	return f.now().Leader, changed
+}
+
+func (f *Fake) status() raftStatus {
+	w := f.now()
+	s := raftStatus{started: true, commit: w.Last, last: w.Last, term: w.Term, stalled: f.state.successor.Load() != nil}
+	if w.Leader == "n1" {
+		s.state = raft.Leader
+	}
+	return s
+}
+
+func (f *Fake) servers() servers {
+	if f.now().NoLog {
+		return nil
+	}
+	return servers{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+}
+
+func (f *Fake) stall(stalled bool) {
+	f.Order("stall %t", stalled)
+	if f.state.successor.Store(nil); stalled {
+		f.state.successor.Store(new(string))
+	}
+}
+
+func (f *Fake) reconfigure(_ context.Context, change raft.ConfigurationChangeCommand, name, _ string) (uint64, error) {
+	f.Order("%s %s", change, name)
+	return 11, nil
+}
+
+func (f *Fake) voteFor(_ context.Context, leader string, term uint64) error {
+	f.Order("vote for %s in %d while voting is %t", leader, term, f.p.self.role().votes())
+	return nil
+}
+
+func (f *Fake) append(context.Context, []byte) (batchReply, error) {
+	return batchReply{Term: f.now().Term}, nil
+}
+
+func (f *Fake) leaderTerm() uint64                     { return f.state.ready.Load() }
+func (f *Fake) setLeaderTerm(term uint64) uint64       { return f.state.setLeaderTerm(term) }
+func (f *Fake) elections() <-chan bool                 { return f.events }
+func (f *Fake) patience() time.Duration                { return time.Minute }
+func (f *Fake) stuckFor() time.Duration                { return f.now().Stuck }
+func (f *Fake) refusals() (int64, bool)                { return 0, false }
+func (f *Fake) campaign(context.Context)               { f.Order("campaign") }
+func (f *Fake) resign(context.Context)                 { f.Order("resign") }
+func (f *Fake) shortenLog(index uint64)                { f.Order("shorten to %d", index) }
+func (f *Fake) setSuccessor(name string)               { f.state.setSuccessor(name) }
+func (f *Fake) tellToCampaign(name string) error       { f.Order("tell %s", name); return nil }
+func (f *Fake) transfer(context.Context, string) error { f.Order("transfer"); return nil }
+func (f *Fake) bootstrap(first servers) error          { f.Order("found %s", first.names()); return nil }
+
+// The other nodes.
+
+func (f *Fake) call(ctx context.Context, _ time.Duration, node, method string, req []byte) ([]byte, error) {
+	o := f.other(node)
+	switch {
+	case o.serve != nil:
+		return o.serve(ctx, req)
+	case o.Err != nil:
+		return nil, o.Err
+	case method == methodTerm:
+		return binary.AppendUvarint(nil, o.Term), nil
+	case method == methodStatus:
+		return json.Marshal(progress{Unreachable: o.SeesNoLeader})
+	case method == methodAdmit:
+		return notice{term: o.Term, index: o.Last}.encode(), nil
+	case method == methodDigest && o.Differs:
+		return binary.BigEndian.AppendUint64(nil, ^f.p.replica.State().Digest()), nil
+	case method == methodDigest:
+		return binary.BigEndian.AppendUint64(nil, f.p.replica.State().Digest()), nil
+	}
+	return nil, nil
+}
+
+func (f *Fake) ask(_ context.Context, _ time.Duration, node string) (progress, error) {
+	o := f.other(node)
+	return progress{Last: o.Last, Term: o.Term, Leader: o.Leader}, o.Err
+}
+
+func (f *Fake) probe(_ context.Context, _ time.Duration, node string) (peer.Hello, error) {
+	o := f.other(node)
+	return peer.Hello{Inc: o.Inc}, o.Err
+}
+
+func (f *Fake) hold(ctx context.Context, _ string) (uint64, error) {
+	waitChange(ctx, f.cut, 0)
+	return 1, ctx.Err()
+}
+
+func (f *Fake) fetchState(context.Context, string) (*fsm.State, error) {
+	f.Order("fetch while halted is %t", f.p.replica.Halted() != nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, o := range f.world.Others {
+		o.Differs = false
+	}
+	return f.p.replica.State(), nil
+}
+
+// The disk and the other parts.
+
+func (f *Fake) commit(ctx context.Context, leader string, id fsm.BatchID, _ []fsm.Envelope) (batchReply, error) {
+	f.Order("batch %d to %s", id.Seq, leader)
+	return batchReply{Index: 11}, f.now().Commit(ctx, leader, id)
+}
+
+func (f *Fake) Propose(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
+	f.Order("propose %T", cmd)
+	return fsm.Result{}, nil
+}
+
+func (f *Fake) ReadIdentity() ([]byte, error)                   { return nil, nil }
+func (f *Fake) WriteIdentity([]byte) error                      { f.Order("save"); return nil }
+func (f *Fake) StrongState(context.Context) (*fsm.State, error) { return f.p.replica.State(), nil }
+func (f *Fake) catchUp(_ context.Context, n notice) error       { f.Order("reach %d", n.index); return nil }
+func (f *Fake) Closed() bool                                    { return true }
+func (f *Fake) renewKey(context.Context, string, bool) error    { f.Order("renew"); return nil }
+func (f *Fake) askIn(context.Context) error                     { return nil }
+func (f *Fake) knowsCluster() bool                              { return false }
+func (f *Fake) closeCluster(context.Context) error              { return nil }
+
+// Role is a role, and RoleSteps the table of its changes.
+type Role = role
+
+var RoleSteps = roleSteps
+
+// Rights says what a role may do.
+func (r role) Rights() (hears, votes, isConfirmed bool) { return r.hears(), r.votes(), r.isConfirmed() }
+
+// The events by which a node may begin to vote, and that which confirms it.
+var (
+	VotingEvents = []roleEvent{logComplete, promises, admitted}
+	Confirms     = confirmed
+)

@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"time"
+)
+
+// steadyTime is how long a node must be alive before its new address is written
+// into Raft's configuration. This is not urgent, because the address book has the
+// new address. And it avoids a data race in Raft, whose replication reads the old
+// address without a lock while it logs a broken stream.
+const steadyTime = time.Second
+
+// maxLagToVote is how many entries a node may be behind when it becomes a voter.
+const maxLagToVote = 200
+
+// minVoters is the number of voters that always stay. A cluster with fewer could
+// not lose one.
+const minVoters = 3
+
+// memberView is the leader's view of one node.
+type memberView struct {
+	name    string
+	zone    string
+	peer    string
+	status  MemberStatus
+	since   time.Time // of status
+	known   bool      // in the address book
+	server  bool      // in Raft's configuration
+	voter   bool
+	address string // in Raft's configuration
+	never   bool   // is configured as a non-voter
+	self    bool   // is the leader, whose view this is
+	caught  bool   // is up to date
+	old     bool   // does not know the cluster's feature level
+}
+
+func (m memberView) healthy() bool { return m.status == StatusAlive }
+
+// step is one change of Raft's configuration. The leader makes one at a time.
+type step struct {
+	action stepAction
+	member memberView
+	why    string
+}
+
+// stepAction is the kind of a step.
+type stepAction int
+
+const (
+	stepNone stepAction = iota
+	stepAdd             // as a non-voter, first of all
+	stepReaddress
+	stepPromote
+	stepDemote
+	stepRemove
+)
+
+// plan returns the next change of the members, if one is due. It is a pure
+// function.
+//
+//	known by gossip ──add──► non-voter ──caught up, voters wanted──► voter
+//	                             ▲──────all alive, one too many───────┘
+//	voter or non-voter ──dead for longer than grace, quorum stays healthy──► removed
+func plan(members []memberView, now time.Time, maxVoters, expect int, grace time.Duration) step {
+	for _, m := range members {
+		switch {
+		case m.known && !m.server && m.healthy() && !m.old:
+			return addressFree(members, step{stepAdd, m, "it has joined"})
+		case m.server && m.known && m.healthy() && m.address != m.peer && now.Sub(m.since) > steadyTime:
+			return addressFree(members, step{stepReaddress, m, "it has another address"})
+		}
+	}
+	voters, healthy, able := 0, 0, 0
+	zones := map[string]int{}
+	for _, m := range members {
+		if m.voter {
+			voters++
+			if m.healthy() {
+				healthy++
+				zones[m.zone]++
+			}
+		}
+		if m.server && m.healthy() && (m.voter || !m.never) {
+			able++
+		}
+	}
+	// An even number of voters tolerates no more failures than one voter less.
+	want := min(maxVoters, able)
+	if want%2 == 0 {
+		want--
+	}
+	if healthy < want {
+		if m, ok := bestCandidate(members, zones); ok {
+			return step{stepPromote, m, "a voter is wanted"}
+		}
+	}
+	// When a failed voter comes back, there is one voter too many. While a voter is
+	// away no other is demoted. Three voters always stay, because fewer would
+	// keep fewer copies of acknowledged writes.
+	if healthy == voters && voters > max(want, minVoters) {
+		if m, ok := leastNeeded(members, zones, now); ok {
+			return step{stepDemote, m, "there is a voter too many"}
+		}
+	}
+	floor := min(minVoters, expect)
+	for _, m := range members {
+		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
+		switch {
+		case !gone:
+		case !m.voter:
+			return step{stepRemove, m, "it was gone for longer than the grace time"}
+		case voters-1 >= floor && healthy >= (voters-1)/2+1 && healthy > voters/2:
+			return step{stepRemove, m, "it was gone for longer than the grace time"}
+		}
+	}
+	return step{}
+}
+
+// addressFree returns the step, or first a step that takes the new address from
+// its former owner in Raft's configuration. Raft refuses to give two nodes one
+// address, so a new node at the address of a lost one would wait for ever, as
+// would two nodes that have exchanged addresses. When two live nodes claim the
+// same address, neither gets the other's: Raft's refusal is logged, and the
+// operator has to correct one of them.
+func addressFree(members []memberView, s step) step {
+	for _, other := range members {
+		claims := other.known && other.healthy() && other.peer == other.address
+		if other.server && other.name != s.member.name && other.address == s.member.peer && !claims {
+			other.peer = string(raftAddress(other.name))
+			return step{stepReaddress, other, "its address is another node's now"}
+		}
+	}
+	return s
+}
+
+// leastNeeded returns the voter to demote, from the zone with the most voters. It
+// is never the leader, and there is none while a voter has only just come back.
+func leastNeeded(members []memberView, zones map[string]int, now time.Time) (least memberView, ok bool) {
+	for _, m := range members {
+		switch {
+		case !m.voter:
+			continue
+		case now.Sub(m.since) <= steadyTime:
+			return memberView{}, false
+		case m.self:
+			continue
+		}
+		if !ok || zones[m.zone] >= zones[least.zone] {
+			least, ok = m, true
+		}
+	}
+	return least, ok
+}
+
+// bestCandidate returns the non-voter to promote, from the zone with the fewest
+// voters.
+func bestCandidate(members []memberView, zones map[string]int) (best memberView, ok bool) {
+	for _, m := range members {
+		if !m.server || m.voter || m.never || !m.healthy() || !m.caught {
+			continue
+		}
+		if !ok || zones[m.zone] < zones[best.zone] {
+			best, ok = m, true
+		}
+	}
+	return best, ok
+}

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// ErrRestart is the reason of a node that stops in order to be started again in
+// the same process. It then reads its log again, or begins with an empty one.
+var ErrRestart = errors.New("the node has to start again")
+
+// raftFiles is what Raft keeps on this node's disk.
+type raftFiles struct {
+	*process
+	Stores
+	took atomic.Int64 // microseconds of the last append
+	logs *logStore    // wraps Stores.Log once the role is chosen
+}
+
+func errUnusable(dir string, err error) error {
+	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "holds a log that cannot be used: %v", err).
+		WithHint("restore it from a backup, or empty the directory and let the node join again")
+}
+
+// open opens the stores. If the log is damaged, the node gets empty stores in memory and waits
+// outside of Raft.
+func (f *raftFiles) open() (err error) {
+	if f.self.identity().SetAside {
+		if err := f.cfg.Storage.SetAside(); err != nil {
+			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "holds an old log that cannot be moved: %v", err).
+				WithHint("check that the directory is writable")
+		}
+		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains = false, false }); err != nil {
+			return err
+		}
+	}
+	f.Stores, err = f.cfg.Storage.Open()
+	if damage, is := errors.AsType[*damagedError](err); is {
+		f.Stores = Stores{}
+		f.drop(damage)
+		return nil
+	}
+	return err
+}
+
+// chooseRole decides this node's role by its log, before Raft starts. An old copy of the log,
+// or one with a hole, is dropped. remembered returns up to which index other nodes know that
+// this one has acknowledged entries.
+func (f *raftFiles) chooseRole(remembered func() uint64) error {
+	last, err := f.Log.LastIndex()
+	snaps, listErr := f.Snapshots.List()
+	if err = errors.Join(err, listErr); err != nil {
+		return errUnusable(f.cfg.DataDir, err)
+	}
+	if len(snaps) > 0 {
+		last = max(last, snaps[0].Index)
+	}
+	id, held := f.self.identity(), uint64(0)
+	if last > 0 {
+		held = max(id.Held, remembered())
+	}
+	switch {
+	case last == 0:
+		f.self.on(logEmpty)
+	case held > max(last, id.Since):
+		f.drop(&damagedError{f.cfg.DataDir, fmt.Sprintf("it is an old copy, or has a hole: it ends with entry %d and should have entry %d", last, held)})
+	case id.Abstains:
+		f.self.on(logPartial)
+	default:
+		f.self.on(logComplete)
+	}
+	f.logs = newLogStore(f.Log, snapshotStore{f.Snapshots}, f)
+	return nil
+}
+
+// drop replaces the stores by empty ones in memory. The log in the data directory stays
+// unchanged.
+func (f *raftFiles) drop(why *damagedError) {
+	f.log.Error("the Raft log of this node cannot be used; it waits for a leader that has a majority without it", "path", why.path, "reason", why.why)
+	f.close()
+	f.self.damage = why
+	f.self.on(logDamaged)
+	memory := raft.NewInmemStore()
+	f.Stores = Stores{Log: memory, Stable: memory, Snapshots: raft.NewDiscardSnapshotStore()}
+}
+
+func (f *raftFiles) close() {
+	if f.Close == nil {
+		return
+	}
+	if err := f.Close(); err != nil {
+		f.log.Warn("closing the log failed", "error", err)
+	}
+}
+
+// appended implements [logObserver].
+func (f *raftFiles) appended(took time.Duration) {
+	f.met.logStore.Observe(took.Seconds())
+	f.took.Store(took.Microseconds())
+}
+
+// lostPlace implements [logObserver]. Raft reads the log again when it starts.
+func (f *raftFiles) lostPlace(err error) {
+	f.fail(fmt.Errorf("%w: the Raft log could not be written when entries had to be replaced: %v", ErrRestart, err))
+}
+
+// replaces implements [logObserver]. It says loudly when Raft replaces entries that this node
+// has applied, and has the node started again without their effects. That never happens in a
+// sound cluster: a majority has forgotten them.
+func (f *raftFiles) replaces(from, to uint64) {
+	if applied := f.replica.position(); from <= applied {
+		f.met.replaced.Inc()
+		f.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader does not have what this node has applied; acknowledged writes may be lost",
+			"from", from, "to", to, "applied", applied)
+		f.fail(fmt.Errorf("%w: committed entries were replaced", ErrRestart))
+	}
+}

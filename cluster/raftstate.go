@@ -1,0 +1,130 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// raftView is what this node's Raft knows. Before Raft starts, it knows nothing.
+type raftView interface {
+	// leader returns "" for none, and a channel that closes when the leader may have changed.
+	leader() (name string, changed <-chan struct{})
+	// leaderTerm returns the term in which this node acts as the leader and has applied all
+	// entries of earlier terms, or 0.
+	leaderTerm() uint64
+	status() raftStatus
+	servers() servers
+}
+
+// raftState is the [raftView] of hashicorp/raft.
+type raftState struct {
+	raft  atomic.Pointer[raft.Raft]
+	moved async.Signal  // the leader may be another
+	ready atomic.Uint64 // see leaderTerm
+	// successor is nil unless this node has given up leadership because its disk is stuck.
+	// Its Raft then hears nothing, and this is the leader that other nodes have named.
+	successor atomic.Pointer[string]
+}
+
+func (s *raftState) leader() (string, <-chan struct{}) {
+	changed := s.moved.Wait()
+	if name := s.successor.Load(); name != nil {
+		return *name, changed
+	}
+	var id raft.ServerID
+	if r := s.raft.Load(); r != nil {
+		_, id = r.LeaderWithID()
+	}
+	return string(id), changed
+}
+
+func (s *raftState) leaderTerm() uint64 {
+	if term, now := s.ready.Load(), s.status(); now.leads() && now.term == term {
+		return term
+	}
+	return 0
+}
+
+func (s *raftState) status() (now raftStatus) {
+	if r := s.raft.Load(); r != nil {
+		now = raftStatus{true, r.State(), r.CommitIndex(), r.LastIndex(), r.CurrentTerm(), s.successor.Load() != nil}
+	}
+	return now
+}
+
+func (s *raftState) servers() servers {
+	if r := s.raft.Load(); r != nil {
+		return r.GetConfiguration().Configuration().Servers
+	}
+	return nil
+}
+
+// setLeaderTerm sets the term in which this node is ready to lead, and returns the former one.
+func (s *raftState) setLeaderTerm(term uint64) uint64 {
+	defer s.moved.Fire()
+	return s.ready.Swap(term)
+}
+
+// setSuccessor names the leader while this node is stalled.
+func (s *raftState) setSuccessor(name string) {
+	if was := s.successor.Swap(&name); *was != name {
+		s.moved.Fire()
+	}
+}
+
+// hasLeader reports whether this node knows a leader.
+func hasLeader(r raftView) bool {
+	name, _ := r.leader()
+	return name != ""
+}
+
+// raftStatus is a reading of Raft's state. The term is read last.
+type raftStatus struct {
+	started            bool
+	state              raft.RaftState
+	commit, last, term uint64
+	// stalled says that the node has given up leadership because its disk is stuck.
+	stalled bool
+}
+
+// leads reports whether Raft sees this node as the leader and its disk lets it act as one.
+func (s raftStatus) leads() bool { return s.state == raft.Leader && !s.stalled }
+
+// servers is Raft's configuration.
+type servers []raft.Server
+
+// names lists all nodes, including this one.
+func (s servers) names() (list []string) {
+	for _, server := range s {
+		list = append(list, string(server.ID))
+	}
+	return list
+}
+
+// voters lists the nodes that vote.
+func (s servers) voters() (list []string) {
+	for _, server := range s {
+		if server.Suffrage == raft.Voter {
+			list = append(list, string(server.ID))
+		}
+	}
+	return list
+}
+
+// isVoter reports whether a node votes.
+func (s servers) isVoter(name string) bool { return slices.Contains(s.voters(), name) }
+
+// addr returns the address of a node, "" when it has none or has lost it to another node.
+func (s servers) addr(name string) string {
+	for _, server := range s {
+		if addr := string(server.Address); string(server.ID) == name && !strings.HasPrefix(addr, addressMark) {
+			return addr
+		}
+	}
+	return ""
+}

@@ -1,0 +1,153 @@
+package cluster
+
+import "sync/atomic"
+
+// role is the part that a node takes in its cluster. A node without a log may be new, or a
+// voter that has forgotten its votes and the entries it acknowledged. It stays outside until
+// the other nodes no longer count its vote.
+//
+//	new ─► starting ─┬─logDamaged──► damaged (starts again, once a leader has admitted it)
+//	                 ├─logEmpty────► outside ◄──asksItself / promises──► promised
+//	                 │                  │ │ oldLeader                        │
+//	                 ├─logPartial───────│─┴──► abstaining                    │
+//	                 │                  ▼ admitted ◄──┴──────────────────────┘
+//	                 └─logComplete─► unconfirmed ──confirmed──► member ◄──stays / leaves──► leaving
+//
+//	each role that hears others ──distrusted──► restarting
+//
+// An unconfirmed node has the entries that its log knew to be committed. The newest writes may
+// be missing. So it can serve the rows that it has, but cannot say that a row does not exist.
+type role int32
+
+const (
+	roleNew role = iota
+	roleStarting
+	roleDamaged
+	roleOutside
+	roleRestarting
+	// From here on, a node exchanges Raft messages.
+	roleAbstaining
+	// From here on, it votes. A promised node does, because the cluster can have begun
+	// without its knowledge.
+	rolePromised
+	roleUnconfirmed
+	roleMember
+	roleLeaving
+)
+
+// roleEvent is what changes a role.
+type roleEvent int
+
+const (
+	started     roleEvent = iota
+	logDamaged            // the log cannot be used
+	logEmpty              // there is no log
+	logPartial            // the node stopped while it abstained
+	logComplete           // the log has all that the node has acknowledged
+	promises              // the node promises itself to another founder
+	asksItself            // it asks the other founders itself
+	oldLeader             // the leader is of a release that cannot admit nodes
+	admitted              // the node has founded the cluster, was admitted, or has caught up
+	confirmed             // it has applied up to an index that a leader and a quorum have named
+	leaves                // it asks for its own removal
+	stays                 // that has failed
+	distrusted            // another node remembers acknowledgements that the log lacks
+)
+
+// roleSteps has every change of a role. An event that it does not list changes nothing.
+var roleSteps = map[role]map[roleEvent]role{
+	roleNew:         {started: roleStarting},
+	roleStarting:    {logDamaged: roleDamaged, logEmpty: roleOutside, logPartial: roleAbstaining, logComplete: roleUnconfirmed},
+	roleOutside:     {promises: rolePromised, oldLeader: roleAbstaining, admitted: roleUnconfirmed},
+	rolePromised:    {asksItself: roleOutside, admitted: roleUnconfirmed, distrusted: roleRestarting},
+	roleAbstaining:  {admitted: roleUnconfirmed, distrusted: roleRestarting},
+	roleUnconfirmed: {confirmed: roleMember, distrusted: roleRestarting},
+	roleMember:      {leaves: roleLeaving, distrusted: roleRestarting},
+	roleLeaving:     {stays: roleMember, distrusted: roleRestarting},
+}
+
+func (r role) hears() bool       { return r >= roleAbstaining }
+func (r role) votes() bool       { return r >= rolePromised }
+func (r role) isConfirmed() bool { return r >= roleMember }
+
+// seeksAdmission reports whether the node waits to become a member.
+func (r role) seeksAdmission() bool { return r < roleUnconfirmed && r != roleRestarting }
+
+// standing is a node's role, and the identity file, which keeps what the next start has to
+// know of it.
+type standing struct {
+	now atomic.Int32 // a role
+	// damage is why the log is not used. It is set before the role is roleDamaged.
+	damage  *damagedError
+	waiting atomic.Value // a string: why there is no cluster yet
+
+	storage Storage
+	id      atomic.Pointer[identity]
+	saving  chan struct{} // a lock whose holder waits for the disk
+	stop    <-chan struct{}
+}
+
+func newStanding(id identity, storage Storage, stop <-chan struct{}) *standing {
+	s := &standing{storage: storage, saving: make(chan struct{}, 1), stop: stop}
+	s.id.Store(&id)
+	return s
+}
+
+func (s *standing) role() role         { return role(s.now.Load()) }
+func (s *standing) identity() identity { return *s.id.Load() }
+
+// on changes the role as the table says, and reports whether it did.
+func (s *standing) on(e roleEvent) bool {
+	for {
+		from := s.role()
+		to, listed := roleSteps[from][e]
+		if !listed || s.now.CompareAndSwap(int32(from), int32(to)) {
+			return listed
+		}
+	}
+}
+
+// save changes the identity, in the file first and then in memory.
+func (s *standing) save(change func(*identity)) error {
+	return s.locked(func() error { return s.write(change) })
+}
+
+// saveOn changes the identity and then the role, unless the event means nothing in this role.
+func (s *standing) saveOn(e roleEvent, change func(*identity)) error {
+	return s.locked(func() error {
+		if _, listed := roleSteps[s.role()][e]; !listed {
+			return nil
+		}
+		err := s.write(change)
+		if err == nil {
+			s.on(e)
+		}
+		return err
+	})
+}
+
+// admit gives the node its full part in Raft, and records the entry that admitted it, 0 for a
+// founder.
+func (s *standing) admit(since uint64) error {
+	return s.saveOn(admitted, func(id *identity) { id.Abstains, id.Since = false, since })
+}
+
+func (s *standing) locked(do func() error) error {
+	select {
+	case s.saving <- struct{}{}:
+		defer func() { <-s.saving }()
+		return do()
+	case <-s.stop:
+		return errStopped()
+	}
+}
+
+func (s *standing) write(change func(*identity)) error {
+	next := s.identity()
+	change(&next)
+	err := next.save(s.storage)
+	if err == nil {
+		s.id.Store(&next)
+	}
+	return err
+}
