@@ -223,11 +223,14 @@ func (v *view) stageObstacle(waiting string) string {
 // awaitedProtection says which protected instance keeps the rollout from going on, or "", and
 // whether its protection has no end.
 func (v *view) awaitedProtection() (text string, endless bool) {
-	if len(v.old.usable) <= v.old.keep {
-		return "", false
+	var awaited []*fsm.Instance
+	for _, s := range []*side{&v.old, &v.baseline} {
+		if len(s.usable) > s.keep {
+			awaited = append(awaited, those(s.usable, v.outdated)...)
+		}
 	}
 	var end time.Time
-	for _, i := range those(v.old.usable, v.isProtected) {
+	for _, i := range those(awaited, v.isProtected) {
 		if i.Protection.Until.IsZero() {
 			return fmt.Sprintf("instance %s is protected without an end; to end that: paceline instance unprotect %[1]s", i.ID), true
 		}

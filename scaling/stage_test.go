@@ -388,3 +388,13 @@ func TestNewerRolloutSparesProtectedInstancesAboveMaxSize(t *testing.T) {
 	}
 	w.until(fsm.RolloutSucceeded)
 }
+
+func TestSwitchedRolloutSaysThatItsBaselineIsProtected(t *testing.T) {
+	w := atHalf(t)
+	id := w.pool(fsm.PoolBaseline)[0].ID
+	w.must(t, fsm.ProtectInstance{Instance: id, Protect: true})
+	w.until(fsm.RolloutStalled)
+	w.says("paceline instance unprotect " + id)
+	w.must(t, fsm.ProtectInstance{Instance: id})
+	w.until(fsm.RolloutSucceeded)
+}
