@@ -32,7 +32,7 @@ type Observation struct {
 	Interval Duration `json:"interval,omitzero"`
 	// Readings lacks the metrics without a sample.
 	Readings []Reading `json:"readings,omitempty"`
-	// Serving is the number of healthy instances.
+	// Serving is the number of healthy instances; at most the size while a rollout divides the traffic.
 	Serving int `json:"serving,omitempty"`
 	// Weight is what an instance carries on average, as a multiple of a policy's target; 0 means 1.
 	Weight float64 `json:"weight,omitempty"`

@@ -38,8 +38,8 @@ type census struct {
 	// serving counts the healthy ones, protected those of them that are, and weights adds up their weights.
 	serving, protected int
 	weights            float64
-	// isSplit says that a rollout runs instances beside the group's, which get a share of the traffic or none.
-	isSplit bool
+	// split is set while a rollout runs instances beside the group's, which get a share of the traffic or none.
+	split fsm.TrafficSplit
 	// startups are those of the group's template version, oldest first.
 	startups []time.Duration
 }
@@ -48,6 +48,7 @@ type member struct {
 	id     string
 	serves bool
 	weight float64
+	pool   fsm.Pool
 	// age is the time since it first was healthy.
 	age time.Duration
 	// parts are its samples of the metric that is being read, and newest is the last of them.
@@ -58,7 +59,7 @@ type member struct {
 // take begins the census of a group. It reuses the memory of the one before.
 func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
 	*c = census{inputs: c.inputs, group: g, last: last, samples: c.byGroup[g.Name], members: c.members[:0], startups: c.startups[:0]}
-	c.isSplit = !s.TrafficSplit(g.Name).IsZero()
+	c.split = s.TrafficSplit(g.Name)
 	for id, i := range s.InstancesOf(g.Name) {
 		if !i.HealthyAt.IsZero() && i.Template == g.Template && i.Version == g.Version {
 			c.startups = append(c.startups, i.HealthyAt.Sub(i.LaunchedAt))
@@ -66,7 +67,7 @@ func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
 		if i.State.Terminal() {
 			continue
 		}
-		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), age: c.now.Sub(later(i.HealthyAt, i.Since))}
+		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(later(i.HealthyAt, i.Since))}
 		if c.members = append(c.members, m); m.serves {
 			c.serving, c.weights = c.serving+1, c.weights+m.weight
 			if i.Protection.InForce(c.now) {
@@ -74,6 +75,15 @@ func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
 			}
 		}
 	}
+}
+
+// carrying is the number of instances that the load counts against. The pools of a split cannot
+// relieve each other, so together they carry no more than the group's size does.
+func (c *census) carrying() int {
+	if c.split.IsZero() {
+		return c.serving
+	}
+	return min(c.serving, max(c.group.Desired, 1))
 }
 
 // startup returns the median of the version's last starts, or else the last one known.
@@ -118,7 +128,7 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 		r.Total += atProxies
 		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy, found || len(c.proxies) > 0
 	}
-	if size := max(c.group.Desired, 1); c.isSplit && c.serving > size { // canaries and an idle side must not lower the mean
+	if size := c.carrying(); c.serving > size { // canaries and an idle side must not lower the mean
 		if isShare(metric) {
 			r.Value = r.Total / c.weights * instances / float64(size)
 		} else if isProxied(metric) && metric != metricResponseTime {
@@ -189,22 +199,42 @@ func (c *census) owesSample(m *member) bool { return m.serves && m.age >= 2*c.in
 // capacity is. One that warms up counts with at most the usual value, and a silent one with that.
 func (c *census) totalOfShares(metric string, usual float64) (total float64) {
 	anyWarm := slices.ContainsFunc(c.members, func(m member) bool { return m.serves && m.newest != nil && m.age >= warmUp })
+	var pools [fsm.NumPools]struct{ total, weights float64 }
+	var warming float64 // what is not counted of those that warm up
 	for k := range c.members {
-		switch m := &c.members[k]; {
+		m, value := &c.members[k], 0.0
+		switch {
+		case !m.serves:
+			continue
 		case m.newest == nil && c.owesSample(m):
-			total += m.weight * usual
-		case m.newest == nil || !m.serves:
+			value = usual
+		case m.newest == nil:
 		case m.age < warmUp && anyWarm:
-			total += m.weight * min(m.newest.Value, usual)
+			value = min(m.newest.Value, usual)
+			warming += m.weight * (m.newest.Value - value)
 		default:
-			total += m.weight * m.newest.Value
+			value = m.newest.Value
 		}
+		total += m.weight * value
+		pools[m.pool].total += m.weight * value
+		pools[m.pool].weights += m.weight
+	}
+	size := max(c.group.Desired, c.protected)
+	if c.serving <= size {
+		return total
 	}
 	// The instances of a surge may share the load, or bring their own, as they do with memory.
 	// The truth lies between the two, and within those bounds the total stays what it was.
-	if size := max(c.group.Desired, c.protected); c.serving > size {
-		before, _ := c.last.Reading(metric)
-		return min(max(before.Total, total*float64(size)/float64(c.serving)), total)
+	// The busiest pool gives the lower bound, since an idle one hides a rise. A version on trial has no say.
+	var least float64
+	for id, p := range pools {
+		if p.weights > 0 && (fsm.Pool(id) != fsm.PoolCanary || c.split.Main() == fsm.PoolCanary) {
+			least = max(least, p.total*(c.weights/p.weights)*float64(size)/float64(c.serving))
+		}
 	}
-	return total
+	if !c.split.IsZero() { // the warm instances may be the idle ones
+		total += warming
+	}
+	before, _ := c.last.Reading(metric)
+	return min(max(before.Total, least), total)
 }

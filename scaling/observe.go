@@ -120,7 +120,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 			r.readings = slices.Delete(r.readings, k, k+1)
 		}
 	}
-	o := fsm.Observation{At: r.now, Interval: fsm.Duration(r.interval), Serving: r.serving, Startup: r.startup()}
+	o := fsm.Observation{At: r.now, Interval: fsm.Duration(r.interval), Serving: r.carrying(), Startup: r.startup()}
 	o.Readings = append(o.Readings, r.readings...)
 	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
 	if r.weights > float64(r.serving) {

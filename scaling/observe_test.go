@@ -232,3 +232,42 @@ func TestIdleSideDoesNotLowerTheMean(t *testing.T) {
 		}
 	})
 }
+
+// The group has size 3, and its load was 210 a round ago.
+func TestLoadDuringASplit(t *testing.T) {
+	const idle = "n1/i1/cpu=0 n2/i2/cpu=0 n1/i3/cpu=0"
+	for _, k := range []struct {
+		name                      string
+		share, canaries, baseline int
+		age                       time.Duration
+		samples                   string
+		want                      float64
+	}{
+		{"a switch to instances that warm up", 100, 3, 0, 0, idle + " n1/c0/cpu=70 n1/c1/cpu=70 n1/c2/cpu=70", 210},
+		{"more load after a switch", 100, 3, 0, time.Hour, idle + " n1/c0/cpu=100 n1/c1/cpu=100 n1/c2/cpu=100", 300},
+		{"less load after a switch", 100, 3, 0, time.Hour, idle + " n1/c0/cpu=10 n1/c1/cpu=10 n1/c2/cpu=10", 30},
+		{"a step that warms up", 50, 2, 2, 0, idle + " n1/c0/cpu=90 n1/c1/cpu=90 n1/b0/cpu=90 n1/b1/cpu=90", 210},
+		{"more load during a step", 50, 2, 2, time.Hour, idle + " n1/c0/cpu=90 n1/c1/cpu=90 n1/b0/cpu=90 n1/b1/cpu=90", 270},
+		{"a canary that spins", 5, 1, 1, time.Hour, "n1/i1/cpu=60 n2/i2/cpu=60 n1/i3/cpu=60 n1/c0/cpu=100 n1/b0/cpu=10", 210},
+	} {
+		t.Run(k.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := warmAndCold(t)
+				c.BeginRollout("web")
+				elapse(2 * time.Minute)
+				for n := range k.canaries {
+					c.RunIn(fsm.PoolCanary, "web", fmt.Sprint("c", n), "n1", fsmtest.Address)
+				}
+				for n := range k.baseline {
+					c.RunIn(fsm.PoolBaseline, "web", fmt.Sprint("b", n), "n1", fsmtest.Address)
+				}
+				c.SetShare("web", k.share)
+				elapse(k.age)
+				o := c.observe(t, nil, fsm.Observation{Readings: []fsm.Reading{{Metric: "cpu", Total: 210}}}, k.samples)
+				if r, _ := o.Reading("cpu"); r.Total != k.want || o.Serving != 3 {
+					t.Errorf("a load of %v on %d instances, want %v on 3", r.Total, o.Serving, k.want)
+				}
+			})
+		})
+	}
+}
