@@ -141,6 +141,8 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 	}
 	verdict = canary.Judge(&e.Tally, v.rollout.FromName())
 	switch warm := v.coldUntil(); {
+	case verdict.Canary.Requests < v.rollout.Canary.Requests:
+		return v.withholdVerdict(e)
 	case verdict.Outcome != canary.Slow:
 	case v.traffic.Since.Before(warm):
 		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, but a canary is fresher than its baseline"
@@ -149,6 +151,19 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, which may be a short stall"
 	}
 	return verdict, false
+}
+
+// withholdVerdict stands in for the judge when the proxies report fewer requests than the rollout has
+// recorded. The missing counts may be those that accuse the canary, or excuse it. A silent node
+// may bring them back; otherwise the measurement is spoiled.
+func (v *view) withholdVerdict(e *Evidence) (verdict canary.Verdict, spoiled bool) {
+	for name, n := range v.fleet.state.Nodes.All() {
+		if n.State != fsm.NodeStateDown && !slices.Contains(e.Nodes, name) {
+			reason := fmt.Sprintf("counts are missing, and node %s does not answer", name)
+			return canary.Verdict{Reason: reason, Canary: v.rollout.Canary, Baseline: v.rollout.Baseline}, false
+		}
+	}
+	return canary.Verdict{Reason: "measuring anew, because a node has lost its counts"}, true
 }
 
 // condemnCanary says why the canaries have failed, or "". It writes the measurement that shows it into p.
