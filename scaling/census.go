@@ -2,6 +2,7 @@ package scaling
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -30,9 +31,10 @@ func isProxied(metric string) bool {
 // census is the living instances of one group in a round. It turns their samples into readings.
 type census struct {
 	*inputs
-	group   *fsm.Group
-	last    *fsm.Observation
-	samples []*MetricSample
+	group    *fsm.Group
+	last     *fsm.Observation
+	samples  []*MetricSample
+	policies []*fsm.Policy
 	// members are in the order of their ids.
 	members []member
 	// serving counts the healthy ones, protected those of them that are, and weights adds up their weights.
@@ -57,9 +59,9 @@ type member struct {
 }
 
 // take begins the census of a group. It reuses the memory of the one before.
-func (c *census) take(s *fsm.State, g *fsm.Group, last *fsm.Observation) {
-	*c = census{inputs: c.inputs, group: g, last: last, samples: c.byGroup[g.Name], members: c.members[:0], startups: c.startups[:0]}
-	c.split = s.TrafficSplit(g.Name)
+func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
+	*c = census{inputs: c.inputs, group: g, samples: c.byGroup[g.Name], members: c.members[:0], startups: c.startups[:0]}
+	c.last, c.policies, c.split = &b.Memory.Last.Observation, b.Policies, s.TrafficSplit(g.Name)
 	for id, i := range s.InstancesOf(g.Name) {
 		if !i.HealthyAt.IsZero() && i.Template == g.Template && i.Version == g.Version {
 			c.startups = append(c.startups, i.HealthyAt.Sub(i.LaunchedAt))
@@ -113,7 +115,7 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 	r, found := c.ofInstances(metric)
 	switch {
 	case isShare(metric):
-		r.Total = c.totalOfShares(metric, r.Value)
+		r.Total = c.totalLoad(metric, r.Value)
 	case !isProxied(metric):
 	case metric == metricResponseTime:
 		r.Total, r.Partial = r.Value*instances, c.lacksProxy
@@ -133,9 +135,19 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 			r.Value = r.Total / c.weights * instances / float64(size)
 		} else if isProxied(metric) && metric != metricResponseTime {
 			r.Value = r.Total / float64(size)
+		} else if !isProxied(metric) && r.Total >= 0 && !c.fallsWithLoad(metric) {
+			r.Total = c.totalLoad(metric, r.Value)
+			r.Value = r.Total / float64(size)
 		}
 	}
 	return r, found
+}
+
+// fallsWithLoad reports whether a step policy takes a high value of a metric for little load, as with free workers.
+func (c *census) fallsWithLoad(metric string) bool {
+	return slices.ContainsFunc(c.policies, func(p *fsm.Policy) bool {
+		return p.Metric == metric && p.IsStep() && p.Operator.Holds(math.Inf(1), p.Threshold) == (p.Direction == fsm.Down)
+	})
 }
 
 // distribute hands the members their samples of a metric. It returns the others: those
@@ -195,14 +207,18 @@ func (c *census) ofInstances(metric string) (r fsm.Reading, found bool) {
 // owesSample reports whether a member has been healthy for long enough to have been measured.
 func (c *census) owesSample(m *member) bool { return m.serves && m.age >= 2*c.interval }
 
-// totalOfShares adds up the cpu or memory of the healthy members, each times its weight, as its
+// totalLoad adds up a metric of the healthy members; cpu and memory times each one's weight, as its
 // capacity is. One that warms up counts with at most the usual value, and a silent one with that.
-func (c *census) totalOfShares(metric string, usual float64) (total float64) {
+func (c *census) totalLoad(metric string, usual float64) (total float64) {
 	anyWarm := slices.ContainsFunc(c.members, func(m member) bool { return m.serves && m.newest != nil && m.age >= warmUp })
 	var pools [fsm.NumPools]struct{ total, weights float64 }
 	var warming float64 // what is not counted of those that warm up
+	var weights float64
 	for k := range c.members {
-		m, value := &c.members[k], 0.0
+		m, value, weight := &c.members[k], 0.0, 1.0
+		if isShare(metric) {
+			weight = m.weight
+		}
 		switch {
 		case !m.serves:
 			continue
@@ -211,13 +227,13 @@ func (c *census) totalOfShares(metric string, usual float64) (total float64) {
 		case m.newest == nil:
 		case m.age < warmUp && anyWarm:
 			value = min(m.newest.Value, usual)
-			warming += m.weight * (m.newest.Value - value)
+			warming += weight * (m.newest.Value - value)
 		default:
 			value = m.newest.Value
 		}
-		total += m.weight * value
-		pools[m.pool].total += m.weight * value
-		pools[m.pool].weights += m.weight
+		total, weights = total+weight*value, weights+weight
+		pools[m.pool].total += weight * value
+		pools[m.pool].weights += weight
 	}
 	size := max(c.group.Desired, c.protected)
 	if c.serving <= size {
@@ -229,7 +245,7 @@ func (c *census) totalOfShares(metric string, usual float64) (total float64) {
 	var least float64
 	for id, p := range pools {
 		if p.weights > 0 && (fsm.Pool(id) != fsm.PoolCanary || c.split.Main() == fsm.PoolCanary) {
-			least = max(least, p.total*(c.weights/p.weights)*float64(size)/float64(c.serving))
+			least = max(least, p.total*(weights/p.weights)*float64(size)/float64(c.serving))
 		}
 	}
 	if !c.split.IsZero() { // the warm instances may be the idle ones

@@ -98,8 +98,7 @@ func resultOf(source string, v float64, err error) fsm.Reading {
 // reader makes the observations of a round, one group after another.
 type reader struct {
 	census
-	builtin  []fsm.Metric
-	policies []*fsm.Policy
+	builtin []fsm.Metric
 	// readings are those of the present group so far.
 	readings []fsm.Reading
 }
@@ -107,8 +106,8 @@ type reader struct {
 // observe reads the metrics of a group's policies and formulas, and the built-in ones.
 // Others are not recorded: clients make up names.
 func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observation {
-	r.take(s, g, &b.Memory.Last.Observation)
-	r.policies, r.readings = b.Policies, r.readings[:0]
+	r.take(s, g, b)
+	r.readings = r.readings[:0]
 	for _, m := range r.builtin {
 		r.read(m.Name)
 	}

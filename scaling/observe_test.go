@@ -271,3 +271,42 @@ func TestLoadDuringASplit(t *testing.T) {
 		})
 	}
 }
+
+// The group has size 3, and the metric added up to 30 a round ago.
+func TestPushedMetricDuringASplit(t *testing.T) {
+	for _, k := range []struct {
+		name                     string
+		share                    int
+		down                     fsm.Operator
+		stable, canary, baseline float64 // the value of each instance in a pool
+		value, total             float64
+	}{
+		{"before a switch", 0, fsm.Less, 10, 0, 0, 10, 30},
+		{"after a switch", 100, fsm.Less, 0, 10, 0, 10, 30},
+		{"more load", 100, fsm.Less, 0, 15, 0, 15, 45},
+		{"less load", 100, fsm.Less, 0, 2, 0, 2, 6},
+		{"a step", 25, fsm.Less, 5, 2.5, 2.5, 10, 30},
+		{"the same on idle instances", 100, fsm.Less, 10, 10, 10, 10, 30},
+		{"below zero", 100, fsm.Less, -10, -10, -10, -10, -90},
+		{"higher on idle instances", 100, fsm.Greater, 16, 10, 16, 14, 126},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := warmAndCold(t)
+			c.Node(fsm.Node{Name: "n3", Labels: map[string]string{fsm.WeightLabel: "4"}})
+			c.must(t, fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "quiet", Metric: "jobs", Operator: k.down, Threshold: 1, Direction: fsm.Down, Adjustment: 1}})
+			c.BeginRollout("web")
+			var samples string
+			for n := 1; n <= 3; n++ {
+				c.RunIn(fsm.PoolCanary, "web", fmt.Sprint("c", n), "n3", fsmtest.Address)
+				c.RunIn(fsm.PoolBaseline, "web", fmt.Sprint("b", n), "n1", fsmtest.Address)
+				samples += fmt.Sprintf(" n1/i%d/jobs=%v n1/c%[1]d/jobs=%[3]v n1/b%[1]d/jobs=%[4]v", n, k.stable, k.canary, k.baseline)
+			}
+			c.SetShare("web", k.share)
+			elapse(2 * time.Minute)
+			o := c.observe(t, nil, fsm.Observation{Readings: []fsm.Reading{{Metric: "jobs", Total: 30}}}, samples)
+			if r, _ := o.Reading("jobs"); r.Value != k.value || r.Total != k.total {
+				t.Errorf("%s: %v each and %v in all, want %v and %v", k.name, r.Value, r.Total, k.value, k.total)
+			}
+		})
+	}
+}
