@@ -201,7 +201,7 @@ func (s *State) LivingRuns(group string) (list []*Run) {
 	return list
 }
 
-// addRun stores a pending run, and drops the old ones that no rollout needs.
+// addRun stores a pending run, and drops the old ones that no rollout or version needs.
 func (tx *Tx) addRun(r Run) *Run {
 	r.ID, r.Actor, r.State, r.CreatedAt, r.Timeout = 1, tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.or(defaultRunTimeout)
 	needed := map[int]bool{}
@@ -210,7 +210,7 @@ func (tx *Tx) addRun(r Run) *Run {
 	}
 	var old []string
 	for key, o := range tx.Runs.Backward(r.Group + "/") {
-		if r.ID = max(r.ID, o.ID+1); o.ID <= r.ID-keptRuns && o.State.Terminal() && !o.holdsRollouts() && !needed[o.ID] {
+		if r.ID = max(r.ID, o.ID+1); o.ID <= r.ID-keptRuns && o.State.Terminal() && !o.holdsRollouts() && !needed[o.ID] && !tx.preventsRepeat(o) {
 			old = append(old, key)
 		}
 	}

@@ -13,8 +13,7 @@ func (tx *Tx) runFirstFor(g *Group) int {
 		return 0
 	}
 	for _, r := range tx.Runs.Backward(g.Name + "/") {
-		same := r.First && r.Release.SameVersion(g.Release()) && !r.CreatedAt.Before(t.CreatedAt) // not of a deleted template of that name
-		if same && (r.IsDone() || r.State.Unclaimed() || r.holdsRollouts()) {
+		if r.isFirstOf(t) && (r.IsDone() || r.State.Unclaimed() || r.holdsRollouts()) {
 			return r.ID
 		}
 	}
@@ -23,6 +22,17 @@ func (tx *Tx) runFirstFor(g *Group) int {
 		release.Rollout = last.ID + 1
 	}
 	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: *t.RunFirst, First: true}).ID
+}
+
+// isFirstOf reports whether the run is the runFirst of a version, and not of a deleted template of the same name.
+func (r *Run) isFirstOf(t *Template) bool {
+	return r.First && r.Release.Template == t.Name && r.Release.Version == t.Version && !r.CreatedAt.Before(t.CreatedAt)
+}
+
+// preventsRepeat reports whether a run is the finished runFirst of a version that can still be deployed.
+func (s *State) preventsRepeat(r *Run) bool {
+	t, err := s.TemplateAt(r.Release.Template, r.Release.Version)
+	return err == nil && r.isFirstOf(t) && r.IsDone()
 }
 
 // forwardRollout returns the rollout that brings a group a new version, or nil. Ways back and

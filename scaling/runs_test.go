@@ -202,3 +202,38 @@ func TestRunFirstRules(t *testing.T) {
 		{Name: "a stop is no success", File: "../fsm/run.go", With: " && !stopped:", Without: ":"},
 	}, "RunFirstInEveryOrder")
 }
+
+func TestRunFirstIsRememberedAsLongAsItsVersion(t *testing.T) {
+	m := runModel{t: t, s: fsm.NewState()}
+	must := func(c fsm.Command) { m.check(m.apply(c), c.Name()+" was refused") }
+	putVersion := func(first *fsm.RunSpec) {
+		must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/web", RunFirst: first}})
+	}
+	outliveHistory := func() {
+		for range 25 {
+			must(fsm.RestartGroup{Group: "web"})
+			must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/ls"}}})
+			must(fsm.StopRun{Group: "web", Run: m.s.LivingRuns("web")[0].ID})
+		}
+	}
+	must(fsm.InitCluster{ID: "c"})
+	must(fsm.RaiseLevel{To: fsm.LevelCanaries})
+	m.register()
+	putVersion(&fsm.RunSpec{Command: []string{"/migrate"}})
+	m = m.after("v1").after("plan").after("claim").after("exit0")
+	putVersion(nil)
+	m = m.after("v2")
+	outliveHistory()
+	if m = m.after("v1"); m.s.AwaitedRun("web") != nil || m.s.LastRollout("web").Run != 1 {
+		t.Fatalf("the old version does not find its run: %+v", m.s.LastRollout("web"))
+	}
+
+	must(fsm.PutTemplate{Template: fsm.Template{Name: "other", Driver: "process", Command: "/other"}})
+	must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "other", MaxSize: 9}})
+	must(modelCommands["succeed"])
+	must(fsm.DeleteTemplate{Template: "web"})
+	outliveHistory()
+	if _, err := m.s.LookupRun("web", 1); err == nil {
+		t.Error("the run outlives its version")
+	}
+}
