@@ -8,15 +8,10 @@ import (
 	"time"
 )
 
-// accessLog writes a share of the requests, and all that failed.
-type accessLog struct {
-	share float64
-	log   *slog.Logger
-}
-
-func (a *accessLog) write(x *exchange, now time.Duration) {
-	failed := x.status >= 500 || x.err != nil
-	if a.share <= 0 || !failed && a.share < 1 && rand.Float64() >= a.share {
+// log writes a share of the requests to the access log, and all that failed.
+func (x *exchange) log(now time.Duration) {
+	share, failed := x.from.p.cfg.AccessLog, x.status >= 500 || x.err != nil
+	if share <= 0 || !failed && share < 1 && rand.Float64() >= share {
 		return
 	}
 	req := &x.w.req
@@ -34,7 +29,7 @@ func (a *accessLog) write(x *exchange, now time.Duration) {
 	if x.err != nil {
 		attrs = append(attrs, slog.String("err", x.err.Error()))
 	}
-	a.log.LogAttrs(x.from.p.life, slog.LevelInfo, "request", attrs...)
+	x.from.p.log.LogAttrs(x.from.p.life, slog.LevelInfo, "request", attrs...)
 }
 
 func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

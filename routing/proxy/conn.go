@@ -201,7 +201,7 @@ func (c *conn) idleWait() time.Duration {
 // stallTimeout is how long the client may pause within a body.
 func (c *conn) stallTimeout() time.Duration {
 	if c.place.of != nil {
-		if t := c.p.plan.Load().targets[c.place.of.group]; t != nil {
+		if t := c.p.plans.targets()[c.place.of.group]; t != nil {
 			return t.spec.Timeouts.Stall.Std()
 		}
 	}

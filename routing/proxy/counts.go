@@ -22,11 +22,7 @@ type Count struct {
 // Counts calls visit for each service, with an empty instance, and for each of its
 // instances.
 func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
-	pl := p.plan.Load()
-	if pl == nil {
-		return
-	}
-	for _, t := range pl.targets {
+	for _, t := range p.plans.targets() {
 		c := t.stats.total()
 		c.Failures = failuresByCause(t.service)
 		visit(t.group, "", c)
@@ -38,11 +34,7 @@ func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 
 // Ejections calls visit for each instance that this node has ejected.
 func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Duration)) {
-	pl := p.plan.Load()
-	if pl == nil {
-		return
-	}
-	for _, t := range pl.targets {
+	for _, t := range p.plans.targets() {
 		for _, u := range t.all {
 			if why, since, isOut := u.ejection.reason(); isOut {
 				visit(t.group, u.id, why, p.clock.now()-since)

@@ -44,7 +44,7 @@ func (a *arrivals) rate(now, window time.Duration) float64 {
 // a window, and the number that wait: in this proxy or, by its estimate, inside instances. It
 // builds on regular calls of [Proxy.Sample]. It reports false if the proxy does not route yet.
 func (p *Proxy) Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool {
-	pl := p.plan.Load()
+	pl := p.plans.current.Load()
 	if pl == nil {
 		return false
 	}

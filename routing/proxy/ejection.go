@@ -107,3 +107,54 @@ func (e *ejection) reason() (why string, since time.Duration, isOut bool) {
 	defer e.mu.Unlock()
 	return e.why, e.since, e.out.Load()
 }
+
+// whyFailures is the reason to eject an instance that can be reached.
+const whyFailures = "failures"
+
+// ejector decides which instances are ejected.
+type ejector struct {
+	*env
+	plans *planner
+}
+
+// noteFailure counts a failed attempt against an instance, and ejects it when
+// there were too many in a row or it refuses connections.
+func (e *ejector) noteFailure(t *target, i *instance, refused bool) {
+	i.stats.failures.Add(1)
+	n := i.ejection.failures.Add(1)
+	if !refused && int(n) < t.spec.Health.ConsecutiveFailures || i.ejection.out.Load() {
+		return
+	}
+	why := whyFailures
+	if refused {
+		why = "no connection"
+	}
+	e.eject(t, i, t.spec.Health.EjectFor.Std(), false, why)
+}
+
+// eject takes an instance out of the plans for a while. At most a share of a
+// service is out, except for what is certain: instances of nodes that are dead.
+func (e *ejector) eject(t *target, i *instance, first time.Duration, certain bool, why string) {
+	t.service.ejecting.Lock()
+	defer t.service.ejecting.Unlock()
+	out := 1
+	for _, u := range t.all {
+		if u.ejection.out.Load() {
+			out++
+		}
+	}
+	if !certain && !i.ejection.out.Load() && out*100 > *t.spec.Health.MaxEjectedPercent*len(t.all) {
+		t.events.ejectionCapped.Add(1)
+		return
+	}
+	if !i.ejection.eject(e.clock.now(), first, why) {
+		return
+	}
+	if !certain {
+		t.tally.recordEjection(t.all[i.id], why != whyFailures)
+	}
+	t.events.ejections.Add(1)
+	e.log.Warn("an instance gets no more requests for a while", "group", t.group, "instance", i.id,
+		"address", i.addr, "failures", i.ejection.failures.Load(), "why", why)
+	e.plans.replanSoon(t.service)
+}

@@ -248,7 +248,7 @@ func (x *exchange) release(c *upConn, latency time.Duration) {
 func (x *exchange) retryStatus(c *upConn) bool {
 	status := c.resp.Status
 	if status < len(x.t.retryOn) && x.t.retryOn[status] {
-		x.from.p.noteFailure(x.t, c.inst, false)
+		x.from.p.ejector.noteFailure(x.t, c.inst, false)
 		if x.repeatable() && x.nextAttempt(false) {
 			c.inst.stats.count(status, x.from.now()-x.attemptAt)
 			x.discard(c)
@@ -282,7 +282,7 @@ func (x *exchange) retryFailure(fail *failure) bool {
 		return false
 	}
 	if fail.blames() {
-		x.from.p.noteFailure(x.t, x.up.instance, fail.refused)
+		x.from.p.ejector.noteFailure(x.t, x.up.instance, fail.refused)
 	}
 	if !(fail.refused && !x.sent || x.repeatable()) {
 		return false
@@ -301,7 +301,7 @@ func (x *exchange) waitForCapacity(fail *failure) bool {
 	if x.delivered || !fail.refused || fail.local || !x.from.p.waitWhileRefused(x.t, &x.wait) {
 		return false
 	}
-	t := x.from.p.plan.Load().targets[x.t.group]
+	t := x.from.p.plans.targets()[x.t.group]
 	if t == nil {
 		return false
 	}
@@ -315,7 +315,7 @@ func (x *exchange) waitForCapacity(fail *failure) bool {
 // instance did no work on the request, another attempt is no additional load.
 func (x *exchange) nextAttempt(free bool) bool {
 	// The newest plan knows instances that were replaced, or ejected with this one.
-	if t := x.from.p.plan.Load().targets[x.t.group]; t != nil && t != x.t {
+	if t := x.from.p.plans.targets()[x.t.group]; t != nil && t != x.t {
 		x.t = t
 		x.w.pick.Tried = x.w.tried[:0:maxAttempts]
 	}
@@ -348,7 +348,7 @@ func (x *exchange) replyFailure(fail *failure) bool {
 	a := answer{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken}
 	var timeout net.Error
 	switch {
-	case fail.refused && x.from.p.closed(x.t):
+	case fail.refused && x.from.p.waker.isClosed(x.t):
 		return x.replyNoInstance()
 	case fail.refused:
 		a.cause, a.message, a.retryAfter = causeNoConnection, "no connection to an instance could be made", time.Second
@@ -368,7 +368,7 @@ func (x *exchange) replyNoInstance() bool {
 		status: http.StatusServiceUnavailable, code: "unavailable", message: "no instance of the service can take the request",
 		retryAfter: time.Second, cause: causeNoInstance,
 	}
-	if x.from.p.closed(x.t) {
+	if x.from.p.waker.isClosed(x.t) {
 		a.message = "the service is to have no instances: its group has maxSize 0 or is being deleted"
 	}
 	return x.replyError(a)
@@ -431,7 +431,7 @@ func (x *exchange) choose() *upstream {
 // chooseAgain picks an instance by the newest plan, for a request that waits for one.
 // It reports whether the wait is over.
 func (x *exchange) chooseAgain(woken bool) (u *upstream, done bool) {
-	t := x.from.p.plan.Load().targets[x.t.group]
+	t := x.from.p.plans.targets()[x.t.group]
 	if t == nil { // the service was removed
 		return nil, true
 	}

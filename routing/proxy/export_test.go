@@ -29,7 +29,7 @@ func (p *Proxy) RefusedPause(d time.Duration) { p.waits.refused = d }
 
 // HasPlace reports whether a request that finds no instance may wait.
 func (p *Proxy) HasPlace(group string) bool {
-	t := p.plan.Load().targets[group]
+	t := p.plans.targets()[group]
 	turn := t.queue.join(t.room(&t.queue))
 	if turn != nil {
 		t.queue.leave(turn)
@@ -48,7 +48,7 @@ func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {
 
 // Probes is how many probes of a node had a result.
 func (p *Proxy) Probes(result string) uint64 {
-	return p.stats.probes[slices.Index(probeResults[:], result)].Load()
+	return p.prober.results[slices.Index(probeResults[:], result)].Load()
 }
 
 // ReadInterrupted interrupts a body and reads it then, as an upload does that
@@ -63,7 +63,7 @@ func ReadInterrupted(nc net.Conn) error {
 
 // PlanIndex is the index of the state that requests are routed by.
 func (p *Proxy) PlanIndex() uint64 {
-	if pl := p.plan.Load(); pl != nil {
+	if pl := p.plans.current.Load(); pl != nil {
 		return pl.index
 	}
 	return 0
@@ -82,7 +82,7 @@ func (p *Proxy) UnderWay() (c Busy) {
 			c.Cold++
 		}
 	})
-	for _, t := range p.plan.Load().targets {
+	for _, t := range p.plans.targets() {
 		c.Requests += t.stats.inflight.Load()
 		c.Counted += t.conns.Load()
 		c.Waiting += t.waiting()
@@ -99,7 +99,7 @@ func (p *Proxy) UnderWay() (c Busy) {
 
 // Event reads a counter of a service.
 func (p *Proxy) Event(group, name string) uint64 {
-	e := &p.plan.Load().targets[group].events
+	e := &p.plans.targets()[group].events
 	return map[string]uint64{
 		"retry": e.retries.Load(), "moved": e.moved.Load(), "over_budget": e.noBudget.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
@@ -109,7 +109,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 
 // Ejected reports how many instances of a group get no requests.
 func (p *Proxy) Ejected(group string) (n int) {
-	for _, u := range p.plan.Load().targets[group].all {
+	for _, u := range p.plans.targets()[group].all {
 		if u.ejection.out.Load() {
 			n++
 		}
@@ -120,29 +120,29 @@ func (p *Proxy) Ejected(group string) (n int) {
 // Panics reports whether all instances of a group are used because few are
 // usable, and how many are used.
 func (p *Proxy) Panics(group string) (bool, int) {
-	t := p.plan.Load().targets[group]
+	t := p.plans.targets()[group]
 	return t.panic, len(t.ups)
 }
 
 // Failures is how many attempts at an instance have failed.
 func (p *Proxy) Failures(group, id string) uint64 {
-	return p.plan.Load().targets[group].all[id].stats.failures.Load()
+	return p.plans.targets()[group].all[id].stats.failures.Load()
 }
 
 // Answers is how many answers an instance has given.
 func (p *Proxy) Answers(group, id string) uint64 {
-	return p.plan.Load().targets[group].all[id].stats.requests.Load()
+	return p.plans.targets()[group].all[id].stats.requests.Load()
 }
 
 // MeanLatency is the mean time until the head of an instance's answer.
 func (p *Proxy) MeanLatency(group, id string) time.Duration {
-	s := &p.plan.Load().targets[group].all[id].stats
+	s := &p.plans.targets()[group].all[id].stats
 	return time.Duration(s.latencySum.Load() / max(s.requests.Load(), 1))
 }
 
 // Steady reports how many instances of a group are not in their slow start.
 func (p *Proxy) Steady(group string) (n int) {
-	for _, u := range p.plan.Load().targets[group].all {
+	for _, u := range p.plans.targets()[group].all {
 		if u.since < 0 {
 			n++
 		}
@@ -151,23 +151,23 @@ func (p *Proxy) Steady(group string) (n int) {
 }
 
 // Replan makes the next plan, as any part of the proxy may.
-func (p *Proxy) Replan() { p.replanNow() }
+func (p *Proxy) Replan() { p.plans.replanNow() }
 
 // Services is how many services are remembered.
 func (p *Proxy) Services() int {
-	p.planning.Lock()
-	defer p.planning.Unlock()
-	return len(p.services)
+	p.plans.mu.Lock()
+	defer p.plans.mu.Unlock()
+	return len(p.plans.services)
 }
 
 // Refuse notes refused connections of all instances of a group at once.
 func (p *Proxy) Refuse(group string) {
-	t := p.plan.Load().targets[group]
+	t := p.plans.targets()[group]
 	start, done := make(chan struct{}), make(chan struct{})
 	for _, u := range t.all {
 		go func() {
 			<-start
-			p.noteFailure(t, u.instance, true)
+			p.ejector.noteFailure(t, u.instance, true)
 			done <- struct{}{}
 		}()
 	}
@@ -254,7 +254,7 @@ func (b *Backlog) Waiting(now time.Duration, pending int) float64 {
 
 // Arrivals is how many requests have come for a service.
 func (p *Proxy) Arrivals(group string) uint64 {
-	return p.plan.Load().targets[group].arrivals.count.Load()
+	return p.plans.targets()[group].arrivals.count.Load()
 }
 
 // ArrivalRate is the rate after so many arrivals in each second, with a mark every other one.

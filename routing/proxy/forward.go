@@ -101,5 +101,5 @@ func (x *exchange) report() {
 	if x.err != nil && !errors.Is(x.err, errClientGone) {
 		x.t.stats.failures.Add(1)
 	}
-	x.from.p.access.write(x, now)
+	x.log(now)
 }

@@ -157,7 +157,7 @@ func (s *h2server) Close() error {
 }
 
 // Addr implements [net.Listener].
-func (s *h2server) Addr() net.Addr { return s.p.shared.l.Addr() }
+func (s *h2server) Addr() net.Addr { return s.p.ports.shared.l.Addr() }
 
 func (s *h2server) shutdown(ctx context.Context) error {
 	err := s.server.Shutdown(ctx)

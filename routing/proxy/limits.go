@@ -42,10 +42,10 @@ const (
 	// instances refuse; see waits.refused.
 	lastPause = 500 * time.Millisecond
 	// maxWakings bounds the commands under way that wake groups, and those that
-	// are to be woken next; wakeTimeout bounds each: the cluster holds it while
-	// it has no leader.
-	maxWakings  = 64
-	wakeTimeout = 5 * time.Second
+	// are to be woken next; proposeTimeout bounds each command: the cluster holds
+	// it while it has no leader.
+	maxWakings     = 64
+	proposeTimeout = 5 * time.Second
 	// maxConnections bounds the client connections of a node, however many
 	// descriptors it may have; see connectionLimit.
 	maxConnections = 65536

@@ -1,11 +1,9 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -22,10 +20,6 @@ type listener struct {
 	protocol string
 	draining atomic.Bool
 	idle     atomic.Int64 // the idle timeout, of the newest plan
-}
-
-func newListener(p *Proxy, l net.Listener, port int, protocol string) *listener {
-	return &listener{p: p, l: l, port: port, protocol: protocol}
 }
 
 // idleTimeout is how long a client's connection may wait for its next request.
@@ -164,112 +158,5 @@ func (l *listener) drain() {
 				_ = c.nc.SetReadDeadline(c.clk.base)
 			}
 		})
-	})
-}
-
-// adjustPorts opens the ports that services want and closes the others. The janitor
-// tries again to open those that fail.
-func (p *Proxy) adjustPorts(want []fsm.Listener) {
-	if p.life.Err() != nil || p.shared.draining.Load() {
-		return
-	}
-	wanted := map[int]string{}
-	for _, w := range want {
-		wanted[w.Port] = w.Protocol
-	}
-	for port, l := range p.ports {
-		if wanted[port] != l.protocol {
-			l.drain()
-			delete(p.ports, port)
-		}
-	}
-	p.portErrors.Range(func(port, _ any) bool {
-		if wanted[port.(int)] == "" {
-			p.portErrors.Delete(port)
-		}
-		return true
-	})
-	host, _, _ := net.SplitHostPort(p.cfg.Addr)
-	for port, protocol := range wanted {
-		if p.ports[port] != nil {
-			continue
-		}
-		var lc net.ListenConfig
-		nl, err := lc.Listen(p.life, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-		if err != nil {
-			p.portFailed(port, err)
-			continue
-		}
-		p.portErrors.Delete(port)
-		l := newListener(p, nl, port, protocol)
-		p.ports[port] = l
-		p.wg.Go(l.accept)
-	}
-}
-
-// PortErrors says why ports of services are not open.
-func (p *Proxy) PortErrors() map[int]string {
-	list := map[int]string{}
-	p.portErrors.Range(func(port, why any) bool {
-		list[port.(int)] = why.(string)
-		return true
-	})
-	return list
-}
-
-// retryPorts tries again to listen on the ports that are not open.
-func (p *Proxy) retryPorts() {
-	if len(p.PortErrors()) == 0 {
-		return
-	}
-	p.planning.Lock()
-	defer p.planning.Unlock()
-	p.adjustPorts(p.plan.Load().routes.Ports())
-}
-
-// portFailed keeps the reason why a port is not open for [Proxy.PortErrors], and logs it
-// once.
-func (p *Proxy) portFailed(port int, err error) {
-	why := err.Error()
-	if errno := syscall.Errno(0); errors.As(err, &errno) {
-		why = errno.Error() // the rest says again which port it is
-	}
-	if _, known := p.portErrors.Swap(port, why); !known {
-		p.log.Info("a service's port cannot be listened on; it is tried again", "port", port, "err", err)
-	}
-}
-
-// reportPorts tells the cluster which ports this node cannot open, and which it can open
-// again. What cannot be told now is told with a later pass.
-func (p *Proxy) reportPorts() {
-	if p.cfg.Proposer == nil || p.cfg.Cluster.State().Level() < fsm.LevelTruth || p.reporting.Swap(true) {
-		return
-	}
-	p.wg.Go(func() {
-		defer p.reporting.Store(false)
-		closed := p.PortErrors()
-		news := map[int]string{}
-		for port := range p.reported {
-			if closed[port] == "" {
-				news[port] = ""
-			}
-		}
-		for port, why := range closed {
-			if !p.reported[port] {
-				news[port] = why
-			}
-		}
-		ctx, cancel := context.WithTimeout(fsm.WithActor(p.life, "proxy"), wakeTimeout)
-		defer cancel()
-		for port, why := range news {
-			if _, err := p.cfg.Proposer.Propose(ctx, fsm.ReportPort{Node: p.cfg.Node, Port: port, Problem: why}); err != nil {
-				return
-			}
-			if why == "" {
-				delete(p.reported, port)
-			} else {
-				p.reported[port] = true
-			}
-		}
 	})
 }

@@ -68,9 +68,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(descSlowHeads, p.stats.slowHeads.Load())
 	count(descUnrouted, p.stats.unrouted.Load())
 	for result, name := range probeResults {
-		count(descProbes, p.stats.probes[result].Load(), name)
+		count(descProbes, p.prober.results[result].Load(), name)
 	}
-	pl := p.plan.Load()
+	pl := p.plans.current.Load()
 	if pl == nil {
 		return
 	}
@@ -155,7 +155,7 @@ func durations(d *prometheus.Desc, c *counters, labels ...string) prometheus.Met
 func (p *Proxy) Sample(node string, push func(group, instance, metric string, value float64)) {
 	p.sampling.Lock()
 	defer p.sampling.Unlock()
-	pl, now := p.plan.Load(), p.clock.now()
+	pl, now := p.plans.current.Load(), p.clock.now()
 	if pl == nil {
 		return
 	}

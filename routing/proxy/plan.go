@@ -5,6 +5,8 @@ import (
 	"io"
 	"maps"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -32,10 +34,61 @@ type nodeInfo struct {
 	api    string // where the node itself can be asked
 }
 
+// planner makes the plans, and holds the newest.
+type planner struct {
+	*env
+	ports    *ports
+	dialled  *connSet[*upConn]
+	current  atomic.Pointer[plan] // nil before the first
+	outdated chan struct{}        // asks the janitor for a new plan
+
+	mu       sync.Mutex // held while a plan is made
+	services map[string]*service
+}
+
+// targets returns the targets of the newest plan, by group.
+func (p *planner) targets() map[string]*target {
+	if pl := p.current.Load(); pl != nil {
+		return pl.targets
+	}
+	return nil
+}
+
+// replanSoon has the janitor make a new plan, after an instance of a service was ejected or is back.
+func (p *planner) replanSoon(s *service) {
+	s.ejected.Add(1)
+	select {
+	case p.outdated <- struct{}{}:
+	default:
+	}
+}
+
+// replanNow makes the next plan and opens and closes the services' own ports. It
+// takes the state when it is its turn: with an older one, the plan would go back.
+func (p *planner) replanNow() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	complete := p.cfg.Cluster.Confirmed() // before the state is taken, which may get newer in between
+	s := p.cfg.Cluster.State()
+	if p.cfg.Sessions != nil {
+		p.cfg.Sessions.Use(s)
+	}
+	p.replan(s, complete)
+	p.ports.adjust()
+}
+
+// replanned returns a group's target by the newest state.
+func (p *planner) replanned(group string) *target {
+	if p.current.Load().index < p.cfg.Cluster.State().Index() {
+		p.replanNow()
+	}
+	return p.targets()[group]
+}
+
 // replan makes the next plan from a state; complete says that a leader has
-// confirmed it. It is called by one goroutine at a time, with p.planning held.
-func (p *Proxy) replan(s *fsm.State, complete bool) {
-	old := p.plan.Load()
+// confirmed it. p.mu is held.
+func (p *planner) replan(s *fsm.State, complete bool) {
+	old := p.targets()
 	next := &plan{index: s.Index(), complete: complete, targets: map[string]*target{}, idle: map[int]time.Duration{}}
 	next.readNodes(s, p.cfg.Zone)
 	next.routes = routing.NewRoutes(s.Groups.All())
@@ -43,22 +96,15 @@ func (p *Proxy) replan(s *fsm.State, complete bool) {
 		if g.Service == nil {
 			continue
 		}
-		var before *target
-		if old != nil {
-			before = old.targets[name]
-		}
-		t := p.retarget(s, next, g, before)
+		t := p.retarget(s, next, g, old[name])
 		next.targets[name] = t
 		for _, l := range t.spec.Listeners {
 			next.idle[l.Port] = max(next.idle[l.Port], t.spec.Timeouts.Idle.Std())
 		}
 	}
-	p.plan.Store(next)
+	p.current.Store(next)
 	maps.DeleteFunc(p.services, func(name string, _ *service) bool { return next.targets[name] == nil })
-	if old == nil {
-		return
-	}
-	for name, before := range old.targets {
+	for name, before := range old {
 		now := next.targets[name]
 		before.retireMissing(now)
 		if now != before { // whoever waits for an instance looks again
@@ -92,7 +138,7 @@ const longAgo = 24 * time.Hour
 
 // retarget returns the target of a group. It is the one of the last plan, if nothing has
 // changed.
-func (p *Proxy) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *target {
+func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *target {
 	svc := p.services[g.Name]
 	if svc == nil {
 		svc = &service{group: g.Name}
@@ -108,7 +154,7 @@ func (p *Proxy) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *t
 	}
 	t := &target{service: svc, spec: g.Service.WithDefaults(), stamp: stamp, all: map[string]*upstream{}, tags: map[[16]byte]*upstream{}}
 	t.split = s.TrafficSplit(g.Name)
-	t.tally = tallyFor(t.split, before)
+	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
 	for _, code := range t.spec.Retry.Statuses {
 		t.retryOn[code] = true
@@ -122,7 +168,7 @@ func (p *Proxy) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) *t
 
 // findUpstreams fills t.all with the group's instances. It returns those that are healthy
 // and not ejected, and all that do not drain.
-func (p *Proxy) findUpstreams(s *fsm.State, t, before *target) (usable, steady []*upstream) {
+func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady []*upstream) {
 	now := p.clock.now()
 	for _, i := range s.InstancesOf(t.group) {
 		e, ok := i.Endpoint()
@@ -135,7 +181,7 @@ func (p *Proxy) findUpstreams(s *fsm.State, t, before *target) (usable, steady [
 		}
 		switch pool := t.split.PoolOf(i); {
 		case u == nil || u.Incarnation != e.Incarnation || u.Address != e.Address:
-			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, dialled: &p.dialled}, pool}
+			u = &upstream{e, &instance{id: e.Instance, group: t.group, addr: e.Address, dialled: p.dialled}, pool}
 		case u.Endpoint != e || u.pool != pool:
 			u = &upstream{e, u.instance, pool}
 		}
@@ -157,33 +203,6 @@ func (p *Proxy) findUpstreams(s *fsm.State, t, before *target) (usable, steady [
 		}
 	}
 	return usable, steady
-}
-
-// reachable leaves out the instances of dead nodes, unless there are no
-// others: requests to them would relieve nobody.
-func reachable(all []*upstream) []*upstream {
-	var list []*upstream
-	for _, u := range all {
-		if !u.ejection.nodeDead.Load() {
-			list = append(list, u)
-		}
-	}
-	if len(list) == 0 {
-		return all
-	}
-	return list
-}
-
-// healthyEnough leaves out the instances that were never healthy: they are starting, and
-// would refuse.
-func healthyEnough(all []*upstream) []*upstream {
-	var list []*upstream
-	for _, u := range all {
-		if u.Health != fsm.Unknown {
-			list = append(list, u)
-		}
-	}
-	return list
 }
 
 // retireMissing closes the idle connections of instances that the next target

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -89,26 +90,22 @@ type candidate struct {
 // answered reports whether the instance has given an answer since the probe began.
 func (c candidate) answered() bool { return c.u.stats.requests.Load() != c.answers }
 
-// background runs a probe, or reports false when too many are under way.
-func (p *Proxy) background(probe func()) bool {
-	select {
-	case p.probes <- struct{}{}:
-	default:
-		return false
-	}
-	p.wg.Go(func() {
-		defer func() { <-p.probes }()
-		probe()
-	})
-	return true
+// prober probes suspect and ejected instances, and their nodes.
+type prober struct {
+	*env
+	plans   *planner
+	ejector *ejector
+	slots   chan struct{} // one for each probe under way
+	nodes   nodeProbes
+	results [len(probeResults)]atomic.Uint64 // of nodes with suspects
 }
 
 // probeEjected brings an ejected instance back if it accepts connections. One that
 // was unresponsive also needs a node that answers, because the system of a frozen
 // process goes on accepting connections.
-func (p *Proxy) probeEjected(t *target, u *upstream, api string) {
+func (p *prober) probeEjected(t *target, u *upstream, api string) {
 	i := u.instance
-	started := p.background(func() {
+	started := p.spawn(p.slots, func() {
 		unresponsive, within := i.ejection.unresponsive.Load(), t.spec.Timeouts.Connect.Std()
 		if unresponsive {
 			within = p.waits.probeConnect
@@ -121,9 +118,8 @@ func (p *Proxy) probeEjected(t *target, u *upstream, api string) {
 		if !i.ejection.probed(p.clock.now(), ok) {
 			return
 		}
-		t.service.ejected.Add(1)
 		p.log.Info("an instance gets requests again", "group", i.group, "instance", i.id)
-		p.wakeUp()
+		p.plans.replanSoon(t.service)
 	})
 	if !started {
 		i.ejection.postpone()
@@ -132,7 +128,7 @@ func (p *Proxy) probeEjected(t *target, u *upstream, api string) {
 
 // probeSuspects probes the instances that answer nobody while a request waits for
 // them, and their nodes.
-func (p *Proxy) probeSuspects(pl *plan, now time.Duration) {
+func (p *prober) probeSuspects(pl *plan, now time.Duration) {
 	suspects := map[string][]candidate{}
 	for _, t := range pl.targets {
 		for _, u := range t.all {
@@ -146,18 +142,18 @@ func (p *Proxy) probeSuspects(pl *plan, now time.Duration) {
 		}
 	}
 	for node, list := range suspects {
-		if !p.nodeProbes.begin(node, now, pl) {
+		if !p.nodes.begin(node, now, pl) {
 			continue
 		}
 		list = list[:min(len(list), maxSuspects)]
-		if !p.background(func() { p.probeNode(pl, node, list) }) {
-			p.nodeProbes.end(node, 0)
+		if !p.spawn(p.slots, func() { p.probeNode(pl, node, list) }) {
+			p.nodes.end(node, 0)
 		}
 	}
 }
 
 // probeNode probes a node and its suspects, and ejects what is unresponsive.
-func (p *Proxy) probeNode(pl *plan, node string, suspects []candidate) {
+func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 	began := p.clock.now()
 	var all []candidate
 	for _, t := range pl.targets {
@@ -175,20 +171,20 @@ func (p *Proxy) probeNode(pl *plan, node string, suspects []candidate) {
 	wg.Go(func() { host = p.probeAPI(pl.nodes[node].api) })
 	wg.Wait()
 	if p.life.Err() == nil {
-		p.stats.probes[host].Add(1)
+		p.results[host].Add(1)
 		p.judge(suspects, all, results, host, began)
 	}
 	next := p.clock.now()
 	if host == probeOpen || host == probeRefused { // the instances are slow, and may be so for long
 		next += probeAgain
 	}
-	p.nodeProbes.end(node, next)
+	p.nodes.end(node, next)
 }
 
 // judge ejects the instances that a probe has shown to be unresponsive: all of a
 // node on which nothing reacts, the suspects that accept no connection, and on a
 // hung node those that a request has waited for since the probe began.
-func (p *Proxy) judge(suspects, all []candidate, results []probeResult, host probeResult, began time.Duration) {
+func (p *prober) judge(suspects, all []candidate, results []probeResult, host probeResult, began time.Duration) {
 	reacts := func(r probeResult) bool { return r != probeUnreachable }
 	if !reacts(host) && !slices.ContainsFunc(results, reacts) && !slices.ContainsFunc(all, candidate.answered) {
 		p.ejectUnresponsive(all, true, "nothing on its node answers")
@@ -215,7 +211,7 @@ func (p *Proxy) judge(suspects, all []candidate, results []probeResult, host pro
 // ejectUnresponsive ejects instances and retries the requests that wait for them
 // elsewhere. Requests that must not be sent twice go on waiting, unless the whole
 // node is dead: this node may be cut off and never hear that the instances ended.
-func (p *Proxy) ejectUnresponsive(list []candidate, nodeDead bool, why string) {
+func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) {
 	if len(list) == 0 {
 		return
 	}
@@ -225,19 +221,19 @@ func (p *Proxy) ejectUnresponsive(list []candidate, nodeDead bool, why string) {
 		if nodeDead {
 			e.nodeDead.Store(true)
 		}
-		p.eject(c.t, c.u.instance, min(probeAgain, c.t.spec.Health.EjectFor.Std()), nodeDead, why)
+		p.ejector.eject(c.t, c.u.instance, min(probeAgain, c.t.spec.Health.EjectFor.Std()), nodeDead, why)
 		if !e.out.Load() { // too many are out already; the next probe judges it anew
 			e.unresponsive.Store(false)
 		}
 	}
-	p.replanNow() // before the requests look for another instance
+	p.plans.replanNow() // before the requests look for another instance
 	for _, c := range list {
 		c.u.cancelWaits(nodeDead)
 	}
 }
 
 // probeAddress finds out whether an address accepts connections.
-func (p *Proxy) probeAddress(addr string, within time.Duration) probeResult {
+func (p *prober) probeAddress(addr string, within time.Duration) probeResult {
 	nc, result := p.probeDial(addr, within)
 	if nc != nil {
 		_ = nc.Close()
@@ -247,7 +243,7 @@ func (p *Proxy) probeAddress(addr string, within time.Duration) probeResult {
 
 // probeDial connects to an address, with a further attempt every now and then: a
 // bad network may lose the packets of one.
-func (p *Proxy) probeDial(addr string, within time.Duration) (net.Conn, probeResult) {
+func (p *prober) probeDial(addr string, within time.Duration) (net.Conn, probeResult) {
 	ctx, cancel := context.WithTimeout(p.life, within)
 	defer cancel()
 	type outcome struct {
@@ -288,7 +284,7 @@ func (p *Proxy) probeDial(addr string, within time.Duration) (net.Conn, probeRes
 
 // probeAPI finds out whether a node's process runs, by a request to its API. Any
 // byte shows that it does, and so does the end of the connection.
-func (p *Proxy) probeAPI(addr string) probeResult {
+func (p *prober) probeAPI(addr string) probeResult {
 	if addr == "" {
 		return probeOpen // a node without an API cannot be asked
 	}

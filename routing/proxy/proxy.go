@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -50,42 +51,56 @@ type Config struct {
 
 // Proxy routes the traffic of one node. See [New].
 type Proxy struct {
-	cfg   Config
-	log   *slog.Logger
-	clock clock
-	waits waits
-	plan  atomic.Pointer[plan]
-	stats proxyCounters
-
-	portErrors sync.Map // why a port is not open, by port
-	reporting  atomic.Bool
-	reported   map[int]bool // ports that the cluster knows as closed; of whoever has set reporting
-	planning   sync.Mutex   // held by replan; guards services and listeners
-	services   map[string]*service
-	ports      map[int]*listener
-	shared     *listener
-
-	access  *accessLog
+	*env
+	plans   *planner
+	ports   *ports
+	ejector *ejector
+	prober  *prober
+	waker   *waker
 	h2      *h2server
+
 	conns   connSet[*conn]
 	clients clientLimits     // connections of each client, trusted proxies apart
 	dialled connSet[*upConn] // to instances, used or idle
 	tunnels atomic.Int64
-	wake    chan struct{} // an instance was ejected
-	probes  chan struct{} // a slot for each check under way
+	stats   proxyCounters
 
 	// sampling guards what Sample and Demand keep. Requests never take it.
 	sampling sync.Mutex
 	sampled  time.Duration // when Sample was called last
+}
 
-	nodeProbes nodeProbes
+// env is what all parts of a proxy share: its settings, its clock and its goroutines.
+type env struct {
+	cfg   Config
+	waits waits
+	log   *slog.Logger
+	clock clock
+	life  context.Context // ends every wait
+	end   context.CancelFunc
+	wg    sync.WaitGroup
+}
 
-	sleeping chan *service // a request waits for an instance of a group at 0
-	wakings  chan struct{} // a slot for each command under way that wakes one
+// spawn runs a job in one of a bounded number of slots, or reports false when none is free.
+func (e *env) spawn(slots chan struct{}, job func()) bool {
+	select {
+	case slots <- struct{}{}:
+	default:
+		return false
+	}
+	e.wg.Go(func() {
+		defer func() { <-slots }()
+		job()
+	})
+	return true
+}
 
-	life context.Context // ends every wait
-	end  context.CancelFunc
-	wg   sync.WaitGroup
+// propose sends a command of the proxy to the cluster.
+func (e *env) propose(c fsm.Command) error {
+	ctx, cancel := context.WithTimeout(fsm.WithActor(e.life, "proxy"), proposeTimeout)
+	defer cancel()
+	_, err := e.cfg.Proposer.Propose(ctx, c)
+	return err
 }
 
 // proxyCounters count what belongs to no service.
@@ -95,7 +110,6 @@ type proxyCounters struct {
 	malformed atomic.Uint64
 	slowHeads atomic.Uint64
 	unrouted  atomic.Uint64
-	probes    [len(probeResults)]atomic.Uint64 // of nodes with suspects
 }
 
 // New makes a proxy and listens on its address. Run begins to serve.
@@ -103,28 +117,24 @@ func New(cfg Config) (*Proxy, error) {
 	if cfg.Cluster == nil || cfg.Addr == "" {
 		return nil, fsm.Errorf(fsm.Invalid, "proxy", "", "needs the cluster and an address")
 	}
-	p := &Proxy{
-		cfg: cfg, log: cfg.Logger, clock: clock{time.Now()}, waits: standardWaits(),
-		services: map[string]*service{}, ports: map[int]*listener{},
-		reported: map[int]bool{},
-		wake:     make(chan struct{}, 1), probes: make(chan struct{}, maxProbes),
-		sleeping: make(chan *service, maxWakings), wakings: make(chan struct{}, maxWakings),
+	if cfg.Connections == 0 {
+		cfg.Connections = connectionLimit(openFileLimit())
 	}
-	if p.log == nil {
-		p.log = slog.New(slog.DiscardHandler)
-	}
-	p.log = p.log.With("part", "proxy")
-	if p.cfg.Connections == 0 {
-		p.cfg.Connections = connectionLimit(openFileLimit())
-	}
-	p.access = &accessLog{share: cfg.AccessLog, log: p.log}
-	p.life, p.end = context.WithCancel(context.Background())
+	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
+	e := &env{cfg: cfg, waits: standardWaits(), log: log, clock: clock{time.Now()}}
+	e.life, e.end = context.WithCancel(context.Background())
 	l, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot be listened on: %v", err).
 			WithHint("is another node running here? give this one other ports with --port-base, or choose another --traffic-addr")
 	}
-	p.shared = newListener(p, l, routing.Shared, fsm.ProtocolHTTP)
+	p := &Proxy{env: e}
+	shared := &listener{p: p, l: l, port: routing.Shared, protocol: fsm.ProtocolHTTP}
+	p.ports = &ports{p: p, shared: shared, open: map[int]*listener{}, reported: map[int]string{}}
+	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
+	p.ejector = &ejector{env: e, plans: p.plans}
+	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}
+	p.waker = &waker{env: e, wanted: make(chan *service, maxWakings), slots: make(chan struct{}, maxWakings)}
 	p.h2 = newH2Server(p)
 	if cfg.Registerer != nil {
 		if err := cfg.Registerer.Register(collector{p}); err != nil {
@@ -136,48 +146,25 @@ func New(cfg Config) (*Proxy, error) {
 }
 
 // Addr is the address of the shared listener.
-func (p *Proxy) Addr() string { return p.shared.l.Addr().String() }
+func (p *Proxy) Addr() string { return p.ports.shared.l.Addr().String() }
+
+// PortErrors says why ports of services are not open.
+func (p *Proxy) PortErrors() map[int]string { return p.ports.problems() }
 
 // Run routes until ctx ends, then until Shutdown has ended the connections.
 // The first plan is made before the first connection is accepted.
 func (p *Proxy) Run(ctx context.Context) {
-	p.replanNow()
+	p.plans.replanNow()
 	p.h2.start()
-	p.wg.Go(p.shared.accept)
+	p.wg.Go(p.ports.shared.accept)
 	p.wg.Go(p.janitor)
-	routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.replanNow() })
-}
-
-// replanNow makes the next plan and opens and closes the services' own ports. It
-// takes the state when it is its turn: with an older one, the plan would go back.
-func (p *Proxy) replanNow() {
-	p.planning.Lock()
-	defer p.planning.Unlock()
-	complete := p.cfg.Cluster.Confirmed() // before the state is taken, which may get newer in between
-	s := p.cfg.Cluster.State()
-	if p.cfg.Sessions != nil {
-		p.cfg.Sessions.Use(s)
-	}
-	p.replan(s, complete)
-	p.adjustPorts(p.plan.Load().routes.Ports())
-	p.shared.idle.Store(int64(p.plan.Load().idle[routing.Shared]))
-	for port, l := range p.ports {
-		l.idle.Store(int64(p.plan.Load().idle[port]))
-	}
+	routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.plans.replanNow() })
 }
 
 // Shutdown accepts no more connections, lets the requests under way finish,
 // and ends the rest when ctx does. Connections between requests end at once.
 func (p *Proxy) Shutdown(ctx context.Context) error {
-	p.planning.Lock()
-	listeners := []*listener{p.shared}
-	for _, l := range p.ports {
-		listeners = append(listeners, l)
-	}
-	for _, l := range listeners { // within the lock, so that no port is opened meanwhile
-		l.drain()
-	}
-	p.planning.Unlock()
+	p.ports.drain()
 	err := p.h2.shutdown(ctx)
 	if left := p.conns.wait(ctx); left > 0 {
 		p.log.Warn("connections were cut", "connections", left, "tunnels", p.tunnels.Load())
@@ -187,68 +174,12 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	p.conns.each(func(c *conn) { _ = c.nc.Close() })
 	p.dialled.each(func(c *upConn) { _ = c.Conn.Close() })
 	p.conns.wait(context.Background())
-	p.planning.Lock()
-	defer p.planning.Unlock()
-	if pl := p.plan.Load(); pl != nil {
-		for _, t := range pl.targets {
-			t.retireMissing(nil)
-		}
+	p.plans.mu.Lock()
+	defer p.plans.mu.Unlock()
+	for _, t := range p.plans.targets() {
+		t.retireMissing(nil)
 	}
 	return err
-}
-
-// whyFailures is the reason to eject an instance that can be reached.
-const whyFailures = "failures"
-
-// noteFailure counts a failed attempt against an instance, and ejects it when
-// there were too many in a row or it refuses connections.
-func (p *Proxy) noteFailure(t *target, i *instance, refused bool) {
-	i.stats.failures.Add(1)
-	n := i.ejection.failures.Add(1)
-	if !refused && int(n) < t.spec.Health.ConsecutiveFailures || i.ejection.out.Load() {
-		return
-	}
-	why := whyFailures
-	if refused {
-		why = "no connection"
-	}
-	p.eject(t, i, t.spec.Health.EjectFor.Std(), false, why)
-}
-
-// eject takes an instance out of the plans for a while. At most a share of a
-// service is out, except for what is certain: instances of nodes that are dead.
-func (p *Proxy) eject(t *target, i *instance, first time.Duration, certain bool, why string) {
-	t.service.ejecting.Lock()
-	defer t.service.ejecting.Unlock()
-	out := 1
-	for _, u := range t.all {
-		if u.ejection.out.Load() {
-			out++
-		}
-	}
-	if !certain && !i.ejection.out.Load() && out*100 > *t.spec.Health.MaxEjectedPercent*len(t.all) {
-		t.events.ejectionCapped.Add(1)
-		return
-	}
-	if !i.ejection.eject(p.clock.now(), first, why) {
-		return
-	}
-	if !certain {
-		p.recordEjection(t, i, why != whyFailures)
-	}
-	t.events.ejections.Add(1)
-	t.service.ejected.Add(1)
-	p.log.Warn("an instance gets no more requests for a while", "group", t.group, "instance", i.id,
-		"address", i.addr, "failures", i.ejection.failures.Load(), "why", why)
-	p.wakeUp()
-}
-
-// wakeUp has the janitor make a new plan.
-func (p *Proxy) wakeUp() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
 }
 
 // janitor closes idle connections, probes ejected and suspect instances, makes a
@@ -261,15 +192,15 @@ func (p *Proxy) janitor() {
 		select {
 		case <-p.life.Done():
 			return
-		case <-p.wake:
-			p.replanNow()
-		case s := <-p.sleeping:
-			p.wakeGroup(s)
+		case <-p.plans.outdated:
+			p.plans.replanNow()
+		case s := <-p.waker.wanted:
+			p.waker.wake(s)
 		case <-tick.C:
 			p.tidy()
 		case <-ports.C:
-			p.retryPorts()
-			p.reportPorts()
+			p.ports.adjust() // tries again those that are not open
+			p.ports.report()
 		}
 	}
 }
@@ -277,16 +208,16 @@ func (p *Proxy) janitor() {
 // tidy is the janitor's regular pass over all instances.
 func (p *Proxy) tidy() {
 	now := p.clock.now()
-	pl := p.plan.Load()
+	pl := p.plans.current.Load()
 	for _, t := range pl.targets {
-		p.wakeGroup(t.service)
-		p.confirmEjections(pl, t)
+		p.waker.wake(t.service)
+		t.tally.confirmEjections(p.prober, pl)
 		for _, u := range t.all {
 			u.expire(now - idleUpstream)
 			if u.ejection.due(now) {
-				p.probeEjected(t, u, pl.nodes[u.Node].api)
+				p.prober.probeEjected(t, u, pl.nodes[u.Node].api)
 			}
 		}
 	}
-	p.probeSuspects(pl, now)
+	p.prober.probeSuspects(pl, now)
 }

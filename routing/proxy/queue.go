@@ -37,7 +37,7 @@ func (w *queueWait) left(t *target, now time.Duration) time.Duration {
 // with woken set whenever an instance may have become free or known. It has a group
 // at size 0 started.
 func (p *Proxy) waitForInstance(t *target, w *queueWait, again func(woken bool) bool) {
-	if p.closed(t) {
+	if p.waker.isClosed(t) {
 		return
 	}
 	for {
@@ -53,7 +53,7 @@ func (p *Proxy) waitForInstance(t *target, w *queueWait, again func(woken bool) 
 			return
 		}
 		left := w.left(t, p.clock.now())
-		p.requestWake(t.service)
+		p.waker.request(t.service)
 		switch {
 		case !p.sleep(&t.queue, turn, left):
 			t.events.queueTimeouts.Add(1)
@@ -68,7 +68,7 @@ func (p *Proxy) waitForInstance(t *target, w *queueWait, again func(woken bool) 
 // reports whether to ask them again. A process that was just launched does not listen
 // yet, and one that has ended is about to be replaced.
 func (p *Proxy) waitWhileRefused(t *target, w *queueWait) bool {
-	if p.closed(t) {
+	if p.waker.isClosed(t) {
 		return false
 	}
 	turn := t.refused.join(t.room(&t.refused))

@@ -25,11 +25,11 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, count func(*target
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
 		return decline(to, w, nil, answer{status: http.StatusMethodNotAllowed, code: "invalid", message: "the method is not proxied"})
 	}
-	pl := p.plan.Load()
+	pl := p.plans.current.Load()
 	group, ok := pl.routes.HTTP(from.port, req.Host, req.Path)
 	if !ok && !pl.complete && p.cfg.Cluster.Confirmed() {
-		p.replanNow()
-		pl = p.plan.Load()
+		p.plans.replanNow()
+		pl = p.plans.current.Load()
 		group, ok = pl.routes.HTTP(from.port, req.Host, req.Path)
 	}
 	if !ok {

@@ -217,7 +217,7 @@ func (x *exchange) adopt(a fsm.Assignment) *upstream {
 	tag := session.InstanceTag(a.Instance)
 	u := x.t.tags[tag]
 	if u == nil { // the plan is a moment behind the state
-		if t := p.replanned(x.t.group); t != nil {
+		if t := p.plans.replanned(x.t.group); t != nil {
 			x.t, x.w.pick.Tried = t, x.w.tried[:0:maxAttempts]
 			u = t.tags[tag]
 		}
@@ -279,14 +279,6 @@ func (p *Proxy) sessionKeys() *session.Keys {
 		return nil
 	}
 	return p.cfg.Sessions.Keys()
-}
-
-// replanned returns a group's target by the newest state.
-func (p *Proxy) replanned(group string) *target {
-	if p.plan.Load().index < p.cfg.Cluster.State().Index() {
-		p.replanNow()
-	}
-	return p.plan.Load().targets[group]
 }
 
 // appendSessionField tells the instance which session the request is of.

@@ -43,11 +43,16 @@ func inPool(list []*upstream, id fsm.Pool) []*upstream {
 func (t *target) panicSet(id fsm.Pool, usable, steady []*upstream) []*upstream {
 	// Those that are starting were never healthy: they would refuse, and do not
 	// make a group look ill.
-	known, good := healthyEnough(inPool(steady, id)), len(inPool(usable, id))
+	known := slices.DeleteFunc(inPool(steady, id), func(u *upstream) bool { return u.Health == fsm.Unknown })
+	good := len(inPool(usable, id))
 	if good*100 >= len(known)**t.spec.Balancer.PanicThresholdPercent {
 		return nil
 	}
-	all := reachable(known)
+	// Requests to instances of dead nodes would relieve nobody, unless there are no others.
+	all := slices.DeleteFunc(slices.Clone(known), func(u *upstream) bool { return u.ejection.nodeDead.Load() })
+	if len(all) == 0 {
+		all = known
+	}
 	// The stable pool is large enough to take over from the others. They are too small to relieve it,
 	// but better than dead nodes.
 	if good == 0 && len(usable) > 0 && (id != fsm.PoolStable || all[0].ejection.nodeDead.Load()) {

@@ -13,7 +13,9 @@ import (
 )
 
 // tally counts the attempts at canaries and their baseline. It lives as long as its split.
+// A nil tally counts nothing.
 type tally struct {
+	plans   *planner
 	mu      sync.Mutex
 	counts  canary.Tally
 	pending []pendingEjection
@@ -28,11 +30,8 @@ type pendingEjection struct {
 // Tallies returns, for each group whose canaries are judged, what this proxy has measured
 // since the group's split last changed. The tallies are copies.
 func (p *Proxy) Tallies() map[string]*canary.Tally {
-	out, pl := map[string]*canary.Tally{}, p.plan.Load()
-	if pl == nil {
-		return out
-	}
-	for group, t := range pl.targets {
+	out := map[string]*canary.Tally{}
+	for group, t := range p.plans.targets() {
 		if t.tally != nil {
 			t.tally.mu.Lock()
 			counts := t.tally.counts
@@ -44,36 +43,36 @@ func (p *Proxy) Tallies() map[string]*canary.Tally {
 }
 
 // tallyFor returns the tally of a split, which may be that of the last target; nil if it is not judged.
-func tallyFor(split fsm.TrafficSplit, before *target) *tally {
+func tallyFor(plans *planner, split fsm.TrafficSplit, before *target) *tally {
 	switch {
 	case !split.IsJudged():
 		return nil
 	case before != nil && before.split == split:
 		return before.tally
 	}
-	return &tally{counts: canary.Tally{Split: split}}
+	return &tally{plans: plans, counts: canary.Tally{Split: split}}
 }
 
 // record changes the counts of an instance's side under the tally's lock, if the instance is measured.
-func (p *Proxy) record(t *target, u *upstream, change func(*canary.Side)) {
-	if t.tally == nil || u.pool == fsm.PoolStable || u.Draining {
+func (t *tally) record(u *upstream, change func(*canary.Side)) {
+	if t == nil || u.pool == fsm.PoolStable || u.Draining {
 		return
 	}
-	if now := p.plan.Load().targets[t.group]; now != nil && now.all[u.id] != nil && now.all[u.id].Draining {
+	if now := t.plans.targets()[u.group]; now != nil && now.all[u.id] != nil && now.all[u.id].Draining {
 		return // it began to drain during the attempt
 	}
-	side := &t.tally.counts.Canary
+	side := &t.counts.Canary
 	if u.pool == fsm.PoolBaseline {
-		side = &t.tally.counts.Baseline
+		side = &t.counts.Baseline
 	}
-	t.tally.mu.Lock()
-	defer t.tally.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	change(side)
 }
 
 // recordAnswer counts an attempt when the head of its answer arrives: a stream may outlast the split.
-func (p *Proxy) recordAnswer(t *target, u *upstream, point uint64, status int, took time.Duration) {
-	p.record(t, u, func(s *canary.Side) {
+func (t *tally) recordAnswer(u *upstream, point uint64, status int, took time.Duration) {
+	t.record(u, func(s *canary.Side) {
 		c := &s.Cohorts[point%canary.Cohorts]
 		c.Attempts++
 		c.Latency[canary.LatencyBucket(took)]++
@@ -87,11 +86,11 @@ func (p *Proxy) recordAnswer(t *target, u *upstream, point uint64, status int, t
 }
 
 // recordFailure counts an attempt without an answer, unless the client or a machine is at fault.
-func (p *Proxy) recordFailure(t *target, u *upstream, point uint64, fail *failure) {
+func (t *tally) recordFailure(u *upstream, point uint64, fail *failure) {
 	if fail.local || errors.Is(fail.err, errClientGone) || u.ejection.nodeDead.Load() {
 		return
 	}
-	p.record(t, u, func(s *canary.Side) {
+	t.record(u, func(s *canary.Side) {
 		c := &s.Cohorts[point%canary.Cohorts]
 		c.Attempts++
 		c.Errors++
@@ -103,9 +102,9 @@ func (x *exchange) recordAttempt(c *upConn, fail *failure) {
 	switch {
 	case x.t.tally == nil:
 	case fail == nil:
-		x.from.p.recordAnswer(x.t, x.up, x.splitPoint(), c.resp.Status, x.from.now()-x.attemptAt)
+		x.t.tally.recordAnswer(x.up, x.splitPoint(), c.resp.Status, x.from.now()-x.attemptAt)
 	case x.upload == nil || !x.upload.gone:
-		x.from.p.recordFailure(x.t, x.up, x.splitPoint(), fail)
+		x.t.tally.recordFailure(x.up, x.splitPoint(), fail)
 	}
 }
 
@@ -117,33 +116,33 @@ func (x *exchange) recordBrokenBody(status int) {
 	var read *http1.ReadError
 	if errors.As(x.err, &read) {
 		cohort := x.splitPoint() % canary.Cohorts
-		x.from.p.record(x.t, x.up, func(s *canary.Side) { s.Cohorts[cohort].Errors++ })
+		x.t.tally.record(x.up, func(s *canary.Side) { s.Cohorts[cohort].Errors++ })
 	}
 }
 
 // recordEjection leaves an ejection to confirmEjections.
-func (p *Proxy) recordEjection(t *target, i *instance, isOutage bool) {
-	if u := t.all[i.id]; u != nil {
-		p.record(t, u, func(*canary.Side) { t.tally.pending = append(t.tally.pending, pendingEjection{u, isOutage}) })
+func (t *tally) recordEjection(u *upstream, isOutage bool) {
+	if u != nil {
+		t.record(u, func(*canary.Side) { t.pending = append(t.pending, pendingEjection{u, isOutage}) })
 	}
 }
 
 // confirmEjections counts the pending ejections of instances whose node answers. A node that
 // dies also makes connections fail, and that says nothing about a version.
-func (p *Proxy) confirmEjections(pl *plan, t *target) {
-	if t.tally == nil {
+func (t *tally) confirmEjections(p *prober, pl *plan) {
+	if t == nil {
 		return
 	}
-	t.tally.mu.Lock()
-	defer t.tally.mu.Unlock()
-	t.tally.pending = slices.DeleteFunc(t.tally.pending, func(e pendingEjection) bool {
-		return p.background(func() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pending = slices.DeleteFunc(t.pending, func(e pendingEjection) bool {
+		return p.spawn(p.slots, func() {
 			switch {
 			case p.probeAPI(pl.nodes[e.u.Node].api) != probeOpen:
 			case e.isOutage:
-				p.record(t, e.u, func(s *canary.Side) { s.Outages++ })
+				t.record(e.u, func(s *canary.Side) { s.Outages++ })
 			default:
-				p.record(t, e.u, func(s *canary.Side) { s.Ejections++ })
+				t.record(e.u, func(s *canary.Side) { s.Ejections++ })
 			}
 		})
 	})

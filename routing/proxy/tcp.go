@@ -19,7 +19,7 @@ import (
 // back. If an instance cannot be connected to, others are tried.
 func (c *conn) passThrough() {
 	defer c.end()
-	pl := c.p.plan.Load()
+	pl := c.p.plans.current.Load()
 	group, ok := pl.routes.TCP(c.l.port)
 	if !ok {
 		return
@@ -61,7 +61,7 @@ func (c *conn) dial(t *target, now time.Duration) (*upConn, *upstream) {
 		if up != nil || u == nil || !c.p.waitWhileRefused(t, &w) {
 			return up, u
 		}
-		if t = c.p.plan.Load().targets[t.group]; t == nil {
+		if t = c.p.plans.targets()[t.group]; t == nil {
 			return nil, nil
 		}
 	}
@@ -77,7 +77,7 @@ func (c *conn) dialAny(t *target, w *queueWait, point uint64, now time.Duration)
 		k, next := t.pick(&r, t.poolFor(point, try > 0 || w.pause > 0))
 		if next == nil && try == 0 {
 			c.p.waitForInstance(t, w, func(bool) bool {
-				newest := c.p.plan.Load().targets[t.group]
+				newest := c.p.plans.targets()[t.group]
 				if newest == nil {
 					return true
 				}
@@ -94,14 +94,14 @@ func (c *conn) dialAny(t *target, w *queueWait, point uint64, now time.Duration)
 		up, err := t.connect(c.p, u, true)
 		if err == nil {
 			u.ejection.succeeded()
-			c.p.recordAnswer(t, u, point, http.StatusOK, c.now()-began)
+			t.tally.recordAnswer(u, point, http.StatusOK, c.now()-began)
 			return up, u
 		}
 		t.release(u.instance, c.now(), unknownLatency)
 		fail := noConnection(err)
-		c.p.recordFailure(t, u, point, fail)
+		t.tally.recordFailure(u, point, fail)
 		if local = fail.local; fail.blames() {
-			c.p.noteFailure(t, u.instance, true)
+			c.p.ejector.noteFailure(t, u.instance, true)
 		}
 		r.Tried = append(r.Tried, int32(k))
 	}

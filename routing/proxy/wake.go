@@ -12,63 +12,59 @@ type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (fsm.Result, error)
 }
 
-// closed reports whether a service has no instance and will get none, so that
+// waker starts groups at size 0 that requests wait for.
+type waker struct {
+	*env
+	wanted chan *service // for the janitor
+	slots  chan struct{} // one for each command under way
+}
+
+// isClosed reports whether a service has no instance and will get none, so that
 // waiting for one is useless.
-func (p *Proxy) closed(t *target) bool {
+func (w *waker) isClosed(t *target) bool {
 	if len(t.ups) > 0 {
 		return false
 	}
-	g, ok := p.cfg.Cluster.State().Groups.Get(t.group)
+	g, ok := w.cfg.Cluster.State().Groups.Get(t.group)
 	return ok && g.Closed()
 }
 
-// asleep reports whether a group is at size 0 and can be woken. It asks the state,
+// canWake reports whether a group is at size 0 and can be woken. It asks the state,
 // because a change of size makes no new plan.
-func (p *Proxy) asleep(group string) bool {
-	g, ok := p.cfg.Cluster.State().Groups.Get(group)
-	return ok && g.Asleep()
+func (w *waker) canWake(s *service) bool {
+	g, ok := w.cfg.Cluster.State().Groups.Get(s.group)
+	return w.cfg.Proposer != nil && ok && g.Asleep()
 }
 
-// requestWake asks the janitor to start a group at size 0 that a request waits for. If
+// request asks the janitor to start a group at size 0 that a request waits for. If
 // the janitor is busy, its next pass finds the group by its queue.
-func (p *Proxy) requestWake(s *service) {
-	if p.cfg.Proposer == nil || !p.asleep(s.group) {
+func (w *waker) request(s *service) {
+	if !w.canWake(s) {
 		return
 	}
 	select {
-	case p.sleeping <- s:
+	case w.wanted <- s:
 	default:
 	}
 }
 
-// wakeGroup proposes to start a group at size 0 that requests wait for: one command
+// wake proposes to start a group at size 0 that requests wait for: one command
 // for all of them, repeated while the group stays at 0. Only the janitor calls it.
-func (p *Proxy) wakeGroup(s *service) {
-	now := p.clock.now()
-	if p.cfg.Proposer == nil || s.queue.waiting.Load() == 0 || now < s.wakeAfter || !p.asleep(s.group) {
+func (w *waker) wake(s *service) {
+	now := w.clock.now()
+	if s.queue.waiting.Load() == 0 || now < s.wakeAfter || !w.canWake(s) || s.waking.Swap(true) {
 		return
 	}
-	if s.waking.Load() {
-		return
-	}
-	select {
-	case p.wakings <- struct{}{}:
-	default: // too many under way; the next pass tries again
-		return
-	}
-	s.waking.Store(true)
-	s.wakeAfter = now + p.waits.wake
-	s.events.wakes.Add(1)
-	p.wg.Go(func() {
-		defer func() {
-			s.waking.Store(false)
-			<-p.wakings
-		}()
-		ctx, cancel := context.WithTimeout(fsm.WithActor(p.life, "proxy"), wakeTimeout)
-		defer cancel()
-		_, err := p.cfg.Proposer.Propose(ctx, fsm.WakeGroup{Group: s.group})
-		if err != nil && p.life.Err() == nil {
-			p.log.Warn("a group that requests wait for could not be woken; it is tried again", "group", s.group, "err", err)
+	started := w.spawn(w.slots, func() {
+		defer s.waking.Store(false)
+		s.events.wakes.Add(1)
+		if err := w.propose(fsm.WakeGroup{Group: s.group}); err != nil && w.life.Err() == nil {
+			w.log.Warn("a group that requests wait for could not be woken; it is tried again", "group", s.group, "err", err)
 		}
 	})
+	if !started { // too many are under way; the next pass tries again
+		s.waking.Store(false)
+		return
+	}
+	s.wakeAfter = now + w.waits.wake
 }
