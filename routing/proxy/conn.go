@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
@@ -55,8 +54,7 @@ type work struct {
 	out    []byte // towards the client
 	up     []byte // towards the instance
 	body   []byte // a small body, in the reader's buffer
-	tried  [maxAttempts]int32
-	pick   balance.Request
+	x      exchange
 }
 
 var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, readerLimits())} }}
@@ -68,7 +66,9 @@ func (c *conn) getWork() {
 
 // forget drops the last request: its slices point into a buffer that is about to be
 // reused.
-func (w *work) forget() { w.req = http1.Request{Fields: w.req.Fields[:0]} }
+func (w *work) forget() {
+	w.req, w.body, w.x = http1.Request{Fields: w.req.Fields[:0]}, nil, exchange{}
+}
 
 func (c *conn) putWork() {
 	w := c.w
@@ -80,7 +80,6 @@ func (c *conn) putWork() {
 
 func (w *work) put() {
 	w.forget()
-	w.body = nil
 	for _, b := range []*[]byte{&w.out, &w.up} {
 		if cap(*b) > scratchLimit {
 			*b = nil
@@ -92,7 +91,11 @@ func (w *work) put() {
 // serve answers requests until the connection ends.
 func (c *conn) serve() {
 	defer c.end()
-	for c.nextRequest() && c.request() {
+	for c.nextRequest() {
+		c.cut.Store(false)
+		if !c.p.dispatch(&c.party, c, c.w, &c.place) || c.w.req.Close {
+			return
+		}
 	}
 }
 
@@ -217,10 +220,10 @@ func (c *conn) refuseHead(err error) {
 		c.p.h2.serveCleartext(c, c.w.reader.Peek(c.w.reader.Buffered()))
 	case errors.As(err, &bad):
 		c.p.stats.malformed.Add(1)
-		c.answer(answer{status: bad.Status, code: "invalid", message: "the request is not valid HTTP/1.1: " + bad.Reason, close: true})
+		c.sendProblem(problem{status: bad.Status, code: "invalid", message: "the request is not valid HTTP/1.1: " + bad.Reason, close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.p.stats.slowHeads.Add(1)
-		c.answer(answer{status: 408, code: "timeout", message: "the request's head did not arrive in time", close: true})
+		c.sendProblem(problem{status: 408, code: "timeout", message: "the request's head did not arrive in time", close: true})
 	}
 }
 
@@ -235,7 +238,3 @@ func (c *conn) linger() {
 	c.readIn(c.now(), lingerTimeout)
 	_, _ = io.CopyN(io.Discard, c.Conn, lingerBytes)
 }
-
-// count makes the connection count towards the limits of a service, and reports
-// whether they allow it.
-func (c *conn) count(t *target, now time.Duration) bool { return c.place.take(t, c.peer, now) }

@@ -10,14 +10,13 @@ import (
 // party is the client side of a request, in any protocol.
 type party struct {
 	p       *Proxy
-	clock   clock
 	port    int
 	peer    netip.Addr // the client
 	proto   string     // "http" or "https"
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
 }
 
-func (c *party) now() time.Duration { return c.clock.now() }
+func (c *party) now() time.Duration { return c.p.clock.now() }
 
 // downstream is the client's side of an exchange: a connection of HTTP/1, or a
 // stream of HTTP/2.
@@ -37,7 +36,7 @@ type downstream interface {
 	reply(x *exchange, c *upConn, early bool) (again bool, err error)
 	// upgrade passes a 101 answer on, and then everything in both directions.
 	upgrade(x *exchange, c *upConn) error
-	// answer sends an answer of the proxy itself, and reports whether the
+	// sendProblem sends an answer of the proxy itself, and reports whether the
 	// client may send another request.
-	answer(a answer) (again bool)
+	sendProblem(a problem) (again bool)
 }

@@ -4,6 +4,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
 )
 
 // Waits shortens the times that no service chooses; 0 leaves one as it is. It
@@ -30,7 +32,7 @@ func (p *Proxy) RefusedPause(d time.Duration) { p.waits.refused = d }
 // HasPlace reports whether a request that finds no instance may wait.
 func (p *Proxy) HasPlace(group string) bool {
 	t := p.plans.targets()[group]
-	turn := t.queue.join(t.room(&t.queue))
+	turn := t.join(&t.queue)
 	if turn != nil {
 		t.queue.leave(turn)
 	}
@@ -55,7 +57,7 @@ func (p *Proxy) Probes(result string) uint64 {
 // was about to read.
 func ReadInterrupted(nc net.Conn) error {
 	c := &conn{stream: stream{Conn: nc, clk: clock{time.Now()}}, phase: phaseBody}
-	c.clock = c.clk
+	c.p = &Proxy{env: &env{clock: c.clk}}
 	c.interruptBody()
 	_, err := c.Read(make([]byte, 1))
 	return err
@@ -99,9 +101,10 @@ func (p *Proxy) UnderWay() (c Busy) {
 
 // Event reads a counter of a service.
 func (p *Proxy) Event(group, name string) uint64 {
-	e := &p.plans.targets()[group].events
+	t := p.plans.targets()[group]
+	e := &t.events
 	return map[string]uint64{
-		"retry": e.retries.Load(), "moved": e.moved.Load(), "over_budget": e.noBudget.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
+		"retry": t.budget.granted.Load(), "moved": t.budget.free.Load(), "over_budget": t.budget.denied.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
 		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(),
 	}[name]
@@ -204,7 +207,7 @@ type Budget = budget
 func (b *Budget) Earn(percent int) { b.earn(percent) }
 
 // Spend is budget.spend.
-func (b *Budget) Spend() bool { return b.spend() }
+func (b *Budget) Spend() bool { return b.spend(false) }
 
 // BucketOf and UpperBound are those of the histogram.
 func BucketOf(d time.Duration) int        { return bucketOf(d) }
@@ -267,4 +270,47 @@ func ArrivalRate(window time.Duration, counts ...uint64) float64 {
 		a.count.Add(n)
 	}
 	return a.rate(time.Duration(len(counts))*time.Second, window)
+}
+
+// Attempts is the machine of retries with a budget of its own. It speaks in the names of outcomes and steps.
+type Attempts struct {
+	a attempts
+	b budget
+}
+
+var (
+	// Outcomes names the outcomes.
+	Outcomes = []string{
+		answered: "answered", badStatus: "badStatus", unanswered: "unanswered", stale: "stale", hung: "hung", clientGone: "clientGone",
+		refused: "refused", unreachable: "unreachable", starved: "starved",
+		noInstance: "noInstance", noQuorum: "noQuorum", pauseOver: "pauseOver", waitFailed: "waitFailed",
+	}
+	steps = []string{
+		tryFirst: "tryFirst", tryOther: "tryOther", trySame: "trySame",
+		waitForInstance: "waitForInstance", waitForCapacity: "waitForCapacity", answer: "answer",
+	}
+)
+
+// NewAttempts is newAttempts, with a budget for so many retries.
+func NewAttempts(req *http1.Request, retries int) *Attempts {
+	a := &Attempts{a: newAttempts(req)}
+	a.b.tokens.Store(int64(retries)*budgetUnit - budgetFirst)
+	return a
+}
+
+// Next is attempts.next, for a service that allows so many attempts and has so many instances.
+func (a *Attempts) Next(name string, attempts, instances int) string {
+	o := slices.Index(Outcomes, name)
+	if o < 0 {
+		panic("no such outcome: " + name)
+	}
+	return steps[a.a.next(outcome(o), allowance{attempts, a.a.inRound+1 < instances, &a.b})]
+}
+
+// Last names the outcome that the answer is about.
+func (a *Attempts) Last() string { return Outcomes[a.a.last] }
+
+// Costs returns how many retries were paid, free, and denied by the budget.
+func (a *Attempts) Costs() [3]uint64 {
+	return [3]uint64{a.b.granted.Load() - a.b.free.Load(), a.b.free.Load(), a.b.denied.Load()}
 }

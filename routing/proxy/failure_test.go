@@ -75,7 +75,7 @@ func TestBadAnswers(t *testing.T) {
 	}
 }
 
-// What is sent again, and what never is.
+// What becomes of the bytes when an attempt fails; TestAttempts has the rules.
 func TestRetries(t *testing.T) {
 	busy := "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy"
 	dies := func(c *rawConn) { c.head(); c.reset() }
@@ -90,11 +90,9 @@ func TestRetries(t *testing.T) {
 		body          string
 		retries       uint64
 	}{
-		{"get, reset", get, dies, fsm.Retry{}, 200, "ok", 1},
 		{"put, reset", put, dies, fsm.Retry{}, 200, "ok", 1},
 		{"post, reset", post("hi"), dies, fsm.Retry{}, 502, "*", 0},
 		{"large put, reset", large, dies, fsm.Retry{}, 502, "*", 0},
-		{"retries off", get, dies, fsm.Retry{Attempts: 1}, 502, "*", 0},
 		{"get, 503", get, says503, fsm.Retry{}, 200, "ok", 1},
 		{"post, 503", post("hi"), says503, fsm.Retry{}, 503, "busy", 0},
 		{"get, 503 not named", get, says503, fsm.Retry{Statuses: []int{502}}, 503, "busy", 0},

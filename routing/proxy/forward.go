@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"errors"
 	"net/http"
 
@@ -17,31 +16,33 @@ var (
 // forward passes the instance's answer on to the client, and reports whether
 // the client may send another request.
 func (x *exchange) forward(c *upConn) bool {
-	now := x.from.now()
+	now := x.now()
 	x.status, x.head = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
 	c.inst.backlog.answered(took, x.alone)
 	if x.status == http.StatusSwitchingProtocols {
-		if !x.mayUpgrade(c) {
+		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)
-			return x.replyFailure(&failure{err: errUpgrade})
+			return x.replyFailure(unanswered, errUpgrade)
 		}
 		x.t.events.upgrades.Add(1)
-		rest := x.keepSession()
+		stop := x.session.keepAlive()
 		x.err = x.to.upgrade(x, c)
-		rest()
+		stop()
 		_ = c.Close()
 		x.release(c, took)
 		return false
 	}
 	// An answer that comes before the body was sent as a whole is the last on
 	// its connections: what is left of the body is not read.
-	early := x.upload != nil && !x.settleUpload(c)
+	early := !x.upload.finish()
 	again, err := x.to.reply(x, c, early)
-	x.joinUpload(c)
+	x.upload.stop()
 	x.err = err
-	x.recordBrokenBody(c.resp.Status)
+	if _, ok := errors.AsType[*http1.ReadError](err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
+		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
+	}
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and
 	// the client's with it, so that nobody takes a part for the whole.
@@ -49,26 +50,8 @@ func (x *exchange) forward(c *upConn) bool {
 		_ = c.Close()
 		return again && err == nil
 	}
-	c.inst.park(c, x.from.now())
+	c.inst.park(c, x.now())
 	return again
-}
-
-// mayUpgrade reports whether the client has asked to switch protocols, and its request
-// was sent as a whole.
-func (x *exchange) mayUpgrade(c *upConn) bool {
-	return len(x.upgrade()) > 0 && (x.upload == nil || x.settleUpload(c))
-}
-
-// upgrade returns the protocols that the client asks to switch to. Cleartext HTTP/2 is
-// not passed on: it would be a tunnel past the routes and limits.
-func (x *exchange) upgrade() []byte {
-	up := x.w.req.Upgrade
-	for list := range bytes.SplitSeq(up, []byte(",")) {
-		if http1.EqualName(bytes.TrimSpace(list), "h2c") {
-			return nil
-		}
-	}
-	return up
 }
 
 // clientError marks an error of the client's side, which says nothing about
@@ -86,20 +69,4 @@ func asClientGone(err error) error {
 		return nil
 	}
 	return &clientError{err}
-}
-
-// report counts the request and logs it.
-func (x *exchange) report() {
-	now := x.from.now()
-	x.t.stats.count(x.status, x.head)
-	x.t.stats.received.Add(uint64(max(x.received, 0)))
-	if x.upload != nil {
-		x.t.stats.sent.Add(uint64(max(x.upload.n, 0)))
-	} else {
-		x.t.stats.sent.Add(uint64(len(x.w.body)))
-	}
-	if x.err != nil && !errors.Is(x.err, errClientGone) {
-		x.t.stats.failures.Add(1)
-	}
-	x.log(now)
 }

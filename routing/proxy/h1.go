@@ -81,8 +81,8 @@ func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error
 	if err := c.replyBody(x, up, framing, closing); err != nil {
 		var read *http1.ReadError
 		if errors.As(err, &read) && !read.Started { // not even the head has been written
-			x.joinUpload(up)
-			return x.replyError(answer{status: 502, code: "unavailable", cause: causeBroken, message: "the instance's answer is not valid HTTP/1.1", close: true}), err
+			x.upload.stop()
+			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: "the instance's answer is not valid HTTP/1.1", close: true}), err
 		}
 		if tcp, ok := c.nc.(*net.TCPConn); ok && framing == framingClose {
 			_ = tcp.SetLinger(0) // a plain end would make a part look like the whole
@@ -91,7 +91,7 @@ func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error
 		return false, err
 	}
 	if early {
-		x.joinUpload(up)
+		x.upload.stop()
 		c.linger()
 	}
 	return !closing, nil
@@ -102,7 +102,7 @@ func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error
 func (c *conn) replyBody(x *exchange, up *upConn, framing bodyFraming, closing bool) error {
 	resp := &up.resp
 	stall := x.t.spec.Timeouts.Stall.Std()
-	out := x.appendAnswerHead(c.w.out[:0], resp, framing, closing)
+	out := c.appendAnswerHead(c.w.out[:0], &x.session, resp, framing, closing)
 	now := c.now()
 	c.writeIn(now, stall)
 	small := resp.Body == http1.BodyLength && resp.Length <= int64(up.reader.Buffered())
@@ -134,7 +134,7 @@ func (c *conn) replyBody(x *exchange, up *upConn, framing bodyFraming, closing b
 }
 
 // appendAnswerHead appends the head of an answer as the client gets it.
-func (x *exchange) appendAnswerHead(b []byte, resp *http1.Response, framing bodyFraming, closing bool) []byte {
+func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response, framing bodyFraming, closing bool) []byte {
 	b = http1.AppendStatusLine(b, resp.Status, resp.Reason)
 	for k := range resp.Fields {
 		f := &resp.Fields[k]
@@ -146,14 +146,14 @@ func (x *exchange) appendAnswerHead(b []byte, resp *http1.Response, framing body
 	if framing == framingChunked {
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
-	b = x.appendCookie(b)
+	b = s.appendCookie(b)
 	switch {
 	case resp.Status == 101:
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", resp.Upgrade)
 	case closing:
 		b = append(b, "Connection: close\r\n"...)
-	case x.w.req.Minor == 0:
+	case c.w.req.Minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
 	return append(b, "\r\n"...)
@@ -161,7 +161,7 @@ func (x *exchange) appendAnswerHead(b []byte, resp *http1.Response, framing body
 
 // upgrade implements [downstream].
 func (c *conn) upgrade(x *exchange, up *upConn) error {
-	out := x.appendAnswerHead(c.w.out[:0], &up.resp, framingAsIs, false)
+	out := c.appendAnswerHead(c.w.out[:0], &x.session, &up.resp, framingAsIs, false)
 	out = append(out, up.reader.Take(up.reader.Buffered())...)
 	c.w.out = out[:0]
 	c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
@@ -180,8 +180,8 @@ func (c *conn) upgrade(x *exchange, up *upConn) error {
 	return nil
 }
 
-// answer implements [downstream].
-func (c *conn) answer(a answer) bool {
+// sendProblem implements [downstream].
+func (c *conn) sendProblem(a problem) bool {
 	a.close = a.close || c.w == nil || c.w.req.Close || c.l.draining.Load()
 	body := a.body()
 	var b []byte

@@ -135,7 +135,7 @@ func (s *h2stream) copyFields(resp *http1.Response) {
 // reply implements [downstream].
 func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	s.copyFields(&c.resp)
-	if v := x.appendSetCookie(nil); v != nil {
+	if v := x.session.appendSetCookie(nil); v != nil {
 		s.rw.Header().Add("Set-Cookie", string(v))
 	}
 	stall := x.t.spec.Timeouts.Stall.Std()
@@ -172,8 +172,8 @@ func (s *h2stream) upgrade(*exchange, *upConn) error {
 	return errUpgrade // of HTTP/2 no request asks for one
 }
 
-// answer implements [downstream].
-func (s *h2stream) answer(a answer) bool {
+// sendProblem implements [downstream].
+func (s *h2stream) sendProblem(a problem) bool {
 	s.answered = true
 	h := s.rw.Header()
 	h.Set("Content-Type", "application/problem+json")

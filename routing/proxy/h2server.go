@@ -174,12 +174,12 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	s := &h2stream{rw: rw, ctl: http.NewResponseController(rw), r: r}
 	defer w.put()
 	if !fillRequest(&w.req, r) {
-		s.answer(answer{status: http.StatusBadRequest, code: "invalid", message: "the request's path, host or Content-Length is not valid"})
+		s.sendProblem(problem{status: http.StatusBadRequest, code: "invalid", message: "the request's path, host or Content-Length is not valid"})
 		return
 	}
 	var p place
-	defer func() { p.give(c.peer) }()
-	c.p.dispatch(&c.party, s, w, func(t *target, now time.Duration) bool { return p.take(t, c.peer, now) })
+	defer p.give(c.peer)
+	c.p.dispatch(&c.party, s, w, &p)
 	if s.broken || !s.answered { // the client must not take a part for the whole, or nothing for an answer
 		panic(http.ErrAbortHandler)
 	}

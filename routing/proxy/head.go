@@ -14,8 +14,7 @@ const via = "Via: 1.1 paceline\r\n"
 // appendHead appends the head of the request as the instance gets it. Fields that belong
 // to one connection are left out before ours are added, so that a client cannot remove
 // ours by naming them in Connection.
-func (x *exchange) appendHead(b []byte) []byte {
-	req := &x.w.req
+func (c *party) appendHead(b []byte, req *http1.Request, s *sessionState) []byte {
 	b = append(b, req.Method...)
 	b = append(b, ' ')
 	b = appendTarget(b, req)
@@ -28,7 +27,7 @@ func (x *exchange) appendHead(b []byte) []byte {
 		if f.Hop || isHost(f.Name) || known.take(f) {
 			continue
 		}
-		if isSession(f.Name) || !x.from.trusted && forgeable(f.Name) { // written anew, or not at all
+		if isSession(f.Name) || !c.trusted && forgeable(f.Name) { // written anew, or not at all
 			continue
 		}
 		if misreadByCGI(f.Name) {
@@ -42,14 +41,25 @@ func (x *exchange) appendHead(b []byte) []byte {
 		}
 		b = http1.AppendField(b, f.Name, f.Value)
 	}
-	b = x.appendFraming(b)
-	b = x.from.appendForwarded(b, &known, req.Host)
-	if up := x.upgrade(); len(up) > 0 {
+	b = appendFraming(b, req)
+	b = c.appendForwarded(b, &known, req.Host)
+	if up := upgradeOf(req); len(up) > 0 {
 		b = append(b, "Connection: Upgrade\r\n"...)
 		b = http1.AppendField(b, "Upgrade", up)
 	}
-	b = x.appendSessionField(b)
+	b = s.appendField(b)
 	return append(b, via+"\r\n"...)
+}
+
+// upgradeOf returns the protocols that the client asks to switch to. Cleartext HTTP/2 is
+// not passed on: it would be a tunnel past the routes and limits.
+func upgradeOf(req *http1.Request) []byte {
+	for list := range bytes.SplitSeq(req.Upgrade, []byte(",")) {
+		if http1.EqualName(bytes.TrimSpace(list), "h2c") {
+			return nil
+		}
+	}
+	return req.Upgrade
 }
 
 // forgeable reports whether instances trust a field to be a proxy's word on the client:
@@ -74,41 +84,13 @@ func misreadByCGI(name []byte) bool {
 		http1.EqualName(name, "Transfer-Encoding") || http1.EqualName(name, "Proxy-Authorization")
 }
 
-// clientOf returns the address of the user who sent a request. Behind trusted proxies it
-// is the last address in X-Forwarded-For that is not one of them.
-func (c *party) clientOf(req *http1.Request) netip.Addr {
-	client := c.peer
-	if !c.trusted {
-		return client
-	}
-	for k := len(req.Fields) - 1; k >= 0; k-- {
-		f := &req.Fields[k]
-		if !http1.EqualName(f.Name, "X-Forwarded-For") {
-			continue
-		}
-		list := f.Value
-		for len(list) > 0 {
-			comma := bytes.LastIndexByte(list, ',')
-			a, err := netip.ParseAddr(string(bytes.TrimSpace(list[comma+1:])))
-			if err != nil {
-				return client // nothing before it can be trusted
-			}
-			if client = a.Unmap(); !c.p.trusts(client) {
-				return client
-			}
-			list = list[:max(comma, 0)]
-		}
-	}
-	return client
-}
-
-// secure reports whether the client speaks TLS, to this proxy or to a trusted one in
+// isSecure reports whether the client speaks TLS, to this proxy or to a trusted one in
 // front of it.
-func (x *exchange) secure() bool {
-	if x.from.proto == "https" || !x.from.trusted {
-		return x.from.proto == "https"
+func (c *party) isSecure(req *http1.Request) bool {
+	if c.proto == "https" || !c.trusted {
+		return c.proto == "https"
 	}
-	return http1.EqualName(http1.Lookup(x.w.req.Fields, "X-Forwarded-Proto"), "https")
+	return http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https")
 }
 
 // appendTarget appends the request's path and query.
@@ -127,8 +109,7 @@ func appendTarget(b []byte, req *http1.Request) []byte {
 	return b
 }
 
-func (x *exchange) appendFraming(b []byte) []byte {
-	req := &x.w.req
+func appendFraming(b []byte, req *http1.Request) []byte {
 	switch req.Body {
 	case http1.BodyLength:
 		b = append(b, "Content-Length: "...)

@@ -115,7 +115,7 @@ func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- pro
 	count(descSent, t.stats.sent.Load(), t.group)
 	e := &t.events
 	for name, v := range map[string]uint64{
-		"retry": e.retries.Load(), "retry_unresponsive": e.moved.Load(), "retry_over_budget": e.noBudget.Load(),
+		"retry": t.budget.granted.Load(), "retry_unresponsive": t.budget.free.Load(), "retry_over_budget": t.budget.denied.Load(),
 		"ejection": e.ejections.Load(), "ejection_capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(),
 		"rate_limited": e.rateLimited.Load(), "connection_limited": e.connLimited.Load(), "body_too_large": e.tooLarge.Load(),

@@ -4,6 +4,7 @@ import (
 	"hash/fnv"
 	"io"
 	"maps"
+	"math"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -108,7 +109,8 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 		now := next.targets[name]
 		before.retireMissing(now)
 		if now != before { // whoever waits for an instance looks again
-			before.wakeAll()
+			before.queue.wake(math.MaxInt)
+			before.paused.wake(math.MaxInt)
 		}
 	}
 }
@@ -156,9 +158,6 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
-	for _, code := range t.spec.Retry.Statuses {
-		t.retryOn[code] = true
-	}
 	usable, steady := p.findUpstreams(s, t, before)
 	if err := t.fillPools(n, p.cfg.Zone, usable, steady); err != nil {
 		p.log.Warn("a service is not balanced as it asks for", "group", t.group, "err", err)

@@ -45,6 +45,25 @@ func TestNobodyTakesTCPYet(t *testing.T) {
 	c.Close()
 }
 
+// A TCP connection that one instance refuses goes to the other at once, however many do.
+func TestTCPGoesElsewhere(t *testing.T) {
+	port, front := tcpPort(t)
+	f := newFleet(t, fsm.Service{
+		Listeners: []fsm.Listener{{Port: port, Protocol: fsm.ProtocolTCP}},
+		Balancer:  fsm.Balancer{Policy: fsm.BalanceRoundRobin}, Health: fsm.ServiceHealth{MaxEjectedPercent: new(int)},
+	})
+	f.script("i1", func(c *rawConn) { c.say("hello") })
+	f.instance("i2", refusing(t))
+	for range 40 {
+		c := dial(t, front)
+		c.expect("hello")
+		c.Close()
+	}
+	if failures, queued := f.p.Failures("web", "i2"), f.p.Event("web", "queued"); failures <= 10 || queued != 0 {
+		t.Errorf("%d were refused and %d have waited; want more than a budget of 10, and none", failures, queued)
+	}
+}
+
 // A new session whose only instance does not listen yet keeps its place there.
 func TestSessionOfNobodyYet(t *testing.T) {
 	f := newSessionFleet(t, fsm.Service{Stickiness: sticky})
@@ -142,24 +161,6 @@ func TestServiceGoesWhileRefused(t *testing.T) {
 	f.Group("web", nil)
 	r := <-replies
 	r.want(t, 502, "*")
-}
-
-// What an instance may have acted on is not sent again for as long as the others
-// refuse: it would reach each instance that comes back.
-func TestWorkedOnIsNotOutlasted(t *testing.T) {
-	f := newFleet(t, fsm.Service{
-		Timeouts: fsm.Timeouts{Queue: fsm.Duration(time.Hour)}, Retry: fsm.Retry{BudgetPercent: 100},
-		Balancer: fsm.Balancer{Policy: fsm.BalanceRandom}, Health: fsm.ServiceHealth{MaxEjectedPercent: new(int)},
-	}, withRefusedPause(time.Millisecond))
-	poisoned := f.script("i1", func(c *rawConn) { c.head(); c.reset() })
-	f.instance("i2", refusing(t))
-	const n = 20 // sometimes one is first, sometimes the other
-	for range n {
-		f.ask(get).want(t, 502, "*")
-	}
-	if sent := poisoned.conns.Load(); sent != n {
-		t.Errorf("%d requests were sent %d times", n, sent)
-	}
 }
 
 // One that some refuse while the others are full waits as well.

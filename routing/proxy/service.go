@@ -17,11 +17,11 @@ type service struct {
 	budget   budget
 	rate     bucket
 	client   clientLimits
-	queue    queue // those that found no instance
-	// refused are those that found only instances that take no connections.
-	refused queue
-	conns   atomic.Int64
-	turns   atomic.Uint64 // draws from [fsm.SequencePoint]
+	// queue is for waitForInstance, paused for waitForCapacity. They are apart because a refused attempt
+	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.
+	queue, paused queue
+	conns         atomic.Int64
+	turns         atomic.Uint64 // draws from [fsm.SequencePoint]
 	// waking is set while a command that wakes the group is under way, and
 	// wakeAfter is when the next may be sent; the janitor's own.
 	waking    atomic.Bool
@@ -33,11 +33,11 @@ type service struct {
 	ejected atomic.Uint64
 }
 
-// eventCounters count retries, ejections, waits and refusals.
+// waiting counts the requests and TCP connections that wait.
+func (s *service) waiting() int64 { return s.queue.waiting.Load() + s.paused.waiting.Load() }
+
+// eventCounters count ejections, waits and refusals.
 type eventCounters struct {
-	retries        atomic.Uint64
-	moved          atomic.Uint64 // a retry because the instance was unresponsive
-	noBudget       atomic.Uint64 // a retry that the budget did not allow
 	ejections      atomic.Uint64
 	ejectionCapped atomic.Uint64
 	queued         atomic.Uint64
@@ -56,18 +56,17 @@ type eventCounters struct {
 // target is a service as one plan has it. It is immutable.
 type target struct {
 	*service
-	spec    fsm.Service // with its defaults
-	split   fsm.TrafficSplit
-	tally   *tally // nil unless the split is judged
-	pools   [fsm.NumPools]pool
-	order   [fsm.NumPools][]*pool  // where the requests meant for a pool go, best first
-	ups     []*upstream            // those of all pools
-	all     map[string]*upstream   // by instance id: also those that drain or are ejected
-	tags    map[[16]byte]*upstream // the same by the tag that cookies have
-	retryOn [600]bool
-	hash    hashSource
-	panic   bool // so few instances are usable that all are used
-	stamp   targetStamp
+	spec  fsm.Service // with its defaults
+	split fsm.TrafficSplit
+	tally *tally // nil unless the split is judged
+	pools [fsm.NumPools]pool
+	order [fsm.NumPools][]*pool  // where the requests meant for a pool go, best first
+	ups   []*upstream            // those of all pools
+	all   map[string]*upstream   // by instance id: also those that drain or are ejected
+	tags  map[[16]byte]*upstream // the same by the tag that cookies have
+	hash  hashSource
+	panic bool // so few instances are usable that all are used
+	stamp targetStamp
 }
 
 // targetStamp identifies what a target was made from. An equal stamp means that the target
@@ -78,13 +77,20 @@ type targetStamp struct {
 	ejected uint64 // counts the changes of ejections
 }
 
-// claim counts a request as in flight at an instance that was not picked.
-func (t *target) claim(i *instance) {
-	i.stats.inflight.Add(1)
-	i.load.Begin()
+// join adds a waiter to one of the service's queues; nil when both together are full.
+func (t *target) join(q *queue) chan struct{} {
+	other := &t.queue
+	if q == other {
+		other = &t.paused
+	}
+	turn := q.join(t.spec.Limits.MaxQueue - int(other.waiting.Load()))
+	if turn == nil {
+		t.events.queueFull.Add(1)
+	}
+	return turn
 }
 
-// release stops counting a request that pick or claim has counted. A negative latency
+// release stops counting a request that pick or [upstream.claim] has counted. A negative latency
 // says nothing about the instance.
 func (t *target) release(i *instance, now, latency time.Duration) {
 	i.load.End(now, latencyOf(latency))
@@ -99,33 +105,6 @@ func (t *target) answerWait() time.Duration {
 		return min(wait, try)
 	}
 	return wait
-}
-
-// budget bounds retries to a share of the requests, so that they cannot
-// double the load on a service that is failing. It starts with a few, for
-// services with little traffic, and never saves up more than it may hold.
-type budget struct{ tokens atomic.Int64 }
-
-const (
-	budgetUnit  = 100 // of a retry
-	budgetFirst = 10 * budgetUnit
-	budgetMax   = 100 * budgetUnit
-)
-
-// earn is called for each request that is not a retry.
-func (b *budget) earn(percent int) {
-	if b.tokens.Load() < budgetMax-budgetFirst {
-		b.tokens.Add(int64(percent))
-	}
-}
-
-// spend takes a retry from the budget, if it has one.
-func (b *budget) spend() bool {
-	if b.tokens.Add(-budgetUnit) >= -budgetFirst {
-		return true
-	}
-	b.tokens.Add(budgetUnit)
-	return false
 }
 
 // unknownLatency is for a request that says nothing about the speed of its instance.

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"net/http"
 	"strconv"
 	"sync"
 	"time"
@@ -44,23 +43,19 @@ const provisionalTTL = 30 * time.Second
 //	              ├─ it does not answer ──► its successor, if it has stopped; else a stand-in
 //	              └─ it has ended ──► assigned anew ──► cookie
 type sessionState struct {
-	ticket session.Ticket
-	known  bool // the ticket names a session
-	placed bool // the ticket names an instance
-	seal   bool // the answer carries a new cookie
-	failed bool // its instance did not answer: another is asked this time
-	refuse bool // there is no quorum, and the service wants none without
-	id     string
+	k        *picker
+	ticket   session.Ticket
+	id       string // of a session without a ticket
+	known    bool   // the ticket names a session
+	placed   bool   // the ticket names an instance
+	seal     bool   // the answer carries a new cookie
+	noQuorum bool   // it cannot be placed, and the service wants none without
 }
 
-// openSession finds out which session the request belongs to.
-func (x *exchange) openSession() {
-	st := &x.t.spec.Stickiness
-	if st.Strategy == fsm.StickyStateless {
-		return
-	}
-	cookie := http1.CookieValue(x.w.req.Fields, st.CookieName)
-	s := &x.session
+// open finds out which session the request belongs to.
+func (s *sessionState) open() {
+	st := &s.k.t.spec.Stickiness
+	cookie := http1.CookieValue(s.k.req.Fields, st.CookieName)
 	if st.Strategy != fsm.StickyTable {
 		// The cookie is nothing but the session's id: whoever makes one up
 		// only makes up a session.
@@ -71,16 +66,13 @@ func (x *exchange) openSession() {
 		}
 		return
 	}
-	if cookie == nil {
+	keys := s.k.p.sessionKeys()
+	if cookie == nil || keys == nil {
 		return
 	}
-	keys := x.from.p.sessionKeys()
-	if keys == nil {
-		return
-	}
-	t, err := keys.Open(x.t.group, cookie, x.from.p.unix())
+	t, err := keys.Open(s.k.t.group, cookie, s.k.p.unix())
 	if err != nil {
-		x.t.events.badCookies.Add(1)
+		s.k.t.events.badCookies.Add(1)
 		return
 	}
 	s.ticket, s.known, s.placed = t, true, true
@@ -93,77 +85,75 @@ func newSessionID() string {
 	return hex.EncodeToString(key[:])
 }
 
-// sessionInstance returns the instance that a sticky session lives on, or nil when
-// the balancer is to choose.
-func (x *exchange) sessionInstance() *upstream {
-	s := &x.session
-	if x.t.spec.Stickiness.Strategy != fsm.StickyTable || x.from.p.sessionKeys() == nil {
+// instance returns the instance that a sticky session lives on, or nil when
+// the balancer is to choose. hasFailed says that it did not answer: another is asked this time.
+func (s *sessionState) instance(hasFailed bool) *upstream {
+	if s.k.p.sessionKeys() == nil {
 		return nil // before there are keys no cookie could tell of the session
 	}
-	u := x.instanceOfCookie()
+	u := s.instanceOfCookie()
 	switch {
-	case s.failed && (!s.placed || s.ticket.Provisional):
+	case hasFailed && (!s.placed || s.ticket.Provisional):
 		return nil
-	case s.failed:
-		return x.successor(u)
-	case u == nil || s.ticket.Provisional || x.cookieDue() && !x.refresh(u):
-		return x.assign()
+	case hasFailed:
+		return s.successor(u)
+	case u == nil || s.ticket.Provisional || s.cookieDue() && !s.refresh(u):
+		return s.assign()
 	case !u.ejection.out.Load():
 		return u
 	}
-	if next := x.successor(u); next != nil {
+	if next := s.successor(u); next != nil {
 		return next
 	}
 	// It keeps the session. Until it is back the same one answers for it, whichever proxy is asked.
-	return x.t.hashed(s.ticket.Session, x.t.split.Main())
+	return s.k.t.hashed(s.ticket.Session, s.k.t.split.Main())
 }
 
 // successor returns the instance to which the cluster moves a session whose own instance does not
 // answer, or nil if the session stays. own is nil when it has left the plan. A draining instance
 // may have stopped before this node hears of it, so only the cluster can tell. An answer by a
 // stand-in would then move the client twice.
-func (x *exchange) successor(own *upstream) *upstream {
+func (s *sessionState) successor(own *upstream) *upstream {
 	if own != nil && !own.Draining {
 		return nil
 	}
-	a, err := x.askCluster()
+	a, err := s.askCluster()
 	if err != nil || own != nil && a.Instance == own.Instance {
 		return nil
 	}
-	return x.adopt(a)
+	return s.adopt(a)
 }
 
 // ttl is how long a session lives without use, in the unit of cookies.
-func (x *exchange) ttl() uint32 { return uint32(x.t.spec.Stickiness.TTL.Std() / time.Second) }
+func (s *sessionState) ttl() uint32 { return uint32(s.k.t.spec.Stickiness.TTL.Std() / time.Second) }
 
 // cookieDue reports whether the session's cookie is to be renewed: less than half of its time
 // is left, or more than a new one would get.
-func (x *exchange) cookieDue() bool {
-	ttl, left := x.ttl(), x.session.ticket.Expires-x.from.p.unix()
-	return !x.session.seal && (2*left <= ttl+1 || left > ttl)
+func (s *sessionState) cookieDue() bool {
+	ttl, left := s.ttl(), s.ticket.Expires-s.k.p.unix()
+	return !s.seal && (2*left <= ttl+1 || left > ttl)
 }
 
 // refresh gives the session a new cookie and notes its use. It reports false when
 // the cluster knows nothing of it, or has it elsewhere: a note would be lost.
-func (x *exchange) refresh(u *upstream) bool {
-	s, p := &x.session, x.from.p
-	row, ok := p.cfg.Cluster.State().Session(x.t.group, s.ticket.Session)
+func (s *sessionState) refresh(u *upstream) bool {
+	p := s.k.p
+	row, ok := p.cfg.Cluster.State().Session(s.k.t.group, s.ticket.Session)
 	if !ok || row.Instance != u.Instance {
 		return false
 	}
-	s.ticket.Expires, s.seal = p.unix()+x.ttl(), true
-	p.cfg.Sessions.Touch(x.t.group, s.ticket.Session)
+	s.ticket.Expires, s.seal = p.unix()+s.ttl(), true
+	p.cfg.Sessions.Touch(s.k.t.group, s.ticket.Session)
 	return true
 }
 
-// keepSession keeps a sticky session alive during a tunnel, which may outlast it, until
-// rest is called.
-func (x *exchange) keepSession() (rest func()) {
-	s := &x.session
-	if x.t.spec.Stickiness.Strategy != fsm.StickyTable || !s.placed || s.ticket.Provisional {
+// keepAlive keeps a sticky session alive during a tunnel, which may outlast it, until stop is called.
+func (s *sessionState) keepAlive() (stop func()) {
+	st := &s.k.t.spec.Stickiness
+	if st.Strategy != fsm.StickyTable || !s.placed || s.ticket.Provisional {
 		return func() {}
 	}
-	sessions, group, key, every := x.from.p.cfg.Sessions, x.t.group, s.ticket.Session, x.t.spec.Stickiness.TTL.Std()/4
+	sessions, group, key, every := s.k.p.cfg.Sessions, s.k.t.group, s.ticket.Session, st.TTL.Std()/4
 	var mu sync.Mutex // the first may be due before t is known
 	mu.Lock()
 	defer mu.Unlock()
@@ -186,53 +176,49 @@ func (x *exchange) keepSession() (rest func()) {
 }
 
 // assign asks the cluster for the session's instance.
-func (x *exchange) assign() *upstream {
-	s := &x.session
+func (s *sessionState) assign() *upstream {
 	if !s.known {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known = true
 	}
-	a, err := x.askCluster()
+	a, err := s.askCluster()
 	if err != nil {
-		return x.provisional(err)
+		return s.provisional(err)
 	}
-	return x.adopt(a)
+	return s.adopt(a)
 }
 
 // askCluster returns the session's assignment. It proposes the instance of the cookie: the
 // client may have data there, whether the cluster knows of it or not.
-func (x *exchange) askCluster() (fsm.Assignment, error) {
+func (s *sessionState) askCluster() (fsm.Assignment, error) {
 	var at session.Place
-	if u := x.instanceOfCookie(); u != nil {
+	if u := s.instanceOfCookie(); u != nil {
 		at = session.Place{Instance: u.Instance, Incarnation: u.Incarnation}
 	}
-	ctx, cancel := context.WithTimeout(x.from.p.life, assignTimeout)
+	ctx, cancel := context.WithTimeout(s.k.p.life, assignTimeout)
 	defer cancel()
-	return x.from.p.cfg.Sessions.AssignAt(ctx, x.t.group, x.session.ticket.Session, at)
+	return s.k.p.cfg.Sessions.AssignAt(ctx, s.k.t.group, s.ticket.Session, at)
 }
 
 // adopt writes an assignment into the session's cookie, and returns its instance.
-func (x *exchange) adopt(a fsm.Assignment) *upstream {
-	s, p := &x.session, x.from.p
+func (s *sessionState) adopt(a fsm.Assignment) *upstream {
+	p := s.k.p
 	tag := session.InstanceTag(a.Instance)
-	u := x.t.tags[tag]
+	u := s.k.t.tags[tag]
 	if u == nil { // the plan is a moment behind the state
-		if t := p.plans.replanned(x.t.group); t != nil {
-			x.t, x.w.pick.Tried = t, x.w.tried[:0:maxAttempts]
-			u = t.tags[tag]
-		}
+		s.k.use(p.plans.replanned(s.k.t.group))
+		u = s.k.t.tags[tag]
 	}
 	s.ticket.Instance, s.ticket.Incarnation, s.ticket.Epoch = tag, uint32(a.Incarnation), a.Epoch
-	s.ticket.Expires, s.ticket.Provisional = p.unix()+x.ttl(), false
+	s.ticket.Expires, s.ticket.Provisional = p.unix()+s.ttl(), false
 	s.seal, s.placed = true, true
 	return u
 }
 
 // instanceOfCookie returns the instance that the session's cookie names, or nil if the plan
 // does not have that process.
-func (x *exchange) instanceOfCookie() *upstream {
-	s := &x.session
-	if u := x.t.tags[s.ticket.Instance]; s.placed && u != nil && u.Incarnation == int(s.ticket.Incarnation) {
+func (s *sessionState) instanceOfCookie() *upstream {
+	if u := s.k.t.tags[s.ticket.Instance]; s.placed && u != nil && u.Incarnation == int(s.ticket.Incarnation) {
 		return u
 	}
 	return nil
@@ -240,25 +226,24 @@ func (x *exchange) instanceOfCookie() *upstream {
 
 // provisional places a session when the cluster cannot agree. Every node that sees the
 // same instances finds the same one, and the next request asks the cluster again.
-func (x *exchange) provisional(err error) *upstream {
-	s := &x.session
+func (s *sessionState) provisional(err error) *upstream {
 	if kind := fsm.KindOf(err); kind != fsm.NoLeader && kind != fsm.UnknownOutcome {
 		s.placed = false
 		return nil // no instance takes sessions: the request waits for one
 	}
-	if x.t.spec.Stickiness.RefuseWithoutQuorum {
-		s.refuse = true
+	if s.k.t.spec.Stickiness.RefuseWithoutQuorum {
+		s.noQuorum = true
 		return nil
 	}
-	u := x.instanceOfCookie()
+	u := s.instanceOfCookie()
 	if u == nil { // it has no place yet
-		u = x.t.hashed(s.ticket.Session, x.t.poolFor(x.splitPoint(), s.placed))
+		u = s.k.t.hashed(s.ticket.Session, s.k.t.poolFor(s.k.splitPoint(), s.placed))
 	}
 	if u == nil {
 		return nil
 	}
 	s.ticket.Instance, s.ticket.Incarnation = session.InstanceTag(u.Instance), uint32(u.Incarnation)
-	s.ticket.Expires = x.from.p.unix() + uint32(provisionalTTL/time.Second)
+	s.ticket.Expires = s.k.p.unix() + uint32(provisionalTTL/time.Second)
 	s.ticket.Provisional, s.placed, s.seal = true, true, true
 	return u
 }
@@ -269,21 +254,20 @@ func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
 	return fsm.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
 }
 
-var errRefused = errors.New("the cluster has no quorum to place a new session")
+var errNoQuorum = errors.New("the cluster has no quorum to place a new session")
 
 // unix is the cluster's time in seconds of Unix time.
-func (p *Proxy) unix() uint32 { return uint32(p.cfg.Sessions.Now().Unix()) }
+func (e *env) unix() uint32 { return uint32(e.cfg.Sessions.Now().Unix()) }
 
-func (p *Proxy) sessionKeys() *session.Keys {
-	if p.cfg.Sessions == nil {
+func (e *env) sessionKeys() *session.Keys {
+	if e.cfg.Sessions == nil {
 		return nil
 	}
-	return p.cfg.Sessions.Keys()
+	return e.cfg.Sessions.Keys()
 }
 
-// appendSessionField tells the instance which session the request is of.
-func (x *exchange) appendSessionField(b []byte) []byte {
-	s := &x.session
+// appendField tells the instance which session the request is of.
+func (s *sessionState) appendField(b []byte) []byte {
 	switch {
 	case s.id != "":
 		return http1.AppendField(b, sessionField, s.id)
@@ -296,37 +280,37 @@ func (x *exchange) appendSessionField(b []byte) []byte {
 }
 
 // appendCookie appends the Set-Cookie field of a session whose cookie is to be renewed.
-func (x *exchange) appendCookie(b []byte) []byte {
-	if !x.session.seal {
+func (s *sessionState) appendCookie(b []byte) []byte {
+	if !s.seal {
 		return b
 	}
 	mark := len(b)
 	b = append(b, "Set-Cookie: "...)
 	value := len(b)
-	if b = x.appendSetCookie(b); len(b) == value {
+	if b = s.appendSetCookie(b); len(b) == value {
 		return b[:mark]
 	}
 	return append(b, "\r\n"...)
 }
 
 // appendSetCookie appends the value of the Set-Cookie field.
-func (x *exchange) appendSetCookie(b []byte) []byte {
-	s, st := &x.session, &x.t.spec.Stickiness
+func (s *sessionState) appendSetCookie(b []byte) []byte {
+	st := &s.k.t.spec.Stickiness
 	if !s.seal {
 		return b
 	}
-	keys := x.from.p.sessionKeys()
+	keys := s.k.p.sessionKeys()
 	if st.Strategy == fsm.StickyTable && keys == nil {
 		return b
 	}
 	b = append(append(b, st.CookieName...), '=')
 	if st.Strategy == fsm.StickyTable {
-		b = keys.Append(b, x.t.group, &s.ticket)
+		b = keys.Append(b, s.k.t.group, &s.ticket)
 	} else {
 		b = append(b, s.id...)
 	}
 	b = append(b, "; Path="...)
-	if p := x.t.spec.PathPrefix; p != "" {
+	if p := s.k.t.spec.PathPrefix; p != "" {
 		b = append(b, p...)
 	} else {
 		b = append(b, '/')
@@ -334,14 +318,8 @@ func (x *exchange) appendSetCookie(b []byte) []byte {
 	b = append(b, "; Max-Age="...)
 	b = strconv.AppendInt(b, int64(st.TTL.Std()/time.Second), 10)
 	b = append(b, "; HttpOnly; SameSite=Lax"...)
-	if x.secure() && !st.Insecure {
+	if s.k.isSecure(s.k.req) && !st.Insecure {
 		b = append(b, "; Secure"...)
 	}
 	return b
-}
-
-// replyNoQuorum answers a new session that cannot be placed.
-func (x *exchange) replyNoQuorum() bool {
-	x.err = errRefused
-	return x.replyError(answer{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errRefused.Error(), retryAfter: time.Second})
 }

@@ -71,43 +71,18 @@ func (t *target) poolFor(point uint64, isRepeated bool) fsm.Pool {
 }
 
 // pick chooses an instance of a pool or its fallbacks that was not tried and is not full, and
-// returns it with its place in t.ups, or nil. The request counts as in flight there from then on.
-func (t *target) pick(r *balance.Request, want fsm.Pool) (int, *upstream) {
+// returns it, or nil. The request counts as in flight there from then on.
+func (t *target) pick(r *balance.Request, want fsm.Pool) *upstream {
 	limit := int64(t.spec.Limits.MaxInFlightPerInstance)
 	for _, p := range t.order[want] {
 		if k := p.pick(p.localize(r), limit); k >= 0 {
-			return p.first + k, p.ups[k]
+			return p.ups[k]
 		}
 	}
-	return -1, nil
+	return nil
 }
 
 // hasUntried reports whether an instance is left that a retry may go to.
 func (t *target) hasUntried(r *balance.Request) bool {
 	return slices.ContainsFunc(t.order[t.split.Main()], func(p *pool) bool { return len(p.localize(r).Tried) < len(p.ups) })
-}
-
-// splitPoint returns the number that decides the request's pool and cohort; 0 where neither needs one.
-// A request draws from the sequence once, however often it waits or is retried.
-func (x *exchange) splitPoint() uint64 {
-	switch t, s := x.t, &x.session; {
-	case !t.split.IsJudged():
-	case s.known:
-		return t.split.SessionPoint(s.ticket.Session)
-	case t.hash.kind != "" && t.spec.Stickiness.Strategy != fsm.StickyHash:
-		return t.split.HashPoint(t.hash.of(x.client, &x.w.req))
-	case s.id != "":
-		return t.split.SessionPoint(fsm.SessionKey(s.id))
-	case x.point == 0:
-		x.point = fsm.SequencePoint(t.turns.Add(1) - 1)
-	}
-	return x.point
-}
-
-// connectionPoint is splitPoint for a TCP connection, with the hash of its address.
-func (t *target) connectionPoint(hash uint64) uint64 {
-	if t.hash.kind != "" || t.spec.Stickiness.Strategy == fsm.StickyHash {
-		return t.split.HashPoint(hash)
-	}
-	return fsm.SequencePoint(t.turns.Add(1) - 1)
 }

@@ -1,14 +1,12 @@
 package proxy
 
 import (
-	"errors"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -70,14 +68,20 @@ func (t *tally) record(u *upstream, change func(*canary.Side)) {
 	change(side)
 }
 
-// recordAnswer counts an attempt when the head of its answer arrives: a stream may outlast the split.
-func (t *tally) recordAnswer(u *upstream, point uint64, status int, took time.Duration) {
+// recordAttempt counts an attempt when the head of its answer arrives: a stream may outlast the split.
+// Status 0 is for an attempt without an answer, which does not count on a dead node.
+func (t *tally) recordAttempt(u *upstream, point uint64, status int, took time.Duration) {
+	if status == 0 && u.ejection.nodeDead.Load() {
+		return
+	}
 	t.record(u, func(s *canary.Side) {
 		c := &s.Cohorts[point%canary.Cohorts]
 		c.Attempts++
-		c.Latency[canary.LatencyBucket(took)]++
+		if status != 0 {
+			c.Latency[canary.LatencyBucket(took)]++
+		}
 		switch {
-		case status >= http.StatusInternalServerError:
+		case status == 0 || status >= http.StatusInternalServerError:
 			c.Errors++
 		case status >= http.StatusBadRequest:
 			c.ClientErrors++
@@ -85,39 +89,9 @@ func (t *tally) recordAnswer(u *upstream, point uint64, status int, took time.Du
 	})
 }
 
-// recordFailure counts an attempt without an answer, unless the client or a machine is at fault.
-func (t *tally) recordFailure(u *upstream, point uint64, fail *failure) {
-	if fail.local || errors.Is(fail.err, errClientGone) || u.ejection.nodeDead.Load() {
-		return
-	}
-	t.record(u, func(s *canary.Side) {
-		c := &s.Cohorts[point%canary.Cohorts]
-		c.Attempts++
-		c.Errors++
-	})
-}
-
-// recordAttempt counts the outcome of [exchange.attempt].
-func (x *exchange) recordAttempt(c *upConn, fail *failure) {
-	switch {
-	case x.t.tally == nil:
-	case fail == nil:
-		x.t.tally.recordAnswer(x.up, x.splitPoint(), c.resp.Status, x.from.now()-x.attemptAt)
-	case x.upload == nil || !x.upload.gone:
-		x.t.tally.recordFailure(x.up, x.splitPoint(), fail)
-	}
-}
-
-// recordBrokenBody turns an answer that was counted as good into an error, if the instance broke it off.
-func (x *exchange) recordBrokenBody(status int) {
-	if x.t.tally == nil || x.err == nil || status >= http.StatusBadRequest || x.upload != nil && x.upload.err != nil {
-		return
-	}
-	var read *http1.ReadError
-	if errors.As(x.err, &read) {
-		cohort := x.splitPoint() % canary.Cohorts
-		x.t.tally.record(x.up, func(s *canary.Side) { s.Cohorts[cohort].Errors++ })
-	}
+// recordBrokenBody turns an answer that was counted as good into an error.
+func (t *tally) recordBrokenBody(u *upstream, point uint64) {
+	t.record(u, func(s *canary.Side) { s.Cohorts[point%canary.Cohorts].Errors++ })
 }
 
 // recordEjection leaves an ejection to confirmEjections.

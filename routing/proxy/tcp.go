@@ -11,12 +11,10 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
-
-	"github.com/pacelinehq/paceline/routing/balance"
 )
 
 // passThrough serves a connection of a tcp listener: it copies bytes to an instance and
-// back. If an instance cannot be connected to, others are tried.
+// back. It tries instances and waits for them as a request does.
 func (c *conn) passThrough() {
 	defer c.end()
 	pl := c.p.plans.current.Load()
@@ -24,91 +22,44 @@ func (c *conn) passThrough() {
 	if !ok {
 		return
 	}
-	t := pl.targets[group]
+	t, began := pl.targets[group], c.now()
 	t.arrivals.count.Add(1)
-	now := c.now()
-	if !c.count(t, now) {
+	if !c.place.take(t, c.peer, began) {
 		t.events.connLimited.Add(1)
 		return
 	}
 	t.stats.inflight.Add(1)
 	defer t.stats.inflight.Add(-1)
-	up, u := c.dial(t, now)
+	up := c.connect(t, began)
+	head := c.now() - began
 	if up == nil {
-		t.stats.count(0, c.now()-now)
+		t.stats.count(0, head)
 		t.stats.failures.Add(1)
 		return
 	}
-	head := c.now() - now
 	c.p.tunnels.Add(1)
 	received := join(&c.stream, &up.stream, t.spec.Timeouts.Tunnel.Std())
 	c.p.tunnels.Add(-1)
 	_ = up.Close()
-	t.release(u.instance, c.now(), head)
-	for _, s := range []*counters{&t.stats, &u.stats} {
-		s.count(200, head)
-	}
+	t.release(up.inst, c.now(), head)
+	t.stats.count(http.StatusOK, head)
+	up.inst.stats.count(http.StatusOK, head)
 	t.stats.received.Add(uint64(received))
 }
 
-// dial connects to an instance, and waits for one if need be, as requests do. It returns
-// nil when there is none in time.
-func (c *conn) dial(t *target, now time.Duration) (*upConn, *upstream) {
-	var w queueWait
-	point := t.connectionPoint(hashAddr(c.peer))
-	for {
-		up, u := c.dialAny(t, &w, point, now)
-		if up != nil || u == nil || !c.p.waitWhileRefused(t, &w) {
-			return up, u
-		}
-		if t = c.p.plans.targets()[t.group]; t == nil {
-			return nil, nil
-		}
-	}
-}
-
-// dialAny tries one instance after another. Without a connection, it returns the last
-// instance if it is worth trying again, or nil.
-func (c *conn) dialAny(t *target, w *queueWait, point uint64, now time.Duration) (up *upConn, u *upstream) {
-	var tried [maxAttempts]int32
-	r := balance.Request{Hash: hashAddr(c.peer), Now: now, Tried: tried[:0:maxAttempts]}
-	local := false
-	for try := range min(t.spec.Retry.Attempts, maxAttempts) {
-		k, next := t.pick(&r, t.poolFor(point, try > 0 || w.pause > 0))
-		if next == nil && try == 0 {
-			c.p.waitForInstance(t, w, func(bool) bool {
-				newest := c.p.plans.targets()[t.group]
-				if newest == nil {
-					return true
-				}
-				t, r.Tried = newest, tried[:0:maxAttempts]
-				k, next = t.pick(&r, t.poolFor(point, try > 0 || w.pause > 0))
-				return next != nil
-			})
-		}
-		if next == nil {
-			break
-		}
-		u = next
+// connect returns a new connection to an instance, or nil when there is none in time.
+func (c *conn) connect(t *target, now time.Duration) *upConn {
+	var k picker
+	for k.begin(&c.party, t, nil, c.peer, now); k.find(); {
 		began := c.now()
-		up, err := t.connect(c.p, u, true)
+		up, err := k.t.connect(c.p.env, k.up, true)
 		if err == nil {
-			u.ejection.succeeded()
-			t.tally.recordAnswer(u, point, http.StatusOK, c.now()-began)
-			return up, u
+			k.settle(answered, http.StatusOK, c.now()-began)
+			return up
 		}
-		t.release(u.instance, c.now(), unknownLatency)
-		fail := noConnection(err)
-		t.tally.recordFailure(u, point, fail)
-		if local = fail.local; fail.blames() {
-			c.p.ejector.noteFailure(t, u.instance, true)
-		}
-		r.Tried = append(r.Tried, int32(k))
+		k.settle(dialOutcome(err), 0, 0)
 	}
-	if local { // waiting for an instance would not help
-		return nil, nil
-	}
-	return nil, u
+	return nil
 }
 
 // proxyV2 begins a PROXY protocol header of version 2; the length of what

@@ -3,11 +3,16 @@ package proxy
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/http1"
 )
 
 // upload sends a large body while the proxy already waits for the answer: an instance may
-// refuse the body before it has read all of it.
+// refuse the body before it has read all of it. A nil upload has nothing to send.
 type upload struct {
+	from downstream
+	to   *upConn
 	done chan struct{}
 	n    int64
 	err  error
@@ -18,22 +23,35 @@ type upload struct {
 }
 
 // startUpload begins to send the body to the instance. The reader of the
-// client's connection belongs to the upload until joinUpload has returned.
-func (x *exchange) startUpload(c *upConn) {
-	u := &upload{done: make(chan struct{})}
-	x.upload = u
-	req, stall := &x.w.req, x.t.spec.Timeouts.Stall.Std()
-	limit := int64(x.t.spec.Limits.MaxBodyMiB) << 20
+// client's connection belongs to the upload until stop has returned.
+func startUpload(from downstream, to *upConn, req *http1.Request, spec *fsm.Service) *upload {
+	u := &upload{from: from, to: to, done: make(chan struct{})}
 	go func() {
 		defer close(u.done)
-		n, gone, err := x.to.sendBody(c, req, stall, limit)
+		n, gone, err := from.sendBody(to, req, spec.Timeouts.Stall.Std(), int64(spec.Limits.MaxBodyMiB)<<20)
 		u.n, u.gone, u.err = n, gone && !u.interrupted.Load(), err
 		if u.gone {
 			// The instance must not take a part of the body for the whole,
 			// and whoever waits for its answer need not wait any longer.
-			_ = c.Close()
+			_ = to.Close()
 		}
 	}()
+	return u
+}
+
+// extendWait reports whether a part of the body was sent during the wait for the
+// answer. The wait then begins anew: an instance that still reads is not slow.
+func (u *upload) extendWait(wait time.Duration) bool {
+	if u == nil {
+		return false
+	}
+	now := u.to.clk.now()
+	left := time.Duration(u.to.moved.Load()) + wait - now
+	if left > 0 {
+		u.to.readBy = 0
+		u.to.readIn(now, left)
+	}
+	return left > 0
 }
 
 // ended reports whether the upload is over, with or without an error.
@@ -46,35 +64,28 @@ func (u *upload) ended() bool {
 	}
 }
 
-// joinUpload stops an upload that is under way and waits for its goroutine. It closes the
+// stop ends an upload that is under way and waits for its goroutine. It closes the
 // instance's connection, which the upload may be blocked on.
-func (x *exchange) joinUpload(c *upConn) {
-	u := x.upload
-	if u == nil {
-		return
-	}
-	if !u.ended() {
+func (u *upload) stop() {
+	if u != nil && !u.ended() {
 		u.interrupted.Store(true)
-		x.to.interruptBody()
-		_ = c.Close()
+		u.from.interruptBody()
+		_ = u.to.Close()
 		<-u.done
 	}
 }
 
-// settleUpload reports whether the whole body was sent. Once an answer has begun, it waits
+// finish reports whether the whole body was sent. Once an answer has begun, it waits
 // a moment for the rest, so that the connections can be used again.
-func (x *exchange) settleUpload(c *upConn) bool {
-	if !x.upload.ended() {
-		if c.resp.Status >= 300 || c.resp.Close {
-			return false
-		}
-		t := time.NewTimer(uploadGrace)
-		defer t.Stop()
+func (u *upload) finish() bool {
+	if u == nil {
+		return true
+	}
+	if resp := &u.to.resp; resp.Status < 300 && !resp.Close && !u.ended() {
 		select {
-		case <-x.upload.done:
-		case <-t.C:
-			return false
+		case <-u.done:
+		case <-time.After(uploadGrace):
 		}
 	}
-	return x.upload.err == nil
+	return u.ended() && u.err == nil
 }

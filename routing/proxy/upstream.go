@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net"
 	"sync"
@@ -19,6 +20,13 @@ type upstream struct {
 	fsm.Endpoint
 	*instance
 	pool fsm.Pool
+}
+
+// claim counts a request as in flight at an instance that the balancer has not picked, and returns it.
+func (u *upstream) claim() *upstream {
+	u.stats.inflight.Add(1)
+	u.load.Begin()
+	return u
 }
 
 // instance is what this node knows of one incarnation of an instance. It
@@ -80,15 +88,29 @@ func (c *upConn) moves(stall time.Duration) {
 	c.writeIn(now, stall)
 }
 
-// connect returns a connection to an instance, as [instance.connect] does. When it had to be
-// made anew, instances accept connections again: requests that wait since they were refused
-// one try again.
-func (t *target) connect(p *Proxy, u *upstream, fresh bool) (*upConn, error) {
-	c, err := u.connect(p.life, p.clock, t.spec.Timeouts.Connect.Std(), fresh)
-	if err == nil && !c.used {
-		t.refused.wake(math.MaxInt)
+// connect returns a connection for an attempt, as [instance.connect] does, or else releases the instance.
+// A new connection shows that instances accept them again, so it ends all pauses.
+func (t *target) connect(e *env, u *upstream, fresh bool) (*upConn, error) {
+	c, err := u.connect(e.life, e.clock, t.spec.Timeouts.Connect.Std(), fresh)
+	if err != nil {
+		t.release(u.instance, e.clock.now(), unknownLatency)
+	} else if !c.used {
+		t.paused.wake(math.MaxInt)
 	}
 	return c, err
+}
+
+// dialOutcome returns the outcome of an attempt that got no connection.
+func dialOutcome(err error) outcome {
+	if errors.Is(err, errUnresponsive) {
+		return unreachable
+	}
+	for _, cause := range []error{context.Canceled, syscall.EMFILE, syscall.ENFILE, syscall.EADDRNOTAVAIL, syscall.ENOBUFS, syscall.ENOMEM} {
+		if errors.Is(err, cause) {
+			return starved
+		}
+	}
+	return refused
 }
 
 // connect returns an idle connection, or a new one if there is none or fresh is set. It

@@ -1,0 +1,173 @@
+package proxy
+
+import (
+	"net/http"
+	"sync/atomic"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// attempts decides what a request or a TCP connection does next, until it has its answer. It has all the
+// rules of retries, and no clock, socket or lock: a [picker] carries its steps out and reports their outcomes.
+//
+//	tryFirst ── noInstance ──► waitForInstance ── waitFailed ──► answer
+//	  ▲  │                        │ one is found, and tried
+//	  │  ▼                        ▼
+//	  │ an attempt, which ends as
+//	  │  ├─ answered, clientGone, noQuorum ───────────────────────────────────────► answer
+//	  │  ├─ stale ──────────────────────── isRepeatable ─────────────► trySame, else answer
+//	  │  ├─ badStatus, unanswered, hung ── isRepeatable, mayRetry ──► tryOther, else answer
+//	  │  ├─ starved ────────────────────── mayRetry ────────────────► tryOther, else answer
+//	  │  └─ refused, unreachable ───────── mayRetry ────────────────► tryOther
+//	  │                                       │ else                     │ noInstance
+//	  │                                       ▼                          ▼
+//	  └────────── pauseOver ────────────── waitForCapacity; answer if isDelivered, or on waitFailed
+type attempts struct {
+	isRepeatable bool // sending it again can do no harm
+	isTCP        bool // it neither adds to the budget nor spends from it
+	isDelivered  bool // an instance has had it, and may have acted on it
+
+	retries int     // in all
+	inRound int     // retries since the last tryFirst
+	last    outcome // of the last step but for waits: what the answer is about
+}
+
+// step is what to do next: try, wait or answer.
+type step uint8
+
+const (
+	tryFirst        step = iota // the session's instance, or the balancer's choice among all
+	tryOther                    // an instance that was not tried; for a session its successor or a stand-in
+	trySame                     // the same instance, on a new connection; that is no retry
+	waitForInstance             // until there is one that is not full, and try it
+	waitForCapacity             // a moment, because instances take no connections
+	answer                      // with the instance's answer if there is one, else with the failure
+)
+
+// outcome is how a step has ended.
+type outcome uint8
+
+const (
+	answered   outcome = iota // the head of an answer has come
+	badStatus                 // the same, with a status that the service retries
+	unanswered                // the instance broke off, took too long, or does not speak HTTP
+	stale                     // a reused connection ended without a byte: the instance closed it while it was idle
+	hung                      // a probe ended the wait for the answer
+	clientGone                // the client has left, or its body has failed
+
+	// After these three there was no connection, so the instance has not seen the request.
+	refused     // the instance did not take it, or not in time
+	unreachable // a probe ended the wait for it
+	starved     // this machine lacks descriptors, ports or memory, or the proxy stops
+
+	noInstance // there is none to try, or all are full
+	noQuorum   // a session cannot be placed, and the service wants none without
+	pauseOver  // the instances may be asked again
+	waitFailed // the queue is full, the time is over, or no instance will come
+)
+
+// allowance is what a service has left for a retry.
+type allowance struct {
+	attempts   int  // in one round
+	hasUntried bool // an instance is left that was not tried
+	budget     *budget
+}
+
+// newAttempts begins the attempts of a request, or with nil those of a TCP connection. A request
+// is repeatable if its method is idempotent (RFC 9110, 9.2.2) and its body is kept.
+func newAttempts(req *http1.Request) attempts {
+	if req == nil {
+		return attempts{isTCP: true}
+	}
+	switch string(req.Method) {
+	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete:
+		return attempts{isRepeatable: isBodyKept(req)}
+	}
+	return attempts{}
+}
+
+// isBodyKept reports whether a request has no body, or one that is read as a whole before it is sent.
+func isBodyKept(req *http1.Request) bool {
+	return req.Body == http1.BodyNone || req.Body == http1.BodyLength && req.Length <= replayLimit && !req.ExpectContinue
+}
+
+// next returns the step that follows an outcome. The first step is tryFirst.
+func (a *attempts) next(o outcome, left allowance) step {
+	if o != pauseOver && o != waitFailed {
+		a.last = o
+	}
+	switch o {
+	case stale:
+		if a.isRepeatable {
+			return trySame
+		}
+	case badStatus, unanswered, hung:
+		a.isDelivered = true
+		if a.isRepeatable && a.mayRetry(left, o == hung) {
+			return tryOther
+		}
+	case refused, unreachable, starved:
+		if a.mayRetry(left, o == unreachable) {
+			return tryOther
+		}
+		if o != starved && !a.isDelivered { // else it could reach every instance that comes back
+			return waitForCapacity
+		}
+	case noInstance:
+		if a.inRound == 0 {
+			return waitForInstance
+		}
+		if !a.isDelivered { // some have refused, and the others are full
+			return waitForCapacity
+		}
+	case pauseOver:
+		a.inRound = 0
+		return tryFirst
+	}
+	return answer
+}
+
+// mayRetry reports whether another instance may be tried, and if so counts the retry.
+func (a *attempts) mayRetry(left allowance, isFree bool) bool {
+	if a.inRound+1 >= min(left.attempts, maxAttempts) || !left.hasUntried || !a.isTCP && !left.budget.spend(isFree) {
+		return false
+	}
+	a.retries++
+	a.inRound++
+	return true
+}
+
+// budget bounds retries to a share of the requests, so that they cannot
+// double the load on a service that is failing. It starts with a few, for
+// services with little traffic, and never saves up more than it may hold.
+type budget struct {
+	tokens                atomic.Int64
+	granted, free, denied atomic.Uint64 // retries; the free ones are among the granted
+}
+
+const (
+	budgetUnit  = 100 // of a retry
+	budgetFirst = 10 * budgetUnit
+	budgetMax   = 100 * budgetUnit
+)
+
+// earn is called for each request that is not a retry.
+func (b *budget) earn(percent int) {
+	if b.tokens.Load() < budgetMax-budgetFirst {
+		b.tokens.Add(int64(percent))
+	}
+}
+
+// spend takes a retry from the budget, if it has one. A retry after an unresponsive instance
+// is free: it is load that another instance must take in any case.
+func (b *budget) spend(isFree bool) bool {
+	if isFree {
+		b.free.Add(1)
+	} else if b.tokens.Add(-budgetUnit) < -budgetFirst {
+		b.tokens.Add(budgetUnit)
+		b.denied.Add(1)
+		return false
+	}
+	b.granted.Add(1)
+	return true
+}

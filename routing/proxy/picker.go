@@ -1,0 +1,231 @@
+package proxy
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/balance"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// picker finds the instances for a request or a TCP connection. It carries out the steps of its
+// [attempts], but for the attempt itself:
+//
+//	for k.find() {
+//		// make an attempt at k.up
+//		k.settle(outcome, status, took)
+//	}
+type picker struct {
+	*party
+	t       *target
+	req     *http1.Request // nil for a TCP connection
+	client  netip.Addr     // the user's address, if a trusted proxy names it
+	session sessionState
+	point   uint64 // see splitPoint; 0 until it is drawn
+
+	attempts attempts
+	step     step
+	up       *upstream // of the present or last attempt
+	ask      balance.Request
+	tried    [maxAttempts]int32 // the room for ask.Tried
+
+	waitUntil time.Duration // the end of all waits; 0 before the first
+	pause     time.Duration // of the last waitForCapacity
+}
+
+// begin prepares a new picker. It must not be copied afterwards.
+func (k *picker) begin(from *party, t *target, req *http1.Request, client netip.Addr, now time.Duration) {
+	k.party, k.req, k.client, k.attempts, k.ask.Now, k.session.k = from, req, client, newAttempts(req), now, k
+	k.use(t)
+}
+
+// use goes on with a target, and forgets which instances were tried. It reports false
+// for nil: the service was removed.
+func (k *picker) use(t *target) bool {
+	if t != nil {
+		k.t, k.ask.Tried = t, k.tried[:0]
+	}
+	return t != nil
+}
+
+// newest returns the service's target in the newest plan, or nil.
+func (k *picker) newest() *target { return k.p.plans.targets()[k.t.group] }
+
+// find carries out steps until there is an instance to try, or reports false when it is time to
+// answer. The request counts as in flight at k.up from then on.
+func (k *picker) find() bool {
+	for k.step != answer {
+		var u *upstream
+		o := waitFailed
+		switch k.step {
+		case tryFirst, tryOther:
+			u, o = k.choose(true), noInstance
+		case trySame:
+			u = k.up.claim()
+		case waitForInstance:
+			u = k.waitForInstance()
+		case waitForCapacity:
+			if k.waitForCapacity() && k.use(k.newest()) {
+				o = pauseOver
+			}
+		}
+		if u != nil {
+			k.up = u
+			return true
+		}
+		if k.session.noQuorum {
+			o = noQuorum
+		}
+		k.step = k.attempts.next(o, allowance{})
+	}
+	return false
+}
+
+// choose returns the session's instance, if bySession is set, or else the balancer's; nil if there is none.
+func (k *picker) choose(bySession bool) *upstream {
+	if bySession && k.req != nil && k.t.spec.Stickiness.Strategy == fsm.StickyTable {
+		if u := k.session.instance(k.step == tryOther); u != nil {
+			return u.claim()
+		}
+		if k.session.noQuorum {
+			return nil
+		}
+	}
+	k.ask.Hash = k.hash()
+	return k.t.pick(&k.ask, k.t.poolFor(k.splitPoint(), k.up != nil))
+}
+
+// hash returns what the hash balancers go by.
+func (k *picker) hash() uint64 {
+	switch {
+	case k.req == nil:
+		return hashAddr(k.client)
+	case k.session.id != "" && k.t.spec.Stickiness.Strategy == fsm.StickyHash:
+		return xxh3.HashString(k.session.id)
+	}
+	return k.t.hash.of(k.client, k.req)
+}
+
+// splitPoint returns the number that decides the request's pool and cohort; 0 where neither needs one.
+// A request draws from the sequence once, however often it waits or is retried.
+func (k *picker) splitPoint() uint64 {
+	t, s := k.t, &k.session
+	switch isStickyHash := t.spec.Stickiness.Strategy == fsm.StickyHash; {
+	case !t.split.IsJudged():
+	case s.known:
+		return t.split.SessionPoint(s.ticket.Session)
+	case t.hash.kind != "" && !isStickyHash, k.req == nil && isStickyHash:
+		return t.split.HashPoint(k.hash())
+	case s.id != "":
+		return t.split.SessionPoint(fsm.SessionKey(s.id))
+	case k.point == 0:
+		k.point = fsm.SequencePoint(t.turns.Add(1) - 1)
+	}
+	return k.point
+}
+
+// settle takes the outcome of the attempt at k.up: it gets the next step, and notes what the outcome
+// says of the instance. status is that of the answer, or 0, and took the time until its head.
+func (k *picker) settle(o outcome, status int, took time.Duration) {
+	t, u, point := k.t, k.up, k.splitPoint()
+	var left allowance
+	if o != answered && o != stale { // no other instance is asked after these
+		left = k.exclude(u)
+	}
+	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == starved {
+		return // the instance is not at fault
+	}
+	t.tally.recordAttempt(u, point, status, took)
+	switch o {
+	case answered:
+		u.ejection.succeeded()
+	case hung, unreachable: // the probe has judged it
+	default:
+		k.p.ejector.noteFailure(t, u.instance, o == refused)
+	}
+}
+
+// exclude marks an instance as tried, and returns what is left for a retry. A request takes the
+// newest plan, which knows instances that were replaced, or ejected with this one.
+func (k *picker) exclude(u *upstream) allowance {
+	if t := k.newest(); t != k.t && k.req != nil {
+		k.use(t)
+	}
+	n := slices.IndexFunc(k.t.ups, func(v *upstream) bool { return v.instance == u.instance })
+	if n >= 0 && !slices.Contains(k.ask.Tried, int32(n)) {
+		k.ask.Tried = append(k.ask.Tried, int32(n))
+	}
+	return allowance{k.t.spec.Retry.Attempts, k.t.hasUntried(&k.ask), &k.t.budget}
+}
+
+// waitForInstance waits until choose finds an instance by the newest plan, or returns nil.
+// It has a group at size 0 started.
+func (k *picker) waitForInstance() (u *upstream) {
+	t := k.t
+	if k.p.waker.isClosed(t) {
+		return nil
+	}
+	isOver := func(bySession bool) bool {
+		if !k.use(k.newest()) {
+			return true
+		}
+		u = k.choose(bySession)
+		return u != nil || k.session.noQuorum
+	}
+	for {
+		turn := t.join(&t.queue)
+		if turn == nil {
+			return nil
+		}
+		if isOver(false) { // an instance has become free between the last pick and joining
+			t.queue.leave(turn)
+			return u
+		}
+		left := k.waitLeft(t)
+		k.p.waker.request(t.service)
+		if !t.queue.wait(k.p.life, turn, left) {
+			t.events.queueTimeouts.Add(1)
+			return nil
+		}
+		if isOver(true) { // a new session gets its place now, or its second request would go elsewhere
+			return u
+		}
+	}
+}
+
+// waitForCapacity waits until an instance accepts a connection, the plan changes or a pause is over,
+// and reports whether to ask the instances again. A process that was just launched does not listen
+// yet, and one that has ended is about to be replaced.
+func (k *picker) waitForCapacity() bool {
+	t := k.t
+	if k.p.waker.isClosed(t) {
+		return false
+	}
+	turn := t.join(&t.paused)
+	if turn == nil {
+		return false
+	}
+	left := k.waitLeft(t)
+	if left <= 0 || k.p.life.Err() != nil {
+		t.paused.leave(turn)
+		t.events.queueTimeouts.Add(1)
+		return false
+	}
+	k.pause = max(min(2*k.pause, lastPause), k.p.waits.refused)
+	t.paused.wait(k.p.life, turn, min(k.pause, left))
+	return true
+}
+
+// waitLeft returns how long the request may still wait. The first call begins the wait.
+func (k *picker) waitLeft(t *target) time.Duration {
+	now := k.now()
+	if k.waitUntil == 0 {
+		k.waitUntil = now + t.spec.Timeouts.Queue.Std()
+		t.events.queued.Add(1)
+	}
+	return k.waitUntil - now
+}

@@ -1,0 +1,33 @@
+package proxy
+
+import (
+	"encoding/json"
+	"net/http"
+	"time"
+)
+
+// problem is an answer of the proxy itself: a problem document, as those of the API are (RFC 9457).
+type problem struct {
+	status     int
+	code       string
+	message    string
+	retryAfter time.Duration // 0 for none
+	close      bool
+	cause      Cause // of a status of class 5xx
+}
+
+func (a *problem) body() []byte {
+	// A struct of strings and a number always encodes.
+	b, _ := json.Marshal(struct {
+		Title  string `json:"title"`
+		Status int    `json:"status"`
+		Detail string `json:"detail"`
+		Code   string `json:"code"`
+	}{http.StatusText(a.status), a.status, a.message, a.code})
+	return append(b, '\n')
+}
+
+// retryAfterSeconds is the whole number of seconds for a Retry-After field.
+func (a *problem) retryAfterSeconds() int64 {
+	return int64((a.retryAfter + time.Second - 1) / time.Second)
+}
