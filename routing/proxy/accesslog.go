@@ -9,7 +9,7 @@ import (
 
 // report counts the request and logs it.
 func (x *exchange) report() {
-	x.t.stats.count(x.status, x.head)
+	x.t.stats.count(x.status, x.latency)
 	x.t.stats.received.Add(uint64(max(x.received, 0)))
 	if x.upload != nil {
 		x.t.stats.sent.Add(uint64(max(x.upload.n, 0)))
@@ -32,7 +32,7 @@ func (x *exchange) log() {
 	attrs := []slog.Attr{
 		slog.String("group", x.t.group), slog.String("method", string(req.Method)), slog.String("host", string(req.Host)),
 		slog.String("path", string(req.Path)), slog.Int("status", x.status), slog.Int64("bytes", x.received),
-		slog.Duration("head", x.head), slog.Duration("total", x.now()-x.began), slog.Any("client", x.client),
+		slog.Duration("head", x.latency), slog.Duration("total", x.now()-x.began), slog.Any("client", x.client),
 	}
 	if x.up != nil {
 		attrs = append(attrs, slog.String("instance", x.up.Instance))

@@ -22,7 +22,7 @@ import (
 //	     │                                        │                       └─► tunnel ─► closed
 //	     └─ idle timeout, closed by the client    └─ malformed: answered and closed
 type conn struct {
-	stream
+	timedConn
 	party
 	l   *listener
 	nc  net.Conn        // as it was accepted; any goroutine may close it
@@ -32,7 +32,7 @@ type conn struct {
 	w     *work       // nil while the connection is idle and cold
 	idle  atomic.Bool // waits for a request
 	cold  atomic.Bool // and has no buffer
-	place place       // what it counts for
+	quota connQuota   // what it counts for
 	cut   atomic.Bool // the body that is being read is of no use any more
 }
 
@@ -49,12 +49,12 @@ const (
 // work is what a connection needs for a request, and gives back while it is
 // idle: ten thousand idle connections cost little more than their goroutines.
 type work struct {
-	reader *http1.Reader
-	req    http1.Request
-	out    []byte // towards the client
-	up     []byte // towards the instance
-	body   []byte // a small body, in the reader's buffer
-	x      exchange
+	reader     *http1.Reader
+	req        http1.Request
+	toClient   []byte
+	toInstance []byte
+	body       []byte // a small body, in the reader's buffer
+	x          exchange
 }
 
 var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, readerLimits())} }}
@@ -80,7 +80,7 @@ func (c *conn) putWork() {
 
 func (w *work) put() {
 	w.forget()
-	for _, b := range []*[]byte{&w.out, &w.up} {
+	for _, b := range []*[]byte{&w.toClient, &w.toInstance} {
 		if cap(*b) > scratchLimit {
 			*b = nil
 		}
@@ -93,14 +93,14 @@ func (c *conn) serve() {
 	defer c.end()
 	for c.nextRequest() {
 		c.cut.Store(false)
-		if !c.p.dispatch(&c.party, c, c.w, &c.place) || c.w.req.Close {
+		if !c.p.dispatch(&c.party, c, c.w, &c.quota) || c.w.req.Close {
 			return
 		}
 	}
 }
 
 func (c *conn) end() {
-	c.place.give(c.peer)
+	c.quota.give(c.peer)
 	if c.w != nil {
 		c.putWork()
 	}
@@ -116,7 +116,7 @@ func (c *conn) nextRequest() bool {
 		c.idle.Store(true)
 		if c.w == nil {
 			c.cold.Store(true)
-			if !c.sleep(idleSince) {
+			if !c.waitReadable(idleSince) {
 				return false
 			}
 			c.cold.Store(false)
@@ -151,7 +151,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	case phaseIdle:
 		wait := c.idleWait()
 		if c.raw != nil {
-			wait = min(wait, c.p.waits.warm)
+			wait = min(wait, c.p.timing.warm)
 		}
 		c.readIn(c.now(), wait)
 		n, err := c.Conn.Read(b)
@@ -163,7 +163,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		return n, err
 	case phaseHead:
 		if c.readBy == 0 {
-			c.readIn(c.now(), c.p.waits.head)
+			c.readIn(c.now(), c.p.timing.head)
 		}
 	case phaseBody:
 		c.readIn(c.now(), c.stallTimeout())
@@ -174,9 +174,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// sleep waits, without holding a buffer, until the client sends something, and reports
+// waitReadable waits, without holding a buffer, until the client sends something, and reports
 // whether it did.
-func (c *conn) sleep(since time.Duration) bool {
+func (c *conn) waitReadable(since time.Duration) bool {
 	if c.raw == nil {
 		return true
 	}
@@ -196,15 +196,15 @@ func (c *conn) sleep(since time.Duration) bool {
 // idleWait is how long the connection may wait for a request from now on.
 func (c *conn) idleWait() time.Duration {
 	if c.l.draining.Load() {
-		return min(c.l.idleTimeout(), c.p.waits.drain)
+		return min(c.l.idleTimeout(), c.p.timing.drain)
 	}
 	return c.l.idleTimeout()
 }
 
 // stallTimeout is how long the client may pause within a body.
 func (c *conn) stallTimeout() time.Duration {
-	if c.place.of != nil {
-		if t := c.p.plans.targets()[c.place.of.group]; t != nil {
+	if c.quota.of != nil {
+		if t := c.p.plans.targets()[c.quota.of.group]; t != nil {
 			return t.spec.Timeouts.Stall.Std()
 		}
 	}

@@ -66,7 +66,7 @@ func (p *Proxy) Demand(window time.Duration, visit func(group string, arriving, 
 func (p *Proxy) pending() map[*instance]int {
 	counts := map[*instance]int{}
 	p.dialled.each(func(c *upConn) {
-		if since := c.waits.Load(); since != 0 && since != waitCancelled {
+		if since := c.waitsSince.Load(); since != 0 && since != waitCancelled {
 			counts[c.inst]++
 		}
 	})

@@ -73,7 +73,7 @@ func (e *ejection) due(now time.Duration) bool {
 	return true
 }
 
-// probed takes the outcome of a probe, and reports whether the instance is in
+// probed takes the result of a probe, and reports whether the instance is in
 // again.
 func (e *ejection) probed(now time.Duration, ok bool) bool {
 	e.mu.Lock()
@@ -119,14 +119,14 @@ type ejector struct {
 
 // noteFailure counts a failed attempt against an instance, and ejects it when
 // there were too many in a row or it refuses connections.
-func (e *ejector) noteFailure(t *target, i *instance, refused bool) {
+func (e *ejector) noteFailure(t *target, i *instance, isRefused bool) {
 	i.stats.failures.Add(1)
 	n := i.ejection.failures.Add(1)
-	if !refused && int(n) < t.spec.Health.ConsecutiveFailures || i.ejection.out.Load() {
+	if !isRefused && int(n) < t.spec.Health.ConsecutiveFailures || i.ejection.out.Load() {
 		return
 	}
 	why := whyFailures
-	if refused {
+	if isRefused {
 		why = "no connection"
 	}
 	e.eject(t, i, t.spec.Health.EjectFor.Std(), false, why)

@@ -26,7 +26,7 @@ type exchange struct {
 	upload    *upload       // nil for a body that is kept
 
 	status   int
-	head     time.Duration // from the beginning to the head of the answer
+	latency  time.Duration // from the beginning to the head of the answer
 	received int64         // bytes of the answer's body
 	err      error
 }
@@ -60,7 +60,7 @@ func (x *exchange) run() bool {
 
 // attempt sends the request to x.up. It returns the connection with the head of the answer, or an error.
 func (x *exchange) attempt() (*upConn, outcome, error) {
-	x.w.up = append(x.appendHead(x.w.up[:0], x.req, &x.session), x.w.body...)
+	x.w.toInstance = append(x.appendHead(x.w.toInstance[:0], x.req, &x.session), x.w.body...)
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
 	c, err := x.t.connect(x.p.env, x.up, x.step == trySame)
 	if err != nil {
@@ -86,7 +86,7 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	now := x.now()
 	c.writeIn(now, x.t.spec.Timeouts.Stall.Std())
-	if _, err := c.Conn.Write(x.w.up); err != nil {
+	if _, err := c.Conn.Write(x.w.toInstance); err != nil {
 		return brokenOff(c.used), err
 	}
 	wait := x.t.answerWait()
@@ -167,7 +167,7 @@ func (x *exchange) discard(c *upConn) {
 func (x *exchange) replyError(a problem) bool {
 	x.t.events.failed[a.cause].Add(1)
 	x.status = a.status
-	x.head = x.now() - x.began
+	x.latency = x.now() - x.began
 	a.close = a.close || !isBodyKept(x.req)
 	return x.to.sendProblem(a)
 }

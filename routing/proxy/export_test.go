@@ -14,7 +14,7 @@ func (p *Proxy) Waits(head, warm, drain, relisten time.Duration) {
 	for _, w := range []struct {
 		to   *time.Duration
 		wait time.Duration
-	}{{&p.waits.head, head}, {&p.waits.warm, warm}, {&p.waits.drain, drain}, {&p.waits.relisten, relisten}} {
+	}{{&p.timing.head, head}, {&p.timing.warm, warm}, {&p.timing.drain, drain}, {&p.timing.relisten, relisten}} {
 		if w.wait > 0 {
 			*w.to = w.wait
 		}
@@ -23,11 +23,11 @@ func (p *Proxy) Waits(head, warm, drain, relisten time.Duration) {
 
 // WakeEvery shortens the time between two commands that wake a group. It is
 // called before Run.
-func (p *Proxy) WakeEvery(d time.Duration) { p.waits.wake = d }
+func (p *Proxy) WakeEvery(d time.Duration) { p.timing.wake = d }
 
 // RefusedPause sets the first pause of a request that all instances refuse. It is
 // called before Run.
-func (p *Proxy) RefusedPause(d time.Duration) { p.waits.refused = d }
+func (p *Proxy) RefusedPause(d time.Duration) { p.timing.firstPause = d }
 
 // HasPlace reports whether a request that finds no instance may wait.
 func (p *Proxy) HasPlace(group string) bool {
@@ -40,12 +40,12 @@ func (p *Proxy) HasPlace(group string) bool {
 }
 
 // StuckAfter shortens the time that a client of HTTP/2 may take nothing.
-func (p *Proxy) StuckAfter(d time.Duration) { p.waits.stuck = d }
+func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 
 // ProbeWaits sets the times of a probe, as Waits does: until an instance is
 // suspect, for a connection, and for the answer of a node.
 func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {
-	p.waits.suspect, p.waits.probeConnect, p.waits.probeAnswer = suspect, connect, answer
+	p.timing.suspect, p.timing.probeConnect, p.timing.probeAnswer = suspect, connect, answer
 }
 
 // Probes is how many probes of a node had a result.
@@ -56,7 +56,7 @@ func (p *Proxy) Probes(result string) uint64 {
 // ReadInterrupted interrupts a body and reads it then, as an upload does that
 // was about to read.
 func ReadInterrupted(nc net.Conn) error {
-	c := &conn{stream: stream{Conn: nc, clk: clock{time.Now()}}, phase: phaseBody}
+	c := &conn{timedConn: timedConn{Conn: nc, clk: clock{time.Now()}}, phase: phaseBody}
 	c.p = &Proxy{env: &env{clock: c.clk}}
 	c.interruptBody()
 	_, err := c.Read(make([]byte, 1))
@@ -189,8 +189,8 @@ func (q *Queue) Join(limit int) chan struct{} { return q.join(limit) }
 // Leave is queue.leave.
 func (q *Queue) Leave(ch chan struct{}) { q.leave(ch) }
 
-// Wake is queue.wake.
-func (q *Queue) Wake(n int) { q.wake(n) }
+// Signal is queue.signal.
+func (q *Queue) Signal(n int) { q.signal(n) }
 
 // Bucket is a rate limit.
 type Bucket = bucket

@@ -17,7 +17,7 @@ var (
 // the client may send another request.
 func (x *exchange) forward(c *upConn) bool {
 	now := x.now()
-	x.status, x.head = c.resp.Status, now-x.began
+	x.status, x.latency = c.resp.Status, now-x.began
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
 	c.inst.backlog.answered(took, x.alone)

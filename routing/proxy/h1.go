@@ -59,13 +59,13 @@ func (c *conn) interruptBody() {
 }
 
 // interim implements [downstream].
-func (c *conn) interim(x *exchange, up *upConn) error {
+func (c *conn) interim(x *exchange, uc *upConn) error {
 	if c.w.req.Minor == 0 { // which knows none
 		return nil
 	}
-	b := http1.AppendStatusLine(nil, up.resp.Status, up.resp.Reason)
-	for k := range up.resp.Fields {
-		if f := &up.resp.Fields[k]; !f.Hop {
+	b := http1.AppendStatusLine(nil, uc.resp.Status, uc.resp.Reason)
+	for k := range uc.resp.Fields {
+		if f := &uc.resp.Fields[k]; !f.Hop {
 			b = http1.AppendField(b, f.Name, f.Value)
 		}
 	}
@@ -75,10 +75,10 @@ func (c *conn) interim(x *exchange, up *upConn) error {
 }
 
 // reply implements [downstream].
-func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error) {
-	framing := framingFor(&up.resp, c.w.req.Minor)
+func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error) {
+	framing := framingFor(&uc.resp, c.w.req.Minor)
 	closing := early || c.w.req.Close || framing == framingClose || c.l.draining.Load()
-	if err := c.replyBody(x, up, framing, closing); err != nil {
+	if err := c.replyBody(x, uc, framing, closing); err != nil {
 		var read *http1.ReadError
 		if errors.As(err, &read) && !read.Started { // not even the head has been written
 			x.upload.stop()
@@ -99,28 +99,28 @@ func (c *conn) reply(x *exchange, up *upConn, early bool) (again bool, err error
 
 // replyBody writes the head together with what has arrived of the body, then the rest as
 // it comes. There is no limit on the whole time, only on each pause.
-func (c *conn) replyBody(x *exchange, up *upConn, framing bodyFraming, closing bool) error {
-	resp := &up.resp
+func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing bool) error {
+	resp := &uc.resp
 	stall := x.t.spec.Timeouts.Stall.Std()
-	out := c.appendAnswerHead(c.w.out[:0], &x.session, resp, framing, closing)
+	out := c.appendAnswerHead(c.w.toClient[:0], &x.session, resp, framing, closing)
 	now := c.now()
 	c.writeIn(now, stall)
-	small := resp.Body == http1.BodyLength && resp.Length <= int64(up.reader.Buffered())
+	small := resp.Body == http1.BodyLength && resp.Length <= int64(uc.reader.Buffered())
 	if small {
-		out = append(out, up.reader.Take(int(resp.Length))...)
+		out = append(out, uc.reader.Take(int(resp.Length))...)
 		x.received = resp.Length
 	}
-	c.w.out = out[:0]
+	c.w.toClient = out[:0]
 	if small || resp.Body == http1.BodyNone {
 		_, err := c.Conn.Write(out)
 		return asClientGone(err)
 	}
-	up.readIn(now, stall)
-	n, err := up.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
+	uc.readIn(now, stall)
+	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
 		Head: out, Rechunk: framing == framingChunked,
 		Progress: func(int64) error {
 			now := c.now()
-			up.readIn(now, stall)
+			uc.readIn(now, stall)
 			c.writeIn(now, stall)
 			return nil
 		},
@@ -160,23 +160,23 @@ func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response,
 }
 
 // upgrade implements [downstream].
-func (c *conn) upgrade(x *exchange, up *upConn) error {
-	out := c.appendAnswerHead(c.w.out[:0], &x.session, &up.resp, framingAsIs, false)
-	out = append(out, up.reader.Take(up.reader.Buffered())...)
-	c.w.out = out[:0]
+func (c *conn) upgrade(x *exchange, uc *upConn) error {
+	out := c.appendAnswerHead(c.w.toClient[:0], &x.session, &uc.resp, framingAsIs, false)
+	out = append(out, uc.reader.Take(uc.reader.Buffered())...)
+	c.w.toClient = out[:0]
 	c.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
 	if _, err := c.Conn.Write(out); err != nil {
 		return asClientGone(err)
 	}
 	if early := c.w.reader.Take(c.w.reader.Buffered()); len(early) > 0 {
-		up.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
-		if _, err := up.Conn.Write(early); err != nil {
+		uc.writeIn(c.now(), x.t.spec.Timeouts.Stall.Std())
+		if _, err := uc.Conn.Write(early); err != nil {
 			return err
 		}
 	}
 	c.p.tunnels.Add(1)
 	defer c.p.tunnels.Add(-1)
-	x.received = join(&c.stream, &up.stream, x.t.spec.Timeouts.Tunnel.Std())
+	x.received = relay(&c.timedConn, &uc.timedConn, x.t.spec.Timeouts.Tunnel.Std())
 	return nil
 }
 
@@ -187,7 +187,7 @@ func (c *conn) sendProblem(a problem) bool {
 	var b []byte
 	head := false
 	if c.w != nil {
-		b = c.w.out[:0]
+		b = c.w.toClient[:0]
 		head = string(c.w.req.Method) == "HEAD"
 	}
 	b = http1.AppendStatusLine(b, a.status, nil)

@@ -38,7 +38,7 @@ func newH2Server(p *Proxy) *h2server {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	s.server = http.Server{
-		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.waits.head, IdleTimeout: defaultIdle, MaxHeaderBytes: maxHead,
+		Handler: s, Protocols: &protocols, ReadHeaderTimeout: p.timing.head, IdleTimeout: defaultIdle, MaxHeaderBytes: maxHead,
 		ErrorLog:                     slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamWindow},
@@ -78,7 +78,7 @@ func (h *h2conn) Read(b []byte) (int, error) {
 // reading: the deadlines of its streams would only send resets, which it does not
 // read either.
 func (h *h2conn) Write(b []byte) (int, error) {
-	_ = h.SetWriteDeadline(time.Now().Add(h.c.p.waits.stuck))
+	_ = h.SetWriteDeadline(time.Now().Add(h.c.p.timing.stuck))
 	n, err := h.Conn.Write(b)
 	if err != nil {
 		_ = h.Close()
@@ -105,7 +105,7 @@ func connOf(nc net.Conn) *conn {
 func (s *h2server) serveTLS(c *conn) {
 	h := &h2conn{Conn: c.Conn, c: c, ended: make(chan struct{})}
 	t := tls.Server(h, s.tls)
-	ctx, cancel := context.WithTimeout(s.p.life, s.p.waits.head)
+	ctx, cancel := context.WithTimeout(s.p.life, s.p.timing.head)
 	err := t.HandshakeContext(ctx)
 	cancel()
 	if err != nil {
@@ -177,9 +177,9 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		s.sendProblem(problem{status: http.StatusBadRequest, code: "invalid", message: "the request's path, host or Content-Length is not valid"})
 		return
 	}
-	var p place
-	defer p.give(c.peer)
-	c.p.dispatch(&c.party, s, w, &p)
+	var quota connQuota
+	defer quota.give(c.peer)
+	c.p.dispatch(&c.party, s, w, &quota)
 	if s.broken || !s.answered { // the client must not take a part for the whole, or nothing for an answer
 		panic(http.ErrAbortHandler)
 	}

@@ -39,7 +39,7 @@ const (
 	// maxProbes bounds the probes under way.
 	maxProbes = 64
 	// lastPause bounds the pause between two attempts of a request that all
-	// instances refuse; see waits.refused.
+	// instances refuse; see timing.firstPause.
 	lastPause = 500 * time.Millisecond
 	// maxWakings bounds the commands under way that wake groups, and those that
 	// are to be woken next; proposeTimeout bounds each command: the cluster holds
@@ -83,9 +83,9 @@ const (
 	uploadGrace = 100 * time.Millisecond
 )
 
-// waits are times that no service chooses. They are fields, and not constants,
+// timing has the times that no service chooses. They are fields, and not constants,
 // so that a test need not last as long as they do.
-type waits struct {
+type timing struct {
 	// head bounds the time between the first byte of a request and the end of
 	// its head, however slowly it trickles in.
 	head time.Duration
@@ -98,9 +98,9 @@ type waits struct {
 	relisten time.Duration
 	// wake is the least time between two commands that wake the same group.
 	wake time.Duration
-	// refused is the first pause of a request that all instances refuse; each
+	// firstPause is the first pause of a request that all instances refuse; each
 	// further one is twice as long, up to lastPause.
-	refused time.Duration
+	firstPause time.Duration
 	// stuck is how long a client of HTTP/2 may take nothing of what it is sent.
 	stuck time.Duration
 	// suspect is how long an instance may answer nobody, while a request waits,
@@ -112,9 +112,9 @@ type waits struct {
 	probeConnect, probeAnswer time.Duration
 }
 
-func standardWaits() waits {
-	return waits{
-		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, refused: 20 * time.Millisecond, stuck: defaultStall,
+func standardTiming() timing {
+	return timing{
+		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 	}
 }

@@ -49,7 +49,7 @@ func (l *listener) accept() {
 		c := newConn(l, nc)
 		leave, ok := l.p.takeIn(c)
 		if !ok {
-			l.p.stats.refused.Add(1)
+			l.p.stats.turnedAway.Add(1)
 			_ = nc.Close()
 			continue
 		}
@@ -100,7 +100,7 @@ func openFileLimit() uint64 {
 func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
 	return &conn{
-		stream: stream{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
+		timedConn: timedConn{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
 		party: party{p: l.p, port: l.port, peer: peer, proto: "http", trusted: l.p.trusts(peer)},
 	}
 }
@@ -152,7 +152,7 @@ func (l *listener) drain() {
 	l.draining.Store(true)
 	_ = l.l.Close()
 	l.p.wg.Go(func() {
-		async.Sleep(l.p.life, l.p.waits.drain)
+		async.Sleep(l.p.life, l.p.timing.drain)
 		l.p.conns.each(func(c *conn) {
 			if c.l == l && c.idle.Load() {
 				_ = c.nc.SetReadDeadline(c.clk.base)

@@ -63,7 +63,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descConnections, int64(p.conns.len()))
 	gauge(descTunnels, p.tunnels.Load())
 	count(descAccepted, p.stats.accepted.Load())
-	count(descRefused, p.stats.refused.Load())
+	count(descRefused, p.stats.turnedAway.Load())
 	count(descMalformed, p.stats.malformed.Load())
 	count(descSlowHeads, p.stats.slowHeads.Load())
 	count(descUnrouted, p.stats.unrouted.Load())
@@ -177,9 +177,9 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 				continue
 			}
 			sum := u.stats.latencySum.Load()
-			before := u.before
-			u.before = reading{total, sum}
-			u.backlog.judge(now, u.before, pending[u.instance], len(pl.nodes))
+			before := u.lastSample
+			u.lastSample = reading{total, sum}
+			u.backlog.judge(now, u.lastSample, pending[u.instance], len(pl.nodes))
 			if isUpgrading {
 				push(t.group, u.id, "requests", float64(total-before.requests)/span)
 			}

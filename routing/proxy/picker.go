@@ -215,7 +215,7 @@ func (k *picker) waitForCapacity() bool {
 		t.events.queueTimeouts.Add(1)
 		return false
 	}
-	k.pause = max(min(2*k.pause, lastPause), k.p.waits.refused)
+	k.pause = max(min(2*k.pause, lastPause), k.p.timing.firstPause)
 	t.paused.wait(k.p.life, turn, min(k.pause, left))
 	return true
 }

@@ -109,8 +109,8 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 		now := next.targets[name]
 		before.retireMissing(now)
 		if now != before { // whoever waits for an instance looks again
-			before.queue.wake(math.MaxInt)
-			before.paused.wake(math.MaxInt)
+			before.queue.signal(math.MaxInt)
+			before.paused.signal(math.MaxInt)
 		}
 	}
 }

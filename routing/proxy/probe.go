@@ -108,7 +108,7 @@ func (p *prober) probeEjected(t *target, u *upstream, api string) {
 	started := p.spawn(p.slots, func() {
 		unresponsive, within := i.ejection.unresponsive.Load(), t.spec.Timeouts.Connect.Std()
 		if unresponsive {
-			within = p.waits.probeConnect
+			within = p.timing.probeConnect
 		}
 		ok := p.probeAddress(i.addr, within) == probeOpen
 		if ok && unresponsive {
@@ -136,7 +136,7 @@ func (p *prober) probeSuspects(pl *plan, now time.Duration) {
 			if n != u.progress.answers || u.stats.inflight.Load() == 0 {
 				u.progress = progress{n, now}
 			}
-			if now-u.progress.at >= p.waits.suspect && u.awaited(now-p.waits.suspect) {
+			if now-u.progress.at >= p.timing.suspect && u.awaited(now-p.timing.suspect) {
 				suspects[u.Node] = append(suspects[u.Node], candidate{t, u, n})
 			}
 		}
@@ -166,7 +166,7 @@ func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 	results, host := make([]probeResult, len(suspects)), probeOpen
 	var wg sync.WaitGroup
 	for k, s := range suspects {
-		wg.Go(func() { results[k] = p.probeAddress(s.u.addr, p.waits.probeConnect) })
+		wg.Go(func() { results[k] = p.probeAddress(s.u.addr, p.timing.probeConnect) })
 	}
 	wg.Go(func() { host = p.probeAPI(pl.nodes[node].api) })
 	wg.Wait()
@@ -190,7 +190,7 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 		p.ejectUnresponsive(all, true, "nothing on its node answers")
 		return
 	}
-	var closed, hung []candidate
+	var closed, frozen []candidate
 	for k, s := range suspects {
 		if results[k] != probeOpen && !s.answered() {
 			closed = append(closed, s)
@@ -202,10 +202,10 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 	}
 	for _, c := range all {
 		if !c.answered() && c.u.awaited(began) {
-			hung = append(hung, c)
+			frozen = append(frozen, c)
 		}
 	}
-	p.ejectUnresponsive(hung, false, "no answer, and its node gives none either")
+	p.ejectUnresponsive(frozen, false, "no answer, and its node gives none either")
 }
 
 // ejectUnresponsive ejects instances and retries the requests that wait for them
@@ -246,16 +246,16 @@ func (p *prober) probeAddress(addr string, within time.Duration) probeResult {
 func (p *prober) probeDial(addr string, within time.Duration) (net.Conn, probeResult) {
 	ctx, cancel := context.WithTimeout(p.life, within)
 	defer cancel()
-	type outcome struct {
+	type dialResult struct {
 		nc  net.Conn
 		err error
 	}
-	outcomes := make(chan outcome)
+	dials := make(chan dialResult)
 	dial := func() {
 		d := net.Dialer{KeepAlive: -1}
 		nc, err := d.DialContext(ctx, "tcp", addr)
 		select {
-		case outcomes <- outcome{nc, err}:
+		case dials <- dialResult{nc, err}:
 		case <-ctx.Done():
 			if nc != nil {
 				_ = nc.Close()
@@ -271,7 +271,7 @@ func (p *prober) probeDial(addr string, within time.Duration) (net.Conn, probeRe
 			return nil, probeUnreachable
 		case <-again.C:
 			p.wg.Go(dial)
-		case o := <-outcomes:
+		case o := <-dials:
 			switch {
 			case o.err == nil:
 				return o.nc, probeOpen
@@ -288,14 +288,14 @@ func (p *prober) probeAPI(addr string) probeResult {
 	if addr == "" {
 		return probeOpen // a node without an API cannot be asked
 	}
-	nc, result := p.probeDial(addr, p.waits.probeConnect)
+	nc, result := p.probeDial(addr, p.timing.probeConnect)
 	if nc == nil {
 		return result
 	}
 	defer nc.Close() //nolint:errcheck // nothing is left to be sent
 	stop := context.AfterFunc(p.life, func() { _ = nc.Close() })
 	defer stop()
-	_ = nc.SetDeadline(time.Now().Add(p.waits.probeAnswer))
+	_ = nc.SetDeadline(time.Now().Add(p.timing.probeAnswer))
 	if _, err := io.WriteString(nc, "GET /livez HTTP/1.1\r\nHost: "+addr+"\r\nConnection: close\r\n\r\n"); err != nil {
 		return probeHung
 	}

@@ -72,13 +72,13 @@ type Proxy struct {
 
 // env is what all parts of a proxy share: its settings, its clock and its goroutines.
 type env struct {
-	cfg   Config
-	waits waits
-	log   *slog.Logger
-	clock clock
-	life  context.Context // ends every wait
-	end   context.CancelFunc
-	wg    sync.WaitGroup
+	cfg    Config
+	timing timing
+	log    *slog.Logger
+	clock  clock
+	life   context.Context // ends every wait
+	end    context.CancelFunc
+	wg     sync.WaitGroup
 }
 
 // spawn runs a job in one of a bounded number of slots, or reports false when none is free.
@@ -105,11 +105,11 @@ func (e *env) propose(c fsm.Command) error {
 
 // proxyCounters count what belongs to no service.
 type proxyCounters struct {
-	accepted  atomic.Uint64
-	refused   atomic.Uint64 // more connections than the node takes
-	malformed atomic.Uint64
-	slowHeads atomic.Uint64
-	unrouted  atomic.Uint64
+	accepted   atomic.Uint64
+	turnedAway atomic.Uint64 // more connections than the node takes
+	malformed  atomic.Uint64
+	slowHeads  atomic.Uint64
+	unrouted   atomic.Uint64
 }
 
 // New makes a proxy and listens on its address. Run begins to serve.
@@ -121,7 +121,7 @@ func New(cfg Config) (*Proxy, error) {
 		cfg.Connections = connectionLimit(openFileLimit())
 	}
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
-	e := &env{cfg: cfg, waits: standardWaits(), log: log, clock: clock{time.Now()}}
+	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}}
 	e.life, e.end = context.WithCancel(context.Background())
 	l, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
@@ -185,7 +185,7 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 // janitor closes idle connections, probes ejected and suspect instances, makes a
 // new plan when an ejection has changed, and wakes groups that requests wait for.
 func (p *Proxy) janitor() {
-	tick, ports := time.NewTicker(janitorEvery), time.NewTicker(p.waits.relisten)
+	tick, ports := time.NewTicker(janitorEvery), time.NewTicker(p.timing.relisten)
 	defer tick.Stop()
 	defer ports.Stop()
 	for {

@@ -28,31 +28,31 @@ func (q *queue) join(limit int) chan struct{} {
 	return ch
 }
 
-// leave removes a waiter that gave up. One that was woken meanwhile passes its
-// turn on, which would be lost else.
+// leave removes a waiter that gave up. One that got its turn meanwhile passes the
+// turn on, or it would be lost.
 func (q *queue) leave(ch chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	k := slices.Index(q.list, ch)
 	if k < 0 {
-		q.wakeLocked(1)
+		q.signalLocked(1)
 		return
 	}
 	q.list = slices.Delete(q.list, k, k+1)
 	q.waiting.Store(int64(len(q.list)))
 }
 
-// wake lets the first n waiters try again.
-func (q *queue) wake(n int) {
+// signal lets the first n waiters try again.
+func (q *queue) signal(n int) {
 	if q.waiting.Load() == 0 {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wakeLocked(n)
+	q.signalLocked(n)
 }
 
-func (q *queue) wakeLocked(n int) {
+func (q *queue) signalLocked(n int) {
 	n = min(n, len(q.list))
 	for _, ch := range q.list[:n] {
 		close(ch)

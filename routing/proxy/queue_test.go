@@ -163,7 +163,7 @@ func TestQueueTurns(t *testing.T) {
 		}
 	}
 	q.Leave(b)
-	q.Wake(1)
+	q.Signal(1)
 	if !woken(a) || woken(c) {
 		t.Fatal("a turn is for the first only")
 	}
@@ -171,7 +171,7 @@ func TestQueueTurns(t *testing.T) {
 	if !woken(c) {
 		t.Fatal("the turn of a waiter that left is lost")
 	}
-	q.Wake(5)
+	q.Signal(5)
 }
 
 func TestRateLimits(t *testing.T) {

@@ -16,7 +16,7 @@ type service struct {
 	events   eventCounters
 	budget   budget
 	rate     bucket
-	client   clientLimits
+	clients  clientLimits
 	// queue is for waitForInstance, paused for waitForCapacity. They are apart because a refused attempt
 	// releases its instance, which is a turn in queue; it must not end the pause of the next refused request.
 	queue, paused queue
@@ -95,7 +95,7 @@ func (t *target) join(q *queue) chan struct{} {
 func (t *target) release(i *instance, now, latency time.Duration) {
 	i.load.End(now, latencyOf(latency))
 	i.stats.inflight.Add(-1)
-	t.queue.wake(1)
+	t.queue.signal(1)
 }
 
 // answerWait is how long one attempt may wait for the head of its answer.

@@ -13,14 +13,14 @@ import (
 // tally counts the attempts at canaries and their baseline. It lives as long as its split.
 // A nil tally counts nothing.
 type tally struct {
-	plans   *planner
-	mu      sync.Mutex
-	counts  canary.Tally
-	pending []pendingEjection
+	plans       *planner
+	mu          sync.Mutex
+	counts      canary.Tally
+	unconfirmed []unconfirmedEjection
 }
 
-// pendingEjection is an ejection that counts if the instance's node turns out to be alive.
-type pendingEjection struct {
+// unconfirmedEjection is an ejection that counts if the instance's node turns out to be alive.
+type unconfirmedEjection struct {
 	u        *upstream
 	isOutage bool
 }
@@ -97,11 +97,11 @@ func (t *tally) recordBrokenBody(u *upstream, point uint64) {
 // recordEjection leaves an ejection to confirmEjections.
 func (t *tally) recordEjection(u *upstream, isOutage bool) {
 	if u != nil {
-		t.record(u, func(*canary.Side) { t.pending = append(t.pending, pendingEjection{u, isOutage}) })
+		t.record(u, func(*canary.Side) { t.unconfirmed = append(t.unconfirmed, unconfirmedEjection{u, isOutage}) })
 	}
 }
 
-// confirmEjections counts the pending ejections of instances whose node answers. A node that
+// confirmEjections counts the ejections of instances whose node answers. A node that
 // dies also makes connections fail, and that says nothing about a version.
 func (t *tally) confirmEjections(p *prober, pl *plan) {
 	if t == nil {
@@ -109,7 +109,7 @@ func (t *tally) confirmEjections(p *prober, pl *plan) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pending = slices.DeleteFunc(t.pending, func(e pendingEjection) bool {
+	t.unconfirmed = slices.DeleteFunc(t.unconfirmed, func(e unconfirmedEjection) bool {
 		return p.spawn(p.slots, func() {
 			switch {
 			case p.probeAPI(pl.nodes[e.u.Node].api) != probeOpen:

@@ -24,26 +24,26 @@ func (c *conn) passThrough() {
 	}
 	t, began := pl.targets[group], c.now()
 	t.arrivals.count.Add(1)
-	if !c.place.take(t, c.peer, began) {
+	if !c.quota.take(t, c.peer, began) {
 		t.events.connLimited.Add(1)
 		return
 	}
 	t.stats.inflight.Add(1)
 	defer t.stats.inflight.Add(-1)
-	up := c.connect(t, began)
+	uc := c.connect(t, began)
 	head := c.now() - began
-	if up == nil {
+	if uc == nil {
 		t.stats.count(0, head)
 		t.stats.failures.Add(1)
 		return
 	}
 	c.p.tunnels.Add(1)
-	received := join(&c.stream, &up.stream, t.spec.Timeouts.Tunnel.Std())
+	received := relay(&c.timedConn, &uc.timedConn, t.spec.Timeouts.Tunnel.Std())
 	c.p.tunnels.Add(-1)
-	_ = up.Close()
-	t.release(up.inst, c.now(), head)
+	_ = uc.Close()
+	t.release(uc.inst, c.now(), head)
 	t.stats.count(http.StatusOK, head)
-	up.inst.stats.count(http.StatusOK, head)
+	uc.inst.stats.count(http.StatusOK, head)
 	t.stats.received.Add(uint64(received))
 }
 
@@ -52,10 +52,10 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 	var k picker
 	for k.begin(&c.party, t, nil, c.peer, now); k.find(); {
 		began := c.now()
-		up, err := k.t.connect(c.p.env, k.up, true)
+		uc, err := k.t.connect(c.p.env, k.up, true)
 		if err == nil {
 			k.settle(answered, http.StatusOK, c.now()-began)
-			return up
+			return uc
 		}
 		k.settle(dialOutcome(err), 0, 0)
 	}
@@ -75,7 +75,7 @@ var errProxyHeader = errors.New("the connection does not begin with a PROXY prot
 // in front of this one sends first. It reads exactly the header.
 func (c *conn) readProxyHeader() error {
 	c.readBy = 0
-	c.readIn(c.now(), c.p.waits.head)
+	c.readIn(c.now(), c.p.timing.head)
 	head := make([]byte, proxyV2Head, proxyV2Head+128)
 	if _, err := io.ReadFull(c.Conn, head); err != nil {
 		return err

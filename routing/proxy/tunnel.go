@@ -8,9 +8,9 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
-// join copies between two connections until both directions have ended or
+// relay copies between two connections until both directions have ended or
 // neither has moved for the idle time, and returns the bytes from b to a.
-func join(a, b *stream, idle time.Duration) int64 {
+func relay(a, b *timedConn, idle time.Duration) int64 {
 	var moved atomic.Int64 // the time of the last movement
 	moved.Store(int64(a.clk.now()))
 	done := make(chan struct{})
@@ -29,7 +29,7 @@ type closeWriter interface{ CloseWrite() error }
 // pipe copies from one connection to the other. It passes a clean end on, and closes both
 // after an error: a peer must not take a part for the whole. No buffer is held while
 // nothing moves.
-func pipe(to, from *stream, idle time.Duration, moved *atomic.Int64) (n int64) {
+func pipe(to, from *timedConn, idle time.Duration, moved *atomic.Int64) (n int64) {
 	r := http1.NewReader(from.Conn, http1.Limits{})
 	from.readBy, to.writeBy = 0, 0
 	arm := func(now time.Duration) {

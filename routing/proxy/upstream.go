@@ -38,7 +38,7 @@ type instance struct {
 	stats           counters
 	ejection        ejection
 	backlog         backlog
-	before          reading  // of the last sample; Sample's own
+	lastSample      reading  // Sample's own
 	progress        progress // the janitor's own
 	dialled         *connSet[*upConn]
 
@@ -50,7 +50,7 @@ type instance struct {
 
 // upConn is one connection to an instance.
 type upConn struct {
-	stream
+	timedConn
 	inst   *instance
 	reader *http1.Reader
 	resp   http1.Response
@@ -60,12 +60,12 @@ type upConn struct {
 	peek   func(fd uintptr) // sets unread; kept because making it anew allocates
 	unread bool             // bytes or an end have come
 	moved  atomic.Int64     // when a part of a request's body was written last
-	// waits is since when a request waits for the head of its answer: 0 for none,
+	// waitsSince is since when a request waits for the head of its answer: 0 for none,
 	// negative if it must not be sent again, waitCancelled once cancelWaits ended it.
-	waits atomic.Int64
+	waitsSince atomic.Int64
 }
 
-// waitCancelled marks a connection whose request was given up; see upConn.waits.
+// waitCancelled marks a connection whose request was given up; see upConn.waitsSince.
 const waitCancelled = math.MinInt64
 
 // startWait notes that a request waits for the head of its answer from now on.
@@ -74,12 +74,12 @@ func (c *upConn) startWait(now time.Duration, repeatable bool) {
 	if !repeatable {
 		since = -since
 	}
-	c.waits.Store(since)
+	c.waitsSince.Store(since)
 }
 
 // endWait notes that the request no longer waits. It reports false if cancelWaits has
 // closed the connection.
-func (c *upConn) endWait() bool { return c.waits.Swap(0) != waitCancelled }
+func (c *upConn) endWait() bool { return c.waitsSince.Swap(0) != waitCancelled }
 
 // moves notes that a part of a body was written, and sets the deadline for the next.
 func (c *upConn) moves(stall time.Duration) {
@@ -95,7 +95,7 @@ func (t *target) connect(e *env, u *upstream, fresh bool) (*upConn, error) {
 	if err != nil {
 		t.release(u.instance, e.clock.now(), unknownLatency)
 	} else if !c.used {
-		t.paused.wake(math.MaxInt)
+		t.paused.signal(math.MaxInt)
 	}
 	return c, err
 }
@@ -130,7 +130,7 @@ func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration
 	if err != nil {
 		return nil, err
 	}
-	c := &upConn{stream: stream{Conn: nc, clk: clk}, inst: i}
+	c := &upConn{timedConn: timedConn{Conn: nc, clk: clk}, inst: i}
 	c.reader = http1.NewReader(nc, readerLimits())
 	if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // without it, alive cannot tell
@@ -186,7 +186,7 @@ func (i *instance) awaited(before time.Duration) bool {
 	i.mu.Unlock()
 	old := false
 	i.dialled.each(func(c *upConn) {
-		since := c.waits.Load()
+		since := c.waitsSince.Load()
 		old = old || c.inst == i && since != 0 && since != waitCancelled && max(since, -since) <= int64(before)
 	})
 	return old
@@ -202,11 +202,11 @@ func (i *instance) cancelWaits(all bool) {
 	}
 	i.mu.Unlock()
 	i.dialled.each(func(c *upConn) {
-		since := c.waits.Load()
+		since := c.waitsSince.Load()
 		if c.inst != i || since == 0 || since == waitCancelled || since < 0 && !all {
 			return
 		}
-		if c.waits.CompareAndSwap(since, waitCancelled) {
+		if c.waitsSince.CompareAndSwap(since, waitCancelled) {
 			_ = c.Conn.Close()
 		}
 	})

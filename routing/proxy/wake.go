@@ -66,5 +66,5 @@ func (w *waker) wake(s *service) {
 		s.waking.Store(false)
 		return
 	}
-	s.wakeAfter = now + w.waits.wake
+	s.wakeAfter = now + w.timing.wake
 }

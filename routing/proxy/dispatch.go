@@ -12,7 +12,7 @@ import (
 
 // dispatch finds the service of a request, checks its limits, and lets an exchange answer.
 // It reports whether the client may send another request.
-func (p *Proxy) dispatch(from *party, to downstream, w *work, place *place) bool {
+func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) bool {
 	req, now := &w.req, p.clock.now()
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
 		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the method is not proxied"})
@@ -34,13 +34,13 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, place *place) bool
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the path has a . or .. segment, which could lead out of the service's path prefix"})
 	}
-	if !place.take(t, from.peer, now) {
+	client := from.clientOf(req)
+	if !quota.take(t, from.peer, now) {
 		t.events.connLimited.Add(1)
 		return decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
 			message: "the service has as many connections as it allows", retryAfter: time.Second, close: true})
 	}
-	client := from.clientOf(req)
-	if a, refused := admit(t, client, req, now); refused {
+	if a, isOver := admit(t, client, req, now); isOver {
 		return decline(to, w, t, a)
 	}
 	t.budget.earn(t.spec.Retry.BudgetPercent)
@@ -90,35 +90,6 @@ func (pl *plan) unrouted() problem {
 	}
 	return problem{status: http.StatusServiceUnavailable, code: "unavailable", retryAfter: time.Second,
 		message: "this node knows no service for this host and path, but no leader has confirmed its state since it started"}
-}
-
-// admit applies the service's limits to a request. If they refuse it, it returns the
-// answer.
-func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) (problem, bool) {
-	limits := &t.spec.Limits
-	for _, l := range [...]struct {
-		perSecond int
-		perClient bool
-	}{{limits.RequestsPerSecond, false}, {limits.RequestsPerSecondPerClient, true}} {
-		if l.perSecond == 0 {
-			continue
-		}
-		wait, ok := time.Duration(0), false
-		if l.perClient {
-			wait, ok = t.client.take(client, now, l.perSecond)
-		} else {
-			wait, ok = t.rate.take(now, l.perSecond)
-		}
-		if !ok {
-			t.events.rateLimited.Add(1)
-			return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's request rate is used up", retryAfter: wait}, true
-		}
-	}
-	if limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
-		t.events.tooLarge.Add(1)
-		return problem{status: http.StatusRequestEntityTooLarge, code: "too_large", message: "the body is larger than the service allows"}, true
-	}
-	return problem{}, false
 }
 
 // decline answers a request without asking an instance. The rest of its body is not read.

@@ -13,9 +13,9 @@ func (c clock) now() time.Duration { return time.Since(c.base) }
 
 func (c clock) at(d time.Duration) time.Time { return c.base.Add(d) }
 
-// stream is one side of a connection, with cheap deadlines. Setting one costs as much as a
+// timedConn is one side of a connection, with cheap deadlines. Setting one costs as much as a
 // small system call, so a deadline within an eighth of the wanted wait stays as it is.
-type stream struct {
+type timedConn struct {
 	net.Conn
 	clk     clock
 	readBy  time.Duration
@@ -23,7 +23,7 @@ type stream struct {
 }
 
 // readIn bounds the next reads to a wait from now on.
-func (s *stream) readIn(now, wait time.Duration) {
+func (s *timedConn) readIn(now, wait time.Duration) {
 	if by := now + wait; !near(s.readBy, by, wait) {
 		s.readBy = by
 		_ = s.SetReadDeadline(s.clk.at(by))
@@ -31,7 +31,7 @@ func (s *stream) readIn(now, wait time.Duration) {
 }
 
 // writeIn bounds the next writes to a wait from now on.
-func (s *stream) writeIn(now, wait time.Duration) {
+func (s *timedConn) writeIn(now, wait time.Duration) {
 	if by := now + wait; !near(s.writeBy, by, wait) {
 		s.writeBy = by
 		_ = s.SetWriteDeadline(s.clk.at(by))
@@ -46,4 +46,4 @@ func near(armed, wanted, wait time.Duration) bool {
 
 // interrupt ends reads, now and later, until the next deadline is set. If another goroutine
 // reads, that one has to set readBy to 0.
-func (s *stream) interrupt() { _ = s.SetReadDeadline(s.clk.base) }
+func (s *timedConn) interrupt() { _ = s.SetReadDeadline(s.clk.base) }

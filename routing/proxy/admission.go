@@ -1,10 +1,13 @@
 package proxy
 
 import (
+	"net/http"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
 )
 
 // bucket limits a rate by the generic cell rate algorithm (ITU-T I.371): one
@@ -14,10 +17,10 @@ type bucket struct{ full atomic.Int64 }
 
 // take takes one request from the bucket, or tells how long to wait for the next.
 func (b *bucket) take(now time.Duration, perSecond int) (wait time.Duration, ok bool) {
-	step := int64(time.Second) / int64(perSecond)
+	interval := int64(time.Second) / int64(perSecond)
 	for {
 		old := b.full.Load()
-		next := max(old, int64(now)) + step
+		next := max(old, int64(now)) + interval
 		if over := next - int64(now) - int64(time.Second); over > 0 {
 			return time.Duration(over), false
 		}
@@ -109,44 +112,73 @@ func (l *clientLimits) close(a netip.Addr) {
 	}
 }
 
-// place is the service whose connection limits a client's connection counts towards. A
+// connQuota is the service whose connection limits a client's connection counts towards. A
 // stream of HTTP/2 counts as a connection for as long as its request takes.
-type place struct {
+type connQuota struct {
 	of      *service // whose limits
 	perPeer bool     // and those of the client there
 }
 
 // take makes the connection count towards a service, in the place of the one before. It
 // reports whether the service's limits allow that.
-func (p *place) take(t *target, peer netip.Addr, now time.Duration) bool {
-	if p.of == t.service {
+func (q *connQuota) take(t *target, peer netip.Addr, now time.Duration) bool {
+	if q.of == t.service {
 		return true
 	}
-	p.give(peer)
+	q.give(peer)
 	limits := &t.spec.Limits
 	if n := t.conns.Add(1); limits.MaxConnections > 0 && n > int64(limits.MaxConnections) {
 		t.conns.Add(-1)
 		return false
 	}
 	if limits.MaxConnectionsPerClient > 0 {
-		if !t.client.open(peer, now, limits.MaxConnectionsPerClient) {
+		if !t.clients.open(peer, now, limits.MaxConnectionsPerClient) {
 			t.conns.Add(-1)
 			return false
 		}
-		p.perPeer = true
+		q.perPeer = true
 	}
-	p.of = t.service
+	q.of = t.service
 	return true
 }
 
 // give stops counting the connection.
-func (p *place) give(peer netip.Addr) {
-	if p.of == nil {
+func (q *connQuota) give(peer netip.Addr) {
+	if q.of == nil {
 		return
 	}
-	p.of.conns.Add(-1)
-	if p.perPeer {
-		p.of.client.close(peer)
+	q.of.conns.Add(-1)
+	if q.perPeer {
+		q.of.clients.close(peer)
 	}
-	p.of, p.perPeer = nil, false
+	q.of, q.perPeer = nil, false
+}
+
+// admit applies the service's limits to a request. If they refuse it, it returns the
+// answer.
+func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) (problem, bool) {
+	limits := &t.spec.Limits
+	for _, l := range [...]struct {
+		perSecond int
+		perClient bool
+	}{{limits.RequestsPerSecond, false}, {limits.RequestsPerSecondPerClient, true}} {
+		if l.perSecond == 0 {
+			continue
+		}
+		wait, ok := time.Duration(0), false
+		if l.perClient {
+			wait, ok = t.clients.take(client, now, l.perSecond)
+		} else {
+			wait, ok = t.rate.take(now, l.perSecond)
+		}
+		if !ok {
+			t.events.rateLimited.Add(1)
+			return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's request rate is used up", retryAfter: wait}, true
+		}
+	}
+	if limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
+		t.events.tooLarge.Add(1)
+		return problem{status: http.StatusRequestEntityTooLarge, code: "too_large", message: "the body is larger than the service allows"}, true
+	}
+	return problem{}, false
 }
