@@ -24,6 +24,12 @@ const (
 	designFrom = 300
 )
 
+// Limits on a type that every write or every request passes.
+const (
+	maxFields  = 15
+	maxMethods = 25
+)
+
 // Rules lists every rule.
 func Rules() []Rule {
 	return []Rule{
@@ -53,6 +59,8 @@ func Rules() []Rule {
 			Why: "a file has to be read in one go"},
 		{Name: "func-size", check: checkFuncSize,
 			Why: "a function has to fit the screen and the head"},
+		{Name: "type-size", check: checkTypeSize,
+			Why: "nobody can tell who changes what in an object that does everything"},
 		{Name: "main-size", check: checkMainSize,
 			Why: "what is in main cannot be embedded or tested"},
 		{Name: "no-init", check: checkInit,
