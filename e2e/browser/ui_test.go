@@ -30,6 +30,18 @@ func TestPagesOfLargeCluster(t *testing.T) {
 	sweep(t, openLarge(t), []sight{{path: "/ui/", ready: ".spark"}, {path: "/ui/nodes"}, {path: "/ui/traffic", ready: ".matrix"}})
 }
 
+// The overview says that a rollout was taken back, and not that its launches have replaced instances.
+func TestOverviewTellsRollback(t *testing.T) {
+	drive(t, openLarge(t), `
+	  const at = ms => new Date(Date.now() - ms).toISOString(), release = version => ({ template: 'web', version })
+	  const lines = () => [...document.querySelectorAll('.story li')].map(li => li.querySelector('span').textContent + ': ' + li.querySelector('small').textContent)
+	  large.send({ activities: [{ id: 1, group: 'web', at: at(2000), type: 'replaced', count: 1, cause: 'rolls out web v3' }] })
+	  await until('the launch', () => lines().length === 1)
+	  large.send({ rollouts: { 'web/2': { id: 2, group: 'web', from: release(2), to: release(3), state: 'rolled_back', outcome: 'it crashed', endedAt: at(0) } } })
+	  await until('the rollback', () => lines().length === 2)
+	  same(lines().join('; '), 'web took back its rollout of v3: it crashed; web launched 1 instance: rolls out web v3')`)
+}
+
 // TestKeepsPlace reads in the middle of the events while new ones arrive.
 func TestKeepsPlace(t *testing.T) {
 	ctx := open(t, "/ui/events", "light", 1280)

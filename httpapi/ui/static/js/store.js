@@ -9,6 +9,7 @@ const empty = () => ({
   caller: null,   // the answer of /v1/whoami
   cluster: null, nodes: [], groups: [], instances: [], keyspaces: [],
   rollouts: [],   // the newest of each group
+  ended: [],      // all rollouts that have ended
   problems: [],   // what the nodes say is wrong
   elections: [],  // the last changes of leader, as events
   activities: [], // the last 100 of all groups, newest first
@@ -41,6 +42,7 @@ export function apply(update) {
     else if (!update[name]) continue
     for (const [key, row] of Object.entries(update[name] ?? {})) row ? rows.set(key, row) : rows.delete(key)
     const sorted = [...rows.keys()].sort().map(key => rows.get(key))
+    if (name === 'rollouts') state.ended = sorted.filter(r => r.endedAt)
     state[name] = name === 'rollouts' ? sorted.filter((r, i) => r.group !== sorted[i + 1]?.group) : sorted
   }
   if (update.full || update.activities || update.groups) {

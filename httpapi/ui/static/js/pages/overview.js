@@ -8,11 +8,12 @@ import { lineup } from '../lineup.js'
 import { memo } from '../memo.js'
 import { move } from '../motion.js'
 import { state } from '../store.js'
-import { story, telling } from '../story.js'
+import { endings, story, telling } from '../story.js'
 import { num } from '../words.js'
 
 const MORE = 4 // problems that are listed below the worst one
 const HEAT = 8 // rows of latencies
+const RECENT = 6 // lines of what happened
 
 export function overview() {
   return { title: '', body: [verdict(isCutOff() ? unknown() : judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
@@ -40,9 +41,9 @@ function facts() {
   const rate = now?.requests
   return h('dl', { class: 'facts' },
     fact('Healthy instances', num(groups.reduce((n, g) => n + tally(g, state).healthy, 0)), `of ${num(groups.reduce((n, g) => n + g.desired, 0))}`),
-    fact('Requests a second', num(rate), rate && now.errors === 0 ? 'none failing' : now && `${num(now.errors)} failing`),
+    fact('Requests a second', num(rate), rate > 0 && `${now.errors === 0 ? 'none' : num(now.errors)} failing`),
     fact('Leader', leader || 'none', `${quorum.healthy} of ${quorum.voters} voters healthy`),
-    fact('Can lose', quorum.canLose, quorum.canLose === 1 ? 'more node' : 'more nodes'))
+    fact('Can lose', Math.max(0, quorum.canLose), quorum.canLose === 1 ? 'more node' : 'more nodes'))
 }
 
 const fact = (name, value, more) => h('div', { key: name }, h('dt', null, name), h('dd', null, value, ' ', h('small', null, more)))
@@ -57,6 +58,8 @@ function sum(groups, key) {
 const totals = memo(groups => ({ requests: sum(groups, 'requests'), errors: sum(groups, 'errors') }))
 const volume = memo(g => g.requests.reduce((n, v) => n + v, 0))
 const told = memo(telling)
+const newest = list => list.toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)).slice(0, RECENT)
+const ended = memo(rollouts => newest(endings(rollouts)))
 
 function traffic() {
   const { at, groups } = state.traffic
@@ -73,5 +76,6 @@ function traffic() {
 }
 
 function recent() {
-  return h('section', null, h('h2', null, 'What happened'), story(told(state.activities).slice(0, 6)), h('p', null, h('a', { href: '/ui/events' }, 'All events')))
+  return h('section', null, h('h2', null, 'What happened'), story(newest([...ended(state.ended), ...told(state.activities)])),
+    h('p', null, h('a', { href: '/ui/events' }, 'All events')))
 }
