@@ -73,6 +73,9 @@ func TestArtifacts(t *testing.T) {
 	says("out of reach", "template", "create", "shop-a", "--artifact", digest, "--command", "/bin/cat", token)
 	says("uploaded job", "template", "create", "shop-a", "--artifact", script, token)
 	says("job", "template", "get", "shop-a")
+
+	must(t, os.WriteFile(script+"2", []byte("#!/bin/sh\n"), 0o700))
+	says("it has: job, job2", "deploy", "several", filepath.Dir(script))
 	eventually(t, settleDeadline, "the upload in the audit trail", func() error {
 		if out, _ := paceline(t.Context(), "audit", "list", "--actor", "ci", "-o", "json", "-e", f.nodes[0].api()); !strings.Contains(out, "PutArtifact") {
 			return errors.New(out)

@@ -172,6 +172,9 @@ func inSource(d client.Description, err error) error {
 	}
 	plain := *e
 	plain.Fields = nil
+	if plain.Noun == "body" { // a file has none
+		plain.Noun, plain.Key = d.Kind, d.Name
+	}
 	return &fsm.Error{Kind: e.Kind, Noun: cmp.Or(d.Source, d.Ref().String()), Message: plain.Error(), Hint: e.Hint, Fields: e.Fields}
 }
 

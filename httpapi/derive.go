@@ -118,7 +118,7 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 	case fsm.ActivityScaled:
 		e.Message = fmt.Sprintf("group %s was scaled from %d to %d: %s", a.Group, a.From, a.To, a.Cause)
 	case fsm.ActivityCreated:
-		e.Message = fmt.Sprintf("group %s was created with %d instances", a.Group, a.To)
+		e.Message = fmt.Sprintf("group %s was created with %s", a.Group, count(a.To, "instance"))
 	case fsm.ActivityDeleted:
 		e.Message = fmt.Sprintf("group %s is being deleted", a.Group)
 	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged:

@@ -206,6 +206,8 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	text := fmt.Sprintf("wants %d, has %d", g.Desired, t.Healthy)
 	if g.Deleting {
 		text = fmt.Sprintf("is being deleted, has %d left", t.Current)
+	} else if r := v.state.LastRollout(g.Name); r != nil && !r.From.IsZero() && !r.State.Terminal() {
+		text += ", in a rollout"
 	}
 	if t.outOfReach > 0 {
 		text += fmt.Sprintf("; %s on nodes that do not answer", count(t.outOfReach, "instance"))

@@ -141,8 +141,11 @@ func applyCommand(a *app) *cobra.Command {
 	var cmd *cobra.Command
 	cmd = a.verb("apply -f FILE", "Create or change all that files describe",
 		"paceline apply -f web.yaml\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
-			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", exactly(0),
+			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
+			if strings.Trim(hash, "0123456789abcdef") != "" {
+				return usagef("--plan %q is not a hash; give it the hash from the last line of a plan", hash)
+			}
 			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
 				return usagef("--plan is empty; give it the hash from the last line of a plan")
 			}

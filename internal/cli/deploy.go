@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -163,6 +165,10 @@ func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 		delete(row, "driver")
 	}
 	runProcess(row)
+	if up := d.upload; up.Artifact != nil && len(up.Programs) > 1 && row["driver"] == "process" && (row["command"] == nil || row["command"] == "") {
+		names := slices.Sorted(maps.Keys(up.Programs))
+		return nil, &usageError{text: "--command is missing: the upload has several executables", hint: clean("it has: " + strings.Join(names[:min(len(names), 8)], ", "))}
+	}
 	return next, convert(row, next)
 }
 

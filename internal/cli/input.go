@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,13 +62,23 @@ func (a *app) readDocuments(path string) ([]document, error) {
 			err = node.Decode(&doc)
 		}
 		if err != nil {
-			return nil, usagef("%s cannot be read: %v", path, err)
+			return nil, errYAML(path, err)
 		}
 		if doc != nil {
 			docs = append(docs, doc)
 		}
 	}
 }
+
+// errYAML explains why a file cannot be read.
+func errYAML(path string, err error) error {
+	if twice := kindTwice.FindStringSubmatch(err.Error()); twice != nil {
+		return &usageError{text: fmt.Sprintf("%s, line %s: a document has a second kind", path, twice[1]), hint: "put a line with --- between two documents"}
+	}
+	return usagef("%s cannot be read: %v", path, err)
+}
+
+var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defined`)
 
 // textFields are those whose values, and all within them, are text whatever they
 // look like: a version 1.10 is not the number 1.1.

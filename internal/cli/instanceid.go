@@ -36,6 +36,7 @@ func (a *app) instanceVerb(use, short, example string, run func(ctx context.Cont
 // typed. What fits none is returned as it is: the server says that it does not
 // exist.
 func wholeID(ctx context.Context, c *client.Client, typed string) (string, error) {
+	typed = strings.TrimPrefix(typed, "…") // as the web UI shortens it
 	if typed == "" || len(typed) >= instanceIDLength {
 		return typed, nil
 	}

@@ -30,6 +30,18 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
 }
 
+// noArgs refuses an argument, and names the flag that it was probably meant for.
+func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	err := usagef("%q is one argument too many", args[0])
+	if err.hint = "each file or directory needs an -f: -f " + args[0]; len(f.files) > 0 && cmd.Flags().Changed("prune") {
+		err.hint += "; names to delete need a =: --prune=KIND/NAME"
+	}
+	return err
+}
+
 // request reads the files.
 func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
@@ -57,7 +69,7 @@ func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
 
 func planCommand(a *app) *cobra.Command {
 	var f fileFlags
-	cmd := a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", exactly(0),
+	cmd := a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			req, err := f.request(a)
 			if err != nil {

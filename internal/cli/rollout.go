@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,7 +31,14 @@ func rolloutView(a *app) view[fsm.Rollout] {
 }
 
 func rolloutCommand(a *app) *cobra.Command {
-	return noun("rollout", "The move of a group to another version; promote, pause and rollback are verbs of group", rolloutList(a), rolloutStatus(a))
+	cmd := noun("rollout", "The move of a group to another version; promote, pause and rollback are verbs of group", rolloutList(a), rolloutStatus(a))
+	cmd.RunE = func(c *cobra.Command, args []string) error {
+		if len(args) > 0 && slices.Contains([]string{"promote", "pause", "resume", "rollback", "restart"}, args[0]) {
+			return &usageError{text: args[0] + " is a command of group", hint: "paceline group " + strings.Join(args, " ")}
+		}
+		return nounOnly(c, args)
+	}
+	return cmd
 }
 
 func rolloutList(a *app) *cobra.Command {
