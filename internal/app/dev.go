@@ -46,7 +46,10 @@ func devCommand(version string) *cobra.Command {
 		Long: `Run a whole cluster in this process, to play with: the APIs and the web UI are at
 127.0.0.1:7700, 7710, 7720 and so on, the proxies at 7780, 7781, 7782, DNS at 7753. Ctrl-C ends it with all its instances.
 Without --data-dir everything is forgotten at the end. A second cluster on the same machine needs another --port-base,
-100 above the first one's.`,
+100 above the first one's.
+
+The nodes run with --open-api: every program of this machine may command them without a token.
+They share one process, so none can be killed alone. To see a node die, run "paceline demo --ui".`,
 		Example: `  paceline dev
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
