@@ -180,6 +180,9 @@ func (f *Fake) Members() (remove func(name string) error, admit func(name string
 	}
 }
 
+// Leave has the members remove this node.
+func (f *Fake) Leave() error { return newMembers(f.p, f, f, f, f).leave(f.p.ctx) }
+
 // Founding returns that part: its own attempt, and its answer to another asker.
 func (f *Fake) Founding() (try func() string, promise func(asker string, names ...string) error) {
 	part := newFounding(f.p, f, f, f, f)

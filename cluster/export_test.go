@@ -239,6 +239,16 @@ func NewGather(answered, left int, usual, ago time.Duration) func(queued, flying
 	}
 }
 
+// EmptyReplica returns the WaitIndex of a replica without entries, and a function that halts it
+// and lets it heal.
+func EmptyReplica() (waitIndex func(context.Context, uint64) (*fsm.State, error), haltAndHeal func()) {
+	r := newReplica(nil, nil)
+	return r.WaitIndex, func() {
+		r.stop.Store(&stopReason{err: errDiverged})
+		r.stop.Store(nil)
+	}
+}
+
 // The proposer, with its writes and batches.
 type (
 	Proposer = proposer

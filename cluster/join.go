@@ -48,7 +48,7 @@ type door struct {
 }
 
 // knowsCluster reports whether this node has heard of a cluster, or has had its key.
-func (d *door) knowsCluster() bool { return d.founded.Load() || d.HasKey() && d.cfg.Keys.Revision != 0 }
+func (d *door) knowsCluster() bool { return d.founded.Load() || d.roster.revision.Load() != 0 }
 
 // serveJoin answers a machine that wants to join.
 func (d *door) serveJoin(s *peer.Stream) {

@@ -289,12 +289,12 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 	_, registered := ms.replica.State().Nodes.Get(name)
 	_, known := ms.replica.State().Members.Get(name)
 	found = found || registered || known // an earlier removal may have lost its leader half-way
-	switch {
+	switch needed := ms.checkShards(name); {
 	case lives && method == methodRemove:
 		return fsm.Errorf(fsm.Conflict, "node", name, "is alive").
 			WithHint("to shut it down in order: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
-	case method == methodRemove && ms.checkShards(name) != nil:
-		return ms.checkShards(name)
+	case method == methodRemove && needed != nil:
+		return needed
 	case !found:
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
 	}
@@ -388,7 +388,9 @@ func (ms *members) leave(ctx context.Context) error {
 	if err := ms.checkShards(ms.cfg.Name); err != nil {
 		return err
 	}
-	ms.self.on(leaves)
+	if ms.self.on(leaves); ms.self.role() != roleLeaving {
+		return errUnconfirmed()
+	}
 	if err := ms.removeAnywhere(ctx, methodLeave, ms.cfg.Name); err != nil {
 		ms.self.on(stays)
 		return err

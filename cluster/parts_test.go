@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -153,6 +155,59 @@ func TestFounderKeepsItsPromise(t *testing.T) {
 		}
 		wantOrders(t, f, "founding", 0, "save, found [n1 n2 n3], campaign")
 	})
+}
+
+func TestFounderThatWasNotToldBecomesAMemberAsTheLeader(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) { w.NoLog = true })
+		_, promise := f.Founding()
+		if err := promise("n2", "n1", "n2", "n3"); err != nil {
+			t.Fatal(err)
+		}
+		f.RunAdmission()
+		wantOrders(t, f, "without a log", time.Second, "")
+		f.Set(func(w *world) {
+			w.NoLog, w.Leader, w.Others["n2"].Leader, w.Others["n3"].Leader = false, "n1", "n1", "n1"
+		})
+		wantOrders(t, f, "elected", time.Second, "save")
+		if _, _, confirmed := f.Role(); !confirmed {
+			t.Error("it leads, and is not confirmed")
+		}
+	})
+}
+
+func TestOnlyAConfirmedNodeLeaves(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) { w.NoLog = true })
+		if err := f.Leave(); fsm.KindOf(err) != fsm.Unavailable {
+			t.Errorf("leaving ends with %v", err)
+		}
+	})
+}
+
+func TestHealingEndsNoWaitTooEarly(t *testing.T) {
+	waitIndex, haltAndHeal := cluster.EmptyReplica()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var over atomic.Bool
+	defer over.Store(true)
+	wg.Go(func() {
+		for !over.Load() {
+			haltAndHeal()
+		}
+	})
+	// The answers alternate only while both goroutines run at the same time.
+	for tries, turns, last := 0, 0, fsm.Kind(""); tries < 100_000 && turns < 1000; tries++ {
+		s, err := waitIndex(ended, 1)
+		if err == nil {
+			t.Fatalf("a wait for index 1 ends at index %d", s.Index())
+		}
+		if kind := fsm.KindOf(err); kind != last {
+			turns, last = turns+1, kind
+		}
+	}
 }
 
 func TestOnlyAMajorityMakesANodeHeal(t *testing.T) {

@@ -65,10 +65,10 @@ func (a *admission) seek(ctx context.Context) {
 		case now == roleDamaged && len(a.cfg.joinPeers(a.dir.me())) == 0 && a.dir.alone() && time.Since(a.created) > a.cfg.Timing.Rejoin*3/2:
 			a.fail(a.self.damage) // no leader will ever admit it
 			return
-		case leader == "", !now.seeksAdmission(): // it has founded the cluster meanwhile
+		case now == rolePromised: // it may be the leader itself
+			a.admitIfCaughtUp(ctx)
 			continue
-		case now == rolePromised:
-			a.abstain(ctx)
+		case leader == "", !now.seeksAdmission(): // it has founded the cluster meanwhile
 			continue
 		}
 		yes, err := a.askToBeAdmitted(ctx, leader)
@@ -82,7 +82,10 @@ func (a *admission) seek(ctx context.Context) {
 			a.log.Info("a leader has admitted this node", "leader", leader, "term", yes.term)
 			return
 		case now != roleDamaged && errors.Is(err, errOldLeader):
-			a.abstain(ctx)
+			// After a restart, a half-filled log would look complete.
+			if a.self.saveOn(oldLeader, func(id *identity) { id.Abstains = true }) == nil {
+				a.admitIfCaughtUp(ctx)
+			}
 		case err.Error() != refusal:
 			refusal = err.Error()
 			a.log.Warn("the leader does not admit this node yet", "leader", leader, "error", err)
@@ -90,13 +93,11 @@ func (a *admission) seek(ctx context.Context) {
 	}
 }
 
-// abstain lets this node take entries, but not vote, until it has everything that
-// a quorum has confirmed as committed. Nodes use it to join a leader of the
-// previous release, and founders use it when they were not told that the cluster
-// has begun.
-func (a *admission) abstain(ctx context.Context) {
-	// After a restart, a half-filled log would look complete.
-	if a.self.saveOn(oldLeader, func(id *identity) { id.Abstains = true }) != nil || len(a.raft.servers()) == 0 {
+// admitIfCaughtUp makes this node a member if it has everything that a quorum has confirmed
+// as committed. Nodes use it to join a leader of the previous release, and founders use it
+// when they were not told that the cluster has begun.
+func (a *admission) admitIfCaughtUp(ctx context.Context) {
+	if len(a.raft.servers()) == 0 {
 		return
 	}
 	if _, err := a.reads.StrongState(ctx); err != nil {

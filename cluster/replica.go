@@ -97,11 +97,14 @@ func (r *replica) advance(to uint64) {
 // waitFor waits until this node has applied up to an index, with an entry of at
 // least the given term. The term matters after a node's log was replaced: it has
 // then applied other entries up to the same index.
-func (r *replica) waitFor(ctx context.Context, n notice) error {
-	if !r.waitUntil(ctx, func() bool { return r.stop.Load() != nil || r.position() >= n.index && r.State().Term() >= n.term }) {
+func (r *replica) waitFor(ctx context.Context, n notice) (halted error) {
+	if !r.waitUntil(ctx, func() bool {
+		halted = r.Halted() // read once: a node that has just healed may still be behind
+		return halted != nil || r.position() >= n.index && r.State().Term() >= n.term
+	}) {
 		return ctx.Err()
 	}
-	return r.Halted()
+	return halted
 }
 
 // waitUntil waits for a condition of this replica, and reports false when ctx ends first.
