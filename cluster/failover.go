@@ -145,11 +145,8 @@ func (f *failover) waitTurn(ctx context.Context, leader string, d time.Duration)
 // rank returns the number of live voters that should be candidates before this
 // node.
 func (f *failover) rank(ctx context.Context, voters []string, dead string) int {
-	ctx, cancel := context.WithTimeout(ctx, f.cfg.Timing.Stagger/2)
-	defer cancel()
-	mine := f.raft.status().last
-	rank := 0
-	for before := range askAll(f.ctx, &f.wg, without(voters, dead, f.cfg.Name), func(node string) bool {
+	mine, rank := f.raft.status().last, 0
+	for before := range askAll(ctx, &f.wg, without(voters, dead, f.cfg.Name), func(node string) bool {
 		p, err := f.peers.ask(ctx, f.cfg.Timing.Stagger/2, node)
 		switch {
 		case errors.Is(err, syscall.ECONNREFUSED):
@@ -209,15 +206,15 @@ func (f *failover) byProgress(ctx context.Context) []string {
 	last := map[string]uint64{}
 	type answer struct {
 		name string
-		progress
-		err error
+		last uint64
+		err  error
 	}
-	for a := range askAll(ctx, &f.wg, f.others(f.raft.servers().voters()), func(node string) answer {
+	for a := range askAll(ctx, &f.wg, without(f.raft.servers().voters(), f.cfg.Name), func(node string) answer {
 		p, err := f.peers.ask(ctx, f.cfg.Timing.Lease, node)
-		return answer{node, p, err}
+		return answer{node, p.Last, err}
 	}) {
 		if a.err == nil {
-			last[a.name] = a.Last
+			last[a.name] = a.last
 		}
 	}
 	return slices.SortedFunc(maps.Keys(last), func(a, b string) int { return cmp.Or(cmp.Compare(last[b], last[a]), cmp.Compare(a, b)) })
@@ -226,7 +223,7 @@ func (f *failover) byProgress(ctx context.Context) []string {
 // findLeader asks the other voters who leads, while this node's own Raft is stuck.
 func (f *failover) findLeader(ctx context.Context) {
 	mine := f.raft.status().term
-	for _, name := range f.others(f.raft.servers().voters()) {
+	for _, name := range without(f.raft.servers().voters(), f.cfg.Name) {
 		p, err := f.peers.ask(ctx, f.cfg.Timing.Lease, name)
 		if err == nil && p.Leader != "" && p.Leader != f.cfg.Name && p.Term > mine {
 			f.raft.setSuccessor(p.Leader)

@@ -245,7 +245,7 @@ func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 			continue // the next entry brings the news
 		}
 		word := append(notice{term: term, index: told}.encode(), l.cfg.Name...)
-		for _, name := range l.others(l.raft.servers().names()) {
+		for _, name := range without(l.raft.servers().names(), l.cfg.Name) {
 			if _, is := busy.Swap(name, true); !is {
 				calls.Go(func() {
 					defer busy.Delete(name)

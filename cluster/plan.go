@@ -1,8 +1,6 @@
 package cluster
 
-import (
-	"time"
-)
+import "time"
 
 // steadyTime is how long a node must be alive before its new address is written
 // into Raft's configuration. This is not urgent, because the address book has the
@@ -105,11 +103,7 @@ func plan(members []memberView, now time.Time, maxVoters, expect int, grace time
 	floor := min(minVoters, expect)
 	for _, m := range members {
 		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
-		switch {
-		case !gone:
-		case !m.voter:
-			return step{stepRemove, m, "it was gone for longer than the grace time"}
-		case voters-1 >= floor && healthy >= (voters-1)/2+1 && healthy > voters/2:
+		if gone && (!m.voter || voters > floor && healthy > voters/2) {
 			return step{stepRemove, m, "it was gone for longer than the grace time"}
 		}
 	}

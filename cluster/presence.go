@@ -47,13 +47,11 @@ func (p *presence) listen() error {
 	if err == nil {
 		err = p.gossip.start(p.cfg, transport, p.dir.me().Gossip)
 	}
-	if err != nil && p.gossip.list == nil {
+	if err != nil {
 		return errors.Join(err, transport.Shutdown())
 	}
-	if err == nil {
-		p.port.Serve()
-	}
-	return err
+	p.port.Serve()
+	return nil
 }
 
 // Addrs returns the addresses at which other nodes reach this one's peer port

@@ -123,9 +123,6 @@ func (p *process) wasRemoved(name string, inc uint64) bool {
 	return p.replica.State().NodeRemoved(name, inc) || p.dir.isBanned(name, inc)
 }
 
-// others returns the names except this node's.
-func (p *process) others(names []string) []string { return without(names, p.cfg.Name) }
-
 // isAlive reports whether another node's process is alive, as far as this node has heard.
 func (p *process) isAlive(row peerRow) bool {
 	return row.Name != p.cfg.Name && row.status(false, p.cfg.Timing.PeerTimeout) == StatusAlive

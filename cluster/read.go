@@ -106,14 +106,13 @@ func (r *reads) askLeader(ctx context.Context, method string) (notice, error) {
 	defer cancel()
 	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
 		leader, changed := r.raft.leader()
-		n, err := notice{}, peer.ErrNotLeader
 		if leader != "" {
-			if n, err = r.askNode(ctx, leader, method); err == nil {
+			if n, err := r.askNode(ctx, leader, method); err == nil {
 				return n, nil
 			}
 		}
 		if !waitChange(ctx, changed, wait) {
-			return notice{}, errors.Join(ctx.Err(), err)
+			return notice{}, ctx.Err()
 		}
 	}
 }

@@ -166,7 +166,7 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 	case last > 0:
 		has = LogStoreBolt
 	}
-	want := cmp.Or(d.logStore, cmp.Or(has, LogStoreWAL))
+	want := cmp.Or(d.logStore, has, LogStoreWAL)
 	if has == LogStoreWAL && want != has {
 		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "holds a Raft log of the wal store").
 			WithHint("start without --raft-log-store; to change the store, remove the node, empty its directory and let it join again")
