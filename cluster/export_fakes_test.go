@@ -25,6 +25,8 @@ type Other struct {
 	SeesNoLeader    bool
 	Differs         bool // its digest is not that of this node
 	Old             bool // it is of the first release
+	Outside         bool
+	Asked           func() // runs at each request
 	serve           peer.Handler
 }
 
@@ -36,6 +38,11 @@ type World struct {
 	Stuck      time.Duration
 	Others     map[string]*Other
 	NoLog      bool
+	Damaged    bool
+	NonVoter   bool   // n1 is one
+	Founded    bool   // a join peer has said so
+	Fails      string // the order that fails: "save", "vote" or "read"
+	Reply      batchReply
 	// Commit answers an attempt to have a batch committed.
 	Commit func(ctx context.Context, leader string, id fsm.BatchID) error
 }
@@ -72,10 +79,8 @@ func WithFake(t *testing.T, test func(*testing.T, *Fake)) {
 
 // Set changes the world, and lets the parts react.
 func (f *Fake) Set(change func(*World)) {
-	f.mu.Lock()
-	led := f.world.Leader == "n1"
-	change(&f.world)
-	f.mu.Unlock()
+	led := f.now().Leader == "n1"
+	f.Change(change)
 	w := f.now()
 	for name, o := range w.Others {
 		i := peerInfo{Name: name, Peer: name + ":1", Inc: 1, Level: fsm.NewestLevel}
@@ -85,9 +90,12 @@ func (f *Fake) Set(change func(*World)) {
 		f.p.dir.learn(i)
 		f.p.dir.mark(name, 1, StatusAlive)
 	}
-	if w.NoLog {
+	switch {
+	case w.Damaged:
+		f.p.self.on(logDamaged)
+	case w.NoLog:
 		f.p.self.on(logEmpty)
-	} else {
+	default:
 		f.p.self.on(logComplete)
 	}
 	if leads := w.Leader == "n1"; leads != led {
@@ -112,6 +120,24 @@ func (f *Fake) Order(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.orders = append(f.orders, fmt.Sprintf(format, args...))
+}
+
+// Change changes the world while a part runs.
+func (f *Fake) Change(change func(*World)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(&f.world)
+}
+
+// Depose ends the term in which the node was ready to lead.
+func (f *Fake) Depose() { f.state.ready.Store(0) }
+
+// Stall has the node's disk stall.
+func (f *Fake) Stall() { f.state.successor.Store(new(string)) }
+
+// Identity says what the next start will know.
+func (f *Fake) Identity() (abstains, setAside bool) {
+	return f.p.self.identity().Abstains, f.p.self.identity().SetAside
 }
 
 // BreakStream ends the idle stream to the leader.
@@ -155,10 +181,10 @@ func (f *Fake) RunHealer() (halted func() error) {
 }
 
 // RunWrites runs that part.
-func (f *Fake) RunWrites() (w writer, stop func()) {
+func (f *Fake) RunWrites() (w writer, applied func(fsm.Outcome), stop func()) {
 	part := newWrites(f.p, f, f, f)
 	f.run(part.run, part.run)
-	return part, part.close
+	return part, func(o fsm.Outcome) { part.settle(&o, nil) }, part.close
 }
 
 // Reads returns that part.
@@ -170,11 +196,11 @@ func (f *Fake) Reads() strongReader {
 }
 
 // Members returns that part.
-func (f *Fake) Members() (remove func(name string) error, admit func(name string) error) {
+func (f *Fake) Members() (remove func(name string) error, admit func(name string, inc uint64) error) {
 	f.state.ready.Store(f.now().Term)
 	part := newMembers(f.p, f, f, f, f)
-	return func(name string) error { return part.removeChecked(f.p.ctx, methodLeave, name) }, func(name string) error {
-		req, _ := json.Marshal(peerInfo{Name: name, Inc: 1})
+	return func(name string) error { return part.removeChecked(f.p.ctx, methodLeave, name) }, func(name string, inc uint64) error {
+		req, _ := json.Marshal(peerInfo{Name: name, Inc: inc})
 		_, err := part.serveAdmit(f.p.ctx, req)
 		return err
 	}
@@ -183,16 +209,28 @@ func (f *Fake) Members() (remove func(name string) error, admit func(name string
 // Leave has the members remove this node.
 func (f *Fake) Leave() error { return newMembers(f.p, f, f, f, f).leave(f.p.ctx) }
 
-// Founding returns that part: its own attempt, and its answer to another asker.
-func (f *Fake) Founding() (try func() string, promise func(asker string, names ...string) error) {
+// Founding returns that part: its own attempt, and its answers to another asker.
+func (f *Fake) Founding() (try func() string, promise, begin func(asker string, names ...string) error) {
 	part := newFounding(f.p, f, f, f, f)
-	return func() string { return part.tryBootstrap(f.p.ctx) }, func(asker string, names ...string) error {
-		set := founders{Expect: 3, Asker: asker, Inc: 1}
-		for _, name := range names {
-			set.Members = append(set.Members, peerInfo{Name: name})
+	ask := func(serve peer.Handler) func(string, ...string) error {
+		return func(asker string, names ...string) error {
+			set := founders{Expect: len(names), Asker: asker, Inc: 1}
+			for _, name := range names {
+				set.Members = append(set.Members, peerInfo{Name: name})
+			}
+			req, _ := json.Marshal(set)
+			_, err := serve(f.p.ctx, req)
+			return err
 		}
-		return part.promiseTo(f.p.ctx, set)
 	}
+	return func() string { return part.tryBootstrap(f.p.ctx) }, ask(part.servePrepare), ask(part.serveBootstrap)
+}
+
+func (f *Fake) fails(order string) error {
+	if f.now().Fails == order {
+		return errStopped()
+	}
+	return nil
 }
 
 func (f *Fake) now() World {
@@ -203,8 +241,12 @@ func (f *Fake) now() World {
 
 func (f *Fake) other(name string) Other {
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	return *f.world.Others[name]
+	o := *f.world.Others[name]
+	f.mu.Unlock()
+	if o.Asked != nil {
+		o.Asked()
+	}
+	return o
 }
 
 // Raft.
@@ -227,13 +269,23 @@ func (f *Fake) servers() servers {
 	if f.now().NoLog {
 		return nil
 	}
-	return servers{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	all := servers{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	if f.now().NonVoter {
+		all[0].Suffrage = raft.Nonvoter
+	}
+	return all
 }
 
 func (f *Fake) stall(stalled bool) {
 	f.Order("stall %t", stalled)
 	if f.state.successor.Store(nil); stalled {
 		f.state.successor.Store(new(string))
+	}
+}
+
+func (f *Fake) setSuccessor(name string) {
+	if was := f.state.successor.Swap(&name); *was != name {
+		f.Order("successor %s", name)
 	}
 }
 
@@ -244,7 +296,7 @@ func (f *Fake) reconfigure(_ context.Context, change raft.ConfigurationChangeCom
 
 func (f *Fake) voteFor(_ context.Context, leader string, term uint64) error {
 	f.Order("vote for %s in %d while voting is %t", leader, term, f.p.self.role().votes())
-	return nil
+	return f.fails("vote")
 }
 
 func (f *Fake) append(context.Context, []byte) (batchReply, error) {
@@ -260,7 +312,6 @@ func (f *Fake) refusals() (int64, bool)                { return 0, false }
 func (f *Fake) campaign(context.Context)               { f.Order("campaign") }
 func (f *Fake) resign(context.Context)                 { f.Order("resign") }
 func (f *Fake) shortenLog(index uint64)                { f.Order("shorten to %d", index) }
-func (f *Fake) setSuccessor(name string)               { f.state.setSuccessor(name) }
 func (f *Fake) tellToCampaign(name string) error       { f.Order("tell %s", name); return nil }
 func (f *Fake) transfer(context.Context, string) error { f.Order("transfer"); return nil }
 func (f *Fake) bootstrap(first servers) error          { f.Order("found %s", first.names()); return nil }
@@ -290,7 +341,7 @@ func (f *Fake) call(ctx context.Context, _ time.Duration, node, method string, r
 
 func (f *Fake) ask(_ context.Context, _ time.Duration, node string) (progress, error) {
 	o := f.other(node)
-	return progress{Last: o.Last, Term: o.Term, Leader: o.Leader}, o.Err
+	return progress{Last: o.Last, Term: o.Term, Leader: o.Leader, Outside: o.Outside}, o.Err
 }
 
 func (f *Fake) probe(_ context.Context, _ time.Duration, node string) (peer.Hello, error) {
@@ -317,7 +368,9 @@ func (f *Fake) fetchState(context.Context, string) (*fsm.State, error) {
 
 func (f *Fake) commit(ctx context.Context, leader string, id fsm.BatchID, _ []fsm.Envelope) (batchReply, error) {
 	f.Order("batch %d to %s", id.Seq, leader)
-	return batchReply{Index: 11}, f.now().Commit(ctx, leader, id)
+	reply := f.now().Reply
+	reply.Index = 11
+	return reply, f.now().Commit(ctx, leader, id)
 }
 
 func (f *Fake) Propose(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
@@ -326,25 +379,23 @@ func (f *Fake) Propose(_ context.Context, cmd fsm.Command) (fsm.Result, error) {
 }
 
 func (f *Fake) ReadIdentity() ([]byte, error)                   { return nil, nil }
-func (f *Fake) WriteIdentity([]byte) error                      { f.Order("save"); return nil }
-func (f *Fake) StrongState(context.Context) (*fsm.State, error) { return f.p.replica.State(), nil }
+func (f *Fake) WriteIdentity([]byte) error                      { f.Order("save"); return f.fails("save") }
+func (f *Fake) StrongState(context.Context) (*fsm.State, error) { return nil, f.fails("read") }
 func (f *Fake) catchUp(_ context.Context, n notice) error       { f.Order("reach %d", n.index); return nil }
 func (f *Fake) Closed() bool                                    { return true }
 func (f *Fake) renewKey(context.Context, string, bool) error    { f.Order("renew"); return nil }
 func (f *Fake) askIn(context.Context) error                     { return nil }
-func (f *Fake) knowsCluster() bool                              { return false }
+func (f *Fake) knowsCluster() bool                              { return f.now().Founded }
 func (f *Fake) closeCluster(context.Context) error              { return nil }
 
-// Role is a role, and RoleSteps the table of its changes.
-type Role = role
-
+// RoleSteps is the table of a role's changes.
 var RoleSteps = roleSteps
 
 // Rights says what a role may do.
 func (r role) Rights() (hears, votes, isConfirmed bool) { return r.hears(), r.votes(), r.isConfirmed() }
 
-// The events by which a node may begin to vote, and that which confirms it.
-var (
-	VotingEvents = []roleEvent{logComplete, promises, admitted}
-	Confirms     = confirmed
+// The events that the rules for roles name.
+const (
+	LogDamaged, LogComplete, Promises = logDamaged, logComplete, promises
+	Admitted, Confirms, Distrusted    = admitted, confirmed, distrusted
 )

@@ -3,11 +3,11 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -30,12 +30,23 @@ func wantOrders(t *testing.T, f *cluster.Fake, what string, after time.Duration,
 
 func TestRolesGainRightsOnlyByProof(t *testing.T) {
 	for from, steps := range cluster.RoleSteps {
+		heard, voted, was := from.Rights()
+		_, seeks := steps[cluster.Admitted]
+		if _, has := steps[cluster.Distrusted]; heard && !has {
+			t.Errorf("role %d goes on with an old copy of its log", from)
+		}
+		leadsOn := false
 		for event, to := range steps {
-			_, voted, was := from.Rights()
 			hears, votes, is := to.Rights()
-			if votes && !hears || votes && !voted && !slices.Contains(cluster.VotingEvents, event) || is && !was && (event != cluster.Confirms || !voted) {
+			final := event == cluster.LogDamaged || event == cluster.Distrusted
+			leadsOn = leadsOn || !final
+			mayVote := voted || event == cluster.LogComplete || event == cluster.Admitted || event == cluster.Promises && !heard
+			if votes && !(hears && mayVote) || is && !was && (event != cluster.Confirms || !voted || seeks) || final && (hears || cluster.RoleSteps[to] != nil) {
 				t.Errorf("event %d leads from role %d to %d", event, from, to)
 			}
+		}
+		if !leadsOn {
+			t.Errorf("role %d is a dead end", from)
 		}
 	}
 }
@@ -64,6 +75,20 @@ func TestCrashDetection(t *testing.T) {
 	}
 }
 
+func TestWhoDoesNotCampaignAfterACrash(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) { w.NonVoter, w.Others["n2"].Inc = true, 2 })
+		f.RunFailover()
+		f.BreakStream()
+		wantOrders(t, f, "a non-voter", time.Second, "")
+		f.Set(func(w *world) {
+			w.NonVoter, w.Others["n3"].Asked = false, func() { f.Change(func(w *world) { w.Term++ }) }
+		})
+		f.BreakStream()
+		wantOrders(t, f, "another one has begun", time.Second, "")
+	})
+}
+
 func TestStuckLeaderTellsTheBestFollower(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.RunFailover()
@@ -71,6 +96,8 @@ func TestStuckLeaderTellsTheBestFollower(t *testing.T) {
 		wantOrders(t, f, "a follower", time.Second, "")
 		f.Set(leads)
 		wantOrders(t, f, "the leader", time.Second, "stall true, tell n3")
+		f.Set(func(w *world) { w.Others["n2"].Leader, *w.Others["n3"] = "n2", cluster.Other{Leader: "n3", Term: 6} })
+		wantOrders(t, f, "a newer term", time.Second, "successor n3")
 		f.Set(func(w *world) { w.Stuck = 0 })
 		wantOrders(t, f, "the disk is back", time.Second, "stall false")
 	})
@@ -91,49 +118,80 @@ func TestJobsOfTwoTermsNeverOverlap(t *testing.T) {
 		wantOrders(t, f, "two terms", time.Minute, "begin 5, end 5, begin 6")
 		f.Set(func(w *world) { w.Leader = "" })
 		wantOrders(t, f, "its followers are still in its term", time.Minute, "campaign, end 6")
+		f.Set(leads)
+		wantOrders(t, f, "elected again", time.Minute, "begin 6")
+		f.Set(func(w *world) { w.Leader, w.Term = "", 7 })
+		wantOrders(t, f, "it knows of a newer term", time.Minute, "end 6")
 	})
 }
 
 func TestStrongReadNeedsAQuorumInItsTerm(t *testing.T) {
-	for _, c := range []struct {
-		n3   cluster.Other
-		want string
-	}{{cluster.Other{Term: 5}, "reach 10"}, {cluster.Other{Term: 6}, ""}, {cluster.Other{Term: 4}, ""}, {cluster.Other{Err: errSilent}, ""}} {
+	const sound = "a quorum agrees"
+	for what, change := range map[string]func(*cluster.Fake, *world){
+		sound:                      func(*cluster.Fake, *world) {},
+		"a newer term":             func(_ *cluster.Fake, w *world) { w.Others["n3"].Term = 6 },
+		"an older term":            func(_ *cluster.Fake, w *world) { w.Others["n3"].Term = 4 },
+		"no answer":                func(_ *cluster.Fake, w *world) { w.Others["n3"].Err = errSilent },
+		"the leader has no vote":   func(_ *cluster.Fake, w *world) { w.NonVoter = true },
+		"deposed before the round": func(f *cluster.Fake, _ *world) { f.Depose() },
+		"deposed during the round": func(f *cluster.Fake, w *world) { w.Others["n3"].Asked = f.Depose },
+	} {
 		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
-			f.Set(func(w *world) { w.Leader, w.Others["n2"].Err, *w.Others["n3"] = "n1", errSilent, c.n3 })
-			_, err := f.Reads().StrongState(t.Context())
-			if _, _, confirmed := f.Role(); confirmed != (c.want != "") || confirmed != (err == nil) {
-				t.Errorf("with %+v: confirmed is %t, and the read ends with %v", c.n3, confirmed, err)
+			reads := f.Reads()
+			f.Set(func(w *world) { w.Leader, w.Others["n2"].Err = "n1", errSilent; change(f, w) })
+			_, err := reads.StrongState(t.Context())
+			_, _, confirmed := f.Role()
+			if want := what == sound; confirmed != want || (err == nil) != want || (f.Orders(0) == "reach 10") != want {
+				t.Errorf("%s: confirmed is %t, and the read ends with %v", what, confirmed, err)
 			}
-			wantOrders(t, f, "a read", 0, c.want)
 		})
 	}
 }
 
 func TestVoteIsTakenOnlyWithAQuorumOfTheOthers(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
-		f.Set(func(w *world) { w.Leader, w.Others["n2"].Err = "n1", errSilent })
+		f.Set(func(w *world) { w.Leader, *w.Others["n2"] = "n1", cluster.Other{Outside: true} })
 		remove, admit := f.Members()
-		if a, b := remove("n3"), admit("n3"); fsm.KindOf(a) != fsm.Conflict || fsm.KindOf(b) != fsm.NoLeader {
-			t.Errorf("while n2 is silent, removing n3 ends with %v, and admitting it with %v", a, b)
+		if a, b := remove("n3"), admit("n3", 1); fsm.KindOf(a) != fsm.Conflict || fsm.KindOf(b) != fsm.NoLeader {
+			t.Errorf("while n2 is outside, removing n3 ends with %v, and admitting it with %v", a, b)
 		}
-		if err := errors.Join(admit("n2"), remove("n2")); err != nil {
+		if admit("n2", 2) == nil {
+			t.Error("it admits a process that it does not know")
+		}
+		if err := errors.Join(admit("n2", 1), remove("n2")); err != nil {
 			t.Error(err)
+		}
+		if f.Depose(); admit("n3", 1) == nil {
+			t.Error("it admits a node after its term")
 		}
 		wantOrders(t, f, "n2", 0, "DemoteVoter n2, RemoveServer n2, propose fsm.RemoveNode, renew")
 	})
 }
 
 func TestNodeWithoutALogVotesOnlyAfterItsAdmission(t *testing.T) {
-	for old, want := range map[bool]string{false: "vote for n2 in 5 while voting is false, save", true: "save"} {
+	for _, c := range []struct {
+		old, damaged, getsLog bool
+		fails, orders         string
+		hears, votes          bool
+	}{
+		{orders: "vote for n2 in 5 while voting is false, save", hears: true, votes: true},
+		{fails: "vote"},
+		{fails: "save"},
+		{damaged: true, orders: "save"},
+		{old: true, orders: "save", hears: true},
+		{old: true, getsLog: true, fails: "read", hears: true},
+		{old: true, getsLog: true, orders: "save, save", hears: true, votes: true},
+	} {
 		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
-			f.Set(func(w *world) { w.NoLog, w.Others["n2"].Old = true, old })
+			f.Set(func(w *world) { w.NoLog, w.Damaged, w.Fails, w.Others["n2"].Old = true, c.damaged, c.fails, c.old })
 			f.RunAdmission()
 			wantOrders(t, f, "without a leader", time.Second, "")
-			f.Set(func(w *world) { w.Others["n3"].Leader = "n2" })
-			wantOrders(t, f, "with a leader", time.Second, want)
-			if hears, votes, _ := f.Role(); !hears || votes == old {
-				t.Errorf("old leader %t: it hears %t and votes %t", old, hears, votes)
+			f.Set(func(w *world) { w.NoLog, w.Others["n3"].Leader = !c.getsLog, "n2" })
+			orders := f.Orders(time.Second)
+			hears, votes, _ := f.Role()
+			abstains, setAside := f.Identity()
+			if c.fails == "" && orders != c.orders || hears != c.hears || votes != c.votes || abstains != (hears && !votes) || setAside != c.damaged {
+				t.Errorf("%+v: after %q it hears %t and votes %t; the next start abstains %t, sets aside %t", c, orders, hears, votes, abstains, setAside)
 			}
 		})
 	}
@@ -142,25 +200,39 @@ func TestNodeWithoutALogVotesOnlyAfterItsAdmission(t *testing.T) {
 func TestFounderKeepsItsPromise(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(w *world) { w.NoLog = true })
-		try, promise := f.Founding()
+		try, promise, begin := f.Founding()
+		if promise("n2", "n1", "n2") == nil || promise("n2", "n2", "n3", "n4") == nil {
+			t.Error("it has promised itself to too few founders, or to some without it")
+		}
 		if err := promise("n2", "n1", "n2", "n4"); err != nil {
 			t.Fatal(err)
 		}
-		if promise("n3", "n1", "n3", "n5") == nil || try() == "" {
+		if promise("n3", "n1", "n3", "n5") == nil || begin("n3", "n1", "n3", "n5") == nil || try() == "" {
 			t.Error("it has promised itself twice")
 		}
-		f.Set(func(w *world) { w.Others["n2"].Inc = 2 })
+		f.Set(func(w *world) { w.Others["n2"].Inc, w.Others["n3"].Err = 2, errSilent })
+		why := try()
+		if hears, _, _ := f.Role(); why == "" || hears {
+			t.Errorf("while a founder is silent, it waits because of %q, and hears Raft: %t", why, hears)
+		}
+		if f.Set(func(w *world) { w.Founded, w.Others["n3"].Err = true, nil }); try() == "" {
+			t.Error("it founds a second cluster")
+		}
+		f.Set(func(w *world) { w.Founded = false })
 		if why := try(); why != "" {
 			t.Errorf("after the asker's restart: %s", why)
 		}
 		wantOrders(t, f, "founding", 0, "save, found [n1 n2 n3], campaign")
+		if f.Set(func(w *world) { w.NoLog = false }); promise("n2", "n1", "n2", "n3") == nil {
+			t.Error("it promises itself though it has a log")
+		}
 	})
 }
 
 func TestFounderThatWasNotToldBecomesAMemberAsTheLeader(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(w *world) { w.NoLog = true })
-		_, promise := f.Founding()
+		_, promise, _ := f.Founding()
 		if err := promise("n2", "n1", "n2", "n3"); err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +309,7 @@ func TestWriteFollowsTheLeaderUnderOneID(t *testing.T) {
 				return <-answers
 			}
 		})
-		writes, _ := f.RunWrites()
+		writes, _, _ := f.RunWrites()
 		go func() {
 			_, err := writes.Propose(t.Context(), put("t"))
 			f.Order("answer %v", err)
@@ -251,26 +323,93 @@ func TestWriteFollowsTheLeaderUnderOneID(t *testing.T) {
 
 func TestGivingUpSaysWhatIsKnown(t *testing.T) {
 	for _, c := range []struct {
-		leader     string
-		answer     error
-		late, stop fsm.Kind
+		leader       string
+		first, later error
+		late, stop   fsm.Kind
 	}{
-		{"", nil, fsm.NoLeader, fsm.Unavailable},
-		{"n2", peer.ErrNotLeader, fsm.Unavailable, fsm.Unavailable},
-		{"n2", peer.ErrNotSent, fsm.Unavailable, fsm.Unavailable},
-		{"n2", errSilent, fsm.UnknownOutcome, fsm.UnknownOutcome},
+		{"", nil, nil, fsm.NoLeader, fsm.Unavailable},
+		{"n2", peer.ErrNotLeader, peer.ErrNotSent, fsm.Unavailable, fsm.Unavailable},
+		{"n2", peer.ErrNotSent, errSilent, fsm.UnknownOutcome, fsm.UnknownOutcome},
+		{"n2", errSilent, peer.ErrNotLeader, fsm.UnknownOutcome, fsm.UnknownOutcome},
 	} {
 		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+			var newest atomic.Uint64
 			f.Set(func(w *world) {
-				w.Leader, w.Commit = c.leader, func(context.Context, string, fsm.BatchID) error { return c.answer }
+				w.Leader, w.Commit = c.leader, func(_ context.Context, _ string, id fsm.BatchID) error {
+					if newest.Swap(id.Seq) != id.Seq {
+						return c.first
+					}
+					return c.later
+				}
 			})
-			writes, stop := f.RunWrites()
+			writes, _, stop := f.RunWrites()
 			_, late := writes.Propose(t.Context(), put("t"))
 			time.AfterFunc(time.Second, stop)
 			_, stopped := writes.Propose(t.Context(), put("t"))
 			if fsm.KindOf(late) != c.late || fsm.KindOf(stopped) != c.stop {
-				t.Errorf("leader %q answers %v: a timeout says %v, a stop %v", c.leader, c.answer, late, stopped)
+				t.Errorf("%+v: a timeout says %v, a stop %v", c, late, stopped)
 			}
 		})
 	}
+}
+
+func TestLeadersReplyAnswersWhenThisNodeCannot(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) {
+			w.Reply.Errs, w.Commit = map[int]*fsm.Error{0: {Kind: fsm.Conflict}}, func(context.Context, string, fsm.BatchID) error { return nil }
+		})
+		writes, _, _ := f.RunWrites()
+		_, failed := writes.Propose(t.Context(), put("t"))
+		f.Set(func(w *world) { w.Reply.Duplicate = true })
+		f.Stall()
+		if _, again := writes.Propose(t.Context(), put("t")); fsm.KindOf(failed) != fsm.Conflict || fsm.KindOf(again) != fsm.UnknownOutcome {
+			t.Errorf("a command that failed ends with %v, a repetition with %v", failed, again)
+		}
+		wantOrders(t, f, "a stalled node does not wait for its disk", 0, "batch 1 to n2, reach 11, batch 2 to n2")
+	})
+}
+
+func TestOwnApplyAnswersAndFreesTheCarrier(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		writes, applied, _ := f.RunWrites()
+		f.Set(func(w *world) {
+			w.Commit = func(ctx context.Context, _ string, id fsm.BatchID) error {
+				for k, o := range []fsm.Outcome{{Duplicate: true}, {Skipped: true}, {}} {
+					o.Batch, o.Results, o.Errs = id, []fsm.Result{{Index: uint64(k)}}, []error{nil}
+					applied(o)
+				}
+				<-ctx.Done() // the reply never comes
+				return ctx.Err()
+			}
+		})
+		for range 3 {
+			if res, err := writes.Propose(t.Context(), put("t")); err != nil || res.Index != 2 {
+				t.Fatalf("the answer is %+v, %v", res, err)
+			}
+		}
+	})
+}
+
+func TestCarrierWakesWhenTheQueueIsDue(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) {
+			w.Leader, w.Commit = "", func(context.Context, string, fsm.BatchID) error { <-time.After(8 * time.Millisecond); return nil }
+		})
+		writes, _, _ := f.RunWrites()
+		burst := func(n int) time.Duration {
+			var wg sync.WaitGroup
+			start := time.Now()
+			for range n {
+				wg.Go(func() { _, _ = writes.Propose(t.Context(), put("t")) }) // the time tells
+				synctest.Wait()
+			}
+			f.Set(func(w *world) { w.Leader = "n2" })
+			wg.Wait()
+			return time.Since(start)
+		}
+		// After a batch, the queue waits up to 4 ms for three quarters of its callers.
+		if first, most, one := burst(8), burst(6), burst(1); most != first || one != first+4*time.Millisecond {
+			t.Errorf("eight writes take %v, six after them %v, and then one %v", first, most, one)
+		}
+	})
 }

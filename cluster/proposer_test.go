@@ -64,6 +64,9 @@ func (m *proposerModel) Seal(*rapid.T) {
 func (m *proposerModel) Send(t *rapid.T) {
 	b := pick(t, &m.idle, true)
 	if envs := cluster.Send(&m.p, b); envs != nil {
+		if !slices.ContainsFunc(envs, func(e fsm.Envelope) bool { _, has := m.answers[e.Name]; return !has }) {
+			t.Fatalf("batch %d is sent though nobody waits for it", b.ID().Seq)
+		}
 		m.running = append(m.running, attempt{b, envs})
 	}
 }
@@ -134,16 +137,23 @@ func TestProposerAppliesOnceInAnyOrder(t *testing.T) {
 	}
 }
 
+// fill adds writes with a body until the queue is full.
+func fill(t *testing.T, p *cluster.Proposer, body []byte, want int) {
+	t.Helper()
+	for queued := range want + 1 {
+		if err := cluster.Add(p, cluster.NewWrite(fsm.Envelope{Body: body})); (fsm.KindOf(err) == fsm.Exhausted) != (queued == want) {
+			t.Fatalf("after %d writes of %d bytes: %v", queued, len(body), err)
+		}
+	}
+}
+
 func TestProposerIsBounded(t *testing.T) {
-	var p cluster.Proposer
-	var err error
-	queued := -1
-	for ; err == nil; queued++ {
-		err = cluster.Add(&p, cluster.NewWrite(fsm.Envelope{}))
-	}
-	if queued != 65_536 || fsm.KindOf(err) != fsm.Exhausted {
-		t.Errorf("after %d writes: %v", queued, err)
-	}
+	var p, large cluster.Proposer
+	half := make([]byte, 512<<10) // of a batch
+	fill(t, &large, half, 128)
+	cluster.Seal(&large, time.Now())
+	fill(t, &large, half, 2)
+	fill(t, &p, nil, 65_536)
 	// The first batch is slow. Newer ones must not push it out of the state machine's memory of 64.
 	now := time.Now()
 	slow, _ := cluster.Seal(&p, now)
