@@ -210,7 +210,7 @@ func (f *founding) promiseTo(ctx context.Context, set founders) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.promised.Members != nil && f.promised.Inc != bound.Inc {
+	if f.promised.Asker != bound.Asker || f.promised.Inc != bound.Inc {
 		return refuse("has just promised itself to %s", strings.Join(f.promised.names(), ", "))
 	}
 	if f.promised = set; set.Asker == f.cfg.Name {

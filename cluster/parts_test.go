@@ -229,6 +229,23 @@ func TestFounderKeepsItsPromise(t *testing.T) {
 	})
 }
 
+func TestOnlyOneAskerGetsAPromiseThatIsFree(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(w *world) { w.NoLog, w.Others["n2"].Inc = true, 2 }) // n2 restarts after it has asked
+		_, promise, _ := f.Founding()
+		err := promise("n2", "n1", "n2", "n3")
+		f.Set(func(w *world) {
+			w.Others["n2"].Asked = func() {
+				f.Change(func(w *world) { w.Others["n2"].Asked = nil })
+				err = errors.Join(err, promise("n4", "n1", "n4", "n5"))
+			}
+		})
+		if slower := promise("n3", "n1", "n3", "n6"); err != nil || slower == nil {
+			t.Errorf("the faster asker is told %v, the slower one %v", err, slower)
+		}
+	})
+}
+
 func TestFounderThatWasNotToldBecomesAMemberAsTheLeader(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(w *world) { w.NoLog = true })
