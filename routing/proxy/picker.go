@@ -139,6 +139,9 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == starved {
 		return // the instance is not at fault
 	}
+	if k.step == answer && status != 0 {
+		k.t = t // an answer is passed on by the plan that asked for it
+	}
 	t.tally.recordAttempt(u, point, status, took)
 	switch o {
 	case answered:

@@ -74,3 +74,29 @@ func TestDrainingInstanceFails(t *testing.T) {
 		})
 	}
 }
+
+// An answer that is not retried is passed on by the plan that asked for it, also if a newer one was consulted.
+func TestAnswerKeepsItsPlan(t *testing.T) {
+	f := newSessionFleet(t, fsm.Service{Stickiness: sticky})
+	arrived, changed := make(chan struct{}), make(chan struct{})
+	f.script("i1", func(c *rawConn) {
+		c.head()
+		close(arrived)
+		select {
+		case <-changed:
+		case <-c.over:
+		}
+		c.say("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy")
+	})
+	c := dial(t, f.addr)
+	c.send(post(""))
+	<-arrived
+	f.Group("web", &fsm.Service{})
+	f.sync()
+	close(changed)
+	r := c.read("POST")
+	r.want(t, 503, "busy")
+	if got := r.Cookies(); len(got) != 1 || got[0].Value == "" {
+		t.Errorf("the cookies are %v, want that of the new session", got)
+	}
+}
