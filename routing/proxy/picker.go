@@ -114,11 +114,11 @@ func (k *picker) hash() uint64 {
 // A request draws from the sequence once, however often it waits or is retried.
 func (k *picker) splitPoint() uint64 {
 	t, s := k.t, &k.session
-	switch isStickyHash := t.spec.Stickiness.Strategy == fsm.StickyHash; {
+	switch {
 	case !t.split.IsJudged():
 	case s.known:
 		return t.split.SessionPoint(s.ticket.Session)
-	case t.hash.kind != "" && !isStickyHash, k.req == nil && isStickyHash:
+	case t.hash.kind != "" && t.spec.Stickiness.Strategy != fsm.StickyHash:
 		return t.split.HashPoint(k.hash())
 	case s.id != "":
 		return t.split.SessionPoint(fsm.SessionKey(s.id))
