@@ -192,6 +192,7 @@ func (c *call) follow(run func(*stream) error) error {
 	defer cancel()
 	defer context.AfterFunc(c.s.open, cancel)()
 	defer c.s.held.hold(c.caller, c.s.cfg.Cluster.Now(), cancel)()
+	defer c.s.sessions.Hold(c.gin.Request, time.Now(), cancel)()
 	if _, err := c.s.stillValid(c.caller); err != nil { // it was revoked before it was held
 		return err
 	}

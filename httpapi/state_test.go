@@ -17,11 +17,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/internal/signin"
 )
 
 // pipedAnswer blocks a handler until the test reads.
@@ -218,6 +220,33 @@ func TestStateKeepsSecrets(t *testing.T) {
 			t.Error("the stream outlives its token")
 		}
 	})
+}
+
+// A stream that a browser's session has begun ends with the session, although the token is still good.
+func TestStateEndsWithItsSession(t *testing.T) {
+	for _, end := range []string{"signed out", "expired"} {
+		t.Run(end, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := newClosed(t)
+				w := a.do("POST", "/v1/session", "", a.makeToken(`{"name":"anna","role":"viewer"}`))
+				cookie := w.Result().Cookies()[0]
+				session := []string{"Cookie: " + cookie.Name + "=" + cookie.Value, signin.Header + ": " + want[client.SignedIn](t, w, 200).Session}
+				var m mirror
+				m.connect(a, session...)
+				if _, err := m.read(); err != nil {
+					t.Fatal(err)
+				}
+				if end == "expired" {
+					<-time.After(signin.TTL) // of the bubble
+				} else {
+					a.do("DELETE", "/v1/session", "", session...)
+				}
+				if _, err := m.read(); err == nil {
+					t.Error("the stream outlives its session")
+				}
+			})
+		})
+	}
 }
 
 // Whoami lists a route for a name exactly if the request is not forbidden.

@@ -7,9 +7,9 @@
 package signin
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/subtle"
-	"maps"
 	"net/http"
 	"strings"
 	"sync"
@@ -35,6 +35,8 @@ type session[T any] struct {
 	cookie, page string
 	until        time.Time
 	who          T
+	life         context.Context // ends with the session
+	end          func()
 }
 
 // cookieName is the session's own, as nodes of several clusters may have one host.
@@ -49,6 +51,7 @@ func cookieName(r *http.Request, name string) string {
 func (s *Sessions[T]) Begin(w http.ResponseWriter, r *http.Request, who T, now time.Time) (page string) {
 	name := strings.ToLower(rand.Text()[:10])
 	next := &session[T]{cookie: rand.Text(), page: rand.Text(), until: now.Add(TTL), who: who}
+	next.life, next.end = context.WithTimeout(context.Background(), TTL)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byName == nil {
@@ -57,13 +60,13 @@ func (s *Sessions[T]) Begin(w http.ResponseWriter, r *http.Request, who T, now t
 	oldest := ""
 	for name, one := range s.byName {
 		if !now.Before(one.until) {
-			delete(s.byName, name)
+			s.drop(name)
 		} else if oldest == "" || one.until.Before(s.byName[oldest].until) {
 			oldest = name
 		}
 	}
 	if len(s.byName) >= maxSessions {
-		delete(s.byName, oldest)
+		s.drop(oldest)
 	}
 	s.byName[name] = next
 	http.SetCookie(w, &http.Cookie{
@@ -75,9 +78,29 @@ func (s *Sessions[T]) Begin(w http.ResponseWriter, r *http.Request, who T, now t
 
 // Find returns who has sent a request. Asked is false for one that names no session.
 func (s *Sessions[T]) Find(r *http.Request, now time.Time) (who T, found, asked bool) {
+	one, asked := s.find(r, now)
+	if one == nil {
+		return who, false, asked
+	}
+	return one.who, true, true
+}
+
+// Hold has end called when the session that has let a request in ends, until release is called.
+func (s *Sessions[T]) Hold(r *http.Request, now time.Time, end func()) (release func() bool) {
+	one, asked := s.find(r, now)
+	if one != nil {
+		return context.AfterFunc(one.life, end)
+	}
+	if asked && r.Header.Get("Authorization") == "" { // it has ended since
+		end()
+	}
+	return func() bool { return false }
+}
+
+func (s *Sessions[T]) find(r *http.Request, now time.Time) (_ *session[T], asked bool) {
 	sent := r.Header.Get(Header)
 	if sent == "" {
-		return who, false, false
+		return nil, false
 	}
 	name, page, _ := strings.Cut(sent, "_")
 	cookie, err := r.Cookie(cookieName(r, name))
@@ -85,9 +108,17 @@ func (s *Sessions[T]) Find(r *http.Request, now time.Time) (who T, found, asked 
 	defer s.mu.Unlock()
 	one := s.byName[name]
 	if err != nil || one == nil || !now.Before(one.until) || !same(cookie.Value, one.cookie) || !same(page, one.page) {
-		return who, false, true
+		return nil, true
 	}
-	return one.who, true, true
+	return one, true
+}
+
+// drop ends a session. The caller holds the lock.
+func (s *Sessions[T]) drop(name string) {
+	if one := s.byName[name]; one != nil {
+		one.end()
+		delete(s.byName, name)
+	}
 }
 
 func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
@@ -96,7 +127,11 @@ func same(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byt
 func (s *Sessions[T]) EndAll(which func(T) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.byName, func(_ string, one *session[T]) bool { return which(one.who) })
+	for name, one := range s.byName {
+		if which(one.who) {
+			s.drop(name)
+		}
+	}
 }
 
 // End signs out whoever has sent a request.
@@ -107,5 +142,5 @@ func (s *Sessions[T]) End(r *http.Request, now time.Time) {
 	name, _, _ := strings.Cut(r.Header.Get(Header), "_")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.byName, name)
+	s.drop(name)
 }
