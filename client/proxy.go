@@ -11,7 +11,7 @@ import (
 
 // RoundTrip implements [http.RoundTripper] for requests that others have made, such as a
 // browser's: it sends them to a node with the client's token. The next node is tried if one
-// cannot be reached.
+// cannot be reached. A request that got no answer is not repeated, but the next one goes to the next node.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body []byte
 	if r.Body != nil { // the next node needs it again
@@ -48,6 +48,7 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		var dial *net.OpError // anything else may have reached the node
 		if !errors.As(err, &dial) || dial.Op != "dial" || n+1 == uint32(len(c.endpoints)) || r.Context().Err() != nil {
+			c.current.CompareAndSwap(at, (i+1)%uint32(len(c.endpoints))) // a frozen node takes connections, so only this leads away from it
 			return nil, err
 		}
 	}

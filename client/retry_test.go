@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -37,6 +38,25 @@ func waitInVain(r *http.Request, wait time.Duration) (*http.Response, error) {
 }
 
 const leaderless = `{"code":"no_leader","title":"No leader","detail":"had no leader for 5s","retryAfterMs":1000}`
+
+// The requests of a browser get past a frozen node, and none of them is sent twice.
+func TestRoundTripLeavesFrozenNode(t *testing.T) {
+	var asked string
+	c := over(t, []string{"a", "b"}, func(r *http.Request) (*http.Response, error) {
+		if asked += r.URL.Hostname(); r.URL.Hostname() == "a" {
+			return nil, context.Canceled // the browser has given up
+		}
+		return answer(200, `{}`), nil
+	})
+	for range 3 {
+		if res, err := c.RoundTrip(httptest.NewRequestWithContext(t.Context(), "POST", "/v1/groups/web/scale", nil)); err == nil {
+			_ = res.Body.Close()
+		}
+	}
+	if asked != "abb" {
+		t.Errorf("the requests went to %q, want abb", asked)
+	}
+}
 
 // A cluster without a leader is told in the words of its nodes, as soon as one of
 // them has waited for a leader in vain.
