@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 )
 
@@ -82,6 +83,20 @@ func TestNeverActsTwice(t *testing.T) {
 	  same([/Scale only-once.*unknown/.test(text('#notice')), $('#sheet').open, state.groups.find(g => g.name === 'only-once').desired], [true, false, 0])
 	  $('#notice button').click()
 	  same(text('#notice'), '')`)
+}
+
+// An Enter that is held down opens a sheet, and does not confirm it.
+func TestHeldEnter(t *testing.T) {
+	t.Parallel()
+	ctx := open(t, "/ui/groups/images", "light", 1280)
+	drive(t, ctx, `window.sent = 0; intercept('/scale', () => new Promise(() => sent++)); $('[data-route=scale-group]').focus()`)
+	for i := range 3 {
+		_, err := chromedp.Call(ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{
+			Type: "keyDown", Key: "Enter", Text: "\r", WindowsVirtualKeyCode: 13, AutoRepeat: new(i > 0),
+		})
+		must(t, err)
+	}
+	drive(t, ctx, `same([$('#sheet').open, sent], [true, 0])`)
 }
 
 // The copied lines do in a shell what the sheet would do, whatever was typed.

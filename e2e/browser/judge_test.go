@@ -33,6 +33,8 @@ func TestJudge(t *testing.T) {
 		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 healthy of 3: no room' }]`, "watch", "web has 2 of 3 instances. Requests are answered."},
 		"a group is deleted":    {`s.groups[0].deleting = true; s.instances = []`, "ok", "All is well"},
 		"the state is damaged":  {`s.problems = [{ kind: 'state', name: 'n1', message: 'node n1: the disk is full' }]`, "watch", "Node n1: the disk is full. Requests are answered."},
+		"shards are not served": {`s.problems = [{ kind: 'keyspace', name: 'carts', message: 'carts has 3 lost shards' }]`, "bad", "Carts has 3 lost shards"},
+		"all nodes are drained": {`s.problems = [{ kind: 'node', name: 'n3', message: 'no node takes instances' }]`, "watch", "No node takes instances. Requests are answered."},
 		"elections do not end":  {`s.elections = Array(5).fill({ at: new Date().toISOString() })`, "watch", "5 elections of a leader in 10 minutes. Requests are answered."},
 		"the worst comes first": {`s.cluster.members[2].status = 'dead'; s.cluster.leader = ''`, "bad", "There is no leader"},
 	} {

@@ -90,6 +90,7 @@ func TestLogin(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	token := n.run("token", "create", "anna", "--role", "viewer")
+	viewer := token
 	ctx := browser(t)
 	must(t, chromedp.Do(ctx, chromedp.Navigate(n.base+"/ui/"), chromedp.WaitReady(".login input")))
 	got := eval[string](t, ctx, `(async () => {
@@ -118,13 +119,20 @@ func TestLogin(t *testing.T) {
 	  await signIn('`+token+`')
 	  await visit('/ui/groups/bank')
 	  same([$('[data-route=scale-group]'), store.may('drain-node')], [null, false])
+	  await visit('/ui/api/get-group?group=shop-web', '.api .apply')
+	  $('.api .apply').click()
+	  await until('the answer', () => $('.answer'))
+	  $('.find').click()
 	  await visit('/ui/groups/shop-web')
 	  await openSheet('scale-group')
 	  same(['$PACELINE_TOKEN', '`+token+`', sessionStorage.session].map(s => text('#sheet').includes(s)), [true, false, false])`)
 	n.run("token", "delete", "ben")
 	drive(t, ctx, `
 	  await until('signed out', () => text('.login').includes('signed out'))
-	  same([$('#sheet').open, text('html').includes('shop-web'), state.groups, location.pathname], [false, false, [], '/ui/groups/shop-web'])`)
+	  same([$('#sheet').open, text('html').includes('shop-web'), state.groups, location.pathname], [false, false, [], '/ui/groups/shop-web'])
+	  await signIn('`+viewer+`')
+	  await visit('/ui/api/get-group', '.curl')
+	  same(text('.answer'), '')`)
 }
 
 // Another program on the same host gets the cookie, as browsers know no ports. It can

@@ -2,6 +2,7 @@ package browser_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -12,6 +13,11 @@ func TestPages(t *testing.T) {
 	sweep(t, open(t, "/ui/", "light", 1280), []sight{
 		{path: "/ui/", ready: ".lineup a.mark"},
 		{path: "/ui/groups/web", ready: "[data-route=scale-group]"},
+		{prepare: `
+		  intercept('/scale', async () => Response.json({ detail: 'is not valid', errors: [{ field: 'desired', message: 'is wrong' }] }, { status: 422 }))
+		  await openSheet('scale-group')
+		  confirm()
+		  await until('a refusal', () => $('#sheet-failure'))`},
 		{path: "/ui/nodes"},
 		{path: "/ui/nodes/n1"},
 		{path: "/ui/", ready: ".lineup a.mark", prepare: `await visit('/ui/instances/' + state.instances.find(i => i.group === 'web' && i.state === 'running').id, '.log div')`},
@@ -22,12 +28,63 @@ func TestPages(t *testing.T) {
 		{path: "/ui/constructor"},
 		{path: "/ui/instances/..%2Ftokens%3F", prepare: `await until('a refusal', () => $('h1').textContent === 'There is no such page')`},
 		{path: "/ui/%ff", prepare: `$('.find').click()`},
+		{path: "/ui/", ready: ".lineup a.mark", prepare: `
+		  store.apply({ instances: { NEW: { ...state.instances.find(i => i.state === 'running'), id: 'NEW' } } }) // it would move in
+		  $('.ask').click()`},
 	})
 }
 
 // So does a large cluster with long names.
 func TestPagesOfLargeCluster(t *testing.T) {
-	sweep(t, openLarge(t), []sight{{path: "/ui/", ready: ".spark"}, {path: "/ui/nodes"}, {path: "/ui/traffic", ready: ".matrix"}})
+	sweep(t, openLarge(t), []sight{
+		{path: "/ui/", ready: ".spark"},
+		{path: "/ui/nodes", prepare: `store.apply({ nodes: { n1: { ...state.nodes[0], state: 'draining', version: 'v99' } } })`}, // with the notice of the upgrade
+		{path: "/ui/nodes/n1", ready: ".drain-preview"},
+		{path: "/ui/nodes/" + strings.Repeat("n", 63)},
+		{path: "/ui/groups/" + strings.Repeat("a", 63)},
+		{prepare: `
+		  const i = state.instances.find(i => i.group.length === 63)
+		  store.apply({ instances: { [i.id]: { ...i, node: 'n'.repeat(63), protection: {} } } })
+		  await visit('/ui/instances/' + i.id)`},
+		{path: "/ui/traffic", ready: ".matrix"},
+	})
+}
+
+// What is old is not passed off as the present.
+func TestOldNews(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"no node answers": `
+		  await visit('/ui/nodes')
+		  link.at -= 60_000
+		  draw()
+		  same([text('h1').startsWith('Last seen: '), $('.verdict.ok')], [true, null])`,
+		"only the status fails": `
+		  intercept('/v1/status', async () => new Response('{}', { status: 500 }))
+		  const status = () => (store.refresh(), store.read('state.cluster')) // the refresh has begun to read it
+		  await until('it fails', () => status().problem)
+		  status().at -= 60_000
+		  store.refresh(); draw()
+		  same([text('h1').includes('unknown'), text('#notice').startsWith('The health of the nodes is from')], [true, true])`,
+		"a page fails": `
+		  window.reportError = () => {}
+		  store.apply({ groups: { broken: { name: 'broken', get desired() { throw new Error('planted') } } } })
+		  try { go('/ui/groups/broken') } catch {}
+		  const said = text('h1')
+		  store.apply({ groups: { broken: null } })
+		  same(said, 'This page cannot be drawn')`,
+		"events wait": `
+		  let first = 0
+		  intercept('limit=100&', async () => Response.json({ items: Array.from({ length: 100 }, (_, i) => ({ id: first - i + '.1', at: new Date(), type: 'x', message: 'x' })) }))
+		  await visit('/ui/events', '.story li')
+		  scrollTo(0, 5)
+		  first = 1000
+		  await until('it says so', () => text('h1').includes('Newer events wait'))
+		  scrollTo(0, 0)
+		  await until('they come', () => $('.story li').key === '1000.1' && text('h1').includes('last event'))`,
+	} {
+		t.Run(name, func(t *testing.T) { drive(t, open(t, "/ui/", "light", 1280), script) })
+	}
 }
 
 // The overview says that a rollout was taken back, and not that its launches have replaced instances.

@@ -134,3 +134,5 @@ export function closeSheet() {
 }
 
 dialog.oncancel = closeSheet
+// An Enter that is held down would open the sheet, confirm it, and begin again.
+dialog.onkeydown = e => { if (e.repeat && e.key === 'Enter') e.preventDefault() }

@@ -91,10 +91,16 @@ const ofRollouts = ({ rollouts }) => rollouts.filter(r => r.from && !r.endedAt).
   return { level: 'ok', title: `${r.group} ${does}`, href: '/ui/groups/' + r.group }
 })
 
-/** What the nodes say about themselves, and how calmly they are led. */
-function ofNodes({ problems, elections }) {
-  const told = problems.filter(p => p.kind === 'state' || p.kind === 'quarantined')
-    .map(p => ({ level: 'watch', title: sentence(p.message), detail: sentence(p.hint), since: Date.parse(p.since) || 0 }))
+// The kinds of problems that are judged above, in the page's own words, or that the bar tells.
+const JUDGED = ['no_leader', 'quorum', 'group', 'old_answer']
+
+/** All other problems that the nodes tell, also those of a kind that is newer than this page; and how calmly the nodes are led. */
+function ofNodes(state) {
+  const { problems, elections } = state
+  const told = problems.filter(p => !JUDGED.includes(p.kind) && !(p.kind === 'node' && unreachable(state).has(p.name))).map(p => ({
+    level: 'watch', title: sentence(p.message), detail: sentence(p.hint), since: Date.parse(p.since) || 0,
+    ...p.kind === 'keyspace' && { level: 'bad', href: '/ui/keyspaces/' + p.name },
+  }))
   const recent = elections.filter(e => now() - Date.parse(e.at) < 600_000).length
   if (recent > 3) told.push({ level: 'watch', title: `${recent} elections of a leader in 10 minutes`, detail: 'Changes wait during each. The usual cause is a machine or a network with too much to do.', href: '/ui/events' })
   return told

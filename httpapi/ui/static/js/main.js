@@ -24,6 +24,16 @@ const nowhere = () => ({ title: 'No such page', body: [h('h1', null, 'There is n
 // Names go into the paths of requests, so a link must not be able to bring a slash or a query along.
 const address = () => /^[\w./-]*$/.test(location.pathname) ? location.pathname.split('/').slice(2) : ['%']
 
+/** Calls a page. If it fails, what was drawn before must not stay: it would pass for live, and for what the address names. */
+function describe(page, name, part) {
+  try {
+    return (Object.hasOwn(pages, page) ? pages[page] : nowhere)(name, draw, part)
+  } catch (err) {
+    reportError(err)
+    return { title: 'Error', body: [h('h1', null, 'This page cannot be drawn'), h('p', null, 'Reload it. If that does not help, please report this: ', h('code', null, String(err)))] }
+  }
+}
+
 /** Draws everything that is out of date. */
 export function draw() {
   const [page = '', name = '', part = ''] = address()
@@ -37,7 +47,7 @@ export function draw() {
   } else if (!state.ready || !state.cluster || !state.caller) {
     render($('page'), h('p', { class: 'wait' }, link.problem || 'Asking the nodes …'))
   } else {
-    const { title, body, after } = (Object.hasOwn(pages, page) ? pages[page] : nowhere)(name, draw, part)
+    const { title, body, after } = describe(page, name, part)
     const text = title ? `${title} · Paceline` : 'Paceline'
     if (document.title !== text) document.title = text
     render($('page'), h('div', { key: page + '/' + name, class: 'view ' + (page || 'overview') }, body))

@@ -88,17 +88,6 @@ export async function get(path) {
   return res.json()
 }
 
-/** Reads all pages of a listing, up to some thousand items. */
-export async function list(path) {
-  const items = []
-  for (let cursor = ''; items.length < 5000;) {
-    const page = await get(`${path}${path.includes('?') ? '&' : '?'}limit=1000${cursor && '&cursor=' + cursor}`)
-    items.push(...page.items)
-    if (!(cursor = page.next)) break
-  }
-  return items
-}
-
 /** Signs in with a token. What this tab stores of it is of no use without the cookie. */
 export async function login(secret) {
   try {

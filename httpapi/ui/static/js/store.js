@@ -11,10 +11,10 @@ const empty = () => ({
   rollouts: [],   // the newest of each group
   ended: [],      // all rollouts that have ended
   problems: [],   // what the nodes say is wrong
+  lapse: null,    // { at, problem } while cluster and problems cannot be read again
   elections: [],  // the last changes of leader, as events
   activities: [], // the last 100 of all groups, newest first
-  events: [],     // the last 500 since the page was opened, newest first
-  traffic: { at: [], groups: {}, now: null, missing: [] }, // by group and step; now is the last step
+  traffic: { at: [], groups: Object.create(null), now: null, missing: [] }, // by group and step; now is the last step
 })
 
 export const state = empty()
@@ -22,6 +22,7 @@ export const state = empty()
 const tables = { nodes: new Map(), groups: new Map(), instances: new Map(), keyspaces: new Map(), rollouts: new Map() }
 const readings = new Map()
 const KEPT = 50 // readings that no page asks for, so that "back" draws at once
+const forgetters = []
 let changed = () => {}
 
 /** Begins to follow the cluster; onChange is called after each news. */
@@ -51,11 +52,9 @@ export function apply(update) {
       .filter(a => tables.groups.has(a.group) && isFirst(`${a.group}/${a.id}`)).slice(0, 100)
   }
   if (update.full) {
-    state.events = [] // they would have a gap
     state.ready = true
     refresh()
   } else if (update.events) {
-    state.events = [...update.events.toReversed(), ...state.events].slice(0, 500)
     for (const r of readings.values()) if (r.every <= 15_000) r.due = Math.min(r.due, r.begun + 1000)
   }
   changed()
@@ -65,7 +64,11 @@ export function apply(update) {
 export function forget() {
   Object.assign(state, empty())
   for (const map of [readings, ...Object.values(tables)]) map.clear()
+  for (const drop of forgetters) drop()
 }
+
+/** Has a part drop what it keeps outside of the store: the next person to sign in may have fewer rights. */
+export const onForget = drop => forgetters.push(drop)
 
 /** Has every reading read again. */
 export async function refresh() {
@@ -105,10 +108,11 @@ function poll() {
   const keep = (name, every, path, take) => read(name, { every, load: () => get(path).then(take) })
   keep('state.caller', 60_000, '/v1/whoami', caller => { state.caller = caller })
   keep('state.elections', 20_000, '/v1/events?type=leader&limit=20', list => { state.elections = list.items })
-  keep('state.cluster', 1500, '/v1/status', ({ cluster, problems }) => {
+  const status = keep('state.cluster', 1500, '/v1/status', ({ cluster, problems }) => {
     Object.assign(state, { cluster, problems })
     learn(cluster.members)
   })
+  state.lapse = status.problem && now() - status.at > 15_000 ? { at: status.at, problem: status.problem } : null
   const t = state.traffic // while a node does not answer, the last minute is asked for again
   const since = Math.max(0, (t.at.at(-1) ?? 0) - (t.missing.length ? 60_000 : 0))
   const traffic = keep('state.traffic', 1500, '/v1/traffic?since=' + since, news => addSteps(t, news))

@@ -5,13 +5,14 @@ import { apiOrigin } from '../act.js'
 import { call, signedIn } from '../net.js'
 import { asCurl } from '../shell.js'
 import { param, setParams } from '../parts.js'
-import { may, state } from '../store.js'
+import { may, onForget, state } from '../store.js'
 import { ms } from '../words.js'
 import { typeName } from './schema.js'
 
 const MAX_CHARS = 50_000
 const MAX_MS = 10_000 // streams and blocking reads do not end by themselves
 let answer = null // to the last try
+onForget(() => { answer?.stop.abort(); answer = null })
 
 export function request(op, draw) {
   const given = where => op.parameters.filter(p => p.in === where && param(p.name)).map(p => [p.name, param(p.name)])

@@ -1,4 +1,5 @@
 // Controls whose value is in the address.
+import { asKnown } from '../bar.js'
 import { h } from '../dom.js'
 import { param, setParams } from '../parts.js'
 
@@ -36,8 +37,11 @@ export function pager(name, next) {
 }
 
 /** The first lines of a page: its answer, and what can be done. */
-export const headline = (level, title, detail, ...acts) => h('header', { key: 'head', class: 'head fleet-head' },
-  h('div', { class: level ? 'verdict ' + level : null }, h('h1', null, title), h('p', null, detail)), h('div', { class: 'acts' }, acts))
+export function headline(level, title, detail, ...acts) {
+  [level, title] = asKnown(level, title)
+  return h('header', { key: 'head', class: 'head fleet-head' },
+    h('div', { class: level ? 'verdict ' + level : null }, h('h1', null, title), h('p', null, detail)), h('div', { class: 'acts' }, acts))
+}
 
 /** Says that a reading could not be renewed. */
 export const outdated = r => r.value !== undefined && !!r.problem && h('p', { key: 'outdated', class: 'short' }, `This is not up to date: ${r.problem}`)

@@ -3,7 +3,7 @@ import { h } from '../dom.js'
 import { draw } from '../main.js'
 import { call } from '../net.js'
 import { known, param } from '../parts.js'
-import { read } from '../store.js'
+import { onForget, read } from '../store.js'
 import { count, num } from '../words.js'
 import { outdated, search } from './controls.js'
 
@@ -12,6 +12,7 @@ const CHUNK = 1 << 20          // the most bytes that a node sends at once
 
 // The one log that is looked at. While the reader is away from its end, held has the lines that stay in sight.
 let log = {}
+onForget(() => { log = {} })
 
 /** The output of an instance. If its node is silent, the lines that were read stay, and nobody is asked. */
 export function output(i, silent) {

@@ -1,7 +1,7 @@
 // Is everything fine? If not: what, and why. Then the line-up, then what
 // happened.
 import { h } from '../dom.js'
-import { isCutOff } from '../bar.js'
+import { isUnsure } from '../bar.js'
 import { chart, heat, room, timeAxis, timeScale } from '../chart.js'
 import { judge, tally } from '../judge.js'
 import { lineup } from '../lineup.js'
@@ -16,7 +16,7 @@ const HEAT = 8 // rows of latencies
 const RECENT = 6 // lines of what happened
 
 export function overview() {
-  return { title: '', body: [verdict(isCutOff() ? unknown() : judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
+  return { title: '', body: [verdict(isUnsure() ? unknown() : judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
 }
 
 const unknown = () => ({ level: 'watch', title: 'The state of the cluster is unknown', detail: `Last seen: ${judge(state).title}`, more: [] })

@@ -1,4 +1,5 @@
 // Parts that the pages of traffic and of keyspaces share.
+import { asKnown } from '../bar.js'
 import { h } from '../dom.js'
 import { param, setParams } from '../parts.js'
 import { clock, names, num, short } from '../words.js'
@@ -14,9 +15,12 @@ export const strength = (value, max) => value > 0 ? Math.ceil(6 * value / max) :
 export const instanceLink = id => h('a', { href: '/ui/instances/' + id }, h('code', null, short(id)))
 
 /** The first lines of a page. facts are [name, value, remark]. */
-export const verdict = ({ level, title, detail }, facts) => h('section', { class: 'verdict ' + level }, h('h1', null, title), h('p', null, detail),
-  facts && h('dl', { class: 'facts' }, facts.map(([name, value, more]) =>
-    h('div', { key: name }, h('dt', null, name), h('dd', null, value, ' ', h('small', null, more))))))
+export function verdict({ level, title, detail }, facts) {
+  [level, title] = asKnown(level, title)
+  return h('section', { class: 'verdict ' + level }, h('h1', null, title), h('p', null, detail),
+    facts && h('dl', { class: 'facts' }, facts.map(([name, value, more]) =>
+      h('div', { key: name }, h('dt', null, name), h('dd', null, value, ' ', h('small', null, more))))))
+}
 
 /** Says that a reading could not be renewed. */
 export const outdated = r => Boolean(r.problem) && r.value !== undefined &&
