@@ -18,22 +18,25 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// lowContrast lists texts whose contrast with what is behind them is below 4.5:1.
+// lowContrast lists texts, those in fields too, whose contrast with what is behind them is below 4.5:1.
 const lowContrast = `(() => {
   const c = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
   const colours = {}, rgb = css => colours[css] ??= paint(css)
   const paint = css => { c.clearRect(0, 0, 1, 1); c.fillStyle = css; c.fillRect(0, 0, 1, 1); return [...c.getImageData(0, 0, 1, 1).data] }
   const lum = ([r, g, b]) => [r, g, b].map(v => (v /= 255) <= .03928 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4).reduce((s, v, i) => s + v * [.2126, .7152, .0722][i], 0)
-  const behind = e => { for (; e; e = e.parentElement) { const b = rgb(getComputedStyle(e).backgroundColor); if (b[3] > 250) return b } return rgb('white') }
-  const bad = new Set()
-  const walk = document.createTreeWalker(document.querySelector('dialog[open]') ?? document.body, NodeFilter.SHOW_TEXT)
-  for (let n; n = walk.nextNode();) {
-    const e = n.parentElement, s = getComputedStyle(e)
-    if (!n.data.trim() || !e.getClientRects().length || e.closest(':disabled, noscript, .skip')) continue
-    const a = lum(rgb(e.namespaceURI.endsWith('svg') ? s.fill : s.color)), b = lum(behind(e))
+  const over = (top, below, opacity = 1) => below.map((v, i) => v + (top[i] - v) * opacity * top[3] / 255)
+  const behind = e => { const b = e && rgb(getComputedStyle(e).backgroundColor); return !e ? [255, 255, 255] : b[3] > 250 ? b : over(b, behind(e.parentElement)) }
+  const opacity = e => e ? getComputedStyle(e).opacity * opacity(e.parentElement) : 1
+  const bad = new Set(), root = document.querySelector('dialog[open]') ?? document.body
+  const check = (e, text, part) => {
+    if (!text.trim() || !e.getClientRects().length || e.closest(':disabled, noscript, .skip')) return
+    const s = getComputedStyle(e, part), ground = behind(e)
+    const a = lum(over(rgb(e.namespaceURI.endsWith('svg') ? s.fill : s.color), ground, opacity(e)).slice(0, 3)), b = lum(ground.slice(0, 3))
     const ratio = (Math.max(a, b) + .05) / (Math.min(a, b) + .05)
-    if (ratio < 4.5) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + n.data.trim().slice(0, 30))
+    if (ratio < 4.5) bad.add(ratio.toFixed(2) + ' ' + e.localName + '.' + e.getAttribute('class') + ': ' + text.trim().slice(0, 30))
   }
+  for (let walk = document.createTreeWalker(root, NodeFilter.SHOW_TEXT), n; n = walk.nextNode();) check(n.parentElement, n.data)
+  for (const e of root.querySelectorAll('input:not([type=checkbox]), select')) e.value ? check(e, e.value) : check(e, e.placeholder ?? '', '::placeholder')
   return [...bad].join('\n')
 })()`
 
@@ -149,11 +152,14 @@ func TestSweepFinds(t *testing.T) {
 	sweep(f, ctx, []sight{{prepare: `
 	  const { h, render } = await import('/ui/js/dom.js'), { act } = await import('/ui/js/act.js')
 	  render(document.body.appendChild(document.createElement('div')), [
-	    h('p', { id: 'pale' }, 'pale'), h('p', { id: 'wide' }), h('p', { id: 'mouse', onclick() {} }, 'x'), h('p', { id: 'moves' }), h('p', { style: 'top: 0' }),
+	    h('p', { id: 'pale' }, 'pale'), h('p', { id: 'faint' }, 'faint'), h('input', { id: 'field', title: 'x', value: 'typed' }),
+	    h('p', { id: 'wide' }), h('p', { id: 'mouse', onclick() {} }, 'x'), h('p', { id: 'moves' }), h('p', { style: 'top: 0' }),
 	    h('button', { id: 'skipped', tabindex: -1 }, 'x'), h('button', { id: 'ringless' }, 'x'), h('button', { id: 'mute' }),
 	    act({ route: 'scale-group', label: 'Plant', title: 'Plant', says: () => [h('select', null, h('option', null, 'x')), h('pre', null, 'x'.repeat(70))],
 	      request: () => ({ method: 'POST', path: '/', cli: ['group', 'scale', 'web'] }) })])
 	  $('#pale').style.color = 'light-dark(#000, #333)'
+	  $('#faint').style.opacity = 0.3
+	  $('#field').style.cssText = 'color: #777; background: #888'
 	  $('#wide').style.cssText = 'width: 500px; height: 1px'
 	  $('#ringless').style.outline = 'none'
 	  $('#moves').animate({ translate: '9px' }, 1)
@@ -163,7 +169,7 @@ func TestSweepFinds(t *testing.T) {
 	for _, want := range []string{
 		`exception: .*planted`, `Content Security Policy`, `request to http://127.0.0.2`, `dark: contrast: .*pale`, `no name: <button id="mute"`,
 		`keyboard: <p id="mouse"`, `keyboard: <button id="skipped"`, `focus: <button id="ringless"`, `motion: <p id="moves"`, `390 px.*sideways: <html`,
-		`sheet Plant.*no name: <select`, `sheet Plant at 390.*sideways: <dialog`, `sheet Plant: the command does not parse`,
+		`contrast: .*faint`, `contrast: .*typed`, `sheet Plant.*no name: <select`, `sheet Plant at 390.*sideways: <dialog`, `sheet Plant: the command does not parse`,
 	} {
 		if !regexp.MustCompile(want).MatchString(f.text) {
 			t.Errorf("%s is not found in\n%s", want, f.text)

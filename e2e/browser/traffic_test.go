@@ -96,7 +96,18 @@ func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
 	  same(compare({ inSync, copies: { a } }), 'The copies that answer agree.')
 	  same(compare({ inSync, copies: { a, b: {} } }).slice(0, 17), 'The copies differ')
 	  same(compare({ inSync, copies: {} }), 'No copy answers.')`)
-	sweep(t, ctx, []sight{{}, {path: "/ui/keyspaces", ready: "tbody"}})
+	putUntilEnd(t, "/v1/keyspaces/owned", `{"shards":16,"owners":"web"}`)
+	sweep(t, ctx, []sight{
+		{prepare: `
+		  intercept('/map?shard=2', async pass => {
+		    const map = await (await pass()).json(), move = { ...map.shards[0], inSync: ['n1'], target: ['n2', 'n3'], use: { keys: 40 }, copied: { n2: 10 } }
+		    map.parts[2].states = { moving: 1 }
+		    return Response.json({ ...map, moving: 1, moves: [move] })
+		  })
+		  await until('a move', () => /10 of 40 keys.*n3 does not report/.test(text('#moves')) && $('#moves progress').value === 0.25)`},
+		{path: "/ui/keyspaces/owned?key=k", ready: "#lookup p a"},
+		{path: "/ui/keyspaces", ready: "tbody"},
+	})
 }
 
 func TestKeyCopiesNeedTheDataRight(t *testing.T) {
