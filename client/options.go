@@ -95,6 +95,9 @@ func WithForce() Option { return query("force", "true") }
 // WithReason says why a delete is done or a rollout begun; it is shown in activities and rollouts.
 func WithReason(reason string) Option { return query("reason", reason) }
 
+// IfRollout makes a pause, resume or rollback conditional on the id of the group's newest rollout; 0 is any.
+func IfRollout(id int) Option { return query("rollout", strconv.Itoa(id)) }
+
 // IfRevision makes a write conditional on the row's revision.
 func IfRevision(revision uint64) Option {
 	return header("If-Match", `"`+strconv.FormatUint(revision, 10)+`"`)

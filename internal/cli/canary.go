@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -42,6 +43,7 @@ func parseShares(text string) ([]int, error) {
 
 func groupPromote(a *app) *cobra.Command {
 	var all bool
+	var rollout, share *int
 	cmd := a.rolloutVerb("promote", "Skip a canary step, or stop keeping the old side of a blue/green switch", "paceline group promote web\npaceline group promote web --all",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
 			st, err := c.GroupStatus(ctx, group, strong)
@@ -50,11 +52,13 @@ func groupPromote(a *app) *cobra.Command {
 			}
 			req := client.PromoteRequest{All: all}
 			if r := st.Rollout; r != nil { // a step that passes by itself meanwhile must not cost the next one
-				req.Rollout, req.Share = r.ID, r.NextShare()
+				req.Rollout, req.Share = cmp.Or(*rollout, r.ID), cmp.Or(*share, r.NextShare())
 			}
 			return c.PromoteRollout(ctx, group, req, opts...)
 		})
 	cmd.Flags().BoolVar(&all, "all", false, "skip all canary steps")
+	rollout = ifRolloutFlag(cmd)
+	share = cmd.Flags().Int("if-share", 0, "only if the rollout is at the step with this `percentage` of the traffic, such as 5")
 	return cmd
 }
 

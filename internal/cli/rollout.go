@@ -167,17 +167,23 @@ func detachFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().BoolP("detach", "d", false, "return at once instead of following the rollout")
 }
 
+func ifRolloutFlag(cmd *cobra.Command) *int {
+	return cmd.Flags().Int("if-rollout", 0, "only if the group's newest rollout has this `id`; see: paceline rollout list")
+}
+
 func reasonFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("reason", "", "why; shown in the list of rollouts")
 }
 
 func groupRollback(a *app) *cobra.Command {
 	var version int
+	var rollout *int
 	cmd := a.rolloutVerb("rollback", "Go back to the last version that has worked", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
-			return c.RollBackGroup(ctx, group, version, opts...)
+			return c.RollBackGroup(ctx, group, version, append(opts, client.IfRollout(*rollout))...)
 		})
 	cmd.Flags().IntVar(&version, "to", 0, "an earlier `version` that has worked in this group")
+	rollout = ifRolloutFlag(cmd)
 	reasonFlag(cmd)
 	return cmd
 }
@@ -189,18 +195,26 @@ func groupRestart(a *app) *cobra.Command {
 }
 
 func groupResume(a *app) *cobra.Command {
-	return a.rolloutVerb("resume", "Let a paused, stalled or failed rollout go on", "paceline group resume web", (*client.Client).ResumeRollout)
+	var rollout *int
+	cmd := a.rolloutVerb("resume", "Let a paused, stalled or failed rollout go on", "paceline group resume web",
+		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
+			return c.ResumeRollout(ctx, group, append(opts, client.IfRollout(*rollout))...)
+		})
+	rollout = ifRolloutFlag(cmd)
+	return cmd
 }
 
 func groupPause(a *app) *cobra.Command {
+	var rollout *int
 	cmd := a.verb("pause NAME", "Hold a rollout at its step; scaling and repairs go on", "paceline group pause web", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			r, err := c.PauseRollout(ctx, args[0])
+			r, err := c.PauseRollout(ctx, args[0], client.IfRollout(*rollout))
 			if err != nil {
 				return err
 			}
 			return a.said("%s is paused; %s", r.Title(), wayOn(r))
 		})
+	rollout = ifRolloutFlag(cmd)
 	return a.live(cmd, groupNames)
 }
 
