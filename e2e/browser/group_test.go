@@ -81,6 +81,21 @@ func (p groupPage) do(steps string) {
 	}
 }
 
+// copied runs steps that open a sheet, closes it, and returns its line for the CLI.
+func (p groupPage) copied(steps string) string {
+	p.Helper()
+	p.do(steps)
+	return drive(p.T, p.tab, `const line = text('[data-as=CLI]'); $('#sheet > form > .acts .act').click(); return line`)
+}
+
+// mustRefuse runs a line that is out of date.
+func (p groupPage) mustRefuse(line, why string) {
+	p.Helper()
+	if out, err := runLine(p.T, base, line); err == nil || !strings.Contains(out, why) {
+		p.Fatalf("%s: %v, want %q: %s", line, err, why, out)
+	}
+}
+
 // sweep checks the page as it is, and its sheets.
 func (p groupPage) sweep() { sweep(p.T, p.tab, []sight{{}}) }
 
@@ -92,7 +107,9 @@ func (p groupPage) policies() {
 	  await press('Add a policy'); await fill({ name: 'busy', target: 1 }); await refused(/exists/)
 	  await press('Change policy busy'); await fill({ cooldown: 'soon' }); await refused(/not valid/)
 	  await act('Change policy busy', { threshold: 0, 'fallback.size': '' })
-	  await see('.group-entries p', /above 0 .*beyond 90, then waits 5m\.$/)
+	  await see('.group-entries p', /above 0 .*beyond 90, then waits 5m\.$/)`)
+	mustRunLine(p.T, p.copied(`await press('Change policy busy'); await fill({ steps: '', adjustment: 2 })`))
+	p.do(`await see('.group-entries p', /^Adds 2 instances when cpu is above 0 for 2 evaluations, then waits 5m\.$/)
 	  await act('Put in shadow'); await see('.mode', /in shadow/)
 	  await act('Switch off'); await see('.mode', /off/)
 	  await press('Change policy busy'); await fill({ threshold: 50 })`)
@@ -117,7 +134,9 @@ func (p groupPage) sessions() {
 	    await fill({ session }); $('.session-finder form').requestSubmit(); await see('.session-finder', answer)
 	  }`)
 	p.sweep()
-	p.do(`await act('Forget'); await see('.group-part', /no session now.*1 forgotten/)`)
+	const unkept = `;if (JSON.stringify([location.href, history.state, sessionStorage]).includes('anna')) throw new Error('the browser keeps the id');`
+	p.do(`await press('Forget'); await submit()` + unkept + `await see('.group-part', /no session now.*1 forgotten/)
+	  go('/ui/api/get-session'); await fill({ session: 'anna' }); await see('.curl', /sessions\/anna/)` + unkept)
 }
 
 // A version that fails one request in five is steered by hand, and then taken back by the judge.
@@ -130,10 +149,13 @@ func (p groupPage) canary() {
 	p.sweep()
 	p.do(`const { judge } = await import('/ui/js/judge.js'), { state } = await import('/ui/js/store.js')
 	  const alone = { groups: [], problems: [], elections: [], traffic: {}, rollouts: state.rollouts.filter(r => r.share) }
-	  await wait('word on the overview', () => /gives v2 5 %/.test(judge({ ...state, ...alone }).detail))
-	  await act('Pause'); await see('.rollout h2', /is paused/)
-	  await act('Resume'); await press('Promote')`)
-	p.cli("group promote @ --detach")
+	  await wait('word on the overview', () => /gives v2 5 %/.test(judge({ ...state, ...alone }).detail))`)
+	pause := p.copied(`await press('Pause')`)
+	resume := p.copied(`await act('Pause'); await see('.rollout h2', /is paused/); await press('Resume')`)
+	promote := p.copied(`await act('Resume'); await press('Promote')`) + " --detach"
+	p.do(`await press('Promote')`)
+	mustRunLine(p.T, promote)
+	p.mustRefuse(promote, "moved on to 25 %")
 	p.do(`await refused(/moved on/); await see('.stages [aria-current]', /Canary 25/)
 	  await act('Promote'); await see('.rollout h2', /with 50 %/)`)
 	p.loadWhileRunning()
@@ -142,8 +164,12 @@ func (p groupPage) canary() {
 	  $('.group-parts [href$=rollouts]').click(); await see('.group-entries', /v1 → v2.*taken back.*Canary: \d\d\.\d % errors/)`)
 	p.sweep()
 	p.cli("deploy @ --env COLOUR=blue --detach")
-	p.do(`await see('.rollout h2', /v3/); await press('Go back to v1')`)
+	back := p.copied(`await see('.rollout h2', /v3/); await press('Go back to v1')`)
+	p.do(`await press('Go back to v1')`)
 	p.cli("deploy @ --env COLOUR=green --detach")
+	for _, line := range []string{pause, resume + " --detach", promote, back + " --detach"} {
+		p.mustRefuse(line, "rollout 4")
+	}
 	p.do(`await refused(/is at rollout 4/); await see('.rollout h2', /v4/)
 	  await act('Go back to v1', { reason: 'green & wrong' }); await see('.rollout', /Taken back by .*green & wrong/)`)
 }

@@ -34,7 +34,7 @@ export const leftActs = () => Object.entries(unsettled).filter(([key]) => key !=
  *   route, group   the operationId in the API, and the group that it concerns
  *   label, title   the text of the button, and the heading of the sheet
  *   says()         what will happen; it may hold a form, whose controls are named as the API's fields
- *   request()      { method, path, body, headers, cli }; cli lists the arguments of paceline
+ *   request()      { method, path, body, headers, cli, piped }; cli lists the arguments of paceline
  *   done(answer)   is called after a success
  */
 export function act(a) {
@@ -80,7 +80,7 @@ function form(a) {
       h('button', { type: 'button', class: 'act', onclick: closeSheet }, a.phase === 'editing' ? 'Cancel' : 'Close'),
       h('button', { type: 'submit', class: 'apply', 'aria-disabled': String(a.phase === 'sending') },
         { editing: a.label, sending: 'Sending …', unknown: 'Send again' }[a.phase])),
-    h('footer', { key: 'lines' }, r.cli && line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
+    h('footer', { key: 'lines' }, line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
 }
 
 function failure({ phase, error: { status, message, detail = message, hint, errors = [] } }) {

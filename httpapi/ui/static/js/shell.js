@@ -3,8 +3,8 @@
 /** Quotes a word, if a shell would not take it as it is. */
 export const quote = word => /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word) ? String(word) : `'${String(word).replaceAll("'", "'\\''")}'`
 
-/** The request as a command. */
-export const asCLI = ({ cli }) => ['paceline', ...cli].map(quote).join(' ')
+/** The request as a command. With piped, the command reads the body from its standard input. */
+export const asCLI = ({ cli, body, piped }) => (piped ? `printf %s ${quote(JSON.stringify(body))} | ` : '') + ['paceline', ...cli].map(quote).join(' ')
 
 /** The request for curl. The shell fills in the token. */
 export function asCurl({ method, path, body, headers }, origin, needsToken) {

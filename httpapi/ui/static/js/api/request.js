@@ -1,5 +1,5 @@
 // The parameters of an operation as a form, the request as a line for curl, and for a GET its answer.
-// The values are in the address; nothing is sent before a click.
+// The values are in the address, but for the id of a session; nothing is sent before a click.
 import { h } from '../dom.js'
 import { apiOrigin } from '../act.js'
 import { call, signedIn } from '../net.js'
@@ -12,12 +12,15 @@ import { typeName } from './schema.js'
 const MAX_CHARS = 50_000
 const MAX_MS = 10_000 // streams and blocking reads do not end by themselves
 let answer = null // to the last try
-onForget(() => { answer?.stop.abort(); answer = null })
+let session = '' // it may be a credential or a person's name
+onForget(() => { answer?.stop.abort(); answer = null; session = '' })
+
+const valueOf = name => name === 'session' ? session : param(name)
 
 export function request(op, draw) {
-  const given = where => op.parameters.filter(p => p.in === where && param(p.name)).map(p => [p.name, param(p.name)])
+  const given = where => op.parameters.filter(p => p.in === where && valueOf(p.name)).map(p => [p.name, valueOf(p.name)])
   const query = String(new URLSearchParams(given('query')))
-  const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(param(name)) || name.toUpperCase()) + (query && '?' + query)
+  const path = op.path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(valueOf(name)) || name.toUpperCase()) + (query && '?' + query)
   const types = Object.keys(op.responses[200]?.content ?? {}), accept = types.find(t => t === 'application/json') ?? types[0] ?? '*/*'
   const isFile = accept === 'application/octet-stream', line = curl(op, path, given('header'), isFile)
   const canTry = op.method === 'GET' && !isFile && (op.role === 'public' || may(op.operationId, param('group') || param('keyspace') || param('template')))
@@ -26,7 +29,7 @@ export function request(op, draw) {
     e.preventDefault()
     if (canTry) send(op.operationId, path, { Accept: accept, ...Object.fromEntries(given('header')) }, draw)
   }
-  return h('form', { onsubmit }, h('h2', null, 'Request'), op.parameters.map(input),
+  return h('form', { onsubmit }, h('h2', null, 'Request'), op.parameters.map(p => input(p, draw)),
     h('pre', { class: 'curl' }, line),
     h('div', { class: 'acts' }, canTry && h('button', { class: 'apply' }, 'Send'),
       navigator.clipboard && h('button', { type: 'button', class: 'act', onclick: copy }, 'Copy as curl')),
@@ -34,14 +37,19 @@ export function request(op, draw) {
     answer?.id === op.operationId && answer.text && h('pre', { class: 'answer', tabindex: 0 }, answer.text))
 }
 
-function input(p) {
+function input(p, draw) {
+  const oninput = e => {
+    if (p.name !== 'session') return setParams({ [p.name]: e.target.value })
+    session = e.target.value
+    draw()
+  }
   const rows = { group: state.groups, node: state.nodes, keyspace: state.keyspaces }[p.name]
   const choices = p.schema.enum ?? rows?.map(r => r.name) ?? (p.schema.type === 'boolean' && ['true', 'false'])
   return h('label', { key: p.name, class: 'field' },
     h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, in the ${p.in}`, p.required && ', required')),
     h('input', {
       name: p.name, 'aria-label': p.name, required: p.required, autocomplete: 'off', list: choices && 'choices-' + p.name,
-      value: param(p.name), oninput: e => setParams({ [p.name]: e.target.value }),
+      value: valueOf(p.name), oninput,
     }),
     choices && h('datalist', { id: 'choices-' + p.name }, choices.map(c => h('option', null, c))),
     p.description && h('small', null, p.description))

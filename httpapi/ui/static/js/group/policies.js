@@ -128,15 +128,15 @@ function editPolicy(g, p) {
     route: 'patch-policy', group: g.name, label: 'Change', title: `Change policy ${p.name}`, says: () => form(draft, FIELDS),
     request: () => {
       const changed = fieldsOf(draft, FIELDS).filter(f => draft[f.path] !== before[f.path])
-      return changeOf(g, p, bodyOf(draft, changed), changed.every(f => draft[f.path]) ? flagsOf(draft, changed) : undefined) // no flag removes a field
+      return changeOf(g, p, bodyOf(draft, changed), changed.every(f => draft[f.path]) ? flagsOf(draft, changed) : []) // no flag removes a field
     },
   })
 }
 
-/** A patch that is refused if the policy has changed since it was read. */
+/** A patch that is refused if the policy has changed since it was read. If the list of flags is empty, the command reads the patch itself. */
 const changeOf = (g, p, body, flags) => ({
-  method: 'PATCH', path: pathOf(g, 'policies/' + p.name), headers: { 'If-Match': `"${p.revision}"` }, body,
-  cli: flags?.length ? ['policy', 'update', g.name, p.name, ...flags, '--if-revision', String(p.revision)] : undefined,
+  method: 'PATCH', path: pathOf(g, 'policies/' + p.name), headers: { 'If-Match': `"${p.revision}"` }, body, piped: flags?.length === 0,
+  cli: ['policy', 'update', g.name, p.name, ...flags?.length ? flags : ['-f', '-'], '--if-revision', String(p.revision)],
 })
 
 const words = text => text.split(' ').filter(Boolean)

@@ -134,6 +134,8 @@ export function rate(m, field) {
 
 // The acts on a rollout. Each names the rollout or run that it was offered for, so that it never hits a newer one.
 
+const command = (verb, g, r) => ['group', verb, g.name, '--if-rollout', String(r.id)]
+
 /** The acts that the state of a rollout allows. */
 export function steering(g, r) {
   if (hasEnded(r) || goesBack(r)) return []
@@ -145,7 +147,7 @@ export function steering(g, r) {
   }
   const steer = (verb, label, text) => act({
     route: verb + '-group', group: g.name, label, title: `${label} the rollout of ${versionName(r.to, g)}`, says: () => h('p', null, text),
-    request: () => ({ method: 'POST', path: pathOf(g, `${verb}?rollout=${r.id}`), cli: ['group', verb, g.name] }),
+    request: () => ({ method: 'POST', path: pathOf(g, `${verb}?rollout=${r.id}`), cli: command(verb, g, r) }),
   })
   return [
     ['running', 'stalled'].includes(r.state) && steer('pause', 'Pause', 'It stays at its step, and each version keeps its traffic. Scaling goes on.'),
@@ -165,7 +167,8 @@ function promote(g, r) {
         : `The step of ${share} % ends without a verdict, and ${to} ${then(later.find(s => !all || s === 100))}.`, r.state === 'paused' && ' The pause ends.'),
       later[0] < 100 && h('label', null, h('input', { type: 'checkbox', oninput: e => { all = e.target.checked } }), ' Skip the later canary steps too')],
     request: () => ({
-      method: 'POST', path: pathOf(g, 'promote'), body: { rollout: r.id, share, all }, cli: ['group', 'promote', g.name, ...all ? ['--all'] : []],
+      method: 'POST', path: pathOf(g, 'promote'), body: { rollout: r.id, share, all },
+      cli: [...command('promote', g, r), '--if-share', String(share), ...all ? ['--all'] : []],
     }),
   })
 }
@@ -182,7 +185,7 @@ export function goBack(g, newest, release) {
       h('label', { class: 'field' }, 'Why (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
     request: () => ({
       method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
-      cli: ['group', 'rollback', g.name, ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []],
+      cli: [...command('rollback', g, newest), ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []],
     }),
   })
 }

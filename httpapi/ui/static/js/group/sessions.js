@@ -2,15 +2,18 @@
 import { h } from '../dom.js'
 import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
-import { known, param, setParams } from '../parts.js'
-import { read, state } from '../store.js'
+import { known } from '../parts.js'
+import { onForget, read, state } from '../store.js'
 import { count, num, short } from '../words.js'
 import { advice, answer, instanceLink, pagedTable, pathOf, sentence, span, versionName, when } from './shared.js'
 
-export const sessions = g => known(read(pathOf(g, 'sessions')), s => {
+let asked = {} // the group and the id that were looked up; never in the address, because an id may be a credential or a person's name
+onForget(() => { asked = {} })
+
+export const sessions = (g, draw) => known(read(pathOf(g, 'sessions')), s => {
   const how = advice('To keep each client on one instance:', `paceline group update ${g.name}${g.service ? '' : ' --route'} --sessions sticky`)
   switch (s.strategy) {
-  case 'sticky': return sticky(g, s)
+  case 'sticky': return sticky(g, s, draw)
   case 'shared': return answer(`Any instance serves any session; their data has ${count(s.dataEntries, 'entry', 'entries')} and ${count(s.dataBytes, 'byte')}`)
   case 'hash': return answer('A hash picks the instance of each session, so none is stored or counted')
   case 'stateless': return [answer('The group keeps no sessions: any instance answers any request'), how]
@@ -18,7 +21,7 @@ export const sessions = g => known(read(pathOf(g, 'sessions')), s => {
   }
 })
 
-function sticky(g, s) {
+function sticky(g, s, draw) {
   const slots = s.slots ?? [], most = Math.max(1, ...slots.map(slot => slot.sessions))
   const instances = new Map(instancesOf(state, g.name).map(i => [i.id, i]))
   const used = slots.filter(slot => slot.lives && slot.sessions).length
@@ -27,7 +30,7 @@ function sticky(g, s) {
       s.orphaned > 0 && h('span', { class: 'short' }, `; ${count(s.orphaned, 'waits', 'wait')} for a new instance`)]),
     h('p', { class: 'none' }, `A session is remembered for up to ${span(g.service?.stickiness?.ttl ?? '30m')} after its last use. `,
       `So far: ${num(s.assigned)} begun, ${num(s.moved)} moved, ${num(s.expired)} expired, ${num(s.deleted)} forgotten.`),
-    lookUp(g),
+    lookUp(g, draw),
     slots.length > 0 && pagedTable('Sessions by instance', ['Instance', 'Node', 'Version', '#Sessions', 'Spread'], slots, slot => {
       const i = slot.lives && instances.get(slot.instance)
       return h('tr', { key: slot.slot }, h('th', { scope: 'row' }, i ? instanceLink(i) : [h('code', null, short(slot.instance)), !slot.lives && ' has ended']),
@@ -37,20 +40,21 @@ function sticky(g, s) {
   ]
 }
 
-function lookUp(g) {
-  const id = param('session'), path = pathOf(g, 'sessions/' + encodeURIComponent(id))
-  const onsubmit = e => { e.preventDefault(); setParams({ session: e.target.elements.session.value.trim() }) }
+function lookUp(g, draw) {
+  const id = asked.group === g.name ? asked.id : '', path = pathOf(g, 'sessions/' + encodeURIComponent(id))
+  const onsubmit = e => { e.preventDefault(); asked = { group: g.name, id: e.target.elements.session.value.trim() }; draw() }
   const found = /^\.\.?$/.test(id) ? { problem: 'a browser cannot ask for this id' } : id && read(path) // the path would be the group's
   return h('div', { class: 'session-finder' },
-    h('form', { class: 'acts', onsubmit }, h('input', { type: 'search', name: 'session', placeholder: 'Id of a session', 'aria-label': 'Id of a session' }),
+    h('form', { class: 'acts', autocomplete: 'off', onsubmit },
+      h('input', { type: 'search', name: 'session', placeholder: 'Id of a session', 'aria-label': 'Id of a session' }),
       h('button', { class: 'act' }, 'Look up')),
     h('div', { role: 'status' }, found.problem ? h('p', null, h('code', null, id), ': ', sentence(found.problem)) : found && known(found, s => h('p', null,
       h('code', null, id), s.lives ? ' lives on ' : ' has lost its instance ', h('a', { href: '/ui/instances/' + s.instance }, short(s.instance)),
       s.node && ` on ${s.node}`, s.epoch > 0 && `, after ${count(s.epoch, 'move')}`, '. ',
       h('span', { 'aria-live': 'off' }, 'Last recorded use: ', when(s.seen), '. '),
       act({
-        route: 'delete-session', group: g.name, label: 'Forget', title: `Forget the session ${id}`, done: () => setParams({ session: '' }),
-        says: () => h('p', null, 'The cluster forgets where it lives. A client that has its cookie stays where it is until the cookie ends.'),
+        route: 'delete-session', group: g.name, label: 'Forget', title: `Forget a session of ${g.name}`, done: () => { asked = {} },
+        says: () => h('p', null, 'The cluster forgets where ', h('code', null, id), ' lives. A client that has its cookie stays where it is until the cookie ends.'),
         request: () => ({ method: 'DELETE', path, cli: ['session', 'delete', g.name, ...id[0] === '-' ? ['--'] : [], id] }),
       })))))
 }
