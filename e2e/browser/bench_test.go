@@ -18,9 +18,9 @@ import (
 var largeCluster string
 
 // timedPages are the addresses that BenchmarkUpdate draws.
-var timedPages = []string{"/ui/", "/ui/groups/web", "/ui/nodes", "/ui/events", "/ui/traffic"}
+var timedPages = []string{"/ui/", "/ui/groups/web", "/ui/nodes", "/ui/events", "/ui/traffic", "/ui/keyspaces", "/ui/keyspaces/carts?shard=0"}
 
-// openLarge gives the overview of a made-up cluster of 50 nodes, 100 groups and 2,000 instances.
+// openLarge gives the overview of a made-up cluster of 50 nodes, 100 groups, 2,000 instances and 20 large keyspaces.
 func openLarge(t testing.TB) context.Context {
 	t.Helper()
 	ctx := browser(t)
@@ -30,7 +30,8 @@ func openLarge(t testing.TB) context.Context {
 }
 
 // BenchmarkUpdate measures script, style and layout of an update that replaces an instance, and of a new step
-// of traffic. The goal is 16 ms. The thread's CPU time, a mean, depends less on other load than the median does.
+// of traffic with new readings of the keyspaces. The goal is 16 ms.
+// The thread's CPU time, a mean, depends less on other load than the median does.
 func BenchmarkUpdate(b *testing.B) {
 	const rounds = 50
 	for _, path := range timedPages {
@@ -40,10 +41,15 @@ func BenchmarkUpdate(b *testing.B) {
 			must(b, err)
 			drive(b, ctx, fmt.Sprintf(`await visit(%q, '.view')
 			  const { addSteps } = await import('/ui/js/steps.js'), { now, setClock } = await import('/ui/js/words.js')
+			  const readings = {
+			    '/ui/keyspaces': state.keyspaces.slice(0, 12).flatMap(k => [k.name + '/status', k.name + '/load?limit=1']),
+			    '/ui/keyspaces/carts': ['carts/status', 'carts/map?shard=0'],
+			  }[location.pathname]?.map(rest => '/v1/keyspaces/' + rest) ?? []
 			  window.rows = () => store.apply(large.next())
 			  window.traffic = () => {
 			    large.skip(5000); setClock(now() + 5000); addSteps(state.traffic, large.traffic(state.traffic.at.at(-1)))
 			    if (location.pathname === '/ui/traffic') store.read('/v1/traffic/details').value = large.details()
+			    for (const path of readings) store.read(path).value = large.ofKeyspace(path)
 			  }
 			  window.median = (n, update) => Array.from({ length: n }, () => {
 			    const begun = performance.now()

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 )
 
@@ -55,7 +56,8 @@ type sight struct {
 }
 
 // sweep checks sights, and the sheet of each kind of act on them, in light and dark, on a desk and on
-// a phone. The tab must show a page of the UI. With PACELINE_UI_SHOTS=DIR it saves pictures.
+// a phone, and once with the Tab key. The tab must show a page of the UI.
+// With PACELINE_UI_SHOTS=DIR it saves pictures.
 func sweep(t testing.TB, ctx context.Context, sights []sight) {
 	t.Helper()
 	emulateScheme(t, ctx, "light")
@@ -68,6 +70,8 @@ func sweep(t testing.TB, ctx context.Context, sights []sight) {
 				inspect(t, ctx, fmt.Sprintf("%s at %d px", where, width))
 				if i == 0 {
 					checkCommand(t, where, eval[string](t, ctx, `document.querySelector('#sheet form:valid [data-as=CLI]')?.textContent ?? ''`))
+				} else {
+					tabThrough(t, ctx, where)
 				}
 				sheet := eval[string](t, ctx, `sweep.nextSheet()`)
 				if sheet == "" {
@@ -76,6 +80,14 @@ func sweep(t testing.TB, ctx context.Context, sights []sight) {
 				where = s.path + ", sheet " + sheet
 			}
 		}
+	}
+}
+
+// checkAllSwept fails if the UI's router has a route that the last sweep of the tab has left out.
+func checkAllSwept(t testing.TB, ctx context.Context) {
+	t.Helper()
+	if routes := eval[string](t, ctx, `sweep.unswept()`); routes != "" {
+		t.Errorf("the sweep has no sight of %s", routes)
 	}
 }
 
@@ -92,6 +104,20 @@ func inspect(t testing.TB, ctx context.Context, where string) {
 			name := regexp.MustCompile(`\W+`).ReplaceAllString(t.Name()+" "+where+" "+scheme, "-")
 			must(t, os.WriteFile(filepath.Join(dir, name+".png"), png, 0o600))
 		}
+	}
+}
+
+// tabThrough presses Tab until the focus has gone round the page, or round the open dialog.
+func tabThrough(t testing.TB, ctx context.Context, where string) {
+	t.Helper()
+	for n := eval[int](t, ctx, `(window.round = sweep.beginRound()).pressesLeft()`); n > 0; n = eval[int](t, ctx, `round.pressesLeft()`) {
+		for range n {
+			_, err := chromedp.Call(ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: "rawKeyDown", Key: "Tab", Code: "Tab", WindowsVirtualKeyCode: 9})
+			must(t, err)
+		}
+	}
+	if found := eval[string](t, ctx, `round.end()`); found != "" {
+		t.Errorf("%s, by keyboard:\n%s", where, found)
 	}
 }
 
@@ -155,21 +181,27 @@ func TestSweepFinds(t *testing.T) {
 	    h('p', { id: 'pale' }, 'pale'), h('p', { id: 'faint' }, 'faint'), h('input', { id: 'field', title: 'x', value: 'typed' }),
 	    h('p', { id: 'wide' }), h('p', { id: 'mouse', onclick() {} }, 'x'), h('p', { id: 'moves' }), h('p', { style: 'top: 0' }),
 	    h('button', { id: 'skipped', tabindex: -1 }, 'x'), h('button', { id: 'ringless' }, 'x'), h('button', { id: 'mute' }),
-	    act({ route: 'scale-group', label: 'Plant', title: 'Plant', says: () => [h('select', null, h('option', null, 'x')), h('pre', null, 'x'.repeat(70))],
+	    h('button', { id: 'inert', inert: true }, 'x'), h('button', { id: 'away' }, 'x'),
+	    act({ route: 'scale-group', label: 'Plant', title: 'Plant', says: () => [h('select', null, h('option', null, 'x')), h('pre', null, 'x'.repeat(70)),
+	      h('input', { id: 'trap', title: 'x', onkeydown: e => e.preventDefault() })],
 	      request: () => ({ method: 'POST', path: '/', cli: ['group', 'scale', 'web'] }) })])
 	  $('#pale').style.color = 'light-dark(#000, #333)'
 	  $('#faint').style.opacity = 0.3
 	  $('#field').style.cssText = 'color: #777; background: #888'
 	  $('#wide').style.cssText = 'width: 500px; height: 1px'
 	  $('#ringless').style.outline = 'none'
+	  $('#away').style.cssText = 'position: fixed; top: -99px'
 	  $('#moves').animate({ translate: '9px' }, 1)
 	  setTimeout(() => { throw new Error('planted') })`}})
+	drive(t, ctx, `(await import('/ui/js/main.js')).pages.planted = name => name`)
+	checkAllSwept(f, ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, want := range []string{
 		`exception: .*planted`, `Content Security Policy`, `request to http://127.0.0.2`, `dark: contrast: .*pale`, `no name: <button id="mute"`,
 		`keyboard: <p id="mouse"`, `keyboard: <button id="skipped"`, `focus: <button id="ringless"`, `motion: <p id="moves"`, `390 px.*sideways: <html`,
 		`contrast: .*faint`, `contrast: .*typed`, `sheet Plant.*no name: <select`, `sheet Plant at 390.*sideways: <dialog`, `sheet Plant: the command does not parse`,
+		`by Tab: <button id="inert"`, `focus: <button id="away"`, `sheet Plant.*trapped: <input id="trap"`, `no sight.* /ui/planted /ui/planted/\* .*/ui/groups/\*/runs`,
 	} {
 		if !regexp.MustCompile(want).MatchString(f.text) {
 			t.Errorf("%s is not found in\n%s", want, f.text)

@@ -8,9 +8,11 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// Every page passes the sweep. Those that need data of their own are swept by their tests.
+// Every route passes the sweep. States that need more data are swept by the tests of their pages.
 func TestPages(t *testing.T) {
-	sweep(t, open(t, "/ui/", "light", 1280), []sight{
+	ctx := open(t, "/ui/", "light", 1280)
+	putUntilEnd(t, "/v1/keyspaces/swept", `{"shards":16,"owners":"web"}`)
+	sweep(t, ctx, []sight{
 		{path: "/ui/", ready: ".lineup a.mark"},
 		{path: "/ui/groups/web", ready: "[data-route=scale-group]"},
 		{prepare: `
@@ -18,6 +20,17 @@ func TestPages(t *testing.T) {
 		  await openSheet('scale-group')
 		  confirm()
 		  await until('a refusal', () => $('#sheet-failure'))`},
+		{path: "/ui/groups/web/policies"},
+		{path: "/ui/groups/web/rollouts"},
+		{path: "/ui/groups/web/versions"},
+		{path: "/ui/groups/web/runs"},
+		{path: "/ui/groups/web/sessions"},
+		{path: "/ui/groups"},
+		{path: "/ui/instances"},
+		{path: "/ui/traffic"},
+		{path: "/ui/traffic/web"},
+		{path: "/ui/keyspaces", ready: "tbody"},
+		{path: "/ui/keyspaces/swept", ready: ".shardstrip"},
 		{path: "/ui/nodes"},
 		{path: "/ui/nodes/n1"},
 		{path: "/ui/", ready: ".lineup a.mark", prepare: `await visit('/ui/instances/' + state.instances.find(i => i.group === 'web' && i.state === 'running').id, '.log div')`},
@@ -32,6 +45,7 @@ func TestPages(t *testing.T) {
 		  store.apply({ instances: { NEW: { ...state.instances.find(i => i.state === 'running'), id: 'NEW' } } }) // it would move in
 		  $('.ask').click()`},
 	})
+	checkAllSwept(t, ctx)
 }
 
 // So does a large cluster with long names.
@@ -47,6 +61,8 @@ func TestPagesOfLargeCluster(t *testing.T) {
 		  store.apply({ instances: { [i.id]: { ...i, node: 'n'.repeat(63), protection: {} } } })
 		  await visit('/ui/instances/' + i.id)`},
 		{path: "/ui/traffic", ready: ".matrix"},
+		{path: "/ui/keyspaces", ready: "td.short"},
+		{path: "/ui/keyspaces/carts?shard=0", ready: "#moves progress"},
 	})
 }
 

@@ -1,10 +1,11 @@
-// Makes the page see 50 nodes, 100 groups and 2,000 instances, with an hour of traffic. The rows are copies of real
-// ones. Other requests go to the real cluster, which knows the group "web" and the node "n1".
+// Makes the page see 50 nodes, 100 groups and 2,000 instances, with an hour of traffic, and 20 keyspaces of 4,096 shards.
+// The rows are copies of real ones. Other requests go to the real cluster, which knows the group "web" and the node "n1".
 {
   const real = fetch, range = (n, make) => Array.from({ length: n }, (_, i) => make(i))
   const by = (key, rows) => Object.fromEntries(rows.map(r => [r[key], r]))
   const nodes = range(50, i => i === 1 ? 'n'.repeat(63) : 'n' + (i + 1)), groups = range(100, i => ['web', 'a'.repeat(63)][i] ?? 'group-' + i)
   const zone = n => 'abc'[n % 3], id = n => '01LARGE' + String(n).padStart(19, '0')
+  const keyspaces = range(20, i => ['carts', 'k'.repeat(63)][i] ?? 'keyspace-' + i)
   let sample, stream, made = 2000, skipped = 0
   const time = () => Date.now() + skipped, stamp = () => new Date(time()).toISOString()
   const instance = n => {
@@ -13,8 +14,24 @@
   }
   const send = rows => stream.enqueue(new TextEncoder().encode(`id: 1@1\ndata: ${JSON.stringify({ index: made, now: stamp(), staleMs: 0, ...rows })}\n\n`))
 
+  // What is read of a keyspace, by the last word of the path. All load changes with the time, and each eighth part has trouble.
+  const wave = k => 1 + Math.sin(time() / 5000 + k), use = k => ({ requests: 900 * wave(k), keys: Math.round(1e5 * wave(k + 1)), bytes: 1e8 * wave(k + 2) })
+  const shard = n => ({ shard: n, state: 'settled', node: nodes[n % 47], inSync: nodes.slice(n % 47, n % 47 + 3), use: use(n) })
+  const ofKeyspace = {
+    map: () => ({
+      parts: range(128, p => ({ first: 32 * p, last: 32 * p + 31, measured: 32, use: use(p), states: p % 8 ? { settled: 32 } : { settled: 23, moving: 8, short: 1 } })),
+      shards: range(32, shard), moving: 128,
+      moves: range(20, n => ({ ...shard(n), state: 'moving', target: nodes.slice(n + 1, n + 4), copied: { [nodes[n + 3]]: Math.round(4e4 * wave(n)) } })),
+    }),
+    status: () => ({ settled: 3952, moving: 128, short: 16, explanation: '16 shards are short of copies',
+      nodes: nodes.map((node, n) => ({ node, replicas: 245, leads: 82, coming: Math.round(2 * wave(n)) })) }),
+    load: () => use(0),
+  }
+
   window.large = {
     send,
+    /** The answer to a path of a keyspace; undefined for other paths. */
+    ofKeyspace: path => ofKeyspace[path.match(/^\/v1\/keyspaces\/[^/]+\/(\w+)/)?.[1]]?.(),
     skip(ms) { skipped += ms },
     /** An update in which one instance is replaced. */
     next() {
@@ -48,7 +65,8 @@
       const body = new ReadableStream({ start(controller) { stream = controller } }), pulse = setInterval(send, 1000)
       signal.onabort = () => { clearInterval(pulse); stream.error(signal.reason) }
       send({
-        full: true, instances: by('id', range(2000, i => instance(made - 2000 + i))), keyspaces: { carts: { name: 'carts' } },
+        full: true, instances: by('id', range(2000, i => instance(made - 2000 + i))),
+        keyspaces: by('name', keyspaces.map(name => ({ name, strategy: 'hash', shards: 4096, replicas: 3 }))),
         nodes: by('name', nodes.map((name, i) => ({ ...Object.values(s.nodes)[0], name, zone: zone(i) }))),
         groups: by('name', groups.map(name => ({ ...s.groups.web, name, desired: 20, maxSize: 40 }))),
       })
@@ -63,7 +81,8 @@
     '/v1/traffic': async url => Response.json(large.traffic(Number(url.searchParams.get('since')))),
   }
   window.fetch = (address, options) => {
-    const url = new URL(address, location)
+    const url = new URL(address, location), reading = large.ofKeyspace(url.pathname)
+    if (reading) return Promise.resolve(Response.json(reading))
     return answers[url.pathname]?.(url, options?.signal) ?? real(address, options)
   }
 }

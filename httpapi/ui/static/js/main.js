@@ -16,7 +16,7 @@ import { api } from './pages/api.js'
 import { keyspaces } from './pages/keyspaces.js'
 import { traffic } from './pages/traffic.js'
 
-const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
+export const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
 const $ = id => document.getElementById(id)
 
 const nowhere = () => ({ title: 'No such page', body: [h('h1', null, 'There is no such page'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })
