@@ -195,7 +195,7 @@ func (r *bodyReader) items(v reflect.Value) {
 	}
 }
 
-// scalar lets the Go type itself try the value.
+// scalar unmarshals the next value into v. If that fails, it records why and returns false.
 func (r *bodyReader) scalar(v reflect.Value) bool {
 	raw, err := r.ReadValue()
 	if err != nil {
@@ -219,7 +219,7 @@ func (r *bodyReader) scalar(v reflect.Value) bool {
 	return false
 }
 
-// skip reads a value that nothing is made of.
+// skip reads the next value and discards it.
 func (r *bodyReader) skip() {
 	around := r.StackDepth()
 	for r.token(); r.err == nil && r.StackDepth() > around; r.token() {

@@ -75,8 +75,8 @@ func consulCatalog(c *call) error {
 	})
 }
 
-// consulService answers with what list makes of a service. One that is not
-// there is an empty list, and a reader may wait for it.
+// consulService answers a blocking query with the list that list builds for the service. An
+// unknown service gives an empty list. form and filter are the key of the cached answer.
 func (c *call) consulService(form, filter string, list func(*fsm.State, *fsm.Group) any) error {
 	name := c.param("service")
 	index := func() uint64 { return serviceIndex(c.s.cfg.Cluster.State(), name) }

@@ -32,6 +32,7 @@ func eventsOf(set fsm.ChangeSet) []client.Event {
 	return out
 }
 
+// eventID returns the id of the nth event of a log entry, such as "42.1".
 func eventID(index uint64, n int) string {
 	return strconv.FormatUint(index, 10) + "." + strconv.Itoa(n)
 }
