@@ -130,7 +130,7 @@ func (a *checker) checkProgress(m *machine, epoch int, s *fsm.State) {
 	a.progress[m.name] = p
 }
 
-// audited returns how many records the audit trail has by the log.
+// audited returns how many audit records the log's entries have produced.
 func (a *checker) audited() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()

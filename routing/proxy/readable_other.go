@@ -2,5 +2,5 @@
 
 package proxy
 
-// readable says that a read may be tried.
+// readable is always true on systems where a socket cannot be polled.
 func readable(uintptr) bool { return true }

@@ -62,8 +62,8 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 	return nil
 }
 
-// proxyV2 begins a PROXY protocol header of version 2; the length of what
-// follows stands in its last two bytes.
+// A PROXY protocol header of version 2 begins with proxyV2Head bytes. The last
+// two of them give the length of the rest.
 const (
 	proxyV2Head = 16
 	maxProxyV2  = 2048
