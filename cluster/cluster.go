@@ -10,7 +10,7 @@ import (
 )
 
 // Cluster is one node of a cluster. It starts and stops the node's parts, and offers their
-// exported methods. No part knows it.
+// exported methods. No part refers to the Cluster.
 type Cluster struct {
 	*process
 	*replica
@@ -184,7 +184,7 @@ func (c *Cluster) shutDown(leave bool) {
 // Leave removes this node from the cluster and stops it. Its data directory
 // cannot be used again.
 func (c *Cluster) Leave(ctx context.Context) error {
-	if !c.Confirmed() { // what it has to keep may be missing in its state
+	if !c.Confirmed() { // an unconfirmed state may lack shards that this node keeps
 		if _, err := c.StrongState(ctx); err != nil {
 			return err
 		}

@@ -21,8 +21,8 @@ type consensus struct {
 	*raftState
 	files  *raftFiles
 	stream *raftStream
-	trans  *raftTransport // there once Raft starts
-	// leaderships has true when this node becomes the leader, and false when that ends.
+	trans  *raftTransport // nil until Raft starts
+	// leaderships receives true when this node becomes the leader, and false when that ends.
 	leaderships chan bool
 	futures     async.Group   // ends with Raft
 	down        chan struct{} // closed when Raft has shut down
@@ -124,8 +124,8 @@ func awaitFuture(f raft.Future, down chan struct{}) error {
 	return f.Error()
 }
 
-// append has an encoded entry committed and applied. Only [peer.ErrNotLeader] guarantees that
-// nothing was appended.
+// append gives Raft an encoded entry and waits until it is applied. Only [peer.ErrNotLeader]
+// guarantees that nothing was appended.
 func (c *consensus) append(ctx context.Context, data []byte) (batchReply, error) {
 	var f raft.ApplyFuture
 	start := time.Now()
@@ -276,14 +276,14 @@ func (c *consensus) stuckFor() time.Duration {
 	return max(c.files.logs.watch.running(), c.replica.watch.running())
 }
 
-// refusals returns how many appends this node has refused, and whether its disk or a snapshot
-// explains that it takes no entries.
+// refusals returns how many appends this node has refused. excused is true while its disk is
+// busy or failing, or while it installs a snapshot.
 func (c *consensus) refusals() (count int64, excused bool) {
 	return c.trans.refused.Load(), c.stuckFor() > 0 || c.files.logs.failing.Load() || c.trans.installing.Load()
 }
 
-// patience returns how long this node currently waits for a leader. One that cannot write its log lets the others go
-// first: it would win election after election, and lose each term with its first entry.
+// patience returns how long this node currently waits for a leader. A node that cannot write its
+// log waits longer: it would win election after election, and lose each term with its first entry.
 func (c *consensus) patience() time.Duration {
 	if c.files.logs.failing.Load() {
 		return 2 * c.cfg.Timing.Patience

@@ -27,7 +27,7 @@ type raftElector interface {
 	tellToCampaign(name string) error
 }
 
-// watcher reaches other nodes, and sees their processes die.
+// watcher reaches other nodes, and notices when their processes die.
 type watcher interface {
 	caller
 	hold(ctx context.Context, node string) (inc uint64, err error)
@@ -169,9 +169,9 @@ func (f *failover) rank(ctx context.Context, voters []string, dead string) int {
 // would not do so: its heartbeats continue while its main loop waits for the
 // disk, so the node would stay leader and every write would hang.
 //
-//	leading ──append or apply beyond DiskStall──► stalled: no heartbeats, no
-//	   ▲                                          reads, a follower is told to run
-//	   └──still leader when the disk is back──────┘
+//	leading ──append or apply beyond DiskStall──► stalled: no heartbeats, no reads,
+//	   ▲                                             │     a follower is told to campaign
+//	   └──still leader when the disk is back─────────┘
 func (f *failover) watchDisk(ctx context.Context) {
 	for async.Sleep(ctx, max(f.cfg.Timing.DiskStall/8, 5*time.Millisecond)) {
 		switch stuck, s := f.raft.stuckFor(), f.raft.status(); {

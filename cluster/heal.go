@@ -85,8 +85,8 @@ func (h *healer) compareDigests(ctx context.Context) {
 	h.judge(s.Index(), mine, voices, heard)
 }
 
-// judge decides which nodes have a wrong state. It needs at least three answers,
-// and a majority of them.
+// judge starts healing if the majority has another digest than this node, and otherwise sets
+// the alarm. A majority needs at least three answers. voices lists the nodes by digest.
 func (h *healer) judge(index, mine uint64, voices map[uint64][]string, heard int) {
 	for digest, names := range voices {
 		if heard < 3 || len(names)*2 <= heard {
@@ -169,8 +169,8 @@ func (h *healer) halted(why stopReason) {
 	})
 }
 
-// heal copies the state of other nodes until one is new enough, and reports whether one was. It
-// trusts the given nodes, or all when there are none.
+// heal replaces this node's state with the first peer's state that is new enough, and reports
+// whether it found one. It asks only the trusted nodes, unless that list is empty.
 func (h *healer) heal(ctx context.Context, trusted []string) bool {
 	for _, name := range h.digestPeers() {
 		if len(trusted) > 0 && !slices.Contains(trusted, name) {

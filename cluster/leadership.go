@@ -74,7 +74,7 @@ func (l *leadership) run(ctx context.Context) {
 		end()
 		term := l.raft.setLeaderTerm(0)
 		if term != 0 {
-			l.replica.heard(notice{term: term, index: l.raft.status().commit}) // from itself
+			l.replica.heard(notice{term: term, index: l.raft.status().commit}) // a leader's state is current until its term ends
 		}
 		switch {
 		case leads:
@@ -181,8 +181,8 @@ func (l *leadership) once(ctx context.Context, j leaderJob, term uint64) (err er
 
 // hearClocks reads the members' clocks, and returns once a quorum of the voters
 // is known, this node included. A new leader needs answers from a quorum for its
-// first entry anyway. It waits longer for the first entry of all: a time that is too
-// late cannot be taken back.
+// first entry anyway. It waits longer in a new cluster, because a cluster time that
+// is set too far ahead can never go back.
 func (l *leadership) hearClocks(ctx context.Context) {
 	patience := l.cfg.Timing.Heartbeat
 	if !l.replica.clock.known.Load() {

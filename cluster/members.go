@@ -21,7 +21,7 @@ type raftConfigurer interface {
 	transfer(ctx context.Context, to string) error
 }
 
-// keyRenewer shuts removed nodes out of a closed cluster.
+// keyRenewer replaces the key of a closed cluster, which locks removed nodes out.
 type keyRenewer interface {
 	Closed() bool
 	renewKey(ctx context.Context, removed string, reset bool) error
@@ -34,7 +34,7 @@ type members struct {
 	peers    caller
 	writes   writer
 	keys     keyRenewer
-	voteLock chan struct{} // its holder may take a vote away
+	voteLock chan struct{} // held during takeVote
 	demoted  sync.Map      // by name, the incarnations of voters that were admitted with an empty log
 }
 
@@ -223,8 +223,8 @@ func (ms *members) RemoveMember(ctx context.Context, name string, force bool) er
 	return ms.removeAnywhere(ctx, methodRemove, name)
 }
 
-// RenewKey replaces the cluster key. With reset all else that lets somebody in is replaced
-// or revoked, too. It works on every node.
+// RenewKey replaces the cluster key. With reset it also replaces or revokes all other
+// means of access. It works on every node.
 func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 	if !ms.keys.Closed() {
 		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no key").WithHint("docs/security.md says how to close the cluster")
@@ -235,8 +235,8 @@ func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 	return ms.removeAnywhere(ctx, methodRenew, "")
 }
 
-// removeAnywhere asks the leader to remove a node. methodLeave removes any node,
-// methodRemove only one that is not alive.
+// removeAnywhere asks the leader to remove a node. methodLeave removes any node, methodRemove
+// only one that is not alive. methodRenew and methodReset remove none, and only renew the key.
 func (ms *members) removeAnywhere(ctx context.Context, method, name string) error {
 	ctx, cancel := withDeadline(fsm.WithRequestID(ctx, ""), defaultProposeWait) // a removal is several writes
 	defer cancel()
@@ -268,7 +268,7 @@ func (ms *members) serveRemoval(method string) peer.Handler {
 }
 
 // removeChecked removes a node if the remaining voters have a healthy quorum. It
-// runs on the leader.
+// runs on the leader. For methodRenew and methodReset it only renews the key.
 func (ms *members) removeChecked(ctx context.Context, method, name string) error {
 	if method == methodRenew || method == methodReset {
 		return ms.keys.renewKey(ctx, "", method == methodReset)
@@ -337,9 +337,9 @@ func (ms *members) removeHere(ctx context.Context, name string) error {
 	return err
 }
 
-// takeVote makes a change after which a node is no voter, if a quorum of the other voters answers
-// now: gossip calls a voter alive for seconds after its death. Such changes take turns, because
-// two that each leave a quorum may leave none together. It runs on the leader.
+// takeVote runs change, which takes a node's vote away, only if a quorum of the other voters
+// answers now: gossip calls a voter alive for seconds after its death. Such changes take turns,
+// because two that each leave a quorum may leave none together. It runs on the leader.
 func (ms *members) takeVote(ctx context.Context, name string, change func() error) error {
 	select {
 	case ms.voteLock <- struct{}{}:
@@ -370,7 +370,7 @@ func (ms *members) takeVote(ctx context.Context, name string, change func() erro
 		WithHint("bring the other voters back first, or use `paceline recover` when they are lost for ever")
 }
 
-// checkShards refuses to let a node go that has data which its keyspace cannot do without.
+// checkShards returns an error while a keyspace still needs the shards on a node.
 func (ms *members) checkShards(name string) error {
 	keyspace, needed := ms.replica.State().NeedsStoreOf(name)
 	if !needed {
@@ -380,7 +380,7 @@ func (ms *members) checkShards(name string) error {
 		WithHint("drain it with `paceline node drain %s`, and wait until `paceline keyspace status %s` does not show it any more", name, keyspace)
 }
 
-// leave has this node removed.
+// leave asks the leader to remove this node.
 func (ms *members) leave(ctx context.Context) error {
 	if slices.Equal(ms.raft.servers().voters(), []string{ms.cfg.Name}) {
 		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("stop it instead")

@@ -65,7 +65,7 @@ func (p *peers) Call(ctx context.Context, node, method string, req []byte) ([]by
 	return p.callOn(ctx, node, peer.Bulk, method, req)
 }
 
-// CallData is [Cluster.Call] on a stream of its own, for what stores send to each other.
+// CallData is [Cluster.Call] on a stream of its own, for the traffic between stores.
 func (p *peers) CallData(ctx context.Context, node, method string, req []byte) ([]byte, error) {
 	return p.callOn(ctx, node, peer.Data, method, req)
 }
@@ -99,7 +99,7 @@ var (
 	ErrNoAnswer = errors.New("the node did not answer")
 )
 
-// callError is what the user is told, and why.
+// callError pairs the message for the user (told) with [ErrNotSent] or [ErrNoAnswer] (why).
 type callError struct{ why, told error }
 
 // Error implements error.
@@ -202,10 +202,9 @@ func (p *peers) serveTerm(context.Context, []byte) ([]byte, error) {
 	return binary.AppendUvarint(nil, p.raft.status().term), nil
 }
 
-// Alive reports whether a node's process is alive, and whether the node is known
-// at all. Gossip alone is not enough: who has recorded old packets can send them
-// again. So a node is dialled that gossip calls dead, or that was not heard for a
-// while.
+// Alive reports whether a node's process is alive, and whether the node is known at all.
+// Gossip alone is not enough, because an attacker can replay old packets. So Alive dials a
+// node that gossip calls dead, or that has been silent for a while.
 func (p *peers) Alive(node string) (alive, known bool) {
 	row, known := p.dir.get(node)
 	if !known || !p.raft.status().started {

@@ -10,8 +10,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// presence makes this node known to the others: at its addresses, under its name, and as a
-// part of its cluster.
+// presence tells the other nodes this node's addresses, name and cluster id, and says goodbye
+// when it stops.
 type presence struct {
 	*process
 	port   *peer.Port

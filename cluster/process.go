@@ -15,9 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// process is what all parts of a node share from one start to the next: its settings, its
-// goroutines, and what it knows without asking anybody. A part reaches Raft, other nodes and
-// other parts only through the interfaces that its constructor takes.
+// process is what all parts of a node share while it runs: its settings, its goroutines, its
+// role, the address book and the replica. A part reaches Raft, other nodes and other parts
+// only through the interfaces that its constructor takes.
 type process struct {
 	cfg     Config
 	log     *slog.Logger
@@ -48,7 +48,7 @@ type caller interface {
 	probe(ctx context.Context, limit time.Duration, node string) (peer.Hello, error)
 }
 
-// writer has commands applied.
+// writer proposes a command and waits for its result.
 type writer interface {
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 }
@@ -103,8 +103,8 @@ func (p *process) Err() error { return context.Cause(p.failure) }
 // Left reports whether the node is no longer a member: it has left, or was removed.
 func (p *process) Left() bool { return p.self.identity().Left }
 
-// distrustLog restarts this node without its log, which ends with the entry last and should
-// contain the entry held.
+// distrustLog restarts this node without its log, because the log ends at index last and
+// should reach index held.
 func (p *process) distrustLog(last, held uint64) {
 	for p.ctx.Err() == nil {
 		err := p.self.save(func(id *identity) { id.Held, id.Since = max(held, last+1), 0 })
@@ -155,7 +155,7 @@ func (p *process) confirmTerm(ctx context.Context, peers caller, voters []string
 	return need == 0
 }
 
-// whileLeads returns a context that ends when this node no longer takes a node for the leader.
+// whileLeads returns a context that ends when this node sees another leader, or none.
 func (p *process) whileLeads(ctx context.Context, r raftView, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if !p.wg.Go(func() {
@@ -167,7 +167,7 @@ func (p *process) whileLeads(ctx context.Context, r raftView, leader string) (co
 	return ctx, cancel
 }
 
-// waitOtherLeader returns when a node other than the given one leads, or ctx ends.
+// waitOtherLeader returns when this node sees another leader or none, or ctx ends.
 func waitOtherLeader(ctx context.Context, r raftView, leader string) {
 	for {
 		if now, changed := r.leader(); now != leader || !waitChange(ctx, changed, 0) {
@@ -199,7 +199,7 @@ func withDeadline(ctx context.Context, limit time.Duration) (context.Context, co
 	return context.WithTimeout(ctx, limit)
 }
 
-// record has a command applied in the name of the cluster itself.
+// record proposes a command with the cluster itself as the actor.
 func record(ctx context.Context, w writer, cmd fsm.Command) error {
 	_, err := w.Propose(fsm.WithActor(ctx, "cluster"), cmd)
 	return err

@@ -7,14 +7,14 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// stage is how far a write has come.
+// stage is how far a batch and its writes have come. A queued write has no batch yet.
 //
 //	queued ──seal──► sealed ──send──► sent ──lost──► uncertain ◄─┐ send, refused, lost
 //	                    ▲──────refused───┘               └───────┘
-//	each stage ──settle, giveUp, close──► settled
+//	each stage ──settle, giveUp or close answers the last write──► settled
 //
-// A sealed batch has its id, and is known not to be in any log: it may still lose writes whose
-// callers give up. From then on the content stays the same, and the state machine drops
+// A sealed batch has its id and is in no log, so it can still drop writes whose callers give up.
+// While it is sent or uncertain, its content stays the same, and the state machine drops
 // repetitions of the id. So a write is applied once at most, and never after its caller was
 // told that it was not.
 type stage int
@@ -34,7 +34,7 @@ type write struct {
 	answered bool
 	res      fsm.Result
 	err      error
-	done     chan struct{} // for the shell
+	done     chan struct{} // closed by [writes] once there is an answer
 }
 
 // batch is a group of writes that are sent together, always under the same id.
@@ -55,7 +55,7 @@ type proposer struct {
 	flying []*batch // sealed and not settled, the oldest first
 	gather gather
 	closed bool
-	// answered collects the writes that have got their answer. The shell empties it.
+	// answered collects the writes that have their answer. [writes.step] empties it.
 	answered []*write
 }
 
@@ -72,7 +72,7 @@ func (p *proposer) add(w *write) error {
 	return nil
 }
 
-// due reports whether a batch can be sealed, and for how long the queue should grow before.
+// due reports whether a batch can be sealed, and for how long the queue should grow first.
 func (p *proposer) due(now time.Time) (hold time.Duration, possible bool) {
 	// The state machine has to remember all batches under way.
 	if len(p.queue) == 0 || len(p.flying) >= maxBatchesFlying || len(p.flying) > 0 && p.last.Seq-p.flying[0].id.Seq >= maxBatchSpread {
@@ -164,7 +164,7 @@ func (p *proposer) giveUp(w *write, notApplied error) {
 	p.answer(w, fsm.Result{}, notApplied)
 }
 
-// close refuses further writes and gives up all others.
+// close refuses further writes and gives up those that wait.
 func (p *proposer) close() {
 	p.closed = true
 	all := p.queue

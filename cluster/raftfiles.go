@@ -105,14 +105,14 @@ func (f *raftFiles) appended(took time.Duration) {
 	f.took.Store(took.Microseconds())
 }
 
-// lostPlace implements [logObserver]. Raft reads the log again when it starts.
+// lostPlace implements [logObserver]. It restarts the node, so that Raft reads the log again.
 func (f *raftFiles) lostPlace(err error) {
 	f.fail(fmt.Errorf("%w: the Raft log could not be written when entries had to be replaced: %v", ErrRestart, err))
 }
 
-// replaces implements [logObserver]. It says loudly when Raft replaces entries that this node
-// has applied, and has the node started again without their effects. That never happens in a
-// sound cluster: a majority has forgotten them.
+// replaces implements [logObserver]. If Raft replaces entries that this node has applied, it
+// logs an error and restarts the node without their effects. That happens only when a majority
+// has lost committed entries.
 func (f *raftFiles) replaces(from, to uint64) {
 	if applied := f.replica.position(); from <= applied {
 		f.met.replaced.Inc()

@@ -24,7 +24,7 @@ type raftView interface {
 // raftState is the [raftView] of hashicorp/raft.
 type raftState struct {
 	raft  atomic.Pointer[raft.Raft]
-	moved async.Signal  // the leader may be another
+	moved async.Signal  // fires when the leader may have changed
 	ready atomic.Uint64 // see leaderTerm
 	// successor is nil unless this node has given up leadership because its disk is stuck.
 	// Its Raft then hears nothing, and this is the leader that other nodes have named.

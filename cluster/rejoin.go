@@ -22,8 +22,8 @@ type raftJoiner interface {
 	refusals() (count int64, excused bool)
 }
 
-// admission makes a node without a log a member, and has a node give up a log with which it
-// cannot catch up.
+// admission makes a node without a log a member. It also drops the log of a node that cannot
+// catch up with it.
 type admission struct {
 	*process
 	raft  raftJoiner

@@ -22,7 +22,7 @@ type stopReason struct {
 	majority []string
 }
 
-// replica is this node's copy of the state, and how far it has come. Everybody reads it; only
+// replica is this node's copy of the state, and how far it has come. Every part reads it; only
 // the [applier] changes it.
 type replica struct {
 	machine *fsm.Machine

@@ -6,14 +6,16 @@ import "sync/atomic"
 // voter that has forgotten its votes and the entries it acknowledged. It stays outside until
 // the other nodes no longer count its vote.
 //
-//	new ─► starting ─┬─logDamaged──► damaged (starts again, once a leader has admitted it)
-//	                 ├─logEmpty────► outside ◄──asksItself / promises──► promised
-//	                 │                  │ │ oldLeader                        │
-//	                 ├─logPartial───────│─┴──► abstaining                    │
-//	                 │                  ▼ admitted ◄──┴──────────────────────┘
-//	                 └─logComplete─► unconfirmed ──confirmed──► member ◄──stays / leaves──► leaving
+//	new ──started──► starting
+//	  ┌─────────────────┘
+//	  ├─logDamaged───► damaged (starts again, once a leader has admitted it)
+//	  ├─logEmpty─────► outside ──promises──► promised ──asksItself──► outside
+//	  │                   ▼ oldLeader
+//	  ├─logPartial───► abstaining
+//	  └─logComplete──► unconfirmed ──confirmed──► member ──leaves──► leaving ──stays──► member
 //
-//	each role that hears others ──distrusted──► restarting
+//	outside, promised, abstaining ──admitted──► unconfirmed
+//	promised, abstaining, unconfirmed, member, leaving ──distrusted──► restarting
 //
 // An unconfirmed node has the entries that its log knew to be committed. The newest writes may
 // be missing. So it can serve the rows that it has, but cannot say that a row does not exist.
@@ -45,12 +47,12 @@ const (
 	logPartial            // the node stopped while it abstained
 	logComplete           // the log has all that the node has acknowledged
 	promises              // the node promises itself to another founder
-	asksItself            // it asks the other founders itself
+	asksItself            // it asks the other founders for their promises
 	oldLeader             // the leader is of a release that cannot admit nodes
 	admitted              // the node has founded the cluster, was admitted, or has caught up
 	confirmed             // it has applied up to an index that a leader and a quorum have named
 	leaves                // it asks for its own removal
-	stays                 // that has failed
+	stays                 // its removal has failed
 	distrusted            // another node remembers acknowledgements that the log lacks
 )
 
@@ -66,15 +68,15 @@ var roleSteps = map[role]map[roleEvent]role{
 	roleLeaving:     {stays: roleMember, distrusted: roleRestarting},
 }
 
-func (r role) hears() bool       { return r >= roleAbstaining }
+func (r role) hears() bool       { return r >= roleAbstaining } // exchanges Raft messages
 func (r role) votes() bool       { return r >= rolePromised }
 func (r role) isConfirmed() bool { return r >= roleMember }
 
 // seeksAdmission reports whether the node waits to become a member.
 func (r role) seeksAdmission() bool { return r < roleUnconfirmed && r != roleRestarting }
 
-// standing is a node's role, and the identity file, which keeps what the next start has to
-// know of it.
+// standing holds a node's role, and the identity file, from which the next start learns what
+// the log alone cannot tell.
 type standing struct {
 	now atomic.Int32 // a role
 	// damage is why the log is not used. It is set before the role is roleDamaged.
@@ -96,7 +98,7 @@ func newStanding(id identity, storage Storage, stop <-chan struct{}) *standing {
 func (s *standing) role() role         { return role(s.now.Load()) }
 func (s *standing) identity() identity { return *s.id.Load() }
 
-// on changes the role as the table says, and reports whether it did.
+// on changes the role as roleSteps says, and reports whether it did.
 func (s *standing) on(e roleEvent) bool {
 	for {
 		from := s.role()

@@ -128,7 +128,7 @@ func (d dirStorage) inUse() error {
 		WithHint("stop that process, or give this node another --data-dir")
 }
 
-// whileUnused runs do while no other process has the files open. It holds bbolt's
+// whileUnused runs do, or fails if another process has the files open. It holds bbolt's
 // lock, and reads almost nothing from the file.
 func (d dirStorage) whileUnused(do func() error) error {
 	path := filepath.Join(d.dir, fileBolt)

@@ -12,7 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// committer has a leader commit a batch, once. Only [peer.ErrNotLeader] and [peer.ErrNotSent]
+// committer makes one attempt to commit a batch. Only [peer.ErrNotLeader] and [peer.ErrNotSent]
 // say that nothing was appended.
 type committer interface {
 	commit(ctx context.Context, leader string, id fsm.BatchID, envs []fsm.Envelope) (batchReply, error)
@@ -23,8 +23,8 @@ type catcher interface {
 	catchUp(ctx context.Context, n notice) error
 }
 
-// writes is the shell of the [proposer]. Its carriers send each batch to the leader until this
-// node has seen the outcome.
+// writes runs the [proposer] with a lock, timers and goroutines. Each goroutine, a carrier,
+// sends one batch at a time to the leader until this node has seen the outcome.
 type writes struct {
 	*process
 	raft      raftView
@@ -66,7 +66,7 @@ func (w *writes) step(event func(p *proposer)) {
 	}
 }
 
-// Propose has a command applied and returns once this node's state includes it.
+// Propose replicates a command and returns once this node's state includes it.
 // It works on every node. Actor and request id come from ctx. Without a deadline
 // in ctx it waits 5 seconds.
 func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
@@ -153,7 +153,7 @@ func (w *writes) carry(ctx context.Context, b *batch) {
 	}
 }
 
-// attempt sends a batch once. It ends when the leader changes, so a frozen one holds nobody.
+// attempt sends a batch once. It ends when the leader changes, so a frozen one blocks no write.
 func (w *writes) attempt(ctx context.Context, b *batch, leader string) {
 	var envs []fsm.Envelope
 	if w.step(func(p *proposer) { envs = p.send(b) }); envs == nil {
