@@ -80,7 +80,7 @@ func Open(cfg Config) (*Cluster, error) {
 		c.Handle(method, h)
 	}
 	for _, method := range []string{methodLeave, methodRemove, methodRenew, methodReset} {
-		c.Handle(method, c.members.serveRemoval(method))
+		c.Handle(method, c.members.serveRequest(method))
 	}
 	c.peers.port.HandleStream(kindState, healer.serveState)
 	if c.HasKey() {

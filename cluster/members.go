@@ -218,9 +218,9 @@ func (ms *members) RemoveMember(ctx context.Context, name string, force bool) er
 		return fsm.Errorf(fsm.Conflict, "node", name, "cannot remove itself").WithHint("use `paceline node leave`, or ask another node")
 	}
 	if force {
-		return ms.removeAnywhere(ctx, methodLeave, name)
+		return ms.request(ctx, methodLeave, name)
 	}
-	return ms.removeAnywhere(ctx, methodRemove, name)
+	return ms.request(ctx, methodRemove, name)
 }
 
 // RenewKey replaces the cluster key. With reset it also replaces or revokes all other
@@ -230,14 +230,14 @@ func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no key").WithHint("docs/security.md says how to close the cluster")
 	}
 	if reset {
-		return ms.removeAnywhere(ctx, methodReset, "")
+		return ms.request(ctx, methodReset, "")
 	}
-	return ms.removeAnywhere(ctx, methodRenew, "")
+	return ms.request(ctx, methodRenew, "")
 }
 
-// removeAnywhere asks the leader to remove a node. methodLeave removes any node, methodRemove
-// only one that is not alive. methodRenew and methodReset remove none, and only renew the key.
-func (ms *members) removeAnywhere(ctx context.Context, method, name string) error {
+// request asks the leader, whoever that is, to remove a node or to renew the cluster key.
+// methodLeave removes any node, methodRemove only one that is not alive.
+func (ms *members) request(ctx context.Context, method, name string) error {
 	ctx, cancel := withDeadline(fsm.WithRequestID(ctx, ""), defaultProposeWait) // a removal is several writes
 	defer cancel()
 	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
@@ -257,22 +257,22 @@ func (ms *members) removeAnywhere(ctx context.Context, method, name string) erro
 	}
 }
 
-// serveRemoval returns the leader's side of removeAnywhere.
-func (ms *members) serveRemoval(method string) peer.Handler {
+// serveRequest returns the leader's side of request.
+func (ms *members) serveRequest(method string) peer.Handler {
 	return func(ctx context.Context, name []byte) ([]byte, error) {
 		if !ms.raft.status().leads() {
 			return nil, peer.ErrNotLeader
+		}
+		if method == methodRenew || method == methodReset {
+			return nil, ms.keys.renewKey(ctx, "", method == methodReset)
 		}
 		return nil, ms.removeChecked(ctx, method, string(name))
 	}
 }
 
 // removeChecked removes a node if the remaining voters have a healthy quorum. It
-// runs on the leader. For methodRenew and methodReset it only renews the key.
+// runs on the leader.
 func (ms *members) removeChecked(ctx context.Context, method, name string) error {
-	if method == methodRenew || method == methodReset {
-		return ms.keys.renewKey(ctx, "", method == methodReset)
-	}
 	if name == ms.cfg.Name && method != methodRemove {
 		// A leader does not remove itself: the next one does.
 		if err := ms.raft.transfer(ctx, ""); err != nil {
@@ -391,7 +391,7 @@ func (ms *members) leave(ctx context.Context) error {
 	if ms.self.on(leaves); ms.self.role() != roleLeaving {
 		return errUnconfirmed()
 	}
-	if err := ms.removeAnywhere(ctx, methodLeave, ms.cfg.Name); err != nil {
+	if err := ms.request(ctx, methodLeave, ms.cfg.Name); err != nil {
 		ms.self.on(stays)
 		return err
 	}
