@@ -96,19 +96,22 @@ func (a *AuditRecord) add(c Change, value any) {
 	if !auditedTables[c.Table] {
 		return
 	}
-	before, after := c.Old(), value
+	after := value
 	if t, is := value.(*Template); !is || c.Table != TableTemplates || t.Name != c.Key {
 		after = c.New()
 	}
-	row := AuditRow{Table: c.Table, Key: c.Key, Before: RevisionOf(before), After: RevisionOf(after)}
+	changed := AuditRow{Table: c.Table, Key: c.Key, After: RevisionOf(after)}
+	if before, had := c.before.(*row); had {
+		changed.Before = before.revision
+	}
 	for i := range a.Rows {
-		if a.Rows[i].Table == row.Table && a.Rows[i].Key == row.Key {
-			a.Rows[i].After = row.After
+		if a.Rows[i].Table == c.Table && a.Rows[i].Key == c.Key {
+			a.Rows[i].After = changed.After
 			return
 		}
 	}
 	if len(a.Rows) < maxAuditRows || a.Command == (ApplyDescriptions{}).Name() && c.Table != TableInstances && c.Table != TableRollouts {
-		a.Rows = append(a.Rows, row)
+		a.Rows = append(a.Rows, changed)
 	}
 	if t, is := after.(*Template); is {
 		for _, as := range sortedKeys(t.Secrets) {

@@ -55,6 +55,11 @@ func TestAudit(t *testing.T) {
 	if len(got) != 1 || !slices.Equal(got[0].Uses, []string{"db"}) || bytes.Contains(marshal(t, got), canary) {
 		t.Errorf("a template with a secret gives %+v", got)
 	}
+	first := got[0].Rows[0].After
+	got = ask("admin", laptop, fsm.PutTemplate{Template: fsm.Template{Name: "shop", Driver: "process", Command: fsm.SampleCommand}})
+	if row := got[0].Rows[0]; row.Before != first || row.After <= first {
+		t.Errorf("the next version of revision %d gives %+v", first, row)
+	}
 }
 
 func marshal(t *testing.T, v any) []byte {

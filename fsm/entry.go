@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"time"
 )
 
@@ -64,11 +65,7 @@ func (e *TooNewError) Error() string {
 
 // Encode writes the entry in the log's format.
 func (e *Entry) Encode() []byte {
-	size := 64
-	for _, c := range e.Commands {
-		size += len(c.Name) + len(c.Actor) + len(c.RequestID) + len(c.Body) + 80
-	}
-	b := make([]byte, entryHeader, size)
+	b := make([]byte, entryHeader, 128)
 	version := e.version()
 	b[0], b[1], b[2] = entryMagic, version, version
 	b = binary.AppendUvarint(b, uint64(e.Time.UnixNano()))
@@ -145,7 +142,11 @@ func appendBytes[S string | []byte](b []byte, s S) []byte {
 }
 
 func appendCommands(b []byte, list []Envelope) []byte {
-	b = binary.AppendUvarint(b, uint64(len(list)))
+	size := 0
+	for _, c := range list {
+		size += len(c.Name) + len(c.Actor) + len(c.RequestID) + len(c.Body) + 80
+	}
+	b = binary.AppendUvarint(slices.Grow(b, size), uint64(len(list)))
 	for _, c := range list {
 		var flags byte
 		if c.Ignorable {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -142,6 +143,7 @@ func (tx *Tx) applyAll(e *Entry, poisoned map[int]string, o *Outcome) (bad int, 
 	o.Results = make([]Result, len(e.Commands))
 	o.Errs = make([]error, len(e.Commands))
 	o.Audit = nil
+	tx.changes = make([]Change, 0, len(e.Commands)+1) // most commands write one row, and the entry its origin
 	for k, c := range e.Commands {
 		n = k
 		o.Results[k].Index = tx.Meta.Index
@@ -153,7 +155,7 @@ func (tx *Tx) applyAll(e *Entry, poisoned map[int]string, o *Outcome) (bad int, 
 		mark := len(tx.changes)
 		o.Results[k], o.Errs[k] = tx.applyOne(c)
 		if c.audited() && !o.Results[k].Replayed {
-			o.Audit = append(o.Audit, tx.audit(e.Batch.Node, k, c, tx.changes[min(mark, len(tx.changes)):], o.Results[k].Value, o.Errs[k]))
+			o.Audit = append(slices.Grow(o.Audit, len(e.Commands)-k), tx.audit(e.Batch.Node, k, c, tx.changes[min(mark, len(tx.changes)):], o.Results[k].Value, o.Errs[k]))
 		}
 	}
 	return -1, ""

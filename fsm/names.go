@@ -3,11 +3,13 @@ package fsm
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // Limits of names, labels and text that users give. They bound what one row
 // may cost on every node.
 const (
+	maxName         = 63
 	maxLabels       = 64
 	maxLabelKey     = 64
 	maxLabelValue   = 256
@@ -34,7 +36,6 @@ const (
 const MaxCommandBytes = 1 << 20
 
 var (
-	namePattern   = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	metricPattern = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.:-]*$`)
 	envPattern    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 )
@@ -42,8 +43,12 @@ var (
 // NamePattern is what every name must match; it is quoted in error messages.
 const NamePattern = `^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
 
-// ValidName reports whether s may name a noun.
-func ValidName(s string) bool { return namePattern.MatchString(s) }
+// ValidName reports whether s may name a noun: whether it matches [NamePattern].
+// Every replica asks for every write, so it does without a regular expression.
+func ValidName(s string) bool {
+	other := func(c rune) bool { return (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' }
+	return s != "" && len(s) <= maxName && s[0] != '-' && s[len(s)-1] != '-' && !strings.ContainsFunc(s, other)
+}
 
 func (f *fieldErrors) name(field, s string) {
 	f.check(ValidName(s), field, "must match %s (lower-case letters, digits and dashes, at most 63)", NamePattern)

@@ -262,7 +262,7 @@ func (RemoveNode) Name() string { return "RemoveNode" }
 // that had not registered.
 func (c RemoveNode) Apply(tx *Tx) (any, error) {
 	n, err := tx.Nodes.Lookup(c.Node)
-	if err != nil && c.Process != 0 && namePattern.MatchString(c.Node) {
+	if err != nil && c.Process != 0 && ValidName(c.Node) {
 		tx.bury(c.Node, c.Process)
 		return nil, nil
 	}

@@ -23,7 +23,7 @@ type Table[T any] struct{ table table }
 // of a generic type, and those of its B-tree, again for each noun in each package that sees [State].
 type table struct {
 	spec *rowSpec
-	rows btree.Map[string, *row]
+	rows *btree.Map[string, *row] // a pointer, because each entry copies the State
 	sum  uint64
 	// owner is the generation of the state that may change this version of
 	// the table in place; see own.
@@ -40,15 +40,16 @@ func newTable[T any](spec *tableSpec[T]) Table[T] {
 		name: spec.name, noun: spec.noun, encoded: spec.encoded, private: spec.private, archive: spec.archive,
 		key: func(v any) string { return spec.key(v.(*T)) }, empty: func() any { return new(T) },
 	}
-	return Table[T]{table{spec: rows, rows: *btree.NewMap[string, *row](degree)}}
+	return Table[T]{table{spec: rows, rows: btree.NewMap[string, *row](degree)}}
 }
 
 // row is one entry: decoded rows carry value and sum, encoded rows raw only
 // (their sum is the hash of raw, and is recomputed when the row goes).
 type row struct {
-	value any // a pointer to the noun
-	raw   string
-	sum   uint64
+	value    any // a pointer to the noun
+	raw      string
+	sum      uint64
+	revision uint64 // that of the noun, known without decoding it
 }
 
 // The tables whose changes others watch, as [Change.Table] names them.
@@ -125,6 +126,23 @@ func (t *Table[T]) Lookup(key string) (*T, error) {
 	return v, nil
 }
 
+// EncodedRow is a row of an encoded table as the table holds it.
+type EncodedRow struct {
+	JSON     string
+	Revision uint64
+}
+
+func (r *EncodedRow) revision() *uint64 { return &r.Revision }
+
+// LookupEncoded is Lookup without decoding the row. It is for encoded tables only.
+func (t *Table[T]) LookupEncoded(key string) (*EncodedRow, error) {
+	r, ok := t.table.rows.Get(key)
+	if !ok {
+		return nil, notFound(t.table.spec.noun, key)
+	}
+	return &EncodedRow{JSON: r.raw, Revision: r.revision}, nil
+}
+
 // All yields every row in key order.
 func (t *Table[T]) All() iter.Seq2[string, *T] { return t.From("") }
 
@@ -197,8 +215,8 @@ func (t *table) own(generation uint64) {
 	if t.owner == generation {
 		return
 	}
-	header := t.rows
-	t.rows, t.owner = *header.Copy(), generation
+	header := *t.rows
+	t.rows, t.owner = header.Copy(), generation
 }
 
 // set stores a row and returns the one it replaces, or nil. Only a table that
@@ -240,9 +258,9 @@ func (t *table) recomputeSum() uint64 {
 func (s *rowSpec) encode(key string, v any) *row {
 	raw := s.marshal(v)
 	if s.encoded {
-		return &row{raw: raw}
+		return &row{raw: raw, revision: RevisionOf(v)}
 	}
-	return &row{value: v, sum: s.hash(key, raw)}
+	return &row{value: v, sum: s.hash(key, raw), revision: RevisionOf(v)}
 }
 
 // valueOf implements [rowDecoder].
@@ -269,11 +287,11 @@ func (s *rowSpec) decode(r *row) any {
 }
 
 func (s *rowSpec) marshal(v any) string {
-	raw, err := json.Marshal(v)
-	if err != nil {
+	var raw strings.Builder // json.Marshal would copy the text once more
+	if err := json.NewEncoder(&raw).Encode(v); err != nil {
 		panic(fmt.Sprintf("fsm: row of table %s does not encode: %v", s.name, err))
 	}
-	return string(raw)
+	return raw.String()[:raw.Len()-len("\n")]
 }
 
 func (s *rowSpec) sumOf(key string, r *row) uint64 {
