@@ -130,8 +130,8 @@ func (f *files) write(r run) error {
 		}
 		f.To = r.after
 	}
-	if len(r.records) > 0 {
-		lines, err := encode(r.records)
+	if len(r.entries) > 0 {
+		lines, err := encode(r.entries...)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ const (
 	// are dropped, and fetched from other nodes later.
 	maxHeld    = 100_000
 	flushEvery = time.Second
+	usualLine  = 320 // bytes; most lines are shorter
 )
 
 // Config configures a trail.
@@ -63,7 +65,7 @@ type Trail struct {
 // after one index up to another.
 type run struct {
 	after, to uint64
-	records   []fsm.AuditRecord
+	entries   [][]fsm.AuditRecord // the records of those that have any
 }
 
 // Open opens the trail in a directory, or begins one.
@@ -78,12 +80,15 @@ func Open(cfg Config) (*Trail, error) {
 }
 
 // Applied takes the records of the entries that this node has applied, up to an index.
+// It keeps the slice.
 func (t *Trail) Applied(to uint64, records []fsm.AuditRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := &t.runs[len(t.runs)-1]
 	last.to = max(last.to, to)
-	last.records = append(last.records, records...)
+	if len(records) > 0 {
+		last.entries = append(last.entries, records)
+	}
 	if t.held += len(records); t.held > maxHeld {
 		t.runs, t.held = []run{{after: to, to: to}}, 0
 	}
@@ -111,20 +116,18 @@ func (t *Trail) Sync() {
 // flush writes what waits. The caller holds t.io.
 func (t *Trail) flush() error {
 	t.mu.Lock()
-	runs := t.runs
+	runs, held := t.runs, t.held
 	end := runs[len(runs)-1].to
 	t.runs, t.held = []run{{after: end, to: end}}, 0
 	t.mu.Unlock()
 	for i, r := range runs {
 		if err := t.files.write(r); err != nil {
 			t.mu.Lock()
-			t.runs = slices.Concat(runs[i:], t.runs)
-			for _, r := range runs[i:] {
-				t.held += len(r.records)
-			}
+			t.runs, t.held = slices.Concat(runs[i:], t.runs), t.held+held
 			t.mu.Unlock()
 			return err
 		}
+		held -= count(r.entries)
 	}
 	now := t.cfg.Now()
 	return errors.Join(t.turnedAway.flush(now, t.cfg.Node), t.own.flush(now, t.cfg.Node))
@@ -162,14 +165,23 @@ func (t *Trail) complain(err error) {
 }
 
 // encode returns the lines of records.
-func encode(records []fsm.AuditRecord) ([]byte, error) {
-	var lines []byte
-	for i := range records {
-		line, err := json.Marshal(&records[i])
-		if err != nil {
-			return nil, err
+func encode(entries ...[]fsm.AuditRecord) ([]byte, error) {
+	lines := bytes.NewBuffer(make([]byte, 0, count(entries)*usualLine))
+	enc := json.NewEncoder(lines)
+	for _, records := range entries {
+		for i := range records {
+			if err := enc.Encode(&records[i]); err != nil {
+				return nil, err
+			}
 		}
-		lines = append(append(lines, line...), '\n')
 	}
-	return lines, nil
+	return lines.Bytes(), nil
+}
+
+// count returns the number of records.
+func count(entries [][]fsm.AuditRecord) (n int) {
+	for _, records := range entries {
+		n += len(records)
+	}
+	return n
 }
