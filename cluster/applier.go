@@ -142,12 +142,10 @@ func portion(entries []fsm.LogEntry) int {
 // publish passes outcomes to the waiting writers and the watchers.
 func (a *applier) publish(entries []fsm.LogEntry, outcomes []fsm.Outcome) {
 	sets := make([]fsm.ChangeSet, 0, len(outcomes))
-	var audit []fsm.AuditRecord
-	to := uint64(0)
 	for i := range outcomes {
 		o := &outcomes[i]
 		if !o.Skipped {
-			to, audit = o.Index, append(audit, o.Audit...)
+			a.trail.Applied(o.Index, o.Audit)
 		}
 		if len(o.Changes) > 0 || o.Reset {
 			sets = append(sets, fsm.ChangeSet{Index: o.Index, Time: o.Time, Changes: o.Changes, Reset: o.Reset})
@@ -159,9 +157,6 @@ func (a *applier) publish(entries []fsm.LogEntry, outcomes []fsm.Outcome) {
 		a.settler.settle(o, entries[i].Data)
 	}
 	a.changes.add(sets)
-	if to > 0 {
-		a.trail.Applied(to, audit)
-	}
 }
 
 // healable reports whether another node's state can replace the effect of a
