@@ -44,6 +44,9 @@ type call struct {
 // ageless is the age of what a replica has heard of, if others take writes at the same time.
 const ageless time.Duration = math.MaxInt64
 
+// The callers without a token: before they are admitted, and where the API is open. They are never changed.
+var nobody, anybody = &fsm.Token{}, &fsm.Token{Role: fsm.RoleAdmin}
+
 // Media types of answers.
 var (
 	typeJSON    = []string{"application/json"}
@@ -54,7 +57,7 @@ var (
 // serve runs one request: the only layer between the router and a handler.
 func (s *Server) serve(gc *gin.Context, r *route) {
 	begun := time.Now()
-	c := &call{s: s, gin: gc, route: r, ctx: gc.Request.Context(), caller: &fsm.Token{}, stale: -1, complete: s.cfg.Cluster.Confirmed()}
+	c := &call{s: s, gin: gc, route: r, ctx: gc.Request.Context(), caller: nobody, stale: -1, complete: s.cfg.Cluster.Confirmed()}
 	m := s.metrics.of(r)
 	m.inFlight.Inc()
 	defer func() { // also when the connection is cut on purpose

@@ -50,7 +50,7 @@ func (c *call) identify() (*fsm.Token, error) {
 	}
 	switch {
 	case !fsm.IsToken(token) && c.s.isOpen(r, remote, local):
-		return &fsm.Token{Role: fsm.RoleAdmin}, c.refuseStrangeHost()
+		return anybody, c.refuseStrangeHost()
 	case fsm.IsInstanceToken(token):
 		return c.holderInstance(token)
 	}

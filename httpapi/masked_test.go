@@ -42,6 +42,18 @@ func TestNoAnswerToAViewerHasAnEnvironment(t *testing.T) {
 	}
 }
 
+// A read answers with the bytes that the write has answered with, whether or not the row's own text will do.
+func TestATemplateIsReadAsItWasWritten(t *testing.T) {
+	a := newAPI(t)
+	for _, arg := range []string{"plain", "a && b <c>"} {
+		put := a.do("PUT", "/v1/templates/job", `{"driver":"process","command":"@sample","args":["`+arg+`"]}`)
+		got := a.do("GET", "/v1/templates/job", "")
+		if !strings.Contains(got.Body.String(), arg) || got.Body.String() != put.Body.String() || got.Header().Get("Etag") != put.Header().Get("Etag") {
+			t.Errorf("written as %s %s, read as %s %s", put.Header().Get("Etag"), put.Body, got.Header().Get("Etag"), got.Body)
+		}
+	}
+}
+
 // What a viewer has read, and an operator writes, must not blank a password.
 func TestNoMaskIsWritten(t *testing.T) {
 	a := newSecretive(t)

@@ -101,16 +101,15 @@ func (c *call) parseQuery() error {
 		return fsm.Errorf(fsm.Invalid, "query", "", "cannot be parsed: %v", err)
 	}
 	c.query = q
-	known := c.route.params()
-	bad := &fsm.Error{Kind: fsm.Invalid, Noun: "query", Message: "is not valid"}
+	var bad []fsm.FieldError
 	for name, values := range q {
-		if message := checkParam(known, name, values); message != "" {
-			bad.Fields = append(bad.Fields, fsm.FieldError{Field: name, Message: message})
+		if message := checkParam(c.route.known, name, values); message != "" {
+			bad = append(bad, fsm.FieldError{Field: name, Message: message})
 		}
 	}
-	if len(bad.Fields) > 0 {
-		slices.SortFunc(bad.Fields, func(a, b fsm.FieldError) int { return strings.Compare(a.Field, b.Field) })
-		return bad
+	if len(bad) > 0 {
+		slices.SortFunc(bad, func(a, b fsm.FieldError) int { return strings.Compare(a.Field, b.Field) })
+		return &fsm.Error{Kind: fsm.Invalid, Noun: "query", Message: "is not valid", Fields: bad}
 	}
 	return nil
 }

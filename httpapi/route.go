@@ -31,6 +31,7 @@ type route struct {
 	data dataUse
 	// query are the parameters beyond those that every read has.
 	query []param
+	known []param // all parameters; build fills it in
 	// body is a value of the request's type, nil for none.
 	body         any
 	bodyOptional bool
@@ -124,6 +125,7 @@ func (s *Server) build() error {
 	}
 	params := strings.NewReplacer("{", ":", "}", "")
 	for _, r := range s.routes {
+		r.known = r.params()
 		s.engine.Handle(r.method, params.Replace(r.path), func(c *gin.Context) { s.serve(c, r) })
 	}
 	s.buildUI()

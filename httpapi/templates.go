@@ -3,7 +3,10 @@ package httpapi
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"time"
+
+	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -39,9 +42,23 @@ func listTemplates(c *call) error {
 	return list(c, p, each(s.Templates.From(p.from()), c.viewTemplate), nil, nil)
 }
 
+// getTemplate answers with the row's own JSON, unless that has values to hide, or
+// escapes such as \u0026 for &, which no answer has.
 func getTemplate(c *call) error {
-	find := func(s *fsm.State) (*fsm.Template, error) { return s.Templates.Lookup(c.param("template")) }
-	return showAs(c, find, func(t *fsm.Template) error { return c.json(http.StatusOK, c.viewTemplate(t)) })
+	name := c.param("template")
+	find := func(s *fsm.State) (*fsm.EncodedRow, error) { return s.Templates.LookupEncoded(name) }
+	return showAs(c, find, func(row *fsm.EncodedRow) error {
+		hides := strings.Contains(row.JSON, `"environment":`) && !c.reveals(name)
+		if !hides && !strings.Contains(row.JSON, `\u`) {
+			c.send(http.StatusOK, typeJSON, []byte(row.JSON+"\n"))
+			return nil
+		}
+		var t fsm.Template
+		if err := jsonv2.Unmarshal([]byte(row.JSON), &t); err != nil {
+			return err
+		}
+		return c.json(http.StatusOK, c.viewTemplate(&t))
+	})
 }
 
 // viewTemplate hides the values of the environment, which may be passwords, from those
