@@ -2,3 +2,6 @@ package app
 
 // NewRoot is for tests of the command tree.
 var NewRoot = newRoot
+
+// TuneGC is for tests of the memory that a node holds.
+var TuneGC = tuneGC

@@ -33,15 +33,21 @@ func tuneGC(ctx context.Context) {
 	tick := time.NewTicker(gcEvery)
 	defer tick.Stop()
 	samples := []metrics.Sample{{Name: liveHeap}, {Name: allocated}}
-	var before uint64
+	var before, most uint64 // most is the largest headroom since memory was given back
 	last := 0
 	for {
 		metrics.Read(samples)
-		live, total := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+		live, total := max(samples[0].Value.Uint64(), 1<<20), samples[1].Value.Uint64()
+		room := headroom(live, total-before)
 		// Small changes are not worth the pause that SetGCPercent takes.
-		if p := gcPercent(live, total-before); p < last*3/4 || p > last*5/4 {
+		if p := int(min(room*100/live, gcPercentMax)); p < last*3/4 || p > last*5/4 {
 			debug.SetGCPercent(p)
 			last = p
+		}
+		// A load has ended. The runtime would take minutes to give its headroom back.
+		if most = max(most, room); room < most/3 {
+			debug.FreeOSMemory()
+			most = room
 		}
 		before = total
 		select {
@@ -52,10 +58,8 @@ func tuneGC(ctx context.Context) {
 	}
 }
 
-// gcPercent is the GOGC for a live heap and the bytes allocated in the last
-// second.
-func gcPercent(live, rate uint64) int {
-	live = max(live, 1<<20)
-	headroom := max(min(max(gcSeconds*rate, gcHeadroomMin), max(gcHeadroomMax, live)), live*gcShare/100)
-	return int(min(headroom*100/live, gcPercentMax))
+// headroom returns by how many bytes a live heap may grow, given the bytes allocated
+// in the last second.
+func headroom(live, rate uint64) uint64 {
+	return max(min(max(gcSeconds*rate, gcHeadroomMin), max(gcHeadroomMax, live)), live*gcShare/100)
 }
