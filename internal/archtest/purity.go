@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// fsmDir is the package whose code must be deterministic.
+// fsmDir is the package whose code must be deterministic, with all packages below it.
 const fsmDir = "fsm"
 
 // impureImports are what the replicated state must not reach: the machine it
@@ -32,7 +32,7 @@ var clockCalls = []string{
 func checkFSMImports(c *checker, p *Package) {
 	for _, f := range fsmSources(p) {
 		importsOf(f, func(spec *ast.ImportSpec, name string) {
-			if _, is := ours(name); is {
+			if dir, is := ours(name); is && !within(dir, fsmDir) {
 				c.report(f, spec.Pos(), "the replicated state must not import %s", name)
 			}
 			if slices.Contains(pureImports, name) {

@@ -1,0 +1,5 @@
+package sub
+
+import "time"
+
+var now = time.Now()

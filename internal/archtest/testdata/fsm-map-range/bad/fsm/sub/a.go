@@ -1,0 +1,6 @@
+package sub
+
+func f(m map[int]int) {
+	for range m {
+	}
+}
