@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // SessionRoute is where a session is to be served.
@@ -37,7 +37,7 @@ type Session struct {
 	Session string `json:"session"`
 	// Key is the hash by which the cluster knows the session.
 	Key string `json:"key"`
-	fsm.SessionView
+	affinity.SessionView
 	Node string `json:"node,omitempty"`
 	Zone string `json:"zone,omitempty"`
 	// Address is host:port; empty when the instance has ended.
@@ -48,7 +48,7 @@ type Session struct {
 type SessionStats struct {
 	// Strategy is that of the group's service; empty without one.
 	Strategy string `json:"strategy"`
-	fsm.SessionStats
+	affinity.SessionStats
 	// DataEntries and DataBytes are what shared sessions use of the quota.
 	DataEntries int `json:"dataEntries"`
 	DataBytes   int `json:"dataBytes"`

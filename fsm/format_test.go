@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 var update = flag.Bool("update", false, "write the golden files of this version anew")
@@ -53,7 +54,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 		entryOf(t, 6,
 			fsm.PutGroup{Group: fsm.Group{Name: "idle", Template: "web", MaxSize: 2}}, fsm.WakeGroup{Group: "idle"}),
 		entryOf(t, 7, fsm.AssignSessions{
-			Group: "sticky", Keys: make([]byte, 16), Wanted: []fsm.WantedPlace{{Instance: "01C", Incarnation: 1}},
+			Group: "sticky", Keys: make([]byte, 16), Wanted: []affinity.WantedPlace{{Instance: "01C", Incarnation: 1}},
 		}),
 		entryOf(t, 8, fsm.RemoveNode{Node: "n9", Process: 3}),
 		entryOf(t, 9, fsm.RaiseLevel{To: fsm.LevelTruth}, fsm.RetryGroup{Group: "idle"}),

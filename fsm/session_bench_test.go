@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -10,9 +11,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 const million = 1_000_000
+
+type key = [16]byte
 
 // sticky returns a machine with a group "web" of n running, healthy instances
 // and a service with a strategy.
@@ -72,9 +76,8 @@ func keysOf(keys ...key) (raw []byte) {
 }
 
 func randomKeys(r *rand.Rand, n int) (raw []byte) {
-	for range n {
-		k := randomKey(r)
-		raw = append(raw, k[:]...)
+	for range 2 * n {
+		raw = binary.LittleEndian.AppendUint64(raw, r.Uint64())
 	}
 	return raw
 }
@@ -205,7 +208,7 @@ func scanAll(b *testing.B, m *fsm.Machine, second int, next func(from []byte) fs
 		if err != nil || out[0].Errs[0] != nil {
 			b.Fatal(err, out)
 		}
-		scan := out[0].Results[0].Value.(fsm.SessionScan)
+		scan := out[0].Results[0].Value.(affinity.Scan)
 		t.all, t.worst, t.worstCPU = t.all+took, max(t.worst, took), max(t.worstCPU, cpu)
 		t.changed, from = t.changed+scan.Changed, scan.Next
 		if scan.Done {

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // sessionModel is what the sessions of group "web" should be, told with maps
@@ -21,7 +22,7 @@ type sessionModel struct {
 	sessions map[key]modelSession
 	slots    map[uint32]modelOwner
 	last     uint32
-	totals   fsm.SessionTotals
+	totals   affinity.SessionTotals
 }
 
 type modelSession struct {
@@ -85,7 +86,7 @@ func (m *sessionModel) pick(s *fsm.State) (uint32, bool) {
 }
 
 // prefer returns the slot of a wanted instance, or else the picked one.
-func (m *sessionModel) prefer(s *fsm.State, picked uint32, wanted []fsm.WantedPlace, at int) uint32 {
+func (m *sessionModel) prefer(s *fsm.State, picked uint32, wanted []affinity.WantedPlace, at int) uint32 {
 	for _, w := range wanted {
 		for slot, o := range m.slots {
 			if _, takes := m.lives(s, o); w.Key == at && takes && o == (modelOwner{w.Instance, w.Incarnation}) {
@@ -97,7 +98,7 @@ func (m *sessionModel) prefer(s *fsm.State, picked uint32, wanted []fsm.WantedPl
 }
 
 // assign is AssignSessions; ok is false when it must fail.
-func (m *sessionModel) assign(s *fsm.State, now int64, keys []key, wanted []fsm.WantedPlace) (out []fsm.Assignment, ok bool) {
+func (m *sessionModel) assign(s *fsm.State, now int64, keys []key, wanted []affinity.WantedPlace) (out []fsm.Assignment, ok bool) {
 	answers := map[key]fsm.Assignment{}
 	for at, k := range keys {
 		if a, twice := answers[k]; twice {
@@ -148,7 +149,7 @@ func (m *sessionModel) sorted() []key {
 
 // scan visits the sessions from a key on that a bounded command looks at, and
 // returns what the command should answer.
-func (m *sessionModel) scan(from []byte, limit int, visit func(key) bool) (scan fsm.SessionScan) {
+func (m *sessionModel) scan(from []byte, limit int, visit func(key) bool) (scan affinity.Scan) {
 	scan.Done = true
 	var first key
 	copy(first[:], from)
@@ -179,7 +180,7 @@ func (m *sessionModel) compare(t *rapid.T, s *fsm.State) {
 		want := m.sessions[k]
 		o := m.slots[want.slot]
 		lives, _ := m.lives(s, o)
-		if w := (fsm.SessionView{Instance: o.instance, Incarnation: o.incarnation, Slot: want.slot, Epoch: want.epoch, Seen: time.Unix(want.seen, 0).UTC(), Lives: lives}); v != w {
+		if w := (affinity.SessionView{Instance: o.instance, Incarnation: o.incarnation, Slot: want.slot, Epoch: want.epoch, Seen: time.Unix(want.seen, 0).UTC(), Lives: lives}); v != w {
 			t.Fatalf("session %x is %+v, want %+v", k, v, w)
 		}
 		if one, ok := s.Session("web", k); !ok || one != v {
@@ -225,7 +226,7 @@ func (r *sessionRun) apply(t *rapid.T, c fsm.Command) (any, error) {
 
 // drawWanted draws places that sessions have already, of any instance in any
 // state, or of none.
-func drawWanted(t *rapid.T, s *fsm.State, keys int) (list []fsm.WantedPlace) {
+func drawWanted(t *rapid.T, s *fsm.State, keys int) (list []affinity.WantedPlace) {
 	owners := []modelOwner{{"nobody", 1}}
 	for id, i := range s.InstancesOf("web") {
 		owners = append(owners, modelOwner{id, i.Incarnation}, modelOwner{id, i.Incarnation + 1})
@@ -233,7 +234,7 @@ func drawWanted(t *rapid.T, s *fsm.State, keys int) (list []fsm.WantedPlace) {
 	for k := range keys {
 		if rapid.IntRange(0, 3).Draw(t, "wants") == 0 {
 			o := rapid.SampledFrom(owners).Draw(t, "wanted")
-			list = append(list, fsm.WantedPlace{Key: k, Instance: o.instance, Incarnation: o.incarnation})
+			list = append(list, affinity.WantedPlace{Key: k, Instance: o.instance, Incarnation: o.incarnation})
 		}
 	}
 	return list
@@ -278,7 +279,7 @@ func (r *sessionRun) session(t *rapid.T) {
 			return n
 		}
 		if orphaned() == 0 {
-			want = fsm.SessionScan{Done: true}
+			want = affinity.Scan{Done: true}
 			break
 		}
 		scan := next.scan(from, limit, func(k key) bool {
@@ -424,8 +425,8 @@ func TestRehomeIsFair(t *testing.T) {
 	step(t, m, 1, fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: inst(3), State: fsm.Failed}}})
 	var from []byte
 	for n := 1; ; n++ {
-		scan := step(t, m, 1, fsm.RehomeSessions{Group: "web", From: from}).(fsm.SessionScan)
-		if scan.Changed > fsm.MaxSessionMoves || scan.Scanned > fsm.MaxSessionScan || n > 9 {
+		scan := step(t, m, 1, fsm.RehomeSessions{Group: "web", From: from}).(affinity.Scan)
+		if scan.Changed > affinity.MaxMoves || scan.Scanned > affinity.MaxScan || n > 9 {
 			t.Fatalf("step %d: %+v", n, scan)
 		}
 		if from = scan.Next; scan.Done {

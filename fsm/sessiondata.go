@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // Limits of the data that services with shared sessions keep.
@@ -218,7 +220,7 @@ type ExpireSessionData struct {
 // Name implements [Command].
 func (ExpireSessionData) Name() string { return "ExpireSessionData" }
 
-// Apply implements [Command]; its value is a [SessionScan], which is done when
+// Apply implements [Command]; its value is an [affinity.Scan], which is done when
 // nothing is left that has expired.
 func (c ExpireSessionData) Apply(tx *Tx) (any, error) {
 	if !tx.Groups.Has(c.Group) {
@@ -228,7 +230,7 @@ func (c ExpireSessionData) Apply(tx *Tx) (any, error) {
 	if limit <= 0 || limit > MaxSessionDataExpiries {
 		limit = MaxSessionDataExpiries
 	}
-	scan := SessionScan{Done: true}
+	scan := affinity.Scan{Done: true}
 	var ended []*SessionData
 	for _, end := range tx.SessionDataEnds.Prefix(c.Group + "/") {
 		if end.At.After(tx.Meta.Time) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // TestSessionDataQuota: a group may have so many entries and so many bytes,
@@ -59,8 +60,8 @@ func quota(t *testing.T, m *fsm.Machine, data []byte) {
 	}
 	// The time is over for all; each command does a bounded part.
 	n, left := 0, m.State().SessionData.Len()
-	for scan := (fsm.SessionScan{}); !scan.Done; n++ {
-		scan = step(t, m, 60, fsm.ExpireSessionData{Group: "web", Limit: 1 << 30}).(fsm.SessionScan)
+	for scan := (affinity.Scan{}); !scan.Done; n++ {
+		scan = step(t, m, 60, fsm.ExpireSessionData{Group: "web", Limit: 1 << 30}).(affinity.Scan)
 		if scan.Changed > fsm.MaxSessionDataExpiries {
 			t.Fatalf("%d were removed by one command", scan.Changed)
 		}
@@ -87,17 +88,9 @@ func TestSessionLimits(t *testing.T) {
 		}
 	}
 	m = sticky(t, 1, fsm.StickyTable)
-	step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*fsm.MaxSessionKeys)})
-	if _, err := try(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*fsm.MaxSessionKeys+16)}); fsm.KindOf(err) != fsm.Invalid {
+	step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys)})
+	if _, err := try(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys+16)}); fsm.KindOf(err) != fsm.Invalid {
 		t.Error(err)
-	}
-	for more, want := range map[int]fsm.Kind{0: "", 1: "", 2: fsm.Exhausted} {
-		if err := fsm.CheckRoom("web", fsm.MaxSessions-1, more); fsm.KindOf(err) != want {
-			t.Errorf("room for %d: %v", more, err)
-		}
-	}
-	if err := fsm.CheckRoom("web", fsm.MaxSessions+5, 0); err != nil {
-		t.Errorf("sessions that are there: %v", err)
 	}
 }
 
@@ -157,55 +150,27 @@ func TestSecretsAreHidden(t *testing.T) {
 	}
 }
 
-// TestDamagedSessionRows: rows that are cut short, twice there, without their
-// head or with a slot that is not in it are refused; all others are taken as
-// they are.
-func TestDamagedSessionRows(t *testing.T) {
-	m := sticky(t, 2, fsm.StickyTable)
-	step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: keysOf(fsm.SessionKey("a"), fsm.SessionKey("b"))})
-	rows := fsm.SessionRows(m.State())
-	if len(rows) != 2 {
-		t.Fatalf("%d rows", len(rows))
+// TestSessionKey: ids of the proxy are the key itself, other texts are hashed.
+func TestSessionKey(t *testing.T) {
+	k := key{0xab, 15: 0x01}
+	if got := fsm.SessionKey(fmt.Sprintf("%x", k)); got != k {
+		t.Errorf("got %x", got)
 	}
-	head, pack := rows[0], rows[1]
-	if taken, matches := fsm.ReadSessionRows(head, pack); !taken || !matches {
-		t.Fatal("good rows are refused")
+	if fsm.SessionKey("AB000000000000000000000000000001") != k {
+		t.Error("hexadecimal digits in upper case are another key")
 	}
-	start := len(pack) - 2*28
-	wrongSlot := bytes.Clone(pack)
-	wrongSlot[start+16] = 99
-	newer := bytes.Clone(head)
-	newer[0] = 2
-	for name, list := range map[string][][]byte{
-		"no head": {pack}, "two heads": {head, head}, "twice": {head, pack, pack}, "another group": {head, append([]byte{1, 'p', 1, 'x'}, pack[start:]...)},
-		"unknown slot": {head, wrongSlot}, "unknown kind": {head, {1, 'x', 3, 'w', 'e', 'b'}}, "newer": {newer}, "empty": {{}},
-	} {
-		if taken, _ := fsm.ReadSessionRows(list...); taken {
-			t.Errorf("%s: the rows were taken", name)
+	// sha256("alice") by another tool.
+	if got := fmt.Sprintf("%x", fsm.SessionKey("alice")); got != "2bd806c97f0e00af1a1fc3328fa763a9" {
+		t.Errorf("got %s", got)
+	}
+	if fsm.SessionKey("zz000000000000000000000000000001") == (key{}) {
+		t.Error("a text of 32 letters is not hashed")
+	}
+	for id, ok := range map[string]bool{"": false, "a": true, string(make([]byte, 256)): true, string(make([]byte, 257)): false, "\xff": false, "é": true} {
+		if err := fsm.CheckSessionID(id); (err == nil) != ok {
+			t.Errorf("%d bytes: %v", len(id), err)
 		}
 	}
-	for n := range head {
-		if taken, _ := fsm.ReadSessionRows(head[:n]); taken {
-			t.Errorf("%d of %d bytes of the head were taken", n, len(head))
-		}
-	}
-	for n := start + 1; n < len(pack); n++ {
-		if taken, _ := fsm.ReadSessionRows(head, pack[:n]); taken && (n-start)%28 != 0 {
-			t.Errorf("%d of %d bytes of the sessions were taken", n, len(pack))
-		}
-	}
-}
-
-func FuzzSessionRows(f *testing.F) {
-	m := sticky(f, 2, fsm.StickyTable)
-	step(f, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16)})
-	rows := fsm.SessionRows(m.State())
-	f.Add(rows[0], rows[1])
-	f.Fuzz(func(t *testing.T, a, b []byte) {
-		if taken, matches := fsm.ReadSessionRows(a, b); taken && !matches {
-			t.Fatal("the rolling digest differs from the rows")
-		}
-	})
 }
 
 // TestFailedSessionsLeaveNoTrace: what a command that fails has written on top

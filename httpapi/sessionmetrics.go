@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // sessionCollector tells the sessions of each group, from the state as it is
@@ -15,25 +16,25 @@ type sessionCollector struct{ cluster Cluster }
 type sessionMetric struct {
 	desc  *prometheus.Desc
 	kind  prometheus.ValueType
-	value func(*fsm.SessionStats) float64
+	value func(*affinity.SessionStats) float64
 }
 
 func sessionMetrics() []sessionMetric {
-	series := func(name, help string, kind prometheus.ValueType, value func(*fsm.SessionStats) float64) sessionMetric {
+	series := func(name, help string, kind prometheus.ValueType, value func(*affinity.SessionStats) float64) sessionMetric {
 		return sessionMetric{prometheus.NewDesc("paceline_sessions"+name, help, []string{"group"}, nil), kind, value}
 	}
 	return []sessionMetric{
-		series("", "Sticky sessions.", prometheus.GaugeValue, func(s *fsm.SessionStats) float64 { return float64(s.Sessions) }),
+		series("", "Sticky sessions.", prometheus.GaugeValue, func(s *affinity.SessionStats) float64 { return float64(s.Sessions) }),
 		series("_orphaned", "Sticky sessions whose instance has ended and that were not moved yet.", prometheus.GaugeValue,
-			func(s *fsm.SessionStats) float64 { return float64(s.Orphaned) }),
+			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
 		series("_assigned_total", "Sticky sessions that were placed.", prometheus.CounterValue,
-			func(s *fsm.SessionStats) float64 { return float64(s.Assigned) }),
+			func(s *affinity.SessionStats) float64 { return float64(s.Assigned) }),
 		series("_moved_total", "Sticky sessions that were moved because their instance had ended.", prometheus.CounterValue,
-			func(s *fsm.SessionStats) float64 { return float64(s.Moved) }),
+			func(s *affinity.SessionStats) float64 { return float64(s.Moved) }),
 		series("_expired_total", "Sticky sessions that ended because nobody used them.", prometheus.CounterValue,
-			func(s *fsm.SessionStats) float64 { return float64(s.Expired) }),
+			func(s *affinity.SessionStats) float64 { return float64(s.Expired) }),
 		series("_deleted_total", "Sticky sessions that were deleted.", prometheus.CounterValue,
-			func(s *fsm.SessionStats) float64 { return float64(s.Deleted) }),
+			func(s *affinity.SessionStats) float64 { return float64(s.Deleted) }),
 	}
 }
 

@@ -63,7 +63,7 @@ func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (fsm.A
 	if !ok {
 		return fsm.Assignment{}, fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")
 	}
-	return fsm.Assignment{Slot: v.Slot, Instance: v.Instance, Incarnation: v.Incarnation, Epoch: v.Epoch}, nil
+	return v.Assignment(), nil
 }
 
 // session returns the session that the path names.

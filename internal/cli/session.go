@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 func sessionCommand(a *app) *cobra.Command {
@@ -17,15 +18,15 @@ func sessionCommand(a *app) *cobra.Command {
 		sessionStats(a), sessionRoute(a), sessionGet(a), sessionDelete(a), sessionData(a))
 }
 
-func slotView() view[fsm.SlotStats] {
-	return view[fsm.SlotStats]{
-		name: func(s *fsm.SlotStats) string { return s.Instance },
-		columns: []column[fsm.SlotStats]{
-			{title: "INSTANCE", cell: func(s *fsm.SlotStats) string { return s.Instance }},
-			{title: "INCARNATION", wide: true, cell: func(s *fsm.SlotStats) string { return strconv.Itoa(s.Incarnation) }},
-			{title: "SESSIONS", cell: func(s *fsm.SlotStats) string { return strconv.Itoa(s.Sessions) }},
-			{title: "SERVES", cell: func(s *fsm.SlotStats) string { return strconv.FormatBool(s.Lives) }},
-			{title: "SLOT", wide: true, cell: func(s *fsm.SlotStats) string { return strconv.FormatUint(uint64(s.Slot), 10) }},
+func slotView() view[affinity.SlotStats] {
+	return view[affinity.SlotStats]{
+		name: func(s *affinity.SlotStats) string { return s.Instance },
+		columns: []column[affinity.SlotStats]{
+			{title: "INSTANCE", cell: func(s *affinity.SlotStats) string { return s.Instance }},
+			{title: "INCARNATION", wide: true, cell: func(s *affinity.SlotStats) string { return strconv.Itoa(s.Incarnation) }},
+			{title: "SESSIONS", cell: func(s *affinity.SlotStats) string { return strconv.Itoa(s.Sessions) }},
+			{title: "SERVES", cell: func(s *affinity.SlotStats) string { return strconv.FormatBool(s.Lives) }},
+			{title: "SLOT", wide: true, cell: func(s *affinity.SlotStats) string { return strconv.FormatUint(uint64(s.Slot), 10) }},
 		},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // Cluster is what sessions need of the cluster.
@@ -175,7 +176,7 @@ func command(group string, batch []request) fsm.AssignSessions {
 	for k, r := range batch {
 		c.Keys = append(c.Keys, r.key[:]...)
 		if r.at != (Place{}) {
-			c.Wanted = append(c.Wanted, fsm.WantedPlace{Key: k, Instance: r.at.Instance, Incarnation: r.at.Incarnation})
+			c.Wanted = append(c.Wanted, affinity.WantedPlace{Key: k, Instance: r.at.Instance, Incarnation: r.at.Incarnation})
 		}
 	}
 	return c
@@ -187,7 +188,7 @@ func command(group string, batch []request) fsm.AssignSessions {
 func (a *Assigner) refused(group string, key [16]byte, err error) outcome {
 	if kind := fsm.KindOf(err); kind == fsm.Unavailable || kind == fsm.Exhausted {
 		if v, ok := a.cluster.State().Session(group, key); ok && v.Lives {
-			return outcome{Assignment: assignment(v)}
+			return outcome{Assignment: v.Assignment()}
 		}
 	}
 	return outcome{err: err}
@@ -198,11 +199,7 @@ func (a *Assigner) lookUp(group string, key [16]byte) outcome {
 	if !ok {
 		return outcome{err: fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")}
 	}
-	return outcome{Assignment: assignment(v)}
-}
-
-func assignment(v fsm.SessionView) fsm.Assignment {
-	return fsm.Assignment{Slot: v.Slot, Instance: v.Instance, Incarnation: v.Incarnation, Epoch: v.Epoch}
+	return outcome{Assignment: v.Assignment()}
 }
 
 // Close refuses further requests, gives up the commands that are under way,

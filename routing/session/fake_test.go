@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
@@ -102,7 +103,7 @@ func (f *fake) names() (list []string) {
 
 // sessions makes n sessions, and leaves no trace of it in commands.
 func (f *fake) sessions(group string, from, n int) {
-	for chunk := range slices.Chunk(keysOf(from, n), fsm.MaxSessionKeys) {
+	for chunk := range slices.Chunk(keysOf(from, n), affinity.MaxKeys) {
 		f.Must(fsm.AssignSessions{Group: group, Keys: flat(chunk)})
 	}
 }

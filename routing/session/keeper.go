@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -115,7 +116,7 @@ func (k *Keeper) rehome(ctx context.Context, group string) {
 	began, moved := time.Now(), 0
 	var from []byte
 	for {
-		scan, ok := k.propose(ctx, fsm.RehomeSessions{Group: group, From: from}).(fsm.SessionScan)
+		scan, ok := k.propose(ctx, fsm.RehomeSessions{Group: group, From: from}).(affinity.Scan)
 		if !ok {
 			return // it is tried again with the next round
 		}
@@ -143,7 +144,7 @@ func (k *Keeper) expire(ctx context.Context, s *fsm.State, group string, ttl tim
 		if !ok {
 			return
 		}
-		scan, ok := k.propose(ctx, fsm.ExpireSessions{Group: group, From: first[:]}).(fsm.SessionScan)
+		scan, ok := k.propose(ctx, fsm.ExpireSessions{Group: group, From: first[:]}).(affinity.Scan)
 		if !ok || scan.Done {
 			return
 		}
@@ -172,7 +173,7 @@ func (k *Keeper) expireData(ctx context.Context, s *fsm.State, group string) {
 		break // it has expired
 	}
 	for s.SessionUsages.Has(group) && ctx.Err() == nil {
-		scan, ok := k.propose(ctx, fsm.ExpireSessionData{Group: group}).(fsm.SessionScan)
+		scan, ok := k.propose(ctx, fsm.ExpireSessionData{Group: group}).(affinity.Scan)
 		if !ok || scan.Done {
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -207,7 +208,7 @@ func TestExpire(t *testing.T) {
 		keys := keysOf(0, 40_000)
 		slices.SortFunc(keys, func(a, b [16]byte) int { return slices.Compare(a[:], b[:]) })
 		unused := keys[39_000]
-		for chunk := range slices.Chunk(slices.DeleteFunc(keys, func(k [16]byte) bool { return k == unused }), fsm.MaxSessionKeys) {
+		for chunk := range slices.Chunk(slices.DeleteFunc(keys, func(k [16]byte) bool { return k == unused }), affinity.MaxKeys) {
 			f.Must(fsm.TouchSessions{Group: "web", Keys: flat(chunk)})
 		}
 		pass(4 * time.Minute)

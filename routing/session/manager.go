@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // Manager is a node's part in keeping sessions: it knows the keys, has new
@@ -111,7 +112,7 @@ func (m *Manager) record(ctx context.Context) {
 		for key := range set {
 			keys = append(keys, key)
 		}
-		for chunk := range slices.Chunk(keys, fsm.MaxSessionKeys) {
+		for chunk := range slices.Chunk(keys, affinity.MaxKeys) {
 			if ctx.Err() != nil || !m.touch(ctx, group, chunk) {
 				for _, key := range chunk {
 					m.Touch(group, key)

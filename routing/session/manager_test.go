@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -61,7 +62,7 @@ func TestTouch(t *testing.T) {
 		pass(2 * time.Second)
 		n, sizes := touched(f)
 		slices.Sort(sizes)
-		if n != 10_001 || !slices.Equal(sizes, []int{1, 10_000 - 2*fsm.MaxSessionKeys, fsm.MaxSessionKeys, fsm.MaxSessionKeys}) {
+		if n != 10_001 || !slices.Equal(sizes, []int{1, 10_000 - 2*affinity.MaxKeys, affinity.MaxKeys, affinity.MaxKeys}) {
 			t.Errorf("%d uses in %v", n, sizes)
 		}
 		if v, _ := f.State().Session("web", key(7)); time.Since(v.Seen) > 3*time.Second {

@@ -1,36 +1,41 @@
-package fsm_test
+package affinity_test
 
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
 
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 type key = [16]byte
 
 // treeModel is a tree and what it should hold.
 type treeModel struct {
-	tree *fsm.SessionTree
+	tree *affinity.Tree
 	want map[key]uint32
 }
 
-func (m treeModel) check(t interface {
-	Fatalf(string, ...any)
-}, from key) {
-	var keys []key
+// keysFrom returns the keys from one on, in order.
+func (m treeModel) keysFrom(from key) (keys []key) {
 	for k := range m.want {
 		if bytes.Compare(k[:], from[:]) >= 0 {
 			keys = append(keys, k)
 		}
 	}
 	slices.SortFunc(keys, func(a, b key) int { return bytes.Compare(a[:], b[:]) })
+	return keys
+}
+
+func (m treeModel) check(t interface {
+	Fatalf(string, ...any)
+}, from key) {
+	keys := m.keysFrom(from)
 	n := 0
 	m.tree.Scan(from, func(k key, slot uint32) bool {
 		if n >= len(keys) || keys[n] != k || m.want[k] != slot {
@@ -59,13 +64,7 @@ func drawKey(t *rapid.T) key {
 
 // edit gives every other session of some, from a key on, another slot.
 func (m treeModel) edit(t *rapid.T, from key) {
-	var keys []key
-	for k := range m.want {
-		if bytes.Compare(k[:], from[:]) >= 0 {
-			keys = append(keys, k)
-		}
-	}
-	slices.SortFunc(keys, func(a, b key) int { return bytes.Compare(a[:], b[:]) })
+	keys := m.keysFrom(from)
 	keys = keys[:min(len(keys), rapid.IntRange(0, 40).Draw(t, "limit"))]
 	n, odd := 0, rapid.IntRange(0, 1).Draw(t, "odd")
 	seen := m.tree.Edit(from, len(keys), func(k key) (uint32, bool) {
@@ -84,24 +83,20 @@ func (m treeModel) edit(t *rapid.T, from key) {
 	}
 }
 
-// TestSessionTree compares trees with maps, for keys of every kind, and keeps
+// TestTree compares trees with maps, for keys of every kind, and keeps
 // every version to see that none changes when a later one is made of it.
-func TestSessionTree(t *testing.T) {
+func TestTree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		now := treeModel{&fsm.SessionTree{}, map[key]uint32{}}
+		now := treeModel{&affinity.Tree{}, map[key]uint32{}}
 		var kept []treeModel
 		draw := rapid.SampledFrom([]func(*rapid.T) key{drawKey, func(t *rapid.T) key {
 			return key(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "key"))
 		}}).Draw(t, "kind")
 		for e := range rapid.IntRange(1, 8).Draw(t, "edits") {
 			kept = append(kept, now)
-			want := map[key]uint32{}
-			for k, v := range now.want {
-				want[k] = v
-			}
 			// The other edit of the same version stands for a dry run.
 			dry := now.tree.Fork(uint64(e + 1))
-			now = treeModel{now.tree.Fork(uint64(e + 1)), want}
+			now = treeModel{now.tree.Fork(uint64(e + 1)), maps.Clone(now.want)}
 			for range rapid.IntRange(1, 80).Draw(t, "steps") {
 				k := draw(t)
 				_, had := now.want[k]
@@ -132,9 +127,9 @@ func TestSessionTree(t *testing.T) {
 	})
 }
 
-// TestSessionTreeShape: whatever keys somebody chooses, the depth is bounded,
+// TestTreeShape: whatever keys somebody chooses, the depth is bounded,
 // the memory is proportional to the keys, and a set that shrinks gives it back.
-func TestSessionTreeShape(t *testing.T) {
+func TestTreeShape(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for name, c := range map[string]struct {
 		key                   func(k int) key
@@ -151,7 +146,7 @@ func TestSessionTreeShape(t *testing.T) {
 		}, 3, 31, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tree := (&fsm.SessionTree{}).Fork(1)
+			tree := (&affinity.Tree{}).Fork(1)
 			var keys []key
 			const n = 50_000
 			for k := range n {
@@ -185,33 +180,10 @@ func randomKey(r *rand.Rand) (k key) {
 	return k
 }
 
-// TestSessionKey: ids of the proxy are the key itself, other texts are hashed.
-func TestSessionKey(t *testing.T) {
-	k := key{0xab, 15: 0x01}
-	if got := fsm.SessionKey(fmt.Sprintf("%x", k)); got != k {
-		t.Errorf("got %x", got)
-	}
-	if fsm.SessionKey("AB000000000000000000000000000001") != k {
-		t.Error("hexadecimal digits in upper case are another key")
-	}
-	// sha256("alice") by another tool.
-	if got := fmt.Sprintf("%x", fsm.SessionKey("alice")); got != "2bd806c97f0e00af1a1fc3328fa763a9" {
-		t.Errorf("got %s", got)
-	}
-	if fsm.SessionKey("zz000000000000000000000000000001") == (key{}) {
-		t.Error("a text of 32 letters is not hashed")
-	}
-	for id, ok := range map[string]bool{"": false, "a": true, string(make([]byte, 256)): true, string(make([]byte, 257)): false, "\xff": false, "é": true} {
-		if err := fsm.CheckSessionID(id); (err == nil) != ok {
-			t.Errorf("%d bytes: %v", len(id), err)
-		}
-	}
-}
-
-// TestSessionTreeCollapse: a branch whose last but one page goes becomes that
+// TestTreeCollapse: a branch whose last but one page goes becomes that
 // page in the next version, and stays what it was in the one before.
-func TestSessionTreeCollapse(t *testing.T) {
-	old := treeModel{(&fsm.SessionTree{}).Fork(1), map[key]uint32{}}
+func TestTreeCollapse(t *testing.T) {
+	old := treeModel{(&affinity.Tree{}).Fork(1), map[key]uint32{}}
 	at := func(digit, k byte) key { return key{0x50 | digit, 15: k} }
 	for k := range byte(21) { // more than a page, so that they get a branch
 		old.tree.Put(at(8, k), 1)

@@ -1,17 +1,21 @@
-package fsm
+package affinity
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"iter"
+	"slices"
+)
 
-// sessionRow is one session. It holds no pointer, so that the garbage
+// row is one session. It holds no pointer, so that the garbage
 // collector has nothing to follow in a page of them.
-type sessionRow struct {
+type row struct {
 	key   [16]byte
-	slot  uint32 // which incarnation of which instance; see sessionSlot
+	slot  uint32 // which incarnation of which instance; see slot
 	epoch uint32 // how often the session has moved
 	seen  uint32 // log time of the last use, in Unix seconds
 }
 
-// sessionTree is an ordered, persistent set of sessions: a radix tree over the
+// tree is an ordered, persistent set of sessions: a radix tree over the
 // 32 half bytes of the key, whose leaves are pages of rows in order. A page
 // covers 1, 2, 4, 8 or all 16 of its branch's digits and halves when it is
 // full, so that pages stay more than half full on average.
@@ -23,36 +27,35 @@ type sessionRow struct {
 // The tree is at most 31 branches deep, whatever the keys: more than 16 of
 // them cannot agree in 31 digits, and a page holds 20. The shape depends on
 // the history; the order and the content do not, and nothing else is told.
-type sessionTree struct {
-	root  *sessionBranch
+type tree struct {
+	root  *branch
 	count int
 }
 
 const (
-	pageRows  = 20 // 576 bytes a page, a size class of the allocator
-	fewRows   = pageRows / 2
-	fullSpan  = 4 // a page of span s covers 1<<s digits
-	keyDigits = 32
+	pageRows = 20 // 576 bytes a page, a size class of the allocator
+	fewRows  = pageRows / 2
+	fullSpan = 4 // a page of span s covers 1<<s digits
 )
 
-type sessionPage struct {
+type page struct {
 	token uint64
 	n     uint8
 	span  uint8
-	rows  [pageRows]sessionRow
+	rows  [pageRows]row
 }
 
-// sessionBranch has a page, a branch, or nothing at each digit. A page stands
+// branch has a page, a branch, or nothing at each digit. A page stands
 // at every digit that it covers. Most branches have pages only, and are half
 // as large without an array of branches.
-type sessionBranch struct {
+type branch struct {
 	token uint64
-	pages [16]*sessionPage
-	deep  *[16]*sessionBranch
+	pages [16]*page
+	deep  *[16]*branch
 }
 
 // below returns the branch at a digit, or nil.
-func (b *sessionBranch) below(d int) *sessionBranch {
+func (b *branch) below(d int) *branch {
 	if b.deep == nil {
 		return nil
 	}
@@ -60,9 +63,9 @@ func (b *sessionBranch) below(d int) *sessionBranch {
 }
 
 // setBelow puts a branch at a digit.
-func (b *sessionBranch) setBelow(d int, c *sessionBranch) {
+func (b *branch) setBelow(d int, c *branch) {
 	if b.deep == nil {
-		b.deep = new([16]*sessionBranch)
+		b.deep = new([16]*branch)
 	}
 	b.deep[d], b.pages[d] = c, nil
 }
@@ -76,7 +79,7 @@ func keyDigit(key *[16]byte, depth int) int {
 }
 
 // find returns the place of the first row whose key is not below key.
-func (p *sessionPage) find(key *[16]byte) (at int, found bool) {
+func (p *page) find(key *[16]byte) (at int, found bool) {
 	hi, lo := keyHalves(key)
 	for k := range p.rows[:p.n] {
 		h, l := keyHalves(&p.rows[k].key)
@@ -88,10 +91,10 @@ func (p *sessionPage) find(key *[16]byte) (at int, found bool) {
 }
 
 // base is the first of the digits that a page at digit d covers.
-func (p *sessionPage) base(d int) int { return d &^ (1<<p.span - 1) }
+func (p *page) base(d int) int { return d &^ (1<<p.span - 1) }
 
 // get returns the row of a key, or nil. It must not be modified.
-func (t *sessionTree) get(key *[16]byte) *sessionRow {
+func (t *tree) get(key *[16]byte) *row {
 	b := t.root
 	for depth := 0; b != nil; depth++ {
 		d := keyDigit(key, depth)
@@ -106,28 +109,21 @@ func (t *sessionTree) get(key *[16]byte) *sessionRow {
 	return nil
 }
 
-// find returns the row of each key, or nil, and how many there are. It goes
-// down the tree with all keys at once, level by level: in a large tree each
-// step of each key waits for memory, and here the waits overlap. What comes
-// next for these keys finds the nodes in the cache.
-func (t *sessionTree) find(keys [][16]byte) (rows []*sessionRow, n int) {
-	rows = make([]*sessionRow, len(keys))
-	if t.root == nil {
-		return rows, 0
-	}
-	branches, pages := make([]*sessionBranch, len(keys)), make([]*sessionPage, len(keys))
-	for k := range branches {
-		branches[k] = t.root
-	}
+// find returns the row of each key, or nil, and how many there are. It goes down
+// the tree with all keys at once, level by level: in a large tree each step of each
+// key waits for memory, and here the waits overlap. The next use of these keys finds
+// their nodes in the processor's cache.
+func (t *tree) find(keys [][16]byte) (rows []*row, n int) {
+	rows = make([]*row, len(keys))
+	branches, pages := slices.Repeat([]*branch{t.root}, len(keys)), make([]*page, len(keys))
 	for depth, deeper := 0, true; deeper; depth++ {
 		deeper = false
 		for k, b := range branches {
-			if b == nil {
-				continue
+			if b != nil {
+				d := keyDigit(&keys[k], depth)
+				pages[k], branches[k] = b.pages[d], b.below(d)
+				deeper = deeper || branches[k] != nil
 			}
-			d := keyDigit(&keys[k], depth)
-			pages[k], branches[k] = b.pages[d], b.below(d)
-			deeper = deeper || branches[k] != nil
 		}
 	}
 	for k, p := range pages {
@@ -143,9 +139,9 @@ func (t *sessionTree) find(keys [][16]byte) (rows []*sessionRow, n int) {
 }
 
 // put stores a row and returns the one it replaces.
-func (t *sessionTree) put(token uint64, r *sessionRow) (old sessionRow, had bool) {
+func (t *tree) put(token uint64, r *row) (old row, had bool) {
 	if t.root == nil {
-		t.root = &sessionBranch{token: token}
+		t.root = &branch{token: token}
 	}
 	t.root = t.root.own(token)
 	b := t.root
@@ -159,7 +155,7 @@ func (t *sessionTree) put(token uint64, r *sessionRow) (old sessionRow, had bool
 		}
 		p := b.pages[d]
 		if p == nil {
-			b.place(&sessionPage{token: token, span: b.room(d)}, d)
+			b.place(&page{token: token, span: b.room(d)}, d)
 			continue
 		}
 		k, found := p.find(&r.key)
@@ -176,12 +172,12 @@ func (t *sessionTree) put(token uint64, r *sessionRow) (old sessionRow, had bool
 		p.rows[k] = *r
 		p.n++
 		t.count++
-		return sessionRow{}, false
+		return row{}, false
 	}
 }
 
 // own returns a branch that the edit may change.
-func (b *sessionBranch) own(token uint64) *sessionBranch {
+func (b *branch) own(token uint64) *branch {
 	if b.token == token {
 		return b
 	}
@@ -195,7 +191,7 @@ func (b *sessionBranch) own(token uint64) *sessionBranch {
 }
 
 // ownPage puts a page that the edit may change in the place of p.
-func (b *sessionBranch) ownPage(token uint64, p *sessionPage, d int) *sessionPage {
+func (b *branch) ownPage(token uint64, p *page, d int) *page {
 	if p.token == token {
 		return p
 	}
@@ -206,7 +202,7 @@ func (b *sessionBranch) ownPage(token uint64, p *sessionPage, d int) *sessionPag
 }
 
 // place lets a page stand at every digit that it covers around d.
-func (b *sessionBranch) place(p *sessionPage, d int) {
+func (b *branch) place(p *page, d int) {
 	base := p.base(d)
 	for k := base; k < base+1<<p.span; k++ {
 		b.pages[k] = p
@@ -215,7 +211,7 @@ func (b *sessionBranch) place(p *sessionPage, d int) {
 
 // room is the largest span of a page around d that covers nothing else's
 // digits.
-func (b *sessionBranch) room(d int) uint8 {
+func (b *branch) room(d int) uint8 {
 	span := uint8(0)
 	for span < fullSpan && b.bare(d&^(2<<span-1), span+1) {
 		span++
@@ -224,7 +220,7 @@ func (b *sessionBranch) room(d int) uint8 {
 }
 
 // bare reports whether nothing stands at the digits from base on.
-func (b *sessionBranch) bare(base int, span uint8) bool {
+func (b *branch) bare(base int, span uint8) bool {
 	for d := base; d < base+1<<span; d++ {
 		if b.pages[d] != nil || b.below(d) != nil {
 			return false
@@ -235,9 +231,9 @@ func (b *sessionBranch) bare(base int, span uint8) bool {
 
 // split halves a full page by the next bit of the key; one that covers a
 // single digit goes into a branch of its own first.
-func (b *sessionBranch) split(token uint64, p *sessionPage, d, depth int) {
+func (b *branch) split(token uint64, p *page, d, depth int) {
 	if p.span == 0 {
-		c, q := &sessionBranch{token: token}, *p
+		c, q := &branch{token: token}, *p
 		q.token, q.span = token, fullSpan
 		c.place(&q, 0)
 		b.setBelow(d, c)
@@ -251,11 +247,11 @@ func (b *sessionBranch) split(token uint64, p *sessionPage, d, depth int) {
 	}
 	clear(b.pages[base : base+1<<p.span])
 	for _, part := range []struct {
-		rows []sessionRow
+		rows []row
 		at   int
 	}{{p.rows[:cut], base}, {p.rows[cut:p.n], base + 1<<half}} {
 		if len(part.rows) > 0 {
-			q := &sessionPage{token: token, span: half, n: uint8(len(part.rows))}
+			q := &page{token: token, span: half, n: uint8(len(part.rows))}
 			copy(q.rows[:], part.rows)
 			b.place(q, part.at)
 		}
@@ -263,7 +259,7 @@ func (b *sessionBranch) split(token uint64, p *sessionPage, d, depth int) {
 }
 
 // remove takes a row out and returns it.
-func (t *sessionTree) remove(token uint64, key *[16]byte) (old sessionRow, had bool) {
+func (t *tree) remove(token uint64, key *[16]byte) (old row, had bool) {
 	if t.get(key) == nil {
 		return old, false
 	}
@@ -273,7 +269,7 @@ func (t *sessionTree) remove(token uint64, key *[16]byte) (old sessionRow, had b
 }
 
 // remove takes out a row that is there. The branch is the edit's own.
-func (b *sessionBranch) remove(token uint64, key *[16]byte, depth int) (old sessionRow) {
+func (b *branch) remove(token uint64, key *[16]byte, depth int) (old row) {
 	d := keyDigit(key, depth)
 	if c := b.below(d); c != nil {
 		c = c.own(token)
@@ -295,8 +291,8 @@ func (b *sessionBranch) remove(token uint64, key *[16]byte, depth int) (old sess
 
 // shrunk is what stands for a branch in its parent: nothing when it is empty,
 // its page when it has only one and that has few rows.
-func (b *sessionBranch) shrunk(token uint64) (*sessionBranch, *sessionPage) {
-	var one *sessionPage
+func (b *branch) shrunk(token uint64) (*branch, *page) {
+	var one *page
 	for d, p := range b.pages {
 		if b.below(d) != nil || p != nil && one != nil && p != one {
 			return b, nil
@@ -318,136 +314,82 @@ func (b *sessionBranch) shrunk(token uint64) (*sessionBranch, *sessionPage) {
 
 // merge joins the page at d with its neighbours while there are few rows in
 // them, so that a set that has shrunk gives its memory back.
-func (b *sessionBranch) merge(token uint64, d int) {
+func (b *branch) merge(token uint64, d int) {
 	for p := b.pages[d]; p != nil && p.span < fullSpan; p = b.pages[d] {
 		base := p.base(d)
 		other := base ^ 1<<p.span
 		q := b.pages[other]
 		switch {
 		case b.bare(other, p.span):
-			q = &sessionPage{span: p.span}
+			q = &page{span: p.span}
 		case q == nil || q.span != p.span || int(p.n)+int(q.n) > fewRows:
 			return
 		}
 		if other < base {
 			p, q = q, p
 		}
-		m := &sessionPage{token: token, span: p.span + 1, n: p.n + q.n}
+		m := &page{token: token, span: p.span + 1, n: p.n + q.n}
 		copy(m.rows[:], p.rows[:p.n])
 		copy(m.rows[p.n:], q.rows[:q.n])
 		b.place(m, d)
 	}
 }
 
-// scan visits the rows whose key is from or greater, in order, until visit
-// returns false.
-func (t *sessionTree) scan(from *[16]byte, visit func(*sessionRow) bool) {
+// visitor looks at a row, which it must not modify. It may return a row with the same
+// key to replace it, and returns false to end the walk.
+type visitor func(*row) (replacement *row, more bool)
+
+// walk visits the rows whose key is from or greater, in order. It replaces rows where it
+// finds them: to put each of them afterwards takes twice as long, because its page has
+// left the processor's cache by then.
+func (t *tree) walk(token uint64, from [16]byte, visit visitor) {
 	if t.root != nil {
-		t.root.scan(from, 0, true, visit)
+		t.root, _ = t.root.walk(token, &from, 0, visit)
 	}
 }
 
-// scan visits a branch; low says that from lies within it.
-func (b *sessionBranch) scan(from *[16]byte, depth int, low bool, visit func(*sessionRow) bool) bool {
-	first := 0
-	if low {
-		first = keyDigit(from, depth)
+// from yields the rows whose key is the given one or greater, in order. Its
+// receiver is a copy, so that the walk writes nothing that other readers see.
+func (t tree) from(key [16]byte) iter.Seq[*row] {
+	return func(yield func(*row) bool) {
+		t.walk(0, key, func(r *row) (*row, bool) { return nil, yield(r) })
 	}
-	for d := first; d < 16; {
-		if c := b.below(d); c != nil && !c.scan(from, depth+1, low && d == first, visit) {
-			return false
-		}
-		p := b.pages[d]
-		if p == nil {
-			d++
-			continue
-		}
-		k := 0
-		if low && d == first {
-			k, _ = p.find(from)
-		}
-		for ; k < int(p.n); k++ {
-			if !visit(&p.rows[k]) {
-				return false
+}
+
+// walk returns the branch, or its copy if a row was replaced. from is nil for all its rows.
+func (b *branch) walk(token uint64, from *[16]byte, depth int, visit visitor) (_ *branch, more bool) {
+	d := 0
+	if from != nil {
+		d = keyDigit(from, depth)
+	}
+	for more = true; more && d < 16; d, from = d+1, nil {
+		if p := b.pages[d]; p != nil {
+			b, more = b.walkPage(token, from, d, visit)
+			d = p.base(d) + 1<<p.span - 1
+		} else if c := b.below(d); c != nil {
+			var changed *branch
+			if changed, more = c.walk(token, from, depth+1, visit); changed != c {
+				b = b.own(token)
+				b.deep[d] = changed
 			}
 		}
-		d = p.base(d) + 1<<p.span
 	}
-	return true
+	return b, more
 }
 
-// treeEdit is one pass over rows in the order of their keys which changes some
-// of them where they are. To find the rows first and to put each of them then
-// takes twice as long: a page is out of the processor's cache by that time.
-type treeEdit struct {
-	token uint64
-	from  *[16]byte
-	// want says what to do with a row; it must not change it.
-	want func(*sessionRow) editStep
-	// change gets the rows to change, as they will stand in the tree, and may
-	// change all but their key. It reports false to end the pass.
-	change func(*sessionRow) bool
-	over   bool
-}
-
-// editStep is what a pass does with a row.
-type editStep uint8
-
-const (
-	editPass editStep = iota
-	editChange
-	editEnd
-)
-
-// edit makes a pass over the rows whose key is e.from or greater.
-func (t *sessionTree) edit(e *treeEdit) {
-	if t.root != nil {
-		t.root = t.root.edit(e, 0, true)
+// walkPage is walk for the page at a digit.
+func (b *branch) walkPage(token uint64, from *[16]byte, d int, visit visitor) (_ *branch, more bool) {
+	p, k := b.pages[d], 0
+	if from != nil {
+		k, _ = p.find(from)
 	}
-}
-
-// edit is the pass over a branch, and returns it or its copy; low says that
-// e.from lies within it.
-func (b *sessionBranch) edit(e *treeEdit, depth int, low bool) *sessionBranch {
-	first := 0
-	if low {
-		first = keyDigit(e.from, depth)
-	}
-	for d := first; d < 16 && !e.over; {
-		if c := b.below(d); c != nil {
-			if n := c.edit(e, depth+1, low && d == first); n != c {
-				b = b.own(e.token)
-				b.deep[d] = n
-			}
-		}
-		p := b.pages[d]
-		if p == nil {
-			d++
-			continue
-		}
-		k := 0
-		if low && d == first {
-			k, _ = p.find(e.from)
-		}
-		b = b.editPage(e, p, d, k)
-		d = p.base(d) + 1<<p.span
-	}
-	return b
-}
-
-// editPage is the pass over the page at a digit, from its row k on.
-func (b *sessionBranch) editPage(e *treeEdit, p *sessionPage, d, k int) *sessionBranch {
-	for ; k < int(p.n) && !e.over; k++ {
-		switch e.want(&p.rows[k]) {
-		case editEnd:
-			e.over = true
-		case editChange:
-			if p.token != e.token {
-				b = b.own(e.token)
-				p = b.ownPage(e.token, p, d)
-			}
-			e.over = !e.change(&p.rows[k])
+	for more = true; more && k < int(p.n); k++ {
+		var r *row
+		if r, more = visit(&p.rows[k]); r != nil {
+			b = b.own(token)
+			p = b.ownPage(token, p, d)
+			p.rows[k] = *r
 		}
 	}
-	return b
+	return b, more
 }

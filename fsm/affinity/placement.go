@@ -1,0 +1,184 @@
+package affinity
+
+import (
+	"iter"
+	"math"
+	"slices"
+)
+
+// Pools is the number of pools into which a rollout may divide the instances of a group.
+const Pools = 3
+
+// Fleet tells a [Draft] about the instances of its group.
+type Fleet interface {
+	// Version changes whenever Serving may yield something else.
+	Version() uint64
+	// Serving yields the owners whose process serves, and whether each takes new sessions.
+	Serving() iter.Seq2[Owner, bool]
+	// NewSlots reserves n slot numbers that the cluster has never used, and returns the first.
+	NewSlots(n int) (first uint32, ok bool)
+	// PoolOf returns the pool of an instance that serves.
+	PoolOf(instance string) int
+	// PoolFor returns the pool for the group's nth new session, or for an orphaned one.
+	// It is one of the open pools, those that take sessions, if there is any.
+	PoolFor(isNew bool, nth uint64, open [Pools]bool) int
+}
+
+// slotState is what the owner of a slot does with sessions.
+type slotState uint8
+
+const (
+	slotGone  slotState = iota // has no process any more: its sessions are orphaned
+	slotKeeps                  // serves the sessions that it has, and gets no new ones
+	slotTakes                  // gets new sessions
+)
+
+// slotStatus is the states of a set's slots. To find them costs a look at each instance,
+// so a set keeps them for as long as the version of the fleet stays the same.
+type slotStatus struct {
+	version  uint64
+	states   []slotState // by the place of the slot
+	slotless []Owner     // take sessions, and have no slot yet
+	orphaned int         // sessions of the slots that are gone
+}
+
+func statusOf(slots []slot, fleet Fleet) *slotStatus {
+	s := &slotStatus{version: fleet.Version(), states: make([]slotState, len(slots))}
+	places := placesOf(slots)
+	for owner, takes := range fleet.Serving() {
+		switch at, has := places[owner]; {
+		case has && takes:
+			s.states[at] = slotTakes
+		case has:
+			s.states[at] = slotKeeps
+		case takes:
+			s.slotless = append(s.slotless, owner)
+		}
+	}
+	for at, slot := range slots {
+		if s.states[at] == slotGone {
+			s.orphaned += int(slot.count)
+		}
+	}
+	return s
+}
+
+func placesOf(slots []slot) map[Owner]int {
+	places := make(map[Owner]int, len(slots))
+	for at, slot := range slots {
+		places[slot.Owner] = at
+	}
+	return places
+}
+
+// placer chooses the slots for sessions, in its own copy of a set.
+type placer struct {
+	set    Set
+	status slotStatus
+	fleet  Fleet
+	// The rest is made when it is first needed.
+	heaps  [Pools]loadHeap // the slots that take sessions
+	open   [Pools]bool     // whose heap is not empty
+	places map[Owner]int
+}
+
+func newPlacer(s *Set, fleet Fleet) placer {
+	status := s.status
+	if status == nil || status.version != fleet.Version() {
+		status = statusOf(s.slots, fleet)
+	}
+	p := placer{set: *s, status: *status, fleet: fleet}
+	p.set.slots, p.status.states = slices.Clone(s.slots), slices.Clone(status.states)
+	return p
+}
+
+// count changes the number of sessions of the slot at a place.
+func (p *placer) count(at, by int) {
+	p.set.slots[at].count += uint32(by)
+	if p.status.states[at] == slotGone {
+		p.status.orphaned += by
+	}
+}
+
+// place returns the slot for a new or an orphaned session: that of the wanted owner if it
+// takes sessions, else the one with the fewest sessions in the session's pool, and of
+// several the one with the lowest number.
+func (p *placer) place(wanted Owner, isNew bool) (number uint32, err error) {
+	if p.open == [Pools]bool{} {
+		if err := p.makeHeaps(); err != nil {
+			return 0, err
+		}
+	}
+	if wanted != (Owner{}) {
+		if p.places == nil {
+			p.places = placesOf(p.set.slots)
+		}
+		if at, has := p.places[wanted]; has && p.status.states[at] == slotTakes {
+			return p.set.slots[at].number, nil
+		}
+	}
+	return p.heaps[p.fleet.PoolFor(isNew, p.set.totals.Assigned, p.open)].least(p.set.slots).number, nil
+}
+
+// makeHeaps gives slots to the owners that have none, and orders the slots that take sessions.
+func (p *placer) makeHeaps() error {
+	if n := len(p.status.slotless); n > 0 {
+		first, ok := p.fleet.NewSlots(n)
+		if !ok {
+			return &Error{Kind: Exhausted, Message: "cannot take a session: every slot number of the cluster was used"}
+		}
+		for k, owner := range p.status.slotless {
+			p.set.slots = append(p.set.slots, slot{Owner: owner, number: first + uint32(k)})
+			p.status.states = append(p.status.states, slotTakes)
+		}
+		p.status.slotless = nil
+	}
+	p.heaps[0] = make(loadHeap, 0, len(p.set.slots))
+	for at, state := range p.status.states {
+		if state == slotTakes {
+			pool := p.fleet.PoolOf(p.set.slots[at].Instance)
+			p.heaps[pool], p.open[pool] = append(p.heaps[pool], loadOf(p.set.slots, at)), true
+		}
+	}
+	if p.open == [Pools]bool{} {
+		return &Error{Unavailable, "has no instance that can take a session", "wait until an instance of the group is running and healthy, then try again"}
+	}
+	for _, h := range p.heaps {
+		for k := len(h)/2 - 1; k >= 0; k-- {
+			h.sink(k)
+		}
+	}
+	return nil
+}
+
+// loadHeap is a min-heap of slots. An entry has a slot's count of sessions in its high
+// half and the slot's place in its low half. The count may be too low: while a draft places
+// sessions these slots only gain, so it is enough to correct an entry when it is on top.
+type loadHeap []uint64
+
+func loadOf(slots []slot, at int) uint64 { return uint64(slots[at].count)<<32 | uint64(at) }
+
+// least returns the slot with the fewest sessions.
+func (h loadHeap) least(slots []slot) *slot {
+	for {
+		at := int(h[0] & math.MaxUint32)
+		if h[0] == loadOf(slots, at) {
+			return &slots[at]
+		}
+		h[0] = loadOf(slots, at)
+		h.sink(0)
+	}
+}
+
+// sink moves an entry down to where it belongs.
+func (h loadHeap) sink(k int) {
+	for child := 2*k + 1; child < len(h); k, child = child, 2*child+1 {
+		if child+1 < len(h) && h[child+1] < h[child] {
+			child++
+		}
+		if h[k] < h[child] {
+			return
+		}
+		h[k], h[child] = h[child], h[k]
+	}
+}
