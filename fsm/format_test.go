@@ -199,7 +199,7 @@ func goldenSessions(t *testing.T, node fsm.Node) fsm.LogEntry {
 	}
 	var keys []key
 	for k := range 100 { // enough for a tree of several pages
-		keys = append(keys, fsm.SessionKey(fmt.Sprint(k)))
+		keys = append(keys, affinity.KeyOf(fmt.Sprint(k)))
 	}
 	secret := []byte("0123456789abcdef")
 	return entryOf(t, 5, fsm.RegisterNode{Node: node}, group("sticky", fsm.StickyTable), group("shared", fsm.StickyShared),

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // start is the log time of every script; each entry is one second later.
@@ -112,7 +113,7 @@ var sessionNames = regexp.MustCompile(`@\([^)]*\)`)
 func sessionKeys(names string) string {
 	var raw []byte
 	for _, name := range strings.Fields(names[2 : len(names)-1]) {
-		k := fsm.SessionKey(name)
+		k := affinity.KeyOf(name)
 		raw = append(raw, k[:]...)
 	}
 	return strconv.Quote(base64.StdEncoding.EncodeToString(raw))

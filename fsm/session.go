@@ -3,12 +3,21 @@ package fsm
 import (
 	"errors"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// Assignment is where one session lives.
-type Assignment = affinity.Assignment
+// maxSessionID bounds the text by which a client names its session.
+const maxSessionID = 256
+
+// CheckSessionID refuses a text that cannot name a session.
+func CheckSessionID(id string) error {
+	if id == "" || len(id) > maxSessionID || !utf8.ValidString(id) {
+		return Errorf(Invalid, "session", "", "has an id of %d bytes, which is not UTF-8 text of 1 to %d bytes", len(id), maxSessionID)
+	}
+	return nil
+}
 
 // AssignSessions gives each session that has none an instance, the least
 // loaded, and says where the others are. A session whose instance has ended
@@ -16,7 +25,7 @@ type Assignment = affinity.Assignment
 // that two nodes never send it to two instances.
 type AssignSessions struct {
 	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [SessionKey].
+	// Keys are 16 bytes a session; see [affinity.KeyOf].
 	Keys []byte `json:"keys"`
 	// Wanted says where sessions are already that were placed while the
 	// cluster could not agree.
@@ -38,7 +47,7 @@ func (c AssignSessions) Apply(tx *Tx) (any, error) {
 // left out.
 type TouchSessions struct {
 	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [SessionKey].
+	// Keys are 16 bytes a session; see [affinity.KeyOf].
 	Keys []byte `json:"keys"`
 }
 
@@ -112,7 +121,7 @@ func (g *Group) sessionTTL() time.Duration {
 // error when that leaves none.
 type DeleteSessions struct {
 	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [SessionKey].
+	// Keys are 16 bytes a session; see [affinity.KeyOf].
 	Keys []byte `json:"keys"`
 }
 

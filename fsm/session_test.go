@@ -98,15 +98,15 @@ func (m *sessionModel) prefer(s *fsm.State, picked uint32, wanted []affinity.Wan
 }
 
 // assign is AssignSessions; ok is false when it must fail.
-func (m *sessionModel) assign(s *fsm.State, now int64, keys []key, wanted []affinity.WantedPlace) (out []fsm.Assignment, ok bool) {
-	answers := map[key]fsm.Assignment{}
+func (m *sessionModel) assign(s *fsm.State, now int64, keys []key, wanted []affinity.WantedPlace) (out []affinity.Assignment, ok bool) {
+	answers := map[key]affinity.Assignment{}
 	for at, k := range keys {
 		if a, twice := answers[k]; twice {
 			out = append(out, a)
 			continue
 		}
 		have, is := m.sessions[k]
-		a := fsm.Assignment{Created: !is}
+		a := affinity.Assignment{Created: !is}
 		if is {
 			lives, _ := m.lives(s, m.slots[have.slot])
 			a.Moved = !lives
@@ -416,7 +416,7 @@ func TestRehomeIsFair(t *testing.T) {
 	m := sticky(t, 10, fsm.StickyTable)
 	var keys []byte
 	for k := range 40_000 {
-		keys = append(keys, keysOf(fsm.SessionKey(fmt.Sprint(k)))...)
+		keys = append(keys, keysOf(affinity.KeyOf(fmt.Sprint(k)))...)
 	}
 	for c := range slices.Chunk(keys, 4000*16) {
 		step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: c})

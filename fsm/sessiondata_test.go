@@ -100,7 +100,7 @@ func TestSecretsAreHidden(t *testing.T) {
 	m := sticky(t, 1, fsm.StickyTable)
 	secret := "sixteen secret b"
 	rotate := fsm.RotateSessionKeys{ID: 1, Secret: []byte(secret)}
-	k := fsm.SessionKey("alice")
+	k := affinity.KeyOf("alice")
 	list := []fsm.Command{rotate, fsm.AssignSessions{Group: "web", Keys: k[:]}, fsm.DeleteSessions{Group: "web", Keys: k[:]}}
 	out := apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, list...)})
 	keys := m.State().CookieKeys()
@@ -153,17 +153,17 @@ func TestSecretsAreHidden(t *testing.T) {
 // TestSessionKey: ids of the proxy are the key itself, other texts are hashed.
 func TestSessionKey(t *testing.T) {
 	k := key{0xab, 15: 0x01}
-	if got := fsm.SessionKey(fmt.Sprintf("%x", k)); got != k {
+	if got := affinity.KeyOf(fmt.Sprintf("%x", k)); got != k {
 		t.Errorf("got %x", got)
 	}
-	if fsm.SessionKey("AB000000000000000000000000000001") != k {
+	if affinity.KeyOf("AB000000000000000000000000000001") != k {
 		t.Error("hexadecimal digits in upper case are another key")
 	}
 	// sha256("alice") by another tool.
-	if got := fmt.Sprintf("%x", fsm.SessionKey("alice")); got != "2bd806c97f0e00af1a1fc3328fa763a9" {
+	if got := fmt.Sprintf("%x", affinity.KeyOf("alice")); got != "2bd806c97f0e00af1a1fc3328fa763a9" {
 		t.Errorf("got %s", got)
 	}
-	if fsm.SessionKey("zz000000000000000000000000000001") == (key{}) {
+	if affinity.KeyOf("zz000000000000000000000000000001") == (key{}) {
 		t.Error("a text of 32 letters is not hashed")
 	}
 	for id, ok := range map[string]bool{"": false, "a": true, string(make([]byte, 256)): true, string(make([]byte, 257)): false, "\xff": false, "é": true} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
@@ -101,7 +102,7 @@ func TestSessionsAreNoEvents(t *testing.T) {
 	a.cluster.Must(fsm.PutSessionData{Group: "web", Session: id, Data: []byte(data)})
 	service(fsm.StickyTable)
 	for k := range 4000 {
-		key := fsm.SessionKey(strings.Repeat("s", 1+k%200))
+		key := affinity.KeyOf(strings.Repeat("s", 1+k%200))
 		a.cluster.Must(fsm.AssignSessions{Group: "web", Keys: key[:]})
 		a.cluster.Must(fsm.DeleteSessions{Group: "web", Keys: key[:]})
 	}

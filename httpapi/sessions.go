@@ -7,13 +7,14 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // Sessions assigns sessions of groups whose strategy is "sticky".
 type Sessions interface {
 	// Assign returns where a session lives, after having it assigned when it
 	// has no place yet or its instance has ended.
-	Assign(ctx context.Context, group string, key [16]byte) (fsm.Assignment, error)
+	Assign(ctx context.Context, group string, key [16]byte) (affinity.Assignment, error)
 }
 
 const (
@@ -51,17 +52,17 @@ func (cfg *Config) sessionDefaults() {
 type oneByOne struct{ cluster Cluster }
 
 // Assign implements [Sessions].
-func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (fsm.Assignment, error) {
+func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (affinity.Assignment, error) {
 	res, err := o.cluster.Propose(ctx, fsm.AssignSessions{Group: group, Keys: key[:]})
 	if err != nil {
-		return fsm.Assignment{}, err
+		return affinity.Assignment{}, err
 	}
-	if list, ok := res.Value.([]fsm.Assignment); ok && len(list) == 1 {
+	if list, ok := res.Value.([]affinity.Assignment); ok && len(list) == 1 {
 		return list[0], nil
 	}
 	v, ok := o.cluster.State().Session(group, key) // the command was answered before
 	if !ok {
-		return fsm.Assignment{}, fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")
+		return affinity.Assignment{}, fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")
 	}
 	return v.Assignment(), nil
 }
@@ -100,7 +101,7 @@ func routeSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	key := fsm.SessionKey(id)
+	key := affinity.KeyOf(id)
 	out := client.SessionRoute{Group: group, Session: id, Key: hex.EncodeToString(key[:]), Strategy: strategy}
 	var i *fsm.Instance
 	switch strategy {
@@ -109,7 +110,7 @@ func routeSession(c *call) error {
 	case fsm.StickyHash:
 		split := s.TrafficSplit(group)
 		takers := s.SessionTakersIn(group, split.PoolAt(split.SessionPoint(key)))
-		i = fsm.Rendezvous(key, takers, func(i *fsm.Instance) string { return i.ID })
+		i = affinity.Rendezvous(key, takers, func(i *fsm.Instance) string { return i.ID })
 	default:
 		if list := s.SessionTakers(group); len(list) > 0 {
 			i = list[(c.s.turn.Add(1)-1)%uint64(len(list))]
@@ -158,7 +159,7 @@ func getSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	key := fsm.SessionKey(id)
+	key := affinity.KeyOf(id)
 	v, ok := s.Session(g.Name, key)
 	if !ok {
 		return fsm.ErrUnknownSession
@@ -178,7 +179,7 @@ func deleteSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	key := fsm.SessionKey(id)
+	key := affinity.KeyOf(id)
 	return c.remove(fsm.DeleteSessions{Group: c.param("group"), Keys: key[:]})
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
@@ -203,10 +204,10 @@ type late struct {
 }
 
 // Assign implements httpapi.Sessions.
-func (l *late) Assign(_ context.Context, group string, key [16]byte) (fsm.Assignment, error) {
+func (l *late) Assign(_ context.Context, group string, key [16]byte) (affinity.Assignment, error) {
 	l.calls++
 	res := l.Must(fsm.AssignSessions{Group: group, Keys: key[:]})
-	a := res.Value.([]fsm.Assignment)[0]
+	a := res.Value.([]affinity.Assignment)[0]
 	if l.calls <= l.ends {
 		l.Report(a.Instance, fsm.Failed, "")
 	}

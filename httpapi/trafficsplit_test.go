@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 func TestDiscoveryFollowsTheSplit(t *testing.T) {
@@ -26,7 +27,7 @@ func TestDiscoveryFollowsTheSplit(t *testing.T) {
 		split := a.cluster.State().TrafficSplit("shop")
 		for k := range 20 {
 			r := want[client.SessionRoute](t, a.do("POST", fmt.Sprintf("/v1/groups/shop/sessions/%d/route", k), ""), 200)
-			if pool := split.PoolAt(split.SessionPoint(fsm.SessionKey(r.Session))); (pool == fsm.PoolCanary) != (r.Instance == "new") {
+			if pool := split.PoolAt(split.SessionPoint(affinity.KeyOf(r.Session))); (pool == fsm.PoolCanary) != (r.Instance == "new") {
 				t.Errorf("a session of pool %d is routed to %s", pool, r.Instance)
 			}
 		}

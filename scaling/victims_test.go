@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -45,7 +46,7 @@ func TestScaleInSparesSessionsAndRequests(t *testing.T) {
 	// 30 sessions, ten each; then nine of the first instance end.
 	var keys []byte
 	for k := range 30 {
-		key := fsm.SessionKey(fmt.Sprintf("s%d", k))
+		key := affinity.KeyOf(fmt.Sprintf("s%d", k))
 		keys = append(keys, key[:]...)
 	}
 	s.must(t, fsm.AssignSessions{Group: "web", Keys: keys})
@@ -95,7 +96,7 @@ func TestZonesGoBeforeSessions(t *testing.T) {
 	s.settle()
 	var keys []byte
 	for _, i := range s.in(fsm.Running) {
-		if key := fsm.SessionKey(i.ID); i.Zone != "a" {
+		if key := affinity.KeyOf(i.ID); i.Zone != "a" {
 			s.Report(i.ID, "", "") // with an address it takes sessions
 			keys = append(keys, key[:]...)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -49,11 +49,11 @@ func raceSessions(t testing.TB, nodes []*node.Node, n int) (first int) {
 	for k := range keys {
 		_, _ = random.Read(keys[k][:])
 	}
-	var answers [2][]fsm.Assignment
+	var answers [2][]affinity.Assignment
 	var lanes [2]chan int
 	var wg sync.WaitGroup
 	for side := range lanes {
-		answers[side], lanes[side] = make([]fsm.Assignment, n), make(chan int)
+		answers[side], lanes[side] = make([]affinity.Assignment, n), make(chan int)
 		a := session.NewAssigner(nodes[side].Cluster())
 		defer a.Close()
 		for range min(racers, n) {

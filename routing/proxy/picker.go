@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -121,7 +122,7 @@ func (k *picker) splitPoint() uint64 {
 	case t.hash.kind != "" && t.spec.Stickiness.Strategy != fsm.StickyHash:
 		return t.split.HashPoint(k.hash())
 	case s.id != "":
-		return t.split.SessionPoint(fsm.SessionKey(s.id))
+		return t.split.SessionPoint(affinity.KeyOf(s.id))
 	case k.point == 0:
 		k.point = fsm.SequencePoint(t.turns.Add(1) - 1)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/http1"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -22,7 +23,7 @@ type Sessions interface {
 	Use(s *fsm.State)
 	// AssignAt returns where a session lives. One that the cluster does not
 	// know lives where it is already, if that can be; at is zero for nowhere.
-	AssignAt(ctx context.Context, group string, key [16]byte, at session.Place) (fsm.Assignment, error)
+	AssignAt(ctx context.Context, group string, key [16]byte, at session.Place) (affinity.Assignment, error)
 	// Touch notes that a session was used.
 	Touch(group string, key [16]byte)
 	// Now is the cluster's time, in which cookies expire.
@@ -190,7 +191,7 @@ func (s *sessionState) assign() *upstream {
 
 // askCluster returns the session's assignment. It proposes the instance of the cookie: the
 // client may have data there, whether the cluster knows of it or not.
-func (s *sessionState) askCluster() (fsm.Assignment, error) {
+func (s *sessionState) askCluster() (affinity.Assignment, error) {
 	var at session.Place
 	if u := s.instanceOfCookie(); u != nil {
 		at = session.Place{Instance: u.Instance, Incarnation: u.Incarnation}
@@ -201,7 +202,7 @@ func (s *sessionState) askCluster() (fsm.Assignment, error) {
 }
 
 // adopt writes an assignment into the session's cookie, and returns its instance.
-func (s *sessionState) adopt(a fsm.Assignment) *upstream {
+func (s *sessionState) adopt(a affinity.Assignment) *upstream {
 	p := s.k.p
 	tag := session.InstanceTag(a.Instance)
 	u := s.k.t.tags[tag]
@@ -251,7 +252,7 @@ func (s *sessionState) provisional(err error) *upstream {
 // hashed returns the instance that every proxy picks for a session that cannot go to
 // its own, of those that get the requests for a pool.
 func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
-	return fsm.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
+	return affinity.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
 }
 
 var errNoQuorum = errors.New("the cluster has no quorum to place a new session")

@@ -55,7 +55,7 @@ type Place struct {
 
 // outcome is the answer to one request.
 type outcome struct {
-	fsm.Assignment
+	affinity.Assignment
 	err error
 }
 
@@ -70,17 +70,17 @@ func NewAssigner(c Cluster) *Assigner {
 // no place yet or its instance has ended. The error is of kind
 // [fsm.Unavailable] when no instance can take it, and [fsm.NoLeader] when the
 // cluster could not agree before ctx ended, or could not a moment ago.
-func (a *Assigner) Assign(ctx context.Context, group string, key [16]byte) (fsm.Assignment, error) {
+func (a *Assigner) Assign(ctx context.Context, group string, key [16]byte) (affinity.Assignment, error) {
 	return a.AssignAt(ctx, group, key, Place{})
 }
 
 // AssignAt is Assign for a session that lives somewhere already, because it was
 // placed without the cluster or the cluster has forgotten it: it stays there, if
 // the cluster knows no other place and the instance takes sessions.
-func (a *Assigner) AssignAt(ctx context.Context, group string, key [16]byte, at Place) (fsm.Assignment, error) {
+func (a *Assigner) AssignAt(ctx context.Context, group string, key [16]byte, at Place) (affinity.Assignment, error) {
 	answer := make(chan outcome, 1)
 	if err := a.enqueue(group, request{key, at, answer}); err != nil {
-		return fsm.Assignment{}, err
+		return affinity.Assignment{}, err
 	}
 	select {
 	case o := <-answer:
@@ -90,7 +90,7 @@ func (a *Assigner) AssignAt(ctx context.Context, group string, key [16]byte, at 
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			a.setDown(time.Now().Add(downFor))
 		}
-		return fsm.Assignment{}, fsm.Errorf(fsm.NoLeader, "group", group, "could not assign a session in time")
+		return affinity.Assignment{}, fsm.Errorf(fsm.NoLeader, "group", group, "could not assign a session in time")
 	}
 }
 
@@ -157,7 +157,7 @@ func (a *Assigner) propose(group string, batch []request) {
 	if err == nil {
 		a.setDown(time.Time{}) // the cluster agrees again
 	}
-	list, _ := res.Value.([]fsm.Assignment)
+	list, _ := res.Value.([]affinity.Assignment)
 	for k, r := range batch {
 		switch {
 		case err != nil:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
@@ -21,7 +22,7 @@ func TestAssignBatches(t *testing.T) {
 		f.gate = make(chan struct{})
 		a := session.NewAssigner(f)
 		const n = 2500
-		got := make([]fsm.Assignment, n)
+		got := make([]affinity.Assignment, n)
 		var wg sync.WaitGroup
 		for k := range n {
 			if k <= 2 {
@@ -109,7 +110,7 @@ func TestAssignAt(t *testing.T) {
 			key int
 			at  session.Place
 		}{{1, last}, {2, last}, {3, session.Place{}}, {4, last}, {4, session.Place{Instance: instance("web", 0), Incarnation: 1}}, {5, session.Place{}}}
-		got := make([]fsm.Assignment, len(asks))
+		got := make([]affinity.Assignment, len(asks))
 		errs := make([]error, len(asks))
 		var wg sync.WaitGroup
 		for k, ask := range asks {
@@ -143,7 +144,7 @@ func TestAssignRefusedTogether(t *testing.T) {
 		f.gate = make(chan struct{})
 		a := session.NewAssigner(f)
 		errs := make([]error, 6)
-		var got fsm.Assignment
+		var got affinity.Assignment
 		var wg sync.WaitGroup
 		for k := range errs {
 			if k <= 2 {

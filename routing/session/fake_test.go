@@ -115,7 +115,7 @@ func keysOf(from, n int) (keys [][16]byte) {
 	return keys
 }
 
-func key(n int) [16]byte { return fsm.SessionKey(fmt.Sprint("session ", n)) }
+func key(n int) [16]byte { return affinity.KeyOf(fmt.Sprint("session ", n)) }
 
 func flat(keys [][16]byte) (b []byte) {
 	for _, k := range keys {

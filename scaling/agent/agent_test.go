@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -312,7 +313,7 @@ func TestAnInstanceThatIgnoresItsSignalIsStoppedInTheEnd(t *testing.T) {
 func TestADrainLastsAsLongAsTheServiceNeeds(t *testing.T) {
 	short := func(t *fsm.Template) { t.Stop = &fsm.Stop{Grace: fsm.Duration(10 * time.Millisecond)} }
 	long := func(t *fsm.Template) { t.Stop = &fsm.Stop{Grace: fsm.Duration(time.Minute)} }
-	key := fsm.SessionKey("one")
+	key := affinity.KeyOf("one")
 	sticky := &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}}
 	for _, c := range []struct {
 		name             string

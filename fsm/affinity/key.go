@@ -1,20 +1,16 @@
-package fsm
+package affinity
 
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"unicode/utf8"
 
 	"github.com/zeebo/xxh3"
 )
 
-// maxSessionID bounds the text by which a client names its session.
-const maxSessionID = 256
-
-// SessionKey is the key of a session in the replicated state. 32 hexadecimal
+// KeyOf returns the key of a session in the replicated state. 32 hexadecimal
 // digits are the key itself, so that a proxy can make both; any other text is
-// hashed. See [CheckSessionID] for the texts that are allowed.
-func SessionKey(id string) (key [16]byte) {
+// hashed.
+func KeyOf(id string) (key [16]byte) {
 	if len(id) == 2*len(key) {
 		if _, err := hex.Decode(key[:], []byte(id)); err == nil {
 			return key
@@ -35,12 +31,4 @@ func Rendezvous[T any](key [16]byte, list []T, id func(T) string) (best T) {
 		}
 	}
 	return best
-}
-
-// CheckSessionID refuses a text that cannot name a session.
-func CheckSessionID(id string) error {
-	if id == "" || len(id) > maxSessionID || !utf8.ValidString(id) {
-		return Errorf(Invalid, "session", "", "has an id of %d bytes, which is not UTF-8 text of 1 to %d bytes", len(id), maxSessionID)
-	}
-	return nil
 }
