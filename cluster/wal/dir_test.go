@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -455,6 +456,30 @@ func TestReadersBesideAChange(t *testing.T) {
 	}
 	close(done)
 	wg.Wait()
+}
+
+// TestOpenKeepsNoReservedSpaceInMemory opens a young log, whose segment is mostly zeros.
+func TestOpenKeepsNoReservedSpaceInMemory(t *testing.T) {
+	dir := t.TempDir()
+	files, err := wal.NewDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := wal.Open(files, wal.SegmentSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store(t, l, 1, 10_000, 5) // more than one of the pieces that are read
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	l = openDir(t, dir)
+	runtime.ReadMemStats(&after)
+	if got := after.TotalAlloc - before.TotalAlloc; got > wal.SegmentSize/8 || span(l) != "1-15" {
+		t.Errorf("opening entries %s has allocated %d bytes", span(l), got)
+	}
 }
 
 // BenchmarkAppend compares one durable append of an entry with boltdb.

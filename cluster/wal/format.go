@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"crypto/subtle"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -137,10 +138,12 @@ func appendRecord(b []byte, p position, l *raft.Log, flags byte) []byte {
 
 // flip puts the mask on, or takes it off.
 func flip(b []byte) {
-	for i := range b {
-		b[i] ^= mask
+	for len(b) > 0 {
+		b = b[subtle.XORBytes(b, b, masks):]
 	}
 }
+
+var masks = bytes.Repeat([]byte{mask}, sector)
 
 // record is the header of a record.
 type record struct {
@@ -203,11 +206,7 @@ func unwritten(b []byte, offset int64) bool {
 	return false
 }
 
+// allZero reports whether b has only zeros: the first byte is one, and each equals the next.
 func allZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return len(b) == 0 || b[0] == 0 && bytes.Equal(b[:len(b)-1], b[1:])
 }

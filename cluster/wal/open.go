@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -92,6 +93,9 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 	if bad == nil && uint64(s.size) < size {
 		return 0, &DamagedError{name, s.size, fmt.Sprintf("it is cut off; %d bytes were reserved for it", size)}
 	}
+	if s.written, err = s.findEnd(); err != nil {
+		return 0, err
+	}
 	if newest {
 		begun, err := s.begunInVain(bad == nil)
 		if err != nil {
@@ -111,7 +115,7 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 // begunInVain reports whether a crash came before the first append to a segment
 // was done. What its header says does not count then.
 func (s *segment) begunInVain(headed bool) (bool, error) {
-	b, err := s.read(s.size)
+	b, err := s.read(s.written)
 	if err != nil {
 		return false, err
 	}
@@ -122,6 +126,23 @@ func (s *segment) begunInVain(headed bool) (bool, error) {
 	rest := b[segmentHeader:]
 	r, ok := parseRecord(rest, position{s.number, segmentHeader})
 	return allZero(rest) || s.torn(rest, r, ok), nil
+}
+
+// findEnd returns the offset at which the zeros at the end of a segment begin, plus
+// the length of a record's header, so that no header is cut in two. Most of a young
+// segment is reserved space, which is checked in pieces and not kept in memory.
+func (s *segment) findEnd() (int64, error) {
+	end, piece := int64(0), make([]byte, min(s.size, 64<<10))
+	for at := int64(0); at < s.size; at += int64(len(piece)) {
+		n, err := s.ReadAt(piece, at)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, fmt.Errorf("reading a segment of the log: %w", err)
+		}
+		if !allZero(piece[:n]) {
+			end = at + int64(len(bytes.TrimRight(piece[:n], "\x00")))
+		}
+	}
+	return min(s.size, end+recordHeader), nil
 }
 
 // read returns the first n bytes of a segment.
@@ -137,7 +158,7 @@ func (s *segment) read(n int64) ([]byte, error) {
 // without a limit (-1), in the newest segment, up to what a crash has left of
 // an append. A payload that is damaged is found by who reads the entry.
 func (l *Log) take(s *segment, limit int64) error {
-	b, err := s.read(s.size)
+	b, err := s.read(s.written)
 	if err != nil {
 		return err
 	}
@@ -146,7 +167,7 @@ func (l *Log) take(s *segment, limit int64) error {
 		end = limit
 	}
 	for s.end != end {
-		rest := b[s.end:]
+		rest := b[min(s.end, s.written):]
 		if limit < 0 && allZero(rest) {
 			return nil
 		}
@@ -171,8 +192,11 @@ func (s *segment) torn(rest []byte, r record, ok bool) bool {
 	if !ok {
 		return unwritten(rest[:min(recordHeader, len(rest))], s.end) && !s.laterBatch(rest[min(alignment, len(rest)):], s.end+alignment)
 	}
-	if r.length() > int64(len(rest)) {
+	if r.length() > s.size-s.end {
 		return false
+	}
+	if zeros := r.length() - int64(len(rest)); zeros > 0 {
+		rest = slices.Concat(rest, make([]byte, zeros))
 	}
 	payload := slices.Clone(rest[recordHeader : recordHeader+int64(r.size)])
 	flip(payload)

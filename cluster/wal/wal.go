@@ -49,6 +49,8 @@ type segment struct {
 	number uint64
 	end    int64
 	size   int64
+	// written is how much of the file the opening has to look at: the rest was zeros.
+	written int64
 }
 
 // place is where a record is.
