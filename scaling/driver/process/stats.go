@@ -7,16 +7,34 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// procTable is a walk over /proc that serves every instance for a moment, so
-// that measuring n instances does not walk n times.
+// procTable knows the members of each session. One walk over /proc serves every
+// instance for a moment, so that measuring n instances does not walk n times.
 type procTable struct {
 	mu       sync.Mutex
 	at       time.Time
-	sessions map[int]sessionUse
+	sessions map[int][]int
+}
+
+// members returns the pids of a session. The walk takes one system call for each
+// process of the machine, where reading its stat takes several.
+func (t *procTable) members(session int) []int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.sessions == nil || time.Since(t.at) >= statsFresh {
+		t.at, t.sessions = time.Now(), map[int][]int{}
+		for _, pid := range pids() {
+			if sid, err := unix.Getsid(pid); err == nil {
+				t.sessions[sid] = append(t.sessions[sid], pid)
+			}
+		}
+	}
+	return t.sessions[session]
 }
 
 // sessionUse is what the processes of one session use together.
@@ -26,21 +44,16 @@ type sessionUse struct {
 	processes int
 }
 
-// use returns the use of a session and when it was looked at.
-func (t *procTable) use(session int) (sessionUse, time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.sessions == nil || time.Since(t.at) >= statsFresh {
-		t.at, t.sessions = time.Now(), map[int]sessionUse{}
-		for _, p := range processes() {
-			u := t.sessions[p.session]
+// use returns what a session uses now.
+func (t *procTable) use(session int) (u sessionUse) {
+	for _, pid := range t.members(session) {
+		if p, err := readStat(pid); err == nil && p.session == session {
 			u.cpu += p.cpu
 			u.rss += p.rss
 			u.processes++
-			t.sessions[p.session] = u
 		}
 	}
-	return t.sessions[session], t.at
+	return u
 }
 
 // usageSample is an earlier look at an instance, which a rate needs.
@@ -62,8 +75,8 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	use, at := d.table.use(i.rec.PID)
-	i.usage.observe(use.cpu, at)
+	use := d.table.use(i.rec.PID)
+	i.usage.observe(use.cpu, time.Now())
 	u := driver.Usage{HasCPU: i.usage.hasCPU, RSSBytes: use.rss, Processes: use.processes}
 	cores := i.rec.Resources.CPU
 	if cores == 0 {
@@ -83,7 +96,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 // observe turns CPU time into cores used since the last look. Time that goes
 // back belongs to a child that nobody waited for; it counts as none.
 func (s *usageSample) observe(cpu time.Duration, at time.Time) {
-	if at.Equal(s.at) {
+	if at.Sub(s.at) < statsFresh { // CPU time counts in ticks: the rate of a moment would be noise
 		return
 	}
 	if !s.at.IsZero() {
