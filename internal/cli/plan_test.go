@@ -45,7 +45,7 @@ func randomFleet(t *rapid.T) (docs []string) {
 	return rapid.Permutation(docs).Draw(t, "order")
 }
 
-// Each of rapid's 100 checks applies two directories, one over the other.
+// Each of rapid's checks applies two directories, one over the other.
 func TestRandomDirectories(t *testing.T) {
 	t.Parallel()
 	tempDir := t.TempDir

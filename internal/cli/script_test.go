@@ -2,11 +2,14 @@ package cli_test
 
 import (
 	"context"
+	"flag"
 	"net/http/httptest"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,6 +25,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if os.Getenv("PACELINE_LONG") == "" {
+		_ = flag.Set("rapid.checks", "20") // of TestRandomDirectories; `make nightly` has rapid's 100
+	}
 	testscript.Main(m, map[string]func(){
 		"paceline": func() {
 			root := cli.New(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: "test"})
@@ -35,16 +41,21 @@ const patience = 20 * time.Second
 
 const tokens = "viewer:viewer-token-0001\noperator:operator-token-01\ndeployer:deployer-token-01\nadmin:admin-token-000001\n"
 
-// TestScripts runs the commands as processes against the real API over a real
-// state machine. A script changes the cluster behind the API's back with the
-// commands below.
+// TestScripts runs the commands against the real API over a real state machine.
+// A script changes the cluster behind the API's back with the commands below.
+// It says "exec paceline" only where it needs a process (input, signals, the
+// background): with the race detector, starting one costs more than the command.
 func TestScripts(t *testing.T) {
+	dir, err := filepath.Abs("testdata") // the working directory changes
+	if err != nil {
+		t.Fatal(err)
+	}
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "code": code, "follows": follows, "unheard": unheard,
+			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
 		},
 	})
 }
@@ -92,7 +103,8 @@ func setup(e *testscript.Env) error {
 		return err
 	}
 	e.Values[clusterKey{}] = cluster
-	e.Setenv("GORACE", "atexit_sleep_ms=0") // or each command takes a second longer
+	e.Setenv("GORACE", "atexit_sleep_ms=0")                  // or each command takes a second longer
+	e.Setenv("PACELINE_LOGIN_FILE", e.WorkDir+"/login.json") // not that of whoever runs the tests
 	e.Setenv("PACELINE_ENDPOINTS", open.URL)
 	e.Setenv("OPEN", open.URL)
 	e.Setenv("GUARDED", guarded.URL)
@@ -186,18 +198,31 @@ func unheard(ts *testscript.TestScript, _ bool, args []string) {
 	clusterOf(ts).Grow(age)
 }
 
+// workDir guards the working directory of this process, which all scripts share.
+var workDir sync.Mutex
+
+// inProcess runs paceline in this process, and returns its exit code.
+func inProcess(ts *testscript.TestScript, args []string) int {
+	workDir.Lock()
+	defer workDir.Unlock()
+	back, err := os.Getwd()
+	ts.Check(err)
+	ts.Check(os.Chdir(ts.MkAbs(".")))
+	defer func() { ts.Check(os.Chdir(back)) }()
+	root := cli.New(cli.Options{In: strings.NewReader(""), Out: ts.Stdout(), Err: ts.Stderr(), Env: ts.Getenv, Version: "test"})
+	return cli.Run(context.Background(), root, args)
+}
+
+// run COMMAND ARGS… runs paceline and checks that it succeeds.
+func run(ts *testscript.TestScript, neg bool, args []string) {
+	code(ts, neg, append([]string{"0"}, args...))
+}
+
 // code N COMMAND ARGS… runs paceline and checks its exit code.
 func code(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	err = ts.Exec("paceline", args[1:]...)
-	got := 0
-	if exit, ok := err.(interface{ ExitCode() int }); ok {
-		got = exit.ExitCode()
-	} else if err != nil {
-		ts.Fatalf("%v", err)
-	}
-	if (got == want) == neg {
+	if got := inProcess(ts, args[1:]); (got == want) == neg {
 		ts.Fatalf("paceline %q: exit code %d, want %d", args[1:], got, want)
 	}
 }
