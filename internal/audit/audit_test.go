@@ -206,9 +206,12 @@ func (n *node) tear(t fataler) {
 	}
 }
 
-// TestVerify changes, drops, or reorders one line of 10,000 at one node, and expects its index.
+// TestVerify changes, drops, or reorders one line of many at one node, and expects its index.
 func TestVerify(t *testing.T) {
-	const entries = 10_000
+	entries := 1_000 // more than one for each of the 256 parts, so that a part is divided again
+	if os.Getenv("PACELINE_LONG") != "" {
+		entries = 10_000
+	}
 	change := map[string]func(all [][]byte, at int) [][]byte{
 		"changed": func(all [][]byte, at int) [][]byte {
 			all[at] = bytes.Replace(all[at], []byte("ci"), []byte("me"), 1)
@@ -221,7 +224,7 @@ func TestVerify(t *testing.T) {
 	all := nodes{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		all.start(t, name, filepath.Join(t.TempDir(), name))
-		all[name].apply(entries)
+		all[name].apply(uint64(entries))
 		all[name].Sync()
 	}
 	file := filepath.Join(all["n2"].dir, fmt.Sprintf("%020d.jsonl", 1))
@@ -230,7 +233,7 @@ func TestVerify(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, change := range change {
-		for _, at := range []int{0, 1, 4711, entries - 2} {
+		for _, at := range []int{0, 1, entries * 4711 / 10_000, entries - 2} {
 			t.Run(fmt.Sprint(name, at), func(t *testing.T) {
 				lines := slices.Collect(bytes.Lines(bytes.Clone(whole)))
 				var r fsm.AuditRecord
