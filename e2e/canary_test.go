@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -105,10 +106,8 @@ func TestCanaryShares(t *testing.T) {
 				}
 			}
 			met := 0.0
-			for k := range requests {
-				users = append(users, &browser{})
-				id, err := users[len(users)-1].ask(f.nodes[k%3])
-				if must(t, err); version[id] == 2 {
+			for _, user := range f.newUsers(requests) {
+				if users = append(users, user); version[user.at] == 2 {
 					met += 100 / float64(requests)
 				}
 			}
@@ -118,6 +117,26 @@ func TestCanaryShares(t *testing.T) {
 			f.cli("group", "promote", "web", "--detach")
 		}
 	}
+}
+
+// newUsers makes n first requests at all nodes, several at once, so that their sessions share entries of the log.
+func (f *fleet) newUsers(n int) []*browser {
+	const atOnce = 30
+	users, errs := make([]*browser, n), make([]error, n)
+	var wg sync.WaitGroup
+	for first := range atOnce {
+		wg.Go(func() {
+			for k := first; k < n; k += atOnce {
+				users[k] = &browser{}
+				if _, errs[k] = users[k].ask(f.nodes[k%len(f.nodes)]); errs[k] != nil {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	must(f.t, errors.Join(errs...))
+	return users
 }
 
 // awaitShare waits until every node knows that the new version has a share.
