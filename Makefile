@@ -14,15 +14,19 @@ PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
 # process, or there is only one goroutine. The simulation meets the detector in "make sim".
 PLAIN   := /(e2e|archtest|internal/sim|sharding/replica|sharding/multi)$$
+# Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
+JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 NODES   ?= 3
 SEEDS   ?= 12
 # Each package's tests end within this time, or are stopped with a stack dump.
 TIMEOUT ?= 15m
 # One set of flags for building, vetting and testing, so that Go compiles each package once.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# Tests and releases are linked without data for debuggers, so none is compiled.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
-# Else each program with the race detector takes a second to end.
-export GORACE ?= atexit_sleep_ms=0
+# The race detector would wait a second at each program's end, and would map its own memory
+# anew, in small pages, for each large allocation. It finds the same races either way.
+export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_huge_pages_for_shadow=0
 # What strangers can send: package and target.
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
            routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage
@@ -47,13 +51,15 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 	@cd tools && CGO_ENABLED=0 $(GO) build -o ../bin/testsum ./testsum
 
 # Vet is lint's: here it would read all dependencies once more. The tests with real processes
-# come first and wait much, so "go list" compiles the others meanwhile.
+# come first and wait much, so "go list" compiles the others meanwhile. On Linux, timers may
+# be a millisecond late: else each Go process wakes its monitor thread every 20 µs while it is busy.
 test: bin/testsum ## Run the tests in their short forms, with the race detector where it is available
 	@$(if $(RACE),,echo "note: no C compiler, so the race detector is off")
-	@flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
+	@{ echo 1000000 >/proc/self/timerslack_ns; } 2>/dev/null; \
+		flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
 		plain=$$(echo "$$all" | grep -E '$(PLAIN)'); rest=$$(echo "$$all" | grep -vE '$(PLAIN)'); \
 		$(if $(RACE),[ -z "$$plain" ] || CGO_ENABLED=1 nice $(GO) list -tags '$(TAGS)' -race -test -export $$rest >/dev/null 2>&1 &) \
-		bin/testsum $${plain:+-- $$flags $$plain} $${rest:+-- $$flags $(RACE) $$rest}
+		bin/testsum $${plain:+-- $$flags $$plain} $${rest:+-- $$flags $(JOBS) $(RACE) $$rest}
 
 test-short: bin/testsum ## Run the quick tests only, without the race detector
 	bin/testsum -- -tags '$(TAGS)' -short -timeout $(TIMEOUT) $(PKGS)
@@ -72,7 +78,7 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 
 nightly: ## Run the long forms of the tests, which take hours
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
-	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster
+	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster ./internal/cli ./internal/audit
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling ./scaling/history
