@@ -265,7 +265,7 @@ func TestAssignQueueIsBounded(t *testing.T) {
 		f.group("web", fsm.StickyTable, 0, 1)
 		f.gate = make(chan struct{})
 		a := session.NewAssigner(f)
-		const most = 65536
+		const most, patient = 65536, 1000
 		var wg sync.WaitGroup
 		ask := func(k int) {
 			wg.Go(func() {
@@ -278,7 +278,15 @@ func TestAssignQueueIsBounded(t *testing.T) {
 			ask(k)
 			synctest.Wait()
 		}
-		for k := range most {
+		// A client that has gone keeps its place, and needs no goroutine.
+		gone, cancel := context.WithCancel(t.Context())
+		cancel()
+		for k := range most - patient {
+			if _, err := a.Assign(gone, "web", key(k%7)); fsm.KindOf(err) != fsm.NoLeader {
+				t.Fatalf("client %d, which has gone: %v", k, err)
+			}
+		}
+		for k := range patient {
 			ask(k)
 		}
 		synctest.Wait()
