@@ -3,7 +3,7 @@ package cluster
 import "time"
 
 // maxGather limits the wait for further writes.
-const maxGather = 4 * time.Millisecond
+const maxGather = 10 * time.Millisecond
 
 // gather decides when the queued writes are sent as a batch. Each entry costs the
 // whole cluster messages and fsyncs, however few commands it has, so writes are
@@ -11,12 +11,11 @@ const maxGather = 4 * time.Millisecond
 // Two rules decide:
 //
 //   - Clients that were just answered send their next write at about the same
-//     time. So after an answer the queue may grow for half of a batch's usual
-//     time, until most of these clients are back. Otherwise the first write
-//     would travel alone, and all others would wait for it.
-//   - While a batch is under way, a second one of less than half its size gains
-//     little. So these writes wait for the first batch and go together with the
-//     next ones.
+//     time. So after an answer the queue may grow for a batch's usual time,
+//     until these clients are back. Otherwise the first write would travel
+//     alone, and all others would wait for it.
+//   - While a batch is under way, a second one only takes processor time from
+//     it. So writes wait for the first batch, unless it is late.
 //
 // A single client never waits, because no other write is expected. The first rule
 // is that of commit_delay and commit_siblings in PostgreSQL, with both numbers
@@ -40,8 +39,7 @@ func (g *gather) answered(f flight, queued int, now time.Time) {
 		g.usual = took
 	}
 	g.usual += (took - g.usual) / 8
-	back := queued + f.size
-	g.want, g.until = back-back/4, now.Add(min(g.usual/2, maxGather))
+	g.want, g.until = queued+f.size, now.Add(min(g.usual, maxGather))
 }
 
 // hold returns how long the queue should still grow, 0 when it should be sent
@@ -53,7 +51,7 @@ func (g *gather) hold(queued int, newest flight, now time.Time) time.Duration {
 	if queued < g.want && now.Before(g.until) {
 		return g.until.Sub(now)
 	}
-	if late := newest.since.Add(2 * g.usual); queued < newest.size/2 && now.Before(late) {
+	if late := newest.since.Add(2 * min(g.usual, maxGather)); now.Before(late) {
 		return late.Sub(now)
 	}
 	return 0

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -19,24 +20,23 @@ func TestGather(t *testing.T) {
 		ago            time.Duration
 		// queued is what waits now; flying and since are the batch under way.
 		queued, flying int
-		since          time.Duration
+		since, usual   time.Duration
 		want           time.Duration
 	}{
 		{what: "one client alone never waits", answered: 1, queued: 1, want: 0},
-		{what: "the first of many waits for the others", answered: 20, queued: 1, want: 2 * ms},
-		{what: "and for a part of that only when some time has passed", answered: 20, queued: 1, ago: ms / 2, want: 3 * ms / 2},
-		{what: "those who do not come are not waited for", answered: 20, queued: 1, ago: 2 * ms, want: 0},
-		{what: "three quarters are enough", answered: 20, queued: 15, want: 0},
-		{what: "those who waited already count", answered: 20, left: 20, queued: 20, want: 2 * ms},
-		{what: "and are enough at three quarters of all", answered: 20, left: 20, queued: 30, want: 0},
-		{what: "a full batch goes", answered: 5000, queued: 1024, want: 0},
-		{what: "few go with those who come until the batch under way is back", answered: 20, ago: 3 * ms, queued: 4, flying: 16, since: 3 * ms, want: 5 * ms},
+		{what: "the first of many waits for the others", answered: 20, queued: 1, want: 4 * ms},
+		{what: "and for a part of that only when some time has passed", answered: 20, queued: 1, ago: ms, want: 3 * ms},
+		{what: "those who do not come are not waited for", answered: 20, queued: 1, ago: 4 * ms, want: 0},
+		{what: "all are back", answered: 20, queued: 20, want: 0},
+		{what: "those who waited already count", answered: 20, left: 20, queued: 39, want: 4 * ms},
+		{what: "a full batch goes", answered: 5000, queued: 1024, flying: 1, want: 0},
+		{what: "writes wait until the batch under way is back", answered: 20, ago: 4 * ms, queued: 4, flying: 16, since: 3 * ms, want: 5 * ms},
 		{what: "unless it is late", answered: 20, ago: 9 * ms, queued: 4, flying: 16, since: 9 * ms, want: 0},
-		{what: "half as many go beside it", answered: 20, ago: 3 * ms, queued: 8, flying: 16, since: 3 * ms, want: 0},
-		{what: "two clients go beside each other", answered: 1, ago: ms, queued: 1, flying: 1, since: ms, want: 0},
+		{what: "a distant leader does not lengthen the wait for others", usual: time.Second, answered: 20, queued: 1, want: 10 * ms},
+		{what: "nor that for the batch under way", usual: time.Second, answered: 1, queued: 1, flying: 1, want: 20 * ms},
 	}
 	for _, c := range cases {
-		g := cluster.NewGather(c.answered, c.left, 4*ms, c.ago)
+		g := cluster.NewGather(c.answered, c.left, cmp.Or(c.usual, 4*ms), c.ago)
 		if got := g(c.queued, c.flying, c.since); got != c.want {
 			t.Errorf("%s: the queue is held for %v, not %v", c.what, got, c.want)
 		}

@@ -424,9 +424,9 @@ func TestCarrierWakesWhenTheQueueIsDue(t *testing.T) {
 			wg.Wait()
 			return time.Since(start)
 		}
-		// After a batch, the queue waits up to 4 ms for three quarters of its callers.
-		if first, most, one := burst(8), burst(6), burst(1); most != first || one != first+4*time.Millisecond {
-			t.Errorf("eight writes take %v, six after them %v, and then one %v", first, most, one)
+		// After a batch, the queue waits as long as that took for its callers.
+		if first, again, one := burst(8), burst(8), burst(1); again != first || one != 2*first {
+			t.Errorf("eight writes take %v, eight after them %v, and then one %v", first, again, one)
 		}
 	})
 }
