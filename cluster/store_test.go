@@ -72,7 +72,7 @@ func TestLogStoreCacheIsTrue(t *testing.T) {
 	}
 	for i := range uint64(1500) {
 		store(i+1, 1, 16<<10)
-		if n := cluster.CachedBytes(s); n > 9<<20 {
+		if n := cluster.CachedBytes(s); n > 5<<20 {
 			t.Fatalf("the cache holds %d bytes", n)
 		}
 	}

@@ -222,6 +222,9 @@ func (t *table) own(generation uint64) {
 // set stores a row and returns the one it replaces, or nil. Only a table that
 // is owned may be changed.
 func (t *table) set(key string, r *row) (old *row) {
+	if at := strings.Index(r.raw, key); at >= 0 {
+		key = r.raw[at:][:len(key)] // needs no memory of its own
+	}
 	prev, had := t.rows.Set(key, r)
 	t.sum += t.spec.sumOf(key, r)
 	if !had {

@@ -12,10 +12,10 @@ import (
 // cluster is new, and large and quiet when the state is: a fixed GOGC collects
 // the first far too often and doubles the second for nothing. The heap may
 // grow by what is allocated in four seconds, within bounds, or by a share of what
-// lives, if that is more. Above 64 MiB it at most doubles.
+// lives, if that is more. Above 32 MiB it at most doubles.
 const (
 	gcHeadroomMin = 12 << 20 // bytes
-	gcHeadroomMax = 64 << 20 // bytes
+	gcHeadroomMax = 32 << 20 // bytes
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
 	gcPercentMax  = 1000
@@ -45,7 +45,7 @@ func tuneGC(ctx context.Context) {
 			last = p
 		}
 		// A load has ended. The runtime would take minutes to give its headroom back.
-		if most = max(most, room); room < most/3 {
+		if most = max(most, room); room < most/2 {
 			debug.FreeOSMemory()
 			most = room
 		}
