@@ -237,7 +237,7 @@ func TestReport(t *testing.T) {
 	if err := r.print(&out); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"400       200", "2.00   ≥ 1.6× met", "≤ 0 met", "≤ 50 MISSED"} {
+	for _, want := range []string{"400       200", "2.00   ≥ 1.3× met", "≤ 0 met", "≤ 50 MISSED"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
 		}
