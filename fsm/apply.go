@@ -143,7 +143,7 @@ type applier struct {
 // isStored reports whether a template or policy is described exactly as it is. It is not checked
 // again then: a secret may be gone since, and an export must still have an empty plan.
 func (a applier) isStored(s applyStep) bool {
-	switch old := a.tx.tableOf(s.Kind).get(s.Name).(type) {
+	switch old := a.tx.tableOf(s.Kind).Get(s.Name).(type) {
 	case *Template:
 		return old.sameSpec(new(s.put.(PutTemplate).Template))
 	case *Policy:
@@ -175,7 +175,7 @@ func (a applier) take(s applyStep, i *PlanItem) error {
 // write applies a command and notes what it has changed, except one ignored field. A
 // write that changes nothing is undone, so that it leaves no revision and no event.
 func (a applier) write(put Command, i *PlanItem, ignored string) error {
-	old, mark, revision := a.tx.tableOf(i.Kind).get(i.Name), len(a.tx.changes), a.tx.State.revision
+	old, mark, revision := a.tx.tableOf(i.Kind).Get(i.Name), len(a.tx.changes), a.tx.State.revision
 	row, err := put.Apply(a.tx)
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 }
 
 func (a applier) delete(i *PlanItem) error {
-	old, mark := a.tx.tableOf(i.Kind).get(i.Name), len(a.tx.changes)
+	old, mark := a.tx.tableOf(i.Kind).Get(i.Name), len(a.tx.changes)
 	_, err := i.deletion().Apply(a.tx)
 	if i.Kind == KindTemplate && KindOf(err) == Conflict { // a deleted group needs it until its instances have ended
 		i.Result = PlanKept

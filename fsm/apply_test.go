@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // routedGroups describes a template and n groups, each with a host of its own.
@@ -19,7 +20,7 @@ func routedGroups(n int) fsm.ApplyDescriptions {
 }
 
 func applyToNewCluster(t testing.TB, commands ...fsm.Command) fsm.Outcome {
-	setup := []fsm.Command{fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}}
+	setup := []fsm.Command{fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})}
 	out, err := fsm.NewMachine().Apply([]fsm.LogEntry{entryOf(t, 1, append(setup, commands...)...)})
 	if err != nil || errors.Join(out[0].Errs...) != nil {
 		t.Fatal(err, out)

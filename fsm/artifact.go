@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 // Artifact is an uploaded executable or archive. Its bytes are on the disks of nodes.
@@ -61,7 +63,7 @@ const (
 )
 
 var artifactTable = tableSpec[Artifact]{
-	name: TableArtifacts, noun: "artifact", key: func(a *Artifact) string { return a.Digest },
+	Name: TableArtifacts, Noun: "artifact", Key: func(a *Artifact) string { return a.Digest },
 }
 
 func (a *Artifact) revision() *uint64 { return &a.Revision }
@@ -117,14 +119,11 @@ func (s *State) ArtifactObstacle(n *Node, t *Template) string {
 // ArtifactUsers returns for each artifact the templates of which a version names it.
 func (s *State) ArtifactUsers() map[string][]string {
 	users := map[string][]string{}
-	for _, versions := range []*table{&s.Templates.table, &s.TemplateVersions.table} {
-		versions.rows.Scan(func(_ string, r *row) bool {
-			if strings.Contains(r.raw, `"artifact":`) { // the other rows need not be decoded
-				t := versions.spec.decode(r).(*Template)
-				users[t.Artifact] = append(users[t.Artifact], t.Name)
-			}
-			return true
-		})
+	for _, versions := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
+		for row := range table.Of(versions).Containing(`"artifact":`) {
+			t := row.(*Template)
+			users[t.Artifact] = append(users[t.Artifact], t.Name)
+		}
 	}
 	return users
 }

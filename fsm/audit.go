@@ -86,7 +86,7 @@ func (tx *Tx) audit(via string, number int, c Envelope, changes []Change, value 
 
 // auditedTables are those whose rows people change. The others follow from them.
 var auditedTables = map[string]bool{
-	TableGroups: true, TableRollouts: true, TableTemplates: true, TablePolicies: true, TableInstances: true, TableKeyspaces: true, TableNodes: true, sessionTableName: true,
+	TableGroups: true, TableRollouts: true, TableTemplates: true, TablePolicies: true, TableInstances: true, TableKeyspaces: true, TableNodes: true, tableSessions: true,
 	TableMembers: true, TableKeyChain: true, TableInvitations: true, TableTokens: true, TableSecrets: true, TableArtifacts: true, TableSuspensions: true, TableRuns: true,
 }
 
@@ -100,10 +100,7 @@ func (a *AuditRecord) add(c Change, value any) {
 	if t, is := value.(*Template); !is || c.Table != TableTemplates || t.Name != c.Key {
 		after = c.New()
 	}
-	changed := AuditRow{Table: c.Table, Key: c.Key, After: RevisionOf(after)}
-	if before, had := c.before.(*row); had {
-		changed.Before = before.revision
-	}
+	changed := AuditRow{Table: c.Table, Key: c.Key, Before: c.OldRevision(), After: RevisionOf(after)}
 	for i := range a.Rows {
 		if a.Rows[i].Table == c.Table && a.Rows[i].Key == c.Key {
 			a.Rows[i].After = changed.After

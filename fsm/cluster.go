@@ -21,7 +21,7 @@ type ClusterInfo struct {
 }
 
 var clusterTable = tableSpec[ClusterInfo]{
-	name: TableClusters, noun: "cluster", key: func(*ClusterInfo) string { return clusterKey },
+	Name: TableClusters, Noun: "cluster", Key: func(*ClusterInfo) string { return clusterKey },
 }
 
 // RecoverTermJump is added to the term of a cluster that is recovered after it has lost its

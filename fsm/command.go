@@ -3,7 +3,6 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 
 	jsonv2 "github.com/go-json-experiment/json"
 )
@@ -93,7 +92,11 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 	if len(requestID) > maxRequestID {
 		return Envelope{}, Errorf(Invalid, "request", "", "has an id of %d bytes, at most %d are allowed", len(requestID), maxRequestID)
 	}
-	body, err := json.Marshal(c)
+	var content any = c
+	if s, is := c.(SessionCommand); is {
+		content = s.Command
+	}
+	body, err := json.Marshal(content)
 	if err != nil {
 		return Envelope{}, Errorf(Invalid, "command", c.Name(), "cannot be encoded: %v", err)
 	}
@@ -145,13 +148,12 @@ func indexCommands() map[string]decoder {
 // entry makes a row of the command table.
 func entry[C Command]() commandEntry {
 	var c C
-	return commandEntry{name: c.Name(), decode: as[C], typ: reflect.TypeFor[C]()}
+	return commandEntry{name: c.Name(), decode: as[C]}
 }
 
 type commandEntry struct {
 	name   string
 	decode decoder
-	typ    reflect.Type
 	audit  auditRule
 }
 

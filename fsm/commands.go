@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
+)
+
 // commands is the whole vocabulary of the log. A command that is not here can
 // not be proposed. Entries are never removed or renamed while a log or
 // snapshot of a supported version may hold them. Those that people ask for are in
@@ -60,15 +65,15 @@ var commands = []commandEntry{
 	entry[ReportInstances](),
 	entry[ForgetInstances](),
 
-	entry[AssignSessions](),
-	entry[TouchSessions](),
-	entry[RehomeSessions](),
-	entry[ExpireSessions](),
-	entry[DeleteSessions]().audited(always),
-	entry[PutSessionData](),
-	entry[DeleteSessionData](),
-	entry[ExpireSessionData](),
-	entry[RotateSessionKeys](),
+	sessionEntry[affinity.AssignSessions](),
+	sessionEntry[affinity.TouchSessions](),
+	sessionEntry[affinity.RehomeSessions](),
+	sessionEntry[affinity.ExpireSessions](),
+	sessionEntry[affinity.DeleteSessions]().audited(always),
+	sessionEntry[affinity.PutSessionData](),
+	sessionEntry[affinity.DeleteSessionData](),
+	sessionEntry[affinity.ExpireSessionData](),
+	sessionEntry[affinity.RotateSessionKeys](),
 
 	entry[PutPolicy]().audited(always),
 	entry[DeletePolicy]().audited(always),
@@ -99,5 +104,5 @@ var afterEntry = []func(*Tx){
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,
 	(*Tx).indexServices,
-	(*Tx).withhold, // last: nobody reads the rows of private tables after it
+	func(tx *Tx) { table.Withhold(tx.changes) }, // last: nobody reads the rows of private tables after it
 }

@@ -3,6 +3,8 @@ package fsm
 import (
 	"encoding/json"
 	"strings"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 // The kinds of resources that files describe.
@@ -47,22 +49,22 @@ func (r Ref) deletion() Command {
 }
 
 // tableOf returns the table of one of the describedKinds.
-func (s *State) tableOf(kind string) *table {
+func (s *State) tableOf(kind string) *table.Rows {
 	switch kind {
 	case KindTemplate:
-		return &s.Templates.table
+		return table.Of(&s.Templates)
 	case KindGroup:
-		return &s.Groups.table
+		return table.Of(&s.Groups)
 	case KindPolicy:
-		return &s.Policies.table
+		return table.Of(&s.Policies)
 	}
-	return &s.Keyspaces.table
+	return table.Of(&s.Keyspaces)
 }
 
 // Describable lists the resources that a token covers, except groups that are being deleted and their policies.
 func (s *State) Describable(t *Token) (list []Ref) {
 	for _, kind := range describedKinds {
-		for _, name := range s.tableOf(kind).keys("") {
+		for _, name := range s.tableOf(kind).Keys("") {
 			r := Ref{kind, name}
 			g, _ := s.Groups.Get(r.Scope())
 			isLeaving := (kind == KindGroup || kind == KindPolicy) && g.Deleting
@@ -77,7 +79,7 @@ func (s *State) Describable(t *Token) (list []Ref) {
 // Export returns a description that leaves a resource as it is. It omits what the cluster may
 // still change by itself, so that an old file does not undo such a change.
 func (s *State) Export(r Ref) map[string]any {
-	row := s.tableOf(r.Kind).get(r.Name)
+	row := s.tableOf(r.Kind).Get(r.Name)
 	d := describe(row)
 	omit := func(field string, when bool) {
 		if when {

@@ -16,7 +16,7 @@ type ServiceIndex struct {
 }
 
 var serviceIndexTable = tableSpec[ServiceIndex]{
-	name: TableServiceIndexes, noun: "service", key: func(s *ServiceIndex) string { return s.Group },
+	Name: TableServiceIndexes, Noun: "service", Key: func(s *ServiceIndex) string { return s.Group },
 }
 
 // Endpoint is what routing and discovery see of an instance.
@@ -66,13 +66,13 @@ func (tx *Tx) indexServices() {
 	}
 	for _, c := range tx.changes {
 		switch c.Table {
-		case instanceTable.name:
+		case instanceTable.Name:
 			touch(changedEndpoint(c))
-		case groupTable.name:
+		case groupTable.Name:
 			touch(changedService(c))
-		case rolloutTable.name:
+		case rolloutTable.Name:
 			touch(changedSplit(c))
-		case nodeTable.name:
+		case nodeTable.Name:
 			tx.reweighed(c, touch)
 		}
 	}

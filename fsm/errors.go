@@ -3,101 +3,42 @@ package fsm
 import (
 	"errors"
 	"fmt"
-	"strings"
+
+	"github.com/pacelinehq/paceline/fsm/types"
 )
 
-// Kind classifies an [Error]. One place in httpapi maps kinds to HTTP status
-// codes, one place in the CLI maps them to exit codes.
-type Kind string
+type (
+	// Error is the one error type of the product.
+	Error = types.Error
+	// FieldError is one offending field of an [Invalid] input.
+	FieldError = types.FieldError
+	// Kind classifies an [Error].
+	Kind = types.Kind
+	// Duration is a [time.Duration] that is a Go duration string ("30s") in JSON.
+	Duration = types.Duration
+)
 
-// The kinds of error. Their text is the `code` of a problem document.
+// The kinds of error; see [types.Kind].
 const (
-	// Invalid is input that can never succeed as it is.
-	Invalid Kind = "invalid"
-	// NotFound names a noun that does not exist.
-	NotFound Kind = "not_found"
-	// Conflict is input that does not fit the present state: a taken name, an
-	// illegal lifecycle step, a noun that is still in use.
-	Conflict Kind = "conflict"
-	// NotOffered is a request that the noun does not take by what it is: a strong read where all replicas
-	// take writes.
-	NotOffered Kind = "not_offered"
-	// StaleRevision is a conditional write whose revision has moved on.
-	StaleRevision Kind = "stale_revision"
-	// KeyReused is a write whose Idempotency-Key was used for another one.
-	KeyReused Kind = "idempotency_key_reused"
-	// Exhausted is a limit of the cluster that was reached.
-	Exhausted Kind = "exhausted"
-	// TooLarge is a body or command above its size limit.
-	TooLarge Kind = "too_large"
-	// NoLeader means that no quorum could be reached before the deadline.
-	NoLeader Kind = "no_leader"
-	// Unavailable is a node that cannot serve this now (starting, overloaded,
-	// diverged).
-	Unavailable Kind = "unavailable"
-	// UnknownOutcome is a write that may or may not have been applied.
-	UnknownOutcome Kind = "unknown_outcome"
-	// Unauthorized is a missing or wrong credential.
-	Unauthorized Kind = "unauthorized"
-	// Forbidden is a credential without the role, or a command that the node's
-	// allow-list does not hold.
-	Forbidden Kind = "forbidden"
-	// Internal is a bug; the message says which command and where to look.
-	Internal Kind = "internal"
+	Invalid        = types.Invalid
+	NotFound       = types.NotFound
+	Conflict       = types.Conflict
+	NotOffered     = types.NotOffered
+	StaleRevision  = types.StaleRevision
+	KeyReused      = types.KeyReused
+	Exhausted      = types.Exhausted
+	TooLarge       = types.TooLarge
+	NoLeader       = types.NoLeader
+	Unavailable    = types.Unavailable
+	UnknownOutcome = types.UnknownOutcome
+	Unauthorized   = types.Unauthorized
+	Forbidden      = types.Forbidden
+	Internal       = types.Internal
 )
-
-// FieldError is one offending field of an [Invalid] input.
-type FieldError struct {
-	// Field is the JSON path of the field, such as "healthCheck.interval".
-	Field string `json:"field"`
-	// Message says what is wrong and what would be accepted.
-	Message string `json:"message"`
-}
-
-// Error is the one error type of the product: kind, operation, noun, and a
-// sentence for a human. It is a value: two replicas that fail a command
-// produce equal errors.
-type Error struct {
-	Kind    Kind         `json:"kind"`
-	Op      string       `json:"op,omitempty"`
-	Noun    string       `json:"noun,omitempty"`
-	Key     string       `json:"key,omitempty"`
-	Message string       `json:"message"`
-	Hint    string       `json:"hint,omitempty"`
-	Fields  []FieldError `json:"fields,omitempty"`
-}
-
-// Error renders the sentence, with its fields when there are any.
-func (e *Error) Error() string {
-	var b strings.Builder
-	if e.Noun != "" {
-		b.WriteString(e.Noun)
-		if e.Key != "" {
-			fmt.Fprintf(&b, " %q", e.Key)
-		}
-		b.WriteString(": ")
-	}
-	b.WriteString(e.Message)
-	for i, f := range e.Fields {
-		sep := "; "
-		if i == 0 {
-			sep = ": "
-		}
-		b.WriteString(sep + f.Field + " " + f.Message)
-	}
-	return b.String()
-}
-
-// WithHint returns a copy of e that tells the user what to do next.
-func (e *Error) WithHint(format string, args ...any) *Error {
-	c := *e
-	c.Hint = fmt.Sprintf(format, args...)
-	return &c
-}
 
 // Errorf makes an error of a kind about a noun; key may be empty.
 func Errorf(kind Kind, noun, key, format string, args ...any) *Error {
-	return &Error{Kind: kind, Noun: noun, Key: key, Message: fmt.Sprintf(format, args...)}
+	return types.Errorf(kind, noun, key, format, args...)
 }
 
 // KindOf returns the kind of err, [Internal] for an error of another type and
@@ -106,16 +47,15 @@ func KindOf(err error) Kind {
 	if err == nil {
 		return ""
 	}
-	var e *Error
-	if errors.As(err, &e) {
-		return e.Kind
-	}
-	return Internal
+	return asError(err).Kind
 }
 
-// notFound is the error for a noun that does not exist.
-func notFound(noun, key string) *Error {
-	return Errorf(NotFound, noun, key, "does not exist")
+// asError makes any error a value that is equal on all replicas.
+func asError(err error) *Error {
+	if e, is := errors.AsType[*Error](err); is {
+		return e
+	}
+	return &Error{Kind: Internal, Message: err.Error()}
 }
 
 // fieldErrors collects every problem of one input, so that a user sees all of
@@ -137,9 +77,4 @@ func (f *fieldErrors) add(field, format string, args ...any) {
 }
 
 // err returns the collected problems as one error about a noun, or nil.
-func (f *fieldErrors) err(noun, key string) error {
-	if len(f.list) == 0 {
-		return nil
-	}
-	return &Error{Kind: Invalid, Noun: noun, Key: key, Message: "is not valid", Fields: f.list}
-}
+func (f *fieldErrors) err(noun, key string) error { return types.NotValid(noun, key, f.list) }

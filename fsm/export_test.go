@@ -1,6 +1,10 @@
 package fsm
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
+)
 
 // Planted is a command that exists in tests only: it does what its field says.
 type Planted struct {
@@ -15,8 +19,8 @@ func (c Planted) Apply(tx *Tx) (any, error) {
 	put(tx, &tx.State.Clusters, &ClusterInfo{ID: "written before the end: " + c.Do})
 	do, with := strings.CutPrefix(c.Do, "assign ")
 	if with { // sessions are written before the end as well
-		_, _ = AssignSessions{Group: "g1", Keys: make([]byte, 16)}.Apply(tx)
-		_, _ = DeleteSessions{Group: "g1", Keys: append(make([]byte, 31), 7)}.Apply(tx)
+		_, _ = affinity.AssignSessions{Group: "g1", Keys: make([]byte, 16)}.Apply(tx.sessions())
+		_, _ = affinity.DeleteSessions{Group: "g1", Keys: append(make([]byte, 31), 7)}.Apply(tx.sessions())
 	}
 	switch do {
 	case "panic":

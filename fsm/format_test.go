@@ -53,9 +53,9 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 		goldenSessions(t, node),
 		entryOf(t, 6,
 			fsm.PutGroup{Group: fsm.Group{Name: "idle", Template: "web", MaxSize: 2}}, fsm.WakeGroup{Group: "idle"}),
-		entryOf(t, 7, fsm.AssignSessions{
+		entryOf(t, 7, fsm.OnSessions(affinity.AssignSessions{
 			Group: "sticky", Keys: make([]byte, 16), Wanted: []affinity.WantedPlace{{Instance: "01C", Incarnation: 1}},
-		}),
+		})),
 		entryOf(t, 8, fsm.RemoveNode{Node: "n9", Process: 3}),
 		entryOf(t, 9, fsm.RaiseLevel{To: fsm.LevelTruth}, fsm.RetryGroup{Group: "idle"}),
 		entryOf(t, 10, fsm.RecordLeader{Node: "n2", Term: 3},
@@ -205,16 +205,16 @@ func goldenSessions(t *testing.T, node fsm.Node) fsm.LogEntry {
 	return entryOf(t, 5, fsm.RegisterNode{Node: node}, group("sticky", fsm.StickyTable), group("shared", fsm.StickyShared),
 		fsm.LaunchInstances{Group: "sticky", Term: 1, Launches: []fsm.Launch{{ID: "01C", Node: "n2"}, {ID: "01D", Node: "n2"}}},
 		report("01C", fsm.Starting), report("01C", fsm.Running), report("01D", fsm.Starting), report("01D", fsm.Running),
-		fsm.AssignSessions{Group: "sticky", Keys: keysOf(keys...)},
+		fsm.OnSessions(affinity.AssignSessions{Group: "sticky", Keys: keysOf(keys...)}),
 		report("01D", fsm.Failed),
-		fsm.RehomeSessions{Group: "sticky", Limit: 50},
-		fsm.TouchSessions{Group: "sticky", Keys: keysOf(keys[:2]...)},
-		fsm.DeleteSessions{Group: "sticky", Keys: keysOf(keys[2:5]...)},
-		fsm.ExpireSessions{Group: "sticky", From: keys[0][:], Limit: 9},
-		fsm.PutSessionData{Group: "shared", Session: "alice", Data: []byte("cart"), ContentType: "text/plain", TTL: fsm.Duration(time.Minute)},
-		fsm.PutSessionData{Group: "shared", Session: "bob", Data: []byte("empty")},
-		fsm.DeleteSessionData{Group: "shared", Session: "bob"}, fsm.ExpireSessionData{Group: "shared", Limit: 1},
-		fsm.RotateSessionKeys{ID: 1, Secret: secret}, fsm.RotateSessionKeys{ID: 2, Secret: secret},
+		fsm.OnSessions(affinity.RehomeSessions{Group: "sticky", Limit: 50}),
+		fsm.OnSessions(affinity.TouchSessions{Group: "sticky", Keys: keysOf(keys[:2]...)}),
+		fsm.OnSessions(affinity.DeleteSessions{Group: "sticky", Keys: keysOf(keys[2:5]...)}),
+		fsm.OnSessions(affinity.ExpireSessions{Group: "sticky", From: keys[0][:], Limit: 9}),
+		fsm.OnSessions(affinity.PutSessionData{Group: "shared", Session: "alice", Data: []byte("cart"), ContentType: "text/plain", TTL: fsm.Duration(time.Minute)}),
+		fsm.OnSessions(affinity.PutSessionData{Group: "shared", Session: "bob", Data: []byte("empty")}),
+		fsm.OnSessions(affinity.DeleteSessionData{Group: "shared", Session: "bob"}), fsm.OnSessions(affinity.ExpireSessionData{Group: "shared", Limit: 1}),
+		fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: secret}), fsm.OnSessions(affinity.RotateSessionKeys{ID: 2, Secret: secret}),
 	)
 }
 

@@ -54,8 +54,8 @@ type Group struct {
 }
 
 var groupTable = tableSpec[Group]{
-	name: TableGroups, noun: "group",
-	key: func(g *Group) string { return g.Name },
+	Name: TableGroups, Noun: "group",
+	Key: func(g *Group) string { return g.Name },
 }
 
 func (g *Group) revision() *uint64 { return &g.Revision }
@@ -99,8 +99,8 @@ type GroupInstance struct {
 }
 
 var groupInstanceTable = tableSpec[GroupInstance]{
-	name: "groupInstances", noun: "instance",
-	key: func(g *GroupInstance) string { return g.Group + "/" + g.Instance },
+	Name: "groupInstances", Noun: "instance",
+	Key: func(g *GroupInstance) string { return g.Group + "/" + g.Instance },
 }
 
 // Validate returns every problem of the group as one error. It does not know
@@ -344,7 +344,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Rollouts, prefix)
 	delPrefix(tx, &tx.State.Runs, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
-	tx.dropSessions(c.Group)
+	tx.sessions().Drop(c.Group)
 	del(tx, &tx.State.Groups, c.Group)
 	tx.dropUnusedVersions(g.Template)
 	return g, nil

@@ -29,8 +29,8 @@ type Window struct {
 }
 
 var windowTable = tableSpec[Window]{
-	name: "windows", noun: "metric window",
-	key: func(w *Window) string { return w.Group + "/" + w.Metric },
+	Name: "windows", Noun: "metric window",
+	Key: func(w *Window) string { return w.Group + "/" + w.Metric },
 }
 
 // Verdict says what became of a policy's proposal.
@@ -138,8 +138,8 @@ func (s *State) DecisionsOf(group string) iter.Seq2[string, *Decision] {
 }
 
 var decisionTable = tableSpec[Decision]{
-	name: TableDecisions, noun: "decision", encoded: true,
-	key: func(d *Decision) string { return seqKey(d.Group, d.ID) },
+	Name: TableDecisions, Noun: "decision", Encoded: true,
+	Key: func(d *Decision) string { return seqKey(d.Group, d.ID) },
 }
 
 // Types of activities.
@@ -182,8 +182,8 @@ type Activity struct {
 }
 
 var activityTable = tableSpec[Activity]{
-	name: TableActivities, noun: "activity", encoded: true,
-	key: func(a *Activity) string { return seqKey(a.Group, a.ID) },
+	Name: TableActivities, Noun: "activity", Encoded: true,
+	Key: func(a *Activity) string { return seqKey(a.Group, a.ID) },
 }
 
 // record adds an activity to a group's history and drops the oldest.

@@ -136,8 +136,8 @@ type Instance struct {
 }
 
 var instanceTable = tableSpec[Instance]{
-	name: TableInstances, noun: "instance",
-	key: func(i *Instance) string { return i.ID },
+	Name: TableInstances, Noun: "instance",
+	Key: func(i *Instance) string { return i.ID },
 }
 
 func (i *Instance) revision() *uint64 { return &i.Revision }

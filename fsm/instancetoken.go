@@ -24,8 +24,8 @@ type instanceToken struct {
 // instanceTokenTable is no part of the instances' own rows, because those are
 // shown to everybody.
 var instanceTokenTable = tableSpec[instanceToken]{
-	name: "instanceTokens", noun: "instance token", encoded: true, private: true,
-	key: func(t *instanceToken) string { return t.Instance },
+	Name: "instanceTokens", Noun: "instance token", Encoded: true, Private: true,
+	Key: func(t *instanceToken) string { return t.Instance },
 }
 
 // NewInstanceToken makes the token of an instance from random bytes, with the

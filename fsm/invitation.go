@@ -46,7 +46,7 @@ const (
 )
 
 var invitationTable = tableSpec[Invitation]{
-	name: TableInvitations, noun: "invitation", key: func(i *Invitation) string { return i.ID },
+	Name: TableInvitations, Noun: "invitation", Key: func(i *Invitation) string { return i.ID },
 }
 
 func (i *Invitation) revision() *uint64 { return &i.Revision }

@@ -104,8 +104,8 @@ type Keyspace struct {
 }
 
 var keyspaceTable = tableSpec[Keyspace]{
-	name: TableKeyspaces, noun: "keyspace",
-	key: func(k *Keyspace) string { return k.Name },
+	Name: TableKeyspaces, Noun: "keyspace",
+	Key: func(k *Keyspace) string { return k.Name },
 }
 
 func (k *Keyspace) revision() *uint64 { return &k.Revision }

@@ -46,7 +46,7 @@ func (c PutTemplate) checkLoaders() error {
 	err := Errorf(Invalid, "template", c.Template.Name, "is not valid").
 		WithHint("leave it out, or start every node with --allow-env %s", strings.Join(c.RefusedEnv, ","))
 	for _, name := range c.RefusedEnv {
-		err.Fields = append(err.Fields, FieldError{"environment." + name, "makes programs load code, which the asked node does not allow"})
+		err.Fields = append(err.Fields, FieldError{Field: "environment." + name, Message: "makes programs load code, which the asked node does not allow"})
 	}
 	return err
 }

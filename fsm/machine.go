@@ -279,15 +279,6 @@ func (s *State) Suppose(now time.Time, list ...Command) (*State, error) {
 	return tx.State, nil
 }
 
-// asError makes any error a value that is equal on all replicas.
-func asError(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
-		return e
-	}
-	return &Error{Kind: Internal, Message: err.Error()}
-}
-
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b.UTC()
@@ -312,43 +303,4 @@ func (r *digestRing) at(index uint64) (uint64, bool) {
 		return 0, false
 	}
 	return d.digest, true
-}
-
-// readRow stores a row of a snapshot.
-func (t *table) readRow(raw []byte) error {
-	key, v, err := t.spec.parse(raw)
-	if err != nil {
-		return err
-	}
-	t.set(key, t.spec.encode(key, v))
-	return nil
-}
-
-// stageRow implements [anyTable]. The row keeps its revision only if the live
-// one is the very same, so that no revision ever stands for two contents.
-func (t *table) stageRow(tx *Tx, live anyTable, generation uint64, raw []byte) error {
-	key, v, err := t.spec.parse(raw)
-	if err != nil {
-		return err
-	}
-	now := t.spec.encode(key, v)
-	if r, has := v.(revisioned); has && !t.spec.archive {
-		have, ok := live.(*table).rows.Get(key)
-		if !ok || t.spec.sumOf(key, have) != t.spec.sumOf(key, now) {
-			tx.State.revision++
-			*r.revision() = tx.State.revision
-			now = t.spec.encode(key, v)
-		}
-	}
-	t.own(generation)
-	t.set(key, now)
-	return nil
-}
-
-func (s *rowSpec) parse(raw []byte) (key string, v any, err error) {
-	v = s.empty()
-	if err := decodeJSON(raw, v); err != nil {
-		return "", nil, fmt.Errorf("row of table %s does not decode", s.name)
-	}
-	return s.key(v), v, nil
 }

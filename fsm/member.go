@@ -24,7 +24,7 @@ type Member struct {
 }
 
 var memberTable = tableSpec[Member]{
-	name: TableMembers, noun: "member", key: func(m *Member) string { return m.Name },
+	Name: TableMembers, Noun: "member", Key: func(m *Member) string { return m.Name },
 }
 
 func (m *Member) revision() *uint64 { return &m.Revision }
@@ -65,7 +65,7 @@ type KeyChain struct {
 const maxLinks = 16
 
 var keyChainTable = tableSpec[KeyChain]{
-	name: TableKeyChain, noun: "cluster key", key: func(*KeyChain) string { return clusterKey },
+	Name: TableKeyChain, Noun: "cluster key", Key: func(*KeyChain) string { return clusterKey },
 }
 
 func (k *KeyChain) revision() *uint64 { return &k.Revision }

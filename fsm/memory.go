@@ -51,8 +51,8 @@ type Mark struct {
 }
 
 var memoryTable = tableSpec[Memory]{
-	name: TableMemories, noun: "memory",
-	key: func(m *Memory) string { return m.Group },
+	Name: TableMemories, Noun: "memory",
+	Key: func(m *Memory) string { return m.Group },
 }
 
 func (m *Memory) revision() *uint64 { return &m.Revision }
@@ -191,7 +191,7 @@ func (tx *Tx) forgetFinding(p *Policy) {
 
 // renewMemories gives every memory a new revision, so that no round from before a restore is applied after it.
 func (tx *Tx) renewMemories() {
-	for _, group := range tx.Memories.table.keys("") {
+	for _, group := range tx.Memories.Keys("") {
 		tx.forgetFinding(&Policy{Group: group})
 	}
 }

@@ -47,8 +47,8 @@ type Node struct {
 }
 
 var nodeTable = tableSpec[Node]{
-	name: TableNodes, noun: "node",
-	key: func(n *Node) string { return n.Name },
+	Name: TableNodes, Noun: "node",
+	Key: func(n *Node) string { return n.Name },
 }
 
 func (n *Node) revision() *uint64 { return &n.Revision }
@@ -62,8 +62,8 @@ type RemovedNode struct {
 }
 
 var removedNodeTable = tableSpec[RemovedNode]{
-	name: "removedNodes", noun: "removed node",
-	key: func(n *RemovedNode) string { return n.Name },
+	Name: "removedNodes", Noun: "removed node",
+	Key: func(n *RemovedNode) string { return n.Name },
 }
 
 func (n *RemovedNode) revision() *uint64 { return &n.Revision }

@@ -65,7 +65,7 @@ func (p *Plan) seal(s *State, want string) error {
 		return nil
 	}
 	raw, _ := json.Marshal(facts) // they come from rows
-	for _, key := range s.CookieKeys() {
+	for _, key := range s.Sessions.CookieKeys() {
 		mac := hmac.New(sha256.New, append([]byte("plan"), key.Secret[:]...))
 		mac.Write(raw)
 		if p.Hash = hex.EncodeToString(mac.Sum(nil)[:planHashBytes]); want == "" || want == p.Hash {

@@ -157,7 +157,7 @@ type Fallback struct {
 }
 
 // AfterOrDefault is how long a metric must be missing.
-func (f *Fallback) AfterOrDefault() time.Duration { return f.After.or(5 * time.Minute).Std() }
+func (f *Fallback) AfterOrDefault() time.Duration { return f.After.Or(5 * time.Minute).Std() }
 
 // Schedule limits a group's size during a period that recurs.
 type Schedule struct {
@@ -173,8 +173,8 @@ type Schedule struct {
 }
 
 var policyTable = tableSpec[Policy]{
-	name: TablePolicies, noun: "policy",
-	key: func(p *Policy) string { return p.Group + "/" + p.Name },
+	Name: TablePolicies, Noun: "policy",
+	Key: func(p *Policy) string { return p.Group + "/" + p.Name },
 }
 
 func (p *Policy) revision() *uint64 { return &p.Revision }
@@ -268,7 +268,7 @@ func (c PutPolicy) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRevision("policy", key, c.IfRevision, have); err != nil {
 		return nil, err
 	}
-	if !exists && len(tx.Policies.table.keys(p.Group+"/")) >= maxPolicies {
+	if !exists && len(tx.Policies.Keys(p.Group+"/")) >= maxPolicies {
 		return nil, Errorf(Exhausted, "group", p.Group, "has %d policies, the most that are allowed", maxPolicies)
 	}
 	if p.Revision = have; !reflect.DeepEqual(&p, old) {

@@ -87,17 +87,17 @@ func sessionCommands(t *rapid.T, group string) []fsm.Command {
 	id := rapid.SampledFrom([]string{"s1", "s/2", "é"}).Draw(t, "session")
 	limit := rapid.IntRange(0, 9).Draw(t, "limit")
 	return []fsm.Command{
-		fsm.AssignSessions{Group: group, Keys: keys},
-		fsm.AssignSessions{Group: group, Keys: keys, Wanted: []affinity.WantedPlace{{Key: limit / 3, Instance: "i1", Incarnation: limit % 3}}},
-		fsm.TouchSessions{Group: group, Keys: keys},
-		fsm.RehomeSessions{Group: group, From: keys[:16], Limit: limit},
-		fsm.RehomeSessions{Group: group},
-		fsm.ExpireSessions{Group: group, From: keys[:16], Limit: limit},
-		fsm.DeleteSessions{Group: group, Keys: keys},
-		fsm.PutSessionData{Group: group, Session: id, Data: keys, TTL: fsm.Duration(limit) * fsm.Duration(time.Second)},
-		fsm.DeleteSessionData{Group: group, Session: id},
-		fsm.ExpireSessionData{Group: group, Limit: limit},
-		fsm.RotateSessionKeys{ID: uint8(1 + limit/3), Secret: keys[:16]},
+		fsm.OnSessions(affinity.AssignSessions{Group: group, Keys: keys}),
+		fsm.OnSessions(affinity.AssignSessions{Group: group, Keys: keys, Wanted: []affinity.WantedPlace{{Key: limit / 3, Instance: "i1", Incarnation: limit % 3}}}),
+		fsm.OnSessions(affinity.TouchSessions{Group: group, Keys: keys}),
+		fsm.OnSessions(affinity.RehomeSessions{Group: group, From: keys[:16], Limit: limit}),
+		fsm.OnSessions(affinity.RehomeSessions{Group: group}),
+		fsm.OnSessions(affinity.ExpireSessions{Group: group, From: keys[:16], Limit: limit}),
+		fsm.OnSessions(affinity.DeleteSessions{Group: group, Keys: keys}),
+		fsm.OnSessions(affinity.PutSessionData{Group: group, Session: id, Data: keys, TTL: fsm.Duration(limit) * fsm.Duration(time.Second)}),
+		fsm.OnSessions(affinity.DeleteSessionData{Group: group, Session: id}),
+		fsm.OnSessions(affinity.ExpireSessionData{Group: group, Limit: limit}),
+		fsm.OnSessions(affinity.RotateSessionKeys{ID: uint8(1 + limit/3), Secret: keys[:16]}),
 	}
 }
 
@@ -205,11 +205,7 @@ func TestReplay(t *testing.T) {
 }
 
 func roundTrip(t interface{ Fatal(...any) }, s *fsm.State) *fsm.State {
-	var b bytes.Buffer
-	if err := s.WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
-	r, err := fsm.ReadSnapshot(&b)
+	r, err := fsm.ReadSnapshot(bytes.NewBufferString(dumpAll(t, s)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +284,7 @@ func checkVersions(t *rapid.T, s *fsm.State) {
 // checkSessions: each session's slot exists and counts it, no slot is shared,
 // nothing is left of a group that is gone, and the quotas add up.
 func checkSessions(t *rapid.T, s *fsm.State) {
-	numbers, all := map[uint32]bool{}, 0
+	numbers := map[uint32]bool{}
 	for name := range s.Groups.All() {
 		have := map[uint32]int{}
 		for _, v := range s.SessionsFrom(name, key{}) {
@@ -302,22 +298,22 @@ func checkSessions(t *rapid.T, s *fsm.State) {
 			numbers[slot.Slot] = true
 			sum += slot.Sessions
 		}
-		if all += sum; sum != stats.Sessions {
+		if sum != stats.Sessions {
 			t.Fatalf("the slots of %s count %d sessions, it has %d", name, sum, stats.Sessions)
 		}
 	}
-	if all != s.Sessions.Len() {
-		t.Fatalf("%d sessions, and %d in groups that exist", s.Sessions.Len(), all)
+	if kept := affinity.Tables(&s.Sessions)[0].(interface{ Keys(string) []string }).Keys(""); len(slices.DeleteFunc(kept, s.Groups.Has)) > 0 {
+		t.Fatal("a group that is gone has sessions")
 	}
 	entries, bytes := map[string]int{}, map[string]int{}
-	for _, d := range s.SessionData.All() {
+	for _, d := range s.Sessions.Data.All() {
 		entries[d.Group]++
 		bytes[d.Group] += len(d.Session) + len(d.Data) + len(d.ContentType)
 	}
-	if s.SessionData.Len() != s.SessionDataEnds.Len() || s.SessionUsages.Len() != len(entries) {
+	if s.Sessions.Data.Len() != s.Sessions.DataEnds.Len() || s.Sessions.Usages.Len() != len(entries) {
 		t.Fatal("the indexes of session data do not match the data")
 	}
-	for _, u := range s.SessionUsages.All() {
+	for _, u := range s.Sessions.Usages.All() {
 		if !s.Groups.Has(u.Group) || u.Entries != entries[u.Group] || u.Bytes != bytes[u.Group] {
 			t.Fatalf("usage %+v, but %d entries with %d bytes", *u, entries[u.Group], bytes[u.Group])
 		}
@@ -362,10 +358,9 @@ func TestDigestCatchesCorruption(t *testing.T) {
 func TestEveryTableIsKept(t *testing.T) {
 	names := fsm.TableNames(fsm.NewState())
 	fields := 0
-	typ := reflect.TypeFor[fsm.State]()
-	for i := range typ.NumField() {
-		// What has a name and a length is a table, of rows or of sessions.
-		ptr := reflect.PointerTo(typ.Field(i).Type)
+	for _, field := range slices.Concat(reflect.VisibleFields(reflect.TypeFor[fsm.State]()), reflect.VisibleFields(reflect.TypeFor[affinity.Store]())) {
+		// What has a name and a length is a table.
+		ptr := reflect.PointerTo(field.Type)
 		_, named := ptr.MethodByName("Name")
 		_, counted := ptr.MethodByName("Len")
 		if named && counted {
@@ -494,4 +489,37 @@ func TestDryRun(t *testing.T) {
 	if s.Digest() != digest || !s.VerifyDigest() || s.ClusterID() != "" {
 		t.Fatal("a dry run changed the state")
 	}
+}
+
+// TestFailedSessionsLeaveNoTrace: what a command that fails has written on top
+// of another command of the same entry is undone, down to the last page.
+func TestFailedSessionsLeaveNoTrace(t *testing.T) {
+	defer fsm.PlantCommands()()
+	want, got := fsm.NewMachine(), fsm.NewMachine()
+	good := []fsm.Command{fsm.OnSessions(affinity.AssignSessions{Group: "g1", Keys: keysOf(key{15: 1}, key{15: 7})}), fsm.OnSessions(affinity.TouchSessions{Group: "g1", Keys: keysOf(key{15: 1})})}
+	apply(t, want, []fsm.LogEntry{prelude(t), entryOf(t, 2, good...)})
+	for _, do := range []string{"assign fail", "assign panic"} {
+		bad := fsm.Planted{Do: do}
+		apply(t, got, []fsm.LogEntry{prelude(t), entryOf(t, 2, bad, good[0], bad, good[1], bad)})
+		s, w := got.State(), want.State()
+		if !s.VerifyDigest() || s.Sessions.Of("g1").Len() != 2 {
+			t.Fatalf("%s: %+v", do, s.SessionStats("g1"))
+		}
+		for k, v := range w.SessionsFrom("g1", key{}) {
+			if have, ok := s.Session("g1", k); !ok || have != v {
+				t.Errorf("%s: session %x is %+v", do, k, have)
+			}
+		}
+		got = fsm.NewMachine()
+	}
+}
+
+type key = [16]byte
+
+// keysOf packs the keys of sessions as commands have them.
+func keysOf(keys ...key) (raw []byte) {
+	for _, k := range keys {
+		raw = append(raw, k[:]...)
+	}
+	return raw
 }

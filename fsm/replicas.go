@@ -38,8 +38,8 @@ type ReplicaRow struct {
 }
 
 var replicaTable = tableSpec[ReplicaRow]{
-	name: TableReplicas, noun: "shard",
-	key: func(r *ReplicaRow) string { return shardRowKey(r.Keyspace, r.First) },
+	Name: TableReplicas, Noun: "shard",
+	Key: func(r *ReplicaRow) string { return shardRowKey(r.Keyspace, r.First) },
 }
 
 func (r *ReplicaRow) revision() *uint64 { return &r.Revision }

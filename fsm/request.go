@@ -38,8 +38,8 @@ func (r *Request) Reused() *Error {
 }
 
 var requestTable = tableSpec[Request]{
-	name: "requests", noun: "request", encoded: true,
-	key: func(r *Request) string { return r.ID },
+	Name: "requests", Noun: "request", Encoded: true,
+	Key: func(r *Request) string { return r.ID },
 }
 
 // RequestAge orders the remembered requests by age.
@@ -50,8 +50,8 @@ type RequestAge struct {
 }
 
 var requestAgeTable = tableSpec[RequestAge]{
-	name: "requestOrder", noun: "request", encoded: true,
-	key: func(a *RequestAge) string { return seqKey("", a.Seq) },
+	Name: "requestOrder", Noun: "request", Encoded: true,
+	Key: func(a *RequestAge) string { return seqKey("", a.Seq) },
 }
 
 // askedFor is the body of a command as its client has asked for it, without what
@@ -111,7 +111,7 @@ type Origin struct {
 }
 
 var originTable = tableSpec[Origin]{
-	name: "origins", noun: "origin", key: func(o *Origin) string { return o.Node },
+	Name: "origins", Noun: "origin", Key: func(o *Origin) string { return o.Node },
 }
 
 // applied reports whether a batch has been applied. A batch of an earlier
@@ -154,6 +154,6 @@ type Quarantined struct {
 }
 
 var quarantineTable = tableSpec[Quarantined]{
-	name: TableQuarantine, noun: "quarantined entry",
-	key: func(q *Quarantined) string { return seqKey(seqKey("", q.Index), uint64(q.Number)) },
+	Name: TableQuarantine, Noun: "quarantined entry",
+	Key: func(q *Quarantined) string { return seqKey(seqKey("", q.Index), uint64(q.Number)) },
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 const (
@@ -19,8 +21,7 @@ const (
 	// before it counts as abandoned.
 	RestorePatience = 10 * time.Second
 
-	restorePiece     = 256 << 10
-	restoreTableName = "restore"
+	restorePiece = 256 << 10
 )
 
 // RestoreCommands yields the commands that replace a cluster's state by s, in
@@ -39,7 +40,7 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 		}
 		var rest []byte
 		for _, t := range content.tables() {
-			err := t.writeRows(func(row string) error {
+			err := t.WriteRows(func(row string) error {
 				rest = appendBytes(appendBytes(rest, t.Name()), row)
 				for len(rest) >= restorePiece {
 					if !stage(rest[:restorePiece]) {
@@ -68,8 +69,8 @@ func (s *State) keep(of *State) {
 	s.Clusters, s.Nodes, s.RemovedNodes = of.Clusters, of.Nodes, of.RemovedNodes
 	s.Requests, s.RequestOrder = of.Requests, of.RequestOrder
 	s.Origins, s.Quarantine = of.Origins, of.Quarantine
-	if of.lastSlot() > s.lastSlot() {
-		s.SlotNumbers = of.SlotNumbers
+	if of.Sessions.LastSlot() > s.Sessions.LastSlot() {
+		s.Sessions.SlotNumbers = of.Sessions.SlotNumbers
 	}
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
@@ -107,10 +108,10 @@ func (r *Restore) Abandoned(now time.Time) bool { return now.Sub(r.At) >= Restor
 
 // Restoring returns the restore that is under way, or nil.
 func (s *State) Restoring() *Restore {
-	if s.restore.staged == nil {
+	if s.restore.staged() == nil {
 		return nil
 	}
-	r := s.restore.staged.Restore
+	r := s.restore.staged().Restore
 	return &r
 }
 
@@ -125,7 +126,7 @@ type StageRestore struct {
 
 // Format implements [fmt.Formatter]: the rows hold secrets.
 func (c StageRestore) Format(f fmt.State, _ rune) {
-	_, _ = fmt.Fprintf(f, "StageRestore{%s %d %s}", c.ID, c.Number, hiddenSecret)
+	_, _ = fmt.Fprintf(f, "StageRestore{%s %d (secret)}", c.ID, c.Number)
 }
 
 // Name implements [Command].
@@ -133,12 +134,16 @@ func (StageRestore) Name() string { return "StageRestore" }
 
 // Apply implements [Command]; it has no value.
 func (c StageRestore) Apply(tx *Tx) (any, error) {
-	old := tx.restore.staged
+	old := tx.restore.staged()
 	switch {
 	case c.Number == 0 && old != nil && !old.Abandoned(tx.Meta.Time):
 		return nil, Errorf(Conflict, "snapshot", "", "cannot be restored while another one is").
 			WithHint("wait for the other restore; one that was interrupted ends after %s", RestorePatience)
 	case c.Number == 0:
+		if old != nil && old.ID != c.ID {
+			tx.restore.Delete(tx.journal(), old.ID)
+			tx.State.revision-- // to replace a restore has always taken one revision
+		}
 		old = &stagedRestore{Restore: Restore{ID: c.ID}, state: NewState()}
 	case old == nil || old.ID != c.ID || old.Pieces != c.Number:
 		return nil, errRestoreLost()
@@ -154,7 +159,7 @@ func (c StageRestore) Apply(tx *Tx) (any, error) {
 	if next.Rest, err = tx.stageRows(next.state, slices.Concat(old.Rest, c.Data)); err != nil {
 		return nil, errSnapshot("%v", err)
 	}
-	tx.State.restore.put(tx, next)
+	tx.journal().Record(tx.restore.SetHashed(tx.generation, next, 0))
 	return nil, nil
 }
 
@@ -167,6 +172,7 @@ func errRestoreLost() error {
 // returns the rest.
 func (tx *Tx) stageRows(staged *State, data []byte) (rest []byte, err error) {
 	into, live := staged.tables(), tx.State.tables()
+	j := table.Journal{Generation: staged.generation, Revision: &tx.State.revision}
 	for at := 0; ; {
 		r := reader{b: data}
 		name, row := r.bytes(), r.bytes()
@@ -177,12 +183,12 @@ func (tx *Tx) stageRows(staged *State, data []byte) (rest []byte, err error) {
 			return slices.Clone(data), nil
 		}
 		if into[at].Name() != string(name) { // rows of a table come together
-			at = slices.IndexFunc(into, func(t anyTable) bool { return t.Name() == string(name) })
+			at = slices.IndexFunc(into, func(t table.Any) bool { return t.Name() == string(name) })
 			if at < 0 {
 				return nil, fmt.Errorf("table %.64q is not known", name)
 			}
 		}
-		if err := into[at].stageRow(tx, live[at], staged.generation, row); err != nil {
+		if err := into[at].ReadRow(j, live[at], row); err != nil {
 			return nil, err
 		}
 		data = r.b
@@ -204,7 +210,7 @@ func (CommitRestore) Name() string { return "CommitRestore" }
 
 // Apply implements [Command]; it has no value.
 func (c CommitRestore) Apply(tx *Tx) (any, error) {
-	r := tx.restore.staged
+	r := tx.restore.staged()
 	if r == nil || len(r.Rest) > 0 || c != (CommitRestore{ID: r.ID, Pieces: r.Pieces, Bytes: r.Bytes, Checksum: r.Checksum}) {
 		return nil, errRestoreLost()
 	}
@@ -213,7 +219,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	}
 	next, old := *r.state, *tx.State
 	next.keep(&old)
-	next.restore = restoreTable{}
+	next.restore = newRestoreTable()
 	next.index, next.term, next.time, next.revision = old.index, old.term, old.time, old.revision+1
 	// No table counts as owned by this state: the staged one shares them.
 	next.generation = max(old.generation, next.generation) + 1
@@ -260,45 +266,37 @@ func (CancelRestore) Name() string { return "CancelRestore" }
 // Apply implements [Command]; it has no value. It changes nothing when there
 // is no such restore.
 func (c CancelRestore) Apply(tx *Tx) (any, error) {
-	r := tx.restore.staged
+	r := tx.restore.staged()
 	if r == nil || r.ID != c.ID {
 		return nil, nil
 	}
 	if c.Pieces != 0 && c.Pieces != r.Pieces {
 		return nil, Errorf(Conflict, "snapshot", "", "is still being restored")
 	}
-	tx.State.restore.put(tx, nil)
+	tx.restore.Delete(tx.journal(), r.ID)
 	return nil, nil
 }
 
-// restoreTable holds the restore that is under way, if there is one.
-type restoreTable struct{ staged *stagedRestore }
+// restoreTable holds the restore that is under way as its only row, if there is one.
+type restoreTable struct{ table.Rows }
+
+func newRestoreTable() restoreTable {
+	t := newTable(&tableSpec[stagedRestore]{Name: "restore", Private: true, Key: func(r *stagedRestore) string { return r.ID }})
+	return restoreTable{*table.Of(&t)}
+}
+
+// staged returns the restore that is under way, or nil.
+func (t *restoreTable) staged() *stagedRestore {
+	for r := range t.Values {
+		return r.(*stagedRestore)
+	}
+	return nil
+}
 
 // stagedRestore is a snapshot that is not whole yet. It never changes.
 type stagedRestore struct {
 	Restore
 	state *State // the rows so far
-}
-
-// put stores the restore as the one change that a command makes to it; nil
-// removes it.
-func (t *restoreTable) put(tx *Tx, next *stagedRestore) {
-	tx.State.revision++
-	c := Change{Table: restoreTableName, spec: withheldRows{}}
-	if t.staged != nil {
-		c.before, c.Key = t.staged, t.staged.ID
-	}
-	if next != nil {
-		c.after, c.Key = next, next.ID
-	}
-	t.staged = next
-	tx.changes = append(tx.changes, c)
-}
-
-// sumWith is the digest of the restore, given that of its rows. It is a hash
-// of them all, because the rows must not count like those of the live state.
-func (r *stagedRestore) sumWith(rows uint64) uint64 {
-	return xxh3.HashSeed(r.head(), rows)
 }
 
 func (r *stagedRestore) head() []byte {
@@ -309,47 +307,33 @@ func (r *stagedRestore) head() []byte {
 	return b
 }
 
-// Name implements [anyTable].
-func (t *restoreTable) Name() string { return restoreTableName }
+// Digest implements [table.Any].
+func (t *restoreTable) Digest() uint64 { return t.sum((*State).Digest) }
 
-// Len implements [anyTable].
-func (t *restoreTable) Len() int {
-	if t.staged == nil {
-		return 0
+// RecomputeDigest implements [table.Any].
+func (t *restoreTable) RecomputeDigest() uint64 { return t.sum((*State).recomputeDigest) }
+
+// sum is the digest of the restore, given that of its rows. It is a hash
+// of them all, because the rows must not count like those of the live state.
+func (t *restoreTable) sum(digest func(*State) uint64) uint64 {
+	if r := t.staged(); r != nil {
+		return xxh3.HashSeed(r.head(), digest(r.state))
 	}
-	return t.staged.Pieces
+	return 0
 }
 
-// digest implements [anyTable].
-func (t *restoreTable) digest() uint64 {
-	if t.staged == nil {
-		return 0
-	}
-	return t.staged.sumWith(t.staged.state.Digest())
-}
-
-// recomputeSum implements [anyTable].
-func (t *restoreTable) recomputeSum() uint64 {
-	if t.staged == nil {
-		return 0
-	}
-	return t.staged.sumWith(t.staged.state.recomputeDigest())
-}
-
-// undo implements [anyTable].
-func (t *restoreTable) undo(_ string, before any) { t.staged, _ = before.(*stagedRestore) }
-
-// writeRows implements [anyTable]: the head, and then each staged row with the
+// WriteRows implements [table.Any]: the head, and then each staged row with the
 // name of its table.
-func (t *restoreTable) writeRows(write func(row string) error) error {
-	if t.staged == nil {
+func (t *restoreTable) WriteRows(write func(row string) error) error {
+	staged := t.staged()
+	if staged == nil {
 		return nil
 	}
-	if err := write(string(t.staged.head())); err != nil {
+	if err := write(string(staged.head())); err != nil {
 		return err
 	}
-	for _, of := range t.staged.state.tables() {
-		err := of.writeRows(func(row string) error {
+	for _, of := range staged.state.tables() {
+		err := of.WriteRows(func(row string) error {
 			return write(string(appendBytes(appendBytes(nil, of.Name()), row)))
 		})
 		if err != nil {
@@ -359,24 +343,25 @@ func (t *restoreTable) writeRows(write func(row string) error) error {
 	return nil
 }
 
-// readRow implements [anyTable].
-func (t *restoreTable) readRow(raw []byte) error {
-	if t.staged == nil {
-		t.staged = &stagedRestore{state: NewState()}
-		return decodeJSON(raw, &t.staged.Restore)
+// ReadRow implements [table.Any]. A snapshot that was taken during a restore
+// does not bring it along into another one.
+func (t *restoreTable) ReadRow(j table.Journal, live table.Any, raw []byte) error {
+	staged := t.staged()
+	if live != nil {
+		return errRestoreRow
+	}
+	if staged == nil {
+		staged = &stagedRestore{state: NewState()}
+		err := decodeJSON(raw, &staged.Restore)
+		t.SetHashed(j.Generation, staged, 0)
+		return err
 	}
 	r := reader{b: raw}
 	name, row := string(r.bytes()), r.bytes()
-	for _, of := range t.staged.state.tables() {
-		if of.Name() == name && r.done() == nil {
-			return of.readRow(row)
-		}
+	if of := table.Named(staged.state.tables(), name); of != nil && r.done() == nil {
+		return of.ReadRow(j, nil, row)
 	}
 	return errRestoreRow
 }
-
-// stageRow implements [anyTable]. A snapshot that was taken during another
-// restore does not bring it along.
-func (t *restoreTable) stageRow(*Tx, anyTable, uint64, []byte) error { return errRestoreRow }
 
 var errRestoreRow = errors.New("row of table restore does not decode")

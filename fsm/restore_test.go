@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // restoreCommands are the commands that restore a small state, cut into more
@@ -42,8 +43,8 @@ var foreign = func() []fsm.Command {
 	apply(t, m, []fsm.LogEntry{{Index: 1, Term: 1, Data: later.Encode()}, first, entryOf(t, 3,
 		fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1, Drivers: []string{"process"}}},
 		fsm.LaunchInstances{Group: "g1", Term: 1, Launches: []fsm.Launch{{ID: "i9", Node: "n9"}}},
-		fsm.AssignSessions{Group: "g1", Keys: keysOf(key{15: 1}, key{15: 2}, key{15: 3})},
-		fsm.PutSessionData{Group: "g2", Session: "s1", Data: []byte("cart")},
+		fsm.OnSessions(affinity.AssignSessions{Group: "g1", Keys: keysOf(key{15: 1}, key{15: 2}, key{15: 3})}),
+		fsm.OnSessions(affinity.PutSessionData{Group: "g2", Session: "s1", Data: []byte("cart")}),
 		fsm.PutTemplate{Template: fsm.Template{Name: "t1", Driver: "process", Command: "other"}},
 	)})
 	return append(restoreCommands(m.State(), 3), fsm.CancelRestore{})
@@ -75,7 +76,16 @@ func checkRevisions(t *rapid.T, before, s *fsm.State, contents map[string]string
 	for id, i := range s.Instances.All() {
 		note("instance "+id, i.Revision, i)
 	}
-	for id, d := range s.SessionData.All() {
+	for id, d := range s.Sessions.Data.All() {
 		note("session data "+id, d.Revision, d)
+	}
+}
+
+// TestReplacedRestore: a restore that replaces an abandoned one takes one revision, as in all versions.
+func TestReplacedRestore(t *testing.T) {
+	first, _ := fsm.NewState().Suppose(start, fsm.StageRestore{ID: "a"})
+	s, err := first.Suppose(start.Add(fsm.RestorePatience), fsm.StageRestore{ID: "b"})
+	if err != nil || s.Revision() != 2 || s.Restoring().ID != "b" || first.Restoring().ID != "a" {
+		t.Fatal(err, s)
 	}
 }

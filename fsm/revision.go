@@ -1,6 +1,10 @@
 package fsm
 
-import "math"
+import (
+	"math"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
+)
 
 // AnyRevision, as the revision that a conditional write asks for, is that of
 // any row: the write is refused when there is none. Commands may name it from
@@ -10,10 +14,23 @@ const AnyRevision = math.MaxUint64
 // revisioned is a row that carries the number of its last change.
 type revisioned interface{ revision() *uint64 }
 
+// revisionField returns where a row carries its revision, or nil.
+func revisionField(row any) *uint64 {
+	switch r := row.(type) {
+	case revisioned:
+		return r.revision()
+	case *EncodedRow:
+		return &r.Revision
+	case *affinity.SessionData:
+		return &r.Revision
+	}
+	return nil
+}
+
 // RevisionOf returns the revision of a row, 0 for anything without one.
 func RevisionOf(row any) uint64 {
-	if r, has := row.(revisioned); has {
-		return *r.revision()
+	if r := revisionField(row); r != nil {
+		return *r
 	}
 	return 0
 }
@@ -21,8 +38,8 @@ func RevisionOf(row any) uint64 {
 // AtRevision returns a copy of a row that carries another revision.
 func AtRevision[T any](row *T, revision uint64) *T {
 	c := *row
-	if r, has := any(&c).(revisioned); has {
-		*r.revision() = revision
+	if r := revisionField(&c); r != nil {
+		*r = revision
 	}
 	return &c
 }

@@ -150,8 +150,8 @@ const (
 )
 
 var rolloutTable = tableSpec[Rollout]{
-	name: TableRollouts, noun: "rollout",
-	key: func(r *Rollout) string { return RolloutKey(r.Group, r.ID) },
+	Name: TableRollouts, Noun: "rollout",
+	Key: func(r *Rollout) string { return RolloutKey(r.Group, r.ID) },
 }
 
 func (r *Rollout) revision() *uint64 { return &r.Revision }

@@ -107,7 +107,7 @@ func (tx *Tx) addOutsideChange(g *Group, to int, cause string) {
 // putDecision stores a decision and drops the oldest.
 func (tx *Tx) putDecision(d *Decision) {
 	put(tx, &tx.State.Decisions, d)
-	keys := tx.Decisions.table.keys(d.Group + "/")
+	keys := tx.Decisions.Keys(d.Group + "/")
 	for _, key := range keys[:max(0, len(keys)-DecisionsKept)] {
 		del(tx, &tx.State.Decisions, key)
 	}

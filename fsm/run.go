@@ -127,7 +127,7 @@ type Run struct {
 	Revision      uint64 `json:"revision"`
 }
 
-var runTable = tableSpec[Run]{name: TableRuns, noun: "run", key: (*Run).key}
+var runTable = tableSpec[Run]{Name: TableRuns, Noun: "run", Key: (*Run).key}
 
 func (r *Run) key() string { return seqKey(r.Group, uint64(r.ID)) }
 
@@ -203,7 +203,7 @@ func (s *State) LivingRuns(group string) (list []*Run) {
 
 // addRun stores a pending run, and drops the old ones that no rollout or version needs.
 func (tx *Tx) addRun(r Run) *Run {
-	r.ID, r.Actor, r.State, r.CreatedAt, r.Timeout = 1, tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.or(defaultRunTimeout)
+	r.ID, r.Actor, r.State, r.CreatedAt, r.Timeout = 1, tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.Or(defaultRunTimeout)
 	needed := map[int]bool{}
 	for _, rollout := range tx.Rollouts.Prefix(r.Group + "/") {
 		needed[rollout.Run] = true
@@ -269,7 +269,7 @@ func (tx *Tx) endRun(r Run, report InstanceReport) {
 
 // loseRuns gives up the runs of a node that is gone. One that it has not claimed gets another node.
 func (tx *Tx) loseRuns(node string) {
-	for _, key := range tx.Runs.table.keys("") {
+	for _, key := range tx.Runs.Keys("") {
 		switch r, _ := tx.Runs.Get(key); {
 		case r.Node != node:
 		case r.State == RunPlanned:

@@ -211,15 +211,15 @@ func (s *script) table(t *testing.T, d *datadriven.TestData) string {
 	case "clusters":
 		dump(t, &b, &st.Clusters)
 	case "slotNumbers":
-		dump(t, &b, &st.SlotNumbers)
+		dump(t, &b, &st.Sessions.SlotNumbers)
 	case "sessionData":
-		dump(t, &b, &st.SessionData)
+		dump(t, &b, &st.Sessions.Data)
 	case "sessionDataEnds":
-		dump(t, &b, &st.SessionDataEnds)
+		dump(t, &b, &st.Sessions.DataEnds)
 	case "sessionUsages":
-		dump(t, &b, &st.SessionUsages)
+		dump(t, &b, &st.Sessions.Usages)
 	case "sessionKeys":
-		for _, k := range st.CookieKeys() {
+		for _, k := range st.Sessions.CookieKeys() {
 			fmt.Fprintf(&b, "%d made at %s: %q\n", k.ID, k.CreatedAt.Format(time.TimeOnly), k.Secret[:])
 		}
 	case "sessions":

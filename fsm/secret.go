@@ -30,7 +30,7 @@ const (
 )
 
 var secretTable = tableSpec[Secret]{
-	name: TableSecrets, noun: "secret", key: func(s *Secret) string { return s.Name },
+	Name: TableSecrets, Noun: "secret", Key: func(s *Secret) string { return s.Name },
 }
 
 func (s *Secret) revision() *uint64 { return &s.Revision }
@@ -188,7 +188,7 @@ type heldSecret struct {
 	Secret  Secret `json:"secret"`
 }
 
-var heldSecretTable = tableSpec[heldSecret]{name: "heldSecrets", noun: "secret", private: true, key: (*heldSecret).key}
+var heldSecretTable = tableSpec[heldSecret]{Name: "heldSecrets", Noun: "secret", Private: true, Key: (*heldSecret).key}
 
 func (h *heldSecret) key() string { return RolloutKey(h.Group, h.Rollout) + "/" + h.Secret.Name }
 

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // Service is the routable face of a group: on which listeners and for which
@@ -119,10 +121,10 @@ const (
 	StickyStateless = "stateless"
 	// StickyTable assigns each session to an instance once, in the
 	// replicated state.
-	StickyTable = "sticky"
+	StickyTable = affinity.Sticky
 	// StickyShared sends each request to any instance; sessions have
 	// replicated data.
-	StickyShared = "shared"
+	StickyShared = affinity.Shared
 	// StickyHash derives the instance from the session's id, without state.
 	StickyHash = "hash"
 )
@@ -211,6 +213,8 @@ const (
 	maxLimit      = 1 << 30
 	maxAttempts   = 10
 	maxServices   = 10_000
+
+	defaultSessionTTL = 30 * time.Minute
 )
 
 var (
@@ -233,9 +237,9 @@ func (s Service) WithDefaults() Service {
 	s.Balancer.PanicThresholdPercent = orInt(s.Balancer.PanicThresholdPercent, 50)
 	s.Stickiness.Strategy = orString(s.Stickiness.Strategy, StickyStateless)
 	s.Stickiness.CookieName = orString(s.Stickiness.CookieName, "paceline")
-	s.Stickiness.TTL = s.Stickiness.TTL.or(30 * time.Minute)
+	s.Stickiness.TTL = s.Stickiness.TTL.Or(defaultSessionTTL)
 	s.Health.ConsecutiveFailures = orZero(s.Health.ConsecutiveFailures, 5)
-	s.Health.EjectFor = s.Health.EjectFor.or(5 * time.Second)
+	s.Health.EjectFor = s.Health.EjectFor.Or(5 * time.Second)
 	s.Health.MaxEjectedPercent = orInt(s.Health.MaxEjectedPercent, 50)
 	s.Retry.Attempts = orZero(s.Retry.Attempts, 3)
 	s.Retry.BudgetPercent = orZero(s.Retry.BudgetPercent, 20)
@@ -244,12 +248,12 @@ func (s Service) WithDefaults() Service {
 	}
 	s.Limits.MaxQueue = orZero(s.Limits.MaxQueue, 1024)
 	t := &s.Timeouts
-	t.Connect = t.Connect.or(time.Second)
-	t.Request = t.Request.or(30 * time.Second)
-	t.Idle = t.Idle.or(time.Minute)
-	t.Stall = t.Stall.or(30 * time.Second)
-	t.Tunnel = t.Tunnel.or(time.Hour)
-	t.Queue = t.Queue.or(10 * time.Second)
+	t.Connect = t.Connect.Or(time.Second)
+	t.Request = t.Request.Or(30 * time.Second)
+	t.Idle = t.Idle.Or(time.Minute)
+	t.Stall = t.Stall.Or(30 * time.Second)
+	t.Tunnel = t.Tunnel.Or(time.Hour)
+	t.Queue = t.Queue.Or(10 * time.Second)
 	return s
 }
 

@@ -1,181 +1,175 @@
 package fsm
 
 import (
-	"errors"
+	"iter"
 	"time"
-	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// maxSessionID bounds the text by which a client names its session.
-const maxSessionID = 256
+// SessionCommand is a command of package affinity as a [Command]. The log has the inner one.
+type SessionCommand struct{ affinity.Command }
 
-// CheckSessionID refuses a text that cannot name a session.
-func CheckSessionID(id string) error {
-	if id == "" || len(id) > maxSessionID || !utf8.ValidString(id) {
-		return Errorf(Invalid, "session", "", "has an id of %d bytes, which is not UTF-8 text of 1 to %d bytes", len(id), maxSessionID)
-	}
-	return nil
-}
+// OnSessions makes a command about sessions one that can be proposed.
+func OnSessions(c affinity.Command) Command { return SessionCommand{c} }
 
-// AssignSessions gives each session that has none an instance, the least
-// loaded, and says where the others are. A session whose instance has ended
-// gets another one. Whoever asks for the same session gets the same answer, so
-// that two nodes never send it to two instances.
-type AssignSessions struct {
-	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [affinity.KeyOf].
-	Keys []byte `json:"keys"`
-	// Wanted says where sessions are already that were placed while the
-	// cluster could not agree.
-	Wanted []affinity.WantedPlace `json:"wanted,omitempty"`
-}
-
-// Name implements [Command].
-func (AssignSessions) Name() string { return "AssignSessions" }
-
-// Apply implements [Command]; its value is a []affinity.Assignment, one for each key.
-func (c AssignSessions) Apply(tx *Tx) (any, error) {
-	if _, err := tx.groupWith(c.Group, StickyTable); err != nil {
-		return nil, err
-	}
-	return tx.editSessions(c.Group, func(d *affinity.Draft) (any, error) { return d.Assign(c.Keys, c.Wanted, tx.Meta.Time) })
-}
-
-// TouchSessions records that sessions were used. Those that are not there are
-// left out.
-type TouchSessions struct {
-	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [affinity.KeyOf].
-	Keys []byte `json:"keys"`
-}
-
-// Name implements [Command].
-func (TouchSessions) Name() string { return "TouchSessions" }
-
-// Apply implements [Command]; its value is the number of keys that were there.
-func (c TouchSessions) Apply(tx *Tx) (any, error) {
-	if _, err := tx.groupWith(c.Group, StickyTable); err != nil {
-		return nil, err
-	}
-	return tx.editSessions(c.Group, func(d *affinity.Draft) (any, error) { return d.Touch(c.Keys, tx.Meta.Time) })
-}
-
-// RehomeSessions moves sessions whose instance has ended to the least loaded
-// ones. It does a bounded part of the work; sessions of living instances stay
-// where they are.
-type RehomeSessions struct {
-	Group string `json:"group"`
-	// From is where the scan begins: the Next of the command before, or empty.
-	From []byte `json:"from,omitempty"`
-	// Limit bounds the sessions that are looked at; [affinity.MaxScan] when 0.
-	Limit int `json:"limit,omitempty"`
-}
-
-// Name implements [Command].
-func (RehomeSessions) Name() string { return "RehomeSessions" }
-
-// Apply implements [Command]; its value is an [affinity.Scan].
-func (c RehomeSessions) Apply(tx *Tx) (any, error) {
-	if _, err := tx.groupWith(c.Group, StickyTable); err != nil {
-		return nil, err
-	}
-	return tx.editSessions(c.Group, func(d *affinity.Draft) (any, error) { return d.Rehome(c.From, c.Limit) })
-}
-
-// ExpireSessions removes sessions that were not used for the time to live of
-// the group's service. It does a bounded part of the work. A group whose
-// service is no longer sticky loses its sessions in this way.
-type ExpireSessions struct {
-	Group string `json:"group"`
-	// From is where the scan begins: the Next of the command before, or empty.
-	From []byte `json:"from,omitempty"`
-	// Limit bounds the sessions that are looked at; [affinity.MaxScan] when 0.
-	Limit int `json:"limit,omitempty"`
-}
-
-// Name implements [Command].
-func (ExpireSessions) Name() string { return "ExpireSessions" }
-
-// Apply implements [Command]; its value is an [affinity.Scan].
-func (c ExpireSessions) Apply(tx *Tx) (any, error) {
-	g, err := tx.Groups.Lookup(c.Group)
-	if err != nil {
-		return nil, err
-	}
-	unusedSince := tx.Meta.Time.Add(-g.sessionTTL())
-	return tx.editSessions(c.Group, func(d *affinity.Draft) (any, error) { return d.Expire(c.From, c.Limit, unusedSince) })
-}
-
-// sessionTTL is how long an unused session is remembered.
-func (g *Group) sessionTTL() time.Duration {
-	var s Service
-	if g.Service != nil {
-		s = *g.Service
-	}
-	return s.WithDefaults().Stickiness.TTL.Std()
-}
-
-// DeleteSessions removes sessions. Those that are not there are left out; it is an
-// error when that leaves none.
-type DeleteSessions struct {
-	Group string `json:"group"`
-	// Keys are 16 bytes a session; see [affinity.KeyOf].
-	Keys []byte `json:"keys"`
-}
-
-// Name implements [Command].
-func (DeleteSessions) Name() string { return "DeleteSessions" }
-
-// Apply implements [Command]; its value is the number of sessions removed.
-func (c DeleteSessions) Apply(tx *Tx) (any, error) {
-	if _, err := tx.Groups.Lookup(c.Group); err != nil {
-		return nil, err
-	}
-	n, err := tx.editSessions(c.Group, func(d *affinity.Draft) (any, error) { return d.Delete(c.Keys) })
-	if n == 0 {
-		return nil, ErrUnknownSession
-	}
-	return n, err
-}
-
-// ErrUnknownSession says that the cluster does not know a session. Its id is no part
-// of the error, because it may let a client in.
-var ErrUnknownSession error = Errorf(NotFound, "session", "", "does not exist").WithHint("POST …/route places it")
-
-// editSessions applies a change to the sessions of a group. The draft's token is greater
-// than every revision at which sessions were written, and writing them raises the revision.
-func (tx *Tx) editSessions(group string, change func(*affinity.Draft) (any, error)) (any, error) {
-	d := tx.Sessions.of(group).Edit(tx.State.revision+1, &sessionFleet{tx, group, tx.TrafficSplit(group)})
-	value, err := change(d)
-	if e, refused := errors.AsType[*affinity.Error](err); refused {
-		kinds := [...]Kind{affinity.Invalid: Invalid, affinity.Exhausted: Exhausted, affinity.Unavailable: Unavailable}
-		return nil, &Error{Kind: kinds[e.Kind], Noun: "group", Key: group, Message: e.Message, Hint: e.Hint}
-	}
-	if set := d.Finish(); set != nil {
-		tx.State.Sessions.write(tx, set)
-	}
+// Apply implements [Command].
+func (c SessionCommand) Apply(tx *Tx) (any, error) {
+	sessions := tx.sessions()
+	value, err := c.Command.Apply(sessions)
+	tx.created = sessions.Created
 	return value, err
 }
 
-// dropSessions removes all that a group's sessions have left.
-func (tx *Tx) dropSessions(group string) {
-	tx.State.Sessions.del(tx, group)
-	delPrefix(tx, &tx.State.SessionData, group+"/")
-	delPrefix(tx, &tx.State.SessionDataEnds, group+"/")
-	del(tx, &tx.State.SessionUsages, group)
+// sessionEntry is [entry] for a command of package affinity.
+func sessionEntry[C affinity.Command]() commandEntry {
+	var zero C
+	return commandEntry{name: zero.Name(), decode: func(body []byte) (Command, error) {
+		c := any(new(C)).(affinity.Command) // a pointer, which needs no copy
+		return SessionCommand{c}, decodeJSON(body, c)
+	}}
 }
 
-// groupWith returns a group whose service has a strategy.
-func (tx *Tx) groupWith(group, strategy string) (*Group, error) {
-	g, err := tx.Groups.Lookup(group)
+func (tx *Tx) sessions() *affinity.Tx {
+	return &affinity.Tx{Store: &tx.State.Sessions, Journal: tx.journal(), Cluster: sessionCluster{tx}, Now: tx.Meta.Time}
+}
+
+// sessionCluster is a transaction as an [affinity.Cluster].
+type sessionCluster struct{ *Tx }
+
+// Fleet implements [affinity.Cluster].
+func (c sessionCluster) Fleet(group string) affinity.Fleet {
+	return &sessionFleet{c.Tx, group, c.TrafficSplit(group)}
+}
+
+// CheckRevision implements [affinity.Cluster].
+func (c sessionCluster) CheckRevision(noun, key string, want *uint64, have uint64) error {
+	return c.checkRevision(noun, key, want, have)
+}
+
+// SessionTTL returns how long a group remembers an unused session. It refuses a group that does
+// not exist, and one whose service has another strategy, unless that is "".
+func (s *State) SessionTTL(group, strategy string) (time.Duration, error) {
+	g, err := s.Groups.Lookup(group)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	if g.Service == nil || g.Service.Stickiness.Strategy != strategy {
-		return nil, Errorf(Conflict, "group", group, "has no service whose sessions are %s", strategy).
+	var have Stickiness
+	if g.Service != nil {
+		have = g.Service.Stickiness
+	}
+	if strategy != "" && have.Strategy != strategy {
+		return 0, Errorf(Conflict, "group", group, "has no service whose sessions are %s", strategy).
 			WithHint("set service.stickiness.strategy of the group to %q", strategy)
 	}
-	return g, nil
+	return have.TTL.Or(defaultSessionTTL).Std(), nil
+}
+
+// Session returns a session of a group.
+func (s *State) Session(group string, key [16]byte) (affinity.SessionView, bool) {
+	return s.Sessions.Of(group).Get(key, s.ownerServes)
+}
+
+// SessionsFrom yields the sessions of a group whose key is from or greater, in
+// the order of their keys.
+func (s *State) SessionsFrom(group string, from [16]byte) iter.Seq2[[16]byte, affinity.SessionView] {
+	return s.Sessions.Of(group).From(from, s.ownerServes)
+}
+
+// SessionStats returns the statistics of a group, all zero when it has no
+// sessions.
+func (s *State) SessionStats(group string) affinity.SessionStats {
+	return s.Sessions.Of(group).Stats(s.ownerServes)
+}
+
+// ownerServes reports whether an incarnation of an instance still serves.
+func (s *State) ownerServes(o affinity.Owner) bool {
+	i, _ := s.Instances.Get(o.Instance)
+	e, serves := i.Endpoint()
+	return serves && e.Incarnation == o.Incarnation
+}
+
+// SessionTakers returns the instances of a group that get new sessions: those that
+// run and are healthy, or, when there is none, those that run and have not been
+// checked yet. An instance that fails its checks never gets a session to keep: the
+// proxies can still send it a request that has nowhere else to go.
+// During a split they are those of the main pool.
+func (s *State) SessionTakers(group string) []*Instance {
+	return s.SessionTakersIn(group, s.TrafficSplit(group).Main())
+}
+
+// SessionTakersIn is [State.SessionTakers] for the sessions that are meant for a pool.
+func (s *State) SessionTakersIn(group string, want Pool) []*Instance {
+	list, split := s.serving(group), s.TrafficSplit(group)
+	takes := takers(list)
+	var pools [NumPools][]*Instance
+	for _, i := range list {
+		if p := split.PoolOf(i); takes(i) {
+			pools[p] = append(pools[p], i)
+		}
+	}
+	return pools[split.Resolve(want, func(p Pool) bool { return len(pools[p]) > 0 })]
+}
+
+// serving returns the instances of a group that have begun to serve and not ended.
+func (s *State) serving(group string) (list []*Instance) {
+	for _, i := range s.InstancesOf(group) {
+		if _, serves := i.Endpoint(); serves {
+			list = append(list, i)
+		}
+	}
+	return list
+}
+
+// takers tells which of those that serve are [State.SessionTakers].
+func takers(living []*Instance) func(*Instance) bool {
+	want := Unknown
+	for _, i := range living {
+		if i.State == Running && i.Health == Healthy {
+			want = Healthy
+			break
+		}
+	}
+	return func(i *Instance) bool { return i.State == Running && i.Health == want }
+}
+
+// sessionFleet is the instances of a group, as the [affinity.Fleet] of one command.
+type sessionFleet struct {
+	tx    *Tx
+	group string
+	split TrafficSplit
+}
+
+// Version implements [affinity.Fleet].
+func (f *sessionFleet) Version() uint64 { return f.tx.Instances.Digest() }
+
+// Serving implements [affinity.Fleet].
+func (f *sessionFleet) Serving() iter.Seq2[affinity.Owner, bool] {
+	return func(yield func(affinity.Owner, bool) bool) {
+		list := f.tx.serving(f.group)
+		takes := takers(list)
+		for _, i := range list {
+			if !yield(affinity.Owner{Instance: i.ID, Incarnation: i.Incarnation}, takes(i)) {
+				return
+			}
+		}
+	}
+}
+
+// PoolOf implements [affinity.Fleet].
+func (f *sessionFleet) PoolOf(instance string) int {
+	if f.split.IsZero() {
+		return int(PoolStable)
+	}
+	i, _ := f.tx.Instances.Get(instance)
+	return int(f.split.PoolOf(i))
+}
+
+// PoolFor implements [affinity.Fleet]. New sessions follow the shares; orphaned ones go to the main pool.
+func (f *sessionFleet) PoolFor(isNew bool, nth uint64, open [NumPools]bool) int {
+	want := f.split.Main()
+	if isNew && f.split.IsJudged() {
+		want = f.split.PoolAt(SequencePoint(nth))
+	}
+	return int(f.split.Resolve(want, func(p Pool) bool { return open[p] }))
 }

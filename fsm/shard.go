@@ -39,8 +39,8 @@ type ShardRow struct {
 }
 
 var shardTable = tableSpec[ShardRow]{
-	name: TableShards, noun: "shard",
-	key: func(r *ShardRow) string { return shardRowKey(r.Keyspace, r.First) },
+	Name: TableShards, Noun: "shard",
+	Key: func(r *ShardRow) string { return shardRowKey(r.Keyspace, r.First) },
 }
 
 func (r *ShardRow) revision() *uint64 { return &r.Revision }

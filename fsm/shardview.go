@@ -105,7 +105,7 @@ func (s *State) ShardsOfInstance(id string, last *InstanceShards) (*InstanceShar
 	if err != nil {
 		return nil, err
 	}
-	of := [3]uint64{s.Keyspaces.table.sum, s.Shards.table.sum, i.Revision}
+	of := [3]uint64{s.Keyspaces.Digest(), s.Shards.Digest(), i.Revision}
 	if last != nil && last.of == of {
 		return last, nil
 	}

@@ -10,6 +10,8 @@ import (
 	"hash/crc32"
 	"io"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 // The format of a snapshot:
@@ -62,7 +64,7 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 	}
 	sw.section(headerSection, func(row func(string) error) error { return row(string(header)) })
 	for _, t := range s.tables() {
-		sw.section(t.Name(), t.writeRows)
+		sw.section(t.Name(), t.WriteRows)
 	}
 	for _, u := range s.unknown {
 		sw.section(u.name, func(row func(string) error) error {
@@ -97,10 +99,7 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, err
 	}
 	s := NewState()
-	byName := map[string]anyTable{}
-	for _, t := range s.tables() {
-		byName[t.Name()] = t
-	}
+	tables := s.tables()
 	for {
 		name, err := sr.name()
 		if err != nil {
@@ -109,8 +108,8 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		if name == "" {
 			break
 		}
-		if t, known := byName[name]; known {
-			err = sr.rows(t.readRow)
+		if t := table.Named(tables, name); t != nil {
+			err = sr.rows(func(row []byte) error { return t.ReadRow(table.Journal{}, nil, row) })
 		} else {
 			u := section{name: name}
 			err = sr.rows(func(row []byte) error {

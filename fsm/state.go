@@ -1,6 +1,12 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
+)
 
 // State is everything the cluster agrees on, at one index of the Raft log. It
 // is immutable: readers take no lock and see one index.
@@ -26,12 +32,7 @@ type State struct {
 	GroupInstances   Table[GroupInstance]
 	instanceTokens   Table[instanceToken] // see InstanceByToken
 	ServiceIndexes   Table[ServiceIndex]
-	Sessions         SessionTable
-	SlotNumbers      Table[SlotNumbers]
-	SessionData      Table[SessionData]
-	SessionDataEnds  Table[SessionDataEnd]
-	SessionUsages    Table[SessionUsage]
-	sessionKeys      Table[sessionKeyRing] // see CookieKeys
+	Sessions         affinity.Store
 	Keyspaces        Table[Keyspace]
 	Shards           Table[ShardRow]
 	Stores           Table[Store]
@@ -76,12 +77,7 @@ func NewState() *State {
 		GroupInstances:   newTable(&groupInstanceTable),
 		instanceTokens:   newTable(&instanceTokenTable),
 		ServiceIndexes:   newTable(&serviceIndexTable),
-		Sessions:         newSessionTable(),
-		SlotNumbers:      newTable(&slotNumberTable),
-		SessionData:      newTable(&sessionDataTable),
-		SessionDataEnds:  newTable(&sessionDataEndTable),
-		SessionUsages:    newTable(&sessionUsageTable),
-		sessionKeys:      newTable(&sessionKeyTable),
+		Sessions:         affinity.NewStore(revisionField),
 		Keyspaces:        newTable(&keyspaceTable),
 		Shards:           newTable(&shardTable),
 		Stores:           newTable(&storeTable),
@@ -102,6 +98,7 @@ func NewState() *State {
 		Invitations:      newTable(&invitationTable),
 		Tokens:           newTable(&tokenTable),
 		Secrets:          newTable(&secretTable),
+		restore:          newRestoreTable(),
 	}
 	return s
 }
@@ -125,7 +122,7 @@ func (s *State) Revision() uint64 { return s.revision }
 func (s *State) Digest() uint64 {
 	d := s.revision
 	for _, t := range s.tables() {
-		d += t.digest()
+		d += t.Digest()
 	}
 	return d
 }
@@ -138,7 +135,7 @@ func (s *State) VerifyDigest() bool { return s.recomputeDigest() == s.Digest() }
 func (s *State) recomputeDigest() uint64 {
 	d := s.revision
 	for _, t := range s.tables() {
-		d += t.recomputeSum()
+		d += t.RecomputeDigest()
 	}
 	return d
 }
@@ -153,34 +150,19 @@ func (s *State) ClusterID() string {
 	return c.ID
 }
 
-// anyTable is what the machine and the snapshot need of a table, whatever its
-// noun.
-type anyTable interface {
-	Name() string
-	Len() int
-	digest() uint64
-	recomputeSum() uint64
-	undo(key string, old any)
-	writeRows(func(raw string) error) error
-	readRow(raw []byte) error
-	// stageRow stores a row of a snapshot that is restored through the log, in
-	// a staged state of a generation. live is the same table of tx.
-	stageRow(tx *Tx, live anyTable, generation uint64, raw []byte) error
-}
-
 // tables lists every table in a fixed order. A table that is missing here is
 // neither hashed nor saved; a test compares the list with State's fields.
-func (s *State) tables() []anyTable {
-	return []anyTable{
-		&s.Clusters.table, &s.Nodes.table, &s.Templates.table, &s.TemplateVersions.table, &s.Groups.table,
-		&s.Instances.table, &s.GroupInstances.table, &s.instanceTokens.table, &s.ServiceIndexes.table,
-		&s.Sessions, &s.SlotNumbers.table, &s.SessionData.table, &s.SessionDataEnds.table, &s.SessionUsages.table, &s.sessionKeys.table,
-		&s.Policies.table, &s.Windows.table, &s.Decisions.table, &s.Activities.table,
-		&s.Requests.table, &s.RequestOrder.table, &s.Origins.table, &s.Quarantine.table, &s.RemovedNodes.table, &s.restore,
-		&s.Keyspaces.table, &s.Shards.table, &s.Stores.table, &s.Replicas.table,
-		&s.Members.table, &s.KeyChains.table, &s.Invitations.table, &s.Tokens.table, &s.Secrets.table,
-		&s.Rollouts.table, &s.heldSecrets.table, &s.Artifacts.table, &s.Suspensions.table, &s.Memories.table, &s.Runs.table,
-	}
+func (s *State) tables() []table.Any {
+	return slices.Concat([]table.Any{
+		table.Of(&s.Clusters), table.Of(&s.Nodes), table.Of(&s.Templates), table.Of(&s.TemplateVersions), table.Of(&s.Groups),
+		table.Of(&s.Instances), table.Of(&s.GroupInstances), table.Of(&s.instanceTokens), table.Of(&s.ServiceIndexes),
+	}, affinity.Tables(&s.Sessions), []table.Any{
+		table.Of(&s.Policies), table.Of(&s.Windows), table.Of(&s.Decisions), table.Of(&s.Activities),
+		table.Of(&s.Requests), table.Of(&s.RequestOrder), table.Of(&s.Origins), table.Of(&s.Quarantine), table.Of(&s.RemovedNodes), &s.restore,
+		table.Of(&s.Keyspaces), table.Of(&s.Shards), table.Of(&s.Stores), table.Of(&s.Replicas),
+		table.Of(&s.Members), table.Of(&s.KeyChains), table.Of(&s.Invitations), table.Of(&s.Tokens), table.Of(&s.Secrets),
+		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
+	})
 }
 
 // fork returns a state that a transaction may change. It shares every table
@@ -189,29 +171,6 @@ func (s *State) fork() *State {
 	next := *s
 	next.generation++
 	return &next
-}
-
-func (t *table) digest() uint64 { return t.sum }
-
-// undo puts back what a change replaced.
-func (t *table) undo(key string, before any) {
-	if r, had := before.(*row); had {
-		t.set(key, r)
-		return
-	}
-	t.remove(key)
-}
-
-func (t *table) writeRows(write func(raw string) error) (err error) {
-	t.rows.Scan(func(_ string, r *row) bool {
-		raw := r.raw
-		if !t.spec.encoded {
-			raw = t.spec.marshal(r.value)
-		}
-		err = write(raw)
-		return err == nil
-	})
-	return err
 }
 
 // At returns the state placed at another index and term of the log: that of

@@ -19,8 +19,8 @@ type Store struct {
 }
 
 var storeTable = tableSpec[Store]{
-	name: TableStores, noun: "store",
-	key: func(s *Store) string { return s.ID },
+	Name: TableStores, Noun: "store",
+	Key: func(s *Store) string { return s.ID },
 }
 
 func (s *Store) revision() *uint64 { return &s.Revision }

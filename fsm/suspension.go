@@ -16,8 +16,8 @@ type Suspension struct {
 }
 
 var suspensionTable = tableSpec[Suspension]{
-	name: TableSuspensions, noun: "suspension",
-	key: func(s *Suspension) string { return s.Group + "/" + s.Policy },
+	Name: TableSuspensions, Noun: "suspension",
+	Key: func(s *Suspension) string { return s.Group + "/" + s.Policy },
 }
 
 func (s *Suspension) revision() *uint64 { return &s.Revision }

@@ -127,8 +127,8 @@ const (
 )
 
 var templateTable = tableSpec[Template]{
-	name: TableTemplates, noun: "template", encoded: true,
-	key: func(t *Template) string { return t.Name },
+	Name: TableTemplates, Noun: "template", Encoded: true,
+	Key: func(t *Template) string { return t.Name },
 }
 
 func (t *Template) revision() *uint64 { return &t.Revision }
@@ -137,8 +137,8 @@ func (t *Template) revision() *uint64 { return &t.Revision }
 // from [LevelTruth] on the newest keptVersions that were used, to go back to.
 // The current version stands in templateTable only.
 var templateVersionTable = tableSpec[Template]{
-	name: "templateVersions", noun: "template version", encoded: true, archive: true,
-	key: func(t *Template) string { return seqKey(t.Name, uint64(t.Version)) },
+	Name: "templateVersions", Noun: "template version", Encoded: true, Archive: true,
+	Key: func(t *Template) string { return seqKey(t.Name, uint64(t.Version)) },
 }
 
 // CheckOrDefault returns the template's health check with every default
@@ -151,14 +151,14 @@ func (t *Template) CheckOrDefault() HealthCheck {
 	if c.Type == CheckTTL {
 		// One missed heartbeat tells as much as several failed checks, and the
 		// first may take as long as any other.
-		c.TTL = c.TTL.or(c.Interval.or(10 * time.Second).Std())
+		c.TTL = c.TTL.Or(c.Interval.Or(10 * time.Second).Std())
 		c.Interval = c.TTL
-		c.Grace = c.Grace.or(max(30*time.Second, c.TTL.Std()))
+		c.Grace = c.Grace.Or(max(30*time.Second, c.TTL.Std()))
 		c.Fall = max(c.Fall, 1)
 	}
-	c.Interval = c.Interval.or(2 * time.Second)
-	c.Timeout = c.Timeout.or(time.Second)
-	c.Grace = c.Grace.or(30 * time.Second)
+	c.Interval = c.Interval.Or(2 * time.Second)
+	c.Timeout = c.Timeout.Or(time.Second)
+	c.Grace = c.Grace.Or(30 * time.Second)
 	c.Rise = max(c.Rise, 1)
 	if c.Fall == 0 {
 		c.Fall = 3
@@ -178,7 +178,7 @@ func (t *Template) StopOrDefault() Stop {
 	if s.Signal == "" {
 		s.Signal = "TERM"
 	}
-	s.Timeout = s.Timeout.or(10 * time.Second)
+	s.Timeout = s.Timeout.Or(10 * time.Second)
 	return s
 }
 
@@ -454,7 +454,7 @@ func (tx *Tx) dropEndedVersions() {
 	}
 	var ended []string
 	for _, c := range tx.changes {
-		if c.Table != instanceTable.name {
+		if c.Table != instanceTable.Name {
 			continue
 		}
 		before, _ := c.Old().(*Instance)

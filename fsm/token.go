@@ -54,7 +54,7 @@ const (
 )
 
 var tokenTable = tableSpec[Token]{
-	name: TableTokens, noun: "token", key: func(t *Token) string { return t.Name },
+	Name: TableTokens, Noun: "token", Key: func(t *Token) string { return t.Name },
 }
 
 func (t *Token) revision() *uint64 { return &t.Revision }

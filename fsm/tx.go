@@ -2,43 +2,54 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
-// Change is one row that a command wrote or removed. It holds the rows as
-// their table does: a row of an encoded table is decoded only when somebody
-// asks for it, which for most changes nobody does.
-type Change struct {
-	Table string
-	Key   string
+type (
+	// Table is an ordered, immutable set of rows of one noun.
+	Table[T any] = table.Table[T]
+	// Change is one row that a command wrote or removed.
+	Change = table.Change
+	// EncodedRow is a row of an encoded table as the table holds it.
+	EncodedRow       = table.EncodedRow
+	tableSpec[T any] = table.Spec[T]
+)
 
-	spec          rowDecoder
-	before, after any // *row; nil for no row; see Tx.withhold
-}
+func newTable[T any](spec *tableSpec[T]) Table[T] { return table.New(spec, revisionField) }
 
-// rowDecoder is what a Change needs of its table, whatever its noun.
-type rowDecoder interface {
-	valueOf(row any) any
-	withheld() bool // of a table whose rows watchers are not shown
-}
-
-// Withheld reports whether the rows are of a table that is read from the State
-// only: [Change.Old] and [Change.New] return nil.
-func (c Change) Withheld() bool { return c.spec.withheld() }
-
-// Old returns the row that was replaced or removed, as a pointer to the noun;
-// nil when there was none.
-func (c Change) Old() any { return c.spec.valueOf(c.before) }
-
-// New returns the row that was written, as a pointer to the noun; nil when the
-// row was removed.
-func (c Change) New() any { return c.spec.valueOf(c.after) }
-
-// Created reports whether there was no such row before.
-func (c Change) Created() bool { return c.before == nil }
-
-// Removed reports whether there is no such row any more.
-func (c Change) Removed() bool { return c.after == nil }
+// The tables whose changes others watch, as [Change.Table] names them.
+const (
+	TableActivities     = "activities"
+	TableClusters       = "clusters"
+	TableDecisions      = "decisions"
+	TableMemories       = "memories"
+	TableSuspensions    = "suspensions"
+	TableGroups         = "groups"
+	TableInstances      = "instances"
+	TableInvitations    = "invitations"
+	TableKeyChain       = "keyChain"
+	TableKeyspaces      = "keyspaces"
+	TableMembers        = "members"
+	TableNodes          = "nodes"
+	TablePolicies       = "policies"
+	TableQuarantine     = "quarantine"
+	TableReplicas       = "replicas"
+	TableRollouts       = "rollouts"
+	TableRuns           = "runs"
+	TableArtifacts      = "artifacts"
+	TableSecrets        = "secrets"
+	TableServiceIndexes = "serviceIndexes"
+	TableSessionKeys    = affinity.TableKeys
+	tableSessions       = affinity.TableSessions
+	TableShards         = "shards"
+	TableStores         = "stores"
+	TableTemplates      = "templates"
+	TableTokens         = "tokens"
+)
 
 // Meta is what the proposer and the log say about a command.
 type Meta struct {
@@ -68,47 +79,24 @@ type Tx struct {
 	pending map[Ref]bool
 }
 
+// journal returns where the writes of the transaction are counted and recorded.
+func (tx *Tx) journal() table.Journal {
+	return table.Journal{Generation: tx.State.generation, Revision: &tx.State.revision, Changes: &tx.changes}
+}
+
 // put stores a row, stamps its revision, and records the change. The row must
 // not be modified afterwards.
 func put[T any](tx *Tx, t *Table[T], v *T) *T {
-	t.table.put(tx, v)
+	table.Of(t).Put(tx.journal(), v)
 	return v
 }
 
-func (t *table) put(tx *Tx, v any) {
-	tx.State.revision++
-	if r, has := v.(revisioned); has && !t.spec.archive {
-		*r.revision() = tx.State.revision
-	}
-	t.own(tx.State.generation)
-	key := t.spec.key(v)
-	now := t.spec.encode(key, v)
-	c := Change{Table: t.spec.name, Key: key, spec: t.spec, after: now}
-	if old := t.set(key, now); old != nil {
-		c.before = old
-	}
-	tx.changes = append(tx.changes, c)
-}
-
 // del removes a row, if it is there, and records the change.
-func del[T any](tx *Tx, t *Table[T], key string) { t.table.del(tx, key) }
+func del[T any](tx *Tx, t *Table[T], key string) { table.Of(t).Delete(tx.journal(), key) }
 
-func (t *table) del(tx *Tx, key string) {
-	if _, has := t.rows.Get(key); !has {
-		return
-	}
-	t.own(tx.State.generation)
-	old := t.remove(key)
-	tx.State.revision++
-	tx.changes = append(tx.changes, Change{Table: t.spec.name, Key: key, spec: t.spec, before: old})
-}
-
-// delPrefix removes every row whose key begins with prefix. It collects the
-// keys first: a table must not be changed while it is walked.
+// delPrefix removes every row whose key begins with prefix.
 func delPrefix[T any](tx *Tx, t *Table[T], prefix string) {
-	for _, key := range t.table.keys(prefix) {
-		del(tx, t, key)
-	}
+	table.Of(t).DeletePrefix(tx.journal(), prefix)
 }
 
 // edit stores a changed copy of a row.
@@ -120,13 +108,9 @@ func edit[T any](tx *Tx, t *Table[T], v *T, change func(*T)) *T {
 
 // rollback undoes every change since mark, newest first.
 func (tx *Tx) rollback(mark int, revision uint64) {
-	byName := map[string]anyTable{}
-	for _, t := range tx.State.tables() {
-		byName[t.Name()] = t
-	}
-	for i := len(tx.changes) - 1; i >= mark; i-- {
-		c := tx.changes[i]
-		byName[c.Table].undo(c.Key, c.before)
+	tables := tx.State.tables()
+	for _, c := range slices.Backward(tx.changes[mark:]) {
+		table.Named(tables, c.Table).Undo(c)
 	}
 	tx.changes = tx.changes[:mark]
 	tx.State.revision = revision

@@ -56,7 +56,7 @@ func (u Update) StageTime(share int) time.Duration {
 	if share == AllTraffic {
 		return valueOr(u.Keep, Duration(5*time.Minute)).Std()
 	}
-	return u.CanaryTime.or(2 * time.Minute).Std()
+	return u.CanaryTime.Or(2 * time.Minute).Std()
 }
 
 // Surge is how many instances may run above a size.
@@ -66,7 +66,7 @@ func (u Update) Surge(size int) int { return valueOr(u.MaxSurge, max(1, size/4))
 func (u Update) BakeOrDefault() time.Duration { return valueOr(u.Bake, Duration(10*time.Second)).Std() }
 
 // DeadlineOrDefault is how long a rollout may make no progress.
-func (u Update) DeadlineOrDefault() time.Duration { return u.Deadline.or(10 * time.Minute).Std() }
+func (u Update) DeadlineOrDefault() time.Duration { return u.Deadline.Or(10 * time.Minute).Std() }
 
 // RollsBack reports whether a failed version is taken back automatically.
 func (u Update) RollsBack() bool { return valueOr(u.AutoRollback, true) }

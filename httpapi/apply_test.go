@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
@@ -47,7 +48,7 @@ func stepLine(name, operator, direction string, threshold int) string {
 }
 
 func cookieKey(id uint8) fsm.Command {
-	return fsm.RotateSessionKeys{ID: id, Secret: bytes.Repeat([]byte{id}, 16)}
+	return fsm.OnSessions(affinity.RotateSessionKeys{ID: id, Secret: bytes.Repeat([]byte{id}, 16)})
 }
 
 func withKey(a *api) *api {

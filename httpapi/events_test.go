@@ -98,13 +98,13 @@ func TestSessionsAreNoEvents(t *testing.T) {
 	}
 	const secret, data, id = "sixteen secret b", "what the client keeps", "the-id-of-a-session"
 	service(fsm.StickyShared)
-	a.cluster.Must(fsm.RotateSessionKeys{ID: 1, Secret: []byte(secret)})
-	a.cluster.Must(fsm.PutSessionData{Group: "web", Session: id, Data: []byte(data)})
+	a.cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: []byte(secret)}))
+	a.cluster.Must(fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: id, Data: []byte(data)}))
 	service(fsm.StickyTable)
 	for k := range 4000 {
 		key := affinity.KeyOf(strings.Repeat("s", 1+k%200))
-		a.cluster.Must(fsm.AssignSessions{Group: "web", Keys: key[:]})
-		a.cluster.Must(fsm.DeleteSessions{Group: "web", Keys: key[:]})
+		a.cluster.Must(fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: key[:]}))
+		a.cluster.Must(fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: key[:]}))
 	}
 	a.cluster.Must(fsm.PutTemplate{Template: fsm.Template{Name: "last", Driver: "process", Command: "@sample"}})
 	after := recent(t, a, "?limit=1000", "template last was created")

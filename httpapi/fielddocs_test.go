@@ -20,7 +20,7 @@ import (
 // document of a binary that has no sources: "Group" and "Group.minSize".
 func TestFieldDocs(t *testing.T) {
 	docs := map[string]string{}
-	for _, dir := range []string{"../fsm", "../fsm/affinity", "../client", "."} {
+	for _, dir := range []string{"../fsm/types", "../fsm", "../fsm/affinity", "../client", "."} {
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil || len(files) == 0 {
 			t.Fatal(dir, err)

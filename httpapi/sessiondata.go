@@ -9,25 +9,26 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 // SessionStore keeps the data of groups whose strategy is "shared".
 type SessionStore interface {
 	// Get returns a session's data, which may have expired. at is the state
 	// that the read asks for: the store finds the data there, or where it is.
-	Get(ctx context.Context, at *fsm.State, group, session string) (*fsm.SessionData, error)
+	Get(ctx context.Context, at *fsm.State, group, session string) (*affinity.SessionData, error)
 	// Put writes data, if the group's sessions have data.
-	Put(ctx context.Context, c fsm.PutSessionData) (Written[fsm.SessionData], error)
+	Put(ctx context.Context, c affinity.PutSessionData) (Written[affinity.SessionData], error)
 	// Delete removes data and returns the index of that.
-	Delete(ctx context.Context, c fsm.DeleteSessionData) (uint64, error)
+	Delete(ctx context.Context, c affinity.DeleteSessionData) (uint64, error)
 }
 
 // replicatedData is the store in the replicated state.
 type replicatedData struct{ cluster Cluster }
 
 // Get implements [SessionStore].
-func (replicatedData) Get(_ context.Context, at *fsm.State, group, session string) (*fsm.SessionData, error) {
-	d, ok := at.SessionData.Get(group + "/" + session)
+func (replicatedData) Get(_ context.Context, at *fsm.State, group, session string) (*affinity.SessionData, error) {
+	d, ok := at.Sessions.Data.Get(group + "/" + session)
 	if !ok {
 		return nil, unknownData()
 	}
@@ -35,14 +36,14 @@ func (replicatedData) Get(_ context.Context, at *fsm.State, group, session strin
 }
 
 // Put implements [SessionStore].
-func (r replicatedData) Put(ctx context.Context, c fsm.PutSessionData) (Written[fsm.SessionData], error) {
-	table := func(s *fsm.State) *fsm.Table[fsm.SessionData] { return &s.SessionData }
-	return propose(ctx, r.cluster, c, table, c.Group+"/"+c.Session)
+func (r replicatedData) Put(ctx context.Context, c affinity.PutSessionData) (Written[affinity.SessionData], error) {
+	table := func(s *fsm.State) *fsm.Table[affinity.SessionData] { return &s.Sessions.Data }
+	return propose(ctx, r.cluster, fsm.OnSessions(c), table, c.Group+"/"+c.Session)
 }
 
 // Delete implements [SessionStore].
-func (r replicatedData) Delete(ctx context.Context, c fsm.DeleteSessionData) (uint64, error) {
-	res, err := r.cluster.Propose(ctx, c)
+func (r replicatedData) Delete(ctx context.Context, c affinity.DeleteSessionData) (uint64, error) {
+	res, err := r.cluster.Propose(ctx, fsm.OnSessions(c))
 	return res.Index, err
 }
 
@@ -64,24 +65,11 @@ func unknownData() error {
 	return fsm.Errorf(fsm.NotFound, "session data", "", "does not exist")
 }
 
-// sharedGroup returns the name of the path's group, whose sessions have data.
-func (c *call) sharedGroup(s *fsm.State) (string, error) {
-	g, err := s.Groups.Lookup(c.param("group"))
-	if err != nil {
-		return "", err
-	}
-	if g.Service == nil || g.Service.Stickiness.Strategy != fsm.StickyShared {
-		return "", fsm.Errorf(fsm.Conflict, "group", g.Name, "has no service whose sessions are %s", fsm.StickyShared).
-			WithHint("set service.stickiness.strategy of the group to %q", fsm.StickyShared)
-	}
-	return g.Name, nil
-}
-
 // data returns the data of the path's session as of a state; what has expired
 // is absent, be it removed already or not.
-func (c *call) data(s *fsm.State, id string) (*fsm.SessionData, error) {
-	group, err := c.sharedGroup(s)
-	if err != nil {
+func (c *call) data(s *fsm.State, id string) (*affinity.SessionData, error) {
+	group := c.param("group")
+	if _, err := s.SessionTTL(group, fsm.StickyShared); err != nil {
 		return nil, err
 	}
 	d, err := c.s.cfg.SessionData.Get(c.ctx, s, group, id)
@@ -96,8 +84,8 @@ func getSessionData(c *call) error {
 	if err != nil {
 		return err
 	}
-	find := func(s *fsm.State) (*fsm.SessionData, error) { return c.data(s, id) }
-	return showAs(c, find, func(d *fsm.SessionData) error {
+	find := func(s *fsm.State) (*affinity.SessionData, error) { return c.data(s, id) }
+	return showAs(c, find, func(d *affinity.SessionData) error {
 		media := d.ContentType
 		if media == "" {
 			media = octets
@@ -132,7 +120,7 @@ func (c *call) ttl() (fsm.Duration, error) {
 }
 
 func putSessionData(c *call) error {
-	cmd := fsm.PutSessionData{Group: c.param("group"), ContentType: c.gin.Request.Header.Get("Content-Type")}
+	cmd := affinity.PutSessionData{Group: c.param("group"), ContentType: c.gin.Request.Header.Get("Content-Type")}
 	var err error
 	if cmd.Session, err = c.session(); err != nil {
 		return err
@@ -140,7 +128,7 @@ func putSessionData(c *call) error {
 	if cmd.TTL, err = c.ttl(); err != nil {
 		return err
 	}
-	if cmd.Data, err = c.smallBody(fsm.MaxSessionDataBytes, "session data"); err != nil {
+	if cmd.Data, err = c.smallBody(affinity.MaxSessionDataBytes, "session data"); err != nil {
 		return err
 	}
 	if err := cmd.Validate(); err != nil {
@@ -157,7 +145,7 @@ func putSessionData(c *call) error {
 	if err != nil {
 		return c.failedCondition(err)
 	}
-	return reply(c, w, func(d *fsm.SessionData) any {
+	return reply(c, w, func(d *affinity.SessionData) any {
 		return &client.SessionDataInfo{
 			Group: d.Group, Session: d.Session, Bytes: len(d.Data), ContentType: d.ContentType,
 			ExpiresAt: d.ExpiresAt, UpdatedAt: d.UpdatedAt, Revision: d.Revision,
@@ -195,7 +183,7 @@ func deleteSessionData(c *call) error {
 	if err != nil {
 		return err
 	}
-	cmd := fsm.DeleteSessionData{Group: c.param("group"), Session: id}
+	cmd := affinity.DeleteSessionData{Group: c.param("group"), Session: id}
 	if cmd.IfRevision, err = c.condition(nil); err != nil {
 		return err
 	}

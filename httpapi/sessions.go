@@ -53,7 +53,7 @@ type oneByOne struct{ cluster Cluster }
 
 // Assign implements [Sessions].
 func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (affinity.Assignment, error) {
-	res, err := o.cluster.Propose(ctx, fsm.AssignSessions{Group: group, Keys: key[:]})
+	res, err := o.cluster.Propose(ctx, fsm.OnSessions(affinity.AssignSessions{Group: group, Keys: key[:]}))
 	if err != nil {
 		return affinity.Assignment{}, err
 	}
@@ -70,7 +70,7 @@ func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (affin
 // session returns the session that the path names.
 func (c *call) session() (string, error) {
 	id := c.param("session")
-	return id, fsm.CheckSessionID(id)
+	return id, affinity.CheckSessionID(id)
 }
 
 // strategyOf is how a group's service treats sessions.
@@ -162,7 +162,7 @@ func getSession(c *call) error {
 	key := affinity.KeyOf(id)
 	v, ok := s.Session(g.Name, key)
 	if !ok {
-		return fsm.ErrUnknownSession
+		return affinity.ErrUnknownSession
 	}
 	out := client.Session{Group: g.Name, Session: id, Key: hex.EncodeToString(key[:]), SessionView: v}
 	if i, ok := s.Instances.Get(v.Instance); ok {
@@ -180,7 +180,7 @@ func deleteSession(c *call) error {
 		return err
 	}
 	key := affinity.KeyOf(id)
-	return c.remove(fsm.DeleteSessions{Group: c.param("group"), Keys: key[:]})
+	return c.remove(fsm.OnSessions(affinity.DeleteSessions{Group: c.param("group"), Keys: key[:]}))
 }
 
 func sessionStats(c *call) error {
@@ -196,7 +196,7 @@ func sessionStats(c *call) error {
 	if g.Service != nil {
 		out.Strategy = g.Service.WithDefaults().Stickiness.Strategy
 	}
-	if u, ok := s.SessionUsages.Get(g.Name); ok {
+	if u, ok := s.Sessions.Usages.Get(g.Name); ok {
 		out.DataEntries, out.DataBytes = u.Entries, u.Bytes
 	}
 	return c.json(http.StatusOK, &out)

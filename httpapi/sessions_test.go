@@ -206,7 +206,7 @@ type late struct {
 // Assign implements httpapi.Sessions.
 func (l *late) Assign(_ context.Context, group string, key [16]byte) (affinity.Assignment, error) {
 	l.calls++
-	res := l.Must(fsm.AssignSessions{Group: group, Keys: key[:]})
+	res := l.Must(fsm.OnSessions(affinity.AssignSessions{Group: group, Keys: key[:]}))
 	a := res.Value.([]affinity.Assignment)[0]
 	if l.calls <= l.ends {
 		l.Report(a.Instance, fsm.Failed, "")
@@ -357,10 +357,12 @@ func TestSharedSessionData(t *testing.T) {
 }
 
 // store is a store that is not in the replicated state.
-type store struct{ rows map[string]fsm.SessionData }
+type store struct {
+	rows map[string]affinity.SessionData
+}
 
 // Get implements httpapi.SessionStore.
-func (s *store) Get(_ context.Context, _ *fsm.State, _, session string) (*fsm.SessionData, error) {
+func (s *store) Get(_ context.Context, _ *fsm.State, _, session string) (*affinity.SessionData, error) {
 	d, ok := s.rows[session]
 	if !ok {
 		return nil, fsm.Errorf(fsm.NotFound, "session data", "", "does not exist")
@@ -369,15 +371,15 @@ func (s *store) Get(_ context.Context, _ *fsm.State, _, session string) (*fsm.Se
 }
 
 // Put implements httpapi.SessionStore.
-func (s *store) Put(_ context.Context, c fsm.PutSessionData) (httpapi.Written[fsm.SessionData], error) {
+func (s *store) Put(_ context.Context, c affinity.PutSessionData) (httpapi.Written[affinity.SessionData], error) {
 	old, had := s.rows[c.Session]
-	d := fsm.SessionData{Group: c.Group, Session: c.Session, Data: c.Data, ExpiresAt: time.Now().Add(c.TTL.Std()), Revision: 7}
+	d := affinity.SessionData{Group: c.Group, Session: c.Session, Data: c.Data, ExpiresAt: time.Now().Add(c.TTL.Std()), Revision: 7}
 	s.rows[c.Session] = d
-	return httpapi.Written[fsm.SessionData]{Row: &d, Index: 77, Created: !had || old.Expired(time.Now())}, nil
+	return httpapi.Written[affinity.SessionData]{Row: &d, Index: 77, Created: !had || old.Expired(time.Now())}, nil
 }
 
 // Delete implements httpapi.SessionStore.
-func (s *store) Delete(_ context.Context, c fsm.DeleteSessionData) (uint64, error) {
+func (s *store) Delete(_ context.Context, c affinity.DeleteSessionData) (uint64, error) {
 	delete(s.rows, c.Session)
 	return 78, nil
 }
@@ -385,19 +387,19 @@ func (s *store) Delete(_ context.Context, c fsm.DeleteSessionData) (uint64, erro
 // The data may be kept elsewhere. What has expired is gone, be it removed from
 // there already or not.
 func TestSessionDataElsewhere(t *testing.T) {
-	st := &store{rows: map[string]fsm.SessionData{}}
+	st := &store{rows: map[string]affinity.SessionData{}}
 	a := newAPI(t, func(c *httpapi.Config) { c.SessionData = st })
 	serve(a.cluster, fsm.StickyShared, 1)
 	path := "/v1/groups/web/sessions/anna/data?ttl=1h"
 	w := a.do("PUT", path, "x")
 	want[client.SessionDataInfo](t, w, 201)
-	if w.Header().Get("Paceline-Index") != "77" || a.cluster.State().SessionData.Len() != 0 {
+	if w.Header().Get("Paceline-Index") != "77" || a.cluster.State().Sessions.Data.Len() != 0 {
 		t.Errorf("index %s", w.Header().Get("Paceline-Index"))
 	}
 	if w := a.data("GET", ""); w.Code != 200 || w.Body.String() != "x" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	st.rows["anna"] = fsm.SessionData{Data: []byte("x"), ExpiresAt: time.Now().Add(-time.Second), Revision: 7}
+	st.rows["anna"] = affinity.SessionData{Data: []byte("x"), ExpiresAt: time.Now().Add(-time.Second), Revision: 7}
 	problem(t, a.data("GET", ""), 404, fsm.NotFound)
 	want[client.SessionDataInfo](t, a.do("PUT", path, "x"), 201)
 	if w := a.data("DELETE", ""); w.Code != 204 || len(st.rows) != 0 || w.Header().Get("Paceline-Index") != "78" {

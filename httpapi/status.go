@@ -238,7 +238,7 @@ func (v *overview) addSessions() {
 		v.out.Sessions.Sticky += stats.Sessions
 		v.out.Sessions.Orphaned += stats.Orphaned
 	}
-	v.out.Sessions.Shared = v.state.SessionData.Len()
+	v.out.Sessions.Shared = v.state.Sessions.Data.Len()
 }
 
 // firstRows keeps as many rows as a status has at most.

@@ -49,14 +49,14 @@ func TestScaleInSparesSessionsAndRequests(t *testing.T) {
 		key := affinity.KeyOf(fmt.Sprintf("s%d", k))
 		keys = append(keys, key[:]...)
 	}
-	s.must(t, fsm.AssignSessions{Group: "web", Keys: keys})
+	s.must(t, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: keys}))
 	var ended []byte
 	for key, v := range s.State().SessionsFrom("web", [16]byte{}) {
 		if v.Instance == list[0].ID && len(ended) < 9*16 {
 			ended = append(ended, key[:]...)
 		}
 	}
-	s.must(t, fsm.DeleteSessions{Group: "web", Keys: ended})
+	s.must(t, fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: ended}))
 	if got := victim(busy); got != list[0].ID {
 		t.Errorf("%s goes, want the one with the fewest sessions, %s", got, list[0].ID)
 	}
@@ -101,7 +101,7 @@ func TestZonesGoBeforeSessions(t *testing.T) {
 			keys = append(keys, key[:]...)
 		}
 	}
-	s.must(t, fsm.AssignSessions{Group: "web", Keys: keys}, fsm.SetDesired{Group: "web", To: 3})
+	s.must(t, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: keys}), fsm.SetDesired{Group: "web", To: 3})
 	s.step(0)
 	zones := map[string]bool{}
 	for _, i := range s.in(fsm.Running) {

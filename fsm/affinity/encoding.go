@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 // In a snapshot a set is a head and then packs of sessions. Each of these records
@@ -18,14 +20,21 @@ const (
 	packRows = 4096
 )
 
-// Digest returns a hash of the content, whatever the order in which it was written.
-func (s *Set) Digest() uint64 { return s.rowsSum + s.headSum }
+// setTable holds the sticky sessions. A row is the [Set] of one group, so that a command
+// makes one change however many sessions it writes. Sets hash and encode themselves.
+type setTable struct{ table.Rows }
 
-// RecomputeDigest hashes every session again, to compare with [Set.Digest].
-func (s *Set) RecomputeDigest() uint64 {
-	sum := s.hashHead()
-	for r := range s.tree.from([16]byte{}) {
-		sum += s.hash(r)
+// digest returns a hash of the content, whatever the order in which it was written.
+func (s *Set) digest() uint64 { return s.rowsSum + s.headSum }
+
+// RecomputeDigest implements [table.Any].
+func (t *setTable) RecomputeDigest() (sum uint64) {
+	for set := range t.Values {
+		s := set.(*Set)
+		sum += s.hashHead()
+		for r := range s.tree.from([16]byte{}) {
+			sum += s.hash(r)
+		}
 	}
 	return sum
 }
@@ -63,44 +72,46 @@ func (s *Set) head() []byte {
 	return b
 }
 
-// Encode writes the set as records, which [Decode] takes one by one.
-func (s *Set) Encode(write func(record string) error) error {
-	if err := write(string(s.head())); err != nil {
-		return err
-	}
-	pack := s.begin(kindPack)
-	start, left := len(pack), s.Len()
-	for r := range s.tree.from([16]byte{}) {
-		pack, left = appendRow(pack, r), left-1
-		if left == 0 || len(pack) == start+packRows*rowBytes {
-			if err := write(string(pack)); err != nil {
-				return err
+// WriteRows implements [table.Any].
+func (t *setTable) WriteRows(write func(record string) error) error {
+	for set := range t.Values {
+		s := set.(*Set)
+		if err := write(string(s.head())); err != nil {
+			return err
+		}
+		pack := s.begin(kindPack)
+		start, left := len(pack), s.Len()
+		for r := range s.tree.from([16]byte{}) {
+			pack, left = appendRow(pack, r), left-1
+			if left == 0 || len(pack) == start+packRows*rowBytes {
+				if err := write(string(pack)); err != nil {
+					return err
+				}
+				pack = pack[:start]
 			}
-			pack = pack[:start]
 		}
 	}
 	return nil
 }
 
-var errRecord = errors.New("row of table sessions does not decode")
-
-// Decode returns a group's set with one more record. soFar returns the set that the
-// earlier records of a group have made, or nil. For the token, see [Set.Edit].
-func Decode(record []byte, token uint64, soFar func(group string) *Set) (*Set, error) {
-	if len(record) < 2 {
-		return nil, errRecord
+// ReadRow implements [table.Any]: it adds a record to the set of its group. The token is the generation
+// of the state that is read. That is the number of a restore's pieces at most, and each of them
+// has raised the revision, from which the tokens of later drafts are made.
+func (t *setTable) ReadRow(j table.Journal, _ table.Any, record []byte) error {
+	f := fields{bytes.NewBuffer(record[min(2, len(record)):])}
+	s, ok := newSet(f.string()), false
+	if old, begun := t.Get(s.group).(*Set); begun {
+		*s = *old
+		rows, isPack := bytes.CutPrefix(record, s.begin(kindPack))
+		ok = isPack && s.readPack(j.Generation, rows)
+	} else {
+		ok = s.readHead(f) && bytes.Equal(s.head(), record)
 	}
-	f := fields{bytes.NewBuffer(record[2:])}
-	group := f.string()
-	if old := soFar(group); old != nil {
-		s := *old
-		if rows, isPack := bytes.CutPrefix(record, s.begin(kindPack)); isPack && s.readPack(token, rows) {
-			return &s, nil
-		}
-	} else if s := NewSet(group); s.readHead(f) && bytes.Equal(s.head(), record) {
-		return s, nil
+	if !ok {
+		return errors.New("row of table sessions does not decode")
 	}
-	return nil, errRecord
+	t.SetHashed(j.Generation, s, s.digest())
+	return nil
 }
 
 // fields takes fields off a head. It reports no errors: a damaged head is found

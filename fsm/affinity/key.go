@@ -3,9 +3,23 @@ package affinity
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"unicode/utf8"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/fsm/types"
 )
+
+// maxSessionID bounds the text by which a client names its session.
+const maxSessionID = 256
+
+// CheckSessionID refuses a text that cannot name a session.
+func CheckSessionID(id string) error {
+	if id == "" || len(id) > maxSessionID || !utf8.ValidString(id) {
+		return types.Errorf(types.Invalid, "session", "", "has an id of %d bytes, which is not UTF-8 text of 1 to %d bytes", len(id), maxSessionID)
+	}
+	return nil
+}
 
 // KeyOf returns the key of a session in the replicated state. 32 hexadecimal
 // digits are the key itself, so that a proxy can make both; any other text is

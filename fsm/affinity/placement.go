@@ -4,19 +4,20 @@ import (
 	"iter"
 	"math"
 	"slices"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
+	"github.com/pacelinehq/paceline/fsm/types"
 )
 
 // Pools is the number of pools into which a rollout may divide the instances of a group.
 const Pools = 3
 
-// Fleet tells a [Draft] about the instances of its group.
+// Fleet tells a command about the instances of its group.
 type Fleet interface {
 	// Version changes whenever Serving may yield something else.
 	Version() uint64
 	// Serving yields the owners whose process serves, and whether each takes new sessions.
 	Serving() iter.Seq2[Owner, bool]
-	// NewSlots reserves n slot numbers that the cluster has never used, and returns the first.
-	NewSlots(n int) (first uint32, ok bool)
 	// PoolOf returns the pool of an instance that serves.
 	PoolOf(instance string) int
 	// PoolFor returns the pool for the group's nth new session, or for an orphaned one.
@@ -76,18 +77,19 @@ type placer struct {
 	set    Set
 	status slotStatus
 	fleet  Fleet
+	tx     *Tx // numbers the new slots
 	// The rest is made when it is first needed.
 	heaps  [Pools]loadHeap // the slots that take sessions
 	open   [Pools]bool     // whose heap is not empty
 	places map[Owner]int
 }
 
-func newPlacer(s *Set, fleet Fleet) placer {
+func newPlacer(s *Set, fleet Fleet, tx *Tx) placer {
 	status := s.status
 	if status == nil || status.version != fleet.Version() {
 		status = statusOf(s.slots, fleet)
 	}
-	p := placer{set: *s, status: *status, fleet: fleet}
+	p := placer{set: *s, status: *status, fleet: fleet, tx: tx}
 	p.set.slots, p.status.states = slices.Clone(s.slots), slices.Clone(status.states)
 	return p
 }
@@ -123,12 +125,13 @@ func (p *placer) place(wanted Owner, isNew bool) (number uint32, err error) {
 // makeHeaps gives slots to the owners that have none, and orders the slots that take sessions.
 func (p *placer) makeHeaps() error {
 	if n := len(p.status.slotless); n > 0 {
-		first, ok := p.fleet.NewSlots(n)
-		if !ok {
-			return &Error{Kind: Exhausted, Message: "cannot take a session: every slot number of the cluster was used"}
+		last := p.tx.LastSlot()
+		if last+uint32(n) <= last {
+			return types.Errorf(types.Exhausted, "", "", "cannot take a session: every slot number of the cluster was used")
 		}
+		table.Of(&p.tx.SlotNumbers).Put(p.tx.Journal, &SlotNumbers{Last: last + uint32(n)})
 		for k, owner := range p.status.slotless {
-			p.set.slots = append(p.set.slots, slot{Owner: owner, number: first + uint32(k)})
+			p.set.slots = append(p.set.slots, slot{Owner: owner, number: last + 1 + uint32(k)})
 			p.status.states = append(p.status.states, slotTakes)
 		}
 		p.status.slotless = nil
@@ -141,7 +144,8 @@ func (p *placer) makeHeaps() error {
 		}
 	}
 	if p.open == [Pools]bool{} {
-		return &Error{Unavailable, "has no instance that can take a session", "wait until an instance of the group is running and healthy, then try again"}
+		return types.Errorf(types.Unavailable, "", "", "has no instance that can take a session").
+			WithHint("wait until an instance of the group is running and healthy, then try again")
 	}
 	for _, h := range p.heaps {
 		for k := len(h)/2 - 1; k >= 0; k-- {

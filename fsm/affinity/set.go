@@ -1,6 +1,3 @@
-// Package affinity keeps the sticky sessions of one group: which instance serves each
-// session, and where a new or an orphaned one goes. A [Set] never changes; a [Draft]
-// makes the next one. It is a part of the replicated state, and as pure as package fsm.
 package affinity
 
 import (
@@ -41,13 +38,10 @@ type slot struct {
 	count  uint32 // sessions
 }
 
-// NewSet returns the empty set of a group.
-func NewSet(group string) *Set {
+// newSet returns the empty set of a group.
+func newSet(group string) *Set {
 	return &Set{group: group, seed: xxh3.HashStringSeed(group, xxh3.HashString("sessions"))}
 }
-
-// Group returns the name of the set's group.
-func (s *Set) Group() string { return s.group }
 
 // Len returns the number of sessions.
 func (s *Set) Len() int { return s.tree.count }

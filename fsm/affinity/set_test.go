@@ -2,35 +2,19 @@ package affinity_test
 
 import (
 	"bytes"
-	"iter"
 	"testing"
-	"time"
 
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
-
-// oneInstance is a fleet whose only instance takes sessions.
-type oneInstance struct{}
-
-func (oneInstance) Version() uint64                                { return 1 }
-func (oneInstance) NewSlots(int) (uint32, bool)                    { return 1, true }
-func (oneInstance) PoolOf(string) int                              { return 0 }
-func (oneInstance) PoolFor(bool, uint64, [affinity.Pools]bool) int { return 0 }
-
-func (oneInstance) Serving() iter.Seq2[affinity.Owner, bool] {
-	return func(yield func(affinity.Owner, bool) bool) {
-		yield(affinity.Owner{Instance: "i1", Incarnation: 1}, true)
-	}
-}
 
 // records returns the encoding of a set with two sessions.
 func records(t testing.TB) (head, pack []byte) {
-	d := affinity.NewSet("web").Edit(1, oneInstance{})
-	if _, err := d.Assign(append(make([]byte, 31), 1), nil, time.Unix(1, 0)); err != nil {
-		t.Fatal(err)
-	}
+	m := sticky(t, 1, fsm.StickyTable)
+	step(t, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: keysOf(key{}, key{15: 1})}))
 	var list [][]byte
-	err := d.Finish().Encode(func(record string) error {
+	err := affinity.Tables(&m.State().Sessions)[0].WriteRows(func(record string) error {
 		list = append(list, []byte(record))
 		return nil
 	})
@@ -42,15 +26,13 @@ func records(t testing.TB) (head, pack []byte) {
 
 // decode reports whether records are taken, and whether the rolling digest matches them.
 func decode(records ...[]byte) (taken, matches bool) {
-	sets := map[string]*affinity.Set{}
+	sets := affinity.Tables(&fsm.NewState().Sessions)[0]
 	for _, record := range records {
-		set, err := affinity.Decode(record, 0, func(group string) *affinity.Set { return sets[group] })
-		if err != nil {
+		if sets.ReadRow(table.Journal{}, nil, record) != nil {
 			return false, true
 		}
-		sets[set.Group()], matches = set, set.Digest() == set.RecomputeDigest()
 	}
-	return true, matches
+	return true, sets.Digest() == sets.RecomputeDigest()
 }
 
 // TestDamagedRecords: records that are cut short, twice there, without their

@@ -2,6 +2,7 @@ package archtest
 
 import (
 	"go/ast"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -12,10 +13,10 @@ import (
 	"strings"
 )
 
-const (
-	commandsFile = "commands.go"
-	entryFunc    = "entry"
-)
+const commandsFile = "commands.go"
+
+// entryFuncs make the rows of the command table.
+var entryFuncs = []string{"entry", "sessionEntry"}
 
 // command is a type of the replicated state that can stand in the log.
 type command struct {
@@ -29,37 +30,38 @@ type command struct {
 // source declares them, in the order of the table.
 func (t *Tree) Commands() []string {
 	var names []string
-	for _, p := range t.Packages {
-		if p.Dir != fsmDir {
-			continue
-		}
-		declared := declaredCommands(p)
-		for _, e := range tableEntries(p) {
-			for _, d := range declared {
-				if d.typ == e.typ {
-					names = append(names, d.name)
-				}
-			}
+	declared := t.declaredCommands()
+	for _, e := range t.tableEntries() {
+		if at := slices.IndexFunc(declared, func(d command) bool { return d.typ == e.typ }); at >= 0 {
+			names = append(names, declared[at].name)
 		}
 	}
 	return names
 }
 
+// fsmFiles yields the sources of fsm and of the packages below it, each with the
+// qualifier by which fsm names its types.
+func (t *Tree) fsmFiles(yield func(string, *File) bool) {
+	for _, p := range t.Packages {
+		for _, f := range fsmSources(p) {
+			if !yield(strings.TrimPrefix(p.name()+".", fsmDir+"."), f) {
+				return
+			}
+		}
+	}
+}
+
 // declaredCommands finds the types with the methods of a command.
-func declaredCommands(p *Package) []command {
+func (t *Tree) declaredCommands() (found []command) {
 	names := map[string]string{}
-	var found []command
-	for _, f := range p.sources() {
+	for qualifier, f := range t.fsmFiles {
 		for _, d := range f.AST.Decls {
-			fn, ok := d.(*ast.FuncDecl)
-			if !ok || fn.Recv == nil {
-				continue
-			}
-			if fn.Name.Name == "Name" {
-				names[receiver(fn)] = returnedString(fn)
-			}
-			if fn.Name.Name == "Apply" && takesTx(fn) {
-				found = append(found, command{typ: receiver(fn), file: f, node: fn})
+			switch fn, ok := d.(*ast.FuncDecl); {
+			case !ok || fn.Recv == nil:
+			case fn.Name.Name == "Name":
+				names[qualifier+receiver(fn)] = returnedString(fn)
+			case fn.Name.Name == "Apply" && takesTx(fn):
+				found = append(found, command{typ: qualifier + receiver(fn), file: f, node: fn})
 			}
 		}
 	}
@@ -71,15 +73,7 @@ func declaredCommands(p *Package) []command {
 
 // takesTx reports whether a method's only parameter is a *Tx.
 func takesTx(fn *ast.FuncDecl) bool {
-	if fn.Type.Params.NumFields() != 1 {
-		return false
-	}
-	star, ok := fn.Type.Params.List[0].Type.(*ast.StarExpr)
-	if !ok {
-		return false
-	}
-	id, ok := star.X.(*ast.Ident)
-	return ok && id.Name == "Tx"
+	return fn.Type.Params.NumFields() == 1 && types.ExprString(fn.Type.Params.List[0].Type) == "*Tx"
 }
 
 // returnedString is the literal that a one-line function returns, or "".
@@ -110,20 +104,11 @@ type tableEntry struct {
 }
 
 // tableEntries finds the entries of the command table, wherever they stand.
-func tableEntries(p *Package) []tableEntry {
-	var found []tableEntry
-	for _, f := range p.sources() {
+func (t *Tree) tableEntries() (found []tableEntry) {
+	for _, f := range t.fsmFiles {
 		ast.Inspect(f.AST, func(n ast.Node) bool {
-			index, ok := n.(*ast.IndexExpr)
-			if !ok {
-				return true
-			}
-			fn, ok := index.X.(*ast.Ident)
-			if !ok || fn.Name != entryFunc {
-				return true
-			}
-			if typ, ok := index.Index.(*ast.Ident); ok {
-				found = append(found, tableEntry{typ: typ.Name, file: f, node: n})
+			if index, ok := n.(*ast.IndexExpr); ok && slices.Contains(entryFuncs, types.ExprString(index.X)) {
+				found = append(found, tableEntry{typ: types.ExprString(index.Index), file: f, node: n})
 			}
 			return true
 		})
@@ -136,7 +121,7 @@ func checkCommandTable(c *checker, p *Package) {
 		return
 	}
 	listed := map[string]bool{}
-	for _, e := range tableEntries(p) {
+	for _, e := range c.tableEntries() {
 		if path.Base(e.file.Path) != commandsFile {
 			c.report(e.file, e.node.Pos(), "%s belongs into the table of %s", e.typ, commandsFile)
 		}
@@ -145,7 +130,7 @@ func checkCommandTable(c *checker, p *Package) {
 		}
 		listed[e.typ] = true
 	}
-	for _, d := range declaredCommands(p) {
+	for _, d := range c.declaredCommands() {
 		if !listed[d.typ] {
 			c.report(d.file, d.node.Pos(), "command %s is missing from the table of %s", d.typ, commandsFile)
 		}
@@ -161,7 +146,7 @@ func checkCommandScripts(c *checker, p *Package) {
 		c.reportLine(fsmDir+"/testdata", 0, "cannot be read: %v", err)
 		return
 	}
-	for _, d := range declaredCommands(p) {
+	for _, d := range c.declaredCommands() {
 		word := regexp.MustCompile(`\b` + regexp.QuoteMeta(d.name) + `\b`)
 		if !word.MatchString(scripts) {
 			c.report(d.file, d.node.Pos(), "command %s appears in no script of %s/testdata", d.name, fsmDir)

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
@@ -51,7 +52,7 @@ func TestRandomDirectories(t *testing.T) {
 	tempDir := t.TempDir
 	rapid.Check(t, func(t *rapid.T) {
 		cluster := httpapitest.New("n1")
-		cluster.Must(fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})
+		cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 		api, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
 		if err != nil {
 			t.Fatal(err)

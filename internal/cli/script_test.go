@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
@@ -65,7 +66,7 @@ type clusterKey struct{}
 func setup(e *testscript.Env) error {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
-	cluster.Must(fsm.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})
+	cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)}))
 	file := e.WorkDir + "/tokens"
 	if err := os.WriteFile(file, []byte(tokens), 0o600); err != nil {
 		return err

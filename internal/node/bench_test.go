@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
@@ -133,7 +134,7 @@ func BenchmarkSessions(b *testing.B) {
 						for next.Add(1) <= int64(b.N) {
 							keys := make([]byte, 16*size)
 							_, _ = r.Read(keys)
-							if _, err := n.Cluster().Propose(b.Context(), fsm.AssignSessions{Group: "web", Keys: keys}); err != nil {
+							if _, err := n.Cluster().Propose(b.Context(), fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: keys})); err != nil {
 								failed.Add(1)
 								why.Store(err)
 							}

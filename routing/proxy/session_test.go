@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
@@ -35,7 +36,7 @@ func newSessionFleet(t *testing.T, s fsm.Service, more ...option) *fleet {
 	t.Helper()
 	return newFleet(t, s, append(more, withConfig(func(cfg *proxy.Config) {
 		c := cfg.Cluster.(*cluster)
-		c.Must(fsm.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]})
+		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]}))
 		m := session.NewManager(c, nil)
 		t.Cleanup(m.Close)
 		cfg.Sessions, cfg.Proposer = m, c
@@ -329,7 +330,7 @@ func TestTunnelsUseTheirSession(t *testing.T) {
 	used := make(chan [16]byte)
 	f := newFleet(t, s, withConfig(func(cfg *proxy.Config) {
 		c := cfg.Cluster.(*cluster)
-		c.Must(fsm.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]})
+		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]}))
 		m := session.NewManager(c, nil)
 		t.Cleanup(m.Close)
 		cfg.Sessions = uses{m, used}
@@ -376,7 +377,7 @@ func TestForgottenByTheCluster(t *testing.T) {
 		where, cookie := f.first()
 		cookies, at, key = append(cookies, cookie), where, ticket(t, cookie).Session
 	}
-	f.Must(fsm.DeleteSessions{Group: "web", Keys: key[:]})
+	f.Must(fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: key[:]}))
 	late := seal(t, "web", session.Secret{ID: 1, Key: cookieSecret}, func(k *session.Ticket) { k.Expires -= 1000 }, ticket(t, cookies[4]))
 	r, c := f.visit(late)
 	r.want(t, 200, at)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
@@ -147,7 +148,7 @@ func TestSplitSessionsStay(t *testing.T) {
 	f.share(50)
 	f.stays(cookies[0], "s")
 	f.Report("s", fsm.Failed, "")
-	f.Must(fsm.RehomeSessions{Group: "web", Limit: 10})
+	f.Must(fsm.OnSessions(affinity.RehomeSessions{Group: "web", Limit: 10}))
 	f.sync()
 	for _, lost := range []bool{true, false} {
 		f.lose(lost)

@@ -153,7 +153,7 @@ func (a *Assigner) work(group string, p *pending) {
 func (a *Assigner) propose(group string, batch []request) {
 	ctx, cancel := context.WithTimeout(fsm.WithActor(a.life, "sessions"), proposeTimeout)
 	defer cancel()
-	res, err := a.cluster.Propose(ctx, command(group, batch))
+	res, err := a.cluster.Propose(ctx, fsm.OnSessions(command(group, batch)))
 	if err == nil {
 		a.setDown(time.Time{}) // the cluster agrees again
 	}
@@ -171,8 +171,8 @@ func (a *Assigner) propose(group string, batch []request) {
 }
 
 // command assigns the sessions of a batch.
-func command(group string, batch []request) fsm.AssignSessions {
-	c := fsm.AssignSessions{Group: group, Keys: make([]byte, 0, 16*len(batch))}
+func command(group string, batch []request) affinity.AssignSessions {
+	c := affinity.AssignSessions{Group: group, Keys: make([]byte, 0, 16*len(batch))}
 	for k, r := range batch {
 		c.Keys = append(c.Keys, r.key[:]...)
 		if r.at != (Place{}) {

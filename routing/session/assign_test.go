@@ -47,7 +47,7 @@ func TestAssignBatches(t *testing.T) {
 			t.Errorf("%d sessions took %d more commands", n, len(rest))
 		}
 		for _, c := range rest {
-			if size := len(c.(fsm.AssignSessions).Keys) / 16; size > 1024 {
+			if size := len(c.(fsm.SessionCommand).Command.(affinity.AssignSessions).Keys) / 16; size > 1024 {
 				t.Errorf("a command assigns %d sessions", size)
 			}
 		}

@@ -104,7 +104,7 @@ func (f *fake) names() (list []string) {
 // sessions makes n sessions, and leaves no trace of it in commands.
 func (f *fake) sessions(group string, from, n int) {
 	for chunk := range slices.Chunk(keysOf(from, n), affinity.MaxKeys) {
-		f.Must(fsm.AssignSessions{Group: group, Keys: flat(chunk)})
+		f.Must(fsm.OnSessions(affinity.AssignSessions{Group: group, Keys: flat(chunk)}))
 	}
 }
 

@@ -79,24 +79,20 @@ func (k *Keeper) round(ctx context.Context, s *fsm.State) {
 		if ctx.Err() != nil {
 			return
 		}
-		service := fsm.Service{}
-		if g.Service != nil {
-			service = *g.Service
-		}
-		st := service.WithDefaults().Stickiness
-		if st.Strategy == fsm.StickyTable {
-			sticky, period = true, max(period, st.TTL.Std())
+		ttl, _ := s.SessionTTL(name, "") // the group exists
+		if g.Service != nil && g.Service.Stickiness.Strategy == fsm.StickyTable {
+			sticky, period = true, max(period, ttl)
 			if s.SessionStats(name).Orphaned > 0 && len(s.SessionTakers(name)) > 0 {
 				k.rehome(ctx, name)
 			}
 		}
-		k.expire(ctx, s, name, st.TTL.Std())
+		k.expire(ctx, s, name, ttl)
 		k.expireData(ctx, s, name)
 	}
 	maps.DeleteFunc(k.expired, func(name string, _ time.Time) bool { return !s.Groups.Has(name) })
 	// The first key is made with the cluster, so that a service that becomes
 	// sticky is so from its first request on.
-	keys := s.CookieKeys()
+	keys := s.Sessions.CookieKeys()
 	if len(keys) == 0 || sticky && k.cluster.Now().Sub(keys[0].CreatedAt) >= period {
 		k.rotate(ctx, s)
 	}
@@ -106,7 +102,7 @@ func (k *Keeper) round(ctx context.Context, s *fsm.State) {
 func (k *Keeper) rotate(ctx context.Context, s *fsm.State) {
 	secret := make([]byte, KeyBytes)
 	_, _ = rand.Read(secret) // never fails: it ends the process instead
-	if k.propose(ctx, fsm.RotateSessionKeys{ID: s.NextCookieKey(), Secret: secret}) != nil {
+	if k.propose(ctx, affinity.RotateSessionKeys{ID: s.Sessions.NextCookieKey(), Secret: secret}) != nil {
 		k.log.Info("the session keys were rotated")
 	}
 }
@@ -116,7 +112,7 @@ func (k *Keeper) rehome(ctx context.Context, group string) {
 	began, moved := time.Now(), 0
 	var from []byte
 	for {
-		scan, ok := k.propose(ctx, fsm.RehomeSessions{Group: group, From: from}).(affinity.Scan)
+		scan, ok := k.propose(ctx, affinity.RehomeSessions{Group: group, From: from}).(affinity.Scan)
 		if !ok {
 			return // it is tried again with the next round
 		}
@@ -144,7 +140,7 @@ func (k *Keeper) expire(ctx context.Context, s *fsm.State, group string, ttl tim
 		if !ok {
 			return
 		}
-		scan, ok := k.propose(ctx, fsm.ExpireSessions{Group: group, From: first[:]}).(affinity.Scan)
+		scan, ok := k.propose(ctx, affinity.ExpireSessions{Group: group, From: first[:]}).(affinity.Scan)
 		if !ok || scan.Done {
 			return
 		}
@@ -166,14 +162,14 @@ func firstUnused(s *fsm.State, group string, from [16]byte, since time.Time) (ke
 // expireData ends the session data whose time is over: until then it counts
 // for the group's quota.
 func (k *Keeper) expireData(ctx context.Context, s *fsm.State, group string) {
-	for _, end := range s.SessionDataEnds.Prefix(group + "/") { // the oldest is the first
+	for _, end := range s.Sessions.DataEnds.Prefix(group + "/") { // the oldest is the first
 		if end.At.After(k.cluster.Now()) {
 			return
 		}
 		break // it has expired
 	}
-	for s.SessionUsages.Has(group) && ctx.Err() == nil {
-		scan, ok := k.propose(ctx, fsm.ExpireSessionData{Group: group}).(affinity.Scan)
+	for s.Sessions.Usages.Has(group) && ctx.Err() == nil {
+		scan, ok := k.propose(ctx, affinity.ExpireSessionData{Group: group}).(affinity.Scan)
 		if !ok || scan.Done {
 			return
 		}
@@ -181,10 +177,10 @@ func (k *Keeper) expireData(ctx context.Context, s *fsm.State, group string) {
 }
 
 // propose returns the command's value, or nil after an error, which is logged.
-func (k *Keeper) propose(ctx context.Context, c fsm.Command) any {
+func (k *Keeper) propose(ctx context.Context, c affinity.Command) any {
 	limited, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	res, err := k.cluster.Propose(limited, c)
+	res, err := k.cluster.Propose(limited, fsm.OnSessions(c))
 	if err != nil {
 		if ctx.Err() == nil {
 			k.log.Warn("sessions could not be kept in order", "command", c.Name(), "err", err)

@@ -50,7 +50,7 @@ func keep(t *testing.T, test func(f *fake)) {
 }
 
 func ids(f *fake) (list []uint8) {
-	for _, k := range f.State().CookieKeys() {
+	for _, k := range f.State().Sessions.CookieKeys() {
 		list = append(list, k.ID)
 	}
 	return list
@@ -86,8 +86,8 @@ func TestKeysRotate(t *testing.T) {
 		if got := ids(f); !slices.Equal(got, []uint8{3, 2}) {
 			t.Errorf("after a day: %v", got)
 		}
-		keys := f.State().CookieKeys()
-		if keys[0].Secret == keys[1].Secret || keys[0].Secret == (fsm.SessionSecret{}) {
+		keys := f.State().Sessions.CookieKeys()
+		if keys[0].Secret == keys[1].Secret || keys[0].Secret == (affinity.SessionSecret{}) {
 			t.Error("the secrets are not random")
 		}
 	})
@@ -209,7 +209,7 @@ func TestExpire(t *testing.T) {
 		slices.SortFunc(keys, func(a, b [16]byte) int { return slices.Compare(a[:], b[:]) })
 		unused := keys[39_000]
 		for chunk := range slices.Chunk(slices.DeleteFunc(keys, func(k [16]byte) bool { return k == unused }), affinity.MaxKeys) {
-			f.Must(fsm.TouchSessions{Group: "web", Keys: flat(chunk)})
+			f.Must(fsm.OnSessions(affinity.TouchSessions{Group: "web", Keys: flat(chunk)}))
 		}
 		pass(4 * time.Minute)
 		if _, ok := f.State().Session("web", unused); ok || f.State().SessionStats("web").Sessions != 39_999 {
@@ -231,7 +231,7 @@ func TestExpireData(t *testing.T) {
 	keep(t, func(f *fake) {
 		f.group("web", fsm.StickyShared, time.Hour, 1)
 		put := func(id string, ttl time.Duration) {
-			f.Must(fsm.PutSessionData{Group: "web", Session: id, Data: []byte("x"), TTL: fsm.Duration(ttl)})
+			f.Must(fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: id, Data: []byte("x"), TTL: fsm.Duration(ttl)}))
 		}
 		for k := range 600 {
 			put(time.Duration(k).String(), time.Minute)
@@ -242,7 +242,7 @@ func TestExpireData(t *testing.T) {
 			t.Errorf("before anything has expired: %v", names)
 		}
 		pass(7 * time.Second)
-		if n := f.State().SessionData.Len(); n != 1 {
+		if n := f.State().Sessions.Data.Len(); n != 1 {
 			t.Errorf("%d entries are left", n)
 		}
 		if names := f.names(); len(names) != 3 {

@@ -26,7 +26,7 @@ type Manager struct {
 
 // ring is the key ring of a state, and as it is used.
 type ring struct {
-	row  []fsm.CookieKey
+	row  []affinity.CookieKey
 	keys *Keys
 }
 
@@ -49,7 +49,7 @@ func (m *Manager) Keys() *Keys {
 
 // Use takes the keys of a state. It is called by one goroutine at a time.
 func (m *Manager) Use(s *fsm.State) {
-	row := s.CookieKeys()
+	row := s.Sessions.CookieKeys()
 	if r := m.keys.Load(); len(row) == 0 || r != nil && slices.Equal(r.row, row) {
 		return
 	}
@@ -126,7 +126,7 @@ func (m *Manager) record(ctx context.Context) {
 func (m *Manager) touch(ctx context.Context, group string, keys [][16]byte) bool {
 	c, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	_, err := m.cluster.Propose(c, fsm.TouchSessions{Group: group, Keys: pack(keys)})
+	_, err := m.cluster.Propose(c, fsm.OnSessions(affinity.TouchSessions{Group: group, Keys: pack(keys)}))
 	if err == nil {
 		return true
 	}

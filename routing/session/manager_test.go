@@ -36,7 +36,8 @@ func manage(t *testing.T, test func(f *fake, m *session.Manager, end func())) {
 
 func touched(f *fake) (keys int, sizes []int) {
 	for _, c := range f.commands() {
-		if touch, ok := c.(fsm.TouchSessions); ok {
+		s, _ := c.(fsm.SessionCommand)
+		if touch, ok := s.Command.(affinity.TouchSessions); ok {
 			sizes = append(sizes, len(touch.Keys)/16)
 			keys += len(touch.Keys) / 16
 		}
@@ -150,7 +151,7 @@ func TestManagerKeys(t *testing.T) {
 		t.Fatal("there are keys before there are any")
 	}
 	rotate := func() {
-		f.Must(fsm.RotateSessionKeys{ID: f.State().NextCookieKey(), Secret: make([]byte, 16)})
+		f.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: f.State().Sessions.NextCookieKey(), Secret: make([]byte, 16)}))
 		m.Use(f.State())
 	}
 	rotate()

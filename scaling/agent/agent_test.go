@@ -339,13 +339,13 @@ func TestADrainLastsAsLongAsTheServiceNeeds(t *testing.T) {
 				w.pass(time.Second)
 				w.want(t, "i1", fsm.Running, fsm.Healthy)
 				if c.session {
-					w.Must(fsm.AssignSessions{Group: "web", Keys: key[:]})
+					w.Must(fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: key[:]}))
 				}
 				w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 				w.pass(c.runs)
 				w.want(t, "i1", fsm.Draining, fsm.Unknown)
 				if c.name == "a session that ends" {
-					w.Must(fsm.DeleteSessions{Group: "web", Keys: key[:]})
+					w.Must(fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: key[:]}))
 				}
 				w.pass(c.afterwards)
 				w.want(t, "i1", fsm.Stopped, fsm.Unknown)

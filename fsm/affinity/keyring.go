@@ -1,9 +1,12 @@
-package fsm
+package affinity
 
 import (
 	"fmt"
 	"io"
 	"time"
+
+	"github.com/pacelinehq/paceline/fsm/internal/table"
+	"github.com/pacelinehq/paceline/fsm/types"
 )
 
 const (
@@ -11,13 +14,12 @@ const (
 	// sessionKeysKept is how many generations of keys open cookies: what one
 	// has sealed stays good until the next but one is made.
 	sessionKeysKept = 2
+	hiddenSecret    = "(secret)"
 )
 
 // SessionSecret is a secret key. Whatever prints, logs or encodes it gets a
 // placeholder; the log and the snapshot have it in a type of their own.
 type SessionSecret [sessionSecretBytes]byte
-
-const hiddenSecret = "(secret)"
 
 // Format implements [fmt.Formatter], for every verb.
 func (SessionSecret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, hiddenSecret) }
@@ -45,15 +47,10 @@ type storedKey struct {
 	CreatedAt time.Time `json:"createdAt"`
 }
 
-var sessionKeyTable = tableSpec[sessionKeyRing]{
-	name: TableSessionKeys, noun: "session key", private: true,
-	key: func(*sessionKeyRing) string { return clusterKey },
-}
-
 // CookieKeys returns the keys that seal session cookies, newest first. A node
 // seals with the first and opens with any.
-func (s *State) CookieKeys() []CookieKey {
-	r, ok := s.sessionKeys.Get(clusterKey)
+func (s *Store) CookieKeys() []CookieKey {
+	r, ok := s.keys.Get(onlyRow)
 	if !ok {
 		return nil
 	}
@@ -67,8 +64,8 @@ func (s *State) CookieKeys() []CookieKey {
 
 // NextCookieKey is the id that the next [RotateSessionKeys] must have: 1 to
 // 255, round and round, so that 0 is no key.
-func (s *State) NextCookieKey() uint8 {
-	r, ok := s.sessionKeys.Get(clusterKey)
+func (s *Store) NextCookieKey() uint8 {
+	r, ok := s.keys.Get(onlyRow)
 	if !ok || len(r.Keys) == 0 {
 		return 1
 	}
@@ -95,16 +92,16 @@ func (RotateSessionKeys) Name() string { return "RotateSessionKeys" }
 // Apply implements [Command]; its value is the id of the key.
 func (c RotateSessionKeys) Apply(tx *Tx) (any, error) {
 	if len(c.Secret) != sessionSecretBytes {
-		return nil, Errorf(Invalid, "session key", "", "has %d bytes, not %d", len(c.Secret), sessionSecretBytes)
+		return nil, types.Errorf(types.Invalid, "session key", "", "has %d bytes, not %d", len(c.Secret), sessionSecretBytes)
 	}
 	if next := tx.NextCookieKey(); c.ID != next {
-		return nil, Errorf(Conflict, "session key", "", "would get the id %d, and the next one is %d", c.ID, next).
+		return nil, types.Errorf(types.Conflict, "session key", "", "would get the id %d, and the next one is %d", c.ID, next).
 			WithHint("another node has rotated the keys; read them again")
 	}
-	ring := &sessionKeyRing{Keys: []storedKey{{ID: c.ID, Secret: c.Secret, CreatedAt: tx.Meta.Time}}}
-	if old, ok := tx.sessionKeys.Get(clusterKey); ok {
+	ring := &sessionKeyRing{Keys: []storedKey{{ID: c.ID, Secret: c.Secret, CreatedAt: tx.Now}}}
+	if old, ok := tx.keys.Get(onlyRow); ok {
 		ring.Keys = append(ring.Keys, old.Keys[:min(len(old.Keys), sessionKeysKept-1)]...)
 	}
-	put(tx, &tx.State.sessionKeys, ring)
+	table.Of(&tx.keys).Put(tx.Journal, ring)
 	return c.ID, nil
 }

@@ -1,4 +1,4 @@
-package fsm_test
+package affinity_test
 
 import (
 	"bytes"
@@ -213,15 +213,10 @@ type sessionRun struct {
 
 // apply applies a command, with a dry run before it.
 func (r *sessionRun) apply(t *rapid.T, c fsm.Command) (any, error) {
-	now := start.Add(time.Duration(r.second) * time.Second)
-	if bad := r.m.State().DryRun([]fsm.Envelope{seal(t, c)}, now); bad != nil {
-		t.Fatal(bad)
-	}
-	e := fsm.Entry{Time: now, Commands: []fsm.Envelope{seal(t, c)}}
-	entry := fsm.LogEntry{Index: r.m.State().Index() + 1, Term: 1, Data: e.Encode()}
-	r.log = append(r.log, entry)
-	out := apply(t, r.m, []fsm.LogEntry{entry})
-	return out[0].Results[0].Value, out[0].Errs[0]
+	_, _ = r.m.State().Suppose(start.Add(time.Duration(r.second)*time.Second), c) // must leave no trace
+	r.log = append(r.log, entryOf(t, r.m, r.second, c))
+	out := apply(t, r.m, r.log[len(r.log)-1])
+	return out.Results[0].Value, out.Errs[0]
 }
 
 // drawWanted draws places that sessions have already, of any instance in any
@@ -248,17 +243,17 @@ func (r *sessionRun) session(t *rapid.T) {
 		return key{rapid.ByteRange(0, 3).Draw(t, "first") << 6, 15: rapid.ByteRange(0, 12).Draw(t, "last")}
 	}), 1, 40).Draw(t, "keys")
 	from, limit := keys[0][:rapid.SampledFrom([]int{0, 16}).Draw(t, "cursor")], rapid.IntRange(0, 12).Draw(t, "limit")
-	var c fsm.Command
+	var c affinity.Command
 	var want any
 	fails := false
 	switch kind := rapid.SampledFrom([]string{"assign", "assign", "touch", "rehome", "expire", "delete"}).Draw(t, "kind"); kind {
 	case "assign":
 		wanted := drawWanted(t, s, len(keys))
-		c = fsm.AssignSessions{Group: "web", Keys: keysOf(keys...), Wanted: wanted}
+		c = affinity.AssignSessions{Group: "web", Keys: keysOf(keys...), Wanted: wanted}
 		out, ok := next.assign(s, now, keys, wanted)
 		want, fails = out, !ok
 	case "touch":
-		c = fsm.TouchSessions{Group: "web", Keys: keysOf(keys...)}
+		c = affinity.TouchSessions{Group: "web", Keys: keysOf(keys...)}
 		n := 0
 		for _, k := range keys {
 			if have, is := next.sessions[k]; is {
@@ -269,7 +264,7 @@ func (r *sessionRun) session(t *rapid.T) {
 		}
 		want = n
 	case "rehome":
-		c = fsm.RehomeSessions{Group: "web", From: from, Limit: limit}
+		c = affinity.RehomeSessions{Group: "web", From: from, Limit: limit}
 		orphaned := func() (n int) {
 			for _, have := range next.sessions {
 				if lives, _ := next.lives(s, next.slots[have.slot]); !lives {
@@ -299,7 +294,7 @@ func (r *sessionRun) session(t *rapid.T) {
 		}
 		want = scan
 	case "expire":
-		c = fsm.ExpireSessions{Group: "web", From: from, Limit: limit}
+		c = affinity.ExpireSessions{Group: "web", From: from, Limit: limit}
 		want = next.scan(from, limit, func(k key) bool {
 			old := next.sessions[k].seen+60 <= now
 			if old {
@@ -309,7 +304,7 @@ func (r *sessionRun) session(t *rapid.T) {
 			return old
 		})
 	case "delete":
-		c = fsm.DeleteSessions{Group: "web", Keys: keysOf(keys...)}
+		c = affinity.DeleteSessions{Group: "web", Keys: keysOf(keys...)}
 		before := len(next.sessions)
 		for _, k := range keys {
 			delete(next.sessions, k)
@@ -317,8 +312,8 @@ func (r *sessionRun) session(t *rapid.T) {
 		want = before - len(next.sessions)
 		next.totals.Deleted += uint64(want.(int))
 	}
-	got, err := r.apply(t, c)
-	if _, deletes := c.(fsm.DeleteSessions); deletes && want == 0 {
+	got, err := r.apply(t, fsm.OnSessions(c))
+	if _, deletes := c.(affinity.DeleteSessions); deletes && want == 0 {
 		if fsm.KindOf(err) != fsm.NotFound {
 			t.Fatalf("%T: %v, want it to find nothing", c, err)
 		}
@@ -349,11 +344,11 @@ func (r *sessionRun) disturb(t *rapid.T) {
 		r.second += rapid.IntRange(1, 40).Draw(t, "seconds")
 		return
 	case kind == "snapshot":
-		digest := r.m.State().Digest()
-		r.m.Replace(roundTrip(t, r.m.State()))
-		if r.m.State().Digest() != digest {
-			t.Fatal("the restored state differs")
+		s, err := fsm.ReadSnapshot(snapshot(t, r.m.State())) // it compares the digests
+		if err != nil {
+			t.Fatal(err)
 		}
+		r.m.Replace(s)
 		return
 	case kind == "launch" && !exists:
 		_, _ = r.apply(t, fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: id, Node: "n1"}}})
@@ -403,8 +398,7 @@ func TestSessionModel(t *testing.T) {
 		}
 		all := fsm.NewMachine()
 		all.Replace(base)
-		apply(t, all, r.log)
-		if all.State().Digest() != r.m.State().Digest() || dumpAll(t, all.State()) != dumpAll(t, r.m.State()) {
+		if _, err := all.Apply(r.log); err != nil || snapshot(t, all.State()).String() != snapshot(t, r.m.State()).String() {
 			t.Fatal("applying the log at once gives another state")
 		}
 	})
@@ -419,13 +413,13 @@ func TestRehomeIsFair(t *testing.T) {
 		keys = append(keys, keysOf(affinity.KeyOf(fmt.Sprint(k)))...)
 	}
 	for c := range slices.Chunk(keys, 4000*16) {
-		step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: c})
+		step(t, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: c}))
 	}
 	before := m.State()
 	step(t, m, 1, fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: inst(3), State: fsm.Failed}}})
 	var from []byte
 	for n := 1; ; n++ {
-		scan := step(t, m, 1, fsm.RehomeSessions{Group: "web", From: from}).(affinity.Scan)
+		scan := step(t, m, 1, fsm.OnSessions(affinity.RehomeSessions{Group: "web", From: from})).(affinity.Scan)
 		if scan.Changed > affinity.MaxMoves || scan.Scanned > affinity.MaxScan || n > 9 {
 			t.Fatalf("step %d: %+v", n, scan)
 		}

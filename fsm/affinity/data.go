@@ -1,10 +1,12 @@
-package fsm
+package affinity
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
+	"github.com/pacelinehq/paceline/fsm/types"
 )
 
 // Limits of the data that services with shared sessions keep.
@@ -34,18 +36,10 @@ type SessionData struct {
 	Revision    uint64    `json:"revision"`
 }
 
-var sessionDataTable = tableSpec[SessionData]{
-	name: "sessionData", noun: sessionDataNoun, encoded: true, private: true,
-	key: func(d *SessionData) string { return d.Group + "/" + d.Session },
-}
-
-func (d *SessionData) revision() *uint64 { return &d.Revision }
+func (d *SessionData) key() string { return d.Group + "/" + d.Session }
 
 // Expired reports whether the data no longer counts at a time.
 func (d *SessionData) Expired(now time.Time) bool { return !d.ExpiresAt.After(now) }
-
-// size is what the row counts for in the quota.
-func (d *SessionData) size() int { return len(d.Session) + len(d.Data) + len(d.ContentType) }
 
 // SessionDataEnd is the index of session data by its end, so that what has
 // expired is found without a look at the rest.
@@ -55,10 +49,7 @@ type SessionDataEnd struct {
 	At      time.Time `json:"at"`
 }
 
-var sessionDataEndTable = tableSpec[SessionDataEnd]{
-	name: "sessionDataEnds", noun: sessionDataNoun, encoded: true, private: true,
-	key: (*SessionDataEnd).key,
-}
+func (d *SessionData) end() *SessionDataEnd { return &SessionDataEnd{d.Group, d.Session, d.ExpiresAt} }
 
 func (e *SessionDataEnd) key() string {
 	return fmt.Sprintf("%s/%020d/%s", e.Group, max(e.At.UnixNano(), 0), e.Session)
@@ -71,8 +62,9 @@ type SessionUsage struct {
 	Bytes   int    `json:"bytes"`
 }
 
-var sessionUsageTable = tableSpec[SessionUsage]{
-	name: "sessionUsages", noun: sessionDataNoun, private: true, key: func(u *SessionUsage) string { return u.Group },
+// add counts data in the usage, or with n = -1 takes it out.
+func (u *SessionUsage) add(d *SessionData, n int) {
+	u.Entries, u.Bytes = u.Entries+n, u.Bytes+n*(len(d.Session)+len(d.Data)+len(d.ContentType))
 }
 
 // PutSessionData creates or replaces the data of a session. Data that has
@@ -83,8 +75,8 @@ type PutSessionData struct {
 	Data        []byte `json:"data"`
 	ContentType string `json:"contentType,omitempty"`
 	// TTL is how long the data is kept; that of the service's sessions when 0.
-	TTL        Duration `json:"ttl,omitzero"`
-	IfRevision *uint64  `json:"ifRevision,omitempty"`
+	TTL        types.Duration `json:"ttl,omitzero"`
+	IfRevision *uint64        `json:"ifRevision,omitempty"`
 }
 
 // Name implements [Command].
@@ -96,77 +88,68 @@ func (c *PutSessionData) Validate() error {
 		return err
 	}
 	if len(c.Data) > MaxSessionDataBytes {
-		return Errorf(TooLarge, sessionDataNoun, "", "has %d bytes, at most %d are allowed", len(c.Data), MaxSessionDataBytes).
+		return types.Errorf(types.TooLarge, sessionDataNoun, "", "has %d bytes, at most %d are allowed", len(c.Data), MaxSessionDataBytes).
 			WithHint("keep large data elsewhere and its address in the session")
 	}
-	var f fieldErrors
-	f.check(len(c.ContentType) <= maxContentType && printable(c.ContentType), "contentType", "must be at most %d printable ASCII characters", maxContentType)
-	f.check(c.TTL == 0 || c.TTL.Std() >= time.Second && c.TTL.Std() <= maxSessionTTL, "ttl", "must be 0 (that of the service's sessions) or between 1s and %s", maxSessionTTL)
-	return f.err(sessionDataNoun, "")
-}
-
-func printable(s string) bool {
-	for k := range len(s) {
-		if s[k] < ' ' || s[k] > '~' {
-			return false
-		}
+	var fields []types.FieldError
+	if len(c.ContentType) > maxContentType || strings.ContainsFunc(c.ContentType, func(r rune) bool { return r < ' ' || r > '~' }) {
+		fields = append(fields, types.FieldError{Field: "contentType", Message: fmt.Sprintf("must be at most %d printable ASCII characters", maxContentType)})
 	}
-	return true
+	if c.TTL != 0 && (c.TTL.Std() < time.Second || c.TTL.Std() > maxSessionTTL) {
+		fields = append(fields, types.FieldError{Field: "ttl", Message: fmt.Sprintf("must be 0 (that of the service's sessions) or between 1s and %s", maxSessionTTL)})
+	}
+	return types.NotValid(sessionDataNoun, "", fields)
 }
 
 // Apply implements [Command]; its value is the [*SessionData]. The session's
 // id is no part of an error, because it may let a client in.
 func (c PutSessionData) Apply(tx *Tx) (any, error) {
-	g, err := tx.groupWith(c.Group, StickyShared)
+	ttl, err := tx.Cluster.SessionTTL(c.Group, Shared)
 	if err != nil {
 		return nil, err
 	}
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	old, had := tx.SessionData.Get(c.Group + "/" + c.Session)
+	old, had := tx.Data.Get(c.Group + "/" + c.Session)
 	var have uint64
-	if had && !old.Expired(tx.Meta.Time) {
+	if had && !old.Expired(tx.Now) {
 		have = old.Revision
 	}
-	if err := tx.checkRevision(sessionDataNoun, "", c.IfRevision, have); err != nil {
+	if err := tx.Cluster.CheckRevision(sessionDataNoun, "", c.IfRevision, have); err != nil {
 		return nil, err
 	}
 	d := &SessionData{
 		Group: c.Group, Session: c.Session, Data: c.Data, ContentType: c.ContentType,
-		ExpiresAt: tx.Meta.Time.Add(c.TTL.or(g.sessionTTL()).Std()), UpdatedAt: tx.Meta.Time,
+		ExpiresAt: tx.Now.Add(c.TTL.Or(ttl).Std()), UpdatedAt: tx.Now,
 	}
 	usage := tx.sessionUsage(c.Group)
-	usage.Entries, usage.Bytes = usage.Entries+1, usage.Bytes+d.size()
+	usage.add(d, 1)
 	if had {
-		usage.Entries, usage.Bytes = usage.Entries-1, usage.Bytes-old.size()
+		usage.add(old, -1)
 	}
 	if usage.Entries > MaxSessionDataEntries || usage.Bytes > MaxSessionDataTotal {
-		return nil, Errorf(Exhausted, "group", c.Group, "would have %d entries of session data with %d bytes, at most %d with %d are allowed",
+		return nil, types.Errorf(types.Exhausted, "group", c.Group, "would have %d entries of session data with %d bytes, at most %d with %d are allowed",
 			usage.Entries, usage.Bytes, MaxSessionDataEntries, MaxSessionDataTotal).
 			WithHint("delete sessions that have ended, or give the data a shorter ttl")
 	}
 	if had {
-		tx.dropDataEnd(old)
+		table.Of(&tx.DataEnds).Delete(tx.Journal, old.end().key())
 	}
-	put(tx, &tx.State.SessionUsages, usage)
-	put(tx, &tx.State.SessionDataEnds, &SessionDataEnd{Group: d.Group, Session: d.Session, At: d.ExpiresAt})
-	tx.created = have == 0
-	return put(tx, &tx.State.SessionData, d), nil
+	table.Of(&tx.Usages).Put(tx.Journal, usage)
+	table.Of(&tx.DataEnds).Put(tx.Journal, d.end())
+	tx.Created = have == 0
+	table.Of(&tx.Data).Put(tx.Journal, d)
+	return d, nil
 }
 
 // sessionUsage returns a copy of a group's usage.
 func (tx *Tx) sessionUsage(group string) *SessionUsage {
-	if u, ok := tx.SessionUsages.Get(group); ok {
+	if u, ok := tx.Usages.Get(group); ok {
 		c := *u
 		return &c
 	}
 	return &SessionUsage{Group: group}
-}
-
-func (tx *Tx) dropDataEnd(d *SessionData) {
-	end := SessionDataEnd{Group: d.Group, Session: d.Session, At: d.ExpiresAt}
-	del(tx, &tx.State.SessionDataEnds, end.key())
 }
 
 // dropData removes data and what the group uses for it.
@@ -176,15 +159,15 @@ func (tx *Tx) dropData(list []*SessionData) {
 	}
 	usage := tx.sessionUsage(list[0].Group)
 	for _, d := range list {
-		tx.dropDataEnd(d)
-		del(tx, &tx.State.SessionData, d.Group+"/"+d.Session)
-		usage.Entries, usage.Bytes = usage.Entries-1, usage.Bytes-d.size()
+		table.Of(&tx.DataEnds).Delete(tx.Journal, d.end().key())
+		table.Of(&tx.Data).Delete(tx.Journal, d.key())
+		usage.add(d, -1)
 	}
 	if usage.Entries == 0 {
-		del(tx, &tx.State.SessionUsages, usage.Group)
+		table.Of(&tx.Usages).Delete(tx.Journal, usage.Group)
 		return
 	}
-	put(tx, &tx.State.SessionUsages, usage)
+	table.Of(&tx.Usages).Put(tx.Journal, usage)
 }
 
 // DeleteSessionData removes the data of a session.
@@ -199,11 +182,11 @@ func (DeleteSessionData) Name() string { return "DeleteSessionData" }
 
 // Apply implements [Command].
 func (c DeleteSessionData) Apply(tx *Tx) (any, error) {
-	d, ok := tx.SessionData.Get(c.Group + "/" + c.Session)
-	if !ok || d.Expired(tx.Meta.Time) {
-		return nil, notFound(sessionDataNoun, "")
+	d, ok := tx.Data.Get(c.Group + "/" + c.Session)
+	if !ok || d.Expired(tx.Now) {
+		return nil, types.Missing(sessionDataNoun, "")
 	}
-	if err := tx.checkRevision(sessionDataNoun, "", c.IfRevision, d.Revision); err != nil {
+	if err := tx.Cluster.CheckRevision(sessionDataNoun, "", c.IfRevision, d.Revision); err != nil {
 		return nil, err
 	}
 	tx.dropData([]*SessionData{d})
@@ -220,27 +203,27 @@ type ExpireSessionData struct {
 // Name implements [Command].
 func (ExpireSessionData) Name() string { return "ExpireSessionData" }
 
-// Apply implements [Command]; its value is an [affinity.Scan], which is done when
+// Apply implements [Command]; its value is a [Scan], which is done when
 // nothing is left that has expired.
 func (c ExpireSessionData) Apply(tx *Tx) (any, error) {
-	if !tx.Groups.Has(c.Group) {
-		return nil, notFound("group", c.Group)
+	if _, err := tx.Cluster.SessionTTL(c.Group, ""); err != nil {
+		return nil, err
 	}
 	limit := c.Limit
 	if limit <= 0 || limit > MaxSessionDataExpiries {
 		limit = MaxSessionDataExpiries
 	}
-	scan := affinity.Scan{Done: true}
+	scan := Scan{Done: true}
 	var ended []*SessionData
-	for _, end := range tx.SessionDataEnds.Prefix(c.Group + "/") {
-		if end.At.After(tx.Meta.Time) {
+	for _, end := range tx.DataEnds.Prefix(c.Group + "/") {
+		if end.At.After(tx.Now) {
 			break
 		}
 		if len(ended) == limit {
 			scan.Done = false
 			break
 		}
-		if d, ok := tx.SessionData.Get(c.Group + "/" + end.Session); ok {
+		if d, ok := tx.Data.Get(c.Group + "/" + end.Session); ok {
 			ended = append(ended, d)
 		}
 	}

@@ -1,4 +1,4 @@
-package fsm_test
+package affinity_test
 
 import (
 	"bytes"
@@ -18,26 +18,26 @@ func TestSessionDataQuota(t *testing.T) {
 	t.Run("entries", func(t *testing.T) {
 		m := sticky(t, 0, fsm.StickyShared)
 		var list []fsm.Command
-		for k := range fsm.MaxSessionDataEntries {
-			list = append(list, fsm.PutSessionData{Group: "web", Session: fmt.Sprint(k)})
+		for k := range affinity.MaxSessionDataEntries {
+			list = append(list, fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: fmt.Sprint(k)}))
 		}
 		for from := 0; from < len(list); from += 2000 {
-			apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, list[from:from+2000]...)})
+			apply(t, m, entryOf(t, m, 0, list[from:from+2000]...))
 		}
 		quota(t, m, nil)
 	})
 	t.Run("bytes", func(t *testing.T) {
 		m := sticky(t, 0, fsm.StickyShared)
-		data := make([]byte, fsm.MaxSessionDataBytes)
+		data := make([]byte, affinity.MaxSessionDataBytes)
 		n := 0
-		for size := 0; size+len(data)+1 <= fsm.MaxSessionDataTotal; n++ {
+		for size := 0; size+len(data)+1 <= affinity.MaxSessionDataTotal; n++ {
 			id := fmt.Sprint(n)
-			if _, err := try(t, m, 0, fsm.PutSessionData{Group: "web", Session: id, Data: data}); err != nil {
+			if _, err := try(t, m, 0, fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: id, Data: data})); err != nil {
 				break
 			}
 			size += len(id) + len(data)
 		}
-		if n < fsm.MaxSessionDataTotal/len(data)-10 {
+		if n < affinity.MaxSessionDataTotal/len(data)-10 {
 			t.Fatalf("only %d entries were taken", n)
 		}
 		quota(t, m, data)
@@ -48,26 +48,26 @@ func TestSessionDataQuota(t *testing.T) {
 // back.
 func quota(t *testing.T, m *fsm.Machine, data []byte) {
 	t.Helper()
-	more := fsm.PutSessionData{Group: "web", Session: "one more", Data: data}
+	more := fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: "one more", Data: data})
 	digest := m.State().Digest()
 	if _, err := try(t, m, 0, more); fsm.KindOf(err) != fsm.Exhausted || m.State().Digest() != digest {
 		t.Fatalf("got %v", err)
 	}
-	step(t, m, 0, fsm.PutSessionData{Group: "web", Session: "7", Data: data}) // replaces one
-	step(t, m, 0, fsm.DeleteSessionData{Group: "web", Session: "7"})
+	step(t, m, 0, fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: "7", Data: data})) // replaces one
+	step(t, m, 0, fsm.OnSessions(affinity.DeleteSessionData{Group: "web", Session: "7"}))
 	if _, err := try(t, m, 0, more); err != nil && data == nil {
 		t.Fatal(err)
 	}
 	// The time is over for all; each command does a bounded part.
-	n, left := 0, m.State().SessionData.Len()
+	n, left := 0, m.State().Sessions.Data.Len()
 	for scan := (affinity.Scan{}); !scan.Done; n++ {
-		scan = step(t, m, 60, fsm.ExpireSessionData{Group: "web", Limit: 1 << 30}).(affinity.Scan)
-		if scan.Changed > fsm.MaxSessionDataExpiries {
+		scan = step(t, m, 60, fsm.OnSessions(affinity.ExpireSessionData{Group: "web", Limit: 1 << 30})).(affinity.Scan)
+		if scan.Changed > affinity.MaxSessionDataExpiries {
 			t.Fatalf("%d were removed by one command", scan.Changed)
 		}
 	}
-	if s := m.State(); n < left/fsm.MaxSessionDataExpiries || s.SessionData.Len()+s.SessionDataEnds.Len()+s.SessionUsages.Len() != 0 || !s.VerifyDigest() {
-		t.Fatalf("%d entries are left", s.SessionData.Len())
+	if s := m.State(); n < left/affinity.MaxSessionDataExpiries || s.Sessions.Data.Len()+s.Sessions.DataEnds.Len()+s.Sessions.Usages.Len() != 0 || !s.VerifyDigest() {
+		t.Fatalf("%d entries are left", s.Sessions.Data.Len())
 	}
 }
 
@@ -78,18 +78,18 @@ func TestSessionLimits(t *testing.T) {
 		do   fsm.Command
 		want fsm.Kind
 	}{
-		"data":         {fsm.PutSessionData{Group: "web", Session: "a", Data: make([]byte, fsm.MaxSessionDataBytes+1)}, fsm.TooLarge},
-		"id":           {fsm.PutSessionData{Group: "web", Session: strings.Repeat("a", 257)}, fsm.Invalid},
-		"content type": {fsm.PutSessionData{Group: "web", Session: "a", ContentType: strings.Repeat("a", 129)}, fsm.Invalid},
-		"ttl":          {fsm.PutSessionData{Group: "web", Session: "a", TTL: 1 << 62}, fsm.Invalid},
+		"data":         {fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: "a", Data: make([]byte, affinity.MaxSessionDataBytes+1)}), fsm.TooLarge},
+		"id":           {fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: strings.Repeat("a", 257)}), fsm.Invalid},
+		"content type": {fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: "a", ContentType: strings.Repeat("a", 129)}), fsm.Invalid},
+		"ttl":          {fsm.OnSessions(affinity.PutSessionData{Group: "web", Session: "a", TTL: 1 << 62}), fsm.Invalid},
 	} {
 		if _, err := try(t, m, 0, c.do); fsm.KindOf(err) != c.want {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	m = sticky(t, 1, fsm.StickyTable)
-	step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys)})
-	if _, err := try(t, m, 0, fsm.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys+16)}); fsm.KindOf(err) != fsm.Invalid {
+	step(t, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys)}))
+	if _, err := try(t, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: make([]byte, 16*affinity.MaxKeys+16)})); fsm.KindOf(err) != fsm.Invalid {
 		t.Error(err)
 	}
 }
@@ -99,17 +99,17 @@ func TestSessionLimits(t *testing.T) {
 func TestSecretsAreHidden(t *testing.T) {
 	m := sticky(t, 1, fsm.StickyTable)
 	secret := "sixteen secret b"
-	rotate := fsm.RotateSessionKeys{ID: 1, Secret: []byte(secret)}
+	rotate := fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: []byte(secret)})
 	k := affinity.KeyOf("alice")
-	list := []fsm.Command{rotate, fsm.AssignSessions{Group: "web", Keys: k[:]}, fsm.DeleteSessions{Group: "web", Keys: k[:]}}
-	out := apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, list...)})
-	keys := m.State().CookieKeys()
-	if len(keys) != 1 || string(keys[0].Secret[:]) != secret || m.State().NextCookieKey() != 2 {
+	list := []fsm.Command{rotate, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: k[:]}), fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: k[:]})}
+	out := apply(t, m, entryOf(t, m, 0, list...))
+	keys := m.State().Sessions.CookieKeys()
+	if len(keys) != 1 || string(keys[0].Secret[:]) != secret || m.State().Sessions.NextCookieKey() != 2 {
 		t.Fatalf("%d keys", len(keys))
 	}
 	var log bytes.Buffer
 	for _, h := range []slog.Handler{slog.NewTextHandler(&log, nil), slog.NewJSONHandler(&log, nil)} {
-		slog.New(h).Info("keys", "keys", keys, "one", keys[0], "secret", keys[0].Secret, "results", out[0].Results)
+		slog.New(h).Info("keys", "keys", keys, "one", keys[0], "secret", keys[0].Secret, "results", out.Results)
 	}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "%d", "%b", "%o"} {
 		fmt.Fprintf(&log, verb+verb+verb+"\n", keys, keys[0].Secret, rotate)
@@ -129,7 +129,7 @@ func TestSecretsAreHidden(t *testing.T) {
 		t.Errorf("the secret is shown in base64: %s", b)
 	}
 	withheld := 0
-	for _, c := range out[0].Changes {
+	for _, c := range out.Changes {
 		switch c.Table {
 		case "sessions", "sessionKeys":
 			withheld++
@@ -145,7 +145,7 @@ func TestSecretsAreHidden(t *testing.T) {
 	if withheld != 3 {
 		t.Errorf("%d changes", withheld)
 	}
-	if c := out[0].Changes[0]; !c.Created() {
+	if c := out.Changes[0]; !c.Created() {
 		t.Errorf("the first change of %s creates nothing", c.Table)
 	}
 }
@@ -167,31 +167,8 @@ func TestSessionKey(t *testing.T) {
 		t.Error("a text of 32 letters is not hashed")
 	}
 	for id, ok := range map[string]bool{"": false, "a": true, string(make([]byte, 256)): true, string(make([]byte, 257)): false, "\xff": false, "é": true} {
-		if err := fsm.CheckSessionID(id); (err == nil) != ok {
+		if err := affinity.CheckSessionID(id); (err == nil) != ok {
 			t.Errorf("%d bytes: %v", len(id), err)
 		}
-	}
-}
-
-// TestFailedSessionsLeaveNoTrace: what a command that fails has written on top
-// of another command of the same entry is undone, down to the last page.
-func TestFailedSessionsLeaveNoTrace(t *testing.T) {
-	defer fsm.PlantCommands()()
-	want, got := fsm.NewMachine(), fsm.NewMachine()
-	good := []fsm.Command{fsm.AssignSessions{Group: "g1", Keys: keysOf(key{15: 1}, key{15: 7})}, fsm.TouchSessions{Group: "g1", Keys: keysOf(key{15: 1})}}
-	apply(t, want, []fsm.LogEntry{prelude(t), entryOf(t, 2, good...)})
-	for _, do := range []string{"assign fail", "assign panic"} {
-		bad := fsm.Planted{Do: do}
-		apply(t, got, []fsm.LogEntry{prelude(t), entryOf(t, 2, bad, good[0], bad, good[1], bad)})
-		s, w := got.State(), want.State()
-		if !s.VerifyDigest() || s.Sessions.Len() != 2 {
-			t.Fatalf("%s: %d sessions", do, s.Sessions.Len())
-		}
-		for k, v := range w.SessionsFrom("g1", key{}) {
-			if have, ok := s.Session("g1", k); !ok || have != v {
-				t.Errorf("%s: session %x is %+v", do, k, have)
-			}
-		}
-		got = fsm.NewMachine()
 	}
 }

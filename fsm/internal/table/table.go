@@ -1,4 +1,6 @@
-package fsm
+// Package table has the copy-on-write tables of the replicated state, and the journal of their
+// changes. It is internal, so that only commands can write a row.
+package table
 
 import (
 	"encoding/json"
@@ -6,21 +8,24 @@ import (
 	"iter"
 	"strings"
 
+	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
+
+	"github.com/pacelinehq/paceline/fsm/types"
 )
 
 // Table is an ordered, immutable set of rows of one noun. The tables of one
-// [State] never change: a transaction works on copies that share structure
+// state never change: a transaction works on copies that share structure
 // with it (a copy-on-write B-tree). All methods are safe for concurrent use.
 //
 // Rows must not be modified by readers. Tables of nouns that are many and
-// seldom read are kept encoded (see tableSpec.encoded): a row then costs the
+// seldom read are kept encoded (see [Spec].Encoded): a row then costs the
 // bytes of its JSON, and each read decodes a fresh copy.
-type Table[T any] struct{ table table }
+type Table[T any] struct{ table }
 
 // table is a [Table] whatever its noun. It is not generic because Go compiles the methods
-// of a generic type, and those of its B-tree, again for each noun in each package that sees [State].
+// of a generic type, and those of its B-tree, again for each noun in each package that sees the state.
 type table struct {
 	spec *rowSpec
 	rows *btree.Map[string, *row] // a pointer, because each entry copies the State
@@ -34,14 +39,21 @@ type table struct {
 // copies the nodes on the way to its row: small ones make that cheap.
 const degree = 16
 
-// newTable returns an empty table.
-func newTable[T any](spec *tableSpec[T]) Table[T] {
+// New returns an empty table. revision returns the field in which a row carries the number
+// of its last change, or nil.
+func New[T any](spec *Spec[T], revision func(row any) *uint64) Table[T] {
 	rows := &rowSpec{
-		name: spec.name, noun: spec.noun, encoded: spec.encoded, private: spec.private, archive: spec.archive,
-		key: func(v any) string { return spec.key(v.(*T)) }, empty: func() any { return new(T) },
+		name: spec.Name, noun: spec.Noun, encoded: spec.Encoded, private: spec.Private, archive: spec.Archive,
+		key: func(v any) string { return spec.Key(v.(*T)) }, empty: func() any { return new(T) }, revision: revision,
 	}
 	return Table[T]{table{spec: rows, rows: btree.NewMap[string, *row](degree)}}
 }
+
+// Rows is a [Table] that can be written, whatever its noun.
+type Rows struct{ table }
+
+// Of returns a table as its Rows.
+func Of[T any](t *Table[T]) *Rows { return (*Rows)(t) }
 
 // row is one entry: decoded rows carry value and sum, encoded rows raw only
 // (their sum is the hash of raw, and is recomputed when the row goes).
@@ -52,62 +64,28 @@ type row struct {
 	revision uint64 // that of the noun, known without decoding it
 }
 
-// The tables whose changes others watch, as [Change.Table] names them.
-const (
-	TableActivities     = "activities"
-	TableClusters       = "clusters"
-	TableDecisions      = "decisions"
-	TableMemories       = "memories"
-	TableSuspensions    = "suspensions"
-	TableGroups         = "groups"
-	TableInstances      = "instances"
-	TableInvitations    = "invitations"
-	TableKeyChain       = "keyChain"
-	TableKeyspaces      = "keyspaces"
-	TableMembers        = "members"
-	TableNodes          = "nodes"
-	TablePolicies       = "policies"
-	TableQuarantine     = "quarantine"
-	TableReplicas       = "replicas"
-	TableRollouts       = "rollouts"
-	TableRuns           = "runs"
-	TableArtifacts      = "artifacts"
-	TableSecrets        = "secrets"
-	TableServiceIndexes = "serviceIndexes"
-	TableSessionKeys    = "sessionKeys"
-	TableShards         = "shards"
-	TableStores         = "stores"
-	TableTemplates      = "templates"
-	TableTokens         = "tokens"
-)
-
-// tableSpec says what a table holds.
-type tableSpec[T any] struct {
-	name    string // section name in snapshots, table name in changes
-	noun    string // the word in error messages
-	encoded bool
-	private bool // watchers are not shown its rows; see Tx.withhold
-	archive bool // its rows keep the revision that they had elsewhere
-	key     func(*T) string
+// Spec says what a table holds.
+type Spec[T any] struct {
+	Name    string // section name in snapshots, table name in changes
+	Noun    string // the word in error messages
+	Encoded bool
+	Private bool // watchers are not shown its rows; see [Withhold]
+	Archive bool // its rows keep the revision that they had elsewhere
+	Key     func(*T) string
 }
 
-// rowSpec is a tableSpec whatever its noun. It is shared by every version of the table.
+// rowSpec is a [Spec] whatever its noun. It is shared by every version of the table.
 type rowSpec struct {
 	name, noun                string
 	encoded, private, archive bool
 	key                       func(any) string
 	empty                     func() any
+	revision                  func(any) *uint64
 }
-
-// Name returns the table's name, as it appears in changes and snapshots.
-func (t *Table[T]) Name() string { return t.table.Name() }
-
-// Len returns the number of rows.
-func (t *Table[T]) Len() int { return t.table.Len() }
 
 // Get returns the row with a key. The row must not be modified.
 func (t *Table[T]) Get(key string) (*T, bool) {
-	v, ok := t.table.get(key).(*T)
+	v, ok := Of(t).Get(key).(*T)
 	return v, ok
 }
 
@@ -117,11 +95,11 @@ func (t *Table[T]) Has(key string) bool {
 	return ok
 }
 
-// Lookup is Get with a [NotFound] error.
+// Lookup is Get with a [types.NotFound] error.
 func (t *Table[T]) Lookup(key string) (*T, error) {
 	v, ok := t.Get(key)
 	if !ok {
-		return nil, notFound(t.table.spec.noun, key)
+		return nil, types.Missing(t.table.spec.noun, key)
 	}
 	return v, nil
 }
@@ -132,13 +110,11 @@ type EncodedRow struct {
 	Revision uint64
 }
 
-func (r *EncodedRow) revision() *uint64 { return &r.Revision }
-
 // LookupEncoded is Lookup without decoding the row. It is for encoded tables only.
 func (t *Table[T]) LookupEncoded(key string) (*EncodedRow, error) {
 	r, ok := t.table.rows.Get(key)
 	if !ok {
-		return nil, notFound(t.table.spec.noun, key)
+		return nil, types.Missing(t.table.spec.noun, key)
 	}
 	return &EncodedRow{JSON: r.raw, Revision: r.revision}, nil
 }
@@ -165,6 +141,18 @@ func (t *Table[T]) walk(s span) iter.Seq2[string, *T] {
 	}
 }
 
+// Values yields every row in key order.
+func (t *Rows) Values(yield func(any) bool) {
+	t.rows.Scan(func(_ string, r *row) bool { return yield(t.spec.decode(r)) })
+}
+
+// Containing yields the rows of an encoded table whose JSON contains a text. It decodes no others.
+func (t *Rows) Containing(text string) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		t.rows.Scan(func(_ string, r *row) bool { return !strings.Contains(r.raw, text) || yield(t.spec.decode(r)) })
+	}
+}
+
 // span selects the rows whose key begins with prefix: upward from a key, or backward from the last.
 type span struct {
 	from, prefix string
@@ -180,8 +168,8 @@ func (t *table) walk(s span, yield func(string, any) bool) {
 	}
 }
 
-// keys returns the keys that begin with prefix, in order, without decoding a row.
-func (t *table) keys(prefix string) (keys []string) {
+// Keys returns the keys that begin with prefix, in order, without decoding a row.
+func (t *table) Keys(prefix string) (keys []string) {
 	t.rows.Ascend(prefix, func(key string, _ *row) bool {
 		within := strings.HasPrefix(key, prefix)
 		if within {
@@ -192,19 +180,22 @@ func (t *table) keys(prefix string) (keys []string) {
 	return keys
 }
 
-// get returns the row with a key, or nil.
-func (t *table) get(key string) any {
+// Get returns the row with a key, or nil.
+func (t *Rows) Get(key string) any {
 	if r, ok := t.rows.Get(key); ok {
 		return t.spec.decode(r)
 	}
 	return nil
 }
 
-// Name implements [anyTable].
+// Name returns the table's name, as it appears in changes and snapshots.
 func (t *table) Name() string { return t.spec.name }
 
-// Len implements [anyTable].
+// Len returns the number of rows.
 func (t *table) Len() int { return t.rows.Len() }
+
+// Digest returns the sum of the hashes of the rows.
+func (t *table) Digest() uint64 { return t.sum }
 
 // own makes t a version that the state of a generation may change, while other
 // states that share its structure are read. It is called before each change,
@@ -244,15 +235,10 @@ func (t *table) remove(key string) (old *row) {
 	return prev
 }
 
-// recomputeSum hashes every row again, to compare with the rolling sum.
-func (t *table) recomputeSum() uint64 {
-	var sum uint64
+// RecomputeDigest implements [Any].
+func (t *Rows) RecomputeDigest() (sum uint64) {
 	t.rows.Scan(func(key string, r *row) bool {
-		raw := r.raw
-		if !t.spec.encoded {
-			raw = t.spec.marshal(r.value)
-		}
-		sum += t.spec.hash(key, raw)
+		sum += t.spec.hash(key, t.spec.text(r))
 		return true
 	})
 	return sum
@@ -261,28 +247,24 @@ func (t *table) recomputeSum() uint64 {
 func (s *rowSpec) encode(key string, v any) *row {
 	raw := s.marshal(v)
 	if s.encoded {
-		return &row{raw: raw, revision: RevisionOf(v)}
+		return &row{raw: raw, revision: s.revisionOf(v)}
 	}
-	return &row{value: v, sum: s.hash(key, raw), revision: RevisionOf(v)}
+	return &row{value: v, sum: s.hash(key, raw), revision: s.revisionOf(v)}
 }
 
-// valueOf implements [rowDecoder].
-func (s *rowSpec) valueOf(r any) any {
-	if r == nil {
-		return nil
+func (s *rowSpec) revisionOf(v any) uint64 {
+	if r := s.revision(v); r != nil {
+		return *r
 	}
-	return s.decode(r.(*row))
+	return 0
 }
-
-// withheld implements [rowDecoder].
-func (s *rowSpec) withheld() bool { return s.private }
 
 func (s *rowSpec) decode(r *row) any {
 	if !s.encoded {
 		return r.value
 	}
 	v := s.empty()
-	if err := decodeJSON([]byte(r.raw), v); err != nil {
+	if err := jsonv2.Unmarshal([]byte(r.raw), v); err != nil {
 		// The words of a panic become a row of the quarantine: see Envelope.Open.
 		panic(fmt.Sprintf("fsm: row of table %s does not decode", s.name))
 	}
@@ -295,6 +277,13 @@ func (s *rowSpec) marshal(v any) string {
 		panic(fmt.Sprintf("fsm: row of table %s does not encode: %v", s.name, err))
 	}
 	return raw.String()[:raw.Len()-len("\n")]
+}
+
+func (s *rowSpec) text(r *row) string {
+	if s.encoded {
+		return r.raw
+	}
+	return s.marshal(r.value)
 }
 
 func (s *rowSpec) sumOf(key string, r *row) uint64 {

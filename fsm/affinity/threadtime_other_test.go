@@ -1,6 +1,6 @@
 //go:build !linux
 
-package fsm_test
+package affinity_test
 
 import "time"
 

@@ -1,4 +1,4 @@
-package fsm
+package types
 
 import (
 	"encoding/json"
@@ -38,8 +38,8 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// or returns d, or def when d is zero.
-func (d Duration) or(def time.Duration) Duration {
+// Or returns d, or def when d is zero.
+func (d Duration) Or(def time.Duration) Duration {
 	if d == 0 {
 		return Duration(def)
 	}

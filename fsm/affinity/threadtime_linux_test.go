@@ -1,4 +1,4 @@
-package fsm_test
+package affinity_test
 
 import (
 	"time"

@@ -1,4 +1,4 @@
-package fsm_test
+package affinity_test
 
 import (
 	"bytes"
@@ -16,12 +16,14 @@ import (
 
 const million = 1_000_000
 
-type key = [16]byte
+var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // sticky returns a machine with a group "web" of n running, healthy instances
 // and a service with a strategy.
 func sticky(t interface{ Fatal(...any) }, n int, strategy string) *fsm.Machine {
-	m := filled(t, 0)
+	m := fsm.NewMachine()
+	step(t, m, 0, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}}})
+	step(t, m, 0, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "@sample"}})
 	step(t, m, 0, fsm.PutGroup{Group: fsm.Group{
 		Name: "web", Template: "web", MaxSize: 10_000,
 		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: strategy, TTL: fsm.Duration(time.Minute)}},
@@ -62,9 +64,37 @@ func step(t interface{ Fatal(...any) }, m *fsm.Machine, second int, c fsm.Comman
 }
 
 func try(t interface{ Fatal(...any) }, m *fsm.Machine, second int, c fsm.Command) (any, error) {
-	e := fsm.Entry{Time: start.Add(time.Duration(second) * time.Second), Commands: []fsm.Envelope{seal(t, c)}}
-	out := apply(t, m, []fsm.LogEntry{{Index: m.State().Index() + 1, Term: 1, Data: e.Encode()}})
-	return out[0].Results[0].Value, out[0].Errs[0]
+	out := apply(t, m, entryOf(t, m, second, c))
+	return out.Results[0].Value, out.Errs[0]
+}
+
+// entryOf returns the next entry of a machine's log.
+func entryOf(t interface{ Fatal(...any) }, m *fsm.Machine, second int, list ...fsm.Command) fsm.LogEntry {
+	e := fsm.Entry{Time: start.Add(time.Duration(second) * time.Second)}
+	for _, c := range list {
+		env, err := fsm.Seal(c, "test", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.Commands = append(e.Commands, env)
+	}
+	return fsm.LogEntry{Index: m.State().Index() + 1, Term: 1, Data: e.Encode()}
+}
+
+func apply(t interface{ Fatal(...any) }, m *fsm.Machine, e fsm.LogEntry) fsm.Outcome {
+	out, err := m.Apply([]fsm.LogEntry{e})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out[0]
+}
+
+func snapshot(t interface{ Fatal(...any) }, s *fsm.State) *bytes.Buffer {
+	var b bytes.Buffer
+	if err := s.WriteSnapshot(&b); err != nil {
+		t.Fatal(err)
+	}
+	return &b
 }
 
 // keysOf packs keys as commands have them.
@@ -87,7 +117,7 @@ func manySessions(t interface{ Fatal(...any) }, instances int) *fsm.Machine {
 	m := sticky(t, instances, fsm.StickyTable)
 	r := rand.New(rand.NewPCG(1, 1))
 	for n := 0; n < million; n += 4000 {
-		step(t, m, 0, fsm.AssignSessions{Group: "web", Keys: randomKeys(r, 4000)})
+		step(t, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: randomKeys(r, 4000)}))
 	}
 	return m
 }
@@ -103,7 +133,7 @@ func BenchmarkAssignSessions(b *testing.B) {
 			r := rand.New(rand.NewPCG(2, 2))
 			var log [][]byte
 			for range 400 {
-				log = append(log, entryOf(b, 0, fsm.AssignSessions{Group: "web", Keys: randomKeys(r, perCommand)}).Data)
+				log = append(log, entryOf(b, m, 0, fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: randomKeys(r, perCommand)})).Data)
 			}
 			b.ReportAllocs()
 			n := 0
@@ -140,14 +170,11 @@ func BenchmarkSessionMemory(b *testing.B) {
 // BenchmarkSessionSnapshot saves and restores a million sessions.
 func BenchmarkSessionSnapshot(b *testing.B) {
 	s := manySessions(b, 10).State()
-	var buf bytes.Buffer
-	if err := s.WriteSnapshot(&buf); err != nil {
-		b.Fatal(err)
-	}
+	buf := snapshot(b, s)
 	b.Run("write", func(b *testing.B) {
 		for b.Loop() {
 			buf.Reset()
-			if err := s.WriteSnapshot(&buf); err != nil {
+			if err := s.WriteSnapshot(buf); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -199,8 +226,7 @@ func scanAll(b *testing.B, m *fsm.Machine, second int, next func(from []byte) fs
 	defer runtime.UnlockOSThread()
 	var from []byte
 	for {
-		e := fsm.Entry{Time: start.Add(time.Duration(second) * time.Second), Commands: []fsm.Envelope{seal(b, next(from))}}
-		entry := []fsm.LogEntry{{Index: m.State().Index() + 1, Term: 1, Data: e.Encode()}}
+		entry := []fsm.LogEntry{entryOf(b, m, second, next(from))}
 		began, cpu := time.Now(), threadTime()
 		out, err := m.Apply(entry)
 		took := time.Since(began)
@@ -241,7 +267,9 @@ func BenchmarkRehomeSessions(b *testing.B) {
 	var scans []scanTimes
 	for b.Loop() {
 		m.Replace(base)
-		t := scanAll(b, m, 2, func(from []byte) fsm.Command { return fsm.RehomeSessions{Group: "web", From: from} })
+		t := scanAll(b, m, 2, func(from []byte) fsm.Command {
+			return fsm.OnSessions(affinity.RehomeSessions{Group: "web", From: from})
+		})
 		if t.changed != million/10 {
 			b.Fatalf("%d sessions were moved", t.changed)
 		}
@@ -263,7 +291,9 @@ func BenchmarkExpireSessions(b *testing.B) {
 			var scans []scanTimes
 			for b.Loop() {
 				m.Replace(base)
-				t := scanAll(b, m, c.second, func(from []byte) fsm.Command { return fsm.ExpireSessions{Group: "web", From: from} })
+				t := scanAll(b, m, c.second, func(from []byte) fsm.Command {
+					return fsm.OnSessions(affinity.ExpireSessions{Group: "web", From: from})
+				})
 				if t.changed != c.want {
 					b.Fatalf("%d sessions have expired", t.changed)
 				}
