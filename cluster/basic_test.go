@@ -19,9 +19,7 @@ func TestThreeNodesElectAndWrite(t *testing.T) {
 	}
 	for _, n := range f.nodes {
 		s, err := n.StrongState(within(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for i := range f.nodes {
 			if !hasTemplate(s, fmt.Sprintf("t%d", i)) {
 				t.Errorf("a strong read on %s lacks t%d", n.name, i)

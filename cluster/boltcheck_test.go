@@ -30,9 +30,7 @@ func boltStore(t *testing.T) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s, err := openBolt(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	err = errors.Join(s.SetUint64([]byte("CurrentTerm"), 3), s.SetUint64([]byte("LastVoteTerm"), 3), s.Set([]byte("LastVoteCand"), []byte("@n1")))
 	for i := range uint64(300) {
 		size := 200
@@ -45,9 +43,7 @@ func boltStore(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return b
 }
 
@@ -94,9 +90,7 @@ func TestDamagedPagesAreFound(t *testing.T) {
 	try := func(what string, change func(b []byte)) {
 		b := bytes.Clone(sound)
 		change(b)
-		if err := os.WriteFile(path, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, b, 0o600))
 		if err := cluster.CheckBolt(path); err != nil {
 			found++
 			return
@@ -129,9 +123,7 @@ func TestDamagedPagesAreFound(t *testing.T) {
 	t.Logf("%d of %d damages were found, the others do no harm", found, found+harmless)
 	for _, size := range []int{1, page, len(sound) / 2} {
 		try(fmt.Sprintf("%d bytes", size), func([]byte) {})
-		if err := os.Truncate(path, int64(size)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Truncate(path, int64(size)))
 		if err := cluster.CheckBolt(path); err == nil {
 			t.Errorf("a file that is cut to %d bytes is not found", size)
 		}

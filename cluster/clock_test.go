@@ -52,9 +52,7 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 	f.start(f.nodes...)
 	f.settled()
 	for range 2 { // once after a handover, once after the death of the leader
-		if err := f.leader().TransferLeadership(within(t), "n1"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.leader().TransferLeadership(within(t), "n1"))
 		f.eventually("n1 leads", func() error {
 			if l := f.leader(); l.name != "n1" {
 				return fsm.Errorf(fsm.Unavailable, "node", l.name, "leads")
@@ -68,9 +66,7 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 	}
 	for _, n := range f.nodes {
 		s, err := n.StrongState(within(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if off := time.Until(s.Time()); off > year {
 			t.Errorf("the log's time on %s is ahead by %v", n.name, off)
 		}

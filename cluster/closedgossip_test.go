@@ -46,9 +46,7 @@ func TestClosedToOthers(t *testing.T) {
 		}
 	}
 	conn, err := net.Dial("udp", f.nodes[0].cfg.GossipAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	f.eventually("packets of strangers are counted", func() error {
 		if _, err := conn.Write([]byte("hello")); err != nil {

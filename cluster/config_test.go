@@ -98,9 +98,7 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 	}
 	for what, prepare := range cases {
 		cfg := goodConfig(t)
-		if err := prepare(cfg.DataDir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, prepare(cfg.DataDir))
 		c, err := cluster.Open(cfg)
 		if err == nil {
 			err = c.Start(within(t))
@@ -121,9 +119,7 @@ func TestMetricsArePresentAtZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	names := map[string]bool{}
 	for _, f := range families {
 		names[f.GetName()] = true
@@ -141,9 +137,7 @@ func TestMetricsArePresentAtZero(t *testing.T) {
 
 func TestNodeThatNeverStarted(t *testing.T) {
 	c, err := cluster.Open(goodConfig(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if s := c.Status(); s.Problem == "" || s.Node != "n1" {
 		t.Errorf("the status is %+v", s)
 	}

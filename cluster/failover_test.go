@@ -85,9 +85,7 @@ func (w *writers) end(t testing.TB, n *node) {
 		}
 	}
 	s, err := n.StrongState(within(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, name := range w.acked {
 		row, ok := s.Templates.Get(name)
 		if !ok {

@@ -122,9 +122,7 @@ func TestStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
 func damage(t *testing.T, n *node, mark string) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(n.cfg.DataDir, "raft.db"), 0o600, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	found := false
 	err = db.Update(func(tx *bbolt.Tx) error {
 		b := tx.Bucket([]byte("logs"))
@@ -307,9 +305,7 @@ func TestTwoVoicesOnlyAlarm(t *testing.T) {
 func counted(t testing.TB, reg *prometheus.Registry, name string) float64 {
 	t.Helper()
 	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.GetMetric()[0].GetCounter().GetValue()
@@ -347,9 +343,7 @@ func TestSnapshotThatEndsInAConfiguration(t *testing.T) {
 		}
 		return nil
 	})
-	if err := n.SnapshotNow(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.SnapshotNow())
 	f.kill(n)
 	f.start(n)
 	f.settled()
@@ -385,9 +379,7 @@ func TestSnapshotAndCatchUp(t *testing.T) {
 	}
 	for _, other := range f.nodes {
 		if other.up {
-			if err := other.SnapshotNow(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, other.SnapshotNow())
 		}
 	}
 	mustPut(t, f.leader().Cluster, "last")
@@ -399,9 +391,7 @@ func TestSnapshotAndCatchUp(t *testing.T) {
 	}
 	same(t, f)
 	// And from its own snapshot.
-	if err := n.SnapshotNow(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.SnapshotNow())
 	f.stop(n)
 	f.start(n)
 	sees(t, n, "last")

@@ -27,9 +27,7 @@ func TestFuturesEndWithRaft(t *testing.T) {
 		conf.LocalID, conf.LogOutput = "n1", io.Discard
 		addr, trans := raft.NewInmemTransport("")
 		r, err := raft.NewRaft(conf, machine, store, store, raft.NewInmemSnapshotStore(), trans)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		r.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: addr}}})
 		<-r.LeaderCh()
 		var last raft.Future

@@ -59,13 +59,9 @@ func freePort(t testing.TB) string {
 			continue
 		}
 		u, uerr := net.ListenPacket("udp", addr)
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Close())
 		if uerr == nil {
-			if err := u.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, u.Close())
 			return addr
 		}
 	}
@@ -173,9 +169,7 @@ func (f *fleet) start(nodes ...*node) {
 		wg.Go(func() { errs[i] = f.tryStart(n) })
 	}
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, errors.Join(errs...))
 }
 
 func (f *fleet) tryStart(n *node) error {
@@ -257,9 +251,7 @@ func (f *fleet) stop(n *node) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := n.Stop(ctx); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, n.Stop(ctx))
 	n.up = false
 }
 
@@ -331,4 +323,12 @@ func form[T any](short, long T) T {
 		return long
 	}
 	return short
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -88,12 +88,8 @@ func (f *fleet) invite(n *node) {
 	f.t.Helper()
 	at := f.leader()
 	invitation, err := at.Invite(within(f.t), "for-"+n.name, 1, fsm.Duration(patience))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	if err := f.join(n, invitation, at); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
+	must(f.t, f.join(n, invitation, at))
 }
 
 func (f *fleet) join(n *node, invitation peer.Invitation, at *node) error {
@@ -115,14 +111,10 @@ func TestInvitation(t *testing.T) {
 	f := running(t, 1, private)
 	at := f.nodes[0]
 	invitation, err := at.Invite(within(t), "one", 1, fsm.Duration(patience))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	first, second := f.add(1, private), f.add(1, private)
 	for range 2 { // the first answer may be lost
-		if err := f.join(first, invitation, at); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.join(first, invitation, at))
 	}
 	if err := f.join(second, invitation, at); fsm.KindOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "was used already, by "+first.name) {
 		t.Errorf("a second machine with the same invitation: %v", err)
@@ -141,14 +133,10 @@ func TestInvitation(t *testing.T) {
 func TestInvitationToAnotherCluster(t *testing.T) {
 	ours, theirs := running(t, 1, private), running(t, 1, private, func(c *cluster.Config) { c.Keys.Secret = peer.NewSecret() })
 	invitation, err := ours.nodes[0].Invite(within(t), "one", 1, fsm.Duration(patience))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	n := ours.add(1, private)
 	id, err := peer.NewInvited(n.cfg.Keys.Own, invitation)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_, err = cluster.Joining{Name: n.name, Identity: id, Logger: logger(t, n.name)}.Join(within(t), []string{theirs.nodes[0].cfg.PeerAddr})
 	if err == nil || !strings.Contains(err.Error(), "for another cluster") {
 		t.Errorf("the machine that was invited elsewhere gets %v", err)
@@ -161,9 +149,7 @@ func TestClosingForgetsStrangers(t *testing.T) {
 	f := running(t, 3)
 	forged := peer.NewSecret()
 	stranger, err := peer.NewIdentity(peer.NewSecret(), forged, nil, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	row := fsm.NewMember{Node: "stranger", Key: stranger.Public(), SealKey: stranger.SealKey(), ClusterKey: []byte("x")}
 	row.Signature = forged.Sign(row.Signed())
 	text, hash := fsm.NewTokenText("stranger", [32]byte{1}, nil)

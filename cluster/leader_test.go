@@ -24,9 +24,7 @@ func withJobs(t *testing.T, f *fleet, run func(s spell) error) {
 	for _, n := range f.nodes {
 		n.cfg.Incarnation = incarnations.Add(1)
 		c, err := cluster.Open(n.cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.WhileLeader("job", func(ctx context.Context, term uint64) error {
 			return run(spell{n.name, term, ctx})
 		})
@@ -66,18 +64,14 @@ func TestLeaderWorkFollowsLeadership(t *testing.T) {
 	if first.node != f.leader().name {
 		t.Errorf("the job runs on %s, the leader is %s", first.node, f.leader().name)
 	}
-	if err := f.leader().TransferLeadership(within(t), ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.leader().TransferLeadership(within(t), ""))
 	<-first.ctx.Done()
 	second := next()
 	if second.term <= first.term || second.node == first.node {
 		t.Errorf("the job ran on %s in term %d, then on %s in term %d", first.node, first.term, second.node, second.term)
 	}
 	// A transfer asked of a follower, to a named voter.
-	if err := f.followers()[0].TransferLeadership(within(t), first.node); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.followers()[0].TransferLeadership(within(t), first.node))
 	<-second.ctx.Done()
 	if third := next(); third.node != first.node {
 		t.Errorf("leadership went to %s, not to %s", third.node, first.node)
@@ -174,9 +168,7 @@ func TestRequestIDAppliesOnce(t *testing.T) {
 	f := running(t, 3)
 	for i, n := range f.nodes {
 		res, err := n.Propose(fsm.WithRequestID(within(t), "same"), put("t"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if res.Replayed != (i > 0) {
 			t.Errorf("attempt %d is replayed: %v", i, res.Replayed)
 		}

@@ -30,9 +30,7 @@ func TestLogStoreServes(t *testing.T) {
 		for i := range 30 {
 			mustPut(t, f.leader().Cluster, fmt.Sprintf("t%d", i))
 		}
-		if err := f.leader().SnapshotNow(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.leader().SnapshotNow())
 		f.start(away)
 		sees(t, away, "t29")
 		for i := range 5 { // into the log after the gap
@@ -63,16 +61,12 @@ func TestDamagedLogIsNotConverted(t *testing.T) {
 	sees(t, n, "before")
 	f.stop(n)
 	db, err := bbolt.Open(filepath.Join(n.cfg.DataDir, "raft.db"), 0o600, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	err = db.Update(func(tx *bbolt.Tx) error {
 		k, _ := tx.Bucket([]byte("logs")).Cursor().Last()
 		return tx.Bucket([]byte("logs")).Put(bytes.Clone(k), []byte("no entry"))
 	})
-	if err := errors.Join(err, db.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, db.Close()))
 	n.cfg.LogStore = cluster.LogStoreWAL
 	f.start(n)
 	f.restarts(n)
@@ -93,9 +87,7 @@ func TestLogStoreIsConverted(t *testing.T) {
 	}
 	f.stop(n)
 	unfinished := filepath.Join(n.cfg.DataDir, "wal.new")
-	if err := errors.Join(os.Mkdir(unfinished, 0o700), os.WriteFile(filepath.Join(unfinished, "x.seg"), []byte("half"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(os.Mkdir(unfinished, 0o700), os.WriteFile(filepath.Join(unfinished, "x.seg"), []byte("half"), 0o600)))
 	for k, store := range []string{"", cluster.LogStoreWAL, ""} {
 		n.cfg.LogStore = store
 		f.start(n)

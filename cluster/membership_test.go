@@ -173,9 +173,7 @@ func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
 	if m, ok := f.member("n4"); !ok || m.Role != cluster.RoleNonVoter {
 		t.Errorf("the fourth node is %+v", m)
 	}
-	if err := n.Leave(within(t)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Leave(within(t)))
 	n.up = false
 	if _, still := f.member("n4"); still {
 		t.Error("the node that left is still a member")
@@ -197,9 +195,7 @@ func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
 func TestLeaderLeaves(t *testing.T) {
 	f := running(t, 3, closed)
 	l := f.leader()
-	if err := l.Leave(within(t)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Leave(within(t)))
 	l.up = false
 	next := f.leader()
 	if s := next.Status(); s.Quorum.Voters != 2 {
@@ -215,9 +211,7 @@ func TestRemovedMemberStops(t *testing.T) {
 	if err := other.RemoveMember(within(t), n.name, false); fsm.KindOf(err) != fsm.Conflict {
 		t.Errorf("removing a living node without force: %v", err)
 	}
-	if err := other.RemoveMember(within(t), n.name, true); err != nil {
-		t.Fatal(err)
-	}
+	must(t, other.RemoveMember(within(t), n.name, true))
 	select {
 	case <-n.Done():
 	case <-within(t).Done():
@@ -252,9 +246,7 @@ func TestRemovalCanBeRepeated(t *testing.T) {
 	if _, err := c.Propose(within(t), fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.RemoveMember(within(t), "n9", false); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.RemoveMember(within(t), "n9", false))
 	if _, has := c.State().Nodes.Get("n9"); has {
 		t.Error("the node is still there")
 	}

@@ -59,9 +59,7 @@ func TestVoteForANewcomer(t *testing.T) {
 			{Index: 2, Term: 1, Type: raft.LogConfiguration, Data: voters(t, "n1", "n2", "n3", "n4")},
 			{Index: 3, Term: 1, Type: raft.LogCommand, Data: []byte("x")},
 		}[:slices.Index(names, n)+1]
-		if err := errors.Join(store.StoreLogs(logs), store.SetUint64([]byte("CurrentTerm"), 1)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(store.StoreLogs(logs), store.SetUint64([]byte("CurrentTerm"), 1)))
 		h := hearing{links[n], make(chan raft.RPC)}
 		go func() {
 			for {
@@ -81,9 +79,7 @@ func TestVoteForANewcomer(t *testing.T) {
 		c.LocalID, c.Logger = raft.ServerID(n), hclog.NewNullLogger()
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
 		r, err := raft.NewRaft(c, noState{}, store, store, raft.NewDiscardSnapshotStore(), h)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		rafts = append(rafts, r)
 	}
 	eventually(t, "a leader", func() error {

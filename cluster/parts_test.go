@@ -204,9 +204,7 @@ func TestFounderKeepsItsPromise(t *testing.T) {
 		if promise("n2", "n1", "n2") == nil || promise("n2", "n2", "n3", "n4") == nil {
 			t.Error("it has promised itself to too few founders, or to some without it")
 		}
-		if err := promise("n2", "n1", "n2", "n4"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, promise("n2", "n1", "n2", "n4"))
 		if promise("n3", "n1", "n3", "n5") == nil || begin("n3", "n1", "n3", "n5") == nil || try() == "" {
 			t.Error("it has promised itself twice")
 		}
@@ -250,9 +248,7 @@ func TestFounderThatWasNotToldBecomesAMemberAsTheLeader(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(w *world) { w.NoLog = true })
 		_, promise, _ := f.Founding()
-		if err := promise("n2", "n1", "n2", "n3"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, promise("n2", "n1", "n2", "n3"))
 		f.RunAdmission()
 		wantOrders(t, f, "without a log", time.Second, "")
 		f.Set(func(w *world) {

@@ -18,17 +18,13 @@ import (
 func knock(t *testing.T, addr string, msg []byte) []byte {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() {
 		if err := conn.Close(); err != nil {
 			t.Log(err)
 		}
 	}()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, conn.SetDeadline(time.Now().Add(patience)))
 	if _, err := conn.Write(msg); err != nil {
 		return nil
 	}
@@ -84,15 +80,11 @@ func TestPeerPortSurvivesNonsenseAfterTheHandshake(t *testing.T) {
 			msg = append(msg, byte(i*37), byte(i), 0, 0)
 		}
 		conn, err := net.Dial("tcp", f.nodes[0].cfg.PeerAddr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := conn.Write(msg); err != nil {
 			t.Fatal(err)
 		}
-		if err := conn.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, conn.Close())
 		mustPut(t, f.nodes[0].Cluster, fmt.Sprintf("after-%c", kind))
 	}
 }
@@ -120,9 +112,7 @@ func (outsider) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, er
 func TestLastTerm(t *testing.T) {
 	f := running(t, 1)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	trans := raft.NewNetworkTransport(outsider{l}, 1, patience, io.Discard)
 	defer trans.Close()
 	const last = ^uint64(0)

@@ -14,9 +14,7 @@ import (
 func refusing(t *testing.T) raft.ServerAddress {
 	t.Helper()
 	trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	ended := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -45,22 +43,16 @@ func refusing(t *testing.T) raft.ServerAddress {
 func TestPipelineEnds(t *testing.T) {
 	to := refusing(t)
 	trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	inner, err := trans.AppendEntriesPipeline("f", to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var wg sync.WaitGroup
 	p := cluster.NewPipeline(inner, &wg)
 	send := func() error {
 		_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, &raft.AppendEntriesResponse{})
 		return err
 	}
-	if err := send(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, send())
 	if f := <-p.Consumer(); f.Response().Success {
 		t.Fatal("the follower was meant to refuse")
 	}

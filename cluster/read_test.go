@@ -44,9 +44,7 @@ func TestLeaderReadIsAsNewAsTheLeader(t *testing.T) {
 		mustPut(t, f.leader().Cluster, name)
 		for _, n := range f.nodes {
 			s, err := n.LeaderState(within(t))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if !hasTemplate(s, name) {
 				t.Errorf("a leader read on %s lacks %s", n.name, name)
 			}
@@ -149,9 +147,7 @@ func timesUpTo(t *testing.T, c *cluster.Cluster, last uint64) map[uint64]time.Ti
 	t.Helper()
 	times := map[uint64]time.Time{}
 	for set, err := range c.Watch(within(t), 0) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if times[set.Index] = set.Time; set.Index >= last {
 			break
 		}
@@ -168,9 +164,7 @@ func TestWatchReplaysAndLags(t *testing.T) {
 	}
 	count := 0
 	for set, err := range n.Watch(within(t), first.Index) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if set.Index <= first.Index {
 			t.Errorf("a set from index %d was replayed", set.Index)
 		}
@@ -223,9 +217,7 @@ func TestWaitIndex(t *testing.T) {
 	res := mustPut(t, f.leader().Cluster, "t")
 	for _, n := range f.nodes {
 		s, err := n.WaitIndex(within(t), res.Index)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if !hasTemplate(s, "t") {
 			t.Errorf("%s at index %d lacks the row", n.name, s.Index())
 		}

@@ -72,9 +72,7 @@ func breakLog(t *testing.T, n *node) (file string, was []byte) {
 	t.Helper()
 	file = logFile(t, n)
 	was, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	b := bytes.Clone(was)
 	places := []int{40} // in the first record
 	if n.cfg.LogStore != cluster.LogStoreWAL {
@@ -83,9 +81,7 @@ func breakLog(t *testing.T, n *node) (file string, was []byte) {
 	for _, at := range places {
 		b[at] ^= 1
 	}
-	if err := os.WriteFile(file, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, b, 0o600))
 	return file, was
 }
 
@@ -157,10 +153,8 @@ func TestTwoDamagedLogsWait(t *testing.T) {
 			})
 		}
 		f.stop(b)
-		a.cfg.Metrics, b.cfg.Metrics = nil, nil                // each process has its own
-		if err := os.WriteFile(file, was, 0o600); err != nil { // from a backup
-			t.Fatal(err)
-		}
+		a.cfg.Metrics, b.cfg.Metrics = nil, nil // each process has its own
+		must(t, os.WriteFile(file, was, 0o600)) // from a backup
 		f.start(b)
 		f.restarts(a)
 		sees(t, a, "t")
@@ -215,18 +209,14 @@ func TestOldCopyOfALogJoinsAgain(t *testing.T) {
 		mustPut(t, n.Cluster, "old")
 		f.stop(n)
 		old := t.TempDir()
-		if err := os.CopyFS(old, os.DirFS(n.cfg.DataDir)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.CopyFS(old, os.DirFS(n.cfg.DataDir)))
 		f.start(n)
 		mustPut(t, n.Cluster, "forgotten")
 		for _, name := range []string{"later", "and", "later"} { // until the leader has seen that the node has it
 			mustPut(t, n.Cluster, name)
 		}
 		f.kill(n)
-		if err := errors.Join(os.RemoveAll(n.cfg.DataDir), os.CopyFS(n.cfg.DataDir, os.DirFS(old))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.RemoveAll(n.cfg.DataDir), os.CopyFS(n.cfg.DataDir, os.DirFS(old))))
 		f.start(n)
 		f.restarts(n)
 		sees(t, n, "forgotten")
@@ -291,9 +281,7 @@ func TestDeletedCommittedEntriesAreCounted(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	f := running(t, 1, func(c *cluster.Config) { c.Metrics = reg })
 	mustPut(t, f.leader().Cluster, "t")
-	if err := f.nodes[0].ReplaceNewest(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.nodes[0].ReplaceNewest())
 	if n := counted(t, reg, "paceline_cluster_committed_deletions_total"); n != 1 {
 		t.Errorf("%v deletions of committed entries were counted", n)
 	}
@@ -332,9 +320,7 @@ func TestAdmittedNodeBeginsInTheLeadersTerm(t *testing.T) {
 	f := running(t, 3)
 	n := f.followers()[0]
 	f.stop(n)
-	if err := os.RemoveAll(n.cfg.DataDir); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(n.cfg.DataDir))
 	disk := &voteStorage{Storage: cluster.NewDirStorage(n.cfg.DataDir, n.cfg.LogStore, logger(t, n.name))}
 	n.cfg.Storage = disk
 	l := f.leader()
@@ -354,22 +340,16 @@ func TestDamagedSnapshotBesideAWholeLog(t *testing.T) {
 		f := running(t, 1, store)
 		n := f.nodes[0]
 		mustPut(t, n.Cluster, "before")
-		if err := n.SnapshotNow(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.SnapshotNow())
 		f.stop(n)
 		files, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "snapshots", "*", "state.bin"))
 		if err != nil || len(files) != 1 {
 			t.Fatalf("the snapshots are %v: %v", files, err)
 		}
 		b, err := os.ReadFile(files[0])
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		b[len(b)/2] ^= 1
-		if err := os.WriteFile(files[0], b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(files[0], b, 0o600))
 		f.start(n)
 		f.settled()
 		sees(t, n, "before")

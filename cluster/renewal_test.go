@@ -17,9 +17,7 @@ func TestRenewalsUnderLoad(t *testing.T) {
 	f := running(t, 3, closed)
 	f.enrolled(f.nodes[0], 3)
 	cmd, err := f.nodes[0].SealSecret(within(t), "db", []byte("canary"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := f.nodes[0].Propose(within(t), cmd); err != nil {
 		t.Fatal(err)
 	}

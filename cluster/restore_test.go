@@ -26,9 +26,7 @@ func bigSnapshot(t testing.TB) []byte {
 		}})
 	}
 	var b bytes.Buffer
-	if err := c.State().WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.State().WriteSnapshot(&b))
 	return b.Bytes()
 }
 
@@ -103,9 +101,7 @@ func deleteRestored(t *testing.T, n *node) {
 func TestInterruptedRestore(t *testing.T) {
 	snapshot := bigSnapshot(t)
 	content, err := fsm.ReadSnapshot(bytes.NewReader(snapshot))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	f := running(t, 3)
 	asked, other := f.leader(), f.followers()[0]
 	mustPut(t, asked.Cluster, "old")
@@ -147,9 +143,7 @@ func TestRestoreRepeated(t *testing.T) {
 	n := f.nodes[0]
 	ctx := fsm.WithRequestID(within(t), "once")
 	for _, name := range []string{"first", "second"} {
-		if err := n.RestoreSnapshot(ctx, bytes.NewReader(snapshot), ""); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.RestoreSnapshot(ctx, bytes.NewReader(snapshot), ""))
 		mustPut(t, n.Cluster, name)
 	}
 	if s := n.State(); !hasTemplate(s, "first") || !hasTemplate(s, "restored-0") || s.Restoring() != nil {

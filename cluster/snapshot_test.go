@@ -14,9 +14,7 @@ func TestSnapshotSavedAndRestored(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "kept")
 	var saved bytes.Buffer
-	if err := f.nodes[1].SaveSnapshot(within(t), &saved); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.nodes[1].SaveSnapshot(within(t), &saved))
 	for _, n := range []*node{f.leader(), f.followers()[0]} {
 		mustPut(t, n.Cluster, "lost")
 		before := f.leader().State().Index()
@@ -25,9 +23,7 @@ func TestSnapshotSavedAndRestored(t *testing.T) {
 		}
 		for _, other := range f.nodes {
 			s, err := other.StrongState(within(t))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if !hasTemplate(s, "kept") || hasTemplate(s, "lost") {
 				t.Errorf("%s has not the restored state", other.name)
 			}
@@ -44,18 +40,12 @@ func TestSnapshotOfAnotherClusterKeepsTheIdentity(t *testing.T) {
 	a, b := running(t, 1), running(t, 3)
 	mustPut(t, a.nodes[0].Cluster, "moved")
 	var saved bytes.Buffer
-	if err := a.nodes[0].SaveSnapshot(within(t), &saved); err != nil {
-		t.Fatal(err)
-	}
+	must(t, a.nodes[0].SaveSnapshot(within(t), &saved))
 	id := b.nodes[0].Status().ClusterID
-	if err := b.followers()[0].RestoreSnapshot(within(t), &saved, ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, b.followers()[0].RestoreSnapshot(within(t), &saved, ""))
 	for _, n := range b.nodes {
 		s, err := n.StrongState(within(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if s.ClusterID() != id || !hasTemplate(s, "moved") {
 			t.Errorf("%s is of cluster %s, not %s", n.name, s.ClusterID(), id)
 		}
@@ -72,18 +62,12 @@ func TestWatchersLearnOfARestore(t *testing.T) {
 	f := running(t, 1)
 	n := f.nodes[0]
 	var saved bytes.Buffer
-	if err := n.SaveSnapshot(within(t), &saved); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.SaveSnapshot(within(t), &saved))
 	from := mustPut(t, n.Cluster, "t").Index
-	if err := n.RestoreSnapshot(within(t), &saved, ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.RestoreSnapshot(within(t), &saved, ""))
 	last, resets := mustPut(t, n.Cluster, "after").Index, 0
 	for set, err := range n.Watch(within(t), from) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if set.Reset {
 			resets++
 		}
@@ -100,9 +84,7 @@ func TestDamagedSnapshotChangesNothing(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "t")
 	var saved bytes.Buffer
-	if err := f.nodes[0].SaveSnapshot(within(t), &saved); err != nil {
-		t.Fatal(err)
-	}
+	must(t, f.nodes[0].SaveSnapshot(within(t), &saved))
 	good := saved.Bytes()
 	mustPut(t, f.nodes[0].Cluster, "later")
 	cases := map[string][]byte{
@@ -142,9 +124,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	}
 	f.killAll()
 	dry, err := cluster.Recover(n.cfg.DataDir, cluster.RecoverOptions{Name: n.name, DryRun: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if !dry.DryRun || dry.LastIndex < last || dry.ClusterID != id || len(dry.OldVoters) != 3 || len(dry.NewVoters) != 1 {
 		t.Errorf("the dry run says %+v; the last index was %d", dry, last)
 	}
@@ -154,9 +134,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	}
 	f.kill(n)
 	done, err := cluster.Recover(n.cfg.DataDir, cluster.RecoverOptions{Name: n.name})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if done.LastIndex < last || done.NewVoters[0] != n.name {
 		t.Errorf("the recovery says %+v", done)
 	}
@@ -198,26 +176,18 @@ func TestRecoverRefusesWhatIsNoNode(t *testing.T) {
 func TestRecoveryKey(t *testing.T) {
 	first, second := running(t, 1, closed).nodes[0], running(t, 1, closed).nodes[0]
 	recovery, err := first.NewRecoveryKey(within(t), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := first.NewRecoveryKey(within(t), false); fsm.KindOf(err) != fsm.Conflict {
 		t.Errorf("another key takes the place of the first one unasked: %v", err)
 	}
 	cmd, err := first.SealSecret(within(t), "db", []byte("canary"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, err := first.Propose(within(t), cmd); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.RenewKey(within(t), false); err != nil { // the recovery key stays
-		t.Fatal(err)
-	}
+	must(t, first.RenewKey(within(t), false)) // the recovery key stays
 	var saved bytes.Buffer
-	if err := first.SaveSnapshot(within(t), &saved); err != nil {
-		t.Fatal(err)
-	}
+	must(t, first.SaveSnapshot(within(t), &saved))
 	open := func() ([]byte, error) {
 		s, has := second.State().Secrets.Get("db")
 		if !has {
@@ -225,22 +195,16 @@ func TestRecoveryKey(t *testing.T) {
 		}
 		return second.OpenSecret(within(t), s)
 	}
-	if err := second.RestoreSnapshot(within(t), bytes.NewReader(saved.Bytes()), ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, second.RestoreSnapshot(within(t), bytes.NewReader(saved.Bytes()), ""))
 	if value, err := open(); err == nil {
 		t.Errorf("without the recovery key the secret is %q", value)
 	}
 	other, err := second.NewRecoveryKey(within(t), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := second.RestoreSnapshot(within(t), bytes.NewReader(saved.Bytes()), other); fsm.KindOf(err) != fsm.Invalid {
 		t.Errorf("another cluster's recovery key: %v", err)
 	}
-	if err := second.RestoreSnapshot(within(t), bytes.NewReader(saved.Bytes()), recovery); err != nil {
-		t.Fatal(err)
-	}
+	must(t, second.RestoreSnapshot(within(t), bytes.NewReader(saved.Bytes()), recovery))
 	if value, err := open(); err != nil || string(value) != "canary" {
 		t.Errorf("with the recovery key the secret is %q, %v", value, err)
 	}

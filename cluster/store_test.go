@@ -17,9 +17,7 @@ func entryOf(t *testing.T, name string, size int) []byte {
 	t.Helper()
 	cmd := fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: "@sample", UserData: string(bytes.Repeat([]byte("x"), size))}}
 	env, err := fsm.Seal(cmd, "", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return (&fsm.Entry{Commands: []fsm.Envelope{env}}).Encode()
 }
 
@@ -53,9 +51,7 @@ func TestLogStoreCacheIsTrue(t *testing.T) {
 	store := func(index, term uint64, size int) {
 		t.Helper()
 		l := &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: entryOf(t, fmt.Sprintf("t-%d-%d", index, term), size)}
-		if err := s.StoreLog(l); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.StoreLog(l))
 	}
 	check := func(index, term uint64) {
 		t.Helper()
@@ -63,9 +59,7 @@ func TestLogStoreCacheIsTrue(t *testing.T) {
 		if err := s.GetLog(index, &got); err != nil {
 			t.Fatalf("index %d: %v", index, err)
 		}
-		if err := below.GetLog(index, &want); err != nil {
-			t.Fatal(err)
-		}
+		must(t, below.GetLog(index, &want))
 		if got.Term != term || got.Index != index || !bytes.Equal(got.Data, want.Data) {
 			t.Errorf("index %d is of term %d", index, got.Term)
 		}
@@ -79,9 +73,7 @@ func TestLogStoreCacheIsTrue(t *testing.T) {
 	for i := range uint64(1500) {
 		check(i+1, 1)
 	}
-	if err := s.DeleteRange(1400, 1500); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.DeleteRange(1400, 1500))
 	var l raft.Log
 	if err := s.GetLog(1450, &l); err == nil {
 		t.Error("a deleted entry is read from the cache")

@@ -19,13 +19,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // posingAs returns TLS settings with a key of their own, followed by certificates that somebody
 // else has shown.
 func posingAs(t *testing.T, shown []*x509.Certificate) *tls.Config {

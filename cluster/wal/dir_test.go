@@ -25,18 +25,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func openDir(t testing.TB, dir string) *wal.Log {
 	t.Helper()
 	l, err := tryDir(t, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return l
 }
 
 func tryDir(t testing.TB, dir string) (*wal.Log, error) {
 	t.Helper()
 	files, err := wal.NewDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l, err := wal.Open(files, testSegment)
 	if err == nil {
 		t.Cleanup(func() { _ = l.Close() })
@@ -54,9 +50,7 @@ func store(t testing.TB, l *wal.Log, from uint64, size, batches int) (all []*raf
 			data := bytes.Repeat([]byte{byte(index), 7}, size/2)
 			list = append(list, &raft.Log{Index: index, Term: 2, Data: data})
 		}
-		if err := l.StoreLogs(list); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.StoreLogs(list))
 		all = append(all, list...)
 	}
 	return all
@@ -65,9 +59,7 @@ func store(t testing.TB, l *wal.Log, from uint64, size, batches int) (all []*raf
 func files(t testing.TB, dir string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return names
 }
 
@@ -84,18 +76,12 @@ func TestSegmentsComeAndGo(t *testing.T) {
 	if n := len(files(t, dir)); n < 5 {
 		t.Fatalf("120 entries of 300 bytes are in %d segments of 8 KiB", n)
 	}
-	if err := l.DeleteRange(1, 100); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.DeleteRange(1, 100))
 	if n := len(files(t, dir)); n > 2 || span(l) != "101-120" {
 		t.Errorf("20 entries are left in %d segments: %s", n, span(l))
 	}
-	if err := l.DeleteRange(111, 120); err != nil {
-		t.Fatal(err)
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.DeleteRange(111, 120))
+	must(t, l.Close())
 	l = openDir(t, dir)
 	if _, last, _ := strings.Cut(span(l), "-"); last != "110" {
 		t.Errorf("after a restart it has %s", span(l))
@@ -136,9 +122,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("deleting %d to %d: %v, leaves %s", r[0], r[1], err, span(l))
 		}
 	}
-	if err := errors.Join(l.Close(), l.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(l.Close(), l.Close()))
 	for what, err := range map[string]error{
 		"store": l.StoreLog(&raft.Log{Index: 13}), "get": l.GetLog(1, &got), "delete": l.DeleteRange(1, 2),
 	} {
@@ -158,9 +142,7 @@ func varied(t testing.TB, l *wal.Log, withLast bool) (all []*raft.Log) {
 	o := openDir(t, other)
 	store(t, o, 500, 100, 3)
 	foreign, err := os.ReadFile(files(t, other)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for i := range foreign {
 		foreign[i] ^= 0xA5 // the mask makes it a record again
 	}
@@ -172,17 +154,13 @@ func varied(t testing.TB, l *wal.Log, withLast bool) (all []*raft.Log) {
 			i := index + k
 			list = append(list, &raft.Log{Index: i, Term: term, Data: payloads[i%uint64(len(payloads))]})
 		}
-		if err := l.StoreLogs(list); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.StoreLogs(list))
 		all = append(all[:index-1], list...)
 	}
 	for i := range uint64(20) {
 		put(1+2*i, 2, 2)
 	}
-	if err := l.DeleteRange(31, 40); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.DeleteRange(31, 40))
 	for i := range uint64(4) {
 		put(31+2*i, 3, 2)
 	}
@@ -199,15 +177,11 @@ func TestDamage(t *testing.T) {
 	dir := t.TempDir()
 	l := openDir(t, dir)
 	all := varied(t, l, true)
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	refused, changed := 0, 0
 	for _, name := range files(t, dir) {
 		whole, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		written := len(bytes.TrimRight(whole, "\x00"))
 		for at := 0; at < written; at += 13 {
 			b := bytes.Clone(whole)
@@ -218,9 +192,7 @@ func TestDamage(t *testing.T) {
 				changed++
 			}
 		}
-		if err := os.WriteFile(name, whole, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(name, whole, 0o600))
 	}
 	if refused == 0 || changed == 0 {
 		t.Errorf("%d logs were refused, %d were opened: the test does not reach both", refused, changed)
@@ -231,9 +203,7 @@ func TestDamage(t *testing.T) {
 // it. If not, the log must have all entries, one at most with other data.
 func damaged(t *testing.T, dir, name string, content []byte, all []*raft.Log, what string) (refused bool) {
 	t.Helper()
-	if err := os.WriteFile(name, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(name, content, 0o600))
 	l, err := tryDir(t, dir)
 	if e := (*wal.DamagedError)(nil); errors.As(err, &e) {
 		return true
@@ -257,9 +227,7 @@ func damaged(t *testing.T, dir, name string, content []byte, all []*raft.Log, wh
 	if differ > 1 {
 		t.Fatalf("%s: %d entries differ", what, differ)
 	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	return false
 }
 
@@ -270,9 +238,7 @@ func newest(t testing.TB, dir string) (name string, content []byte, written int)
 	names := files(t, dir)
 	name = names[len(names)-1]
 	content, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return name, content, len(bytes.TrimRight(content, "\x00"))
 }
 
@@ -286,9 +252,7 @@ func TestLostSectors(t *testing.T) {
 	_, _, from := newest(t, without)
 	l = openDir(t, dir)
 	all := varied(t, l, true)
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	name, whole, to := newest(t, dir)
 	if from > to-3*sector {
 		t.Fatalf("the last batch is at %d to %d", from, to)
@@ -303,9 +267,7 @@ func TestLostSectors(t *testing.T) {
 			damaged(t, dir, name, b, all, fmt.Sprintf("without the sector at %d of %d", at, from))
 			continue
 		}
-		if err := os.WriteFile(name, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(name, b, 0o600))
 		l, err := tryDir(t, dir)
 		if err != nil {
 			t.Fatalf("without the sector at %d, of a batch from %d on: %v", at, from, err)
@@ -333,9 +295,7 @@ func TestLostSectors(t *testing.T) {
 func TestFailedDeletionIsTriedAgain(t *testing.T) {
 	d := newDisk(rand.New(rand.NewPCG(1, 1)))
 	l, err := wal.Open(d, testSegment)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all := store(t, l, 151, 700, 10)
 	d.unsynced = true
 	if l.StoreLogs([]*raft.Log{{Index: 181, Data: make([]byte, testSegment)}}) == nil {
@@ -353,9 +313,7 @@ func TestFailedDeletionIsTriedAgain(t *testing.T) {
 		t.Fatalf("after deletions that failed: %v", err)
 	}
 	d.fails = 0
-	if err := l.DeleteRange(151, 180); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.DeleteRange(151, 180))
 	if l, err = wal.Open(d, testSegment); err != nil || span(l) != "0-0" || len(d.now) > 1 {
 		t.Errorf("after a deletion and a restart it has %s in %d files, %v", span(l), len(d.now), err)
 	}
@@ -366,9 +324,7 @@ func TestMissingSegment(t *testing.T) {
 	dir := t.TempDir()
 	l := openDir(t, dir)
 	store(t, l, 1, 300, 40)
-	if err := errors.Join(l.Close(), os.Remove(files(t, dir)[2])); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(l.Close(), os.Remove(files(t, dir)[2])))
 	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), "should be") {
 		t.Errorf("a file was taken away: %v", err)
 	}
@@ -380,23 +336,15 @@ func TestDamagedPayload(t *testing.T) {
 	dir := t.TempDir()
 	l := openDir(t, dir)
 	data := bytes.Repeat([]byte("data"), 50)
-	if err := l.StoreLogs([]*raft.Log{{Index: 1, Data: data}, {Index: 2, Type: raft.LogConfiguration, Data: data}, {Index: 3}}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.StoreLogs([]*raft.Log{{Index: 1, Data: data}, {Index: 2, Type: raft.LogConfiguration, Data: data}, {Index: 3}}))
 	name := files(t, dir)[0]
 	b, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, at := range []int{32 + 48 + 100, 32 + 48 + 200 + 48 + 100} {
 		b[at] ^= 1
 	}
-	if err := os.WriteFile(name, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(name, b, 0o600))
+	must(t, l.Close())
 	l = openDir(t, dir)
 	var got raft.Log
 	if err := l.GetLog(1, &got); err != nil || bytes.Equal(got.Data, data) {
@@ -411,12 +359,8 @@ func TestCutOffFile(t *testing.T) {
 	dir := t.TempDir()
 	l := openDir(t, dir)
 	store(t, l, 1, 300, 4)
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(files(t, dir)[0], 2000); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
+	must(t, os.Truncate(files(t, dir)[0], 2000))
 	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), "cut off") {
 		t.Errorf("a file that was cut off: %v", err)
 	}
@@ -462,17 +406,11 @@ func TestReadersBesideAChange(t *testing.T) {
 func TestOpenKeepsNoReservedSpaceInMemory(t *testing.T) {
 	dir := t.TempDir()
 	files, err := wal.NewDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l, err := wal.Open(files, wal.SegmentSize)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	store(t, l, 1, 10_000, 5) // more than one of the pieces that are read
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Close())
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	l = openDir(t, dir)

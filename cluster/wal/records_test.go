@@ -11,25 +11,17 @@ import (
 func TestRecords(t *testing.T) {
 	dir := t.TempDir()
 	r, err := wal.OpenRecords(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	record := func(n uint64) []byte { return bytes.Repeat([]byte{byte(n)}, 1<<20) }
 	for n := uint64(1); n <= 40; n += 2 {
-		if err := r.Append([][]byte{record(n), record(n + 1)}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Append([][]byte{record(n), record(n + 1)}))
 	}
 	before := r.Size()
-	if err := r.DropBefore(35); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.DropBefore(35))
 	if first, last := r.Bounds(); first != 35 || last != 40 || r.Size() > before/2 {
 		t.Fatalf("it has %d to %d in %d bytes, and had %d", first, last, r.Size(), before)
 	}
-	if err := r.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Close())
 	if r, err = wal.OpenRecords(dir); err != nil {
 		t.Fatal(err)
 	}

@@ -87,12 +87,12 @@ func (m *model) forget(from uint64) {
 }
 
 // observe compares a log with the model and takes over what it holds: all of
-// must, and beyond that only what was written.
-func (m *model) observe(l *wal.Log, must []*raft.Log) error {
+// certain, and beyond that only what was written.
+func (m *model) observe(l *wal.Log, certain []*raft.Log) error {
 	first, _ := l.FirstIndex()
 	last, _ := l.LastIndex()
-	if len(must) > 0 && (first == 0 || first > must[0].Index || last < must[len(must)-1].Index) {
-		return fmt.Errorf("it has entries %d to %d, and must have %d to %d", first, last, must[0].Index, must[len(must)-1].Index)
+	if len(certain) > 0 && (first == 0 || first > certain[0].Index || last < certain[len(certain)-1].Index) {
+		return fmt.Errorf("it has entries %d to %d, and must have %d to %d", first, last, certain[0].Index, certain[len(certain)-1].Index)
 	}
 	var list []*raft.Log
 	for index := max(first, 1); index <= last; index++ {
@@ -102,7 +102,7 @@ func (m *model) observe(l *wal.Log, must []*raft.Log) error {
 		}
 		list = append(list, &got)
 	}
-	for _, e := range must {
+	for _, e := range certain {
 		if got := list[e.Index-first]; !same(got, e) {
 			return fmt.Errorf("entry %d is another", e.Index)
 		}
@@ -177,15 +177,15 @@ func (m *model) reopen(d *disk) (*wal.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	must := m.list
+	certain := m.list
 	if m.cut > 0 { // a deletion that failed may have happened all the same
-		must = slices.DeleteFunc(slices.Clone(must), func(e *raft.Log) bool { return e.Index >= m.cut })
+		certain = slices.DeleteFunc(slices.Clone(certain), func(e *raft.Log) bool { return e.Index >= m.cut })
 	}
 	if first, _ := l.FirstIndex(); m.anew[first] { // and so may an append after a gap
-		must = nil
+		certain = nil
 	}
 	m.cut, m.anew = 0, nil
-	return l, m.observe(l, must)
+	return l, m.observe(l, certain)
 }
 
 func (m *model) append(l *wal.Log, list []*raft.Log) error {
@@ -216,11 +216,11 @@ func (m *model) deleteOlder(l *wal.Log, to uint64) error {
 		return err
 	}
 	next := m.next
-	must := slices.DeleteFunc(slices.Clone(m.list), func(e *raft.Log) bool { return e.Index <= to })
-	if first, _ := l.FirstIndex(); err == nil && len(must) > 0 && first != to+1 {
+	certain := slices.DeleteFunc(slices.Clone(m.list), func(e *raft.Log) bool { return e.Index <= to })
+	if first, _ := l.FirstIndex(); err == nil && len(certain) > 0 && first != to+1 {
 		return fmt.Errorf("the first entry is %d, not %d", first, to+1)
 	}
-	err = m.observe(l, must)
+	err = m.observe(l, certain)
 	m.next = next
 	return err
 }
@@ -236,10 +236,10 @@ func (m *model) deleteNewer(l *wal.Log, from uint64) error {
 		}
 		return m.observe(l, m.list)
 	}
-	must := slices.DeleteFunc(slices.Clone(m.list), func(e *raft.Log) bool { return e.Index >= from })
+	certain := slices.DeleteFunc(slices.Clone(m.list), func(e *raft.Log) bool { return e.Index >= from })
 	m.forget(from)
 	m.next = from
-	return m.observe(l, must)
+	return m.observe(l, certain)
 }
 
 // TestLives lets logs live through appends, deletions, failing disks and
@@ -248,9 +248,7 @@ func (m *model) deleteNewer(l *wal.Log, from uint64) error {
 // Longer: go test ./cluster/wal -run TestLives -args -lives 60000
 func TestLives(t *testing.T) {
 	for seed := range uint64(*lives) {
-		if err := life(seed, 120, false, 0); err != nil {
-			t.Fatal(err)
-		}
+		must(t, life(seed, 120, false, 0))
 		if err := life(seed, 120, false, 0.05); err != nil {
 			t.Fatalf("with a disk that fails: %v", err)
 		}
@@ -268,5 +266,13 @@ func TestLivesCatch(t *testing.T) {
 	}
 	if caught < 45 {
 		t.Errorf("logs that were never synced were found out in %d of 50 lives", caught)
+	}
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
