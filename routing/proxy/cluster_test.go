@@ -57,8 +57,6 @@ func (c *cluster) routed() (index uint64) {
 func (c *cluster) desired(group string) int {
 	c.t.Helper()
 	g, err := c.State().Groups.Lookup(group)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	return g.Desired
 }

@@ -88,9 +88,7 @@ func TestBodies(t *testing.T) {
 					}
 					req, _ := http.NewRequest("POST", "http://"+f.addr+"/"+query, from)
 					resp, err := tr.RoundTrip(req)
-					if err != nil {
-						t.Fatal(err)
-					}
+					must(t, err)
 					defer resp.Body.Close()
 					got, err := io.ReadAll(resp.Body)
 					if err != nil || !bytes.Equal(got, body) {

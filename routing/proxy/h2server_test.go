@@ -75,9 +75,7 @@ func eachProtocol(t *testing.T, s fsm.Service, test func(t *testing.T, f *fleet,
 			defer done() // before the proxy stops, which would wait for idle clients
 			test(t, f, func(method, path string, body io.Reader) (*http.Response, error) {
 				req, err := http.NewRequestWithContext(t.Context(), method, rt.scheme+"://"+f.addr+path, body)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				return tr.RoundTrip(req)
 			}, rt)
 		})
@@ -179,9 +177,7 @@ func TestInterimOverHTTP2(t *testing.T) {
 	}})
 	req, _ := http.NewRequestWithContext(ctx, "GET", "http://"+f.addr+"/", nil)
 	resp, err := tr.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	if b, _ := io.ReadAll(resp.Body); string(b) != "ok" || fmt.Sprint(hints) != "[103<x>]" || resp.Header.Get("Link") != "" || resp.Header.Get("X-Y") != "" {
 		t.Errorf("got %q, hints %v, %v", b, hints, resp.Header)
@@ -346,9 +342,7 @@ func TestUpgradeOverTLS(t *testing.T) {
 		c.say(fmt.Sprint(n))
 	})
 	nc, err := tls.Dial("tcp", f.addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer nc.Close()
 	_ = nc.SetDeadline(time.Now().Add(patience))
 	_, _ = io.WriteString(nc, upgrade+strings.Repeat("x", 10))

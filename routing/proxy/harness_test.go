@@ -94,9 +94,7 @@ func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 		o(&cfg, &before)
 	}
 	p, err := proxy.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	before(p)
 	f.p, f.addr = p, p.Addr()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -228,9 +226,7 @@ func newRaw(t testing.TB, do func(*rawConn), before func()) *raw {
 func listenAt(t testing.TB, addr string, do func(*rawConn), before func()) *raw {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	o := &raw{addr: l.Addr().String(), l: l}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -268,9 +264,7 @@ func listenAt(t testing.TB, addr string, do func(*rawConn), before func()) *raw 
 func refusing(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	return l.Addr().String()
 }
@@ -285,9 +279,7 @@ type client struct {
 func dial(t testing.TB, addr string) *client {
 	t.Helper()
 	nc, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = nc.Close() })
 	_ = nc.SetDeadline(time.Now().Add(patience))
 	return &client{t, nc, bufio.NewReader(nc)}
@@ -367,5 +359,13 @@ func answers(answer string) func(*rawConn) {
 		for c.head() != "" {
 			c.say(answer)
 		}
+	}
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -48,9 +48,7 @@ func taken(t *testing.T, to, from string, n int) (answered int) {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	for range n {
 		nc, err := d.Dial("tcp", to)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		t.Cleanup(func() { _ = nc.Close() })
 		_ = nc.SetDeadline(time.Now().Add(patience))
 		if _, err := nc.Write([]byte("OPTIONS * HTTP/1.1\r\nHost: a.test\r\n\r\n")); err != nil {
@@ -102,9 +100,7 @@ func TestServicePort(t *testing.T) {
 // that nobody wants any more is forgotten.
 func TestPortConflict(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
 	f := newFleet(t, fsm.Service{Listeners: []fsm.Listener{{Port: port}}}, withWaits(0, 0, 0, 5*time.Millisecond))

@@ -54,21 +54,13 @@ func unreachable(t testing.TB) string {
 func listening(t testing.TB) (addr string, queue *os.File) {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	file := os.NewFile(uintptr(fd), "listener")
 	t.Cleanup(func() { _ = file.Close() })
-	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Listen(fd, 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	must(t, syscall.Listen(fd, 0))
 	name, err := syscall.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return fmt.Sprint("127.0.0.1:", name.(*syscall.SockaddrInet4).Port), file
 }
 
@@ -172,9 +164,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 	c.send(post("hi"))
 	go func() { posted <- c.read("POST") }()
 	taken, _, err := syscall.Accept(int(queue.Fd()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer syscall.Close(taken) //nolint:errcheck // it was never answered
 	if n, err := syscall.Read(taken, make([]byte, 64)); n == 0 || err != nil {
 		t.Fatalf("the instance did not get the POST: %d bytes, %v", n, err)
@@ -255,9 +245,7 @@ func TestNoProbeWithoutSuspicion(t *testing.T) {
 func (f *fleet) handler2(h http.HandlerFunc) string {
 	f.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, err)
 	s := &http.Server{Handler: h, ReadHeaderTimeout: patience}
 	go func() { _ = s.Serve(l) }()
 	f.t.Cleanup(func() { f.stop(); _ = s.Close() })

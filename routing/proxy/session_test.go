@@ -100,13 +100,9 @@ func (f *fleet) stays(cookie, instance string) {
 func ticket(t testing.TB, cookie string) session.Ticket {
 	t.Helper()
 	k, err := session.NewKeys([]session.Secret{{ID: 1, Key: cookieSecret}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	opened, err := k.Open("web", []byte(cookie), uint32(time.Now().Unix()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return opened
 }
 
@@ -114,9 +110,7 @@ func ticket(t testing.TB, cookie string) session.Ticket {
 func seal(t testing.TB, group string, secret session.Secret, change func(*session.Ticket), of session.Ticket) string {
 	t.Helper()
 	k, err := session.NewKeys([]session.Secret{secret})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	change(&of)
 	return string(k.Append(nil, group, &of))
 }

@@ -280,9 +280,7 @@ func TestBothDirectionsAtOnce(t *testing.T) {
 	req, _ := http.NewRequest("POST", "http://"+f.addr+"/", pr)
 	go func() { _, _ = pw.Write([]byte("a")) }()
 	resp, err := tr.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	b := make([]byte, 1)
 	for _, x := range "abcdefghij" {
 		if x != 'a' {
