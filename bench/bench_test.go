@@ -74,9 +74,7 @@ func TestClosedLoop(t *testing.T) {
 
 func TestSpreadDoesEachOnce(t *testing.T) {
 	var seen [100]atomic.Int32
-	if err := spread(7, len(seen), func(_, i int) error { seen[i].Add(1); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, spread(7, len(seen), func(_, i int) error { seen[i].Add(1); return nil }))
 	for i := range seen {
 		if n := seen[i].Load(); n != 1 {
 			t.Errorf("operation %d was done %d times", i, n)
@@ -179,9 +177,7 @@ func TestFailoverTrial(t *testing.T) {
 					f.struck = time.Now()
 					return nil
 				})
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				r := tr.result()
 				if r.missing, err = missing(tr.conns[0], tr.acks); err != nil {
 					t.Fatal(err)
@@ -234,9 +230,7 @@ func TestReport(t *testing.T) {
 	r.add("paceline", key{"failover", "SIGKILL first ack", "ms", median}, 51)
 	r.add("etcd", key{"write", "write c=256", "1/s", median}, 7)
 	var out bytes.Buffer
-	if err := r.print(&out); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.print(&out))
 	for _, want := range []string{"400       200", "2.00   ≥ 1.3× met", "≤ 0 met", "≤ 50 MISSED"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
@@ -248,9 +242,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	name := filepath.Join(t.TempDir(), "sub", "core.json")
-	if err := r.save(name); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.save(name))
 	if text, err := os.ReadFile(name); err != nil || !strings.Contains(string(text), `"ratio": 2`) {
 		t.Errorf("saved %s, %v", text, err)
 	}
@@ -300,9 +292,7 @@ func TestProc(t *testing.T) {
 		t.Error("a process that was never started runs")
 	}
 	for range 2 { // a process can be started again
-		if err := p.start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.start())
 		if m, err := p.rssMiB(); err != nil || m <= 0 {
 			t.Errorf("RSS %v, %v", m, err)
 		}
@@ -319,5 +309,13 @@ func TestProc(t *testing.T) {
 	ports, err := freePorts(5)
 	if err != nil || len(ports) != 5 {
 		t.Errorf("ports %v, %v", ports, err)
+	}
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

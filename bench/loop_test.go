@@ -80,9 +80,7 @@ func runLoop(t *testing.T, f *fakeServer, l *loop) *loadResult {
 	t.Helper()
 	l.wire, l.now, l.deadline = f, f.now, 5*time.Second
 	res, err := l.run(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return res
 }
 
@@ -228,24 +226,18 @@ func TestEpollWire(t *testing.T) {
 	defer s.Close()
 	paths := []string{"/ok", "/close", "/cut", "/broken"}
 	w, err := newEpollWire(s.Listener.Addr().String(), len(paths), func(c int) string { return paths[c] })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer w.close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	for range 3 { // the second and third are on connections that were used before, or on new ones
 		got := map[int]error{}
 		for c := range paths {
-			if err := w.send(c); err != nil {
-				t.Fatal(err)
-			}
+			must(t, w.send(c))
 		}
 		for len(got) < len(paths) && ctx.Err() == nil {
 			answers, err := w.wait(time.Now().Add(time.Millisecond), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, a := range answers {
 				got[a.conn] = a.err
 			}
@@ -263,25 +255,15 @@ func TestEpollWire(t *testing.T) {
 // request goes over a new one.
 func TestEpollWireReopens(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = l.Close() }()
 	w, err := newEpollWire(l.Addr().String(), 1, root)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer w.close()
-	if err := w.open(0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.open(0))
 	c, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close()))
 	if err := w.send(0); err != nil {
 		t.Errorf("after an idle connection was reset: %v", err)
 	}
@@ -289,15 +271,11 @@ func TestEpollWireReopens(t *testing.T) {
 
 func TestEpollWireRefused(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	addr := l.Addr().String()
 	_ = l.Close()
 	w, err := newEpollWire(addr, 1, root)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer w.close()
 	if err := w.send(0); err == nil {
 		t.Error("nobody listens, and the request was sent")

@@ -87,9 +87,7 @@ func TestProcesses(t *testing.T) {
 		binary: "/bin/sh", args: []string{"-c", "sleep 60 & while :; do :; done"}, log: filepath.Join(t.TempDir(), "log"),
 		env: []string{"PACELINE_TEST_MARK=" + t.TempDir()},
 	}
-	if err := p.start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, p.start())
 	defer p.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -109,9 +107,7 @@ func TestProcesses(t *testing.T) {
 		t.Fatal(cpus, err)
 	}
 	last := cpus[len(cpus)-1]
-	if err := pin(pids, []int{last}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, pin(pids, []int{last}))
 	for _, pid := range pids {
 		var set unix.CPUSet
 		if err := unix.SchedGetaffinity(pid, &set); err != nil || set.Count() != 1 || !set.IsSet(last) {
@@ -153,9 +149,7 @@ func TestServeOrigin(t *testing.T) {
 		t.Error("an origin without a port was started")
 	}
 	ports, err := freePorts(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Setenv("PORT", fmt.Sprint(ports[0]))
 	t.Setenv("PACELINE_ADDRESS", "127.0.0.1")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -191,9 +185,7 @@ func TestParseRouting(t *testing.T) {
 // TestWhatIsMissingIsSaid takes everything away and reads the notes.
 func TestWhatIsMissingIsSaid(t *testing.T) {
 	o, err := parseRouting([]string{"-paceline", "/bin/true"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	o.log = t.Logf
 	t.Setenv("PATH", t.TempDir())
 	versions := map[string]string{}
@@ -233,9 +225,7 @@ func TestConfigs(t *testing.T) {
 					t.Errorf("an origin is missing:\n%s", text)
 				}
 				file := filepath.Join(dir, c.name)
-				if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				must(t, os.WriteFile(file, []byte(text), 0o600))
 				if _, err := exec.LookPath(c.check[0]); err != nil {
 					continue // its own check is one more
 				}
@@ -332,9 +322,7 @@ func TestIdlers(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer s.Close()
 	i, err := openIdlers(t.Context(), s.Listener.Addr().String(), 20)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer i.close()
 	if n := i.lost(); n != 0 {
 		t.Errorf("%d of 20 connections are lost", n)
@@ -400,9 +388,7 @@ func TestRouteReport(t *testing.T) {
 	r.add(peerHAProxy, key{"rate", "p99", "ms", median}, 3)
 	o := &routeOptions{out: filepath.Join(t.TempDir(), "sub", "r.json"), cpus: cpuLayout{proxy: []int{0}}, notes: []string{"nginx: gone"}}
 	var out bytes.Buffer
-	if err := printRoutes(&out, o, r); err != nil {
-		t.Fatal(err)
-	}
+	must(t, printRoutes(&out, o, r))
 	for _, want := range []string{
 		"12 (1.20×)", "40 (4.00×)", "≤ 1.15× haproxy MISSED, ≤ 0.35× caddy ok", "≤ 0 MISSED", "≤ 150 ok", "not measured: nginx: gone",
 	} {
@@ -413,9 +399,7 @@ func TestRouteReport(t *testing.T) {
 	if strings.Contains(out.String(), "≤ 1.2× haproxy") {
 		t.Errorf("a goal was judged without our own figure:\n%s", out.String())
 	}
-	if err := saveRoutes(o, r); err != nil {
-		t.Fatal(err)
-	}
+	must(t, saveRoutes(o, r))
 	if text, err := os.ReadFile(o.out); err != nil || !bytes.Contains(text, []byte(`"goal": "≤ 0.35× caddy"`)) {
 		t.Errorf("saved %s, %v", text, err)
 	}
@@ -432,9 +416,7 @@ func TestRouteGoalsNameRows(t *testing.T) {
 	var source strings.Builder
 	for _, name := range []string{"route_sections.go", "churn.go"} {
 		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		source.Write(text)
 	}
 	for name := range routeGoals() {

@@ -92,9 +92,7 @@ func cut(w http.ResponseWriter) {
 func connect(t *testing.T, urls ...string) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: urls})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(c.Close)
 	return c
 }
@@ -102,9 +100,7 @@ func connect(t *testing.T, urls ...string) *client.Client {
 func deadAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = l.Close() }()
 	return l.Addr().String()
 }
@@ -178,9 +174,7 @@ func TestOptionsAndMeta(t *testing.T) {
 	var ids []string
 	opts := []client.Option{client.Capture(&meta), client.WithFilter("group", "web"), client.WithFilter("node", ""), client.WithLimit(1)}
 	for i, err := range client.Pages(t.Context(), c.ListInstances, opts...) {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ids = append(ids, i.ID)
 	}
 	if got := strings.Join(n.seen(), ","); got != "GET /v1/instances?group=web&limit=1,GET /v1/instances?cursor=c2&group=web&limit=1" || len(ids) != 2 {
@@ -244,9 +238,7 @@ func TestEventsResume(t *testing.T) {
 	defer s.Close()
 	var got []string
 	for e, err := range connect(t, s.URL).Events(t.Context(), "") {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if got = append(got, e.ID); len(got) == 2 {
 			break
 		}
@@ -255,5 +247,13 @@ func TestEventsResume(t *testing.T) {
 	defer mu.Unlock()
 	if strings.Join(got, ",") != "5.1,6.1" || strings.Join(ids[:3], ",") != ",4.0,5.1" {
 		t.Errorf("events %v, resumed at %v", got, ids)
+	}
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -104,9 +104,7 @@ func TestLeaderIsAwaitedAsLongAsAsked(t *testing.T) {
 						return waitInVain(r, 5*time.Second)
 					}),
 				}})
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				ctx, cancel := t.Context(), func() {}
 				if c.deadline > 0 {
 					ctx, cancel = context.WithTimeout(ctx, c.deadline)
@@ -163,8 +161,6 @@ func TestLastAnswerOutlivesTheDeadline(t *testing.T) {
 func over(t *testing.T, endpoints []string, f transport) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: endpoints, HTTP: &http.Client{Transport: f}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c
 }

@@ -67,9 +67,7 @@ func TestWatchServiceOfTheAPI(t *testing.T) {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
 	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s.Start()
 	l := httptest.NewServer(s)
 	defer l.Close()

@@ -24,9 +24,7 @@ func sessionNode(t *testing.T, strategy string) *client.Client {
 		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: strategy}},
 	}})
 	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l := httptest.NewServer(s)
 	t.Cleanup(func() {
 		l.Close()

@@ -24,9 +24,7 @@ import (
 func signed(t *testing.T, parent *x509.Certificate, by *ecdsa.PrivateKey, from time.Time) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test"}, NotBefore: from, NotAfter: from.Add(time.Hour),
 		IsCA: parent == nil, BasicConstraintsValid: true,
@@ -35,13 +33,9 @@ func signed(t *testing.T, parent *x509.Certificate, by *ecdsa.PrivateKey, from t
 		parent, by = template, key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), by)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return cert, key
 }
 
@@ -75,9 +69,7 @@ func TestTokensAreSentToTheirClusterOnly(t *testing.T) {
 		s.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
 		s.StartTLS()
 		cl, err := client.New(client.Config{Endpoints: []string{"https://" + s.Listener.Addr().String()}, Token: token, Timeout: 10 * time.Second})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_, err = cl.Raw(t.Context(), http.MethodGet, "/", nil, client.Once())
 		if (err == nil) != c.good || (got == "Bearer "+token) != c.good {
 			t.Errorf("%s: %v, and it was sent %q", what, err, got)

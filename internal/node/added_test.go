@@ -16,9 +16,7 @@ import (
 
 func TestAddressOfAnAddedServer(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer taken.Close()
 	for addr, want := range map[string]string{
 		taken.Addr().String(): "choose another --more-addr",

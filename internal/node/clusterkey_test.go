@@ -28,17 +28,11 @@ func TestClusterKey(t *testing.T) {
 		t.Fatal(made, err)
 	}
 	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	given := strings.TrimSpace(string(text))
 	old := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(old, "raft"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(old, "raft", "cluster.json"), []byte(`{"format":1,"name":"n1","cluster":"c"}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Join(old, "raft"), 0o700))
+	must(t, os.WriteFile(filepath.Join(old, "raft", "cluster.json"), []byte(`{"format":1,"name":"n1","cluster":"c"}`), 0o600))
 	own, there := t.TempDir(), node.Config{PeerAddr: "0.0.0.0:7701", GossipAddr: "0.0.0.0:7702", Advertise: "10.0.0.1"}
 	first, err := keyOf(t, node.Config{DataDir: own})
 	if err != nil || first == "" {
@@ -86,12 +80,8 @@ func TestKeyFileThatIsNoSecret(t *testing.T) {
 		"of another world": {"-----BEGIN PRIVATE KEY-----", 0o600, false},
 	} {
 		file := filepath.Join(t.TempDir(), "cluster.key")
-		if err := os.WriteFile(file, []byte(c.text), c.mode); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chmod(file, c.mode); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(file, []byte(c.text), c.mode))
+		must(t, os.Chmod(file, c.mode))
 		_, err := keyOf(t, node.Config{DataDir: t.TempDir(), ClusterKeyFile: file})
 		if (err == nil) != c.ok || err != nil && (fsm.KindOf(err) != fsm.Invalid || c.text != "" && strings.Contains(err.Error(), c.text)) {
 			t.Errorf("%s: %v", what, err)

@@ -28,9 +28,7 @@ func TestSecondDriver(t *testing.T) {
 
 	machines.Say(list[0].ID, "booted")
 	log, err := clientOf(t, n).InstanceLogs(t.Context(), list[0].ID, client.LogOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer log.Close()
 	if text, err := io.ReadAll(log); err != nil || string(text) != "booted\n" {
 		t.Errorf("log %q, %v", text, err)
@@ -40,9 +38,7 @@ func TestSecondDriver(t *testing.T) {
 	phases := func() (count map[driver.Phase]int) {
 		count = map[driver.Phase]int{}
 		all, err := machines.List(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, st := range all {
 			count[st.Phase]++
 		}
@@ -78,9 +74,7 @@ func TestRunningContainersNeedTheirDriver(t *testing.T) {
 	cfg := node.Config{Name: "n1", DataDir: t.TempDir()}
 	dir := filepath.Join(cfg.DataDir, "containers")
 	record, err := json.Marshal(driver.Status{ID: "a", Phase: driver.Running})
-	if err := errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), record, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), record, 0o600)))
 	if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), "without --docker") {
 		t.Errorf("got %v", err)
 	}

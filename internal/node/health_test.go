@@ -41,9 +41,7 @@ func running(t *testing.T, n *node.Node, group string, want int, health fsm.Heal
 func clientOf(t *testing.T, n *node.Node) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Endpoints: []string{"http://" + n.API()}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c
 }
 
@@ -146,9 +144,7 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 func witnesses(t *testing.T, nodes []*node.Node) {
 	var asked, broken atomic.Int64
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := &http.Server{ReadHeaderTimeout: patience, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
 		if broken.Load() > 0 {
@@ -224,9 +220,7 @@ func askedPastDeadNodes(t *testing.T, nodes []*node.Node, list []*fsm.Instance, 
 // elsewhere would ask somebody else there.
 func TestALoopbackAddressIsAskedWhereItIsMeant(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	for address, by := range map[string]string{"127.0.0.1": "n1", "192.0.2.1": ""} {
 		n := startOne(t, address, node.Environment{NoAPI: true, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
@@ -248,13 +242,9 @@ func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: instances,
 	}
 	n, err := node.New(cfg.WithDefaults(), env)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = n.Stop(context.Background()) })
-	if err := n.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Start(t.Context()))
 	return n
 }
 
@@ -269,5 +259,13 @@ func eventually(t *testing.T, what string, holds func() bool) {
 		case <-end:
 			t.Fatalf("never: %s", what)
 		}
+	}
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -24,9 +24,7 @@ func TestHistoryOfANodeThatWasAway(t *testing.T) {
 		s := nodes[0].Cluster().State()
 		return s.Nodes.Len() == 3 && s.Level() >= fsm.LevelAutoscaling
 	})
-	if err := nodes[2].Stop(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, nodes[2].Stop(t.Context()))
 	propose(t, nodes, fsm.PutPolicy{Policy: fsm.Policy{Group: "web", Name: "ahead", Type: fsm.PolicyPredictive, Metric: "queue", Target: 10}})
 	done, err := clientOf(t, nodes[0]).ImportHistory(t.Context(), "web", []byte("t_seconds,queue\n0,41\n60,42\n"))
 	if err != nil || !slices.Equal(done.Missing, []string{"n3"}) {

@@ -25,9 +25,7 @@ func TestStartAfterAClockThatWasAhead(t *testing.T) {
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: "127.0.0.1",
 	}.WithDefaults()
 	file, far := filepath.Join(dir, "incarnation"), uint64(time.Now().AddDate(10, 0, 0).UnixNano())
-	if err := os.WriteFile(file, []byte(strconv.FormatUint(far, 10)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(strconv.FormatUint(far, 10)), 0o600))
 	last := far
 	for _, c := range []struct {
 		name string
@@ -40,17 +38,11 @@ func TestStartAfterAClockThatWasAhead(t *testing.T) {
 		{"once more", false, false},
 	} {
 		if c.lose {
-			if err := os.Remove(file); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Remove(file))
 		}
 		n, err := node.New(cfg, node.Environment{NoAPI: true, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := n.Start(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
+		must(t, n.Start(t.Context()))
 		if c.ends {
 			select {
 			case err := <-n.Failed():

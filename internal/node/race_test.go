@@ -130,8 +130,6 @@ func feedRace(n int, lanes [2]chan int) {
 func sessionTotals(t testing.TB, n *node.Node) uint64 {
 	t.Helper()
 	s, err := n.Cluster().StrongState(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s.SessionStats("web").Assigned
 }

@@ -25,24 +25,18 @@ func TestPortsOfServices(t *testing.T) {
 		BootstrapExpect: 1, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
 	}.WithDefaults()
 	n, err := node.New(cfg, node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() {
 		if err := n.Stop(context.Background()); err != nil {
 			t.Error(err)
 		}
 	}()
-	if err := n.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Start(t.Context()))
 	eventually(t, "the node is registered, and knows all commands", func() bool {
 		return n.Cluster().State().Nodes.Len() == 1 && n.Cluster().State().Level() >= fsm.LevelTruth
 	})
 	c, err := client.New(client.Config{Endpoints: []string{n.API()}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	if _, err := c.PutTemplate(t.Context(), fsm.Template{Name: "web", Driver: "process", Command: "@sample"}); err != nil {
 		t.Fatal(err)
@@ -55,9 +49,7 @@ func TestPortsOfServices(t *testing.T) {
 	}
 	portOf := func(addr string) int {
 		a, err := net.ResolveTCPAddr("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return a.Port
 	}
 	for port, use := range map[int]string{
@@ -70,14 +62,10 @@ func TestPortsOfServices(t *testing.T) {
 	}
 
 	other, err := net.Listen("tcp", freeAddr(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer other.Close()
 	port := portOf(other.Addr().String())
-	if err := put(port); err != nil {
-		t.Fatal(err)
-	}
+	must(t, put(port))
 	problem := fmt.Sprintf("node n1 cannot listen on port %d: address already in use", port)
 	explained := func() bool {
 		st, err := c.GroupStatus(t.Context(), "web")

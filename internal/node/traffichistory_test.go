@@ -17,9 +17,7 @@ func TestTrafficOfAllNodes(t *testing.T) {
 	defer web.CloseIdleConnections()
 	for _, n := range nodes {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.Traffic()+"/", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if res, err := web.Do(req); err == nil { // an error of the proxy: nothing listens there
 			_ = res.Body.Close()
 		}
@@ -28,9 +26,7 @@ func TestTrafficOfAllNodes(t *testing.T) {
 	defer c.Close()
 	read := func(since time.Time) *client.Traffic {
 		got, err := c.Traffic(t.Context(), client.WithSince(since))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return got
 	}
 	var all *client.Traffic

@@ -27,9 +27,7 @@ func needRoot(t *testing.T) {
 func TestSupplementaryGroupsAreSaid(t *testing.T) {
 	needRoot(t)
 	before, err := os.Getgroups()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	call := func(number, a, b, c uintptr) { // those of package unix change every thread
@@ -63,14 +61,10 @@ func TestRootWithoutCapabilitiesIsRefused(t *testing.T) {
 	defer runtime.UnlockOSThread()
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var all [2]unix.CapUserData
-	if err := unix.Capget(&header, &all[0]); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.Capget(&header, &all[0]))
 	fewer := all
 	fewer[0].Effective &^= 1<<unix.CAP_CHOWN | 1<<unix.CAP_KILL
-	if err := unix.Capset(&header, &fewer[0]); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.Capset(&header, &fewer[0]))
 	defer func() {
 		if err := unix.Capset(&header, &all[0]); err != nil {
 			t.Error(err)

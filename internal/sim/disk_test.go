@@ -15,18 +15,14 @@ import (
 func open(t *testing.T, d *sim.Disk) raft.LogStore {
 	t.Helper()
 	s, err := d.Open()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s.Log
 }
 
 func last(t *testing.T, l raft.LogStore) uint64 {
 	t.Helper()
 	n, err := l.LastIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return n
 }
 
@@ -34,9 +30,7 @@ func TestDiskKeepsWhatItAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := sim.NewDisk()
 		l := open(t, d)
-		if err := l.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.StoreLog(&raft.Log{Index: 1, Term: 1}))
 		d.SetLatency(time.Second)
 		var wg sync.WaitGroup
 		wg.Go(func() { _ = l.StoreLog(&raft.Log{Index: 2, Term: 1}) })
@@ -77,9 +71,7 @@ func TestDiskThatForgets(t *testing.T) {
 	d := sim.NewDisk()
 	d.Plant(sim.BugLostWrites)
 	l := open(t, d)
-	if err := l.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.StoreLog(&raft.Log{Index: 1, Term: 1}))
 	if n := last(t, l); n != 1 {
 		t.Errorf("before the crash the log ends at %d", n)
 	}

@@ -109,16 +109,12 @@ func startGossip(t testing.TB, seed uint64, n int, config func() *memberlist.Con
 		m := config()
 		m.Name = fmt.Sprint("n", k+1)
 		transport, err := c.net.Host(host).Gossip(net.JoinHostPort(host, "7702"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		m.Transport = &packetCounter{transport, c}
 		m.AdvertiseAddr, m.AdvertisePort, m.BindAddr, m.BindPort = host, 7702, host, 7702
 		m.Events, m.Logger = &events{c, m.Name}, log.New(c, "", 0)
 		list, err := memberlist.Create(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.list = append(c.list, list)
 		if k > 0 {
 			if _, err := list.Join([]string{net.JoinHostPort(c.hosts[0], "7702")}); err != nil {

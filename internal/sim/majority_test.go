@@ -211,7 +211,7 @@ func (w *walk) checkMajority() error {
 	return w.awaitWriteBy(majority)
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

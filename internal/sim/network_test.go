@@ -20,18 +20,12 @@ const a, b = "10.0.0.1", "10.0.0.2"
 func pair(t *testing.T, n *sim.Network) (near, far net.Conn) {
 	t.Helper()
 	l, err := n.Host(b).Listen(b + ":7701")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	near, err = n.Host(a).Dial(t.Context(), b+":7701")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	far, err = l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return near, far
 }
 
@@ -119,13 +113,9 @@ func TestPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := sim.NewNetwork(1)
 		from, err := n.Host(a).Gossip(a + ":7702")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		to, err := n.Host(b).Gossip(b + ":7702")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer func() { _, _ = from.Shutdown(), to.Shutdown() }()
 		count := func(p sim.Path, sent int) int {
 			n.SetPath(a, b, p)
@@ -171,13 +161,9 @@ func TestCrashedProcessCannotSpeak(t *testing.T) {
 		n := sim.NewNetwork(1)
 		process := n.Host(a)
 		packets, err := process.Gossip(a + ":7702")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		to, err := n.Host(b).Gossip(b + ":7702")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer func() { _, _ = packets.Shutdown(), to.Shutdown() }()
 		n.Crash(a, false)
 		if _, err := process.Dial(t.Context(), b+":7702"); err == nil {

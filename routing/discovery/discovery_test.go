@@ -288,9 +288,7 @@ func TestGarbage(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		for _, packet := range [][]byte{{}, {0}, make([]byte, 11), make([]byte, 12), good[:20], response, loop, slices.Repeat([]byte{0xff}, 1200)} {
 			conn, err := net.Dial(network, s.address)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if network == "tcp" {
 				packet = append([]byte{byte(len(packet) >> 8), byte(len(packet))}, packet...)
 			}
@@ -371,16 +369,12 @@ func TestLifecycle(t *testing.T) {
 		}
 	}
 	s, err := discovery.New(discovery.Config{Node: "n1", Cluster: newCluster()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := s.Shutdown(t.Context()); err != nil {
 		t.Errorf("shutdown before it has begun: %v", err)
 	}
 	pc, l, err := discovery.Listen(t.Context(), "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if _, _, err := discovery.Listen(t.Context(), l.Addr().String()); err == nil {
 		t.Error("an address was opened twice")
 	}
@@ -390,21 +384,13 @@ func TestLifecycle(t *testing.T) {
 	// At any moment a shutdown ends all of it.
 	for range 50 {
 		s, err := discovery.New(discovery.Config{Node: "n1", Cluster: newCluster()})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		pc, l, err := discovery.Listen(t.Context(), "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		done := make(chan error, 1)
 		go func() { done <- s.Serve(pc, l) }()
-		if err := s.Shutdown(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Shutdown(t.Context()))
+		must(t, <-done)
 	}
 	// One that loses its socket says so.
 	s, _ = discovery.New(discovery.Config{Node: "n1", Cluster: newCluster()})
@@ -449,9 +435,7 @@ func TestStrangersGetShortAnswers(t *testing.T) {
 		w := &writer{remote: &net.UDPAddr{IP: net.ParseIP(from)}}
 		s.ServeDNS(w, new(dns.Msg).SetQuestion("web.paceline.", dns.TypeA).SetEdns0(4096, false))
 		answer := new(dns.Msg)
-		if err := answer.Unpack(w.sent); err != nil {
-			t.Fatal(err)
-		}
+		must(t, answer.Unpack(w.sent))
 		if len(w.sent) > most || len(w.sent) < most/2 || !answer.Truncated {
 			t.Errorf("%s: got %d bytes, at most %d are allowed; truncated: %v", from, len(w.sent), most, answer.Truncated)
 		}

@@ -58,13 +58,9 @@ func serve(t testing.TB, c discovery.Cluster, change ...func(*discovery.Config))
 		f(&cfg)
 	}
 	s, err := discovery.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	pc, l, err := discovery.Listen(t.Context(), "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(pc, l) }()
 	t.Cleanup(func() {
@@ -82,9 +78,7 @@ func serve(t testing.TB, c discovery.Cluster, change ...func(*discovery.Config))
 func (s *server) counter(t testing.TB, name string, values ...string) float64 {
 	t.Helper()
 	families, err := s.reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range families {
 	metrics:
 		for _, m := range f.Metric {
@@ -132,4 +126,12 @@ func (w *writer) Close() error         { w.closed = true; return nil }
 func (w *writer) WriteMsg(m *dns.Msg) (err error) {
 	w.sent, err = m.Pack()
 	return err
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

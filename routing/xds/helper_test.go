@@ -67,13 +67,9 @@ func serveAt(t testing.TB, c routing.Cluster, addr string, change ...func(*xds.C
 		f(&cfg)
 	}
 	s, err := xds.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(l) }()
 	stop := sync.OnceFunc(func() {
@@ -94,9 +90,7 @@ func serveAt(t testing.TB, c routing.Cluster, addr string, change ...func(*xds.C
 func (s *server) metric(t testing.TB, name, label string) float64 {
 	t.Helper()
 	families, err := s.reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range families {
 		for _, m := range f.Metric {
 			if f.GetName() == name && (label == "" && len(m.Label) == 0 || len(m.Label) == 1 && m.Label[0].GetValue() == label) {
@@ -178,13 +172,9 @@ func (s *server) dial(t testing.TB, group string) *channel {
 func dial(t testing.TB, group string, servers ...*server) *channel {
 	t.Helper()
 	builder, err := grpcxds.NewXDSResolverWithConfigForTesting(bootstrap(servers...))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	conn, err := grpc.NewClient("xds:///"+group, grpc.WithResolvers(builder), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return &channel{t, conn, healthv1.NewHealthClient(conn)}
 }
@@ -253,9 +243,7 @@ type raw struct {
 func (s *server) raw(t testing.TB) *raw {
 	t.Helper()
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	ctx := t.Context()
 	if _, bench := t.(*testing.B); !bench { // which takes as long as it takes
@@ -264,9 +252,7 @@ func (s *server) raw(t testing.TB) *raw {
 		t.Cleanup(cancel)
 	}
 	stream, err := discoveryv3.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return &raw{t, stream}
 }
 
@@ -274,9 +260,7 @@ func (s *server) raw(t testing.TB) *raw {
 func (r *raw) next(names ...string) *discoveryv3.DiscoveryResponse {
 	r.t.Helper()
 	resp, err := r.Recv()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, err)
 	r.send(&discoveryv3.DiscoveryRequest{
 		TypeUrl: resp.TypeUrl, ResourceNames: names, ResponseNonce: resp.Nonce, VersionInfo: resp.VersionInfo,
 	})
@@ -285,16 +269,20 @@ func (r *raw) next(names ...string) *discoveryv3.DiscoveryResponse {
 
 func (r *raw) send(req *discoveryv3.DiscoveryRequest) {
 	r.t.Helper()
-	if err := r.Send(req); err != nil {
-		r.t.Fatal(err)
-	}
+	must(r.t, r.Send(req))
 }
 
 func listen(t testing.TB) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	return l
+}
+
+// must ends the test on an error.
+func must(t testing.TB, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l
 }

@@ -41,9 +41,7 @@ func unpack[T proto.Message](t testing.TB, resp *discoveryv3.DiscoveryResponse, 
 	if len(resp.Resources) != 1 {
 		t.Fatalf("%d resources in a response of %s", len(resp.Resources), resp.TypeUrl)
 	}
-	if err := resp.Resources[0].UnmarshalTo(m); err != nil {
-		t.Fatal(err)
-	}
+	must(t, resp.Resources[0].UnmarshalTo(m))
 	return m
 }
 
@@ -263,9 +261,7 @@ func TestGarbage(t *testing.T) {
 	unpack(t, good.next("web"), &endpointv3.ClusterLoadAssignment{})
 
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	delta, err := discoveryv3.NewAggregatedDiscoveryServiceClient(conn).DeltaAggregatedResources(t.Context())
 	if err == nil {
@@ -288,9 +284,7 @@ func TestNack(t *testing.T) {
 	req.Node = &corev3.Node{Id: "app-1"}
 	r.send(req)
 	resp, err := r.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	const times = 200
 	for range times {
 		r.send(&discoveryv3.DiscoveryRequest{
@@ -390,9 +384,7 @@ func TestStop(t *testing.T) {
 		t.Error("after a shutdown:", err)
 	}
 	idle, err := xds.New(xds.Config{Node: "n1", Cluster: c})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := idle.Shutdown(context.Background()); err != nil {
 		t.Error("a server that has not served:", err)
 	}

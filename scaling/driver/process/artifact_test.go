@@ -37,10 +37,8 @@ func TestInstanceRunsInItsArtifact(t *testing.T) {
 		t.Cleanup(func() { _ = os.RemoveAll(outer) })
 		data := outer + "/data"
 		for _, dir := range []string{data + "/own", data + "/other"} {
-			if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o777), os.Chmod(outer, mode), os.Symlink("/bin/sh", dir+"/out"),
-				os.WriteFile(dir+"/run", []byte(artifactScript), 0o555), os.WriteFile(dir+"/conf", []byte("blue"), 0o666), os.Chmod(dir+"/conf", 0o666)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o777), os.Chmod(outer, mode), os.Symlink("/bin/sh", dir+"/out"),
+				os.WriteFile(dir+"/run", []byte(artifactScript), 0o555), os.WriteFile(dir+"/conf", []byte("blue"), 0o666), os.Chmod(dir+"/conf", 0o666)))
 		}
 		n := open(t, asNobody, func(c *process.Config) { c.Dir, c.Private, c.Allow = data+"/instances", []string{data}, nil })
 		s := sample("web", data)

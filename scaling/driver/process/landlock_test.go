@@ -23,12 +23,8 @@ func TestInstancesAreKeptApart(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(data) })
 	key := filepath.Join(data, "node.key")
-	if err := os.WriteFile(key, []byte("the node's key"), 0o644); err != nil { // the permissions do not help
-		t.Fatal(err)
-	}
-	if err := os.Chmod(data, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(key, []byte("the node's key"), 0o644)) // the permissions do not help
+	must(t, os.Chmod(data, 0o755))
 	n := open(t, asNobody, func(c *process.Config) {
 		c.Dir, c.Private, c.Allow = filepath.Join(data, "instances"), []string{data}, []string{"/bin/sh"}
 	})

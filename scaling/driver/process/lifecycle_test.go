@@ -28,31 +28,23 @@ func (n *node) intentOnly(t *testing.T, id string) {
 	t.Helper()
 	path := filepath.Join(n.cfg.Dir, id, "state.json")
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var rec map[string]any
-	if err := json.Unmarshal(b, &rec); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(b, &rec))
 	rec["step"] = "intent"
 	delete(rec, "pid")
 	delete(rec, "start")
 	if b, err = json.Marshal(rec); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, b, 0o600))
 }
 
 func TestAnIntentWithoutPIDFindsItsProcess(t *testing.T) {
 	n := open(t)
 	first := n.run(t, sample("a", "serve"))
 	n.output(t, "a", "hello")
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	n.intentOnly(t, "a")
 	n.reopen(t)
 	st := n.run(t, sample("a", "serve"))
@@ -69,12 +61,8 @@ func TestAnUnreadableRecordFindsItsProcess(t *testing.T) {
 	n := open(t)
 	first := n.run(t, sample("a", "serve"))
 	n.output(t, "a", "hello")
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(filepath.Join(n.cfg.Dir, "a", "state.json"), 0); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
+	must(t, os.Truncate(filepath.Join(n.cfg.Dir, "a", "state.json"), 0))
 	n.reopen(t)
 	if st, ok, _ := driver.Find(t.Context(), n, "a"); !ok || st.PID != first.PID || st.Phase != driver.Running {
 		t.Errorf("got %+v, want the process %+v", st, first)
@@ -84,13 +72,9 @@ func TestAnUnreadableRecordFindsItsProcess(t *testing.T) {
 func TestAnIntentWithoutProcessHasEnded(t *testing.T) {
 	n := open(t)
 	st := n.run(t, sample("a", "serve"))
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	n.intentOnly(t, "a")
-	if err := syscall.Kill(st.PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Kill(st.PID, syscall.SIGKILL))
 	drivertest.Eventually(t, "the process is gone", func() bool { return !lives(st.PID) })
 	n.reopen(t)
 	end, err := n.Wait(t.Context(), "a")
@@ -114,14 +98,10 @@ func startAfter(t *testing.T, tick float64) *exec.Cmd {
 	for {
 		c := exec.Command(self, helperArg, "serve")
 		c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, c.Start())
 		end := func() { _ = c.Process.Kill(); _ = c.Wait() }
 		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, _, start, err := process.StatFields(string(line)); err != nil || start != uint64(tick) {
 			t.Cleanup(end)
 			return c
@@ -136,22 +116,16 @@ func TestARecycledPIDIsNotAdoptedNorKilled(t *testing.T) {
 	if _, err := n.Wait(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	path := filepath.Join(n.cfg.Dir, "a", "state.json")
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var rec map[string]any
 	_ = json.Unmarshal(b, &rec)
 	other := startAfter(t, rec["start"].(float64))
 	rec["step"], rec["pid"] = "started", other.Process.Pid
 	b, _ = json.Marshal(rec)
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, b, 0o600))
 	n.reopen(t)
 	if st, _, _ := driver.Find(t.Context(), n, "a"); st.Phase != driver.Ended {
 		t.Errorf("adopted a stranger: %+v", st)
@@ -167,12 +141,8 @@ func TestAnEmptiedDirectoryLeavesNoProcess(t *testing.T) {
 	n, other := open(t), open(t)
 	gone, stays := n.run(t, sample("a", "serve")), other.run(t, sample("a", "serve"))
 	n.output(t, "a", "hello")
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(n.cfg.Dir); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
+	must(t, os.RemoveAll(n.cfg.Dir))
 	n.reopen(t)
 	eventually(t, "the end of the forgotten process", func() bool { return !lives(gone.PID) })
 	if !lives(stays.PID) {
@@ -183,18 +153,14 @@ func TestAnEmptiedDirectoryLeavesNoProcess(t *testing.T) {
 func TestAnotherBootHasNoProcesses(t *testing.T) {
 	n := open(t)
 	st := n.run(t, sample("a", "serve"))
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	path := filepath.Join(n.cfg.Dir, "a", "state.json")
 	b, _ := os.ReadFile(path)
 	var rec map[string]any
 	_ = json.Unmarshal(b, &rec)
 	rec["boot"] = "another"
 	b, _ = json.Marshal(rec)
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, b, 0o600))
 	n.reopen(t)
 	end, _, _ := driver.Find(t.Context(), n, "a")
 	if end.Phase != driver.Ended || !strings.Contains(end.Reason(), "the machine or container was restarted") {
@@ -210,9 +176,7 @@ func TestTheExitOfAnAdoptedProcessIsNoticed(t *testing.T) {
 	st := n.run(t, sample("a", "serve"))
 	n.output(t, "a", "hello")
 	n.reopen(t)
-	if err := syscall.Kill(st.PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Kill(st.PID, syscall.SIGKILL))
 	end, err := n.Wait(t.Context(), "a")
 	if err != nil || end.Phase != driver.Ended {
 		t.Errorf("got %+v, %v", end, err)
@@ -224,19 +188,13 @@ func TestTheExitOfAnAdoptedProcessIsNoticed(t *testing.T) {
 // which the instance is nobody's child.
 func TestAProcessOutlivesItsNode(t *testing.T) {
 	n := open(t)
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	self, _ := os.Executable()
 	host := exec.Command(self, "-test.run=^TestHostForAnotherProcess$", "-test.v")
 	host.Env = append(os.Environ(), "HOST_DIR="+n.cfg.Dir)
 	out, err := host.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := host.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, host.Start())
 	var pid int
 	for word := ""; word != "started"; {
 		if _, err := fmt.Fscan(out, &word); err != nil {
@@ -272,13 +230,9 @@ func TestHostForAnotherProcess(t *testing.T) {
 	d, err := process.New(process.Config{
 		Dir: dir, SelfArgs: []string{helperArg}, PortMin: 21000, PortMax: 25999, Cgroup: "off",
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	st, err := d.Start(t.Context(), sample("a", "serve"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	fmt.Println("started", st.PID)
 	_, _ = d.Wait(t.Context(), "a")
 }
@@ -352,9 +306,7 @@ func TestTheNodeMayStopWhileInstancesRun(t *testing.T) {
 		_, err := n.Wait(t.Context(), "a")
 		waited <- err
 	}()
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	if err := <-waited; fsm.KindOf(err) != fsm.Unavailable {
 		t.Errorf("the wait ended with %v", err)
 	}

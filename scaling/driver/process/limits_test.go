@@ -22,28 +22,20 @@ import (
 // script makes an executable.
 func script(t *testing.T, path string, mode os.FileMode) string {
 	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte("#!/bin/sh\necho \"$0\"\nexec sleep 60\n"), mode); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte("#!/bin/sh\necho \"$0\"\nexec sleep 60\n"), mode))
 	return path
 }
 
 func link(t *testing.T, to, at string) string {
 	t.Helper()
-	if err := os.Symlink(to, at); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Symlink(to, at))
 	return at
 }
 
 func TestOnlyAllowedExecutablesRun(t *testing.T) {
 	base, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := func(rel string) string { return filepath.Join(base, rel) }
 	app := script(t, at("apps/app"), 0o755)
 	deep := script(t, at("apps/sub/deep"), 0o755)
@@ -112,9 +104,7 @@ func TestOnlyAllowedExecutablesRun(t *testing.T) {
 func TestABrokenExecutableIsAnErrorAndNotACrash(t *testing.T) {
 	base := t.TempDir()
 	bad := filepath.Join(base, "bad")
-	if err := os.WriteFile(bad, []byte("#!/no/such/interpreter\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(bad, []byte("#!/no/such/interpreter\n"), 0o755))
 	n := open(t, func(c *process.Config) { c.Allow = []string{base + "/"} })
 	if _, err := n.Start(t.Context(), driver.Spec{ID: "a", Term: 1, Command: bad}); err == nil {
 		t.Error("started")
@@ -166,9 +156,7 @@ func TestOpenFilesAreLimited(t *testing.T) {
 	n := open(t, func(c *process.Config) { c.OpenFiles = 123 })
 	n.run(t, sample("a", "serve"))
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.pid(t, "a")))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for line := range strings.Lines(string(b)) {
 		if strings.HasPrefix(line, "Max open files") && strings.Fields(line)[3] != "123" {
 			t.Errorf("got %q", line)
@@ -179,9 +167,7 @@ func TestOpenFilesAreLimited(t *testing.T) {
 func (n *node) pid(t *testing.T, id string) int {
 	t.Helper()
 	st, _, err := driver.Find(t.Context(), n, id)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return st.PID
 }
 
@@ -259,17 +245,11 @@ func TestStatsSeeABurningCore(t *testing.T) {
 func TestExecChecks(t *testing.T) {
 	base := t.TempDir()
 	ok := filepath.Join(base, "ok")
-	if err := os.WriteFile(ok, []byte("#!/bin/sh\ntest -n \"$PACELINE_INSTANCE\" && test -n \"$APP\"\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(ok, []byte("#!/bin/sh\ntest -n \"$PACELINE_INSTANCE\" && test -n \"$APP\"\n"), 0o755))
 	bad := filepath.Join(base, "bad")
-	if err := os.WriteFile(bad, []byte("#!/bin/sh\necho no database\nexit 4\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(bad, []byte("#!/bin/sh\necho no database\nexit 4\n"), 0o755))
 	slow := filepath.Join(base, "slow")
-	if err := os.WriteFile(slow, []byte("#!/bin/sh\nsleep 60 &\nwait\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(slow, []byte("#!/bin/sh\nsleep 60 &\nwait\n"), 0o755))
 	n := open(t, func(c *process.Config) { c.Allow = []string{base + "/"} })
 	s := sample("a", "serve")
 	s.Environment = map[string]string{"APP": "1"}
@@ -341,9 +321,7 @@ func TestCgroups(t *testing.T) {
 func (n *node) groupsOf(t *testing.T, id string) []string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(n.cfg.Dir, id, "state.json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var rec struct{ Cgroup []string }
 	if err := json.Unmarshal(b, &rec); err != nil || len(rec.Cgroup) == 0 {
 		t.Fatalf("the record names no groups: %s, %v", b, err)

@@ -176,14 +176,10 @@ func open(t *testing.T, change ...func(*process.Config)) *node {
 func (n *node) reopen(t *testing.T) *process.Driver {
 	t.Helper()
 	if n.Driver != nil {
-		if err := n.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, n.Close())
 	}
 	d, err := process.New(n.cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	n.Driver = d
 	return d
 }

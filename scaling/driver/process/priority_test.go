@@ -53,9 +53,7 @@ func TestInstancesAreNicer(t *testing.T) {
 	base := t.TempDir()
 	check := filepath.Join(base, "check")
 	// It is the node's equal until the node has seen it start.
-	if err := os.WriteFile(check, []byte("#!/bin/sh\nfor i in $(seq 100); do test \"$(nice)\" = \"$1\" && exit; sleep 0.1; done; exit 1\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(check, []byte("#!/bin/sh\nfor i in $(seq 100); do test \"$(nice)\" = \"$1\" && exit; sleep 0.1; done; exit 1\n"), 0o755))
 	n := open(t, func(c *process.Config) { c.Allow = []string{base + "/"} })
 	n.run(t, sample("a", "serve"))
 	n.output(t, "a", "hello")

@@ -38,9 +38,7 @@ func TestStatLinesWithOddNames(t *testing.T) {
 func TestExitsAreNoticedWithoutPidfds(t *testing.T) {
 	self, _ := os.Executable()
 	c := exec.Command(self, helperArg, "exit")
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.Start())
 	if err := process.PollExit(t.Context(), c.Process.Pid, 0); err != nil {
 		t.Error(err)
 	}
@@ -85,9 +83,7 @@ func TestOrphansOfAContainerAreReaped(t *testing.T) {
 func TestOwnCgroupsAreFound(t *testing.T) {
 	root := t.TempDir()
 	for _, dir := range []string{"v1cpu/me", "v1mem", "v2/unit/leaf"} {
-		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
 	mount := func(at, hier, kind, options string) string {
 		return "32 31 0:29 " + hier + " " + filepath.Join(root, at) + " rw,relatime - " + kind + " " + kind + " " + options + "\n"
@@ -106,9 +102,7 @@ func TestOwnCgroupsAreFound(t *testing.T) {
 // group of version 2.
 func TestUnifiedLimits(t *testing.T) {
 	base := t.TempDir()
-	if err := os.WriteFile(filepath.Join(base, "cgroup.controllers"), []byte("cpuset cpu io memory pids\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(base, "cgroup.controllers"), []byte("cpuset cpu io memory pids\n"), 0o644))
 	dirs, limits := process.LimitUnified(base, "i1", fsm.Resources{CPU: 1.5, MemoryMiB: 64})
 	if limits != "cgroup v2" || len(dirs) != 1 {
 		t.Fatalf("got %v, %q", dirs, limits)

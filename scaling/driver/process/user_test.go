@@ -41,15 +41,11 @@ func withoutCapabilities(t *testing.T, f func()) {
 	defer runtime.UnlockOSThread()
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var all [2]unix.CapUserData
-	if err := unix.Capget(&header, &all[0]); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.Capget(&header, &all[0]))
 	fewer := all
 	fewer[0].Effective = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_CHOWN | 1<<unix.CAP_KILL | 1<<unix.CAP_DAC_OVERRIDE
 	fewer[1].Effective = 0
-	if err := unix.Capset(&header, &fewer[0]); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.Capset(&header, &fewer[0]))
 	defer func() {
 		if err := unix.Capset(&header, &all[0]); err != nil {
 			t.Error(err)
@@ -180,9 +176,7 @@ func TestPortsBelow1024(t *testing.T) {
 func (n *node) outerDir(t *testing.T, id string) string {
 	t.Helper()
 	home, err := os.Readlink(filepath.Join(n.cfg.Dir, id, "work"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return filepath.Dir(home)
 }
 
@@ -191,9 +185,7 @@ func TestAWorkingDirectoryElsewhereEndsWithItsInstance(t *testing.T) {
 	n := open(t, asNobody)
 	first := n.run(t, sample("a", "serve"))
 	outer := n.outerDir(t, "a")
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	n.intentOnly(t, "a")
 	n.reopen(t)
 	if st := n.run(t, sample("a", "serve")); st.PID != first.PID {
@@ -211,13 +203,9 @@ func TestAWorkingDirectoryElsewhereEndsWithItsInstance(t *testing.T) {
 func publicDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "paceline-public")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(dir, 0o755))
 	return dir
 }
 
@@ -225,9 +213,7 @@ func publicDir(t *testing.T) string {
 func failingCheck(t *testing.T, says string) string {
 	t.Helper()
 	file := filepath.Join(publicDir(t), "check")
-	if err := os.WriteFile(file, []byte("#!/bin/sh\n"+says+"\nexit 1\n"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte("#!/bin/sh\n"+says+"\nexit 1\n"), 0o755))
 	return file
 }
 
@@ -254,24 +240,18 @@ func TestChecksHaveTheUserOfTheProcess(t *testing.T) {
 func TestChecksOfEarlierVersionsKeepTheirRights(t *testing.T) {
 	needRoot(t)
 	check := failingCheck(t, "grep -E '^(Uid|Cap|NoNewPrivs)' /proc/self/status")
-	if err := os.Chmod(check, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(check, 0o700))
 	n := open(t, func(c *process.Config) { c.Allow = []string{check} })
 	n.run(t, sample("a", "exit"))
 	if _, err := n.Wait(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, n.Close())
 	n.intentOnly(t, "a")
 	old := exec.Command(os.Args[0], helperArg, "serve")
 	old.Env = []string{"PACELINE_INSTANCE=a", "PACELINE_DIR=" + filepath.Join(n.cfg.Dir, "a", "work")}
 	old.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := old.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, old.Start())
 	asNobody(&n.cfg)
 	n.reopen(t)
 	want, _ := exec.Command(check).Output()
@@ -288,9 +268,7 @@ func TestAnEmptiedDirectoryLeavesNoProcessElsewhere(t *testing.T) {
 	st := n.run(t, sample("a", "serve"))
 	outer := n.outerDir(t, "a")
 	t.Cleanup(func() { _ = os.RemoveAll(outer) }) // nothing names it any more
-	if err := errors.Join(n.Close(), os.RemoveAll(n.cfg.Dir)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(n.Close(), os.RemoveAll(n.cfg.Dir)))
 	withoutCapabilities(t, func() { n.reopen(t) })
 	eventually(t, "the end of the forgotten process", func() bool { return !lives(st.PID) })
 }
@@ -301,9 +279,7 @@ func TestAWorkingDirectoryIsMadeAgain(t *testing.T) {
 	n := open(t, asNobody, func(c *process.Config) { c.Allow = []string{check} })
 	n.run(t, sample("a", "serve"))
 	outer := n.outerDir(t, "a")
-	if err := os.RemoveAll(outer); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.RemoveAll(outer))
 	if err := n.Exec(t.Context(), "a", []string{check}); err == nil || !strings.HasSuffix(err.Error(), ": fine") {
 		t.Errorf("got %v", err)
 	}
@@ -322,12 +298,8 @@ func TestTheDataDirectoryIsOpened(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			data := filepath.Join(publicDir(t), "data")
-			if err := os.Mkdir(data, 0o700); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(data, "incarnation"), nil, c.file); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Mkdir(data, 0o700))
+			must(t, os.WriteFile(filepath.Join(data, "incarnation"), nil, c.file))
 			n := open(t, asNobody, func(c *process.Config) { c.Dir = filepath.Join(data, "instances") })
 			n.run(t, sample("a", "rights"))
 			n.output(t, "a", "home: <nil>")
@@ -349,16 +321,10 @@ func TestAClosedProgramIsExplained(t *testing.T) {
 	closed := filepath.Join(base, "closed")
 	for path, mode := range map[string]os.FileMode{"closed/bin/app": 0o755, "own": 0o700} {
 		path = filepath.Join(base, path)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte("#!/bin/sh\n"), mode); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		must(t, os.WriteFile(path, []byte("#!/bin/sh\n"), mode))
 	}
-	if err := os.Chmod(closed, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(closed, 0o700))
 	n := open(t, asNobody, func(c *process.Config) { c.Allow = []string{base + "/", "/bin/true", "/usr/bin/true"} })
 	n.run(t, sample("running", "serve"))
 	for command, at := range map[string]string{closed + "/bin/app": closed, base + "/own": base + "/own"} {
