@@ -15,10 +15,7 @@ import (
 
 // A dead node's gossip can be recorded and sent again. It keeps nobody alive.
 func TestGossipAloneIsNoLife(t *testing.T) {
-	f := running(t, 3, closed, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
-		c.Timing.PeerTimeout = 200 * time.Millisecond
-	})
+	f := running(t, 3, closed, func(c *cluster.Config) { c.Timing.PeerTimeout = 200 * time.Millisecond })
 	leader, gone := f.leader(), f.followers()[0]
 	gone.ClosePort()
 	f.eventually(gone.name+" counts as dead, although its gossip goes on", func() error {

@@ -52,7 +52,6 @@ func TestNodeStartsWithWhatItHad(t *testing.T) {
 func TestRestartAppliesNothingUncommitted(t *testing.T) {
 	// A leader that goes on for a while without the others.
 	slow := func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
 		c.Timing.Heartbeat, c.Timing.Election, c.Timing.Lease = time.Second, time.Second, time.Second
 	}
 	eachStore(t, func(t *testing.T, store option) {

@@ -241,10 +241,7 @@ func withTemplate(name string) func(*fsm.State) *fsm.State {
 }
 
 func TestDivergedNodeHeals(t *testing.T) {
-	f := running(t, 3, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
-		c.Timing.Digest = c.Timing.Heartbeat
-	})
+	f := running(t, 3, func(c *cluster.Config) { c.Timing.Digest = c.Timing.Heartbeat })
 	for _, victim := range []*node{f.followers()[0], f.leader()} {
 		mustPut(t, victim.Cluster, "t-"+victim.name)
 		f.eventually("all have it", func() error {
@@ -275,7 +272,6 @@ func TestTwoVoicesOnlyAlarm(t *testing.T) {
 	regs := []*prometheus.Registry{prometheus.NewRegistry(), prometheus.NewRegistry()}
 	next := 0
 	f := running(t, 2, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
 		c.Timing.Digest = c.Timing.Heartbeat / 4
 		c.Metrics = regs[next]
 		next++
@@ -368,10 +364,7 @@ func TestOutcomeFromTheLeader(t *testing.T) {
 }
 
 func TestSnapshotAndCatchUp(t *testing.T) {
-	f := running(t, 3, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
-		c.Timing.TrailingLogs = 1
-	})
+	f := running(t, 3, func(c *cluster.Config) { c.Timing.TrailingLogs = 1 })
 	n := f.followers()[0]
 	f.kill(n)
 	for i := range 30 {

@@ -147,7 +147,7 @@ func (f *fleet) add(expect int, opts ...option) *node {
 	name := fmt.Sprintf("n%d", len(f.nodes)+1)
 	n := &node{name: name, cfg: cluster.Config{
 		Name: name, DataDir: f.t.TempDir(), PeerAddr: freePort(f.t), GossipAddr: freePort(f.t),
-		APIAddr: "127.0.0.1:1" + name[1:], BootstrapExpect: expect, Logger: logger(f.t, name),
+		APIAddr: "127.0.0.1:1" + name[1:], BootstrapExpect: expect, Timing: cluster.LAN(), Logger: logger(f.t, name),
 	}}
 	if len(f.nodes) > 0 {
 		n.cfg.Join = f.nodes[0].cfg.Join

@@ -20,10 +20,7 @@ import (
 // snapshot, which leaves a gap in its log, and goes on from there.
 func TestLogStoreServes(t *testing.T) {
 	eachStore(t, func(t *testing.T, store option) {
-		f := running(t, 3, store, func(c *cluster.Config) {
-			c.Timing = cluster.LAN()
-			c.Timing.TrailingLogs = 3
-		})
+		f := running(t, 3, store, func(c *cluster.Config) { c.Timing.TrailingLogs = 3 })
 		mustPut(t, f.leader().Cluster, "before")
 		away := f.followers()[0]
 		f.kill(away)

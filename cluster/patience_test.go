@@ -55,7 +55,7 @@ func TestALeaderThatGaveUpStandsAgain(t *testing.T) {
 	nets := map[string]*cluster.LateNetwork{}
 	f := running(t, 3, func(c *cluster.Config) {
 		nets[c.Name] = cluster.NewLateNetwork()
-		c.Network, c.Timing = nets[c.Name], cluster.LAN()
+		c.Network = nets[c.Name]
 		c.Timing.Heartbeat, c.Timing.Election = time.Hour, time.Hour
 	})
 	leader := f.leader()

@@ -252,7 +252,6 @@ func TestStaleAge(t *testing.T) {
 // commit although the leader has no reason of its own to send anything.
 func TestCommitsAreAnnounced(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
 		c.Timing.Heartbeat, c.Timing.Election, c.Timing.Lease, c.Timing.Commit = time.Minute, time.Minute, time.Minute, time.Minute-1
 	})
 	for k, from := range []*node{f.leader(), f.followers()[0]} {

@@ -180,10 +180,7 @@ func TestDamagedLogOfOneOfTwo(t *testing.T) {
 // TestDamagedLogOfASingleNode ends the node: nobody has what it has lost.
 func TestDamagedLogOfASingleNode(t *testing.T) {
 	eachStore(t, func(t *testing.T, store option) {
-		f := running(t, 1, store, func(c *cluster.Config) {
-			c.Timing = cluster.LAN()
-			c.Timing.Rejoin = c.Timing.Heartbeat
-		})
+		f := running(t, 1, store, func(c *cluster.Config) { c.Timing.Rejoin = c.Timing.Heartbeat })
 		n := f.nodes[0]
 		f.stop(n)
 		breakLog(t, n)
@@ -261,7 +258,6 @@ func (l *brokenLog) StoreLogs(logs []*raft.Log) error {
 func TestStuckNodeJoinsAgain(t *testing.T) {
 	disks := map[string]*brokenStorage{}
 	f := running(t, 3, func(c *cluster.Config) {
-		c.Timing = cluster.LAN()
 		c.Timing.Stuck = time.Second
 		disks[c.Name] = &brokenStorage{Storage: cluster.NewDirStorage(c.DataDir, "", logger(t, c.Name))}
 		c.Storage = disks[c.Name]
