@@ -105,14 +105,7 @@ func BenchmarkStrongRead(b *testing.B) {
 func BenchmarkStaleRead(b *testing.B) {
 	f := running(b, 3)
 	mustPut(b, f.nodes[0].Cluster, "t")
-	f.eventually("all nodes have the row", func() error {
-		for _, n := range f.nodes {
-			if !hasTemplate(n.State(), "t") {
-				return fmt.Errorf("%s lacks it", n.name)
-			}
-		}
-		return nil
-	})
+	f.allSee("t")
 	spread(b, f, 64, func(n *node, _, _ int) error {
 		hasTemplate(n.State(), "t")
 		return nil

@@ -18,11 +18,9 @@ func TestGossipAloneIsNoLife(t *testing.T) {
 	f := running(t, 3, closed, func(c *cluster.Config) { c.Timing.PeerTimeout = 200 * time.Millisecond })
 	leader, gone := f.leader(), f.followers()[0]
 	gone.ClosePort()
-	f.eventually(gone.name+" counts as dead, although its gossip goes on", func() error {
-		if alive, _ := leader.Alive(gone.name); alive {
-			return errors.New("it counts as alive")
-		}
-		return nil
+	f.until(gone.name+" counts as dead, although its gossip goes on", func() bool {
+		alive, _ := leader.Alive(gone.name)
+		return !alive
 	})
 }
 

@@ -40,11 +40,9 @@ func TestClosingWhileServing(t *testing.T) {
 	}
 	for _, n := range f.nodes[:3] { // each comes back by the key that it has saved
 		f.stop(n)
-		key, saved := savedKey(n.cfg.Keys)
-		if !saved {
+		if _, saved := savedKey(n.cfg.Keys); !saved {
 			t.Fatalf("%s has not saved its key", n.name)
 		}
-		n.cfg.Keys.ClusterKey = key
 		f.start(n)
 		f.settled()
 	}

@@ -82,23 +82,14 @@ func TestProfilesAreValid(t *testing.T) {
 }
 
 func TestDataDirectoriesThatAreRefused(t *testing.T) {
-	cases := map[string]func(dir string) error{
-		"newer format": func(dir string) error {
-			return os.WriteFile(filepath.Join(dir, "cluster.json"), []byte(`{"format":99,"name":"n1"}`), 0o600)
-		},
-		"belongs to node": func(dir string) error {
-			return os.WriteFile(filepath.Join(dir, "cluster.json"), []byte(`{"format":1,"name":"n2"}`), 0o600)
-		},
-		"damaged": func(dir string) error {
-			return os.WriteFile(filepath.Join(dir, "cluster.json"), []byte(`{"format":`), 0o600)
-		},
-		"left its cluster": func(dir string) error {
-			return os.WriteFile(filepath.Join(dir, "cluster.json"), []byte(`{"format":1,"name":"n1","left":true}`), 0o600)
-		},
-	}
-	for what, prepare := range cases {
+	for what, identity := range map[string]string{
+		"newer format":     `{"format":99,"name":"n1"}`,
+		"belongs to node":  `{"format":1,"name":"n2"}`,
+		"damaged":          `{"format":`,
+		"left its cluster": `{"format":1,"name":"n1","left":true}`,
+	} {
 		cfg := goodConfig(t)
-		must(t, prepare(cfg.DataDir))
+		must(t, os.WriteFile(filepath.Join(cfg.DataDir, "cluster.json"), []byte(identity), 0o600))
 		c, err := cluster.Open(cfg)
 		if err == nil {
 			err = c.Start(within(t))

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -109,13 +108,7 @@ func noGhosts(t *testing.T, n *node) {
 // TestStaleMeasuresWhatIsApplied stalls a follower's disk: it hears the leader
 // all the time, and its state grows old.
 func TestStaleMeasuresWhatIsApplied(t *testing.T) {
-	f := newFleet(t, 3)
-	disks := map[*node]*stallStorage{}
-	for _, n := range f.nodes {
-		disks[n] = &stallStorage{Storage: cluster.NewDirStorage(n.cfg.DataDir, n.cfg.LogStore, logger(t, n.name))}
-		n.cfg.Storage = disks[n]
-	}
-	f.start(f.nodes...)
+	f := running(t, 3, mayStall)
 	l, n := f.leader(), f.followers()[0]
 	f.eventually("the follower is up to date", func() error {
 		if age := n.Stale(); age > 500*time.Millisecond {
@@ -123,8 +116,7 @@ func TestStaleMeasuresWhatIsApplied(t *testing.T) {
 		}
 		return nil
 	})
-	release := disks[n].stall()
-	t.Cleanup(release)
+	release := f.stall(n)
 	mustPut(t, l.Cluster, "t")
 	f.eventually("the age of its state grows", func() error {
 		if age := n.Stale(); age < time.Second {
@@ -133,10 +125,5 @@ func TestStaleMeasuresWhatIsApplied(t *testing.T) {
 		return nil
 	})
 	release()
-	f.eventually("it has caught up", func() error {
-		if !hasTemplate(n.State(), "t") || n.Stale() > time.Second {
-			return errors.New("it has not")
-		}
-		return nil
-	})
+	f.until("it has caught up", func() bool { return hasTemplate(n.State(), "t") && n.Stale() <= time.Second })
 }

@@ -14,7 +14,7 @@ import (
 // writers write distinct templates through the running nodes until stopped.
 type writers struct {
 	wg    sync.WaitGroup
-	stop  chan struct{}
+	stop  atomic.Bool
 	mu    sync.Mutex
 	acked []string
 	errs  []error
@@ -23,17 +23,12 @@ type writers struct {
 
 // write starts n writers on each of the given nodes.
 func write(t testing.TB, n int, nodes ...*node) *writers {
-	w := &writers{stop: make(chan struct{})}
+	w := &writers{}
 	for _, node := range nodes {
 		c := node.Cluster
 		for k := range n {
 			w.wg.Go(func() {
-				for i := 0; ; i++ {
-					select {
-					case <-w.stop:
-						return
-					default:
-					}
+				for i := 0; !w.stop.Load(); i++ {
 					name := fmt.Sprintf("%s-%d-%d", node.name, k, i)
 					ctx, cancel := context.WithTimeout(context.Background(), patience)
 					_, err := c.Propose(ctx, put(name))
@@ -50,15 +45,14 @@ func write(t testing.TB, n int, nodes ...*node) *writers {
 			})
 		}
 	}
-	t.Cleanup(func() {
-		select {
-		case <-w.stop:
-		default:
-			close(w.stop)
-		}
-		w.wg.Wait()
-	})
+	t.Cleanup(w.halt)
 	return w
+}
+
+// halt stops the writers and waits for their last writes.
+func (w *writers) halt() {
+	w.stop.Store(true)
+	w.wg.Wait()
 }
 
 // progress waits until n more writes are done.
@@ -77,12 +71,9 @@ func (w *writers) progress(t testing.TB, n int64) {
 // once.
 func (w *writers) end(t testing.TB, n *node) {
 	t.Helper()
-	close(w.stop)
-	w.wg.Wait()
-	for i, err := range w.errs {
-		if i < 5 {
-			t.Errorf("a write failed: %v", err)
-		}
+	w.halt()
+	for _, err := range w.errs[:min(len(w.errs), 5)] {
+		t.Errorf("a write failed: %v", err)
 	}
 	s, err := n.StrongState(within(t))
 	must(t, err)
@@ -105,24 +96,18 @@ func (f *fleet) other(followers []*node) *node {
 	return f.nodes[slices.IndexFunc(f.nodes, func(n *node) bool { return !slices.Contains(followers, n) })]
 }
 
-func TestLeaderKilledUnderLoad(t *testing.T) {
-	f := running(t, 3)
-	followers := f.followers()
-	w := write(t, 8, followers...)
-	w.progress(t, 200)
-	f.kill(f.other(followers))
-	w.progress(t, 200)
-	w.end(t, f.leader())
-}
-
-func TestLeaderStoppedUnderLoad(t *testing.T) {
-	f := running(t, 3)
-	followers := f.followers()
-	w := write(t, 8, followers...)
-	w.progress(t, 200)
-	f.stop(f.other(followers))
-	w.progress(t, 200)
-	w.end(t, f.leader())
+func TestLeaderEndsUnderLoad(t *testing.T) {
+	for how, end := range map[string]func(*fleet, *node){"killed": (*fleet).kill, "stopped": (*fleet).stop} {
+		t.Run(how, func(t *testing.T) {
+			f := running(t, 3)
+			followers := f.followers()
+			w := write(t, 8, followers...)
+			w.progress(t, 200)
+			end(f, f.other(followers))
+			w.progress(t, 200)
+			w.end(t, f.leader())
+		})
+	}
 }
 
 func TestWritesAcceptedByTheStoppingLeaderAreAnswered(t *testing.T) {
@@ -137,12 +122,7 @@ func TestWritesAcceptedByTheStoppingLeaderAreAnswered(t *testing.T) {
 			results <- err
 		})
 	}
-	eventually(t, "some writes are accepted", func() error {
-		if leader.State().Templates.Len() == 0 {
-			return fmt.Errorf("none")
-		}
-		return nil
-	})
+	f.until("some writes are accepted", func() bool { return leader.State().Templates.Len() > 0 })
 	f.stop(leader)
 	wg.Wait()
 	for range 50 {

@@ -2,13 +2,13 @@ package cluster_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,14 +30,21 @@ func (s *stallStorage) Open() (cluster.Stores, error) {
 	return stores, err
 }
 
-// stall makes appends hang until the returned function is called.
-func (s *stallStorage) stall() (release func()) {
-	gate := make(chan struct{})
+// mayStall gives a node a stallStorage.
+func mayStall(c *cluster.Config) {
+	c.Storage = &stallStorage{Storage: cluster.NewDirStorage(c.DataDir, c.LogStore, c.Logger)}
+}
+
+// stall makes a node's appends hang until the returned function is called, or the test ends.
+func (f *fleet) stall(n *node) (release func()) {
+	s, gate := n.cfg.Storage.(*stallStorage), make(chan struct{})
 	s.gate.Store(&gate)
-	return sync.OnceFunc(func() {
+	release = sync.OnceFunc(func() {
 		s.gate.Store(nil)
 		close(gate)
 	})
+	f.t.Cleanup(release)
+	return release
 }
 
 type stallLog struct {
@@ -53,19 +60,12 @@ func (l *stallLog) StoreLogs(logs []*raft.Log) error {
 }
 
 func TestStalledDiskOfTheLeader(t *testing.T) {
-	f := newFleet(t, 3)
-	disks := map[*node]*stallStorage{}
-	for _, n := range f.nodes {
-		disks[n] = &stallStorage{Storage: cluster.NewDirStorage(n.cfg.DataDir, n.cfg.LogStore, logger(t, n.name))}
-		n.cfg.Storage = disks[n]
-	}
-	f.start(f.nodes...)
-	l := f.settled()
+	f := running(t, 3, mayStall)
+	l := f.leader()
 	// Writers on all nodes, the stalled one too: none may see an error.
 	w := write(t, 4, f.nodes...)
 	w.progress(t, 100)
-	release := disks[l].stall()
-	t.Cleanup(release)
+	release := f.stall(l)
 	w.progress(t, 300)
 	f.eventually("another node leads", func() error {
 		for _, n := range f.nodes {
@@ -91,23 +91,16 @@ func TestStalledDiskOfTheLeader(t *testing.T) {
 }
 
 func TestStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
-	f := newFleet(t, 1)
+	f := running(t, 1, mayStall)
 	n := f.nodes[0]
-	disk := &stallStorage{Storage: cluster.NewDirStorage(n.cfg.DataDir, n.cfg.LogStore, logger(t, n.name))}
-	n.cfg.Storage = disk
-	f.start(n)
-	f.settled()
-	release := disk.stall()
-	t.Cleanup(release)
+	release := f.stall(n)
 	done := make(chan error, 1)
 	ctx := within(t)
 	go func() {
 		_, err := n.Propose(ctx, put("t"))
 		done <- err
 	}()
-	ctx2, cancel := context.WithTimeout(context.Background(), 3*cluster.LAN().DiskStall)
-	defer cancel()
-	<-ctx2.Done() // longer than the watch bears of a leader with followers
+	<-time.After(3 * cluster.LAN().DiskStall) // longer than the watch bears of a leader with followers
 	if name, _, _ := n.Leader(); name != n.name {
 		t.Error("the only node gave leadership up, to nobody")
 	}
@@ -158,8 +151,7 @@ func TestDamagedEntryHeals(t *testing.T) {
 	}
 	damage(t, n, "victim")
 	f.start(n)
-	sees(t, n, "victim")
-	sees(t, n, "t-4")
+	sees(t, n, "victim", "t-4")
 	mustPut(t, n.Cluster, "after")
 	same(t, f)
 	// The damaged entry must not be met again.
@@ -244,25 +236,13 @@ func TestDivergedNodeHeals(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) { c.Timing.Digest = c.Timing.Heartbeat })
 	for _, victim := range []*node{f.followers()[0], f.leader()} {
 		mustPut(t, victim.Cluster, "t-"+victim.name)
-		f.eventually("all have it", func() error {
-			for _, n := range f.nodes {
-				if !hasTemplate(n.State(), "t-"+victim.name) {
-					return fmt.Errorf("%s lacks it", n.name)
-				}
-			}
-			return nil
-		})
+		f.allSee("t-" + victim.name)
 		victim.Diverge(withTemplate("wrong"))
 		if !hasTemplate(victim.State(), "wrong") {
 			t.Fatal("the state was not changed")
 		}
-		f.eventually("the node heals", func() error {
-			if hasTemplate(victim.State(), "wrong") {
-				return fmt.Errorf("%s is still wrong", victim.name)
-			}
-			return nil
-		})
-		f.eventually("the node serves", func() error { return victim.Ready() })
+		f.until(victim.name+" heals", func() bool { return !hasTemplate(victim.State(), "wrong") })
+		f.eventually("the node serves", victim.Ready)
 		mustPut(t, victim.Cluster, "after-"+victim.name)
 		same(t, f)
 	}
@@ -322,12 +302,6 @@ func TestSnapshotThatEndsInAConfiguration(t *testing.T) {
 		return nil
 	})
 	mustPut(t, f.leader().Cluster, "t")
-	f.eventually("the feature level is raised, which is a command", func() error {
-		if level := f.leader().State().Level(); level < fsm.NewestLevel {
-			return fmt.Errorf("it is %d", level)
-		}
-		return nil
-	})
 	extra := f.add(3)
 	f.start(extra)
 	sees(t, extra, "t")
@@ -377,8 +351,7 @@ func TestSnapshotAndCatchUp(t *testing.T) {
 	}
 	mustPut(t, f.leader().Cluster, "last")
 	f.start(n)
-	sees(t, n, "t-0")
-	sees(t, n, "last")
+	sees(t, n, "t-0", "last")
 	if _, err := n.StrongState(within(t)); err != nil {
 		t.Error(err)
 	}

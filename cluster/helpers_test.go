@@ -271,6 +271,17 @@ func (f *fleet) eventually(what string, check func() error) {
 	eventually(f.t, what, check)
 }
 
+// until waits for a condition that has nothing more to say when it fails.
+func (f *fleet) until(what string, holds func() bool) {
+	f.t.Helper()
+	f.eventually(what, func() error {
+		if !holds() {
+			return errors.New("it did not happen")
+		}
+		return nil
+	})
+}
+
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
 	deadline := time.NewTimer(patience)
@@ -297,11 +308,16 @@ func put(name string) fsm.Command {
 
 func mustPut(t testing.TB, c *cluster.Cluster, name string) fsm.Result {
 	t.Helper()
+	return mustPropose(t, c, put(name))
+}
+
+func mustPropose(t testing.TB, c *cluster.Cluster, cmd fsm.Command) fsm.Result {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	res, err := c.Propose(ctx, put(name))
+	res, err := c.Propose(ctx, cmd)
 	if err != nil {
-		t.Fatalf("put %s: %v", name, err)
+		t.Fatalf("%s: %v", cmd.Name(), err)
 	}
 	return res
 }
@@ -309,6 +325,39 @@ func mustPut(t testing.TB, c *cluster.Cluster, name string) fsm.Result {
 func hasTemplate(s *fsm.State, name string) bool {
 	_, ok := s.Templates.Get(name)
 	return ok
+}
+
+// sees waits until a node's own state has some templates.
+func sees(t testing.TB, n *node, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		eventually(t, n.name+" has "+name, func() error {
+			if !hasTemplate(n.State(), name) {
+				return fmt.Errorf("its state is at index %d", n.State().Index())
+			}
+			return nil
+		})
+	}
+}
+
+// allSee waits until every node has some templates.
+func (f *fleet) allSee(names ...string) {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		sees(f.t, n, names...)
+	}
+}
+
+// ends waits until a node has stopped by itself, and returns why it did.
+func (f *fleet) ends(n *node) error {
+	f.t.Helper()
+	select {
+	case <-n.Done():
+	case <-within(f.t).Done():
+		f.t.Fatalf("%s runs on: %s", n.name, n.Status().Problem)
+	}
+	n.up = false
+	return n.Err()
 }
 
 func within(t testing.TB) context.Context {

@@ -34,14 +34,8 @@ func (f *fleet) enrolled(n *node, count int) {
 func TestRemovedStayOut(t *testing.T) {
 	f := running(t, 4, private)
 	f.enrolled(f.leader(), 4)
-	var away, thief *node
-	for _, n := range f.followers() {
-		if away == nil {
-			away = n
-		} else if thief == nil {
-			thief = n
-		}
-	}
+	followers := f.followers()
+	away, thief := followers[0], followers[1]
 	f.kill(away)
 	stolen := *thief.cfg.Keys
 	for _, gone := range []*node{thief, f.add(4, private)} {
@@ -157,9 +151,7 @@ func TestClosingForgetsStrangers(t *testing.T) {
 		fsm.CloseCluster{Key: forged.Public(), KeyFile: true, Vault: []byte("x"), DataKey: "x"}, fsm.AdmitMember{NewMember: row},
 		fsm.CreateToken{Token: fsm.Token{Name: "stranger", Hash: hash, Role: fsm.RoleAdmin}},
 	} {
-		if _, err := f.leader().Propose(within(t), cmd); err != nil {
-			t.Fatal(err)
-		}
+		mustPropose(t, f.leader().Cluster, cmd)
 	}
 	mustPut(t, f.leader().Cluster, "kept")
 	for _, n := range f.nodes {

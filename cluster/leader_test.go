@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -22,24 +23,11 @@ type spell struct {
 func withJobs(t *testing.T, f *fleet, run func(s spell) error) {
 	t.Helper()
 	for _, n := range f.nodes {
-		n.cfg.Incarnation = incarnations.Add(1)
-		c, err := cluster.Open(n.cfg)
-		must(t, err)
-		c.WhileLeader("job", func(ctx context.Context, term uint64) error {
-			return run(spell{n.name, term, ctx})
-		})
-		n.Cluster = c
+		n.opened = func(c *cluster.Cluster) {
+			c.WhileLeader("job", func(ctx context.Context, term uint64) error { return run(spell{n.name, term, ctx}) })
+		}
 	}
-	var wg sync.WaitGroup
-	for _, n := range f.nodes {
-		wg.Go(func() {
-			if err := n.Start(context.Background()); err != nil {
-				t.Error(err)
-			}
-			n.up = true
-		})
-	}
-	wg.Wait()
+	f.start(f.nodes...)
 	f.settled()
 }
 
@@ -83,14 +71,9 @@ func TestLeaderWorkFollowsLeadership(t *testing.T) {
 
 func TestLeaderWorkIsTriedAgain(t *testing.T) {
 	f := newFleet(t, 1)
-	var mu sync.Mutex
-	runs := 0
+	var runs atomic.Int32
 	withJobs(t, f, func(s spell) error {
-		mu.Lock()
-		runs++
-		n := runs
-		mu.Unlock()
-		switch n {
+		switch runs.Add(1) {
 		case 1:
 			return errors.New("a failure")
 		case 2:
@@ -99,14 +82,7 @@ func TestLeaderWorkIsTriedAgain(t *testing.T) {
 		<-s.ctx.Done()
 		return nil
 	})
-	eventually(t, "the job runs a third time", func() error {
-		mu.Lock()
-		defer mu.Unlock()
-		if runs < 3 {
-			return fmt.Errorf("%d runs", runs)
-		}
-		return nil
-	})
+	f.until("the job runs a third time", func() bool { return runs.Load() >= 3 })
 }
 
 func TestPoisonousCommandIsRefusedAlone(t *testing.T) {

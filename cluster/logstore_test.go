@@ -37,11 +37,7 @@ func TestLogStoreServes(t *testing.T) {
 		away.cfg.LogStore = cluster.LogStoreWAL // converts a log with a gap
 		f.start(f.nodes...)
 		f.settled()
-		for _, n := range f.nodes {
-			for _, name := range []string{"before", "t29", "later4"} {
-				sees(t, n, name)
-			}
-		}
+		f.allSee("before", "t29", "later4")
 		mustPut(t, away.Cluster, "after")
 		same(t, f)
 	})
@@ -89,8 +85,7 @@ func TestLogStoreIsConverted(t *testing.T) {
 		n.cfg.LogStore = store
 		f.start(n)
 		f.settled()
-		sees(t, n, "t0")
-		sees(t, n, "t299")
+		sees(t, n, "t0", "t299")
 		mustPut(t, n.Cluster, fmt.Sprint("start", k))
 		f.kill(n)
 		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "wal")); (err == nil) != (k > 0) {

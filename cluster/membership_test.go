@@ -13,17 +13,6 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// sees waits until a node's own state has a template.
-func sees(t testing.TB, n *node, name string) {
-	t.Helper()
-	eventually(t, n.name+" has "+name, func() error {
-		if !hasTemplate(n.State(), name) {
-			return fmt.Errorf("its state is at index %d", n.State().Index())
-		}
-		return nil
-	})
-}
-
 // move gives a node other ports.
 func (f *fleet) move(n *node) {
 	n.cfg.PeerAddr, n.cfg.GossipAddr = freePort(f.t), freePort(f.t)
@@ -40,8 +29,7 @@ func TestRestartOfAllNodes(t *testing.T) {
 	f.settled()
 	mustPut(t, f.nodes[1].Cluster, "after")
 	for _, n := range f.nodes {
-		sees(t, n, "before")
-		sees(t, n, "after")
+		sees(t, n, "before", "after")
 		if got := n.Status().ClusterID; got != id {
 			t.Errorf("%s is of cluster %s, not %s", n.name, got, id)
 		}
@@ -54,9 +42,7 @@ func TestRestartAfterCrashOfAllNodes(t *testing.T) {
 	f.killAll()
 	f.start(f.nodes...)
 	f.settled()
-	for _, n := range f.nodes {
-		sees(t, n, "before")
-	}
+	f.allSee("before")
 }
 
 func TestFollowerComesBackUnderAnotherAddress(t *testing.T) {
@@ -69,12 +55,10 @@ func TestFollowerComesBackUnderAnotherAddress(t *testing.T) {
 	sees(t, n, "meanwhile")
 	mustPut(t, n.Cluster, "later")
 	f.eventually("the configuration has the new address", func() error {
-		for _, m := range f.leader().Status().Members {
-			if m.Name == n.name && m.Peer == n.cfg.PeerAddr && m.Status == cluster.StatusAlive {
-				return nil
-			}
+		if m, _ := f.leader().member(n.name); m.Peer != n.cfg.PeerAddr || m.Status != cluster.StatusAlive {
+			return fmt.Errorf("it has %+v", m)
 		}
-		return fmt.Errorf("members are %+v", f.leader().Status().Members)
+		return nil
 	})
 }
 
@@ -93,10 +77,7 @@ func TestAllNodesComeBackUnderOtherAddresses(t *testing.T) {
 	f.start(f.nodes...)
 	f.settled()
 	mustPut(t, f.nodes[2].Cluster, "after")
-	for _, n := range f.nodes {
-		sees(t, n, "before")
-		sees(t, n, "after")
-	}
+	f.allSee("before", "after")
 }
 
 // configured waits until Raft's configuration has every node's own address.
@@ -146,21 +127,8 @@ func TestAddressesChangeHands(t *testing.T) {
 	f.start(f.nodes[1:]...)
 	f.settled()
 	mustPut(t, f.nodes[2].Cluster, "after")
-	for _, n := range f.nodes {
-		sees(t, n, "before")
-		sees(t, n, "after")
-	}
+	f.allSee("before", "after")
 	f.configured()
-}
-
-// member returns what the leader says of a member.
-func (f *fleet) member(name string) (cluster.Member, bool) {
-	for _, m := range f.leader().Status().Members {
-		if m.Name == name {
-			return m, true
-		}
-	}
-	return cluster.Member{}, false
 }
 
 func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
@@ -170,12 +138,12 @@ func TestFourthNodeJoinsAsNonVoterAndLeaves(t *testing.T) {
 	f.start(n)
 	sees(t, n, "before")
 	mustPut(t, n.Cluster, "mine")
-	if m, ok := f.member("n4"); !ok || m.Role != cluster.RoleNonVoter {
+	if m, ok := f.leader().member("n4"); !ok || m.Role != cluster.RoleNonVoter {
 		t.Errorf("the fourth node is %+v", m)
 	}
 	must(t, n.Leave(within(t)))
 	n.up = false
-	if _, still := f.member("n4"); still {
+	if _, still := f.leader().member("n4"); still {
 		t.Error("the node that left is still a member")
 	}
 	err := f.tryStart(n)
@@ -212,24 +180,13 @@ func TestRemovedMemberStops(t *testing.T) {
 		t.Errorf("removing a living node without force: %v", err)
 	}
 	must(t, other.RemoveMember(within(t), n.name, true))
-	select {
-	case <-n.Done():
-	case <-within(t).Done():
-		t.Fatal("the removed node goes on")
-	}
-	n.up = false
-	if n.Err() == nil {
+	if f.ends(n) == nil {
 		t.Error("the removed node does not say why it stopped")
 	}
 	mustPut(t, other.Cluster, "after")
 	// Whichever of the others leads next, gossip may still say that it lives.
 	for _, next := range []*node{other, f.leader()} {
-		f.eventually(next.name+" does not take it in again", func() error {
-			if !next.Refuses(n.name, n.cfg.Incarnation) {
-				return fmt.Errorf("it would")
-			}
-			return nil
-		})
+		f.until(next.name+" does not take it in again", func() bool { return next.Refuses(n.name, n.cfg.Incarnation) })
 		if next.Refuses(n.name, n.cfg.Incarnation+1) {
 			t.Errorf("%s refuses a later process of the removed node", next.name)
 		}
@@ -243,9 +200,7 @@ func TestRemovedMemberStops(t *testing.T) {
 func TestRemovalCanBeRepeated(t *testing.T) {
 	f := running(t, 1)
 	c := f.nodes[0]
-	if _, err := c.Propose(within(t), fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1}}); err != nil {
-		t.Fatal(err)
-	}
+	mustPropose(t, c.Cluster, fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1}})
 	must(t, c.RemoveMember(within(t), "n9", false))
 	if _, has := c.State().Nodes.Get("n9"); has {
 		t.Error("the node is still there")
@@ -257,7 +212,7 @@ func TestRemovalThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	fs := f.followers()
 	f.stop(fs[0])
 	f.eventually("the stopped node is seen", func() error {
-		if m, _ := f.member(fs[0].name); m.Status == cluster.StatusAlive {
+		if m, _ := f.leader().member(fs[0].name); m.Status == cluster.StatusAlive {
 			return fmt.Errorf("it is %s", m.Status)
 		}
 		return nil
@@ -338,12 +293,7 @@ func TestDifferentExpectationsAreSaid(t *testing.T) {
 	f.nodes[1].cfg.BootstrapExpect = 1
 	f.nodes[1].cfg.Join = nil
 	f.start(f.nodes[1])
-	f.eventually("the single node leads", func() error {
-		if f.nodes[1].Status().Leader == "" {
-			return fmt.Errorf("no leader")
-		}
-		return nil
-	})
+	f.until("the single node leads", func() bool { return f.nodes[1].Status().Leader != "" })
 	f.start(f.nodes[0])
 	// A cluster exists: the other is taken in instead of founding another.
 	f.eventually("one cluster comes of it", func() error {

@@ -28,6 +28,7 @@ func (noState) Apply(*raft.Log) any { return nil }
 func (noState) Snapshot() (raft.FSMSnapshot, error) {
 	return nil, errors.New("there is nothing to save")
 }
+
 func (noState) Restore(io.ReadCloser) error { return nil }
 
 func voters(t *testing.T, names ...string) []byte {
@@ -83,10 +84,8 @@ func TestVoteForANewcomer(t *testing.T) {
 		rafts = append(rafts, r)
 	}
 	eventually(t, "a leader", func() error {
-		for _, r := range rafts {
-			if r.State() == raft.Leader {
-				return nil
-			}
+		if slices.ContainsFunc(rafts, func(r *raft.Raft) bool { return r.State() == raft.Leader }) {
+			return nil
 		}
 		return errors.New("there is none")
 	})

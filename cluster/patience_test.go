@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -61,30 +60,17 @@ func TestALeaderThatGaveUpStandsAgain(t *testing.T) {
 	leader := f.leader()
 	since := time.Now()
 	mustPut(t, leader.Cluster, "before")
-	f.eventually(leader.name+" has led for a while", func() error {
-		if time.Since(since) < 2*time.Second {
-			return errors.New("it was just elected")
-		}
-		return nil
-	})
+	f.until(leader.name+" has led for a while", func() bool { return time.Since(since) >= 2*time.Second })
 	term := leader.Status().Term
 	nets[leader.name].Held.Lock()
-	f.eventually(leader.name+" gives up", func() error {
-		if leader.Status().Leader != "" {
-			return errors.New("it still leads")
-		}
-		return nil
-	})
+	f.until(leader.name+" gives up", func() bool { return leader.Status().Leader == "" })
 	nets[leader.name].Held.Unlock()
 	mustPut(t, f.followers()[0].Cluster, "after")
 	if now := f.leader(); now != leader || now.Status().Term <= term {
 		t.Errorf("%s leads in term %d, before it was %s in term %d", now.name, now.Status().Term, leader.name, term)
 	}
-	f.eventually("the state names the leader", func() error {
+	f.until("the state names the leader", func() bool {
 		row, _ := leader.State().Clusters.Get("cluster")
-		if row.FeatureLevel >= fsm.LevelTruth && row.LeaderTerm == leader.Status().Term && row.Leader == leader.name {
-			return nil
-		}
-		return errors.New("it does not")
+		return row.FeatureLevel >= fsm.LevelTruth && row.LeaderTerm == leader.Status().Term && row.Leader == leader.name
 	})
 }

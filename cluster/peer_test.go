@@ -19,11 +19,7 @@ func knock(t *testing.T, addr string, msg []byte) []byte {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	must(t, err)
-	defer func() {
-		if err := conn.Close(); err != nil {
-			t.Log(err)
-		}
-	}()
+	defer conn.Close()
 	must(t, conn.SetDeadline(time.Now().Add(patience)))
 	if _, err := conn.Write(msg); err != nil {
 		return nil

@@ -67,11 +67,9 @@ func TestWithoutQuorumReadsAndWritesFailInTime(t *testing.T) {
 	if !hasTemplate(l.State(), "before") {
 		t.Error("the local state is gone")
 	}
-	eventually(t, "the leader steps down", func() error {
-		if _, _, ok := l.Leader(); ok {
-			return errors.New("it still leads")
-		}
-		return nil
+	f.until("the leader steps down", func() bool {
+		_, _, known := l.Leader()
+		return !known
 	})
 	ctx2, cancel2 := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel2()
@@ -257,13 +255,6 @@ func TestCommitsAreAnnounced(t *testing.T) {
 	for k, from := range []*node{f.leader(), f.followers()[0]} {
 		name := fmt.Sprint("t", k)
 		mustPut(t, from.Cluster, name)
-		for _, n := range f.nodes {
-			f.eventually(n.name+" has "+name, func() error {
-				if !hasTemplate(n.State(), name) {
-					return errors.New("it is not there")
-				}
-				return nil
-			})
-		}
+		f.allSee(name)
 	}
 }

@@ -21,13 +21,7 @@ import (
 // restarts waits until a node has asked to be started again, and does it.
 func (f *fleet) restarts(n *node) {
 	f.t.Helper()
-	select {
-	case <-n.Done():
-	case <-within(f.t).Done():
-		f.t.Fatalf("%s does not ask for a restart: %s", n.name, n.Status().Problem)
-	}
-	n.up = false
-	if err := n.Err(); !errors.Is(err, cluster.ErrRestart) {
+	if err := f.ends(n); !errors.Is(err, cluster.ErrRestart) {
 		f.t.Fatalf("%s has ended: %v", n.name, err)
 	}
 	f.start(n)
@@ -115,9 +109,7 @@ func TestDamagedLogJoinsAgain(t *testing.T) {
 			mustPut(t, f.leader().Cluster, "meanwhile")
 			f.start(n)
 			f.restarts(n)
-			for _, name := range []string{"before-0", "before-4", "meanwhile"} {
-				sees(t, n, name)
-			}
+			sees(t, n, "before-0", "before-4", "meanwhile")
 			f.votes(n)
 			mustPut(t, n.Cluster, "after")
 			same(t, f)
@@ -185,13 +177,7 @@ func TestDamagedLogOfASingleNode(t *testing.T) {
 		f.stop(n)
 		breakLog(t, n)
 		f.start(n)
-		select {
-		case <-n.Done():
-		case <-within(t).Done():
-			t.Fatal("it runs on")
-		}
-		n.up = false
-		if err := n.Err(); err == nil || !strings.Contains(err.Error(), n.cfg.DataDir) {
+		if err := f.ends(n); err == nil || !strings.Contains(err.Error(), n.cfg.DataDir) {
 			t.Errorf("it has ended with %v", err)
 		}
 	})

@@ -18,9 +18,7 @@ func TestRenewalsUnderLoad(t *testing.T) {
 	f.enrolled(f.nodes[0], 3)
 	cmd, err := f.nodes[0].SealSecret(within(t), "db", []byte("canary"))
 	must(t, err)
-	if _, err := f.nodes[0].Propose(within(t), cmd); err != nil {
-		t.Fatal(err)
-	}
+	mustPropose(t, f.nodes[0].Cluster, cmd)
 	stays := f.followers()[0]
 	w := write(t, 2, stays)
 	var away *node
@@ -30,9 +28,6 @@ func TestRenewalsUnderLoad(t *testing.T) {
 			away = f.leader()
 			f.kill(away)
 		case renewals / 2:
-			if key, saved := savedKey(away.cfg.Keys); saved {
-				away.cfg.Keys.ClusterKey = key
-			}
 			f.start(away)
 		}
 		if err := stays.RenewKey(within(t), i%10 == 9); err != nil {

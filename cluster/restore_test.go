@@ -80,20 +80,10 @@ func TestLeaderDiesWhileRestoring(t *testing.T) {
 				}
 			}
 			mustPut(t, leader.Cluster, "after")
-			if _, err := leader.Propose(within(t), fsm.DeleteTemplate{Template: "after"}); err != nil {
-				t.Fatal(err)
-			}
-			deleteRestored(t, leader)
+			mustPropose(t, leader.Cluster, fsm.DeleteTemplate{Template: "after"})
+			mustPropose(t, leader.Cluster, fsm.DeleteTemplate{Template: "restored-0"}) // so that the next restore shows
 		}
 	})
-}
-
-// deleteRestored makes the next restore visible by one of its templates.
-func deleteRestored(t *testing.T, n *node) {
-	t.Helper()
-	if _, err := n.Propose(within(t), fsm.DeleteTemplate{Template: "restored-0"}); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // TestInterruptedRestore kills the leader, which was asked for the restore. The
@@ -106,9 +96,7 @@ func TestInterruptedRestore(t *testing.T) {
 	asked, other := f.leader(), f.followers()[0]
 	mustPut(t, asked.Cluster, "old")
 	for cmd := range content.RestoreCommands() {
-		if _, err := asked.Propose(within(t), cmd); err != nil {
-			t.Fatal(err)
-		}
+		mustPropose(t, asked.Cluster, cmd)
 		if asked.State().Restoring().Pieces == 2 {
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -146,13 +147,7 @@ func TestRecoverFromLostQuorum(t *testing.T) {
 	sees(t, n, "t-9")
 	mustPut(t, n.Cluster, "after")
 	// Another node joins the recovered cluster with an empty directory.
-	var fresh *node
-	for _, o := range f.nodes {
-		if o != n {
-			fresh = o
-			break
-		}
-	}
+	fresh := f.nodes[slices.IndexFunc(f.nodes, func(o *node) bool { return o != n })]
 	fresh.cfg.DataDir = t.TempDir()
 	f.start(fresh)
 	sees(t, fresh, "after")
@@ -182,9 +177,7 @@ func TestRecoveryKey(t *testing.T) {
 	}
 	cmd, err := first.SealSecret(within(t), "db", []byte("canary"))
 	must(t, err)
-	if _, err := first.Propose(within(t), cmd); err != nil {
-		t.Fatal(err)
-	}
+	mustPropose(t, first.Cluster, cmd)
 	must(t, first.RenewKey(within(t), false)) // the recovery key stays
 	var saved bytes.Buffer
 	must(t, first.SaveSnapshot(within(t), &saved))

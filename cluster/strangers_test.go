@@ -129,8 +129,7 @@ func TestRestoreOpensNoDoor(t *testing.T) {
 	n, removed := same.nodes[0], same.add(1, private)
 	token := func(n *node, name string) {
 		_, hash := fsm.NewTokenText(name, [32]byte{name[0]}, nil)
-		_, err := n.Propose(within(t), fsm.CreateToken{Token: fsm.Token{Name: name, Hash: hash, Role: fsm.RoleAdmin}})
-		must(t, err)
+		mustPropose(t, n.Cluster, fsm.CreateToken{Token: fsm.Token{Name: name, Hash: hash, Role: fsm.RoleAdmin}})
 	}
 	same.enrolled(n, 1)
 	other.enrolled(other.nodes[0], 1)
@@ -139,8 +138,7 @@ func TestRestoreOpensNoDoor(t *testing.T) {
 	var saved bytes.Buffer
 	must(t, n.SaveSnapshot(within(t), &saved))
 	must(t, n.RemoveMember(within(t), removed.name, true))
-	_, err := n.Propose(within(t), fsm.DeleteToken{Token: "revoked"})
-	must(t, err)
+	mustPropose(t, n.Cluster, fsm.DeleteToken{Token: "revoked"})
 	for _, n := range []*node{n, other.nodes[0]} {
 		token(n, "later")
 		before := n.State()
