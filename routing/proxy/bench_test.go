@@ -70,12 +70,7 @@ func BenchmarkUpload(b *testing.B) {
 // BenchmarkTunnel passes bytes through an upgraded connection, and back.
 func BenchmarkTunnel(b *testing.B) {
 	f := newFleet(b, fsm.Service{})
-	f.script("i1", func(c *rawConn) {
-		if c.head() != "" {
-			c.say(switched)
-			_, _ = io.Copy(c, c.r)
-		}
-	})
+	f.script("i1", switches(func(c *rawConn) { _, _ = io.Copy(c, c.r) }))
 	c := dial(b, f.addr)
 	c.send(upgrade)
 	c.expect(switched)

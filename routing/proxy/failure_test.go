@@ -119,9 +119,7 @@ func TestRetries(t *testing.T) {
 			f.script("i1", do)
 			f.script("i2", do)
 			f.ask(tt.request).want(t, tt.status, tt.body)
-			if n := f.p.Event("web", "retry"); n != tt.retries {
-				t.Errorf("%d retries, want %d", n, tt.retries)
-			}
+			f.wantEvents("retry", tt.retries)
 		})
 	}
 }
@@ -209,9 +207,7 @@ func TestStaleConnection(t *testing.T) {
 			if n := o.conns.Load(); n != 2 {
 				t.Errorf("%d connections", n)
 			}
-			if n := f.p.Failures("web", "i1"); n != 0 {
-				t.Errorf("%d failures are held against the instance", n)
-			}
+			f.wantFailures("i1", 0)
 		})
 	}
 }
@@ -251,9 +247,7 @@ func TestConnectionClosedUnderARequest(t *testing.T) {
 	if n := o.conns.Load(); n != 2 {
 		t.Errorf("%d connections, want 2", n)
 	}
-	if n := f.p.Event("web", "retry"); n != 0 {
-		t.Errorf("%d retries, want none", n)
-	}
+	f.wantEvents("retry", 0)
 }
 
 // What an instance sends on an idle connection is not taken for the answer to

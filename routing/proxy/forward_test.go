@@ -40,15 +40,12 @@ func TestForward(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := dial(t, f.addr)
 			c.send(tt.request)
-			for {
-				r := c.read("")
-				if r.StatusCode == 100 {
-					continue
-				}
-				if r.want(t, 200, "*"); r.body != tt.want && tt.name != "options" {
-					t.Fatalf("got %s\nwant %s", r.body, tt.want)
-				}
-				break
+			r := c.read("")
+			for r.StatusCode == 100 {
+				r = c.read("")
+			}
+			if r.want(t, 200, "*"); r.body != tt.want && tt.name != "options" {
+				t.Fatalf("got %s\nwant %s", r.body, tt.want)
 			}
 			c.ask(get).want(t, 200, `GET / a.test "" 0 [] ""`) // the connection goes on
 		})
@@ -132,10 +129,7 @@ func TestAnswers(t *testing.T) {
 			})
 			c := dial(t, f.addr)
 			c.send(tt.request)
-			got := make([]byte, len(tt.want))
-			if n, err := io.ReadFull(c.r, got); err != nil || string(got) != tt.want {
-				t.Fatalf("got %q (%v)\nwant %q", got[:n], err, tt.want)
-			}
+			c.expect(tt.want)
 			if strings.Contains(tt.want, "Connection: close") {
 				c.ended()
 			}

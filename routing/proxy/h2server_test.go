@@ -32,47 +32,38 @@ func withTLS(t testing.TB) option {
 
 // roundTripper speaks one of the protocols of the shared listener.
 type roundTripper struct {
-	name   string
-	tls    bool
-	scheme string
-	proto  string
-	make   func() (http.RoundTripper, func())
+	name, scheme, proto string
+	allow               func(*http.Protocols, bool)
 }
 
-func roundTrippers() []roundTripper {
-	insecure := &tls.Config{InsecureSkipVerify: true}
-	return []roundTripper{
-		{"http/1.1", false, "http", "HTTP/1.1", func() (http.RoundTripper, func()) {
-			tr := &http.Transport{}
-			return tr, tr.CloseIdleConnections
-		}},
-		{"tls http/1.1", true, "https", "HTTP/1.1", func() (http.RoundTripper, func()) {
-			tr := &http.Transport{TLSClientConfig: insecure.Clone()}
-			return tr, tr.CloseIdleConnections
-		}},
-		{"tls http/2", true, "https", "HTTP/2.0", func() (http.RoundTripper, func()) {
-			tr := &http.Transport{TLSClientConfig: insecure.Clone(), ForceAttemptHTTP2: true}
-			return tr, tr.CloseIdleConnections
-		}},
-		{"h2c", false, "http", "HTTP/2.0", func() (http.RoundTripper, func()) {
-			tr := &http.Transport{Protocols: new(http.Protocols)}
-			tr.Protocols.SetUnencryptedHTTP2(true)
-			return tr, tr.CloseIdleConnections
-		}},
+var (
+	h2c           = roundTripper{"h2c", "http", "HTTP/2.0", (*http.Protocols).SetUnencryptedHTTP2}
+	roundTrippers = []roundTripper{
+		{"http/1.1", "http", "HTTP/1.1", (*http.Protocols).SetHTTP1},
+		{"tls http/1.1", "https", "HTTP/1.1", (*http.Protocols).SetHTTP1},
+		{"tls http/2", "https", "HTTP/2.0", (*http.Protocols).SetHTTP2},
+		h2c,
 	}
+)
+
+// transport returns a client that speaks this protocol only.
+func (rt roundTripper) transport() *http.Transport {
+	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, Protocols: new(http.Protocols)}
+	rt.allow(tr.Protocols, true)
+	return tr
 }
 
 // eachProtocol runs a test over every protocol.
 func eachProtocol(t *testing.T, s fsm.Service, test func(t *testing.T, f *fleet, do func(method, path string, body io.Reader) (*http.Response, error), rt roundTripper)) {
-	for _, rt := range roundTrippers() {
+	for _, rt := range roundTrippers {
 		t.Run(rt.name, func(t *testing.T) {
 			var opts []option
-			if rt.tls {
+			if rt.scheme == "https" {
 				opts = append(opts, withTLS(t))
 			}
 			f := newFleet(t, s, opts...)
-			tr, done := rt.make()
-			defer done() // before the proxy stops, which would wait for idle clients
+			tr := rt.transport()
+			defer tr.CloseIdleConnections() // before the proxy stops, which would wait for idle clients
 			test(t, f, func(method, path string, body io.Reader) (*http.Response, error) {
 				req, err := http.NewRequestWithContext(t.Context(), method, rt.scheme+"://"+f.addr+path, body)
 				must(t, err)
@@ -167,9 +158,8 @@ func TestProtocols(t *testing.T) {
 func TestInterimOverHTTP2(t *testing.T) {
 	f := newFleet(t, fsm.Service{})
 	f.script("i1", answers("HTTP/1.1 103 Early Hints\r\nLink: <x>\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: x-y\r\nX-Y: 1\r\n\r\nok"))
-	rt := roundTrippers()[3]
-	tr, done := rt.make()
-	defer done()
+	tr := h2c.transport()
+	defer tr.CloseIdleConnections()
 	var hints []string
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
 		hints = append(hints, fmt.Sprint(code, h.Get("Link")))
@@ -290,12 +280,7 @@ func TestHostileMethods(t *testing.T) {
 // A client that takes nothing of what it asked for holds nothing for ever.
 func TestStuckStreams(t *testing.T) {
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Stall: fsm.Duration(100 * time.Millisecond)}},
-		func(_ *proxy.Config, before *func(*proxy.Proxy)) {
-			*before = func(p *proxy.Proxy) {
-				p.Waits(0, 0, 20*time.Millisecond, 0)
-				p.StuckAfter(100 * time.Millisecond)
-			}
-		})
+		withTiming(func(p *proxy.Proxy) { p.StuckAfter(100 * time.Millisecond) }))
 	f.handler("i1", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 64<<20)) })
 	fr, head := h2frames(t, f)
 	_ = fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1<<31 - 1})
@@ -311,11 +296,7 @@ func TestStuckStreams(t *testing.T) {
 // A stream that its client takes back does not end the instance's body well.
 func TestResetStream(t *testing.T) {
 	f := newFleet(t, fsm.Service{})
-	whole := make(chan bool, 1)
-	f.handler("i1", func(_ http.ResponseWriter, r *http.Request) {
-		_, err := io.Copy(io.Discard, r.Body)
-		whole <- err == nil
-	})
+	whole := f.bodiesAreWhole("i1")
 	fr, head := h2frames(t, f)
 	head(false, ":method", "POST", ":scheme", "http", ":path", "/", ":authority", "a.test")
 	_ = fr.WriteData(1, false, []byte("abc"))
@@ -325,22 +306,16 @@ func TestResetStream(t *testing.T) {
 		t.Error("the instance has seen a whole body")
 	}
 	eventually(t, "it is counted", func() bool { return f.p.Event("web", "client_gone") == 1 })
-	if n := f.p.Failures("web", "i1"); n != 0 {
-		t.Error("the client's end is held against the instance")
-	}
+	f.wantFailures("i1", 0)
 }
 
 // An upgrade works over TLS as well, with both ends passed on.
 func TestUpgradeOverTLS(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, withTLS(t))
-	f.script("i1", func(c *rawConn) {
-		if c.head() == "" {
-			return
-		}
-		c.say(switched)
+	f.script("i1", switches(func(c *rawConn) {
 		n, _ := io.Copy(io.Discard, c.r)
 		c.say(fmt.Sprint(n))
-	})
+	}))
 	nc, err := tls.Dial("tcp", f.addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}})
 	must(t, err)
 	defer nc.Close()

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,9 +25,8 @@ import (
 // patience bounds every wait of a test. It is an alarm, and no assertion.
 const patience = 20 * time.Second
 
-// eventually waits for a condition.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
+// comesTrue waits for a condition, and reports false when the patience is over first.
+func comesTrue(ok func() bool) bool {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	alarm := time.After(patience)
@@ -34,8 +34,17 @@ func eventually(t testing.TB, what string, ok func() bool) {
 		select {
 		case <-tick.C:
 		case <-alarm:
-			t.Fatalf("still not: %s", what)
+			return false
 		}
+	}
+	return true
+}
+
+// eventually waits for a condition.
+func eventually(t testing.TB, what string, ok func() bool) {
+	t.Helper()
+	if !comesTrue(ok) {
+		t.Fatalf("still not: %s", what)
 	}
 }
 
@@ -48,30 +57,41 @@ type fleet struct {
 	stop    func()
 }
 
-// option changes a proxy before it runs.
-type option func(*proxy.Config, *func(*proxy.Proxy))
+// setup is the configuration of a proxy, and the times that are shortened before it runs.
+type setup struct {
+	proxy.Config
+	timings []func(*proxy.Proxy)
+}
 
-func withConfig(change func(*proxy.Config)) option {
-	return func(c *proxy.Config, _ *func(*proxy.Proxy)) { change(c) }
+// option changes a proxy before it runs.
+type option func(*setup)
+
+func withConfig(change func(*proxy.Config)) option { return func(s *setup) { change(&s.Config) } }
+
+func withTiming(change func(*proxy.Proxy)) option {
+	return func(s *setup) { s.timings = append(s.timings, change) }
 }
 
 func withWaits(head, warm, drain, relisten time.Duration) option {
-	return func(_ *proxy.Config, before *func(*proxy.Proxy)) {
-		*before = func(p *proxy.Proxy) { p.Waits(head, warm, drain, relisten) }
+	return withTiming(func(p *proxy.Proxy) { p.Waits(head, warm, drain, relisten) })
+}
+
+// withTrust makes the test's clients trusted proxies, or leaves them strangers.
+func withTrust(isTrusted bool) option {
+	return func(s *setup) {
+		if isTrusted {
+			s.Trusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+		}
 	}
 }
 
 // withWake makes the cluster wake groups, not more often than every; before
 // is asked before each command.
 func withWake(every time.Duration, before func(context.Context, fsm.Command) error) option {
-	return func(c *proxy.Config, start *func(*proxy.Proxy)) {
-		cl := c.Cluster.(*cluster)
-		cl.before, c.Proposer = before, cl
-		then := *start
-		*start = func(p *proxy.Proxy) {
-			then(p)
-			p.WakeEvery(every)
-		}
+	return func(s *setup) {
+		cl := s.Cluster.(*cluster)
+		cl.before, s.Proposer = before, cl
+		s.timings = append(s.timings, func(p *proxy.Proxy) { p.WakeEvery(every) })
 	}
 }
 
@@ -88,14 +108,16 @@ func newFleet(t testing.TB, s fsm.Service, opts ...option) *fleet {
 func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 	t.Helper()
 	f := &fleet{cluster: c, metrics: prometheus.NewRegistry()}
-	before := func(p *proxy.Proxy) { p.Waits(0, 0, 20*time.Millisecond, 0) }
-	cfg := proxy.Config{Cluster: f.cluster, Addr: "127.0.0.1:0", Registerer: f.metrics, Zone: "a"}
+	s := setup{Config: proxy.Config{Cluster: f.cluster, Addr: "127.0.0.1:0", Registerer: f.metrics, Zone: "a"}}
 	for _, o := range opts {
-		o(&cfg, &before)
+		o(&s)
 	}
-	p, err := proxy.New(cfg)
+	p, err := proxy.New(s.Config)
 	must(t, err)
-	before(p)
+	p.Waits(0, 0, 20*time.Millisecond, 0)
+	for _, change := range s.timings {
+		change(p)
+	}
 	f.p, f.addr = p, p.Addr()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -125,20 +147,11 @@ func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 func (f *fleet) quiet() {
 	f.t.Helper()
 	var c proxy.Busy
-	alarm := time.After(patience)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
+	if !comesTrue(func() bool {
 		c = f.p.UnderWay()
-		if c.Requests|c.Instances|c.Loads|c.Waiting|c.Tunnels == 0 {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-alarm:
-			f.t.Errorf("something still is under way: %+v", c)
-			return
-		}
+		return c.Requests|c.Instances|c.Loads|c.Waiting|c.Tunnels == 0
+	}) {
+		f.t.Errorf("something still is under way: %+v", c)
 	}
 }
 
@@ -156,18 +169,59 @@ func (f *fleet) instance(id, addr string) {
 	f.sync()
 }
 
-// handler runs a server of net/http as an instance, and returns its address.
-func (f *fleet) handler(id string, h http.HandlerFunc) string {
-	f.t.Helper()
+// server runs a server of net/http, and returns its address.
+func (f *fleet) server(h http.HandlerFunc) string {
 	s := httptest.NewServer(h)
 	f.t.Cleanup(func() {
 		f.stop()
 		s.CloseClientConnections()
 		s.Close()
 	})
-	addr := s.Listener.Addr().String()
-	f.instance(id, addr)
-	return addr
+	return s.Listener.Addr().String()
+}
+
+// handler runs a server of net/http as an instance.
+func (f *fleet) handler(id string, h http.HandlerFunc) {
+	f.t.Helper()
+	f.instance(id, f.server(h))
+}
+
+// heads runs an instance that says ok, and tells the head that it got.
+func (f *fleet) heads(id string) <-chan string {
+	heads := make(chan string, 1)
+	f.script(id, func(c *rawConn) {
+		if h := c.head(); h != "" {
+			heads <- h
+			c.say(ok)
+		}
+	})
+	return heads
+}
+
+// bodiesAreWhole runs an instance that reads a body, and tells whether it got its end.
+func (f *fleet) bodiesAreWhole(id string) <-chan bool {
+	whole := make(chan bool, 1)
+	f.handler(id, func(_ http.ResponseWriter, r *http.Request) {
+		_, err := io.Copy(io.Discard, r.Body)
+		whole <- err == nil
+	})
+	return whole
+}
+
+// wantEvents checks a counter of the service.
+func (f *fleet) wantEvents(name string, want uint64) {
+	f.t.Helper()
+	if got := f.p.Event("web", name); got != want {
+		f.t.Errorf("%s was counted %d times, want %d", name, got, want)
+	}
+}
+
+// wantFailures checks how many attempts are held against an instance.
+func (f *fleet) wantFailures(id string, want uint64) {
+	f.t.Helper()
+	if got := f.p.Failures("web", id); got != want {
+		f.t.Errorf("%d failures are held against %s, want %d", got, id, want)
+	}
 }
 
 // raw is an instance whose every byte the test chooses.

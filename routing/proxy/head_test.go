@@ -16,6 +16,7 @@ import (
 // connection only, and with what the proxy knows of the client.
 func TestHeadsOfRequests(t *testing.T) {
 	const ours = "Via: 1.1 paceline\r\n\r\n"
+	const forgeable = "x-real-ip: 6.6.6.6\r\nX-Forwarded-Port: 1\r\nX-FORWARDED-PREFIX: /a\r\n"
 	const plain = "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Host: a.test\r\nX-Forwarded-Proto: http\r\nForwarded: for=127.0.0.1;proto=http\r\n"
 	for _, tt := range []struct {
 		name, request string
@@ -34,6 +35,10 @@ func TestHeadsOfRequests(t *testing.T) {
 			"GET / HTTP/1.1\r\nHost: a.test\r\n" + plain + ours},
 		{"continued", "GET / HTTP/1.1\r\nHost: in.test\r\nX-Forwarded-For: 6.6.6.6\r\nX-Forwarded-For: 7.7.7.7\r\nX-Forwarded-Host: out.test\r\nX-Forwarded-Proto: https\r\nForwarded: for=6.6.6.6\r\n\r\n", true,
 			"GET / HTTP/1.1\r\nHost: in.test\r\nX-Forwarded-For: 6.6.6.6, 7.7.7.7, 127.0.0.1\r\nX-Forwarded-Host: out.test\r\nX-Forwarded-Proto: https\r\nForwarded: for=6.6.6.6, for=127.0.0.1;proto=http\r\n" + ours},
+		{"what instances take for a proxy's word", "GET / HTTP/1.1\r\nHost: a.test\r\n" + forgeable + "X-Other: 1\r\n\r\n", false,
+			"GET / HTTP/1.1\r\nHost: a.test\r\nX-Other: 1\r\n" + plain + ours},
+		{"the same from a trusted proxy", "GET / HTTP/1.1\r\nHost: a.test\r\n" + forgeable + "X-Other: 1\r\n\r\n", true,
+			"GET / HTTP/1.1\r\nHost: a.test\r\n" + forgeable + "X-Other: 1\r\n" + plain + ours},
 		{"forged for CGI", "GET / HTTP/1.1\r\nHost: a.test\r\nX_Forwarded_For: 6.6.6.6\r\nx-forwarded_host: evil\r\nX_Real_IP: 6.6.6.6\r\nPaceline_Session: x\r\n" +
 			"Content_Length: 9\r\nTransfer_Encoding: chunked\r\nProxy: http://evil\r\naccess_token: t\r\n\r\n", false,
 			"GET / HTTP/1.1\r\nHost: a.test\r\naccess_token: t\r\n" + plain + ours},
@@ -57,18 +62,8 @@ func TestHeadsOfRequests(t *testing.T) {
 			"GET / HTTP/1.1\r\nHost: a.test\r\n" + plain + ours},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) {
-				if tt.trusted {
-					c.Trusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-				}
-			}))
-			heads := make(chan string, 1)
-			f.script("i1", func(c *rawConn) {
-				if h := c.head(); h != "" {
-					heads <- h
-					c.say(ok)
-				}
-			})
+			f := newFleet(t, fsm.Service{}, withTrust(tt.trusted))
+			heads := f.heads("i1")
 			f.ask(tt.request).want(t, 200, "ok")
 			if got := <-heads; got != tt.want {
 				t.Errorf("the instance got\n%s\nand not\n%s", got, tt.want)
@@ -146,32 +141,5 @@ func TestClientBehindProxy(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// What instances might take for a proxy's word comes from proxies of ours only.
-func TestForgeableFields(t *testing.T) {
-	for _, trusted := range []bool{false, true} {
-		f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) {
-			if trusted {
-				c.Trusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-			}
-		}))
-		heads := make(chan string, 1)
-		f.script("i1", func(c *rawConn) {
-			heads <- c.head()
-			c.say(ok)
-			c.head()
-		})
-		f.ask("GET / HTTP/1.1\r\nHost: a.test\r\nx-real-ip: 6.6.6.6\r\nX-Forwarded-Port: 1\r\nX-FORWARDED-PREFIX: /a\r\nX-Other: 1\r\n\r\n").want(t, 200, "ok")
-		head := strings.ToLower(<-heads)
-		for _, name := range []string{"x-real-ip: 6.6.6.6", "x-forwarded-port: 1", "x-forwarded-prefix: /a"} {
-			if strings.Contains(head, name) != trusted {
-				t.Errorf("trusted %v: %s in %q", trusted, name, head)
-			}
-		}
-		if !strings.Contains(head, "x-other: 1") {
-			t.Errorf("head %q", head)
-		}
 	}
 }

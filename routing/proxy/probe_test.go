@@ -5,7 +5,6 @@ package proxy_test
 import (
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -18,13 +17,9 @@ import (
 )
 
 // quickProbes makes probes short, so that a test need not wait for them.
-func quickProbes(_ *proxy.Config, before *func(*proxy.Proxy)) {
-	was := *before
-	*before = func(p *proxy.Proxy) {
-		was(p)
-		p.ProbeWaits(100*time.Millisecond, 200*time.Millisecond, 200*time.Millisecond)
-	}
-}
+var quickProbes = withTiming(func(p *proxy.Proxy) {
+	p.ProbeWaits(100*time.Millisecond, 200*time.Millisecond, 200*time.Millisecond)
+})
 
 // abroad starts a healthy instance on another node, whose API is at an address.
 func (f *fleet) abroad(node, api, id, addr string) {
@@ -146,9 +141,7 @@ func TestUnreachableNode(t *testing.T) {
 	if panics, n := f.p.Panics("web"); !panics || n != 1 {
 		t.Errorf("%d instances are used (panic %v), want the one that lives", n, panics)
 	}
-	if n := f.p.Event("web", "capped"); n != 0 {
-		t.Errorf("%d instances were spared, although their node is gone", n)
-	}
+	f.wantEvents("capped", 0)
 }
 
 // A node that is cut off with a POST under way: the POST may not be sent again,
@@ -173,9 +166,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 	fillQueue(t, addr)
 	f.sync()
 	(<-posted).want(t, 502, "*")
-	if n := f.p.Event("web", "retry"); n != 0 {
-		t.Errorf("the POST was sent again %d times", n)
-	}
+	f.wantEvents("retry", 0)
 }
 
 // An instance that drops connections while its node answers is ejected, but no
@@ -183,7 +174,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 func TestOverrunInstances(t *testing.T) {
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(patience)}}, quickProbes)
 	f.handler("i1", echo)
-	host := f.handler2(echo)
+	host := f.server(echo)
 	for k := range 3 {
 		f.abroad("n2", host, fmt.Sprint("i", k+2), unreachable(t))
 	}
@@ -197,7 +188,7 @@ func TestOverrunInstances(t *testing.T) {
 func TestSlowIsNotUnresponsive(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	go1 := make(chan bool)
-	f.abroad("n2", f.handler2(echo), "i2", newRaw(t, func(c *rawConn) {
+	f.abroad("n2", f.server(echo), "i2", newRaw(t, func(c *rawConn) {
 		for c.head() != "" {
 			select {
 			case <-go1:
@@ -222,7 +213,7 @@ func TestSlowIsNotUnresponsive(t *testing.T) {
 func TestNoProbeWithoutSuspicion(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	asked := f.hung()
-	f.abroad("n2", asked.addr, "i2", f.handler2(echo))
+	f.abroad("n2", asked.addr, "i2", f.server(echo))
 	waits := f.hung() // a service nobody asks
 	f.Must(fsm.PutGroup{Group: fsm.Group{Name: "idle", Template: "web", MaxSize: 9, Service: &fsm.Service{Hosts: []string{"idle.test"}}}})
 	f.Run("idle", "j1", "n1", waits.addr, fsm.Healthy)
@@ -239,15 +230,4 @@ func TestNoProbeWithoutSuspicion(t *testing.T) {
 	if n := asked.conns.Load() + waits.conns.Load(); n != 0 {
 		t.Errorf("%d connections were made by probes", n)
 	}
-}
-
-// handler2 is a server that is no instance.
-func (f *fleet) handler2(h http.HandlerFunc) string {
-	f.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(f.t, err)
-	s := &http.Server{Handler: h, ReadHeaderTimeout: patience}
-	go func() { _ = s.Serve(l) }()
-	f.t.Cleanup(func() { f.stop(); _ = s.Close() })
-	return l.Addr().String()
 }

@@ -3,7 +3,6 @@ package proxy_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"testing"
 	"time"
@@ -17,25 +16,18 @@ func TestHeldUntilThereIsAnInstance(t *testing.T) {
 	f := newFleet(t, fsm.Service{})
 	f.Run("web", "i0", "n1", refusing(t), fsm.Unknown)
 	const n = 20
-	replies := make(chan reply, n)
-	for range n {
-		go func() { replies <- f.ask(get) }()
-	}
-	eventually(t, "all wait", func() bool { return f.p.UnderWay().Waiting == n })
+	replies := f.askAll(n)
+	f.waits(n)
 	f.handler("i1", echo)
-	for range n {
-		r := <-replies
-		r.want(t, 200, "*")
-	}
+	wantAll(t, replies, 200, "*")
 }
 
 func TestQueueIsBounded(t *testing.T) {
 	f := newFleet(t, fsm.Service{
 		Limits: fsm.ServiceLimits{MaxQueue: 1}, Timeouts: fsm.Timeouts{Queue: fsm.Duration(200 * time.Millisecond)},
 	})
-	first := make(chan reply, 1)
-	go func() { first <- f.ask(get) }()
-	eventually(t, "one waits", func() bool { return f.p.UnderWay().Waiting == 1 })
+	first := f.askAll(1)
+	f.waits(1)
 	r := f.ask(get)
 	if r.want(t, 503, "*"); r.Header.Get("Retry-After") != "1" || f.p.Event("web", "queue_full") != 1 {
 		t.Errorf("a full queue answers %v", r.Header)
@@ -49,12 +41,10 @@ func TestQueueIsBounded(t *testing.T) {
 // A request that is held when its service goes is told so at once.
 func TestServiceGoesWhileHeld(t *testing.T) {
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(time.Hour)}})
-	got := make(chan reply, 1)
-	go func() { got <- f.ask(get) }()
-	eventually(t, "it waits", func() bool { return f.p.UnderWay().Waiting == 1 })
+	got := f.askAll(1)
+	f.waits(1)
 	f.Group("web", nil)
-	r := <-got
-	r.want(t, 503, "*")
+	wantAll(t, got, 503, "*")
 	f.ask(get).want(t, 404, "*")
 }
 
@@ -104,26 +94,16 @@ func TestOneIsFree(t *testing.T) {
 	})
 	release := make(chan bool)
 	const n = 40
-	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
-	defer s.Close()
+	addr := f.server(func(http.ResponseWriter, *http.Request) { <-release })
 	for k := range n {
-		f.Run("web", fmt.Sprint("i", k), "n1", s.Listener.Addr().String(), fsm.Healthy)
+		f.Run("web", fmt.Sprint("i", k), "n1", addr, fsm.Healthy)
 	}
 	f.sync()
-	replies := make(chan reply, n)
-	for range n {
-		go func() { replies <- f.ask(get) }()
-	}
+	replies := f.askAll(n)
 	eventually(t, "each instance has one", func() bool { return f.p.UnderWay().Instances == n })
-	if q := f.p.Event("web", "queued"); q != 0 {
-		t.Errorf("%d requests waited while instances were free", q)
-	}
+	f.wantEvents("queued", 0)
 	close(release)
-	for range n {
-		r := <-replies
-		r.want(t, 200, "")
-	}
-	f.stop()
+	wantAll(t, replies, 200, "")
 }
 
 // Those above the limit wait.
@@ -132,19 +112,13 @@ func TestMaxInFlightIsExact(t *testing.T) {
 	release := make(chan bool)
 	f.handler("i1", func(http.ResponseWriter, *http.Request) { <-release })
 	const n = 5
-	replies := make(chan reply, n)
-	for range n {
-		go func() { replies <- f.ask(get) }()
-	}
+	replies := f.askAll(n)
 	eventually(t, "all are somewhere", func() bool { c := f.p.UnderWay(); return c.Loads+c.Waiting == n })
 	if c := f.p.UnderWay(); c.Loads != 2 || c.Instances != 2 {
 		t.Errorf("an instance that may have 2 requests has %d", c.Loads)
 	}
 	close(release)
-	for range n {
-		r := <-replies
-		r.want(t, 200, "")
-	}
+	wantAll(t, replies, 200, "")
 }
 
 // A turn is never lost: one given to a waiter that was leaving goes to the next.
@@ -272,8 +246,7 @@ func TestConnectionLimitsOfStreams(t *testing.T) {
 					<-answer
 				}
 			})
-			tr := &http.Transport{Protocols: new(http.Protocols)}
-			tr.Protocols.SetUnencryptedHTTP2(true)
+			tr := h2c.transport()
 			defer tr.CloseIdleConnections()
 			get := func(path string) int {
 				r, err := (&http.Client{Transport: tr}).Get("http://" + f.addr + path)

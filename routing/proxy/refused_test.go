@@ -23,13 +23,8 @@ func TestNobodyListensYet(t *testing.T) {
 	}
 	f.waits(int64(len(requests)))
 	listenAt(t, addr, answers(ok), f.stop)
-	for range requests {
-		r := <-replies
-		r.want(t, 200, "*")
-	}
-	if n := f.p.Event("web", "queued"); n != uint64(len(requests)) {
-		t.Errorf("%d requests have waited, by their count", n)
-	}
+	wantAll(t, replies, 200, "*")
+	f.wantEvents("queued", uint64(len(requests)))
 }
 
 // The same for a TCP connection.
@@ -94,9 +89,7 @@ func TestRefusedIsBounded(t *testing.T) {
 			t.Errorf("got %v", r.Header)
 		}
 	}
-	if q := f.p.Event("web", "queue_timeout"); q != n {
-		t.Errorf("%d timeouts", q)
-	}
+	f.wantEvents("queue_timeout", n)
 	// The first, after 20, 40, 80, 160 and 320 ms, and at the end.
 	if asked := f.p.Failures("web", "i1"); asked > 7*n {
 		t.Errorf("the instance was asked %d times", asked)
@@ -105,13 +98,7 @@ func TestRefusedIsBounded(t *testing.T) {
 
 // withRefusedPause sets the first pause of what was refused.
 func withRefusedPause(d time.Duration) option {
-	return func(_ *proxy.Config, start *func(*proxy.Proxy)) {
-		then := *start
-		*start = func(p *proxy.Proxy) {
-			then(p)
-			p.RefusedPause(d)
-		}
-	}
+	return withTiming(func(p *proxy.Proxy) { p.RefusedPause(d) })
 }
 
 // One that gets a connection lets all others try at once.
@@ -124,10 +111,7 @@ func TestRefusedAreWoken(t *testing.T) {
 	f.waits(n)
 	listenAt(t, addr, answers(ok), f.stop)
 	f.ask(get).want(t, 200, "ok")
-	for range n {
-		r := <-replies
-		r.want(t, 200, "ok")
-	}
+	wantAll(t, replies, 200, "ok")
 }
 
 // No more wait than may, for whatever reason.
@@ -148,8 +132,7 @@ func TestRefusedQueueIsFull(t *testing.T) {
 	}
 	listenAt(t, addr, answers(ok), f.stop)
 	f.ask(get).want(t, 200, "ok")
-	r := <-replies
-	r.want(t, 200, "ok")
+	wantAll(t, replies, 200, "ok")
 }
 
 // A service that is taken away is not waited for.
@@ -159,8 +142,7 @@ func TestServiceGoesWhileRefused(t *testing.T) {
 	replies := f.askAll(1)
 	f.waits(1)
 	f.Group("web", nil)
-	r := <-replies
-	r.want(t, 502, "*")
+	wantAll(t, replies, 502, "*")
 }
 
 // One that some refuse while the others are full waits as well.

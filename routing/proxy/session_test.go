@@ -34,13 +34,14 @@ func newStickyFleet(t *testing.T, st fsm.Stickiness, more ...func(*fsm.Service))
 // newSessionFleet is a fleet with a real manager of sessions.
 func newSessionFleet(t *testing.T, s fsm.Service, more ...option) *fleet {
 	t.Helper()
-	return newFleet(t, s, append(more, withConfig(func(cfg *proxy.Config) {
+	sessions := withConfig(func(cfg *proxy.Config) {
 		c := cfg.Cluster.(*cluster)
 		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]}))
 		m := session.NewManager(c, nil)
 		t.Cleanup(m.Close)
 		cfg.Sessions, cfg.Proposer = m, c
-	}))...)
+	})
+	return newFleet(t, s, append([]option{sessions}, more...)...)
 }
 
 // named answers each request with a name and with the session that the proxy
@@ -322,13 +323,7 @@ func TestStickyRefresh(t *testing.T) {
 func TestTunnelsUseTheirSession(t *testing.T) {
 	s := fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable, TTL: fsm.Duration(time.Second)}}
 	used := make(chan [16]byte)
-	f := newFleet(t, s, withConfig(func(cfg *proxy.Config) {
-		c := cfg.Cluster.(*cluster)
-		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]}))
-		m := session.NewManager(c, nil)
-		t.Cleanup(m.Close)
-		cfg.Sessions = uses{m, used}
-	}))
+	f := newSessionFleet(t, s, withConfig(func(cfg *proxy.Config) { cfg.Sessions = uses{cfg.Sessions, used} }))
 	f.script("b", func(c *rawConn) {
 		c.head()
 		c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
@@ -348,7 +343,7 @@ func TestTunnelsUseTheirSession(t *testing.T) {
 
 // uses tells of each use that is noted.
 type uses struct {
-	*session.Manager
+	proxy.Sessions
 	noted chan<- [16]byte
 }
 

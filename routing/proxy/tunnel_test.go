@@ -21,6 +21,16 @@ const (
 	switched = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 )
 
+// switches is an instance that accepts an upgrade, and then speaks the new protocol.
+func switches(speak func(*rawConn)) func(*rawConn) {
+	return func(c *rawConn) {
+		if c.head() != "" {
+			c.say(switched)
+			speak(c)
+		}
+	}
+}
+
 // tcpPort is a port that nobody has.
 func tcpPort(t testing.TB) (port int, addr string) {
 	t.Helper()
@@ -81,16 +91,12 @@ func TestUpgradeIsRefused(t *testing.T) {
 func TestTunnelEnds(t *testing.T) {
 	for _, reset := range []bool{false, true} {
 		f := newFleet(t, fsm.Service{})
-		f.script("i1", func(c *rawConn) {
-			if c.head() == "" {
-				return
-			}
-			c.say(switched)
+		f.script("i1", switches(func(c *rawConn) {
 			_, _ = c.r.ReadByte()
 			if reset {
 				c.reset()
 			}
-		})
+		}))
 		c := dial(t, f.addr)
 		c.send(upgrade)
 		c.expect(switched)
@@ -105,11 +111,7 @@ func TestTunnelEnds(t *testing.T) {
 func TestTunnelIdle(t *testing.T) {
 	const idle = time.Second
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Tunnel: fsm.Duration(idle)}})
-	f.script("i1", func(c *rawConn) {
-		if c.head() == "" {
-			return
-		}
-		c.say(switched)
+	f.script("i1", switches(func(c *rawConn) {
 		tick := time.NewTicker(idle / 40)
 		defer tick.Stop()
 		for range 50 {
@@ -117,7 +119,7 @@ func TestTunnelIdle(t *testing.T) {
 			c.say("x")
 		}
 		_, _ = io.Copy(io.Discard, c.r) // until the proxy has had enough
-	})
+	}))
 	c := dial(t, f.addr)
 	c.send(upgrade)
 	c.expect(switched + strings.Repeat("x", 50))
@@ -185,19 +187,8 @@ func TestProxyProtocol(t *testing.T) {
 		{"not trusted, without", false, "", "127.0.0.1"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{}, withConfig(func(c *proxy.Config) {
-				c.ProxyProtocol = true
-				if tt.trusted {
-					c.Trusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
-				}
-			}))
-			heads := make(chan string, 1)
-			f.script("i1", func(c *rawConn) {
-				if h := c.head(); h != "" {
-					heads <- h
-					c.say(ok)
-				}
-			})
+			f := newFleet(t, fsm.Service{}, withTrust(tt.trusted), withConfig(func(c *proxy.Config) { c.ProxyProtocol = true }))
+			heads := f.heads("i1")
 			c := dial(t, f.addr)
 			c.send(tt.send + "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n")
 			switch tt.want {

@@ -127,9 +127,7 @@ func TestInstanceDiesInABody(t *testing.T) {
 	c.send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n" + strings.Repeat("x", 1000))
 	c.read("POST").want(t, 502, "*")
 	f.quiet()
-	if n := f.p.Failures("web", "i1"); n != 1 {
-		t.Errorf("%d failures are held against the instance", n)
-	}
+	f.wantFailures("i1", 1)
 }
 
 // An interruption that comes just before a read is not lost.
@@ -162,11 +160,7 @@ func TestClientVanishesInItsBody(t *testing.T) {
 		for _, reset := range []bool{false, true} {
 			t.Run(fmt.Sprint(tt.name, reset), func(t *testing.T) {
 				f := newFleet(t, fsm.Service{})
-				whole := make(chan bool, 1)
-				f.handler("i1", func(_ http.ResponseWriter, r *http.Request) {
-					_, err := io.Copy(io.Discard, r.Body)
-					whole <- err == nil
-				})
+				whole := f.bodiesAreWhole("i1")
 				c := dial(t, f.addr)
 				c.send(tt.request)
 				if tt.name != "kept" {
@@ -180,9 +174,7 @@ func TestClientVanishesInItsBody(t *testing.T) {
 					t.Fatal("the instance has seen a whole body")
 				}
 				eventually(t, "it is counted", func() bool { return f.p.Event("web", "client_gone") == 1 })
-				if n := f.p.Failures("web", "i1"); n != 0 {
-					t.Error("the client's end is held against the instance")
-				}
+				f.wantFailures("i1", 0)
 			})
 		}
 	}
@@ -207,11 +199,7 @@ func TestBodyIsRefused(t *testing.T) {
 			f := newFleet(t, fsm.Service{
 				Limits: fsm.ServiceLimits{MaxBodyMiB: 2}, Timeouts: fsm.Timeouts{Stall: fsm.Duration(200 * time.Millisecond)},
 			})
-			whole := make(chan bool, 1)
-			f.handler("i1", func(_ http.ResponseWriter, r *http.Request) {
-				_, err := io.Copy(io.Discard, r.Body)
-				whole <- err == nil
-			})
+			whole := f.bodiesAreWhole("i1")
 			c := dial(t, f.addr)
 			go func() {
 				_, _ = io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\n"+tt.head+"\r\n\r\n")
@@ -224,9 +212,7 @@ func TestBodyIsRefused(t *testing.T) {
 			c.read("POST").want(t, tt.status, "*")
 			c.ended()
 			f.quiet()
-			if n := f.p.Failures("web", "i1"); n != 0 {
-				t.Error("the client's body is held against the instance")
-			}
+			f.wantFailures("i1", 0)
 			if n := f.p.Event("web", "too_large"); (n == 1) != (tt.status == 413) {
 				t.Errorf("%d bodies were too large", n)
 			}

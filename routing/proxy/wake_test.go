@@ -19,6 +19,14 @@ func (f *fleet) askAll(n int) <-chan reply {
 	return replies
 }
 
+// wantAll checks the answers to as many requests as the channel has room for.
+func wantAll(t testing.TB, replies <-chan reply, status int, body string) {
+	t.Helper()
+	for range cap(replies) {
+		(<-replies).want(t, status, body)
+	}
+}
+
 func (f *fleet) waits(n int64) {
 	f.t.Helper()
 	eventually(f.t, "all wait", func() bool { return f.p.UnderWay().Waiting == n })
@@ -41,10 +49,7 @@ func TestWakeOnce(t *testing.T) {
 	close(gate)
 	eventually(t, "the group is awake", func() bool { return f.desired("web") == 1 })
 	f.handler("i1", echo)
-	for range n {
-		r := <-replies
-		r.want(t, 200, "*")
-	}
+	wantAll(t, replies, 200, "*")
 	if c := commands.Load(); c != 1 {
 		t.Errorf("%d requests have sent %d commands", n, c)
 	}
@@ -64,10 +69,7 @@ func TestWakeIsRepeated(t *testing.T) {
 	eventually(t, "the group is awake", func() bool { return f.desired("web") == 1 })
 	f.waits(5)
 	f.handler("i1", echo)
-	for range 5 {
-		r := <-replies
-		r.want(t, 200, "*")
-	}
+	wantAll(t, replies, 200, "*")
 	if c := commands.Load(); c != 3 {
 		t.Errorf("%d commands, want 3", c)
 	}
@@ -103,8 +105,7 @@ func TestWakeAgain(t *testing.T) {
 		f.Must(fsm.SetDesired{Group: "web", To: 0})
 	}
 	f.handler("i1", echo)
-	r := <-replies
-	r.want(t, 200, "*")
+	wantAll(t, replies, 200, "*")
 }
 
 // What never gets an instance is not waited for, nor woken.
@@ -173,10 +174,7 @@ func TestWaitingIsInFlight(t *testing.T) {
 		t.Errorf("the demand before any answer: %v", samples)
 	}
 	close(release)
-	for range 4 {
-		r := <-replies
-		r.want(t, 200, "ok")
-	}
+	wantAll(t, replies, 200, "ok")
 }
 
 // The first request of a sticky session that has waited sets the cookie.
