@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -287,8 +286,8 @@ func hostOf(addr string) string {
 
 // advertised returns the address to advertise for a listener on bound. It finds
 // the host for "auto", and adds the port when want has none.
-func advertised(want string, bound net.Addr, join []string) (string, error) {
-	host, port, err := net.SplitHostPort(bound.String())
+func advertised(want, bound string, join []string) (string, error) {
+	host, port, err := net.SplitHostPort(bound)
 	if err != nil {
 		return "", fmt.Errorf("listening address %q: %w", bound, err)
 	}
@@ -311,15 +310,9 @@ func advertised(want string, bound net.Addr, join []string) (string, error) {
 // arguments are the configured address to advertise, the address to listen on,
 // and the join peers. The node uses the same rule for its peer port.
 func AdvertisedHost(want, bind string, join []string) (string, error) {
-	addr, err := advertised(want, listenAddr(bind), join)
+	addr, err := advertised(want, bind, join)
 	return hostOf(addr), err
 }
-
-// listenAddr is a configured host:port as a [net.Addr].
-type listenAddr string
-
-func (listenAddr) Network() string  { return "tcp" }
-func (a listenAddr) String() string { return string(a) }
 
 // routeTo returns the local IP address that leads to the first reachable join
 // peer, or out of the machine when there is none. It sends no packet.
@@ -343,5 +336,3 @@ func routeTo(join []string) (string, error) {
 	return "", fsm.Errorf(fsm.Invalid, "advertised address", "auto", "cannot be found: there is no route to the other nodes (%v)", last).
 		WithHint("set the advertised address to this machine's address")
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -37,10 +38,7 @@ type peerInfo struct {
 // memberlist carries it.
 func encodeMeta(i peerInfo) []byte {
 	i.Name = ""
-	b, err := json.Marshal(i)
-	if err != nil {
-		return nil // a struct of strings and numbers always encodes
-	}
+	b, _ := json.Marshal(i) // a struct of strings and numbers always encodes
 	return b
 }
 
@@ -132,9 +130,7 @@ func (d *directory) learn(i peerInfo) {
 			row.peerInfo, row.gossip = i, ""
 		}
 	case i.Inc == row.Inc:
-		if i.Cluster == "" {
-			i.Cluster = row.Cluster
-		}
+		i.Cluster = cmp.Or(i.Cluster, row.Cluster)
 		i.Level = max(i.Level, row.Level) // nodes of the first release drop the level
 		row.peerInfo = i
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -66,11 +67,9 @@ func (ms *members) tend(ctx context.Context, _ uint64) error {
 func (ms *members) view(ctx context.Context) []memberView {
 	quiet := 2 * ms.cfg.Timing.PeerTimeout
 	byName := map[string]*memberView{}
-	var order []string
 	row := func(name string) *memberView {
 		if byName[name] == nil {
 			byName[name] = &memberView{name: name, status: StatusSuspect}
-			order = append(order, name)
 		}
 		return byName[name]
 	}
@@ -91,9 +90,8 @@ func (ms *members) view(ctx context.Context) []memberView {
 		m.self, m.old = r.Name == ms.cfg.Name, r.Level < level
 		m.status, m.since = r.status(m.self, quiet), r.since
 	}
-	slices.Sort(order)
-	list := make([]memberView, 0, len(order))
-	for _, name := range order {
+	list := make([]memberView, 0, len(byName))
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m := byName[name]
 		if m.server && !m.voter && m.healthy() && !m.never {
 			p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)

@@ -62,15 +62,15 @@ func inUse(noun, addr string, err error) error {
 type gossipPort interface{ GetAutoBindPort() int }
 
 // boundGossip returns the address on which a gossip transport really listens.
-func boundGossip(addr string, t memberlist.NodeAwareTransport) net.Addr {
+func boundGossip(addr string, t memberlist.NodeAwareTransport) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return stringAddr(addr)
+		return addr
 	}
 	if p, ok := t.(gossipPort); ok && port == "0" {
 		port = strconv.Itoa(p.GetAutoBindPort())
 	}
-	return stringAddr(net.JoinHostPort(host, port))
+	return net.JoinHostPort(host, port)
 }
 
 // stringAddr is an address in host:port form.

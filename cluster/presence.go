@@ -35,7 +35,7 @@ func (p *presence) listen() error {
 	if err != nil {
 		return err
 	}
-	port, err := advertised(p.cfg.AdvertisePeer, bound, p.cfg.Join)
+	port, err := advertised(p.cfg.AdvertisePeer, bound.String(), p.cfg.Join)
 	if err == nil {
 		var gossip string
 		gossip, err = advertised(p.cfg.AdvertiseGossip, boundGossip(p.cfg.GossipAddr, transport), p.cfg.Join)

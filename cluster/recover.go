@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -146,11 +148,9 @@ func (nobody) restored(uint64)             {}
 
 // nextConfiguration returns the Raft configuration with the new voters.
 func nextConfiguration(o RecoverOptions, old raft.Configuration, report *RecoverReport) (next raft.Configuration, err error) {
+	report.OldVoters = servers(old.Servers).voters()
 	address := ""
 	for _, s := range old.Servers {
-		if s.Suffrage == raft.Voter {
-			report.OldVoters = append(report.OldVoters, string(s.ID))
-		}
 		if string(s.ID) == o.Name {
 			address = string(s.Address)
 		}
@@ -166,7 +166,7 @@ func nextConfiguration(o RecoverOptions, old raft.Configuration, report *Recover
 	if _, ok := voters[o.Name]; !ok {
 		return next, fsm.Errorf(fsm.Invalid, "voters", "", "do not contain the node %s itself", o.Name)
 	}
-	for _, name := range sortedKeys(voters) {
+	for _, name := range slices.Sorted(maps.Keys(voters)) {
 		next.Servers = append(next.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(name), Address: raft.ServerAddress(voters[name])})
 		report.NewVoters = append(report.NewVoters, name)
 	}

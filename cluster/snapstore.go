@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"encoding/binary"
 	"io"
 
@@ -31,23 +32,10 @@ func (s snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 		closeQuietly(r)
 		return nil, nil, err
 	}
-	return meta, &positioned{head: encodePosition(meta.Index, meta.Term), ReadCloser: r}, nil
-}
-
-// positioned is a stream with a replaced header.
-type positioned struct {
-	head []byte
-	io.ReadCloser
-}
-
-// Read implements [io.Reader].
-func (p *positioned) Read(b []byte) (int, error) {
-	if len(p.head) > 0 {
-		n := copy(b, p.head)
-		p.head = p.head[n:]
-		return n, nil
-	}
-	return p.ReadCloser.Read(b)
+	return meta, struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(encodePosition(meta.Index, meta.Term)), r), r}, nil
 }
 
 // encodePosition returns the header of a Raft snapshot.
