@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"maps"
 	"net/http"
 	"net/netip"
 	"sync"
@@ -66,11 +67,7 @@ func (l *clientLimits) of(a netip.Addr, now time.Duration) *clientState {
 	}
 	if now-l.swept > sweepEvery {
 		l.swept = now
-		for k, c := range l.clients {
-			if c.conns == 0 && now-c.seen > sweepEvery {
-				delete(l.clients, k)
-			}
-		}
+		maps.DeleteFunc(l.clients, func(_ netip.Addr, c *clientState) bool { return c.conns == 0 && now-c.seen > sweepEvery })
 	}
 	c := l.clients[a]
 	if c == nil {
@@ -158,23 +155,16 @@ func (q *connQuota) give(peer netip.Addr) {
 // answer.
 func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) (problem, bool) {
 	limits := &t.spec.Limits
-	for _, l := range [...]struct {
-		perSecond int
-		perClient bool
-	}{{limits.RequestsPerSecond, false}, {limits.RequestsPerSecondPerClient, true}} {
-		if l.perSecond == 0 {
-			continue
-		}
-		wait, ok := time.Duration(0), false
-		if l.perClient {
-			wait, ok = t.clients.take(client, now, l.perSecond)
-		} else {
-			wait, ok = t.rate.take(now, l.perSecond)
-		}
-		if !ok {
-			t.events.rateLimited.Add(1)
-			return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's request rate is used up", retryAfter: wait}, true
-		}
+	wait, ok := time.Duration(0), true
+	if limits.RequestsPerSecond != 0 {
+		wait, ok = t.rate.take(now, limits.RequestsPerSecond)
+	}
+	if ok && limits.RequestsPerSecondPerClient != 0 {
+		wait, ok = t.clients.take(client, now, limits.RequestsPerSecondPerClient)
+	}
+	if !ok {
+		t.events.rateLimited.Add(1)
+		return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's request rate is used up", retryAfter: wait}, true
 	}
 	if limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
 		t.events.tooLarge.Add(1)

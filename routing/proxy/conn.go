@@ -131,16 +131,14 @@ func (c *conn) nextRequest() bool {
 			c.idle.Store(false)
 			return true
 		}
-		cold := c.phase == phaseIdle && errors.Is(err, os.ErrDeadlineExceeded)
-		switch {
-		case cold && c.raw != nil:
-			c.putWork()
-		default:
-			if !cold {
-				c.refuseHead(err)
-			}
+		if c.phase != phaseIdle || !isTimeout(err) {
+			c.refuseHead(err)
 			return false
 		}
+		if c.raw == nil { // it cannot go cold, so that was its idle timeout
+			return false
+		}
+		c.putWork()
 	}
 }
 
@@ -185,12 +183,7 @@ func (c *conn) waitReadable(since time.Duration) bool {
 		return false
 	}
 	c.readIn(c.now(), left)
-	ready := false
-	err := c.raw.Read(func(fd uintptr) bool {
-		ready = readable(fd)
-		return ready
-	})
-	return err == nil && ready
+	return c.raw.Read(readable) == nil
 }
 
 // idleWait is how long the connection may wait for a request from now on.

@@ -79,8 +79,7 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 	framing := framingFor(&uc.resp, c.w.req.Minor)
 	closing := early || c.w.req.Close || framing == framingClose || c.l.draining.Load()
 	if err := c.replyBody(x, uc, framing, closing); err != nil {
-		var read *http1.ReadError
-		if errors.As(err, &read) && !read.Started { // not even the head has been written
+		if read, is := errors.AsType[*http1.ReadError](err); is && !read.Started { // not even the head has been written
 			x.upload.stop()
 			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: "the instance's answer is not valid HTTP/1.1", close: true}), err
 		}
@@ -126,8 +125,7 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 		},
 	})
 	x.received = n
-	var wrote *http1.WriteError
-	if errors.As(err, &wrote) {
+	if _, is := errors.AsType[*http1.WriteError](err); is {
 		return asClientGone(err)
 	}
 	return err
@@ -182,22 +180,13 @@ func (c *conn) upgrade(x *exchange, uc *upConn) error {
 
 // sendProblem implements [downstream].
 func (c *conn) sendProblem(a problem) bool {
-	a.close = a.close || c.w == nil || c.w.req.Close || c.l.draining.Load()
+	a.close = a.close || c.w.req.Close || c.l.draining.Load()
 	body := a.body()
-	var b []byte
-	head := false
-	if c.w != nil {
-		b = c.w.toClient[:0]
-		head = string(c.w.req.Method) == "HEAD"
-	}
-	b = http1.AppendStatusLine(b, a.status, nil)
-	b = append(b, "Content-Type: application/problem+json\r\nContent-Length: "...)
-	b = strconv.AppendInt(b, int64(len(body)), 10)
-	b = append(b, "\r\n"...)
+	b := http1.AppendStatusLine(c.w.toClient[:0], a.status, nil)
+	b = http1.AppendField(b, "Content-Type", "application/problem+json")
+	b = http1.AppendField(b, "Content-Length", strconv.Itoa(len(body)))
 	if a.retryAfter > 0 {
-		b = append(b, "Retry-After: "...)
-		b = strconv.AppendInt(b, a.retryAfterSeconds(), 10)
-		b = append(b, "\r\n"...)
+		b = http1.AppendField(b, "Retry-After", a.retryAfterSeconds())
 	}
 	switch {
 	case a.close:
@@ -206,7 +195,7 @@ func (c *conn) sendProblem(a problem) bool {
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
 	b = append(b, "\r\n"...)
-	if !head {
+	if string(c.w.req.Method) != "HEAD" {
 		b = append(b, body...)
 	}
 	c.writeIn(c.now(), answerTimeout)

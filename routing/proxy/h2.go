@@ -159,8 +159,7 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 		},
 	})
 	x.received = n
-	var wrote *http1.WriteError
-	if errors.As(err, &wrote) {
+	if _, is := errors.AsType[*http1.WriteError](err); is {
 		return false, asClientGone(err)
 	}
 	s.broken = err != nil
@@ -178,7 +177,7 @@ func (s *h2stream) sendProblem(a problem) bool {
 	h := s.rw.Header()
 	h.Set("Content-Type", "application/problem+json")
 	if a.retryAfter > 0 {
-		h.Set("Retry-After", strconv.FormatInt(a.retryAfterSeconds(), 10))
+		h.Set("Retry-After", a.retryAfterSeconds())
 	}
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
 	s.rw.WriteHeader(a.status)

@@ -87,10 +87,7 @@ func misreadByCGI(name []byte) bool {
 // isSecure reports whether the client speaks TLS, to this proxy or to a trusted one in
 // front of it.
 func (c *party) isSecure(req *http1.Request) bool {
-	if c.proto == "https" || !c.trusted {
-		return c.proto == "https"
-	}
-	return http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https")
+	return c.proto == "https" || c.trusted && http1.EqualName(http1.Lookup(req.Fields, "X-Forwarded-Proto"), "https")
 }
 
 // appendTarget appends the request's path and query.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -130,12 +131,7 @@ func (l *listener) serve(c *conn) {
 
 // trusts reports whether an address is that of a trusted proxy; see [Config].Trusted.
 func (p *Proxy) trusts(a netip.Addr) bool {
-	for _, t := range p.cfg.Trusted {
-		if t.Contains(a) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.cfg.Trusted, func(t netip.Prefix) bool { return t.Contains(a) })
 }
 
 func addrOf(a net.Addr) netip.Addr {

@@ -118,18 +118,17 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 func (n *plan) readNodes(s *fsm.State, zone string) {
 	n.nodes = map[string]nodeInfo{}
 	h := fnv.New64a()
-	all, here := 0, 0
+	here := 0
 	for name, row := range s.Nodes.All() {
 		info := nodeInfo{zone: row.Zone, weight: row.Weight(), api: row.API}
 		n.nodes[name] = info
 		_, _ = io.WriteString(h, name+"\x00"+info.zone+"\x00"+strconv.Itoa(info.weight)+"\x00")
-		all++
 		if row.Zone == zone {
 			here++
 		}
 	}
 	n.nodesSum = h.Sum64()
-	if all > 0 {
+	if all := len(n.nodes); all > 0 {
 		n.zoneShare = float64(here) / float64(all)
 	}
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"time"
 )
 
@@ -28,6 +29,6 @@ func (a *problem) body() []byte {
 }
 
 // retryAfterSeconds is the whole number of seconds for a Retry-After field.
-func (a *problem) retryAfterSeconds() int64 {
-	return int64((a.retryAfter + time.Second - 1) / time.Second)
+func (a *problem) retryAfterSeconds() string {
+	return strconv.Itoa(int((a.retryAfter + time.Second - 1) / time.Second))
 }

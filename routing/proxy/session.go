@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -311,11 +312,7 @@ func (s *sessionState) appendSetCookie(b []byte) []byte {
 		b = append(b, s.id...)
 	}
 	b = append(b, "; Path="...)
-	if p := s.k.t.spec.PathPrefix; p != "" {
-		b = append(b, p...)
-	} else {
-		b = append(b, '/')
-	}
+	b = append(b, cmp.Or(s.k.t.spec.PathPrefix, "/")...)
 	b = append(b, "; Max-Age="...)
 	b = strconv.AppendInt(b, int64(st.TTL.Std()/time.Second), 10)
 	b = append(b, "; HttpOnly; SameSite=Lax"...)
