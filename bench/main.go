@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -140,10 +141,7 @@ func environment(o *options) (Environment, error) {
 		CPUs: runtime.NumCPU(), Go: runtime.Version(), Kernel: kernel(), FsyncMs: ms(fsync), Systems: map[string]string{},
 	}
 	for _, s := range o.systems {
-		arg := map[string]string{peer: "--version"}[s.name()]
-		if arg == "" {
-			arg = "version"
-		}
+		arg := cmp.Or(map[string]string{peer: "--version"}[s.name()], "version")
 		text, err := exec.Command(s.binary(), arg).Output()
 		if err != nil {
 			return e, fmt.Errorf("%s %s: %w", s.binary(), arg, err)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -263,9 +264,7 @@ func (c *Client) onceWith(ctx context.Context, token, base string, r *request) (
 		req.Body, req.GetBody, req.ContentLength = io.NopCloser(io.NewSectionReader(r.file, 0, r.file.Size())), nil, r.file.Size()
 		req.Header.Set("Expect", "100-continue") // a refusal comes before the bytes
 	}
-	for key, values := range r.header {
-		req.Header[key] = values
-	}
+	maps.Copy(req.Header, r.header)
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
@@ -330,8 +329,7 @@ func unreachable(ctx context.Context, host string, err error) *Problem {
 			Hint:   "is the cluster without a leader? see: paceline cluster status",
 		}
 	}
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, is := errors.AsType[*url.Error](err); is {
 		err = u.Err
 	}
 	hint := "is a node running there? give other nodes with --endpoint or PACELINE_ENDPOINTS"

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -52,10 +53,7 @@ type Problem struct {
 
 // Error renders the sentence with its field errors.
 func (p *Problem) Error() string {
-	text := p.Detail
-	if text == "" {
-		text = p.Title
-	}
+	text := cmp.Or(p.Detail, p.Title)
 	if len(p.Errors) == 0 {
 		return text
 	}
@@ -75,8 +73,7 @@ func CodeOf(err error) fsm.Kind {
 	if err == nil {
 		return ""
 	}
-	var p *Problem
-	if errors.As(err, &p) {
+	if p, is := errors.AsType[*Problem](err); is {
 		return p.Code
 	}
 	return fsm.Internal

@@ -63,9 +63,7 @@ func (r *Routes) add(l fsm.Listener, s *fsm.Service, group string) {
 		r.ports[l.Port] = p
 	}
 	if l.Protocol == fsm.ProtocolTCP {
-		if p.tcp == "" {
-			p.tcp = group
-		}
+		p.tcp = cmp.Or(p.tcp, group)
 		return
 	}
 	route := prefixRoute{strings.TrimRight(s.PathPrefix, "/"), group}

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,9 +45,7 @@ SIGHUP reads the token file again.`,
   paceline agent --config /etc/paceline/agent.yaml`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if file == "" {
-				file = os.Getenv(node.EnvName("config"))
-			}
+			file = cmp.Or(file, os.Getenv(node.EnvName("config")))
 			if _, err := node.Resolve(cmd.Flags(), os.LookupEnv, file); err != nil {
 				return err
 			}

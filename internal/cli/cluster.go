@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,10 +63,7 @@ func clusterStatus(a *app) *cobra.Command {
 					_, err := fmt.Fprintln(w, st.Leader)
 					return err
 				}
-				leader := st.Leader
-				if leader == "" {
-					leader = "none: no quorum of the nodes answers"
-				}
+				leader := cmp.Or(st.Leader, "none: no quorum of the nodes answers")
 				_, err := fmt.Fprintf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, %d more may fail\n",
 					dash(st.ID), leader, st.Term, st.Index, st.Quorum.Healthy, st.Quorum.Voters, max(0, st.Quorum.CanLose))
 				if err != nil {

@@ -50,8 +50,7 @@ func usagef(format string, args ...any) *usageError {
 }
 
 func usage(c *cobra.Command, err error) error {
-	var u *usageError
-	if errors.As(err, &u) { // it has its own hint
+	if u, is := errors.AsType[*usageError](err); is { // it has its own hint
 		return u
 	}
 	return &usageError{text: err.Error(), hint: "see: " + c.CommandPath() + " --help"}
@@ -59,16 +58,14 @@ func usage(c *cobra.Command, err error) error {
 
 // codeOf is the one place that maps errors to exit codes.
 func codeOf(err error) int {
-	var u *usageError
-	if errors.As(err, &u) {
+	if _, is := errors.AsType[*usageError](err); is {
 		return ExitUsage
 	}
 	if run, is := errors.AsType[runError](err); is {
 		return run.exitCode()
 	}
 	kind := client.CodeOf(err)
-	var f *fsm.Error
-	if errors.As(err, &f) {
+	if f, is := errors.AsType[*fsm.Error](err); is {
 		kind = f.Kind
 	}
 	switch kind {

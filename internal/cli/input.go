@@ -122,8 +122,7 @@ func (a *app) open(path string) (io.ReadCloser, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		var p *os.PathError
-		if errors.As(err, &p) {
+		if p, is := errors.AsType[*os.PathError](err); is {
 			return nil, usagef("%s: %v", path, p.Err)
 		}
 		return nil, usagef("%v", err)
@@ -266,10 +265,5 @@ func (f fields) fill(c *cobra.Command, d document) error {
 
 // given reports whether any of the flags was used.
 func (f fields) given(c *cobra.Command) bool {
-	for _, x := range f {
-		if c.Flags().Changed(x.flag) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f, func(x field) bool { return c.Flags().Changed(x.flag) })
 }

@@ -95,8 +95,7 @@ plan's hash: with --plan HASH, apply makes these changes and refuses any others.
 
 // hintAtUpgrade explains the answer of a node that is too old to make plans.
 func hintAtUpgrade(err error) error {
-	var p *client.Problem
-	if errors.As(err, &p) && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "/v1/plan"`) {
+	if p, is := errors.AsType[*client.Problem](err); is && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "/v1/plan"`) {
 		p.Hint = "this node runs an older version; upgrade every node first, or use the paceline of that version"
 	}
 	return err

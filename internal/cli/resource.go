@@ -129,8 +129,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 		_, _ = fmt.Fprintf(r.app.Err, "note: put goes away in the next release; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
 	}
 	done, err := submit(ctx, c, method, pathOf(r.kind, names...), d, opts...)
-	var p *client.Problem
-	if errors.As(err, &p) && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
+	if p, is := errors.AsType[*client.Problem](err); is && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
 		todo, with := "change", "update"
 		if len(d) == 0 { // nothing that could differ was asked for
 			todo, with = "see", "get"

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -230,10 +231,7 @@ func changeView(a *app) view[client.SizeChange] {
 
 // lastChange tells the history of a group's size, apart from how it stands now.
 func (a *app) lastChange(x *client.SizeChange) string {
-	by := x.Policy
-	if by == "" {
-		by = x.Actor
-	}
+	by := cmp.Or(x.Policy, x.Actor)
 	return fmt.Sprintf("%s, %s ago, by %s: %s", change(x.From, x.To), a.age(x.At), dash(by), x.Reason)
 }
 

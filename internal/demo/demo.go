@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -450,12 +451,7 @@ func (s *story) until(ctx context.Context, what string, ok func() (bool, error))
 }
 
 func onNode(st *client.GroupStatus, node string) bool {
-	for _, i := range st.Instances {
-		if i.Node == node && !i.State.Terminal() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(st.Instances, func(i fsm.Instance) bool { return i.Node == node && !i.State.Terminal() })
 }
 
 // places counts the healthy instances of each node.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"time"
@@ -13,10 +14,7 @@ const callAudit = "audit"
 
 // newTrail opens the audit trail in the data directory.
 func (n *Node) newTrail() (err error) {
-	dir := n.env.AuditDir
-	if dir == "" {
-		dir = filepath.Join(n.cfg.DataDir, "audit")
-	}
+	dir := cmp.Or(n.env.AuditDir, filepath.Join(n.cfg.DataDir, "audit"))
 	if n.env.Storage != nil && n.env.AuditDir == "" {
 		return nil
 	}

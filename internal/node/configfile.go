@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -87,14 +88,7 @@ func fromFile(f *pflag.FlagSet, file string, set func(*pflag.Flag, string, strin
 	return errors.Join(problems...)
 }
 
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
-}
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // flagText writes a YAML value as a flag takes it: lists with commas, maps as
 // key=value.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"runtime"
@@ -92,9 +93,7 @@ func (n *Node) ownRowChanged(ctx context.Context, from uint64) {
 // offered is what the node has for instances: as declared, or all there is.
 func (n *Node) offered() fsm.Resources {
 	r := fsm.Resources{CPU: n.cfg.CPU, MemoryMiB: n.cfg.MemoryMiB}
-	if r.CPU == 0 {
-		r.CPU = float64(runtime.NumCPU())
-	}
+	r.CPU = cmp.Or(r.CPU, float64(runtime.NumCPU()))
 	if r.MemoryMiB == 0 {
 		if m, err := mem.VirtualMemory(); err == nil {
 			r.MemoryMiB = int64(m.Total >> 20)

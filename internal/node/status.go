@@ -18,9 +18,7 @@ func (n *Node) status() client.ClusterStatus {
 		Quorum:   client.Quorum{Voters: st.Quorum.Voters, Healthy: st.Quorum.Healthy, CanLose: st.Quorum.CanLose},
 		Insecure: n.insecure(),
 	}
-	if out.Problem == "" {
-		out.Problem = st.DigestAlarm
-	}
+	out.Problem = cmp.Or(out.Problem, st.DigestAlarm)
 	if out.Problem == "" {
 		out.Problem = n.fullDisk()
 	}

@@ -4,6 +4,7 @@
 package sample
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,10 +61,7 @@ func serve(ctx context.Context, env func(string) string, out io.Writer) error {
 	if port == "" {
 		return errors.New("PORT is not set; try PORT=8080 paceline sample")
 	}
-	host := env("PACELINE_ADDRESS")
-	if host == "" {
-		host = "127.0.0.1"
-	}
+	host := cmp.Or(env("PACELINE_ADDRESS"), "127.0.0.1")
 	l, err := net.Listen("tcp", net.JoinHostPort(host, port))
 	if err != nil {
 		return err

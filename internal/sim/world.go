@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -64,15 +65,9 @@ func (o Options) withDefaults() Options {
 	if o.Nodes == 0 {
 		o.Nodes, o.NonVoters = nodes, extra
 	}
-	if o.Load == 0 {
-		o.Load = 60 * time.Second
-	}
-	if o.ConvergeWithin == 0 {
-		o.ConvergeWithin = 3 * time.Minute
-	}
-	if o.Clients == 0 {
-		o.Clients = 6
-	}
+	o.Load = cmp.Or(o.Load, 60*time.Second)
+	o.ConvergeWithin = cmp.Or(o.ConvergeWithin, 3*time.Minute)
+	o.Clients = cmp.Or(o.Clients, 6)
 	if o.Faults == nil {
 		o.Faults = FaultKinds()
 	}

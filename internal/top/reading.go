@@ -2,6 +2,7 @@ package top
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -140,9 +141,7 @@ func serviceNames(r *Reading, s *sums) []string {
 			names = append(names, g.Name)
 		}
 	}
-	for name := range s.services {
-		names = append(names, name)
-	}
+	names = slices.AppendSeq(names, maps.Keys(s.services))
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -65,9 +66,7 @@ func New(cfg Config) (*Server, error) {
 	if !fsm.ValidName(cfg.Node) || cfg.Cluster == nil {
 		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "needs a node name and a cluster")
 	}
-	if cfg.Domain == "" {
-		cfg.Domain = "paceline."
-	}
+	cfg.Domain = cmp.Or(cfg.Domain, "paceline.")
 	if _, ok := dns.IsDomainName(cfg.Domain); !ok || cfg.Domain == "." || len(cfg.Domain) > maxDomain {
 		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "has the domain %.64q, which is not a domain name of at most %d bytes", cfg.Domain, maxDomain).
 			WithHint("use a name such as paceline or svc.example.com")

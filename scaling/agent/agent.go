@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -328,11 +330,7 @@ func (a *Agent) worker(id string) *worker {
 func (a *Agent) known() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	ids := make([]string, 0, len(a.workers))
-	for id := range a.workers {
-		ids = append(ids, id)
-	}
-	return ids
+	return slices.Collect(maps.Keys(a.workers))
 }
 
 // find returns the driver that has an instance, and its status there. The driver is nil if

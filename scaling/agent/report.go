@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -67,21 +68,15 @@ func (r *reporter) putBack(batch []fsm.InstanceReport) {
 
 // merge is one report that says what an older and a newer one say together.
 func merge(old, n fsm.InstanceReport) fsm.InstanceReport {
-	if n.State == "" {
-		n.State = old.State
-	}
+	n.State = cmp.Or(n.State, old.State)
 	if n.Health == "" && n.State == old.State {
 		n.Health, n.HealthReason = old.Health, old.HealthReason
 	}
 	if n.Address == "" {
 		n.Address, n.PublicAddress = old.Address, old.PublicAddress
 	}
-	if n.PID == 0 {
-		n.PID = old.PID
-	}
-	if n.Incarnation == 0 {
-		n.Incarnation = old.Incarnation
-	}
+	n.PID = cmp.Or(n.PID, old.PID)
+	n.Incarnation = cmp.Or(n.Incarnation, old.Incarnation)
 	if n.TokenSHA256 == nil && n.State == old.State {
 		n.TokenSHA256 = old.TokenSHA256
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -423,10 +424,7 @@ func (w *worker) rowOrEmpty() *fsm.Instance {
 
 // reasonOf says how an instance ended, and the last line that it wrote.
 func (w *worker) reasonOf(st driver.Status) string {
-	reason := st.Reason()
-	if reason == "" {
-		reason = "its process is gone"
-	}
+	reason := cmp.Or(st.Reason(), "its process is gone")
 	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
 	defer cancel()
 	c, err := w.driver.Logs(ctx, w.id, driver.LogQuery{Offset: -1, TailLines: 1, Limit: 4 << 10})

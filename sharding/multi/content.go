@@ -1,6 +1,7 @@
 package multi
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -64,9 +65,7 @@ type Change struct {
 
 // After returns which records of the log a shard needs after a change that a record has.
 func (ch Change) After(n replica.Needs, record uint64) replica.Needs {
-	if n.Table == 0 {
-		n.Table = record
-	}
+	n.Table = cmp.Or(n.Table, record)
 	switch ch.kind {
 	case begin:
 		n.Copy = record

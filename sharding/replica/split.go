@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
 )
@@ -34,10 +36,7 @@ func (id ID) In(k *fsm.Keyspace) (first, count int) {
 	if id.Division == k.Division() {
 		return id.Shard, 1
 	}
-	from := id.Division
-	if from == 0 {
-		from = k.FirstShards
-	}
+	from := cmp.Or(id.Division, k.FirstShards)
 	return id.Shard * k.Shards / from, k.Shards / from
 }
 

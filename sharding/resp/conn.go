@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -193,9 +194,7 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 			names = append(names, name)
 		}
 	}
-	for name := range c.s.own {
-		names = append(names, name)
-	}
+	names = slices.AppendSeq(names, maps.Keys(c.s.own))
 	slices.Sort(names)
 	if len(args) > 1 {
 		switch strings.ToLower(string(args[1])) {

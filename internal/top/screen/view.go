@@ -1,6 +1,7 @@
 package screen
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -77,10 +78,7 @@ func (m *Model) title() string {
 			answer++
 		}
 	}
-	leader := t.Leader
-	if leader == "" {
-		leader = "none"
-	}
+	leader := cmp.Or(t.Leader, "none")
 	name := "paceline top"
 	if m.paused {
 		name += " PAUSED"

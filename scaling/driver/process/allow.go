@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -63,12 +64,9 @@ func (a allowList) permits(command, file string) bool {
 // it exists. What is not on the list is not looked at any further, so that
 // nobody can find out which files a machine has.
 func (a allowList) names(command string) bool {
-	for _, entry := range a {
-		if entry == command || strings.HasSuffix(entry, "/") && within(command, filepath.Clean(entry)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(a, func(entry string) bool {
+		return entry == command || strings.HasSuffix(entry, "/") && within(command, filepath.Clean(entry))
+	})
 }
 
 // within reports whether a clean path lies below a clean directory.

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"log/slog"
 	"path/filepath"
 	"time"
@@ -89,35 +90,19 @@ type Config struct {
 
 // withDefaults fills in what is not set.
 func (c Config) withDefaults() Config {
-	orString(&c.Host, "127.0.0.1")
-	orInt(&c.PortMin, 20000)
-	orInt(&c.PortMax, 29999)
-	orInt(&c.LogFiles, 3)
+	c.Host = cmp.Or(c.Host, "127.0.0.1")
+	c.PortMin = cmp.Or(c.PortMin, 20000)
+	c.PortMax = cmp.Or(c.PortMax, 29999)
+	c.LogFiles = cmp.Or(c.LogFiles, 3)
 	if c.SelfArgs == nil {
 		c.SelfArgs = []string{"sample"}
 	}
-	if c.LogBytes == 0 {
-		c.LogBytes = 10 << 20
-	}
-	if c.LogEvery == 0 {
-		c.LogEvery = 5 * time.Second
-	}
+	c.LogBytes = cmp.Or(c.LogBytes, 10<<20)
+	c.LogEvery = cmp.Or(c.LogEvery, 5*time.Second)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
-}
-
-func orString(p *string, def string) {
-	if *p == "" {
-		*p = def
-	}
-}
-
-func orInt(p *int, def int) {
-	if *p == 0 {
-		*p = def
-	}
 }
 
 // check refuses a configuration that cannot work.

@@ -3,6 +3,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -78,15 +79,9 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	use := d.table.use(i.rec.PID)
 	i.usage.observe(use.cpu, time.Now())
 	u := driver.Usage{HasCPU: i.usage.hasCPU, RSSBytes: use.rss, Processes: use.processes}
-	cores := i.rec.Resources.CPU
-	if cores == 0 {
-		cores = 1
-	}
+	cores := cmp.Or(i.rec.Resources.CPU, 1)
 	u.CPUPercent = i.usage.rate / cores * 100
-	limit := i.rec.Resources.MemoryMiB << 20
-	if limit == 0 {
-		limit = d.memory
-	}
+	limit := cmp.Or(i.rec.Resources.MemoryMiB<<20, d.memory)
 	if limit > 0 {
 		u.MemoryPercent = float64(use.rss) / float64(limit) * 100
 	}

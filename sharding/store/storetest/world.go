@@ -2,6 +2,7 @@
 package storetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -235,9 +236,7 @@ func (d *Disk) Append(records [][]byte) error {
 	time.Sleep(100 * time.Microsecond) //archtest:ok what a disk takes, in virtual time
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.first == 0 {
-		d.first = 1
-	}
+	d.first = cmp.Or(d.first, 1)
 	for _, r := range records {
 		d.records = append(d.records, append([]byte(nil), r...))
 		d.bytes += int64(len(r))
