@@ -94,9 +94,6 @@ func (m *Message) answer(kind messageKind, seen uint64) *Message {
 	return &Message{kind: kind, shard: m.shard, epoch: m.epoch, from: m.to, to: m.from, copy: m.copy, piece: m.piece, seen: seen}
 }
 
-// Between returns the stores that a message goes from and to.
-func (m *Message) Between() (from, to uint64) { return m.from, m.to }
-
 // Shard is what the message is about.
 func (m *Message) Shard() ID { return m.shard }
 

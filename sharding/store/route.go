@@ -26,12 +26,8 @@ const readAttempt = 400 * time.Millisecond
 const maxTimeout = 30 * time.Second
 
 // Limits of values and lists.
-const (
-	// MaxValue is the size of the largest value.
-	MaxValue = 1 << 20
-	// MaxListed is how many values a list has at most.
-	MaxListed = 1000
-)
+// MaxValue is the size of the largest value.
+const MaxValue = 1 << 20
 
 // Value is what a key has.
 type Value struct {
