@@ -93,9 +93,7 @@ func scalings(s *fsm.State) []*fsm.Activity {
 
 func TestAnHourOfLoadUpAndDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 2, 12))
+		c := newFleet(t, group("web", 2, 2, 12))
 		c.policies(t)
 		began := time.Now()
 		l := &load{c: c, at: func(now time.Time) float64 {
@@ -155,9 +153,7 @@ func checkCooldowns(t *testing.T, s *fsm.State) {
 func TestFailoverChangesNothing(t *testing.T) {
 	story := func(t *testing.T, reign time.Duration) (moves []string) {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster()
-			c.fleet(t)
-			c.must(t, group("web", 2, 2, 12))
+			c := newFleet(t, group("web", 2, 2, 12))
 			c.policies(t)
 			began := time.Now()
 			l := &load{c: c, at: func(now time.Time) float64 {
@@ -201,9 +197,7 @@ func TestFailoverChangesNothing(t *testing.T) {
 
 func TestNewLeaderKeepsTheRhythm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 2, 12))
+		c := newFleet(t, group("web", 2, 2, 12))
 		c.policies(t)
 		l := &load{c: c, at: func(time.Time) float64 { return 60 }}
 		a := &agents{c: c}
@@ -237,9 +231,7 @@ func (s stuck) Collect(ctx context.Context, _ time.Duration) ([]scaling.MetricSa
 func TestAStuckNodeDoesNotHoldTheEvaluation(t *testing.T) {
 	for _, after := range []time.Duration{0, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster()
-			c.fleet(t)
-			c.must(t, group("web", 2, 2, 12))
+			c := newFleet(t, group("web", 2, 2, 12))
 			c.policies(t)
 			cfg := scaling.AutoscalerConfig{QuietEvery: time.Nanosecond}
 			defer loops(t, c.autoscaler(t, cfg, stuck{after}, 1))()
@@ -253,9 +245,7 @@ func TestAStuckNodeDoesNotHoldTheEvaluation(t *testing.T) {
 
 func TestPartialCollectionCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 2, 12), fsm.PutPolicy{Policy: *up(1, 1)})
+		c := newFleet(t, group("web", 2, 2, 12), fsm.PutPolicy{Policy: *up(1, 1)})
 		part := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Node: "n1", Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, errors.New("n2 did not answer")
 		})
@@ -269,9 +259,7 @@ func TestPartialCollectionCounts(t *testing.T) {
 
 func TestIdleGroupsWriteNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 2, 12))
+		c := newFleet(t, group("web", 2, 2, 12))
 		l := &load{c: c, at: func(time.Time) float64 { return 60 }}
 		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))()
 		before := c.State().Index()
@@ -302,9 +290,7 @@ func TestIdleGroupsWriteNothing(t *testing.T) {
 // its entry. It must be decided on again, on what is true now.
 func TestADecisionOnAGroupThatMovedOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(1, 1)})
+		c := newFleet(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(1, 1)})
 		moved := false
 		c.with(func() {
 			c.refuse = func(cmd fsm.Command) error {
@@ -424,9 +410,7 @@ func withInstances(t *testing.T) *cluster {
 // TestAPushedSampleCountsOnce: one push must not look like a streak.
 func TestAPushedSampleCountsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(2, 1)})
+		c := newFleet(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(2, 1)})
 		at := time.Now()
 		still := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Node: "n1", Group: "web", Metric: "cpu", Value: 90, At: at}}, nil
@@ -441,9 +425,7 @@ func TestAPushedSampleCountsOnce(t *testing.T) {
 
 func TestOnlyMetricsOfUseAreRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(2, 1)})
+		c := newFleet(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(2, 1)})
 		n := 0
 		from := fixed(func() ([]scaling.MetricSample, error) {
 			n++

@@ -155,6 +155,15 @@ func (c *cluster) fleet(t testing.TB) {
 	c.must(t, node("n1", "a", 16), node("n2", "b", 16), node("n3", "c", 16), template("app", 0.1))
 }
 
+// newFleet returns a cluster with a fleet, after some further commands.
+func newFleet(t testing.TB, list ...fsm.Command) *cluster {
+	t.Helper()
+	c := newCluster()
+	c.fleet(t)
+	c.must(t, list...)
+	return c
+}
+
 // agents play the agents of all nodes: instances start, run, and end.
 type agents struct {
 	c *cluster

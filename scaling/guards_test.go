@@ -88,8 +88,7 @@ func TestCommandsAreFenced(t *testing.T) {
 // The cooldown of 30 s must not last a minute and a half.
 func TestAClockThatIsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
+		c := newFleet(t)
 		p := up(1, 1)
 		p.Cooldown = fsm.Duration(30 * time.Second)
 		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *p})
@@ -119,9 +118,7 @@ func (a *asked) Collect(_ context.Context, within time.Duration) ([]scaling.Metr
 // leader before. Later ones look back further; the cursor sorts out the rest.
 func TestTheFirstCollectionLooksBackOneInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(1, 1)})
+		c := newFleet(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(1, 1)})
 		a := &asked{}
 		stop := loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, a, 1))
 		elapse(11 * time.Second)
@@ -136,8 +133,7 @@ func TestTheFirstCollectionLooksBackOneInterval(t *testing.T) {
 // of silence.
 func TestAnUnknownNodeThatTurnsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
+		c := newFleet(t)
 		c.with(func() { c.unknown["n2"] = true })
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{ConfirmSlow: time.Hour}, c, c)
 		defer loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })()

@@ -25,9 +25,7 @@ func elapse(d time.Duration) {
 
 func TestReconcilerBringsAGroupUpAndFollowsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 3, 1, 10))
+		c := newFleet(t, group("web", 3, 1, 10))
 		a := &agents{c: c, slow: time.Second}
 		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
 		defer stop()
@@ -52,8 +50,7 @@ func TestReconcilerBringsAGroupUpAndFollowsIt(t *testing.T) {
 
 func TestReconcilerTakesALaggingWatchForAnEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
+		c := newFleet(t)
 		c.with(func() { c.lag = true })
 		c.must(t, group("web", 2, 1, 10))
 		a := &agents{c: c}
@@ -72,9 +69,7 @@ func TestReconcilerTakesALaggingWatchForAnEvent(t *testing.T) {
 // launches yet must not be planned on again.
 func TestReconcilerWaitsForItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 10))
+		c := newFleet(t, group("web", 2, 1, 10))
 		c.with(func() { c.frozen = c.Cluster.State() })
 		stop := loops(t, c.reconciler(t, scaling.ReconcilerConfig{Every: 20 * time.Millisecond}, 1))
 		defer stop()
@@ -93,9 +88,7 @@ func TestReconcilerWaitsForItsOwnWrites(t *testing.T) {
 
 func TestReconcilerRetriesWhatFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 2, 1, 10))
+		c := newFleet(t, group("web", 2, 1, 10))
 		var tries atomic.Int64
 		c.with(func() {
 			c.refuse = func(fsm.Command) error {
@@ -120,9 +113,7 @@ func TestReconcilerRetriesWhatFailed(t *testing.T) {
 
 func TestLoopsEndWithTheirTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 1, 1, 10))
+		c := newFleet(t, group("web", 1, 1, 10))
 		ended := make(chan error, 3)
 		stop := loops(t,
 			func(ctx context.Context) {
@@ -222,9 +213,7 @@ func prefixed(p string) func() string {
 
 func TestCrashLoopEndsWhenTheProgramIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 3, 1, 10))
+		c := newFleet(t, group("web", 3, 1, 10))
 		broken := true
 		a := &agents{c: c, crash: func(*fsm.Instance) (time.Duration, string, bool) {
 			var is bool
@@ -244,9 +233,7 @@ func TestCrashLoopEndsWhenTheProgramIsRepaired(t *testing.T) {
 
 func TestNodeLossIsConfirmedThenHealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 6, 1, 10))
+		c := newFleet(t, group("web", 6, 1, 10))
 		a := &agents{c: c}
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
 		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1), func(ctx context.Context) {
@@ -293,8 +280,7 @@ func TestNodeWatcherIsSlowWhenItsOwnViewIsInDoubt(t *testing.T) {
 	} {
 		t.Run(k.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster()
-				c.fleet(t)
+				c := newFleet(t)
 				c.with(func() { k.fault(c) })
 				w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
 				stop := loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
@@ -314,8 +300,7 @@ func TestNodeWatcherIsSlowWhenItsOwnViewIsInDoubt(t *testing.T) {
 
 func TestNodeWatcherSparesANodeThatCameBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
+		c := newFleet(t)
 		c.with(func() { c.dead["n2"] = true })
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
 		stop := loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
@@ -345,8 +330,7 @@ func TestReconcilerAvoidsANodeThatDoesNotAnswer(t *testing.T) {
 	} {
 		t.Run(k.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCluster()
-				c.fleet(t)
+				c := newFleet(t)
 				c.with(func() {
 					for _, n := range k.silent {
 						k.how(c)[n] = true
@@ -371,9 +355,7 @@ func TestReconcilerAvoidsANodeThatDoesNotAnswer(t *testing.T) {
 
 func TestDrainAndDeleteEndToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 9, 1, 9))
+		c := newFleet(t, group("web", 9, 1, 9))
 		a := &agents{c: c, slow: 500 * time.Millisecond}
 		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
 		defer stop()

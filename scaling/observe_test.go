@@ -165,9 +165,7 @@ func TestSlowQueriesHoldUpNoOthers(t *testing.T) {
 
 func TestStartupIsMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.fleet(t)
-		c.must(t, group("web", 1, 0, 9))
+		c := newFleet(t, group("web", 1, 0, 9))
 		check := func(when string, last, want time.Duration) {
 			if got := c.observe(t, nil, fsm.Observation{Startup: fsm.Duration(last)}, "").Startup.Std(); got.Round(time.Second) != want {
 				t.Errorf("%s: %s, want %s", when, got, want)

@@ -62,8 +62,7 @@ func TestPlaceSpreadsNewVersions(t *testing.T) {
 }
 
 func TestPlaceFillsUpWhatIsThere(t *testing.T) {
-	c := newCluster()
-	c.fleet(t)
+	c := newFleet(t)
 	c.must(t, group("web", 3, 0, 20),
 		fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "x1", Node: "n1"}, {ID: "x2", Node: "n1"}, {ID: "x3", Node: "n2"}}})
 	got := placeIn(t, c, "web", 3, nil).Nodes
