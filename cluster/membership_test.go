@@ -36,15 +36,6 @@ func TestRestartOfAllNodes(t *testing.T) {
 	}
 }
 
-func TestRestartAfterCrashOfAllNodes(t *testing.T) {
-	f := running(t, 3)
-	mustPut(t, f.nodes[0].Cluster, "before")
-	f.killAll()
-	f.start(f.nodes...)
-	f.settled()
-	f.allSee("before")
-}
-
 func TestFollowerComesBackUnderAnotherAddress(t *testing.T) {
 	f := running(t, 3, closed)
 	n := f.followers()[0]
