@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // raftStream is the stream layer of Raft's transport. Its streams run over the
@@ -117,10 +116,9 @@ type raftTransport struct {
 	inbox chan raft.RPC
 	done  chan struct{}
 	wg    sync.WaitGroup
-	// handlers runs Raft's handler of heartbeats. Raft's shutdown does not wait for it, and it
-	// panics if it saves a new term after the store has closed.
-	handlers async.Group
-	gate     gate
+	// beat is a heartbeat that was answered already, on its way to the inbox.
+	beat chan raft.RPC
+	gate gate
 	// candidate is the last request for a pre-vote that this node has got.
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
 	// silence measures late heartbeats.
@@ -138,7 +136,7 @@ func newRaftTransport(p *process, r raftView, stream *raftStream) *raftTransport
 			ServerAddressProvider: p.dir, Stream: stream, Logger: &raftLogger{log: p.log}, Timeout: p.cfg.Timing.PeerTimeout,
 			MaxPool: 3, MsgpackUseNewTimeFormat: true,
 		}),
-		node: p, raft: r, inbox: make(chan raft.RPC), done: make(chan struct{}),
+		node: p, raft: r, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
 	}
 	t.wg.Go(func() {
 		for {
@@ -149,17 +147,23 @@ func newRaftTransport(p *process, r raftView, stream *raftStream) *raftTransport
 				}
 				rpc = t.observe(rpc)
 				rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
-				select {
-				case t.inbox <- rpc:
-				case <-t.done:
-					return
-				}
+				t.deliver(rpc)
+			case rpc := <-t.beat:
+				t.deliver(rpc)
 			case <-t.done:
 				return
 			}
 		}
 	})
 	return t
+}
+
+// deliver gives a message to Raft's main loop, unless the transport closes first.
+func (t *raftTransport) deliver(rpc raft.RPC) {
+	select {
+	case t.inbox <- rpc:
+	case <-t.done:
+	}
 }
 
 // errTerm is the answer to a message with an impossible term. Terms only grow, so
@@ -193,20 +197,30 @@ func (t *raftTransport) believes(term uint64) bool {
 	return term <= now || term-now <= maxTermJump
 }
 
-// SetHeartbeatHandler implements [raft.Transport]. Heartbeats bypass the Consumer
-// and Raft's main loop, which may be waiting for the disk.
-func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if t.refuses(rpc) {
-			return
-		}
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-			t.silence.note(string(req.ID), req.Term, time.Now())
-		}
-		if !t.handlers.Go(func() { handle(rpc) }) {
-			rpc.Respond(nil, raft.ErrTransportShutdown)
-		}
-	})
+// SetHeartbeatHandler implements [raft.Transport]. It does not use Raft's handler, which runs beside
+// the main loop: while that loop writes down a newer term, the handler can put an older one in its place.
+func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(t.onHeartbeat)
+}
+
+// onHeartbeat gives a heartbeat to Raft's main loop. One of the present term is answered at once,
+// because that loop may be waiting for the disk. The answer only keeps the leader in office.
+func (t *raftTransport) onHeartbeat(rpc raft.RPC) {
+	if t.refuses(rpc) {
+		return
+	}
+	req := rpc.Command.(*raft.AppendEntriesRequest)
+	t.silence.note(string(req.ID), req.Term, time.Now())
+	now := t.raft.status()
+	if req.Term != now.term {
+		t.deliver(rpc)
+		return
+	}
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header(t.node.cfg.Name), Term: now.term, LastLog: now.last, Success: true}, nil)
+	select {
+	case t.beat <- raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}:
+	default: // the one that waits says the same
+	}
 }
 
 // Consumer implements [raft.Transport].
@@ -221,7 +235,6 @@ func (t *raftTransport) Close() error {
 		close(t.done)
 	}
 	err := t.NetworkTransport.Close()
-	t.handlers.Wait()
 	t.wg.Wait()
 	return err
 }
