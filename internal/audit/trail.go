@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // The limits of a trail.
@@ -23,7 +22,10 @@ const (
 	// are dropped, and fetched from other nodes later.
 	maxHeld    = 100_000
 	flushEvery = time.Second
-	usualLine  = 320 // bytes; most lines are shorter
+	// flushAt records are written without waiting for the next second. A second's worth of a
+	// heavy load would take a processor from the clients for tens of milliseconds.
+	flushAt   = 512
+	usualLine = 320 // bytes; most lines are shorter
 )
 
 // Config configures a trail.
@@ -52,9 +54,10 @@ type Trail struct {
 	cfg             Config
 	turnedAway, own *ownLog // what happened at this node only
 
-	mu   sync.Mutex // never held during I/O
-	runs []run      // what is not in the files yet; never empty
-	held int        // records in runs
+	mu   sync.Mutex    // never held during I/O
+	runs []run         // what is not in the files yet; never empty
+	held int           // records in runs
+	due  chan struct{} // has a token once flushAt records are held
 
 	io         sync.Mutex // held by who uses the files
 	files      *files
@@ -74,7 +77,7 @@ func Open(cfg Config) (*Trail, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Trail{cfg: cfg, files: f, runs: make([]run, 1)}
+	t := &Trail{cfg: cfg, files: f, runs: make([]run, 1), due: make(chan struct{}, 1)}
 	t.turnedAway, t.own = newOwnLogs(cfg.Dir)
 	return t, nil
 }
@@ -91,6 +94,12 @@ func (t *Trail) Applied(to uint64, records []fsm.AuditRecord) {
 	}
 	if t.held += len(records); t.held > maxHeld {
 		t.runs, t.held = []run{{after: to, to: to}}, 0
+	}
+	if t.held >= flushAt && t.held-len(records) < flushAt {
+		select {
+		case t.due <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -136,13 +145,27 @@ func (t *Trail) flush() error {
 // Run writes the trail until ctx ends, fetches what this node has missed, and deletes old
 // files.
 func (t *Trail) Run(ctx context.Context) {
-	for tick := 0; async.Sleep(ctx, flushEvery); tick++ {
+	for tick := 0; t.writeWhenDue(ctx, flushEvery); tick++ {
 		t.write(tick%60 == 0)
 		if tick%10 == 2 {
 			t.fill(ctx)
 		}
 	}
 	t.Sync()
+}
+
+// writeWhenDue writes the records whenever enough of them wait, for a time. It reports false once ctx has ended.
+func (t *Trail) writeWhenDue(ctx context.Context, d time.Duration) bool {
+	for over := time.After(d); ; {
+		select {
+		case <-t.due:
+			t.write(false)
+		case <-over:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 // write writes what waits, and deletes what is too old if it is time for that.
