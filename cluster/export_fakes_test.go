@@ -40,6 +40,7 @@ type World struct {
 	NoLog      bool
 	Damaged    bool
 	NonVoter   bool   // n1 is one
+	Voter4     bool   // n4 is a fourth voter
 	Founded    bool   // a join peer has said so
 	Fails      string // the order that fails: "save", "vote" or "read"
 	Reply      batchReply
@@ -195,6 +196,13 @@ func (f *Fake) Reads() strongReader {
 	return part
 }
 
+// AskReadIndex asks this node for a read index, as a process that says which term it is at.
+func (f *Fake) AskReadIndex(name string, inc, term uint64) error {
+	ctx := peer.WithCaller(f.p.ctx, peer.Hello{From: name, Inc: inc})
+	_, err := f.call(ctx, 0, "n1", methodReadIndex, binary.AppendUvarint(nil, term))
+	return err
+}
+
 // Members returns that part.
 func (f *Fake) Members() (remove func(name string) error, admit func(name string, inc uint64) error) {
 	f.state.ready.Store(f.now().Term)
@@ -270,6 +278,9 @@ func (f *Fake) servers() servers {
 		return nil
 	}
 	all := servers{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
+	if f.now().Voter4 {
+		all = append(all, raft.Server{ID: "n4"})
+	}
 	if f.now().NonVoter {
 		all[0].Suffrage = raft.Nonvoter
 	}
@@ -325,6 +336,9 @@ func (f *Fake) call(ctx context.Context, _ time.Duration, node, method string, r
 		return o.serve(ctx, req)
 	case o.Err != nil:
 		return nil, o.Err
+	case method == methodReadIndex:
+		f.Order("read index at term %v", req)
+		return notice{term: o.Term, index: o.Last}.encode(), nil
 	case method == methodTerm:
 		return binary.AppendUvarint(nil, o.Term), nil
 	case method == methodStatus:

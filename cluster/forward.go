@@ -107,7 +107,7 @@ func (f *forwarder) servePropose(ctx context.Context, req []byte) ([]byte, error
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Invalid, "batch", "", "does not decode: %v", err)
 	}
-	if from := peer.CallerFrom(ctx); from != id.Node { // the audit trail says who took a request
+	if from := peer.CallerFrom(ctx).From; from != id.Node { // the audit trail says who took a request
 		return nil, fsm.Errorf(fsm.Forbidden, "batch", "", "of node %s was sent by node %s", id.Node, from)
 	}
 	r, err := f.commitHere(ctx, id, envs)

@@ -148,6 +148,51 @@ func TestStrongReadNeedsAQuorumInItsTerm(t *testing.T) {
 	}
 }
 
+// No other node answers the leader here, so only the asker's own term can make a quorum.
+func TestAskerCountsForTheQuorumOfItsRead(t *testing.T) {
+	const sound = "a voter at the leader's term"
+	for what, c := range map[string]struct {
+		name      string
+		inc, term uint64
+		change    func(*cluster.Fake, *world)
+	}{
+		sound:                    {"n2", 1, 5, nil},
+		"a newer term":           {"n2", 1, 6, nil},
+		"an older term":          {"n2", 1, 4, nil},
+		"no term":                {"n2", 1, 0, nil},
+		"a replaced process":     {"n2", 0, 5, nil},
+		"no voter":               {"n4", 1, 5, nil},
+		"the leader itself":      {"n1", 1, 5, nil},
+		"four voters":            {"n2", 1, 5, func(_ *cluster.Fake, w *world) { w.Voter4 = true }},
+		"the leader has no vote": {"n2", 1, 5, func(_ *cluster.Fake, w *world) { w.NonVoter = true }},
+		"deposed":                {"n2", 1, 0, func(f *cluster.Fake, _ *world) { f.Depose() }},
+	} {
+		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+			f.Reads()
+			f.Set(func(w *world) {
+				w.Leader, w.Others["n2"].Err, w.Others["n3"].Err, w.Others["n4"] = "n1", errSilent, errSilent, &cluster.Other{Err: errSilent}
+				if c.change != nil {
+					c.change(f, w)
+				}
+			})
+			if err := f.AskReadIndex(c.name, c.inc, c.term); (err == nil) != (what == sound) {
+				t.Errorf("%s: the answer is %v", what, err)
+			}
+		})
+	}
+}
+
+func TestAskerTellsOnlyATermThatItIsSureOf(t *testing.T) {
+	for noLog, want := range map[bool]string{false: "[6]", true: "[]"} {
+		cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+			reads := f.Reads()
+			f.Set(func(w *world) { w.Term, w.NoLog = 6, noLog })
+			_, _ = reads.StrongState(t.Context())
+			wantOrders(t, f, "a strong read", 0, "read index at term "+want+", reach 10")
+		})
+	}
+}
+
 func TestVoteIsTakenOnlyWithAQuorumOfTheOthers(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(w *world) { w.Leader, *w.Others["n2"] = "n1", cluster.Other{Outside: true} })

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
@@ -118,11 +119,16 @@ func (r *reads) askLeader(ctx context.Context, method string) (notice, error) {
 }
 
 // askNode asks one node for an index. It gives up when the leader changes,
-// because a frozen leader would never answer.
+// because a frozen leader would never answer. The request has this node's term, which
+// is read after the round has begun: see [reads.vouchedIndex].
 func (r *reads) askNode(ctx context.Context, leader, method string) (n notice, err error) {
 	ctx, cancel := r.whileLeads(ctx, r.raft, leader)
 	defer cancel()
-	resp, err := r.peers.call(ctx, r.cfg.Timing.PeerTimeout, leader, method, nil)
+	var term []byte
+	if r.self.role() >= roleUnconfirmed { // before that it may have forgotten its votes
+		term = binary.AppendUvarint(nil, r.raft.status().term)
+	}
+	resp, err := r.peers.call(ctx, r.cfg.Timing.PeerTimeout, leader, method, term)
 	if err == nil {
 		n.term, n.index, _, err = decodePair(resp)
 	}
@@ -149,7 +155,24 @@ func (r *reads) readIndex(ctx context.Context) (notice, error) {
 	return n, nil
 }
 
-func (r *reads) serveReadIndex(ctx context.Context, _ []byte) ([]byte, error) {
+// vouchedIndex is readIndex without messages, for a caller that is a quorum together with this
+// leader, as among three voters. The caller has read its term after its round began, so that term is
+// as good as an answer to [process.confirmTerm], but only for the caller's own readers.
+func (r *reads) vouchedIndex(caller peer.Hello, callerTerm uint64) (n notice, ok bool) {
+	n.term = r.raft.leaderTerm()
+	n.index = r.raft.status().commit
+	voters := r.raft.servers().voters()
+	isQuorum := len(voters) <= 3 && len(without(voters, r.cfg.Name, caller.From)) == len(voters)-2
+	row, known := r.dir.get(caller.From)
+	isCurrent := known && row.Inc == caller.Inc // a process that was replaced does not know the votes of its successor
+	return n, isQuorum && isCurrent && n.term != 0 && n.term == callerTerm && n.term == r.raft.leaderTerm()
+}
+
+func (r *reads) serveReadIndex(ctx context.Context, req []byte) ([]byte, error) {
+	callerTerm, _ := binary.Uvarint(req) // 0 from older versions
+	if n, ok := r.vouchedIndex(peer.CallerFrom(ctx), callerTerm); ok {
+		return n.encode(), nil
+	}
 	n, err := r.here.join(ctx)
 	if err != nil {
 		return nil, peer.ErrNotLeader

@@ -21,9 +21,14 @@ type Handler func(ctx context.Context, req []byte) ([]byte, error)
 
 type callerKey struct{}
 
-// CallerFrom returns the name of the node whose call a handler answers; "" if it is this
-// node.
-func CallerFrom(ctx context.Context) string { s, _ := ctx.Value(callerKey{}).(string); return s }
+// CallerFrom returns the hello of the process whose call a handler answers; the zero value if it is
+// this one.
+func CallerFrom(ctx context.Context) Hello { h, _ := ctx.Value(callerKey{}).(Hello); return h }
+
+// WithCaller returns the context in which a handler answers a call of a process.
+func WithCaller(ctx context.Context, h Hello) context.Context {
+	return context.WithValue(ctx, callerKey{}, h)
+}
 
 // Handle has f answer a method.
 func (p *Port) Handle(method string, f Handler) {
@@ -53,7 +58,7 @@ func (p *Port) run(ctx context.Context, method string, req []byte) (resp []byte,
 // serveCalls answers the requests of one stream until it ends.
 func (p *Port) serveCalls(s *Stream) {
 	f := newFrameConn(s)
-	ctx, cancel := context.WithCancel(context.WithValue(p.ctx, callerKey{}, s.Peer.From))
+	ctx, cancel := context.WithCancel(WithCaller(p.ctx, s.Peer))
 	var wg sync.WaitGroup
 	wg.Go(f.writeLoop)
 	places := make(chan struct{}, maxConnCalls)
