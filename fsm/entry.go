@@ -213,6 +213,14 @@ func (r *reader) bytes() []byte {
 	return v
 }
 
+// text reads a string, and allocates none if it is the likely one.
+func (r *reader) text(likely string) string {
+	if b := r.bytes(); string(b) != likely {
+		return string(b)
+	}
+	return likely
+}
+
 func (r *reader) commands() []Envelope {
 	n := r.uvarint()
 	if n > MaxBatch {
@@ -220,12 +228,13 @@ func (r *reader) commands() []Envelope {
 		return nil
 	}
 	list := make([]Envelope, 0, n)
+	var last Envelope
 	for range n {
 		flags := r.byte()
 		c := Envelope{
 			Ignorable: flags&flagIgnore != 0,
-			Name:      string(r.bytes()),
-			Actor:     string(r.bytes()),
+			Name:      r.text(last.Name),
+			Actor:     r.text(last.Actor),
 			RequestID: string(r.bytes()),
 			Body:      r.bytes(),
 		}
@@ -233,9 +242,9 @@ func (r *reader) commands() []Envelope {
 			c.Fingerprint = r.uvarint()
 		}
 		if flags&flagClient != 0 {
-			c.Client = Client{Address: string(r.bytes()), Route: string(r.bytes()), Request: string(r.bytes()), Name: string(r.bytes())}
+			c.Client = Client{Address: r.text(last.Client.Address), Route: r.text(last.Client.Route), Request: string(r.bytes()), Name: string(r.bytes())}
 		}
-		list = append(list, c)
+		list, last = append(list, c), c
 		if r.bad {
 			return nil
 		}
