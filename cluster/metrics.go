@@ -58,7 +58,7 @@ func newMetrics() *metrics {
 		heartbeats: histogram("heartbeat_seconds", "Time until a follower has answered a heartbeat, on the leader.", latencyBuckets),
 		retries:    counter("forward_retries_total", "Further attempts to have a batch committed."),
 		changes:    counter("leader_gains_total", "Times that this node became the leader."),
-		readRounds: counter("read_rounds_total", "Quorum rounds for strong reads, on the leader."),
+		readRounds: counter("read_rounds_total", "Rounds in which the leader has asked the voters to confirm strong reads."),
 		readers:    counter("readers_total", "Strong and leader reads answered by this node."),
 		mismatches: counter("digest_mismatches_total", "Comparisons in which a node's state differed."),
 		heals:      counter("heals_total", "Times that the state was replaced by that of a peer."),

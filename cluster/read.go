@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"sync"
 	"time"
 
@@ -237,6 +238,7 @@ func (r *rounds) join(ctx context.Context) (notice, error) {
 // run makes rounds as long as a reader waits for one.
 func (r *rounds) run() {
 	for {
+		runtime.Gosched() // readers that are ready to run can still join this round
 		r.mu.Lock()
 		now := r.next
 		r.next = nil
