@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/httpserver"
 	"github.com/pacelinehq/paceline/internal/signin"
 )
 
@@ -120,7 +120,7 @@ type Server struct {
 
 	simulating sync.Mutex // held by the backtest that runs
 
-	http    http.Server
+	http    *httpserver.Server
 	start   sync.Once
 	life    context.Context // ends every request
 	end     context.CancelFunc
@@ -170,12 +170,10 @@ func New(cfg Config) (*Server, error) {
 	if err := s.build(); err != nil {
 		return nil, err
 	}
-	s.http = http.Server{
-		Handler: s, ReadHeaderTimeout: headerTimeout, ReadTimeout: bodyTimeout,
-		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return s.life },
-	}
+	s.http = httpserver.New(s.life, httpserver.Config{
+		Handler: s, Logger: s.log, MaxHeadBytes: maxHeaderBytes,
+		HeadTimeout: headerTimeout, BodyTimeout: bodyTimeout, AnswerTimeout: answerTimeout, IdleTimeout: idleTimeout,
+	})
 	return s, nil
 }
 
@@ -194,11 +192,7 @@ func (s *Server) Serve(l net.Listener) error {
 	if s.cfg.Secure != nil {
 		l = s.cfg.Secure(l)
 	}
-	err := s.http.Serve(l)
-	if errors.Is(err, http.ErrServerClosed) {
-		return nil
-	}
-	return err
+	return s.http.Serve(l)
 }
 
 // NotReady makes /readyz fail with a reason, so that balancers look
@@ -211,9 +205,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.NotReady("the node is stopping")
 	s.stop()
 	err := s.http.Shutdown(ctx)
-	if err != nil {
-		_ = s.http.Close()
-	}
 	s.end()
 	s.workers.Wait()
 	return err
@@ -234,7 +225,7 @@ func wasHead(r *http.Request) bool { return r.Context().Value(headKey{}) != nil 
 // ServeHTTP implements [http.Handler].
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodHead {
-		// HEAD is GET without the body, which net/http leaves out by itself.
+		// HEAD is GET without the body, which the server leaves out by itself.
 		r = r.WithContext(context.WithValue(r.Context(), headKey{}, true))
 		r.Method = http.MethodGet
 	}

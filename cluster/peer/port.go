@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/socket"
 )
 
 // Kind says what a stream is for. The letter goes over the wire.
@@ -96,12 +97,13 @@ type Network interface {
 type TCP struct{}
 
 // Listen implements [Network].
-func (TCP) Listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+func (TCP) Listen(addr string) (net.Listener, error) { return socket.Listen(addr) }
 
 // Dial implements [Network]. Keep-alives find out that a machine is gone.
 func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
-	return d.DialContext(ctx, "tcp", addr)
+	c, err := d.DialContext(ctx, "tcp", addr)
+	return socket.Direct(c), err
 }
 
 // Members is what a port asks of the one who knows the nodes.

@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: tools that know nothing of ours.
-var everywhere = []string{"internal/async", "internal/secureport", "internal/signin", "internal/spell"}
+var everywhere = []string{"internal/async", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
@@ -37,14 +37,16 @@ var layers = []layer{
 	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/fsmtest", "scaling/agent"}},
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},
 	{dir: "client", may: []string{"fsm"}, testsMay: []string{"httpapi"}},
-	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/whatif"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/whatif", "internal/httpserver"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "httpapi/ui"},
 	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "scaling/history", "internal/fsmtest"}},
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
 	{dir: "internal/fsmtest", may: []string{"fsm"}},
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
 	{dir: "internal/async"},
+	{dir: "internal/httpserver", may: []string{"routing/http1"}},
 	{dir: "internal/secureport"},
+	{dir: "internal/socket"},
 	{dir: "internal/signin"},
 	{dir: "internal/spell"},
 	{dir: "internal/sample"},

@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/internal/socket"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 	"github.com/pacelinehq/paceline/scaling"
@@ -132,7 +133,7 @@ func New(cfg Config, env Environment) (n *Node, err error) {
 		}
 	}()
 	if !env.NoAPI {
-		if n.listen, err = net.Listen("tcp", cfg.APIAddr); err != nil {
+		if n.listen, err = socket.Listen(cfg.APIAddr); err != nil {
 			return nil, listenError("API address", "api-addr", cfg.APIAddr, err)
 		}
 		n.cfg.APIAddr = n.listen.Addr().String()

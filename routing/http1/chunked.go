@@ -2,21 +2,29 @@ package http1
 
 import "bytes"
 
-// copyChunked decodes chunks (RFC 9112 §7.1) without any of the leniencies that
-// make parsers disagree: a size is digits, a line ends with CRLF.
+// nextChunk returns the size of the next chunk (RFC 9112 §7.1), or 0 once it has read the end of the
+// body. It has none of the leniencies that make parsers disagree: a size is digits, a line ends
+// with CRLF. extensions counts the bytes of extensions that no data has outweighed yet.
+func (r *Reader) nextChunk(s *sink, extensions *int64) (int64, error) {
+	size, extension, err := r.chunkLine(s)
+	if err != nil {
+		return 0, err
+	}
+	if *extensions = max(0, *extensions-size) + int64(extension); *extensions > maxExtensions {
+		return 0, r.refuseBody(statusBadRequest, "the chunks have more extensions than data")
+	}
+	if size == 0 {
+		return 0, r.trailers(s)
+	}
+	return size, nil
+}
+
 func (r *Reader) copyChunked(s *sink) error {
 	var extensions int64
 	for {
-		size, extension, err := r.chunkLine(s)
-		if err != nil {
+		size, err := r.nextChunk(s, &extensions)
+		if err != nil || size == 0 {
 			return err
-		}
-		// Data pays for extensions, as there may be some on each chunk.
-		if extensions = max(0, extensions-size) + int64(extension); extensions > maxExtensions {
-			return r.refuseBody(statusBadRequest, "the chunks have more extensions than data")
-		}
-		if size == 0 {
-			return r.trailers(s)
 		}
 		if err := r.allow(s, size); err != nil {
 			return err

@@ -91,6 +91,11 @@ func FuzzChunked(f *testing.F) {
 		if (err == nil) != (err1 == nil) || err != nil && err.Error() != err1.Error() || err == nil && body != single {
 			t.Fatalf("byte by byte: %q, %v\nat once: %q, %v", single, err1, body, err)
 		}
+		p := reading(in, len(b)%2 == 0, http1.Limits{InitialBuffer: 64})
+		pull := p.Body(&http1.Request{Body: http1.BodyChunked})
+		if got, err2 := io.ReadAll(&pull); (err == nil) != (err2 == nil) || err == nil && string(got) != body {
+			t.Fatalf("as a reader: %q, %v\ncopied: %q, %v", got, err2, body, err)
+		}
 		if err != nil {
 			var re *http1.ReadError
 			if !errors.As(err, &re) {
@@ -99,7 +104,7 @@ func FuzzChunked(f *testing.F) {
 			return
 		}
 		behind := rest(r)
-		if !strings.HasSuffix(in, behind) || rest(s) != behind {
+		if !strings.HasSuffix(in, behind) || rest(s) != behind || rest(p) != behind {
 			t.Fatalf("%q is left, which is not the end", behind)
 		}
 		theirs, err := io.ReadAll(httputil.NewChunkedReader(strings.NewReader(in)))

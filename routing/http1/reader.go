@@ -74,6 +74,14 @@ func (r *Reader) Take(n int) []byte {
 	return b
 }
 
+// Await waits until some of the next message has arrived. The last head is not valid after that.
+func (r *Reader) Await() error {
+	if r.begin(r.bad); r.Buffered() > 0 {
+		return nil
+	}
+	return r.fillHead()
+}
+
 // ReadRequest reads the head of the next request. The error is io.EOF when the
 // peer has closed the connection between messages, io.ErrUnexpectedEOF when it
 // did so within one, an *Error for what is refused, or that of the source.

@@ -1,0 +1,84 @@
+package socket
+
+import (
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"unsafe"
+)
+
+// Direct returns a TCP connection that makes its system calls itself, and any other value as it is.
+// Deadlines, errors and Close work as before.
+func Direct(c net.Conn) net.Conn {
+	if tcp, is := c.(*net.TCPConn); is {
+		if raw, err := tcp.SyscallConn(); err == nil {
+			return &direct{c, raw}
+		}
+	}
+	return c
+}
+
+type direct struct {
+	net.Conn
+	raw syscall.RawConn
+}
+
+// Read implements [net.Conn].
+func (d *direct) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
+	t := transfer{call: syscall.SYS_READ, b: b}
+	err := d.failure("read", d.raw.Read(t.try), t.errno)
+	if err == nil && t.done == 0 {
+		return 0, io.EOF
+	}
+	return t.done, err
+}
+
+// Write implements [net.Conn].
+func (d *direct) Write(b []byte) (int, error) {
+	t := transfer{call: syscall.SYS_WRITE, b: b}
+	err := d.raw.Write(t.try)
+	return t.done, d.failure("write", err, t.errno)
+}
+
+// failure returns the error that package net would: that of the wait, or that of the system call.
+func (d *direct) failure(op string, wait error, errno syscall.Errno) error {
+	if e, is := wait.(*net.OpError); is {
+		e.Op = op
+	}
+	if wait != nil || errno == 0 {
+		return wait
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: d.LocalAddr(), Addr: d.RemoteAddr(), Err: os.NewSyscallError(op, errno)}
+}
+
+// transfer is one Read or Write.
+type transfer struct {
+	call  uintptr
+	b     []byte
+	done  int
+	errno syscall.Errno
+}
+
+// try moves bytes, and reports false if it has to wait for the socket. A read ends with its first bytes.
+func (t *transfer) try(fd uintptr) bool {
+	for t.done < len(t.b) {
+		n, _, errno := syscall.RawSyscall(t.call, fd, uintptr(unsafe.Pointer(&t.b[t.done])), uintptr(len(t.b)-t.done))
+		switch errno {
+		case syscall.EINTR:
+		case syscall.EAGAIN:
+			return false
+		case 0:
+			if t.done += int(n); t.call == syscall.SYS_READ {
+				return true
+			}
+		default:
+			t.errno = errno
+			return true
+		}
+	}
+	return true
+}

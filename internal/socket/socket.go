@@ -1,0 +1,25 @@
+// Package socket reads and writes TCP connections without telling Go's scheduler of each system call.
+//
+// A socket of package net never blocks, but the runtime treats each call as if it might: it wakes
+// its monitor thread, which then looks every 20 µs for a call to take the processor from. A busy
+// node that sends small messages spends about a tenth of its time on that (ADR 26).
+package socket
+
+import "net"
+
+// Listen is [net.Listen] for TCP, with connections that went through [Direct].
+func Listen(addr string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	return listener{l}, nil
+}
+
+type listener struct{ net.Listener }
+
+// Accept implements [net.Listener].
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return Direct(c), err
+}
