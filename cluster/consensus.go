@@ -223,7 +223,7 @@ func (c *consensus) campaign(ctx context.Context) {
 	defer cancel()
 	err := errAbstains
 	if c.self.role().votes() {
-		_, err = c.trans.inject(limited, &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)})
+		err = c.trans.campaign(limited)
 	}
 	if err != nil && ctx.Err() == nil {
 		c.log.Warn("running for leader failed", "error", err)

@@ -29,18 +29,19 @@ func (p piped) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// RunRaft runs a real Raft, which never campaigns, behind this node's transport. The transport
-// that it returns sends to it.
-func (f *Fake) RunRaft(t *testing.T, stable raft.StableStore) (*raft.Raft, raft.Transport) {
+// RunRaft runs a real Raft, which campaigns only when told to, behind this node's transport.
+// The transport that it returns sends to it.
+func (f *Fake) RunRaft(t *testing.T, stable raft.StableStore) (_ *raft.Raft, _ raft.Transport, campaign func(context.Context) error) {
 	stream := newRaftStream(f.p, &f.state, peer.New(peer.Config{}))
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = "n1", hclog.NewNullLogger()
-	r, err := raft.NewRaft(conf, &raft.MockFSM{}, raft.NewInmemStore(), stable, raft.NewDiscardSnapshotStore(), newRaftTransport(f.p, &f.state, stream))
+	own := newRaftTransport(f.p, &f.state, stream)
+	r, err := raft.NewRaft(conf, &raft.MockFSM{}, raft.NewInmemStore(), stable, raft.NewDiscardSnapshotStore(), own)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.state.raft.Store(r)
 	other := raft.NewNetworkTransportWithLogger(piped{stream}, 1, time.Minute, conf.Logger)
 	t.Cleanup(func() { _, _ = other.Close(), r.Shutdown().Error() })
-	return r, other
+	return r, other, own.campaign
 }

@@ -399,6 +399,16 @@ func (t *raftTransport) inject(ctx context.Context, cmd any) (raft.RPCResponse, 
 	}
 }
 
+// campaign tells this node's own Raft to run for leader, unless a message that waits for it has a newer term.
+func (t *raftTransport) campaign(ctx context.Context) error {
+	term, self := t.raft.status().term, header(t.node.cfg.Name)
+	_, err := t.inject(ctx, &raft.AppendEntriesRequest{RPCHeader: self}) // too old to have an effect; it only waits its turn
+	if err == nil && t.raft.status().term == term {
+		_, err = t.inject(ctx, &raft.TimeoutNowRequest{RPCHeader: self})
+	}
+	return err
+}
+
 // header returns the header of a Raft message from the named node.
 func header(name string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(name), Addr: []byte(raftAddress(name))}

@@ -28,7 +28,7 @@ func TestHeartbeatNeverLowersTheTerm(t *testing.T) {
 	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
 		f.Set(func(*cluster.World) {})
 		disk := slowTerms{raft.NewInmemStore(), map[uint64]chan struct{}{5: make(chan struct{}), 6: make(chan struct{}), 7: make(chan struct{})}}
-		r, other := f.RunRaft(t, disk)
+		r, other, _ := f.RunRaft(t, disk)
 		from := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2")}
 		var vote raft.RequestVoteResponse
 		var old, current raft.AppendEntriesResponse
@@ -62,5 +62,28 @@ func TestHeartbeatNeverLowersTheTerm(t *testing.T) {
 		}
 		close(disk.gates[7])
 		synctest.Wait()
+	})
+}
+
+// A node whose Raft is busy has not seen the new leader yet. It must not depose that leader afterwards.
+func TestBusyNodeDoesNotCampaignAgainstANewLeader(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		f.Set(func(*cluster.World) {})
+		disk := slowTerms{raft.NewInmemStore(), map[uint64]chan struct{}{6: make(chan struct{})}}
+		r, other, campaign := f.RunRaft(t, disk)
+		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2")}, Term: 6}
+		go func() { _ = other.AppendEntries("n1", "n1", beat, new(raft.AppendEntriesResponse)) }()
+		synctest.Wait()
+		go func() { _ = campaign(t.Context()) }()
+		synctest.Wait()
+		close(disk.gates[6])
+		synctest.Wait()
+		if r.CurrentTerm() != 6 {
+			t.Errorf("it has gone on to term %d", r.CurrentTerm())
+		}
+		must(t, campaign(t.Context()))
+		if synctest.Wait(); r.State() != raft.Candidate {
+			t.Errorf("with nothing new it is a %s", r.State())
+		}
 	})
 }
