@@ -140,10 +140,6 @@ func (c StageRestore) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "snapshot", "", "cannot be restored while another one is").
 			WithHint("wait for the other restore; one that was interrupted ends after %s", RestorePatience)
 	case c.Number == 0:
-		if old != nil && old.ID != c.ID {
-			tx.restore.Delete(tx.journal(), old.ID)
-			tx.State.revision-- // to replace a restore has always taken one revision
-		}
 		old = &stagedRestore{Restore: Restore{ID: c.ID}, state: NewState()}
 	case old == nil || old.ID != c.ID || old.Pieces != c.Number:
 		return nil, errRestoreLost()
@@ -273,7 +269,7 @@ func (c CancelRestore) Apply(tx *Tx) (any, error) {
 	if c.Pieces != 0 && c.Pieces != r.Pieces {
 		return nil, Errorf(Conflict, "snapshot", "", "is still being restored")
 	}
-	tx.restore.Delete(tx.journal(), r.ID)
+	tx.restore.Delete(tx.journal(), clusterKey)
 	return nil, nil
 }
 
@@ -281,16 +277,14 @@ func (c CancelRestore) Apply(tx *Tx) (any, error) {
 type restoreTable struct{ table.Rows }
 
 func newRestoreTable() restoreTable {
-	t := newTable(&tableSpec[stagedRestore]{Name: "restore", Private: true, Key: func(r *stagedRestore) string { return r.ID }})
+	t := newTable(&tableSpec[stagedRestore]{Name: "restore", Private: true, Key: func(*stagedRestore) string { return clusterKey }})
 	return restoreTable{*table.Of(&t)}
 }
 
 // staged returns the restore that is under way, or nil.
 func (t *restoreTable) staged() *stagedRestore {
-	for r := range t.Values {
-		return r.(*stagedRestore)
-	}
-	return nil
+	r, _ := t.Get(clusterKey).(*stagedRestore)
+	return r
 }
 
 // stagedRestore is a snapshot that is not whole yet. It never changes.
