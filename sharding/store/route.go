@@ -25,7 +25,6 @@ const readAttempt = 400 * time.Millisecond
 // maxTimeout bounds a request whose client has no limit.
 const maxTimeout = 30 * time.Second
 
-// Limits of values and lists.
 // MaxValue is the size of the largest value.
 const MaxValue = 1 << 20
 
