@@ -133,6 +133,9 @@ func endpoint(s string, marked bool) (string, error) {
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" {
 		return "", invalid("endpoint %q is not host:port or http(s)://host:port", s)
 	}
+	if u.Hostname() == "" { // a node refuses a Host that is only a port
+		u.Host = "localhost" + u.Host
+	}
 	if marked && u.Scheme == "http" && !isLocal(u.Host) {
 		return "", invalid("endpoint %q would send the token in plain text; use https://%s", s, u.Host)
 	}

@@ -222,6 +222,9 @@ func TestEndpoints(t *testing.T) {
 	if err != nil || c.Endpoints()[0] != client.DefaultEndpoint {
 		t.Errorf("default %v, %v", c.Endpoints(), err)
 	}
+	if c, err = client.New(client.Config{Endpoints: []string{":7710"}}); err != nil || c.Endpoints()[0] != "http://localhost:7710" {
+		t.Errorf("only a port: %v, %v", c.Endpoints(), err)
+	}
 }
 
 // A stream goes on at the place where it broke.
