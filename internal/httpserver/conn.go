@@ -51,8 +51,13 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// serve answers one request after the other until the connection ends.
+// serve answers one request after the other until the connection ends. A panic ends only the connection.
 func (c *conn) serve() {
+	defer func() {
+		if p := recover(); p != nil && p != http.ErrAbortHandler {
+			c.server.cfg.Logger.Error("serving a client panicked", "from", c.remote, "panic", p, "stack", string(debug.Stack()))
+		}
+	}()
 	defer c.watcher.wait()
 	defer c.close()
 	defer context.AfterFunc(c.server.cut, c.close)()
@@ -81,7 +86,7 @@ func (c *conn) close() {
 
 // awaitRequest waits for the first bytes of the next request, and reports whether they came.
 func (c *conn) awaitRequest() bool {
-	_ = c.SetReadDeadline(time.Now().Add(c.server.cfg.IdleTimeout))
+	_ = c.SetDeadline(time.Now().Add(c.server.cfg.IdleTimeout)) // a read of TLS may write, to answer a key update
 	c.idle.Store(true)
 	if c.server.stopping.Err() != nil {
 		return false
@@ -104,7 +109,7 @@ func (c *conn) exchange() bool {
 		w := newResponse(c)
 		http.Error(w, refused.Reason, refused.Status)
 		w.finish()
-		c.discard(c.Conn)
+		c.discard(c.Conn, lingerTimeout)
 		return false
 	}
 	w := newResponse(c)
@@ -112,12 +117,10 @@ func (c *conn) exchange() bool {
 	if r.ContentLength != 0 {
 		_ = c.SetReadDeadline(now.Add(c.server.cfg.BodyTimeout))
 	}
-	if !c.handle(w, r) {
-		return false
-	}
+	c.handle(w, r)
 	reusable := w.finish()
 	if !w.body.ended.Load() {
-		c.discard(c.Conn)
+		c.discard(c.Conn, lingerTimeout)
 	}
 	return reusable
 }
@@ -153,22 +156,16 @@ func (c *conn) request(target *url.URL, b *body) *http.Request {
 	return r.WithContext(c.ctx)
 }
 
-// handle runs the handler, and reports false if it has panicked.
-func (c *conn) handle(w *response, r *http.Request) bool {
-	defer func() {
-		if p := recover(); p != nil && p != http.ErrAbortHandler {
-			c.server.cfg.Logger.Error("handler panicked", "panic", p, "stack", string(debug.Stack()))
-		}
-	}()
+// handle runs the handler under the watcher.
+func (c *conn) handle(w *response, r *http.Request) {
 	c.watcher.begin(&w.body)
 	defer c.watcher.end()
 	c.server.cfg.Handler.ServeHTTP(w, r)
-	return true
 }
 
-// discard reads what the client still sends, for a moment at most.
-func (c *conn) discard(r io.Reader) {
-	_ = c.SetReadDeadline(time.Now().Add(lingerTimeout))
+// discard reads what the client still sends, until a timeout at most.
+func (c *conn) discard(r io.Reader, timeout time.Duration) {
+	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	_, _ = io.Copy(io.Discard, r)
 }
 

@@ -19,8 +19,9 @@ import (
 const (
 	// sendAt is how much of an answer's body is gathered before it is sent.
 	sendAt = 32 << 10
-	// maxUnread is the largest body that the server reads in its handler's place, to keep the connection.
-	maxUnread = 64 << 10
+	// maxUnread is the largest body that the server reads in its handler's place, before it answers.
+	// That keeps the connection, frees it for the watcher, and spares a slow sender a reset.
+	maxUnread = 256 << 10
 )
 
 // buffers holds scratch memory. A stream borrows none between two of its events.
@@ -224,8 +225,8 @@ func (w *response) endHead(final bool) {
 		w.chunked = true
 		w.head.WriteString("Transfer-Encoding: chunked\r\n")
 	}
-	if q := &w.conn.head; final && !w.body.ended.Load() && q.Body == http1.BodyLength && q.Length <= maxUnread && !q.ExpectContinue {
-		w.conn.discard(&w.body)
+	if q := &w.conn.head; !w.body.ended.Load() && q.Body == http1.BodyLength && q.Length <= maxUnread && !q.ExpectContinue {
+		w.conn.discard(&w.body, w.conn.server.cfg.BodyTimeout)
 	}
 	if w.last = w.last || !w.body.ended.Load() || w.conn.server.stopping.Err() != nil; w.last {
 		w.head.WriteString("Connection: close\r\n")

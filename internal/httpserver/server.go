@@ -39,8 +39,8 @@ type Server struct {
 	stopping, cut context.Context
 	stop, cutOff  context.CancelFunc
 
-	mu    sync.Mutex // orders the start of a connection and Shutdown's wait
-	conns sync.WaitGroup
+	mu      sync.Mutex     // orders the start of Serve and Shutdown's wait
+	running sync.WaitGroup // the calls of Serve, and their connections
 }
 
 // New returns a server. The context of a request ends with base or with the connection; unlike
@@ -54,14 +54,20 @@ func New(base context.Context, cfg Config) *Server {
 
 // Serve answers the clients of a listener, and closes it. It returns nil after Shutdown.
 func (s *Server) Serve(l net.Listener) error {
+	s.mu.Lock()
+	if s.stopping.Err() == nil {
+		s.running.Add(1)
+		defer s.running.Done()
+	}
+	s.mu.Unlock()
 	closeOnce := sync.OnceFunc(func() { _ = l.Close() })
 	defer closeOnce()
 	defer context.AfterFunc(s.stopping, closeOnce)()
-	for {
+	for s.stopping.Err() == nil {
 		nc, err := l.Accept()
 		switch {
 		case err == nil:
-			s.start(nc)
+			s.running.Go(func() { newConn(s, nc).serve() })
 		case s.stopping.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -71,17 +77,7 @@ func (s *Server) Serve(l net.Listener) error {
 			async.Sleep(s.stopping, acceptPause)
 		}
 	}
-}
-
-// start serves a connection, unless the server is stopping.
-func (s *Server) start(nc net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stopping.Err() != nil {
-		_ = nc.Close()
-		return
-	}
-	s.conns.Go(func() { newConn(s, nc).serve() })
+	return nil
 }
 
 // Shutdown closes the listeners and the idle connections, and waits for the requests under way.
@@ -92,7 +88,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Unlock()
 	ended := make(chan struct{})
 	go func() {
-		s.conns.Wait()
+		s.running.Wait()
 		close(ended)
 	}()
 	select {

@@ -30,7 +30,8 @@ type site struct {
 	waiting chan context.Context // of each request for /wait
 }
 
-func (s *site) Close() error { s.close(); return nil }
+// Close takes a moment, so that it shows whether Shutdown waits for it.
+func (s *site) Close() error { <-time.After(time.Millisecond); s.close(); return nil }
 
 func (s *site) Accept() (net.Conn, error) {
 	select {
@@ -61,6 +62,9 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "dropped")
 	case "/large":
 		_, _ = io.WriteString(w, strings.Repeat("0123456789", 10_000))
+	case "/slow":
+		<-time.After(time.Second)
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now()) // the watcher must not take it for the client's end
 	case "/wait":
 		_, _ = io.ReadAll(r.Body)
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
@@ -82,8 +86,8 @@ func withSite(t *testing.T, test func(*testing.T, *site)) {
 		served := make(chan error)
 		go func() { served <- s.Serve(s) }()
 		test(t, s)
-		if err := errors.Join(s.Shutdown(t.Context()), <-served); err != nil {
-			t.Error(err)
+		if err := s.Shutdown(t.Context()); s.closed.Err() == nil || errors.Join(err, <-served) != nil {
+			t.Errorf("after Shutdown: %v, and the listener has %v", err, s.closed.Err())
 		}
 	})
 }
@@ -103,7 +107,7 @@ var date = regexp.MustCompile(`Date: [^\r]+ GMT\r\n`)
 func received(c net.Conn) (string, time.Duration) {
 	begun := time.Now()
 	b, _ := io.ReadAll(c)
-	return strings.ReplaceAll(date.ReplaceAllString(string(b), ""), "\r\n", "|"), time.Since(begun).Truncate(time.Second)
+	return strings.ReplaceAll(date.ReplaceAllString(string(b), ""), "\r\n", "|"), time.Since(begun)
 }
 
 func TestExchanges(t *testing.T) {
@@ -111,7 +115,7 @@ func TestExchanges(t *testing.T) {
 		v, ok, chunked = " HTTP/1.1|Host: h|", "HTTP/1.1 200 OK|", "Transfer-Encoding: chunked||"
 		next, answer   = "GET /" + v + "|", ok + "Content-Length: 0||"
 		closing        = "Connection: close||"
-		idle           = 2 * time.Minute
+		idle, linger   = 2 * time.Minute, 500 * time.Millisecond
 	)
 	refused := func(status, why string) string {
 		return fmt.Sprintf("HTTP/1.1 %s|Content-Type: text/plain; charset=utf-8|X-Content-Type-Options: nosniff|Content-Length: %d|%s%s\n", status, len(why)+1, closing, why)
@@ -122,12 +126,15 @@ func TestExchanges(t *testing.T) {
 	}{
 		"a body with a length":    {"PUT /echo" + v + "x-a: 1|X-A: 2|Content-Length: 2||ab" + next, ok + "Content-Length: 15||h [1 2] ab true" + answer, idle},
 		"a body in chunks":        {"PUT /echo" + v + chunked + "1|a|1;x|b|0|T: t||" + next, ok + "Content-Length: 12||h [] ab true" + answer, idle},
-		"a bad chunk":             {"PUT /echo" + v + chunked + "1|ab|0||" + next, ok + "Content-Length: 12|" + closing + "h [] a false", 0},
+		"a bad chunk":             {"PUT /echo" + v + chunked + "1|ab|0||" + next, ok + "Content-Length: 12|" + closing + "h [] a false", linger},
 		"100-continue":            {"PUT /echo" + v + "Expect: 100-continue|Content-Length: 1||a", "HTTP/1.1 100 Continue||" + ok + "Content-Length: 11||h [] a true", idle},
-		"a body is not asked for": {"PUT /" + v + "Expect: 100-continue|Content-Length: 1||", ok + "Content-Length: 0|" + closing, 0},
+		"a body is not asked for": {"PUT /" + v + "Expect: 100-continue|Content-Length: 1||", ok + "Content-Length: 0|" + closing, linger},
 		"a request in a body":     {"PUT /" + v + "Content-Length: 27||" + next + next, answer + answer, idle},
-		"an unread rest":          {"PUT /" + v + "Content-Length: 28||" + next, ok + "Content-Length: 0|" + closing, time.Second},
-		"unread chunks":           {"PUT /" + v + chunked + next, ok + "Content-Length: 0|" + closing, 0},
+		"an unread rest":          {"PUT /" + v + "Content-Length: 28||" + next, ok + "Content-Length: 0|" + closing, 30*time.Second + linger},
+		"a large unread body":     {"PUT /" + v + "Content-Length: 262145||" + next, ok + "Content-Length: 0|" + closing, linger},
+		"a stream with a body":    {"GET /stream" + v + "Content-Length: 1||a" + next, ok + chunked + "3|one|3|two|0||" + answer, idle},
+		"an empty line too many":  {next + "|", answer, idle},
+		"unread chunks":           {"PUT /" + v + chunked + next, ok + "Content-Length: 0|" + closing, linger},
 		"a stream":                {"GET /stream" + v + "|" + next, ok + chunked + "3|one|3|two|0||" + answer, idle},
 		"a stream that breaks":    {"GET /abort" + v + "|" + next, ok + chunked + "3|one|", 0},
 		"a stream for HTTP/1.0":   {"GET /stream HTTP/1.0||" + next, ok + closing + "onetwo", 0},
@@ -136,12 +143,12 @@ func TestExchanges(t *testing.T) {
 		"more than announced":     {"GET /length?2" + v + "|" + next, ok + "Content-Length: 2||", 0},
 		"no content":              {"GET /empty" + v + "|" + next, "HTTP/1.1 204 No Content|X-A: a  X-B: b||" + answer, idle},
 		"the client closes":       {"GET /" + v + closing + next, ok + "Content-Length: 0|" + closing, 0},
-		"two ways of framing":     {"PUT /" + v + "Content-Length: 5|" + chunked + "0||" + next, refused("400 Bad Request", "both Transfer-Encoding and Content-Length are given"), 0},
-		"no path":                 {"CONNECT h:1 HTTP/1.1|Host: h:1||", refused("400 Bad Request", "the target is not a path"), 0},
-		"a large head":            {"GET /" + v + "X-A: " + strings.Repeat("a", 1024) + "||", refused("431 Request Header Fields Too Large", "the head is too large"), 0},
+		"two ways of framing":     {"PUT /" + v + "Content-Length: 5|" + chunked + "0||" + next, refused("400 Bad Request", "both Transfer-Encoding and Content-Length are given"), linger},
+		"no path":                 {"CONNECT h:1 HTTP/1.1|Host: h:1||", refused("400 Bad Request", "the target is not a path"), linger},
+		"a large head":            {"GET /" + v + "X-A: " + strings.Repeat("a", 1024) + "||", refused("431 Request Header Fields Too Large", "the head is too large"), linger},
 		"silence":                 {"", "", 5 * time.Second},
 		"a slow second head":      {next + "GET /", answer, 5 * time.Second},
-		"a slow body":             {"PUT /echo" + v + "Content-Length: 2||a", ok + "Content-Length: 12|" + closing + "h [] a false", 30 * time.Second},
+		"a slow body":             {"PUT /echo" + v + "Content-Length: 2||a", ok + "Content-Length: 12|" + closing + "h [] a false", 30*time.Second + linger},
 		"a long wait":             {"GET /wait" + v + "|", answer, time.Hour + idle},
 		"a request behind a wait": {"GET /wait" + v + "|" + next, answer + answer, time.Hour + idle},
 	} {
@@ -151,6 +158,42 @@ func TestExchanges(t *testing.T) {
 			}
 		})
 	}
+}
+
+// faulty stands for a bug outside of the handler, such as in the parser or in a TLS handshake.
+type faulty struct{ net.Conn }
+
+func (faulty) Read([]byte) (int, error) { panic("a bug") }
+
+func TestPanicEndsOnlyItsConnection(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		here, there := net.Pipe()
+		s.conns <- faulty{there}
+		received(here)
+	})
+}
+
+func TestIdleConnectionCanWrite(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		here, there := net.Pipe()
+		s.conns <- there
+		_, _ = io.WriteString(here, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+		go received(here)
+		<-time.After(timeouts.AnswerTimeout + time.Second)
+		if _, err := io.WriteString(there, "what TLS answers to a key update"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRequestAfterASlowOne(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		c := s.send("GET /slow HTTP/1.1|Host: h||")
+		time.AfterFunc(time.Minute, func() { _, _ = io.WriteString(c, "GET / HTTP/1.0\r\n\r\n") })
+		if got, _ := received(c); strings.Count(got, "200 OK") != 2 {
+			t.Errorf("the answers are %q", got)
+		}
+	})
 }
 
 func TestLargeAnswer(t *testing.T) {

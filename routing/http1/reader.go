@@ -74,20 +74,18 @@ func (r *Reader) Take(n int) []byte {
 	return b
 }
 
-// Await waits until some of the next message has arrived. The last head is not valid after that.
+// Await waits until some of the next request has arrived, which empty lines are not. The last
+// head is not valid after that.
 func (r *Reader) Await() error {
-	if r.begin(r.bad); r.Buffered() > 0 {
-		return nil
-	}
-	return r.fillHead()
+	r.begin(statusBadRequest)
+	return r.skipEmptyLines()
 }
 
 // ReadRequest reads the head of the next request. The error is io.EOF when the
 // peer has closed the connection between messages, io.ErrUnexpectedEOF when it
 // did so within one, an *Error for what is refused, or that of the source.
 func (r *Reader) ReadRequest(q *Request) error {
-	r.begin(statusBadRequest)
-	if err := r.skipEmptyLines(); err != nil {
+	if err := r.Await(); err != nil {
 		return err
 	}
 	return r.readHead(q, nil, nil)
