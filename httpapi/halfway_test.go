@@ -87,6 +87,10 @@ func TestShutdownOfAServer(t *testing.T) {
 	}
 	served := make(chan error, 1)
 	go func() { served <- a.server.Serve(l) }()
+	res, err := http.Get("http://" + l.Addr().String() + "/v1/groups?a b")
+	if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusBadRequest || res.Header.Get("Content-Type") != client.ProblemType {
+		t.Errorf("a request that is not valid HTTP: %v, %v", res, err)
+	}
 	c, err := client.New(client.Config{Endpoints: []string{l.Addr().String()}})
 	if err != nil {
 		t.Fatal(err)

@@ -171,7 +171,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.http = httpserver.New(s.life, httpserver.Config{
-		Handler: s, Logger: s.log, MaxHeadBytes: maxHeaderBytes,
+		Handler: s, Refuse: s.refuse, Logger: s.log, MaxHeadBytes: maxHeaderBytes,
 		HeadTimeout: headerTimeout, BodyTimeout: bodyTimeout, AnswerTimeout: answerTimeout, IdleTimeout: idleTimeout,
 	})
 	return s, nil

@@ -44,7 +44,7 @@ type conn struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	limits := http1.Limits{MaxHead: s.cfg.MaxHeadBytes, MaxTarget: s.cfg.MaxHeadBytes, MaxFields: maxFields}
+	limits := http1.Limits{MaxHead: s.cfg.MaxHeadBytes, MaxTarget: s.cfg.MaxHeadBytes, MaxFields: maxFields, RawTarget: true}
 	c := &conn{Conn: nc, server: s, remote: nc.RemoteAddr().String(), in: http1.NewReader(nc, limits), header: http.Header{}}
 	c.ctx, c.cancel = context.WithCancel(context.WithValue(s.base, http.LocalAddrContextKey, nc.LocalAddr()))
 	c.watcher.conn = c
@@ -107,7 +107,7 @@ func (c *conn) exchange() bool {
 	if isRefused {
 		c.head = http1.Request{Minor: 1, Close: true}
 		w := newResponse(c)
-		http.Error(w, refused.Reason, refused.Status)
+		c.server.cfg.Refuse(w, refused.Reason, refused.Status)
 		w.finish()
 		c.discard(c.Conn, lingerTimeout)
 		return false

@@ -20,6 +20,8 @@ const acceptPause = 50 * time.Millisecond
 // Config is what a [Server] is made of. Every field is required.
 type Config struct {
 	Handler http.Handler
+	// Refuse answers a request that is not valid HTTP, as [http.Error] does.
+	Refuse func(w http.ResponseWriter, reason string, status int)
 	Logger  *slog.Logger
 	// MaxHeadBytes bounds the request line and the header fields together.
 	MaxHeadBytes int

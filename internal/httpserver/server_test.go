@@ -81,7 +81,7 @@ func withSite(t *testing.T, test func(*testing.T, *site)) {
 		s := &site{conns: make(chan net.Conn), waiting: make(chan context.Context, 1)}
 		s.closed, s.close = context.WithCancel(context.Background())
 		cfg := timeouts
-		cfg.Handler, cfg.Logger = s, slog.New(slog.DiscardHandler)
+		cfg.Handler, cfg.Refuse, cfg.Logger = s, http.Error, slog.New(slog.DiscardHandler)
 		s.Server = httpserver.New(context.Background(), cfg)
 		served := make(chan error)
 		go func() { served <- s.Serve(s) }()
@@ -144,6 +144,7 @@ func TestExchanges(t *testing.T) {
 		"no content":              {"GET /empty" + v + "|" + next, "HTTP/1.1 204 No Content|X-A: a  X-B: b||" + answer, idle},
 		"the client closes":       {"GET /" + v + closing + next, ok + "Content-Length: 0|" + closing, 0},
 		"two ways of framing":     {"PUT /" + v + "Content-Length: 5|" + chunked + "0||" + next, refused("400 Bad Request", "both Transfer-Encoding and Content-Length are given"), linger},
+		"a target in UTF-8": {"GET /?q=grüßen" + v + "|", answer, idle},
 		"no path":                 {"CONNECT h:1 HTTP/1.1|Host: h:1||", refused("400 Bad Request", "the target is not a path"), linger},
 		"a large head":            {"GET /" + v + "X-A: " + strings.Repeat("a", 1024) + "||", refused("431 Request Header Fields Too Large", "the head is too large"), linger},
 		"silence":                 {"", "", 5 * time.Second},

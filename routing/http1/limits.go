@@ -14,6 +14,9 @@ type Limits struct {
 	MaxChunkLine int
 	// MaxTrailer bounds the fields behind the last chunk.
 	MaxTrailer int
+	// RawTarget allows bytes above ASCII in a target, as curl sends them in a query. It is not
+	// for a proxy: the next parser may read them otherwise.
+	RawTarget bool
 }
 
 const (

@@ -37,7 +37,7 @@ func parseRequest(b []byte, r *Request, l *Limits) (int, error) {
 	full := len(b) >= l.MaxHead
 	b = b[:min(len(b), l.MaxHead)]
 	r.reset()
-	line, err := r.parseLine(b, min(l.MaxTarget+lineRest, l.MaxHead))
+	line, err := r.parseLine(b, l)
 	if err != nil {
 		return 0, err
 	}
@@ -61,19 +61,19 @@ func parseRequest(b []byte, r *Request, l *Limits) (int, error) {
 
 func (r *Request) reset() { *r = Request{Fields: r.Fields[:0]} }
 
-// parseLine parses the first line, of which no more than window bytes are
-// looked at.
-func (r *Request) parseLine(b []byte, window int) (int, error) {
+// parseLine parses the first line, and looks no further than the limits let it reach.
+func (r *Request) parseLine(b []byte, l *Limits) (int, error) {
+	window := min(l.MaxTarget+lineRest, l.MaxHead)
 	full := len(b) >= window
 	b = b[:min(len(b), window)]
-	n, err := r.splitLine(b)
+	n, err := r.splitLine(b, l.RawTarget)
 	if err == ErrShort && full {
 		return 0, refuse(statusTargetTooLong, "the request line is too long")
 	}
 	return n, err
 }
 
-func (r *Request) splitLine(b []byte) (int, error) {
+func (r *Request) splitLine(b []byte, rawTarget bool) (int, error) {
 	i := 0
 	for i < len(b) && i <= maxMethod && classes[b[i]]&classMethod != 0 {
 		i++
@@ -87,6 +87,9 @@ func (r *Request) splitLine(b []byte) (int, error) {
 		return 0, refuse(statusBadRequest, "the method is not a token in capitals")
 	}
 	end := targetEnd(b, i+1)
+	for rawTarget && end < len(b) && b[end] >= 0x80 {
+		end = targetEnd(b, end+1)
+	}
 	if end == len(b) {
 		return 0, ErrShort
 	}
