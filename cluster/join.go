@@ -179,7 +179,7 @@ func (d *door) askOnce(ctx context.Context) error {
 		case peer.IsStranger(a.err):
 			refused = a.err
 		case peer.IsRefused(a.err):
-			refused = fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "does not let this node in: %v", a.err)
+			refused = &callError{a.err, fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "does not let this node in: %v", a.err)}
 		case isRefusal(a.err):
 			refused = a.err
 		case isTold(a.err):
@@ -236,9 +236,10 @@ func isRefusal(err error) bool {
 }
 
 // isFinal reports whether a machine that began to ask at a time need not ask again. A
-// member may not have heard of an invitation yet.
+// member may not have heard of an invitation yet. While it starts, it cannot show yet that its
+// cluster key follows from an older one.
 func isFinal(err error, began time.Time) bool {
-	late := peer.IsStranger(err) || fsm.KindOf(err) == fsm.NotFound
+	late := peer.IsStranger(err) || peer.IsKeyless(err) || fsm.KindOf(err) == fsm.NotFound
 	return isRefusal(err) && (!late || time.Since(began) > joinPatience)
 }
 

@@ -99,7 +99,7 @@ var (
 	ErrNoAnswer = errors.New("the node did not answer")
 )
 
-// callError pairs the message for the user (told) with [ErrNotSent] or [ErrNoAnswer] (why).
+// callError pairs the message for the user (told) with a cause for programs (why), such as [ErrNotSent].
 type callError struct{ why, told error }
 
 // Error implements error.
