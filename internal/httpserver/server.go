@@ -22,7 +22,7 @@ type Config struct {
 	Handler http.Handler
 	// Refuse answers a request that is not valid HTTP, as [http.Error] does.
 	Refuse func(w http.ResponseWriter, reason string, status int)
-	Logger  *slog.Logger
+	Logger *slog.Logger
 	// MaxHeadBytes bounds the request line and the header fields together.
 	MaxHeadBytes int
 	// HeadTimeout bounds the reading of a head, and a TLS handshake. IdleTimeout bounds the

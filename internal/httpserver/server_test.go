@@ -144,7 +144,7 @@ func TestExchanges(t *testing.T) {
 		"no content":              {"GET /empty" + v + "|" + next, "HTTP/1.1 204 No Content|X-A: a  X-B: b||" + answer, idle},
 		"the client closes":       {"GET /" + v + closing + next, ok + "Content-Length: 0|" + closing, 0},
 		"two ways of framing":     {"PUT /" + v + "Content-Length: 5|" + chunked + "0||" + next, refused("400 Bad Request", "both Transfer-Encoding and Content-Length are given"), linger},
-		"a target in UTF-8": {"GET /?q=grüßen" + v + "|", answer, idle},
+		"a target in UTF-8":       {"GET /?q=grüßen" + v + "|", answer, idle},
 		"no path":                 {"CONNECT h:1 HTTP/1.1|Host: h:1||", refused("400 Bad Request", "the target is not a path"), linger},
 		"a large head":            {"GET /" + v + "X-A: " + strings.Repeat("a", 1024) + "||", refused("431 Request Header Fields Too Large", "the head is too large"), linger},
 		"silence":                 {"", "", 5 * time.Second},

@@ -1,13 +1,16 @@
 package node_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -105,4 +108,17 @@ func TestExposedKeysAreNamed(t *testing.T) {
 			t.Errorf("got %q, want %q", doors, c.says)
 		}
 	}
+}
+
+func TestStopCutsASlowRequestWithoutAnError(t *testing.T) {
+	n := startOne(t, "", node.Environment{})
+	c, err := net.Dial("tcp", strings.TrimPrefix(n.API(), "http://"))
+	must(t, err)
+	defer c.Close()
+	_, _ = io.WriteString(c, "PUT /v1/templates/web HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
+	_, err = c.Read(make([]byte, 64)) // the handler waits for the body now
+	must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	must(t, n.Stop(ctx))
 }

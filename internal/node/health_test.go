@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
@@ -91,6 +92,11 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 	for _, n := range nodes {
 		if n.Cluster().Status().Node == away.Node {
 			continue
+		}
+		log, err := n.Logs(t.Context(), away.ID, httpapi.LogQuery{})
+		must(t, err)
+		if _, err := n.Logs(t.Context(), away.ID, httpapi.LogQuery{Offset: log.Next, Wait: time.Hour}); err != nil {
+			t.Errorf("waiting for a quiet log on another node: %v", err)
 		}
 		beat := client.Heartbeat{Status: client.HeartbeatFail, Output: "the queue is stuck"}
 		if _, err := clientOf(t, n).SendHeartbeat(t.Context(), away.ID, beat); err != nil {

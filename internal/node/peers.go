@@ -166,6 +166,7 @@ func (n *Node) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 	if i.Node == n.cfg.Name {
 		return n.localLogs(ctx, instance, q)
 	}
+	q.Wait = min(q.Wait, remoteLogWait)
 	raw, err := json.Marshal(logsRequest{Instance: instance, Query: q})
 	if err != nil {
 		return chunk, err
@@ -212,7 +213,11 @@ func (n *Node) localBeat(ctx context.Context, instance string, beat client.Heart
 	return client.HeartbeatTaken{TTL: fsm.Duration(ttl)}, err
 }
 
-const logPoll = 100 * time.Millisecond
+const (
+	logPoll = 100 * time.Millisecond
+	// remoteLogWait is how long another node waits for output. A call that takes longer counts as failed.
+	remoteLogWait = 500 * time.Millisecond
+)
 
 // localLogs reads the log of an instance of this node, waiting for output as
 // long as the query says.

@@ -12,6 +12,9 @@ import (
 // handOverTimeout is how long a node that stops waits until others lead its shards.
 const handOverTimeout = 2 * time.Second
 
+// requestsTimeout is how long a node that stops waits for the requests to its API.
+const requestsTimeout = 10 * time.Second
+
 // Stop ends the node as SIGTERM does: it hands leadership over, finishes the
 // requests that it has, and leaves its instances running and its membership
 // as it is.
@@ -83,7 +86,11 @@ func (n *Node) endWork(ctx context.Context) error {
 	}
 	problems = append(problems, n.stopDNS(ctx))
 	if n.api != nil {
-		problems = append(problems, n.api.Shutdown(ctx))
+		limited, cancel := context.WithTimeout(ctx, requestsTimeout)
+		defer cancel()
+		if n.api.Shutdown(limited) != nil {
+			n.log.Warn("requests to the API did not end in time; their connections are cut", "waited", requestsTimeout)
+		}
 	}
 	n.stopRedis()
 	if n.stop != nil {
