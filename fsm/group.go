@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"reflect"
 	"slices"
@@ -372,10 +373,7 @@ func (c SetDesired) Apply(tx *Tx) (any, error) {
 	if err := checkReason(c.Group, c.Reason); err != nil {
 		return nil, err
 	}
-	cause := c.Reason
-	if cause == "" {
-		cause = "scaled by hand"
-	}
+	cause := cmp.Or(c.Reason, "scaled by hand")
 	tx.addOutsideChange(g, c.To, cause)
 	return tx.setDesired(g, c.From, c.To, cause, "")
 }
@@ -390,7 +388,7 @@ func (tx *Tx) setDesired(g *Group, from *int, to int, cause, policy string) (*Gr
 	case to < g.MinSize || to > g.MaxSize:
 		return nil, &Error{
 			Kind: Invalid, Noun: "group", Key: g.Name, Message: "is not valid",
-			Fields: []FieldError{{Field: "desired", Message: sizeMessage(to, g)}},
+			Fields: []FieldError{{Field: "desired", Message: fmt.Sprintf("is %d, outside [minSize %d, maxSize %d]", to, g.MinSize, g.MaxSize)}},
 			Hint:   "change minSize or maxSize of the group first",
 		}
 	case to == g.Desired:
@@ -456,10 +454,6 @@ func (c RetryGroup) Apply(tx *Tx) (any, error) {
 	}
 	tx.record(g.Name, Activity{Type: ActivityRetried, Cause: "earlier failures no longer delay launches"})
 	return edit(tx, &tx.State.Groups, g, func(g *Group) { g.RetriedAt = tx.Meta.Time }), nil
-}
-
-func sizeMessage(to int, g *Group) string {
-	return Errorf(Invalid, "", "", "is %d, outside [minSize %d, maxSize %d]", to, g.MinSize, g.MaxSize).Message
 }
 
 // InZone reports whether the group may be placed in a zone.

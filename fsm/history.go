@@ -189,9 +189,7 @@ var activityTable = tableSpec[Activity]{
 // record adds an activity to a group's history and drops the oldest.
 func (tx *Tx) record(group string, a Activity) {
 	a.Group, a.At, a.Actor = group, tx.Meta.Time, tx.Meta.Actor
-	if len(a.Instances) > maxListed {
-		a.Instances = a.Instances[:maxListed]
-	}
+	a.Instances = a.Instances[:min(len(a.Instances), maxListed)]
 	a.ID = 1
 	for _, last := range tx.Activities.Backward(group + "/") {
 		a.ID = last.ID + 1

@@ -329,12 +329,8 @@ func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 			i.setHealth(tx, r.Health, r.HealthReason)
 		}
 	}
-	if len(r.Reason) > maxReason {
-		r.Reason = r.Reason[:maxReason]
-	}
-	if len(r.HealthReason) > maxReason {
-		r.HealthReason = r.HealthReason[:maxReason]
-	}
+	r.Reason = r.Reason[:min(len(r.Reason), maxReason)]
+	r.HealthReason = r.HealthReason[:min(len(r.HealthReason), maxReason)]
 	if r.State == "" || r.State == i.State {
 		if i.State.Terminal() {
 			return false

@@ -316,10 +316,7 @@ func (tx *Tx) checkOwners(group string) error {
 	if group == "" {
 		return nil
 	}
-	g, err := tx.Groups.Lookup(group)
-	if err == nil && g.Deleting {
-		err = Errorf(Conflict, "group", g.Name, "is being deleted")
-	}
+	_, err := tx.livingGroup(group)
 	return err
 }
 

@@ -177,8 +177,7 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 	}
 	cmd, err := c.Open()
 	if err != nil {
-		var unknown *UnknownCommandError
-		if errors.As(err, &unknown) { // ignorable, or the entry would not be here
+		if _, unknown := errors.AsType[*UnknownCommandError](err); unknown { // ignorable, or the entry would not be here
 			return res, nil
 		}
 		return res, err

@@ -250,13 +250,7 @@ func (c RenewClusterKey) Apply(tx *Tx) (any, error) {
 	put(tx, &tx.State.KeyChains, next)
 	tx.dropInvitations(func(i *Invitation) bool { return c.Reset || i.ID != KeyFileInvitation })
 	if c.Reset {
-		var names []string
-		for name := range tx.Tokens.All() {
-			names = append(names, name)
-		}
-		for _, name := range names {
-			del(tx, &tx.State.Tokens, name)
-		}
+		delPrefix(tx, &tx.State.Tokens, "")
 	}
 	return nil, nil
 }

@@ -81,7 +81,7 @@ func sortedKeys[V any](m map[string]V) []string {
 }
 
 func (f *fieldErrors) metric(field, s string) {
-	f.check(len(s) <= maxMetricName && metricPattern.MatchString(s), field,
+	f.check(ValidMetric(s), field,
 		"must be a name such as cpu or queue_depth, at most %d characters", maxMetricName)
 }
 

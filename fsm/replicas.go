@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -222,10 +223,7 @@ func (c ChangeReplicas) Apply(tx *Tx) (any, error) {
 
 // fits reports whether a change may be made to a shard as it is now.
 func (tx *Tx) fits(k *Keyspace, r *Replicas, c ReplicaChange) bool {
-	leader := r.Leader
-	if c.Lead != 0 {
-		leader = c.Lead
-	}
+	leader := cmp.Or(c.Lead, r.Leader)
 	switch {
 	case r.Version != c.Version:
 		return false

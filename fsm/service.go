@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"regexp"
@@ -226,27 +227,24 @@ var (
 
 // WithDefaults returns the service with every default filled in.
 func (s Service) WithDefaults() Service {
-	if len(s.Listeners) == 0 {
-		s.Listeners = []Listener{{}}
-	}
-	s.Listeners = slices.Clone(s.Listeners)
+	s.Listeners = slices.Clone(s.listenersOrShared())
 	for k := range s.Listeners {
-		s.Listeners[k].Protocol = orString(s.Listeners[k].Protocol, ProtocolHTTP)
+		s.Listeners[k].Protocol = cmp.Or(s.Listeners[k].Protocol, ProtocolHTTP)
 	}
-	s.Balancer.Policy = orString(s.Balancer.Policy, BalancePowerOfTwo)
-	s.Balancer.PanicThresholdPercent = orInt(s.Balancer.PanicThresholdPercent, 50)
-	s.Stickiness.Strategy = orString(s.Stickiness.Strategy, StickyStateless)
-	s.Stickiness.CookieName = orString(s.Stickiness.CookieName, "paceline")
+	s.Balancer.Policy = cmp.Or(s.Balancer.Policy, BalancePowerOfTwo)
+	s.Balancer.PanicThresholdPercent = cmp.Or(s.Balancer.PanicThresholdPercent, new(50))
+	s.Stickiness.Strategy = cmp.Or(s.Stickiness.Strategy, StickyStateless)
+	s.Stickiness.CookieName = cmp.Or(s.Stickiness.CookieName, "paceline")
 	s.Stickiness.TTL = s.Stickiness.TTL.Or(defaultSessionTTL)
-	s.Health.ConsecutiveFailures = orZero(s.Health.ConsecutiveFailures, 5)
+	s.Health.ConsecutiveFailures = cmp.Or(s.Health.ConsecutiveFailures, 5)
 	s.Health.EjectFor = s.Health.EjectFor.Or(5 * time.Second)
-	s.Health.MaxEjectedPercent = orInt(s.Health.MaxEjectedPercent, 50)
-	s.Retry.Attempts = orZero(s.Retry.Attempts, 3)
-	s.Retry.BudgetPercent = orZero(s.Retry.BudgetPercent, 20)
+	s.Health.MaxEjectedPercent = cmp.Or(s.Health.MaxEjectedPercent, new(50))
+	s.Retry.Attempts = cmp.Or(s.Retry.Attempts, 3)
+	s.Retry.BudgetPercent = cmp.Or(s.Retry.BudgetPercent, 20)
 	if s.Retry.Statuses == nil {
 		s.Retry.Statuses = []int{502, 503, 504}
 	}
-	s.Limits.MaxQueue = orZero(s.Limits.MaxQueue, 1024)
+	s.Limits.MaxQueue = cmp.Or(s.Limits.MaxQueue, 1024)
 	t := &s.Timeouts
 	t.Connect = t.Connect.Or(time.Second)
 	t.Request = t.Request.Or(30 * time.Second)
@@ -255,27 +253,6 @@ func (s Service) WithDefaults() Service {
 	t.Tunnel = t.Tunnel.Or(time.Hour)
 	t.Queue = t.Queue.Or(10 * time.Second)
 	return s
-}
-
-func orString(s, def string) string {
-	if s == "" {
-		return def
-	}
-	return s
-}
-
-func orZero(v, def int) int {
-	if v == 0 {
-		return def
-	}
-	return v
-}
-
-func orInt(v *int, def int) *int {
-	if v == nil {
-		return &def
-	}
-	return v
 }
 
 // validate checks every field and how they fit together.
@@ -469,11 +446,11 @@ func (s *Service) clash(o *Service) string {
 				return fmt.Sprintf("a tcp listener has port %d for itself", x.Port)
 			case strings.TrimSuffix(s.PathPrefix, "/") != strings.TrimSuffix(o.PathPrefix, "/"):
 			case len(s.Hosts) == 0 && len(o.Hosts) == 0:
-				return fmt.Sprintf("both take any host with the path prefix %q", orString(s.PathPrefix, "/"))
+				return fmt.Sprintf("both take any host with the path prefix %q", cmp.Or(s.PathPrefix, "/"))
 			default:
 				for _, h := range s.Hosts {
 					if slices.Contains(o.Hosts, h) {
-						return fmt.Sprintf("both take host %s with the path prefix %q", h, orString(s.PathPrefix, "/"))
+						return fmt.Sprintf("both take host %s with the path prefix %q", h, cmp.Or(s.PathPrefix, "/"))
 					}
 				}
 			}

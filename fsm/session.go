@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
@@ -124,11 +125,8 @@ func (s *State) serving(group string) (list []*Instance) {
 // takers tells which of those that serve are [State.SessionTakers].
 func takers(living []*Instance) func(*Instance) bool {
 	want := Unknown
-	for _, i := range living {
-		if i.State == Running && i.Health == Healthy {
-			want = Healthy
-			break
-		}
+	if slices.ContainsFunc(living, (*Instance).Serves) {
+		want = Healthy
 	}
 	return func(i *Instance) bool { return i.State == Running && i.Health == want }
 }

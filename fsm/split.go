@@ -1,5 +1,7 @@
 package fsm
 
+import "cmp"
+
 // SplitShards divides each shard of a keyspace into several, whose data the nodes keep. The parts are where the
 // shard was, and have leaders in new epochs. No data moves: each store divides what it has when it sees the rows.
 type SplitShards struct {
@@ -47,9 +49,7 @@ func (c SplitShards) Apply(tx *Tx) (any, error) {
 		put(tx, &tx.State.Replicas, row)
 	}
 	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) {
-		if k.FirstShards == 0 {
-			k.FirstShards = k.Shards
-		}
+		k.FirstShards = cmp.Or(k.FirstShards, k.Shards)
 		k.Shards, k.UpdatedAt = c.Shards, tx.Meta.Time
 	}), nil
 }

@@ -63,7 +63,7 @@ type State struct {
 
 // NewState returns the empty state, at index 0.
 func NewState() *State {
-	s := &State{
+	return &State{
 		Clusters:         newTable(&clusterTable),
 		Nodes:            newTable(&nodeTable),
 		Artifacts:        newTable(&artifactTable),
@@ -100,7 +100,6 @@ func NewState() *State {
 		Secrets:          newTable(&secretTable),
 		restore:          newRestoreTable(),
 	}
-	return s
 }
 
 // Index is the Raft log index that this state reflects.

@@ -160,9 +160,7 @@ func (t *Template) CheckOrDefault() HealthCheck {
 	c.Timeout = c.Timeout.Or(time.Second)
 	c.Grace = c.Grace.Or(30 * time.Second)
 	c.Rise = max(c.Rise, 1)
-	if c.Fall == 0 {
-		c.Fall = 3
-	}
+	c.Fall = cmp.Or(c.Fall, 3)
 	if c.Type == CheckHTTP && c.Path == "" {
 		c.Path = "/"
 	}
@@ -171,13 +169,8 @@ func (t *Template) CheckOrDefault() HealthCheck {
 
 // StopOrDefault returns the template's stop rule with every default filled in.
 func (t *Template) StopOrDefault() Stop {
-	s := Stop{}
-	if t.Stop != nil {
-		s = *t.Stop
-	}
-	if s.Signal == "" {
-		s.Signal = "TERM"
-	}
+	s := valueOr(t.Stop, Stop{})
+	s.Signal = cmp.Or(s.Signal, "TERM")
 	s.Timeout = s.Timeout.Or(10 * time.Second)
 	return s
 }
