@@ -166,9 +166,7 @@ func (s *State) BasisOf(g *Group) Basis {
 		b.Price = s.PriceOf(g)
 	}
 	prefix := g.Name + "/"
-	for _, p := range s.Policies.Prefix(prefix) {
-		b.Policies = append(b.Policies, p)
-	}
+	b.Policies = collect(s.Policies.Prefix(prefix))
 	if all, ok := s.Suspensions.Get("/"); ok {
 		b.Suspensions = append(b.Suspensions, all)
 	}

@@ -53,12 +53,7 @@ func (i *Invitation) revision() *uint64 { return &i.Revision }
 
 // InvitationByKey returns the invitation that has a key.
 func (s *State) InvitationByKey(key []byte) (*Invitation, bool) {
-	for _, i := range s.Invitations.All() {
-		if bytes.Equal(i.Key, key) {
-			return i, true
-		}
-	}
-	return nil, false
+	return find(&s.Invitations, func(i *Invitation) bool { return bytes.Equal(i.Key, key) })
 }
 
 // CreateInvitation opens the cluster to machines that prove a key.
@@ -108,14 +103,10 @@ func (c CreateInvitation) Apply(tx *Tx) (any, error) {
 }
 
 func (tx *Tx) dropInvitations(which func(*Invitation) bool) {
-	var ids []string
-	for id, i := range tx.Invitations.All() {
+	for _, i := range collect(tx.Invitations.All()) {
 		if which(i) {
-			ids = append(ids, id)
+			del(tx, &tx.State.Invitations, i.ID)
 		}
-	}
-	for _, id := range ids {
-		del(tx, &tx.State.Invitations, id)
 	}
 }
 

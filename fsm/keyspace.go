@@ -368,12 +368,7 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 // growKeyspaces gives the shards of young keyspaces more replicas when there are more stores. Writes wait for a further one
 // only once every shard has it.
 func (tx *Tx) growKeyspaces() {
-	var young []*Keyspace
-	for _, k := range tx.Keyspaces.All() {
-		if k.Grows {
-			young = append(young, k)
-		}
-	}
+	young := slices.DeleteFunc(collect(tx.Keyspaces.All()), func(k *Keyspace) bool { return !k.Grows })
 	stores := 0
 	for _, s := range tx.Stores.All() {
 		if s.Node != "" {
@@ -438,11 +433,7 @@ func shardRowKey(keyspace string, shard int) string {
 // keepKeyspaces puts the keyspaces whose data the nodes keep in the place of those that a snapshot had: it
 // has none of the data. Those that only the snapshot has come back empty.
 func (tx *Tx) keepKeyspaces(before *State) {
-	var list []*Keyspace
-	for _, k := range tx.Keyspaces.All() {
-		list = append(list, k)
-	}
-	for _, k := range list {
+	for _, k := range collect(tx.Keyspaces.All()) {
 		if old, had := before.Keyspaces.Get(k.Name); had && old.Owners == "" || k.Owners != "" {
 			continue
 		}

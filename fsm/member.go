@@ -31,12 +31,7 @@ func (m *Member) revision() *uint64 { return &m.Revision }
 
 // MemberByKey returns the member that has a key.
 func (s *State) MemberByKey(key []byte) (*Member, bool) {
-	for _, m := range s.Members.All() {
-		if bytes.Equal(m.Key, key) {
-			return m, true
-		}
-	}
-	return nil, false
+	return find(&s.Members, func(m *Member) bool { return bytes.Equal(m.Key, key) })
 }
 
 // KeyChain is the public side of the cluster key: one row in a closed cluster.
@@ -231,11 +226,7 @@ func (c RenewClusterKey) Apply(tx *Tx) (any, error) {
 	if !bytes.Equal(before.Public, c.Before) || c.Replaces != 0 && c.Replaces != before.Revision || c.SealKeys != "" && c.SealKeys != tx.SealKeys(c.Remove) {
 		return nil, Errorf(Conflict, "cluster key", "", "cannot be renewed: it or the members have changed meanwhile").WithHint("retry")
 	}
-	var all []*Member
-	for _, m := range tx.Members.All() {
-		all = append(all, m)
-	}
-	for _, m := range all {
+	for _, m := range collect(tx.Members.All()) {
 		if m.Name == c.Remove || c.Sealed[m.Name] == nil {
 			del(tx, &tx.State.Members, m.Name)
 			continue

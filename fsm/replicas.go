@@ -68,22 +68,20 @@ func (s *State) ReplicasAt(keyspace string, shard int) (Replicas, bool) {
 
 // NodeWith returns the node that has a store, "" for none.
 func (s *State) NodeWith(store uint64) string {
-	for _, st := range s.Stores.All() {
-		if st.Number == store {
-			return st.Node
-		}
+	if st, has := s.storeNumbered(store); has {
+		return st.Node
 	}
 	return ""
+}
+
+func (s *State) storeNumbered(number uint64) (*Store, bool) {
+	return find(&s.Stores, func(st *Store) bool { return st.Number == number })
 }
 
 // editReplicas offers every shard to change, and stores those for which it returns true. They
 // get a new version, and a new epoch if change has set that to 0.
 func (tx *Tx) editReplicas(change func(k *Keyspace, shard int, r *Replicas) bool) {
-	var rows []*ReplicaRow
-	for _, row := range tx.Replicas.All() {
-		rows = append(rows, row)
-	}
-	for _, row := range rows {
+	for _, row := range collect(tx.Replicas.All()) {
 		k, _ := tx.Keyspaces.Get(row.Keyspace)
 		tx.editReplicaRow(row, func(n int, r *Replicas) bool { return change(k, row.First+n, r) })
 	}
@@ -228,13 +226,12 @@ func (tx *Tx) fits(k *Keyspace, r *Replicas, c ReplicaChange) bool {
 	case r.Version != c.Version:
 		return false
 	case c.Add != 0:
-		s := tx.storeNumbered(c.Add)
-		return s != nil && s.Node != "" && slices.Contains(r.Target, s.Node) && c.Seen >= s.Since && !slices.Contains(r.InSync, c.Add)
+		s, has := tx.storeNumbered(c.Add)
+		return has && s.Node != "" && slices.Contains(r.Target, s.Node) && c.Seen >= s.Since && !slices.Contains(r.InSync, c.Add)
 	case c.Drop != 0 && (c.Drop == leader || !slices.Contains(r.InSync, c.Drop) || len(r.InSync) <= k.MinInSync):
 		return false
 	case c.Lead != 0:
-		s := tx.storeNumbered(c.Lead)
-		return s != nil && s.Node != "" && (slices.Contains(r.InSync, c.Lead) || c.Alone && !tx.leads(r.Leader))
+		return tx.NodeWith(c.Lead) != "" && (slices.Contains(r.InSync, c.Lead) || c.Alone && !tx.leads(r.Leader))
 	}
 	return true
 }
@@ -260,11 +257,7 @@ func (r *Replicas) take(c ReplicaChange) {
 
 // leads reports whether a store can lead: a node has it that is not down.
 func (tx *Tx) leads(store uint64) bool {
-	s := tx.storeNumbered(store)
-	if s == nil {
-		return false
-	}
-	n, has := tx.Nodes.Get(s.Node)
+	n, has := tx.Nodes.Get(tx.NodeWith(store))
 	return has && n.State != NodeStateDown
 }
 
@@ -295,15 +288,6 @@ const newEpoch = math.MaxUint64
 // lostRevisions is more than the changes that a recovery can have lost.
 const lostRevisions = 1 << 20
 
-func (tx *Tx) storeNumbered(number uint64) *Store {
-	for _, s := range tx.Stores.All() {
-		if s.Number == number {
-			return s
-		}
-	}
-	return nil
-}
-
 // eachReplicas changes count shards of a keyspace; shard gives the number of the n-th.
 func (tx *Tx) eachReplicas(keyspace string, count int, shard func(n int) int, change func(k *Keyspace, n int, r *Replicas) bool) error {
 	k, err := tx.Keyspaces.Lookup(keyspace)
@@ -317,11 +301,7 @@ func (tx *Tx) eachReplicas(keyspace string, count int, shard func(n int) int, ch
 		}
 		at[shard(n)] = n
 	}
-	var rows []*ReplicaRow
-	for _, row := range tx.Replicas.Prefix(keyspace + "/") {
-		rows = append(rows, row)
-	}
-	for _, row := range rows {
+	for _, row := range collect(tx.Replicas.Prefix(keyspace + "/")) {
 		tx.editReplicaRow(row, func(i int, r *Replicas) bool {
 			n, named := at[row.First+i]
 			return named && change(k, n, r)

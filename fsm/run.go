@@ -160,12 +160,8 @@ func (s *State) LookupRun(group string, id int) (*Run, error) {
 
 // RunByInstance returns the run that has an id on a node, or nil.
 func (s *State) RunByInstance(id string) *Run {
-	for _, r := range s.Runs.All() {
-		if r.Instance == id && id != "" {
-			return r
-		}
-	}
-	return nil
+	r, _ := find(&s.Runs, func(r *Run) bool { return r.Instance == id && id != "" })
+	return r
 }
 
 // InstanceOrRun returns an instance, or a run in the form of one: agents and logs treat both alike.

@@ -198,11 +198,7 @@ func (tx *Tx) freeShards(before *State) {
 			newest = max(newest, s.Epoch)
 		}
 	}
-	var rows []*ShardRow
-	for _, row := range tx.Shards.All() {
-		rows = append(rows, row)
-	}
-	for _, row := range rows {
+	for _, row := range collect(tx.Shards.All()) {
 		edit(tx, &tx.State.Shards, row, func(r *ShardRow) {
 			r.Shards = slices.Clone(r.Shards)
 			for n := range r.Shards {

@@ -27,12 +27,7 @@ func (s *Store) revision() *uint64 { return &s.Revision }
 
 // StoreOn returns the store that is attached to a node.
 func (s *State) StoreOn(node string) (*Store, bool) {
-	for _, st := range s.Stores.All() {
-		if st.Node == node {
-			return st, true
-		}
-	}
-	return nil, false
+	return find(&s.Stores, func(st *Store) bool { return st.Node == node })
 }
 
 // AttachStore says that a process of a node has opened its store, and takes part from now on.
@@ -162,13 +157,9 @@ func (tx *Tx) dropUnusedStores() {
 			}
 		}
 	}
-	var unused []string
-	for id, s := range tx.Stores.All() {
+	for _, s := range collect(tx.Stores.All()) {
 		if s.Node == "" && !used[s.Number] {
-			unused = append(unused, id)
+			del(tx, &tx.State.Stores, s.ID)
 		}
-	}
-	for _, id := range unused {
-		del(tx, &tx.State.Stores, id)
 	}
 }

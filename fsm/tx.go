@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -104,6 +105,25 @@ func edit[T any](tx *Tx, t *Table[T], v *T, change func(*T)) *T {
 	c := *v
 	change(&c)
 	return put(tx, t, &c)
+}
+
+// collect returns the rows of a walk. A command that changes them needs the list: a
+// table must not be changed while it is walked.
+func collect[T any](rows iter.Seq2[string, *T]) (list []*T) {
+	for _, row := range rows {
+		list = append(list, row)
+	}
+	return list
+}
+
+// find returns the first row of a table that matches, and whether there is one.
+func find[T any](t *Table[T], matches func(*T) bool) (*T, bool) {
+	for _, row := range t.All() {
+		if matches(row) {
+			return row, true
+		}
+	}
+	return nil, false
 }
 
 // rollback undoes every change since mark, newest first.
