@@ -54,7 +54,7 @@ const (
 )
 
 func (c Envelope) audited() bool {
-	switch auditRules[c.Name] {
+	switch commandsByName[c.Name].audit {
 	case always:
 		return true
 	case ofClients:
@@ -62,15 +62,6 @@ func (c Envelope) audited() bool {
 	}
 	return false
 }
-
-// auditRules indexes the rules of the command table by name.
-var auditRules = func() map[string]auditRule {
-	m := make(map[string]auditRule, len(commands))
-	for _, c := range commands {
-		m[c.name] = c.audit
-	}
-	return m
-}()
 
 // audit returns the line of the audit trail for a command that was applied.
 func (tx *Tx) audit(via string, number int, c Envelope, changes []Change, value any, err error) AuditRecord {

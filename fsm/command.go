@@ -108,11 +108,11 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 
 // Open decodes the command of an envelope.
 func (e Envelope) Open() (Command, error) {
-	decode, ok := decoders[e.Name]
+	known, ok := commandsByName[e.Name]
 	if !ok {
 		return nil, &UnknownCommandError{Name: e.Name}
 	}
-	c, err := decode(e.Body)
+	c, err := known.decode(e.Body)
 	if err != nil {
 		// Not the decoder's own words: the answer may become a row, and those
 		// differ between its versions.
@@ -131,16 +131,16 @@ func (e *UnknownCommandError) Error() string {
 	return fmt.Sprintf("the log holds the command %q, which this version does not know; start a newer paceline on this node", e.Name)
 }
 
-// decoders indexes the table by name.
-var decoders = indexCommands()
+// commandsByName indexes the table.
+var commandsByName = indexCommands()
 
-func indexCommands() map[string]decoder {
-	m := make(map[string]decoder, len(commands))
+func indexCommands() map[string]commandEntry {
+	m := make(map[string]commandEntry, len(commands))
 	for _, c := range commands {
 		if _, twice := m[c.name]; twice {
 			panic("fsm: command " + c.name + " stands in the table twice")
 		}
-		m[c.name] = c.decode
+		m[c.name] = c
 	}
 	return m
 }

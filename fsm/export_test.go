@@ -33,8 +33,8 @@ func (c Planted) Apply(tx *Tx) (any, error) {
 
 // PlantCommands adds the test-only commands to the table until undo is called.
 func PlantCommands() (undo func()) {
-	decoders["Planted"] = as[Planted]
-	return func() { delete(decoders, "Planted") }
+	commandsByName["Planted"] = entry[Planted]()
+	return func() { delete(commandsByName, "Planted") }
 }
 
 // Corrupt changes a row in place, as a reader must never do.

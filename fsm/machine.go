@@ -99,7 +99,7 @@ func applyEntry(s *State, log LogEntry) (Outcome, *State, error) {
 		return Outcome{}, s, err
 	}
 	for _, c := range e.Commands {
-		if _, known := decoders[c.Name]; !known && !c.Ignorable {
+		if _, known := commandsByName[c.Name]; !known && !c.Ignorable {
 			return Outcome{}, s, &UnknownCommandError{Name: c.Name}
 		}
 	}
