@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
 // Planted is a command that exists in tests only: it does what its field says.
@@ -50,4 +52,9 @@ func TableNames(s *State) []string {
 		names = append(names, t.Name())
 	}
 	return names
+}
+
+// Rows yields the rows of the table that has a name. It panics if there is none.
+func Rows(s *State, name string) iter.Seq[any] {
+	return table.Named(s.tables(), name).(*table.Rows).Values
 }

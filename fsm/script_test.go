@@ -3,7 +3,6 @@ package fsm_test
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -132,10 +131,7 @@ func render(t *testing.T, o fsm.Outcome, values bool) string {
 		case o.Results[k].Replayed:
 			b.WriteString("ok, replayed\n")
 		case values:
-			raw, err := json.Marshal(o.Results[k].Value)
-			if err != nil {
-				t.Fatal(err)
-			}
+			raw := marshal(t, o.Results[k].Value)
 			fmt.Fprintf(&b, "%s\n", bytes.ReplaceAll(raw, []byte("},{"), []byte("},\n {")))
 		default:
 			b.WriteString("ok\n")
@@ -162,62 +158,6 @@ func (s *script) table(t *testing.T, d *datadriven.TestData) string {
 	st := s.m.State()
 	var b strings.Builder
 	switch name := d.CmdArgs[0].Key; name {
-	case "nodes":
-		dump(t, &b, &st.Nodes)
-	case "templates":
-		dump(t, &b, &st.Templates)
-	case "templateVersions":
-		dump(t, &b, &st.TemplateVersions)
-	case "groups":
-		dump(t, &b, &st.Groups)
-	case "rollouts":
-		dump(t, &b, &st.Rollouts)
-	case "instances":
-		dump(t, &b, &st.Instances)
-	case "keyspaces":
-		dump(t, &b, &st.Keyspaces)
-	case "replicas":
-		dump(t, &b, &st.Replicas)
-	case "stores":
-		dump(t, &b, &st.Stores)
-	case "shards":
-		dump(t, &b, &st.Shards)
-	case "policies":
-		dump(t, &b, &st.Policies)
-	case "memories":
-		dump(t, &b, &st.Memories)
-	case "windows":
-		dump(t, &b, &st.Windows)
-	case "decisions":
-		dump(t, &b, &st.Decisions)
-	case "activities":
-		dump(t, &b, &st.Activities)
-	case "requests":
-		dump(t, &b, &st.Requests)
-	case "quarantine":
-		dump(t, &b, &st.Quarantine)
-	case "members":
-		dump(t, &b, &st.Members)
-	case "keyChain":
-		dump(t, &b, &st.KeyChains)
-	case "invitations":
-		dump(t, &b, &st.Invitations)
-	case "secrets":
-		dump(t, &b, &st.Secrets)
-	case "tokens":
-		dump(t, &b, &st.Tokens)
-	case "removedNodes":
-		dump(t, &b, &st.RemovedNodes)
-	case "clusters":
-		dump(t, &b, &st.Clusters)
-	case "slotNumbers":
-		dump(t, &b, &st.Sessions.SlotNumbers)
-	case "sessionData":
-		dump(t, &b, &st.Sessions.Data)
-	case "sessionDataEnds":
-		dump(t, &b, &st.Sessions.DataEnds)
-	case "sessionUsages":
-		dump(t, &b, &st.Sessions.Usages)
 	case "sessionKeys":
 		for _, k := range st.Sessions.CookieKeys() {
 			fmt.Fprintf(&b, "%d made at %s: %q\n", k.ID, k.CreatedAt.Format(time.TimeOnly), k.Secret[:])
@@ -227,33 +167,19 @@ func (s *script) table(t *testing.T, d *datadriven.TestData) string {
 		d.ScanArgs(t, "group", &group)
 		dumpSessions(t, &b, st, group)
 	default:
-		t.Fatalf("unknown table %s", name)
+		for row := range fsm.Rows(st, name) {
+			fmt.Fprintf(&b, "%s\n", marshal(t, row))
+		}
 	}
 	return b.String()
 }
 
 func dumpSessions(t *testing.T, b *strings.Builder, s *fsm.State, group string) {
 	t.Helper()
-	stats, err := json.Marshal(s.SessionStats(group))
-	if err != nil {
-		t.Fatal(err)
-	}
-	fmt.Fprintf(b, "%s\n", stats)
+	fmt.Fprintf(b, "%s\n", marshal(t, s.SessionStats(group)))
 	for k, v := range s.SessionsFrom(group, [16]byte{}) {
 		fmt.Fprintf(b, "%x… slot %d, instance %s/%d, epoch %d, seen %s, lives %v\n",
 			k[:4], v.Slot, v.Instance, v.Incarnation, v.Epoch, v.Seen.Format(time.TimeOnly), v.Lives)
-	}
-}
-
-func dump[T any](t *testing.T, b *strings.Builder, table *fsm.Table[T]) {
-	t.Helper()
-	for _, row := range table.All() {
-		raw, err := json.Marshal(row)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Write(raw)
-		b.WriteByte('\n')
 	}
 }
 
@@ -278,14 +204,7 @@ func (s *script) restore(t *testing.T, d *datadriven.TestData) string {
 func (s *script) snapshot(t *testing.T) string {
 	t.Helper()
 	before := s.m.State()
-	var b bytes.Buffer
-	if err := before.WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
-	after, err := fsm.ReadSnapshot(&b)
-	if err != nil {
-		t.Fatal(err)
-	}
+	after := roundTrip(t, before)
 	if after.Digest() != before.Digest() || after.Index() != before.Index() || !after.VerifyDigest() {
 		t.Fatal("the restored state differs")
 	}
