@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -16,9 +18,7 @@ func TestAudit(t *testing.T) {
 	ask := func(actor string, from fsm.Client, cmd fsm.Command) []fsm.AuditRecord {
 		t.Helper()
 		env, err := fsm.Seal(cmd, actor, "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		env.Client = from
 		index++
 		e := fsm.Entry{Time: start, Batch: fsm.BatchID{Node: "n2", Boot: 1, Seq: index}, Commands: []fsm.Envelope{env}}
@@ -62,11 +62,9 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-func marshal(t *testing.T, v any) []byte {
+func marshal(t rapid.TB, v any) []byte {
 	t.Helper()
 	b, err := json.Marshal(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return b
 }

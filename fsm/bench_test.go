@@ -54,13 +54,7 @@ func BenchmarkApply(b *testing.B) {
 func instances(b *testing.B, n int) *fsm.State {
 	b.Helper()
 	m := filled(b, 1)
-	index := uint64(1)
-	put := func(c fsm.Command) {
-		index++
-		if out := apply(b, m, []fsm.LogEntry{entryOf(b, index, c)}); out[0].Errs[0] != nil {
-			b.Fatal(out[0].Errs[0])
-		}
-	}
+	put := func(c fsm.Command) { must(b, applyNext(b, m, c).Errs[0]) }
 	for g := 0; g*5000 < n; g++ {
 		name := fmt.Sprintf("big%d", g)
 		put(fsm.PutGroup{Group: fsm.Group{Name: name, Template: "web", MaxSize: 10_000}})

@@ -176,9 +176,7 @@ func goldenMembers(t *testing.T, index uint64) fsm.LogEntry {
 // fingerprinted is an entry with a write that is known by what its client has sent.
 func fingerprinted(t *testing.T, index uint64) fsm.LogEntry {
 	env, err := fsm.Seal(fsm.SetDesired{Group: "web", To: 3}, "operator", "scaled")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	env.Fingerprint = 1 << 63
 	e := fsm.Entry{Time: start, Commands: []fsm.Envelope{env}}
 	return fsm.LogEntry{Index: index, Term: 1, Data: e.Encode()}
@@ -238,9 +236,7 @@ func TestGoldenFiles(t *testing.T) {
 	var inLog []string
 	for _, e := range log {
 		entry, err := fsm.DecodeEntry(e.Data)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, c := range entry.Commands {
 			inLog = append(inLog, c.Name)
 		}
@@ -252,8 +248,8 @@ func TestGoldenFiles(t *testing.T) {
 	}
 	snap := dumpAll(t, m.State())
 	if *update {
-		writeFile(t, logFile, raw)
-		writeFile(t, snapFile, []byte(snap))
+		must(t, os.WriteFile(logFile, raw, 0o644))
+		must(t, os.WriteFile(snapFile, []byte(snap), 0o644))
 	}
 	if want := readFile(t, logFile); !bytes.Equal(want, raw) {
 		t.Errorf("%s: this version writes another log; an older node could not read it", logFile)
@@ -265,27 +261,16 @@ func TestGoldenFiles(t *testing.T) {
 		rest = rest[2+n:]
 	}
 	restored, err := fsm.ReadSnapshot(bytes.NewReader(readFile(t, snapFile)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if old.State().Digest() != restored.Digest() || restored.Digest() != m.State().Digest() {
 		t.Error("the golden log and the golden snapshot give different states")
-	}
-}
-
-func writeFile(t *testing.T, path string, b []byte) {
-	t.Helper()
-	if err := os.WriteFile(path, b, 0o644); err != nil {
-		t.Fatal(err)
 	}
 }
 
 func readFile(t *testing.T, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return b
 }
 
@@ -346,9 +331,7 @@ func TestUnknownSection(t *testing.T) {
 	row := []byte{4, 'n', 'e', 'w', 's', 3, 'h', 'i', 0}
 	file := append(append(bytes.Clone(good[:end]), withSum(row)...), 0)
 	s, err := fsm.ReadSnapshot(bytes.NewReader(file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if dumpAll(t, s) != string(file) {
 		t.Fatal("the unknown section was not written back")
 	}

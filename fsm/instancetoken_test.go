@@ -12,23 +12,23 @@ import (
 func TestInstanceTokenIsForgotten(t *testing.T) {
 	m := filled(t, 2)
 	token, hash := fsm.NewInstanceToken("01T", [16]byte{1})
-	out := apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1,
+	out := applyNext(t, m,
 		fsm.LaunchInstances{Group: "g1", Term: 1, Launches: []fsm.Launch{{ID: "01T", Node: "n1"}}},
-		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "01T", State: fsm.Starting, TokenSHA256: hash}}})})
+		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "01T", State: fsm.Starting, TokenSHA256: hash}}})
 	if i, final := m.State().InstanceByToken(token); i == nil || !final || i.ID != "01T" {
-		t.Fatalf("got %+v, %v", i, out[0].Errs)
+		t.Fatalf("got %+v, %v", i, out.Errs)
 	}
-	for _, c := range out[0].Changes {
+	for _, c := range out.Changes {
 		if c.Table == "instanceTokens" && (!c.Withheld() || c.New() != nil) {
 			t.Error("watchers are shown the hash")
 		}
 	}
-	apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1,
-		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "01T", State: fsm.Failed}}})})
+	applyNext(t, m,
+		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "01T", State: fsm.Failed}}})
 	if i, final := m.State().InstanceByToken(token); i != nil || !final {
 		t.Errorf("the token is good after the instance has failed: %+v", i)
 	}
-	apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, fsm.ForgetInstances{Instances: []string{"01T"}})})
+	applyNext(t, m, fsm.ForgetInstances{Instances: []string{"01T"}})
 	if strings.Contains(dumpAll(t, m.State()), `"sha256"`) {
 		t.Error("the hash has outlived its instance")
 	}

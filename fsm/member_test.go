@@ -93,11 +93,7 @@ func TestMembers(t *testing.T) {
 		if (err == nil) != (step.says == "") || err != nil && !strings.Contains(err.Error(), step.says) {
 			t.Errorf("step %d: %v, want %q", k, err, step.says)
 		}
-		var names []string
-		for name := range m.State().Members.All() {
-			names = append(names, name)
-		}
-		if has := strings.Join(names, " "); has != step.has {
+		if has := strings.Join(m.State().Members.Keys(""), " "); has != step.has {
 			t.Errorf("step %d: the members are %q, want %q", k, has, step.has)
 		}
 	}
@@ -119,9 +115,7 @@ func as(c fsm.Command) func(*fsm.State) fsm.Command {
 func entryAt(t *testing.T, index int, cmd fsm.Command) fsm.LogEntry {
 	t.Helper()
 	env, err := fsm.Seal(cmd, "", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	e := fsm.Entry{Time: start.Add(time.Duration(index-1) * time.Second), Commands: []fsm.Envelope{env}}
 	return fsm.LogEntry{Index: uint64(index), Term: 1, Data: e.Encode()}
 }

@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -113,9 +114,7 @@ func drawLog(t *rapid.T) []fsm.LogEntry {
 		for range rapid.IntRange(1, 4).Draw(t, "commands") {
 			id := rapid.SampledFrom([]string{"", "", "", "r1", "r2"}).Draw(t, "request")
 			env, err := fsm.Seal(drawCommand(t, k), "test", id)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			e.Commands = append(e.Commands, env)
 		}
 		if at := k % 20; at < len(foreign) && restores {
@@ -128,7 +127,7 @@ func drawLog(t *rapid.T) []fsm.LogEntry {
 
 // prelude is an entry that leaves two healthy instances of a sticky group:
 // chance alone seldom gets there.
-func prelude(t interface{ Fatal(...any) }) fsm.LogEntry {
+func prelude(t rapid.TB) fsm.LogEntry {
 	node := fsm.Node{Name: "n1", Incarnation: 1, Zone: "a", Drivers: []string{"process"}}
 	list := []fsm.Command{
 		fsm.RegisterNode{Node: node},
@@ -151,12 +150,15 @@ func prelude(t interface{ Fatal(...any) }) fsm.LogEntry {
 	return entryOf(t, 1, list...)
 }
 
-func apply(t interface{ Fatal(...any) }, m *fsm.Machine, log []fsm.LogEntry) []fsm.Outcome {
+func apply(t rapid.TB, m *fsm.Machine, log []fsm.LogEntry) []fsm.Outcome {
 	out, err := m.Apply(log)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return out
+}
+
+// applyNext applies commands as the next entry of a machine's log.
+func applyNext(t rapid.TB, m *fsm.Machine, list ...fsm.Command) fsm.Outcome {
+	return apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, list...)})[0]
 }
 
 // TestReplay: the same log gives the same state, whether it is applied entry
@@ -204,20 +206,16 @@ func TestReplay(t *testing.T) {
 	})
 }
 
-func roundTrip(t interface{ Fatal(...any) }, s *fsm.State) *fsm.State {
+func roundTrip(t rapid.TB, s *fsm.State) *fsm.State {
 	r, err := fsm.ReadSnapshot(bytes.NewBufferString(dumpAll(t, s)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return r
 }
 
 // dumpAll is the whole state as a snapshot, whose bytes two equal states share.
-func dumpAll(t interface{ Fatal(...any) }, s *fsm.State) string {
+func dumpAll(t rapid.TB, s *fsm.State) string {
 	var b bytes.Buffer
-	if err := s.WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.WriteSnapshot(&b))
 	return b.String()
 }
 
@@ -404,25 +402,21 @@ func TestReadersSeeOneState(t *testing.T) {
 		}()
 	}
 	for k := range 300 {
-		apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, fsm.SetDesired{Group: "g1", To: k % 4})})
+		applyNext(t, m, fsm.SetDesired{Group: "g1", To: k % 4})
 	}
 	close(stop)
 	for range 2 {
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
+		must(t, <-done)
 	}
 }
 
-func seal(t interface{ Fatal(...any) }, c fsm.Command) fsm.Envelope {
+func seal(t rapid.TB, c fsm.Command) fsm.Envelope {
 	env, err := fsm.Seal(c, "test", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return env
 }
 
-func entryOf(t interface{ Fatal(...any) }, index uint64, list ...fsm.Command) fsm.LogEntry {
+func entryOf(t rapid.TB, index uint64, list ...fsm.Command) fsm.LogEntry {
 	e := fsm.Entry{Time: start}
 	for _, c := range list {
 		e.Commands = append(e.Commands, seal(t, c))
@@ -431,7 +425,7 @@ func entryOf(t interface{ Fatal(...any) }, index uint64, list ...fsm.Command) fs
 }
 
 // filled returns a machine with nodes, one template and n groups of up to 4.
-func filled(t interface{ Fatal(...any) }, n int) *fsm.Machine {
+func filled(t rapid.TB, n int) *fsm.Machine {
 	m := fsm.NewMachine()
 	list := []fsm.Command{
 		fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}}},
@@ -440,13 +434,7 @@ func filled(t interface{ Fatal(...any) }, n int) *fsm.Machine {
 	for k := range n {
 		list = append(list, fsm.PutGroup{Group: fsm.Group{Name: fmt.Sprintf("g%d", k), Template: "web", MaxSize: 4}})
 	}
-	for _, o := range apply(t, m, []fsm.LogEntry{entryOf(t, 1, list...)}) {
-		for _, err := range o.Errs {
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	must(t, errors.Join(applyNext(t, m, list...).Errs...))
 	return m
 }
 
@@ -461,7 +449,7 @@ func TestDurationJSON(t *testing.T) {
 	}
 }
 
-// randomBytes flips one bit of a copy.
+// flipped flips one bit of a copy.
 func flipped(r *rand.Rand, b []byte) []byte {
 	c := slices.Clone(b)
 	bit := r.IntN(len(c) * 8)
@@ -522,4 +510,12 @@ func keysOf(keys ...key) (raw []byte) {
 		raw = append(raw, k[:]...)
 	}
 	return raw
+}
+
+// must ends the test at an error of its set-up.
+func must(t rapid.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -14,7 +14,7 @@ func TestRemovedNodesAreBounded(t *testing.T) {
 	m := fsm.NewMachine()
 	name := func(k int) string { return fmt.Sprintf("n%d", (k*37)%1000) }
 	for k := range 2 * kept {
-		apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, fsm.RemoveNode{Node: name(k), Process: 1})})
+		applyNext(t, m, fsm.RemoveNode{Node: name(k), Process: 1})
 	}
 	s := m.State()
 	if n := s.RemovedNodes.Len(); n != kept {
@@ -38,7 +38,7 @@ func TestARemovedNodeLeavesNoOrigin(t *testing.T) {
 	if !m.State().Origins.Has("n1") {
 		t.Fatal("the batch is not remembered")
 	}
-	apply(t, m, []fsm.LogEntry{entryOf(t, m.State().Index()+1, fsm.RemoveNode{Node: "n1"})})
+	applyNext(t, m, fsm.RemoveNode{Node: "n1"})
 	if m.State().Origins.Has("n1") {
 		t.Error("the origin of a removed node is kept")
 	}

@@ -1,7 +1,6 @@
 package fsm_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -57,10 +56,7 @@ func checkRevisions(t *rapid.T, before, s *fsm.State, contents map[string]string
 		t.Fatalf("index, time or revision has gone back at %d", s.Index())
 	}
 	note := func(key string, revision uint64, row any) {
-		raw, err := json.Marshal(row)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := marshal(t, row)
 		key = fmt.Sprint(key, " at revision ", revision)
 		if had, ok := contents[key]; ok && had != string(raw) {
 			t.Fatalf("%s was %s and is %s", key, had, raw)

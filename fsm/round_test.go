@@ -17,16 +17,13 @@ func (s *script) packRound(t *testing.T, body string) string {
 		fsm.Evaluation
 		Group string
 	}
-	if err := json.Unmarshal([]byte(body), &list); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal([]byte(body), &list))
 	round := fsm.RecordRound{Term: 1, Revision: s.m.State().Revision()}
 	for _, e := range list {
 		e.At, e.Interval = s.m.State().Time(), fsm.Duration(time.Second)
 		round.Add(e.Group, &e.Evaluation, "")
 	}
-	raw, _ := json.Marshal(round)
-	return string(raw)
+	return string(marshal(t, round))
 }
 
 // fullEvaluation has a value in every field.

@@ -22,9 +22,7 @@ type holder struct {
 func (h *holder) ask(actor string, cmd fsm.Command) error {
 	h.t.Helper()
 	env, err := fsm.Seal(cmd, actor, "")
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	must(h.t, err)
 	h.index++
 	e := fsm.Entry{Time: start, Commands: []fsm.Envelope{env}}
 	return apply(h.t, h.m, []fsm.LogEntry{{Index: h.index, Term: 1, Data: e.Encode()}})[0].Errs[0]
@@ -33,17 +31,13 @@ func (h *holder) ask(actor string, cmd fsm.Command) error {
 func (h *holder) must(cmds ...fsm.Command) {
 	h.t.Helper()
 	for _, cmd := range cmds {
-		if err := h.ask("admin", cmd); err != nil {
-			h.t.Fatal(err)
-		}
+		must(h.t, h.ask("admin", cmd))
 	}
 }
 
 func (h *holder) actor(token string) string {
 	t, err := h.m.State().Tokens.Lookup(token)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	must(h.t, err)
 	return t.Actor()
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
@@ -20,7 +22,7 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // sticky returns a machine with a group "web" of n running, healthy instances
 // and a service with a strategy.
-func sticky(t interface{ Fatal(...any) }, n int, strategy string) *fsm.Machine {
+func sticky(t rapid.TB, n int, strategy string) *fsm.Machine {
 	m := fsm.NewMachine()
 	step(t, m, 0, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}}})
 	step(t, m, 0, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "@sample"}})
@@ -33,7 +35,7 @@ func sticky(t interface{ Fatal(...any) }, n int, strategy string) *fsm.Machine {
 }
 
 // launch starts the instances from number first to last.
-func launch(t interface{ Fatal(...any) }, m *fsm.Machine, first, last int) {
+func launch(t rapid.TB, m *fsm.Machine, first, last int) {
 	for ; first <= last; first += 1000 {
 		var launches []fsm.Launch
 		var reports []fsm.InstanceReport
@@ -55,45 +57,37 @@ func inst(k int) string { return fmt.Sprintf("01JX000000000000%010d", k) }
 
 // step applies one command, some seconds after the start, and returns its
 // value.
-func step(t interface{ Fatal(...any) }, m *fsm.Machine, second int, c fsm.Command) any {
+func step(t rapid.TB, m *fsm.Machine, second int, c fsm.Command) any {
 	v, err := try(t, m, second, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return v
 }
 
-func try(t interface{ Fatal(...any) }, m *fsm.Machine, second int, c fsm.Command) (any, error) {
+func try(t rapid.TB, m *fsm.Machine, second int, c fsm.Command) (any, error) {
 	out := apply(t, m, entryOf(t, m, second, c))
 	return out.Results[0].Value, out.Errs[0]
 }
 
 // entryOf returns the next entry of a machine's log.
-func entryOf(t interface{ Fatal(...any) }, m *fsm.Machine, second int, list ...fsm.Command) fsm.LogEntry {
+func entryOf(t rapid.TB, m *fsm.Machine, second int, list ...fsm.Command) fsm.LogEntry {
 	e := fsm.Entry{Time: start.Add(time.Duration(second) * time.Second)}
 	for _, c := range list {
 		env, err := fsm.Seal(c, "test", "")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		e.Commands = append(e.Commands, env)
 	}
 	return fsm.LogEntry{Index: m.State().Index() + 1, Term: 1, Data: e.Encode()}
 }
 
-func apply(t interface{ Fatal(...any) }, m *fsm.Machine, e fsm.LogEntry) fsm.Outcome {
+func apply(t rapid.TB, m *fsm.Machine, e fsm.LogEntry) fsm.Outcome {
 	out, err := m.Apply([]fsm.LogEntry{e})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return out[0]
 }
 
-func snapshot(t interface{ Fatal(...any) }, s *fsm.State) *bytes.Buffer {
+func snapshot(t rapid.TB, s *fsm.State) *bytes.Buffer {
 	var b bytes.Buffer
-	if err := s.WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.WriteSnapshot(&b))
 	return &b
 }
 
@@ -113,7 +107,7 @@ func randomKeys(r *rand.Rand, n int) (raw []byte) {
 }
 
 // manySessions returns a machine with a million sessions.
-func manySessions(t interface{ Fatal(...any) }, instances int) *fsm.Machine {
+func manySessions(t rapid.TB, instances int) *fsm.Machine {
 	m := sticky(t, instances, fsm.StickyTable)
 	r := rand.New(rand.NewPCG(1, 1))
 	for n := 0; n < million; n += 4000 {
@@ -301,5 +295,13 @@ func BenchmarkExpireSessions(b *testing.B) {
 			}
 			report(b, scans)
 		})
+	}
+}
+
+// must ends the test at an error of its set-up.
+func must(t rapid.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

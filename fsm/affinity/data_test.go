@@ -115,9 +115,7 @@ func TestSecretsAreHidden(t *testing.T) {
 		fmt.Fprintf(&log, verb+verb+verb+"\n", keys, keys[0].Secret, rotate)
 	}
 	raw, err := json.Marshal(keys)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	log.Write(raw)
 	for _, as := range []string{"%s", "%x", "%X", "%d", "%o", "%b"} {
 		shown := strings.Trim(fmt.Sprintf(as, []byte(secret)), "[]")

@@ -345,9 +345,7 @@ func (r *sessionRun) disturb(t *rapid.T) {
 		return
 	case kind == "snapshot":
 		s, err := fsm.ReadSnapshot(snapshot(t, r.m.State())) // it compares the digests
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		r.m.Replace(s)
 		return
 	case kind == "launch" && !exists:

@@ -32,9 +32,7 @@ func (m treeModel) keysFrom(from key) (keys []key) {
 	return keys
 }
 
-func (m treeModel) check(t interface {
-	Fatalf(string, ...any)
-}, from key) {
+func (m treeModel) check(t rapid.TB, from key) {
 	keys := m.keysFrom(from)
 	n := 0
 	m.tree.Scan(from, func(k key, slot uint32) bool {
