@@ -21,11 +21,7 @@ func activityRoutes() []*route {
 // listAllActivities merges the groups' activities. The state keeps a bounded number of
 // them for each group.
 func listAllActivities(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

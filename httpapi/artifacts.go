@@ -114,11 +114,7 @@ func deleteArtifact(c *call) error {
 }
 
 func listArtifacts(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

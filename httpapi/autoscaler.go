@@ -34,11 +34,7 @@ func autoscalerRoutes() []*route {
 }
 
 func getWhy(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	g, err := s.Groups.Lookup(c.param("group"))
+	s, g, err := stateWith(c, c.group)
 	if err != nil {
 		return err
 	}
@@ -58,11 +54,7 @@ func getWhy(c *call) error {
 func suspensions(s *fsm.State) *fsm.Table[fsm.Suspension] { return &s.Suspensions }
 
 func listSuspensions(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

@@ -17,11 +17,7 @@ type Fleet interface {
 }
 
 func previewDrain(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	n, err := s.Nodes.Lookup(c.param("node"))
+	s, n, err := stateWith(c, c.node)
 	if err != nil {
 		return err
 	}
@@ -36,11 +32,7 @@ func previewDrain(c *call) error {
 }
 
 func listInstanceChecks(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	i, err := s.Instances.Lookup(c.param("instance"))
+	s, i, err := stateWith(c, c.instance)
 	if err != nil {
 		return err
 	}

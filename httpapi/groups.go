@@ -40,11 +40,7 @@ func groupRoutes() []*route {
 func groups(s *fsm.State) *fsm.Table[fsm.Group] { return &s.Groups }
 
 func listGroups(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
@@ -53,10 +49,11 @@ func listGroups(c *call) error {
 	return list(c, p, withCounts(s, s.Groups.From(p.from())), nil, keep)
 }
 
-func getGroup(c *call) error {
-	find := func(s *fsm.State) (*fsm.Group, error) { return s.Groups.Lookup(c.param("group")) }
-	return show(c, find)
+func (c *call) group(s *fsm.State) (*fsm.Group, error) {
+	return s.Groups.Lookup(c.param("group"))
 }
+
+func getGroup(c *call) error { return show(c, c.group) }
 
 // groupResource is how groups are written. It is never changed.
 var groupResource = resource[fsm.Group]{
@@ -130,11 +127,7 @@ func retryGroup(c *call) error {
 
 // groupStatus gives a group with its instances, its last change of size, and what is wrong.
 func groupStatus(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	g, err := s.Groups.Lookup(c.param("group"))
+	s, g, err := stateWith(c, c.group)
 	if err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func (c *call) historyGroup(s *fsm.State, err error) (*fsm.Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.Groups.Lookup(c.param("group"))
+	return c.group(s)
 }
 
 func importHistory(c *call) error {

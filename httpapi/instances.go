@@ -68,11 +68,7 @@ func (c *call) keepInstance() func(*fsm.Instance) bool {
 }
 
 func listInstances(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
@@ -92,10 +88,11 @@ func listGroupInstances(c *call) error {
 	return list(c, p, s.InstancesOf(g.Name), skip, c.keepInstance())
 }
 
-func getInstance(c *call) error {
-	find := func(s *fsm.State) (*fsm.Instance, error) { return s.Instances.Lookup(c.param("instance")) }
-	return show(c, find)
+func (c *call) instance(s *fsm.State) (*fsm.Instance, error) {
+	return s.Instances.Lookup(c.param("instance"))
 }
+
+func getInstance(c *call) error { return show(c, c.instance) }
 
 func stopInstance(c *call) error {
 	id := c.param("instance")

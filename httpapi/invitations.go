@@ -56,11 +56,7 @@ func createInvitation(c *call) error {
 }
 
 func listInvitations(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

@@ -48,11 +48,7 @@ func keyspaceRoutes() []*route {
 func keyspaces(s *fsm.State) *fsm.Table[fsm.Keyspace] { return &s.Keyspaces }
 
 func listKeyspaces(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
@@ -103,11 +99,7 @@ func deleteKeyspace(c *call) error {
 }
 
 func listShards(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
@@ -128,11 +120,7 @@ func listShards(c *call) error {
 }
 
 func lookupKey(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	k, err := c.keyspace(s)
+	s, k, err := stateWith(c, c.keyspace)
 	if err != nil {
 		return err
 	}
@@ -183,11 +171,7 @@ func releaseShards(c *call) error {
 const behindTimeout = time.Second
 
 func keyspaceStatus(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	k, err := c.keyspace(s)
+	s, k, err := stateWith(c, c.keyspace)
 	if err != nil {
 		return err
 	}

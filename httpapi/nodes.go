@@ -36,21 +36,18 @@ func nodeRoutes() []*route {
 func nodes(s *fsm.State) *fsm.Table[fsm.Node] { return &s.Nodes }
 
 func listNodes(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
 	return list(c, p, s.Nodes.From(p.from()), nil, nil)
 }
 
-func getNode(c *call) error {
-	find := func(s *fsm.State) (*fsm.Node, error) { return s.Nodes.Lookup(c.param("node")) }
-	return show(c, find)
+func (c *call) node(s *fsm.State) (*fsm.Node, error) {
+	return s.Nodes.Lookup(c.param("node"))
 }
+
+func getNode(c *call) error { return show(c, c.node) }
 
 func drainNode(drain bool) func(*call) error {
 	return func(c *call) error {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // page is which part of a listing is wanted. Rows come in the order of their
@@ -29,6 +30,26 @@ func (c *call) page() (page, error) {
 		p.after = string(key[1:])
 	}
 	return p, nil
+}
+
+// statePage is what a listing of the state begins with.
+func (c *call) statePage() (page, *fsm.State, error) {
+	p, err := c.page()
+	if err != nil {
+		return p, nil, err
+	}
+	s, err := c.state()
+	return p, s, err
+}
+
+// groupPage is what every listing below a group begins with.
+func (c *call) groupPage() (page, *fsm.State, *fsm.Group, error) {
+	p, s, err := c.statePage()
+	if err != nil {
+		return p, nil, nil, err
+	}
+	g, err := c.group(s)
+	return p, s, g, err
 }
 
 // cursorVersion tells apart the formats that cursors may have over time.

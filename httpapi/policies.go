@@ -41,23 +41,9 @@ func listPolicies(c *call) error {
 	return list(c, p, s.Policies.Prefix(group.Name+"/"), skip, nil)
 }
 
-// groupPage is what every listing below a group begins with.
-func (c *call) groupPage() (page, *fsm.State, *fsm.Group, error) {
-	p, err := c.page()
-	if err != nil {
-		return p, nil, nil, err
-	}
-	s, err := c.state()
-	if err != nil {
-		return p, nil, nil, err
-	}
-	g, err := s.Groups.Lookup(c.param("group"))
-	return p, s, g, err
-}
-
 func getPolicy(c *call) error {
 	find := func(s *fsm.State) (*fsm.Policy, error) {
-		if _, err := s.Groups.Lookup(c.param("group")); err != nil {
+		if _, err := c.group(s); err != nil {
 			return nil, err
 		}
 		return s.Policies.Lookup(c.policyKey())

@@ -34,6 +34,16 @@ func (c *call) state() (*fsm.State, error) {
 	return c.consistent()
 }
 
+// stateWith returns [call.state] with the row that the path names.
+func stateWith[T any](c *call, find func(*fsm.State) (*T, error)) (*fsm.State, *T, error) {
+	s, err := c.state()
+	if err != nil {
+		return nil, nil, err
+	}
+	row, err := find(s)
+	return s, row, err
+}
+
 // unconfirmed is the answer of a node that started a moment ago, or without a
 // quorum, and cannot know whether what it does not find exists.
 func (c *call) unconfirmed() error {
@@ -170,11 +180,7 @@ func showAs[T any](c *call, find func(*fsm.State) (*T, error), tell func(*T) err
 	}
 	until := time.Now().Add(wait)
 	for {
-		s, err := c.state()
-		if err != nil {
-			return err
-		}
-		row, err := find(s)
+		s, row, err := stateWith(c, find)
 		if err != nil {
 			return err
 		}

@@ -67,11 +67,7 @@ func (c *call) expectedRollout() (int, error) {
 }
 
 func listAllRollouts(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

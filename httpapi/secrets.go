@@ -104,11 +104,7 @@ func hideSecret(s *fsm.Secret) *fsm.Secret {
 }
 
 func listSecrets(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

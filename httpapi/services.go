@@ -74,11 +74,7 @@ func endpointsAmong(s *fsm.State, instances iter.Seq2[string, *fsm.Instance]) []
 }
 
 func listServices(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

@@ -151,11 +151,7 @@ func getSession(c *call) error {
 	if err != nil {
 		return err
 	}
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	g, err := s.Groups.Lookup(c.param("group"))
+	s, g, err := stateWith(c, c.group)
 	if err != nil {
 		return err
 	}
@@ -184,11 +180,7 @@ func deleteSession(c *call) error {
 }
 
 func sessionStats(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	g, err := s.Groups.Lookup(c.param("group"))
+	s, g, err := stateWith(c, c.group)
 	if err != nil {
 		return err
 	}

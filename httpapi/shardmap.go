@@ -21,11 +21,7 @@ const (
 )
 
 func getShardMap(c *call) error {
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	k, err := c.keyspace(s)
+	s, k, err := stateWith(c, c.keyspace)
 	if err != nil {
 		return err
 	}
@@ -117,11 +113,7 @@ func getKeyCopies(c *call) error {
 		return err
 	}
 	defer cancel()
-	s, err := c.state()
-	if err != nil {
-		return err
-	}
-	k, err := c.keyspace(s)
+	s, k, err := stateWith(c, c.keyspace)
 	if err != nil {
 		return err
 	}

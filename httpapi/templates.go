@@ -31,11 +31,7 @@ func templateRoutes() []*route {
 func templates(s *fsm.State) *fsm.Table[fsm.Template] { return &s.Templates }
 
 func listTemplates(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

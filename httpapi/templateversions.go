@@ -23,11 +23,7 @@ func templateVersionRoutes() []*route {
 }
 
 func listTemplateVersions(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}

@@ -66,11 +66,7 @@ func createToken(c *call) error {
 }
 
 func listTokens(c *call) error {
-	p, err := c.page()
-	if err != nil {
-		return err
-	}
-	s, err := c.state()
+	p, s, err := c.statePage()
 	if err != nil {
 		return err
 	}
