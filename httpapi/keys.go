@@ -48,43 +48,46 @@ func keyRoutes() []*route {
 	// Values may be secrets, and are no business of a dashboard.
 	return []*route{
 		{id: "get-key", method: http.MethodGet, path: one, tag: tag, summary: "Read the value of a key",
-			access: Viewer, data: dataRead, produces: "*/*", headers: []string{"ETag", client.HeaderExpiresAt}, handle: getKey,
+			access: Viewer, data: dataRead, produces: "*/*", headers: []string{"ETag", client.HeaderExpiresAt}, handle: withKeys(getKey),
 			query: []param{level, {name: "maxStale", kind: "string", doc: "Let any replica answer that was up to date at most so long ago, such as 5s. Without it the answer has every acknowledged write."}}},
 		{id: "put-key", method: http.MethodPut, path: one, tag: tag, summary: "Write the value of a key, up to 1 MiB of any type",
-			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, headers: []string{"ETag"}, handle: putKey,
+			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, headers: []string{"ETag"}, handle: withKeys(putKey),
 			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m; for ever by default."}}},
 		{id: "delete-key", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a key",
-			access: Viewer, data: dataWrite, conditional: true, status: http.StatusNoContent, handle: deleteKey, query: []param{level}},
+			access: Viewer, data: dataWrite, conditional: true, status: http.StatusNoContent, handle: withKeys(deleteKey), query: []param{level}},
 		{id: "list-keys", method: http.MethodGet, path: all, tag: tag, summary: "List keys and values in the order of the keys",
-			access: Viewer, data: dataRead, paged: true, answer: client.List[client.KeyValue]{}, handle: listKeys,
+			access: Viewer, data: dataRead, paged: true, answer: client.List[client.KeyValue]{}, handle: withKeys(listKeys),
 			query: []param{level, {name: "prefix", kind: "string", doc: "Only keys that begin so."}}},
 		{id: "get-key-copies", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/copies", tag: tag, summary: "Compare the copies of a key on the nodes of its shard",
-			access: Viewer, data: dataRead, read: true, answer: client.KeyCopies{}, handle: getKeyCopies,
+			access: Viewer, data: dataRead, read: true, answer: client.KeyCopies{}, handle: withKeys(getKeyCopies),
 			query: []param{{name: "key", kind: "string", doc: "The key."}}},
 		{id: "get-keyspace-load", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/load", tag: tag, summary: "What the shards of a keyspace have and are asked for, the greatest first",
-			access: Viewer, answer: client.KeyspaceLoad{}, handle: keyspaceLoad,
+			access: Viewer, answer: client.KeyspaceLoad{}, handle: withKeys(keyspaceLoad),
 			query: []param{
 				{name: "by", kind: "string", doc: "What is compared: requests (the default), keys or bytes."},
 				{name: "limit", kind: "integer", doc: "How many shards there are at most; 20 by default."},
 			}},
 		{id: "reshard-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/reshard", tag: tag, summary: "Split the shards of a keyspace until there are more, while all of them serve",
-			access: Operator, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, handle: reshardKeyspace},
+			access: Operator, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, handle: withKeys(reshardKeyspace)},
 		{id: "recover-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/recover", tag: tag, summary: "Serve shards again whose replicas are lost, from the newest data that is left",
-			access: Admin, answer: client.Recovered{}, handle: recoverKeyspace,
+			access: Admin, answer: client.Recovered{}, handle: withKeys(recoverKeyspace),
 			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Do it although nodes cannot be asked, which may have newer data."}}},
 	}
 }
 
-// keys returns what keeps the data, and a context that ends when the client must have an answer.
-func (c *call) keys() (Keys, context.Context, context.CancelFunc, error) {
-	if c.s.cfg.Keys == nil {
-		return nil, nil, nil, fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "has no store")
+// withKeys gives a handler what keeps the data, and a context that ends when the client must have an answer.
+func withKeys(handle func(context.Context, *call, Keys) error) func(*call) error {
+	return func(c *call) error {
+		if c.s.cfg.Keys == nil {
+			return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "has no store")
+		}
+		if c.gin.Request.Header.Get(client.HeaderIdempotencyKey) != "" {
+			return invalidField("request", "", client.HeaderIdempotencyKey, "is not offered for keys; make the write conditional with If-Match")
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.WriteTimeout)
+		defer cancel()
+		return handle(ctx, c, c.s.cfg.Keys)
 	}
-	if c.gin.Request.Header.Get(client.HeaderIdempotencyKey) != "" {
-		return nil, nil, nil, invalidField("request", "", client.HeaderIdempotencyKey, "is not offered for keys; make the write conditional with If-Match")
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.WriteTimeout)
-	return c.s.cfg.Keys, ctx, cancel, nil
 }
 
 // keyAge returns how old an answer is that the leader of a shard has confirmed: 0. There is no such leader if all replicas of the
@@ -103,12 +106,7 @@ func (c *call) keyAge(ctx context.Context, keys Keys) (time.Duration, error) {
 
 func errNoKey(key string) error { return fsm.Errorf(fsm.NotFound, "key", key, "does not exist") }
 
-func getKey(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func getKey(ctx context.Context, c *call, keys Keys) error {
 	maxStale, err := c.span("maxStale", -1, maxWait)
 	if err != nil {
 		return err
@@ -146,14 +144,10 @@ func getKey(c *call) error {
 	return nil
 }
 
-func putKey(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func putKey(ctx context.Context, c *call, keys Keys) error {
 	ttl := time.Duration(0)
-	if v := c.query.Get("ttl"); v != "" || c.query.Has("ttl") {
+	if v := c.query.Get("ttl"); c.query.Has("ttl") {
+		var err error
 		if ttl, err = time.ParseDuration(v); err != nil || ttl <= 0 {
 			return invalidField("query", "", "ttl", "must be a duration above 0, such as 30m")
 		}
@@ -182,12 +176,7 @@ func putKey(c *call) error {
 	return c.json(http.StatusOK, client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: v.Expires})
 }
 
-func deleteKey(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func deleteKey(ctx context.Context, c *call, keys Keys) error {
 	condition, err := c.condition(nil)
 	if err != nil {
 		return err
@@ -207,12 +196,7 @@ func deleteKey(c *call) error {
 	return c.empty(http.StatusNoContent)
 }
 
-func reshardKeyspace(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func reshardKeyspace(ctx context.Context, c *call, keys Keys) error {
 	var req client.ReshardRequest
 	if err := c.body(&req, nil); err != nil {
 		return err
@@ -225,12 +209,7 @@ func reshardKeyspace(c *call) error {
 	return c.json(http.StatusOK, k)
 }
 
-func recoverKeyspace(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func recoverKeyspace(ctx context.Context, c *call, keys Keys) error {
 	n, err := keys.Recover(ctx, c.param("keyspace"), c.flag("acceptLoss"))
 	if err != nil {
 		return err
@@ -238,16 +217,11 @@ func recoverKeyspace(c *call) error {
 	return c.json(http.StatusOK, client.Recovered{Shards: n})
 }
 
-func listKeys(c *call) error {
+func listKeys(ctx context.Context, c *call, keys Keys) error {
 	p, err := c.page()
 	if err != nil {
 		return err
 	}
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
 	age, err := c.keyAge(ctx, keys)
 	if err != nil {
 		return err
@@ -276,12 +250,7 @@ func listKeys(c *call) error {
 // usualTop is how many shards a list of the greatest has.
 const usualTop = 20
 
-func keyspaceLoad(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func keyspaceLoad(ctx context.Context, c *call, keys Keys) error {
 	size := func(l client.ShardLoad) float64 { return l.Requests }
 	switch by := c.query.Get("by"); by {
 	case "", "requests":
@@ -292,11 +261,9 @@ func keyspaceLoad(c *call) error {
 	default:
 		return invalidField("query", "", "by", "must be requests, keys or bytes")
 	}
-	limit := usualTop
-	if v := c.query.Get("limit"); v != "" {
-		if limit, err = strconv.Atoi(v); err != nil || limit < 1 {
-			return invalidField("query", "", "limit", "must be a number above 0")
-		}
+	limit, err := strconv.Atoi(cmp.Or(c.query.Get("limit"), strconv.Itoa(usualTop)))
+	if err != nil || limit < 1 {
+		return invalidField("query", "", "limit", "must be a number above 0")
 	}
 	list, silent, err := keys.Load(ctx, c.param("keyspace"))
 	if err != nil {

@@ -107,12 +107,7 @@ func addProgress(ctx context.Context, keys Keys, k *fsm.Keyspace, moves []client
 	}
 }
 
-func getKeyCopies(c *call) error {
-	keys, ctx, cancel, err := c.keys()
-	if err != nil {
-		return err
-	}
-	defer cancel()
+func getKeyCopies(ctx context.Context, c *call, keys Keys) error {
 	s, k, err := stateWith(c, c.keyspace)
 	if err != nil {
 		return err
