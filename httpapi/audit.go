@@ -51,11 +51,7 @@ func listAudit(c *call) error {
 	if until := c.number("until", 0); until != 0 {
 		q.Until = time.UnixMilli(int64(until))
 	}
-	list, err := c.s.cfg.Audit.List(c.ctx, q)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, list)
+	return c.result(c.s.cfg.Audit.List(c.ctx, q))
 }
 
 func verifyAudit(c *call) error {
@@ -63,11 +59,7 @@ func verifyAudit(c *call) error {
 		return errNoAudit(c.s.cfg.Node)
 	}
 	c.unhurried()
-	report, err := c.s.cfg.Audit.Verify(c.ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, report)
+	return c.result(c.s.cfg.Audit.Verify(c.ctx))
 }
 
 func errNoAudit(node string) error {

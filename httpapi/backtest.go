@@ -66,10 +66,7 @@ func (c *call) simulate(in client.BacktestInput, run func(context.Context, whati
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fsm.Errorf(fsm.Invalid, "", "", "the backtest takes more than %s", client.BacktestTimeout).WithHint("ask for fewer days, or run it on a file")
 	}
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, answer)
+	return c.result(answer, err)
 }
 
 // recordedLoad reads the history that a backtest asks for, in fine steps if those reach back as far.
@@ -138,11 +135,7 @@ func getCost(c *call) error {
 	if err != nil {
 		return err
 	}
-	cost, err := c.costOf(s, g)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, cost)
+	return c.result(c.costOf(s, g))
 }
 
 func listCosts(c *call) error {

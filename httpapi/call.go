@@ -216,6 +216,14 @@ func putBuffer(b *buffer) {
 // json answers with a value.
 func (c *call) json(status int, v any) error { return c.render(status, typeJSON, v) }
 
+// result answers with the value of a call that may have failed.
+func (c *call) result(v any, err error) error {
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, v)
+}
+
 func (c *call) render(status int, mediaType []string, v any) error {
 	b := buffers.Get().(*buffer)
 	defer putBuffer(b)

@@ -43,20 +43,12 @@ func getTraffic(c *call) error {
 	if c.s.cfg.Traffic == nil {
 		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
 	}
-	t, err := c.s.cfg.Traffic.TrafficSince(c.ctx, c.since())
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, t)
+	return c.result(c.s.cfg.Traffic.TrafficSince(c.ctx, c.since()))
 }
 
 func getTrafficDetails(c *call) error {
 	if c.s.cfg.Traffic == nil {
 		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
 	}
-	t, err := c.s.cfg.Traffic.TrafficDetails(c.ctx, c.query.Get("group"))
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, t)
+	return c.result(c.s.cfg.Traffic.TrafficDetails(c.ctx, c.query.Get("group")))
 }
