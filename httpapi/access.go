@@ -1,6 +1,10 @@
 package httpapi
 
-import "github.com/pacelinehq/paceline/fsm"
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
 
 // Access is what a caller must be to use a route.
 type Access string
@@ -25,19 +29,7 @@ const Instance Access = "instance"
 
 // rank orders the levels; 0 is not a level.
 func (a Access) rank() int {
-	switch a {
-	case Public:
-		return 1
-	case Viewer:
-		return 2
-	case Operator:
-		return 3
-	case Deployer:
-		return 4
-	case Admin:
-		return 5
-	}
-	return 0
+	return slices.Index([]Access{Public, Viewer, Operator, Deployer, Admin}, a) + 1
 }
 
 // allows reports whether a caller of level a may use a route of level need. A

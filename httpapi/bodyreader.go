@@ -50,8 +50,7 @@ func (f *faults) read(raw []byte, v any) error {
 
 func notJSON(raw []byte, err error) error {
 	line := 1
-	var at *jsontext.SyntacticError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		line, err = 1+bytes.Count(raw[:min(int(at.ByteOffset), len(raw))], []byte("\n")), at.Err
 	}
 	e := fsm.Errorf(fsm.Invalid, "body", "", "is not valid JSON: line %d: %v", line, err)

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -118,11 +119,7 @@ func (c *call) handle() error {
 		}
 		ctx = fsm.WithRequestID(ctx, key)
 	}
-	timeout := c.s.cfg.WriteTimeout
-	if c.route.timeout > 0 {
-		timeout = c.route.timeout
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.route.timeout, c.s.cfg.WriteTimeout))
 	defer cancel()
 	c.ctx = ctx
 	return c.route.handle(c)

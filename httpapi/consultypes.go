@@ -3,6 +3,7 @@ package httpapi
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"net"
 	"strconv"
 
@@ -87,9 +88,7 @@ func consulEntryOf(s *fsm.State, g *fsm.Group, e *client.ServiceEndpoint) consul
 		if at, _, err := net.SplitHostPort(n.API); err == nil && at != "" {
 			node.Address, node.TaggedAddresses["lan"] = at, at
 		}
-		for k, v := range n.Labels {
-			node.Meta[k] = v
-		}
+		maps.Copy(node.Meta, n.Labels)
 	}
 	status, output := "critical", "the instance is "+string(e.Health)
 	switch {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -123,27 +124,20 @@ func (f *faults) err() error {
 	if len(all) == 0 {
 		return nil
 	}
-	noun := f.noun
-	if noun == "" {
-		noun = "body"
-	}
-	return &fsm.Error{Kind: fsm.Invalid, Noun: noun, Key: f.key, Message: "is not valid", Fields: all, Hint: f.hint}
+	return &fsm.Error{Kind: fsm.Invalid, Noun: cmp.Or(f.noun, "body"), Key: f.key, Message: "is not valid", Fields: all, Hint: f.hint}
 }
 
 func (f *faults) add(field, format string, args ...any) {
 	if len(f.list) >= MaxFieldErrors {
 		return
 	}
-	if field == "" {
-		field = "body"
-	}
-	f.list = append(f.list, fsm.FieldError{Field: field, Message: fmt.Sprintf(format, args...)})
+	f.list = append(f.list, fsm.FieldError{Field: cmp.Or(field, "body"), Message: fmt.Sprintf(format, args...)})
 }
 
 // merge adds the noun's own complaints, except those that follow from others.
 func (f *faults) merge(err error) {
-	var e *fsm.Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*fsm.Error](err)
+	if !ok {
 		return
 	}
 	f.noun, f.key, f.hint = e.Noun, e.Key, e.Hint
@@ -180,12 +174,9 @@ func notFoundPath(path string) error {
 // methodNotAllowed may get the route of a collection's members: whoever tries to POST to the
 // collection wants that one.
 func methodNotAllowed(method, path, allow string, member *route) error {
-	if allow == "" {
-		allow = http.MethodGet
-	}
 	if method == http.MethodPost && member != nil {
 		return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "has no POST").
 			WithHint("the client names what it creates: %s %s", member.method, member.path)
 	}
-	return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "has no %s", method).WithHint("it has: %s", allow)
+	return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "has no %s", method).WithHint("it has: %s", cmp.Or(allow, http.MethodGet))
 }

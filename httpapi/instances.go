@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"io"
 	"math"
 	"net/http"
@@ -96,10 +97,7 @@ func getInstance(c *call) error { return show(c, c.instance) }
 
 func stopInstance(c *call) error {
 	id := c.param("instance")
-	cause := c.query.Get("reason")
-	if cause == "" {
-		cause = "stopped by hand"
-	}
+	cause := cmp.Or(c.query.Get("reason"), "stopped by hand")
 	if len(cause) > maxReason {
 		return invalidField("query", "", "reason", "has "+strconv.Itoa(len(cause))+" bytes, at most "+strconv.Itoa(maxReason)+" are allowed")
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -41,14 +42,7 @@ func createInvitation(c *call) error {
 	if c.s.cfg.Inviter == nil {
 		return errNoInviter()
 	}
-	uses, ttl := req.Uses, time.Duration(req.TTL)
-	if uses == 0 {
-		uses = 1
-	}
-	if ttl == 0 {
-		ttl = defaultInvitationTTL
-	}
-	made, err := c.s.cfg.Inviter.Invite(c.ctx, uses, ttl)
+	made, err := c.s.cfg.Inviter.Invite(c.ctx, cmp.Or(req.Uses, 1), cmp.Or(req.TTL.Std(), defaultInvitationTTL))
 	if err != nil {
 		return err
 	}

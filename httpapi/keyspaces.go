@@ -263,10 +263,8 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		for _, name := range v.InSync {
 			node(name).Replicas++
 		}
-		for _, name := range v.Target {
-			if !slices.Contains(v.InSync, name) {
-				node(name).Coming++
-			}
+		for _, name := range newNodes(v) {
+			node(name).Coming++
 		}
 	}
 	for _, n := range byName {

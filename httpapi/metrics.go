@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -67,10 +68,7 @@ func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
 
 // add makes a route's series. It must not be called once requests are served.
 func (m *metrics) add(r *route) {
-	method := r.method
-	if method == "" {
-		method = "any"
-	}
+	method := cmp.Or(r.method, "any")
 	rm := &routeMetrics{
 		latency:  m.latency.WithLabelValues(r.path, method),
 		inFlight: m.inFlight.WithLabelValues(r.path, method),
@@ -87,9 +85,7 @@ func (m *metrics) alias(r, as *route) { m.byRoute[r] = m.byRoute[as] }
 func (m *metrics) of(r *route) *routeMetrics { return m.byRoute[r] }
 
 func (m *routeMetrics) count(status int, took time.Duration, untimed bool) {
-	if c := m.codes[min(max(status/100, 2), 5)]; c != nil {
-		c.Inc()
-	}
+	m.codes[min(max(status/100, 2), 5)].Inc()
 	if !untimed {
 		m.latency.Observe(took.Seconds())
 	}

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -141,9 +142,7 @@ func (c *call) clusterStatus() (*fsm.State, client.ClusterStatus, error) {
 		c.reflects(s, c.s.cfg.Cluster.Stale())
 	}
 	st := c.s.cfg.Status()
-	if st.ID == "" {
-		st.ID = s.ClusterID()
-	}
+	st.ID = cmp.Or(st.ID, s.ClusterID())
 	if st.Members == nil {
 		st.Members = []client.Member{}
 	}
@@ -172,11 +171,7 @@ func saveSnapshot(c *call) error {
 	c.unhurried()
 	ctx, cancel := context.WithTimeout(c.ctx, snapshotTimeout)
 	defer cancel()
-	w := &lazyBody{c: c}
-	if err := c.s.cfg.Cluster.SaveSnapshot(ctx, w); err != nil {
-		return err // a snapshot that was begun is cut off, and shows it
-	}
-	return nil
+	return c.s.cfg.Cluster.SaveSnapshot(ctx, &lazyBody{c: c}) // at an error, a snapshot that was begun is cut off, and shows it
 }
 
 // lazyBody writes the head with the first bytes, so that an error before them

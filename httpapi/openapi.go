@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"bytes"
+	"cmp"
 	_ "embed" // for the descriptions
 	"encoding/json"
 	"maps"
@@ -132,10 +132,7 @@ func headerParams(r *route) []*huma.Param {
 }
 
 func requestBody(reg huma.Registry, r *route) *huma.RequestBody {
-	media := r.media
-	if media == "" {
-		media = "application/json"
-	}
+	media := cmp.Or(r.media, "application/json")
 	switch {
 	case media == octets || media == mediaCSV:
 		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{media: {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}}}
@@ -150,10 +147,7 @@ func requestBody(reg huma.Registry, r *route) *huma.RequestBody {
 }
 
 func describeAnswers(reg huma.Registry, r *route, op *huma.Operation) {
-	status := r.status
-	if status == 0 {
-		status = http.StatusOK
-	}
+	status := cmp.Or(r.status, http.StatusOK)
 	op.Responses[strconv.Itoa(status)] = success(reg, r, status)
 	if r.write && r.method == http.MethodPut && r.conditional {
 		op.Responses["201"] = success(reg, r, http.StatusCreated)
@@ -300,9 +294,7 @@ func addDescriptions(schemas huma.Registry) error {
 		}
 		s.Description = docs[typ]
 		for field, p := range s.Properties {
-			if p.Description = docs[typ+"."+field]; p.Description == "" {
-				p.Description = commonFields[field]
-			}
+			p.Description = cmp.Or(docs[typ+"."+field], commonFields[field])
 		}
 	}
 	return nil
@@ -341,25 +333,14 @@ func document(routes []*route) ([]byte, error) {
 	}
 	variables := doc.Components.Schemas.Map()["Template"].Properties["environment"]
 	variables.AdditionalProperties = &huma.Schema{Type: huma.TypeString, Nullable: true}
-	raw, err := json.Marshal(doc)
+	raw, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		return nil, err
 	}
-	var out bytes.Buffer
-	if err := json.Indent(&out, raw, "", "  "); err != nil {
-		return nil, err
-	}
-	out.WriteByte('\n')
-	return out.Bytes(), nil
+	return append(raw, '\n'), nil
 }
 
 // requiredOf keeps those of the fields that the schema calls required.
 func requiredOf(s *huma.Schema, fields []string) []string {
-	var list []string
-	for _, f := range fields {
-		if slices.Contains(s.Required, f) {
-			list = append(list, f)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(fields), func(f string) bool { return !slices.Contains(s.Required, f) })
 }

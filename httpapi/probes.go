@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -79,11 +80,8 @@ func (s *Server) readiness() client.Readiness {
 	if s.cfg.Ready != nil {
 		checks = append(checks, s.cfg.Ready()...)
 	}
-	r := client.Readiness{Ready: true, Checks: checks}
-	for _, check := range checks {
-		r.Ready = r.Ready && check.OK
-	}
-	return r
+	failed := slices.ContainsFunc(checks, func(c client.Check) bool { return !c.OK })
+	return client.Readiness{Ready: !failed, Checks: checks}
 }
 
 func orElse(ok bool, yes, no string) string {

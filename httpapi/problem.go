@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -69,25 +70,18 @@ func (c *call) problem(err error) *client.Problem {
 	}
 	p := &client.Problem{
 		Type: "urn:paceline:problem:" + string(e.Kind), Title: titles[e.Kind], Status: status,
-		Code: e.Kind, Hint: e.Hint, RequestID: c.requestID, Errors: e.Fields,
+		Code: e.Kind, Hint: cmp.Or(e.Hint, hints[e.Kind]), RequestID: c.requestID, Errors: e.Fields,
 	}
 	e.Fields, e.Hint = nil, ""
 	p.Detail = e.Error()
-	if len(p.Errors) > MaxFieldErrors {
-		p.Errors = p.Errors[:MaxFieldErrors]
-	}
-	if p.Hint == "" {
-		p.Hint = hints[e.Kind]
-	}
+	p.Errors = p.Errors[:min(len(p.Errors), MaxFieldErrors)]
 	switch e.Kind {
 	case fsm.Exhausted, fsm.NoLeader, fsm.Unavailable:
 		p.RetryAfterMs = defaultRetryAfter.Milliseconds()
 		p.Leader = c.s.cfg.Status().Leader
 	case fsm.Internal:
 		c.s.log.Error("request failed", "requestId", c.requestID, "route", c.route.id, "error", err)
-		if p.Hint == "" {
-			p.Hint = "look in the log of node " + c.s.cfg.Node + " for requestId " + c.requestID
-		}
+		p.Hint = cmp.Or(p.Hint, "look in the log of node "+c.s.cfg.Node+" for requestId "+c.requestID)
 	}
 	return p
 }

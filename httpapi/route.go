@@ -131,7 +131,6 @@ func (s *Server) build() error {
 	s.buildUI()
 	noRoute, noMethod := unmatched("unknown-path", unknownPath), unmatched("wrong-method", wrongMethod)
 	s.metrics.add(noRoute)
-	noMethod.path = "unmatched"
 	s.metrics.alias(noMethod, noRoute)
 	s.engine.NoRoute(func(c *gin.Context) { s.serve(c, noRoute) })
 	s.engine.NoMethod(func(c *gin.Context) { s.serve(c, noMethod) })

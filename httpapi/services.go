@@ -78,13 +78,7 @@ func listServices(c *call) error {
 	if err != nil {
 		return err
 	}
-	rows := func(yield func(string, *client.ServiceSummary) bool) {
-		for name, g := range s.Groups.From(p.from()) {
-			if !yield(name, summaryOf(s, g)) {
-				return
-			}
-		}
-	}
+	rows := each(s.Groups.From(p.from()), func(g *fsm.Group) *client.ServiceSummary { return summaryOf(s, g) })
 	return list(c, p, rows, nil, nil)
 }
 

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -86,14 +87,10 @@ func getSessionData(c *call) error {
 	}
 	find := func(s *fsm.State) (*affinity.SessionData, error) { return c.data(s, id) }
 	return showAs(c, find, func(d *affinity.SessionData) error {
-		media := d.ContentType
-		if media == "" {
-			media = octets
-		}
 		h := c.gin.Writer.Header()
 		h.Set(client.HeaderExpiresAt, d.ExpiresAt.UTC().Format(time.RFC3339Nano))
 		c.foreign()
-		c.send(http.StatusOK, []string{media}, d.Data)
+		c.send(http.StatusOK, []string{cmp.Or(d.ContentType, octets)}, d.Data)
 		return nil
 	})
 }

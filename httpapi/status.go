@@ -74,9 +74,7 @@ func (v *overview) status(node string, cluster client.ClusterStatus) client.Stat
 	slices.SortStableFunc(v.out.Problems, func(a, b client.StatusProblem) int {
 		return cmp.Compare(slices.Index(problemKinds, a.Kind), slices.Index(problemKinds, b.Kind))
 	})
-	if len(v.out.Problems) > maxStatusRows {
-		v.out.Problems, v.out.Truncated = v.out.Problems[:maxStatusRows], true
-	}
+	v.out.Problems = firstRows(v, v.out.Problems)
 	return v.out
 }
 
@@ -321,15 +319,11 @@ func (s *Server) explainStatus(st *client.GroupStatus) {
 
 // withCounts adds the counts of their instances to groups.
 func withCounts(s *fsm.State, groups iter.Seq2[string, *fsm.Group]) iter.Seq2[string, *client.GroupItem] {
-	return func(yield func(string, *client.GroupItem) bool) {
-		for name, g := range groups {
-			item := &client.GroupItem{Group: *g}
-			for _, i := range s.InstancesOf(name) {
-				countInstance(&item.Status, i)
-			}
-			if !yield(name, item) {
-				return
-			}
+	return each(groups, func(g *fsm.Group) *client.GroupItem {
+		item := &client.GroupItem{Group: *g}
+		for _, i := range s.InstancesOf(g.Name) {
+			countInstance(&item.Status, i)
 		}
-	}
+		return item
+	})
 }

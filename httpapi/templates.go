@@ -152,8 +152,6 @@ func sameName(noun, field, inPath, inBody string, err error) error {
 	f := &faults{list: bad.Fields}
 	f.merge(err)
 	bad.Fields = f.list
-	if f.hint != "" {
-		bad.Hint = f.hint
-	}
+	bad.Hint = f.hint
 	return bad
 }
