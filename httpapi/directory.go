@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // directory wakes those who wait for a change of one service, and remembers
@@ -28,7 +29,9 @@ type directory struct {
 type feed struct {
 	service string
 	readers int
-	news    chan struct{} // closed at the next change
+	// news is fired at each change. A reader takes its channel before it looks at the
+	// state: a change between the two then wakes it.
+	news async.Signal
 }
 
 // allServices is the feed of those who wait for which services there are. It
@@ -103,8 +106,7 @@ func (d *directory) reset(index uint64) {
 // wake needs mu.
 func (d *directory) wake(service string) {
 	if f := d.feeds[service]; f != nil {
-		close(f.news)
-		f.news = make(chan struct{})
+		f.news.Fire()
 	}
 }
 
@@ -114,7 +116,7 @@ func (d *directory) join(service string) *feed {
 	defer d.mu.Unlock()
 	f := d.feeds[service]
 	if f == nil {
-		f = &feed{service: service, news: make(chan struct{})}
+		f = &feed{service: service}
 		d.feeds[service] = f
 	}
 	f.readers++
@@ -127,14 +129,6 @@ func (d *directory) leave(f *feed) {
 	if f.readers--; f.readers == 0 {
 		delete(d.feeds, f.service)
 	}
-}
-
-// news is closed at the next change. A reader takes it before it looks at the
-// state: a change between the two then wakes it.
-func (d *directory) news(f *feed) <-chan struct{} {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return f.news
 }
 
 // listIndex is when it last changed which services there are. A node that

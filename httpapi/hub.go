@@ -24,12 +24,11 @@ type hub struct {
 	sets    []fsm.ChangeSet // ascending by index
 	changes int             // in sets
 	floor   uint64          // events at or before this index may be missing
-	waiting bool
-	news    chan struct{} // closed when something was added
+	news    async.Signal    // fired when something was added
 }
 
 func newHub(c Cluster, d *directory, t *tokenWatch) *hub {
-	return &hub{cluster: c, directory: d, tokens: t, news: make(chan struct{})}
+	return &hub{cluster: c, directory: d, tokens: t}
 }
 
 // run follows the cluster until ctx ends.
@@ -76,7 +75,7 @@ func (h *hub) add(set fsm.ChangeSet) {
 		drop++
 	}
 	h.sets = h.sets[drop:]
-	h.wake()
+	h.news.Fire()
 }
 
 // forget marks a hole in what is known: nothing up to index is complete.
@@ -86,14 +85,7 @@ func (h *hub) forget(index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sets, h.changes, h.floor = nil, 0, index
-	h.wake()
-}
-
-func (h *hub) wake() {
-	if h.waiting {
-		close(h.news)
-		h.news, h.waiting = make(chan struct{}), false
-	}
+	h.news.Fire()
 }
 
 // end is the place after everything that is known, and the index below which
@@ -116,12 +108,7 @@ func (h *hub) after(p place) (sets []fsm.ChangeSet, lagged bool, news <-chan str
 		return nil, true, nil
 	}
 	i := sort.Search(len(h.sets), func(i int) bool { return h.sets[i].Index >= p.index })
-	sets = h.sets[i:len(h.sets):len(h.sets)]
-	if len(sets) > maxSetsAtOnce {
-		sets = sets[:maxSetsAtOnce]
-	}
-	h.waiting = true
-	return append([]fsm.ChangeSet(nil), sets...), false, h.news
+	return slices.Clone(h.sets[i:min(len(h.sets), i+maxSetsAtOnce)]), false, h.news.Wait()
 }
 
 // reaches reports whether the known change sets go back to a cursor, and are of the same
@@ -137,7 +124,7 @@ func (h *hub) reaches(at stateCursor) bool {
 func (h *hub) recent() []fsm.ChangeSet {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return append([]fsm.ChangeSet(nil), h.sets...)
+	return slices.Clone(h.sets)
 }
 
 // lagged is the event that tells a reader of a hole.

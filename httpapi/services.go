@@ -239,7 +239,7 @@ func (c *call) awaitFeed(service string, at func() uint64, index uint64, wait ti
 	ctx, done := c.waiting(wait)
 	defer done()
 	for {
-		news := d.news(f)
+		news := f.news.Wait()
 		if now := at(); now > index || now < began {
 			return nil
 		}

@@ -59,7 +59,7 @@ func (w *serviceStream) run(out *stream) error {
 		return io.EOF
 	}
 	for {
-		news := d.news(f)
+		news := f.news.Wait()
 		frame, last := w.next()
 		if frame != nil && out.write(frame) != nil || last || !w.c.awaitNews(out, news) {
 			return io.EOF
