@@ -78,23 +78,6 @@ type param struct {
 	repeated        bool // may be given more than once
 }
 
-// RouteInfo describes a route to tests and tools.
-type RouteInfo struct {
-	ID, Method, Path string
-	Access           Access
-	// Data is "read" or "write" for a route to the data of a keyspace.
-	Data string
-}
-
-// Routes lists every route of the API.
-func Routes() []RouteInfo {
-	var list []RouteInfo
-	for _, r := range routes() {
-		list = append(list, RouteInfo{r.id, r.method, r.path, r.access, string(r.data)})
-	}
-	return list
-}
-
 // routes is the whole API.
 func routes() []*route {
 	return slices.Concat(
