@@ -21,9 +21,7 @@ const (
 func tokenFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -150,15 +148,11 @@ func TestTokens(t *testing.T) {
 		break
 	}
 	// A file that is no good leaves the tokens in force; a good one replaces them.
-	if err := os.WriteFile(path, []byte("viewer:short\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte("viewer:short\n"), 0o600))
 	if err := a.server.Reload(); err == nil || status("Bearer "+viewerToken) != 200 {
 		t.Errorf("reload of a bad file: %v", err)
 	}
-	if err := os.WriteFile(path, []byte(strings.Replace(goodTokens, viewerToken, "another-viewer-001", 1)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, []byte(strings.Replace(goodTokens, viewerToken, "another-viewer-001", 1)), 0o600))
 	if err := a.server.Reload(); err != nil || status("Bearer "+viewerToken) != 401 || status("Bearer another-viewer-001") != 200 {
 		t.Errorf("reload of a good file: %v", err)
 	}

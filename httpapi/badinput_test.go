@@ -204,15 +204,9 @@ func TestRequestIDs(t *testing.T) {
 // A body of unknown length is cut off at the limit too.
 func TestChunkedBodyLimit(t *testing.T) {
 	a := newAPI(t)
-	r, w := io.Pipe()
-	go func() {
-		_, _ = io.Copy(w, io.LimitReader(neverEnding('x'), 2<<20))
-		_ = w.Close()
-	}()
-	req, _ := http.NewRequestWithContext(t.Context(), "PUT", "/v1/templates/big", r)
-	rec := a.send(req)
-	_ = r.Close()
-	problem(t, rec, 413, fsm.TooLarge)
+	body := io.LimitReader(neverEnding('x'), 2<<20)
+	req, _ := http.NewRequestWithContext(t.Context(), "PUT", "/v1/templates/big", body)
+	problem(t, a.send(req), 413, fsm.TooLarge)
 }
 
 type neverEnding byte

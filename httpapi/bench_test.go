@@ -50,9 +50,7 @@ func benchmark(b *testing.B, method, path, body string, want int) {
 	s, err := httpapi.New(httpapi.Config{
 		Node: "n1", Cluster: &instant{Cluster: c}, Status: func() client.ClusterStatus { return client.ClusterStatus{} }, Open: httpapitest.Open,
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	b.ReportAllocs()
 	var bad atomic.Int64
 	b.RunParallel(func(pb *testing.PB) {
@@ -111,9 +109,7 @@ func benchmarkWatchers(b *testing.B, anew bool, request string) {
 	const watchers = 9_000 // each has two files here
 	a := newAPI(b)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	served := make(chan error, 1)
 	go func() { served <- a.server.Serve(l) }()
 	var before, waiting runtime.MemStats
@@ -141,9 +137,7 @@ func benchmarkWatchers(b *testing.B, anew bool, request string) {
 		for _, c := range conns {
 			for got := ""; !strings.Contains(got, until); {
 				n, err := c.Read(answer)
-				if err != nil {
-					b.Fatal(err)
-				}
+				must(b, err)
 				got += string(answer[:n])
 			}
 		}

@@ -38,9 +38,7 @@ func FuzzPutTemplate(f *testing.F) {
 			return
 		}
 		var got, strict fsm.Template
-		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
-			t.Fatal(err)
-		}
+		must(t, json.Unmarshal(w.Body.Bytes(), &got))
 		d := json.NewDecoder(strings.NewReader(body))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&strict); err != nil {

@@ -126,11 +126,7 @@ func live(t *testing.T, a *api) (*client.Client, string) {
 	s := httptest.NewServer(a.server)
 	t.Cleanup(s.Close)
 	t.Cleanup(func() { _ = a.server.Shutdown(t.Context()) })
-	c, err := client.New(client.Config{Endpoints: []string{s.URL}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
+	c := connect(t, s.URL, "")
 	return c, s.URL
 }
 
@@ -147,9 +143,7 @@ func TestStreamResumes(t *testing.T) {
 	for len(got) < len(all) {
 		n := 0
 		for e, err := range c.Events(ctx, last) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			got, last = append(got, e.ID), e.ID
 			if n++; n == 3 || len(got) == len(all) {
 				break
@@ -192,9 +186,7 @@ func TestStreamTellsOfAHole(t *testing.T) {
 	defer cancel()
 	first := client.Event{}
 	for e, err := range c.Events(ctx, "2.1") {
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		first = e
 		break
 	}
@@ -206,12 +198,8 @@ func TestStreamTellsOfAHole(t *testing.T) {
 		other.Must(fsm.DrainNode{Node: "n1", Drain: true})
 	}
 	var snap strings.Builder
-	if err := other.SaveSnapshot(ctx, &snap); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.cluster.RestoreSnapshot(ctx, strings.NewReader(snap.String()), ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, other.SaveSnapshot(ctx, &snap))
+	must(t, a.cluster.RestoreSnapshot(ctx, strings.NewReader(snap.String()), ""))
 	recent(t, b, "", client.EventReset)
 }
 
@@ -225,9 +213,7 @@ func TestStreamOnTheWire(t *testing.T) {
 	req.Header.Set("Accept", "text/event-stream")
 	req.Header.Set("Last-Event-ID", "1.0")
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = resp.Body.Close() }()
 	if got := resp.Header.Get("Content-Type"); got != "text/event-stream" {
 		t.Errorf("content type %q", got)

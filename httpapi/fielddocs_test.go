@@ -27,9 +27,7 @@ func TestFieldDocs(t *testing.T) {
 		}
 		for _, file := range files {
 			f, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments|parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if !strings.HasSuffix(file, "_test.go") {
 				collectDocs(f, docs)
 			}
@@ -46,14 +44,10 @@ func TestFieldDocs(t *testing.T) {
 	enc := json.NewEncoder(&got)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(docs); err != nil {
-		t.Fatal(err)
-	}
+	must(t, enc.Encode(docs))
 	const path = "fielddocs.json"
 	if *update {
-		if err := os.WriteFile(path, got.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, got.Bytes(), 0o644))
 	}
 	if file, err := os.ReadFile(path); err != nil || !bytes.Equal(file, got.Bytes()) {
 		t.Errorf("%s is not what the comments say (%v): go test ./httpapi -run FieldDocs -update, then -run OpenAPI -update", path, err)

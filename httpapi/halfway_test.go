@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -82,20 +81,14 @@ func TestTooLargeIsRefusedUnread(t *testing.T) {
 func TestShutdownOfAServer(t *testing.T) {
 	a := newAPI(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	served := make(chan error, 1)
 	go func() { served <- a.server.Serve(l) }()
 	res, err := http.Get("http://" + l.Addr().String() + "/v1/groups?a b")
 	if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusBadRequest || res.Header.Get("Content-Type") != client.ProblemType {
 		t.Errorf("a request that is not valid HTTP: %v, %v", res, err)
 	}
-	c, err := client.New(client.Config{Endpoints: []string{l.Addr().String()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := connect(t, l.Addr().String(), "")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	streaming, ended := make(chan struct{}), make(chan struct{})

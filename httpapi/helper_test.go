@@ -62,12 +62,17 @@ func newAPI(t testing.TB, change ...func(*httpapi.Config)) *api {
 	if cfg.TokenFile == "" && cfg.Open == nil {
 		cfg.Open = httpapitest.Open
 	}
-	var err error
-	if a.server, err = httpapi.New(cfg); err != nil {
-		t.Fatal(err)
-	}
-	a.server.Start()
-	t.Cleanup(func() { _ = a.server.Shutdown(context.Background()) })
+	return a.start(cfg)
+}
+
+// start runs the server until the test ends.
+func (a *api) start(cfg httpapi.Config) *api {
+	a.t.Helper()
+	server, err := httpapi.New(cfg)
+	must(a.t, err)
+	a.server = server
+	server.Start()
+	a.t.Cleanup(func() { _ = server.Shutdown(context.Background()) })
 	return a
 }
 
@@ -75,13 +80,16 @@ func newAPI(t testing.TB, change ...func(*httpapi.Config)) *api {
 func newServerOn(t *testing.T, c *httpapitest.Cluster) *api {
 	t.Helper()
 	a := &api{t: t, cluster: c, sink: &httpapitest.Sink{}, log: &bytes.Buffer{}}
-	var err error
-	if a.server, err = httpapi.New(httpapi.Config{Node: "n2", Cluster: c, Status: c.Status, Open: httpapitest.Open}); err != nil {
-		t.Fatal(err)
-	}
-	a.server.Start()
-	t.Cleanup(func() { _ = a.server.Shutdown(context.Background()) })
-	return a
+	return a.start(httpapi.Config{Node: "n2", Cluster: c, Status: c.Status, Open: httpapitest.Open})
+}
+
+// connect returns a client of an endpoint until the test ends; the token may be "".
+func connect(t *testing.T, endpoint, token string) *client.Client {
+	t.Helper()
+	c, err := client.New(client.Config{Endpoints: []string{endpoint}, Token: token})
+	must(t, err)
+	t.Cleanup(c.Close)
+	return c
 }
 
 // do sends a request; headers are "Name: value" lines.
@@ -152,4 +160,12 @@ func fieldsOf(p client.Problem) []string {
 		out = append(out, f.Field)
 	}
 	return out
+}
+
+// must ends the test at an error of its set-up.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -2,7 +2,6 @@ package httpapi_test
 
 import (
 	"context"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -39,15 +38,9 @@ func TestJobs(t *testing.T) {
 func TestJobEndsWithItsClient(t *testing.T) {
 	jobs := httpapitest.Jobs{Ended: make(chan struct{}, 1)}
 	a := newAPI(t, func(c *httpapi.Config) { c.Jobs = jobs })
-	server := httptest.NewServer(a.server)
-	defer server.Close()
-	c, err := client.New(client.Config{Endpoints: []string{server.URL}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c, _ := live(t, a)
 	ctx, cancel := context.WithCancel(t.Context())
-	_, err = c.RunJob(ctx, "endless", client.Job{Reduce: "count"}, func(client.JobProgress) { cancel() })
+	_, err := c.RunJob(ctx, "endless", client.Job{Reduce: "count"}, func(client.JobProgress) { cancel() })
 	if client.CodeOf(err) != client.CodeTimeout {
 		t.Errorf("an interrupted job ends with %v", err)
 	}

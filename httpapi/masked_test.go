@@ -66,15 +66,7 @@ func TestNoMaskIsWritten(t *testing.T) {
 	// The same with the Go client, whose templates have strings for values.
 	l := httptest.NewServer(a.server)
 	defer l.Close()
-	connect := func(token string) *client.Client {
-		c, err := client.New(client.Config{Endpoints: []string{l.URL}, Token: token})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(c.Close)
-		return c
-	}
-	viewer, operator := connect(viewerToken), connect(deployerToken)
+	viewer, operator := connect(t, l.URL, viewerToken), connect(t, l.URL, deployerToken)
 	got, err := viewer.GetTemplate(t.Context(), "web")
 	if err != nil || got.Environment["DB"] != client.Masked {
 		t.Fatalf("got %+v, %v", got, err)

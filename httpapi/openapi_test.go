@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -48,16 +49,10 @@ func readContract(t *testing.T, a *api) *contract {
 	t.Helper()
 	raw := a.do("GET", "/openapi.json", "").Body.Bytes()
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(raw))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	c := &contract{compiler: jsonschema.NewCompiler()}
-	if err := json.Unmarshal(raw, c); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.compiler.AddResource("openapi.json", doc); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(raw, c))
+	must(t, c.compiler.AddResource("openapi.json", doc))
 	return c
 }
 
@@ -86,38 +81,24 @@ func (c *contract) check(t *testing.T, method, path string, w *httptest.Response
 	}
 	for name := range w.Header() {
 		described := func(d string) bool { return strings.EqualFold(d, name) }
-		if !slices.ContainsFunc(ownHeaders, described) && !slices.ContainsFunc(slices.Collect(keys(response.Headers)), described) {
+		if !slices.ContainsFunc(ownHeaders, described) && !slices.ContainsFunc(slices.Collect(maps.Keys(response.Headers)), described) {
 			t.Errorf("header %s of status %d is not described", name, w.Code)
 		}
 	}
 	media, _, _ := strings.Cut(w.Header().Get("Content-Type"), ";")
 	if _, ok := response.Content[media]; !ok && media != "" && response.Content["*/*"] == nil {
-		t.Errorf("status %d has media type %q, described are %v", w.Code, media, slices.Collect(keys(response.Content)))
+		t.Errorf("status %d has media type %q, described are %v", w.Code, media, slices.Collect(maps.Keys(response.Content)))
 		return
 	}
 	if !strings.HasSuffix(media, "json") || response.Content[media] == nil {
 		return
 	}
 	schema, err := c.compiler.Compile("openapi.json#" + at + "/content/" + escape.Replace(media) + "/schema")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	body, err := jsonschema.UnmarshalJSON(w.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if err := schema.Validate(body); err != nil {
 		t.Errorf("the answer is not as described: %v", err)
-	}
-}
-
-func keys[V any](m map[string]V) func(func(string) bool) {
-	return func(yield func(string) bool) {
-		for k := range m {
-			if !yield(k) {
-				return
-			}
-		}
 	}
 }
 

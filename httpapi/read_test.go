@@ -110,9 +110,7 @@ func TestShutdownEndsBlockingReads(t *testing.T) {
 	a := newAPI(t)
 	answer := make(chan int, 1)
 	go func() { answer <- a.do("GET", "/v1/groups/web?index=999999&wait=10m", "").Code }()
-	if err := a.server.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, a.server.Shutdown(t.Context()))
 	if code := <-answer; code != 200 {
 		t.Errorf("answer %d", code)
 	}
@@ -221,14 +219,10 @@ func TestOpenAPIGolden(t *testing.T) {
 	got := a.do("GET", "/openapi.json", "").Body.Bytes()
 	const path = "testdata/openapi.json"
 	if *update {
-		if err := os.WriteFile(path, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, got, 0o644))
 	}
 	golden, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if string(golden) != string(got) {
 		t.Errorf("the API has changed: look at the difference, then go test ./httpapi -run OpenAPI -update")
 	}

@@ -119,9 +119,7 @@ func TestRetryGroup(t *testing.T) {
 	// The time is the server's: what was read can be put back.
 	g.RetriedAt = g.RetriedAt.Add(time.Hour)
 	body, err := json.Marshal(g)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	want[fsm.Group](t, a.do("PUT", "/v1/groups/web", string(body)), 200)
 	if row, _ := a.cluster.State().Groups.Get("web"); !row.RetriedAt.Before(g.RetriedAt) {
 		t.Error("a client has set the time")
@@ -183,12 +181,7 @@ func TestPatchKeepsTheSizeWithinNewLimits(t *testing.T) {
 // A description in Go that names no size leaves it to the policies.
 func TestClientKeepsTheSize(t *testing.T) {
 	a := newAPI(t)
-	_, url := live(t, a)
-	c, err := client.New(client.Config{Endpoints: []string{url}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c, _ := live(t, a)
 	if g, err := c.PutGroup(t.Context(), fsm.Group{Name: "web", Template: "web", MaxSize: 6}); err != nil || g.Desired != 3 {
 		t.Errorf("%+v, %v", g, err)
 	}

@@ -227,12 +227,8 @@ func TestServiceEndsBackwards(t *testing.T) {
 	}
 	block("/v1/services/web")
 	var old strings.Builder
-	if err := before.WriteSnapshot(&old); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.cluster.RestoreSnapshot(t.Context(), strings.NewReader(old.String()), ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, before.WriteSnapshot(&old))
+	must(t, a.cluster.RestoreSnapshot(t.Context(), strings.NewReader(old.String()), ""))
 	if v := want[client.ServiceView](t, <-answer, 200); v.Endpoints[0].Health != fsm.Healthy {
 		t.Errorf("after the restore: %+v", v)
 	}
@@ -244,9 +240,7 @@ func TestServiceEndsBackwards(t *testing.T) {
 	problem(t, <-answer, 404, fsm.NotFound)
 	// Shutdown waits for nobody who waits.
 	block("/v1/services/web")
-	if err := a.server.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, a.server.Shutdown(t.Context()))
 	want[client.ServiceView](t, <-answer, 200)
 }
 

@@ -121,9 +121,7 @@ func TestSessions(t *testing.T) {
 	token := a.makeToken(`{"name":"anna","role":"operator"}`)
 	w := a.do("POST", "/v1/session", "", token)
 	var in client.SignedIn
-	if err := json.Unmarshal(w.Body.Bytes(), &in); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(w.Body.Bytes(), &in))
 	set := w.Result().Cookies()[0]
 	if !set.HttpOnly || set.SameSite != http.SameSiteStrictMode {
 		t.Errorf("the cookie is %+v", set)
@@ -141,9 +139,7 @@ func TestSessions(t *testing.T) {
 		t.Errorf("after the token was revoked: %d", got)
 	}
 	w = a.do("POST", "/v1/session", "", "Authorization: Bearer "+viewerToken)
-	if err := json.Unmarshal(w.Body.Bytes(), &in); err != nil {
-		t.Fatal(err)
-	}
+	must(t, json.Unmarshal(w.Body.Bytes(), &in))
 	set = w.Result().Cookies()[0]
 	cookie, half = "Cookie: "+set.Name+"="+set.Value, "Paceline-Session: "+in.Session
 	if before, out, after := status(cookie, half), a.do("DELETE", "/v1/session", "", cookie, half).Code, status(cookie, half); before != 200 || out != 204 || after != 401 {
@@ -161,16 +157,12 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		"expired": a.makeToken(`{"name":"short","role":"viewer","ttl":"300ms"}`),
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), "GET", l.URL+"/v1/events", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_, text, _ := strings.Cut(token, ": ")
 		r.Header.Set("Authorization", text)
 		r.Header.Set("Accept", "text/event-stream")
 		res, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer res.Body.Close()
 		if res.StatusCode != 200 && end != "expired" {
 			t.Fatalf("the stream of the token that will be %s: %d", end, res.StatusCode)

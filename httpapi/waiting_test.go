@@ -30,15 +30,11 @@ type line struct {
 func listening(t *testing.T, a *api) (dial func() *line) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	serveOn(t, a, l)
 	return func() *line {
 		conn, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		_ = conn.SetDeadline(time.Now().Add(patience))
 		return &line{t, conn, bufio.NewReader(conn)}
@@ -72,9 +68,7 @@ func (l *line) ask(method, path string, headers ...string) {
 func (l *line) answer(method string) *http.Response {
 	l.t.Helper()
 	res, err := http.ReadResponse(l.r, &http.Request{Method: method})
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must(l.t, err)
 	if res.StatusCode != 200 {
 		l.t.Fatalf("%s: %v", res.Status, res.Header)
 	}
@@ -85,9 +79,7 @@ func (l *line) answer(method string) *http.Response {
 func (l *line) whole(method string) string {
 	l.t.Helper()
 	body, err := io.ReadAll(l.answer(method).Body)
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must(l.t, err)
 	return string(body)
 }
 
@@ -116,9 +108,7 @@ func TestReadersWait(t *testing.T) {
 	l.whole("GET")
 	l.ask("GET", web(a, "10m"))
 	awaitWatchers(t, a, 1)
-	if err := a.server.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, a.server.Shutdown(t.Context()))
 	l.whole("GET")
 }
 
@@ -247,9 +237,7 @@ func TestShutdownEndsStreams(t *testing.T) {
 	l := listening(t, a)()
 	l.ask("GET", "/v1/services/web", stream, "X-Request-Id: the-one")
 	awaitWatchers(t, a, 1)
-	if err := a.server.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, a.server.Shutdown(t.Context()))
 	res := l.answer("GET")
 	if h := res.Header; h.Get(client.HeaderRequestID) != "the-one" || h.Get(client.HeaderServedBy) != "n1" || h.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("the head is %v", h)

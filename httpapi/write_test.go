@@ -178,15 +178,9 @@ func TestRetriedWriteOfWhatIsGone(t *testing.T) {
 		t.Errorf("sent again: %d %v", w.Code, w.Header())
 	}
 	_, url := live(t, b)
-	c, err := client.New(client.Config{Endpoints: []string{url}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_, err = c.PutTemplate(t.Context(), fsm.Template{Name: "job", Driver: "process", Command: "@sample", Labels: map[string]string{"team": "a"}}, client.WithIdempotencyKey("gone"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := connect(t, url, "")
+	_, err := c.PutTemplate(t.Context(), fsm.Template{Name: "job", Driver: "process", Command: "@sample", Labels: map[string]string{"team": "a"}}, client.WithIdempotencyKey("gone"))
+	must(t, err)
 	a.cluster.Must(fsm.DeleteTemplate{Template: "job"})
 	_, err = c.PutTemplate(t.Context(), fsm.Template{Name: "job", Driver: "process", Command: "@sample", Labels: map[string]string{"team": "a"}}, client.WithIdempotencyKey("gone"))
 	if client.CodeOf(err) != fsm.NotFound {
