@@ -13,14 +13,23 @@ import (
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
+// gated runs a test under virtual time, with an assigner whose commands wait at f.gate,
+// and a sticky group "web" of some instances.
+func gated(t *testing.T, instances int, test func(*testing.T, *fake, *session.Assigner)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.group("web", fsm.StickyTable, 0, instances)
+		f.gate = make(chan struct{})
+		a := session.NewAssigner(f)
+		defer a.Close()
+		test(t, f, a)
+	})
+}
+
 // Requests that come while commands are under way share the next ones, and
 // each gets its own answer.
 func TestAssignBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 3)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 3, func(t *testing.T, f *fake, a *session.Assigner) {
 		const n = 2500
 		got := make([]affinity.Assignment, n)
 		var wg sync.WaitGroup
@@ -100,11 +109,7 @@ func TestAssignAnswers(t *testing.T) {
 // A session that was placed without the cluster stays there, also in one
 // command with others, and whoever asks second gets the same answer.
 func TestAssignAt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 3)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 3, func(t *testing.T, f *fake, a *session.Assigner) {
 		last := session.Place{Instance: instance("web", 2), Incarnation: 1}
 		asks := []struct {
 			key int
@@ -136,13 +141,9 @@ func TestAssignAt(t *testing.T) {
 
 // A session that is there does not suffer from a new one in the same command.
 func TestAssignRefusedTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 1)
+	gated(t, 1, func(t *testing.T, f *fake, a *session.Assigner) {
 		f.sessions("web", 1, 1)
 		f.Report(instance("web", 0), fsm.Running, fsm.Unhealthy)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
 		errs := make([]error, 6)
 		var got affinity.Assignment
 		var wg sync.WaitGroup
@@ -176,11 +177,7 @@ func TestAssignRefusedTogether(t *testing.T) {
 // When the cluster cannot agree in time, nobody waits for it for a second,
 // unless it agrees again before.
 func TestAssignWithoutQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 1)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 1, func(t *testing.T, f *fake, a *session.Assigner) {
 		assign := func(k int, wait time.Duration) (time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
@@ -203,17 +200,12 @@ func TestAssignWithoutQuorum(t *testing.T) {
 		if took, err := assign(4, 2*time.Second); took != 0 || err != nil {
 			t.Errorf("when it agrees again: %s, %v", took, err)
 		}
-		a.Close()
 	})
 }
 
 // A client that goes away says nothing about the cluster.
 func TestAssignCancelled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 1)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 1, func(t *testing.T, f *fake, a *session.Assigner) {
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := make(chan error)
 		go func() {
@@ -229,17 +221,12 @@ func TestAssignCancelled(t *testing.T) {
 		if _, err := a.Assign(t.Context(), "web", key(2)); err != nil {
 			t.Errorf("the next one suffers: %v", err)
 		}
-		a.Close()
 	})
 }
 
 // Close gives up what is under way, and everybody who waits gets an answer.
 func TestAssignClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 1)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 1, func(t *testing.T, f *fake, a *session.Assigner) {
 		var wg sync.WaitGroup
 		for k := range 50 {
 			wg.Go(func() {
@@ -260,11 +247,7 @@ func TestAssignClose(t *testing.T) {
 
 // Too many that wait are refused, those that wait are not.
 func TestAssignQueueIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake()
-		f.group("web", fsm.StickyTable, 0, 1)
-		f.gate = make(chan struct{})
-		a := session.NewAssigner(f)
+	gated(t, 1, func(t *testing.T, f *fake, a *session.Assigner) {
 		const most, patient = 65536, 1000
 		var wg sync.WaitGroup
 		ask := func(k int) {
@@ -298,7 +281,6 @@ func TestAssignQueueIsBounded(t *testing.T) {
 		if _, err := a.Assign(t.Context(), "web", key(1)); err != nil {
 			t.Errorf("afterwards: %v", err)
 		}
-		a.Close()
 	})
 }
 

@@ -25,7 +25,6 @@ type fake struct {
 	proposed []fsm.Command
 	refuse   error         // what Propose fails with
 	gate     chan struct{} // when set, each Propose takes one from it
-	arrived  chan struct{} // told of each Propose, when set
 	forgets  bool          // answers are those of a replay: without a value
 }
 
@@ -55,11 +54,8 @@ func instance(group string, n int) string { return fmt.Sprintf("01%s%04d", group
 func (f *fake) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	f.mu.Lock()
 	f.proposed = append(f.proposed, c)
-	gate, arrived := f.gate, f.arrived
+	gate := f.gate
 	f.mu.Unlock()
-	if arrived != nil {
-		arrived <- struct{}{}
-	}
 	if gate != nil {
 		select {
 		case <-gate:
@@ -99,6 +95,14 @@ func (f *fake) names() (list []string) {
 		list = append(list, c.Name())
 	}
 	return list
+}
+
+// wantNoCommands checks that nothing was proposed since the last look.
+func (f *fake) wantNoCommands(t *testing.T, when string) {
+	t.Helper()
+	if names := f.names(); len(names) != 0 {
+		t.Errorf("%s: %v", when, names)
+	}
 }
 
 // sessions makes n sessions, and leaves no trace of it in commands.

@@ -154,9 +154,7 @@ func TestRehome(t *testing.T) {
 			}
 		}
 		pass(time.Minute)
-		if names := f.names(); len(names) != 0 {
-			t.Errorf("afterwards: %v", names)
-		}
+		f.wantNoCommands(t, "afterwards")
 	})
 }
 
@@ -171,9 +169,7 @@ func TestRehomeWaits(t *testing.T) {
 		f.Report(instance("web", 1), fsm.Failed, "")
 		f.commands()
 		pass(time.Minute)
-		if names := f.names(); len(names) != 0 {
-			t.Errorf("without an instance: %v", names)
-		}
+		f.wantNoCommands(t, "without an instance")
 		f.launch("web", instance("web", 5))
 		pass(2 * time.Second)
 		if stats := f.State().SessionStats("web"); stats.Orphaned != 0 || stats.Moved != 10 {
@@ -183,9 +179,7 @@ func TestRehomeWaits(t *testing.T) {
 		f.group("web", fsm.StickyStateless, time.Hour, 0)
 		f.Report(instance("web", 5), fsm.Failed, "")
 		pass(time.Minute)
-		if names := f.names(); len(names) != 0 {
-			t.Errorf("not sticky any more: %v", names)
-		}
+		f.wantNoCommands(t, "not sticky any more")
 		pass(2 * time.Hour)
 		if n := f.State().SessionStats("web").Sessions; n != 0 {
 			t.Errorf("not sticky any more: %d sessions are left", n)
@@ -201,9 +195,7 @@ func TestExpire(t *testing.T) {
 		f.sessions("web", 0, 40_000)
 		f.commands()
 		pass(9 * time.Minute)
-		if names := f.names(); len(names) != 0 {
-			t.Errorf("before anything has expired: %v", names)
-		}
+		f.wantNoCommands(t, "before anything has expired")
 		// All but one of the last are used.
 		keys := keysOf(0, 40_000)
 		slices.SortFunc(keys, func(a, b [16]byte) int { return slices.Compare(a[:], b[:]) })
@@ -238,9 +230,7 @@ func TestExpireData(t *testing.T) {
 		}
 		put("long", time.Hour)
 		pass(55 * time.Second)
-		if names := f.names(); len(names) != 0 {
-			t.Errorf("before anything has expired: %v", names)
-		}
+		f.wantNoCommands(t, "before anything has expired")
 		pass(7 * time.Second)
 		if n := f.State().Sessions.Data.Len(); n != 1 {
 			t.Errorf("%d entries are left", n)
