@@ -153,9 +153,7 @@ func BenchmarkRestore(b *testing.B) {
 		c.Must(list...)
 	}
 	var snapshot bytes.Buffer
-	if err := c.State().WriteSnapshot(&snapshot); err != nil {
-		b.Fatal(err)
-	}
+	must(b, c.State().WriteSnapshot(&snapshot))
 	f := running(b, 3)
 	b.SetBytes(int64(snapshot.Len()))
 	worst := time.Duration(0)

@@ -389,9 +389,7 @@ func TestMetricsAreAllThereAtZero(t *testing.T) {
 		t.Error("registering twice is not refused")
 	}
 	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	series := map[string]int{}
 	for _, f := range families {
 		series[f.GetName()] = len(f.GetMetric())

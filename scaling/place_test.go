@@ -19,13 +19,9 @@ func placeIn(t *testing.T, c *cluster, name string, count int, avoid map[string]
 	t.Helper()
 	s := c.State()
 	g, err := s.Groups.Lookup(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	tmpl, err := s.TemplateAt(g.Template, g.Version)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return scaling.Place(scaling.NewFleet(s, s.Time(), avoid), g, tmpl, count)
 }
 
@@ -268,5 +264,13 @@ func TestPlacementReasonIsBounded(t *testing.T) {
 	got := placeIn(t, c, "web", 1, nil).Reason
 	if len(got) > 256 || !strings.Contains(got, "and 22 more are draining") {
 		t.Errorf("%d bytes: %s", len(got), got)
+	}
+}
+
+// must ends the test at an error of its set-up.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

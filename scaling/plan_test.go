@@ -361,9 +361,7 @@ func TestExplain(t *testing.T) {
 		t.Helper()
 		st := s.State()
 		e, err := scaling.Explain(st, "web", st.Time().Add(after), scaling.Limits{}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return e
 	}
 	says := func(want string) {

@@ -191,9 +191,7 @@ func (w *world) setNode(name string, up bool) {
 func (s *scene) explain(after time.Duration) string {
 	s.t.Helper()
 	e, err := scaling.Explain(s.State(), "web", s.State().Time().Add(after), scaling.Limits{}, nil)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, err)
 	return e.Sentence
 }
 

@@ -31,9 +31,7 @@ func hourly(group string) fsm.PutPolicy {
 
 func snapshotOf(t *testing.T, s *fsm.State) *bytes.Buffer {
 	var b bytes.Buffer
-	if err := s.WriteSnapshot(&b); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s.WriteSnapshot(&b))
 	return &b
 }
 

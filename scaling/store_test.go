@@ -16,9 +16,7 @@ func TestStoreKeepsTheNewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scaling.NewStore("n1", scaling.StoreLimits{Samples: 4})
 		for k := range 10 {
-			if err := s.Push("web", "cpu", "", float64(k), time.Now()); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.Push("web", "cpu", "", float64(k), time.Now()))
 			elapse(time.Second)
 		}
 		got := s.Since(time.Now().Add(-time.Minute))
@@ -78,9 +76,7 @@ func TestStoreRefuses(t *testing.T) {
 func TestStorePutsTheFutureIntoThePresent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scaling.NewStore("n1", scaling.StoreLimits{})
-		if err := s.Push("web", "cpu", "", 1, time.Now().Add(time.Hour)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Push("web", "cpu", "", 1, time.Now().Add(time.Hour)))
 		elapse(time.Minute)
 		if got := s.Since(time.Now().Add(-30 * time.Second)); len(got) != 0 {
 			t.Errorf("a sample of a minute ago is still new: %v", got)

@@ -84,9 +84,7 @@ func inCourt(t *testing.T, check fsm.HealthCheck, w *witness, test func(*court))
 		app.Template.HealthCheck = &check
 		c.must(t, app, group("web", 3, 1, 6))
 		m, err := scaling.NewMetrics(c.reg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.r = scaling.NewReconciler(scaling.ReconcilerConfig{
 			NewID: newIDs(), Witness: w, AskEvery: askEvery, SuspectFor: suspectFor, Metrics: m,
 		}, c, c)
@@ -123,9 +121,7 @@ func (c *court) setSick(id string, sick bool) { c.with(func() { c.agents.sick[id
 func (c *court) count(name, label string) float64 {
 	c.t.Helper()
 	families, err := c.reg.Gather()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			if f.GetName() == name && (label == "" || m.GetLabel()[0].GetValue() == label) {

@@ -24,9 +24,7 @@ func (nobody) NewestKey() ed25519.PublicKey      { return nil }
 func identity(t *testing.T, key peer.Secret) *peer.Identity {
 	t.Helper()
 	id, err := peer.NewIdentity(peer.NewSecret(), key, nil, nobody{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return id
 }
 
@@ -80,14 +78,10 @@ func TestRelaySeesNothing(t *testing.T) {
 	key := peer.NewSecret()
 	p := withKeys(t, map[string]peer.Secret{"a": key, "b": key}, "a", "b")
 	there, err := p[0].Dial(t.Context(), "b", peer.Idle)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer there.Discard()
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer relay.Close()
 	var seen bytes.Buffer
 	done := make(chan struct{})
@@ -107,9 +101,7 @@ func TestRelaySeesNothing(t *testing.T) {
 		_, _ = io.Copy(io.MultiWriter(out, &seen), in)
 	}()
 	s, err := p[0].DialAddr(t.Context(), relay.Addr().String(), "b", peer.Idle)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s.Discard()
 	<-done
 	for _, secret := range []string{`"f":"a"`, key.Text()} {
@@ -176,9 +168,7 @@ func TestSilentStrangers(t *testing.T) {
 	key := peer.NewSecret()
 	p := withKeys(t, map[string]peer.Secret{"a": key, "b": key}, "a", "b")
 	first, err := p[0].Dial(t.Context(), "b", peer.Idle)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer first.Discard()
 	memory := func() int {
 		var m runtime.MemStats
@@ -191,9 +181,7 @@ func TestSilentStrangers(t *testing.T) {
 	endless := append([]byte{0x16, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff}, make([]byte, 1<<14-4)...)
 	for k := range 1100 {
 		c, err := net.Dial("tcp", first.RemoteAddr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer c.Close()
 		if k%4 > 0 {
 			_, _ = c.Write(endless) // the port may have closed it already
@@ -222,9 +210,7 @@ func TestUninvited(t *testing.T) {
 			return
 		}
 		id, err := peer.NewInvited(peer.NewSecret(), peer.NewInvitation(key.Public()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.Identity = id
 	}, "a", "spy")
 	p[0].HandleStream(peer.Join, func(s *peer.Stream) { s.Discard(); t.Error("the machine is served") })

@@ -56,9 +56,7 @@ func ports(t *testing.T, change func(*peer.Config), names ...string) []*peer.Por
 		change(&cfg)
 		list[i] = peer.New(cfg)
 		addr, err := list[i].Listen("127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		addrs[name] = addr.String()
 		t.Cleanup(list[i].Close)
 	}
@@ -101,14 +99,10 @@ func TestStream(t *testing.T) {
 		port.Open()
 	}
 	s, err := p[0].Dial(t.Context(), "b", bulk)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	sent, got, err := exchange(s, 1)
 	other := <-there
-	if err := errors.Join(err, other.err); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, other.err))
 	if sent != other.got || got != other.sent {
 		t.Error("what arrived is not what was sent")
 	}
@@ -173,9 +167,7 @@ func TestBeforeOpen(t *testing.T) {
 	p[1].HandleStream(bulk, func(s *peer.Stream) { s.Discard(); t.Error("a stream was served before the port was open") })
 	p[1].Serve()
 	waiting, err := p[0].Dial(t.Context(), "b", bulk)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	idle, err := p[0].Dial(t.Context(), "b", peer.Idle)
 	if err != nil || idle.Peer.Inc != 7 {
 		t.Fatal(idle, err)
@@ -212,12 +204,18 @@ func TestEndlessFrame(t *testing.T) {
 		p.Serve()
 		p.Open()
 		s, err := p.DialAddr(t.Context(), "a", "a", 'c')
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if _, err := s.Write(append(binary.BigEndian.AppendUint32(nil, 7<<20), 'x')); err != nil {
 			t.Fatal(err)
 		}
 		s.WaitEnd() // else synctest reports that everything waits
 	})
+}
+
+// must ends the test at an error of its set-up.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

@@ -423,18 +423,12 @@ func TestOpenKeepsNoReservedSpaceInMemory(t *testing.T) {
 // BenchmarkAppend compares one durable append of an entry with boltdb.
 func BenchmarkAppend(b *testing.B) {
 	bolt, err := raftboltdb.NewBoltStore(filepath.Join(b.TempDir(), "raft.db"))
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	defer func() { _ = bolt.Close() }()
 	files, err := wal.NewDir(b.TempDir())
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	l, err := wal.Open(files, wal.SegmentSize)
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	defer func() { _ = l.Close() }()
 	for _, size := range []int{300, 5000} {
 		for name, s := range map[string]raft.LogStore{"boltdb": bolt, "wal": l} {

@@ -71,19 +71,11 @@ func lines(to uint64) string {
 	return b.String()
 }
 
-type fataler interface {
-	Helper()
-	Fatal(...any)
-	Fatalf(string, ...any)
-}
-
 // start opens a trail whose node has a snapshot of its state.
-func (n nodes) start(t fataler, name, dir string) {
+func (n nodes) start(t rapid.TB, name, dir string) {
 	t.Helper()
 	trail, err := audit.Open(audit.Config{Dir: dir, Node: name, Peers: n, Now: func() time.Time { return epoch }, Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	old := n[name]
 	n[name] = &node{Trail: trail, dir: dir}
 	if old != nil {
@@ -102,18 +94,14 @@ func (n *node) apply(to uint64) {
 }
 
 // written returns the records in the files of a trail.
-func (n *node) written(t fataler) string {
+func (n *node) written(t rapid.TB) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(n.dir, "0*.jsonl"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var all []byte
 	for _, file := range files { // in the order of their names
 		data, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all = append(all, data...)
 	}
 	kept := slices.DeleteFunc(slices.Collect(bytes.Lines(all)), func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"through"`)) })
@@ -182,16 +170,14 @@ func TestTrails(t *testing.T) {
 }
 
 // tear cuts a few bytes off the last file, as a crash may, if none of them was synced.
-func (n *node) tear(t fataler) {
+func (n *node) tear(t rapid.TB) {
 	files, _ := filepath.Glob(filepath.Join(n.dir, "0*.jsonl"))
 	if len(files) == 0 {
 		return
 	}
 	last := files[len(files)-1]
 	data, err := os.ReadFile(last)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := len(data) - 5
 	if at < 0 || bytes.Contains(data[max(0, at-40):], []byte(`{"through"`)) {
 		return
@@ -199,9 +185,7 @@ func (n *node) tear(t fataler) {
 	if begun := bytes.LastIndexByte(data[:len(data)-1], '\n') + 1; begun > 0 || n.synced == 0 {
 		var r fsm.AuditRecord
 		if json.Unmarshal(data[begun:], &r) == nil && r.Index > n.synced {
-			if err := os.Truncate(last, int64(at)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Truncate(last, int64(at)))
 		}
 	}
 }
@@ -229,24 +213,16 @@ func TestVerify(t *testing.T) {
 	}
 	file := filepath.Join(all["n2"].dir, fmt.Sprintf("%020d.jsonl", 1))
 	whole, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for name, change := range change {
 		for _, at := range []int{0, 1, entries * 4711 / 10_000, entries - 2} {
 			t.Run(fmt.Sprint(name, at), func(t *testing.T) {
 				lines := slices.Collect(bytes.Lines(bytes.Clone(whole)))
 				var r fsm.AuditRecord
-				if err := json.Unmarshal(lines[at], &r); err != nil {
-					t.Fatal(err)
-				}
-				if err := os.WriteFile(file, bytes.Join(change(lines, at), nil), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				must(t, json.Unmarshal(lines[at], &r))
+				must(t, os.WriteFile(file, bytes.Join(change(lines, at), nil), 0o600))
 				report, err := all["n3"].Verify(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if name == "reordered" && strings.Contains(fmt.Sprint(report.Nodes[1].Damaged), fmt.Sprintf("line %d is out of order", at+2)) {
 					return
 				}
@@ -272,9 +248,7 @@ func TestList(t *testing.T) {
 	list := func(q client.AuditQuery) []fsm.AuditRecord {
 		t.Helper()
 		got, err := all["n1"].List(t.Context(), q)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return got.Items
 	}
 	if got := list(client.AuditQuery{Limit: 2}); len(got) != 2 || got[0].Index != 100 || got[1].Index != 98 {
@@ -301,9 +275,7 @@ func TestRefusals(t *testing.T) {
 	now := epoch
 	dir := t.TempDir()
 	trail, err := audit.Open(audit.Config{Dir: dir, Node: "n1", Peers: all, Now: func() time.Time { return now }, Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all["n1"] = &node{Trail: trail, dir: dir}
 	for range 1000 {
 		trail.Note(fsm.AuditRecord{Refused: fsm.Unauthorized})
@@ -311,9 +283,7 @@ func TestRefusals(t *testing.T) {
 	now = now.Add(time.Second)
 	trail.Tick(t.Context())
 	got, err := trail.List(t.Context(), client.AuditQuery{Limit: 1000})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if n := len(got.Items); n != 11 || got.Items[0].More+got.Items[n-1].More != 990 {
 		t.Errorf("%d records, the newest %+v", n, got.Items[0])
 	}
@@ -323,9 +293,7 @@ func TestRefusals(t *testing.T) {
 func TestExpire(t *testing.T) {
 	all, now := nodes{}, epoch
 	trail, err := audit.Open(audit.Config{Dir: t.TempDir(), Node: "n1", Peers: all, Now: func() time.Time { return now }, Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all["n1"] = &node{Trail: trail}
 	trail.Applied(1, records(1))
 	trail.Expire()
@@ -338,5 +306,13 @@ func TestExpire(t *testing.T) {
 		if err != nil || len(got.Items) != c.left {
 			t.Errorf("%d records are left after %d days, %v", len(got.Items), c.days, err)
 		}
+	}
+}
+
+// must ends the test at an error of its set-up.
+func must(t rapid.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -85,16 +85,12 @@ func startWith(b testing.TB, traffic bool, configs []node.Config, changes ...fun
 			change(&cfg, &env)
 		}
 		n, err := node.New(cfg.WithDefaults(), env)
-		if err != nil {
-			b.Fatal(err)
-		}
+		must(b, err)
 		b.Cleanup(func() { _ = n.Stop(context.Background()) })
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		if err := n.Start(b.Context()); err != nil {
-			b.Fatal(err)
-		}
+		must(b, n.Start(b.Context()))
 	}
 	return nodes
 }

@@ -410,9 +410,7 @@ func BenchmarkAnswer(b *testing.B) {
 		c.Run("ten", id(100+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
 	}
 	s, err := discovery.New(discovery.Config{Node: "n1", Cluster: c})
-	if err != nil {
-		b.Fatal(err)
-	}
+	must(b, err)
 	for _, typ := range []uint16{dns.TypeA, dns.TypeSRV} {
 		b.Run(dns.TypeToString[typ], func(b *testing.B) {
 			req := new(dns.Msg).SetQuestion("ten.paceline.", typ).SetEdns0(1232, false)

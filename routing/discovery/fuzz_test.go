@@ -19,9 +19,7 @@ func FuzzMessage(f *testing.F) {
 		new(dns.Msg).SetAxfr("paceline."), new(dns.Msg).SetNotify("paceline."),
 	} {
 		raw, err := m.Pack()
-		if err != nil {
-			f.Fatal(err)
-		}
+		must(f, err)
 		f.Add(raw, true)
 		f.Add(raw, false)
 	}
@@ -31,9 +29,7 @@ func FuzzMessage(f *testing.F) {
 		c.Run("big", id(100+n), "n1", "10.2.0.1:80", fsm.Healthy)
 	}
 	s, err := discovery.New(discovery.Config{Node: "n1", Cluster: c})
-	if err != nil {
-		f.Fatal(err)
-	}
+	must(f, err)
 	f.Fuzz(func(t *testing.T, packet []byte, udp bool) {
 		req := new(dns.Msg)
 		if req.Unpack(packet) != nil {

@@ -38,9 +38,7 @@ func TestSlowPullHoldsUpNothing(t *testing.T) {
 
 func TestTCPCheckSeesThroughTheEnginesProxy(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	ask := func(driver string) error {
 		c := newCluster()

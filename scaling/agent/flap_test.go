@@ -60,9 +60,7 @@ func TestDamper(t *testing.T) {
 		var got []string
 		for step := range strings.FieldsSeq(c.story) {
 			span, err := time.ParseDuration(step[:len(step)-1])
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			now = now.Add(span)
 			raw := map[byte]fsm.Health{'+': fsm.Healthy, '-': fsm.Unhealthy}[step[len(step)-1]]
 			changed, shown, held := d.See(now, raw)

@@ -20,9 +20,7 @@ import (
 func httpServer(t *testing.T, http2 bool, answer http.HandlerFunc) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(http2)
 	p.SetHTTP1(!http2)
@@ -40,9 +38,7 @@ func httpServer(t *testing.T, http2 bool, answer http.HandlerFunc) string {
 func hangsUp(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

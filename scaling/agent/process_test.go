@@ -94,9 +94,7 @@ func startReal(t testing.TB, c *cluster, name string) *real {
 func (n *real) start(t testing.TB) {
 	t.Helper()
 	d, err := process.New(n.cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	n.driver = d
 	n.epoch++
 	n.Must(fsm.RegisterNode{Node: fsm.Node{Name: n.name, Incarnation: n.epoch, Drivers: []string{"process"}}})
@@ -179,9 +177,7 @@ func TestRealProcesses(t *testing.T) {
 		t.Errorf("got %+v", row)
 	}
 	second := c.row(t, "i2")
-	if err := syscall.Kill(second.PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Kill(second.PID, syscall.SIGKILL))
 	if row := c.becomes(t, "i2", fsm.Failed, fsm.Unknown); !strings.Contains(row.Reason, "signal KILL") {
 		t.Errorf("got the reason %q", row.Reason)
 	}
@@ -195,9 +191,7 @@ func TestOnlyTheInstanceHasItsToken(t *testing.T) {
 	c.Must(fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 	proc := fmt.Sprintf("/proc/%d/", c.becomes(t, "i1", fsm.Running, fsm.Healthy).PID)
 	environ, err := os.ReadFile(proc + "environ")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_, rest, _ := strings.Cut(string(environ), "PACELINE_TOKEN=")
 	token, _, _ := strings.Cut(rest, "\x00")
 	if i, _ := c.State().InstanceByToken(token); i == nil {
@@ -232,9 +226,7 @@ func TestACrashAtTheStartIsReported(t *testing.T) {
 
 func TestHealthChecksAsTheyAre(t *testing.T) {
 	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	port := closed.Addr().(*net.TCPAddr).Port
 	_ = closed.Close()
 	for _, k := range []struct {
@@ -300,5 +292,13 @@ func BenchmarkHundredInstances(b *testing.B) {
 		for _, n := range all {
 			n.end(b)
 		}
+	}
+}
+
+// must ends the test at an error of its set-up.
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
