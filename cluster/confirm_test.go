@@ -108,7 +108,7 @@ func noGhosts(t *testing.T, n *node) {
 // TestStaleMeasuresWhatIsApplied stalls a follower's disk: it hears the leader
 // all the time, and its state grows old.
 func TestStaleMeasuresWhatIsApplied(t *testing.T) {
-	f := running(t, 3, mayStall)
+	f := running(t, 3, mayFail)
 	l, n := f.leader(), f.followers()[0]
 	f.eventually("the follower is up to date", func() error {
 		if age := n.Stale(); age > 500*time.Millisecond {

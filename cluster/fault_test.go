@@ -18,26 +18,34 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// stallStorage is a node's directory whose appends can be made to hang.
-type stallStorage struct {
+// faultyStorage is a node's directory whose appends can be made to hang, or to be
+// refused as by a log that lacks what they follow.
+type faultyStorage struct {
 	cluster.Storage
-	gate atomic.Pointer[chan struct{}]
+	gate   atomic.Pointer[chan struct{}]
+	broken atomic.Bool
 }
 
-func (s *stallStorage) Open() (cluster.Stores, error) {
+func (s *faultyStorage) Open() (cluster.Stores, error) {
 	stores, err := s.Storage.Open()
-	stores.Log = &stallLog{stores.Log, s}
+	stores.Log = &faultyLog{stores.Log, s}
 	return stores, err
 }
 
-// mayStall gives a node a stallStorage.
-func mayStall(c *cluster.Config) {
-	c.Storage = &stallStorage{Storage: cluster.NewDirStorage(c.DataDir, c.LogStore, c.Logger)}
+// SetAside mends the log: the next one is another.
+func (s *faultyStorage) SetAside() error {
+	s.broken.Store(false)
+	return s.Storage.SetAside()
+}
+
+// mayFail gives a node a faultyStorage.
+func mayFail(c *cluster.Config) {
+	c.Storage = &faultyStorage{Storage: cluster.NewDirStorage(c.DataDir, c.LogStore, c.Logger)}
 }
 
 // stall makes a node's appends hang until the returned function is called, or the test ends.
 func (f *fleet) stall(n *node) (release func()) {
-	s, gate := n.cfg.Storage.(*stallStorage), make(chan struct{})
+	s, gate := n.cfg.Storage.(*faultyStorage), make(chan struct{})
 	s.gate.Store(&gate)
 	release = sync.OnceFunc(func() {
 		s.gate.Store(nil)
@@ -47,20 +55,23 @@ func (f *fleet) stall(n *node) (release func()) {
 	return release
 }
 
-type stallLog struct {
+type faultyLog struct {
 	raft.LogStore
-	s *stallStorage
+	s *faultyStorage
 }
 
-func (l *stallLog) StoreLogs(logs []*raft.Log) error {
+func (l *faultyLog) StoreLogs(logs []*raft.Log) error {
 	if gate := l.s.gate.Load(); gate != nil {
 		<-*gate
+	}
+	if l.s.broken.Load() {
+		return errors.New("an entry is missing")
 	}
 	return l.LogStore.StoreLogs(logs)
 }
 
 func TestStalledDiskOfTheLeader(t *testing.T) {
-	f := running(t, 3, mayStall)
+	f := running(t, 3, mayFail)
 	l := f.leader()
 	// Writers on all nodes, the stalled one too: none may see an error.
 	w := write(t, 4, f.nodes...)
@@ -91,7 +102,7 @@ func TestStalledDiskOfTheLeader(t *testing.T) {
 }
 
 func TestStalledDiskOfASingleNodeIsWaitedFor(t *testing.T) {
-	f := running(t, 1, mayStall)
+	f := running(t, 1, mayFail)
 	n := f.nodes[0]
 	release := f.stall(n)
 	done := make(chan error, 1)

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"errors"
-	"io"
 	"slices"
 	"testing"
 	"time"
@@ -20,16 +19,6 @@ type hearing struct {
 }
 
 func (h hearing) Consumer() <-chan raft.RPC { return h.inbox }
-
-// noState is a state machine without any state.
-type noState struct{}
-
-func (noState) Apply(*raft.Log) any { return nil }
-func (noState) Snapshot() (raft.FSMSnapshot, error) {
-	return nil, errors.New("there is nothing to save")
-}
-
-func (noState) Restore(io.ReadCloser) error { return nil }
 
 func voters(t *testing.T, names ...string) []byte {
 	t.Helper()
@@ -79,7 +68,7 @@ func TestVoteForANewcomer(t *testing.T) {
 		c := raft.DefaultConfig()
 		c.LocalID, c.Logger = raft.ServerID(n), hclog.NewNullLogger()
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond
-		r, err := raft.NewRaft(c, noState{}, store, store, raft.NewDiscardSnapshotStore(), h)
+		r, err := raft.NewRaft(c, &raft.MockFSM{}, store, store, raft.NewDiscardSnapshotStore(), h)
 		must(t, err)
 		rafts = append(rafts, r)
 	}

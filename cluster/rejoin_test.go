@@ -208,48 +208,10 @@ func TestOldCopyOfALogJoinsAgain(t *testing.T) {
 	})
 }
 
-// brokenStorage is a directory whose log can be made to refuse every append, as
-// one does that lacks what they follow.
-type brokenStorage struct {
-	cluster.Storage
-	broken atomic.Bool
-}
-
-func (s *brokenStorage) Open() (cluster.Stores, error) {
-	stores, err := s.Storage.Open()
-	if err == nil {
-		stores.Log = &brokenLog{stores.Log, s}
-	}
-	return stores, err
-}
-
-// SetAside mends the log: the next one is another.
-func (s *brokenStorage) SetAside() error {
-	s.broken.Store(false)
-	return s.Storage.SetAside()
-}
-
-type brokenLog struct {
-	raft.LogStore
-	s *brokenStorage
-}
-
-func (l *brokenLog) StoreLogs(logs []*raft.Log) error {
-	if l.s.broken.Load() {
-		return errors.New("an entry is missing")
-	}
-	return l.LogStore.StoreLogs(logs)
-}
-
 func TestStuckNodeJoinsAgain(t *testing.T) {
-	disks := map[string]*brokenStorage{}
-	f := running(t, 3, func(c *cluster.Config) {
-		c.Timing.Stuck = time.Second
-		disks[c.Name] = &brokenStorage{Storage: cluster.NewDirStorage(c.DataDir, "", logger(t, c.Name))}
-		c.Storage = disks[c.Name]
-	})
+	f := running(t, 3, mayFail, func(c *cluster.Config) { c.Timing.Stuck = time.Second })
 	n := f.followers()[0]
-	disks[n.name].broken.Store(true)
+	n.cfg.Storage.(*faultyStorage).broken.Store(true)
 	mustPut(t, f.leader().Cluster, "t")
 	f.restarts(n) // without its log
 	f.restarts(n) // with an empty one
