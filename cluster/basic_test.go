@@ -10,7 +10,7 @@ func TestThreeNodesElectAndWrite(t *testing.T) {
 	for i, n := range f.nodes {
 		name := fmt.Sprintf("t%d", i)
 		res := mustPut(t, n.Cluster, name)
-		if s := n.State(); s.Index() < res.Index || !hasTemplate(s, name) {
+		if s := n.State(); s.Index() < res.Index || !s.Templates.Has(name) {
 			t.Errorf("%s does not see its own write at index %d (its state is at %d)", n.name, res.Index, s.Index())
 		}
 		if res.Value == nil {
@@ -21,7 +21,7 @@ func TestThreeNodesElectAndWrite(t *testing.T) {
 		s, err := n.StrongState(within(t))
 		must(t, err)
 		for i := range f.nodes {
-			if !hasTemplate(s, fmt.Sprintf("t%d", i)) {
+			if !s.Templates.Has(fmt.Sprintf("t%d", i)) {
 				t.Errorf("a strong read on %s lacks t%d", n.name, i)
 			}
 		}

@@ -92,7 +92,7 @@ func BenchmarkStrongRead(b *testing.B) {
 			mustPut(b, f.nodes[0].Cluster, "t")
 			spread(b, f, clients, func(n *node, _, _ int) error {
 				s, err := n.StrongState(context.Background())
-				if err == nil && !hasTemplate(s, "t") {
+				if err == nil && !s.Templates.Has("t") {
 					err = fmt.Errorf("a strong read lacks the row")
 				}
 				return err
@@ -107,7 +107,7 @@ func BenchmarkStaleRead(b *testing.B) {
 	mustPut(b, f.nodes[0].Cluster, "t")
 	f.allSee("t")
 	spread(b, f, 64, func(n *node, _, _ int) error {
-		hasTemplate(n.State(), "t")
+		n.State().Templates.Has("t")
 		return nil
 	})
 }

@@ -39,9 +39,7 @@ func boltStore(t *testing.T) []byte {
 		}
 		err = errors.Join(err, s.StoreLog(&raft.Log{Index: i + 1, Term: 3, Data: bytes.Repeat([]byte{byte(i)}, size)}))
 	}
-	if err = errors.Join(err, s.DeleteRange(1, 120), s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, s.DeleteRange(1, 120), s.Close()))
 	b, err := os.ReadFile(path)
 	must(t, err)
 	return b

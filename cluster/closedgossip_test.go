@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"errors"
 	"net"
 	"strings"
 	"testing"
@@ -43,13 +42,8 @@ func TestClosedToOthers(t *testing.T) {
 	conn, err := net.Dial("udp", f.nodes[0].cfg.GossipAddr)
 	must(t, err)
 	defer conn.Close()
-	f.eventually("packets of strangers are counted", func() error {
-		if _, err := conn.Write([]byte("hello")); err != nil {
-			return err
-		}
-		if counted(t, reg, "paceline_cluster_unsealed_packets_total") == 0 {
-			return errors.New("there are none")
-		}
-		return nil
+	f.until("packets of strangers are counted", func() bool {
+		_, err := conn.Write([]byte("hello"))
+		return err == nil && counted(t, reg, "paceline_cluster_unsealed_packets_total") > 0
 	})
 }

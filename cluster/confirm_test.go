@@ -16,14 +16,12 @@ func TestNodeStartsWithWhatItHad(t *testing.T) {
 		f := running(t, 3, store)
 		lone := f.followers()[0]
 		const writes = 10
-		for i := range writes {
-			mustPut(t, lone.Cluster, fmt.Sprint("t", i))
-		}
+		putMany(t, lone.Cluster, "t", writes)
 		f.killAll()
 		down := time.Now()
 		f.start(lone)
 		for i := range writes - 1 {
-			if name := fmt.Sprint("t", i); !hasTemplate(lone.State(), name) {
+			if name := fmt.Sprint("t", i); !lone.State().Templates.Has(name) {
 				t.Errorf("%s is not there without a quorum", name)
 			}
 		}
@@ -39,7 +37,7 @@ func TestNodeStartsWithWhatItHad(t *testing.T) {
 			}
 		}
 		f.eventually("the state is confirmed", lone.Ready)
-		if !hasTemplate(lone.State(), fmt.Sprint("t", writes-1)) {
+		if !lone.State().Templates.Has(fmt.Sprint("t", writes-1)) {
 			t.Error("a confirmed state lacks the newest write")
 		}
 		same(t, f)
@@ -80,16 +78,14 @@ func TestRestartAppliesNothingUncommitted(t *testing.T) {
 				f.start(n)
 			}
 		}
-		for i := range 3 {
-			mustPut(t, f.leader().Cluster, fmt.Sprint("after", i))
-		}
+		putMany(t, f.leader().Cluster, "after", 3)
 		f.start(old)
 		sees(t, old, "after2")
 		f.killAll()
 		f.start(old)
 		noGhosts(t, old)
 		for _, name := range []string{"before", "after0", "after1"} {
-			if !hasTemplate(old.State(), name) {
+			if !old.State().Templates.Has(name) {
 				t.Errorf("%s is not there after the start", name)
 			}
 		}
@@ -99,7 +95,7 @@ func TestRestartAppliesNothingUncommitted(t *testing.T) {
 func noGhosts(t *testing.T, n *node) {
 	t.Helper()
 	for i := range 5 {
-		if hasTemplate(n.State(), fmt.Sprint("ghost", i)) {
+		if n.State().Templates.Has(fmt.Sprint("ghost", i)) {
 			t.Errorf("%s has applied ghost%d, which was never committed", n.name, i)
 		}
 	}
@@ -125,5 +121,5 @@ func TestStaleMeasuresWhatIsApplied(t *testing.T) {
 		return nil
 	})
 	release()
-	f.until("it has caught up", func() bool { return hasTemplate(n.State(), "t") && n.Stale() <= time.Second })
+	f.until("it has caught up", func() bool { return n.State().Templates.Has("t") && n.Stale() <= time.Second })
 }

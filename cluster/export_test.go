@@ -116,9 +116,7 @@ func (c *Cluster) Knows(name string, incarnation uint64) bool {
 
 // MedianClock is medianClock: how far the cluster's time is to be ahead, of
 // clocks and a log that are ahead by so much.
-func MedianClock(clocks []time.Duration, log time.Duration, known bool) time.Duration {
-	return medianClock(clocks, log, known)
-}
+var MedianClock = medianClock
 
 // Clock is the cluster's time of a node.
 type Clock struct{ k *clock }

@@ -12,18 +12,12 @@ import (
 // write that began after that, on a follower. The nodes are in this process,
 // so that the death is the end of its sockets, as the kernel would do it.
 func BenchmarkFailover(b *testing.B) {
-	for _, c := range []struct {
-		how string
-		end func(f *fleet, n *node)
-	}{
-		{"kill", func(f *fleet, n *node) { f.kill(n) }},
-		{"stop", func(f *fleet, n *node) { f.stop(n) }},
-	} {
-		b.Run(c.how, func(b *testing.B) {
+	for how, end := range map[string]func(*fleet, *node){"kill": (*fleet).kill, "stop": (*fleet).stop} {
+		b.Run(how, func(b *testing.B) {
 			f := running(b, 3)
 			var gaps []time.Duration
 			for i := range b.N {
-				gaps = append(gaps, failOver(b, f, i, c.end))
+				gaps = append(gaps, failOver(b, f, i, end))
 			}
 			slices.Sort(gaps)
 			b.ReportMetric(float64(gaps[len(gaps)/2].Microseconds())/1000, "median-ms")

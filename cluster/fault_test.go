@@ -157,9 +157,7 @@ func TestDamagedEntryHeals(t *testing.T) {
 	n := f.followers()[0]
 	sees(t, n, "victim")
 	f.stop(n)
-	for i := range 5 {
-		mustPut(t, f.leader().Cluster, fmt.Sprintf("t-%d", i))
-	}
+	putMany(t, f.leader().Cluster, "t-", 5)
 	damage(t, n, "victim")
 	f.start(n)
 	sees(t, n, "victim", "t-4")
@@ -249,10 +247,10 @@ func TestDivergedNodeHeals(t *testing.T) {
 		mustPut(t, victim.Cluster, "t-"+victim.name)
 		f.allSee("t-" + victim.name)
 		victim.Diverge(withTemplate("wrong"))
-		if !hasTemplate(victim.State(), "wrong") {
+		if !victim.State().Templates.Has("wrong") {
 			t.Fatal("the state was not changed")
 		}
-		f.until(victim.name+" heals", func() bool { return !hasTemplate(victim.State(), "wrong") })
+		f.until(victim.name+" heals", func() bool { return !victim.State().Templates.Has("wrong") })
 		f.eventually("the node serves", victim.Ready)
 		mustPut(t, victim.Cluster, "after-"+victim.name)
 		same(t, f)
@@ -283,7 +281,7 @@ func TestTwoVoicesOnlyAlarm(t *testing.T) {
 			t.Errorf("%s took itself for the wrong one: %s", n.name, s.Problem)
 		}
 	}
-	if !hasTemplate(n.State(), "wrong") {
+	if !n.State().Templates.Has("wrong") {
 		t.Error("a node healed without a majority to say which state is right")
 	}
 }
@@ -340,7 +338,7 @@ func TestOutcomeFromTheLeader(t *testing.T) {
 	n := f.followers()[0]
 	n.ForgetBatch()
 	res := mustPut(t, n.Cluster, "t")
-	if !res.Replayed || res.Value != nil || !hasTemplate(n.State(), "t") {
+	if !res.Replayed || res.Value != nil || !n.State().Templates.Has("t") {
 		t.Errorf("the result is %+v", res)
 	}
 	if _, err := n.Propose(within(t), fsm.DeleteTemplate{Template: "none"}); fsm.KindOf(err) != fsm.NotFound {
@@ -352,9 +350,7 @@ func TestSnapshotAndCatchUp(t *testing.T) {
 	f := running(t, 3, func(c *cluster.Config) { c.Timing.TrailingLogs = 1 })
 	n := f.followers()[0]
 	f.kill(n)
-	for i := range 30 {
-		mustPut(t, f.leader().Cluster, fmt.Sprintf("t-%d", i))
-	}
+	putMany(t, f.leader().Cluster, "t-", 30)
 	for _, other := range f.nodes {
 		if other.up {
 			must(t, other.SnapshotNow())

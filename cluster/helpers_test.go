@@ -42,18 +42,14 @@ const (
 	portCount = 10_000
 )
 
-var portsTried = func() *atomic.Uint32 {
-	n := &atomic.Uint32{}
-	n.Store(uint32(os.Getpid()) * 257)
-	return n
-}()
+var portsTried atomic.Uint32
 
 // freePort finds a port of 127.0.0.1 that is free for TCP and UDP, and that
 // this process has not given out before.
 func freePort(t testing.TB) string {
 	t.Helper()
 	for range 100 {
-		addr := fmt.Sprintf("127.0.0.1:%d", firstPort+portsTried.Add(1)%portCount)
+		addr := fmt.Sprintf("127.0.0.1:%d", firstPort+(uint32(os.Getpid())*257+portsTried.Add(1))%portCount)
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			continue
@@ -132,6 +128,13 @@ func newFleet(t testing.TB, n int, opts ...option) *fleet {
 	for range n {
 		f.add(n, opts...)
 	}
+	f.introduce()
+	t.Cleanup(f.killAll)
+	return f
+}
+
+// introduce has every node join the addresses of all.
+func (f *fleet) introduce() {
 	var join []string
 	for _, n := range f.nodes {
 		join = append(join, n.cfg.GossipAddr)
@@ -139,8 +142,6 @@ func newFleet(t testing.TB, n int, opts ...option) *fleet {
 	for _, n := range f.nodes {
 		n.cfg.Join = join
 	}
-	t.Cleanup(f.killAll)
-	return f
 }
 
 func (f *fleet) add(expect int, opts ...option) *node {
@@ -249,9 +250,7 @@ func (f *fleet) kill(n *node) {
 
 func (f *fleet) stop(n *node) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	must(f.t, n.Stop(ctx))
+	must(f.t, n.Stop(within(f.t)))
 	n.up = false
 }
 
@@ -311,6 +310,14 @@ func mustPut(t testing.TB, c *cluster.Cluster, name string) fsm.Result {
 	return mustPropose(t, c, put(name))
 }
 
+// putMany writes n templates, one after the other, with a prefix and a number from 0 on.
+func putMany(t testing.TB, c *cluster.Cluster, prefix string, n int) {
+	t.Helper()
+	for i := range n {
+		mustPut(t, c, fmt.Sprint(prefix, i))
+	}
+}
+
 func mustPropose(t testing.TB, c *cluster.Cluster, cmd fsm.Command) fsm.Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -322,17 +329,12 @@ func mustPropose(t testing.TB, c *cluster.Cluster, cmd fsm.Command) fsm.Result {
 	return res
 }
 
-func hasTemplate(s *fsm.State, name string) bool {
-	_, ok := s.Templates.Get(name)
-	return ok
-}
-
 // sees waits until a node's own state has some templates.
 func sees(t testing.TB, n *node, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		eventually(t, n.name+" has "+name, func() error {
-			if !hasTemplate(n.State(), name) {
+			if !n.State().Templates.Has(name) {
 				return fmt.Errorf("its state is at index %d", n.State().Index())
 			}
 			return nil

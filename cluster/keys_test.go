@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -91,9 +90,7 @@ func (f *fleet) join(n *node, invitation peer.Invitation, at *node) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
-	defer cancel()
-	joined, err := cluster.Joining{Name: n.name, Identity: id, Logger: logger(f.t, n.name)}.Join(ctx, []string{at.cfg.PeerAddr})
+	joined, err := cluster.Joining{Name: n.name, Identity: id, Logger: logger(f.t, n.name)}.Join(within(f.t), []string{at.cfg.PeerAddr})
 	if err != nil {
 		return err
 	}
@@ -129,9 +126,7 @@ func TestInvitationToAnotherCluster(t *testing.T) {
 	invitation, err := ours.nodes[0].Invite(within(t), "one", 1, fsm.Duration(patience))
 	must(t, err)
 	n := ours.add(1, private)
-	id, err := peer.NewInvited(n.cfg.Keys.Own, invitation)
-	must(t, err)
-	_, err = cluster.Joining{Name: n.name, Identity: id, Logger: logger(t, n.name)}.Join(within(t), []string{theirs.nodes[0].cfg.PeerAddr})
+	err = ours.join(n, invitation, theirs.nodes[0])
 	if err == nil || !strings.Contains(err.Error(), "for another cluster") {
 		t.Errorf("the machine that was invited elsewhere gets %v", err)
 	}

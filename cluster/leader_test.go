@@ -108,7 +108,7 @@ func TestPoisonousCommandIsRefusedAlone(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if hasTemplate(n.State(), "poison") {
+		if n.State().Templates.Has("poison") {
 			t.Error("the poisonous command was applied")
 		}
 	}

@@ -24,15 +24,11 @@ func TestLogStoreServes(t *testing.T) {
 		mustPut(t, f.leader().Cluster, "before")
 		away := f.followers()[0]
 		f.kill(away)
-		for i := range 30 {
-			mustPut(t, f.leader().Cluster, fmt.Sprintf("t%d", i))
-		}
+		putMany(t, f.leader().Cluster, "t", 30)
 		must(t, f.leader().SnapshotNow())
 		f.start(away)
 		sees(t, away, "t29")
-		for i := range 5 { // into the log after the gap
-			mustPut(t, away.Cluster, fmt.Sprintf("later%d", i))
-		}
+		putMany(t, away.Cluster, "later", 5) // into the log after the gap
 		f.killAll()
 		away.cfg.LogStore = cluster.LogStoreWAL // converts a log with a gap
 		f.start(f.nodes...)
@@ -75,9 +71,7 @@ func TestDamagedLogIsNotConverted(t *testing.T) {
 func TestLogStoreIsConverted(t *testing.T) {
 	f := running(t, 1, inBolt)
 	n := f.nodes[0]
-	for i := range 300 {
-		mustPut(t, n.Cluster, fmt.Sprintf("t%d", i))
-	}
+	putMany(t, n.Cluster, "t", 300)
 	f.stop(n)
 	unfinished := filepath.Join(n.cfg.DataDir, "wal.new")
 	must(t, errors.Join(os.Mkdir(unfinished, 0o700), os.WriteFile(filepath.Join(unfinished, "x.seg"), []byte("half"), 0o600)))

@@ -57,14 +57,10 @@ func TestAllNodesComeBackUnderOtherAddresses(t *testing.T) {
 	f := running(t, 3)
 	mustPut(t, f.nodes[0].Cluster, "before")
 	f.killAll()
-	var join []string
 	for _, n := range f.nodes {
 		f.move(n)
-		join = append(join, n.cfg.GossipAddr)
 	}
-	for _, n := range f.nodes {
-		n.cfg.Join = join
-	}
+	f.introduce()
 	f.start(f.nodes...)
 	f.settled()
 	mustPut(t, f.nodes[2].Cluster, "after")

@@ -28,7 +28,7 @@ func TestStrongReadsSeeAcknowledgedWrites(t *testing.T) {
 				s, err := to.StrongState(context.Background())
 				if err != nil {
 					t.Error(err)
-				} else if !hasTemplate(s, name) {
+				} else if !s.Templates.Has(name) {
 					t.Errorf("a strong read on %s at index %d lacks %s", to.name, s.Index(), name)
 				}
 			}
@@ -45,7 +45,7 @@ func TestLeaderReadIsAsNewAsTheLeader(t *testing.T) {
 		for _, n := range f.nodes {
 			s, err := n.LeaderState(within(t))
 			must(t, err)
-			if !hasTemplate(s, name) {
+			if !s.Templates.Has(name) {
 				t.Errorf("a leader read on %s lacks %s", n.name, name)
 			}
 		}
@@ -64,7 +64,7 @@ func TestWithoutQuorumReadsAndWritesFailInTime(t *testing.T) {
 	if _, err := l.StrongState(ctx); fsm.KindOf(err) != fsm.NoLeader {
 		t.Errorf("a strong read without quorum: %v", err)
 	}
-	if !hasTemplate(l.State(), "before") {
+	if !l.State().Templates.Has("before") {
 		t.Error("the local state is gone")
 	}
 	f.until("the leader steps down", func() bool {
@@ -157,9 +157,7 @@ func TestWatchReplaysAndLags(t *testing.T) {
 	f := running(t, 1)
 	n := f.nodes[0]
 	first := mustPut(t, n.Cluster, "first")
-	for i := range 20 {
-		mustPut(t, n.Cluster, fmt.Sprintf("t-%d", i))
-	}
+	putMany(t, n.Cluster, "t-", 20)
 	count := 0
 	for set, err := range n.Watch(within(t), first.Index) {
 		must(t, err)
@@ -216,7 +214,7 @@ func TestWaitIndex(t *testing.T) {
 	for _, n := range f.nodes {
 		s, err := n.WaitIndex(within(t), res.Index)
 		must(t, err)
-		if !hasTemplate(s, "t") {
+		if !s.Templates.Has("t") {
 			t.Errorf("%s at index %d lacks the row", n.name, s.Index())
 		}
 	}

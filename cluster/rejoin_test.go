@@ -100,9 +100,7 @@ func TestDamagedLogJoinsAgain(t *testing.T) {
 	eachStore(t, func(t *testing.T, store option) {
 		for _, size := range []int{3, 5} {
 			f := running(t, size, store)
-			for i := range 5 {
-				mustPut(t, f.leader().Cluster, fmt.Sprintf("before-%d", i))
-			}
+			putMany(t, f.leader().Cluster, "before-", 5)
 			n := f.leader()
 			f.stop(n)
 			breakLog(t, n)

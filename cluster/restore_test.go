@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -42,14 +41,11 @@ func environment(size int) map[string]string {
 
 // restoring waits until a node has so many pieces of a restore, or the state
 // that they make.
-func restoring(t *testing.T, n *node, pieces int) {
-	t.Helper()
-	eventually(t, "the restore goes on", func() error {
+func (f *fleet) restoring(n *node, pieces int) {
+	f.t.Helper()
+	f.until("the restore has enough pieces", func() bool {
 		s := n.State()
-		if r := s.Restoring(); hasTemplate(s, "restored-0") || r != nil && r.Pieces >= pieces {
-			return nil
-		}
-		return errors.New("there are not enough pieces")
+		return s.Templates.Has("restored-0") || s.Restoring() != nil && s.Restoring().Pieces >= pieces
 	})
 }
 
@@ -66,7 +62,7 @@ func TestLeaderDiesWhileRestoring(t *testing.T) {
 			mustPut(t, leader.Cluster, old)
 			done := make(chan error, 1)
 			go func() { done <- other.RestoreSnapshot(within(t), bytes.NewReader(snapshot), "") }()
-			restoring(t, leader, pieces)
+			f.restoring(leader, pieces)
 			f.kill(leader)
 			if err := <-done; err != nil {
 				t.Errorf("the restore did not survive the leader, which had %d pieces: %v", pieces, err)
@@ -75,8 +71,8 @@ func TestLeaderDiesWhileRestoring(t *testing.T) {
 			f.settled()
 			same(t, f)
 			for _, n := range f.nodes {
-				if s := n.State(); s.Templates.Len() != restoredTemplates || hasTemplate(s, old) || s.Restoring() != nil {
-					t.Errorf("%s has %d templates; %s is there: %v", n.name, s.Templates.Len(), old, hasTemplate(s, old))
+				if s := n.State(); s.Templates.Len() != restoredTemplates || s.Templates.Has(old) || s.Restoring() != nil {
+					t.Errorf("%s has %d templates; %s is there: %v", n.name, s.Templates.Len(), old, s.Templates.Has(old))
 				}
 			}
 			mustPut(t, leader.Cluster, "after")
@@ -105,7 +101,7 @@ func TestInterruptedRestore(t *testing.T) {
 	f.start(asked)
 	f.settled()
 	same(t, f)
-	if s := asked.State(); !hasTemplate(s, "old") || hasTemplate(s, "restored-0") {
+	if s := asked.State(); !s.Templates.Has("old") || s.Templates.Has("restored-0") {
 		t.Error("an interrupted restore has changed the state")
 	}
 	if err := other.RestoreSnapshot(within(t), bytes.NewReader(snapshot), ""); fsm.KindOf(err) != fsm.Conflict {
@@ -134,7 +130,7 @@ func TestRestoreRepeated(t *testing.T) {
 		must(t, n.RestoreSnapshot(ctx, bytes.NewReader(snapshot), ""))
 		mustPut(t, n.Cluster, name)
 	}
-	if s := n.State(); !hasTemplate(s, "first") || !hasTemplate(s, "restored-0") || s.Restoring() != nil {
+	if s := n.State(); !s.Templates.Has("first") || !s.Templates.Has("restored-0") || s.Restoring() != nil {
 		t.Errorf("%d templates, restoring %+v", s.Templates.Len(), s.Restoring())
 	}
 }

@@ -25,7 +25,7 @@ func TestSnapshotSavedAndRestored(t *testing.T) {
 		for _, other := range f.nodes {
 			s, err := other.StrongState(within(t))
 			must(t, err)
-			if !hasTemplate(s, "kept") || hasTemplate(s, "lost") {
+			if !s.Templates.Has("kept") || s.Templates.Has("lost") {
 				t.Errorf("%s has not the restored state", other.name)
 			}
 			if s.Index() <= before {
@@ -47,7 +47,7 @@ func TestSnapshotOfAnotherClusterKeepsTheIdentity(t *testing.T) {
 	for _, n := range b.nodes {
 		s, err := n.StrongState(within(t))
 		must(t, err)
-		if s.ClusterID() != id || !hasTemplate(s, "moved") {
+		if s.ClusterID() != id || !s.Templates.Has("moved") {
 			t.Errorf("%s is of cluster %s, not %s", n.name, s.ClusterID(), id)
 		}
 	}
@@ -106,16 +106,14 @@ func TestDamagedSnapshotChangesNothing(t *testing.T) {
 			}
 		}
 	}
-	if s, err := f.nodes[2].StrongState(within(t)); err != nil || !hasTemplate(s, "later") {
+	if s, err := f.nodes[2].StrongState(within(t)); err != nil || !s.Templates.Has("later") {
 		t.Errorf("the state was touched: %v", err)
 	}
 }
 
 func TestRecoverFromLostQuorum(t *testing.T) {
 	f := running(t, 3)
-	for i := range 10 {
-		mustPut(t, f.leader().Cluster, fmt.Sprintf("t-%d", i))
-	}
+	putMany(t, f.leader().Cluster, "t-", 10)
 	n := f.followers()[0]
 	sees(t, n, "t-9")
 	id := n.Status().ClusterID
