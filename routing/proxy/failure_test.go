@@ -20,35 +20,20 @@ func TestBadAnswers(t *testing.T) {
 		status        int
 		cut           bool
 	}{
-		{"no http", get, func(c *rawConn) { c.head(); c.say("hello\r\n\r\n") }, 502, false},
-		{"two lengths", get, func(c *rawConn) {
-			c.head()
-			c.say("HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\na")
-		}, 502, false},
-		{"head cut", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nContent-") }, 502, false},
-		{"head too large", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 70_000) + "\r\n\r\n") }, 502, false},
+		{"no http", get, answersOnce("hello\r\n\r\n"), 502, false},
+		{"two lengths", get, answersOnce("HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\na"), 502, false},
+		{"head cut", get, answersOnce("HTTP/1.1 200 OK\r\nContent-"), 502, false},
+		{"head too large", get, answersOnce("HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 70_000) + "\r\n\r\n"), 502, false},
 		{"closed", get, func(c *rawConn) { c.head() }, 502, false},
 		{"reset", get, func(c *rawConn) { c.head(); c.reset() }, 502, false},
 		{"slow head", get, func(c *rawConn) { c.head(); c.head() }, 504, false},
-		{"too many interim", get, func(c *rawConn) { c.head(); c.say(strings.Repeat("HTTP/1.1 100 Continue\r\n\r\n", 99) + ok) }, 502, false},
-		{"unasked upgrade", get, func(c *rawConn) {
-			c.head()
-			c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n" + ok)
-		}, 502, false},
-		{"body cut", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") }, 200, true},
-		{"large body cut", get, func(c *rawConn) {
-			c.head()
-			c.say("HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n" + strings.Repeat("x", 300_000))
-		}, 200, true},
-		{"chunks cut", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n") }, 200, true},
-		{"bad chunks", get, func(c *rawConn) {
-			c.head()
-			c.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\nzz\r\n")
-		}, 502, true},
-		{"chunks cut for HTTP/1.0", "GET / HTTP/1.0\r\n\r\n", func(c *rawConn) {
-			c.head()
-			c.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
-		}, 200, true},
+		{"too many interim", get, answersOnce(strings.Repeat("HTTP/1.1 100 Continue\r\n\r\n", 99) + ok), 502, false},
+		{"unasked upgrade", get, answersOnce("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n" + ok), 502, false},
+		{"body cut", get, answersOnce("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"), 200, true},
+		{"large body cut", get, answersOnce("HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n" + strings.Repeat("x", 300_000)), 200, true},
+		{"chunks cut", get, answersOnce("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"), 200, true},
+		{"bad chunks", get, answersOnce("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\nzz\r\n"), 502, true},
+		{"chunks cut for HTTP/1.0", "GET / HTTP/1.0\r\n\r\n", answersOnce("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"), 200, true},
 		{"until close, reset", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\n\r\nabc"); c.head(); c.reset() }, 200, true},
 		{"body stalls", get, func(c *rawConn) { c.head(); c.say("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"); c.head() }, 200, true},
 	} {
@@ -136,7 +121,7 @@ func TestRefused(t *testing.T) {
 		return f.p.Event("web", "ejection") > 0
 	})
 	eventually(t, "the plan knows", func() bool { _, n := f.p.Panics("web"); return n == 1 })
-	back := listenAt(t, dead, answers(ok), f.stop)
+	back := f.listenAt(dead, answers(ok))
 	eventually(t, "it is back", func() bool { return f.p.Ejected("web") == 0 })
 	eventually(t, "it is asked", func() bool {
 		f.ask(get).want(t, 200, "*")

@@ -122,11 +122,7 @@ func TestAnswers(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFleet(t, fsm.Service{})
-			f.script("i1", func(c *rawConn) {
-				if c.head() != "" {
-					c.say(tt.answer)
-				}
-			})
+			f.script("i1", answersOnce(tt.answer))
 			c := dial(t, f.addr)
 			c.send(tt.request)
 			c.expect(tt.want)

@@ -227,7 +227,6 @@ func (f *fleet) wantFailures(id string, want uint64) {
 // raw is an instance whose every byte the test chooses.
 type raw struct {
 	addr  string
-	l     net.Listener
 	conns atomic.Int64
 }
 
@@ -266,22 +265,17 @@ func (c *rawConn) reset() {
 // script runs a raw instance; each connection is closed when f returns.
 func (f *fleet) script(id string, do func(*rawConn)) *raw {
 	f.t.Helper()
-	o := newRaw(f.t, do, f.stop)
+	o := f.listenAt("127.0.0.1:0", do)
 	f.instance(id, o.addr)
 	return o
 }
 
-func newRaw(t testing.TB, do func(*rawConn), before func()) *raw {
-	t.Helper()
-	return listenAt(t, "127.0.0.1:0", do, before)
-}
-
 // listenAt runs a raw instance at an address.
-func listenAt(t testing.TB, addr string, do func(*rawConn), before func()) *raw {
-	t.Helper()
+func (f *fleet) listenAt(addr string, do func(*rawConn)) *raw {
+	f.t.Helper()
 	l, err := net.Listen("tcp", addr)
-	must(t, err)
-	o := &raw{addr: l.Addr().String(), l: l}
+	must(f.t, err)
+	o := &raw{addr: l.Addr().String()}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	open := map[net.Conn]bool{}
@@ -294,15 +288,15 @@ func listenAt(t testing.TB, addr string, do func(*rawConn), before func()) *raw 
 			mu.Lock()
 			open[nc] = true
 			mu.Unlock()
-			c := &rawConn{nc, bufio.NewReader(nc), o.conns.Add(1), t.Context().Done()}
+			c := &rawConn{nc, bufio.NewReader(nc), o.conns.Add(1), f.t.Context().Done()}
 			wg.Go(func() {
 				defer nc.Close()
 				do(c)
 			})
 		}
 	})
-	t.Cleanup(func() {
-		before()
+	f.t.Cleanup(func() {
+		f.stop()
 		_ = l.Close()
 		mu.Lock()
 		for c := range open {
@@ -412,6 +406,28 @@ func answers(answer string) func(*rawConn) {
 	return func(c *rawConn) {
 		for c.head() != "" {
 			c.say(answer)
+		}
+	}
+}
+
+// answersOnce answers one request, and ends the connection.
+func answersOnce(answer string) func(*rawConn) {
+	return func(c *rawConn) {
+		if c.head() != "" {
+			c.say(answer)
+		}
+	}
+}
+
+// answersWhen says ok to a request each time that it is released.
+func answersWhen(release <-chan bool) func(*rawConn) {
+	return func(c *rawConn) {
+		for c.head() != "" {
+			select {
+			case <-release:
+			case <-c.over:
+			}
+			c.say(ok)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (f *fleet) abroad(node, api, id, addr string) {
 // hung accepts connections and says nothing, as the system of a stopped process
 // does for it.
 func (f *fleet) hung() *raw {
-	return newRaw(f.t, func(c *rawConn) { <-c.over }, f.stop)
+	return f.listenAt("127.0.0.1:0", func(c *rawConn) { <-c.over })
 }
 
 // unreachable is an address that does not answer at all, as that of a machine
@@ -187,22 +187,14 @@ func TestOverrunInstances(t *testing.T) {
 // A slow instance is probed, and left alone: its node answers.
 func TestSlowIsNotUnresponsive(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, quickProbes)
-	go1 := make(chan bool)
-	f.abroad("n2", f.server(echo), "i2", newRaw(t, func(c *rawConn) {
-		for c.head() != "" {
-			select {
-			case <-go1:
-			case <-c.over:
-			}
-			c.say(ok)
-		}
-	}, f.stop).addr)
+	release := make(chan bool)
+	f.abroad("n2", f.server(echo), "i2", f.listenAt("127.0.0.1:0", answersWhen(release)).addr)
 	done := make(chan reply, 1)
 	c := dial(t, f.addr)
 	c.send(get)
 	go func() { done <- c.read("GET") }()
 	eventually(t, "it is probed twice", func() bool { return f.p.Probes("open") > 1 })
-	close(go1)
+	close(release)
 	(<-done).want(t, 200, "ok")
 	if f.p.Event("web", "ejection")+f.p.Event("web", "moved")+f.p.Failures("web", "i2") != 0 {
 		t.Error("a slow answer was held against the instance")

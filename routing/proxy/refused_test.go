@@ -22,7 +22,7 @@ func TestNobodyListensYet(t *testing.T) {
 		go func() { replies <- f.ask(r) }()
 	}
 	f.waits(int64(len(requests)))
-	listenAt(t, addr, answers(ok), f.stop)
+	f.listenAt(addr, answers(ok))
 	wantAll(t, replies, 200, "*")
 	f.wantEvents("queued", uint64(len(requests)))
 }
@@ -35,7 +35,7 @@ func TestNobodyTakesTCPYet(t *testing.T) {
 	f.instance("i1", addr)
 	c := dial(t, front)
 	f.waits(1)
-	listenAt(t, addr, func(c *rawConn) { c.say("hello") }, f.stop)
+	f.listenAt(addr, func(c *rawConn) { c.say("hello") })
 	c.expect("hello")
 	c.Close()
 }
@@ -66,7 +66,7 @@ func TestSessionOfNobodyYet(t *testing.T) {
 	f.instance("i1", addr)
 	replies := f.askAll(1)
 	f.waits(1)
-	listenAt(t, addr, answers(ok), f.stop)
+	f.listenAt(addr, answers(ok))
 	r := <-replies
 	if r.want(t, 200, "*"); len(r.Cookies()) != 1 {
 		t.Fatalf("no cookie: %v", r.Header)
@@ -109,7 +109,7 @@ func TestRefusedAreWoken(t *testing.T) {
 	const n = 5
 	replies := f.askAll(n)
 	f.waits(n)
-	listenAt(t, addr, answers(ok), f.stop)
+	f.listenAt(addr, answers(ok))
 	f.ask(get).want(t, 200, "ok")
 	wantAll(t, replies, 200, "ok")
 }
@@ -130,7 +130,7 @@ func TestRefusedQueueIsFull(t *testing.T) {
 	if full := f.p.Event("web", "queue_full"); full != 1 || f.p.HasPlace("web") {
 		t.Errorf("it was full %d times, and what found no instance may wait as well", full)
 	}
-	listenAt(t, addr, answers(ok), f.stop)
+	f.listenAt(addr, answers(ok))
 	f.ask(get).want(t, 200, "ok")
 	wantAll(t, replies, 200, "ok")
 }
@@ -152,12 +152,7 @@ func TestRefusedOrFull(t *testing.T) {
 		Limits: fsm.ServiceLimits{MaxInFlightPerInstance: 1}, Health: fsm.ServiceHealth{MaxEjectedPercent: new(int)},
 	})
 	release := make(chan bool)
-	f.script("i1", func(c *rawConn) {
-		for c.head() != "" {
-			<-release
-			c.say(ok)
-		}
-	})
+	f.script("i1", answersWhen(release))
 	f.instance("i2", refusing(t))
 	const n = 4
 	replies := f.askAll(n)

@@ -263,7 +263,7 @@ func TestStickySilent(t *testing.T) {
 	})
 	addr := refusing(t)
 	cookie, _ := f.atE(func() { f.instance("e", addr) })
-	listenAt(t, addr, named("e"), f.stop)
+	f.listenAt(addr, named("e"))
 	eventually(t, "the session is back", func() bool {
 		r, _ := f.visit(cookie)
 		r.want(t, 200, "*")

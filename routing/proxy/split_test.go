@@ -19,11 +19,11 @@ const unavailable503 = "HTTP/1.1 503 No\r\nContent-Length: 1\r\n\r\nc"
 // split gives a fleet a rollout with a stable instance s, a baseline b, and canaries c0, c1… on a living node.
 func (f *fleet) split(share int, canaries ...func(*rawConn)) *fleet {
 	f.script("s", named("s"))
-	f.Node(fsm.Node{Name: "n2", Zone: "a", API: newRaw(f.t, answers(ok), f.stop).addr})
+	f.Node(fsm.Node{Name: "n2", Zone: "a", API: f.listenAt("127.0.0.1:0", answers(ok)).addr})
 	f.BeginRollout("web")
-	f.RunIn(fsm.PoolBaseline, "web", "b", "n2", newRaw(f.t, named("b"), f.stop).addr)
+	f.RunIn(fsm.PoolBaseline, "web", "b", "n2", f.listenAt("127.0.0.1:0", named("b")).addr)
 	for k, do := range canaries {
-		f.RunIn(fsm.PoolCanary, "web", fmt.Sprint("c", k), "n2", newRaw(f.t, do, f.stop).addr)
+		f.RunIn(fsm.PoolCanary, "web", fmt.Sprint("c", k), "n2", f.listenAt("127.0.0.1:0", do).addr)
 	}
 	f.share(share)
 	return f
@@ -181,7 +181,7 @@ func TestTallyCountsAttempts(t *testing.T) {
 		"retried":     {answers(unavailable503), [3]uint64{5, 5, 0}},
 		"not found":   {answers("HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"), [3]uint64{5, 0, 5}},
 		"no answer":   {func(c *rawConn) { c.head() }, [3]uint64{5, 5, 0}},
-		"broken body": {func(c *rawConn) { c.head(); c.say(ok[:len(ok)-1]) }, [3]uint64{5, 5, 0}},
+		"broken body": {answersOnce(ok[:len(ok)-1]), [3]uint64{5, 5, 0}},
 		"stale":       {func(c *rawConn) { c.head(); c.say(ok); c.head() }, [3]uint64{5, 0, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -228,7 +228,7 @@ func TestTallyEjections(t *testing.T) {
 	}
 	eject(1, "n1", "127.0.0.1:1") // its node does not answer
 	eject(2, "n2", "127.0.0.1:1")
-	eject(3, "n2", newRaw(t, answers(unavailable503), f.stop).addr)
+	eject(3, "n2", f.listenAt("127.0.0.1:0", answers(unavailable503)).addr)
 	eventually(t, "both kinds are counted", func() bool { s := f.p.Tallies()["web"].Canary; return s.Ejections > 0 && s.Outages > 0 })
 	f.stop()
 	if s := f.p.Tallies()["web"].Canary; s.Ejections != 1 || s.Outages != 1 {

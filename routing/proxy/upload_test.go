@@ -38,7 +38,7 @@ func TestEarlyAnswer(t *testing.T) {
 		name     string
 		instance func(*rawConn)
 	}{
-		{"and closes", func(c *rawConn) { c.head(); c.say(refusal) }},
+		{"and closes", answersOnce(refusal)},
 		{"and reads no more", func(c *rawConn) { c.head(); c.say(refusal); <-c.over }},
 		{"and reads on", func(c *rawConn) { c.head(); c.say(refusal); _, _ = io.Copy(io.Discard, c.r) }},
 	} {

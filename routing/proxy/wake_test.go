@@ -154,12 +154,7 @@ func TestWakeByTCP(t *testing.T) {
 func TestWaitingIsInFlight(t *testing.T) {
 	f := newFleet(t, fsm.Service{Limits: fsm.ServiceLimits{MaxInFlightPerInstance: 1}})
 	release := make(chan bool)
-	f.script("i1", func(c *rawConn) {
-		for c.head() != "" {
-			<-release
-			c.say(ok)
-		}
-	})
+	f.script("i1", answersWhen(release))
 	f.Run("web", "i2", "n1", refusing(t), fsm.Unknown)
 	f.sync()
 	replies := f.askAll(4)
