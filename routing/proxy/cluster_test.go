@@ -25,9 +25,6 @@ func newCluster(t testing.TB) *cluster {
 	return c
 }
 
-// lose takes the quorum away, or gives it back.
-func (c *cluster) lose(lost bool) { c.lost.Store(lost) }
-
 // Propose implements proxy.Proposer and session.Cluster.
 func (c *cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	if c.lost.Load() {

@@ -181,6 +181,5 @@ func TestRefusedByTheLast(t *testing.T) {
 	shut.MinSize, shut.Desired, shut.MaxSize = 0, 0, 0
 	f.Must(fsm.PutGroup{Group: shut})
 	f.sync()
-	r, _ := f.visit(cookie)
-	r.want(t, 503, "*")
+	f.served(cookie, 503, "*")
 }

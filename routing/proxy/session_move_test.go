@@ -64,7 +64,7 @@ func TestDrainingInstanceFails(t *testing.T) {
 			f.Drain("e", fsm.Unknown)
 			f.sync()
 			for _, lost := range []bool{true, false} {
-				f.lose(lost)
+				f.lost.Store(lost)
 				if r, c := f.visit(cookie); r.StatusCode != 200 || c != nil {
 					t.Fatalf("before the stop, quorum lost %t: got %d and the cookie %v, want a stand-in", lost, r.StatusCode, c)
 				}

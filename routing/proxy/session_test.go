@@ -13,8 +13,8 @@ import (
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
-// cookieSecret is the secret of the fleets' first key.
-var cookieSecret = [session.KeyBytes]byte{1, 2, 3}
+// firstKey is the fleets' first key.
+var firstKey = session.Secret{ID: 1, Key: [session.KeyBytes]byte{1, 2, 3}}
 
 // newStickyFleet is a fleet whose service has sessions, and a real manager of
 // sessions; b, c and d are its instances, which answer with their names.
@@ -36,7 +36,7 @@ func newSessionFleet(t *testing.T, s fsm.Service, more ...option) *fleet {
 	t.Helper()
 	sessions := withConfig(func(cfg *proxy.Config) {
 		c := cfg.Cluster.(*cluster)
-		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: cookieSecret[:]}))
+		c.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: firstKey.Key[:]}))
 		m := session.NewManager(c, nil)
 		t.Cleanup(m.Close)
 		cfg.Sessions, cfg.Proposer = m, c
@@ -49,10 +49,8 @@ func newSessionFleet(t *testing.T, s fsm.Service, more ...option) *fleet {
 func named(id string) func(*rawConn) {
 	return func(c *rawConn) {
 		for h := c.head(); h != ""; h = c.head() {
-			of := ""
-			if _, rest, ok := strings.Cut(h, "Paceline-Session: "); ok {
-				of, _, _ = strings.Cut(rest, "\r\n")
-			}
+			_, rest, _ := strings.Cut(h, "Paceline-Session: ")
+			of, _, _ := strings.Cut(rest, "\r\n")
 			c.say("HTTP/1.1 200 OK\r\nX-Session: " + of + "\r\nContent-Length: 1\r\n\r\n" + id)
 		}
 	}
@@ -75,6 +73,14 @@ func (f *fleet) visit(cookie string) (r reply, got *http.Cookie) {
 	return r, got
 }
 
+// served visits, checks the answer, and returns the cookie that it sets.
+func (f *fleet) served(cookie string, status int, body string) *http.Cookie {
+	f.t.Helper()
+	r, c := f.visit(cookie)
+	r.want(f.t, status, body)
+	return c
+}
+
 // first makes a new session and returns its instance and cookie.
 func (f *fleet) first() (instance, cookie string) {
 	f.t.Helper()
@@ -89,8 +95,7 @@ func (f *fleet) first() (instance, cookie string) {
 func (f *fleet) stays(cookie, instance string) {
 	f.t.Helper()
 	for range 6 {
-		r, c := f.visit(cookie)
-		r.want(f.t, 200, instance)
+		c := f.served(cookie, 200, instance)
 		if c != nil {
 			f.t.Fatalf("a session that is where it was got the cookie %v", c)
 		}
@@ -100,7 +105,7 @@ func (f *fleet) stays(cookie, instance string) {
 // ticket opens a cookie.
 func ticket(t testing.TB, cookie string) session.Ticket {
 	t.Helper()
-	k, err := session.NewKeys([]session.Secret{{ID: 1, Key: cookieSecret}})
+	k, err := session.NewKeys([]session.Secret{firstKey})
 	must(t, err)
 	opened, err := k.Open("web", []byte(cookie), uint32(time.Now().Unix()))
 	must(t, err)
@@ -148,7 +153,6 @@ func TestSticky(t *testing.T) {
 func TestCookieRefused(t *testing.T) {
 	f := newStickyFleet(t, sticky)
 	at, cookie := f.first()
-	own := session.Secret{ID: 1, Key: cookieSecret}
 	as := ticket(t, cookie)
 	none := func(*session.Ticket) {}
 	for name, bad := range map[string]string{
@@ -156,10 +160,10 @@ func TestCookieRefused(t *testing.T) {
 		"truncated":      cookie[:len(cookie)-1],
 		"longer":         cookie + "A",
 		"bit flipped":    cookie[:40] + flip(cookie[40]) + cookie[41:],
-		"another group":  seal(t, "other", own, none, as),
+		"another group":  seal(t, "other", firstKey, none, as),
 		"another secret": seal(t, "web", session.Secret{ID: 1, Key: [16]byte{9}}, none, as),
-		"unknown key":    seal(t, "web", session.Secret{ID: 7, Key: cookieSecret}, none, as),
-		"expired":        seal(t, "web", own, func(k *session.Ticket) { k.Expires = uint32(time.Now().Unix()) - 1 }, as),
+		"unknown key":    seal(t, "web", session.Secret{ID: 7, Key: firstKey.Key}, none, as),
+		"expired":        seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires = uint32(time.Now().Unix()) - 1 }, as),
 	} {
 		before := f.p.Event("web", "bad_cookie")
 		r, c := f.visit(bad)
@@ -172,9 +176,8 @@ func TestCookieRefused(t *testing.T) {
 	}
 	// One of an earlier launch is real, but leads nowhere: the cluster knows
 	// where the session is.
-	old := seal(t, "web", own, func(k *session.Ticket) { k.Incarnation-- }, as)
-	r, c := f.visit(old)
-	r.want(t, 200, at)
+	old := seal(t, "web", firstKey, func(k *session.Ticket) { k.Incarnation-- }, as)
+	c := f.served(old, 200, at)
 	if c == nil || ticket(t, c.Value).Session != as.Session {
 		t.Errorf("an old incarnation: cookie %v", c)
 	}
@@ -215,8 +218,7 @@ func TestStickyInstanceEnds(t *testing.T) {
 		}
 		f.stays(again.Value, r.body)
 		// A second tab with the old cookie ends up at the same place.
-		r2, _ := f.visit(c.cookie)
-		r2.want(t, 200, r.body)
+		f.served(c.cookie, 200, r.body)
 	}
 	if moved != 4 {
 		t.Errorf("%d sessions have moved, not 4", moved)
@@ -299,8 +301,7 @@ func TestStickyRetry(t *testing.T) {
 		s.Health = fsm.ServiceHealth{ConsecutiveFailures: 1000}
 	})
 	cookie, answered := f.atE(func() { f.script("e", func(c *rawConn) { c.head(); c.reset() }) })
-	r, _ := f.visit(cookie)
-	r.want(t, 200, "*")
+	f.served(cookie, 200, "*")
 	if n := f.p.Failures("web", "e"); n != 2 || answered == "e" {
 		t.Errorf("%d attempts at the session's instance in two requests; the first was answered by %s", n, answered)
 	}
@@ -310,9 +311,8 @@ func TestStickyRetry(t *testing.T) {
 func TestStickyRefresh(t *testing.T) {
 	f := newStickyFleet(t, sticky)
 	at, cookie := f.first()
-	late := seal(t, "web", session.Secret{ID: 1, Key: cookieSecret}, func(k *session.Ticket) { k.Expires -= 1000 }, ticket(t, cookie))
-	r, c := f.visit(late)
-	r.want(t, 200, at)
+	late := seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires -= 1000 }, ticket(t, cookie))
+	c := f.served(late, 200, at)
 	if c == nil || ticket(t, c.Value).Expires < ticket(t, late).Expires+900 {
 		t.Fatalf("the cookie was not made anew: %v", c)
 	}
@@ -324,13 +324,9 @@ func TestTunnelsUseTheirSession(t *testing.T) {
 	s := fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable, TTL: fsm.Duration(time.Second)}}
 	used := make(chan [16]byte)
 	f := newSessionFleet(t, s, withConfig(func(cfg *proxy.Config) { cfg.Sessions = uses{cfg.Sessions, used} }))
-	f.script("b", func(c *rawConn) {
-		c.head()
-		c.say("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
-		c.head()
-	})
+	f.script("b", switches(func(c *rawConn) { c.head() }))
 	c := dial(t, f.addr)
-	r := c.ask("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n")
+	r := c.ask(upgrade)
 	key := ticket(t, r.Cookies()[0].Value).Session
 	for range 3 {
 		if got := <-used; got != key {
@@ -359,17 +355,14 @@ func (u uses) Touch(_ string, key [16]byte) {
 // client has its cookie, is known again with the next new cookie, where it was.
 func TestForgottenByTheCluster(t *testing.T) {
 	f := newStickyFleet(t, sticky)
-	var cookies []string
-	var key [16]byte
-	at := ""
+	var at, cookie string
 	for range 5 {
-		where, cookie := f.first()
-		cookies, at, key = append(cookies, cookie), where, ticket(t, cookie).Session
+		at, cookie = f.first()
 	}
+	key := ticket(t, cookie).Session
 	f.Must(fsm.OnSessions(affinity.DeleteSessions{Group: "web", Keys: key[:]}))
-	late := seal(t, "web", session.Secret{ID: 1, Key: cookieSecret}, func(k *session.Ticket) { k.Expires -= 1000 }, ticket(t, cookies[4]))
-	r, c := f.visit(late)
-	r.want(t, 200, at)
+	late := seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires -= 1000 }, ticket(t, cookie))
+	c := f.served(late, 200, at)
 	if v, ok := f.State().Session("web", key); !ok || v.Instance != at || c == nil {
 		t.Errorf("the cluster has it at %+v (%v), cookie %v", v, ok, c)
 	}
@@ -380,7 +373,7 @@ func TestForgottenByTheCluster(t *testing.T) {
 func TestWithoutQuorum(t *testing.T) {
 	f := newStickyFleet(t, sticky)
 	at, cookie := f.first()
-	f.lose(true)
+	f.lost.Store(true)
 	f.stays(cookie, at)
 	type client struct{ at, cookie string }
 	var clients []client
@@ -389,14 +382,12 @@ func TestWithoutQuorum(t *testing.T) {
 		if k := ticket(t, cookie); !k.Provisional {
 			t.Fatalf("a session that nobody has agreed on: %+v", k)
 		}
-		r, _ := f.visit(cookie)
-		r.want(t, 200, at)
+		f.served(cookie, 200, at)
 		clients = append(clients, client{at, cookie})
 	}
-	f.lose(false)
+	f.lost.Store(false)
 	for _, c := range clients {
-		r, again := f.visit(c.cookie)
-		r.want(t, 200, c.at)
+		again := f.served(c.cookie, 200, c.at)
 		if again == nil {
 			t.Fatal("no cookie for a session that the cluster has agreed on")
 		}
@@ -413,11 +404,10 @@ func TestWithoutQuorum(t *testing.T) {
 // TestLongOutage: a provisional session that is used outlasts its cookie's time.
 func TestLongOutage(t *testing.T) {
 	f := newStickyFleet(t, sticky)
-	f.lose(true)
+	f.lost.Store(true)
 	at, cookie := f.first()
-	old := seal(t, "web", session.Secret{ID: 1, Key: cookieSecret}, func(k *session.Ticket) { k.Expires -= 20 }, ticket(t, cookie))
-	r, c := f.visit(old)
-	r.want(t, 200, at)
+	old := seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires -= 20 }, ticket(t, cookie))
+	c := f.served(old, 200, at)
 	if c == nil || ticket(t, c.Value).Expires < ticket(t, cookie).Expires || !ticket(t, c.Value).Provisional {
 		t.Fatalf("its cookie was not made anew: %v", c)
 	}
@@ -428,11 +418,9 @@ func TestLongOutage(t *testing.T) {
 func TestShortTTL(t *testing.T) {
 	f := newStickyFleet(t, fsm.Stickiness{Strategy: fsm.StickyTable, TTL: fsm.Duration(10 * time.Second)})
 	at, cookie := f.first()
-	own := session.Secret{ID: 1, Key: cookieSecret}
 	now := uint32(time.Now().Unix())
 	for name, left := range map[string]uint32{"half over": 5, "nearly over": 1, "from a longer ttl": 86400} {
-		r, c := f.visit(seal(t, "web", own, func(k *session.Ticket) { k.Expires = now + left }, ticket(t, cookie)))
-		r.want(t, 200, at)
+		c := f.served(seal(t, "web", firstKey, func(k *session.Ticket) { k.Expires = now + left }, ticket(t, cookie)), 200, at)
 		if c == nil {
 			t.Errorf("%s: the cookie was not made anew", name)
 		}
@@ -443,7 +431,7 @@ func TestShortTTL(t *testing.T) {
 func TestRefuseWithoutQuorum(t *testing.T) {
 	f := newStickyFleet(t, fsm.Stickiness{Strategy: fsm.StickyTable, RefuseWithoutQuorum: true})
 	at, cookie := f.first()
-	f.lose(true)
+	f.lost.Store(true)
 	f.stays(cookie, at)
 	r, c := f.visit("")
 	if r.StatusCode != 503 || r.Header.Get("Retry-After") == "" || c != nil {

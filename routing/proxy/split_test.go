@@ -151,7 +151,7 @@ func TestSplitSessionsStay(t *testing.T) {
 	f.Must(fsm.OnSessions(affinity.RehomeSessions{Group: "web", Limit: 10}))
 	f.sync()
 	for _, lost := range []bool{true, false} {
-		f.lose(lost)
+		f.lost.Store(lost)
 		for _, cookie := range cookies {
 			r, _ := f.visit(cookie)
 			r.want(t, 200, "b")
