@@ -71,8 +71,7 @@ func BenchmarkUpload(b *testing.B) {
 func BenchmarkTunnel(b *testing.B) {
 	f := newFleet(b, fsm.Service{})
 	f.script("i1", switches(func(c *rawConn) { _, _ = io.Copy(c, c.r) }))
-	c := dial(b, f.addr)
-	c.send(upgrade)
+	c := f.begin(upgrade)
 	c.expect(switched)
 	message := strings.Repeat("x", 100)
 	answer := make([]byte, len(message))

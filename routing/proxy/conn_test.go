@@ -49,8 +49,7 @@ func TestIdleTimeout(t *testing.T) {
 
 func TestSlowHead(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, withWaits(50*time.Millisecond, 0, 0, 0))
-	c := dial(t, f.addr)
-	c.send("GET / HTTP/1.1\r\nHost:")
+	c := f.begin("GET / HTTP/1.1\r\nHost:")
 	c.read("GET").want(t, 408, "*")
 	c.ended()
 }
@@ -62,8 +61,7 @@ func TestSlowloris(t *testing.T) {
 	f.handler("i1", echo)
 	var slow []*client
 	for range 200 {
-		c := dial(t, f.addr)
-		c.send("GET / HTTP/1.1\r\nX-")
+		c := f.begin("GET / HTTP/1.1\r\nX-")
 		slow = append(slow, c)
 	}
 	c := dial(t, f.addr)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -166,18 +167,16 @@ func (p *Proxy) Services() int {
 // Refuse notes refused connections of all instances of a group at once.
 func (p *Proxy) Refuse(group string) {
 	t := p.plans.targets()[group]
-	start, done := make(chan struct{}), make(chan struct{})
+	start := make(chan struct{})
+	var wg sync.WaitGroup
 	for _, u := range t.all {
-		go func() {
+		wg.Go(func() {
 			<-start
 			p.ejector.noteFailure(t, u.instance, true)
-			done <- struct{}{}
-		}()
+		})
 	}
 	close(start)
-	for range t.all {
-		<-done
-	}
+	wg.Wait()
 }
 
 // Queue is the queue of requests that wait for an instance.

@@ -317,8 +317,7 @@ func TestPanic(t *testing.T) {
 func TestDialIsLoad(t *testing.T) {
 	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(time.Second), Queue: fsm.Duration(10 * time.Millisecond)}, Retry: fsm.Retry{Attempts: 1}})
 	f.instance("i1", unreachable(t))
-	c := dial(t, f.addr)
-	c.send(get)
+	c := f.begin(get)
 	eventually(t, "it is load", func() bool { return f.p.UnderWay().Loads == 1 })
 	if n := f.p.Answers("web", "i1"); n != 0 {
 		t.Fatal("the instance has taken the connection")
@@ -356,8 +355,7 @@ func TestRetryTakesTheNewestPlan(t *testing.T) {
 		<-gone
 		c.reset()
 	})
-	c := dial(t, f.addr)
-	c.send(get)
+	c := f.begin(get)
 	<-arrived
 	f.Report("old", fsm.Failed, "")
 	f.script("new", answers(ok))

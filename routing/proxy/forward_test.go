@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,10 +64,8 @@ func TestBodies(t *testing.T) {
 		if r.URL.Query().Has("length") {
 			w.Header().Set("Content-Length", fmt.Sprint(len(body)))
 		}
-		for len(body) > 0 {
-			n := min(len(body), 10_000)
-			_, _ = w.Write(body[:n])
-			body = body[n:]
+		for piece := range slices.Chunk(body, 10_000) {
+			_, _ = w.Write(piece)
 			if !r.URL.Query().Has("length") {
 				w.(http.Flusher).Flush()
 			}
@@ -123,8 +122,7 @@ func TestAnswers(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFleet(t, fsm.Service{})
 			f.script("i1", answersOnce(tt.answer))
-			c := dial(t, f.addr)
-			c.send(tt.request)
+			c := f.begin(tt.request)
 			c.expect(tt.want)
 			if strings.Contains(tt.want, "Connection: close") {
 				c.ended()

@@ -120,14 +120,11 @@ func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 	}
 	f.p, f.addr = p, p.Addr()
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		p.Run(ctx)
-	}()
+	var running sync.WaitGroup
+	running.Go(func() { p.Run(ctx) })
 	f.stop = sync.OnceFunc(func() {
 		cancel()
-		<-done
+		running.Wait()
 		f.quiet()
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
@@ -335,9 +332,8 @@ func dial(t testing.TB, addr string) *client {
 
 func (c *client) send(s string) {
 	c.t.Helper()
-	if _, err := io.WriteString(c, s); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := io.WriteString(c, s)
+	must(c.t, err)
 }
 
 // reply is an answer as a client got it.
@@ -374,6 +370,14 @@ func (c *client) ended() {
 	if len(b) > 0 || errors.As(err, &timeout) && timeout.Timeout() {
 		c.t.Fatalf("the connection is not at its end: %q, %v", b, err)
 	}
+}
+
+// begin opens a connection and sends its first bytes.
+func (f *fleet) begin(request string) *client {
+	f.t.Helper()
+	c := dial(f.t, f.addr)
+	c.send(request)
+	return c
 }
 
 // ask sends one request on a connection of its own.

@@ -101,12 +101,9 @@ func TestFrozenNode(t *testing.T) {
 	f.handler("i1", echo)
 	api := f.hung()
 	f.abroad("n2", api.addr, "i2", f.hung().addr)
-	posted := make(chan reply, 1)
 	f.Report("i1", "", fsm.Unhealthy)
 	f.sync()
-	c := dial(t, f.addr)
-	c.send(post("hi"))
-	go func() { posted <- c.read("POST") }()
+	posted := f.begin(post("hi"))
 	eventually(t, "the POST waits at the frozen instance", func() bool { return f.p.UnderWay().Loads == 1 })
 	f.Report("i1", "", fsm.Healthy)
 	f.sync()
@@ -125,7 +122,7 @@ func TestFrozenNode(t *testing.T) {
 	}
 	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1})
 	f.sync()
-	(<-posted).want(t, 502, "*")
+	posted.read("POST").want(t, 502, "*")
 }
 
 // A node without power, with more instances than the cap lets go: those that
@@ -153,9 +150,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 	f.abroad("n2", unreachable(t), "i2", addr)
 	f.Report("i1", "", fsm.Unhealthy)
 	f.sync()
-	c, posted := dial(t, f.addr), make(chan reply, 1)
-	c.send(post("hi"))
-	go func() { posted <- c.read("POST") }()
+	posted := f.begin(post("hi"))
 	taken, _, err := syscall.Accept(int(queue.Fd()))
 	must(t, err)
 	defer syscall.Close(taken) //nolint:errcheck // it was never answered
@@ -165,7 +160,7 @@ func TestPostToAnUnreachableNode(t *testing.T) {
 	f.Report("i1", "", fsm.Healthy)
 	fillQueue(t, addr)
 	f.sync()
-	(<-posted).want(t, 502, "*")
+	posted.read("POST").want(t, 502, "*")
 	f.wantEvents("retry", 0)
 }
 
@@ -189,13 +184,10 @@ func TestSlowIsNotUnresponsive(t *testing.T) {
 	f := newFleet(t, fsm.Service{}, quickProbes)
 	release := make(chan bool)
 	f.abroad("n2", f.server(echo), "i2", f.listenAt("127.0.0.1:0", answersWhen(release)).addr)
-	done := make(chan reply, 1)
-	c := dial(t, f.addr)
-	c.send(get)
-	go func() { done <- c.read("GET") }()
+	c := f.begin(get)
 	eventually(t, "it is probed twice", func() bool { return f.p.Probes("open") > 1 })
 	close(release)
-	(<-done).want(t, 200, "ok")
+	c.read("GET").want(t, 200, "ok")
 	if f.p.Event("web", "ejection")+f.p.Event("web", "moved")+f.p.Failures("web", "i2") != 0 {
 		t.Error("a slow answer was held against the instance")
 	}
@@ -210,14 +202,8 @@ func TestNoProbeWithoutSuspicion(t *testing.T) {
 	f.Must(fsm.PutGroup{Group: fsm.Group{Name: "idle", Template: "web", MaxSize: 9, Service: &fsm.Service{Hosts: []string{"idle.test"}}}})
 	f.Run("idle", "j1", "n1", waits.addr, fsm.Healthy)
 	f.sync()
-	alarm := time.After(time.Second) // many times what makes an instance suspect
-	for over := false; !over; {
+	for start := time.Now(); time.Since(start) < time.Second; { // many times what makes an instance suspect
 		f.ask(get).want(t, 200, "*")
-		select {
-		case <-alarm:
-			over = true
-		default:
-		}
 	}
 	if n := asked.conns.Load() + waits.conns.Load(); n != 0 {
 		t.Errorf("%d connections were made by probes", n)

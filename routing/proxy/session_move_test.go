@@ -88,8 +88,7 @@ func TestAnswerKeepsItsPlan(t *testing.T) {
 		}
 		c.say("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy")
 	})
-	c := dial(t, f.addr)
-	c.send(post(""))
+	c := f.begin(post(""))
 	<-arrived
 	f.Group("web", &fsm.Service{})
 	f.sync()

@@ -169,8 +169,7 @@ func TestInstanceLeavesDuringARequest(t *testing.T) {
 		c.say(ok)
 		closed <- c.head() == ""
 	})
-	c := dial(t, f.addr)
-	c.send(get)
+	c := f.begin(get)
 	<-asked
 	f.Report("i1", fsm.Stopping, "")
 	f.sync()

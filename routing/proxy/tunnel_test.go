@@ -1,7 +1,6 @@
 package proxy_test
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -59,8 +58,7 @@ func TestUpgrade(t *testing.T) {
 		_, _ = io.Copy(c, c.r)
 		c.say("bye")
 	})
-	c := dial(t, f.addr)
-	c.send(upgrade + "hello")
+	c := f.begin(upgrade + "hello")
 	c.expect(switched + "early" + "hello")
 	f.Drain("i1", fsm.Unknown)
 	f.Report("i1", fsm.Stopping, "")
@@ -97,8 +95,7 @@ func TestTunnelEnds(t *testing.T) {
 				c.reset()
 			}
 		}))
-		c := dial(t, f.addr)
-		c.send(upgrade)
+		c := f.begin(upgrade)
 		c.expect(switched)
 		c.send("x")
 		c.ended()
@@ -120,8 +117,7 @@ func TestTunnelIdle(t *testing.T) {
 		}
 		_, _ = io.Copy(io.Discard, c.r) // until the proxy has had enough
 	}))
-	c := dial(t, f.addr)
-	c.send(upgrade)
+	c := f.begin(upgrade)
 	c.expect(switched + strings.Repeat("x", 50))
 	c.ended()
 }
@@ -161,11 +157,9 @@ func proxyHeader(t *testing.T, command proxyproto.ProtocolVersionAndCommand, src
 		SourceAddr:      net.TCPAddrFromAddrPort(netip.MustParseAddrPort(src)),
 		DestinationAddr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 80},
 	}
-	var b bytes.Buffer
-	if _, err := h.WriteTo(&b); err != nil {
-		t.Fatal(err)
-	}
-	return b.String()
+	b, err := h.Format()
+	must(t, err)
+	return string(b)
 }
 
 func TestProxyProtocol(t *testing.T) {
@@ -189,8 +183,7 @@ func TestProxyProtocol(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFleet(t, fsm.Service{}, withTrust(tt.trusted), withConfig(func(c *proxy.Config) { c.ProxyProtocol = true }))
 			heads := f.heads("i1")
-			c := dial(t, f.addr)
-			c.send(tt.send + "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n")
+			c := f.begin(tt.send + "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n")
 			switch tt.want {
 			case "":
 				c.ended()

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -46,8 +47,7 @@ func TestEarlyAnswer(t *testing.T) {
 			t.Run(tt.name+", "+framing, func(t *testing.T) {
 				f := newFleet(t, fsm.Service{})
 				f.script("i1", tt.instance)
-				c := dial(t, f.addr)
-				c.send("POST / HTTP/1.1\r\nHost: a.test\r\n" + framing + "\r\n\r\n")
+				c := f.begin("POST / HTTP/1.1\r\nHost: a.test\r\n" + framing + "\r\n\r\n")
 				sent := make(chan struct{})
 				go func() {
 					defer close(sent)
@@ -123,8 +123,7 @@ func TestInstanceDiesInABody(t *testing.T) {
 		_, _ = io.CopyN(io.Discard, c.r, 1000)
 		c.reset()
 	})
-	c := dial(t, f.addr)
-	c.send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n" + strings.Repeat("x", 1000))
+	c := f.begin("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100000\r\n\r\n" + strings.Repeat("x", 1000))
 	c.read("POST").want(t, 502, "*")
 	f.quiet()
 	f.wantFailures("i1", 1)
@@ -133,17 +132,11 @@ func TestInstanceDiesInABody(t *testing.T) {
 // An interruption that comes just before a read is not lost.
 func TestInterruptedBody(t *testing.T) {
 	a, b := net.Pipe()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer a.Close()
 	defer b.Close()
-	done := make(chan bool)
-	go func() {
-		defer close(done)
-		_, _ = b.Write([]byte("x")) // which a read that goes on would get
-	}()
-	defer func() {
-		_ = a.Close()
-		<-done
-	}()
+	wg.Go(func() { _, _ = b.Write([]byte("x")) }) // which a read that goes on would get
 	if err := proxy.ReadInterrupted(a); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
@@ -161,8 +154,7 @@ func TestClientVanishesInItsBody(t *testing.T) {
 			t.Run(fmt.Sprint(tt.name, reset), func(t *testing.T) {
 				f := newFleet(t, fsm.Service{})
 				whole := f.bodiesAreWhole("i1")
-				c := dial(t, f.addr)
-				c.send(tt.request)
+				c := f.begin(tt.request)
 				if tt.name != "kept" {
 					eventually(t, "the instance has it", func() bool { return f.p.UnderWay().Instances == 1 })
 				}
@@ -235,8 +227,7 @@ func TestSlowUpload(t *testing.T) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		_, _ = fmt.Fprint(w, n)
 	})
-	c := dial(t, f.addr)
-	c.send("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 20000\r\n\r\n")
+	c := f.begin("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 20000\r\n\r\n")
 	tick := time.NewTicker(wait / 5)
 	defer tick.Stop()
 	for range 20 { // four times as long as the wait
