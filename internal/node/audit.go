@@ -37,12 +37,7 @@ func (n *Node) AskTrails(ctx context.Context, req []byte) (answers map[string][]
 		answers[node] = answer
 		return nil
 	})
-	for name := range n.cluster.State().Nodes.All() {
-		if _, has := answers[name]; !has {
-			missing = append(missing, name)
-		}
-	}
-	return answers, missing
+	return answers, appendMissing(nil, n.cluster.State(), answers)
 }
 
 // noteRefusal tells the audit trail of a client of Redis that was turned away.

@@ -69,27 +69,26 @@ func (n *Node) handlePeers() {
 		}
 		return json.Marshal(list)
 	})
-	n.cluster.Handle(callBeat, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var req beatRequest
-		if err := json.Unmarshal(raw, &req); err != nil {
-			return nil, err
-		}
-		taken, err := n.localBeat(ctx, req.Instance, req.Beat)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(taken)
+	handleJSON(n, callBeat, func(ctx context.Context, req beatRequest) (any, error) {
+		return n.localBeat(ctx, req.Instance, req.Beat)
 	})
-	n.cluster.Handle(callLogs, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var req logsRequest
+	handleJSON(n, callLogs, func(ctx context.Context, req logsRequest) (any, error) {
+		return n.localLogs(ctx, req.Instance, req.Query)
+	})
+}
+
+// handleJSON serves a call whose request and answer are JSON.
+func handleJSON[R any](n *Node, method string, serve func(context.Context, R) (any, error)) {
+	n.cluster.Handle(method, func(ctx context.Context, raw []byte) ([]byte, error) {
+		var req R
 		if err := json.Unmarshal(raw, &req); err != nil {
 			return nil, err
 		}
-		chunk, err := n.localLogs(ctx, req.Instance, req.Query)
+		answer, err := serve(ctx, req)
 		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(chunk)
+		return json.Marshal(answer)
 	})
 }
 
@@ -140,6 +139,30 @@ func (n *Node) askAll(ctx context.Context, method string, raw []byte, take func(
 	}
 	wg.Wait()
 	return errors.Join(problems...)
+}
+
+// gather is askAll for answers in JSON. A node that fails is left out.
+func gather[A any](ctx context.Context, n *Node, method string, raw []byte) map[string]A {
+	answers := map[string]A{}
+	_ = n.askAll(ctx, method, raw, func(node string, answer []byte) error {
+		var a A
+		err := json.Unmarshal(answer, &a)
+		if err == nil {
+			answers[node] = a
+		}
+		return err
+	})
+	return answers
+}
+
+// appendMissing appends the nodes that have no answer.
+func appendMissing[A any](missing []string, s *fsm.State, answers map[string]A) []string {
+	for name := range s.Nodes.All() {
+		if _, has := answers[name]; !has {
+			missing = append(missing, name)
+		}
+	}
+	return missing
 }
 
 // PushMetrics implements [httpapi.MetricsSink].

@@ -44,11 +44,7 @@ func (p portUses) problem(node string, port int) string {
 }
 
 func (n *Node) handlePorts() {
-	n.cluster.Handle(callPorts, func(_ context.Context, raw []byte) ([]byte, error) {
-		var ports []int
-		if err := json.Unmarshal(raw, &ports); err != nil {
-			return nil, err
-		}
+	handleJSON(n, callPorts, func(_ context.Context, ports []int) (any, error) {
 		uses := map[int]portUse{}
 		if n.proxy != nil { // else no service has a port here
 			closed := n.proxy.PortErrors()
@@ -56,7 +52,7 @@ func (n *Node) handlePorts() {
 				uses[port] = portUse{Own: n.cfg.portUse(port), Problem: closed[port], Host: n.instanceHost()}
 			}
 		}
-		return json.Marshal(uses)
+		return uses, nil
 	})
 }
 
@@ -72,20 +68,13 @@ func (c *Config) portUse(port int) string {
 
 // usesOfPorts asks all nodes about ports.
 func (n *Node) usesOfPorts(ctx context.Context, ports []int) portUses {
-	answers := portUses{}
 	raw, err := json.Marshal(ports)
 	if err != nil || len(ports) == 0 {
-		return answers
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
 	defer cancel()
-	_ = n.askAll(ctx, callPorts, raw, func(node string, answer []byte) error {
-		var uses map[int]portUse
-		err := json.Unmarshal(answer, &uses)
-		answers[node] = uses
-		return err
-	})
-	return answers
+	return gather[map[int]portUse](ctx, n, callPorts, raw)
 }
 
 // closedPorts says which nodes cannot open a port of a group's service, and why.

@@ -29,11 +29,7 @@ type detailsAnswer struct {
 	Ejections []client.Ejection `json:"ejections"`
 }
 
-func (n *Node) serveTrafficDetails(_ context.Context, raw []byte) ([]byte, error) {
-	var q detailsQuestion
-	if err := json.Unmarshal(raw, &q); err != nil {
-		return nil, err
-	}
+func (n *Node) serveTrafficDetails(_ context.Context, q detailsQuestion) (any, error) {
 	a := detailsAnswer{Report: history.Reduce(n.traffic.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
 	if n.proxy != nil {
 		n.proxy.Ejections(func(group, instance, why string, age time.Duration) {
@@ -42,7 +38,7 @@ func (n *Node) serveTrafficDetails(_ context.Context, raw []byte) ([]byte, error
 			}
 		})
 	}
-	return json.Marshal(a)
+	return a, nil
 }
 
 // TrafficDetails implements [httpapi.TrafficSource].
@@ -53,21 +49,9 @@ func (n *Node) TrafficDetails(ctx context.Context, group string) (*client.Traffi
 	}
 	ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
 	defer cancel()
-	answers := map[string]detailsAnswer{}
-	_ = n.askAll(ctx, callTrafficDetails, raw, func(node string, answer []byte) error { // a node that fails is named as missing
-		var a detailsAnswer
-		err := json.Unmarshal(answer, &a)
-		if err == nil {
-			answers[node] = a
-		}
-		return err
-	})
+	answers := gather[detailsAnswer](ctx, n, callTrafficDetails, raw)
 	out := detailsView(answers)
-	for name := range n.cluster.State().Nodes.All() {
-		if _, ok := answers[name]; !ok {
-			out.Missing = append(out.Missing, name)
-		}
-	}
+	out.Missing = appendMissing(out.Missing, n.cluster.State(), answers)
 	return out, nil
 }
 

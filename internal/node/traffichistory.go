@@ -60,13 +60,9 @@ func (n *Node) recordTraffic(ctx context.Context) {
 }
 
 func (n *Node) handleTraffic() {
-	n.cluster.Handle(callTrafficDetails, n.serveTrafficDetails)
-	n.cluster.Handle(callTraffic, func(_ context.Context, raw []byte) ([]byte, error) {
-		var after int64
-		if err := json.Unmarshal(raw, &after); err != nil {
-			return nil, err
-		}
-		return json.Marshal(n.traffic.own.Since(after))
+	handleJSON(n, callTrafficDetails, n.serveTrafficDetails)
+	handleJSON(n, callTraffic, func(_ context.Context, after int64) (any, error) {
+		return n.traffic.own.Since(after), nil
 	})
 }
 
@@ -83,11 +79,7 @@ func (n *Node) TrafficSince(ctx context.Context, since time.Time) (*client.Traff
 	}
 	s := n.cluster.State()
 	out := trafficView(s, nodes, after, last)
-	for name := range s.Nodes.All() {
-		if _, ok := nodes[name]; !ok {
-			out.Missing = append(out.Missing, name)
-		}
-	}
+	out.Missing = appendMissing(out.Missing, s, nodes)
 	return out, nil
 }
 
@@ -111,15 +103,7 @@ func (n *Node) trafficOfAll(ctx context.Context, after, oldest int64) (map[strin
 	// Others wait for these answers, too, whether or not the first one to ask still does.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), trafficTimeout)
 	defer cancel()
-	nodes := map[string][]history.Step{}
-	_ = n.askAll(ctx, callTraffic, raw, func(node string, answer []byte) error {
-		var steps []history.Step
-		err := json.Unmarshal(answer, &steps)
-		if err == nil {
-			nodes[node] = steps
-		}
-		return err
-	})
+	nodes := gather[[]history.Step](ctx, n, callTraffic, raw)
 	nodes[n.cfg.Name] = t.own.Since(after) // it knows what is not sent, too
 	t.asked, t.after, t.nodes = time.Now(), after, nodes
 	return nodes, nil

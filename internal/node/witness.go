@@ -35,11 +35,7 @@ type problem string
 func (p problem) Error() string { return string(p) }
 
 func (n *Node) handleQuestions() {
-	n.cluster.Handle(callAsk, func(ctx context.Context, raw []byte) ([]byte, error) {
-		var req askRequest
-		if err := json.Unmarshal(raw, &req); err != nil {
-			return nil, err
-		}
+	handleJSON(n, callAsk, func(ctx context.Context, req askRequest) (any, error) {
 		i, err := n.cluster.State().Instances.Lookup(req.Instance)
 		if err != nil {
 			return nil, err
@@ -49,7 +45,7 @@ func (n *Node) handleQuestions() {
 			return nil, err
 		}
 		g, _ := n.cluster.State().Groups.Get(i.Group)
-		return json.Marshal(n.askHere(ctx, i, g.Check(t)))
+		return n.askHere(ctx, i, g.Check(t)), nil
 	})
 	n.cluster.Handle(callSuspects, func(context.Context, []byte) ([]byte, error) {
 		return json.Marshal(n.reconciler.Spared())
