@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -112,10 +113,10 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.Name, "name", c.Name, "name of this node, its identity in the cluster (default: the host name)")
 	f.StringVar(&c.Zone, "zone", c.Zone, "zone that this node stands in; instances are spread over zones")
 	f.StringToStringVar(&c.Labels, "label", c.Labels, "label of this node, key=value; repeatable")
-	f.StringVar(&c.DataDir, "data-dir", or(c.DataDir, "data"), "directory of the Raft log, snapshots and instances")
+	f.StringVar(&c.DataDir, "data-dir", cmp.Or(c.DataDir, "data"), "directory of the Raft log, snapshots and instances")
 
-	f.StringVar(&c.Bind, "bind", or(c.Bind, "127.0.0.1"), "IP address of every listener that has no address of its own; 0.0.0.0 for all addresses of the machine")
-	f.IntVar(&c.PortBase, "port-base", or(c.PortBase, DefaultPortBase), "port of the API, from which those of the other listeners are counted; nodes of one machine need bases that are 100 apart")
+	f.StringVar(&c.Bind, "bind", cmp.Or(c.Bind, "127.0.0.1"), "IP address of every listener that has no address of its own; 0.0.0.0 for all addresses of the machine")
+	f.IntVar(&c.PortBase, "port-base", cmp.Or(c.PortBase, DefaultPortBase), "port of the API, from which those of the other listeners are counted; nodes of one machine need bases that are 100 apart")
 	f.StringVar(&c.APIAddr, "api-addr", c.APIAddr, "address of the HTTP API (default: --bind and --port-base)")
 	f.StringVar(&c.PeerAddr, "peer-addr", c.PeerAddr, "address for Raft and forwarding between nodes (default: --bind and the port base + 1)")
 	f.StringVar(&c.GossipAddr, "gossip-addr", c.GossipAddr, "address for gossip, TCP and UDP (default: --bind and the port base + 2)")
@@ -125,12 +126,12 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.Advertise, "advertise", c.Advertise, "IP address that other nodes reach this one at, or \"auto\"")
 	f.StringVar(&c.PublicAPI, "public-api", c.PublicAPI, "host:port of the API as clients see it (default: the advertised address)")
 
-	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", or(c.BootstrapExpect, 1), "number of nodes that found the cluster together; the same on all of them")
+	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", cmp.Or(c.BootstrapExpect, 1), "number of nodes that found the cluster together; the same on all of them")
 	f.StringSliceVar(&c.Join, "join", c.Join, "addresses of nodes to join (their port for gossip, or for Raft if the cluster has a key), the same on all nodes that found the cluster; or an invitation, as \"paceline node invite\" prints it")
 	f.BoolVar(&c.NonVoter, "non-voter", c.NonVoter, "never become a voter of Raft")
-	f.IntVar(&c.MaxVoters, "max-voters", or(c.MaxVoters, 5), "further nodes are non-voters")
-	f.DurationVar(&c.DeadNodeGrace, "dead-node-grace", or(c.DeadNodeGrace, 10*time.Minute), "how long a voter may be dead before the leader removes it")
-	f.StringVar(&c.Profile, "profile", or(c.Profile, "lan"), "timers of Raft and gossip: lan or wan")
+	f.IntVar(&c.MaxVoters, "max-voters", cmp.Or(c.MaxVoters, 5), "further nodes are non-voters")
+	f.DurationVar(&c.DeadNodeGrace, "dead-node-grace", cmp.Or(c.DeadNodeGrace, 10*time.Minute), "how long a voter may be dead before the leader removes it")
+	f.StringVar(&c.Profile, "profile", cmp.Or(c.Profile, "lan"), "timers of Raft and gossip: lan or wan")
 	f.StringVar(&c.LogStore, "raft-log-store", c.LogStore, "store of the Raft log: wal, or boltdb for a new data directory; wal converts a log of boltdb (default: the store that the directory has, wal for a new one)")
 
 	f.StringVar(&c.ClusterKeyFile, "cluster-key-file", c.ClusterKeyFile, "file of the secret that closes the ports between nodes, the same on every machine; \"paceline keygen\" makes one (default: the node's own, in its data directory)")
@@ -148,12 +149,12 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.TrafficKey, "traffic-key", c.TrafficKey, "PEM file of that certificate's key")
 	f.Float64Var(&c.AccessLog, "access-log", c.AccessLog, "share of the proxied requests that are logged, 0 to 1; failed ones are always, when it is above 0")
 
-	f.StringVar(&c.DNSAddr, "dns-addr", or(c.DNSAddr, listenerOff), "address of the DNS server for services, UDP and TCP; \"on\" for --bind and the port base + 53, or \"off\"")
-	f.StringVar(&c.DNSDomain, "dns-domain", or(c.DNSDomain, "paceline"), "domain that the DNS server answers for: GROUP.DOMAIN")
+	f.StringVar(&c.DNSAddr, "dns-addr", cmp.Or(c.DNSAddr, listenerOff), "address of the DNS server for services, UDP and TCP; \"on\" for --bind and the port base + 53, or \"off\"")
+	f.StringVar(&c.DNSDomain, "dns-domain", cmp.Or(c.DNSDomain, "paceline"), "domain that the DNS server answers for: GROUP.DOMAIN")
 	f.DurationVar(&c.DNSTTL, "dns-ttl", c.DNSTTL, "how long clients may keep answers of the DNS server")
 
 	for _, a := range c.Added {
-		f.StringVar(&a.Addr, a.Flag, or(a.Addr, listenerOff), fmt.Sprintf("address of the %s; \"on\" for --bind and the port base + %d, or \"off\"", a.Use, a.Port))
+		f.StringVar(&a.Addr, a.Flag, cmp.Or(a.Addr, listenerOff), fmt.Sprintf("address of the %s; \"on\" for --bind and the port base + %d, or \"off\"", a.Use, a.Port))
 	}
 
 	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
@@ -163,23 +164,15 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.Float64Var(&c.CPU, "cpu", c.CPU, "cores offered to instances (default: all)")
 	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "MiB of memory offered to instances (default: all)")
 	f.StringVar(&c.InstanceAddress, "instance-address", c.InstanceAddress, "IP address that instances listen on (default: the advertised one)")
-	f.StringVar(&c.InstancePorts, "instance-ports", or(c.InstancePorts, "20000-29999"), "range of ports given to instances")
+	f.StringVar(&c.InstancePorts, "instance-ports", cmp.Or(c.InstancePorts, "20000-29999"), "range of ports given to instances")
 	c.Docker.flags(f)
 	c.Webhook.flags(f)
 	c.Prometheus.flags(f)
 
-	f.DurationVar(&c.EvaluationInterval, "evaluation-interval", or(c.EvaluationInterval, 5*time.Second), "time between two evaluations of the policies")
+	f.DurationVar(&c.EvaluationInterval, "evaluation-interval", cmp.Or(c.EvaluationInterval, 5*time.Second), "time between two evaluations of the policies")
 	f.StringVar(&c.DebugAddr, "debug-addr", c.DebugAddr, "loopback address for Go's profiles (/debug/pprof); empty for none")
-	f.StringVar(&c.LogLevel, "log-level", or(c.LogLevel, "info"), "debug, info, warn or error")
-	f.StringVar(&c.LogFormat, "log-format", or(c.LogFormat, "auto"), "text, json, or auto: text on a terminal")
-}
-
-func or[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
+	f.StringVar(&c.LogLevel, "log-level", cmp.Or(c.LogLevel, "info"), "debug, info, warn or error")
+	f.StringVar(&c.LogFormat, "log-format", cmp.Or(c.LogFormat, "auto"), "text, json, or auto: text on a terminal")
 }
 
 // normalise fills in what depends on the machine and refuses what cannot
@@ -223,7 +216,7 @@ func (c *Config) normalise() error {
 		}
 	}
 	c.fillAddresses(bad)
-	if _, _, err := parseUser(or(c.InstanceUser, nobody)); err != nil {
+	if _, _, err := parseUser(cmp.Or(c.InstanceUser, nobody)); err != nil {
 		bad("instance-user", "%v", err)
 	}
 	c.checkBinds(bad)

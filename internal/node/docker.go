@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -36,7 +37,7 @@ type DockerConfig struct {
 
 func (c *DockerConfig) flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.On, "docker", c.On, "run containers in this machine's Docker engine")
-	f.StringVar(&c.Socket, "docker-socket", or(c.Socket, docker.DefaultSocket), "path of the Docker engine's socket")
+	f.StringVar(&c.Socket, "docker-socket", cmp.Or(c.Socket, docker.DefaultSocket), "path of the Docker engine's socket")
 	f.StringSliceVar(&c.Images, "docker-allow-image", c.Images, "image that templates may run: a name without a tag, a prefix ending in /, or * for all; repeatable")
 	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may name in securityGroups; repeatable")
 	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as their image's user, who may be root, instead of --instance-user")
@@ -70,7 +71,7 @@ func (c *Config) exposesEngine() bool {
 	if !c.Docker.On {
 		return false
 	}
-	uid, gid, _ := parseUser(or(c.InstanceUser, nobody)) // normalise checks it
+	uid, gid, _ := parseUser(cmp.Or(c.InstanceUser, nobody)) // normalise checks it
 	if own := os.Geteuid(); uid == own || c.InstanceUser == "" && own != 0 {
 		return true
 	}
@@ -91,7 +92,7 @@ func (n *Node) addDockerDriver() error {
 		Socket: c.Socket, Dir: dir, Node: n.cfg.Name,
 		Images: c.Images, Networks: c.Networks, Host: n.instanceHost(), Logger: n.log,
 	}
-	uid, gid, err := parseUser(or(n.cfg.InstanceUser, nobody))
+	uid, gid, err := parseUser(cmp.Or(n.cfg.InstanceUser, nobody))
 	if err != nil {
 		return err
 	}

@@ -208,16 +208,7 @@ func (n *Node) publicAPI() string {
 	if isLoopback(n.cfg.APIAddr) && !isLoopback(n.cfg.PeerAddr) {
 		return ""
 	}
-	host, port, err := net.SplitHostPort(n.cfg.APIAddr)
-	if err != nil {
-		return n.cfg.APIAddr
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		if own := n.instanceHost(); own != "" {
-			host = own
-		}
-	}
-	return net.JoinHostPort(host, port)
+	return n.reachable(n.cfg.APIAddr)
 }
 
 // instanceAPI is where the instances of this node find its API; empty without

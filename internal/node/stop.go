@@ -60,12 +60,8 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 	}
 	each(func(n *Node) error { return n.endWork(ctx) }) // first everywhere, or one node replaces what another ends
 	each(func(n *Node) error { return n.endInstances(ctx) })
-	leads := func(n *Node) bool {
-		leader, _, ok := n.cluster.Leader()
-		return ok && leader == n.cfg.Name
-	}
 	each(func(n *Node) error {
-		if !leads(n) {
+		if leader, _, ok := n.cluster.Leader(); !ok || leader != n.cfg.Name {
 			n.cluster.Kill()
 		}
 		return nil

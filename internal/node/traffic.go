@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -41,7 +42,7 @@ func (n *Node) newProxy() error {
 		return err
 	}
 	n.cfg.TrafficAddr = n.proxy.Addr()
-	n.row.Traffic = n.publicTraffic()
+	n.row.Traffic = n.reachable(n.cfg.TrafficAddr)
 	return nil
 }
 
@@ -91,16 +92,14 @@ func (n *Node) appendDemand(list []scaling.MetricSample) []scaling.MetricSample 
 	return list
 }
 
-// publicTraffic is the traffic address as other machines see it.
-func (n *Node) publicTraffic() string {
-	host, port, err := net.SplitHostPort(n.cfg.TrafficAddr)
+// reachable is the address of a listener as others reach it.
+func (n *Node) reachable(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return n.cfg.TrafficAddr
+		return addr
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		if own := n.instanceHost(); own != "" {
-			host = own
-		}
+		host = cmp.Or(n.instanceHost(), host)
 	}
 	return net.JoinHostPort(host, port)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/user"
@@ -28,9 +29,7 @@ func parseUser(s string) (uid, gid int, err error) {
 	if g, err := user.LookupGroup(group); err == nil {
 		group = g.Gid
 	}
-	if group != "" {
-		u.Gid = group
-	}
+	u.Gid = cmp.Or(group, u.Gid)
 	for _, n := range []struct {
 		text string
 		to   *int
@@ -52,7 +51,7 @@ func parseUser(s string) (uid, gid int, err error) {
 // end the node.
 func (n *Node) instanceUser() (uid, gid int, err error) {
 	asked := n.cfg.InstanceUser
-	if uid, gid, err = parseUser(or(asked, nobody)); err != nil {
+	if uid, gid, err = parseUser(cmp.Or(asked, nobody)); err != nil {
 		return 0, 0, err
 	}
 	if own := os.Geteuid(); uid == own || asked == "" && own != 0 {
@@ -62,7 +61,7 @@ func (n *Node) instanceUser() (uid, gid int, err error) {
 		return 0, 0, nil
 	}
 	if why := process.CanRunAs(uid, gid); why != nil {
-		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", or(asked, nobody), "cannot be used: %v", why).
+		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", cmp.Or(asked, nobody), "cannot be used: %v", why).
 			WithHint("run the node as root with these capabilities, or as the user that its instances shall have and without --instance-user")
 	}
 	return uid, gid, nil

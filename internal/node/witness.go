@@ -105,7 +105,7 @@ func judged(by string, a askAnswer) (string, error) {
 // means the same machine only where this node's own instances have one too;
 // anywhere else it would be answered by somebody else.
 func (n *Node) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) askAnswer {
-	if i.Address == "" || (loopback(i.Address) && !n.sharesLoopback()) {
+	if i.Address == "" || (isLoopback(i.Address) && !n.sharesLoopback()) {
 		return askAnswer{}
 	}
 	a := askAnswer{Asked: true}
@@ -117,16 +117,7 @@ func (n *Node) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) 
 
 func (n *Node) sharesLoopback() bool {
 	own := n.instanceHost()
-	return own == "" || loopback(net.JoinHostPort(own, "0"))
-}
-
-func loopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || (ip != nil && ip.IsLoopback())
+	return own == "" || isLoopback(net.JoinHostPort(own, "0"))
 }
 
 // spared is what the leader spares, for the explanation of a group; nothing
