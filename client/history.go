@@ -32,6 +32,6 @@ func (c *Client) ExportHistory(ctx context.Context, group string, opts ...Option
 
 // ImportHistory adds a CSV file to a group's history on all nodes. It replaces no minute that was measured.
 func (c *Client) ImportHistory(ctx context.Context, group string, csv []byte, opts ...Option) (*HistoryImport, error) {
-	opts = append(opts, c.slow, WithHeader("Content-Type", "text/csv"), func(r *request) { r.body = csv })
+	opts = append(opts, c.slow, WithHeader("Content-Type", "text/csv"), withBody(csv))
 	return send[HistoryImport](ctx, c, http.MethodPost, path("groups", group, "history"), nil, opts)
 }

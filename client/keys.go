@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"strconv"
 	"time"
@@ -82,13 +81,7 @@ type ReshardRequest struct {
 
 // ReshardKeyspace splits the shards of a keyspace until there are so many, while all of them serve. It may be repeated.
 func (c *Client) ReshardKeyspace(ctx context.Context, keyspace string, shards int, opts ...Option) (*fsm.Keyspace, error) {
-	r := newRequest(http.MethodPost, path("keyspaces", keyspace, "reshard"), opts)
-	r.unkeyed = true
-	out := &fsm.Keyspace{}
-	if err := c.call(ctx, r, ReshardRequest{shards}, out); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return send[fsm.Keyspace](ctx, c, http.MethodPost, path("keyspaces", keyspace, "reshard"), ReshardRequest{shards}, append(opts, unkeyed))
 }
 
 // RecoverKeyspace serves shards again whose replicas are lost, from the newest data that is left. It is refused while a node
@@ -97,31 +90,17 @@ func (c *Client) RecoverKeyspace(ctx context.Context, keyspace string, acceptLos
 	if acceptLoss {
 		opts = append(opts, query("acceptLoss", "true"))
 	}
-	r := newRequest(http.MethodPost, path("keyspaces", keyspace, "recover"), opts)
-	r.unkeyed = true
-	out := &Recovered{}
-	if err := c.call(ctx, r, nil, out); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return send[Recovered](ctx, c, http.MethodPost, path("keyspaces", keyspace, "recover"), nil, append(opts, unkeyed))
 }
 
 // GetKey reads the value of a key in a keyspace whose data the nodes keep.
 func (c *Client) GetKey(ctx context.Context, keyspace, key string, opts ...Option) ([]byte, KeyInfo, error) {
-	r := newRequest(http.MethodGet, path("keyspaces", keyspace, "keys", key), opts)
-	ctx, cancel := c.bound(ctx, r)
-	defer cancel()
-	resp, err := c.send(ctx, r)
+	resp, value, err := c.fetch(ctx, newRequest(http.MethodGet, path("keyspaces", keyspace, "keys", key), opts))
 	if err != nil {
 		return nil, KeyInfo{}, err
 	}
-	defer drain(resp.Body)
 	info := KeyInfo{Key: key, Revision: metaOf(resp).Revision}
 	info.ExpiresAt, _ = time.Parse(time.RFC3339Nano, resp.Header.Get(HeaderExpiresAt))
-	value, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
-	if err != nil {
-		return nil, info, unreachable(ctx, resp.Request.URL.Host, err)
-	}
 	return value, info, nil
 }
 
@@ -131,20 +110,12 @@ func (c *Client) PutKey(ctx context.Context, keyspace, key string, value []byte,
 	if ttl != 0 {
 		opts = append(opts, query("ttl", ttl.String()))
 	}
-	r := newRequest(http.MethodPut, path("keyspaces", keyspace, "keys", key), opts)
-	r.body, r.unkeyed = value, true
-	out := &KeyInfo{}
-	if err := c.call(ctx, r, nil, out); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return send[KeyInfo](ctx, c, http.MethodPut, path("keyspaces", keyspace, "keys", key), nil, append(opts, withBody(value), unkeyed))
 }
 
 // DeleteKey deletes a key; see [Client.PutKey].
 func (c *Client) DeleteKey(ctx context.Context, keyspace, key string, opts ...Option) error {
-	r := newRequest(http.MethodDelete, path("keyspaces", keyspace, "keys", key), opts)
-	r.unkeyed = true
-	return c.call(ctx, r, nil, nil)
+	return c.act(ctx, http.MethodDelete, path("keyspaces", keyspace, "keys", key), nil, append(opts, unkeyed))
 }
 
 // ListKeys lists keys with their values, in the order of the keys.

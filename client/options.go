@@ -116,6 +116,10 @@ func Once() Option { return func(r *request) { r.once = true } }
 // Capture stores what the answer's headers say.
 func Capture(m *Meta) Option { return func(r *request) { r.meta = m } }
 
+func withBody(body []byte) Option { return func(r *request) { r.body = body } }
+
+func unkeyed(r *request) { r.unkeyed = true }
+
 func query(key, value string) Option {
 	return func(r *request) {
 		if value != "" {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"time"
 
@@ -99,19 +98,12 @@ func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option)
 
 // GetSessionData reads the data of a shared session.
 func (c *Client) GetSessionData(ctx context.Context, group, session string, opts ...Option) (*SessionData, error) {
-	r := newRequest(http.MethodGet, path("groups", group, "sessions", session, "data"), opts)
-	ctx, cancel := c.bound(ctx, r)
-	defer cancel()
-	resp, err := c.send(ctx, r)
+	resp, data, err := c.fetch(ctx, newRequest(http.MethodGet, path("groups", group, "sessions", session, "data"), opts))
 	if err != nil {
 		return nil, err
 	}
-	defer drain(resp.Body)
-	d := &SessionData{ContentType: resp.Header.Get("Content-Type"), Revision: metaOf(resp).Revision}
+	d := &SessionData{Data: data, ContentType: resp.Header.Get("Content-Type"), Revision: metaOf(resp).Revision}
 	d.ExpiresAt, _ = time.Parse(time.RFC3339Nano, resp.Header.Get(HeaderExpiresAt))
-	if d.Data, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes)); err != nil {
-		return nil, unreachable(ctx, resp.Request.URL.Host, err)
-	}
 	return d, nil
 }
 
@@ -122,13 +114,7 @@ func (c *Client) PutSessionData(ctx context.Context, group, session string, data
 	if ttl != 0 {
 		opts = append(opts, query("ttl", ttl.String()))
 	}
-	r := newRequest(http.MethodPut, path("groups", group, "sessions", session, "data"), opts)
-	r.body = data
-	out := &SessionDataInfo{}
-	if err := c.call(ctx, r, nil, out); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return send[SessionDataInfo](ctx, c, http.MethodPut, path("groups", group, "sessions", session, "data"), nil, append(opts, withBody(data)))
 }
 
 // DeleteSessionData removes the data of a shared session.

@@ -181,18 +181,27 @@ func (c *Client) Raw(ctx context.Context, method, path string, body []byte, opts
 	if len(body) > 0 && r.header.Get("Content-Type") == "" {
 		r.header.Set("Content-Type", "application/json")
 	}
+	resp, data, err := c.fetch(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &Answer{Meta: metaOf(resp), ContentType: resp.Header.Get("Content-Type"), Body: data}, nil
+}
+
+// fetch sends a request and reads the whole body of its answer.
+func (c *Client) fetch(ctx context.Context, r *request) (*http.Response, []byte, error) {
 	ctx, cancel := c.bound(ctx, r)
 	defer cancel()
 	resp, err := c.send(ctx, r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer drain(resp.Body)
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	if err != nil {
-		return nil, unreachable(ctx, resp.Request.URL.Host, err)
+		return nil, nil, unreachable(ctx, resp.Request.URL.Host, err)
 	}
-	return &Answer{Meta: metaOf(resp), ContentType: resp.Header.Get("Content-Type"), Body: data}, nil
+	return resp, data, nil
 }
 
 // WaitFor reads again and again, blocking on the server between the reads,
