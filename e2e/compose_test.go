@@ -200,13 +200,9 @@ func TestCompose(t *testing.T) {
 	l := begin(t, c.fleet)
 	for range rounds(1, 20) {
 		l.goesOn(20)
-		for _, n := range c.nodes {
-			l.hit(n)
-		}
+		l.hit(c.nodes...)
 		c.up("--force-recreate")
-		for _, n := range c.nodes {
-			l.heal(n)
-		}
+		l.heal(c.nodes...)
 	}
 	l.goesOn(20)
 	l.finish(false)

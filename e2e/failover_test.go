@@ -140,9 +140,7 @@ func TestKillAll(t *testing.T) {
 	l := begin(t, f)
 	for range rounds(2, 20) {
 		l.goesOn(60)
-		for _, n := range f.nodes {
-			l.hit(n)
-		}
+		l.hit(f.nodes...)
 		for _, n := range f.nodes {
 			n.signal(syscall.SIGKILL)
 		}
@@ -151,9 +149,7 @@ func TestKillAll(t *testing.T) {
 		}
 		f.startAll()
 		f.whole()
-		for _, n := range f.nodes {
-			l.heal(n)
-		}
+		l.heal(f.nodes...)
 	}
 	l.goesOn(20)
 	l.finish(false)
@@ -208,9 +204,7 @@ func TestSwappedAddresses(t *testing.T) {
 	f.nodes[0].ip, f.nodes[1].ip, f.nodes[2].ip = f.nodes[1].ip, f.nodes[2].ip, f.nodes[0].ip
 	f.startAll()
 	f.whole()
-	for _, n := range f.nodes {
-		l.heal(n)
-	}
+	l.heal(f.nodes...)
 	l.goesOn(40)
 	l.finish(false)
 	f.equalStates()
@@ -234,9 +228,7 @@ func TestAllNewAddresses(t *testing.T) {
 		}
 		f.startAll()
 		f.whole()
-		for _, n := range f.nodes {
-			l.heal(n)
-		}
+		l.heal(f.nodes...)
 		l.goesOn(20)
 	}
 	l.finish(false)

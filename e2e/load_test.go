@@ -87,13 +87,15 @@ func begin(t testing.TB, f *fleet) *load {
 
 func casName(i int) string { return fmt.Sprintf("size-%d", i) }
 
-// hit tells the clients that a node is under fault: they go elsewhere, and
-// what it does from now on is not held against the cluster.
-func (l *load) hit(n *node) {
+// hit tells the clients that nodes are under fault: they go elsewhere, and
+// what these do from now on is not held against the cluster.
+func (l *load) hit(nodes ...*node) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.struck[n] = true
-	l.strike[n]()
+	for _, n := range nodes {
+		l.struck[n] = true
+		l.strike[n]()
+	}
 }
 
 // leave tells the clients that a node is about to stop in order: they send it
@@ -112,12 +114,14 @@ func (l *load) adopt(n *node) {
 	l.heal(n)
 }
 
-// heal lets the clients use the node again.
-func (l *load) heal(n *node) {
+// heal lets the clients use nodes again.
+func (l *load) heal(nodes ...*node) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.struck[n] = false
-	l.lost[n], l.strike[n] = context.WithCancel(l.ctx)
+	for _, n := range nodes {
+		l.struck[n] = false
+		l.lost[n], l.strike[n] = context.WithCancel(l.ctx)
+	}
 }
 
 // acked is the number of writes that were acknowledged so far.

@@ -53,9 +53,7 @@ func TestPartitions(t *testing.T) {
 			}
 			w.join(f.nodes...)
 			f.whole()
-			for _, n := range f.nodes {
-				l.heal(n)
-			}
+			l.heal(f.nodes...)
 		})
 	}
 	l.finish(true)
