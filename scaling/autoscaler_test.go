@@ -103,8 +103,7 @@ func TestAnHourOfLoadUpAndDown(t *testing.T) {
 			return 60
 		}}
 		a := &agents{c: c, slow: 2 * time.Second}
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1), c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))
-		defer stop()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1), c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))
 		highest := 0
 		for range 60 * 6 {
 			elapse(10 * time.Second)
@@ -201,11 +200,11 @@ func TestNewLeaderKeepsTheRhythm(t *testing.T) {
 		c.policies(t)
 		l := &load{c: c, at: func(time.Time) float64 { return 60 }}
 		a := &agents{c: c}
-		defer loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
 		stop := loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))
 		elapse(32 * time.Second)
 		stop()
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))
 		elapse(32 * time.Second)
 		if m := c.memory(); m.Evaluations != 13 || time.Since(m.Last.At) != 4*time.Second {
 			t.Errorf("%d evaluations, the last %s ago; want 13 and 4s", m.Evaluations, time.Since(m.Last.At))
@@ -234,7 +233,7 @@ func TestAStuckNodeDoesNotHoldTheEvaluation(t *testing.T) {
 			c := newFleet(t, group("web", 2, 2, 12))
 			c.policies(t)
 			cfg := scaling.AutoscalerConfig{QuietEvery: time.Nanosecond}
-			defer loops(t, c.autoscaler(t, cfg, stuck{after}, 1))()
+			loops(t, c.autoscaler(t, cfg, stuck{after}, 1))
 			elapse(59 * time.Second)
 			if n := c.proposed("RecordRound"); n != 12 {
 				t.Errorf("%d evaluations in a minute with a collector that is %s late, want 12", n, after)
@@ -249,7 +248,7 @@ func TestPartialCollectionCounts(t *testing.T) {
 		part := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Node: "n1", Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, errors.New("n2 did not answer")
 		})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, part, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, part, 1))
 		elapse(time.Second)
 		if g, _ := c.State().Groups.Get("web"); g.Desired != 3 {
 			t.Errorf("desired is %d, want 3", g.Desired)
@@ -261,7 +260,7 @@ func TestIdleGroupsWriteNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 2, 2, 12))
 		l := &load{c: c, at: func(time.Time) float64 { return 60 }}
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, l, 1))
 		before := c.State().Index()
 		elapse(10 * time.Minute)
 		if now := c.State().Index(); now != before {
@@ -305,7 +304,7 @@ func TestADecisionOnAGroupThatMovedOn(t *testing.T) {
 		push := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, nil
 		})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, push, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, push, 1))
 		elapse(time.Second)
 		if g, _ := c.State().Groups.Get("web"); g.Desired != 7 {
 			t.Errorf("desired is %d, want 7: one more than the 6 that somebody set", g.Desired)
@@ -370,7 +369,7 @@ func TestWhichSamplesCount(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := withInstances(t)
 				from := fixed(func() ([]sample, error) { return k.samples(), nil })
-				defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))()
+				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))
 				elapse(time.Second)
 				m := c.memory()
 				w, ok := m.Last.Reading(cmp.Or(k.metric, "cpu"))
@@ -415,7 +414,7 @@ func TestAPushedSampleCountsOnce(t *testing.T) {
 		still := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Node: "n1", Group: "web", Metric: "cpu", Value: 90, At: at}}, nil
 		})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, still, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, still, 1))
 		elapse(30 * time.Second)
 		if m := c.memory(); m.Evaluations != 2 || m.Last.To != 2 {
 			t.Errorf("%d evaluations, desired is %d; want one with the sample, one without, and 2", m.Evaluations, m.Last.To)
@@ -435,7 +434,7 @@ func TestOnlyMetricsOfUseAreRecorded(t *testing.T) {
 				{Group: "web", Metric: fmt.Sprintf("made-up-%d", n), Value: 1, At: time.Now()},
 			}, nil
 		})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, from, 1))
 		elapse(time.Minute)
 		if rows := len(c.memory().Last.Readings); rows != 2 {
 			t.Errorf("%d readings, want 2: cpu and memory", rows)

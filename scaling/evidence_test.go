@@ -32,7 +32,7 @@ func onTrial(t *testing.T, f func(*trial)) {
 		edge.Node.Drivers, g.Group.Update = nil, fsm.Update{Canary: []int{5}, CanaryTime: fsm.Duration(time.Minute)}
 		x.fleet(t)
 		x.must(t, edge, g)
-		defer loops(t, (&agents{c: x.cluster}).run)()
+		loops(t, (&agents{c: x.cluster}).run)
 		defer func() { x.stop() }()
 		x.elect()
 		elapse(15 * time.Second)

@@ -253,14 +253,16 @@ func tally(s *fsm.State, name string) (states map[fsm.InstanceState]int, active,
 	return states, active, healthy
 }
 
-// loops starts functions that end with the returned stop.
+// loops starts functions that end with the test, or with the returned stop.
 func loops(t *testing.T, list ...func(ctx context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	for _, f := range list {
 		wg.Go(func() { f(ctx) })
 	}
-	return func() { cancel(); wg.Wait() }
+	stop = func() { cancel(); wg.Wait() }
+	t.Cleanup(stop)
+	return stop
 }
 
 func (c *cluster) reconciler(t *testing.T, cfg scaling.ReconcilerConfig, term uint64) func(ctx context.Context) {

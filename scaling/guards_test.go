@@ -98,7 +98,7 @@ func TestAClockThatIsBehind(t *testing.T) {
 		push := fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, nil
 		})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, push, 1))()
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, push, 1))
 		elapse(time.Second)
 		if g, _ := c.State().Groups.Get("web"); g.Desired != 4 {
 			t.Errorf("desired is %d, want 4: by the log's time the cooldown is over", g.Desired)
@@ -136,7 +136,7 @@ func TestAnUnknownNodeThatTurnsSilent(t *testing.T) {
 		c := newFleet(t)
 		c.with(func() { c.unknown["n2"] = true })
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{ConfirmSlow: time.Hour}, c, c)
-		defer loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })()
+		loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
 		elapse(10 * time.Minute)
 		c.with(func() { c.unknown["n2"], c.dead["n2"] = false, true })
 		elapse(2 * time.Second)

@@ -27,8 +27,7 @@ func TestReconcilerBringsAGroupUpAndFollowsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 3, 1, 10))
 		a := &agents{c: c, slow: time.Second}
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
-		defer stop()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
 		elapse(3 * time.Second)
 		if _, active, healthy := tally(c.State(), "web"); active != 3 || healthy != 3 {
 			t.Fatalf("%d active, %d healthy; want 3", active, healthy)
@@ -54,8 +53,7 @@ func TestReconcilerTakesALaggingWatchForAnEvent(t *testing.T) {
 		c.with(func() { c.lag = true })
 		c.must(t, group("web", 2, 1, 10))
 		a := &agents{c: c}
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
-		defer stop()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
 		elapse(2 * time.Second)
 		c.must(t, fsm.SetDesired{Group: "web", To: 4})
 		elapse(2 * time.Second)
@@ -71,8 +69,7 @@ func TestReconcilerWaitsForItsOwnWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 2, 1, 10))
 		c.with(func() { c.frozen = c.Cluster.State() })
-		stop := loops(t, c.reconciler(t, scaling.ReconcilerConfig{Every: 20 * time.Millisecond}, 1))
-		defer stop()
+		loops(t, c.reconciler(t, scaling.ReconcilerConfig{Every: 20 * time.Millisecond}, 1))
 		elapse(5 * time.Second)
 		if n := c.proposed("LaunchInstances"); n != 1 {
 			t.Errorf("%d launches on one state, want 1", n)
@@ -98,8 +95,7 @@ func TestReconcilerRetriesWhatFailed(t *testing.T) {
 				return nil
 			}
 		})
-		stop := loops(t, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
-		defer stop()
+		loops(t, c.reconciler(t, scaling.ReconcilerConfig{Every: time.Hour}, 1))
 		elapse(1400 * time.Millisecond)
 		if _, active, _ := tally(c.State(), "web"); active != 0 || tries.Load() != 3 {
 			t.Fatalf("%d active after %d tries, want 0 after 3: one each 500 ms", active, tries.Load())
@@ -115,7 +111,7 @@ func TestLoopsEndWithTheirTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 1, 1, 10))
 		ended := make(chan error, 3)
-		stop := loops(t,
+		loops(t,
 			func(ctx context.Context) {
 				ended <- scaling.NewReconciler(scaling.ReconcilerConfig{NewID: newIDs()}, c, c).Run(ctx, 1)
 			},
@@ -125,7 +121,6 @@ func TestLoopsEndWithTheirTerm(t *testing.T) {
 			func(ctx context.Context) {
 				ended <- scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c).Run(ctx, 1)
 			})
-		defer stop()
 		elapse(time.Second)
 		c.SetTerm(2)
 		c.must(t, fsm.SetDesired{Group: "web", To: 2})
@@ -220,8 +215,7 @@ func TestCrashLoopEndsWhenTheProgramIsRepaired(t *testing.T) {
 			c.with(func() { is = broken })
 			return 0, "exit status 1", is
 		}}
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
-		defer stop()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
 		elapse(20 * time.Minute)
 		c.with(func() { broken = false })
 		elapse(92 * time.Second) // a trial within a minute, healthy for 30 s
@@ -236,12 +230,11 @@ func TestNodeLossIsConfirmedThenHealed(t *testing.T) {
 		c := newFleet(t, group("web", 6, 1, 10))
 		a := &agents{c: c}
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1), func(ctx context.Context) {
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1), func(ctx context.Context) {
 			if err := w.Run(ctx, 1); err != nil {
 				t.Error(err)
 			}
 		})
-		defer stop()
 		elapse(3 * time.Second)
 		// Two short silences with a break between them prove nothing.
 		for range 2 {
@@ -283,8 +276,7 @@ func TestNodeWatcherIsSlowWhenItsOwnViewIsInDoubt(t *testing.T) {
 				c := newFleet(t)
 				c.with(func() { k.fault(c) })
 				w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
-				stop := loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
-				defer stop()
+				loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
 				elapse(59 * time.Second)
 				if n := c.proposed("NodeDown"); n != 0 {
 					t.Fatalf("declared %d nodes down within a minute", n)
@@ -303,8 +295,7 @@ func TestNodeWatcherSparesANodeThatCameBack(t *testing.T) {
 		c := newFleet(t)
 		c.with(func() { c.dead["n2"] = true })
 		w := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{}, c, c)
-		stop := loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
-		defer stop()
+		loops(t, func(ctx context.Context) { _ = w.Run(ctx, 1) })
 		elapse(2 * time.Second)
 		back := node("n2", "b", 16)
 		back.Node.Incarnation = 2
@@ -337,8 +328,7 @@ func TestReconcilerAvoidsANodeThatDoesNotAnswer(t *testing.T) {
 					}
 				})
 				c.must(t, group("web", 6, 1, 10))
-				stop := loops(t, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
-				defer stop()
+				loops(t, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
 				elapse(time.Minute)
 				for _, i := range c.State().InstancesOf("web") {
 					if slices.Contains(k.silent, i.Node) {
@@ -357,8 +347,7 @@ func TestDrainAndDeleteEndToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 9, 1, 9))
 		a := &agents{c: c, slow: 500 * time.Millisecond}
-		stop := loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
-		defer stop()
+		loops(t, a.run, c.reconciler(t, scaling.ReconcilerConfig{}, 1))
 		elapse(3 * time.Second)
 		c.must(t, fsm.DrainNode{Node: "n1", Drain: true})
 		for range 100 {

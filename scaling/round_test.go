@@ -108,9 +108,9 @@ func TestReplayWithAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := withInstances(t)
 		c.must(t, tracking("web", "load", fsm.PolicyTarget, "requests"))
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Group: "web", Metric: "requests", Value: 60, At: time.Now()}, {Group: "web", Metric: "waiting", Value: 20, At: time.Now()}}, nil
-		}), 1))()
+		}), 1))
 		elapse(time.Minute)
 		if list := replayed(t, c); len(list) < 2 {
 			t.Errorf("the queue has changed no verdict: %q", list)
@@ -124,9 +124,9 @@ func TestStepsGoOnDuringAnUpgrade(t *testing.T) {
 		c := newClusterAt(fsm.LevelDeployments)
 		c.fleet(t)
 		c.must(t, group("web", 2, 1, 12), fsm.PutPolicy{Policy: *up(3, 1)})
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() ([]scaling.MetricSample, error) {
 			return []scaling.MetricSample{{Group: "web", Metric: "cpu", Value: 90, At: time.Now()}}, nil
-		}), 1))()
+		}), 1))
 		elapse(11 * time.Second)
 		if m := c.memory(); m.Last.To != 3 || c.State().Memories.Len() > 0 {
 			t.Errorf("before the upgrade has ended: %+v", m)
@@ -171,10 +171,10 @@ func TestCostOfARound(t *testing.T) {
 		c.refuse = func(cmd fsm.Command) error { last = cmd; return nil }
 		rng, from := rand.New(rand.NewPCG(1, 2)), c.State().Index()
 		samples := measured(c.State(), rng, nil)
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() (list []scaling.MetricSample, _ error) {
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() (list []scaling.MetricSample, _ error) {
 			c.with(func() { list = samples })
 			return list, nil
-		}), 1))()
+		}), 1))
 		elapse(4 * time.Second)
 		var spent time.Duration
 		for range rounds {
@@ -201,12 +201,12 @@ func TestStateOfAGroupIsBounded(t *testing.T) {
 		before := snapshotOf(t, c.State()).Len()
 		web.Group.Scaling.Shrink = fsm.Restraint{Window: new(fsm.Duration), Cooldown: new(fsm.Duration)}
 		c.must(t, web, tracking("web", "load", fsm.PolicyTarget, "jobs"), tracking("web", "ahead", fsm.PolicyPredictive, "jobs"), hourly("web"))
-		defer loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() (list []scaling.MetricSample, _ error) {
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, fixed(func() (list []scaling.MetricSample, _ error) {
 			for _, metric := range []string{"cpu", "memory", "requests", "inflight", "responseTime", "jobs"} {
 				list = append(list, scaling.MetricSample{Node: "n1", Group: "web", Metric: metric, Value: 5000 + 4000*math.Sin(float64(time.Now().Unix())/100), At: time.Now()})
 			}
 			return list, nil
-		}), 1))()
+		}), 1))
 		elapse(time.Hour)
 		size := snapshotOf(t, c.State()).Len() - before
 		if t.Logf("%d bytes of state for a group (goal 50,000)", size); size > 50_000 || len(scalings(c.State())) != fsm.ActivitiesKept {
