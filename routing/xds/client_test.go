@@ -20,9 +20,7 @@ func turns() *fsm.Service { return &fsm.Service{Balancer: fsm.Balancer{Policy: f
 
 func TestSpread(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
+	c, s := serveWeb(t, turns())
 	all := c.backends("web", 3)
 	ch := s.dial(t, "web")
 	ch.reaches(all...)
@@ -46,9 +44,7 @@ func TestSpread(t *testing.T) {
 // What passes is what is reached: healthy, and not draining.
 func TestEndpointsFollowTheState(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
+	c, s := serveWeb(t, turns())
 	b := c.backends("web", 2)
 	one, two := s.dial(t, "web"), s.dial(t, "web")
 	one.reaches(b...)
@@ -79,9 +75,7 @@ func TestEndpointsFollowTheState(t *testing.T) {
 // take their places: no request fails.
 func TestDrainLosesNothing(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", nil)
-	s := serve(t, c)
+	c, s := serveWeb(t, nil)
 	c.backends("web", 2)
 	live := map[string]*backend{}
 	load := s.dial(t, "web")
@@ -164,9 +158,7 @@ func TestWeights(t *testing.T) {
 
 func TestGroupRemoved(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
+	c, s := serveWeb(t, turns())
 	b := c.backends("web", 1)
 	ch := s.dial(t, "web")
 	ch.reaches(b...)
@@ -341,9 +333,7 @@ func TestConformance(t *testing.T) {
 // A header decides, and channels without it differ.
 func TestHash(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", &fsm.Service{Balancer: fsm.Balancer{Policy: fsm.BalanceHash, HashOn: "header:X-User"}})
-	s := serve(t, c)
+	c, s := serveWeb(t, &fsm.Service{Balancer: fsm.Balancer{Policy: fsm.BalanceHash, HashOn: "header:X-User"}})
 	c.backends("web", 3)
 	one, two := s.dial(t, "web"), s.dial(t, "web")
 	seen := map[string]bool{}

@@ -59,6 +59,14 @@ func serve(t testing.TB, c routing.Cluster, change ...func(*xds.Config)) *server
 	return serveAt(t, c, "127.0.0.1:0", change...)
 }
 
+// serveWeb serves a new cluster that has the group web.
+func serveWeb(t testing.TB, spec *fsm.Service) (*cluster, *server) {
+	t.Helper()
+	c := newCluster(t)
+	c.Group("web", spec)
+	return c, serve(t, c)
+}
+
 func serveAt(t testing.TB, c routing.Cluster, addr string, change ...func(*xds.Config)) *server {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -254,6 +262,14 @@ func (s *server) raw(t testing.TB) *raw {
 	stream, err := discoveryv3.NewAggregatedDiscoveryServiceClient(conn).StreamAggregatedResources(ctx)
 	must(t, err)
 	return &raw{t, stream}
+}
+
+// subscribe opens a stream and asks for resources of a type.
+func (s *server) subscribe(t testing.TB, typ string, names ...string) *raw {
+	t.Helper()
+	r := s.raw(t)
+	r.send(ask(typ, names...))
+	return r
 }
 
 // next receives a response and acknowledges it.

@@ -64,8 +64,7 @@ func TestNothingSpurious(t *testing.T) {
 		}
 	}
 	// A second client asks for the other service.
-	other := s.raw(t)
-	other.send(ask(resource.EndpointType, "api"))
+	other := s.subscribe(t, resource.EndpointType, "api")
 	other.next("api")
 	// Services that are not this one, and what does not show of it.
 	for range 5 {
@@ -103,8 +102,7 @@ func TestSubscription(t *testing.T) {
 	c.Group("web", turns())
 	c.Group("api", &fsm.Service{PathPrefix: "/api"})
 	s := serve(t, c)
-	r := s.raw(t)
-	r.send(ask(resource.ListenerType))
+	r := s.subscribe(t, resource.ListenerType)
 	if resp := r.next(); len(resp.Resources) != 0 {
 		t.Errorf("nothing was asked for, and %d listeners came", len(resp.Resources))
 	}
@@ -152,8 +150,7 @@ func TestPresentState(t *testing.T) {
 	c.Group("web", turns())
 	s := serve(t, slow{c})
 	for k := range 3 {
-		r := s.raw(t)
-		r.send(ask(resource.EndpointType, "web"))
+		r := s.subscribe(t, resource.EndpointType, "web")
 		list := unpack(t, r.next("web"), &endpointv3.ClusterLoadAssignment{})
 		if len(list.Endpoints) != min(k, 1) || k > 0 && len(list.Endpoints[0].LbEndpoints) != k {
 			t.Errorf("with %d instances: %v", k, list)
@@ -167,8 +164,7 @@ func TestResources(t *testing.T) {
 	c := newCluster(t)
 	c.node("n2", "b", "5")
 	get := func(s *server, typ string, m proto.Message) string {
-		r := s.raw(t)
-		r.send(ask(typ, "web"))
+		r := s.subscribe(t, typ, "web")
 		return strings.Join(strings.Fields(fmt.Sprint(unpack(t, r.next("web"), m))), " ")
 	}
 	c.Group("web", &fsm.Service{
@@ -192,8 +188,7 @@ func TestResources(t *testing.T) {
 		}
 	}
 	places := func() (out []string) {
-		r := s.raw(t)
-		r.send(ask(resource.EndpointType, "web"))
+		r := s.subscribe(t, resource.EndpointType, "web")
 		for _, l := range unpack(t, r.next("web"), &endpointv3.ClusterLoadAssignment{}).Endpoints {
 			text := fmt.Sprintf("%s/%s=%d", l.Locality.Zone, l.Locality.SubZone, l.LoadBalancingWeight.Value)
 			for _, e := range l.LbEndpoints {
@@ -225,11 +220,8 @@ func TestResources(t *testing.T) {
 // What no client of ours sends ends that stream with a reason, and no other.
 func TestGarbage(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
-	good := s.raw(t)
-	good.send(ask(resource.EndpointType, "web"))
+	c, s := serveWeb(t, turns())
+	good := s.subscribe(t, resource.EndpointType, "web")
 	good.next("web")
 	many := make([]string, xds.MaxNames+1)
 	for k := range many {
@@ -309,20 +301,14 @@ func TestNack(t *testing.T) {
 
 func TestBusy(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
+	_, s := serveWeb(t, turns())
 	s.TakeStreams(xds.MaxStreams - 1)
-	first := s.raw(t)
-	first.send(ask(resource.ListenerType, "web"))
-	first.next("web")
+	s.subscribe(t, resource.ListenerType, "web").next("web")
 	if _, err := s.raw(t).Recv(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("one stream too many: %v", err)
 	}
 	s.TakeStreams(-1)
-	second := s.raw(t)
-	second.send(ask(resource.ListenerType, "web"))
-	second.next("web")
+	s.subscribe(t, resource.ListenerType, "web").next("web")
 	if n := s.metric(t, "paceline_xds_refused_total", "busy"); n != 1 {
 		t.Errorf("%v refusals", n)
 	}
@@ -367,11 +353,8 @@ func TestRate(t *testing.T) {
 
 func TestStop(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
-	c.Group("web", turns())
-	s := serve(t, c)
-	r := s.raw(t)
-	r.send(ask(resource.ListenerType, "web"))
+	c, s := serveWeb(t, turns())
+	r := s.subscribe(t, resource.ListenerType, "web")
 	r.next("web")
 	s.stop()
 	if _, err := r.Recv(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "stopping") {
