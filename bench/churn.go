@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -32,17 +33,11 @@ func measureChurn(ctx context.Context, o *routeOptions, st *stage, r *report) er
 		defer stopLoad()
 		stopFollow := startFollowing(loading, st)
 		err := churn(loading, st.fleet)
-		if followErr := stopFollow(); err == nil {
-			err = followErr
-		}
-		changed <- err
+		changed <- cmp.Or(err, stopFollow())
 	}()
 	res, err := l.run(loading)
 	stopLoad()
-	if changeErr := <-changed; err == nil {
-		err = changeErr
-	}
-	if err != nil {
+	if err := cmp.Or(err, <-changed); err != nil {
 		return err
 	}
 	recordLoop(o, st, r, "churn", l, res)

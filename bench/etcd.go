@@ -32,7 +32,7 @@ func (e *etcd) procs(dir string) ([]*proc, []string, error) {
 	var members, endpoints []string
 	for i := range nodes {
 		members = append(members, fmt.Sprintf("n%d=http://127.0.0.1:%d", i+1, ports[2*i+1]))
-		endpoints = append(endpoints, fmt.Sprintf("127.0.0.1:%d", ports[2*i]))
+		endpoints = append(endpoints, local(ports[2*i]))
 	}
 	var procs []*proc
 	for i := range nodes {
@@ -52,22 +52,12 @@ func (e *etcd) ready(endpoint string) bool { return answersOK("http://" + endpoi
 
 func (e *etcd) leader(ctx context.Context, endpoints []string) (int, error) {
 	for _, ep := range endpoints {
-		cli, err := e.client(ep)
-		if err != nil {
-			return 0, err
-		}
-		st, err := statusOf(ctx, cli, ep)
-		_ = cli.Close()
+		st, err := e.status(ctx, ep)
 		if err != nil || st.Leader == 0 {
 			continue
 		}
 		for i, other := range endpoints {
-			cli, err := e.client(other)
-			if err != nil {
-				return 0, err
-			}
-			o, err := statusOf(ctx, cli, other)
-			_ = cli.Close()
+			o, err := e.status(ctx, other)
 			if err == nil && o.Header.MemberId == st.Leader {
 				return i, nil
 			}
@@ -76,7 +66,12 @@ func (e *etcd) leader(ctx context.Context, endpoints []string) (int, error) {
 	return 0, errors.New("etcd: no node knows a leader that answers")
 }
 
-func statusOf(ctx context.Context, cli *clientv3.Client, endpoint string) (*clientv3.StatusResponse, error) {
+func (e *etcd) status(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
+	cli, err := e.client(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = cli.Close() }()
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return cli.Status(ctx, endpoint)

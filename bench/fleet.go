@@ -46,7 +46,7 @@ func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic bool)
 	if err != nil {
 		return nil, err
 	}
-	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", ports[i]) }
+	addr := func(i int) string { return local(ports[i]) }
 	f := &fleet{
 		api: addr(0), self: o.self, dir: filepath.Join(dir, "node"), cpus: o.cpus,
 		cli: &http.Client{Timeout: attemptDeadline},

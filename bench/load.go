@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -77,9 +78,7 @@ func merge(parts []loadResult, window time.Duration) *loadResult {
 		p := &parts[i]
 		all.ops += p.ops
 		all.errs += p.errs
-		if p.text != "" {
-			all.text = p.text
-		}
+		all.text = cmp.Or(p.text, all.text)
 		all.latency = append(all.latency, p.latency...)
 	}
 	slices.Sort(all.latency)

@@ -35,7 +35,7 @@ func (p *paceline) procs(dir string) ([]*proc, []string, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	addr := func(node, k int) string { return fmt.Sprintf("127.0.0.1:%d", ports[3*node+k]) }
+	addr := func(node, k int) string { return local(ports[3*node+k]) }
 	var join, endpoints []string
 	for i := range nodes {
 		join = append(join, addr(i, 2))

@@ -158,7 +158,7 @@ func loopback() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("127.0.0.1:%d", ports[0]), nil
+	return local(ports[0]), nil
 }
 
 // paceProxy is the proxy of this repository: the node that runs the origins,

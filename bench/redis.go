@@ -41,7 +41,7 @@ func runRedis(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	at := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", ports[n]) }
+	at := func(n int) string { return local(ports[n]) }
 	servers := []*proc{
 		{binary: *binary, log: filepath.Join(dir, "paceline.log"), args: []string{
 			"agent", "--name", "n1", "--data-dir", filepath.Join(dir, "n1"), "--api-addr", at(0), "--peer-addr", at(1), "--gossip-addr", at(2),

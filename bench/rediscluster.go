@@ -145,11 +145,7 @@ func (c *redisServers) name() string { return redisCluster }
 
 // cpu implements [keySystem].
 func (c *redisServers) cpu() (time.Duration, error) {
-	var pids []int
-	for _, s := range c.servers {
-		pids = append(pids, s.cmd.Process.Pid)
-	}
-	used, err := cpuTime(pids)
+	used, err := cpuOf(c.servers)
 	return used + c.helpers, err
 }
 

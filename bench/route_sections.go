@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -282,10 +283,7 @@ func measureKill(ctx context.Context, o *routeOptions, st *stage, r *report) err
 		struck <- syscall.Kill(list[0].PID, syscall.SIGKILL)
 	}()
 	res, err := l.run(ctx)
-	if killErr := <-struck; err == nil {
-		err = killErr
-	}
-	if err != nil {
+	if err := cmp.Or(err, <-struck); err != nil {
 		return err
 	}
 	recordLoop(o, st, r, "kill", l, res)

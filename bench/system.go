@@ -116,9 +116,12 @@ func (c *cluster) rss() (float64, error) {
 }
 
 // cpu is the processor time that the nodes have used.
-func (c *cluster) cpu() (time.Duration, error) {
+func (c *cluster) cpu() (time.Duration, error) { return cpuOf(c.nodes) }
+
+// cpuOf is the CPU time of some processes together.
+func cpuOf(procs []*proc) (time.Duration, error) {
 	var pids []int
-	for _, p := range c.nodes {
+	for _, p := range procs {
 		pids = append(pids, p.cmd.Process.Pid)
 	}
 	return cpuTime(pids)
