@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -226,7 +227,7 @@ func (t *Trail) Verify(ctx context.Context) (*client.AuditReport, error) {
 		}
 		report.To = max(report.To, c.To)
 	}
-	slices.SortFunc(report.Nodes, func(a, b client.AuditNode) int { return bytes.Compare([]byte(a.Node), []byte(b.Node)) })
+	slices.SortFunc(report.Nodes, func(a, b client.AuditNode) int { return cmp.Compare(a.Node, b.Node) })
 	if len(nodes) == 0 || report.To < report.From {
 		return report, nil
 	}
@@ -303,10 +304,7 @@ func (t *Trail) show(ctx context.Context, index uint64, nodes map[string]Coverag
 		d.Versions = append(d.Versions, v)
 	}
 	slices.SortFunc(d.Versions, func(a, b client.AuditVersion) int {
-		if len(a.Nodes) != len(b.Nodes) {
-			return len(b.Nodes) - len(a.Nodes)
-		}
-		return slices.Compare(a.Nodes, b.Nodes)
+		return cmp.Or(len(b.Nodes)-len(a.Nodes), slices.Compare(a.Nodes, b.Nodes))
 	})
 	report.Differences = append(report.Differences, d)
 	return nil
