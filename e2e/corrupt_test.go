@@ -42,8 +42,7 @@ func alter(t testing.TB, file string, change func([]byte) []byte) {
 func fillLog(t testing.TB, f *fleet, canary string) {
 	t.Helper()
 	for i := range 40 {
-		_, err := put(t.Context(), f.any(), fmt.Sprintf("t%d", i), fmt.Sprintf("%s-%d", canary, i))
-		must(t, err)
+		mustPut(t, f.any(), fmt.Sprintf("t%d", i), fmt.Sprintf("%s-%d", canary, i))
 	}
 }
 
@@ -87,8 +86,7 @@ func TestFlippedEntry(t *testing.T) {
 			if v := got.Labels["v"]; v != "canary-17" {
 				t.Errorf("%s serves %q", n.name, v)
 			}
-			_, err = put(t.Context(), n.cli(), "after", "1")
-			must(t, err)
+			mustPut(t, n.cli(), "after", "1")
 			f.equalStates()
 			n.term() // and it must not come back with the damage
 			n.start()

@@ -246,6 +246,13 @@ func put(ctx context.Context, c *client.Client, name, value string, opts ...clie
 	}, opts...)
 }
 
+// mustPut is put, and ends the test at an error.
+func mustPut(t testing.TB, c *client.Client, name, value string, opts ...client.Option) {
+	t.Helper()
+	_, err := put(t.Context(), c, name, value, opts...)
+	must(t, err)
+}
+
 // eventually polls a condition until it holds.
 func eventually(t testing.TB, within time.Duration, what string, check func() error) {
 	t.Helper()

@@ -45,8 +45,7 @@ func TestFlood(t *testing.T) {
 		quiet = append(quiet, n.latencies()...)
 		n.flood(func() {
 			flooded = append(flooded, n.latencies()...)
-			_, err := put(t.Context(), n.cli(), "flooded", "1", client.Once())
-			must(t, err)
+			mustPut(t, n.cli(), "flooded", "1", client.Once())
 		})
 	}
 	if more := f.gains() - elections; more > 0 {

@@ -145,10 +145,9 @@ func TestNoQuorum(t *testing.T) {
 	t.Parallel()
 	quick(t)
 	f := running(t, 3)
-	_, err := put(t.Context(), f.any(), "known", "1")
-	must(t, err)
+	mustPut(t, f.any(), "known", "1")
 	last := f.others(f.leader())[0]
-	_, err = put(t.Context(), last.cli(), "known", "2") // it knows what it has acknowledged
+	_, err := put(t.Context(), last.cli(), "known", "2") // it knows what it has acknowledged
 	must(t, err)
 	for _, n := range f.others(last) {
 		n.kill()
@@ -260,9 +259,8 @@ func described(t testing.TB, c *client.Client) string {
 func TestOnce(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
-	_, err := put(t.Context(), f.any(), "idle", "")
-	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{Name: "size", Template: "idle", MaxSize: 100, Zones: []string{"nowhere"}})
+	mustPut(t, f.any(), "idle", "")
+	_, err := f.any().PutGroup(t.Context(), fsm.Group{Name: "size", Template: "idle", MaxSize: 100, Zones: []string{"nowhere"}})
 	must(t, err)
 	zero := 0
 	again := func(n *node) error {
@@ -318,12 +316,10 @@ func TestHangingClients(t *testing.T) {
 		_, err = conn.Write([]byte("PUT /v1/templates/x HTTP/1.1\r\nHost: x\r\n"))
 		must(t, err)
 	}
-	_, err := put(t.Context(), n.cli(), "served", "1", client.Once())
-	must(t, err)
+	mustPut(t, n.cli(), "served", "1", client.Once())
 	n.signal(syscall.SIGTERM)
 	if code := n.gone(); code != 0 {
 		t.Errorf("it ended with status %d", code)
 	}
-	_, err = put(t.Context(), f.client(f.others(n)...), "served", "2")
-	must(t, err)
+	mustPut(t, f.client(f.others(n)...), "served", "2")
 }

@@ -36,9 +36,15 @@ func steady() fsm.Template {
 func declare(t testing.TB, f *fleet, name string, size, most int, tmpl fsm.Template) {
 	t.Helper()
 	tmpl.Name = name
+	define(t, f, tmpl, fsm.Group{Name: name, Template: name, MinSize: size, MaxSize: most, Desired: size})
+}
+
+// define writes a template and a group.
+func define(t testing.TB, f *fleet, tmpl fsm.Template, g fsm.Group) {
+	t.Helper()
 	_, err := f.any().PutTemplate(t.Context(), tmpl)
 	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{Name: name, Template: name, MinSize: size, MaxSize: most, Desired: size})
+	_, err = f.any().PutGroup(t.Context(), g)
 	must(t, err)
 }
 

@@ -27,13 +27,8 @@ func TestJobs(t *testing.T) {
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Stop = "words", filepath.Join(dir, "wordcount"), nil
-	_, err = f.any().PutTemplate(t.Context(), tmpl)
-	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{Name: "words", Template: "words", MinSize: 3, MaxSize: 3})
-	must(t, err)
-	_, err = f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "texts", Shards: 64})
-	must(t, err)
-	f.settled("texts", 3)
+	define(t, f, tmpl, fsm.Group{Name: "words", Template: "words", MinSize: 3, MaxSize: 3})
+	f.keyspace(fsm.Keyspace{Name: "texts", Shards: 64})
 	f.converged("words")
 	for n := range 300 {
 		_, err := f.any().PutKey(t.Context(), "texts", fmt.Sprint("k", n), fmt.Appendf(nil, `{"n": 0.1, "by": "%c"}`, 'a'+n%2), 0)

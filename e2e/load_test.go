@@ -70,8 +70,7 @@ func begin(t testing.TB, f *fleet) *load {
 	for _, n := range f.nodes {
 		l.lost[n], l.strike[n] = context.WithCancel(l.ctx)
 	}
-	_, err := put(t.Context(), f.any(), "idle", "")
-	must(t, err)
+	mustPut(t, f.any(), "idle", "")
 	for i := range casGroups {
 		// No node stands in this zone: the groups have a size and no instances.
 		_, err := f.any().PutGroup(t.Context(), fsm.Group{Name: casName(i), Template: "idle", MaxSize: casMax, Zones: []string{"nowhere"}})

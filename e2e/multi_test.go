@@ -17,9 +17,7 @@ func TestMulti(t *testing.T) {
 	quick(t)
 	const keys = 60
 	f, w := cutFleet(t, 3)
-	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "carts", Shards: 16, Replication: fsm.Multi})
-	must(t, err)
-	f.settled("carts", 3)
+	f.keyspace(fsm.Keyspace{Name: "carts", Shards: 16, Replication: fsm.Multi})
 	write := func(n *node, key, value string) {
 		t.Helper()
 		var err error

@@ -153,8 +153,7 @@ func TestBackup(t *testing.T) {
 // restored restores a snapshot and looks at what has come of it.
 func restored(t *testing.T, f *fleet, file string) {
 	t.Helper()
-	_, err := put(t.Context(), f.any(), "later", "1")
-	must(t, err)
+	mustPut(t, f.any(), "later", "1")
 	f.cli("cluster", "snapshot", "restore", file, "--yes")
 	f.whole()
 	g, err := f.any().GetGroup(t.Context(), "web", client.WithConsistency(client.Strong))
@@ -207,12 +206,10 @@ func TestRecover(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
 	for i := range 10 {
-		_, err := put(t.Context(), f.any(), fmt.Sprintf("kept-%d", i), "1")
-		must(t, err)
+		mustPut(t, f.any(), fmt.Sprintf("kept-%d", i), "1")
 	}
 	last := f.others(f.leader())[0]
-	_, err := put(t.Context(), last.cli(), "kept-last", "1")
-	must(t, err)
+	mustPut(t, last.cli(), "kept-last", "1")
 	for _, n := range f.nodes {
 		n.kill()
 	}
@@ -234,7 +231,7 @@ func TestRecover(t *testing.T) {
 		_, err := last.cli().GetTemplate(t.Context(), fmt.Sprintf("kept-%d", i), client.WithConsistency(client.Strong))
 		must(t, err)
 	}
-	_, err = last.cli().GetTemplate(t.Context(), "kept-last", client.WithConsistency(client.Strong))
+	_, err := last.cli().GetTemplate(t.Context(), "kept-last", client.WithConsistency(client.Strong))
 	must(t, err)
 	for _, n := range f.others(last) {
 		must(t, os.RemoveAll(n.dir))

@@ -35,8 +35,7 @@ func TestPartitions(t *testing.T) {
 			leader := f.leader()
 			others := f.others(leader)
 			key := fmt.Sprintf("cut-%d", i)
-			_, err := put(t.Context(), f.any(), key, "before")
-			must(t, err)
+			mustPut(t, f.any(), key, "before")
 			if k.gone {
 				l.hit(leader)
 			} else {
@@ -47,8 +46,7 @@ func TestPartitions(t *testing.T) {
 			l.goesOn(40)
 			if k.gone {
 				now := f.leaderAmong(others...)
-				_, err := put(t.Context(), f.client(now), key, "after")
-				must(t, err)
+				mustPut(t, f.client(now), key, "after")
 				l.coldReads(t, leader, key)
 			}
 			w.join(f.nodes...)

@@ -24,9 +24,7 @@ func TestReshard(t *testing.T) {
 	quick(t)
 	keys, writers := rounds(1_200, 5_000), 16
 	f := running(t, 3)
-	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Shards: 16})
-	must(t, err)
-	f.settled("orders", 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
 	c := f.client(f.nodes[:2]...)
 	written := make([]int, keys) // the last acknowledged value of each key, and those after it whose outcome is unknown
 	unknown := make([]map[int]bool, keys)
@@ -71,7 +69,7 @@ func TestReshard(t *testing.T) {
 	victim.start()
 	f.settled("orders", 3)
 	began = time.Now()
-	_, err = c.ReshardKeyspace(t.Context(), "orders", 256)
+	_, err := c.ReshardKeyspace(t.Context(), "orders", 256)
 	must(t, err)
 	t.Logf("split again in %s", time.Since(began))
 	f.settled("orders", 3)

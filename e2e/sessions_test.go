@@ -23,13 +23,10 @@ func stickyGroup(t testing.TB, f *fleet) {
 	t.Helper()
 	tmpl := sample()
 	tmpl.Name = "web"
-	_, err := f.any().PutTemplate(t.Context(), tmpl)
-	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{
+	define(t, f, tmpl, fsm.Group{
 		Name: "web", Template: "web", MinSize: 3, MaxSize: 6, Desired: 3,
 		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}},
 	})
-	must(t, err)
 	f.converged("web")
 	for _, n := range f.nodes {
 		n.routes()

@@ -35,10 +35,7 @@ func TestShardedApplication(t *testing.T) {
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Environment = "store", filepath.Join(dir, "shardstore"), map[string]string{"DATA": data}
 	tmpl.Stop = nil
-	_, err = f.any().PutTemplate(t.Context(), tmpl)
-	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{Name: "store", Template: "store", MinSize: 2, MaxSize: 6, Service: &fsm.Service{}})
-	must(t, err)
+	define(t, f, tmpl, fsm.Group{Name: "store", Template: "store", MinSize: 2, MaxSize: 6, Service: &fsm.Service{}})
 	_, err = f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Owners: "store", Shards: 64, ReleaseTimeout: fsm.Duration(3 * time.Second)})
 	must(t, err)
 	f.placed("orders")

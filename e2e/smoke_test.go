@@ -7,7 +7,6 @@ import "testing"
 func TestFleet(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
-	_, err := put(t.Context(), f.any(), "hello", "1")
-	must(t, err)
+	mustPut(t, f.any(), "hello", "1")
 	f.equalStates()
 }

@@ -22,9 +22,7 @@ func TestStore(t *testing.T) {
 	parallelIfPaced(t)
 	quick(t)
 	f := running(t, 3)
-	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Shards: 64})
-	must(t, err)
-	f.settled("orders", 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 64})
 
 	writers, finish := writeKeys(t, func(n int) string {
 		return fmt.Sprintf("http://%s/v1/keyspaces/orders/keys/writer-%d", f.nodes[n%2].api(), n)
@@ -56,9 +54,7 @@ func TestStore(t *testing.T) {
 func TestStoreAfterLostQuorum(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
-	_, err := f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Shards: 16})
-	must(t, err)
-	f.settled("orders", 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
 	for n := range 100 {
 		_, err := f.any().PutKey(t.Context(), "orders", fmt.Sprint("k", n), []byte(fmt.Sprint(n)), 0)
 		must(t, err)
@@ -136,4 +132,12 @@ func (f *fleet) settled(keyspace string, nodes int) {
 		}
 		return err
 	})
+}
+
+// keyspace makes a keyspace, and waits until all nodes have their shards.
+func (f *fleet) keyspace(k fsm.Keyspace) {
+	f.t.Helper()
+	_, err := f.any().PutKeyspace(f.t.Context(), k)
+	must(f.t, err)
+	f.settled(k.Name, len(f.nodes))
 }

@@ -37,13 +37,10 @@ func services(t testing.TB, f *fleet) {
 	for name, strategy := range map[string]string{"web": fsm.StickyStateless, "shop": fsm.StickyTable} {
 		tmpl := sample()
 		tmpl.Name = name
-		_, err := f.any().PutTemplate(t.Context(), tmpl)
-		must(t, err)
-		_, err = f.any().PutGroup(t.Context(), fsm.Group{
+		define(t, f, tmpl, fsm.Group{
 			Name: name, Template: name, MinSize: 6, MaxSize: 9, Desired: 6,
 			Service: &fsm.Service{Hosts: []string{name + ".test"}, Stickiness: fsm.Stickiness{Strategy: strategy}},
 		})
-		must(t, err)
 	}
 	for _, name := range []string{"web", "shop"} {
 		f.converged(name)

@@ -21,13 +21,10 @@ func TestScaleFromZero(t *testing.T) {
 	f := running(t, 3)
 	tmpl := sample()
 	tmpl.Name = "web"
-	_, err := f.any().PutTemplate(t.Context(), tmpl)
-	must(t, err)
-	_, err = f.any().PutGroup(t.Context(), fsm.Group{
+	define(t, f, tmpl, fsm.Group{
 		Name: "web", Template: "web", MaxSize: 3,
 		Service: &fsm.Service{Timeouts: fsm.Timeouts{Queue: fsm.Duration(settleDeadline)}},
 	})
-	must(t, err)
 	for round, n := range f.nodes {
 		f.known("web", n)
 		began := time.Now()

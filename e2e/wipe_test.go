@@ -50,8 +50,7 @@ func TestWipedVoter(t *testing.T) {
 	leader := f.leader()
 	wiped, behind := f.others(leader)[0], f.others(leader)[1]
 	behind.kill()
-	_, err := put(t.Context(), leader.cli(), "acknowledged", "1")
-	must(t, err)
+	mustPut(t, leader.cli(), "acknowledged", "1")
 	wiped.kill()
 	leader.kill()
 	must(t, os.RemoveAll(wiped.dir))
@@ -65,7 +64,7 @@ func TestWipedVoter(t *testing.T) {
 	}
 	ctx, cancel := behind.ctx(attemptDeadline)
 	defer cancel()
-	_, err = put(ctx, behind.cli(), "by-the-wrong-majority", "1", client.Once())
+	_, err := put(ctx, behind.cli(), "by-the-wrong-majority", "1", client.Once())
 	t.Logf("a write to the two others: %v", err)
 	leader.start()
 	f.whole()
