@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -91,28 +90,14 @@ func (c *composed) image(name string) {
 		must(c.t, os.MkdirAll(filepath.Join(c.dir, "build", dir), 0o755))
 	}
 	for to, from := range map[string]string{"build/paceline": os.Getenv(binEnv), "Dockerfile": "../Dockerfile"} {
-		must(c.t, copyFile(filepath.Join(c.dir, to), from))
+		b, err := os.ReadFile(from)
+		must(c.t, err)
+		must(c.t, os.WriteFile(filepath.Join(c.dir, to), b, 0o755))
 	}
 	cmd := exec.Command("docker", "build", "-q", "--target", "local", "-t", name, c.dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("docker build: %v: %s", err, out)
 	}
-}
-
-func copyFile(to, from string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close() //nolint:errcheck // only read
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY, 0o755)
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(out, in); err != nil {
-		return err
-	}
-	return out.Close()
 }
 
 // run runs compose with a command.

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
@@ -208,12 +207,7 @@ func TestBadSnapshot(t *testing.T) {
 		must(t, err)
 	}
 	f.equalStates()
-	for _, n := range f.nodes { // and after a restart of all
-		n.signal(syscall.SIGKILL)
-	}
-	for _, n := range f.nodes {
-		n.gone()
-	}
+	f.killAll() // and after a restart of all
 	f.startAll()
 	f.whole()
 	f.equalStates()

@@ -139,12 +139,7 @@ func TestKillAll(t *testing.T) {
 	for range rounds(2, 20) {
 		l.goesOn(60)
 		l.hit(f.nodes...)
-		for _, n := range f.nodes {
-			n.signal(syscall.SIGKILL)
-		}
-		for _, n := range f.nodes {
-			n.gone()
-		}
+		f.killAll()
 		f.startAll()
 		f.whole()
 		l.heal(f.nodes...)

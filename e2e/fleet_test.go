@@ -12,7 +12,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -100,6 +102,17 @@ func (f *fleet) startAll() {
 	}
 }
 
+// killAll kills every node at the same moment.
+func (f *fleet) killAll() {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		n.signal(syscall.SIGKILL)
+	}
+	for _, n := range f.nodes {
+		n.gone()
+	}
+}
+
 // close ends every process of the fleet and what the nodes ran. The logs stay
 // when the test failed.
 func (f *fleet) close() {
@@ -121,23 +134,11 @@ func (f *fleet) close() {
 
 // others are the nodes without one.
 func (f *fleet) others(not *node) []*node {
-	var list []*node
-	for _, n := range f.nodes {
-		if n != not {
-			list = append(list, n)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(f.nodes), func(n *node) bool { return n == not })
 }
 
 func alive(nodes []*node) []*node {
-	var list []*node
-	for _, n := range nodes {
-		if n.runs() {
-			list = append(list, n)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return !n.runs() })
 }
 
 // client talks to any of the given nodes.

@@ -150,12 +150,7 @@ func TestReadoptAll(t *testing.T) {
 	f := running(t, 3)
 	group(t, f, "web", 6, 9, sample())
 	before := f.pids("web")
-	for _, n := range f.nodes {
-		n.signal(syscall.SIGKILL)
-	}
-	for _, n := range f.nodes {
-		n.gone()
-	}
+	f.killAll()
 	f.startAll()
 	f.whole()
 	f.converged("web")
@@ -178,25 +173,11 @@ func TestNodeLost(t *testing.T) {
 	if len(orphans) == 0 {
 		t.Fatalf("%s ran nothing: instances are not spread", lost.name)
 	}
-	eventually(t, settleDeadline, "replacements on the other nodes", func() error {
-		for _, i := range f.active("web") {
-			if i.Node == lost.name {
-				return fmt.Errorf("%s is still placed on %s", i.ID, i.Node)
-			}
-		}
-		return nil
-	})
+	f.vacated("web", lost)
 	f.converged("web")
 	lost.start()
 	f.whole()
-	eventually(t, settleDeadline, "the end of the orphans", func() error {
-		for _, r := range orphans {
-			if isInstance(r.PID, r.ID) {
-				return fmt.Errorf("%s (pid %d) still runs", r.ID, r.PID)
-			}
-		}
-		return nil
-	})
+	lost.endsInstances(orphans)
 	f.converged("web")
 	f.twins()
 }
@@ -214,14 +195,7 @@ func TestDrainNode(t *testing.T) {
 	go func() { least <- f.watchHealthy("web", done) }()
 	_, err := f.any().DrainNode(t.Context(), n.name, client.DrainRequest{Reason: "test"})
 	must(t, err)
-	eventually(t, settleDeadline, "an empty node", func() error {
-		for _, i := range f.active("web") {
-			if i.Node == n.name {
-				return fmt.Errorf("%s is %s on %s", i.ID, i.State, i.Node)
-			}
-		}
-		return nil
-	})
+	f.vacated("web", n)
 	f.converged("web")
 	close(done)
 	if low := <-least; low < size {
@@ -255,4 +229,17 @@ func (f *fleet) watchHealthy(name string, done <-chan struct{}) int {
 		case <-time.After(pollPause):
 		}
 	}
+}
+
+// vacated waits until a group has no active instance on a node.
+func (f *fleet) vacated(group string, n *node) {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, "an empty node", func() error {
+		for _, i := range f.active(group) {
+			if i.Node == n.name {
+				return fmt.Errorf("%s is %s on %s", i.ID, i.State, i.Node)
+			}
+		}
+		return nil
+	})
 }

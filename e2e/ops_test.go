@@ -29,9 +29,13 @@ func (f *fleet) cli(args ...string) string {
 	return out
 }
 
-// members waits until the cluster has exactly these members.
-func (f *fleet) members(names ...string) {
+// members waits until the cluster has exactly the nodes of the fleet as members.
+func (f *fleet) members() {
 	f.t.Helper()
+	var names []string
+	for _, n := range f.nodes {
+		names = append(names, n.name)
+	}
 	eventually(f.t, settleDeadline, fmt.Sprintf("the members %v", names), func() error {
 		st, err := f.client(alive(f.nodes)...).Cluster(f.t.Context())
 		if err != nil {
@@ -60,28 +64,17 @@ func TestReplaceNode(t *testing.T) {
 	n4.start()
 	f.whole()
 	l.adopt(n4)
-	f.members("n1", "n2", "n3", "n4")
+	f.members()
 	old := f.leader() // the hardest one
 	f.cli("node", "drain", old.name, "--reason", "replaced")
-	eventually(t, settleDeadline, "an empty node", func() error {
-		for _, i := range f.active("web") {
-			if i.Node == old.name {
-				return fmt.Errorf("%s is still there", i.ID)
-			}
-		}
-		return nil
-	})
+	f.vacated("web", old)
 	f.converged("web")
 	l.leave(old)
 	f.cli("node", "leave", old.name)
 	code := old.gone()
 	t.Logf("the node that left ended with status %d: %s", code, old.tail(2))
 	f.nodes = f.others(old)
-	var names []string
-	for _, n := range f.nodes {
-		names = append(names, n.name)
-	}
-	f.members(names...)
+	f.members()
 	f.whole()
 	l.finish(true)
 	f.converged("web")
@@ -104,11 +97,7 @@ func TestRemoveDead(t *testing.T) {
 	f.down(dead)
 	f.cli("node", "remove", dead.name, "--wait")
 	f.nodes = f.others(dead)
-	var names []string
-	for _, n := range f.nodes {
-		names = append(names, n.name)
-	}
-	f.members(names...)
+	f.members()
 	f.whole()
 }
 
@@ -316,7 +305,7 @@ func TestTokens(t *testing.T) {
 // endsInstances waits until the instances that a node had have ended.
 func (n *node) endsInstances(own []record) {
 	n.f.t.Helper()
-	eventually(n.f.t, settleDeadline, "the end of the removed node's instances", func() error {
+	eventually(n.f.t, settleDeadline, "the end of the instances of "+n.name, func() error {
 		for _, r := range own {
 			if isInstance(r.PID, r.ID) {
 				return fmt.Errorf("%s still runs", r.ID)

@@ -157,7 +157,7 @@ func TestStickySessions(t *testing.T) {
 
 	// One instance's process is killed: its sessions move, and no others.
 	victim := list[0].at
-	before := make([]string, len(list))
+	before, had := make([]string, len(list)), spread(list)[victim]
 	for k, b := range list {
 		before[k] = b.at
 	}
@@ -176,7 +176,7 @@ func TestStickySessions(t *testing.T) {
 			t.Errorf("browser %d went from %s to %s, and %s was killed", k, before[k], is, victim)
 		}
 	}
-	t.Logf("%d sessions of the killed instance went to %v", spread2(before, victim), moved)
+	t.Logf("%d sessions of the killed instance went to %v", had, moved)
 	even(t, moved, len(moved), len(list)/20) // with the replacement, or before it
 	if len(moved) < 2 {
 		t.Errorf("the sessions went to %v", moved)
@@ -200,16 +200,6 @@ func TestStickySessions(t *testing.T) {
 	if stats.Sessions < len(list) || stats.Orphaned != 0 {
 		t.Errorf("after all nodes were killed: %+v", stats)
 	}
-}
-
-// spread2 counts the browsers that were at an instance.
-func spread2(at []string, instance string) (n int) {
-	for _, is := range at {
-		if is == instance {
-			n++
-		}
-	}
-	return n
 }
 
 // lost waits until the state has an instance as ended, and has moved its

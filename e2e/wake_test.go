@@ -3,8 +3,6 @@
 package e2e_test
 
 import (
-	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -61,20 +59,7 @@ func (f *fleet) known(group string, n *node) {
 
 // whoami asks an instance, through the node's proxy, who it is.
 func (n *node) whoami() error {
-	ctx, cancel := n.ctx(settleDeadline)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.traffic()+"/whoami", nil)
-	if err != nil {
-		return err
-	}
-	resp, err := n.http.Do(req)
-	if err != nil {
-		return err
-	}
-	body, err := readAll(resp.Body, nil)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s answered %s: %s", n.name, resp.Status, body)
-	}
+	_, err := new(browser).ask(n)
 	return err
 }
 
