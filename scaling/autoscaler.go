@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -62,9 +63,7 @@ func NewAutoscaler(cfg AutoscalerConfig, cluster Cluster, collect Collector) *Au
 	cfg.Interval = orDefault(cfg.Interval, DefaultInterval)
 	cfg.CollectTimeout = min(orDefault(cfg.CollectTimeout, time.Second), cfg.Interval/2)
 	cfg.QuietEvery = orDefault(cfg.QuietEvery, time.Minute)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Metrics == nil {
 		cfg.Metrics = unregistered()
 	}

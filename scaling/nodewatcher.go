@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -41,9 +42,7 @@ func NewNodeWatcher(cfg NodeWatcherConfig, cluster Cluster, nodes Liveness) *Nod
 	cfg.Every = orDefault(cfg.Every, 250*time.Millisecond)
 	cfg.Confirm = orDefault(cfg.Confirm, 3*time.Second)
 	cfg.ConfirmSlow = orDefault(cfg.ConfirmSlow, time.Minute)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Metrics == nil {
 		cfg.Metrics = unregistered()
 	}

@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -65,9 +66,7 @@ func NewReconciler(cfg ReconcilerConfig, cluster Cluster, nodes Liveness) *Recon
 	cfg.Retry = orDefault(cfg.Retry, 500*time.Millisecond)
 	cfg.AskEvery = orDefault(cfg.AskEvery, 30*time.Second)
 	cfg.SuspectFor = orDefault(cfg.SuspectFor, 10*time.Minute)
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Metrics == nil {
 		cfg.Metrics = unregistered()
 	}

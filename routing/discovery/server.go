@@ -74,9 +74,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.TTL < 0 || cfg.TTL > MaxTTL {
 		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "has a TTL of %s, 0s to %s are allowed", cfg.TTL, MaxTTL)
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Registerer == nil {
 		cfg.Registerer = prometheus.NewRegistry()
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"log/slog"
@@ -24,9 +25,7 @@ type Keeper struct {
 
 // NewKeeper returns a keeper. It works while Run does.
 func NewKeeper(c Cluster, log *slog.Logger) *Keeper {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return &Keeper{cluster: c, log: log.With("part", "sessions"), expired: map[string]time.Time{}}
 }
 

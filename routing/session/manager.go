@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -32,9 +33,7 @@ type ring struct {
 
 // NewManager returns a manager. Run records uses.
 func NewManager(c Cluster, log *slog.Logger) *Manager {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return &Manager{Assigner: NewAssigner(c), log: log.With("part", "sessions"), touched: map[string]map[[16]byte]struct{}{}}
 }
 

@@ -1,6 +1,7 @@
 package xds
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -60,9 +61,7 @@ func New(cfg Config) (*Server, error) {
 	if !fsm.ValidName(cfg.Node) || cfg.Cluster == nil {
 		return nil, fsm.Errorf(fsm.Invalid, "xDS", "", "needs a node name and a cluster")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Registerer == nil {
 		cfg.Registerer = prometheus.NewRegistry()
 	}

@@ -99,9 +99,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.LogBytes = cmp.Or(c.LogBytes, 10<<20)
 	c.LogEvery = cmp.Or(c.LogEvery, 5*time.Second)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 
