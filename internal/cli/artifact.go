@@ -51,12 +51,8 @@ func artifactCommand(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, artifactView(a), up.Artifact)
 		})
-	var p pageFlags
-	list := a.verb("list", "List the artifacts", "paceline artifact list", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, false, artifactView(a), pages(&p, c.ListArtifacts))
-		})
-	p.add(list)
+	list := listAll(a, "list", "List the artifacts", "paceline artifact list",
+		artifactView(a), (*client.Client).ListArtifacts)
 	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete sha256:3f1c…", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteArtifact(ctx, args[0]); err != nil {

@@ -167,11 +167,6 @@ func autoscalerResume(a *app) *cobra.Command {
 }
 
 func autoscalerSuspensions(a *app) *cobra.Command {
-	var p pageFlags
-	cmd := a.verb("suspensions", "List the suspensions in force", "paceline autoscaler suspensions", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, false, suspensionView(a), pages(&p, c.Suspensions))
-		})
-	p.add(cmd)
-	return cmd
+	return listAll(a, "suspensions", "List the suspensions in force", "paceline autoscaler suspensions",
+		suspensionView(a), (*client.Client).Suspensions)
 }

@@ -97,20 +97,13 @@ func groupGet(a *app) *cobra.Command {
 }
 
 func groupList(a *app) *cobra.Command {
-	var p pageFlags
 	var template string
-	var again *bool
-	cmd := a.verb("list", "List the groups", "paceline group list\npaceline group list --template web -o wide", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[client.GroupItem], error) {
-				return c.ListGroups(ctx, append(opts, client.WithFilter("template", template))...)
-			})
-			return listing(ctx, a, *again, groupItemView(a), read)
+	cmd := listVerb(a, "list", "List the groups", "paceline group list\npaceline group list --template web -o wide", exactly(0), groupItemView(a),
+		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[client.GroupItem], error) {
+			return c.ListGroups(ctx, append(opts, client.WithFilter("template", template))...)
 		})
-	p.add(cmd)
 	cmd.Flags().StringVar(&template, "template", "", "only groups of this template")
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(cmd)
 }
 
 func groupDelete(a *app) *cobra.Command {

@@ -54,25 +54,18 @@ func instanceCommand(a *app) *cobra.Command {
 }
 
 func instanceList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
 	filters := map[string]*string{}
-	cmd := a.verb("list", "List the instances", "paceline instance list\npaceline instance list --group web --state running -o wide", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
-				for name, v := range filters {
-					opts = append(opts, client.WithFilter(name, *v))
-				}
-				return c.ListInstances(ctx, opts...)
-			})
-			return listing(ctx, a, *again, instanceView(a), read)
+	cmd := listVerb(a, "list", "List the instances", "paceline instance list\npaceline instance list --group web --state running -o wide", exactly(0), instanceView(a),
+		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
+			for name, v := range filters {
+				opts = append(opts, client.WithFilter(name, *v))
+			}
+			return c.ListInstances(ctx, opts...)
 		})
-	p.add(cmd)
 	for _, name := range []string{"group", "node", "zone", "template", "state", "health"} {
 		filters[name] = cmd.Flags().String(name, "", "only instances of this "+name)
 	}
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(cmd)
 }
 
 func instanceGet(a *app) *cobra.Command {

@@ -65,13 +65,8 @@ func nodeInvite(a *app) *cobra.Command {
 }
 
 func nodeInvitations(a *app) *cobra.Command {
-	var p pageFlags
-	cmd := a.verb("invitations", "List the open invitations, and who has used them", "paceline node invitations", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, false, invitationView(a), pages(&p, c.ListInvitations))
-		})
-	p.add(cmd)
-	return cmd
+	return listAll(a, "invitations", "List the open invitations, and who has used them", "paceline node invitations",
+		invitationView(a), (*client.Client).ListInvitations)
 }
 
 func nodeUninvite(a *app) *cobra.Command {

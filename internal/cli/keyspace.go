@@ -95,15 +95,8 @@ func keyspaceGet(a *app) *cobra.Command {
 }
 
 func keyspaceList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list", "List the keyspaces", "paceline keyspace list", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, *again, keyspaceView, pages(&p, c.ListKeyspaces))
-		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(listAll(a, "list", "List the keyspaces", "paceline keyspace list",
+		keyspaceView, (*client.Client).ListKeyspaces))
 }
 
 func keyspaceDelete(a *app) *cobra.Command {

@@ -211,16 +211,11 @@ func kvDelete(a *app) *cobra.Command {
 }
 
 func kvList(a *app) *cobra.Command {
-	var p pageFlags
 	var prefix string
-	cmd := a.verb("list KEYSPACE", "List keys and values in the order of the keys", "paceline kv list orders\npaceline kv list orders --prefix a", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
-				return c.ListKeys(ctx, args[0], prefix, opts...)
-			})
-			return listing(ctx, a, false, keyView(a), read)
+	cmd := listVerb(a, "list KEYSPACE", "List keys and values in the order of the keys", "paceline kv list orders\npaceline kv list orders --prefix a", exactly(1), keyView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.KeyValue], error) {
+			return c.ListKeys(ctx, args[0], prefix, opts...)
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys that begin so")
-	p.add(cmd)
 	return a.live(cmd, keyspaceNames)
 }

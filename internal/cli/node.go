@@ -38,15 +38,8 @@ func nodeCommand(a *app) *cobra.Command {
 }
 
 func nodeList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list", "List the nodes", "paceline node list -o wide", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, *again, nodeView(a), pages(&p, c.ListNodes))
-		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(listAll(a, "list", "List the nodes", "paceline node list -o wide",
+		nodeView(a), (*client.Client).ListNodes))
 }
 
 func nodeGet(a *app) *cobra.Command {

@@ -184,28 +184,21 @@ func policyGet(a *app) *cobra.Command {
 }
 
 func policyList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list GROUP", "List a group's policies", "paceline policy list web", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			status := map[string]fsm.PolicyStatus{}
-			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Policy], error) {
-				list, err := c.ListPolicies(ctx, args[0], opts...)
-				if err != nil || !a.human() {
-					return list, err
+	status := map[string]fsm.PolicyStatus{}
+	cmd := listVerb(a, "list GROUP", "List a group's policies", "paceline policy list web", exactly(1), policyView(a, status),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Policy], error) {
+			list, err := c.ListPolicies(ctx, args[0], opts...)
+			if err != nil || !a.human() {
+				return list, err
+			}
+			if why, err := c.Why(ctx, args[0]); err == nil { // a node of the release before cannot tell
+				for _, st := range why.Policies {
+					status[st.Policy] = st
 				}
-				if why, err := c.Why(ctx, args[0]); err == nil { // a node of the release before cannot tell
-					for _, st := range why.Policies {
-						status[st.Policy] = st
-					}
-				}
-				return list, nil
-			})
-			return listing(ctx, a, *again, policyView(a, status), read)
+			}
+			return list, nil
 		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return a.live(cmd, groupNames)
+	return a.live(watchable(cmd), groupNames)
 }
 
 func policyDelete(a *app) *cobra.Command {

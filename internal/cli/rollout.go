@@ -42,20 +42,15 @@ func rolloutCommand(a *app) *cobra.Command {
 }
 
 func rolloutList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list [GROUP]", "List a group's rollouts, or the newest of each group", "paceline rollout list\npaceline rollout list web -o wide",
-		checked(cobra.MaximumNArgs(1)), func(ctx context.Context, c *client.Client, args []string) error {
-			return listing(ctx, a, *again, rolloutView(a), pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Rollout], error) {
-				if len(args) == 0 {
-					return c.AllRollouts(ctx, opts...)
-				}
-				return c.Rollouts(ctx, args[0], opts...)
-			}))
+	cmd := listVerb(a, "list [GROUP]", "List a group's rollouts, or the newest of each group", "paceline rollout list\npaceline rollout list web -o wide",
+		checked(cobra.MaximumNArgs(1)), rolloutView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Rollout], error) {
+			if len(args) == 0 {
+				return c.AllRollouts(ctx, opts...)
+			}
+			return c.Rollouts(ctx, args[0], opts...)
 		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return a.live(cmd, groupNames)
+	return a.live(watchable(cmd), groupNames)
 }
 
 func rolloutStatus(a *app) *cobra.Command {

@@ -231,16 +231,11 @@ func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client
 }
 
 func runsList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list GROUP", "List a group's runs, newest first", "paceline runs list web", exactly(1), func(ctx context.Context, c *client.Client, args []string) error {
-		return listing(ctx, a, *again, runView(a), pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
+	cmd := listVerb(a, "list GROUP", "List a group's runs, newest first", "paceline runs list web", exactly(1), runView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Run], error) {
 			return c.Runs(ctx, args[0], opts...)
-		}))
-	})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return a.live(cmd, groupNames)
+		})
+	return a.live(watchable(cmd), groupNames)
 }
 
 func runsAnswer(a *app, answer fsm.RunAnswer, short string) *cobra.Command {

@@ -64,13 +64,8 @@ func (a *app) secretValue(name string) ([]byte, error) {
 }
 
 func secretList(a *app) *cobra.Command {
-	var p pageFlags
-	cmd := a.verb("list", "List the secrets, without their values", "paceline secret list", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, false, secretView(a), pages(&p, c.ListSecrets))
-		})
-	p.add(cmd)
-	return cmd
+	return listAll(a, "list", "List the secrets, without their values", "paceline secret list",
+		secretView(a), (*client.Client).ListSecrets)
 }
 
 func secretDelete(a *app) *cobra.Command {

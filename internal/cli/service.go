@@ -69,15 +69,8 @@ func serviceCommand(a *app) *cobra.Command {
 }
 
 func serviceList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list", "List the services", "paceline service list\npaceline service list -o wide --watch", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, *again, serviceView(), pages(&p, c.Services))
-		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(listAll(a, "list", "List the services", "paceline service list\npaceline service list -o wide --watch",
+		serviceView(), (*client.Client).Services))
 }
 
 // endpointFlags choose among a service's endpoints.

@@ -171,15 +171,8 @@ func templateGet(a *app) *cobra.Command {
 }
 
 func templateList(a *app) *cobra.Command {
-	var p pageFlags
-	var again *bool
-	cmd := a.verb("list", "List the templates", "paceline template list\npaceline template list -o name", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, *again, templateView(a), pages(&p, c.ListTemplates))
-		})
-	p.add(cmd)
-	again = watchFlag(cmd)
-	return cmd
+	return watchable(listAll(a, "list", "List the templates", "paceline template list\npaceline template list -o name",
+		templateView(a), (*client.Client).ListTemplates))
 }
 
 // listing shows a listing, and again while watched.

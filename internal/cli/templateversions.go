@@ -13,14 +13,10 @@ import (
 )
 
 func templateVersions(a *app) *cobra.Command {
-	var p pageFlags
-	cmd := a.verb("versions NAME", "List the versions of a template that are kept", "paceline template versions web", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			return listing(ctx, a, false, templateView(a), pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Template], error) {
-				return c.TemplateVersions(ctx, args[0], opts...)
-			}))
+	cmd := listVerb(a, "versions NAME", "List the versions of a template that are kept", "paceline template versions web", exactly(1), templateView(a),
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Template], error) {
+			return c.TemplateVersions(ctx, args[0], opts...)
 		})
-	p.add(cmd)
 	return a.live(cmd, templateNames)
 }
 

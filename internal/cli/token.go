@@ -97,13 +97,8 @@ func days(text string) (time.Duration, error) {
 }
 
 func tokenList(a *app) *cobra.Command {
-	var p pageFlags
-	cmd := a.verb("list", "List the tokens, without their secrets", "paceline token list", exactly(0),
-		func(ctx context.Context, c *client.Client, _ []string) error {
-			return listing(ctx, a, false, tokenView(a), pages(&p, c.ListTokens))
-		})
-	p.add(cmd)
-	return cmd
+	return listAll(a, "list", "List the tokens, without their secrets", "paceline token list",
+		tokenView(a), (*client.Client).ListTokens)
 }
 
 func tokenDelete(a *app) *cobra.Command {

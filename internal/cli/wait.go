@@ -282,3 +282,32 @@ func (w *writeFlags) options() []client.Option {
 	}
 	return opts
 }
+
+// listVerb makes a command that shows a list, with the flags that select its pages.
+func listVerb[T any](a *app, use, short, example string, args cobra.PositionalArgs, v view[T],
+	list func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[T], error),
+) *cobra.Command {
+	var p pageFlags
+	var cmd *cobra.Command
+	cmd = a.verb(use, short, example, args, func(ctx context.Context, c *client.Client, args []string) error {
+		again, _ := cmd.Flags().GetBool("watch") // only a watchable list has the flag
+		return listing(ctx, a, again, v, pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[T], error) {
+			return list(ctx, c, args, opts...)
+		}))
+	})
+	p.add(cmd)
+	return cmd
+}
+
+// listAll is [listVerb] for a list that takes neither arguments nor filters.
+func listAll[T any](a *app, use, short, example string, v view[T], list func(*client.Client, context.Context, ...client.Option) (*client.List[T], error)) *cobra.Command {
+	return listVerb(a, use, short, example, exactly(0), v, func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[T], error) {
+		return list(c, ctx, opts...)
+	})
+}
+
+// watchable gives --watch to a command that [listVerb] has made.
+func watchable(list *cobra.Command) *cobra.Command {
+	watchFlag(list)
+	return list
+}

@@ -92,9 +92,7 @@ func groupDecisions(a *app) *cobra.Command {
 }
 
 func groupActivities(a *app) *cobra.Command {
-	var p pageFlags
 	var typ string
-	var again *bool
 	v := view[fsm.Activity]{
 		name: func(x *fsm.Activity) string { return strconv.FormatUint(x.ID, 10) },
 		columns: []column[fsm.Activity]{
@@ -111,15 +109,10 @@ func groupActivities(a *app) *cobra.Command {
 			{title: "INSTANCES", wide: true, cell: func(x *fsm.Activity) string { return dash(strings.Join(x.Instances, "\n")) }},
 		},
 	}
-	cmd := a.verb("activities NAME", "What was done to a group", "paceline group activities web\npaceline group activities web --type scaled", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Activity], error) {
-				return c.Activities(ctx, args[0], append(opts, client.WithFilter("type", typ))...)
-			})
-			return listing(ctx, a, *again, v, read)
+	cmd := listVerb(a, "activities NAME", "What was done to a group", "paceline group activities web\npaceline group activities web --type scaled", exactly(1), v,
+		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Activity], error) {
+			return c.Activities(ctx, args[0], append(opts, client.WithFilter("type", typ))...)
 		})
-	p.add(cmd)
 	cmd.Flags().StringVar(&typ, "type", "", "only this type, such as scaled")
-	again = watchFlag(cmd)
-	return a.live(cmd, groupNames)
+	return a.live(watchable(cmd), groupNames)
 }
