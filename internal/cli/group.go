@@ -86,13 +86,9 @@ func (a *app) settled(ctx context.Context, c *client.Client, g *fsm.Group, wait 
 
 func groupGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a group", "paceline group get web -o yaml", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			g, err := c.GetGroup(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, groupView(a), g)
-		})
+		showing(a, groupView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Group, error) {
+			return c.GetGroup(ctx, args[0])
+		}))
 	return a.live(cmd, groupNames)
 }
 

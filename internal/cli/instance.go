@@ -70,13 +70,9 @@ func instanceList(a *app) *cobra.Command {
 
 func instanceGet(a *app) *cobra.Command {
 	return a.instanceVerb("get ID", "Show an instance", "paceline instance get 7QK3ZN -o yaml   # the end of the id will do",
-		func(ctx context.Context, c *client.Client, args []string) error {
-			i, err := c.GetInstance(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, instanceView(a), i)
-		})
+		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
+			return c.GetInstance(ctx, args[0])
+		}))
 }
 
 func instanceStop(a *app) *cobra.Command {
@@ -111,26 +107,18 @@ func instanceProtect(a *app) *cobra.Command {
 	var length time.Duration
 	cmd := a.instanceVerb("protect ID", "Protect an instance from scale-in and rollouts",
 		"paceline instance protect 7QK3ZN\npaceline instance protect $PACELINE_INSTANCE --for 30m --endpoint $PACELINE_API",
-		func(ctx context.Context, c *client.Client, args []string) error {
-			i, err := c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, instanceView(a), i)
-		})
+		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
+			return c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
+		}))
 	cmd.Flags().DurationVar(&length, "for", 0, "how long (default: until you unprotect it)")
 	return cmd
 }
 
 func instanceUnprotect(a *app) *cobra.Command {
 	return a.instanceVerb("unprotect ID", "End an instance's protection from scale-in and rollouts", "paceline instance unprotect 7QK3ZN",
-		func(ctx context.Context, c *client.Client, args []string) error {
-			i, err := c.UnprotectInstance(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, instanceView(a), i)
-		})
+		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
+			return c.UnprotectInstance(ctx, args[0])
+		}))
 }
 
 func instanceHeartbeat(a *app) *cobra.Command {

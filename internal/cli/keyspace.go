@@ -84,13 +84,9 @@ func impliedRange(d document) {
 
 func keyspaceGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a keyspace", "paceline keyspace get orders -o yaml", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			k, err := c.GetKeyspace(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, keyspaceView, k)
-		})
+		showing(a, keyspaceView, func(ctx context.Context, c *client.Client, args []string) (*fsm.Keyspace, error) {
+			return c.GetKeyspace(ctx, args[0])
+		}))
 	return a.live(cmd, keyspaceNames)
 }
 
@@ -227,13 +223,9 @@ func keysOf(s *fsm.ShardView) string {
 
 func keyspaceLookup(a *app) *cobra.Command {
 	cmd := a.verb("lookup NAME KEY", "Find the shard of a key, and its owner", "paceline keyspace lookup orders alice", exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			s, err := c.LookupKey(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, shardView, s)
-		})
+		showing(a, shardView, func(ctx context.Context, c *client.Client, args []string) (*fsm.ShardView, error) {
+			return c.LookupKey(ctx, args[0], args[1])
+		}))
 	return a.live(cmd, keyspaceNames)
 }
 

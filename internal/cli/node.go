@@ -44,13 +44,9 @@ func nodeList(a *app) *cobra.Command {
 
 func nodeGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a node", "paceline node get n1 -o yaml", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			n, err := c.GetNode(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, nodeView(a), n)
-		})
+		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+			return c.GetNode(ctx, args[0])
+		}))
 	return a.live(cmd, nodeNames)
 }
 
@@ -164,13 +160,9 @@ func (a *app) awaitRuns(ctx context.Context, c *client.Client, node string, span
 
 func nodeUndrain(a *app) *cobra.Command {
 	cmd := a.verb("undrain NAME", "Let a node take instances again", "paceline node undrain n1", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			n, err := c.UndrainNode(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, nodeView(a), n)
-		})
+		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+			return c.UndrainNode(ctx, args[0])
+		}))
 	return a.live(cmd, nodeNames)
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -246,3 +247,14 @@ func (a *app) stamp(t time.Time) string {
 }
 
 func dash(s string) string { return cmp.Or(s, "-") }
+
+// showing makes the action of a command that shows the one item that call returns.
+func showing[T any](a *app, v view[T], call func(context.Context, *client.Client, []string) (*T, error)) func(context.Context, *client.Client, []string) error {
+	return func(ctx context.Context, c *client.Client, args []string) error {
+		item, err := call(ctx, c, args)
+		if err != nil {
+			return err
+		}
+		return showOne(a, a.Out, v, item)
+	}
+}

@@ -173,13 +173,9 @@ func (a *app) tellUnknownMetric(ctx context.Context, c *client.Client, p *fsm.Po
 
 func policyGet(a *app) *cobra.Command {
 	cmd := a.verb("get GROUP NAME", "Show a policy", "paceline policy get web busy -o yaml", exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			p, err := c.GetPolicy(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, policyView(a, nil), p)
-		})
+		showing(a, policyView(a, nil), func(ctx context.Context, c *client.Client, args []string) (*fsm.Policy, error) {
+			return c.GetPolicy(ctx, args[0], args[1])
+		}))
 	return a.live(cmd, groupNames, policyNames)
 }
 

@@ -92,13 +92,9 @@ func routeView() view[client.SessionRoute] {
 func sessionRoute(a *app) *cobra.Command {
 	cmd := a.verb("route GROUP SESSION", "Tell which instance serves a session; a new one is placed",
 		"paceline session route web anna\npaceline session route web anna -o json", exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			r, err := c.RouteSession(ctx, args[0], args[1])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, routeView(), r)
-		})
+		showing(a, routeView(), func(ctx context.Context, c *client.Client, args []string) (*client.SessionRoute, error) {
+			return c.RouteSession(ctx, args[0], args[1])
+		}))
 	return a.live(cmd, groupNames)
 }
 
@@ -122,13 +118,9 @@ func sessionView(a *app) view[client.Session] {
 func sessionGet(a *app) *cobra.Command {
 	var consistency string
 	cmd := a.verb("get GROUP SESSION", "Show where a sticky session lives", "paceline session get web anna", exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			s, err := c.GetSession(ctx, args[0], args[1], client.WithConsistency(client.Consistency(consistency)))
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, sessionView(a), s)
-		})
+		showing(a, sessionView(a), func(ctx context.Context, c *client.Client, args []string) (*client.Session, error) {
+			return c.GetSession(ctx, args[0], args[1], client.WithConsistency(client.Consistency(consistency)))
+		}))
 	consistencyFlag(cmd, &consistency)
 	return a.live(cmd, groupNames)
 }

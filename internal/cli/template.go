@@ -160,13 +160,9 @@ func (a *app) tellOutdated(ctx context.Context, c *client.Client, t *fsm.Templat
 
 func templateGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a template", "paceline template get web\npaceline template get web -o yaml", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			t, err := c.GetTemplate(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, templateView(a), t)
-		})
+		showing(a, templateView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Template, error) {
+			return c.GetTemplate(ctx, args[0])
+		}))
 	return a.live(cmd, templateNames)
 }
 
