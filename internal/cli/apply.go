@@ -241,10 +241,7 @@ func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem
 		return max(time.Until(deadline).Round(time.Millisecond), time.Millisecond)
 	}
 	if i.Result == fsm.PlanDeleted {
-		read := func(ctx context.Context, opts ...client.Option) (*fsm.Group, error) {
-			return c.GetGroup(ctx, i.Name, opts...)
-		}
-		return awaitGone(ctx, a, left(), "group "+i.Name, index, read)
+		return awaitGone(ctx, a, left(), "group "+i.Name, index, readerOf(c.GetGroup, i.Name))
 	}
 	if i.Rollout != 0 {
 		r, err := c.GetRollout(ctx, i.Name, i.Rollout, client.WithConsistency(client.Strong))

@@ -21,10 +21,7 @@ func groupWhy(a *app) *cobra.Command {
 	var again *bool
 	cmd := a.verb("why NAME", "Why a group has its size, and what would change it", "paceline group why web\npaceline group why web --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			read := func(ctx context.Context, opts ...client.Option) (*fsm.Why, error) {
-				return c.Why(ctx, args[0], opts...)
-			}
-			return watch(ctx, a, *again, read, a.showWhy)
+			return watch(ctx, a, *again, readerOf(c.Why, args[0]), a.showWhy)
 		})
 	again = watchFlag(cmd)
 	return a.live(cmd, groupNames)

@@ -111,10 +111,7 @@ func groupDelete(a *app) *cobra.Command {
 			if _, err := c.DeleteGroup(ctx, args[0], append(w.options(), client.Capture(&meta))...); err != nil {
 				return err
 			}
-			read := func(ctx context.Context, opts ...client.Option) (*fsm.Group, error) {
-				return c.GetGroup(ctx, args[0], opts...)
-			}
-			if err := awaitGone(ctx, a, *wait, "group "+args[0], meta.Index, read); err != nil {
+			if err := awaitGone(ctx, a, *wait, "group "+args[0], meta.Index, readerOf(c.GetGroup, args[0])); err != nil {
 				return err
 			}
 			if *wait > 0 {

@@ -87,10 +87,7 @@ func instanceStop(a *app) *cobra.Command {
 				return err
 			}
 			if *wait > 0 {
-				read := func(ctx context.Context, opts ...client.Option) (*fsm.Instance, error) {
-					return c.GetInstance(ctx, args[0], opts...)
-				}
-				err := await(ctx, a, *wait, meta.Index, read, func(now *fsm.Instance) bool { i = now; return now.State.Terminal() },
+				err := await(ctx, a, *wait, meta.Index, readerOf(c.GetInstance, args[0]), func(now *fsm.Instance) bool { i = now; return now.State.Terminal() },
 					func(i *fsm.Instance) string { return fmt.Sprintf("instance %s is %s", i.ID, i.State) })
 				if err != nil && client.CodeOf(err) != fsm.NotFound { // it may be forgotten already
 					return err

@@ -150,10 +150,7 @@ func keyspaceStatus(a *app) *cobra.Command {
 	var again *bool
 	cmd := a.verb("status NAME", "Show how the shards are placed, and what moves", "paceline keyspace status orders\npaceline keyspace status orders --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			read := func(ctx context.Context, opts ...client.Option) (*client.KeyspaceStatus, error) {
-				return c.KeyspaceStatus(ctx, args[0], opts...)
-			}
-			return watch(ctx, a, *again, read, a.showKeyspaceStatus)
+			return watch(ctx, a, *again, readerOf(c.KeyspaceStatus, args[0]), a.showKeyspaceStatus)
 		})
 	cmd.Long = `Show how the shards are placed, and what moves. If the nodes keep the data, the columns count shards by node:
 LEADS     those that the node leads: it answers for them
@@ -244,9 +241,8 @@ func keyspaceReshard(a *app) *cobra.Command {
 				return err
 			}
 			if *span > 0 { // the shards are served already; some may move, to be as many on each node
-				err = await(ctx, a, *span, meta.Index, func(ctx context.Context, opts ...client.Option) (*client.KeyspaceStatus, error) {
-					return c.KeyspaceStatus(ctx, k.Name, opts...)
-				}, func(st *client.KeyspaceStatus) bool { return st.Settled == st.Shards }, placed)
+				err = await(ctx, a, *span, meta.Index, readerOf(c.KeyspaceStatus, k.Name),
+					func(st *client.KeyspaceStatus) bool { return st.Settled == st.Shards }, placed)
 				if err != nil {
 					return err
 				}

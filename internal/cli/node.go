@@ -179,10 +179,7 @@ func nodeRemove(a *app) *cobra.Command {
 			if err := c.RemoveNode(ctx, args[0], opts...); err != nil {
 				return err
 			}
-			read := func(ctx context.Context, opts ...client.Option) (*fsm.Node, error) {
-				return c.GetNode(ctx, args[0], opts...)
-			}
-			if err := awaitGone(ctx, a, *wait, "node "+args[0], meta.Index, read); err != nil {
+			if err := awaitGone(ctx, a, *wait, "node "+args[0], meta.Index, readerOf(c.GetNode, args[0])); err != nil {
 				return err
 			}
 			return a.said("node %s was removed", args[0])

@@ -311,3 +311,8 @@ func watchable(list *cobra.Command) *cobra.Command {
 	watchFlag(list)
 	return list
 }
+
+// readerOf binds a call of the client to one name, for [watch] and [await].
+func readerOf[T any](get func(context.Context, string, ...client.Option) (T, error), name string) func(context.Context, ...client.Option) (T, error) {
+	return func(ctx context.Context, opts ...client.Option) (T, error) { return get(ctx, name, opts...) }
+}
