@@ -143,10 +143,8 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	if err := json.Unmarshal(done.answer.Body, row); err != nil {
 		return err
 	}
-	if done.result != created {
-		for _, x := range done.changes {
-			_, _ = fmt.Fprintln(r.app.Err, clean(x.String()))
-		}
+	for _, x := range done.changes {
+		_, _ = fmt.Fprintln(r.app.Err, clean(x.String()))
 	}
 	if r.after != nil {
 		r.app.warnUntold(r.after(ctx, c, row))
@@ -182,16 +180,8 @@ func pathOf(kind string, names ...string) string {
 // written is what the write of a description has done.
 type written struct {
 	answer  *client.Answer
-	result  string
-	changes []fsm.Difference
+	changes []fsm.Difference // none for a new resource
 }
-
-// The results of a write.
-const (
-	created   = "created"
-	changed   = "changed"
-	unchanged = "unchanged"
-)
 
 // submit sends a description, and compares what it leaves with what was there.
 func submit(ctx context.Context, c *client.Client, method, path string, d document, opts ...client.Option) (*written, error) {
@@ -217,12 +207,8 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 	if err := json.Unmarshal(answer.Body, &after); err != nil {
 		return nil, err
 	}
-	w := &written{answer: answer, result: unchanged, changes: fsm.Compare(before, after)}
-	switch {
-	case answer.Status == http.StatusCreated:
-		w.result, w.changes = created, nil
-	case len(w.changes) > 0:
-		w.result = changed
+	if answer.Status == http.StatusCreated {
+		return &written{answer: answer}, nil
 	}
-	return w, nil
+	return &written{answer: answer, changes: fsm.Compare(before, after)}, nil
 }
