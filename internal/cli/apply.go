@@ -244,7 +244,7 @@ func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem
 		return awaitGone(ctx, a, left(), "group "+i.Name, index, readerOf(c.GetGroup, i.Name))
 	}
 	if i.Rollout != 0 {
-		r, err := c.GetRollout(ctx, i.Name, i.Rollout, client.WithConsistency(client.Strong))
+		r, err := c.GetRollout(ctx, i.Name, i.Rollout, strong)
 		if err != nil {
 			return err
 		}

@@ -92,7 +92,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	if abs, err := filepath.Abs(path); err == nil {
 		path = abs // "." has a name, too
 	}
-	name, line := filepath.Base(path), "the cluster has %s, %s, %s, on %d %s\n"
+	name, line := filepath.Base(path), "the cluster has %s, %s, %s, on %s\n"
 	if up.Artifact, err = c.KeepArtifact(ctx, digest); client.CodeOf(err) == fsm.NotFound {
 		content := &uploadProgress{file: packed, out: io.Discard, name: clean(name), size: size}
 		if terminal(a.Err) {
@@ -100,7 +100,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 		}
 		up.Artifact, err = c.PutArtifact(ctx, digest, name, content, size)
 		_, _ = io.WriteString(content.out, eraseLine)
-		line = "uploaded %s, %s, %s, to %d %s\n"
+		line = "uploaded %s, %s, %s, to %s\n"
 	}
 	if err != nil {
 		return up, err
@@ -110,14 +110,11 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 			up.Command = command
 		}
 	}
-	out, nodes := a.Out, "nodes"
+	out := a.Out
 	if !a.human() {
 		out = a.Err
 	}
-	if len(up.Nodes) == 1 {
-		nodes = "node"
-	}
-	_, err = fmt.Fprintf(out, line, clean(name), fileSize(size), fsm.ShortDigest(digest), len(up.Nodes), nodes)
+	_, err = fmt.Fprintf(out, line, clean(name), fileSize(size), fsm.ShortDigest(digest), amount(len(up.Nodes), "node"))
 	return up, err
 }
 

@@ -212,9 +212,6 @@ func exactly(n int) cobra.PositionalArgs {
 // NoArgs is cobra.NoArgs with the error of a usage mistake.
 var NoArgs = checked(cobra.NoArgs)
 
-// atLeast is cobra.MinimumNArgs with the error of a usage mistake.
-func atLeast(n int) cobra.PositionalArgs { return checked(cobra.MinimumNArgs(n)) }
-
 func checked(f cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if err := f(c, args); err != nil {

@@ -90,11 +90,7 @@ func clusterTransfer(a *app) *cobra.Command {
 	cmd := a.verb("transfer-leadership [NODE]", "Hand leadership to another node", "paceline cluster transfer-leadership\npaceline cluster transfer-leadership n2",
 		checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			to := ""
-			if len(args) > 0 {
-				to = args[0]
-			}
-			done, err := c.TransferLeadership(ctx, to)
+			done, err := c.TransferLeadership(ctx, strings.Join(args, ""))
 			if err != nil {
 				return err
 			}
@@ -104,7 +100,7 @@ func clusterTransfer(a *app) *cobra.Command {
 }
 
 func snapshotSave(a *app) *cobra.Command {
-	cmd := a.verb("save FILE", "Save the whole state to a file", "paceline cluster snapshot save paceline.snapshot", exactly(1),
+	return a.verb("save FILE", "Save the whole state to a file", "paceline cluster snapshot save paceline.snapshot", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			r, err := c.SaveSnapshot(ctx)
 			if err != nil {
@@ -121,7 +117,6 @@ func snapshotSave(a *app) *cobra.Command {
 			}
 			return a.said("%d bytes were saved to %s", n, args[0])
 		})
-	return cmd
 }
 
 // writeWhole makes a file that is whole or is not there.

@@ -46,20 +46,15 @@ func (f *decisionFilter) each(ctx context.Context, a *app, c *client.Client, gro
 	if err != nil {
 		return err
 	}
-	for cursor := ""; ; {
-		page, err := c.Decisions(ctx, group, append(opts, client.WithFilter("record", "true"), client.WithCursor(cursor))...)
+	for d, err := range client.Pages(ctx, readerOf(c.Decisions, group), append(opts, client.WithFilter("record", "true"))...) {
 		if err != nil {
 			return err
 		}
-		for k := range page.Items {
-			if err := visit(&page.Items[k]); err != nil {
-				return err
-			}
-		}
-		if cursor = page.Next; cursor == "" {
-			return nil
+		if err := visit(&d); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 func decisionExport(a *app) *cobra.Command {

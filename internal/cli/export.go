@@ -23,7 +23,7 @@ func exportCommand(a *app) *cobra.Command {
 			if !a.human() && a.output != "yaml" {
 				return &usageError{text: "export writes YAML only", hint: "for JSON: paceline api GET /v1/export"}
 			}
-			all, err := c.Export(ctx, client.WithConsistency(client.Strong))
+			all, err := c.Export(ctx, strong)
 			if err != nil {
 				return err
 			}

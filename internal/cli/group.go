@@ -15,17 +15,14 @@ import (
 )
 
 func groupView(a *app) view[fsm.Group] {
-	number := func(pick func(*fsm.Group) int) func(*fsm.Group) string {
-		return func(g *fsm.Group) string { return strconv.Itoa(pick(g)) }
-	}
 	return view[fsm.Group]{
 		name: func(g *fsm.Group) string { return g.Name },
 		columns: []column[fsm.Group]{
 			{title: "NAME", cell: func(g *fsm.Group) string { return g.Name }},
 			{title: "TEMPLATE", cell: func(g *fsm.Group) string { return fmt.Sprintf("%s v%d", g.Template, g.Version) }},
-			{title: "DESIRED", cell: number(func(g *fsm.Group) int { return g.Desired })},
-			{title: "MIN", cell: number(func(g *fsm.Group) int { return g.MinSize })},
-			{title: "MAX", cell: number(func(g *fsm.Group) int { return g.MaxSize })},
+			{title: "DESIRED", cell: func(g *fsm.Group) string { return strconv.Itoa(g.Desired) }},
+			{title: "MIN", cell: func(g *fsm.Group) string { return strconv.Itoa(g.MinSize) }},
+			{title: "MAX", cell: func(g *fsm.Group) string { return strconv.Itoa(g.MaxSize) }},
 			{title: "ROUTES", cell: func(g *fsm.Group) string { return dash(routes(g.Service)) }},
 			{title: "BALANCER", wide: true, cell: func(g *fsm.Group) string { return dash(manner(g.Service)) }},
 			{title: "ZONES", wide: true, cell: func(g *fsm.Group) string { return dash(strings.Join(g.Zones, ",")) }},

@@ -102,7 +102,7 @@ func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, na
 	if listen == cmd.Flags().Changed("route") {
 		return nil
 	}
-	g, err := c.GetGroup(ctx, name, client.WithConsistency(client.Strong))
+	g, err := c.GetGroup(ctx, name, strong)
 	if err != nil || g.Service == nil {
 		return err
 	}

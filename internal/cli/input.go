@@ -122,10 +122,7 @@ func (a *app) open(path string) (io.ReadCloser, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		if p, is := errors.AsType[*os.PathError](err); is {
-			return nil, usagef("%s: %v", path, p.Err)
-		}
-		return nil, usagef("%v", err)
+		return nil, usagef("%s: %v", path, errors.Unwrap(err)) // of an [os.PathError]
 	}
 	return f, nil
 }

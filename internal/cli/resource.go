@@ -190,7 +190,7 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 		return nil, err
 	}
 	var before, after document
-	old, err := c.Raw(ctx, http.MethodGet, path, nil, client.WithConsistency(client.Strong))
+	old, err := c.Raw(ctx, http.MethodGet, path, nil, strong)
 	switch {
 	case err == nil:
 		err = json.Unmarshal(old.Body, &before)

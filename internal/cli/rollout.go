@@ -60,7 +60,7 @@ func rolloutStatus(a *app) *cobra.Command {
 			var meta client.Meta
 			opts := []client.Option{client.Capture(&meta)}
 			if follow { // a node that is behind would report the success of the rollout before
-				opts = append(opts, client.WithConsistency(client.Strong))
+				opts = append(opts, strong)
 			}
 			st, err := c.GroupStatus(ctx, args[0], opts...)
 			switch {

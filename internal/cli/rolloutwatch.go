@@ -22,7 +22,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := c.GroupStatus(ctx, r.Group, opts...)
 		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
-			st.Rollout, err = c.GetRollout(ctx, r.Group, r.ID, client.WithConsistency(client.Strong))
+			st.Rollout, err = c.GetRollout(ctx, r.Group, r.ID, strong)
 		}
 		return st, err
 	}
@@ -134,10 +134,7 @@ func (n *narrator) tell(st *client.GroupStatus) {
 
 // pace says how many instances are replaced, and how many at a time.
 func pace(st *client.GroupStatus) string {
-	text, surge := fmt.Sprintf("%d instances", st.Desired), st.Update.Surge(st.Desired)
-	if st.Desired == 1 {
-		text = "1 instance"
-	}
+	text, surge := amount(st.Desired, "instance"), st.Update.Surge(st.Desired)
 	switch {
 	case len(st.Rollout.Shares) > 0:
 		return text + "; " + st.Rollout.DescribeStages()

@@ -13,16 +13,13 @@ import (
 )
 
 func serviceView() view[client.ServiceSummary] {
-	number := func(pick func(*client.ServiceSummary) int) func(*client.ServiceSummary) string {
-		return func(s *client.ServiceSummary) string { return strconv.Itoa(pick(s)) }
-	}
 	return view[client.ServiceSummary]{
 		name: func(s *client.ServiceSummary) string { return s.Group },
 		columns: []column[client.ServiceSummary]{
 			{title: "SERVICE", cell: func(s *client.ServiceSummary) string { return s.Group }},
-			{title: "PASSING", cell: number(func(s *client.ServiceSummary) int { return s.Passing })},
-			{title: "ENDPOINTS", cell: number(func(s *client.ServiceSummary) int { return s.Endpoints })},
-			{title: "DRAINING", wide: true, cell: number(func(s *client.ServiceSummary) int { return s.Draining })},
+			{title: "PASSING", cell: func(s *client.ServiceSummary) string { return strconv.Itoa(s.Passing) }},
+			{title: "ENDPOINTS", cell: func(s *client.ServiceSummary) string { return strconv.Itoa(s.Endpoints) }},
+			{title: "DRAINING", wide: true, cell: func(s *client.ServiceSummary) string { return strconv.Itoa(s.Draining) }},
 			{title: "LISTENERS", cell: func(s *client.ServiceSummary) string { return dash(listenersOf(s)) }},
 			{title: "HOSTS", cell: func(s *client.ServiceSummary) string { return dash(strings.Join(s.Hosts, ",")) }},
 			{title: "PATH", wide: true, cell: func(s *client.ServiceSummary) string { return dash(s.PathPrefix) }},

@@ -171,17 +171,14 @@ func starting(groups []client.GroupSummary) *client.GroupSummary {
 }
 
 func groupSummaryView(a *app) view[client.GroupSummary] {
-	number := func(pick func(*client.GroupSummary) int) func(*client.GroupSummary) string {
-		return func(g *client.GroupSummary) string { return strconv.Itoa(pick(g)) }
-	}
 	return view[client.GroupSummary]{
 		name: func(g *client.GroupSummary) string { return g.Name },
 		columns: []column[client.GroupSummary]{
 			{title: "GROUP", cell: func(g *client.GroupSummary) string { return g.Name }},
 			{title: "TEMPLATE", cell: func(g *client.GroupSummary) string { return fmt.Sprintf("%s v%d", g.Template, g.Version) }},
-			{title: "DESIRED", cell: number(func(g *client.GroupSummary) int { return g.Desired })},
-			{title: "RUNNING", cell: number(func(g *client.GroupSummary) int { return g.Running })},
-			{title: "HEALTHY", cell: number(func(g *client.GroupSummary) int { return g.Healthy })},
+			{title: "DESIRED", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Desired) }},
+			{title: "RUNNING", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Running) }},
+			{title: "HEALTHY", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Healthy) }},
 			{title: "LIMITS", cell: func(g *client.GroupSummary) string { return fmt.Sprintf("%d to %d", g.MinSize, g.MaxSize) }},
 			{title: "POLICIES", cell: policiesOf},
 			{title: "NOW", cell: func(g *client.GroupSummary) string {

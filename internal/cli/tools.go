@@ -20,7 +20,7 @@ import (
 func metricsCommand(a *app) *cobra.Command {
 	var instance, file string
 	push := a.verb("push GROUP [METRIC=VALUE]...", "Send metric samples to a group",
-		"paceline metrics push web queue_depth=31\npaceline metrics push web cpu=85 --instance 7QK3ZN\npaceline metrics push web -f samples.json", atLeast(1),
+		"paceline metrics push web queue_depth=31\npaceline metrics push web cpu=85 --instance 7QK3ZN\npaceline metrics push web -f samples.json", checked(cobra.MinimumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			id, err := wholeID(ctx, c, instance)
 			if err != nil {
@@ -34,11 +34,7 @@ func metricsCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			noun := "samples"
-			if done.Accepted == 1 {
-				noun = "sample"
-			}
-			return a.said("group %s: %d %s accepted", args[0], done.Accepted, noun)
+			return a.said("group %s: %s accepted", args[0], amount(done.Accepted, "sample"))
 		})
 	push.Flags().StringVar(&instance, "instance", "", "the instance that the values are of")
 	push.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with samples, - for standard input")
@@ -266,8 +262,7 @@ func versionCommand(a *app) *cobra.Command {
 				return err
 			}
 			b := build{a.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			switch a.output {
-			case "json", "yaml", "jsonl":
+			if a.forPrograms() {
 				return a.encodeLine(a.Out, b)
 			}
 			_, err := fmt.Fprintf(a.Out, "paceline %s (%s, %s)\n", b.Version, b.Go, b.Platform)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/top"
 	"github.com/pacelinehq/paceline/internal/top/collect"
 	"github.com/pacelinehq/paceline/internal/top/screen"
@@ -72,11 +73,7 @@ func topOnce(ctx context.Context, k *collect.Collector, every time.Duration) (*t
 	if err != nil {
 		return nil, err
 	}
-	t := time.NewTimer(every)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
+	if !async.Sleep(ctx, every) {
 		return nil, errors.New("interrupted before the second reading")
 	}
 	after, err := k.Read(ctx)

@@ -66,12 +66,11 @@ func await[T any](ctx context.Context, a *app, span time.Duration, index uint64,
 	defer cancel()
 	last, live := "", terminal(a.Err)
 	_, err := client.WaitFor(ctx, index, read, func(v *T) bool {
-		if text := say(v); text != last && live {
+		text := say(v)
+		if text != last && live {
 			_, _ = fmt.Fprintf(a.Err, "\r\x1b[K%s", clean(text))
-			last = text
-		} else {
-			last = text
 		}
+		last = text
 		return done(v)
 	})
 	if live {
