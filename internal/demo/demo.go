@@ -204,7 +204,7 @@ func (s *story) declare(ctx context.Context) error {
 
 // addLoad drives requests at the group that burn so much of a core.
 func (s *story) addLoad(ctx context.Context, perSecond int) {
-	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), groupName, loadUsers, perSecond, workMs))
+	s.loads = append(s.loads, startLoad(ctx, s.fleet.proxies(), groupName, perSecond, workMs))
 }
 
 // workMs is the CPU time that one request of the load takes.
@@ -244,12 +244,7 @@ func (s *story) crash(ctx context.Context) error {
 		return err
 	}
 	p := startProbe(ctx, s.fleet.client)
-	ended := false
-	defer func() {
-		if !ended {
-			p.stop()
-		}
-	}()
+	defer p.stop()
 	if !async.Sleep(ctx, time.Second) {
 		return context.Cause(ctx)
 	}
@@ -270,7 +265,6 @@ func (s *story) crash(ctx context.Context) error {
 	if !async.Sleep(ctx, 2*time.Second) {
 		return context.Cause(ctx)
 	}
-	ended = true
 	p.end(ctx)
 	first, gap, failed, total := p.failover(at)
 	s.stage.editStep(func(st *step) { st.Failover = &failoverChart{milliseconds(first), failed, p.since(at)} })

@@ -42,7 +42,7 @@ func (s *story) badCanary(ctx context.Context) error {
 		return err
 	}
 	s.say("%d visitors a second arrive at %s; its next version is healthy, and fails one request in five", rate, canaryGroup)
-	visitors := startLoad(ctx, s.loads[0].proxies, canaryGroup, loadUsers, rate, 0)
+	visitors := startLoad(ctx, s.loads[0].proxies, canaryGroup, rate, 0)
 	defer visitors.end()
 	at := time.Now()
 	if err := s.command(ctx, "worse than", "deploy", canaryGroup, "--env", "SAMPLE_FAULT=flaky", "--canary", "10%,25%"); err != nil {

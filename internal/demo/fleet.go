@@ -159,9 +159,7 @@ func (f *fleet) leader(ctx context.Context, not string) (*client.ClusterStatus, 
 			return st, nil
 		}
 		last = err
-		if !async.Sleep(ctx, 5*time.Millisecond) {
-			break
-		}
+		async.Sleep(ctx, 5*time.Millisecond)
 	}
 	return nil, fmt.Errorf("no leader in time: %w", errors.Join(last, context.Cause(ctx)))
 }

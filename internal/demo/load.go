@@ -21,7 +21,6 @@ import (
 type load struct {
 	http    *http.Client
 	host    string
-	rate    int
 	workMs  int
 	proxies []string
 	users   []*user
@@ -48,30 +47,30 @@ const (
 
 // startLoad begins to request from a host through proxies. Each request burns
 // workMs of CPU time.
-func startLoad(ctx context.Context, proxies []string, host string, users, rate, workMs int) *load {
+func startLoad(ctx context.Context, proxies []string, host string, rate, workMs int) *load {
 	ctx, cancel := context.WithCancel(ctx)
-	l := &load{http: &http.Client{Timeout: 5 * time.Second}, host: host, rate: rate, workMs: workMs, proxies: proxies, stop: cancel}
-	for k := range users {
+	l := &load{http: &http.Client{Timeout: 5 * time.Second}, host: host, workMs: workMs, proxies: proxies, stop: cancel}
+	for k := range loadUsers {
 		l.users = append(l.users, &user{next: k})
 	}
-	due := make(chan struct{}, loadWorkers)
-	l.wg.Go(func() { l.pace(ctx, due) })
+	due := make(chan time.Time, loadWorkers)
+	l.wg.Go(func() { pace(ctx, rate, due) })
 	for range loadWorkers {
 		l.wg.Go(func() { l.work(ctx, due) })
 	}
 	return l
 }
 
-// pace says when a request is due.
-func (l *load) pace(ctx context.Context, due chan<- struct{}) {
-	tick := time.NewTicker(time.Second / time.Duration(l.rate))
+// pace says when something is due, rate times a second.
+func pace(ctx context.Context, rate int, due chan<- time.Time) {
+	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case at := <-tick.C:
 			select {
-			case due <- struct{}{}:
-			default: // the instances are behind; their CPU shows it
+			case due <- at:
+			default: // all workers wait; this tick is lost to the rate, not to the cluster
 			}
 		case <-ctx.Done():
 			return
@@ -86,7 +85,7 @@ func (l *load) end() {
 	l.http.CloseIdleConnections()
 }
 
-func (l *load) work(ctx context.Context, due <-chan struct{}) {
+func (l *load) work(ctx context.Context, due <-chan time.Time) {
 	for {
 		select {
 		case <-due:
@@ -191,19 +190,7 @@ func startProbe(ctx context.Context, c *client.Client) *probe {
 	due := make(chan time.Time, probeWorkers)
 	p.wg.Go(func() {
 		defer close(due)
-		tick := time.NewTicker(time.Second / probeRate)
-		defer tick.Stop()
-		for {
-			select {
-			case at := <-tick.C:
-				select {
-				case due <- at:
-				default: // all workers wait; this tick is lost to the rate, not to the cluster
-				}
-			case <-ctx.Done():
-				return
-			}
-		}
+		pace(ctx, probeRate, due)
 	})
 	for k := range probeWorkers {
 		p.wg.Go(func() {

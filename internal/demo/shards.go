@@ -197,24 +197,17 @@ func (t *traffic) end() {
 func (s *story) verifyKeys(ctx context.Context) error {
 	s.heading("5. Every key is read")
 	at, found := time.Now(), 0
-	for cursor := ""; ; {
-		opts := []client.Option{client.WithLimit(keysListed)}
-		if cursor != "" {
-			opts = append(opts, client.WithCursor(cursor))
-		}
-		page, err := s.fleet.client.ListKeys(ctx, keyspaceName, "order-", opts...)
+	list := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
+		return s.fleet.client.ListKeys(ctx, keyspaceName, "order-", opts...)
+	}
+	for v, err := range client.Pages(ctx, list, client.WithLimit(keysListed)) {
 		if err != nil {
 			return err
 		}
-		for _, v := range page.Items {
-			if v.Key != demoKey(found) || v.Value != demoValue(found) {
-				return fmt.Errorf("key %s with %q comes where %s should have %s", v.Key, v.Value, demoKey(found), demoValue(found))
-			}
-			found++
+		if v.Key != demoKey(found) || v.Value != demoValue(found) {
+			return fmt.Errorf("key %s with %q comes where %s should have %s", v.Key, v.Value, demoKey(found), demoValue(found))
 		}
-		if cursor = page.Next; cursor == "" {
-			break
-		}
+		found++
 	}
 	if found != keysWritten {
 		return fmt.Errorf("%d keys are there, %d were written", found, keysWritten)
