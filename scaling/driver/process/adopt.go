@@ -124,9 +124,7 @@ func (d *Driver) searchOrphan(i *instance) (procStat, bool) {
 	if p, found := findOrphan(i.dir, i.id); found {
 		return p, true
 	}
-	gap := time.NewTimer(forkGap)
-	defer gap.Stop()
-	<-gap.C
+	time.Sleep(forkGap)
 	return findOrphan(i.dir, i.id)
 }
 

@@ -142,11 +142,7 @@ func delegated(base string) bool {
 func hasControllers(dir string) bool {
 	b, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 	f := strings.Fields(string(b))
-	has := map[string]bool{}
-	for _, c := range f {
-		has[c] = true
-	}
-	return err == nil && has["cpu"] && has["memory"]
+	return err == nil && slices.Contains(f, "cpu") && slices.Contains(f, "memory")
 }
 
 // writable returns a group of version 1 if groups can be made below it.
@@ -348,8 +344,7 @@ func removeCgroups(dirs []string) {
 			if err := unix.Rmdir(dir); err == nil || !errors.Is(err, unix.EBUSY) {
 				break
 			}
-			pause := time.NewTimer(5 * time.Millisecond)
-			<-pause.C
+			time.Sleep(5 * time.Millisecond)
 		}
 	}
 	if sharesCPU(dirs) {

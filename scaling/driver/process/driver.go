@@ -3,6 +3,7 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"log/slog"
@@ -161,7 +162,7 @@ func (d *Driver) List(context.Context) ([]driver.Status, error) {
 			list = append(list, i.status())
 		}
 	}
-	slices.SortFunc(list, func(a, b driver.Status) int { return cmpString(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b driver.Status) int { return cmp.Compare(a.ID, b.ID) })
 	return list, nil
 }
 
@@ -231,16 +232,6 @@ func (d *Driver) live() []*instance {
 
 func closedError() error {
 	return fsm.Errorf(fsm.Unavailable, "driver", Name, "is closed: the node is stopping")
-}
-
-func cmpString(a, b string) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
 
 // instance is one process in the driver's memory.

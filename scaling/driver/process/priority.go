@@ -6,9 +6,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/async"
 	"golang.org/x/sys/unix"
 )
 
@@ -111,12 +113,7 @@ func (d *Driver) yield(i *instance) {
 	if nice(unix.PRIO_PGRP, r.PID) >= want && (grouped || d.cgroups.why != "") {
 		return
 	}
-	var members []procStat
-	for _, p := range processes() {
-		if p.session == r.PID {
-			members = append(members, p)
-		}
-	}
+	members := slices.DeleteFunc(processes(), func(p procStat) bool { return p.session != r.PID })
 	for _, p := range members {
 		if nice(unix.PRIO_PGRP, p.pgrp) < want {
 			_ = unix.Setpriority(unix.PRIO_PGRP, p.pgrp, want)
@@ -149,11 +146,7 @@ func (d *Driver) rate(session int) {
 		if err := rateSession(session, d.nice); !errors.Is(err, unix.EAGAIN) {
 			return
 		}
-		again := time.NewTimer(sessionPause)
-		select {
-		case <-again.C:
-		case <-d.ctx.Done():
-			again.Stop()
+		if !async.Sleep(d.ctx, sessionPause) {
 			return
 		}
 	}

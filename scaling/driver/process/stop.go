@@ -91,8 +91,7 @@ func (d *Driver) killLeftovers(dir string, r *record) {
 			killExactly(p)
 		}
 		// A killed process takes a moment to become a zombie.
-		pause := time.NewTimer(5 * time.Millisecond)
-		<-pause.C
+		time.Sleep(5 * time.Millisecond)
 	}
 	d.log.Warn("processes of an ended instance do not end", "instance", r.ID)
 }

@@ -168,15 +168,6 @@ func (u user) start(attr *syscall.SysProcAttr, c *confinement, f func() error) e
 	})
 }
 
-// owner returns the user and group of a file.
-func owner(path string) (uid, gid int, err error) {
-	var st unix.Stat_t
-	if err := unix.Stat(path, &st); err != nil {
-		return 0, 0, &os.PathError{Op: "stat", Path: path, Err: err}
-	}
-	return int(st.Uid), int(st.Gid), nil
-}
-
 // asOwner runs f, and runs it again as the user that a process's file in /proc
 // belongs to if this node is not allowed to: root in a container has few
 // capabilities.
@@ -185,11 +176,11 @@ func asOwner(file string, f func() error) error {
 	if !errors.Is(err, os.ErrPermission) || os.Geteuid() != 0 {
 		return err
 	}
-	uid, gid, statErr := owner(file)
-	if statErr != nil || uid == 0 {
+	var st unix.Stat_t
+	if unix.Stat(file, &st) != nil || st.Uid == 0 {
 		return err
 	}
-	return as(uid, gid, f)
+	return as(int(st.Uid), int(st.Gid), f)
 }
 
 // barrier returns the first part of a path that keeps a user from it, "" if
