@@ -57,8 +57,5 @@ func (l *checkLog) of(id string) []CheckResult {
 func (l *checkLog) prune(s *fsm.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.results, func(id string, _ []CheckResult) bool {
-		_, known := s.Instances.Get(id)
-		return !known
-	})
+	maps.DeleteFunc(l.results, func(id string, _ []CheckResult) bool { return !s.Instances.Has(id) })
 }

@@ -30,17 +30,14 @@ func (w *worker) drain(ctx context.Context, exit <-chan driver.Status) (driver.S
 			early = drainAtLeast
 		}
 	}
-	timer, cancel := after(grace)
-	defer cancel()
-	look, stopLooking := after(early)
-	defer func() { stopLooking() }()
+	timer, look := after(grace), after(early)
 	for {
 		select {
 		case <-look:
 			if w.sessions() == 0 {
 				return driver.Status{}, false
 			}
-			look, stopLooking = after(drainLook)
+			look = after(drainLook)
 		case <-ctx.Done():
 			return driver.Status{}, false
 		case st := <-exit:

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -93,12 +94,7 @@ func (d *damper) tooMany(now time.Time) bool {
 	if d.hold > 0 && now.Sub(d.freed) > d.window {
 		d.hold = 0 // the last hold has helped
 	}
-	recent := d.falls[:0]
-	for _, at := range d.falls {
-		if now.Sub(at) <= d.window {
-			recent = append(recent, at)
-		}
-	}
+	recent := slices.DeleteFunc(d.falls, func(at time.Time) bool { return now.Sub(at) > d.window })
 	d.falls = append(recent, now)
 	if d.hold == 0 && len(d.falls) < flapFalls {
 		return false

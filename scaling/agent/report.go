@@ -179,10 +179,9 @@ func notify(c chan<- struct{}) {
 }
 
 // after is a channel that fires once, or never for a negative duration.
-func after(d time.Duration) (<-chan time.Time, func()) {
+func after(d time.Duration) <-chan time.Time {
 	if d < 0 {
-		return nil, func() {}
+		return nil
 	}
-	t := time.NewTimer(d)
-	return t.C, func() { t.Stop() }
+	return time.After(d)
 }

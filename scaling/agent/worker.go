@@ -262,9 +262,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	if row.Health != fsm.Unknown {
 		grace = -1 // an earlier process of this node saw it healthy
 	}
-	timer, cancel := after(grace)
-	defer cancel()
-	return w.watchOver(ctx, c, exit, timer)
+	return w.watchOver(ctx, c, exit, after(grace))
 }
 
 // watchOver is the loop of a running instance. c is nil when nothing is
@@ -276,9 +274,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 		edges = c.edges
 	}
 	if grace != nil {
-		timer, cancel := after(lateHealth)
-		defer cancel()
-		late = timer
+		late = after(lateHealth)
 	}
 	for {
 		select {
@@ -438,8 +434,7 @@ func (w *worker) reasonOf(st driver.Status) string {
 // sleepUpTo waits until a condition on the row holds or the time is over, and
 // reports whether ctx still lives.
 func (w *worker) sleepUpTo(ctx context.Context, limit time.Duration, holds func() bool) bool {
-	timer, cancel := after(limit)
-	defer cancel()
+	timer := after(limit)
 	for !holds() {
 		select {
 		case <-w.wake:
