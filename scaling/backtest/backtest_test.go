@@ -48,8 +48,8 @@ func TestScores(t *testing.T) {
 		scaler backtest.Scaler
 		want   [5]float64 // hours, violations, above capacity, changes, turns
 	}{
-		"enough":                 {backtest.Fixed(3), [5]float64{6}},
-		"too few":                {backtest.Fixed(1), [5]float64{2, 0.75, 0.5}},
+		"enough":                 {fixed(3), [5]float64{6}},
+		"too few":                {fixed(1), [5]float64{2, 0.75, 0.5}},
 		"foresight starts early": {backtest.Foresight(), [5]float64{4 + (2*60+31)/3600.0, 0, 0, 2}},
 		"a drain is paid":        {backtest.Recorded(5*time.Minute, []int{3, 4, 3}), [5]float64{6 + 330/3600.0, 0, 0, 2, 1}},
 		"a start is cancelled":   {backtest.Recorded(10*time.Second, []int{3, 4, 3}), [5]float64{6 + 10/3600.0, 0, 0, 2, 1}},
@@ -154,8 +154,8 @@ func TestErrors(t *testing.T) {
 		"use one of aws":     errOf(backtest.Peer("azure", 0.7)),
 		"at most 1":          errOf(backtest.Peer("hpa", 70)),
 		"cannot work out":    errOf(backtest.Policies(fsm.Basis{Policies: []*fsm.Policy{&target}}, "jobs")),
-		"capacity":           errOf(backtest.Run(t.Context(), backtest.Model{}, load, backtest.Fixed(1))),
-		"warm-up":            errOf(backtest.Run(t.Context(), m, backtest.Load{}, backtest.Fixed(1))),
+		"capacity":           errOf(backtest.Run(t.Context(), backtest.Model{}, load, fixed(1))),
+		"warm-up":            errOf(backtest.Run(t.Context(), m, backtest.Load{}, fixed(1))),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
@@ -163,7 +163,10 @@ func TestErrors(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := backtest.Run(ctx, m, load, backtest.Fixed(1)); !errors.Is(err, context.Canceled) {
+	if _, err := backtest.Run(ctx, m, load, fixed(1)); !errors.Is(err, context.Canceled) {
 		t.Errorf("a cancelled run gives %v", err)
 	}
 }
+
+// fixed returns a scaler that keeps one size.
+func fixed(size int) backtest.Scaler { return backtest.Recorded(time.Hour, []int{size}) }

@@ -10,9 +10,6 @@ type Scaler struct {
 	start func(g *group) (decide func() int)
 }
 
-// Fixed returns a scaler that keeps one size.
-func Fixed(size int) Scaler { return Recorded(time.Hour, []int{size}) }
-
 // Recorded returns a scaler that repeats desired sizes, which are step apart
 // from the start of the load. The last size holds to the end.
 func Recorded(step time.Duration, sizes []int) Scaler {

@@ -1,9 +1,9 @@
 package history
 
 import (
-	"cmp"
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // cell is one step of a series. The zero cell is a gap.
@@ -30,12 +30,7 @@ func (c cell) words() [5]uint64 {
 // total, so nodes end with the same cell however often and in whatever order they merge.
 func (c cell) beats(other cell) bool {
 	a, b := c.words(), other.words()
-	for k := range a {
-		if order := cmp.Compare(a[k], b[k]); order != 0 {
-			return order > 0
-		}
-	}
-	return false
+	return slices.Compare(a[:], b[:]) > 0
 }
 
 // sum adds samples up to a cell.

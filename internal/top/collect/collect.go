@@ -2,6 +2,7 @@ package collect
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -112,9 +113,7 @@ func (k *Collector) ask(ctx context.Context) (*cluster, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 		k.order = append(k.order[1:], endpoint)
 	}
 	return nil, first
