@@ -95,10 +95,7 @@ func (a *Autoscaler) Run(ctx context.Context, term uint64) error {
 	defer cancel()
 	now := a.cluster.Now()
 	next := time.Now().Add(a.firstTick(now).Sub(now))
-	for {
-		if !async.Sleep(ctx, max(0, time.Until(next))) {
-			return nil
-		}
+	for async.Sleep(ctx, time.Until(next)) {
 		if err := r.tick(ctx); err != nil {
 			return err
 		}
@@ -107,6 +104,7 @@ func (a *Autoscaler) Run(ctx context.Context, term uint64) error {
 			next = next.Add(a.cfg.Interval)
 		}
 	}
+	return nil
 }
 
 // InFlight is how many requests an instance had when samples were collected

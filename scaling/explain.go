@@ -111,12 +111,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one leaves when its replacement has been healthy for %s", v.bake())
 	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "no reason known"))
-	moving := 0
-	for _, i := range v.leaving {
-		if !sick(i) && !v.fleet.ready(i.Node) {
-			moving++
-		}
-	}
+	moving := count(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.ready(i.Node) })
 	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
 	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)

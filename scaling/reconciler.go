@@ -101,12 +101,10 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 // the debounce. A fixed debounce bounds how long a stream of events can put a
 // pass off.
 func (r *Reconciler) wait(ctx context.Context, events <-chan struct{}, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-events:
 	}
@@ -241,9 +239,7 @@ func (r *Reconciler) watch(ctx context.Context, events chan<- struct{}) {
 				break
 			}
 		}
-		if !async.Sleep(ctx, r.cfg.Debounce) {
-			return
-		}
+		async.Sleep(ctx, r.cfg.Debounce)
 	}
 }
 
