@@ -44,13 +44,10 @@ func fileSize(bytes int64) string {
 func artifactCommand(a *app) *cobra.Command {
 	upload := a.verb("upload PATH", "Upload an executable, a directory, a tar or a tar.gz",
 		"paceline artifact upload ./build/web\npaceline artifact upload ./dist -o name", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
+		showing(a, artifactView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Artifact, error) {
 			up, err := a.uploadArtifact(ctx, c, args[0])
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, artifactView(a), up.Artifact)
-		})
+			return up.Artifact, err
+		}))
 	list := listAll(a, "list", "List the artifacts", "paceline artifact list",
 		artifactView(a), (*client.Client).ListArtifacts)
 	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete sha256:3f1c…", exactly(1),

@@ -84,11 +84,7 @@ func showRows[T any](a *app, w io.Writer, v view[T], items []T) error {
 	switch a.output {
 	case "jsonl":
 		for i := range items {
-			line, err := json.Marshal(v.documentOf(&items[i]))
-			if err != nil {
-				return err
-			}
-			if _, err := fmt.Fprintf(w, "%s\n", line); err != nil {
+			if err := json.NewEncoder(w).Encode(v.documentOf(&items[i])); err != nil {
 				return err
 			}
 		}

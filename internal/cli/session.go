@@ -178,23 +178,19 @@ func dataPut(a *app) *cobra.Command {
 	var cmd *cobra.Command
 	cmd = a.verb("put GROUP SESSION", "Write a session's data, up to 4 KiB of any type",
 		"paceline session data put web anna -d '{\"cart\":[7]}' --type application/json --ttl 30m\npaceline session data put web anna -f cart.bin", exactly(2),
-		func(ctx context.Context, c *client.Client, args []string) error {
+		showing(a, dataInfoView(a), func(ctx context.Context, c *client.Client, args []string) (*client.SessionDataInfo, error) {
 			body := []byte(text)
 			switch sent := cmd.Flags().Changed("data"); {
 			case sent == (file != ""):
-				return usagef("give the data either as --data or as --file")
+				return nil, usagef("give the data either as --data or as --file")
 			case file != "":
 				var err error
 				if body, err = a.readFile(file); err != nil {
-					return err
+					return nil, err
 				}
 			}
-			d, err := c.PutSessionData(ctx, args[0], args[1], body, media, ttl, w.options()...)
-			if err != nil {
-				return err
-			}
-			return showOne(a, a.Out, dataInfoView(a), d)
-		})
+			return c.PutSessionData(ctx, args[0], args[1], body, media, ttl, w.options()...)
+		}))
 	cmd.Flags().StringVarP(&file, "file", "f", "", "file to send, - for standard input")
 	cmd.Flags().StringVarP(&text, "data", "d", "", "text to send")
 	cmd.Flags().StringVar(&media, "type", "", "content type, kept with the data")

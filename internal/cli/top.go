@@ -158,12 +158,7 @@ func (a *app) showTop(w io.Writer, t *top.Table) error {
 	case "json", "yaml", "jsonl":
 		return a.encodeLine(w, t)
 	case "name":
-		for i := range t.Services {
-			if _, err := fmt.Fprintln(w, t.Services[i].Group); err != nil {
-				return err
-			}
-		}
-		return nil
+		return showRows(a, w, view[top.Service]{name: func(s *top.Service) string { return s.Group }}, t.Services)
 	}
 	var rows []topRow
 	for i := range t.Services {
