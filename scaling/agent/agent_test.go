@@ -18,8 +18,7 @@ import (
 
 func TestAnInstanceIsLaunchedCheckedAndEnded(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		row := w.want(t, "i1", fsm.Running, fsm.Healthy)
 		if row.Address == "" || row.PID == 0 || row.Incarnation != 1 {
 			t.Errorf("the row lacks something: %+v", row)
@@ -27,14 +26,10 @@ func TestAnInstanceIsLaunchedCheckedAndEnded(t *testing.T) {
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "scale-in"})
 		w.pass(2 * time.Second)
 		w.want(t, "i1", fsm.Draining, fsm.Unknown)
-		if !w.runs("i1") {
-			t.Error("it was ended before its grace was over")
-		}
+		w.wantRuns("i1", true) // its grace is not over
 		w.pass(2 * time.Second)
 		w.want(t, "i1", fsm.Stopped, fsm.Unknown)
-		if w.runs("i1") {
-			t.Error("it still runs")
-		}
+		w.wantRuns("i1", false)
 		w.Must(fsm.ForgetInstances{Instances: []string{"i1"}})
 		w.pass(15 * time.Second)
 		if list, _ := w.driver.List(t.Context()); len(list) != 0 {
@@ -56,8 +51,7 @@ func TestAnInstanceWithoutCheckIsHealthyWhenItRuns(t *testing.T) {
 
 func TestOnlyEdgesOfHealthAreReported(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		before := w.State().Index()
 		w.pass(10 * time.Minute)
 		if n := w.State().Index() - before; n != 0 {
@@ -67,10 +61,7 @@ func TestOnlyEdgesOfHealthAreReported(t *testing.T) {
 		w.pass(3500 * time.Millisecond) // two checks of three, at most
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.pass(3500 * time.Millisecond)
-		row := w.want(t, "i1", fsm.Running, fsm.Unhealthy)
-		if row.Reason != "3 health checks in a row failed: no database" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "3 health checks in a row failed: no database")
 		w.setSick("i1", nil)
 		w.pass(3 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
@@ -87,9 +78,7 @@ func TestAnInstanceThatIsNeverHealthyFails(t *testing.T) {
 		w.pass(6 * time.Second)
 		before := w.State().Index()
 		w.pass(23 * time.Second)
-		if row := w.want(t, "i1", fsm.Running, fsm.Unknown); row.Reason != "not healthy since its start: answered 500" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unknown), "not healthy since its start: answered 500")
 		if n := w.State().Index() - before; n != 0 {
 			t.Errorf("%d entries were written while nothing changed", n)
 		}
@@ -107,10 +96,7 @@ func TestAnExitIsReportedWithItsLastLine(t *testing.T) {
 		w.pass(3200 * time.Millisecond)
 		w.driver.End("i1", driver.Exit{Known: true, Code: 1}, "panic: no such table: users")
 		w.pass(time.Second)
-		row := w.want(t, "i1", fsm.Failed, fsm.Unknown)
-		if row.Reason != "exit status 1 after 3.2s; last output: panic: no such table: users" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "exit status 1 after 3.2s; last output: panic: no such table: users")
 		if acts := w.State().Activities.Len(); acts == 0 {
 			t.Error("no activity tells of it")
 		}
@@ -119,8 +105,7 @@ func TestAnExitIsReportedWithItsLastLine(t *testing.T) {
 
 func TestReasonsAreCutBetweenCharacters(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.driver.End("i1", driver.Exit{Known: true, Code: 1}, strings.Repeat("ä", 500)+"\xff")
 		w.pass(time.Second)
 		row := w.want(t, "i1", fsm.Failed, fsm.Unknown)
@@ -133,29 +118,21 @@ func TestReasonsAreCutBetweenCharacters(t *testing.T) {
 func TestALaunchThatIsRefusedFails(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.refuse = fsm.Errorf(fsm.Forbidden, "command", "/bin/sh", "is not on this node's list of allowed executables")
-		w.launch("i1")
-		w.pass(time.Second)
-		row := w.want(t, "i1", fsm.Failed, fsm.Unknown)
-		if !strings.Contains(row.Reason, `command "/bin/sh": is not on this node's list`) {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		w.launchAndWait("i1")
+		wantInReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), `command "/bin/sh": is not on this node's list`)
 	})
 }
 
 func TestAnUnknownDriverFails(t *testing.T) {
 	inBubble(t, func(t *fsm.Template) { t.Driver = "docker" }, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
-		if row := w.want(t, "i1", fsm.Failed, fsm.Unknown); !strings.Contains(row.Reason, "is not on node n1") {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		w.launchAndWait("i1")
+		wantInReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "is not on node n1")
 	})
 }
 
 func TestAnInstanceThatEndsWhileItDrainsHasStopped(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 		w.pass(time.Second)
 		w.driver.End("i1", driver.Exit{Known: true}, "")
@@ -168,8 +145,7 @@ func TestAnInstanceThatEndsWhileItDrainsHasStopped(t *testing.T) {
 // read like a crash.
 func TestAPlannedEndSaysWhy(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "scale-in: desired is 0"})
 		w.pass(time.Minute)
 		if row := w.want(t, "i1", fsm.Stopped, fsm.Unknown); !strings.HasPrefix(row.Reason, "scale-in: desired is 0; ") {
@@ -181,8 +157,7 @@ func TestAPlannedEndSaysWhy(t *testing.T) {
 func TestAPlacementThatIsTakenBackIsNotLaunched(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.set(func(c *cluster) { c.cut = fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader") })
-		w.launch("i1", "i2")
-		w.pass(time.Second)
+		w.launchAndWait("i1", "i2")
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 		w.set(func(c *cluster) { c.cut = nil })
 		w.pass(10 * time.Second)
@@ -272,8 +247,7 @@ func TestMeasurementsReachTheSink(t *testing.T) {
 func TestBatchesAreFew(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.set(func(c *cluster) { c.cut = fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader") })
-		w.launch(many(100)...)
-		w.pass(time.Second)
+		w.launchAndWait(many(100)...)
 		w.setDelay(time.Minute)
 		before := w.State().Index()
 		w.set(func(c *cluster) { c.cut = nil })
@@ -296,15 +270,12 @@ func TestAnInstanceThatIgnoresItsSignalIsStoppedInTheEnd(t *testing.T) {
 		w.driver = stubborn
 		w.drivers = []driver.Driver{stubborn}
 		w.start()
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 		w.pass(12 * time.Second)
 		w.want(t, "i1", fsm.Stopping, fsm.Unknown)
 		w.pass(2 * time.Second)
-		if row := w.want(t, "i1", fsm.Stopped, fsm.Unknown); !strings.Contains(row.Reason, "KILL") {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantInReason(t, w.want(t, "i1", fsm.Stopped, fsm.Unknown), "KILL")
 	})
 }
 
@@ -335,8 +306,7 @@ func TestADrainLastsAsLongAsTheServiceNeeds(t *testing.T) {
 				changed := *g
 				changed.Service = c.service
 				w.Must(fsm.PutGroup{Group: changed})
-				w.launch("i1")
-				w.pass(time.Second)
+				w.launchAndWait("i1")
 				w.want(t, "i1", fsm.Running, fsm.Healthy)
 				if c.session {
 					w.Must(fsm.OnSessions(affinity.AssignSessions{Group: "web", Keys: key[:]}))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -131,6 +132,20 @@ func (c *cluster) want(t testing.TB, id string, state fsm.InstanceState, health 
 	return row
 }
 
+func wantReason(t testing.TB, row *fsm.Instance, want string) {
+	t.Helper()
+	if row.Reason != want {
+		t.Errorf("%s has the reason %q, want %q", row.ID, row.Reason, want)
+	}
+}
+
+func wantInReason(t testing.TB, row *fsm.Instance, want string) {
+	t.Helper()
+	if !strings.Contains(row.Reason, want) {
+		t.Errorf("%s has the reason %q, want %q in it", row.ID, row.Reason, want)
+	}
+}
+
 // world is a node with its agent, in a bubble of virtual time.
 type world struct {
 	*cluster
@@ -255,6 +270,13 @@ func (w *world) launch(ids ...string) {
 		c.Launches = append(c.Launches, fsm.Launch{ID: id, Node: node})
 	}
 	w.Must(c)
+}
+
+// launchAndWait places instances, and gives the agent a second to act.
+func (w *world) launchAndWait(ids ...string) {
+	w.t.Helper()
+	w.launch(ids...)
+	w.pass(time.Second)
 }
 
 // pass lets virtual time go by, until everything rests.

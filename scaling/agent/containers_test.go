@@ -21,8 +21,7 @@ func TestSlowPullHoldsUpNothing(t *testing.T) {
 			return ctx.Err()
 		}}))
 		w.start()
-		w.launch("1", "2", "3", "4", "5", "6", "7", "8")
-		w.pass(time.Second)
+		w.launchAndWait("1", "2", "3", "4", "5", "6", "7", "8")
 		w.launch("queued")
 		w.Must(fsm.PutTemplate{Template: fsm.Template{Name: "local", Driver: "fake"}}, fsm.PutGroup{Group: fsm.Group{Name: "local", Template: "local", MaxSize: 1}},
 			fsm.LaunchInstances{Group: "local", Term: 1, Launches: []fsm.Launch{{ID: "local", Node: node}}})

@@ -137,8 +137,7 @@ func TestDampedChangesAreFew(t *testing.T) {
 // written meanwhile.
 func TestFlappingIsHeldAndShown(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		flip := func() {
 			w.setSick("i1", errors.New("no database"))
 			w.pass(10 * time.Second)
@@ -163,9 +162,7 @@ func TestFlappingIsHeldAndShown(t *testing.T) {
 			t.Errorf("62 outages made %d entries, want 5", n)
 		}
 		w.stop() // the hold outlives the process
-		w.epoch++
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(30 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Unhealthy)
 		w.pass(time.Minute)
@@ -192,8 +189,7 @@ func (w *world) beat(id string, failure error) {
 
 func TestHeartbeatsKeepAnInstanceHealthy(t *testing.T) {
 	inBubble(t, ttl, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.want(t, "i1", fsm.Running, fsm.Unknown)
 		w.beat("i1", nil)
 		w.pass(time.Millisecond)
@@ -209,25 +205,20 @@ func TestHeartbeatsKeepAnInstanceHealthy(t *testing.T) {
 		w.pass(9900 * time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.pass(200 * time.Millisecond)
-		if row := w.want(t, "i1", fsm.Running, fsm.Unhealthy); row.Reason != "its health check failed: no heartbeat for 10s" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "its health check failed: no heartbeat for 10s")
 		w.beat("i1", nil)
 		w.pass(time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.beat("i1", errQueue)
 		w.pass(time.Millisecond)
-		if row := w.want(t, "i1", fsm.Running, fsm.Unhealthy); row.Reason != "its health check failed: the queue is stuck" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "its health check failed: the queue is stuck")
 	})
 }
 
 func TestHeartbeatsMayBeMissed(t *testing.T) {
 	thrice := func(t *fsm.Template) { ttl(t); t.HealthCheck.Fall = 3 }
 	inBubble(t, thrice, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.beat("i1", nil)
 		w.pass(29 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
@@ -239,15 +230,12 @@ func TestHeartbeatsMayBeMissed(t *testing.T) {
 // TestARestartGivesAFullTTL: heartbeats cannot arrive while a node is away.
 func TestARestartGivesAFullTTL(t *testing.T) {
 	inBubble(t, ttl, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.beat("i1", nil)
 		w.pass(5 * time.Second)
 		w.stop()
 		w.pass(time.Minute)
-		w.epoch++
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(9900 * time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.beat("i1", nil)
@@ -257,14 +245,11 @@ func TestARestartGivesAFullTTL(t *testing.T) {
 		w.want(t, "i1", fsm.Running, fsm.Unhealthy)
 	})
 	inBubble(t, ttl, func(w *world) { // and no more than that
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.beat("i1", nil)
 		w.pass(time.Millisecond)
 		w.stop()
-		w.epoch++
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(9900 * time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.pass(time.Second)
@@ -278,9 +263,7 @@ func TestAnInstanceThatNeverSendsAHeartbeatFails(t *testing.T) {
 		w.pass(29 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Unknown)
 		w.pass(2 * time.Second)
-		if row := w.want(t, "i1", fsm.Failed, fsm.Unknown); row.Reason != "was not healthy within 30s of its start: no heartbeat for 10s" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "was not healthy within 30s of its start: no heartbeat for 10s")
 	})
 }
 
@@ -293,15 +276,13 @@ func TestHeartbeatsThatAreNotTaken(t *testing.T) {
 		}
 	}
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		refused(w, "i1", fsm.Conflict, `has a health check of type "exec"`)
 		refused(w, "i2", fsm.NotFound, "does not exist")
 	})
 	inBubble(t, ttl, func(w *world) {
 		w.setDelay(time.Minute)
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		refused(w, "i1", fsm.Unavailable, "is starting and not checked at present")
 		w.pass(time.Minute)
 		w.beat("i1", nil)

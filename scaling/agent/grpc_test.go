@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,19 +21,14 @@ import (
 // httpServer is a server that speaks HTTP/2 or HTTP/1, but no gRPC.
 func httpServer(t *testing.T, http2 bool, answer http.HandlerFunc) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	p := new(http.Protocols)
-	p.SetUnencryptedHTTP2(http2)
-	p.SetHTTP1(!http2)
-	s := &http.Server{Handler: answer, Protocols: p, ReadHeaderTimeout: time.Minute}
-	done := make(chan error, 1)
-	go func() { done <- s.Serve(l) }()
-	t.Cleanup(func() {
-		_ = s.Close()
-		<-done
-	})
-	return l.Addr().String()
+	s := httptest.NewUnstartedServer(answer)
+	s.Config.Protocols = new(http.Protocols)
+	s.Config.Protocols.SetUnencryptedHTTP2(http2)
+	s.Config.Protocols.SetHTTP1(!http2)
+	s.Start()
+	t.Cleanup(s.Close)
+	t.Cleanup(s.CloseClientConnections)
+	return s.Listener.Addr().String()
 }
 
 // hangsUp is a server that takes connections and ends them.
@@ -180,10 +177,7 @@ func TestAGRPCCheckOfAnInstance(t *testing.T) {
 		}
 		says("\x00\x00\x00\x00\x02\x08\x02", "0")(w, r)
 	})
-	port := 0
-	if _, err := fmt.Sscanf(addr[strings.LastIndexByte(addr, ':')+1:], "%d", &port); err != nil {
-		t.Fatal(err)
-	}
+	port := int(netip.MustParseAddrPort(addr).Port())
 	c := withTemplate(t, func(tpl *fsm.Template) {
 		tpl.HealthCheck = &fsm.HealthCheck{
 			Type: fsm.CheckGRPC, Service: "shop", Port: port, Interval: fsm.Duration(100 * time.Millisecond), Fall: 2,
@@ -194,7 +188,5 @@ func TestAGRPCCheckOfAnInstance(t *testing.T) {
 	c.Must(fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 	c.becomes(t, "i1", fsm.Running, fsm.Healthy)
 	healthy.Store(false)
-	if row := c.becomes(t, "i1", fsm.Running, fsm.Unhealthy); row.Reason != "2 health checks in a row failed: answered NOT_SERVING" {
-		t.Errorf("got the reason %q", row.Reason)
-	}
+	wantReason(t, c.becomes(t, "i1", fsm.Running, fsm.Unhealthy), "2 health checks in a row failed: answered NOT_SERVING")
 }

@@ -216,8 +216,7 @@ func TestMachineThatNeverBootsBlamesItsVersion(t *testing.T) {
 func TestMachineComesBackToANodeThatStillClaimsIt(t *testing.T) {
 	withMachines(t, func(w *world, _ *provisioner) {
 		w.set(func(c *cluster) { c.cut = errors.New("cut off") })
-		w.launch("a")
-		w.pass(time.Second)
+		w.launchAndWait("a")
 		w.set(func(c *cluster) { // the agent sees all of this at once
 			w.Must(fsm.NodeDown{Node: node, Incarnation: epoch, Term: 1})
 			w.order("a")

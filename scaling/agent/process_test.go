@@ -178,9 +178,7 @@ func TestRealProcesses(t *testing.T) {
 	}
 	second := c.row(t, "i2")
 	must(t, syscall.Kill(second.PID, syscall.SIGKILL))
-	if row := c.becomes(t, "i2", fsm.Failed, fsm.Unknown); !strings.Contains(row.Reason, "signal KILL") {
-		t.Errorf("got the reason %q", row.Reason)
-	}
+	wantInReason(t, c.becomes(t, "i2", fsm.Failed, fsm.Unknown), "signal KILL")
 }
 
 // TestOnlyTheInstanceHasItsToken: it is in no file of the node and in no
@@ -260,10 +258,7 @@ func TestHealthChecksAsTheyAre(t *testing.T) {
 				c.becomes(t, "i1", fsm.Running, fsm.Healthy)
 				return
 			}
-			row := c.becomes(t, "i1", fsm.Failed, fsm.Unknown)
-			if !strings.Contains(row.Reason, k.reason) {
-				t.Errorf("got the reason %q, want %q in it", row.Reason, k.reason)
-			}
+			wantInReason(t, c.becomes(t, "i1", fsm.Failed, fsm.Unknown), k.reason)
 		})
 	}
 }

@@ -12,22 +12,25 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// restart is a new process of the node: the state shows the old registration
-// until registered is called.
-func (w *world) restart() {
+// shutDown ends the process of the node. Its instances go on.
+func (w *world) shutDown() {
 	w.stop()
 	w.driver.Reopen()
+}
+
+// comeBack registers and starts the next process of the node.
+func (w *world) comeBack() {
 	w.epoch++
+	w.register()
+	w.start()
 }
 
 func TestARestartedNodeAdoptsWhatRuns(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2", "i3")
-		w.pass(time.Second)
-		w.restart()
+		w.launchAndWait("i1", "i2", "i3")
+		w.shutDown()
 		w.driver.End("i2", driver.Exit{Known: true, Code: 2}, "")
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		if row := w.want(t, "i2", fsm.Failed, fsm.Unknown); !strings.HasPrefix(row.Reason, "exit status 2 after ") {
@@ -43,17 +46,13 @@ func TestARestartedNodeAdoptsWhatRuns(t *testing.T) {
 
 func TestAMachineThatCrashedHasLostItsProcesses(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
+		w.launchAndWait("i1", "i2")
 		w.Must(fsm.StopInstances{Instances: []string{"i2"}})
-		w.restart()
+		w.shutDown()
 		w.driver.EndAll()
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Second)
-		if row := w.want(t, "i1", fsm.Failed, fsm.Unknown); row.Reason != "its process was gone when the node came back" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "its process was gone when the node came back")
 		w.want(t, "i2", fsm.Stopped, fsm.Unknown)
 		w.onceEach()
 	})
@@ -74,14 +73,12 @@ func (d *slowDriver) List(ctx context.Context) ([]driver.Status, error) {
 
 func TestADriverThatCannotTellYet(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
-		w.restart()
+		w.launchAndWait("i1", "i2")
+		w.shutDown()
 		w.driver.End("i2", driver.Exit{}, "")
 		slow := &slowDriver{Driver: w.driver}
 		w.drivers = []driver.Driver{slow}
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Minute)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.want(t, "i2", fsm.Running, fsm.Healthy)
@@ -100,9 +97,7 @@ func TestAClaimOfAnEarlierProcessIsNotLaunched(t *testing.T) {
 		w.stop()
 		w.launch("i1")
 		w.Must(fsm.ReportInstances{Node: node, NodeIncarnation: w.epoch, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Starting}}})
-		w.epoch++
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Second)
 		w.want(t, "i1", fsm.Failed, fsm.Unknown)
 		if n := len(w.driver.Launches()); n != 0 {
@@ -113,14 +108,12 @@ func TestAClaimOfAnEarlierProcessIsNotLaunched(t *testing.T) {
 
 func TestADrainGoesOnAfterARestart(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
+		w.launchAndWait("i1", "i2")
 		w.Must(fsm.StopInstances{Instances: []string{"i1", "i2"}})
 		w.pass(time.Second)
-		w.restart()
+		w.shutDown()
 		w.Must(fsm.ReportInstances{Node: node, NodeIncarnation: epoch, Reports: []fsm.InstanceReport{{ID: "i2", State: fsm.Stopping}}})
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Second)
 		w.want(t, "i1", fsm.Draining, fsm.Unknown)
 		w.want(t, "i2", fsm.Stopped, fsm.Unknown)
@@ -133,9 +126,9 @@ func TestADrainGoesOnAfterARestart(t *testing.T) {
 // trusted: empty, or a replay of what an earlier process has done.
 func TestNothingIsDoneOnAnOldState(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
-		w.restart()
+		w.launchAndWait("i1", "i2")
+		w.shutDown()
+		w.epoch++ // the states below do not show this process
 		whole := w.cluster
 		for name, old := range map[string]func() *cluster{
 			"an empty state": newCluster,
@@ -183,17 +176,13 @@ func TestNothingIsDoneOnAnOldState(t *testing.T) {
 
 func TestOrphansAreEnded(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2", "i3")
-		w.pass(time.Second)
-		if _, err := w.driver.Start(t.Context(), driver.Spec{ID: nobodys}); err != nil {
-			t.Fatal(err)
-		}
+		w.launchAndWait("i1", "i2", "i3")
+		_, err := w.driver.Start(t.Context(), driver.Spec{ID: nobodys})
+		must(t, err)
 		w.Must(fsm.NodeDown{Node: node, Incarnation: w.epoch, Term: 1, Reason: "cut off"})
 		w.pass(20 * time.Second)
 		for _, id := range []string{"i1", "i2", "i3", nobodys} {
-			if w.runs(id) {
-				t.Errorf("%s still runs although it was lost and replaced", id)
-			}
+			w.wantRuns(id, false) // it was lost and replaced
 		}
 		w.want(t, "i1", fsm.Lost, fsm.Unknown)
 	})
@@ -201,20 +190,16 @@ func TestOrphansAreEnded(t *testing.T) {
 
 func TestARemovedNodeEndsWhatItRuns(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.Must(fsm.RemoveNode{Node: node})
 		w.pass(20 * time.Second)
-		if w.runs("i1") {
-			t.Error("it still runs although its node was removed")
-		}
+		w.wantRuns("i1", false)
 	})
 }
 
 func TestReportsSurviveAFailover(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
+		w.launchAndWait("i1", "i2")
 		w.set(func(c *cluster) { c.cut = fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader") })
 		w.driver.End("i1", driver.Exit{Known: true, Code: 1}, "")
 		w.setSick("i2", errSick)
@@ -247,17 +232,14 @@ func TestRefusedReportsAreKept(t *testing.T) {
 
 func TestAHealthThatComesLateDoesNotTouchADrain(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
-		w.launch("i1")
-		w.pass(time.Second)
+		w.launchAndWait("i1")
 		w.set(func(c *cluster) { c.cut = fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader") })
 		w.setSick("i1", errSick)
 		w.pass(20 * time.Second)
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}, Cause: "scale-in"})
 		w.set(func(c *cluster) { c.cut = nil })
 		w.pass(2500 * time.Millisecond)
-		if row := w.want(t, "i1", fsm.Draining, fsm.Unknown); row.Reason != "scale-in" {
-			t.Errorf("got the reason %q", row.Reason)
-		}
+		wantReason(t, w.want(t, "i1", fsm.Draining, fsm.Unknown), "scale-in")
 	})
 }
 

@@ -26,13 +26,12 @@ func TestARunEndsWhileItsNodeRestarts(t *testing.T) {
 			w.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/migrate"}}},
 				fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
 			w.pass(time.Second)
-			if w.restart(); exit == nil {
+			if w.shutDown(); exit == nil {
 				w.driver.EndAll()
 			} else {
 				w.driver.End("r1", *exit, "")
 			}
-			w.register()
-			w.start()
+			w.comeBack()
 			w.pass(time.Second)
 			if r := w.State().RunByInstance("r1"); r.State != want {
 				t.Errorf("after %+v the run is %s, want %s", exit, r.State, want)

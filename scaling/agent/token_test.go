@@ -10,8 +10,7 @@ import (
 
 func TestAnInstanceGetsATokenOfItsOwn(t *testing.T) {
 	inBubble(t, func(t *fsm.Template) { t.Environment = map[string]string{"A": "1"} }, func(w *world) {
-		w.launch("i1", "i2")
-		w.pass(time.Second)
+		w.launchAndWait("i1", "i2")
 		one, two := w.environment("i1"), w.environment("i2")
 		token := one["PACELINE_TOKEN"]
 		if !strings.HasPrefix(token, "pli_i1_") || len(token) != len("pli_i1_")+22 || one["A"] != "1" || token[7:] == two["PACELINE_TOKEN"][7:] {
@@ -26,9 +25,7 @@ func TestAnInstanceGetsATokenOfItsOwn(t *testing.T) {
 		}
 		// The next process of the node finds the instance running.
 		w.stop()
-		w.epoch++
-		w.register()
-		w.start()
+		w.comeBack()
 		w.pass(time.Minute)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		if !valid() {
@@ -41,8 +38,7 @@ func TestAnInstanceGetsATokenOfItsOwn(t *testing.T) {
 func TestATemplatesTokenStays(t *testing.T) {
 	for _, name := range []string{"PACELINE_TOKEN", "PACELINE_TOKEN_FILE"} {
 		inBubble(t, func(t *fsm.Template) { t.Environment = map[string]string{name: "given"} }, func(w *world) {
-			w.launch("i1")
-			w.pass(time.Second)
+			w.launchAndWait("i1")
 			if env := w.environment("i1"); len(env) != 1 || env[name] != "given" {
 				t.Errorf("%s: got %q", name, env)
 			}
