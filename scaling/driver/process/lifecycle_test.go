@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -22,28 +21,34 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
-// intentOnly makes an instance's record look as it does when the node dies
-// between the start and the note of the pid.
-func (n *node) intentOnly(t *testing.T, id string) {
+// editRecord changes the record of an instance on the disk.
+func (n *node) editRecord(t *testing.T, id string, edit func(rec map[string]any)) {
 	t.Helper()
 	path := filepath.Join(n.cfg.Dir, id, "state.json")
 	b, err := os.ReadFile(path)
 	must(t, err)
 	var rec map[string]any
 	must(t, json.Unmarshal(b, &rec))
-	rec["step"] = "intent"
-	delete(rec, "pid")
-	delete(rec, "start")
-	if b, err = json.Marshal(rec); err != nil {
-		t.Fatal(err)
-	}
+	edit(rec)
+	b, err = json.Marshal(rec)
+	must(t, err)
 	must(t, os.WriteFile(path, b, 0o600))
+}
+
+// intentOnly makes an instance's record look as it does when the node dies
+// between the start and the note of the pid.
+func (n *node) intentOnly(t *testing.T, id string) {
+	t.Helper()
+	n.editRecord(t, id, func(rec map[string]any) {
+		rec["step"] = "intent"
+		delete(rec, "pid")
+		delete(rec, "start")
+	})
 }
 
 func TestAnIntentWithoutPIDFindsItsProcess(t *testing.T) {
 	n := open(t)
-	first := n.run(t, sample("a", "serve"))
-	n.output(t, "a", "hello")
+	first := n.serve(t, "a")
 	must(t, n.Close())
 	n.intentOnly(t, "a")
 	n.reopen(t)
@@ -51,16 +56,14 @@ func TestAnIntentWithoutPIDFindsItsProcess(t *testing.T) {
 	if st.PID != first.PID || !st.Adopted || st.Address != first.Address {
 		t.Errorf("got %+v, want the process %+v", st, first)
 	}
-	end, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 20 * time.Second})
-	if err != nil || end.Phase != driver.Ended || lives(first.PID) {
-		t.Errorf("not stopped: %+v, %v", end, err)
+	if end := n.stop(t, "a"); end.Phase != driver.Ended || lives(first.PID) {
+		t.Errorf("not stopped: %+v", end)
 	}
 }
 
 func TestAnUnreadableRecordFindsItsProcess(t *testing.T) {
 	n := open(t)
-	first := n.run(t, sample("a", "serve"))
-	n.output(t, "a", "hello")
+	first := n.serve(t, "a")
 	must(t, n.Close())
 	must(t, os.Truncate(filepath.Join(n.cfg.Dir, "a", "state.json"), 0))
 	n.reopen(t)
@@ -77,15 +80,14 @@ func TestAnIntentWithoutProcessHasEnded(t *testing.T) {
 	must(t, syscall.Kill(st.PID, syscall.SIGKILL))
 	drivertest.Eventually(t, "the process is gone", func() bool { return !lives(st.PID) })
 	n.reopen(t)
-	end, err := n.Wait(t.Context(), "a")
-	if err != nil || end.Phase != driver.Ended {
-		t.Fatalf("got %+v, %v", end, err)
+	end := n.wait(t, "a")
+	if end.Phase != driver.Ended {
+		t.Fatalf("got %+v", end)
 	}
 	if !strings.Contains(end.Reason(), "gone when the node came back") {
 		t.Errorf("got the reason %q", end.Reason())
 	}
-	_, err = n.Start(t.Context(), sample("a", "serve"))
-	if fsm.KindOf(err) != fsm.Conflict {
+	if _, err := n.Start(t.Context(), sample("a", "serve")); fsm.KindOf(err) != fsm.Conflict {
 		t.Errorf("it may have run, and was started again: %v", err)
 	}
 }
@@ -113,19 +115,13 @@ func startAfter(t *testing.T, tick float64) *exec.Cmd {
 func TestARecycledPIDIsNotAdoptedNorKilled(t *testing.T) {
 	n := open(t)
 	n.run(t, sample("a", "exit"))
-	if _, err := n.Wait(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
+	n.wait(t, "a")
 	must(t, n.Close())
-	path := filepath.Join(n.cfg.Dir, "a", "state.json")
-	b, err := os.ReadFile(path)
-	must(t, err)
-	var rec map[string]any
-	_ = json.Unmarshal(b, &rec)
-	other := startAfter(t, rec["start"].(float64))
-	rec["step"], rec["pid"] = "started", other.Process.Pid
-	b, _ = json.Marshal(rec)
-	must(t, os.WriteFile(path, b, 0o600))
+	var other *exec.Cmd
+	n.editRecord(t, "a", func(rec map[string]any) {
+		other = startAfter(t, rec["start"].(float64))
+		rec["step"], rec["pid"] = "started", other.Process.Pid
+	})
 	n.reopen(t)
 	if st, _, _ := driver.Find(t.Context(), n, "a"); st.Phase != driver.Ended {
 		t.Errorf("adopted a stranger: %+v", st)
@@ -144,7 +140,7 @@ func TestAnEmptiedDirectoryLeavesNoProcess(t *testing.T) {
 	must(t, n.Close())
 	must(t, os.RemoveAll(n.cfg.Dir))
 	n.reopen(t)
-	eventually(t, "the end of the forgotten process", func() bool { return !lives(gone.PID) })
+	drivertest.Eventually(t, "the end of the forgotten process", func() bool { return !lives(gone.PID) })
 	if !lives(stays.PID) {
 		t.Error("the process of another driver was ended")
 	}
@@ -154,13 +150,7 @@ func TestAnotherBootHasNoProcesses(t *testing.T) {
 	n := open(t)
 	st := n.run(t, sample("a", "serve"))
 	must(t, n.Close())
-	path := filepath.Join(n.cfg.Dir, "a", "state.json")
-	b, _ := os.ReadFile(path)
-	var rec map[string]any
-	_ = json.Unmarshal(b, &rec)
-	rec["boot"] = "another"
-	b, _ = json.Marshal(rec)
-	must(t, os.WriteFile(path, b, 0o600))
+	n.editRecord(t, "a", func(rec map[string]any) { rec["boot"] = "another" })
 	n.reopen(t)
 	end, _, _ := driver.Find(t.Context(), n, "a")
 	if end.Phase != driver.Ended || !strings.Contains(end.Reason(), "the machine or container was restarted") {
@@ -173,13 +163,11 @@ func TestAnotherBootHasNoProcesses(t *testing.T) {
 
 func TestTheExitOfAnAdoptedProcessIsNoticed(t *testing.T) {
 	n := open(t)
-	st := n.run(t, sample("a", "serve"))
-	n.output(t, "a", "hello")
+	st := n.serve(t, "a")
 	n.reopen(t)
 	must(t, syscall.Kill(st.PID, syscall.SIGKILL))
-	end, err := n.Wait(t.Context(), "a")
-	if err != nil || end.Phase != driver.Ended {
-		t.Errorf("got %+v, %v", end, err)
+	if end := n.wait(t, "a"); end.Phase != driver.Ended {
+		t.Errorf("got %+v", end)
 	}
 }
 
@@ -214,9 +202,8 @@ func TestAProcessOutlivesItsNode(t *testing.T) {
 	if st.PID != pid || !st.Adopted {
 		t.Errorf("got %+v, want an adopted process %d", st, pid)
 	}
-	end, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 20 * time.Second})
-	if err != nil || end.Phase != driver.Ended || lives(pid) {
-		t.Errorf("got %+v, %v", end, err)
+	if end := n.stop(t, "a"); end.Phase != driver.Ended || lives(pid) {
+		t.Errorf("got %+v", end)
 	}
 }
 
@@ -251,17 +238,11 @@ func TestAllThatAnInstanceStartedEndsWithIt(t *testing.T) {
 		args []string
 		end  func(t *testing.T, n *node)
 	}{
-		{"when it is stopped", nil, func(t *testing.T, n *node) {
-			if _, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 20 * time.Second}); err != nil {
-				t.Fatal(err)
-			}
-		}},
+		{"when it is stopped", nil, func(t *testing.T, n *node) { n.stop(t, "a") }},
 		{"when it ends by itself", []string{"leave"}, func(*testing.T, *node) {}},
 		{"when it is stopped after an adoption", nil, func(t *testing.T, n *node) {
 			n.reopen(t)
-			if _, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 20 * time.Second}); err != nil {
-				t.Fatal(err)
-			}
+			n.stop(t, "a")
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -272,12 +253,10 @@ func TestAllThatAnInstanceStartedEndsWithIt(t *testing.T) {
 				pids = children(n.output(t, "a", "hello"))
 			}
 			c.end(t, n)
-			if _, err := n.Wait(t.Context(), "a"); err != nil {
-				t.Fatal(err)
-			}
+			n.wait(t, "a")
 			for _, pid := range children(n.output(t, "a", "child")) {
 				// The kernel takes a moment to end what was killed.
-				eventually(t, fmt.Sprintf("the end of child %d of %v", pid, pids), func() bool { return !lives(pid) })
+				drivertest.Eventually(t, fmt.Sprintf("the end of child %d of %v", pid, pids), func() bool { return !lives(pid) })
 			}
 		})
 	}
@@ -287,12 +266,9 @@ func TestAllThatAnInstanceStartedEndsWithIt(t *testing.T) {
 // machine: what carries the name of an instance is not enough to end it.
 func TestAnotherDriversInstanceOfTheSameNameIsNotTouched(t *testing.T) {
 	a, b := open(t), open(t)
-	other := a.run(t, sample("a", "serve"))
-	a.output(t, "a", "hello")
+	other := a.serve(t, "a")
 	b.run(t, sample("a", "exit"))
-	if _, err := b.Wait(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
+	b.wait(t, "a")
 	if !lives(other.PID) {
 		t.Error("one driver ended an instance of the other")
 	}

@@ -3,6 +3,7 @@
 package process_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -271,7 +272,7 @@ func TestExecChecks(t *testing.T) {
 	if err := n.Exec(t.Context(), "a", nil); fsm.KindOf(err) != fsm.Invalid {
 		t.Errorf("got %v", err)
 	}
-	ctx, cancel := contextWithLimit(t, 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := n.Exec(ctx, "a", []string{slow}); err == nil || !strings.Contains(err.Error(), "did not end in time") {
 		t.Errorf("got %v", err)
@@ -287,7 +288,7 @@ func TestCgroups(t *testing.T) {
 		t.Skipf("no limits on this machine: %s", st.Limits)
 	}
 	t.Logf("limits: %s", st.Limits)
-	ctx, cancel := contextWithLimit(t, 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	end, err := n.Wait(ctx, "a")
 	if err != nil {
@@ -301,9 +302,7 @@ func TestCgroups(t *testing.T) {
 	n.run(t, s)
 	groups := n.groupsOf(t, "b")
 	pids := children(n.output(t, "b", "hello"))
-	if _, err := n.Stop(t.Context(), "b", driver.StopSpec{Term: 1, Timeout: 20 * time.Second}); err != nil {
-		t.Fatal(err)
-	}
+	n.stop(t, "b")
 	for _, pid := range pids {
 		if lives(pid) {
 			t.Errorf("child %d still lives", pid)

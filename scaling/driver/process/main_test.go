@@ -213,6 +213,30 @@ func (n *node) run(t *testing.T, s driver.Spec) driver.Status {
 	return st
 }
 
+// serve starts an instance that runs until it is stopped, and waits for its greeting.
+func (n *node) serve(t *testing.T, id string) driver.Status {
+	t.Helper()
+	st := n.run(t, sample(id, "serve"))
+	n.output(t, id, "hello")
+	return st
+}
+
+// wait returns when an instance has ended.
+func (n *node) wait(t *testing.T, id string) driver.Status {
+	t.Helper()
+	end, err := n.Wait(t.Context(), id)
+	must(t, err)
+	return end
+}
+
+// stop ends an instance in order.
+func (n *node) stop(t *testing.T, id string) driver.Status {
+	t.Helper()
+	end, err := n.Stop(t.Context(), id, driver.StopSpec{Term: 1, Timeout: 20 * time.Second})
+	must(t, err)
+	return end
+}
+
 // output returns the log of an instance once it contains some text.
 func (n *node) output(t *testing.T, id, text string) string {
 	t.Helper()

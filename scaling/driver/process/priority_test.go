@@ -55,8 +55,7 @@ func TestInstancesAreNicer(t *testing.T) {
 	// It is the node's equal until the node has seen it start.
 	must(t, os.WriteFile(check, []byte("#!/bin/sh\nfor i in $(seq 100); do test \"$(nice)\" = \"$1\" && exit; sleep 0.1; done; exit 1\n"), 0o755))
 	n := open(t, func(c *process.Config) { c.Allow = []string{base + "/"} })
-	n.run(t, sample("a", "serve"))
-	n.output(t, "a", "hello")
+	n.serve(t, "a")
 	if got := threadNices(n.pid(t, "a")); !slices.Equal(got, []int{behind()}) {
 		t.Errorf("the instance has %v, want %d", got, behind())
 	}
@@ -69,8 +68,7 @@ func TestInstancesAreNicer(t *testing.T) {
 // version has started: beside the node, and as its equal.
 func TestAnAdoptedInstanceIsPutBehindTheNode(t *testing.T) {
 	n := open(t)
-	n.run(t, sample("a", "serve"))
-	n.output(t, "a", "hello")
+	n.serve(t, "a")
 	pid := n.pid(t, "a")
 	if err := unix.Setpriority(unix.PRIO_PGRP, pid, own()); err != nil {
 		t.Skipf("this user cannot make it an equal: %v", err)

@@ -59,9 +59,7 @@ func TestOrphansOfAContainerAreReaped(t *testing.T) {
 	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
 	n := open(t)
 	n.run(t, sample("a", "family", "leave"))
-	if _, err := n.Wait(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
+	n.wait(t, "a")
 	pids := children(n.output(t, "a", "child"))
 	if len(pids) != 3 {
 		t.Fatalf("got the children %v", pids)

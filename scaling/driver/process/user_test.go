@@ -16,12 +16,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -191,9 +191,7 @@ func TestAWorkingDirectoryElsewhereEndsWithItsInstance(t *testing.T) {
 	if st := n.run(t, sample("a", "serve")); st.PID != first.PID {
 		t.Errorf("got %+v, want the process %d", st, first.PID)
 	}
-	if _, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 20 * time.Second}); err != nil {
-		t.Fatal(err)
-	}
+	n.stop(t, "a")
 	if _, err := os.Stat(outer); !os.IsNotExist(err) {
 		t.Errorf("%s is left: %v", outer, err)
 	}
@@ -243,9 +241,7 @@ func TestChecksOfEarlierVersionsKeepTheirRights(t *testing.T) {
 	must(t, os.Chmod(check, 0o700))
 	n := open(t, func(c *process.Config) { c.Allow = []string{check} })
 	n.run(t, sample("a", "exit"))
-	if _, err := n.Wait(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
+	n.wait(t, "a")
 	must(t, n.Close())
 	n.intentOnly(t, "a")
 	old := exec.Command(os.Args[0], helperArg, "serve")
@@ -270,7 +266,7 @@ func TestAnEmptiedDirectoryLeavesNoProcessElsewhere(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(outer) }) // nothing names it any more
 	must(t, errors.Join(n.Close(), os.RemoveAll(n.cfg.Dir)))
 	withoutCapabilities(t, func() { n.reopen(t) })
-	eventually(t, "the end of the forgotten process", func() bool { return !lives(st.PID) })
+	drivertest.Eventually(t, "the end of the forgotten process", func() bool { return !lives(st.PID) })
 }
 
 func TestAWorkingDirectoryIsMadeAgain(t *testing.T) {
@@ -355,13 +351,10 @@ func TestInstancesOfTheNodesUserAreAdopted(t *testing.T) {
 	if err := n.Exec(t.Context(), "old", []string{"/usr/bin/true"}); err != nil {
 		t.Errorf("its check cannot run any more: %v", err)
 	}
-	n.run(t, sample("new", "serve"))
-	n.output(t, "new", "hello")
-	if _, err := n.Stop(t.Context(), "old", driver.StopSpec{Term: 1, Timeout: 20 * time.Second}); err != nil {
-		t.Fatal(err)
-	}
+	n.serve(t, "new")
+	n.stop(t, "old")
 	for _, pid := range family {
-		eventually(t, fmt.Sprintf("the end of child %d", pid), func() bool { return !lives(pid) })
+		drivertest.Eventually(t, fmt.Sprintf("the end of child %d", pid), func() bool { return !lives(pid) })
 	}
 }
 
