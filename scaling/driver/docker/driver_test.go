@@ -44,12 +44,10 @@ func TestContainerIsConfined(t *testing.T) {
 	s := app("a", "")
 	for network, says := range map[string]string{"host": "of type host", "other": "--docker-allow-network"} {
 		s.SecurityGroups = []string{network}
-		_, err = n.Start(t.Context(), s)
-		wantError(t, err, fsm.Forbidden, says)
+		n.refuses(t, s, fsm.Forbidden, says)
 	}
 	s.SecurityGroups, s.Files, s.Resources = []string{"bridge", own}, map[string][]byte{"db.key": []byte("canary")}, fsm.Resources{CPU: 0.5, MemoryMiB: 128, StorageGiB: 20}
-	st, err := n.Start(t.Context(), s)
-	must(t, err)
+	st := n.run(t, s)
 	serves(t, st)
 	found, err := ask("GET", "/containers/"+n.nameOf("a")+"/json", nil)
 	for _, want := range []string{`"User":"65534:65534"`, `"CapAdd":null`, `"CapDrop":["ALL"]`, "no-new-privileges", `"NanoCpus":500000000`, `"` + own + `":{`, `"RW":false`} {
@@ -62,8 +60,7 @@ func TestContainerIsConfined(t *testing.T) {
 
 	twin := app("b", "")
 	twin.Port = int(netip.MustParseAddrPort(st.Address).Port())
-	_, err = n.Start(t.Context(), twin)
-	wantError(t, err, fsm.Unavailable, "is in use")
+	n.refuses(t, twin, fsm.Unavailable, "is in use")
 
 	secrets, _ := filepath.Glob("/dev/shm/" + n.nameOf("a") + ".*")
 	_, err = ask("DELETE", "/containers/"+n.nameOf("a")+"?force=1", nil)
@@ -80,8 +77,7 @@ func TestOutOfMemory(t *testing.T) {
 		t.Skip("the engine cannot limit memory")
 	}
 	s.Resources.MemoryMiB = 64
-	_, err := n.Start(t.Context(), s)
-	must(t, err)
+	n.run(t, s)
 	if st, err := n.Wait(t.Context(), "a"); err != nil || !strings.Contains(st.Reason(), "out of memory") {
 		t.Errorf("%s, %v", st.Reason(), err)
 	}
@@ -89,14 +85,12 @@ func TestOutOfMemory(t *testing.T) {
 
 func TestEngineIsAwayAndRecordsAreLost(t *testing.T) {
 	n := open(t)
-	first, err := n.Start(t.Context(), app("a", ""))
-	must(t, err)
+	first := n.run(t, app("a", ""))
 	socket := n.cfg.Socket
 	n.cfg.Socket += ".absent"
 	n.reopen(t)
-	_, err = n.Start(t.Context(), app("b", ""))
-	wantError(t, err, fsm.Unavailable, "does not answer")
-	_, err = n.Wait(t.Context(), "a")
+	n.refuses(t, app("b", ""), fsm.Unavailable, "does not answer")
+	_, err := n.Wait(t.Context(), "a")
 	wantError(t, err, fsm.Unavailable, "does not answer")
 	isKnown := func() bool {
 		st, _, _ := driver.Find(t.Context(), n, "a")
@@ -124,12 +118,11 @@ func TestEngineIsAwayAndRecordsAreLost(t *testing.T) {
 
 func TestEndWithTheEngineBlamesTheNode(t *testing.T) {
 	n := open(t)
-	_, err := n.Start(t.Context(), app("a", "exit"))
-	must(t, err)
+	n.run(t, app("a", "exit"))
 	socket := n.cfg.Socket
 	n.cfg.Socket = filepath.Join(t.TempDir(), "s")
 	n.reopen(t)
-	_, err = n.Wait(t.Context(), "a")
+	_, err := n.Wait(t.Context(), "a")
 	wantError(t, err, fsm.Unavailable, "does not answer")
 	_, err = ask("POST", "/containers/"+n.nameOf("a")+"/wait", nil)
 	must(t, err)
@@ -150,18 +143,15 @@ func TestDigestOutlivesItsTag(t *testing.T) {
 	t.Cleanup(func() { _, _ = ask("DELETE", "/images/"+own+"/moved:paceline-"+digest, nil) })
 	_, err = ask("DELETE", "/images/"+own+"/moved", nil)
 	must(t, err)
-	_, err = n.Start(t.Context(), s)
-	must(t, err)
+	n.run(t, s)
 
 	s.ID, s.Image = "b", registry+"allowed@sha256:"+digest
-	_, err = n.Start(t.Context(), s)
-	wantError(t, err, fsm.NotFound, "does not exist")
+	n.refuses(t, s, fsm.NotFound, "does not exist")
 	_, err = n.Resolve(t.Context(), registry+"absent")
 	wantError(t, err, fsm.NotFound, "does not exist")
 	_, err = n.Resolve(t.Context(), "127.0.0.1:1/down")
 	wantError(t, err, fsm.Unavailable, "refused")
-	_, err = n.Start(t.Context(), driver.Spec{ID: "c", Image: own + "/app"})
-	wantError(t, err, fsm.Invalid, "command specified")
+	n.refuses(t, driver.Spec{ID: "c", Image: own + "/app"}, fsm.Invalid, "command specified")
 }
 
 func TestArchiveIsLoadedOnceAndWithoutItsTags(t *testing.T) {
@@ -169,8 +159,7 @@ func TestArchiveIsLoadedOnceAndWithoutItsTags(t *testing.T) {
 	layer, _ := appLayer()
 	dir := saved(t, layer)
 	for _, id := range []string{"a", "b"} {
-		st, err := n.Start(t.Context(), driver.Spec{ID: id, ArtifactDir: dir})
-		must(t, err)
+		st := n.run(t, driver.Spec{ID: id, ArtifactDir: dir})
 		serves(t, st)
 		must(t, os.RemoveAll(filepath.Join(dir, "layer.tar")))
 	}
@@ -210,13 +199,10 @@ func TestBadArchives(t *testing.T) {
 	} {
 		dir := saved(t, layer)
 		must(t, os.WriteFile(filepath.Join(dir, c.file), []byte(c.content), 0o600))
-		_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: dir})
-		wantError(t, err, c.kind, c.says)
+		n.refuses(t, driver.Spec{ID: "a", ArtifactDir: dir}, c.kind, c.says)
 	}
-	_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: "shop:2"})
-	wantError(t, err, fsm.Invalid, "has no image shop:2")
-	_, err = n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: own + "/victim"})
-	wantError(t, err, fsm.Unavailable, "no space left")
+	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: "shop:2"}, fsm.Invalid, "has no image shop:2")
+	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: own + "/victim"}, fsm.Unavailable, "no space left")
 }
 
 // The agent blames the node for an instance that it finds ended, and the version for one that ends later.
@@ -251,8 +237,6 @@ func TestArchiveCannotBorrowALoadedImage(t *testing.T) {
 	whole, hollow := saved(t, layerOf("a", nil)), t.TempDir()
 	must(t, os.CopyFS(hollow, os.DirFS(whole)))
 	must(t, os.Truncate(filepath.Join(hollow, "layer.tar"), 0))
-	_, err := n.Start(t.Context(), driver.Spec{ID: "a", ArtifactDir: whole})
-	wantError(t, err, fsm.Invalid, "processor loaded")
-	_, err = n.Start(t.Context(), driver.Spec{ID: "b", ArtifactDir: hollow})
-	wantError(t, err, fsm.Invalid, "does not match its digest")
+	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: whole}, fsm.Invalid, "processor loaded")
+	n.refuses(t, driver.Spec{ID: "b", ArtifactDir: hollow}, fsm.Invalid, "does not match its digest")
 }

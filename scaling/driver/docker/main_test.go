@@ -149,6 +149,20 @@ func (n *node) reopen(t *testing.T) driver.Driver {
 	return n.Driver
 }
 
+func (n *node) run(t *testing.T, s driver.Spec) driver.Status {
+	t.Helper()
+	st, err := n.Start(t.Context(), s)
+	must(t, err)
+	return st
+}
+
+// refuses checks the error of a start.
+func (n *node) refuses(t *testing.T, s driver.Spec, kind fsm.Kind, says string) {
+	t.Helper()
+	_, err := n.Start(t.Context(), s)
+	wantError(t, err, kind, says)
+}
+
 // listen serves a handler on a port or a socket, and returns the address.
 func listen(t *testing.T, network, address string, h http.HandlerFunc) string {
 	l, err := net.Listen(network, address)
