@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"testing"
-	"testing/synctest"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
@@ -12,10 +11,7 @@ import (
 // Each node tells of its own copy. A dead one is absent, and a deleted value is none.
 func TestCopies(t *testing.T) {
 	for _, replication := range []string{"", fsm.Multi} {
-		synctest.Test(t, func(t *testing.T) {
-			w := storetest.New(t, nil, "n1", "n2", "n3")
-			defer w.Close()
-			w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards, Replication: replication}})
+		inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replication: replication}, func(t *testing.T, w *storetest.World) {
 			s := w.Nodes()["n1"].Store
 			v, err := s.Put(t.Context(), "orders", "k", make([]byte, 1000), 0, nil)
 			if err != nil {

@@ -2,10 +2,8 @@ package store_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
@@ -14,10 +12,7 @@ import (
 // TestFreeze reads a shard as it was, whatever is written later, and none from a node that does not lead it, or that counts
 // the shards differently.
 func TestFreeze(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards}})
+	inWorld(t, 2, orders, func(t *testing.T, w *storetest.World) {
 		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
 		put := func(key, value string, ttl time.Duration) {
 			if _, err := w.Nodes()["n1"].Store.Put(t.Context(), "orders", key, []byte(value), ttl, nil); err != nil {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -13,26 +12,11 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
-func putAll(t *testing.T, w *storetest.World, node, keyspace string) {
-	t.Helper()
-	for n := range 50 {
-		w.Until("a write to "+keyspace, func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-			defer cancel()
-			_, err := w.Nodes()[node].Store.Put(ctx, keyspace, fmt.Sprint(n), []byte("v"), 0, nil)
-			return err == nil
-		})
-	}
-}
-
 // TestRecoverInMemory recovers a keyspace from its last replica, which was out of sync: its values stay.
 func TestRecoverInMemory(t *testing.T) {
 	for _, inMemory := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			w := storetest.New(t, nil, "n1", "n2", "n3")
-			defer w.Close()
-			w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: shards, InMemory: inMemory}})
-			putAll(t, w, "n1", "carts")
+		inWorld(t, 3, fsm.Keyspace{Name: "carts", Shards: shards, InMemory: inMemory}, func(t *testing.T, w *storetest.World) {
+			putAll(t, w, "n1", "carts", 50)
 			w.Until("all", func() bool { return settled(w, "carts", "n1") })
 			time.Sleep(time.Second) //archtest:ok virtual time
 			st := w.State()
@@ -68,19 +52,14 @@ func TestRecoverInMemory(t *testing.T) {
 
 // TestNewLeaderLives loses all replicas of a shard in memory: it begins anew on a node that is up.
 func TestNewLeaderLives(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: shards, InMemory: true}})
-		putAll(t, w, "n1", "carts")
+	inWorld(t, 3, fsm.Keyspace{Name: "carts", Shards: shards, InMemory: true}, func(t *testing.T, w *storetest.World) {
+		putAll(t, w, "n1", "carts", 50)
 		w.Until("all", func() bool { return settled(w, "carts", "n1") })
 		w.Kill("n1") // for ever
 		w.Until("n1 is out", func() bool {
 			s1, _ := w.State().StoreOn("n1")
 			for n := range 50 {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				_, _ = w.Nodes()["n2"].Store.Put(ctx, "carts", fmt.Sprint(n), []byte("v"), 0, nil)
-				cancel()
+				_ = putWithin(t, time.Second, w.Nodes()["n2"], "carts", fmt.Sprint(n), "v")
 			}
 			return !slices.ContainsFunc(w.State().ReplicasOf("carts"), func(r fsm.Replicas) bool { return slices.Contains(r.InSync, s1.Number) })
 		})
@@ -105,10 +84,7 @@ func TestNewLeaderLives(t *testing.T) {
 
 // TestCutOffCache writes to a cache on a node that is cut off, after another one has taken over: nothing is acknowledged.
 func TestCutOffCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "cache", Shards: shards, InMemory: true, Replicas: 1}})
+	inWorld(t, 2, fsm.Keyspace{Name: "cache", Shards: shards, InMemory: true, Replicas: 1}, func(t *testing.T, w *storetest.World) {
 		w.Until("all", func() bool { return settled(w, "cache", "n1") && settled(w, "cache", "n2") })
 		time.Sleep(time.Second) //archtest:ok virtual time
 		n1 := w.Nodes()["n1"]

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -28,10 +27,7 @@ func same(w *storetest.World, written map[string]string) bool {
 
 // TestMulti writes and deletes at every node, while one is down, is back, and another joins. All nodes answer the same in the end.
 func TestMulti(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3", "n4")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: shards, Replicas: 3, Replication: fsm.Multi}})
+	inWorld(t, 4, fsm.Keyspace{Name: "carts", Shards: shards, Replicas: 3, Replication: fsm.Multi}, func(t *testing.T, w *storetest.World) {
 		written := map[string]string{}
 		write := func(names ...string) {
 			t.Helper()
@@ -79,10 +75,7 @@ func TestMulti(t *testing.T) {
 
 // TestMultiOffers checks what a keyspace to which all replicas write refuses, and that values expire everywhere.
 func TestMultiOffers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: shards, Replication: fsm.Multi}})
+	inWorld(t, 3, fsm.Keyspace{Name: "carts", Shards: shards, Replication: fsm.Multi}, func(t *testing.T, w *storetest.World) {
 		s := w.Nodes()["n1"].Store
 		for what, f := range map[string]func() (store.Value, error){
 			"a conditional put":    func() (store.Value, error) { return s.Put(t.Context(), "carts", "k", nil, 0, new(uint64)) },

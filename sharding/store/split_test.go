@@ -112,9 +112,9 @@ func TestNoSplit(t *testing.T) {
 				}
 			}
 		}
-		orders, _ := w.State().Keyspaces.Get("orders")
+		k, _ := w.State().Keyspaces.Get("orders")
 		for _, node := range w.Nodes() {
-			if _, err := node.Call(t.Context(), "n1", "shard-hold", fmt.Append(nil, orders.ID)); err != nil {
+			if _, err := node.Call(t.Context(), "n1", "shard-hold", fmt.Append(nil, k.ID)); err != nil {
 				t.Fatal(err)
 			}
 		}

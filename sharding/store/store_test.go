@@ -15,6 +15,35 @@ import (
 
 const shards = 16
 
+var orders = fsm.Keyspace{Name: "orders", Shards: shards}
+
+// inWorld runs a test in virtual time, with a keyspace on up to four nodes: n1, n2 and so on.
+func inWorld(t *testing.T, nodes int, k fsm.Keyspace, test func(*testing.T, *storetest.World)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, nil, []string{"n1", "n2", "n3", "n4"}[:nodes]...)
+		defer w.Close()
+		w.Must(fsm.PutKeyspace{Keyspace: k})
+		test(t, w)
+	})
+}
+
+func putWithin(t *testing.T, limit time.Duration, n *storetest.Node, keyspace, key, value string) error {
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	_, err := n.Store.Put(ctx, keyspace, key, []byte(value), 0, nil)
+	return err
+}
+
+// putAll writes "secret" to a number of keys.
+func putAll(t *testing.T, w *storetest.World, node, keyspace string, keys int) {
+	t.Helper()
+	for n := range keys {
+		w.Until("a write to "+keyspace, func() bool { // its leader may not know yet who is in sync
+			return putWithin(t, 5*time.Second, w.Nodes()[node], keyspace, fmt.Sprint(n), "secret") == nil
+		})
+	}
+}
+
 // settled reports whether all shards are where they should be, and a node leads some.
 func settled(w *storetest.World, keyspace, node string) bool {
 	s := w.State()
@@ -30,18 +59,12 @@ func settled(w *storetest.World, keyspace, node string) bool {
 // TestStoreFollowsTheFleet writes while a node joins, one dies and one comes back. Every
 // acknowledged value is read in the end.
 func TestStoreFollowsTheFleet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards}})
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
 		written := map[string]string{}
 		write := func(from string, n int) {
 			for i := range n {
-				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				key, value := fmt.Sprintf("k%d", i), fmt.Sprintf("%s %d %d", from, i, len(written))
-				_, err := w.Nodes()[from].Store.Put(ctx, "orders", key, []byte(value), 0, nil)
-				cancel()
-				if err != nil {
+				if err := putWithin(t, 5*time.Second, w.Nodes()[from], "orders", key, value); err != nil {
 					t.Fatalf("%s: %v", key, err)
 				}
 				written[key] = value
@@ -91,10 +114,7 @@ func TestStoreFollowsTheFleet(t *testing.T) {
 
 // TestHandOver ends a node in order: others lead its shards before, and its writes go on.
 func TestHandOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards}})
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
 		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -112,10 +132,7 @@ func TestHandOver(t *testing.T) {
 
 // TestWeakReads reads from each replica, and finds what was written before the age that it says.
 func TestWeakReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := storetest.New(t, nil, "n1", "n2", "n3", "n4")
-		defer w.Close()
-		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: shards}})
+	inWorld(t, 4, orders, func(t *testing.T, w *storetest.World) {
 		local := 0 // answers of replicas that do not lead
 		for n := range 20 {
 			w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "elsewhere", Incarnation: uint64(n + 1)}}) // no store looks at that
@@ -149,17 +166,6 @@ func TestInMemory(t *testing.T) {
 		defer w.Close()
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: shards, InMemory: true}})
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "cache", Shards: shards, InMemory: true, Replicas: 1}})
-		put := func(node, keyspace string) {
-			t.Helper()
-			for n := range 100 {
-				w.Until("a write to "+keyspace, func() bool { // its leader may not know yet who is in sync
-					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-					defer cancel()
-					_, err := w.Nodes()[node].Store.Put(ctx, keyspace, fmt.Sprint(n), []byte("secret"), 0, nil)
-					return err == nil
-				})
-			}
-		}
 		values := func(node, keyspace string) int {
 			t.Helper()
 			list, _, err := w.Nodes()[node].Store.List(t.Context(), keyspace, "", "", 1000)
@@ -168,8 +174,8 @@ func TestInMemory(t *testing.T) {
 			}
 			return len(list)
 		}
-		put("n1", "carts")
-		put("n1", "cache")
+		putAll(t, w, "n1", "carts", 100)
+		putAll(t, w, "n1", "cache", 100)
 		for _, name := range names { // a rolling restart
 			w.Start(name, w.Kill(name))
 			w.Until(name+" is ready", w.Nodes()[name].Store.CaughtUp)
@@ -181,8 +187,8 @@ func TestInMemory(t *testing.T) {
 			t.Errorf("%d values have survived their processes", n)
 		}
 		disk := w.Kill("n1")
-		put("n2", "cache")
-		put("n2", "carts")
+		putAll(t, w, "n2", "cache", 100)
+		putAll(t, w, "n2", "carts", 100)
 		w.Start("n1", disk)
 		w.Until("n1 is back", func() bool { return settled(w, "carts", "n1") })
 		disks := map[string]*storetest.Disk{}
@@ -204,6 +210,6 @@ func TestInMemory(t *testing.T) {
 		if n := values("n3", "carts"); n != 0 {
 			t.Errorf("%d values have survived all processes", n)
 		}
-		put("n1", "carts")
+		putAll(t, w, "n1", "carts", 100)
 	})
 }
