@@ -30,14 +30,8 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 	b.Helper()
 	nodes := startNodes(b, traffic)
 	c := nodes[0].Cluster()
-	must := func(cmd fsm.Command) {
-		b.Helper()
-		if _, err := c.Propose(b.Context(), cmd); err != nil {
-			b.Fatal(err)
-		}
-	}
-	must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand}})
-	must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MinSize: 10, Desired: 10, MaxSize: 10, Service: &fsm.Service{
+	propose(b, nodes, fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: fsm.SampleCommand}})
+	propose(b, nodes, fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MinSize: 10, Desired: 10, MaxSize: 10, Service: &fsm.Service{
 		Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable},
 	}}})
 	for _, err := range c.Watch(b.Context(), 0) {
@@ -153,24 +147,19 @@ func BenchmarkSessions(b *testing.B) {
 // each of them routes by it. The time begins when the change is acknowledged.
 func BenchmarkChange(b *testing.B) {
 	nodes := threeNodes(b, true)
-	c := nodes[0].Cluster()
-	old, _ := c.State().Groups.Get("web")
+	old, _ := nodes[0].Cluster().State().Groups.Get("web")
 	took := make([]time.Duration, 0, b.N)
 	client := http.Client{Timeout: time.Second}
 	defer client.CloseIdleConnections()
 	for k := range b.N {
 		g := *old
 		g.Service = &fsm.Service{PathPrefix: fmt.Sprint("/v", k)}
-		if _, err := c.Propose(b.Context(), fsm.PutGroup{Group: g}); err != nil {
-			b.Fatal(err)
-		}
+		propose(b, nodes, fsm.PutGroup{Group: g})
 		began := time.Now()
 		for _, n := range nodes {
 			for routed := false; !routed; {
 				resp, err := client.Get(fmt.Sprintf("http://%s/v%d", n.Traffic(), k))
-				if err != nil {
-					b.Fatal(err)
-				}
+				must(b, err)
 				_, _ = io.Copy(io.Discard, resp.Body)
 				_ = resp.Body.Close()
 				routed = resp.StatusCode != http.StatusNotFound // the instances do not exist: 502

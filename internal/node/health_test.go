@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -47,7 +48,7 @@ func clientOf(t *testing.T, n *node.Node) *client.Client {
 }
 
 // propose has the first node apply commands.
-func propose(t *testing.T, nodes []*node.Node, list ...fsm.Command) {
+func propose(t testing.TB, nodes []*node.Node, list ...fsm.Command) {
 	t.Helper()
 	for _, cmd := range list {
 		if _, err := nodes[0].Cluster().Propose(t.Context(), cmd); err != nil {
@@ -149,19 +150,16 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 
 func witnesses(t *testing.T, nodes []*node.Node) {
 	var asked, broken atomic.Int64
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	s := &http.Server{ReadHeaderTimeout: patience, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
 		if broken.Load() > 0 {
 			w.WriteHeader(http.StatusTeapot)
 		}
-	})}
-	go func() { _ = s.Serve(l) }()
-	defer s.Close() //nolint:errcheck // a test
+	}))
+	defer s.Close()
 	// After the first good answer nobody looks by itself: all further questions
 	// are those of witnesses.
-	check := fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/", Port: l.Addr().(*net.TCPAddr).Port, Interval: fsm.Duration(time.Hour)}
+	check := fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/", Port: s.Listener.Addr().(*net.TCPAddr).Port, Interval: fsm.Duration(time.Hour)}
 	propose(t, nodes, template("seen", check), group("seen", 3))
 	healthy := running(t, nodes[0], "seen", 3, fsm.Healthy)
 	full := (&fsm.Template{HealthCheck: &check}).CheckOrDefault()

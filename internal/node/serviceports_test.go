@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -35,23 +35,17 @@ func TestPortsOfServices(t *testing.T) {
 	eventually(t, "the node is registered, and knows all commands", func() bool {
 		return n.Cluster().State().Nodes.Len() == 1 && n.Cluster().State().Level() >= fsm.LevelTruth
 	})
-	c, err := client.New(client.Config{Endpoints: []string{n.API()}})
-	must(t, err)
+	c := clientOf(t, n)
 	defer c.Close()
-	if _, err := c.PutTemplate(t.Context(), fsm.Template{Name: "web", Driver: "process", Command: "@sample"}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = c.PutTemplate(t.Context(), fsm.Template{Name: "web", Driver: "process", Command: "@sample"})
+	must(t, err)
 	put := func(port int) error {
 		_, err := c.PutGroup(t.Context(), fsm.Group{
 			Name: "web", Template: "web", MaxSize: 1, Service: &fsm.Service{Listeners: []fsm.Listener{{Port: port}}},
 		})
 		return err
 	}
-	portOf := func(addr string) int {
-		a, err := net.ResolveTCPAddr("tcp", addr)
-		must(t, err)
-		return a.Port
-	}
+	portOf := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
 	for port, use := range map[int]string{
 		portOf(n.API()): "API", portOf(gossip): "gossip", portOf(n.Traffic()): "traffic",
 	} {
