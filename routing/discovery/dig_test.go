@@ -1,14 +1,11 @@
 package discovery_test
 
 import (
-	"fmt"
 	"net"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // dig asks as users do.
@@ -18,10 +15,7 @@ func TestDig(t *testing.T) {
 		t.Skip("dig is not installed")
 	}
 	c := newCluster()
-	c.Group("ten", nil)
-	for n := range 10 {
-		c.Run("ten", id(100+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
-	}
+	addTen(c)
 	s := serve(t, c)
 	host, port, _ := net.SplitHostPort(s.address)
 	dig := func(args ...string) string {

@@ -193,10 +193,7 @@ func TestSizes(t *testing.T) {
 		t.Errorf("%d of 20 answers begin differently", len(first))
 	}
 	// Additional records that do not fit are no reason to ask again.
-	c.Group("ten", nil)
-	for n := range 10 {
-		c.Run("ten", id(900+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
-	}
+	addTen(c)
 	m := s.ask(t, "udp", "ten.paceline.", dns.TypeSRV, edns(700))
 	if len(m.Answer) != 10 || m.Truncated || len(m.Extra) < 2 || len(m.Extra) > 10 {
 		t.Errorf("%d answers, %d additional, truncated %t", len(m.Answer), len(m.Extra), m.Truncated)
@@ -405,10 +402,7 @@ func TestLifecycle(t *testing.T) {
 
 func BenchmarkAnswer(b *testing.B) {
 	c := newCluster()
-	c.Group("ten", nil)
-	for n := range 10 {
-		c.Run("ten", id(100+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
-	}
+	addTen(c)
 	s, err := discovery.New(discovery.Config{Node: "n1", Cluster: c})
 	must(b, err)
 	for _, typ := range []uint16{dns.TypeA, dns.TypeSRV} {

@@ -39,6 +39,14 @@ func newCluster() *fsmtest.Cluster {
 	return c
 }
 
+// addTen adds the group ten, which has ten healthy endpoints.
+func addTen(c *fsmtest.Cluster) {
+	c.Group("ten", nil)
+	for n := range 10 {
+		c.Run("ten", id(900+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
+	}
+}
+
 func node(c *fsmtest.Cluster, name, api, weight string) {
 	c.Node(fsm.Node{Name: name, Labels: map[string]string{fsm.WeightLabel: weight}, API: api})
 }
