@@ -83,15 +83,10 @@ func BenchmarkLoad(b *testing.B) {
 }
 
 func benchPick(b *testing.B, cfg balance.Config, es []balance.Endpoint) {
-	s, err := balance.New(cfg, es)
-	if err != nil {
-		b.Fatal(err)
-	}
+	s := newSet(b, cfg, es)
 	for i := range s.Len() {
 		l := s.At(i).Load
-		for range 1 + i%7 {
-			l.Begin()
-		}
+		begin(l, 1+i%7)
 		l.Begin()
 		l.End(time.Hour, time.Duration(i%13+1)*time.Millisecond)
 	}

@@ -39,10 +39,7 @@ func remapOf(t *testing.T, es []balance.Endpoint, removed, sessions int) remap {
 			moved++
 		}
 	}
-	total := 0.0
-	for _, w := range shares(rest, true) {
-		total += w
-	}
+	total := sumOf(shares(rest, true))
 	m := remap{collateral: float64(moved) / float64(sessions-victims)}
 	for i, w := range shares(rest, true) {
 		m.after = max(m.after, float64(load[i])/float64(sessions)/(w/total))
@@ -110,14 +107,8 @@ func TestRemapRendezvousExactly(t *testing.T) {
 		es := endpoints(n, func(_ int, e *balance.Endpoint) { e.Weight = rapid.IntRange(1, 256).Draw(t, "weight") })
 		removed := rapid.IntRange(0, n-1).Draw(t, "removed")
 		rest := slices.Delete(slices.Clone(es), removed, removed+1)
-		before, err := balance.New(balance.Config{Policy: "hash"}, es)
-		if err != nil {
-			t.Fatal(err)
-		}
-		after, err := balance.New(balance.Config{Policy: "ip_hash"}, rest)
-		if err != nil {
-			t.Fatal(err)
-		}
+		before := newSet(t, balance.Config{Policy: "hash"}, es)
+		after := newSet(t, balance.Config{Policy: "ip_hash"}, rest)
 		for _, h := range rapid.SliceOfN(rapid.Uint64(), 50, 50).Draw(t, "hashes") {
 			a, b := before.Pick(&balance.Request{Hash: h}), after.Pick(&balance.Request{Hash: h})
 			if a != removed && es[a].Key != rest[b].Key {
@@ -167,15 +158,11 @@ func TestBoundedLoadIsKept(t *testing.T) {
 		})
 		cfg := balance.Config{Policy: "hash", BoundedLoadPercent: percent, SlowStart: time.Second}
 		cfg.ZoneAware, cfg.Zone, cfg.ZoneShare = rapid.Bool().Draw(t, "zones"), "a", 0.5
-		var s *balance.Set
 		var flying []*balance.Load
 		for range rapid.IntRange(1, 6).Draw(t, "sets") {
 			from := rapid.IntRange(0, n-1).Draw(t, "from")
 			current := es[from:rapid.IntRange(from+1, n).Draw(t, "to")]
-			var err error
-			if s, err = balance.New(cfg, current); err != nil {
-				t.Fatal(err)
-			}
+			s := newSet(t, cfg, current)
 			for range rapid.IntRange(0, 100).Draw(t, "requests") {
 				if len(flying) > 0 && rapid.IntRange(0, 2).Draw(t, "end") == 0 {
 					k := rapid.IntRange(0, len(flying)-1).Draw(t, "which")
@@ -211,9 +198,7 @@ func TestBoundedLoadKeepsAffinity(t *testing.T) {
 		plain := newSet(t, balance.Config{Policy: "hash"}, endpoints(n, nil))
 		bounded := newSet(t, balance.Config{Policy: "hash", BoundedLoadPercent: 125}, endpoints(n, nil))
 		for i := range n {
-			for range 10 {
-				bounded.At(i).Load.Begin()
-			}
+			begin(bounded.At(i).Load, 10)
 		}
 		for h := range uint64(1000) {
 			if a, b := plain.Pick(&balance.Request{Hash: h}), bounded.Pick(&balance.Request{Hash: h}); a != b {
@@ -221,9 +206,7 @@ func TestBoundedLoadKeepsAffinity(t *testing.T) {
 			}
 		}
 		home := plain.Pick(&balance.Request{Hash: 1})
-		for range 10 {
-			bounded.At(home).Load.Begin()
-		}
+		begin(bounded.At(home).Load, 10)
 		second := bounded.Pick(&balance.Request{Hash: 1})
 		for range 5 {
 			if i := bounded.Pick(&balance.Request{Hash: 1}); i != second || i == home {
@@ -288,9 +271,7 @@ func TestBoundedLoadOfMergedSets(t *testing.T) {
 	cfg.BoundedLoadPercent = 150
 	s := newSet(t, cfg, es)
 	for i := range es {
-		for range 10 {
-			es[i].Load.Begin()
-		}
+		begin(es[i].Load, 10)
 	}
 	for h := range uint64(200) {
 		if a, b := plain.Pick(&balance.Request{Hash: h}), s.Pick(&balance.Request{Hash: h}); a != b {

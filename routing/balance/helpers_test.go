@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	"github.com/pacelinehq/paceline/routing/balance"
 )
 
@@ -52,18 +54,19 @@ func tolerance(n int, p float64) float64 {
 	return l/3 + math.Sqrt(l*l/9+2*l*float64(n)*p*(1-p))
 }
 
+func sumOf[T int | float64](list []T) (sum T) {
+	for _, v := range list {
+		sum += v
+	}
+	return sum
+}
+
 // checkShares compares counts with their expected shares. slack is what the
 // policy may be off by design.
 func checkShares(t *testing.T, counts []int, want []float64, slack float64) {
 	t.Helper()
-	n := 0
-	for _, c := range counts {
-		n += c
-	}
-	sum := 0.0
-	for _, w := range want {
-		sum += w
-	}
+	n := sumOf(counts)
+	sum := sumOf(want)
 	for i, c := range counts {
 		p := want[i] / sum
 		if off := math.Abs(float64(c) - float64(n)*p); off > tolerance(n, p)+slack*float64(n) {
@@ -76,7 +79,7 @@ func checkShares(t *testing.T, counts []int, want []float64, slack float64) {
 // its weight: a turn is one entry of 65,537.
 const tableSlack = 2.0 / 65_537
 
-func newSet(t testing.TB, cfg balance.Config, es []balance.Endpoint) *balance.Set {
+func newSet(t rapid.TB, cfg balance.Config, es []balance.Endpoint) *balance.Set {
 	t.Helper()
 	s, err := balance.New(cfg, es)
 	if err != nil {
@@ -115,4 +118,11 @@ func shares(es []balance.Endpoint, weighted bool) []float64 {
 		}
 	}
 	return ws
+}
+
+// begin puts n more requests in flight.
+func begin(l *balance.Load, n int) {
+	for range n {
+		l.Begin()
+	}
 }

@@ -48,19 +48,14 @@ func allBut(i, n int) (rest []int32) {
 func TestLeastRequestsIsExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, balance.LeastScan).Draw(t, "endpoints")
-		s, err := balance.New(balance.Config{Policy: "least_requests"}, endpoints(n, func(_ int, e *balance.Endpoint) {
+		s := newSet(t, balance.Config{Policy: "least_requests"}, endpoints(n, func(_ int, e *balance.Endpoint) {
 			e.Weight = rapid.IntRange(1, 16).Draw(t, "weight")
 		}))
-		if err != nil {
-			t.Fatal(err)
-		}
 		var tried []int32
 		least := math.Inf(1)
 		cost := func(i int) float64 { return float64(s.At(i).Load.InFlight()) / float64(s.At(i).Weight) }
 		for i := range n {
-			for range rapid.IntRange(0, 20).Draw(t, "in flight") {
-				s.At(i).Load.Begin()
-			}
+			begin(s.At(i).Load, rapid.IntRange(0, 20).Draw(t, "in flight"))
 			if rapid.IntRange(0, 3).Draw(t, "was tried") == 0 {
 				tried = append(tried, int32(i))
 			} else {

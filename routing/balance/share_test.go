@@ -209,10 +209,7 @@ func TestLoadFollowsWeights(t *testing.T) {
 				continue
 			}
 			es := endpoints(n, func(i int, e *balance.Endpoint) { e.Weight = 1 << (i % 3) })
-			total := 0.0
-			for _, w := range shares(es, true) {
-				total += w
-			}
+			total := sumOf(shares(es, true))
 			s := newSet(t, balance.Config{Policy: p.name}, es)
 			for i, got := range steady(s, int(100*total), 0) {
 				if want := float64(100 * es[i].Weight); math.Abs(float64(got)-want) > 0.1*want {

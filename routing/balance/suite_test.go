@@ -35,10 +35,7 @@ func TestPickIsValid(t *testing.T) {
 					e.Weight = rapid.SampledFrom([]int{-1, 0, 1, 2, 100, 256}).Draw(t, "weight")
 					e.Since = time.Duration(rapid.IntRange(0, 200).Draw(t, "since"))
 				})
-				s, err := balance.New(cfg, es)
-				if err != nil {
-					t.Fatal(err)
-				}
+				s := newSet(t, cfg, es)
 				var tried []int32
 				if rapid.Bool().Draw(t, "tried") {
 					tried = rapid.SliceOfN(rapid.Int32Range(-2, int32(n)+1), 0, 2*n).Draw(t, "tried")
@@ -76,12 +73,7 @@ func TestTriedInALargeSet(t *testing.T) {
 		t.Run(p.name, func(t *testing.T) {
 			s := newSet(t, balance.Config{Policy: p.name}, endpoints(n, nil))
 			for _, left := range []int32{0, 511, n - 1} {
-				var tried []int32
-				for i := range int32(n) {
-					if i != left {
-						tried = append(tried, i)
-					}
-				}
+				tried := allBut(int(left), n)
 				for h := range uint64(5) {
 					if i := s.Pick(&balance.Request{Hash: h, Tried: tried}); i != int(left) {
 						t.Errorf("picked %d when only %d is left", i, left)

@@ -16,10 +16,7 @@ func TestTurnsAreExact(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				ws := rapid.SliceOfN(rapid.SampledFrom([]int{1, 2, 3, 4, 5, 12, 60, 256}), 1, 12).Draw(t, "weights")
 				es := weights(ws...)
-				s, err := balance.New(balance.Config{Policy: p.name}, es)
-				if err != nil {
-					t.Fatal(err)
-				}
+				s := newSet(t, balance.Config{Policy: p.name}, es)
 				turns, round := turnsOf(es, p.weighted)
 				last := make([]int, len(es))
 				counts := make([]int, len(es))
