@@ -49,7 +49,7 @@ func TestWrites(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			// What is there already is what came with the head.
 			r := reading("GET / HTTP/1.1\r\nHost: a\r\n\r\n"+c.in, false, http1.Limits{})
-			noError(t, r.ReadRequest(new(http1.Request)))
+			must(t, r.ReadRequest(new(http1.Request)))
 			var w writes
 			_, err := r.CopyBody(&w, c.kind, c.length, c.o)
 			if err != nil && c.name != "a chunk that waits" {
@@ -73,10 +73,10 @@ func TestLargeBodies(t *testing.T) {
 	for b := body; len(b) > 0; {
 		n := min(len(b), 1+rand.N(70_000))
 		_, err := w.Write(b[:n])
-		noError(t, err)
+		must(t, err)
 		b = b[n:]
 	}
-	noError(t, w.Close())
+	must(t, w.Close())
 	chunks.WriteString("\r\n")
 	for _, headSize := range []int{0, 10, 16 << 10, 16<<10 + 1, 100_000} {
 		for _, rechunk := range []bool{false, true} {
@@ -86,14 +86,14 @@ func TestLargeBodies(t *testing.T) {
 				var progress int64
 				n, err := http1.NewReader(bytes.NewReader(wire), http1.Limits{}).CopyBody(&out, kind, int64(len(body)),
 					http1.CopyOptions{Head: head, Rechunk: rechunk, Progress: func(n int64) error { progress = n; return nil }})
-				noError(t, err)
+				must(t, err)
 				if n != int64(len(body)) || progress != n {
 					t.Errorf("%s: counted %d bytes, reported %d", kinds[kind], n, progress)
 				}
 				got, found := bytes.CutPrefix(out.Bytes(), head)
 				if rechunk {
 					got, err = io.ReadAll(httputil.NewChunkedReader(bytes.NewReader(got)))
-					noError(t, err)
+					must(t, err)
 				}
 				if !found || !bytes.Equal(got, body) {
 					t.Errorf("%s with a head of %d bytes, rechunk %v: the body differs", kinds[kind], headSize, rechunk)
@@ -103,17 +103,9 @@ func TestLargeBodies(t *testing.T) {
 	}
 }
 
-type brokenWriter struct {
-	after int
-	err   error
-}
+type brokenWriter struct{ err error }
 
-func (w *brokenWriter) Write(b []byte) (int, error) {
-	if w.after -= len(b); w.after < 0 {
-		return 0, w.err
-	}
-	return len(b), nil
-}
+func (w brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 
 // TestSidesOfErrors checks that reading and writing can be told apart, and
 // whether something was written when the reading has failed.
@@ -140,7 +132,7 @@ func TestSidesOfErrors(t *testing.T) {
 		})
 	}
 	for _, kind := range []http1.BodyKind{http1.BodyLength, http1.BodyChunked, http1.BodyUntilClose} {
-		_, err := reading("5\r\nhello\r\n0\r\n\r\n", false, http1.Limits{}).CopyBody(&brokenWriter{err: broken}, kind, 10, http1.CopyOptions{})
+		_, err := reading("5\r\nhello\r\n0\r\n\r\n", false, http1.Limits{}).CopyBody(brokenWriter{broken}, kind, 10, http1.CopyOptions{})
 		var we *http1.WriteError
 		if !errors.As(err, &we) || !errors.Is(err, broken) {
 			t.Errorf("%s: got %v", kinds[kind], err)
@@ -178,7 +170,7 @@ func TestMaxBytes(t *testing.T) {
 		{"hello", http1.BodyUntilClose, 4, false},
 	} {
 		r := reading("GET / HTTP/1.1\r\nHost: a\r\n\r\n"+c.in, false, http1.Limits{})
-		noError(t, r.ReadRequest(new(http1.Request)))
+		must(t, r.ReadRequest(new(http1.Request)))
 		got, err := copied(r, c.kind, 5, http1.CopyOptions{MaxBytes: c.max})
 		switch {
 		case c.ok && (err != nil || got != "hello"):
@@ -192,7 +184,7 @@ func TestMaxBytes(t *testing.T) {
 // TestBadAnswer checks that a bad body of a response is not blamed on a client.
 func TestBadAnswer(t *testing.T) {
 	r := reading("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n", false, http1.Limits{})
-	noError(t, r.ReadResponse([]byte("GET"), new(http1.Response)))
+	must(t, r.ReadResponse([]byte("GET"), new(http1.Response)))
 	_, err := copied(r, http1.BodyChunked, 0, http1.CopyOptions{})
 	wantError(t, err, 502, "hexadecimal")
 }
@@ -214,7 +206,7 @@ func TestTrailerCount(t *testing.T) {
 	for n, ok := range map[int]bool{3: true, 4: false} {
 		_, err := copied(reading("0\r\n"+strings.Repeat("A: b\r\n", n)+"\r\n", false, http1.Limits{MaxFields: 3}), http1.BodyChunked, 0, http1.CopyOptions{})
 		if ok {
-			noError(t, err)
+			must(t, err)
 		} else {
 			wantError(t, err, 431, "too many fields")
 		}
@@ -240,11 +232,11 @@ func TestSplice(t *testing.T) {
 	}()
 	r := http1.NewReader(in, http1.Limits{})
 	var q http1.Request
-	noError(t, r.ReadRequest(&q))
+	must(t, r.ReadRequest(&q))
 	calls := 0
 	n, err := r.CopyBody(out, q.Body, q.Length, http1.CopyOptions{Head: []byte("HEAD"), Progress: func(int64) error { calls++; return nil }})
-	noError(t, err)
-	noError(t, out.CloseWrite())
+	must(t, err)
+	must(t, out.CloseWrite())
 	if b := <-got; n != int64(len(body)) || string(b) != "HEAD"+string(body) {
 		t.Errorf("%d of %d bytes, and what arrived differs", n, len(body))
 	}
@@ -257,8 +249,8 @@ func TestSplice(t *testing.T) {
 	if oneRequest(r, &q) != "GET /next HTTP/1.1 path=/next host=a body=none\nHost: \"a\"\n" {
 		t.Errorf("the next request is %s", dumpRequest(&q))
 	}
-	noError(t, <-sent)
-	noError(t, <-sent)
+	must(t, <-sent)
+	must(t, <-sent)
 }
 
 // TestSpliceSides checks that errors of the kernel name the side that failed.
@@ -277,8 +269,8 @@ func TestSpliceSides(t *testing.T) {
 			client, in := tcpPair(t)
 			out, server := tcpPair(t)
 			_, err := client.Write([]byte("some bytes"))
-			noError(t, err)
-			noError(t, c.prepare(client, in, out, server))
+			must(t, err)
+			must(t, c.prepare(client, in, out, server))
 			_, err = http1.NewReader(in, http1.Limits{}).CopyBody(out, http1.BodyLength, 1<<20, http1.CopyOptions{})
 			var re *http1.ReadError
 			var we *http1.WriteError
@@ -301,13 +293,13 @@ func TestTunnelHoldsNoBuffer(t *testing.T) {
 	}()
 	for _, s := range []string{"ping", "pong"} {
 		_, err := client.Write([]byte(s))
-		noError(t, err)
+		must(t, err)
 		if got := <-passed; got != s {
 			t.Errorf("got %q, want %q", got, s)
 		}
 	}
-	noError(t, client.CloseWrite())
-	noError(t, <-done)
+	must(t, client.CloseWrite())
+	must(t, <-done)
 	if http1.HasBuffer(r) {
 		t.Error("a buffer is held")
 	}

@@ -39,7 +39,7 @@ func againstNetHTTP(b []byte, n int, q *http1.Request) string {
 		{"minor version", q.Minor, h.ProtoMinor},
 		{"length", length, h.ContentLength},
 		{"close", q.Close, h.Close},
-		{"fields", ourFields(q), netFields(h)},
+		{"fields", dumpHeader(headerOf(q)), dumpHeader(h.Header)},
 	} {
 		if d.ours != d.nets {
 			return fmt.Sprintf("%s: ours is %v, its is %v", d.what, d.ours, d.nets)
@@ -92,26 +92,20 @@ func TestAgainstNetHTTP(t *testing.T) {
 // moved are fields that net/http takes out of the header, or makes up.
 var moved = map[string]bool{"Host": true, "Transfer-Encoding": true, "Trailer": true, "Cache-Control": true}
 
-func ourFields(q *http1.Request) string {
-	var b strings.Builder
-	names := map[string][]string{}
+func headerOf(q *http1.Request) http.Header {
+	h := http.Header{}
 	for _, f := range q.Fields {
-		name := http.CanonicalHeaderKey(string(f.Name))
-		if !moved[name] {
-			names[name] = append(names[name], string(f.Value))
-		}
+		h.Add(string(f.Name), string(f.Value))
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		fmt.Fprintf(&b, "%s=%q;", name, names[name])
-	}
-	return b.String()
+	return h
 }
 
-func netFields(h *http.Request) string {
+// dumpHeader writes down the fields that are not moved.
+func dumpHeader(h http.Header) string {
 	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(h.Header)) {
+	for _, name := range slices.Sorted(maps.Keys(h)) {
 		if !moved[name] {
-			fmt.Fprintf(&b, "%s=%q;", name, h.Header[name])
+			fmt.Fprintf(&b, "%s=%q;", name, h[name])
 		}
 	}
 	return b.String()

@@ -112,9 +112,7 @@ func FuzzChunked(f *testing.F) {
 			t.Fatalf("the standard library reads %q, %v; ours is %q", theirs, err, body)
 		}
 		chunks, err := copied(reading(in, false, http1.Limits{}), http1.BodyChunked, 0, http1.CopyOptions{Rechunk: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		again := reading(chunks, false, http1.Limits{})
 		if got, err := copied(again, http1.BodyChunked, 0, http1.CopyOptions{}); err != nil || got != body || rest(again) != "" {
 			t.Fatalf("our chunks %q: %q, %v", chunks, got, err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/routing/http1"
 	"go.uber.org/goleak"
+	"pgregory.net/rapid"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -115,7 +116,8 @@ func wantError(t *testing.T, err error, status int, words string) {
 	}
 }
 
-func noError(t *testing.T, err error) {
+// must ends the test on an error.
+func must(t rapid.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

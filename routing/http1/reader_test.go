@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -107,9 +108,7 @@ func readBody(t *rapid.T, r *http1.Reader, m message) {
 	}
 	o := http1.CopyOptions{Rechunk: rapid.Bool().Draw(t, "rechunk")}
 	got, err := copied(r, m.kind, m.length, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if o.Rechunk && m.kind != http1.BodyNone {
 		if got, err = copied(reading(got, false, http1.Limits{}), http1.BodyChunked, 0, http1.CopyOptions{}); err != nil {
 			t.Fatalf("the chunks we write are refused: %v", err)
@@ -150,25 +149,21 @@ func TestEndOfConnection(t *testing.T) {
 		{"GET / HT", reset, reset},
 	} {
 		var q http1.Request
-		src := io.MultiReader(strings.NewReader(c.in), failing{c.then})
+		src := io.MultiReader(strings.NewReader(c.in), iotest.ErrReader(c.then))
 		if err := http1.NewReader(src, http1.Limits{}).ReadRequest(&q); err != c.want {
 			t.Errorf("%q, then %v: got %v, want %v", c.in, c.then, err, c.want)
 		}
 	}
-	if err := http1.NewReader(failing{nil}, http1.Limits{}).ReadRequest(new(http1.Request)); err != io.ErrNoProgress {
+	if err := http1.NewReader(iotest.ErrReader(nil), http1.Limits{}).ReadRequest(new(http1.Request)); err != io.ErrNoProgress {
 		t.Errorf("a source that returns nothing: %v", err)
 	}
 }
-
-type failing struct{ err error }
-
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
 
 // TestRefusedAtOnce checks that a bad line is refused when it is complete, not
 // when the head is: its sender may wait for an answer before it sends more.
 func TestRefusedAtOnce(t *testing.T) {
 	for _, in := range []string{"GET / HTTP/1.1\n", "GET / HTTP/2.0\r\n", "GET / HTTP/1.1\r\nA : b\r\n", "GET / HTTP/1.1\r\nContent-Length: x\r\n"} {
-		src := io.MultiReader(strings.NewReader(in), failing{errors.New("read on")})
+		src := io.MultiReader(strings.NewReader(in), iotest.ErrReader(errors.New("read on")))
 		err := http1.NewReader(src, http1.Limits{}).ReadRequest(new(http1.Request))
 		var e *http1.Error
 		if !errors.As(err, &e) {
@@ -221,7 +216,7 @@ func TestReleasedBuffer(t *testing.T) {
 		got := make(chan string)
 		go func() { got <- oneRequest(r, &q) }()
 		_, err := fmt.Fprintf(client, "GET /%d HTTP/1.1\r\nHost: a\r\n\r\n", i)
-		noError(t, err)
+		must(t, err)
 		if want := fmt.Sprintf("GET /%d HTTP/1.1 path=/%d host=a body=none\nHost: \"a\"\n", i, i); <-got != want {
 			t.Errorf("request %d is not %s", i, want)
 		}
@@ -230,7 +225,7 @@ func TestReleasedBuffer(t *testing.T) {
 			t.Error("a buffer is held after the release")
 		}
 	}
-	noError(t, server.SetReadDeadline(time.Unix(1, 0)))
+	must(t, server.SetReadDeadline(time.Unix(1, 0)))
 	var timeout net.Error
 	if err := r.ReadRequest(&q); !errors.As(err, &timeout) || !timeout.Timeout() {
 		t.Errorf("behind the deadline: %v", err)
@@ -238,8 +233,8 @@ func TestReleasedBuffer(t *testing.T) {
 	if http1.HasBuffer(r) {
 		t.Error("a buffer is held after the deadline")
 	}
-	noError(t, server.SetReadDeadline(time.Time{}))
-	noError(t, client.CloseWrite())
+	must(t, server.SetReadDeadline(time.Time{}))
+	must(t, client.CloseWrite())
 	if err := r.ReadRequest(&q); err != io.EOF {
 		t.Errorf("after the close: %v", err)
 	}
@@ -250,29 +245,23 @@ func TestReleaseKeepsWhatIsBuffered(t *testing.T) {
 	const one = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 	r := reading(one+one, false, http1.Limits{})
 	var q http1.Request
-	noError(t, r.ReadRequest(&q))
+	must(t, r.ReadRequest(&q))
 	r.Release()
-	noError(t, r.ReadRequest(&q))
+	must(t, r.ReadRequest(&q))
 	r.Reset(strings.NewReader(one))
-	noError(t, r.ReadRequest(&q))
+	must(t, r.ReadRequest(&q))
 }
 
 // tcpPair is a connection with both its ends.
 func tcpPair(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer l.Close()
 	c, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { c.Close(); s.Close() })
 	return c.(*net.TCPConn), s.(*net.TCPConn)
 }

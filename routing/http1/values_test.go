@@ -19,14 +19,18 @@ func fieldsOf(lines ...string) []http1.Field {
 	return fs
 }
 
+// orNil tells a missing value from an empty one.
+func orNil(value []byte) string {
+	if value == nil {
+		return "nil"
+	}
+	return string(value)
+}
+
 func TestLookup(t *testing.T) {
 	fs := fieldsOf("Accept:1", "X-Id:", "x-ID:2", "X_Id:3")
 	for name, want := range map[string]string{"accept": "1", "ACCEPT": "1", "x-id": "", "X-Id": "", "x_id": "3", "x\rid": "nil", "b": "nil"} {
-		got := "nil"
-		if v := http1.Lookup(fs, name); v != nil {
-			got = string(v)
-		}
-		if got != want {
+		if got := orNil(http1.Lookup(fs, name)); got != want {
 			t.Errorf("%q: got %s, want %s", name, got, want)
 		}
 	}
@@ -37,11 +41,7 @@ func TestCookieValue(t *testing.T) {
 	for name, want := range map[string]string{
 		"a": "1", "bb": "2", "b": "3", "c": "4", "d": "", "e": "ok", "f": "nil", "g": "h=i", "h": "nil", "k": "nil", "l": "5", "m": "6", "A": "nil", "": "j",
 	} {
-		got := "nil"
-		if v := http1.CookieValue(fs, name); v != nil {
-			got = string(v)
-		}
-		if got != want {
+		if got := orNil(http1.CookieValue(fs, name)); got != want {
 			t.Errorf("%q: got %s, want %s", name, got, want)
 		}
 	}
@@ -57,11 +57,7 @@ func TestCookiesAsNetHTTP(t *testing.T) {
 		if c, err := h.Cookie("a"); err == nil {
 			want = c.Value
 		}
-		got := "nil"
-		if v := http1.CookieValue(fieldsOf("Cookie:"+line), "a"); v != nil {
-			got = string(v)
-		}
-		if got != want {
+		if got := orNil(http1.CookieValue(fieldsOf("Cookie:"+line), "a")); got != want {
 			t.Fatalf("%q: got %s, want %s", line, got, want)
 		}
 	})
@@ -72,11 +68,7 @@ func TestQueryValue(t *testing.T) {
 		"a=1": "1", "a=1&a=2": "1", "b=1&a=2": "2", "ab=1&a=2": "2", "a": "", "a&a=1": "", "a=": "", "a=b=c": "b=c",
 		"": "nil", "&&": "nil", "A=1": "nil", "=a": "nil", "a=%20+": "%20+", "ba=1": "nil",
 	} {
-		got := "nil"
-		if v := http1.QueryValue([]byte(query), "a"); v != nil {
-			got = string(v)
-		}
-		if got != want {
+		if got := orNil(http1.QueryValue([]byte(query), "a")); got != want {
 			t.Errorf("%q: got %s, want %s", query, got, want)
 		}
 	}
