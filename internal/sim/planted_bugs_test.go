@@ -13,13 +13,15 @@ import (
 // are made so that the first one should do.
 const tries = 4
 
-// planted is how each bug is looked for: under which faults, and which of the
-// checks have to see it.
-var planted = []struct {
+type plantedBug struct {
 	bug    sim.Bug
 	faults []sim.FaultKind
 	seenBy []string
-}{
+}
+
+// planted is how each bug is looked for: under which faults, and which of the
+// checks have to see it.
+var planted = []plantedBug{
 	{sim.BugLostWrites, []sim.FaultKind{sim.PowerAll}, []string{"I3 committed stays", "I3 acked write", "state goes back"}},
 	{sim.BugStaleRead, []sim.FaultKind{sim.SlowNet, sim.Isolate}, []string{"strong read"}},
 	{sim.BugStaleRead, []sim.FaultKind{sim.SlowNet, sim.Isolate}, []string{"linearizability"}},
@@ -77,13 +79,7 @@ func seen(violations, checks []string) string {
 
 func TestEveryBugIsLookedFor(t *testing.T) {
 	for _, b := range sim.Bugs() {
-		if !slices.ContainsFunc(planted, func(p struct {
-			bug    sim.Bug
-			faults []sim.FaultKind
-			seenBy []string
-		}) bool {
-			return p.bug == b
-		}) {
+		if !slices.ContainsFunc(planted, func(p plantedBug) bool { return p.bug == b }) {
 			t.Errorf("no test plants %q", b)
 		}
 	}
