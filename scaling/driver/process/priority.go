@@ -10,8 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/async"
 	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // A node that gets no CPU time loses its leader, and then nobody scales out. So
