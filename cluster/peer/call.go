@@ -156,6 +156,8 @@ func newCaller(s *Stream, wg *async.Group, heard func()) (*caller, bool) {
 }
 
 func (c *caller) call(ctx context.Context, method string, req []byte) ([]byte, error) {
+	c.f.calls.Add(1)
+	defer c.f.calls.Add(-1)
 	ch := make(chan callReply, 1)
 	c.mu.Lock()
 	if c.lost {

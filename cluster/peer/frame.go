@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,10 +20,11 @@ var errConnLost = errors.New("the connection was lost")
 // writes, so that nobody holds a lock while the network is slow and so that
 // frames which wait together share a system call.
 type frameConn struct {
-	conn net.Conn
-	out  chan []byte
-	done chan struct{}
-	once sync.Once
+	conn  net.Conn
+	out   chan []byte
+	done  chan struct{}
+	once  sync.Once
+	calls atomic.Int32 // under way
 }
 
 func newFrameConn(c net.Conn) *frameConn {
@@ -63,7 +65,7 @@ func (f *frameConn) writeLoop() {
 		case <-f.done:
 			return
 		}
-		if len(f.out) == 0 {
+		if len(f.out) == 0 && f.calls.Load() > 1 {
 			runtime.Gosched() // others may be about to send
 		}
 		if len(f.out) == 0 {

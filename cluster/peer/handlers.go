@@ -72,8 +72,10 @@ func (p *Port) serveCalls(s *Stream) {
 		case <-f.done:
 			return errConnLost
 		}
+		f.calls.Add(1)
 		wg.Go(func() {
 			defer func() { <-places }()
+			defer f.calls.Add(-1)
 			resp, err := p.run(ctx, method, req)
 			status := replyOK
 			if len(resp)+16 > maxFrame {
