@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -75,7 +76,9 @@ func (c *conn) serve() {
 		c.tls = new(t.ConnectionState())
 	}
 	for c.exchange() && c.awaitRequest() {
-		_ = c.SetReadDeadline(time.Now().Add(c.server.cfg.HeadTimeout))
+		if !bytes.Contains(c.in.Peek(c.in.Buffered()), []byte("\r\n\r\n")) { // else the whole head is there
+			_ = c.SetReadDeadline(time.Now().Add(c.server.cfg.HeadTimeout))
+		}
 	}
 }
 
@@ -86,7 +89,10 @@ func (c *conn) close() {
 
 // awaitRequest waits for the first bytes of the next request, and reports whether they came.
 func (c *conn) awaitRequest() bool {
-	_ = c.SetDeadline(time.Now().Add(c.server.cfg.IdleTimeout)) // a read of TLS may write, to answer a key update
+	until := time.Now().Add(c.server.cfg.IdleTimeout)
+	if _ = c.SetReadDeadline(until); c.tls != nil {
+		_ = c.SetWriteDeadline(until) // a read may write, to answer a key update
+	}
 	c.idle.Store(true)
 	if c.server.stopping.Err() != nil {
 		return false

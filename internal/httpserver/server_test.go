@@ -3,12 +3,14 @@ package httpserver_test
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -174,9 +176,12 @@ func TestPanicEndsOnlyItsConnection(t *testing.T) {
 	})
 }
 
-func TestIdleConnectionCanWrite(t *testing.T) {
+func TestIdleTLSConnectionCanWrite(t *testing.T) {
+	other := httptest.NewTLSServer(nil) // for its certificate
+	other.Close()
 	withSite(t, func(t *testing.T, s *site) {
-		here, there := net.Pipe()
+		a, b := net.Pipe()
+		here, there := tls.Client(a, &tls.Config{InsecureSkipVerify: true}), tls.Server(b, other.TLS)
 		s.conns <- there
 		_, _ = io.WriteString(here, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 		go received(here)
