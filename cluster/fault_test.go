@@ -164,12 +164,21 @@ func TestDamagedEntryHeals(t *testing.T) {
 	mustPut(t, n.Cluster, "after")
 	same(t, f)
 	// The damaged entry must not be met again.
+	f.awaitSnapshot(n)
 	f.stop(n)
 	f.start(n)
 	sees(t, n, "after")
 	if p := n.Status().Problem; p != "" && p != "no leader" {
 		t.Errorf("after another start: %s", p)
 	}
+}
+
+// awaitSnapshot waits for the snapshot that a node takes a moment after it has healed.
+func (f *fleet) awaitSnapshot(n *node) {
+	f.until(n.name+" has taken a snapshot", func() bool {
+		files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, "snapshots", "*[0-9]", "meta.json")) // not one that ends in .tmp
+		return len(files) > 0
+	})
 }
 
 // TestDamagedEntryIsNotSent makes a node leader that has a damaged entry in its
@@ -183,13 +192,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 	damage(t, n, "victim")
 	f.start(n)
 	sees(t, n, "victim")
-	f.eventually("it has taken a snapshot", func() error {
-		files, err := filepath.Glob(filepath.Join(n.cfg.DataDir, "snapshots", "*", "meta.json"))
-		if err == nil && len(files) == 0 {
-			err = errors.New("there is none")
-		}
-		return err
-	})
+	f.awaitSnapshot(n)
 	f.eventually("it leads", func() error {
 		if f.leader() == n {
 			return nil
