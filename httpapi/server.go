@@ -206,6 +206,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	err := s.http.Shutdown(ctx)
 	s.end()
+	s.start.Do(func() {}) // a Serve that comes late starts nothing
 	s.workers.Wait()
 	return err
 }
