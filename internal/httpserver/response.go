@@ -64,7 +64,7 @@ type response struct {
 	// head is the status line and the fields until they are sent, and pending the body that was
 	// not sent yet. Each is nil when empty.
 	head, pending *bytes.Buffer
-	bodiless      bool // of a HEAD request, or of a status that has no body
+	bodiless      bool // the request is HEAD
 	chunked       bool
 	last          bool // the connection ends after this answer
 	err           error
@@ -88,8 +88,7 @@ func (w *response) WriteHeader(status int) {
 	}
 	w.status, w.body.expected = status, false
 	w.head = buffers.Get().(*bytes.Buffer)
-	b := strconv.AppendInt(append(w.head.AvailableBuffer(), "HTTP/1.1 "...), int64(status), 10)
-	b = append(append(append(b, ' '), http.StatusText(status)...), "\r\n"...)
+	b := http1.AppendStatusLine(w.head.AvailableBuffer(), status, []byte(http.StatusText(status)))
 	b = http1.AppendField(b, "Date", w.conn.date.of(time.Now()))
 	names := slices.AppendSeq(make([]string, 0, 16), maps.Keys(w.conn.header))
 	slices.Sort(names)
@@ -115,7 +114,7 @@ func (w *response) appendField(b []byte, name, value string) []byte {
 		b = http1.AppendField(b, name, value)
 		line := b[len(b)-len(name)-len(value)-len(": \r\n") : len(b)-len("\r\n")]
 		for i, c := range line {
-			if c < ' ' { // a line break would begin a field of the value's choice
+			if c < ' ' { // a line break in a value would inject another field
 				line[i] = ' '
 			}
 		}
