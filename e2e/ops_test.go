@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// These tests do what docs/operations.md says, with its commands.
+// These tests do what docs/cluster.md and docs/backup-and-recovery.md say, with their commands.
 
 // cli runs a command against the nodes that run, and wants it to succeed.
 func (f *fleet) cli(args ...string) string {
