@@ -50,6 +50,7 @@ var layers = []layer{
 	{dir: "internal/signin"},
 	{dir: "internal/spell"},
 	{dir: "internal/sample"},
+	{dir: "internal/release"},
 	{dir: "internal/archtest", testsMay: []string{"fsm"}},
 	{dir: "internal/whatif", may: []string{"fsm", "client", "scaling/backtest", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/top", may: []string{"fsm", "client"}},
@@ -59,7 +60,7 @@ var layers = []layer{
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/node", "internal/sample"}},
 	{dir: "cmd", may: []string{"internal/app"}},
-	{dir: "e2e", may: []string{"fsm", "client"}},
+	{dir: "e2e", may: []string{"fsm", "client", "internal/release"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
 	// It knows the protocol from the documentation alone.
 	{dir: "examples/provisioner", testsMay: []string{"fsm", "scaling/driver"}},
