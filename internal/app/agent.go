@@ -14,14 +14,16 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/credentials"
 )
 
 // stopTimeout bounds an orderly end; after it the process just ends, which is
 // safe as well.
 const stopTimeout = 20 * time.Second
 
-func agentCommand(version string, added []*node.AddedServer) *cobra.Command {
-	cfg := node.Config{Version: version, Added: added}
+func agentCommand(version string, added []*config.AddedServer) *cobra.Command {
+	cfg := config.Config{Version: version, Added: added}
 	var file string
 	cmd := &cobra.Command{
 		Use:   "agent",
@@ -45,8 +47,8 @@ SIGHUP reads the token file again.`,
   paceline agent --config /etc/paceline/agent.yaml`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			file = cmp.Or(file, os.Getenv(node.EnvName("config")))
-			if _, err := node.Resolve(cmd.Flags(), os.LookupEnv, file); err != nil {
+			file = cmp.Or(file, os.Getenv(config.EnvName("config")))
+			if _, err := config.Resolve(cmd.Flags(), os.LookupEnv, file); err != nil {
 				return err
 			}
 			return runAgent(cmd.Context(), cfg, unknownVariables(cmd.Flags(), os.Environ()))
@@ -67,7 +69,7 @@ SIGHUP reads the token file again.`,
 
 // runAgent runs one node until a signal, ctx or a failure ends it. A node that
 // asks for it is started again in its place. Warnings are logged first.
-func runAgent(ctx context.Context, cfg node.Config, warnings []string) (err error) {
+func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err error) {
 	if cfg.Logger, err = cfg.NewLogger(); err != nil {
 		return err
 	}
@@ -78,7 +80,7 @@ func runAgent(ctx context.Context, cfg node.Config, warnings []string) (err erro
 	defer cancel()
 	go tuneGC(ctx)
 	_ = node.Prioritise() // most nodes may not, and run as any program does
-	if err := cfg.AcceptInvitation(ctx); err != nil {
+	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {
 		return err
 	}
 	n, err := node.New(cfg, node.Environment{})

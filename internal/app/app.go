@@ -10,13 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/internal/cli"
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/sample"
 )
 
 // Main runs the program with the arguments of the process and returns its exit
 // code. `paceline agent` runs the added servers, too.
-func Main(version string, added ...*node.AddedServer) int {
+func Main(version string, added ...*config.AddedServer) int {
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.
 	if len(args) > 0 && args[0] == "sample" && os.Getenv("PACELINE_INSTANCE") != "" {
@@ -27,7 +27,7 @@ func Main(version string, added ...*node.AddedServer) int {
 
 // newRoot makes the whole command tree: what needs only the API, and what runs
 // nodes.
-func newRoot(o cli.Options, added ...*node.AddedServer) *cobra.Command {
+func newRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 	root := cli.New(o)
 	root.AddGroup(&cobra.Group{ID: groupRun, Title: "Running nodes:"})
 	for _, c := range []*cobra.Command{

@@ -20,10 +20,12 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/credentials"
 )
 
 const (
-	maxDevNodes   = 8  // so that their ports are within node.PortSpan
+	maxDevNodes   = 8  // so that their ports are within config.PortSpan
 	devPortStride = 10 // between the port bases of two nodes
 	devReady      = 15 * time.Second
 )
@@ -65,7 +67,7 @@ They share one process, so none can be killed alone. To see a node die, run "pac
 		},
 	}
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes")
-	cmd.Flags().IntVar(&o.base, "port-base", node.DefaultPortBase, "first of the 100 ports that the cluster uses")
+	cmd.Flags().IntVar(&o.base, "port-base", config.DefaultPortBase, "first of the 100 ports that the cluster uses")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to keep the data in (default: a temporary one)")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run; repeatable")
 	cmd.Flags().BoolVar(&o.docker, "docker", false, "run containers of any image in this machine's Docker engine; unless you are root, the nodes then start no processes")
@@ -169,24 +171,24 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
 	key := filepath.Join(dir, "cluster.key")
-	if _, err := node.MakeKeyFile(key); err != nil {
+	if _, err := credentials.MakeKeyFile(key); err != nil {
 		return nil, err
 	}
 	var joins []string // those that listen already when a node starts
 	var nodes []*node.Node
 	for i := range o.nodes {
 		base := o.base + i*devPortStride
-		joins = append(joins, fmt.Sprintf("127.0.0.1:%d", base+node.GossipPort))
-		cfg := node.Config{
+		joins = append(joins, fmt.Sprintf("127.0.0.1:%d", base+config.GossipPort))
+		cfg := config.Config{
 			Name: fmt.Sprintf("n%d", i+1), Zone: string(rune('a' + i%3)),
 			DataDir: filepath.Join(dir, fmt.Sprintf("n%d", i+1)), PortBase: base,
-			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+node.TrafficPort+i),
+			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+config.TrafficPort+i),
 			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
 		}
 		if o.docker {
-			cfg.Docker = node.DockerConfig{On: true, Images: []string{"*"}}
+			cfg.Docker = config.Docker{On: true, Images: []string{"*"}}
 		}
 		if i == 0 {
 			cfg.DNSAddr = "on"

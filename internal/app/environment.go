@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 // otherVariables are those of the command line and of instances. An agent may
@@ -24,12 +24,12 @@ func unknownVariables(f *pflag.FlagSet, environ []string) (problems []string) {
 	settings := &cobra.Command{SuggestionsMinimumDistance: 3} // cobra finds the nearest names of commands
 	var known []string
 	f.VisitAll(func(flag *pflag.Flag) {
-		known = append(known, node.EnvName(flag.Name))
-		settings.AddCommand(&cobra.Command{Use: node.EnvName(flag.Name), Run: func(*cobra.Command, []string) {}})
+		known = append(known, config.EnvName(flag.Name))
+		settings.AddCommand(&cobra.Command{Use: config.EnvName(flag.Name), Run: func(*cobra.Command, []string) {}})
 	})
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
-		if !strings.HasPrefix(name, node.EnvName("")) || slices.Contains(known, name) || slices.Contains(otherVariables, name) {
+		if !strings.HasPrefix(name, config.EnvName("")) || slices.Contains(known, name) || slices.Contains(otherVariables, name) {
 			continue
 		}
 		problem := fmt.Sprintf("the environment variable %s is not a setting and has no effect", name)

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/credentials"
 )
 
 func keygenCommand() *cobra.Command {
@@ -25,7 +25,7 @@ Nodes that all run on this machine need no key file: they share one that the fir
   paceline keygen --if-missing /etc/paceline/cluster.key`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			made, err := node.MakeKeyFile(args[0])
+			made, err := credentials.MakeKeyFile(args[0])
 			switch {
 			case err != nil:
 				return err

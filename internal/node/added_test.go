@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -23,10 +24,10 @@ func TestAddressOfAnAddedServer(t *testing.T) {
 		"0.0.0.0:7754":        "--insecure",
 		"7754":                "is not host:port",
 	} {
-		cfg := node.Config{
+		cfg := config.Config{
 			Name: "n1", DataDir: t.TempDir(), PeerAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", APIAddr: "127.0.0.1:0",
 			TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", Logger: slog.New(slog.DiscardHandler),
-			Added: []*node.AddedServer{{Flag: "more-addr", Use: "one more server", Addr: addr}},
+			Added: []*config.AddedServer{{Flag: "more-addr", Use: "one more server", Addr: addr}},
 		}
 		n, err := node.New(cfg.WithDefaults(), node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
 		if err == nil {

@@ -56,7 +56,7 @@ func (n *Node) exposedKeys() (doors []string) {
 	c := &n.cfg
 	for _, each := range n.drivers {
 		d, can := each.(interface{ Exposes(file string) bool })
-		if !can || !c.AllowArtifacts || c.exposesEngine() { // in the last case the node starts no processes
+		if !can || !c.AllowArtifacts || c.ExposesDockerSocket() { // in the last case the node starts no processes
 			continue
 		}
 		if d.Exposes(c.DataDir) {

@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -49,12 +50,12 @@ func threeNodes(b testing.TB, traffic bool) []*node.Node {
 }
 
 // startNodes runs a cluster of three nodes with nothing in it.
-func startNodes(b testing.TB, traffic bool, changes ...func(*node.Config, *node.Environment)) []*node.Node {
+func startNodes(b testing.TB, traffic bool, changes ...func(*config.Config, *node.Environment)) []*node.Node {
 	b.Helper()
 	return startWith(b, traffic, threeConfigs(b), changes...)
 }
 
-func threeConfigs(b testing.TB) (configs []node.Config) {
+func threeConfigs(b testing.TB) (configs []config.Config) {
 	b.Helper()
 	dir := b.TempDir()
 	var joins, peers []string
@@ -62,7 +63,7 @@ func threeConfigs(b testing.TB) (configs []node.Config) {
 		joins, peers = append(joins, freeAddr(b)), append(peers, freeAddr(b))
 	}
 	for k := range 3 {
-		configs = append(configs, node.Config{
+		configs = append(configs, config.Config{
 			Name: fmt.Sprintf("n%d", k+1), DataDir: filepath.Join(dir, fmt.Sprint(k)), PeerAddr: peers[k], GossipAddr: joins[k],
 			BootstrapExpect: 3, Join: joins, Logger: slog.New(slog.DiscardHandler), LogStore: "wal",
 			APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0",
@@ -71,7 +72,7 @@ func threeConfigs(b testing.TB) (configs []node.Config) {
 	return configs
 }
 
-func startWith(b testing.TB, traffic bool, configs []node.Config, changes ...func(*node.Config, *node.Environment)) (nodes []*node.Node) {
+func startWith(b testing.TB, traffic bool, configs []config.Config, changes ...func(*config.Config, *node.Environment)) (nodes []*node.Node) {
 	b.Helper()
 	for _, cfg := range configs {
 		env := node.Environment{NoAPI: !traffic, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}}

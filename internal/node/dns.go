@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/discovery"
 )
 
@@ -21,7 +22,7 @@ type dnsServer struct {
 
 // newDNS makes the node's DNS server and listens on its address.
 func (n *Node) newDNS() error {
-	if n.env.NoAPI || n.cfg.DNSAddr == listenerOff {
+	if n.env.NoAPI || n.cfg.DNSAddr == config.Off {
 		return nil
 	}
 	s, err := discovery.New(discovery.Config{
@@ -33,7 +34,7 @@ func (n *Node) newDNS() error {
 	}
 	pc, l, err := discovery.Listen(context.Background(), n.cfg.DNSAddr)
 	if err != nil {
-		return listenError("DNS address", "dns-addr", n.cfg.DNSAddr, err)
+		return config.ListenError("DNS address", "dns-addr", n.cfg.DNSAddr, err)
 	}
 	n.dns = &dnsServer{s, pc, l}
 	return nil

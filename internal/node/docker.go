@@ -1,18 +1,12 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
@@ -26,59 +20,6 @@ const (
 	resolveStagger = 1500 * time.Millisecond
 )
 
-// DockerConfig is the part of [Config] for containers.
-type DockerConfig struct {
-	On        bool
-	Socket    string
-	Images    []string
-	Networks  []string
-	AllowRoot bool
-}
-
-func (c *DockerConfig) flags(f *pflag.FlagSet) {
-	f.BoolVar(&c.On, "docker", c.On, "run containers in this machine's Docker engine")
-	f.StringVar(&c.Socket, "docker-socket", cmp.Or(c.Socket, docker.DefaultSocket), "path of the Docker engine's socket")
-	f.StringSliceVar(&c.Images, "docker-allow-image", c.Images, "image that templates may run: a name without a tag, a prefix ending in /, or * for all; repeatable")
-	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may name in securityGroups; repeatable")
-	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as their image's user, who may be root, instead of --instance-user")
-}
-
-func (c *DockerConfig) check(bad func(flag, format string, args ...any)) {
-	if !c.On && (len(c.Images)+len(c.Networks) > 0 || c.AllowRoot) {
-		bad("docker", "is required by the other flags for Docker")
-	}
-	if c.On && !filepath.IsAbs(c.Socket) {
-		bad("docker-socket", "%q must be an absolute path", c.Socket)
-	}
-	for _, pattern := range c.Images {
-		name := pattern
-		if strings.HasSuffix(name, "/") {
-			name += "any"
-		}
-		if ref, err := fsm.ParseImage(name); pattern != "*" && (err != nil || ref.Name != name) {
-			bad("docker-allow-image", "%q must be a name without a tag, a prefix ending in /, or *", pattern)
-		}
-	}
-	for _, name := range c.Networks {
-		if name == "host" || name == "none" || strings.Contains(name, ":") {
-			bad("docker-allow-network", "%q is never given to instances; make a network with `docker network create`", name)
-		}
-	}
-}
-
-// exposesEngine reports whether processes that run as instances could open the engine's socket, which would make them root.
-func (c *Config) exposesEngine() bool {
-	if !c.Docker.On {
-		return false
-	}
-	uid, gid, _ := parseUser(cmp.Or(c.InstanceUser, nobody)) // normalise checks it
-	if own := os.Geteuid(); uid == own || c.InstanceUser == "" && own != 0 {
-		return true
-	}
-	var st syscall.Stat_t
-	return syscall.Stat(c.Docker.Socket, &st) == nil && (int(st.Uid) == uid || int(st.Gid) == gid || st.Mode&0o002 != 0)
-}
-
 func (n *Node) addDockerDriver() error {
 	c, dir := n.cfg.Docker, filepath.Join(n.cfg.DataDir, "containers")
 	if !c.On {
@@ -90,16 +31,16 @@ func (n *Node) addDockerDriver() error {
 	}
 	cfg := docker.Config{
 		Socket: c.Socket, Dir: dir, Node: n.cfg.Name,
-		Images: c.Images, Networks: c.Networks, Host: n.instanceHost(), Logger: n.log,
+		Images: c.Images, Networks: c.Networks, Host: n.cfg.InstanceHost(), Logger: n.log,
 	}
-	uid, gid, err := parseUser(cmp.Or(n.cfg.InstanceUser, nobody))
+	uid, gid, err := n.cfg.User()
 	if err != nil {
 		return err
 	}
 	if !c.AllowRoot {
 		cfg.User = fmt.Sprintf("%d:%d", uid, gid)
 	}
-	if cfg.PortMin, cfg.PortMax, err = n.cfg.portRange(); err != nil {
+	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
 		return err
 	}
 	d, err := docker.New(cfg)

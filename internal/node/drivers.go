@@ -32,7 +32,7 @@ func (n *Node) newDrivers() error {
 		return err
 	}
 	for _, d := range n.drivers {
-		if d.Name() == process.Name && n.cfg.exposesEngine() {
+		if d.Name() == process.Name && n.cfg.ExposesDockerSocket() {
 			n.log.Warn("this node starts no processes, because their user could open the Docker socket; give them an --instance-user that cannot")
 			continue
 		}
@@ -42,16 +42,16 @@ func (n *Node) newDrivers() error {
 }
 
 func (n *Node) newProcessDriver() (driver.Driver, error) {
-	from, to, err := n.cfg.portRange()
+	from, to, err := n.cfg.PortRange()
 	if err != nil {
 		return nil, err
 	}
-	uid, gid, err := n.instanceUser()
+	uid, gid, err := n.cfg.ProcessUser(n.log)
 	if err != nil {
 		return nil, err
 	}
 	return process.New(process.Config{
-		Dir: filepath.Join(n.cfg.DataDir, "instances"), Private: []string{n.cfg.DataDir}, Allow: n.cfg.Allow, AllowEnv: n.cfg.AllowEnv, UID: uid, GID: gid, Host: n.instanceHost(),
+		Dir: filepath.Join(n.cfg.DataDir, "instances"), Private: []string{n.cfg.DataDir}, Allow: n.cfg.Allow, AllowEnv: n.cfg.AllowEnv, UID: uid, GID: gid, Host: n.cfg.InstanceHost(),
 		Unpacked: n.unpackedDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
 	})
 }

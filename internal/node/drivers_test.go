@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -58,13 +59,13 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 	if os.WriteFile(open, nil, 0o600) != nil || os.Chmod(open, 0o666) != nil {
 		t.Fatal("the file cannot be made")
 	}
-	for says, cfg := range map[string]node.Config{
-		"would make programs root": {Allow: []string{"/bin/"}, Docker: node.DockerConfig{On: true, Socket: open}},
-		"never given to instances": {Docker: node.DockerConfig{On: true, Networks: []string{"host"}}},
-		"without a tag":            {Docker: node.DockerConfig{On: true, Images: []string{"shop:1"}}},
-		"--docker is required":     {Docker: node.DockerConfig{Images: []string{"*"}}},
-		"both required":            {Webhook: node.WebhookConfig{URL: "https://10.0.0.1"}},
-		"chmod 600":                {Webhook: node.WebhookConfig{URL: "https://10.0.0.1", KeyFile: open}},
+	for says, cfg := range map[string]config.Config{
+		"would make programs root": {Allow: []string{"/bin/"}, Docker: config.Docker{On: true, Socket: open}},
+		"never given to instances": {Docker: config.Docker{On: true, Networks: []string{"host"}}},
+		"without a tag":            {Docker: config.Docker{On: true, Images: []string{"shop:1"}}},
+		"--docker is required":     {Docker: config.Docker{Images: []string{"*"}}},
+		"both required":            {Webhook: config.Webhook{URL: "https://10.0.0.1"}},
+		"chmod 600":                {Webhook: config.Webhook{URL: "https://10.0.0.1", KeyFile: open}},
 	} {
 		cfg.Name, cfg.DataDir = "n1", t.TempDir()
 		if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), says) {
@@ -74,7 +75,7 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 }
 
 func TestRunningContainersNeedTheirDriver(t *testing.T) {
-	cfg := node.Config{Name: "n1", DataDir: t.TempDir()}
+	cfg := config.Config{Name: "n1", DataDir: t.TempDir()}
 	dir := filepath.Join(cfg.DataDir, "containers")
 	record, err := json.Marshal(driver.Status{ID: "a", Phase: driver.Running})
 	must(t, errors.Join(err, os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), record, 0o600)))
@@ -94,14 +95,14 @@ func (h hiding) Exposes(file string) bool { return !strings.HasPrefix(file, h.di
 func TestExposedKeysAreNamed(t *testing.T) {
 	n := startOne(t, "", node.Environment{})
 	for _, c := range []struct {
-		cfg  node.Config
+		cfg  config.Config
 		says string
 	}{
-		{node.Config{AllowArtifacts: true, DataDir: "/data", TokenFile: "/data/tokens"}, ""},
-		{node.Config{AllowArtifacts: true, DataDir: "/data", Webhook: node.WebhookConfig{KeyFile: "/etc/key"}}, "the --webhook-key-file"},
-		{node.Config{AllowArtifacts: true, DataDir: "/home"}, "this node's keys"},
-		{node.Config{AllowArtifacts: true, DataDir: "/home", OpenAPI: "on"}, ""}, // paceline dev
-		{node.Config{DataDir: "/home"}, ""},
+		{config.Config{AllowArtifacts: true, DataDir: "/data", TokenFile: "/data/tokens"}, ""},
+		{config.Config{AllowArtifacts: true, DataDir: "/data", Webhook: config.Webhook{KeyFile: "/etc/key"}}, "the --webhook-key-file"},
+		{config.Config{AllowArtifacts: true, DataDir: "/home"}, "this node's keys"},
+		{config.Config{AllowArtifacts: true, DataDir: "/home", OpenAPI: "on"}, ""}, // paceline dev
+		{config.Config{DataDir: "/home"}, ""},
 	} {
 		doors := strings.Join(n.DoorsWith(c.cfg, hiding{dir: "/data"}), "\n")
 		if strings.Contains(doors, "uploaded programs can read "+c.says) != (c.says != "") {

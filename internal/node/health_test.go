@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -241,7 +242,7 @@ func TestALoopbackAddressIsAskedWhereItIsMeant(t *testing.T) {
 func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 	t.Helper()
 	gossip := freeAddr(t)
-	cfg := node.Config{
+	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), PeerAddr: freeAddr(t), GossipAddr: gossip, APIAddr: "127.0.0.1:0", TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", BootstrapExpect: 1, Join: []string{gossip},
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: instances,
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 // The log does not have an import, so a node that was away can only get it from the others.
@@ -39,7 +40,7 @@ func TestHistoryOfANodeThatWasAway(t *testing.T) {
 		csv, _ := io.ReadAll(body)
 		return strings.Contains(string(csv), text)
 	}
-	back := startWith(t, true, []node.Config{configs[2]})[0]
+	back := startWith(t, true, []config.Config{configs[2]})[0]
 	for _, n := range []*node.Node{nodes[1], back} {
 		eventually(t, "the node has the import and the evaluations", func() bool { return has(n, "1m", ",42,42,") && has(n, "10s", "Z,0,0") })
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/durable"
 )
 
 // fileIncarnation is beside the Raft directory, so that a node that gives up
@@ -50,28 +51,7 @@ func writeIncarnation(dir string, n uint64) error {
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return incarnationError(dir, err)
 	}
-	return incarnationError(dir, writeDurably(filepath.Join(dir, fileIncarnation), []byte(strconv.FormatUint(n, 10)+"\n")))
-}
-
-// writeDurably replaces a file that only this user can read: a crash leaves the old or
-// the new one.
-func writeDurably(path string, content []byte) error {
-	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(path+".tmp", path)
-	}
-	if err != nil {
-		return err
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return incarnationError(dir, durable.WriteFile(filepath.Join(dir, fileIncarnation), []byte(strconv.FormatUint(n, 10)+"\n")))
 }
 
 func incarnationError(dir string, err error) error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -20,7 +21,7 @@ import (
 // that start.
 func TestStartAfterAClockThatWasAhead(t *testing.T) {
 	gossip, dir := freeAddr(t), t.TempDir()
-	cfg := node.Config{
+	cfg := config.Config{
 		Name: "n1", DataDir: dir, PeerAddr: freeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip},
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: "127.0.0.1",
 	}.WithDefaults()

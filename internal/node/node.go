@@ -19,6 +19,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/socket"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
@@ -75,7 +77,7 @@ type Cluster interface {
 
 // Node is one running `paceline agent`.
 type Node struct {
-	cfg     Config
+	cfg     config.Config
 	env     Environment
 	base    *slog.Logger // without the name, for those who add it themselves
 	log     *slog.Logger
@@ -101,7 +103,9 @@ type Node struct {
 	redisPorts redisAddresses
 	commands   *resp.Commands // of clients of Redis
 	listen     net.Listener
-	certs      certificates
+	added      map[*config.AddedServer]net.Listener // of those that are on
+	certs      *credentials.Certificates
+	access     *credentials.Access
 
 	registered atomic.Bool
 	left       atomic.Bool // it has left the cluster, and nobody else knows its instances any more
@@ -113,12 +117,11 @@ type Node struct {
 
 // New makes a node. It opens its data directory and listens on its API
 // address; Start does the rest. When it fails nothing is left open.
-func New(cfg Config, env Environment) (n *Node, err error) {
-	if err := cfg.normalise(); err != nil {
+func New(cfg config.Config, env Environment) (n *Node, err error) {
+	if err := cfg.Normalise(); err != nil {
 		return nil, err
 	}
 	n = &Node{cfg: cfg, env: env, log: cfg.Logger, reg: prometheus.NewRegistry(), failed: make(chan error, 1)}
-	n.certs.issuing = make(chan struct{}, 1)
 	if n.log == nil {
 		if n.log, err = cfg.NewLogger(); err != nil {
 			return nil, err
@@ -134,7 +137,7 @@ func New(cfg Config, env Environment) (n *Node, err error) {
 	}()
 	if !env.NoAPI {
 		if n.listen, err = socket.Listen(cfg.APIAddr); err != nil {
-			return nil, listenError("API address", "api-addr", cfg.APIAddr, err)
+			return nil, config.ListenError("API address", "api-addr", cfg.APIAddr, err)
 		}
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
@@ -165,11 +168,11 @@ func (n *Node) newCluster() (err error) {
 	}
 	keys := n.env.Keys
 	if n.env.Storage == nil && keys == nil {
-		if keys, err = n.cfg.clusterKeys(); err != nil {
+		if keys, err = credentials.ClusterKeys(&n.cfg); err != nil {
 			return err
 		}
 		if keys == nil {
-			if err := n.cfg.checkExposed(); err != nil {
+			if err := n.cfg.CheckExposed(); err != nil {
 				return err
 			}
 		}
@@ -178,9 +181,9 @@ func (n *Node) newCluster() (err error) {
 		return err
 	}
 	cfg := cluster.Config{
-		Name: n.cfg.Name, Zone: n.cfg.Zone, DataDir: raftDir(n.cfg.DataDir), Incarnation: incarnation,
+		Name: n.cfg.Name, Zone: n.cfg.Zone, DataDir: config.RaftDir(n.cfg.DataDir), Incarnation: incarnation,
 		PeerAddr: n.cfg.PeerAddr, GossipAddr: n.cfg.GossipAddr,
-		AdvertisePeer: n.cfg.Advertise, AdvertiseGossip: n.cfg.Advertise, APIAddr: n.publicAPI(),
+		AdvertisePeer: n.cfg.Advertise, AdvertiseGossip: n.cfg.Advertise, APIAddr: n.cfg.AdvertisedAPI(),
 		BootstrapExpect: n.cfg.BootstrapExpect, Join: n.cfg.Join,
 		NonVoter: n.cfg.NonVoter, MaxVoters: n.cfg.MaxVoters, DeadVoterGrace: n.cfg.DeadNodeGrace, Keys: keys,
 		Timing: timing, LogStore: n.cfg.LogStore,
@@ -192,23 +195,13 @@ func (n *Node) newCluster() (err error) {
 	if n.cluster, err = cluster.Open(cfg); err != nil {
 		return err
 	}
+	n.certs = credentials.NewCertificates(&n.cfg, n.cluster, n.log)
+	n.access = credentials.NewAccess(&n.cfg, n.cluster, n.certs)
 	n.row = fsm.Node{
 		Name: n.cfg.Name, Incarnation: incarnation, Zone: n.cfg.Zone, Labels: n.cfg.Labels,
-		Resources: n.offered(), API: n.publicAPI(), Version: n.cfg.Version,
+		Resources: n.offered(), API: n.cfg.AdvertisedAPI(), Version: n.cfg.Version,
 	}
 	return nil
-}
-
-// publicAPI is the address of the API as clients see it, "" if only this machine of
-// several reaches it.
-func (n *Node) publicAPI() string {
-	if n.cfg.PublicAPI != "" {
-		return n.cfg.PublicAPI
-	}
-	if isLoopback(n.cfg.APIAddr) && !isLoopback(n.cfg.PeerAddr) {
-		return ""
-	}
-	return n.reachable(n.cfg.APIAddr)
 }
 
 // instanceAPI is where the instances of this node find its API; empty without
@@ -217,20 +210,7 @@ func (n *Node) instanceAPI() string {
 	if n.env.NoAPI {
 		return ""
 	}
-	return "http://" + n.localAPI()
-}
-
-// instanceHost is the address that instances listen on: the node's own, as the
-// other nodes reach it.
-func (n *Node) instanceHost() string {
-	if n.cfg.InstanceAddress != "" {
-		return n.cfg.InstanceAddress
-	}
-	addr, err := cluster.AdvertisedHost(n.cfg.Advertise, n.cfg.PeerAddr, n.cfg.Join)
-	if err != nil {
-		return ""
-	}
-	return addr
+	return "http://" + n.cfg.LocalAPI()
 }
 
 // view is what the loops and the agent see of the cluster.
@@ -247,7 +227,7 @@ func (n *Node) newLoops() error {
 	if err != nil {
 		return err
 	}
-	querier, err := n.cfg.Prometheus.querier()
+	querier, err := newQuerier(n.cfg.Prometheus)
 	if err != nil {
 		return err
 	}
@@ -288,22 +268,22 @@ func (n *Node) newAPI() (err error) {
 	if n.env.NoAPI {
 		return nil
 	}
-	if err := n.loadCertificate(); err != nil {
+	if err := n.certs.Load(); err != nil {
 		return err
 	}
-	own, err := n.newOwnToken()
+	own, err := credentials.NewLocalToken(&n.cfg, n.log)
 	if err != nil {
 		return err
 	}
 	var authority httpapi.Authority
 	if n.cluster.HasKey() {
-		authority = n.authority
+		authority = n.certs.Authority
 	}
 	cfg := httpapi.Config{
 		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n}, Status: n.status, Explain: n.explain,
-		Ready: n.ready, Metrics: n, Logs: n, Traffic: n, Heartbeats: n, Sessions: n.sessions, Keys: n.Keys(), Jobs: n.Jobs(), Inviter: n, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
-		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.isOpen, Authority: authority,
-		Secure:     func(l net.Listener) net.Listener { return n.secure(l, httpGreeting, refusedHTTP) },
+		Ready: n.ready, Metrics: n, Logs: n, Traffic: n, Heartbeats: n, Sessions: n.sessions, Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
+		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
+		Secure:     n.access.SecureHTTP,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n, Fleet: n, Logger: n.log,
 	}
 	if n.trail != nil {
@@ -463,10 +443,8 @@ func (n *Node) close() {
 	if n.listen != nil {
 		_ = n.listen.Close()
 	}
-	for _, a := range n.cfg.Added {
-		if a.conns != nil {
-			_ = a.conns.Close()
-		}
+	for _, l := range n.added {
+		_ = l.Close()
 	}
 	n.stopRedis()
 	_ = n.closeDrivers()
@@ -480,7 +458,7 @@ func (n *Node) Reload() error {
 	if n.api == nil {
 		return nil
 	}
-	return errors.Join(n.api.Reload(), n.loadCertificate())
+	return errors.Join(n.api.Reload(), n.certs.Load())
 }
 
 // Cluster is the node's view of the cluster, for tests and the simulation.

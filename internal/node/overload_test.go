@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -61,7 +62,7 @@ func offer(t *testing.T, nodes []*node.Node) {
 // their answers, they would stay two.
 func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
 	t.Parallel()
-	nodes := startNodes(t, true, func(c *node.Config, env *node.Environment) {
+	nodes := startNodes(t, true, func(c *config.Config, env *node.Environment) {
 		c.EvaluationInterval, env.Drivers[0] = 150*time.Millisecond, slowServers{env.Drivers[0], t}
 	})
 	web := fsm.Group{Name: "web", Template: "web", MinSize: 1, Desired: 2, MaxSize: 12, Service: &fsm.Service{}}

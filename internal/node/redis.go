@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/secureport"
 	"github.com/pacelinehq/paceline/sharding/resp"
 )
@@ -43,17 +43,17 @@ func (n *Node) newRedis() error {
 		addr      *string
 		redirects bool
 	}{{"redis-addr", &n.cfg.RedisAddr, false}, {"redis-cluster-addr", &n.cfg.RedisClusterAddr, true}} {
-		if *port.addr == listenerOff {
+		if *port.addr == config.Off {
 			continue
 		}
 		l, err := net.Listen("tcp", *port.addr)
-		if err != nil && slices.Contains(n.cfg.usual, port.flag) {
+		if err != nil && n.cfg.IsImplicit(port.flag) {
 			n.log.Warn("clients of Redis are not served at this node: choose an address", "flag", "--"+port.flag, "error", err)
-			*port.addr = listenerOff
+			*port.addr = config.Off
 			continue
 		}
 		if err != nil {
-			return listenError("Redis address", port.flag, *port.addr, err)
+			return config.ListenError("Redis address", port.flag, *port.addr, err)
 		}
 		*port.addr, cfg.Redirects = l.Addr().String(), port.redirects
 		n.redis = append(n.redis, &redisServer{Server: resp.New(cfg), conns: l})
@@ -63,16 +63,16 @@ func (n *Node) newRedis() error {
 
 // authorizeRedis returns the rights of a client of Redis.
 func (n *Node) authorizeRedis(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error) {
-	remote, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
+	from, local := secureport.IP(conn.RemoteAddr()), secureport.IP(conn.LocalAddr())
 	var err error
 	if token != "" {
 		var t *fsm.Token
-		if t, err = n.api.Holder(ctx, token, secureport.SameMachine(remote, local)); err == nil {
+		if t, err = n.api.Holder(ctx, token, secureport.SameMachine(from, local)); err == nil {
 			return t, n.api.Confirm(ctx, t, httpapi.DataPatience)
 		}
-		n.noteRefusal(remote.String(), err)
+		n.noteRefusal(from.String(), err)
 	}
-	if !fsm.IsToken(token) && n.isOpen(remote, local) {
+	if !fsm.IsToken(token) && n.access.IsOpen(from, local) {
 		return &fsm.Token{Role: fsm.RoleAdmin}, nil
 	}
 	return nil, err
@@ -85,7 +85,7 @@ func (n *Node) startRedis(ctx context.Context) {
 		r.stop, r.ended = cancel, make(chan struct{})
 		go func() {
 			defer close(r.ended)
-			if err := r.Serve(ctx, n.secure(r.conns, 0, refusedRedis)); err != nil {
+			if err := r.Serve(ctx, n.access.SecureRedis(r.conns)); err != nil {
 				n.fail(fmt.Errorf("the server for clients of Redis has ended: %w", err))
 			}
 		}()
@@ -121,10 +121,10 @@ type redisAddress struct {
 
 // ownRedisAddress is where cluster clients reach this node; "" if they do not.
 func (n *Node) ownRedisAddress() string {
-	if n.cfg.RedisClusterAddr == listenerOff || len(n.redis) == 0 {
+	if n.cfg.RedisClusterAddr == config.Off || len(n.redis) == 0 {
 		return ""
 	}
-	host := n.instanceHost() // as the other nodes reach this one
+	host := n.cfg.InstanceHost() // as the other nodes reach this one
 	_, port, _ := net.SplitHostPort(n.cfg.RedisClusterAddr)
 	return net.JoinHostPort(host, port)
 }

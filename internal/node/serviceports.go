@@ -4,9 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
+	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -49,21 +48,11 @@ func (n *Node) handlePorts() {
 		if n.proxy != nil { // else no service has a port here
 			closed := n.proxy.PortErrors()
 			for _, port := range ports {
-				uses[port] = portUse{Own: n.cfg.portUse(port), Problem: closed[port], Host: n.instanceHost()}
+				uses[port] = portUse{Own: n.cfg.PortUse(port), Problem: closed[port], Host: n.cfg.InstanceHost()}
 			}
 		}
 		return uses, nil
 	})
-}
-
-// portUse says what the node has a port for, or "".
-func (c *Config) portUse(port int) string {
-	for _, l := range c.listeners() {
-		if portOf(*l.addr) == port {
-			return "its " + l.use
-		}
-	}
-	return "" // also within --instance-ports: an instance gets one that is free
 }
 
 // usesOfPorts asks all nodes about ports.
@@ -85,7 +74,7 @@ func (n *Node) closedPorts(s *fsm.State, group string) (problems []string) {
 	}
 	ports := g.Service.OwnPorts()
 	uses := n.usesOfPorts(context.Background(), ports)
-	for _, node := range sortedKeys(uses) {
+	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
 			if why := uses.problem(node, port); why != "" {
 				problems = append(problems, fmt.Sprintf("node %s cannot listen on port %d: %s", node, port, why))
@@ -105,7 +94,7 @@ func (n *Node) checkPorts(ctx context.Context, g *fsm.Group) error {
 		ports = slices.DeleteFunc(ports, func(port int) bool { return slices.Contains(old.Service.OwnPorts(), port) })
 	}
 	uses := n.usesOfPorts(ctx, ports)
-	for _, node := range sortedKeys(uses) {
+	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
 			if own := uses[node][port].Own; own != "" {
 				return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot have port %d: node %s needs it for %s", port, node, own).
@@ -142,11 +131,4 @@ func (p portGuard) Propose(ctx context.Context, c fsm.Command) (fsm.Result, erro
 		}
 	}
 	return p.Cluster.Propose(ctx, c)
-}
-
-// portOf is the port of an address, or 0.
-func portOf(addr string) int {
-	_, port, _ := net.SplitHostPort(addr)
-	n, _ := strconv.Atoi(port)
-	return n
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -20,7 +21,7 @@ import (
 // program has ended.
 func TestPortsOfServices(t *testing.T) {
 	gossip := freeAddr(t)
-	cfg := node.Config{
+	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0", PeerAddr: freeAddr(t), GossipAddr: gossip,
 		BootstrapExpect: 1, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
 	}.WithDefaults()

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -42,13 +43,13 @@ func (n *Node) insecure() (doors []string) {
 	} else if !n.cluster.HasKey() {
 		doors = append(doors, "everybody who reaches the ports between nodes commands the cluster; see --cluster-key-file")
 	}
-	if !n.cluster.Closed() && n.cfg.TokenFile == "" && !isLoopback(n.cfg.APIAddr) {
+	if !n.cluster.Closed() && n.cfg.TokenFile == "" && !config.IsLoopback(n.cfg.APIAddr) {
 		doors = append(doors, "everybody who reaches the API commands the cluster; see --token-file")
 	}
 	switch n.cfg.OpenAPI {
-	case openMachine:
+	case config.OpenMachine:
 		doors = append(doors, "every program of this machine commands the cluster, because of --open-api")
-	case openContainer:
+	case config.OpenContainer:
 		doors = append(doors, "whoever comes by this container's networks commands the cluster, because of --open-api")
 	default: // with an open API, programs need no key
 		doors = append(doors, n.exposedKeys()...)

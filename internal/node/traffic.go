@@ -1,13 +1,12 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
-	"net"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 	"github.com/pacelinehq/paceline/scaling"
@@ -19,10 +18,10 @@ func (n *Node) newProxy() error {
 		return nil
 	}
 	n.sessions = session.NewManager(n.cluster, n.log)
-	if n.cfg.TrafficAddr == listenerOff {
+	if n.cfg.TrafficAddr == config.Off {
 		return nil
 	}
-	trusted, err := n.cfg.trusted()
+	trusted, err := n.cfg.TrustedNetworks()
 	if err != nil {
 		return err
 	}
@@ -42,7 +41,7 @@ func (n *Node) newProxy() error {
 		return err
 	}
 	n.cfg.TrafficAddr = n.proxy.Addr()
-	n.row.Traffic = n.reachable(n.cfg.TrafficAddr)
+	n.row.Traffic = n.cfg.Reachable(n.cfg.TrafficAddr)
 	return nil
 }
 
@@ -90,18 +89,6 @@ func (n *Node) appendDemand(list []scaling.MetricSample) []scaling.MetricSample 
 		add("", "", 0)
 	}
 	return list
-}
-
-// reachable is the address of a listener as others reach it.
-func (n *Node) reachable(addr string) string {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		host = cmp.Or(n.instanceHost(), host)
-	}
-	return net.JoinHostPort(host, port)
 }
 
 // endTraffic ends the data plane and the DNS server at once.

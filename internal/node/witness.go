@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -105,7 +106,7 @@ func judged(by string, a askAnswer) (string, error) {
 // means the same machine only where this node's own instances have one too;
 // anywhere else it would be answered by somebody else.
 func (n *Node) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) askAnswer {
-	if i.Address == "" || (isLoopback(i.Address) && !n.sharesLoopback()) {
+	if i.Address == "" || (config.IsLoopback(i.Address) && !n.sharesLoopback()) {
 		return askAnswer{}
 	}
 	a := askAnswer{Asked: true}
@@ -116,8 +117,8 @@ func (n *Node) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthCheck) 
 }
 
 func (n *Node) sharesLoopback() bool {
-	own := n.instanceHost()
-	return own == "" || isLoopback(net.JoinHostPort(own, "0"))
+	own := n.cfg.InstanceHost()
+	return own == "" || config.IsLoopback(net.JoinHostPort(own, "0"))
 }
 
 // spared is what the leader spares, for the explanation of a group; nothing

@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/internal/audit"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -170,12 +171,12 @@ func (m *machine) clock() time.Time {
 }
 
 // config returns the node's configuration at an IP address.
-func (m *machine) config(ip string) node.Config {
+func (m *machine) config(ip string) config.Config {
 	var join []string
 	for k := range m.w.opt.Nodes {
 		join = append(join, fmt.Sprintf("10.0.0.%d:7702", k+1))
 	}
-	return node.Config{
+	return config.Config{
 		Name: m.name, Zone: fmt.Sprintf("z%d", m.num%3), DataDir: "/sim", InstanceAddress: ip,
 		APIAddr: ip + ":7700", PeerAddr: ip + ":7701", GossipAddr: ip + ":7702", Insecure: true,
 		BootstrapExpect: m.w.opt.Nodes, Join: join, NonVoter: m.nonVoter, CPU: 64, MemoryMiB: 64 << 10,

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/internal/app"
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/xds"
 )
 
@@ -22,8 +22,8 @@ var version = "dev"
 func main() { os.Exit(app.Main(version, xdsServer())) }
 
 // xdsServer is what the program adds to its node.
-func xdsServer() *node.AddedServer {
-	return &node.AddedServer{Flag: "xds-addr", Use: "xDS server", Port: 54, Serve: serve}
+func xdsServer() *config.AddedServer {
+	return &config.AddedServer{Flag: "xds-addr", Use: "xDS server", Port: 54, Serve: serve}
 }
 
 // stopTimeout bounds the end of the server: its clients are told, and go on with

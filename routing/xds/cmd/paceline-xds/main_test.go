@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	main "github.com/pacelinehq/paceline/routing/xds/cmd/paceline-xds"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
@@ -25,9 +26,9 @@ import (
 func TestXDS(t *testing.T) {
 	server := main.XDSServer()
 	server.Addr = "127.0.0.1:0"
-	cfg := node.Config{
+	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), PeerAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0", APIAddr: "127.0.0.1:0",
-		TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", Added: []*node.AddedServer{server}, Logger: slog.New(slog.DiscardHandler),
+		TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", Added: []*config.AddedServer{server}, Logger: slog.New(slog.DiscardHandler),
 	}
 	n, err := node.New(cfg.WithDefaults(), node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
 	if err != nil {

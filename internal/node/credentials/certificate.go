@@ -1,4 +1,4 @@
-package node
+package credentials
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,6 +19,8 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/durable"
 )
 
 // fileCertificate holds what the node shows to clients. It stays the same over restarts,
@@ -27,12 +30,22 @@ const fileCertificate = "keys/api.pem"
 // certificateWait is how long a client may wait for a node that has just started.
 const certificateWait = 3 * time.Second
 
-// certificates are what the node shows to clients.
-type certificates struct {
+// Certificates are what a node presents to its clients: the certificate of --api-cert, and
+// one that the cluster's CA has signed.
+type Certificates struct {
+	cfg     *config.Config
+	cluster *cluster.Cluster
+	log     *slog.Logger
+
 	given atomic.Pointer[tls.Certificate] // of --api-cert
 	own   atomic.Pointer[ownCertificate]
 	// issuing is held by the one that makes a new one.
 	issuing chan struct{}
+}
+
+// NewCertificates returns the certificates of a node. It reads no file; see [Certificates.Load].
+func NewCertificates(cfg *config.Config, c *cluster.Cluster, log *slog.Logger) *Certificates {
+	return &Certificates{cfg: cfg, cluster: c, log: log, issuing: make(chan struct{}, 1)}
 }
 
 // ownCertificate is one that the cluster's authority has signed.
@@ -42,50 +55,50 @@ type ownCertificate struct {
 }
 
 // clientTLS is how clients of other machines are spoken to, nil if they cannot be.
-func (n *Node) clientTLS() *tls.Config {
-	if !n.cluster.HasKey() && n.cfg.APICert == "" {
+func (c *Certificates) clientTLS() *tls.Config {
+	if !c.cluster.HasKey() && c.cfg.APICert == "" {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, GetCertificate: n.certificate}
+	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, GetCertificate: c.certificate}
 }
 
 // certificate returns that of --api-cert, or one that the cluster's authority has signed:
 // clients with a token of this cluster ask for it by a name of the internal domain.
-func (n *Node) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if given := n.certs.given.Load(); given != nil && (hello.ServerName != fsm.InternalName || !n.cluster.Closed()) {
+func (c *Certificates) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if given := c.given.Load(); given != nil && (hello.ServerName != fsm.InternalName || !c.cluster.Closed()) {
 		return given, nil
 	}
-	if own := n.newestCertificate(); own != nil {
+	if own := c.newestCertificate(); own != nil {
 		return own, nil
 	}
 	ctx, cancel := context.WithTimeout(hello.Context(), certificateWait)
 	defer cancel()
 	select {
-	case n.certs.issuing <- struct{}{}:
-		defer func() { <-n.certs.issuing }()
+	case c.issuing <- struct{}{}:
+		defer func() { <-c.issuing }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if own := n.newestCertificate(); own != nil { // another client has waited for it
+	if own := c.newestCertificate(); own != nil { // another client has waited for it
 		return own, nil
 	}
-	authority, err := n.cluster.Authority(ctx)
+	authority, err := c.cluster.Authority(ctx)
 	if err != nil {
 		return nil, err
 	}
-	own, err := n.issue(authority)
+	own, err := c.issue(authority)
 	if err != nil {
 		return nil, err
 	}
-	n.certs.own.Store(&ownCertificate{own, authority.Revision})
+	c.own.Store(&ownCertificate{own, authority.Revision})
 	return own, nil
 }
 
 // newestCertificate returns the node's own; nil if it has none, or an old one.
-func (n *Node) newestCertificate() *tls.Certificate {
-	own := n.certs.own.Load()
-	newest, closed := n.cluster.State().NewestKey()
-	if own == nil || !closed || newest.Revision != own.revision || !n.cluster.Now().Before(halfLife(own.Leaf)) {
+func (c *Certificates) newestCertificate() *tls.Certificate {
+	own := c.own.Load()
+	newest, closed := c.cluster.State().NewestKey()
+	if own == nil || !closed || newest.Revision != own.revision || !c.cluster.Now().Before(halfLife(own.Leaf)) {
 		return nil
 	}
 	return own.Certificate
@@ -95,13 +108,13 @@ func (n *Node) newestCertificate() *tls.Certificate {
 func halfLife(c *x509.Certificate) time.Time { return c.NotBefore.Add(c.NotAfter.Sub(c.NotBefore) / 2) }
 
 // issue returns the certificate that is kept, or makes another if that does not fit.
-func (n *Node) issue(authority *cluster.Authority) (*tls.Certificate, error) {
-	path := filepath.Join(n.cfg.DataDir, fileCertificate)
-	hosts := n.apiHosts()
+func (c *Certificates) issue(authority *cluster.Authority) (*tls.Certificate, error) {
+	path := filepath.Join(c.cfg.DataDir, fileCertificate)
+	hosts := c.apiHosts()
 	if b, err := os.ReadFile(path); err == nil {
 		kept, err := tls.X509KeyPair(b, b)
 		if err == nil && len(kept.Certificate) == 2 && bytes.Equal(kept.Certificate[1], authority.Cert.Raw) &&
-			n.cluster.Now().Before(halfLife(kept.Leaf)) && covers(kept.Leaf, hosts) {
+			c.cluster.Now().Before(halfLife(kept.Leaf)) && covers(kept.Leaf, hosts) {
 			return &kept, nil
 		}
 	}
@@ -109,7 +122,7 @@ func (n *Node) issue(authority *cluster.Authority) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	der, err := authority.Issue(key, n.cfg.Name, hosts, n.cluster.Now())
+	der, err := authority.Issue(key, c.cfg.Name, hosts, c.cluster.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +138,8 @@ func (n *Node) issue(authority *cluster.Authority) (*tls.Certificate, error) {
 			return nil, err
 		}
 	}
-	if err := writeDurably(path, b.Bytes()); err != nil {
-		n.log.Warn("browsers will not know this node's certificate after a restart: it cannot be kept", "error", err)
+	if err := durable.WriteFile(path, b.Bytes()); err != nil {
+		c.log.Warn("browsers will not know this node's certificate after a restart: it cannot be kept", "error", err)
 	}
 	made, err := tls.X509KeyPair(b.Bytes(), b.Bytes())
 	return &made, err
@@ -142,37 +155,37 @@ func covers(c *x509.Certificate, hosts []string) bool {
 }
 
 // apiHosts are the addresses that clients may know the node by.
-func (n *Node) apiHosts() []string {
+func (c *Certificates) apiHosts() []string {
 	hosts := []string{"127.0.0.1", "::1"}
-	for _, addr := range []string{n.publicAPI(), n.cfg.APIAddr} {
+	for _, addr := range []string{c.cfg.AdvertisedAPI(), c.cfg.APIAddr} {
 		host, _, _ := net.SplitHostPort(addr)
 		if ip := net.ParseIP(host); ip != nil && !ip.IsUnspecified() {
 			hosts = append(hosts, host)
 		}
 	}
-	hosts = append(hosts, n.instanceHost())
+	hosts = append(hosts, c.cfg.InstanceHost())
 	slices.Sort(hosts)
 	return slices.Compact(hosts)
 }
 
-// loadCertificate reads the files of --api-cert again. On an error the certificate in
+// Load reads the files of --api-cert again. On an error the certificate in
 // force stays.
-func (n *Node) loadCertificate() error {
-	if n.cfg.APICert == "" {
+func (c *Certificates) Load() error {
+	if c.cfg.APICert == "" {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(n.cfg.APICert, n.cfg.APIKey)
+	pair, err := tls.LoadX509KeyPair(c.cfg.APICert, c.cfg.APIKey)
 	if err != nil {
-		return fsm.Errorf(fsm.Invalid, "API certificate", n.cfg.APICert, "cannot be used: %v", err).
+		return fsm.Errorf(fsm.Invalid, "API certificate", c.cfg.APICert, "cannot be used: %v", err).
 			WithHint("--api-cert and --api-key must name PEM files of one certificate and its key")
 	}
-	n.certs.given.Store(&pair)
+	c.given.Store(&pair)
 	return nil
 }
 
-// authority implements [httpapi.Authority].
-func (n *Node) authority(ctx context.Context) (*x509.Certificate, error) {
-	a, err := n.cluster.Authority(ctx)
+// Authority returns the certificate of the cluster's CA.
+func (c *Certificates) Authority(ctx context.Context) (*x509.Certificate, error) {
+	a, err := c.cluster.Authority(ctx)
 	if err != nil {
 		return nil, err
 	}

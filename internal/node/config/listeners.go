@@ -1,7 +1,8 @@
-package node
+package config
 
 import (
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -23,16 +24,15 @@ const (
 	TrafficPort = 80
 )
 
-// The values of --traffic-addr, --dns-addr and the like for a node without that
-// listener, and for one at its usual port.
+// Values of --traffic-addr, --dns-addr and the like: no listener, or one at its default port.
 const (
-	listenerOff = "off"
-	listenerOn  = "on"
+	Off = "off"
+	on  = "on"
 )
 
-// listenError names the address that could not be listened on, and the flags
+// ListenError names the address that could not be listened on, and the flags
 // that choose another. Both `agent` and `dev` have --port-base.
-func listenError(what, flag, addr string, err error) error {
+func ListenError(what, flag, addr string, err error) error {
 	return fsm.Errorf(fsm.Unavailable, what, addr, "cannot be listened on: %v", err).
 		WithHint("is another node running here? give this one other ports with --port-base, or choose another --%s", flag)
 }
@@ -43,11 +43,11 @@ type listener struct {
 	use  string // as in "the port of …"
 	addr *string
 	port int // counted from the port base
-	// open listeners are for strangers.
+	// open listeners accept unauthenticated clients.
 	open bool
-	// tls ones are for clients with a token; see secure.
+	// tls ones are for clients with a token.
 	tls bool
-	// forNodes ones are closed by the cluster key; see clusterKeys.
+	// forNodes ones are secured by the cluster key.
 	forNodes bool
 	// optional ones can be off.
 	optional bool
@@ -67,7 +67,7 @@ func (c *Config) listeners() []listener {
 		{flag: "traffic-addr", use: "shared traffic listener", addr: &c.TrafficAddr, port: TrafficPort, open: true, optional: true},
 	}
 	for _, a := range c.Added {
-		if a.Addr != listenerOff {
+		if a.Addr != Off {
 			list = append(list, listener{flag: a.Flag, use: a.Use, addr: &a.Addr, port: a.Port})
 		}
 	}
@@ -76,7 +76,7 @@ func (c *Config) listeners() []listener {
 
 // fillAddresses gives each listener without an address its usual port at the
 // address of --bind.
-func (c *Config) fillAddresses(bad func(flag, format string, args ...any)) {
+func (c *Config) fillAddresses(bad reportFunc) {
 	if net.ParseIP(c.Bind) == nil {
 		bad("bind", "%q must be an IP address such as 10.0.0.1 or 0.0.0.0, without a port; --port-base chooses the ports", c.Bind)
 	}
@@ -84,32 +84,34 @@ func (c *Config) fillAddresses(bad func(flag, format string, args ...any)) {
 		bad("port-base", "must be between 1 and %d", 1<<16-PortSpan)
 	}
 	for _, l := range c.listeners() {
-		if *l.addr != "" && *l.addr != listenerOn {
+		if *l.addr != "" && *l.addr != on {
 			continue
 		}
 		host := c.Bind
-		if (l.forNodes || l.open || l.tls && !c.Insecure) && c.Advertise != "" && isLoopback(net.JoinHostPort(host, "0")) && !isLoopback(net.JoinHostPort(c.Advertise, "0")) {
+		mayBeExposed := l.forNodes || l.open || (l.tls && !c.Insecure)
+		advertisesRemote := c.Advertise != "" && !IsLoopback(net.JoinHostPort(c.Advertise, "0"))
+		if mayBeExposed && advertisesRemote && IsLoopback(net.JoinHostPort(host, "0")) {
 			host = "0.0.0.0" // others are told to come from outside
 		}
 		if l.withAPI {
 			if at, _, err := net.SplitHostPort(c.APIAddr); err == nil {
 				host = at
 			}
-			c.usual = append(c.usual, l.flag)
+			c.implicit = append(c.implicit, l.flag)
 		}
 		*l.addr = net.JoinHostPort(host, strconv.Itoa(c.PortBase+l.port))
 	}
 }
 
 // checkBinds refuses to tell other nodes an address that does not lead here.
-func (c *Config) checkBinds(bad func(flag, format string, args ...any)) {
+func (c *Config) checkBinds(bad reportFunc) {
 	for _, l := range c.listeners() {
-		if *l.addr == listenerOff && l.optional {
+		if *l.addr == Off && l.optional {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(*l.addr); err != nil {
 			bad(l.flag, "%q is not host:port", *l.addr)
-		} else if !l.open && !l.forNodes && !l.tls && !isLoopback(*l.addr) && !c.Insecure {
+		} else if !l.open && !l.forNodes && !l.tls && !IsLoopback(*l.addr) && !c.Insecure {
 			bad("insecure", "is needed for --%s %s: other machines can reach that, and it has no TLS; bind it to loopback, or say --insecure on a network you trust", l.flag, *l.addr)
 		}
 	}
@@ -118,11 +120,11 @@ func (c *Config) checkBinds(bad func(flag, format string, args ...any)) {
 
 // checkAdvertised sees to it that the address which other nodes are told leads
 // to this one.
-func (c *Config) checkAdvertised(bad func(flag, format string, args ...any)) {
+func (c *Config) checkAdvertised(bad reportFunc) {
 	host, _, _ := net.SplitHostPort(c.PeerAddr)
 	bound, told := net.ParseIP(host), net.ParseIP(c.Advertise)
 	switch {
-	case told != nil && !told.IsLoopback() && isLoopback(c.PeerAddr):
+	case told != nil && !told.IsLoopback() && IsLoopback(c.PeerAddr):
 		bad("advertise", "%s does not lead to this node, which listens for the others at %s; add --bind %s", c.Advertise, c.PeerAddr, c.Advertise)
 	case c.Advertise != "" || bound == nil || !bound.IsUnspecified():
 	case len(c.Join) > 0:
@@ -132,9 +134,35 @@ func (c *Config) checkAdvertised(bad func(flag, format string, args ...any)) {
 	}
 }
 
-// isLoopback reports whether only this machine reaches an address.
-func isLoopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || (ip != nil && ip.IsLoopback()))
+// CheckExposed refuses to serve other machines in plain text by accident. It is for a node
+// without a cluster key, which has no certificates.
+func (c *Config) CheckExposed() error {
+	for _, l := range c.listeners() {
+		if l.tls && *l.addr != Off && !IsLoopback(*l.addr) && !c.Insecure {
+			return fsm.Errorf(fsm.Invalid, "configuration", "", "--insecure is needed for --%s %s: other machines can reach that, and a cluster without a key has no TLS", l.flag, *l.addr).
+				WithHint("docs/security.md says how to close the cluster; or say --insecure on a network that you trust")
+		}
+	}
+	return nil
 }
+
+// PortUse says what the node has a port for, or "".
+func (c *Config) PortUse(port int) string {
+	for _, l := range c.listeners() {
+		if portOf(*l.addr) == port {
+			return "its " + l.use
+		}
+	}
+	return "" // also within --instance-ports: an instance gets one that is free
+}
+
+// portOf is the port of an address, or 0.
+func portOf(addr string) int {
+	_, port, _ := net.SplitHostPort(addr)
+	n, _ := strconv.Atoi(port)
+	return n
+}
+
+// IsImplicit reports whether the listener of a flag is on only by default. Such a listener is
+// turned off, instead of failing the start, if its port is in use.
+func (c *Config) IsImplicit(flag string) bool { return slices.Contains(c.implicit, flag) }

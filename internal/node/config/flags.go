@@ -1,105 +1,12 @@
-package node
+package config
 
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
-	"net/netip"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
-
-// Config is everything that one node is told. Its flags, its environment
-// variables (PACELINE_ and the flag's name in capitals) and the keys of its
-// YAML file are one schema: the flag set that [Config.Flags] fills.
-type Config struct {
-	Name    string
-	Zone    string
-	Labels  map[string]string
-	DataDir string
-
-	// Bind and PortBase give every listener its address that has none of its
-	// own; see listeners.
-	Bind        string
-	PortBase    int
-	APIAddr     string
-	PeerAddr    string
-	GossipAddr  string
-	TrafficAddr string
-	// RedisAddr is for all clients of Redis. At RedisClusterAddr are those that know Redis Cluster.
-	RedisAddr        string
-	RedisClusterAddr string
-	usual            []string // the flags of those that nobody has asked for
-	Advertise        string
-	PublicAPI        string
-	BootstrapExpect  int
-	Join             []string
-	NonVoter         bool
-	MaxVoters        int
-	DeadNodeGrace    time.Duration
-	Profile          string
-	LogStore         string
-
-	// ClusterKeyFile holds the secret that all nodes share; see clusterKey.
-	ClusterKeyFile string
-	TokenFile      string
-	// AllowHosts are names that the API answers to without tokens.
-	AllowHosts []string
-	Insecure   bool
-	// OpenAPI says who needs no token; see checkOpen.
-	OpenAPI      string
-	openNetworks []netip.Prefix
-	// APICert and APIKey take the place of the certificate that the cluster gives.
-	APICert string
-	APIKey  string
-
-	TrustedProxies []string
-	ProxyProtocol  bool
-	TrafficCert    string
-	TrafficKey     string
-	AccessLog      float64
-
-	DNSAddr   string
-	DNSDomain string
-	DNSTTL    time.Duration
-
-	// Added are servers that the program adds to the node.
-	Added []*AddedServer
-
-	Allow           []string
-	AllowArtifacts  bool
-	AllowEnv        []string
-	InstanceUser    string
-	CPU             float64
-	MemoryMiB       int64
-	InstanceAddress string
-	InstancePorts   string
-
-	Docker  DockerConfig
-	Webhook WebhookConfig
-
-	Prometheus PrometheusConfig
-
-	EvaluationInterval time.Duration
-	DebugAddr          string
-	LogLevel           string
-	LogFormat          string
-
-	// Version is stamped by the build; it is not a flag.
-	Version string
-	// Logger is where the node logs; nil means as LogLevel and LogFormat say,
-	// to standard error.
-	Logger *slog.Logger
-	// SampleArgs is how the node's own binary is started as the sample
-	// application; nil means os.Executable() and "sample".
-	SampleArgs []string
-}
 
 // WithDefaults returns c with the defaults of the flags.
 func (c Config) WithDefaults() Config {
@@ -137,7 +44,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.ClusterKeyFile, "cluster-key-file", c.ClusterKeyFile, "file of the secret that closes the ports between nodes, the same on every machine; \"paceline keygen\" makes one (default: the node's own, in its data directory)")
 	f.StringVar(&c.TokenFile, "token-file", c.TokenFile, "file of API tokens, beside those of \"paceline token create\": lines of role:token, with a role of viewer, operator, deployer or admin and at least 16 characters")
 	f.StringVar(&c.OpenAPI, "open-api", c.OpenAPI, "who needs no token for the API and the ports for Redis: \"on\" for all programs of this machine, \"container\" also for those that come by this container's networks, or \"off\"")
-	f.Lookup("open-api").NoOptDefVal = openMachine
+	f.Lookup("open-api").NoOptDefVal = OpenMachine
 	f.StringVar(&c.APICert, "api-cert", c.APICert, "PEM file of a certificate chain for the API and the ports for Redis (default: one that the cluster signs)")
 	f.StringVar(&c.APIKey, "api-key", c.APIKey, "PEM file of that certificate's key")
 	f.StringSliceVar(&c.AllowHosts, "allow-host", c.AllowHosts, "name with a dot that browsers and programs may use for this node's API without a token; repeatable")
@@ -149,12 +56,12 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.TrafficKey, "traffic-key", c.TrafficKey, "PEM file of that certificate's key")
 	f.Float64Var(&c.AccessLog, "access-log", c.AccessLog, "share of the proxied requests that are logged, 0 to 1; failed ones are always, when it is above 0")
 
-	f.StringVar(&c.DNSAddr, "dns-addr", cmp.Or(c.DNSAddr, listenerOff), "address of the DNS server for services, UDP and TCP; \"on\" for --bind and the port base + 53, or \"off\"")
+	f.StringVar(&c.DNSAddr, "dns-addr", cmp.Or(c.DNSAddr, Off), "address of the DNS server for services, UDP and TCP; \"on\" for --bind and the port base + 53, or \"off\"")
 	f.StringVar(&c.DNSDomain, "dns-domain", cmp.Or(c.DNSDomain, "paceline"), "domain that the DNS server answers for: GROUP.DOMAIN")
 	f.DurationVar(&c.DNSTTL, "dns-ttl", c.DNSTTL, "how long clients may keep answers of the DNS server")
 
 	for _, a := range c.Added {
-		f.StringVar(&a.Addr, a.Flag, cmp.Or(a.Addr, listenerOff), fmt.Sprintf("address of the %s; \"on\" for --bind and the port base + %d, or \"off\"", a.Use, a.Port))
+		f.StringVar(&a.Addr, a.Flag, cmp.Or(a.Addr, Off), fmt.Sprintf("address of the %s; \"on\" for --bind and the port base + %d, or \"off\"", a.Use, a.Port))
 	}
 
 	f.StringSliceVar(&c.Allow, "allow", c.Allow, "executable that templates may run: an absolute path, or a directory ending in /; repeatable")
@@ -173,112 +80,4 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.DebugAddr, "debug-addr", c.DebugAddr, "loopback address for Go's profiles (/debug/pprof); empty for none")
 	f.StringVar(&c.LogLevel, "log-level", cmp.Or(c.LogLevel, "info"), "debug, info, warn or error")
 	f.StringVar(&c.LogFormat, "log-format", cmp.Or(c.LogFormat, "auto"), "text, json, or auto: text on a terminal")
-}
-
-// normalise fills in what depends on the machine and refuses what cannot
-// work, naming every problem at once.
-func (c *Config) normalise() error {
-	var problems []string
-	bad := func(flag, format string, args ...any) {
-		problems = append(problems, "--"+flag+" "+fmt.Sprintf(format, args...))
-	}
-	if c.Name == "" {
-		host, err := os.Hostname()
-		if err != nil {
-			bad("name", "is not set and the host name is not known: %v", err)
-		}
-		c.Name, _, _ = strings.Cut(strings.ToLower(host), ".")
-	}
-	if !fsm.ValidName(c.Name) {
-		bad("name", "%q must match %s", c.Name, fsm.NamePattern)
-	}
-	if c.Zone != "" && !fsm.ValidName(c.Zone) {
-		bad("zone", "%q must match %s", c.Zone, fsm.NamePattern)
-	}
-	if c.BootstrapExpect < 1 {
-		bad("bootstrap-expect", "must be 1 or more")
-	}
-	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
-		bad("join", "is required when --bootstrap-expect is above 1; give every node the same list")
-	}
-	if c.Profile != "lan" && c.Profile != "wan" {
-		bad("profile", "must be lan or wan")
-	}
-	if c.EvaluationInterval < 100*time.Millisecond {
-		bad("evaluation-interval", "must be 100ms or more")
-	}
-	if _, _, err := c.portRange(); err != nil {
-		bad("instance-ports", "%v", err)
-	}
-	for _, a := range c.Allow {
-		if !filepath.IsAbs(a) {
-			bad("allow", "%q must be an absolute path", a)
-		}
-	}
-	c.fillAddresses(bad)
-	if _, _, err := parseUser(cmp.Or(c.InstanceUser, nobody)); err != nil {
-		bad("instance-user", "%v", err)
-	}
-	c.checkBinds(bad)
-	c.checkOpen(bad)
-	c.checkTraffic(bad)
-	c.Docker.check(bad)
-	c.Webhook.check(bad)
-	c.Prometheus.check(bad)
-	if len(c.Allow) > 0 && c.exposesEngine() {
-		bad("allow", "would make programs root, because their user can open the Docker socket; give them an --instance-user that cannot")
-	}
-	if c.DebugAddr != "" && !isLoopback(c.DebugAddr) {
-		bad("debug-addr", "%q must be a loopback address: profiles are for whoever is on the machine", c.DebugAddr)
-	}
-	if len(problems) > 0 {
-		return fsm.Errorf(fsm.Invalid, "configuration", "", "%s", strings.Join(problems, "; "))
-	}
-	dir, err := filepath.Abs(c.DataDir)
-	c.DataDir = dir
-	return err
-}
-
-// checkTraffic checks what the proxy is told. Its address may be reached by
-// strangers: that is what it is for.
-func (c *Config) checkTraffic(bad func(flag, format string, args ...any)) {
-	if _, err := c.trusted(); err != nil {
-		bad("trusted-proxies", "%v", err)
-	}
-	if c.ProxyProtocol && len(c.TrustedProxies) == 0 {
-		bad("proxy-protocol", "needs --trusted-proxies: anybody could name any client otherwise")
-	}
-	if (c.TrafficCert == "") != (c.TrafficKey == "") {
-		bad("traffic-cert", "and --traffic-key belong together")
-	}
-	if (c.APICert == "") != (c.APIKey == "") {
-		bad("api-cert", "and --api-key belong together")
-	}
-	if c.AccessLog < 0 || c.AccessLog > 1 {
-		bad("access-log", "must be between 0 and 1")
-	}
-}
-
-// trusted parses the networks of trusted proxies; an address is a network of
-// one.
-func (c *Config) trusted() ([]netip.Prefix, error) {
-	var list []netip.Prefix
-	for _, s := range c.TrustedProxies {
-		p, err := netip.ParsePrefix(s)
-		if a, err2 := netip.ParseAddr(s); err2 == nil {
-			p, err = netip.PrefixFrom(a, a.BitLen()), nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("has %q, which is neither a network such as 10.0.0.0/8 nor an address", s)
-		}
-		list = append(list, p)
-	}
-	return list, nil
-}
-
-func (c *Config) portRange() (from, to int, err error) {
-	if _, err := fmt.Sscanf(c.InstancePorts, "%d-%d", &from, &to); err != nil || from < 1 || to > 65535 || from > to {
-		return 0, 0, fmt.Errorf("%q must be a range such as 20000-29999", c.InstancePorts)
-	}
-	return from, to, nil
 }

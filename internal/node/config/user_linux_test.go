@@ -1,4 +1,4 @@
-package node_test
+package config_test
 
 import (
 	"bytes"
@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
@@ -48,7 +48,7 @@ func TestSupplementaryGroupsAreSaid(t *testing.T) {
 	call(unix.SYS_SETRESUID, same, 12345, same)
 	defer call(unix.SYS_SETRESUID, same, 0, same)
 	var log bytes.Buffer
-	uid, gid, err := node.InstanceUser(node.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	uid, gid, err := new(config.Config).ProcessUser(slog.New(slog.NewTextHandler(&log, nil)))
 	if uid != 0 || gid != 0 || err != nil || !strings.Contains(log.String(), "uid=12345 groups=[4242]") {
 		t.Errorf("got %d:%d, %v and the log %s", uid, gid, err, log.String())
 	}
@@ -70,7 +70,7 @@ func TestRootWithoutCapabilitiesIsRefused(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	uid, _, err := node.InstanceUser(node.Config{Logger: slog.New(slog.DiscardHandler)})
+	uid, _, err := new(config.Config).ProcessUser(slog.New(slog.DiscardHandler))
 	if fsm.KindOf(err) != fsm.Invalid || !strings.Contains(err.Error(), "as root without CAP_CHOWN, CAP_KILL") {
 		t.Errorf("got uid %d, %v", uid, err)
 	}

@@ -1,19 +1,19 @@
-package node_test
+package config_test
 
 import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 func TestRefusedPrometheusSettings(t *testing.T) {
-	for want, p := range map[string]node.PrometheusConfig{
+	for want, p := range map[string]config.Prometheus{
 		"must be a URL":                {URL: "prometheus:9090"},
 		"must not contain credentials": {URL: "http://me:hunter2@prometheus"},
 		"auth-file cannot be read":     {URL: "http://prometheus", AuthFile: "/no/such/file"},
 	} {
-		_, err := node.New(node.Config{Name: "n1", DataDir: t.TempDir(), Prometheus: p}.WithDefaults(), node.Environment{})
+		_, err := normalised(config.Config{Prometheus: p})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("got %v, want %q", err, want)
 		}

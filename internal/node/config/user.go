@@ -1,8 +1,9 @@
-package node
+package config
 
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/user"
 	"slices"
@@ -46,22 +47,29 @@ func parseUser(s string) (uid, gid int, err error) {
 	return uid, gid, nil
 }
 
-// instanceUser returns the user and group that instances run as, zeros for the
-// node's own. That is never root: its instances could read the file of tokens and
-// end the node.
-func (n *Node) instanceUser() (uid, gid int, err error) {
-	asked := n.cfg.InstanceUser
-	if uid, gid, err = parseUser(cmp.Or(asked, nobody)); err != nil {
+// User returns the user and group of --instance-user, or its default for a root node.
+func (c *Config) User() (uid, gid int, err error) { return parseUser(cmp.Or(c.InstanceUser, nobody)) }
+
+// isOwnUser reports whether processes run as the node's own user, given the uid of [Config.User].
+func (c *Config) isOwnUser(uid int) bool {
+	own := os.Geteuid()
+	return uid == own || (c.InstanceUser == "" && own != 0)
+}
+
+// ProcessUser returns the user and group that process instances run as, or zeros for
+// the node's own. That is never root, which could read the token file and kill the node.
+func (c *Config) ProcessUser(log *slog.Logger) (uid, gid int, err error) {
+	if uid, gid, err = c.User(); err != nil {
 		return 0, 0, err
 	}
-	if own := os.Geteuid(); uid == own || asked == "" && own != 0 {
+	if c.isOwnUser(uid) {
 		groups, _ := os.Getgroups()
 		groups = slices.DeleteFunc(groups, func(g int) bool { return g == os.Getegid() })
-		n.log.Info("instances run as this node's own user, with its supplementary groups", "uid", own, "groups", groups)
+		log.Info("instances run as this node's own user, with its supplementary groups", "uid", os.Geteuid(), "groups", groups)
 		return 0, 0, nil
 	}
 	if why := process.CanRunAs(uid, gid); why != nil {
-		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", cmp.Or(asked, nobody), "cannot be used: %v", why).
+		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", cmp.Or(c.InstanceUser, nobody), "cannot be used: %v", why).
 			WithHint("run the node as root with these capabilities, or as the user that its instances shall have and without --instance-user")
 	}
 	return uid, gid, nil

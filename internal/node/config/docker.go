@@ -1,0 +1,66 @@
+package config
+
+import (
+	"cmp"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
+)
+
+// Docker is the part of [Config] for containers.
+type Docker struct {
+	On        bool
+	Socket    string
+	Images    []string
+	Networks  []string
+	AllowRoot bool
+}
+
+func (c *Docker) flags(f *pflag.FlagSet) {
+	f.BoolVar(&c.On, "docker", c.On, "run containers in this machine's Docker engine")
+	f.StringVar(&c.Socket, "docker-socket", cmp.Or(c.Socket, docker.DefaultSocket), "path of the Docker engine's socket")
+	f.StringSliceVar(&c.Images, "docker-allow-image", c.Images, "image that templates may run: a name without a tag, a prefix ending in /, or * for all; repeatable")
+	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may name in securityGroups; repeatable")
+	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as their image's user, who may be root, instead of --instance-user")
+}
+
+func (c *Docker) check(bad reportFunc) {
+	if !c.On && (len(c.Images)+len(c.Networks) > 0 || c.AllowRoot) {
+		bad("docker", "is required by the other flags for Docker")
+	}
+	if c.On && !filepath.IsAbs(c.Socket) {
+		bad("docker-socket", "%q must be an absolute path", c.Socket)
+	}
+	for _, pattern := range c.Images {
+		name := pattern
+		if strings.HasSuffix(name, "/") {
+			name += "any"
+		}
+		if ref, err := fsm.ParseImage(name); pattern != "*" && (err != nil || ref.Name != name) {
+			bad("docker-allow-image", "%q must be a name without a tag, a prefix ending in /, or *", pattern)
+		}
+	}
+	for _, name := range c.Networks {
+		if name == "host" || name == "none" || strings.Contains(name, ":") {
+			bad("docker-allow-network", "%q is never given to instances; make a network with `docker network create`", name)
+		}
+	}
+}
+
+// ExposesDockerSocket reports whether processes that run as instances could open the engine's socket, which would make them root.
+func (c *Config) ExposesDockerSocket() bool {
+	if !c.Docker.On {
+		return false
+	}
+	uid, gid, _ := c.User() // Normalise checks it
+	if c.isOwnUser(uid) {
+		return true
+	}
+	var st syscall.Stat_t
+	return syscall.Stat(c.Docker.Socket, &st) == nil && (int(st.Uid) == uid || int(st.Gid) == gid || st.Mode&0o002 != 0)
+}

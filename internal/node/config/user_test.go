@@ -1,0 +1,23 @@
+package config_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/node/config"
+)
+
+func TestInstancesNeverRunAsRoot(t *testing.T) {
+	for user, says := range map[string]string{
+		"root": "never run as root", "0": "never run as root", "1000:0": "never run as root", "1000:root": "never run as root",
+		"no-such-user": "neither known", "1000:no-such-group": "neither known", "-1": "neither known",
+		"4294967295": "neither known", // the kernel takes it for "no change"
+		":1000":      "neither known",
+	} {
+		_, err := normalised(config.Config{InstanceUser: user})
+		if fsm.KindOf(err) != fsm.Invalid || !strings.Contains(err.Error(), "--instance-user") || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: got %v, want %q", user, err, says)
+		}
+	}
+}

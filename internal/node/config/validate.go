@@ -1,0 +1,124 @@
+package config
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// reportFunc records one problem with a flag.
+type reportFunc func(flag, format string, args ...any)
+
+// Normalise fills in what depends on the machine and refuses what cannot
+// work, naming every problem at once.
+func (c *Config) Normalise() error {
+	var problems []string
+	bad := func(flag, format string, args ...any) {
+		problems = append(problems, "--"+flag+" "+fmt.Sprintf(format, args...))
+	}
+	if c.Name == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			bad("name", "is not set and the host name is not known: %v", err)
+		}
+		c.Name, _, _ = strings.Cut(strings.ToLower(host), ".")
+	}
+	if !fsm.ValidName(c.Name) {
+		bad("name", "%q must match %s", c.Name, fsm.NamePattern)
+	}
+	if c.Zone != "" && !fsm.ValidName(c.Zone) {
+		bad("zone", "%q must match %s", c.Zone, fsm.NamePattern)
+	}
+	if c.BootstrapExpect < 1 {
+		bad("bootstrap-expect", "must be 1 or more")
+	}
+	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
+		bad("join", "is required when --bootstrap-expect is above 1; give every node the same list")
+	}
+	if c.Profile != "lan" && c.Profile != "wan" {
+		bad("profile", "must be lan or wan")
+	}
+	if c.EvaluationInterval < 100*time.Millisecond {
+		bad("evaluation-interval", "must be 100ms or more")
+	}
+	if _, _, err := c.PortRange(); err != nil {
+		bad("instance-ports", "%v", err)
+	}
+	for _, a := range c.Allow {
+		if !filepath.IsAbs(a) {
+			bad("allow", "%q must be an absolute path", a)
+		}
+	}
+	c.fillAddresses(bad)
+	if _, _, err := c.User(); err != nil {
+		bad("instance-user", "%v", err)
+	}
+	c.checkBinds(bad)
+	c.checkOpen(bad)
+	c.checkTraffic(bad)
+	c.Docker.check(bad)
+	c.Webhook.check(bad)
+	c.Prometheus.check(bad)
+	if len(c.Allow) > 0 && c.ExposesDockerSocket() {
+		bad("allow", "would make programs root, because their user can open the Docker socket; give them an --instance-user that cannot")
+	}
+	if c.DebugAddr != "" && !IsLoopback(c.DebugAddr) {
+		bad("debug-addr", "%q must be a loopback address: profiles are for whoever is on the machine", c.DebugAddr)
+	}
+	if len(problems) > 0 {
+		return fsm.Errorf(fsm.Invalid, "configuration", "", "%s", strings.Join(problems, "; "))
+	}
+	dir, err := filepath.Abs(c.DataDir)
+	c.DataDir = dir
+	return err
+}
+
+// checkTraffic checks what the proxy is told. Its address accepts
+// unauthenticated clients by design.
+func (c *Config) checkTraffic(bad reportFunc) {
+	if _, err := c.TrustedNetworks(); err != nil {
+		bad("trusted-proxies", "%v", err)
+	}
+	if c.ProxyProtocol && len(c.TrustedProxies) == 0 {
+		bad("proxy-protocol", "needs --trusted-proxies: anybody could name any client otherwise")
+	}
+	if (c.TrafficCert == "") != (c.TrafficKey == "") {
+		bad("traffic-cert", "and --traffic-key belong together")
+	}
+	if (c.APICert == "") != (c.APIKey == "") {
+		bad("api-cert", "and --api-key belong together")
+	}
+	if c.AccessLog < 0 || c.AccessLog > 1 {
+		bad("access-log", "must be between 0 and 1")
+	}
+}
+
+// TrustedNetworks parses the networks of trusted proxies; an address is a network of
+// one.
+func (c *Config) TrustedNetworks() ([]netip.Prefix, error) {
+	var list []netip.Prefix
+	for _, s := range c.TrustedProxies {
+		p, err := netip.ParsePrefix(s)
+		if a, err2 := netip.ParseAddr(s); err2 == nil {
+			p, err = netip.PrefixFrom(a, a.BitLen()), nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("has %q, which is neither a network such as 10.0.0.0/8 nor an address", s)
+		}
+		list = append(list, p)
+	}
+	return list, nil
+}
+
+// PortRange parses --instance-ports.
+func (c *Config) PortRange() (from, to int, err error) {
+	if _, err := fmt.Sscanf(c.InstancePorts, "%d-%d", &from, &to); err != nil || from < 1 || to > 65535 || from > to {
+		return 0, 0, fmt.Errorf("%q must be a range such as 20000-29999", c.InstancePorts)
+	}
+	return from, to, nil
+}

@@ -1,0 +1,86 @@
+package credentials
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// userKey returns the key of all nodes that this user runs on this machine.
+func userKey() (*peer.Secret, error) {
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		return nil, err
+	}
+	file := filepath.Join(dir, "paceline", "cluster.key")
+	if _, err := MakeKeyFile(file); err != nil {
+		return nil, err
+	}
+	return readKeyFile(file)
+}
+
+// MakeKeyFile writes a new cluster key to a file that only this user can read, unless
+// the file exists. Nobody ever sees half of it.
+func MakeKeyFile(path string) (made bool, err error) {
+	if _, err := os.Stat(path); err == nil {
+		return false, nil
+	}
+	cannot := func(err error) error {
+		return fsm.Errorf(fsm.Unavailable, "cluster key", path, "cannot be written: %v", err).
+			WithHint("check that the directory is writable and the disk is not full")
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return false, cannot(err)
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), ".cluster-key-") // mode 0600
+	if err != nil {
+		return false, cannot(err)
+	}
+	defer os.Remove(f.Name()) //nolint:errcheck // the link stays
+	_, err = f.WriteString(peer.NewSecret().Text() + "\n")
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = os.Link(f.Name(), path)
+	}
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return false, nil
+	case err != nil:
+		return false, cannot(err)
+	}
+	return true, nil
+}
+
+// readKeyFile reads a key from a file that no stranger can read or could have written.
+func readKeyFile(path string) (*peer.Secret, error) {
+	refuse := func(format string, args ...any) *fsm.Error {
+		return fsm.Errorf(fsm.Invalid, "cluster key", path, format, args...)
+	}
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, refuse("does not exist").WithHint("run `paceline keygen %s` once, and copy the file to every machine of the cluster", path)
+	}
+	if err != nil {
+		return nil, refuse("cannot be read: %v", err)
+	}
+	if info.Mode()&0o027 != 0 {
+		return nil, refuse("can be read by other users of this machine (its mode is %04o)", info.Mode().Perm()).
+			WithHint("run `chmod 600 %s`; secrets that are mounted need mode 0440", path)
+	}
+	if st, is := info.Sys().(*syscall.Stat_t); is && st.Uid != 0 && int(st.Uid) != os.Getuid() {
+		return nil, refuse("belongs to another user, %d", st.Uid).WithHint("run `chown %d %s`", os.Getuid(), path)
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, refuse("cannot be read: %v", err)
+	}
+	key, err := peer.ParseKey(string(text))
+	if err != nil {
+		return nil, refuse("%v", err)
+	}
+	return &key, nil
+}
