@@ -114,8 +114,8 @@ func checkDesign(c *checker, p *Package) {
 	if p.Design == nil && lines >= designFrom {
 		c.reportLine(p.Dir, 0, "the package has %d lines and no DESIGN.md", lines)
 	}
-	if n := bytes.Count(p.Design, []byte("\n")); n > maxDesignLines {
-		c.reportLine(p.Dir+"/DESIGN.md", n, "has %d lines, at most %d are allowed", n, maxDesignLines)
+	if n := len(bytes.Fields(p.Design)); n > maxDesignWords {
+		c.reportLine(p.Dir+"/DESIGN.md", 1, "has %d words, at most %d are allowed", n, maxDesignWords)
 	}
 }
 

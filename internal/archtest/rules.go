@@ -19,10 +19,12 @@ const (
 	maxFuncLines     = 70
 	maxTestFuncLines = 150
 	maxMainLines     = 80
-	maxDesignLines   = 80
 	// designFrom is the size from which a package owes a DESIGN.md.
 	designFrom = 300
 )
+
+// maxDesignWords limits a DESIGN.md. Words are counted as wc -w does, so long lines gain nothing.
+const maxDesignWords = 1500
 
 // Limits on a type that every write or every request passes.
 const (
