@@ -27,6 +27,8 @@ func sessionMetrics() []sessionMetric {
 		series("", "Sticky sessions.", prometheus.GaugeValue, func(s *affinity.SessionStats) float64 { return float64(s.Sessions) }),
 		series("_orphaned", "Sticky sessions whose instance has ended and that were not moved yet.", prometheus.GaugeValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
+		series("_homeless", "Deprecated: use paceline_sessions_orphaned.", prometheus.GaugeValue,
+			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
 		series("_assigned_total", "Sticky sessions that were placed.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Assigned) }),
 		series("_moved_total", "Sticky sessions that were moved because their instance had ended.", prometheus.CounterValue,

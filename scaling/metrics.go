@@ -21,6 +21,7 @@ type Metrics struct {
 	failures     *prometheus.CounterVec
 	questions    *prometheus.CounterVec
 	suspected    prometheus.Gauge
+	doubted      prometheus.Gauge // the deprecated name of suspected
 	passes       prometheus.Histogram
 	backoffs     prometheus.Gauge
 	rollouts     *prometheus.CounterVec
@@ -78,6 +79,9 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			Name: "paceline_scaling_suspect_instances",
 			Help: "Unhealthy instances that are not replaced because they answer another node, or are being asked.",
 		}),
+		doubted: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "paceline_scaling_doubted_instances", Help: "Deprecated: use paceline_scaling_suspect_instances.",
+		}),
 		passes: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "paceline_scaling_reconcile_seconds", Help: "Time to plan a reconcile pass.",
 			Buckets: prometheus.ExponentialBuckets(0.00025, 4, 8),
@@ -88,7 +92,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	for _, c := range []prometheus.Collector{
 		m.evaluations, m.decisions, m.proposals, m.late, m.launches, m.replacements,
-		m.drains, m.nodesDown, m.failures, m.questions, m.suspected, m.passes, m.backoffs, m.rollouts,
+		m.drains, m.nodesDown, m.failures, m.questions, m.suspected, m.doubted, m.passes, m.backoffs, m.rollouts,
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err

@@ -154,6 +154,9 @@ func TestAnInstanceThatAnswersIsNotReplaced(t *testing.T) {
 		if len(spared) != 1 || spared[id] != "n3" || c.count("paceline_scaling_suspect_instances", "") != 1 {
 			t.Errorf("suspected: %v", spared)
 		}
+		if n := c.count("paceline_scaling_doubted_instances", ""); n != 1 {
+			t.Errorf("the deprecated name of the gauge has %v", n)
+		}
 		e, err := scaling.Explain(c.State(), "web", time.Now(), scaling.Limits{}, spared)
 		if err != nil || e.Suspect != 1 || !strings.HasSuffix(e.Sentence, "1 unhealthy; 1 of them not replaced, because another node gets good answers") {
 			t.Errorf("got %+v, %v", e, err)

@@ -68,7 +68,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(descSlowHeads, p.stats.slowHeads.Load())
 	count(descUnrouted, p.stats.unrouted.Load())
 	for result, name := range probeResults {
-		count(descProbes, p.prober.results[result].Load(), name)
+		probes := p.prober.results[result].Load()
+		count(descProbes, probes, name)
+		count(descLooks, probes, looksFound[result])
 	}
 	pl := p.plans.current.Load()
 	if pl == nil {
