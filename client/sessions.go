@@ -93,7 +93,13 @@ func (c *Client) DeleteSession(ctx context.Context, group, session string, opts 
 
 // SessionStats counts a group's sessions.
 func (c *Client) SessionStats(ctx context.Context, group string, opts ...Option) (*SessionStats, error) {
-	return get[SessionStats](ctx, c, path("groups", group, "sessions"), opts)
+	stats, err := get[SessionStats](ctx, c, path("groups", group, "sessions"), opts)
+	if err != nil {
+		return nil, err
+	}
+
+	stats.fillBothNames()
+	return stats, nil
 }
 
 // GetSessionData reads the data of a shared session.

@@ -106,6 +106,10 @@ type SessionStats struct {
 	Sessions int `json:"sessions"`
 	// Orphaned sessions are those whose instance has ended, until they are moved.
 	Orphaned int `json:"orphaned"`
+	// Homeless has the same value as Orphaned.
+	//
+	// Deprecated: Use Orphaned.
+	Homeless int `json:"homeless"`
 	SessionTotals
 	// Slots are the incarnations of instances, with the sessions of each.
 	Slots []SlotStats `json:"slots"`
@@ -142,5 +146,6 @@ func (s *Set) Stats(serves func(Owner) bool) SessionStats {
 			stats.Orphaned += int(slot.count)
 		}
 	}
+	stats.Homeless = stats.Orphaned
 	return stats
 }
