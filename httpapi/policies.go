@@ -20,7 +20,7 @@ func policyRoutes() []*route {
 		{id: "get-policy", method: http.MethodGet, path: one, tag: tag, summary: "Read a policy",
 			access: Viewer, read: true, answer: fsm.Policy{}, handle: getPolicy},
 		{id: "put-policy", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a policy",
-			access: Operator, write: true, conditional: true, body: fsm.Policy{}, answer: fsm.Policy{}, handle: policyResource.put},
+			access: Operator, write: true, conditional: true, body: fsm.Policy{}, answer: fsm.Policy{}, handle: putPolicy},
 		{id: "patch-policy", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a policy (JSON merge patch)",
 			access: Operator, write: true, conditional: true, body: fsm.Policy{}, media: mergePatch, answer: fsm.Policy{}, handle: policyResource.patch},
 		{id: "delete-policy", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a policy",
@@ -75,6 +75,49 @@ var policyResource = resource[fsm.Policy]{
 			return fsm.PutPolicy{Policy: p, IfRevision: revision, UsualCooldown: usual}
 		}, sameName("policy", "group", c.param("group"), sentGroup, err)
 	},
+}
+
+// putPolicy creates or replaces a policy. A stored policy may break a rule that is newer
+// than itself, and putting it again unchanged must still succeed. The exception is made
+// here and not in fsm, where all versions must give one log entry the same result.
+func putPolicy(c *call) error {
+	command, err := policyResource.read(c, c.body)
+	if err != nil {
+		return err
+	}
+	revision, err := c.condition(has(policies, c.policyKey()))
+	if err != nil {
+		return err
+	}
+
+	put := command(revision).(fsm.PutPolicy)
+	err = save(c, put, policies, c.policyKey())
+	if fsm.KindOf(err) != fsm.Invalid {
+		return err
+	}
+	return replyIfStored(c, put, err)
+}
+
+// replyIfStored responds with the stored policy if a refused put describes exactly that
+// one, as apply judges it. Otherwise it returns the refusal.
+func replyIfStored(c *call, put fsm.PutPolicy, refusal error) error {
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState) // this node may be behind
+	if err != nil {
+		return err
+	}
+	stored, exists := s.Policies.Get(c.policyKey())
+	if !exists {
+		return refusal
+	}
+
+	plan, err := fsm.ApplyDescriptions{Policies: []fsm.PutPolicy{put}}.Preview(s, c.caller.Actor())
+	if err != nil || plan.Items[0].Result != fsm.PlanUnchanged {
+		return refusal
+	}
+	if err := fsm.CheckRevision("policy", c.policyKey(), put.IfRevision, stored.Revision); err != nil {
+		return c.failedCondition(err)
+	}
+	return reply(c, Written[fsm.Policy]{Row: stored, Index: s.Index()}, func(row *fsm.Policy) any { return row })
 }
 
 // requiredOfPolicy names the fields that a policy of its type must have.
