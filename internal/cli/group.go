@@ -34,7 +34,7 @@ func groupView(a *app) view[fsm.Group] {
 }
 
 func groupCommand(a *app) *cobra.Command {
-	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true}
+	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true, createReplaces: true}
 	return noun("group", "Instances of a template, kept at a size",
 		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
 		groupRollback(a), groupRestart(a), groupPromote(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupAdvise(a), groupWatch(a))

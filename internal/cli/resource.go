@@ -35,6 +35,8 @@ type resource[T any] struct {
 	preset func(document)
 	// waits says that its writes have --wait.
 	waits bool
+	// createReplaces says that create has --if-revision, with which it replaces that revision.
+	createReplaces bool
 	// after tells what a write leaves to do; nil for nothing.
 	after func(context.Context, *client.Client, *T) error
 }
@@ -96,13 +98,20 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 				}
 			}
 			r.app.tellPushedMetric(cmd, name)
-			return r.write(ctx, c, verb, append(args[:before:before], name), d, append(w.options(), scaleOn(cmd)...), *wait)
+			opts := append(w.options(), scaleOn(cmd)...)
+			if verb == "create" && createsOnly(cmd) {
+				opts = append(opts, client.IfAbsent())
+			}
+			return r.write(ctx, c, verb, append(args[:before:before], name), d, opts, *wait)
 		})
 	f = r.fields(cmd)
 	switch verb {
 	case "create":
 		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, - for standard input; flags win over it")
 		w.addKey(cmd)
+		if r.createReplaces {
+			cmd.Flags().Uint64Var(&w.revision, "if-revision", 0, "replace the existing "+r.kind+" as a whole, if it still has this revision")
+		}
 	case "update":
 		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with the fields to change, - for standard input; null removes one; flags win over it")
 		w.add(cmd)
@@ -116,13 +125,19 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	return r.app.live(cmd, r.names...)
 }
 
+// createsOnly reports whether create must refuse an existing resource: always, unless
+// --if-revision names the one to replace.
+func createsOnly(cmd *cobra.Command) bool {
+	only, _ := cmd.Flags().GetBool("create-only")
+	asked := only && cmd.Flags().Changed("create-only")
+	return asked || !cmd.Flags().Changed("if-revision")
+}
+
 // write sends a description, shows the row that it leaves, and tells what it
 // has changed of the one before.
 func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, names []string, d document, opts []client.Option, wait time.Duration) error {
 	method := http.MethodPut
 	switch verb {
-	case "create":
-		opts = append(opts, client.IfAbsent())
 	case "update":
 		method = http.MethodPatch
 	case "put":
