@@ -11,7 +11,7 @@ func TestExplorer(t *testing.T) {
 	ctx := open(t, "/ui/api", "dark", 390)
 	line := eval[string](t, ctx, `(async () => {`+until+`
 	  const type = (input, text) => { input.value = text; input.dispatchEvent(new Event('input', { bubbles: true })) }
-	  const { go } = await import('/ui/js/main.js')
+	  const { go } = await import('/ui/js/navigation.js')
 	  await until('the operations', () => $('.operations a'))
 	  for (const href of [...document.querySelectorAll('.operations a')].map(a => a.pathname)) {
 	    go(href, { replace: true })

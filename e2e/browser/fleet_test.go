@@ -14,7 +14,7 @@ import (
 
 // fleetTools are what the scripts of this file use. A wait that runs out throws, with the text of the page.
 const fleetTools = `
-  const { go } = await import('/ui/js/main.js'), { state } = await import('/ui/js/store.js')
+  const { go } = await import('/ui/js/navigation.js'), { state } = await import('/ui/js/store.js')
   const $ = s => document.querySelector(s), all = s => [...document.querySelectorAll(s)]
   const until = async f => {
     for (let n = 0; n < 1200; n++) { const v = await f(); if (v) return v; await new Promise(r => setTimeout(r, 25)) }

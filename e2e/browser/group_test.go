@@ -13,7 +13,7 @@ import (
 
 // groupScript is what a person does on a group's page. A step that cannot be done says what the page shows instead.
 const groupScript = `
-  const $ = s => document.querySelector(s), { refresh } = await import('/ui/js/store.js'), { draw, go } = await import('/ui/js/main.js')
+  const $ = s => document.querySelector(s), { refresh } = await import('/ui/js/store.js'), { draw, go } = await import('/ui/js/navigation.js')
   const wait = async (what, holds) => {
     for (let i = 1, end = performance.now() + 40_000; !holds(); i++) {
       if (performance.now() > end) throw new Error('no ' + what + ' in:\n' + document.body.innerText)

@@ -1,5 +1,5 @@
 // What the statements given to drive() can use.
-const { draw, go } = await import('/ui/js/main.js'), { link, sleep } = await import('/ui/js/net.js')
+const { draw, go } = await import('/ui/js/navigation.js'), { link, sleep } = await import('/ui/js/net.js')
 const store = await import('/ui/js/store.js'), { state } = store
 const $ = selector => document.querySelector(selector)
 const text = selector => $(selector)?.textContent ?? ''

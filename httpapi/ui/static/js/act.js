@@ -6,7 +6,7 @@
 //                           no answer ▼ │ send again: the same request and key
 //                                   unknown
 import { h, render } from './dom.js'
-import { draw } from './main.js'
+import { draw } from './navigation.js'
 import { link, newKey, send, signedIn } from './net.js'
 import { asCLI, asCurl } from './shell.js'
 import { may, refresh, state } from './store.js'

@@ -5,6 +5,7 @@ import { closeSheet, drawSheet } from './act.js'
 import { bar, notice } from './bar.js'
 import { closeDialog, keys } from './keys.js'
 import { enter, login } from './login.js'
+import { attach, go } from './navigation.js'
 import { link } from './net.js'
 import { forget, start, state } from './store.js'
 import { events } from './pages/events.js'
@@ -35,7 +36,7 @@ function describe(page, name, part) {
 }
 
 /** Draws everything that is out of date. */
-export function draw() {
+function draw() {
   const [page = '', name = '', part = ''] = address()
   render($('bar'), bar(page))
   render($('notice'), notice())
@@ -56,19 +57,7 @@ export function draw() {
   drawSheet()
 }
 
-/** Goes to a page of ours; the browser's back button returns. */
-export function go(href, { replace = false } = {}) {
-  const moved = new URL(href, location).pathname !== location.pathname
-  history[replace || new URL(href, location).href === location.href ? 'replaceState' : 'pushState'](null, '', href)
-  closeDialog()
-  moved ? closeSheet() : draw()
-  if (moved) {
-    scrollTo(0, 0)
-    $('page').focus({ preventScroll: true })
-  }
-  if (location.hash && !replace) $(location.hash.slice(1))?.scrollIntoView({ block: 'center' })
-}
-
+attach({ draw, closeDialog, closeSheet })
 addEventListener('popstate', () => { closeDialog(); closeSheet() })
 addEventListener('resize', draw)
 addEventListener('click', e => {

@@ -1,6 +1,6 @@
 // Small parts that many pages share.
 import { h } from './dom.js'
-import { go } from './main.js'
+import { go } from './navigation.js'
 import { ago, now, sentence } from './words.js'
 
 /** A table that scrolls by itself on a narrow screen. A heading that begins with # is of a column of numbers. */

@@ -1,6 +1,6 @@
 // An instance's output. It is read by offset, so any node can go on where another has stopped.
 import { h } from '../dom.js'
-import { draw } from '../main.js'
+import { draw } from '../navigation.js'
 import { call } from '../net.js'
 import { known, param } from '../parts.js'
 import { onForget, read } from '../store.js'
