@@ -73,7 +73,7 @@ func TestDemo(t *testing.T) {
 	  await until('the verdict on the dead node', () => $('.verdict:is(.watch, .bad)'))
 	  return $('#demo').textContent
 	})()`)
-	for _, want := range []string{"is dead", "Writes went on", "after the kill. 0 of"} {
+	for _, want := range []string{"is dead", "Writes resumed", "after the kill. 0 of"} {
 		if !strings.Contains(told, want) {
 			t.Errorf("the page lacks %q: %s", want, told)
 		}

@@ -22,7 +22,7 @@ func TestExplorer(t *testing.T) {
 	  type($('.api input'), 'GET groups viewer')
 	  await until('the search', () => location.search.includes('viewer') && !$('[href="/ui/api/put-group"]'))
 	  $('[href="/ui/api/get-group"]').click()
-	  await until('role and schema', () => /needs the role viewer.*maxSize/s.test($('.view').textContent))
+	  await until('role and schema', () => /required role: viewer.*maxSize/s.test($('.view').textContent))
 	  for (const [name, want] of [['web', /200 OK.*"name": "web"/s], ["it's", /40\d .*it's/s]]) {
 	    type($('[name=group]'), name)
 	    $('.api .apply').click()

@@ -70,14 +70,14 @@ func TestNodesFail(t *testing.T) {
 	drive(t, ctx, `
 	  await until('the last node takes over', () => link.node !== '`+second+`' && !state.cluster.leader)
 	  confirm()
-	  await until('no quorum', () => text('#notice').includes('hears no leader') && / old/.test(text('.fresh')) && $('#sheet-failure'))
+	  await until('no quorum', () => text('#notice').includes('no contact with a leader') && /updated .* ago/.test(text('.fresh')) && $('#sheet-failure'))
 	  same($('[name=reason]').value, 'typed')
 	  await visit('/ui/')
-	  same(text('h1'), 'There is no leader')`)
+	  same(text('h1'), 'Cluster has no leader')`)
 
 	c.kill("n2")
 	c.kill("n3")
-	drive(t, ctx, `await until('no node', () => text('#notice').includes('No node answers') && text('h1').includes('unknown') && $('.lineup'))`)
+	drive(t, ctx, `await until('no node', () => text('#notice').includes('Cannot reach any node') && text('h1').includes('unknown') && $('.lineup'))`)
 
 	c.boot("n1") // it has forgotten the session
 	drive(t, ctx, `await until('the token stands in', () => !sessionStorage.session)`)

@@ -101,25 +101,25 @@ func (p groupPage) sweep() { sweep(p.T, p.tab, []sight{{}}) }
 
 func (p groupPage) policies() {
 	p.create("policies", "--min 0")
-	p.do(`await see('.group-part', /No policy is on/)
-	  await act('Add a policy', { name: 'busy', target: 5, type: 'step', threshold: 70, steps: '90=3', 'fallback.size': 2 })
-	  await see('.group-part', /1 policy is on.*Adds 1 instance when cpu is above 70.*3 instances beyond 90.*proposes 2/)
-	  await press('Add a policy'); await fill({ name: 'busy', target: 1 }); await refused(/exists/)
-	  await press('Change policy busy'); await fill({ cooldown: 'soon' }); await refused(/not valid/)
-	  await act('Change policy busy', { threshold: 0, 'fallback.size': '' })
-	  await see('.group-entries p', /above 0 .*beyond 90, then waits 5m\.$/)`)
-	mustRunLine(p.T, p.copied(`await press('Change policy busy'); await fill({ steps: '', adjustment: 2 })`))
-	p.do(`await see('.group-entries p', /^Adds 2 instances when cpu is above 0 for 2 evaluations, then waits 5m\.$/)
-	  await act('Put in shadow'); await see('.mode', /in shadow/)
-	  await act('Switch off'); await see('.mode', /off/)
-	  await press('Change policy busy'); await fill({ threshold: 50 })`)
+	p.do(`await see('.group-part', /No policies are enabled/)
+	  await act('Add policy', { name: 'busy', target: 5, type: 'step', threshold: 70, steps: '90=3', 'fallback.size': 2 })
+	  await see('.group-part', /1 policy enabled.*Adds 1 instance when cpu is above 70.*3 instances beyond 90.*Falls back to 2 instances/)
+	  await press('Add policy'); await fill({ name: 'busy', target: 1 }); await refused(/exists/)
+	  await press('Edit policy busy'); await fill({ cooldown: 'soon' }); await refused(/not valid/)
+	  await act('Edit policy busy', { threshold: 0, 'fallback.size': '' })
+	  await see('.group-entries p', /above 0 .*beyond 90, with a 5m cooldown\.$/)`)
+	mustRunLine(p.T, p.copied(`await press('Edit policy busy'); await fill({ steps: '', adjustment: 2 })`))
+	p.do(`await see('.group-entries p', /^Adds 2 instances when cpu is above 0 for 2 evaluations, with a 5m cooldown\.$/)
+	  await act('Use shadow mode'); await see('.mode', /shadow mode/)
+	  await act('Disable'); await see('.mode', /disabled/)
+	  await press('Edit policy busy'); await fill({ threshold: 50 })`)
 	p.cli("policy update @ busy --threshold 80 --enabled=false")
 	p.do(`await see('.group-entries', /above 80/)
 	  await wait('draft', () => $('[name=threshold]').value === '50'); await refused(/is at revision/)
-	  await act('Switch on'); await see('.mode', /on/)
+	  await act('Enable'); await see('.mode', /enabled/)
 	  await act('Delete policy busy')
-	  await act('Add a policy', { name: 'night', type: 'schedule', 'schedule.cron': '0 22 * * *', 'schedule.duration': '8h', 'schedule.ceiling': 0 })
-	  await see('.group-entries', /^night on Keeps at most 0 for 8h/)
+	  await act('Add policy', { name: 'night', type: 'schedule', 'schedule.cron': '0 22 * * *', 'schedule.duration': '8h', 'schedule.ceiling': 0 })
+	  await see('.group-entries', /^night enabled Keeps the size at or below 0 for 8h/)
 	  const tab = $('.group-parts [href$=sessions]')
 	  tab.focus(); tab.click(); await see('.group-part', /no sessions/); await wait('focus', () => document.activeElement === tab)
 	  history.back(); await see('.group-entries', /night/)`)
@@ -130,12 +130,12 @@ func (p groupPage) sessions() {
 	p.create("sessions", "--min 1 --host @ --sessions sticky")
 	p.cli("session route @ anna")
 	p.do(`await see('.group-part', /1 sticky session on 1 instance/)
-	  for (const [session, answer] of [['..', /cannot ask/], ['bob', /bob: /], ['anna', /anna lives on/]]) {
+	  for (const [session, answer] of [['..', /cannot be looked up/], ['bob', /bob: /], ['anna', /anna is pinned to/]]) {
 	    await fill({ session }); $('.session-finder form').requestSubmit(); await see('.session-finder', answer)
 	  }`)
 	p.sweep()
 	const unkept = `;if (JSON.stringify([location.href, history.state, sessionStorage]).includes('anna')) throw new Error('the browser keeps the id');`
-	p.do(`await press('Forget'); await submit()` + unkept + `await see('.group-part', /no session now.*1 forgotten/)
+	p.do(`await press('Delete session'); await submit()` + unkept + `await see('.group-part', /No active sessions.*1 deleted/)
 	  go('/ui/api/get-session'); await fill({ session: 'anna' }); await see('.curl', /sessions\/anna/)` + unkept)
 }
 
@@ -143,13 +143,14 @@ func (p groupPage) sessions() {
 func (p groupPage) canary() {
 	p.create("versions", "--min 1 --host @")
 	p.cli("deploy @ --env SAMPLE_FAULT=flaky --memory 48 --canary 5%,25%,50% --detach")
-	p.do(`await see('.rollout', /v2 is on trial with 5 %.*passes after 2m.*v1 old, 95 % baseline.*v2 new, 5 %.*Errors –/)
+	p.do(`await see('.rollout', /Canary v2 is receiving 5%.*passes after 2m.*v1 old, 95% baseline.*v2 new, 5%.*Errors –/)
 	  await wait('marks', () => ['.side.old', '.side.new'].map(s => $(s).querySelectorAll('.mark').length).join() === '2,1')
-	  await see('.version-diff', /SAMPLE_FAULT not shown.*memoryMiB 32 48/)`)
+	  await see('.head', /3 healthy \(1 desired, 2 for a canary\)/)
+	  await see('.version-diff', /SAMPLE_FAULT redacted.*memoryMiB 32 48/)`)
 	p.sweep()
 	p.do(`const { judge } = await import('/ui/js/judge.js'), { state } = await import('/ui/js/store.js')
 	  const alone = { groups: [], problems: [], elections: [], traffic: {}, rollouts: state.rollouts.filter(r => r.share) }
-	  await wait('word on the overview', () => /gives v2 5 %/.test(judge({ ...state, ...alone }).detail))`)
+	  await wait('word on the overview', () => /sending 5% of its traffic to v2/.test(judge({ ...state, ...alone }).detail))`)
 	pause := p.copied(`await press('Pause')`)
 	resume := p.copied(`await act('Pause'); await see('.rollout h2', /is paused/); await press('Resume')`)
 	promote := p.copied(`await act('Resume'); await press('Promote')`) + " --detach"
@@ -157,21 +158,21 @@ func (p groupPage) canary() {
 	mustRunLine(p.T, promote)
 	p.mustRefuse(promote, "moved on to 25 %")
 	p.do(`await refused(/moved on/); await see('.stages [aria-current]', /Canary 25/)
-	  await act('Promote'); await see('.rollout h2', /with 50 %/)`)
+	  await act('Promote'); await see('.rollout h2', /receiving 50%/)`)
 	p.loadWhileRunning()
-	p.do(`await see('.rollout', /taken back.*Canary 50 % stopped/)
-	  await see('.side.old', /Errors 0 %.*p99 \d/); await see('.side.new', /Errors \d\d\.\d %.*p99 \d/)
-	  $('.group-parts [href$=rollouts]').click(); await see('.group-entries', /v1 → v2.*taken back.*Canary: \d\d\.\d % errors/)`)
+	p.do(`await see('.rollout', /rolled back.*Canary 50% stopped/)
+	  await see('.side.old', /Errors 0%.*p99 \d/); await see('.side.new', /Errors \d\d\.\d%.*p99 \d/)
+	  $('.group-parts [href$=rollouts]').click(); await see('.group-entries', /v1 → v2.*rolled back.*Canary: \d\d\.\d% errors/)`)
 	p.sweep()
 	p.cli("deploy @ --env COLOUR=blue --detach")
-	back := p.copied(`await see('.rollout h2', /v3/); await press('Go back to v1')`)
-	p.do(`await press('Go back to v1')`)
+	back := p.copied(`await see('.rollout h2', /v3/); await press('Roll back to v1')`)
+	p.do(`await press('Roll back to v1')`)
 	p.cli("deploy @ --env COLOUR=green --detach")
 	for _, line := range []string{pause, resume + " --detach", promote, back + " --detach"} {
 		p.mustRefuse(line, "rollout 4")
 	}
 	p.do(`await refused(/is at rollout 4/); await see('.rollout h2', /v4/)
-	  await act('Go back to v1', { reason: 'green & wrong' }); await see('.rollout', /Taken back by .*green & wrong/)`)
+	  await act('Roll back to v1', { reason: 'green & wrong' }); await see('.rollout', /Taken back by .*green & wrong/)`)
 }
 
 // loadWhileRunning sends requests to the group until the judge has a verdict.
@@ -196,28 +197,28 @@ func (p groupPage) loadWhileRunning() {
 // The sample answers a stop with status 0, so nobody knows whether it has done its work as a migration.
 func (p groupPage) migration() {
 	p.create("runs?run=1", "--min 0")
-	p.do(`await see('.group-part', /No command has run/)`)
+	p.do(`await see('.group-part', /No runs yet/)`)
 	p.cli("deploy @ --run-first @sample --detach")
-	p.do(`for (const [run, answer] of [[1, 'Run again'], [2, 'Take as done']]) {
+	p.do(`for (const [run, answer] of [[1, 'Retry'], [2, 'Mark as done']]) {
 	    (await wait('link', () => $('.rollout a[href$="run=' + run + '"]'))).click()
 	    await see('.stages [aria-current]', /Migration/); await see('.log', /sample: instance/)
-	    await act('Stop: run ' + run); await see('.rollout', /waits for your answer Run again Take as done Go back It is not known/)
+	    await act('Stop: run ' + run); await see('.rollout', /needs your decision Retry Mark as done Roll back It is not known/)
 	    await act(answer + ': run ' + run)
 	  }
-	  await see('.stages', /Migration passed/); await see('.group-entries', /Run 2.*taken as done.*Run 1.*run it again/)`)
+	  await see('.stages', /Migration passed/); await see('.group-entries', /Run 2.*marked as done.*Run 1.*was retried/)`)
 	p.sweep()
 }
 
 // Each state of a rollout is told, and offers only the acts that the cluster would take.
 func (p groupPage) words() {
 	for rollout, want := range map[string]string{
-		`replaced: 2`:                      `has replaced 2 of 3.*healthy for 10s.*\| Pause,Go back$`,
-		`shares: [100]`:                    `switches at once.*\| Pause,Go back$`,
-		`shares: [100], share: 100`:        `has all the traffic.*v1 stays for 5m.*\| Pause,Promote,Go back$`,
-		`rollback: true`:                   `return to v2.*\| Pause$`,
-		`state: 'stalled'`:                 `has stalled.*\| Pause,Resume,Go back$`,
-		`state: 'failed', from: undefined`: `keeps trying.*\| Resume$`,
-		`state: 'rolling_back', stuck: 1`:  `stuck on its way back.*\| $`,
+		`replaced: 2`:                      `has replaced 2 of 3.*healthy for 10s.*\| Pause,Roll back$`,
+		`shares: [100]`:                    `switches at once.*\| Pause,Roll back$`,
+		`shares: [100], share: 100`:        `is receiving all traffic.*v1 keeps running for 5m.*\| Pause,Promote,Roll back$`,
+		`rollback: true`:                   `rollback to v2.*\| Pause$`,
+		`state: 'stalled'`:                 `has stalled.*\| Pause,Resume,Roll back$`,
+		`state: 'failed', from: undefined`: `keeps retrying.*\| Resume$`,
+		`state: 'rolling_back', stuck: 1`:  `stuck rolling back.*\| $`,
 	} {
 		p.do(`const { headline, gate, millis, steering } = await import('/ui/js/group/rollout.js')
 		  const g = { name: 'web', template: 'web', desired: 3 }

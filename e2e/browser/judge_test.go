@@ -20,23 +20,23 @@ const healthy = `(() => {
 func TestJudge(t *testing.T) {
 	ctx := open(t, "/ui/", "light", 1280)
 	for name, c := range map[string]struct{ change, level, title string }{
-		"all is well":           {``, "ok", "All is well"},
-		"nothing runs yet":      {`s.groups = []; s.instances = []`, "ok", "All is well"},
-		"no leader":             {`s.cluster.leader = ''`, "bad", "There is no leader"},
-		"one voter from harm":   {`s.cluster.quorum = { voters: 3, healthy: 2, canLose: 0 }`, "watch", "One more failure stops all changes. Requests are answered."},
-		"a node is silent":      {`s.cluster.members[2].status = 'suspect'`, "watch", "n3 does not answer. The others answer all requests."},
+		"all is well":           {``, "ok", "Cluster is healthy"},
+		"nothing runs yet":      {`s.groups = []; s.instances = []`, "ok", "Cluster is healthy"},
+		"no leader":             {`s.cluster.leader = ''`, "bad", "Cluster has no leader"},
+		"one voter from harm":   {`s.cluster.quorum = { voters: 3, healthy: 2, canLose: 0 }`, "watch", "Quorum is at risk. Requests are succeeding."},
+		"a node is silent":      {`s.cluster.members[2].status = 'suspect'`, "watch", "n3 is unreachable. The other nodes are serving all requests."},
 		"a node is down":        {`s.cluster.members[2].status = 'dead'; s.traffic.now = null`, "watch", "n3 is down"},
-		"requests fail":         {`s.traffic.now.groups.web.errors = 5`, "bad", "50 % of web's requests fail"},
-		"an instance is sick":   {`s.instances[1].health = 'unhealthy'`, "watch", "web has 1 of 2 instances. Requests are answered."},
-		"none is healthy":       {`s.instances = []`, "bad", "web has no healthy instance"},
-		"a group grows":         {`s.groups[0].desired = 3`, "ok", "All is well"},
-		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 healthy of 3: no room' }]`, "watch", "web has 2 of 3 instances. Requests are answered."},
-		"a group is deleted":    {`s.groups[0].deleting = true; s.instances = []`, "ok", "All is well"},
-		"the state is damaged":  {`s.problems = [{ kind: 'state', name: 'n1', message: 'node n1: the disk is full' }]`, "watch", "Node n1: the disk is full. Requests are answered."},
+		"requests fail":         {`s.traffic.now.groups.web.errors = 5`, "bad", "50% of requests to web are failing"},
+		"an instance is sick":   {`s.instances[1].health = 'unhealthy'`, "watch", "web has 1 of 2 instances healthy. Requests are succeeding."},
+		"none is healthy":       {`s.instances = []`, "bad", "web has no healthy instances"},
+		"a group grows":         {`s.groups[0].desired = 3`, "ok", "Cluster is healthy"},
+		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 healthy of 3: no room' }]`, "watch", "web has 2 of 3 instances healthy. Requests are succeeding."},
+		"a group is deleted":    {`s.groups[0].deleting = true; s.instances = []`, "ok", "Cluster is healthy"},
+		"the state is damaged":  {`s.problems = [{ kind: 'state', name: 'n1', message: 'node n1: the disk is full' }]`, "watch", "Node n1: the disk is full. Requests are succeeding."},
 		"shards are not served": {`s.problems = [{ kind: 'keyspace', name: 'carts', message: 'carts has 3 lost shards' }]`, "bad", "Carts has 3 lost shards"},
-		"all nodes are drained": {`s.problems = [{ kind: 'node', name: 'n3', message: 'no node takes instances' }]`, "watch", "No node takes instances. Requests are answered."},
-		"elections do not end":  {`s.elections = Array(5).fill({ at: new Date().toISOString() })`, "watch", "5 elections of a leader in 10 minutes. Requests are answered."},
-		"the worst comes first": {`s.cluster.members[2].status = 'dead'; s.cluster.leader = ''`, "bad", "There is no leader"},
+		"all nodes are drained": {`s.problems = [{ kind: 'node', name: 'n3', message: 'no node takes instances' }]`, "watch", "No node takes instances. Requests are succeeding."},
+		"elections do not end":  {`s.elections = Array(5).fill({ at: new Date().toISOString() })`, "watch", "5 leader elections in the last 10 minutes. Requests are succeeding."},
+		"the worst comes first": {`s.cluster.members[2].status = 'dead'; s.cluster.leader = ''`, "bad", "Cluster has no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := eval[string](t, ctx, `(async () => {
@@ -48,6 +48,37 @@ func TestJudge(t *testing.T) {
 			var said [2]string
 			if err := json.Unmarshal([]byte(got), &said); err != nil || said != [2]string{c.level, c.title} {
 				t.Errorf("%v: got %s\nwant %q %q", err, got, c.level, c.title)
+			}
+		})
+	}
+}
+
+// Instances beyond the desired size are explained, and never shown as "3 of 2".
+func TestHealthSummary(t *testing.T) {
+	const rollout = `
+	  s.instances.push({ ...s.instances[0], id: 'new', version: 2 }, { ...s.instances[1], id: 'baseline', baselineOf: 7 })
+	  s.rollouts = [{ id: 7, group: 'web', to: { version: 2 }, shares: [5] }]
+	`
+
+	ctx := open(t, "/ui/", "light", 1280)
+	for name, c := range map[string]struct{ change, want string }{
+		"at the desired size":    {``, "2 of 2"},
+		"below it":               {`s.groups[0].desired = 3`, "2 of 3"},
+		"before a scale-in":      {`s.groups[0].desired = 1`, "2 (1 desired)"},
+		"canary":                 {rollout, "4 (2 desired, 2 for a canary)"},
+		"unhealthy canary":       {rollout + `s.instances[2].health = 'unhealthy'`, "3 (2 desired, 1 for a canary)"},
+		"after the canary steps": {rollout + `s.rollouts[0].passed = 1`, "4 (2 desired, 2 for a rollout)"},
+		"after the rollout":      {rollout + `s.rollouts[0].endedAt = new Date().toISOString()`, "4 (2 desired)"},
+		"another group is short": {rollout + `s.groups.push({ name: 'api', desired: 2 })`, "4 (4 desired, 2 for a canary)"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := drive(t, ctx, `
+			  const { health } = await import('/ui/js/health.js'), s = `+healthy+`
+			  `+c.change+`
+			  const { healthy, detail } = health(s.groups, s)
+			  return healthy + ' ' + detail`)
+			if got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
 	}

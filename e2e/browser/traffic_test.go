@@ -55,19 +55,19 @@ func TestTrafficTellsWhatFails(t *testing.T) {
 			}
 		}
 	}()
-	runOnTrafficPage(t, ctx, `await says('h1', '% of requests to tardy fail')
-	  await says('#failures', 'did not answer in time')
-	  await says('#ejected', 'tardy on n.too many failures in a rowejected by n2')
+	runOnTrafficPage(t, ctx, `await says('h1', '% of requests to tardy are failing')
+	  await says('#failures', 'Instance timed out')
+	  await says('#ejected', 'tardy on n.too many consecutive failuresejected by n2')
 	  same([...document.querySelectorAll('.matrix .at')].map(c => c.matches('.fails')).join(), 'false,true,false')
 	  $('.matrix tbody a').click()
-	  await says('.view', 'Answered by')
+	  await says('.view', 'By instance')
 	  same(Boolean($('#latency .glow')), true)
 
 	  const { judgeTraffic } = await import('/ui/js/traffic/failures.js')
 	  const title = (steps, missing) => judgeTraffic({ stepMs: 5000, steps, missing, ejections: [] }, '').title
-	  same(title([], []), 'Nothing has been counted yet')
-	  same(title([{ requests: 5 }], []), 'All requests are answered')
-	  same(title([{ requests: 5 }], ['n3']), 'No request fails on the nodes that report')`)
+	  same(title([], []), 'No traffic data yet')
+	  same(title([{ requests: 5 }], []), 'All requests are succeeding')
+	  same(title([{ requests: 5 }], ['n3']), 'No requests are failing on the reporting nodes')`)
 	sweep(t, ctx, []sight{{}, {path: "/ui/traffic", ready: ".matrix"}})
 }
 
@@ -77,11 +77,11 @@ func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
 	put("/v1/keyspaces/ledger/keys/h&m", "<b>hidden</b>")
 	runOnTrafficPage(t, ctx, `await says('tbody', 'ledger')
 	  $('a[href="/ui/keyspaces/ledger"]').click()
-	  await says('h1', 'All shards of ledger are in place')
+	  await says('h1', 'All shards in ledger are healthy')
 	  await until('only the second shard has data', () => $('.band .g0 + .g6 + .g0'))
 	  $('#lookup input').focus()`)
 	must(t, chromedp.Do(ctx, chromedp.KeyEvent("h&m\r")))
-	runOnTrafficPage(t, ctx, `await says('#lookup', 'shard 1 .*All copies agree')
+	runOnTrafficPage(t, ctx, `await says('#lookup', 'shard 1 .*All replicas agree')
 	  same($('#lookup tbody').rows.length, 3)
 	  same($('#lookup pre'), null)
 	  $('#lookup [aria-live] button').click()
@@ -93,9 +93,9 @@ func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
 	  same(document.activeElement, $('.shardstrip'))
 
 	  const { compare } = await import('/ui/js/keyspaces/lookup.js'), inSync = ['a', 'b'], a = { revision: '1' }
-	  same(compare({ inSync, copies: { a } }), 'The copies that answer agree.')
-	  same(compare({ inSync, copies: { a, b: {} } }).slice(0, 17), 'The copies differ')
-	  same(compare({ inSync, copies: {} }), 'No copy answers.')`)
+	  same(compare({ inSync, copies: { a } }), 'The replicas that responded agree.')
+	  same(compare({ inSync, copies: { a, b: {} } }).slice(0, 19), 'The replicas differ')
+	  same(compare({ inSync, copies: {} }), 'No replicas responded.')`)
 	putUntilEnd(t, "/v1/keyspaces/owned", `{"shards":16,"owners":"web"}`)
 	sweep(t, ctx, []sight{
 		{prepare: `
@@ -104,7 +104,7 @@ func TestKeyspaceShowsShardsAndCopies(t *testing.T) {
 		    map.parts[2].states = { moving: 1 }
 		    return Response.json({ ...map, moving: 1, moves: [move] })
 		  })
-		  await until('a move', () => /10 of 40 keys.*n3 does not report/.test(text('#moves')) && $('#moves progress').value === 0.25)`},
+		  await until('a move', () => /10 of 40 keys.*n3 is not reporting/.test(text('#moves')) && $('#moves progress').value === 0.25)`},
 		{path: "/ui/keyspaces/owned?key=k", ready: "#lookup p a"},
 		{path: "/ui/keyspaces", ready: "tbody"},
 	})
@@ -122,7 +122,7 @@ func TestKeyCopiesNeedTheDataRight(t *testing.T) {
 	  `+until+`
 	  $('.login input').value = '`+token+`'
 	  $('.login button').click()
-	  await until('the page says why there are no copies', () => $('#lookup')?.textContent.includes('token may not read'))
+	  await until('the page says why there are no copies', () => $('#lookup')?.textContent.includes('does not have permission to read'))
 	  return true
 	})()`)
 }

@@ -39,7 +39,7 @@ func TestPages(t *testing.T) {
 		{path: "/ui/api", ready: "a[href^='/ui/api/']"},
 		{path: "/ui/api/put-group", ready: ".curl"},
 		{path: "/ui/constructor"},
-		{path: "/ui/instances/..%2Ftokens%3F", prepare: `await until('a refusal', () => $('h1').textContent === 'There is no such page')`},
+		{path: "/ui/instances/..%2Ftokens%3F", prepare: `await until('a refusal', () => $('h1').textContent === 'Page not found')`},
 		{path: "/ui/%ff", prepare: `$('.find').click()`},
 		{path: "/ui/", ready: ".lineup a.mark", prepare: `
 		  store.apply({ instances: { NEW: { ...state.instances.find(i => i.state === 'running'), id: 'NEW' } } }) // it would move in
@@ -74,30 +74,30 @@ func TestOldNews(t *testing.T) {
 		  await visit('/ui/nodes')
 		  link.at -= 60_000
 		  draw()
-		  same([text('h1').startsWith('Last seen: '), $('.verdict.ok')], [true, null])`,
+		  same([text('h1').startsWith('Last known status: '), $('.verdict.ok')], [true, null])`,
 		"only the status fails": `
 		  intercept('/v1/status', async () => new Response('{}', { status: 500 }))
 		  const status = () => (store.refresh(), store.read('state.cluster')) // the refresh has begun to read it
 		  await until('it fails', () => status().problem)
 		  status().at -= 60_000
 		  store.refresh(); draw()
-		  same([text('h1').includes('unknown'), text('#notice').startsWith('The health of the nodes is from')], [true, true])`,
+		  same([text('h1').includes('unknown'), text('#notice').startsWith('Node health was last updated')], [true, true])`,
 		"a page fails": `
 		  window.reportError = () => {}
 		  store.apply({ groups: { broken: { name: 'broken', get desired() { throw new Error('planted') } } } })
 		  try { go('/ui/groups/broken') } catch {}
 		  const said = text('h1')
 		  store.apply({ groups: { broken: null } })
-		  same(said, 'This page cannot be drawn')`,
+		  same(said, 'This page failed to render')`,
 		"events wait": `
 		  let first = 0
 		  intercept('limit=100&', async () => Response.json({ items: Array.from({ length: 100 }, (_, i) => ({ id: first - i + '.1', at: new Date(), type: 'x', message: 'x' })) }))
 		  await visit('/ui/events', '.story li')
 		  scrollTo(0, 5)
 		  first = 1000
-		  await until('it says so', () => text('h1').includes('Newer events wait'))
+		  await until('it says so', () => text('h1').includes('Live updates paused'))
 		  scrollTo(0, 0)
-		  await until('they come', () => $('.story li').key === '1000.1' && text('h1').includes('last event'))`,
+		  await until('they come', () => $('.story li').key === '1000.1' && text('h1').includes('Last event'))`,
 	} {
 		t.Run(name, func(t *testing.T) { drive(t, open(t, "/ui/", "light", 1280), script) })
 	}
@@ -112,7 +112,7 @@ func TestOverviewTellsRollback(t *testing.T) {
 	  await until('the launch', () => lines().length === 1)
 	  large.send({ rollouts: { 'web/2': { id: 2, group: 'web', from: release(2), to: release(3), state: 'rolled_back', outcome: 'it crashed', endedAt: at(0) } } })
 	  await until('the rollback', () => lines().length === 2)
-	  same(lines().join('; '), 'web took back its rollout of v3: it crashed; web launched 1 instance: rolls out web v3')`)
+	  same(lines().join('; '), 'web rolled back from v3: it crashed; web launched 1 instance: rolls out web v3')`)
 }
 
 // TestKeepsPlace reads in the middle of the events while new ones arrive.
@@ -181,7 +181,7 @@ func TestReadings(t *testing.T) {
 	  const again = async () => { store.refresh(); ask(); await sleep(0); return JSON.stringify(known(ask(), v => v)) }
 	  same([await again(), loads], ['"seven"', 1])
 	  failure = new Error('no answer')
-	  same(/seven.* old.*No answer/.test(await again()), true)
+	  same(/seven.*Last updated .* ago.*No answer/.test(await again()), true)
 	  failure.status = 404
 	  same(/seven/.test(await again()), false)
 

@@ -106,7 +106,7 @@ window.sweep = {
     if (!next) return ''
     opened.add(kind(next))
     next.click()
-    await until('the sheet has its data', () => $('#sheet').open && !text('#sheet').includes('Asking …'))
+    await until('the sheet has its data', () => $('#sheet').open && !text('#sheet').includes('Loading…'))
     return next.textContent
   },
 }

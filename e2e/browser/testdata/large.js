@@ -23,7 +23,7 @@
       shards: range(32, shard), moving: 128,
       moves: range(20, n => ({ ...shard(n), state: 'moving', target: nodes.slice(n + 1, n + 4), copied: { [nodes[n + 3]]: Math.round(4e4 * wave(n)) } })),
     }),
-    status: () => ({ settled: 3952, moving: 128, short: 16, explanation: '16 shards are short of copies',
+    status: () => ({ settled: 3952, moving: 128, short: 16, explanation: '16 shards are under-replicated',
       nodes: nodes.map((node, n) => ({ node, replicas: 245, leads: 82, coming: Math.round(2 * wave(n)) })) }),
     load: () => use(0),
   }

@@ -20,7 +20,7 @@ function type(selector, value) {
 
 async function visit(path, ready) {
   if (path) go(path)
-  await until(`${path} has its data`, () => $(ready || 'h1') && !text('#page').includes('Asking …'))
+  await until(`${path} has its data`, () => $(ready || 'h1') && !text('#page').includes('Loading…'))
 }
 
 async function openSheet(route) {

@@ -52,7 +52,7 @@ async function submit(a) {
   const again = a.phase === 'unknown'
   const r = a.sent ??= { ...JSON.parse(JSON.stringify(a.request())), key: newKey() }
   Object.assign(a, { phase: 'sending', error: null })
-  remember(r.key, `“${a.title}” was sent, but its outcome is unknown. Check the events before you repeat it.`)
+  remember(r.key, `“${a.title}” was sent, but its outcome is unknown. Check the events before retrying.`)
   dialog.querySelector('[type=submit]').focus() // the fields are about to be disabled
   draw()
   await send(r.method, r.path, r.body, { ...r.headers, 'Idempotency-Key': r.key }).then(answer => {
@@ -62,7 +62,7 @@ async function submit(a) {
     a.done?.(answer)
   }, error => {
     const refused = !again && (error.status < 500 || error.status === 503) // a refused repeat says nothing about the first attempt
-    if (refused) remember(r.key, open !== a && `“${a.title}” was refused: ${error.message}.`)
+    if (refused) remember(r.key, open !== a && `“${a.title}” was rejected: ${error.message}.`)
     Object.assign(a, { error }, refused ? { phase: 'editing', sent: null } : { phase: 'unknown' })
   })
   refresh()
@@ -79,14 +79,14 @@ function form(a) {
     h('div', { key: 'buttons', class: 'acts' },
       h('button', { type: 'button', class: 'act', onclick: closeSheet }, a.phase === 'editing' ? 'Cancel' : 'Close'),
       h('button', { type: 'submit', class: 'apply', 'aria-disabled': String(a.phase === 'sending') },
-        { editing: a.label, sending: 'Sending …', unknown: 'Send again' }[a.phase])),
+        { editing: a.label, sending: 'Sending…', unknown: 'Retry' }[a.phase])),
     h('footer', { key: 'lines' }, line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
 }
 
 function failure({ phase, error: { status, message, detail = message, hint, errors = [] } }) {
   const unknown = phase === 'unknown'
-  const advice = unknown ? 'The change may have been made. Sending it again from here is safe: it is applied only once.'
-    : status === 412 ? 'It has changed since you opened this sheet. Cancel, and look at it again.' : sentence(hint)
+  const advice = unknown ? 'The change may have been applied. It is safe to retry from this dialog: it will be applied only once.'
+    : status === 412 ? 'The resource has changed since you opened this dialog. Cancel and review the latest version.' : sentence(hint)
   return h('div', { key: 'failure', id: 'sheet-failure', class: phase, role: 'alert' },
     h('p', null, h('b', null, unknown ? 'The outcome is unknown. ' : 'Nothing was changed. '), sentence(detail).replace(/\.?$/, '.')),
     errors.map(e => h('p', null, h('code', null, e.field), ' ', e.message)),

@@ -4,7 +4,7 @@
 import { h, render } from './dom.js'
 import { ms, num } from './words.js'
 
-const panel = Object.assign(document.createElement('aside'), { id: 'demo', ariaLabel: 'The demo' })
+const panel = Object.assign(document.createElement('aside'), { id: 'demo', ariaLabel: 'Demo' })
 const unfolded = new Map() // steps that the viewer has opened or closed
 let story = { steps: [] }
 let over = false
@@ -39,19 +39,19 @@ function draw() {
     dispatchEvent(new Event('resize')) // the page has less room now
   }
   const list = panel.querySelector('ol'), atEnd = list && list.scrollHeight - list.scrollTop - list.clientHeight < 24
-  render(panel, [h('h2', null, 'A failover, live'), h('ol', null, story.steps.map(step)), controls()])
+  render(panel, [h('h2', null, 'Live failover demo'), h('ol', null, story.steps.map(step)), controls()])
   if (atEnd) list.scrollTop = list.scrollHeight
 }
 
 // One button stays through the whole story, and so does the focus on it.
 function controls() {
   const button = !over && story.button?.id > pressed && story.button
-  const idle = over ? 'The demo has ended. Run paceline demo --ui to see it again.' : 'All of this happens now, and each figure is measured.'
+  const idle = over ? 'The demo has ended. Run paceline demo --ui to see it again.' : 'This is a live cluster, and every number is measured.'
   return h('footer', null,
-    story.problem && h('p', { key: 'problem', class: 'failing', role: 'alert' }, 'The story has stopped: ', story.problem),
+    story.problem && h('p', { key: 'problem', class: 'failing', role: 'alert' }, 'The demo failed: ', story.problem),
     h('p', { key: 'says', role: 'status' }, button ? button.says : idle),
     !over && h('button', { key: 'button', class: 'apply', 'aria-disabled': String(!button), onclick: () => button && press(button) },
-      button ? button.label : 'Running …'))
+      button ? button.label : 'Running…'))
 }
 
 function step({ title, lines = [], failover }, k) {
@@ -80,15 +80,15 @@ function chart({ firstMs, failed, writes }) {
   const shown = writes.filter(([began]) => began >= from && began <= to), longest = Math.max(1, ...shown.map(([began, answered]) => answered - began))
   const x = at => (at - from) / (to - from) * WIDTH
   const strokes = shown.map(([began, answered]) => `M${x(began)} ${BASE}v${-Math.max(1.5, (answered - began) / longest * (BASE - TOP))}`)
-  const verdict = firstMs ? `Writes went on ${ms(firstMs)} after the kill.` : 'No write was acknowledged after the kill.'
+  const verdict = firstMs ? `Writes resumed ${ms(firstMs)} after the kill.` : 'No write was acknowledged after the kill.'
   return h('figure', null, h('figcaption', null, h('b', null, verdict), ` ${num(failed)} of ${num(writes.length)} failed.`),
-    h('svg', { viewBox: `0 0 ${WIDTH} ${BASE + 16}`, role: 'img', 'aria-label': `The duration of each write. ${verdict}` },
+    h('svg', { viewBox: `0 0 ${WIDTH} ${BASE + 16}`, role: 'img', 'aria-label': `Latency of each write. ${verdict}` },
       h('rect', { x: x(0), width: x(firstMs) - x(0), height: BASE }),
       h('path', { class: 'writes', d: strokes.join('') }), h('path', { class: 'kill', d: `M${x(0)} 0V${BASE}` }),
-      h('text', { x: x(0) - 5, y: 11, 'text-anchor': 'end' }, 'SIGKILL'), firstMs > 0 && h('text', { x: x(firstMs) + 5, y: 11 }, 'next leader answers'),
+      h('text', { x: x(0) - 5, y: 11, 'text-anchor': 'end' }, 'SIGKILL'), firstMs > 0 && h('text', { x: x(firstMs) + 5, y: 11 }, 'new leader responds'),
       [[from, 'start', '−' + ms(-from)], [0, 'middle', '0'], [to, 'end', ms(to)]].map(([at, anchor, text]) =>
         h('text', { x: x(at), y: BASE + 14, 'text-anchor': anchor }, text))),
-    h('small', null, `Each stroke is a write. The tallest took ${ms(longest)}.`))
+    h('small', null, `Each bar is one write. The slowest took ${ms(longest)}.`))
 }
 
 if (new URLSearchParams(location.hash.slice(1)).has('demo')) sessionStorage.setItem('demo', 'on')

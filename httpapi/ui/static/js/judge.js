@@ -31,31 +31,31 @@ export function tally(group, state) {
 export function judge(state) {
   const found = [...ofTraffic(state), ...ofCluster(state), ...state.groups.flatMap(g => ofGroup(g, state)), ...ofNodes(state), ...ofRollouts(state)]
   const [worst, ...more] = ['bad', 'watch', 'ok'].flatMap(level => found.filter(p => p.level === level))
-  if (!worst && state.groups.length === 0) return { level: 'ok', title: 'All is well', detail: 'There is no group yet, so nothing runs.', more: [] }
-  if (!worst) return { level: 'ok', title: 'All is well', detail: 'Every group has its size' + (state.traffic.now?.errors === 0 ? ', and no request fails.' : '.'), more: [] }
-  if (worst.level === 'ok' && more.length > 2) return { level: 'ok', title: 'All is well', detail: `${new Set([worst, ...more].map(p => p.href)).size} groups are changing.`, more: [] }
-  if (worst.level === 'ok') return { level: 'ok', title: 'All is well', detail: names([worst, ...more].map(p => p.title)) + '.', more: [] }
+  if (!worst && state.groups.length === 0) return { level: 'ok', title: 'Cluster is healthy', detail: 'No groups yet.', more: [] }
+  if (!worst) return { level: 'ok', title: 'Cluster is healthy', detail: 'All groups are at their desired size' + (state.traffic.now?.errors === 0 ? ', and no requests are failing.' : '.'), more: [] }
+  if (worst.level === 'ok' && more.length > 2) return { level: 'ok', title: 'Cluster is healthy', detail: `${new Set([worst, ...more].map(p => p.href)).size} groups are scaling or rolling out.`, more: [] }
+  if (worst.level === 'ok') return { level: 'ok', title: 'Cluster is healthy', detail: names([worst, ...more].map(p => p.title)) + '.', more: [] }
   const step = state.traffic.now // says something only when it was read after the trouble began
   const answered = worst.level === 'watch' && step?.errors === 0 && step.at > (worst.since ?? 0)
-  return { ...worst, title: worst.title + (answered ? `. ${worst.answered ?? 'Requests are answered.'}` : ''), more: more.filter(p => p.level !== 'ok') }
+  return { ...worst, title: worst.title + (answered ? `. ${worst.answered ?? 'Requests are succeeding.'}` : ''), more: more.filter(p => p.level !== 'ok') }
 }
 
 function ofCluster(state) {
   const { leader, members, quorum } = state.cluster
   const found = []
   if (!leader) {
-    found.push({ level: 'bad', title: 'There is no leader', detail: 'Traffic goes on, but nothing can be changed or replaced until one is elected.' })
+    found.push({ level: 'bad', title: 'Cluster has no leader', detail: 'Traffic is still served, but changes and instance replacements are blocked until a leader is elected.' })
   }
   for (const name of unreachable(state)) {
     const { status, lastContactMs } = members.find(m => m.name === name)
     const since = now() - lastContactMs
     found.push({
-      level: 'watch', title: `${name} ${status === 'dead' ? 'is down' : 'does not answer'}`, answered: 'The others answer all requests.', since, href: '/ui/nodes#' + name,
-      detail: `Silent for ${ago(since)}. ${fate(name, state)}`,
+      level: 'watch', title: `${name} ${status === 'dead' ? 'is down' : 'is unreachable'}`, answered: 'The other nodes are serving all requests.', since, href: '/ui/nodes#' + name,
+      detail: `No contact for ${ago(since).replace('now', 'a moment')}. ${fate(name, state)}`,
     })
   }
   if (leader && quorum.canLose === 0 && quorum.voters > 1) {
-    found.push({ level: 'watch', title: 'One more failure stops all changes', detail: `${quorum.healthy} of ${quorum.voters} voters are healthy, the fewest that can decide.` })
+    found.push({ level: 'watch', title: 'Quorum is at risk', detail: `${quorum.healthy} of ${quorum.voters} voters are healthy. One more failure will block all changes.` })
   }
   return found
 }
@@ -63,9 +63,9 @@ function ofCluster(state) {
 /** What became of the instances of a node that is gone. */
 function fate(node, state) {
   const waiting = state.instances.filter(i => i.node === node && !['stopped', 'failed', 'lost'].includes(i.state)).length
-  if (waiting) return `${count(waiting, 'instance')} on it cannot be reached, and will be replaced when the leader gives it up.`
+  if (waiting) return `${count(waiting, 'instance')} on it will be replaced once the leader marks the node as down.`
   const missing = state.groups.reduce((n, g) => n + Math.max(0, g.desired - tally(g, state).healthy), 0)
-  return missing ? `Its instances are being replaced, ${missing} to go.` : 'What it ran, runs elsewhere.'
+  return missing ? `Its instances are being replaced (${missing} remaining).` : 'All groups are at their desired size on the other nodes.'
 }
 
 function ofGroup(group, state) {
@@ -77,17 +77,17 @@ function ofGroup(group, state) {
   if (missing <= 0) return told ? [{ level: 'watch', title: sentence(told.message), detail: sentence(told.hint), href }] : []
   const lacking = missing - t.unhealthy - t.coming
   const why = told?.message.split(': ').slice(1).join(': ')
-  const counts = names([t.unhealthy && `${t.unhealthy} unhealthy`, t.coming && `${t.coming} starting`, lacking > 0 && `${lacking} not placed yet`].filter(Boolean))
+  const counts = names([t.unhealthy && `${t.unhealthy} unhealthy`, t.coming && `${t.coming} starting`, lacking > 0 && `${lacking} awaiting placement`].filter(Boolean))
   const detail = [counts, why].filter(Boolean).join('. ')
-  if (t.healthy === 0) return [{ level: 'bad', title: `${group.name} has no healthy instance`, detail, href }]
-  if (t.unhealthy || told) return [{ level: 'watch', title: `${group.name} has ${t.healthy} of ${group.desired} instances`, detail, href }]
-  return unreachable(state).size ? [] : [{ level: 'ok', title: `${group.name} grows to ${group.desired}`, detail, href }]
+  if (t.healthy === 0) return [{ level: 'bad', title: `${group.name} has no healthy instances`, detail, href }]
+  if (t.unhealthy || told) return [{ level: 'watch', title: `${group.name} has ${t.healthy} of ${group.desired} instances healthy`, detail, href }]
+  return unreachable(state).size ? [] : [{ level: 'ok', title: `${group.name} is scaling out to ${group.desired}`, detail, href }]
 }
 
 /** Rollouts under way, which explain instances above a group's size. The nodes tell of those that need a person. */
 const ofRollouts = ({ rollouts }) => rollouts.filter(r => r.from && !r.endedAt).map(r => {
-  const does = r.state === 'rolling_back' ? `goes back to v${r.from.version}` : r.state === 'paused' ? `is paused on its way to v${r.to.version}`
-    : r.share ? `gives v${r.to.version} ${r.share} % of its traffic` : `moves to v${r.to.version}`
+  const does = r.state === 'rolling_back' ? `is rolling back to v${r.from.version}` : r.state === 'paused' ? `has a paused rollout of v${r.to.version}`
+    : r.share ? `is sending ${r.share}% of its traffic to v${r.to.version}` : `is rolling out v${r.to.version}`
   return { level: 'ok', title: `${r.group} ${does}`, href: '/ui/groups/' + r.group }
 })
 
@@ -102,7 +102,7 @@ function ofNodes(state) {
     ...p.kind === 'keyspace' && { level: 'bad', href: '/ui/keyspaces/' + p.name },
   }))
   const recent = elections.filter(e => now() - Date.parse(e.at) < 600_000).length
-  if (recent > 3) told.push({ level: 'watch', title: `${recent} elections of a leader in 10 minutes`, detail: 'Changes wait during each. The usual cause is a machine or a network with too much to do.', href: '/ui/events' })
+  if (recent > 3) told.push({ level: 'watch', title: `${recent} leader elections in the last 10 minutes`, detail: 'Writes pause during each election. The usual cause is an overloaded machine or network.', href: '/ui/events' })
   return told
 }
 
@@ -110,6 +110,6 @@ function ofTraffic({ traffic }) {
   return Object.entries(traffic.now?.groups ?? {}).flatMap(([group, { requests, errors }]) => {
     const part = errors / requests
     if (!(part > 0.01)) return []
-    return [{ level: 'bad', title: `${num(100 * part)} % of ${group}'s requests fail`, detail: `${num(errors)} of ${num(requests)} a second get an error, or no answer.`, href: '/ui/groups/' + group }]
+    return [{ level: 'bad', title: `${num(100 * part)}% of requests to ${group} are failing`, detail: `${num(errors)} of ${num(requests)} requests/s get an error or no response.`, href: '/ui/groups/' + group }]
   })
 }

@@ -12,10 +12,10 @@ export function login(draw) {
     enter(e.target.elements.token.value.trim()).then(draw)
   }
   return h('form', { key: 'login', class: 'login', onsubmit },
-    h('h1', null, 'Which token?'),
+    h('h1', null, 'Sign in'),
     h('p', { role: 'alert' }, link.locked),
     h('label', { for: 'token' }, 'Token'),
     h('input', { id: 'token', name: 'token', type: 'password', autocomplete: 'off', required: true }),
-    h('button', { class: 'apply' }, 'Open'),
-    h('p', null, h('small', null, 'On a node, “paceline token create NAME” makes one for looking. Where the command line is, “paceline ui” opens this page signed in.')))
+    h('button', { class: 'apply' }, 'Sign in'),
+    h('p', null, h('small', null, 'To create a read-only token, run “paceline token create NAME” on a node. Or run “paceline ui” to open this page already signed in.')))
 }

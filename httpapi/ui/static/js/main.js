@@ -20,7 +20,7 @@ import { traffic } from './pages/traffic.js'
 export const pages = { '': overview, groups: group, instances: instance, nodes, traffic, keyspaces, events, api }
 const $ = id => document.getElementById(id)
 
-const nowhere = () => ({ title: 'No such page', body: [h('h1', null, 'There is no such page'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })
+const nowhere = () => ({ title: 'Page not found', body: [h('h1', null, 'Page not found'), h('p', null, h('a', { href: '/ui/' }, 'Go to the overview'))] })
 
 // Names go into the paths of requests, so a link must not be able to bring a slash or a query along.
 const address = () => /^[\w./-]*$/.test(location.pathname) ? location.pathname.split('/').slice(2) : ['%']
@@ -31,7 +31,7 @@ function describe(page, name, part) {
     return (Object.hasOwn(pages, page) ? pages[page] : nowhere)(name, draw, part)
   } catch (err) {
     reportError(err)
-    return { title: 'Error', body: [h('h1', null, 'This page cannot be drawn'), h('p', null, 'Reload it. If that does not help, please report this: ', h('code', null, String(err)))] }
+    return { title: 'Error', body: [h('h1', null, 'This page failed to render'), h('p', null, 'Reload the page. If the error persists, please report it: ', h('code', null, String(err)))] }
   }
 }
 
@@ -46,7 +46,7 @@ function draw() {
     document.title = 'Sign in · Paceline'
     render($('page'), login(draw))
   } else if (!state.ready || !state.cluster || !state.caller) {
-    render($('page'), h('p', { class: 'wait' }, link.problem || 'Asking the nodes …'))
+    render($('page'), h('p', { class: 'wait' }, link.problem || 'Connecting…'))
   } else {
     const { title, body, after } = describe(page, name, part)
     const text = title ? `${title} · Paceline` : 'Paceline'

@@ -45,16 +45,16 @@ async function ask(origin, path, options) {
   const res = await fetch(origin + path, {
     cache: 'no-store', ...options, headers: { Accept: 'application/json', ...sent, ...options.headers },
     signal: options.signal ?? AbortSignal.timeout(options.method ? 15_000 : 6000),
-  }).catch(err => { throw options.signal?.aborted ? err : new Error('The node does not answer.') })
+  }).catch(err => { throw options.signal?.aborted ? err : new Error('The node is not responding.') })
   if (origin === location.origin) link.home ||= res.headers.get('Paceline-Served-By')
   if (res.status !== 401) return res
   const err = await problem(res)
   if (origin !== location.origin && !sent.Authorization) {
-    throw Object.assign(err, { message: `Your session is with ${link.home} only. Sign in at ${origin}/ui/ to continue there.` })
+    throw Object.assign(err, { message: `Your session is only valid on ${link.home}. Sign in at ${origin}/ui/ to continue there.` })
   }
   if (token && sent['Paceline-Session'] === sessionStorage.getItem('session')) sessionStorage.removeItem('session') // a restart ends sessions
   if (JSON.stringify(sent) !== JSON.stringify(credentials(origin))) return ask(origin, path, options)
-  lock(signedIn() ? `You are signed out. ${sentence(err.detail)}.` : 'This cluster asks for a token.')
+  lock(signedIn() ? `You have been signed out. ${sentence(err.detail)}.` : 'This cluster requires a token.')
   throw err
 }
 
@@ -91,21 +91,21 @@ export async function get(path) {
 /** Signs in with a token. What this tab stores of it is of no use without the cookie. */
 export async function login(secret) {
   try {
-    if (/[^ -~]/.test(secret)) throw Object.assign(new Error(), { detail: 'this is not a token: copy it again' })
+    if (/[^ -~]/.test(secret)) throw Object.assign(new Error(), { detail: 'the token contains invalid characters; copy it again' })
     const res = await fetch('/v1/session', { method: 'POST', headers: { Authorization: 'Bearer ' + secret }, signal: AbortSignal.timeout(15_000) })
     if (!res.ok) throw await problem(res)
     sessionStorage.setItem('session', (await res.json()).session)
     token = secure ? { secret, until: Date.now() + SESSION } : null
     link.locked = link.problem = ''
   } catch (err) {
-    link.locked = sentence(err.detail ?? 'this node does not answer: try again, or open the page at another node') + '.'
+    link.locked = sentence(err.detail ?? 'this node is not responding; try again, or open the UI on another node') + '.'
   }
 }
 
 /** Ends the session. If the node does not hear of it, the cookie is still useless without the half that is dropped here. */
 export function logout() {
   ask(location.origin, '/v1/session', { method: 'DELETE', keepalive: true }).catch(() => {})
-  lock('You are signed out.')
+  lock('You have been signed out.')
 }
 
 export const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
@@ -169,6 +169,6 @@ const field = (part, name) => part.split('\n').find(l => l.startsWith(name + ': 
 
 /** The error that an answer stands for. */
 export async function problem(res) {
-  const { detail = `the node answered ${res.status}`, hint, errors = [] } = await res.json().catch(() => ({}))
+  const { detail = `the node returned HTTP ${res.status}`, hint, errors = [] } = await res.json().catch(() => ({}))
   return Object.assign(new Error(res.status === 403 && hint ? `${detail}: ${hint}` : detail), { status: res.status, detail, hint, errors })
 }

@@ -10,9 +10,9 @@ export const table = (name, heads, rows) => h('div', { class: 'scroll', role: 'g
 
 /** Draws the value of a reading, or says why there is none. A value that could not be read again comes with its age. */
 export function known({ value, problem, at, every }, view) {
-  if (value === undefined) return h('p', { class: 'wait' }, problem || 'Asking …')
+  if (value === undefined) return h('p', { class: 'wait' }, problem || 'Loading…')
   if (!problem && !(now() - at > every + 10_000)) return view(value)
-  return [view(value), h('p', { class: 'outdated' }, `This is ${ago(Math.min(at, now() - 2000))} old. `, sentence(problem) || 'Asking …')]
+  return [view(value), h('p', { class: 'outdated' }, `Last updated ${ago(Math.min(at, now() - 2000))} ago. `, sentence(problem) || 'Loading…')]
 }
 
 /** A parameter of the address, or ''. */

@@ -46,7 +46,7 @@ function input(p, draw) {
   const rows = { group: state.groups, node: state.nodes, keyspace: state.keyspaces }[p.name]
   const choices = p.schema.enum ?? rows?.map(r => r.name) ?? (p.schema.type === 'boolean' && ['true', 'false'])
   return h('label', { key: p.name, class: 'field' },
-    h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, in the ${p.in}`, p.required && ', required')),
+    h('span', null, h('code', null, p.name), ' ', h('small', null, `${typeName(p.schema)}, ${p.in} parameter`, p.required && ', required')),
     h('input', {
       name: p.name, 'aria-label': p.name, required: p.required, autocomplete: 'off', list: choices && 'choices-' + p.name,
       value: valueOf(p.name), oninput,
@@ -66,7 +66,7 @@ function curl(op, path, headers, isFile) {
 
 async function send(id, path, headers, draw) {
   answer?.stop.abort()
-  const a = answer = { id, says: 'Asking …', text: '', stop: new AbortController() }, began = performance.now()
+  const a = answer = { id, says: 'Loading…', text: '', stop: new AbortController() }, began = performance.now()
   const timer = setTimeout(() => a.stop.abort(), MAX_MS)
   draw()
   try {
@@ -74,10 +74,10 @@ async function send(id, path, headers, draw) {
     a.says = `${res.status} ${res.statusText} from ${res.headers.get('Paceline-Served-By') ?? '–'} in ${ms(performance.now() - began)}.`
     const reader = res.body?.pipeThrough(new TextDecoderStream()).getReader()
     for (let part; reader && a.text.length <= MAX_CHARS && !(part = await reader.read()).done;) a.text += part.value
-    if (a.text.length > MAX_CHARS) a.says += ' This is only the beginning; curl gets it all.'
+    if (a.text.length > MAX_CHARS) a.says += ' Response truncated; use curl to get all of it.'
     a.text = indent(a.text.slice(0, MAX_CHARS))
   } catch (err) {
-    a.says = a.stop.signal.aborted ? `${a.says} Stopped after ${MAX_MS / 1000} s; curl keeps listening.` : `The request has failed: ${err.message}`
+    a.says = a.stop.signal.aborted ? `${a.says} Stopped after ${MAX_MS / 1000} s; use curl to keep the connection open.` : `Request failed: ${err.message}`
   }
   clearTimeout(timer)
   a.stop.abort()

@@ -14,8 +14,8 @@ export function typeName(schema) {
   if (schema.$ref) return schema.$ref.split('/').pop()
   if (element(schema)) return `${schema.items ? 'list' : 'map'} of ${typeName(element(schema))}`
   if (schema.enum) return schema.enum.map(v => JSON.stringify(v)).join(' | ')
-  const type = schema.type === 'string' && schema.format || [schema.type ?? 'anything'].flat().join(' or ')
-  return schema.examples ? `${type}, such as ${schema.examples[0]}` : type
+  const type = schema.type === 'string' && schema.format || [schema.type ?? 'any'].flat().join(' or ')
+  return schema.examples ? `${type}, e.g. ${schema.examples[0]}` : type
 }
 
 /** A body in each of its media types. One that is sent leaves out the fields that only nodes write. */

@@ -14,12 +14,12 @@ export function checks({ id, healthyAt }) {
 const history = memo(({ type, items }, healthyAt) => {
   if (!items.length) {
     return h('p', { class: 'none' }, type === 'none'
-      ? 'It has no health check, so it counts as healthy while it runs. Add a healthCheck to its template.' : 'No check since its node started.')
+      ? 'No health check is configured, so the instance is considered healthy while it is running. To add one, set healthCheck in its template.' : 'No checks have run since the node started.')
   }
   const early = c => c.problem && Date.parse(c.at) < healthyAt // checks fail until a program listens, which is no cause for alarm
   const failed = items.filter(c => c.problem && !early(c)).length, slowest = Math.max(...items.map(c => c.tookMs ?? 0))
   const text = `${count(items.length, type === 'ttl' ? 'heartbeat' : type + ' check')} since ${clock(items.at(-1).at)}; ${failed || 'none'} failed` +
-    (items.some(early) ? ' after its start-up.' : '.') + (slowest ? ` The slowest took ${ms(slowest)}.` : '')
+    (items.some(early) ? ' after startup.' : '.') + (slowest ? ` The slowest took ${ms(slowest)}.` : '')
   const bar = (c, k) => { // failures hang below the line, so that colour is not the only sign
     const height = c.problem ? 12 : 4 + 28 * (c.tookMs / slowest || 0), kind = early(c) ? 'early' : c.problem && 'failed'
     return h('rect', { key: c.at, class: kind, x: `${items.length - 1 - k}%`, width: '.7%', y: c.problem ? 34 : 32 - height, height },

@@ -44,4 +44,4 @@ export function headline(level, title, detail, ...acts) {
 }
 
 /** Says that a reading could not be renewed. */
-export const outdated = r => r.value !== undefined && !!r.problem && h('p', { key: 'outdated', class: 'short' }, `This is not up to date: ${r.problem}`)
+export const outdated = r => r.value !== undefined && !!r.problem && h('p', { key: 'outdated', class: 'short' }, `Data may be stale: ${r.problem}`)

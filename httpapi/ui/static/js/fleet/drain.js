@@ -10,7 +10,7 @@ export function drain({ name, state }) {
   if (state === 'draining') {
     return act({
       route: 'undrain-node', label: 'Undrain', title: `Undrain ${name}`,
-      says: () => h('p', null, `${name} takes instances again. Those that are still on it stay; the others do not come back at once.`),
+      says: () => h('p', null, `${name} will accept new instances again. Instances still on it will stay; those already moved will not move back right away.`),
       request: () => ({ method: 'POST', path: `/v1/nodes/${name}/undrain`, body: {}, cli: ['node', 'undrain', name] }),
     })
   }
@@ -29,23 +29,23 @@ export function preview(node) {
   return h('div', { key: 'preview', class: 'drain-preview' }, outdated(reading), known(reading, ({ items }) => [
     h('p', { role: 'status' }, summary(items)),
     items.length > 0 && [
-      h('ul', { tabindex: 0, 'aria-label': 'What moves where' }, items.toSorted((a, b) => b.stay + b.end - a.stay - a.end).map(move)),
-      h('small', null, 'This assumes that every replacement becomes healthy, and that no size changes meanwhile.')]]))
+      h('ul', { tabindex: 0, 'aria-label': 'Planned moves' }, items.toSorted((a, b) => b.stay + b.end - a.stay - a.end).map(move)),
+      h('small', null, 'This preview assumes that every replacement becomes healthy and that no group scales during the drain.')]]))
 }
 
 function summary(moves) {
   const part = (amount, verb) => {
     const [instances, copies] = ['group', 'keyspace'].map(kind => moves.reduce((n, m) => n + (m.kind === kind ? amount(m) : 0), 0))
-    const what = [instances && count(instances, 'instance'), copies && count(copies, 'shard copy', 'shard copies')].filter(Boolean)
+    const what = [instances && count(instances, 'instance'), copies && count(copies, 'shard replica')].filter(Boolean)
     return what.length ? `${names(what)} will ${verb}. ` : ''
   }
-  if (!moves.length) return 'Nothing has to move. A drained node takes no new instances.'
+  if (!moves.length) return 'Nothing to move. A drained node accepts no new instances.'
   return [part(m => m.count - m.stay - m.end, 'move'),
-    h('b', { class: 'short' }, part(m => m.stay, 'find no place and stay'), part(m => m.end, 'end without a replacement'))]
+    h('b', { class: 'short' }, part(m => m.stay, 'stay on this node (no eligible target)'), part(m => m.end, 'stop without a replacement'))]
 }
 
 function move(m) {
-  const where = [...Object.entries(m.to).map(([node, n]) => `${n} to ${node}`), m.stay && count(m.stay, 'stays', 'stay'), m.end && count(m.end, 'ends', 'end')]
+  const where = [...Object.entries(m.to).map(([node, n]) => `${n} to ${node}`), m.stay && `${m.stay} will stay`, m.end && `${m.end} will stop`]
   return h('li', { key: m.kind + m.name }, h('b', null, m.name, m.kind === 'keyspace' && h('small', null, ' keyspace')),
     h('span', { class: m.stay + m.end ? 'short' : null }, where.filter(Boolean).join(', ')), m.reason && h('small', null, m.reason))
 }

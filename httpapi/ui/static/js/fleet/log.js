@@ -18,21 +18,21 @@ onForget(() => { log = {} })
 export function output(i, silent) {
   const path = `/v1/instances/${i.id}/logs`
   if (log.path !== path) log = { path, lines: [], total: 0, rest: '', offset: null, decoder: new TextDecoder(), held: null }
-  const reading = silent ? { value: log.lines[0], problem: `${i.node} does not answer.` }
+  const reading = silent ? { value: log.lines[0], problem: `${i.node} is unreachable.` }
     : read(path, { every: 500, load: () => log.path === path ? readOn(log) : Promise.resolve(0) })
   if (reading.value === undefined) return known(reading)
   const words = param('q').toLowerCase()
   if (log.words !== words) Object.assign(log, { words, held: null })
   const lines = log.held?.lines ?? log.lines, shown = words ? lines.filter(l => l.kids[0].toLowerCase().includes(words)) : lines
   const news = log.held && log.total - log.held.total
-  const empty = lines.length ? 'No line matches. Download the log to search all of it.' : 'Nothing so far.'
+  const empty = lines.length ? 'No matching lines. Download the log to search all of it.' : 'No logs yet.'
   return [
-    h('div', { class: 'acts filters' }, search('q', 'Only lines with this text'),
+    h('div', { class: 'acts filters' }, search('q', 'Filter logs'),
       h('small', null, words ? `${num(shown.length)} of ` : '', lines.length >= KEPT ? 'the last ' : '', count(lines.length, 'line')),
-      h('button', { class: 'act', onclick: () => download(log, `${i.group}-${i.id}.log`) }, log.saving ? 'Downloading …' : 'Download')),
+      h('button', { class: 'act', onclick: () => download(log, `${i.group}-${i.id}.log`) }, log.saving ? 'Downloading…' : 'Download')),
     log.problem && h('p', { key: 'problem', class: 'short', role: 'alert' }, log.problem),
     h('div', { key: 'log', class: 'log-frame' },
-      h('pre', { class: 'log', tabindex: 0, role: 'group', 'aria-label': 'Output', onscroll }, shown.length ? shown : empty),
+      h('pre', { class: 'log', tabindex: 0, role: 'group', 'aria-label': 'Logs', onscroll }, shown.length ? shown : empty),
       log.held && h('button', { class: 'act', onclick: resume }, news ? `Follow: ${count(news, 'new line')}` : 'Follow')),
     outdated(reading),
   ]
@@ -99,10 +99,10 @@ async function download(l, name) {
     Object.assign(document.createElement('a'), { href, download: name }).click()
     setTimeout(() => URL.revokeObjectURL(href), 60_000)
   } catch (err) {
-    l.problem = `The download failed: ${err.message}`
+    l.problem = `Download failed: ${err.message}`
   }
   l.saving = false
   draw()
 }
 
-function fail() { throw new Error('the node that answers now has an older version; open its own page') }
+function fail() { throw new Error('the responding node runs an older version; open the UI on that node') }

@@ -8,8 +8,8 @@ import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, 
 import { advice, answer, entries, entry, hrefOf, itemsOf, living, pagedTable, pathOf, versionName, when } from './shared.js'
 
 export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
-  answer(items.length === 0 ? 'No rollout is on record' : hasEnded(items[0]) ? `The group is on ${versionName(g, g)}` : `Rollout ${items[0].id} is under way`),
-  advice('Every change of version is a rollout:', `paceline deploy ${g.name} PATH`),
+  answer(items.length === 0 ? 'No rollouts yet' : hasEnded(items[0]) ? `The group is on ${versionName(g, g)}` : `Rollout ${items[0].id} is in progress`),
+  advice('Deploying a new version starts a rollout:', `paceline deploy ${g.name} PATH`),
   entries(items.map(r => entry(r.id,
     [h('b', null, r.from && !isRestart(r) && versionName(r.from, g) + ' → ', versionName(r.to, g)), h('small', null, `Rollout ${r.id}`)],
     [h('p', null, h('span', { class: (goesBack(r) || needsPerson(r)) && 'short' }, headline(r, g), '. '), finding(r)),
@@ -28,16 +28,16 @@ const wayBack = (g, rollouts, version) => version !== g.version &&
 // The versions of a group's template, and what differs between two of them.
 
 export function versions(g) {
-  if (!may('list-template-versions', g.template)) return answer(`Your token may not read the template ${g.template}`)
+  if (!may('list-template-versions', g.template)) return answer(`Your token does not have permission to read template ${g.template}`)
   const rollouts = itemsOf(g, 'rollouts') ?? []
   const running = Map.groupBy(living(instancesOf(state, g.name)).filter(i => i.template === g.template), i => i.version)
-  const fate = t => rollouts.find(r => r.to.template === g.template && r.to.version === t.version)?.state.replace('_', ' ').replace('rolled', 'taken')
+  const fate = t => rollouts.find(r => r.to.template === g.template && r.to.version === t.version)?.state.replace('_', ' ')
   return known(read(`/v1/templates/${g.template}/versions?limit=1000`), ({ items }) => [
-    answer(`The group ${rollouts[0] && !hasEnded(rollouts[0]) ? 'moves to' : 'is on'} v${g.version} of the template ${g.template}`
-      + (items[0].version > g.version ? `; the newest is v${items[0].version}` : '')),
-    items.length > 1 ? comparison(g, items.map(t => t.version)) : advice('No other version is kept. To make one:', `paceline deploy ${g.name} PATH`),
-    h('h2', null, 'Versions that are kept'),
-    pagedTable('Versions', ['Version', 'Created', 'Program', 'Last rollout', '#Instances', '#Way back'], items, t => h('tr', { key: t.version },
+    answer(`The group ${rollouts[0] && !hasEnded(rollouts[0]) ? 'is rolling out' : 'is on'} v${g.version} of template ${g.template}`
+      + (items[0].version > g.version ? `; the latest is v${items[0].version}` : '')),
+    items.length > 1 ? comparison(g, items.map(t => t.version)) : advice('This is the only version. To deploy a new one:', `paceline deploy ${g.name} PATH`),
+    h('h2', null, 'Version history'),
+    pagedTable('Versions', ['Version', 'Created', 'Program', 'Last rollout', '#Instances', '#Action'], items, t => h('tr', { key: t.version },
       h('th', { scope: 'row' }, h('a', { href: hrefOf(g, 'versions?to=' + t.version), 'data-row': '' }, 'v' + t.version)), h('td', null, when(t.createdAt)),
       h('td', null, h('code', null, t.image ?? t.command, ' ', t.artifact?.slice(0, 19))), h('td', null, fate(t) ?? '–'),
       h('td', { class: 'n' }, num(running.get(t.version)?.length ?? 0)),
@@ -53,8 +53,8 @@ function comparison(g, kept) {
   const value = (tag, v) => h('td', null, v == null ? h('small', null, 'not set') : h(tag, null, typeof v === 'string' ? v : JSON.stringify(v)))
   return h('section', { class: 'version-diff', 'aria-label': 'Differences' },
     h('div', { class: 'acts' }, choose('from', 'From', from), choose('to', 'to', to)),
-    known(read(`/v1/templates/${g.template}/diff?from=${from}&to=${to}`), ({ items }) => items.length === 0 ? h('p', { class: 'none' }, 'Nothing differs.')
-      : table('Fields that differ', [count(items.length, 'field differs', 'fields differ'), 'v' + from, 'v' + to], items.map(d => h('tr', { key: d.field },
+    known(read(`/v1/templates/${g.template}/diff?from=${from}&to=${to}`), ({ items }) => items.length === 0 ? h('p', { class: 'none' }, 'No differences.')
+      : table('Changed fields', [count(items.length, 'changed field'), 'v' + from, 'v' + to], items.map(d => h('tr', { key: d.field },
         h('th', { scope: 'row' }, h('code', null, d.field)),
-        (d.from ?? d.to) == null ? h('td', { colspan: 2 }, h('small', null, 'not shown: it may be a secret')) : [value('del', d.from), value('ins', d.to)])))))
+        (d.from ?? d.to) == null ? h('td', { colspan: 2 }, h('small', null, 'redacted (may contain a secret)')) : [value('del', d.from), value('ins', d.to)])))))
 }

@@ -7,9 +7,9 @@ import { count, names } from '../words.js'
 import { answer, entries, entry, pathOf, span, when } from './shared.js'
 
 const MODES = {
-  on: { is: 'on', label: 'Switch on', effect: 'It may change the size from the next evaluation on.' },
-  shadow: { is: 'in shadow', label: 'Put in shadow', effect: 'It says what it would do, and never changes the size.' },
-  off: { is: 'off', label: 'Switch off', effect: 'It keeps its settings, and proposes nothing.' },
+  on: { is: 'enabled', label: 'Enable', effect: 'The policy can scale the group starting with the next evaluation.' },
+  shadow: { is: 'shadow mode', label: 'Use shadow mode', effect: 'The policy reports what it would do, but never scales the group.' },
+  off: { is: 'disabled', label: 'Disable', effect: 'The policy keeps its settings, but is no longer evaluated.' },
 }
 export const modeOf = p => p.enabled === false ? 'off' : p.mode ?? 'on'
 
@@ -18,53 +18,53 @@ export function policies(g) {
   return known(read(pathOf(g, 'policies')), ({ items }) => {
     const on = items.filter(p => modeOf(p) === 'on')
     return [
-      answer(on.length ? `${count(on.length, 'policy is', 'policies are')} on, for a size from ${g.minSize} to ${g.maxSize}`
-        : `No policy is on, so the size stays at ${g.desired}`, addPolicy(g)),
-      h('p', { class: 'none' }, items.length === 0 ? 'A policy lets the size follow the load or the clock. Try one in shadow first.'
-        : on.length > 0 && why && `Now: ${[why.summary, ...why.held ?? []].join('; ')}.`),
+      answer(on.length ? `${count(on.length, 'policy', 'policies')} enabled (min ${g.minSize}, max ${g.maxSize})`
+        : `No policies are enabled, so the size stays at ${g.desired}`, addPolicy(g)),
+      h('p', { class: 'none' }, items.length === 0 ? 'Policies scale the group based on load or on a schedule. Try one in shadow mode first.'
+        : on.length > 0 && why && `Status: ${[why.summary, ...why.held ?? []].join('; ')}.`),
       entries(items.map(p => row(g, p, why?.policies?.find(s => s.policy === p.name && s.mode === modeOf(p)), on.length === 1 && on[0] === p))),
     ]
   })
 }
 
 function row(g, p, status, isLast) {
-  const mode = modeOf(p), present = mode !== 'off' && status?.reason ? `Now: ${status.reason.replace(/ \(shadow[^)]*\)$/, '')}. ` : ''
-  const says = (...text) => () => h('p', null, text, isLast && ` No other policy is on, so the size stays at ${g.desired}.`)
+  const mode = modeOf(p), present = mode !== 'off' && status?.reason ? `Status: ${status.reason.replace(/ \(shadow[^)]*\)$/, '')}. ` : ''
+  const says = (...text) => () => h('p', null, text, isLast && ` No other policy is enabled, so the size stays at ${g.desired}.`)
   const enable = p.enabled === false // it overrules the mode
   return entry(p.name, [h('b', null, p.name), h('small', { class: 'mode ' + mode }, MODES[mode].is)],
-    [h('p', { class: mode === 'off' && 'none' }, rule(p), p.fallback && ` Without data it proposes ${p.fallback.size}.`),
+    [h('p', { class: mode === 'off' && 'none' }, rule(p), p.fallback && ` Falls back to ${count(p.fallback.size, 'instance')} when there is no data.`),
       (p.query || p.formula) && h('small', null, h('code', null, `${p.metric} = ${p.query || p.formula}`)),
-      h('small', null, present, p.lastTriggeredAt && ['It last changed the size ', when(p.lastTriggeredAt), '.'])],
+      h('small', null, present, p.lastTriggeredAt && ['Last triggered ', when(p.lastTriggeredAt), '.'])],
     editPolicy(g, p),
     Object.entries(MODES).map(([to, { label, effect }]) => to !== mode && act({
-      route: 'patch-policy', group: g.name, label, title: `${label}: policy ${p.name}`, says: says(effect, ' ', to === 'on' && present),
+      route: 'patch-policy', group: g.name, label, title: `${label}${to === 'shadow' ? ' for' : ''} policy ${p.name}`, says: says(effect, ' ', to === 'on' && present),
       request: () => changeOf(g, p, { mode: to, ...enable && { enabled: true } }, ['--mode', to, ...enable ? ['--enabled'] : []]),
     })),
     act({
       route: 'delete-policy', group: g.name, label: 'Delete', title: `Delete policy ${p.name}`,
-      says: says('Its settings are lost.', mode !== 'off' && ' To keep them, switch it off instead.'),
+      says: says('The policy and its settings will be deleted.', mode !== 'off' && ' To keep them, disable it instead.'),
       request: () => ({ ...changeOf(g, p), method: 'DELETE', cli: ['policy', 'delete', g.name, p.name, '--if-revision', String(p.revision)] }),
     }))
 }
 
 /** What a policy does, in a sentence. */
 function rule(p) {
-  const s = p.schedule, amount = n => p.adjustmentType === 'percentage' ? n + ' %' : count(n, 'instance')
+  const s = p.schedule, amount = n => p.adjustmentType === 'percentage' ? n + '%' : count(n, 'instance')
   if (s) {
-    const limits = names([s.floor && `at least ${s.floor}`, s.ceiling != null && `at most ${s.ceiling}`].filter(Boolean))
-    return [`Keeps ${limits} for ${span(s.duration)} from `, h('code', null, s.cron), `, ${s.timeZone ?? 'UTC'}.`]
+    const limits = names([s.floor && `at or above ${s.floor}`, s.ceiling != null && `at or below ${s.ceiling}`].filter(Boolean))
+    return [`Keeps the size ${limits} for ${span(s.duration)}, starting at `, h('code', null, s.cron), `, ${s.timeZone ?? 'UTC'}.`]
   }
-  if (p.type === 'target') return `Follows ${p.metric}: one instance carries ${p.target}.`
-  if (p.type === 'predictive') return `Forecasts ${p.metric}: one instance carries ${p.target}, and may be overloaded ${p.above ?? 1} % of the time.`
+  if (p.type === 'target') return `Tracks ${p.metric} with a target of ${p.target} per instance.`
+  if (p.type === 'predictive') return `Forecasts ${p.metric} with a target of ${p.target} per instance, which may be exceeded ${p.above ?? 1}% of the time.`
   return [`${p.direction === 'up' ? 'Adds' : 'Removes'} ${amount(p.adjustment)} when ${p.metric} is ${OPERATORS[p.operator]} ${p.threshold}`,
     p.evaluationPeriods > 1 && ` for ${p.evaluationPeriods} evaluations`, p.steps?.map(s => `, ${amount(s.adjustment)} beyond ${s.threshold}`),
-    p.cooldown && `, then waits ${span(p.cooldown)}`, '.']
+    p.cooldown && `, with a ${span(p.cooldown)} cooldown`, '.']
 }
 
 // The form of a policy. An edit sends only the fields that were changed; the node checks them.
 
 const OPERATORS = { greater: 'above', greater_equal: 'at least', less: 'below', less_equal: 'at most' }
-const TYPES = { target: 'Target: follow the load', predictive: 'Predictive: forecast the load', step: 'Step: act at a threshold', schedule: 'Schedule' }
+const TYPES = { target: 'Target tracking', predictive: 'Predictive scaling', step: 'Step scaling', schedule: 'Scheduled scaling' }
 const METRICS = ['requests', 'cpu', 'memory', 'inflight', 'waiting', 'responseTime']
 const LOAD = ['target', 'predictive'], STEP = ['step'], CLOCK = ['schedule'], MEASURED = [...LOAD, ...STEP], ALL = Object.keys(TYPES)
 const number = { type: 'number', step: 'any' }, whole = { type: 'number', min: 0 }, required = true
@@ -74,29 +74,29 @@ const field = (path, flag, label, types, { options, rare, ...input }) => ({ path
 const OF_NEW = [
   field('name', '', 'Name', ALL, { required, maxlength: 63, pattern: '[^.].*' }),
   field('type', 'type', 'Type', ALL, { options: TYPES }),
-  field('mode', 'mode', 'Mode', ALL, { options: { on: 'On', shadow: 'In shadow: changes nothing', off: 'Off' } }),
+  field('mode', 'mode', 'Mode', ALL, { options: { on: 'Enabled', shadow: 'Shadow (dry run)', off: 'Disabled' } }),
 ]
 const FIELDS = [
   field('metric', 'metric', 'Metric', MEASURED, { required, list: 'metrics' }),
-  field('target', 'target', 'One instance carries', LOAD, { ...number, required }),
-  field('above', 'above', 'Overload, % of the time', ['predictive'], { ...number, placeholder: 1 }),
-  field('operator', 'operator', 'When it is', STEP, { options: OPERATORS }),
+  field('target', 'target', 'Target per instance', LOAD, { ...number, required }),
+  field('above', 'above', 'Time above target (%)', ['predictive'], { ...number, placeholder: 1 }),
+  field('operator', 'operator', 'Condition', STEP, { options: OPERATORS }),
   field('threshold', 'threshold', 'Threshold', STEP, { ...number, required }),
-  field('evaluationPeriods', 'periods', 'Evaluations in a row', STEP, { ...whole, min: 1, required }),
-  field('direction', 'direction', 'Then', STEP, { options: { up: 'grow', down: 'shrink' } }),
-  field('adjustment', 'adjustment', 'By', STEP, { ...whole, min: 1, required }),
-  field('adjustmentType', 'adjustment-type', 'Unit', STEP, { options: { absolute: 'instances', percentage: '% of the size' } }),
+  field('evaluationPeriods', 'periods', 'Consecutive evaluations', STEP, { ...whole, min: 1, required }),
+  field('direction', 'direction', 'Action', STEP, { options: { up: 'scale out', down: 'scale in' } }),
+  field('adjustment', 'adjustment', 'Adjustment', STEP, { ...whole, min: 1, required }),
+  field('adjustmentType', 'adjustment-type', 'Unit', STEP, { options: { absolute: 'instances', percentage: '% of current size' } }),
   field('cooldown', 'cooldown', 'Cooldown', STEP, { required }),
-  field('schedule.cron', 'cron', 'Begins (cron)', CLOCK, { required, placeholder: '0 8 * * mon-fri' }),
+  field('schedule.cron', 'cron', 'Start (cron)', CLOCK, { required, placeholder: '0 8 * * mon-fri' }),
   field('schedule.timeZone', 'time-zone', 'Time zone', CLOCK, { placeholder: 'UTC' }),
-  field('schedule.duration', 'duration', 'Lasts', CLOCK, { required, placeholder: '10h' }),
-  field('schedule.floor', 'floor', 'Least size', CLOCK, whole),
-  field('schedule.ceiling', 'ceiling', 'Greatest size', CLOCK, whole),
-  field('steps', 'step', 'Further steps', STEP, { rare: true, placeholder: '80=2 90=3', pattern: String.raw`( *-?\d+(\.\d+)?=\d+( +|$))*` }),
+  field('schedule.duration', 'duration', 'Duration', CLOCK, { required, placeholder: '10h' }),
+  field('schedule.floor', 'floor', 'Minimum size', CLOCK, whole),
+  field('schedule.ceiling', 'ceiling', 'Maximum size', CLOCK, whole),
+  field('steps', 'step', 'Additional steps', STEP, { rare: true, placeholder: '80=2 90=3', pattern: String.raw`( *-?\d+(\.\d+)?=\d+( +|$))*` }),
   field('query', 'query', 'Prometheus query', MEASURED, { rare: true }),
   field('formula', 'formula', 'Formula', MEASURED, { rare: true, placeholder: 'requests + 5 * jobs' }),
-  field('fallback.size', 'fallback', 'Size without data', MEASURED, { ...whole, rare: true }),
-  field('fallback.after', 'fallback-after', 'After no data for', MEASURED, { rare: true, placeholder: '5m' }),
+  field('fallback.size', 'fallback', 'Fallback size (no data)', MEASURED, { ...whole, rare: true }),
+  field('fallback.after', 'fallback-after', 'Fall back after', MEASURED, { rare: true, placeholder: '5m' }),
 ]
 
 /** The fields that a draft has. A time for the fallback without its size would mean size 0. */
@@ -109,7 +109,7 @@ function addPolicy(g) {
     operator: 'greater', evaluationPeriods: '2', direction: 'up', adjustment: '1', adjustmentType: 'absolute', cooldown: '5m',
   }
   return act({
-    route: 'put-policy', group: g.name, label: 'Add a policy', title: `Add a policy to ${g.name}`, says: () => form(draft, all),
+    route: 'put-policy', group: g.name, label: 'Add policy', title: `Add policy to ${g.name}`, says: () => form(draft, all),
     request: () => {
       const given = fieldsOf(draft, all).filter(f => f.flag && draft[f.path]), name = draft.name || 'NAME'
       return {
@@ -125,7 +125,7 @@ function editPolicy(g, p) {
   Object.assign(before, { cooldown: span(p.cooldown ?? '0s'), steps: (p.steps ?? []).map(s => `${s.threshold}=${s.adjustment}`).join(' ') })
   const draft = { ...before, type: p.type ?? 'step' }
   return act({
-    route: 'patch-policy', group: g.name, label: 'Change', title: `Change policy ${p.name}`, says: () => form(draft, FIELDS),
+    route: 'patch-policy', group: g.name, label: 'Edit', title: `Edit policy ${p.name}`, says: () => form(draft, FIELDS),
     request: () => {
       const changed = fieldsOf(draft, FIELDS).filter(f => draft[f.path] !== before[f.path])
       return changeOf(g, p, bodyOf(draft, changed), changed.every(f => draft[f.path]) ? flagsOf(draft, changed) : []) // no flag removes a field
@@ -164,5 +164,5 @@ function form(draft, all) {
   const fields = fieldsOf(draft, all), rare = fields.filter(f => f.rare)
   return h('div', { class: 'policy-form' }, h('div', null, fields.filter(f => !f.rare).map(control)),
     h('datalist', { id: 'metrics' }, METRICS.map(name => h('option', null, name))),
-    rare.length > 0 && h('details', null, h('summary', null, 'More settings'), h('div', null, rare.map(control))))
+    rare.length > 0 && h('details', null, h('summary', null, 'Advanced settings'), h('div', null, rare.map(control))))
 }

@@ -3,13 +3,13 @@ import { h } from '../dom.js'
 import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
 import { state } from '../store.js'
-import { ago, ms, now, num, short } from '../words.js'
+import { ago, count, ms, now, num, short } from '../words.js'
 import { output, runAct } from './runs.js'
 import { capital, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
 const REMEMBER = 90_000 // a rollout stays in sight so long after its end
 const CROWD = 24        // more marks than that become counts
-const looks = { healthy: 'healthy', coming: 'starting', leaving: 'draining', sick: 'unhealthy', doubt: 'out of reach' }
+const looks = { healthy: 'healthy', coming: 'starting', leaving: 'draining', sick: 'unhealthy', doubt: 'unreachable' }
 
 const newestRollout = g => state.rollouts.reduce((newest, r) => r.group === g.name && r.id > (newest?.id ?? 0) ? r : newest, null)
 
@@ -32,7 +32,7 @@ export function rollout(g) {
 
 function stageNote(r, stands) {
   if (stands !== 'now') return stands !== 'ahead' && stands
-  return r.share && r.share === nextShare(r) ? ago(r.shareSince) : 'now'
+  return r.share && r.share === nextShare(r) ? ago(r.shareSince) : 'in progress'
 }
 
 /** Why, by whom and when a rollout was begun. */
@@ -49,8 +49,8 @@ function sides(g, r) {
   const pools = Map.groupBy(living(instancesOf(state, g.name)), i => isNew(i) ? 'new' : judged && i.baselineOf === r.id ? 'baseline' : 'old')
   const old = [...new Set([r.from ?? [], pools.get('old') ?? []].flat().map(i => versionName(i, g)))].join(', ')
   const side = (pool, name, share, m, role, baseline) => h('div', { key: pool, class: 'side ' + pool, role: 'group', 'aria-label': `${name}, ${pool}` },
-    h('p', null, h('b', null, name), ' ', h('small', null, pool, split ? `, ${share} %` : '')),
-    h('div', { class: 'marks' }, marks(pools.get(pool) ?? []), !pools.has(pool) && !baseline && h('small', null, 'no instance'),
+    h('p', null, h('b', null, name), ' ', h('small', null, pool, split ? `, ${share}%` : '')),
+    h('div', { class: 'marks' }, marks(pools.get(pool) ?? []), !pools.has(pool) && !baseline && h('small', null, 'no instances'),
       baseline && h('span', { key: 'baseline', class: 'marks baseline' }, marks(baseline), h('small', null, 'baseline'))),
     judged && h('dl', null, [[role + ' requests', num(m?.requests)], ['Errors', rate(m, 'errors')], ['4xx', rate(m, 'clientErrors')], ['p99', p99(m)]]
       .map(([label, value]) => h('div', null, h('dt', null, label),
@@ -82,15 +82,15 @@ export const isRestart = r => r.from?.template === r.to.template && r.from.versi
 export const needsPerson = r => r.state === 'stalled' || r.state === 'failed' || Boolean(r.stuck || r.asksAbout)
 
 export function headline(r, g) {
-  const to = versionName(r.to, g), it = `The ${isRestart(r) ? 'restart of' : r.rollback ? 'return to' : 'rollout of'} ${to}`
-  if (r.asksAbout) return `${it} waits for your answer`
+  const to = versionName(r.to, g), it = `The ${isRestart(r) ? 'restart of' : r.rollback ? 'rollback to' : 'rollout of'} ${to}`
+  if (r.asksAbout) return `${it} needs your decision`
   const stands = {
-    paused: 'is paused', stalled: 'has stalled', failed: 'has failed', succeeded: 'has succeeded', superseded: 'was superseded',
-    rolling_back: r.stuck ? 'is stuck on its way back' : 'is being taken back', rolled_back: 'was taken back',
+    paused: 'is paused', stalled: 'has stalled', failed: 'failed', succeeded: 'succeeded', superseded: 'was superseded',
+    rolling_back: r.stuck ? 'is stuck rolling back' : 'is being rolled back', rolled_back: 'was rolled back',
   }[r.state]
   if (stands) return `${it} ${stands}`
-  if (r.share) return r.share === 100 ? `${to} has all the traffic` : `${to} is on trial with ${r.share} % of the traffic`
-  return r.replaced ? `${it} has replaced ${Math.min(r.replaced, g.desired)} of ${g.desired}` : `${it} has begun`
+  if (r.share) return r.share === 100 ? `${to} is receiving all traffic` : `Canary ${to} is receiving ${r.share}% of traffic`
+  return r.replaced ? `${it} has replaced ${Math.min(r.replaced, g.desired)} of ${count(g.desired, 'instance')}` : `${it} has started`
 }
 
 /** What the leader says about the rollout. */
@@ -100,22 +100,22 @@ export const finding = r => sentence(r.outcome || r.waiting) + sentence(r.stuck)
 export function gate(r, g, migrating) {
   const { canaryTime = '2m', bake = '10s', keep = '5m', autoRollback = true } = g.update ?? {}
   const share = nextShare(r), to = versionName(r.to, g), from = r.from && versionName(r.from, g)
-  const otherwise = autoRollback ? 'it is taken back' : 'the rollout stops and waits for you'
+  const otherwise = autoRollback ? 'it is rolled back' : 'the rollout stops until you intervene'
   if (hasEnded(r)) return ''
-  if (r.asksAbout) return 'Look at the machine and the database first. Then run the migration again, or take it as done.'
-  if (goesBack(r)) return `It ends when the new instances have stopped and ${from} fills the group.`
-  if (r.state === 'paused') return `It stays at this step until you resume it.${from && !r.rollback ? ` If ${to} fails meanwhile, ${otherwise}.` : ''}`
-  if (r.state === 'failed') return from ? `${from} fills the group until you resume or go back.` : 'No version has worked yet, so the group keeps trying.'
-  if (migrating) return `No instance of ${to} starts before its migration has succeeded.`
-  if (share < 100) return `The step passes after ${span(canaryTime)}, once enough requests show ${to} no worse than ${from}. If it is worse, ${otherwise}.`
-  if (share && r.share === 100) return `${from} stays for ${span(keep)} after the switch, so going back takes no launch.`
+  if (r.asksAbout) return 'Check the node and the database first. Then retry the migration, or mark it as done.'
+  if (goesBack(r)) return `The rollback completes when the new instances have stopped and ${from} is back at the desired size.`
+  if (r.state === 'paused') return `The rollout stays at this step until you resume it.${from && !r.rollback ? ` If ${to} fails while paused, ${otherwise}.` : ''}`
+  if (r.state === 'failed') return from ? `The group runs ${from} until you resume or roll back.` : 'There is no stable version to roll back to, so the group keeps retrying.'
+  if (migrating) return `Instances of ${to} start only after the migration succeeds.`
+  if (share < 100) return `This step passes after ${span(canaryTime)}, once enough requests show that ${to} performs no worse than ${from}. If it performs worse, ${otherwise}.`
+  if (share && r.share === 100) return `${from} keeps running for ${span(keep)} after the switch, so you can roll back without launching new instances.`
   if (share) return `All traffic switches at once when every instance of ${to} has been healthy for ${span(bake)}.`
-  return r.rollback || !from ? `It ends when healthy instances of ${to} fill the group.` : `A new instance counts once it has been healthy for ${span(bake)}.`
+  return r.rollback || !from ? `It completes when ${to} is healthy at the desired size.` : `Each new instance must stay healthy for ${span(bake)} to count as ready.`
 }
 
 /** The stages as { name, stands }, which is "passed", "now", "stopped" or "ahead". */
 function stages(r, migrating) {
-  const names = [...r.run ? ['Migration'] : [], ...(r.shares ?? []).map(s => s < 100 ? `Canary ${s} %` : 'Switch'), 'All instances']
+  const names = [...r.run ? ['Migration'] : [], ...(r.shares ?? []).map(s => s < 100 ? `Canary ${s}%` : 'Traffic switch'), 'Full rollout']
   const at = r.state === 'succeeded' ? names.length : migrating ? 0 : (r.passed ?? 0) + (r.run ? 1 : 0)
   return names.map((name, k) => ({ name, stands: k < at ? 'passed' : k > at ? 'ahead' : goesBack(r) || r.state === 'failed' ? 'stopped' : 'now' }))
 }
@@ -129,7 +129,7 @@ export const millis = text => [...text.matchAll(/([\d.]+)(\D+)/g)].reduce((sum, 
 export function rate(m, field) {
   if (!m?.requests) return '–'
   const percent = 100 * m[field] / m.requests
-  return `${percent === 0 ? 0 : percent < 0.1 ? '< 0.1' : percent.toFixed(1)} %`
+  return `${percent === 0 ? 0 : percent < 0.1 ? '< 0.1' : percent.toFixed(1)}%`
 }
 
 // The acts on a rollout. Each names the rollout or run that it was offered for, so that it never hits a newer one.
@@ -142,16 +142,16 @@ export function steering(g, r) {
   const back = r.from && !r.rollback && goBack(g, r, r.from)
   if (r.asksAbout) {
     return [
-      runAct(g, r.asksAbout, 'retry', 'Run again', 'The migration runs again. It may have done some or all of its work already, and may still be running.'),
-      runAct(g, r.asksAbout, 'accept', 'Take as done', 'The migration does not run again. The rollout goes on as if it had succeeded.'), back]
+      runAct(g, r.asksAbout, 'retry', 'Retry', 'The migration will run again. The previous attempt may have partly or fully completed, and may still be running.'),
+      runAct(g, r.asksAbout, 'accept', 'Mark as done', 'The migration will not run again. The rollout continues as if it had succeeded.'), back]
   }
   const steer = (verb, label, text) => act({
     route: verb + '-group', group: g.name, label, title: `${label} the rollout of ${versionName(r.to, g)}`, says: () => h('p', null, text),
     request: () => ({ method: 'POST', path: pathOf(g, `${verb}?rollout=${r.id}`), cli: command(verb, g, r) }),
   })
   return [
-    ['running', 'stalled'].includes(r.state) && steer('pause', 'Pause', 'It stays at its step, and each version keeps its traffic. Scaling goes on.'),
-    r.state !== 'running' && steer('resume', 'Resume', 'It goes on with a new deadline. Launches that have failed so far no longer count.'),
+    ['running', 'stalled'].includes(r.state) && steer('pause', 'Pause', 'The rollout stays at its current step, and the traffic split does not change. Autoscaling continues.'),
+    r.state !== 'running' && steer('resume', 'Resume', 'The rollout continues with a new deadline. Earlier launch failures no longer count against it.'),
     promote(g, r), back]
 }
 
@@ -159,13 +159,13 @@ function promote(g, r) {
   const [share, ...later] = r.shares?.slice(r.passed ?? 0) ?? [], to = versionName(r.to, g)
   if (!nextShare(r) || share === 100 && r.share !== 100) return null
   let all = false
-  const then = next => next < 100 ? `gets ${next} % of the traffic` : next ? 'gets all traffic once its instances are ready' : 'replaces all old instances'
+  const then = next => next < 100 ? `receives ${next}% of traffic` : next ? 'receives all traffic once its instances are ready' : 'replaces all old instances'
   return act({
     route: 'promote-group', group: g.name, label: 'Promote', title: `Promote ${to}`,
     says: () => [
-      h('p', null, share === 100 ? 'The old instances stop now. After that, going back takes new launches.'
-        : `The step of ${share} % ends without a verdict, and ${to} ${then(later.find(s => !all || s === 100))}.`, r.state === 'paused' && ' The pause ends.'),
-      later[0] < 100 && h('label', null, h('input', { type: 'checkbox', oninput: e => { all = e.target.checked } }), ' Skip the later canary steps too')],
+      h('p', null, share === 100 ? 'The old instances will stop now. After that, a rollback has to launch new instances.'
+        : `The rest of the ${share}% canary analysis is skipped, and ${to} ${then(later.find(s => !all || s === 100))}.`, r.state === 'paused' && ' This also resumes the rollout.'),
+      later[0] < 100 && h('label', null, h('input', { type: 'checkbox', oninput: e => { all = e.target.checked } }), ' Also skip the remaining canary steps')],
     request: () => ({
       method: 'POST', path: pathOf(g, 'promote'), body: { rollout: r.id, share, all },
       cli: [...command('promote', g, r), '--if-share', String(share), ...all ? ['--all'] : []],
@@ -178,11 +178,11 @@ export function goBack(g, newest, release) {
   const name = versionName(release, g), version = release.template === g.template && release.version
   let reason = ''
   return act({
-    route: 'rollback-group', group: g.name, label: 'Go back', title: `Go back to ${name}`,
+    route: 'rollback-group', group: g.name, label: 'Roll back', title: `Roll back to ${name}`,
     says: () => [
-      h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} ends. `,
-        `Instances of ${name} fill the group, without canary steps. No migration is undone.`),
-      h('label', { class: 'field' }, 'Why (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
+      h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} will be canceled. `,
+        `The group will return to ${name}, without canary steps. Migrations are not reverted.`),
+      h('label', { class: 'field' }, 'Reason (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
     request: () => ({
       method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
       cli: [...command('rollback', g, newest), ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []],

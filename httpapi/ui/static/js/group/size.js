@@ -24,18 +24,18 @@ export function size(g, draw) {
   const present = read(pathOf(g, 'why')).value
   return [
     h('div', { class: 'split' },
-      h('section', { class: 'charts', 'aria-label': 'The last 15 minutes' }, charts(g, decisions, chosen, at, draw)),
+      h('section', { class: 'charts', 'aria-label': 'Last 15 minutes' }, charts(g, decisions, chosen, at, draw)),
       h('aside', { 'aria-live': at ? 'polite' : 'off' },
         known(read(pathOf(g, 'activities?type=scaled')), ({ items }) => why(g, at, lastChange(items, at), at ? chosen : present)))),
     h('section', null, h('h2', null, 'Instances'), instances(g)),
-    h('section', null, h('h2', null, 'What happened'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
+    h('section', null, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
   ]
 }
 
 /** Reads the last minutes of a group's metrics, as columns by their names. */
 async function loadSeries(path) {
   const res = await call(`${path}&since=${Math.round(now()) - 16 * 60_000}`, { headers: { Accept: 'text/csv' } })
-  if (!res.ok) throw new Error(`The node answered ${res.status}.`)
+  if (!res.ok) throw new Error(`The node returned HTTP ${res.status}.`)
   const [names, ...rows] = (await res.text()).trim().split('\n').map(line => line.split(','))
   const value = (text, k) => k === 0 ? Date.parse(text) : text === '' ? null : Number(text)
   return Object.fromEntries(names.map((column, k) => [column, rows.map(row => value(row[k], k))]))
@@ -70,12 +70,12 @@ function charts(g, decisions, chosen, at, draw) {
   }
   const moment = e => scale.t(e.clientX - e.currentTarget.getBoundingClientRect().left)
   return h('div', {
-    class: 'stack', tabindex: 0, role: 'group', 'aria-label': 'Charts. Left and right arrow choose a change of size.', onkeydown,
+    class: 'stack', tabindex: 0, role: 'group', 'aria-label': 'Charts. Use the left and right arrow keys to select a scaling event.', onkeydown,
     onpointermove: e => { if (e.pointerType === 'mouse') { hover = moment(e); draw() } },
     onpointerleave: () => { hover = null; draw() },
     onclick: e => pick(Math.round(moment(e))),
   },
-  chart({ ...all, title: 'Size', height: 148, top: Math.max(g.maxSize, ...mine?.healthy.filter((_, k) => traffic.at[k] >= scale.from) ?? []),
+  chart({ ...all, title: 'Group size', height: 148, top: Math.max(g.maxSize, ...mine?.healthy.filter((_, k) => traffic.at[k] >= scale.from) ?? []),
     lines: [{ ...of('healthy', 'healthy', 'area'), step: true, fill: true }, size],
     rules: g.minSize === g.maxSize ? [{ value: g.maxSize, label: `fixed ${g.maxSize}` }]
       : [{ value: g.maxSize, label: `max ${g.maxSize}` }, { value: g.minSize, label: `min ${g.minSize}` }],
@@ -85,7 +85,7 @@ function charts(g, decisions, chosen, at, draw) {
     rules: policies.filter(p => p.metric === metric).map(p => ({ value: p.target ?? p.threshold, label: p.name }))
       .filter((r, k, all) => all.findIndex(o => o.value === r.value) === k) })),
   g.service && [
-    chart({ ...all, title: 'Requests/s', lines: [of('requests', '', 'main'), { ...of('errors', 'failing', 'bad'), quiet: true }] }),
+    chart({ ...all, title: 'Requests/s', lines: [of('requests', '', 'main'), { ...of('errors', 'errors', 'bad'), quiet: true }] }),
     chart({ ...all, title: 'Latency', unit: ms, lines: [of('p50Ms', 'p50', 'main'), of('p99Ms', 'p99', 'soft')] }),
   ],
   timeAxis(scale))
@@ -101,12 +101,12 @@ const byNode = memo(instances => [...Map.groupBy(living(instances), i => i.node)
 
 function instances(g) {
   const mine = byNode(instancesOf(state, g.name))
-  if (mine.length === 0) return h('p', { class: 'none' }, g.desired ? 'None runs yet.' : 'None runs, because the size is 0.')
-  return pagedTable('Instances', ['Instance', 'Node', 'Version', 'State', '#For', '#Requests/s', '#p50', '#p99'], mine, i => {
+  if (mine.length === 0) return h('p', { class: 'none' }, g.desired ? 'No instances are running yet.' : 'No instances: the desired size is 0.')
+  return pagedTable('Instances', ['Instance', 'Node', 'Version', 'State', '#Time in state', '#Requests/s', '#p50', '#p99'], mine, i => {
     const traffic = state.traffic.now?.instances?.[i.id]
     return h('tr', { key: i.id }, h('th', { scope: 'row' }, instanceLink(i)),
       h('td', null, i.node, h('small', null, i.zone && ` zone ${i.zone}`)), h('td', null, versionName(i, g)),
-      h('td', null, lookOf(i) === 'doubt' ? 'out of reach' : i.state === 'running' ? i.health : i.state),
+      h('td', null, lookOf(i) === 'doubt' ? 'unreachable' : i.state === 'running' ? i.health : i.state),
       [ago(i.since), num(traffic?.requests), ms(traffic?.p50Ms), ms(traffic?.p99Ms)].map(text => h('td', { class: 'n' }, text)))
   })
 }

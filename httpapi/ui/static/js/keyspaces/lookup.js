@@ -22,26 +22,26 @@ export function lookup(k, draw) {
         type: 'search', 'aria-label': 'Key', placeholder: 'Key', autocapitalize: 'off', value: draft.text, oninput: e => { draft.text = e.target.value },
       }),
       h('button', { class: 'act' }, 'Look up')),
-    h('div', { 'aria-live': 'polite' }, key ? result(k, key, draw) : h('p', { class: 'none' }, `See its shard and its ${k.owners ? 'owner' : 'copies'}.`)))
+    h('div', { 'aria-live': 'polite' }, key ? result(k, key, draw) : h('p', { class: 'none' }, `Enter a key to see its shard and ${k.owners ? 'owner' : 'replicas'}.`)))
 }
 
 function result(k, key, draw) {
   const path = `/v1/keyspaces/${k.name}/${!k.owners && may('get-key-copies', k.name) ? 'copies' : 'lookup'}?key=${encodeURIComponent(key)}`
   const reading = read(path), isShown = revealed === path
   return known(reading, s => {
-    const where = ['It belongs to ', h('a', { href: `/ui/keyspaces/${k.name}?${new URLSearchParams({ key, shard: s.shard })}` }, `shard ${s.shard}`),
+    const where = ['This key belongs to ', h('a', { href: `/ui/keyspaces/${k.name}?${new URLSearchParams({ key, shard: s.shard })}` }, `shard ${s.shard}`),
       ` (${span(k, s.shard)}). `]
-    if (k.owners) return h('p', null, where, s.owner ? ['Its owner is ', instanceLink(s.owner), ` on ${s.node}, at ${s.address}.`] : 'It has no owner now.')
+    if (k.owners) return h('p', null, where, s.owner ? ['The shard is owned by ', instanceLink(s.owner), ` on ${s.node}, at ${s.address}.`] : 'The shard currently has no owner.')
     const nodes = [...new Set([...s.inSync ?? [], ...s.target ?? []])].sort()
     const values = Map.groupBy(nodes.filter(node => s.copies?.[node]?.revision), node => s.copies[node].revision)
     return [
       outdated(reading),
-      h('p', null, where, s.copies ? compare(s) : 'Your token may not read the data of this keyspace.'),
-      table('Copies', ['Node', 'Role', ...s.copies ? ['#Revision', '#Size'] : []], nodes.map(node => row(k, s, node))),
+      h('p', null, where, s.copies ? compare(s) : 'Your token does not have permission to read data in this keyspace.'),
+      table('Replicas', ['Node', 'Role', ...s.copies ? ['#Revision', '#Size'] : []], nodes.map(node => row(k, s, node))),
       values.size > 0 && h('button', { class: 'act', onclick: () => { revealed = isShown ? '' : path; draw() } },
-        isShown ? 'Hide the value' : 'Show the value'),
+        isShown ? 'Hide value' : 'Show value'),
       isShown && [...values.values()].map(same => [h('pre', null, s.copies[same[0]].preview),
-        h('small', null, `on ${some(same)}`, s.copies[same[0]].bytes > PREVIEW && `; the first ${PREVIEW} bytes`)]),
+        h('small', null, `on ${some(same)}`, s.copies[same[0]].bytes > PREVIEW && `; truncated to ${PREVIEW} bytes`)]),
     ]
   })
 }
@@ -50,15 +50,15 @@ function result(k, key, draw) {
 export function compare({ inSync = [], copies }) {
   const heard = inSync.filter(node => copies[node]), revisions = new Set(heard.map(node => copies[node].revision))
   const isAll = heard.length === inSync.length
-  if (heard.length === 0) return 'No copy answers.'
-  if (revisions.size > 1) return 'The copies differ: a write has not reached all of them yet.'
-  if (revisions.has(undefined)) return isAll ? 'It has no value.' : 'The copies that answer have no value.'
-  return isAll ? 'All copies agree.' : 'The copies that answer agree.'
+  if (heard.length === 0) return 'No replicas responded.'
+  if (revisions.size > 1) return 'The replicas differ: a write has not reached all of them yet.'
+  if (revisions.has(undefined)) return isAll ? 'The key does not exist.' : 'The key does not exist on the replicas that responded.'
+  return isAll ? 'All replicas agree.' : 'The replicas that responded agree.'
 }
 
 function row(k, s, node) {
   const copy = s.copies?.[node]
-  const role = node === s.node && k.replication !== 'multi' ? 'leader' : s.inSync?.includes(node) ? 'copy' : 'not in sync'
+  const role = node === s.node && k.replication !== 'multi' ? 'leader' : s.inSync?.includes(node) ? 'replica' : 'out of sync'
   return h('tr', { key: node }, h('th', { scope: 'row', class: 'prose' }, node), h('td', null, role), s.copies && [
-    h('td', { class: copy ? 'n' : 'n short' }, copy ? copy.revision ?? 'no value' : 'no answer'), h('td', { class: 'n' }, bytes(copy?.revision && copy.bytes))])
+    h('td', { class: copy ? 'n' : 'n short' }, copy ? copy.revision ?? 'not found' : 'no response'), h('td', { class: 'n' }, bytes(copy?.revision && copy.bytes))])
 }

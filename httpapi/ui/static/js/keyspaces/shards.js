@@ -15,47 +15,47 @@ function place(k, s) {
 }
 
 export function shards(k, list, chosen) {
-  const heads = k.owners ? ['Owner'] : [k.replication === 'multi' ? 'Copies' : 'Leader, copies', '#Requests/s', '#Keys', '#Data']
+  const heads = k.owners ? ['Owner'] : [k.replication === 'multi' ? 'Replicas' : 'Leader, followers', '#Requests/s', '#Keys', '#Data']
   const row = s => {
     const t = worst({ [s.state]: 1 })
     return h('tr', { key: s.shard }, h('th', { scope: 'row' }, s.shard), h('td', { class: 'none' }, span(k, s.shard)),
-      h('td', { class: t?.tone }, t?.text ?? 'in place'), h('td', null, place(k, s)),
+      h('td', { class: t?.tone }, t?.text ?? 'healthy'), h('td', null, place(k, s)),
       !k.owners && [num(s.use?.requests), num(s.use?.keys), bytes(s.use?.bytes)].map(number))
   }
   return h('section', { key: 'shards', id: 'shards' },
     h('div', { class: 'lead' }, h('h2', null, chosen ? nameOf(chosen) : list.length ? 'Busiest shards' : 'Shards'),
-      chosen && !k.owners && h('button', { class: 'act', onclick: () => setParams({ shard: '', shards: '' }) }, 'Show the busiest')),
-    list.length ? paged('shards', list, 16, page => table('Shards', ['Shard', 'Holds', 'State', ...heads], page.map(row)))
-      : h('p', { class: 'none' }, 'Choose a part of the strip to see its shards.'))
+      chosen && !k.owners && h('button', { class: 'act', onclick: () => setParams({ shard: '', shards: '' }) }, 'Show busiest')),
+    list.length ? paged('shards', list, 16, page => table('Shards', ['Shard', 'Range', 'State', ...heads], page.map(row)))
+      : h('p', { class: 'none' }, 'Select a segment of the shard map to see its shards.'))
 }
 
 /** Where a shard comes from and goes to, and how far it is. */
 function journey(k, m) {
-  if (k.owners) return [instanceLink(m.owner), instanceLink(m.next), `waits for its owner to release it, at most ${k.releaseTimeout}`]
+  if (k.owners) return [instanceLink(m.owner), instanceLink(m.next), `waiting for the owner to release it (timeout ${k.releaseTimeout})`]
   const coming = without(m.target, m.inSync), leaving = without(m.inSync, m.target)
-  if (coming.length === 0) return leaving.length ? [names(leaving), '–', 'copied; drops the old copy'] : [m.node, m.target[0], 'hands over the lead']
+  if (coming.length === 0) return leaving.length ? [names(leaving), '–', 'copied; removing the old replica'] : [m.node, m.target[0], 'transferring leadership']
   return [names(leaving) || m.node, names(coming), coming.map(node => {
     const has = m.copied?.[node], all = m.use?.keys
-    if (has == null || all == null) return h('div', { class: 'short' }, `${has == null ? node : m.node ?? 'its leader'} does not report`)
+    if (has == null || all == null) return h('div', { class: 'short' }, `${has == null ? node : m.node ?? 'its leader'} is not reporting`)
     return h('div', null, h('progress', { max: 1, value: String(all ? Math.min(1, has / all) : 1), 'aria-label': `Shard ${m.shard} on ${node}` }),
       `${num(Math.min(has, all))} of ${num(all)} keys`)
   })]
 }
 
 export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', id: 'moves' },
-  h('h2', null, 'Moves ', h('small', null, `${num(map.moving)} to go`, map.moving > map.moves.length && `, the first ${map.moves.length} are shown`)),
-  table('Moves', ['Shard', 'From', 'To', 'Progress'], map.moves.map(m =>
+  h('h2', null, 'Shard moves ', h('small', null, `${num(map.moving)} remaining`, map.moving > map.moves.length && `, showing the first ${map.moves.length}`)),
+  table('Shard moves', ['Shard', 'From', 'To', 'Progress'], map.moves.map(m =>
     h('tr', { key: m.shard }, h('th', { scope: 'row' }, m.shard), journey(k, m).map(cell => h('td', null, cell))))))
 
 export function holders(k, status) {
-  const columns = k.owners ? { shards: '#Shards', leaving: '#Leaving', coming: '#Coming' }
-    : { replicas: '#Copies', ...k.replication === 'multi' ? { behind: '#Behind' } : { leads: '#Leads' }, coming: '#Coming' }
+  const columns = k.owners ? { shards: '#Shards', leaving: '#Outgoing', coming: '#Incoming' }
+    : { replicas: '#Replicas', ...k.replication === 'multi' ? { behind: '#Lagging' } : { leads: '#Leaders' }, coming: '#Incoming' }
   const row = o => h('tr', { key: o.instance ?? o.node },
     h('th', { scope: 'row', class: 'prose' }, o.instance ? [instanceLink(o.instance), h('small', null, `on ${o.node}`)] : o.node),
     Object.keys(columns).map(field => number(num(o[field] ?? 0))))
   const list = status.nodes ?? status.owners
-  return list.length ? paged('holders', list, 10, page => table('Holders', [k.owners ? 'Instance' : 'Node', ...Object.values(columns)], page.map(row)))
-    : h('p', { class: 'none' }, 'Nobody holds a shard yet.')
+  return list.length ? paged('holders', list, 10, page => table('Shard placement', [k.owners ? 'Instance' : 'Node', ...Object.values(columns)], page.map(row)))
+    : h('p', { class: 'none' }, 'No shards are assigned yet.')
 }
 
 // All shards side by side, in the order of their slots or keys. The strip is a slider: a click or an arrow key chooses a part.
@@ -70,15 +70,15 @@ function rows(k, parts, chosen) {
   }))]
   const heat = (name, field, unit) => {
     const max = Math.max(...parts.map(p => p.use[field]))
-    return row(name, [max > 0 && h('span', null, `strongest: ${unit(max)}`), !parts.every(isMeasured) && key('silent', 'not known')],
-      p => isMeasured(p) ? ['g' + strength(p.use[field], max), unit(p.use[field])] : ['silent', 'not known'])
+    return row(name, [max > 0 && h('span', null, `max: ${unit(max)}`), !parts.every(isMeasured) && key('silent', 'no data')],
+      p => isMeasured(p) ? ['g' + strength(p.use[field], max), unit(p.use[field])] : ['silent', 'no data'])
   }
   const seen = TROUBLES.filter(t => parts.some(p => worst(p.states)?.level === t.level))
   return [
     !k.owners && [heat('Requests', 'requests', n => `${num(n)}/s`), heat('Data', 'bytes', bytes)],
-    row('State', seen.length ? seen.map(t => key('is-' + t.states[0], t.text)) : h('span', null, 'all in place'), p => {
+    row('State', seen.length ? seen.map(t => key('is-' + t.states[0], t.text)) : h('span', null, 'all healthy'), p => {
       const t = worst(p.states)
-      return t ? ['is-' + t.states[0], `${t.n} ${t.text}`] : ['is-settled', 'in place']
+      return t ? ['is-' + t.states[0], `${t.n} ${t.text}`] : ['is-settled', 'healthy']
     }),
   ]
 }
@@ -102,7 +102,7 @@ export function strip(k, map, chosen) {
   const every = Math.ceil(n / (innerWidth < 640 ? 4 : 8)), percent = i => `${100 * i / n}%`
   return h('div', {
     key: 'strip', class: n > 32 ? 'shardstrip fine' : 'shardstrip', role: 'slider', tabindex: 0, onclick, onkeydown, 'aria-label': 'Shards',
-    'aria-valuemin': 0, 'aria-valuemax': n - 1, 'aria-valuenow': Math.max(0, at), 'aria-valuetext': chosen ? nameOf(chosen) : 'none chosen',
+    'aria-valuemin': 0, 'aria-valuemax': n - 1, 'aria-valuenow': Math.max(0, at), 'aria-valuetext': chosen ? nameOf(chosen) : 'none selected',
   }, rows(k, parts, chosen), h('svg', { height: 28, 'aria-hidden': 'true' },
     parts.map((p, i) => i % every === 0 && h('svg', { x: percent(i), width: percent(every * 0.95) },
       h('line', { y1: 8, y2: 26 }), h('text', { x: 5, y: 23 }, start(k, p.first))))))

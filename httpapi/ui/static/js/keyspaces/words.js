@@ -13,19 +13,19 @@ export function bytes(n) {
 export function span(k, first, last = first) {
   if (k.strategy !== 'range') return `slots ${first * SLOTS / k.shards}–${(last + 1) * SLOTS / k.shards - 1}`
   const from = k.splits?.[first - 1], to = k.splits?.[last]
-  return from && to ? `keys from “${from}”, below “${to}”` : from ? `keys from “${from}”` : to ? `keys below “${to}”` : 'all keys'
+  return from && to ? `keys from “${from}”, before “${to}”` : from ? `keys from “${from}”` : to ? `keys before “${to}”` : 'all keys'
 }
 
 /** The slot or key at which a shard begins. */
 export const start = (k, n) => k.strategy === 'range' ? k.splits?.[n - 1] ?? 'first key' : `${n ? '' : 'slot '}${n * SLOTS / k.shards}`
 
 export const keptBy = k => k.owners ? `owned by group ${k.owners}`
-  : [count(k.replicas, 'copy', 'copies'), k.replication === 'multi' && 'all take writes', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
+  : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-leader', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
 
 /** The states of a shard that need a mark, the worst first. */
 export const TROUBLES = [
-  { states: ['leaderless', 'unowned'], level: 'bad', text: 'not served', tone: 'failing' },
-  { states: ['short'], level: 'watch', text: 'short of copies', tone: 'short' },
+  { states: ['leaderless', 'unowned'], level: 'bad', text: 'unavailable', tone: 'failing' },
+  { states: ['short'], level: 'watch', text: 'under-replicated', tone: 'short' },
   { states: ['moving', 'releasing'], level: 'ok', text: 'moving' },
 ]
 
@@ -35,4 +35,4 @@ export function worst(counts) {
   return trouble && { ...trouble, n: trouble.states.reduce((n, s) => n + (counts[s] ?? 0), 0) }
 }
 
-export const sentence = (t, name) => `${count(t.n, 'shard')} of ${name} ${t.n === 1 ? 'is' : 'are'} ${t.text}`
+export const sentence = (t, name) => `${count(t.n, 'shard')} in ${name} ${t.n === 1 ? 'is' : 'are'} ${t.text}`

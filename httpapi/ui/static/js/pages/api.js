@@ -22,12 +22,12 @@ function index(doc, all) {
   const about = new Map(doc.tags.map(t => [t.name, t.description]))
   return [
     h('div', { class: 'head' },
-      h('h1', { 'aria-live': 'polite' }, words.length ? `Found ${found.length} of ${all.length} operations` : `The API has ${count(all.length, 'operation')}`),
+      h('h1', { 'aria-live': 'polite' }, words.length ? `Found ${found.length} of ${all.length} operations` : count(all.length, 'API operation')),
       h('input', {
-        type: 'search', 'aria-label': 'Search the operations', placeholder: 'Path, word or role',
+        type: 'search', 'aria-label': 'Search operations', placeholder: 'Path, keyword or role',
         value: param('q'), oninput: e => setParams({ q: e.target.value }),
       })),
-    h('p', { class: 'none' }, found.length ? doc.info.description : 'Try fewer words, or a part of a path, such as "groups".'),
+    h('p', { class: 'none' }, found.length ? doc.info.description : 'Try fewer words, or part of a path, such as "groups".'),
     [...new Set([...about.keys(), ...byTag.keys()])].filter(tag => byTag.has(tag)).map(tag => h('section', { key: tag },
       h('h2', null, tag, ' ', h('small', null, about.get(tag))), h('ul', { class: 'operations' }, byTag.get(tag).map(row)))),
   ]
@@ -38,13 +38,13 @@ const row = op => h('li', { key: op.operationId }, h('a', { href: '/ui/api/' + o
 
 function operation(doc, op, draw) {
   const back = h('p', null, h('a', { href: '/ui/api' }, 'All operations'))
-  if (!op) return [h('h1', null, 'The API has no such operation'), back]
-  const answers = Object.entries(op.responses).map(([status, r]) => ({ status: status === 'default' ? 'Otherwise' : status, ...resolve(doc, r) }))
+  if (!op) return [h('h1', null, 'Operation not found'), back]
+  const answers = Object.entries(op.responses).map(([status, r]) => ({ status: status === 'default' ? 'Default' : status, ...resolve(doc, r) }))
   return [back, h('h1', null, op.summary),
-    h('p', null, h('code', null, `${op.method} ${op.path}`), ' · ', op.role === 'public' ? 'needs no token' : ['needs the role ', h('b', null, op.role)]),
+    h('p', null, h('code', null, `${op.method} ${op.path}`), ' · ', op.role === 'public' ? 'no token required' : ['required role: ', h('b', null, op.role)]),
     h('div', { class: 'halves' }, request(op, draw), h('section', null,
-      op.requestBody && [h('h2', null, 'Body'), content(doc, op.requestBody.content, { id: op.operationId, sent: true, open: true, draw })],
-      h('h2', null, 'Answers'),
+      op.requestBody && [h('h2', null, 'Request body'), content(doc, op.requestBody.content, { id: op.operationId, sent: true, open: true, draw })],
+      h('h2', null, 'Responses'),
       answers.map((a, k) => [h('h3', null, a.status, ' ', h('small', null, a.description)),
         content(doc, a.content, { id: op.operationId + a.status, open: k === 0 && !op.requestBody, draw })])))]
 }

@@ -20,7 +20,7 @@ function readMap(k, shard) {
 
 function one(name, draw) {
   const k = state.keyspaces.find(k => k.name === name), back = h('p', { class: 'trail' }, h('a', { href: '/ui/keyspaces' }, 'All keyspaces'))
-  if (!k) return [back, h('h1', null, `There is no keyspace ${name}`)]
+  if (!k) return [back, h('h1', null, `Keyspace ${name} not found`)]
   const asked = parseInt(param('shard')), shard = asked < k.shards ? asked : -1
   const reading = readMap(k, shard), status = read(`/v1/keyspaces/${name}/status`, { every: 2000 })
   return [back, outdated(reading), known(reading, map => {
@@ -29,7 +29,7 @@ function one(name, draw) {
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
       strip(k, map, partOf(shard)),
       shards(k, map.shards, partOf(reading.shard)),
-      h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Held by'), known(status, s => holders(k, s)))),
+      h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Shard placement'), known(status, s => holders(k, s)))),
       moves(k, map),
     ]
   })]
@@ -38,9 +38,9 @@ function one(name, draw) {
 function judge(k, map, status) {
   const counts = {}
   for (const p of map.parts) for (const s in p.states) counts[s] = (counts[s] ?? 0) + p.states[s]
-  const trouble = worst(counts), silent = map.silent && `No answer from ${some(map.silent)}`
-  const about = `${count(k.shards, 'shard')} by ${k.strategy}, ${keptBy(k)}${k.frozen ? ', frozen' : ''}.`
-  if (!trouble) return { level: silent ? 'watch' : 'ok', title: silent ? `${silent} for ${k.name}` : `All shards of ${k.name} are in place`, detail: about }
+  const trouble = worst(counts), silent = map.silent && `No response from ${some(map.silent)}`
+  const about = `${count(k.shards, k.strategy + ' shard')}, ${keptBy(k)}${k.frozen ? ', frozen' : ''}.`
+  if (!trouble) return { level: silent ? 'watch' : 'ok', title: silent ? `${silent} for ${k.name}` : `All shards in ${k.name} are healthy`, detail: about }
   const onclick = e => {
     e.preventDefault()
     document.getElementById('moves').scrollIntoView()
@@ -48,15 +48,15 @@ function judge(k, map, status) {
   return {
     level: trouble.level, title: sentence(trouble, k.name),
     detail: [silent && silent + '. ', status && worst(status) ? status.explanation + (trouble.level === 'bad' ? '' : '.') : about,
-      map.moving > 0 && [' ', h('a', { href: '#moves', onclick }, 'See the moves')]],
+      map.moving > 0 && [' ', h('a', { href: '#moves', onclick }, 'View shard moves')]],
   }
 }
 
 function facts(k, { parts }) {
   const total = (field, unit) => parts.some(p => p.measured) ? (parts.every(isMeasured) ? '' : '≥ ') + unit(sum(parts, p => p.use[field])) : '–'
   return [
-    ['Requests a second', total('requests', num), k.replication === 'multi' && 'at one copy'],
-    ['Keys', total('keys', num)], ['Data', total('bytes', bytes), 'each copy'],
+    ['Requests/s', total('requests', num), k.replication === 'multi' && 'on one replica'],
+    ['Keys', total('keys', num)], ['Data', total('bytes', bytes), 'per replica'],
   ]
 }
 
@@ -69,12 +69,12 @@ function current(k, what) {
 
 function list() {
   if (state.keyspaces.length === 0) {
-    return [h('h1', null, 'There is no keyspace yet'),
-      firstSteps('A keyspace spreads keys over the nodes. Create one, in a terminal:', 'paceline keyspace create orders\npaceline kv put orders/alice 42')]
+    return [h('h1', null, 'No keyspaces yet'),
+      firstSteps('A keyspace shards keys across the nodes. Create one from a terminal:', 'paceline keyspace create orders\npaceline kv put orders/alice 42')]
   }
   return paged('keyspaces', state.keyspaces, 12, page => {
     const rows = page.map(k => ({ k, status: current(k, 'status') })).map(r => ({ ...r, trouble: r.status && worst(r.status) }))
-    return [verdict(judgeAll(rows)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Kept', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
+    return [verdict(judgeAll(rows)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Replication', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
   })
 }
 
@@ -83,13 +83,13 @@ function judgeAll(rows) {
   const first = TROUBLES.map(t => rows.find(r => r.trouble?.level === t.level)).find(Boolean)
   if (first) return { level: first.trouble.level, title: sentence(first.trouble, first.k.name), detail }
   if (rows.some(r => !r.status)) return { level: 'unknown', title: 'Keyspaces', detail }
-  return { level: 'ok', title: `All shards ${rows.length < all.length ? 'on this page ' : ''}are in place`, detail }
+  return { level: 'ok', title: `All shards ${rows.length < all.length ? 'on this page ' : ''}are healthy`, detail }
 }
 
 function row({ k, status, trouble }) {
   const load = k.owners ? undefined : current(k, 'load?limit=1')
   return h('tr', { key: k.name }, h('th', { scope: 'row', class: 'prose' }, h('a', { href: '/ui/keyspaces/' + k.name }, k.name)),
-    h('td', { class: trouble?.tone }, trouble ? `${num(trouble.n)} ${trouble.text}` : status ? 'in place' : '–'),
-    h('td', null, `${num(k.shards)} by ${k.strategy}`), h('td', { class: 'none' }, keptBy(k)),
+    h('td', { class: trouble?.tone }, trouble ? `${num(trouble.n)} ${trouble.text}` : status ? 'healthy' : '–'),
+    h('td', null, `${num(k.shards)} (${k.strategy})`), h('td', { class: 'none' }, keptBy(k)),
     [num(load?.requests), num(load?.keys), bytes(load?.bytes)].map(text => h('td', { class: 'n' }, load?.silent && '≥ ', text)))
 }

@@ -3,7 +3,8 @@
 import { h } from '../dom.js'
 import { isUnsure } from '../bar.js'
 import { chart, heat, room, timeAxis, timeScale } from '../chart.js'
-import { judge, tally } from '../judge.js'
+import { health } from '../health.js'
+import { judge } from '../judge.js'
 import { lineup } from '../lineup.js'
 import { memo } from '../memo.js'
 import { move } from '../motion.js'
@@ -19,10 +20,10 @@ export function overview() {
   return { title: '', body: [verdict(isUnsure() ? unknown() : judge(state)), state.groups.length ? lineup(state) : first(), h('div', { class: 'halves' }, traffic(), recent())], after: move }
 }
 
-const unknown = () => ({ level: 'watch', title: 'The state of the cluster is unknown', detail: `Last seen: ${judge(state).title}`, more: [] })
+const unknown = () => ({ level: 'watch', title: 'Cluster status is unknown', detail: `Last known status: ${judge(state).title}`, more: [] })
 
 /** What to do on a cluster that runs nothing yet. */
-const first = () => h('section', { class: 'first' }, h('p', null, 'Run your first group, in a terminal:'), h('pre', { tabindex: 0, 'aria-label': 'Commands' },
+const first = () => h('section', { class: 'first' }, h('p', null, 'Create your first group from a terminal:'), h('pre', { tabindex: 0, 'aria-label': 'Commands' },
   'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
 
 function verdict({ level, title, detail, href, more }) {
@@ -38,12 +39,12 @@ function verdict({ level, title, detail, href, more }) {
 
 function facts() {
   const { cluster: { leader, quorum }, traffic: { now }, groups } = state
-  const rate = now?.requests
+  const rate = now?.requests, instances = health(groups, state)
   return h('dl', { class: 'facts' },
-    fact('Healthy instances', num(groups.reduce((n, g) => n + tally(g, state).healthy, 0)), `of ${num(groups.reduce((n, g) => n + g.desired, 0))}`),
-    fact('Requests a second', num(rate), rate > 0 && `${now.errors === 0 ? 'none' : num(now.errors)} failing`),
+    fact('Healthy instances', num(instances.healthy), instances.detail),
+    fact('Requests/s', num(rate), rate > 0 && `${now.errors === 0 ? 'none' : num(now.errors)} failing`),
     fact('Leader', leader || 'none', `${quorum.healthy} of ${quorum.voters} voters healthy`),
-    fact('Can lose', Math.max(0, quorum.canLose), quorum.canLose === 1 ? 'more node' : 'more nodes'))
+    fact('Failure tolerance', Math.max(0, quorum.canLose), quorum.canLose === 1 ? 'voter' : 'voters'))
 }
 
 const fact = (name, value, more) => h('div', { key: name }, h('dt', null, name), h('dd', null, value, ' ', h('small', null, more)))
@@ -69,13 +70,13 @@ function traffic() {
   const busiest = services.toSorted((a, b) => volume(groups[b]) - volume(groups[a])).slice(0, HEAT).sort()
   return h('section', null, h('h2', null, 'Traffic'),
     chart({ title: 'Requests/s', scale, height: 132,
-      lines: [{ name: 'answered', at, values: requests, class: 'main' }, { name: 'failing', at, values: errors, class: 'bad', quiet: true }] }),
-    heat({ title: 'Latency, p99' + (services.length > HEAT ? `, the ${HEAT} busiest` : ''), scale, at,
+      lines: [{ name: 'total', at, values: requests, class: 'main' }, { name: 'errors', at, values: errors, class: 'bad', quiet: true }] }),
+    heat({ title: 'p99 latency' + (services.length > HEAT ? ` (${HEAT} busiest services)` : ''), scale, at,
       rows: busiest.map(name => ({ name, values: groups[name].p99Ms })) }),
     timeAxis(scale))
 }
 
 function recent() {
-  return h('section', null, h('h2', null, 'What happened'), story(newest([...ended(state.ended), ...told(state.activities)])),
+  return h('section', null, h('h2', null, 'Recent activity'), story(newest([...ended(state.ended), ...told(state.activities)])),
     h('p', null, h('a', { href: '/ui/events' }, 'All events')))
 }

@@ -8,14 +8,14 @@ import { firstSteps, instanceLink, outdated, paged, strength, verdict } from '..
 import { ejectedOf, ejections, failures, judgeTraffic } from '../traffic/failures.js'
 import { ms, num } from '../words.js'
 
-export const traffic = name => ({ title: name ? `Traffic of ${name}` : 'Traffic', body: body(name) })
+export const traffic = name => ({ title: name ? `Traffic · ${name}` : 'Traffic', body: body(name) })
 
 function body(name) {
   const services = state.groups.filter(g => g.service).map(g => g.name), back = h('a', { href: '/ui/traffic' }, 'All traffic')
-  if (name && !services.includes(name)) return [h('h1', null, `There is no service ${name}`), h('p', null, back)]
+  if (name && !services.includes(name)) return [h('h1', null, `Service ${name} not found`), h('p', null, back)]
   if (services.length === 0) {
-    return [h('h1', null, 'No group takes requests yet'),
-      firstSteps('Create a group with a route, in a terminal:', 'paceline group create web --template web --min 2 --max 6 --route')]
+    return [h('h1', null, 'No services yet'),
+      firstSteps('Create a group with a route from a terminal:', 'paceline group create web --template web --min 2 --max 6 --route')]
   }
   const reading = read('/v1/traffic/details' + (name && '?group=' + name))
   return known(reading, d => [
@@ -31,15 +31,15 @@ function body(name) {
 function facts(d) {
   const step = d.steps.at(-1)
   return [
-    ['Requests a second', num(step?.requests), step?.errors > 0 && `${num(step.errors)} failing`],
-    ['Half within', ms(step?.p50Ms)], ['99 % within', ms(step?.p99Ms)], ['Ejected instances', num(ejectedOf(d).length)],
+    ['Requests/s', num(step?.requests), step?.errors > 0 && `${num(step.errors)} failing`],
+    ['p50 latency', ms(step?.p50Ms)], ['p99 latency', ms(step?.p99Ms)], ['Ejected instances', num(ejectedOf(d).length)],
   ]
 }
 
 // Where requests arrive: services × nodes, or the nodes and instances of one service.
 
 const IDLE = { requests: 0, errors: 0 }
-const HEADS = ['#Requests/s', '#Failing/s', '#p50', '#p99']
+const HEADS = ['#Requests/s', '#Errors/s', '#p50', '#p99']
 const ROOMY = 10 // with more nodes, cells have no numbers
 
 /** A node that reports has had no requests for a service that it does not name. Of another node nothing is known. */
@@ -52,9 +52,9 @@ const figures = f => [h('td', { class: 'n' }, num(f?.requests)), h('td', { class
 const brief = name => name.length > 15 ? `${name.slice(0, 7)}…${name.slice(-7)}` : name
 
 function cell(f, node, max, isDense) {
-  if (!f) return h('td', { class: 'at silent', title: `${node} does not report` }, '–')
-  return h('td', { class: `at g${strength(f.requests, max)}${f.errors ? ' fails' : ''}`, title: `${node}: ${f.requests} requests/s, ${f.errors} failing` },
-    isDense ? f.errors > 0 && '×' : [num(f.requests), f.errors > 0 && h('small', null, ` · ${num(f.errors)} fail`)])
+  if (!f) return h('td', { class: 'at silent', title: `${node} is not reporting` }, '–')
+  return h('td', { class: `at g${strength(f.requests, max)}${f.errors ? ' fails' : ''}`, title: `${node}: ${f.requests} requests/s, ${f.errors} errors/s` },
+    isDense ? f.errors > 0 && '×' : [num(f.requests), f.errors > 0 && h('small', null, ` · ${num(f.errors)} failing`)])
 }
 
 function matrix(d, services) {
@@ -66,13 +66,13 @@ function matrix(d, services) {
       figures(d.groups[name] ?? (d.steps.length ? IDLE : null)), flows.map((f, i) => cell(f, nodes[i], max, isDense)))
   }
   return h('section', { key: 'matrix', class: isDense ? 'matrix dense' : 'matrix' },
-    h('div', { class: 'lead' }, h('h2', null, 'Services ', h('small', null, 'by the node that requests reach')), h('div', { class: 'acts' },
+    h('div', { class: 'lead' }, h('h2', null, 'Services ', h('small', null, 'by ingress node')), h('div', { class: 'acts' },
       h('input', {
         type: 'search', 'aria-label': 'Filter services', placeholder: 'Filter services', value: q, oninput: e => setParams({ q: e.target.value, services: '' }),
       }),
-      h('button', { class: 'act', 'aria-pressed': String(onlyFailing), onclick: () => setParams({ failing: onlyFailing ? '' : '1' }) }, 'Only failing'))),
+      h('button', { class: 'act', 'aria-pressed': String(onlyFailing), onclick: () => setParams({ failing: onlyFailing ? '' : '1' }) }, 'Failing only'))),
     found.length ? paged('services', found, 15, page => table('Services by node', ['Service', ...HEADS, ...nodes.map(brief)], page.map(row)))
-      : h('p', { class: 'none' }, 'No service matches the filter.'))
+      : h('p', { class: 'none' }, 'No matching services.'))
 }
 
 function ofService(d, name) {
@@ -82,10 +82,10 @@ function ofService(d, name) {
   const instance = i => h('tr', { key: i.id }, h('th', { scope: 'row' }, instanceLink(i.id), h('small', null, ` on ${i.node}`)),
     figures(flows && (flows[i.id] ?? IDLE)))
   return h('div', { key: 'service', class: 'halves' },
-    h('section', null, h('h2', null, 'Arriving at'), paged('nodes', state.nodes, 10, page => table('Nodes', ['Node', ...HEADS], page.map(node)))),
-    h('section', null, h('h2', null, 'Answered by'), instances.length
-      ? paged('instances', instances, 10, page => table('Instances', ['Instance', '#Answers/s', '#5xx/s', '#p50', '#p99'], page.map(instance)))
-      : h('p', { class: 'none' }, 'No instance is running.')))
+    h('section', null, h('h2', null, 'By ingress node'), paged('nodes', state.nodes, 10, page => table('Nodes', ['Node', ...HEADS], page.map(node)))),
+    h('section', null, h('h2', null, 'By instance'), instances.length
+      ? paged('instances', instances, 10, page => table('Instances', ['Instance', '#Responses/s', '#5xx/s', '#p50', '#p99'], page.map(instance)))
+      : h('p', { class: 'none' }, 'No running instances.')))
 }
 
 // Requests over time, and below them the histogram of each step as a column of heat.
@@ -108,9 +108,9 @@ function latency(d, scale) {
   const left = scale.x(scale.from), start = scale.x(d.steps[0].at), wide = scale.x(scale.from + d.stepMs) - left
   const y = v => 6 + HEIGHT * Math.log(d.boundsMs[high] / v) / Math.log(d.boundsMs[high] / d.boundsMs[low])
   const ticks = [0.1, 1, 10, 100, 1e3, 1e4, 1e5].filter(v => v >= d.boundsMs[low] && v <= d.boundsMs[high])
-  const label = `Latency: half within ${ms(last.p50Ms)}, 99 % within ${ms(last.p99Ms)}`
+  const label = `Latency: p50 ${ms(last.p50Ms)}, p99 ${ms(last.p99Ms)}`
   return h('figure', { class: 'chart', key: 'latency', id: 'latency' },
-    h('figcaption', null, h('b', null, 'Latency'), h('span', null, 'stronger is more requests')),
+    h('figcaption', null, h('b', null, 'Latency'), h('span', null, 'stronger color = more requests')),
     h('svg', { width: scale.width, height: HEIGHT + 12, role: 'img', 'aria-label': label },
       ticks.map(v => h('g', { class: 'axis' }, h('line', { x1: left, x2: scale.end, y1: y(v), y2: y(v) }),
         h('text', { x: left - 3, y: y(v) + 4 }, v < 1000 ? `${num(v)} ms` : `${v / 1000} s`))),
@@ -121,9 +121,9 @@ function latency(d, scale) {
 function overTime(d) {
   const at = d.steps.map(s => s.at), scale = timeScale(room(), { since: at[0] })
   const lines = [
-    { name: 'all', at, values: d.steps.map(s => s.requests), class: 'main' },
-    { name: 'failing', at, values: d.steps.map(s => s.errors), class: 'bad', quiet: true },
+    { name: 'total', at, values: d.steps.map(s => s.requests), class: 'main' },
+    { name: 'errors', at, values: d.steps.map(s => s.errors), class: 'bad', quiet: true },
   ]
-  return h('section', { key: 'time' }, h('h2', null, 'Over time'),
+  return h('section', { key: 'time' }, h('h2', null, 'Last 15 minutes'),
     chart({ title: 'Requests/s', scale, lines }), heatOf(d) && latency(d, scale), timeAxis(scale))
 }

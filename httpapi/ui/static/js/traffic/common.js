@@ -24,7 +24,7 @@ export function verdict({ level, title, detail }, facts) {
 
 /** Says that a reading could not be renewed. */
 export const outdated = r => Boolean(r.problem) && r.value !== undefined &&
-  h('p', { key: 'outdated', class: 'short', role: 'status' }, `These figures are from ${clock(r.at)}: ${r.problem}`)
+  h('p', { key: 'outdated', class: 'short', role: 'status' }, `Last updated at ${clock(r.at)}: ${r.problem}`)
 
 export const firstSteps = (text, commands) => h('section', { class: 'first' }, h('p', null, text),
   h('pre', { tabindex: 0, 'aria-label': 'Commands' }, commands))

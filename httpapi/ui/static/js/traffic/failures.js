@@ -7,17 +7,17 @@ import { ago, clock, count, now, num } from '../words.js'
 import { instanceLink, paged, some, sum } from './common.js'
 
 const CAUSES = {
-  instance_5xx: ['An instance answered with an error', '5xx · read its output'],
-  no_instance: ['No instance could take the request', '503 · none is healthy, or all are full'],
-  no_connection: ['No instance accepted a connection', '502 · check that they listen on their port'],
-  timeout: ['An instance did not answer in time', '504 or 502 · it is overloaded, or it hangs'],
-  broken: ['An instance broke the connection', '502 · it crashed, or its answer was not HTTP'],
-  connection_limit: ['The limit of connections was reached', '503 · see the limits of the service'],
-  no_quorum: ['A new session found no leader', '503 · the cluster needs a quorum to place it'],
-  unanswered: ['No answer was sent', 'the client left, or a TCP connection found no instance'],
-  rate_limit: ['The rate limit refused the request', '429 · not counted as failing'],
+  instance_5xx: ['Instance returned an error', '5xx · check its logs'],
+  no_instance: ['No instance available', '503 · all are unhealthy or at capacity'],
+  no_connection: ['Could not connect to any instance', '502 · check that instances listen on their port'],
+  timeout: ['Instance timed out', '504 or 502 · it is overloaded or hung'],
+  broken: ['Instance dropped the connection', '502 · it crashed or sent an invalid HTTP response'],
+  connection_limit: ['Connection limit reached', '503 · check the service’s limits'],
+  no_quorum: ['No leader to assign a new session', '503 · new sessions require a quorum'],
+  unanswered: ['No response sent', 'the client disconnected, or no instance was available for a TCP connection'],
+  rate_limit: ['Rate limited', '429 · not counted as an error'],
 }
-const REASONS = { failures: 'too many failures in a row', 'no connection': 'it accepts no connections' }
+const REASONS = { failures: 'too many consecutive failures', 'no connection': 'not accepting connections' }
 
 /** The causes that occurred, in an order that does not change. */
 const causesOf = memo(d => [...new Set(d.steps.flatMap(s => Object.keys(s.failures ?? {})))].sort().map(cause => ({
@@ -37,20 +37,20 @@ export function judgeTraffic(d, name) {
   const notes = [
     !main && lately > 0 && `${count(lately, 'request')} failed in the last minute.`,
     main && `Main cause: ${main.text[0].toLowerCase() + main.text.slice(1)}.`,
-    causes.some(c => !c.isError) && 'A rate limit refuses some requests.',
+    causes.some(c => !c.isError) && 'Some requests are being rate limited.',
     out > 0 && `${count(out, 'instance is', 'instances are')} ejected.`,
-    d.missing.length > 0 && `Not counted: ${some(d.missing)} (no answer, or an older version).`,
+    d.missing.length > 0 && `No data from ${some(d.missing)} (unreachable or running an older version).`,
   ].filter(Boolean)
   const say = (title, level = notes.length ? 'watch' : 'ok') =>
-    ({ level, title, detail: notes.join(' ') || `Counted by the proxies of all nodes, every ${d.stepMs / 1000} seconds.` })
-  if (!step) return say('Nothing has been counted yet', 'unknown')
+    ({ level, title, detail: notes.join(' ') || `Collected from the proxies on all nodes every ${d.stepMs / 1000} seconds.` })
+  if (!step) return say('No traffic data yet', 'unknown')
   if (step.errors > 0) {
     const failing = Object.keys(d.groups).filter(g => d.groups[g].errors > 0)
     const share = 100 * step.errors / (sum(failing, g => d.groups[g].requests) || step.requests)
-    return say(`${share < 0.1 ? 'Under 0.1' : num(share)} % of requests ${failing.length ? `to ${some(failing)} ` : ''}fail`, share < 1 ? 'watch' : 'bad')
+    return say(`${share < 0.1 ? 'Under 0.1' : num(share)}% of requests ${failing.length ? `to ${some(failing)} ` : ''}are failing`, share < 1 ? 'watch' : 'bad')
   }
-  if (d.missing.length) return say(`No request${to} fails on the nodes that report`)
-  return say(step.requests ? `All requests${to} are answered` : `No requests${to} right now`)
+  if (d.missing.length) return say(`No requests${to} are failing on the reporting nodes`)
+  return say(step.requests ? `All requests${to} are succeeding` : `No requests${to} right now`)
 }
 
 export function failures(d) {
@@ -58,8 +58,8 @@ export function failures(d) {
     h('td', { class: c.rate && c.isError ? 'n failing' : 'n' }, num(c.rate)), h('td', { class: 'n' }, num(c.total)),
     h('td', { class: 'n' }, c.rate ? 'now' : clock(c.last)))
   return h('section', { id: 'failures' }, h('h2', null, 'Failures by cause'), causesOf(d).length
-    ? table('Failures by cause', ['Cause', '#A second', '#In 15 min', '#Last'], causesOf(d).map(row))
-    : h('p', { class: 'none' }, 'None counted in the last 15 minutes.'))
+    ? table('Failures by cause', ['Cause', '#Per second', '#Last 15 min', '#Last seen'], causesOf(d).map(row))
+    : h('p', { class: 'none' }, 'No failures in the last 15 minutes.'))
 }
 
 export function ejections(d) {
@@ -71,6 +71,6 @@ export function ejections(d) {
       h('td', { class: 'prose' }, reasons), h('td', { class: 'n' }, ago(Math.min(...list.map(e => Date.parse(e.since))), now())))
   }
   return h('section', { id: 'ejected' }, h('h2', null, 'Ejected instances'), d.ejections.length
-    ? paged('ejections', ejectedOf(d), 8, page => table('Ejected instances', ['Instance', 'Reason', '#For'], page.map(row)))
-    : h('p', { class: 'none' }, 'None. A node ejects an instance that fails, and tries it again later.'))
+    ? paged('ejections', ejectedOf(d), 8, page => table('Ejected instances', ['Instance', 'Reason', '#Duration'], page.map(row)))
+    : h('p', { class: 'none' }, 'None. Proxies temporarily eject failing instances and retry them later.'))
 }
