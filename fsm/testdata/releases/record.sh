@@ -1,0 +1,24 @@
+#!/bin/sh
+# Records what a release computes from Raft logs, for TestReleaseLogs. From the repository's root:
+#   fsm/testdata/releases/record.sh 97b98e1
+# It runs the release's own tests with a tap on Machine.Apply, and then record/, built against
+# the release, which selects logs, adds refused commands, and notes the digest after each entry.
+# A recording is never made again to let a test pass: it is what nodes in the field compute.
+set -eu
+
+release=$1
+here=$(cd "$(dirname "$0")" && pwd)
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
+git archive "$release" | tar -C "$tree" -x
+cd "$tree"
+
+mkdir record taps
+cp "$here/record/main.go" record/
+go build -o recorder ./record
+
+sed -i 's/^func (m \*Machine) Apply(/func (m *Machine) untapped(/' fsm/machine.go
+cp "$here/record/tap.go.txt" fsm/tap.go
+PACELINE_TAPS=$tree/taps go test -vet=off -short ./fsm ./fsm/affinity ./scaling ./sharding
+
+./recorder taps/* | gzip -9n >"$here/$release.jsonl.gz"
