@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -9,3 +10,12 @@ import (
 func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 	return (&Node{cfg: c, cluster: n.cluster, drivers: []driver.Driver{d}}).insecure()
 }
+
+// Witness is the node's client for health checks by other nodes.
+func (n *Node) Witness() *remote.Witness { return n.remote.witness }
+
+// Logs is the node's client for the logs of instances.
+func (n *Node) Logs() *remote.Logs { return n.remote.logs }
+
+// Checks is the node's client for the last health checks of instances.
+func (n *Node) Checks() *remote.Checks { return n.remote.checks }

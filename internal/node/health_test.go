@@ -95,9 +95,9 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 		if n.Cluster().Status().Node == away.Node {
 			continue
 		}
-		log, err := n.Logs(t.Context(), away.ID, httpapi.LogQuery{})
+		log, err := n.Logs().Logs(t.Context(), away.ID, httpapi.LogQuery{})
 		must(t, err)
-		if _, err := n.Logs(t.Context(), away.ID, httpapi.LogQuery{Offset: log.Next, Wait: time.Hour}); err != nil {
+		if _, err := n.Logs().Logs(t.Context(), away.ID, httpapi.LogQuery{Offset: log.Next, Wait: time.Hour}); err != nil {
 			t.Errorf("waiting for a quiet log on another node: %v", err)
 		}
 		beat := client.Heartbeat{Status: client.HeartbeatFail, Output: "the queue is stuck"}
@@ -143,7 +143,7 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 	if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is lost and takes no heartbeats") {
 		t.Errorf("an instance that is lost with its node: %v", err)
 	}
-	_, err = nodes[0].Checks(t.Context(), &fsm.Instance{ID: "gone-1", Node: "n9"})
+	_, err = nodes[0].Checks().Of(t.Context(), &fsm.Instance{ID: "gone-1", Node: "n9"})
 	if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "node n9, which does not answer") {
 		t.Errorf("its checks: %v", err)
 	}
@@ -168,7 +168,7 @@ func witnesses(t *testing.T, nodes []*node.Node) {
 		for _, n := range nodes {
 			name := n.Cluster().Status().Node
 			before := asked.Load()
-			by, err := n.Ask(t.Context(), i, full)
+			by, err := n.Witness().Ask(t.Context(), i, full)
 			if err != nil || by == "" || by == i.Node || (name != i.Node && by != name) || asked.Load() != before+1 {
 				t.Errorf("instance of %s, by %s: asked by %q, %v", i.Node, name, by, err)
 			}
@@ -194,7 +194,7 @@ func witnesses(t *testing.T, nodes []*node.Node) {
 	}
 	broken.Store(1)
 	for _, n := range nodes {
-		if by, err := n.Ask(t.Context(), healthy[0], full); by == "" || fmt.Sprint(err) != "answered 418 I'm a teapot" {
+		if by, err := n.Witness().Ask(t.Context(), healthy[0], full); by == "" || fmt.Sprint(err) != "answered 418 I'm a teapot" {
 			t.Errorf("asked by %q: %v", by, err)
 		}
 	}
@@ -211,7 +211,7 @@ func askedPastDeadNodes(t *testing.T, nodes []*node.Node, list []*fsm.Instance, 
 			if n.Cluster().Status().Node != i.Node {
 				continue
 			}
-			if by, err := n.Ask(t.Context(), i, c); by == "" || err != nil {
+			if by, err := n.Witness().Ask(t.Context(), i, c); by == "" || err != nil {
 				t.Errorf("instance of %s: asked by %q, %v", i.Node, by, err)
 			}
 		}
@@ -231,7 +231,7 @@ func TestALoopbackAddressIsAskedWhereItIsMeant(t *testing.T) {
 		n := startOne(t, address, node.Environment{NoAPI: true, Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
 		check := (&fsm.Template{HealthCheck: &fsm.HealthCheck{Type: fsm.CheckTCP}}).CheckOrDefault()
 		for to, want := range map[string]string{l.Addr().String(): by, "": ""} {
-			if got, err := n.Ask(t.Context(), &fsm.Instance{ID: "i1", Node: "n2", Address: to}, check); got != want || err != nil {
+			if got, err := n.Witness().Ask(t.Context(), &fsm.Instance{ID: "i1", Node: "n2", Address: to}, check); got != want || err != nil {
 				t.Errorf("a node at %s asks %q: asked by %q, %v, want %q", address, to, got, err, want)
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/audit"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
+	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/socket"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
@@ -34,10 +35,6 @@ import (
 	"github.com/pacelinehq/paceline/sharding/resp"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
-
-// maxSampleEvery is the longest time between two measurements of an instance;
-// shorter evaluation intervals need shorter ones.
-const maxSampleEvery = 2 * time.Second
 
 // Environment replaces what a node has from its machine. The simulation sets
 // all of it; the zero value is the real machine.
@@ -88,7 +85,7 @@ type Node struct {
 	agent   *agent.Agent
 	samples *scaling.Store
 	trail   *audit.Trail // nil without a directory
-	traffic trafficHistory
+	remote  remotes
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
 	api        *httpapi.Server
@@ -100,7 +97,6 @@ type Node struct {
 	history    *history.Store   // nil as well
 	dns        *dnsServer       // nil when it is off
 	redis      []*redisServer
-	redisPorts redisAddresses
 	commands   *resp.Commands // of clients of Redis
 	listen     net.Listener
 	added      map[*config.AddedServer]net.Listener // of those that are on
@@ -141,7 +137,10 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 		}
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
-	for _, build := range []func() error{n.newCluster, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis, n.listenAdded, n.newLoops, n.newAPI} {
+	for _, build := range []func() error{
+		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis,
+		n.listenAdded, n.newLoops, n.serveRemotes, n.newAPI,
+	} {
 		if err := build(); err != nil {
 			return nil, err
 		}
@@ -240,9 +239,14 @@ func (n *Node) newLoops() error {
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
 	autoscaler := scaling.NewAutoscaler(scaling.AutoscalerConfig{
 		Interval: n.cfg.EvaluationInterval, Querier: querier, Forecaster: n.newHistory(), Log: n.log, Metrics: metrics,
-	}, view, n)
+	}, view, n.remote.samples)
+	n.remote.witness = remote.NewWitness(n.cfg.Name, n.cluster, n.agent, n.cfg.InstanceHost)
+	witness := n.env.Witness
+	if witness == nil {
+		witness = n.remote.witness
+	}
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
-		NewID: newID, InFlight: autoscaler.InFlight, Witness: n.witness(), Proxies: n, Log: n.log, Metrics: metrics,
+		NewID: newID, InFlight: autoscaler.InFlight, Witness: witness, Proxies: n.remote.tallies, Log: n.log, Metrics: metrics,
 	}, view, view)
 	n.cluster.WhileLeader("reconciler", n.reconciler.Run)
 	n.cluster.WhileLeader("node watcher", watcher.Run)
@@ -253,15 +257,7 @@ func (n *Node) newLoops() error {
 		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store))
 	}
 	n.cluster.WhileLeader("session keeper", session.NewKeeper(n.cluster, n.log).Run)
-	n.handlePeers()
 	return nil
-}
-
-// measured takes what the agent measures.
-func (n *Node) measured(group, instance, metric string, value float64) {
-	if err := n.samples.Push(group, metric, instance, value, time.Now()); err != nil {
-		n.log.Debug("a sample was not taken", "group", group, "metric", metric, "err", err)
-	}
 }
 
 func (n *Node) newAPI() (err error) {
@@ -280,11 +276,12 @@ func (n *Node) newAPI() (err error) {
 		authority = n.certs.Authority
 	}
 	cfg := httpapi.Config{
-		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n}, Status: n.status, Explain: n.explain,
-		Ready: n.ready, Metrics: n, Logs: n, Traffic: n, Heartbeats: n, Sessions: n.sessions, Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
+		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain,
+		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
+		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
-		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n, Fleet: n, Logger: n.log,
+		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
 	if n.trail != nil {
 		cfg.Audit = n.trail
@@ -316,7 +313,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.startRedis(run)
 	n.startAdded(run)
 	if n.api != nil {
-		n.wg.Go(func() { n.recordTraffic(run) })
+		n.wg.Go(func() { n.remote.traffic.Record(run) })
 		n.wg.Go(func() {
 			if err := n.api.Serve(n.listen); err != nil {
 				n.fail(fmt.Errorf("the API has ended: %w", err))

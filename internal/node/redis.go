@@ -4,20 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/secureport"
 	"github.com/pacelinehq/paceline/sharding/resp"
-)
-
-const (
-	callRedis = "redis-address"
-	// redisTimeout is how long a node may take to say where its port for cluster clients is.
-	redisTimeout = 500 * time.Millisecond
 )
 
 // redisServer is one of the node's ports for clients of Redis.
@@ -36,7 +28,7 @@ func (n *Node) newRedis() error {
 	}
 	cfg := resp.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Authorize: n.authorizeRedis,
-		Direct: n.redisAddress, Logger: n.log, Registerer: n.reg,
+		Direct: n.remote.redis.Of, Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
 		flag      string
@@ -108,17 +100,6 @@ func (n *Node) stopRedis() {
 	}
 }
 
-// redisAddresses remembers where the ports for cluster clients are, by node.
-type redisAddresses struct {
-	mu     sync.Mutex
-	byNode map[string]redisAddress
-}
-
-type redisAddress struct {
-	incarnation uint64
-	address     string
-}
-
 // ownRedisAddress is where cluster clients reach this node; "" if they do not.
 func (n *Node) ownRedisAddress() string {
 	if n.cfg.RedisClusterAddr == config.Off || len(n.redis) == 0 {
@@ -127,35 +108,4 @@ func (n *Node) ownRedisAddress() string {
 	host := n.cfg.InstanceHost() // as the other nodes reach this one
 	_, port, _ := net.SplitHostPort(n.cfg.RedisClusterAddr)
 	return net.JoinHostPort(host, port)
-}
-
-// redisAddress returns where cluster clients reach a node; "" if that is not known.
-func (n *Node) redisAddress(ctx context.Context, node string) string {
-	if node == n.cfg.Name {
-		return n.ownRedisAddress()
-	}
-	row, has := n.cluster.State().Nodes.Get(node)
-	if !has {
-		return ""
-	}
-	a := &n.redisPorts
-	a.mu.Lock()
-	known, has := a.byNode[node]
-	a.mu.Unlock()
-	if has && known.incarnation == row.Incarnation {
-		return known.address
-	}
-	ctx, cancel := context.WithTimeout(ctx, redisTimeout)
-	defer cancel()
-	answer, err := n.cluster.Call(ctx, node, callRedis, nil)
-	if err != nil {
-		return known.address // it may be the same still
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.byNode == nil {
-		a.byNode = map[string]redisAddress{}
-	}
-	a.byNode[node] = redisAddress{row.Incarnation, string(answer)}
-	return string(answer)
 }

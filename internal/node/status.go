@@ -60,11 +60,11 @@ func (n *Node) insecure() (doors []string) {
 // explain says in a sentence why a group is as it is.
 func (n *Node) explain(group string) string {
 	s := n.cluster.State()
-	e, err := scaling.Explain(s, group, n.cluster.Now(), scaling.DefaultLimits(), n.spared(s, group))
+	e, err := scaling.Explain(s, group, n.cluster.Now(), scaling.DefaultLimits(), n.remote.suspects.Of(s, group))
 	if err != nil {
 		return ""
 	}
-	return strings.Join(append([]string{e.Sentence}, n.closedPorts(s, group)...), "; ")
+	return strings.Join(append([]string{e.Sentence}, n.remote.ports.Problems(s, group)...), "; ")
 }
 
 // ready adds the node's own checks to /readyz.

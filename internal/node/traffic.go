@@ -3,13 +3,11 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
-	"github.com/pacelinehq/paceline/scaling"
 )
 
 // newProxy makes the node's data plane.
@@ -26,7 +24,7 @@ func (n *Node) newProxy() error {
 		return err
 	}
 	cfg := proxy.Config{
-		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n}, Sessions: n.sessions, Addr: n.cfg.TrafficAddr, Trusted: trusted,
+		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n.remote.ports}, Sessions: n.sessions, Addr: n.cfg.TrafficAddr, Trusted: trusted,
 		ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 	}
 	if n.cfg.TrafficCert != "" {
@@ -55,40 +53,6 @@ func (n *Node) startTraffic(ctx context.Context) {
 	}
 	n.wg.Go(func() { n.proxy.Run(ctx) })
 	n.wg.Go(func() { n.sampleTraffic(ctx) })
-}
-
-// sampleTraffic gives the autoscaler what the proxy sees of the instances.
-func (n *Node) sampleTraffic(ctx context.Context) {
-	tick := time.NewTicker(min(maxSampleEvery, n.cfg.EvaluationInterval/2))
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			n.proxy.Sample(n.cfg.Name, n.measured)
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// appendDemand adds what arrives and waits at the node's proxy at this moment.
-func (n *Node) appendDemand(list []scaling.MetricSample) []scaling.MetricSample {
-	now := time.Now()
-	add := func(group, metric string, v float64) {
-		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
-	}
-	visit := func(group string, arriving, waiting float64) {
-		if arriving > 0 {
-			add(group, "requests", arriving)
-		}
-		if waiting > 0 {
-			add(group, "waiting", waiting)
-		}
-	}
-	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
-		add("", "", 0)
-	}
-	return list
 }
 
 // endTraffic ends the data plane and the DNS server at once.

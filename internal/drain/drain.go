@@ -1,9 +1,9 @@
-package node
+// Package drain previews what draining a node would move: the instances of
+// groups and the replicas of shards. It runs the planners of packages scaling and
+// sharding on a state in which the node is draining, and changes nothing.
+package drain
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
@@ -13,41 +13,12 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-// callChecks asks a node for the last health checks of an instance; the request is its id.
-const callChecks = "checks"
-
-// checksTimeout bounds that call, so that a page hears of a frozen node before it gives up on this one.
-const checksTimeout = 2 * time.Second
-
-// Checks implements [httpapi.Fleet].
-func (n *Node) Checks(ctx context.Context, i *fsm.Instance) (list []client.CheckResult, err error) {
-	ctx, cancel := context.WithTimeout(ctx, checksTimeout)
-	defer cancel()
-	answer, err := n.cluster.Call(ctx, i.Node, callChecks, []byte(i.ID))
-	var refusal *fsm.Error
-	switch {
-	case errors.As(err, &refusal) && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable:
-		return nil, fsm.Errorf(fsm.Conflict, "node", i.Node, "has a version that keeps no history of health checks").WithHint("upgrade it")
-	case err != nil:
-		return nil, fsm.Errorf(fsm.Unavailable, "instance", i.ID, "has its health checks on node %s, which does not answer: %v", i.Node, err)
-	}
-	err = json.Unmarshal(answer, &list)
-	return list, err
-}
-
-func (n *Node) serveChecks(_ context.Context, id []byte) ([]byte, error) {
-	list := []client.CheckResult{}
-	for _, r := range slices.Backward(n.agent.Checks(string(id))) {
-		list = append(list, client.CheckResult{At: r.At.UTC(), TookMs: float64(r.Took.Microseconds()) / 1000, Problem: r.Problem})
-	}
-	return json.Marshal(list)
-}
-
-// PreviewDrain implements [httpapi.Fleet].
-func (n *Node) PreviewDrain(s *fsm.State, node string) ([]client.DrainMove, error) {
-	now, silent := n.cluster.Now(), map[string]string{}
+// Preview returns what would move if a node were drained now. Nodes that isAlive
+// knows to be dead get no instances.
+func Preview(s *fsm.State, node string, now time.Time, isAlive func(node string) (alive, known bool)) ([]client.DrainMove, error) {
+	silent := map[string]string{}
 	for name := range s.Nodes.All() {
-		if alive, known := n.cluster.Alive(name); known && !alive {
+		if alive, known := isAlive(name); known && !alive {
 			silent[name] = "does not answer"
 		}
 	}

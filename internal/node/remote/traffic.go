@@ -1,4 +1,4 @@
-package node
+package remote
 
 import (
 	"context"
@@ -26,9 +26,24 @@ const (
 	trafficSettled = time.Second
 )
 
-// trafficHistory is what the node has recorded, and what all nodes told last.
-type trafficHistory struct {
-	own history.History
+// ClockCluster is a [Cluster] that knows the cluster time.
+type ClockCluster interface {
+	Cluster
+	Now() time.Time
+}
+
+// TrafficCounter reports the requests that a proxy has counted, and the instances that it has ejected.
+type TrafficCounter interface {
+	Counts(visit func(group, instance string, c proxy.Count))
+	Ejections(visit func(group, instance, why string, age time.Duration))
+}
+
+// Traffic records the traffic of this node, and adds up that of all nodes.
+type Traffic struct {
+	node    string
+	cluster ClockCluster
+	proxy   TrafficCounter
+	own     history.History
 
 	mu    sync.Mutex // held while the nodes are asked, so that others wait for the same answers
 	asked time.Time
@@ -36,17 +51,30 @@ type trafficHistory struct {
 	nodes map[string][]history.Step
 }
 
-// recordTraffic ends a step of the node's history every few seconds.
-func (n *Node) recordTraffic(ctx context.Context) {
+// NewTraffic returns the client of a node. The counter is nil on a node without a proxy.
+func NewTraffic(node string, c ClockCluster, counter TrafficCounter) *Traffic {
+	return &Traffic{node: node, cluster: c, proxy: counter}
+}
+
+// Serve responds with what this node has recorded.
+func (t *Traffic) Serve() {
+	handleJSON(t.cluster, callTrafficDetails, t.serveTrafficDetails)
+	handleJSON(t.cluster, callTraffic, func(_ context.Context, after int64) (any, error) {
+		return t.own.Since(after), nil
+	})
+}
+
+// Record ends a step of the node's history every few seconds, until ctx ends.
+func (t *Traffic) Record(ctx context.Context) {
 	var counts func(func(group, instance string, c proxy.Count))
-	if n.proxy != nil {
-		counts = n.proxy.Counts
+	if t.proxy != nil {
+		counts = t.proxy.Counts
 	}
 	for ctx.Err() == nil {
-		now := n.cluster.Now()
+		now := t.cluster.Now()
 		async.Sleep(ctx, history.EndOf(history.StepAt(now)+1).Sub(now))
 		healthy := map[string]int{}
-		s := n.cluster.State()
+		s := t.cluster.State()
 		for name := range s.Groups.All() {
 			healthy[name] = 0
 		}
@@ -55,29 +83,22 @@ func (n *Node) recordTraffic(ctx context.Context) {
 				healthy[i.Group]++
 			}
 		}
-		n.traffic.own.Record(history.StepAt(n.cluster.Now()), counts, healthy)
+		t.own.Record(history.StepAt(t.cluster.Now()), counts, healthy)
 	}
 }
 
-func (n *Node) handleTraffic() {
-	handleJSON(n, callTrafficDetails, n.serveTrafficDetails)
-	handleJSON(n, callTraffic, func(_ context.Context, after int64) (any, error) {
-		return n.traffic.own.Since(after), nil
-	})
-}
-
 // TrafficSince implements [httpapi.TrafficSource].
-func (n *Node) TrafficSince(ctx context.Context, since time.Time) (*client.Traffic, error) {
-	last := history.StepAt(n.cluster.Now().Add(-trafficSettled))
+func (t *Traffic) TrafficSince(ctx context.Context, since time.Time) (*client.Traffic, error) {
+	last := history.StepAt(t.cluster.Now().Add(-trafficSettled))
 	after := last - int64(history.Kept)
 	if !since.IsZero() {
 		after = min(max(after, history.StepAt(since)), last)
 	}
-	nodes, err := n.trafficOfAll(ctx, after, last-int64(history.Kept))
+	nodes, err := t.trafficOfAll(ctx, after, last-int64(history.Kept))
 	if err != nil {
 		return nil, err
 	}
-	s := n.cluster.State()
+	s := t.cluster.State()
 	out := trafficView(s, nodes, after, last)
 	out.Missing = appendMissing(out.Missing, s, nodes)
 	return out, nil
@@ -86,8 +107,7 @@ func (n *Node) TrafficSince(ctx context.Context, since time.Time) (*client.Traff
 // trafficOfAll asks all nodes for their steps after one. All who ask within a second
 // get the same answers. If those do not reach back far enough, the whole history is
 // asked for, so that the nodes are asked twice a second at most.
-func (n *Node) trafficOfAll(ctx context.Context, after, oldest int64) (map[string][]history.Step, error) {
-	t := &n.traffic
+func (t *Traffic) trafficOfAll(ctx context.Context, after, oldest int64) (map[string][]history.Step, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if time.Since(t.asked) < trafficShared {
@@ -103,8 +123,8 @@ func (n *Node) trafficOfAll(ctx context.Context, after, oldest int64) (map[strin
 	// Others wait for these answers, too, whether or not the first one to ask still does.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), trafficTimeout)
 	defer cancel()
-	nodes := gather[[]history.Step](ctx, n, callTraffic, raw)
-	nodes[n.cfg.Name] = t.own.Since(after) // it knows what is not sent, too
+	nodes := gather[[]history.Step](ctx, t.cluster, callTraffic, raw)
+	nodes[t.node] = t.own.Since(after) // it knows what is not sent, too
 	t.asked, t.after, t.nodes = time.Now(), after, nodes
 	return nodes, nil
 }

@@ -1,4 +1,4 @@
-package node
+package remote
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -42,38 +41,84 @@ func (p portUses) problem(node string, port int) string {
 	return here.Problem
 }
 
-func (n *Node) handlePorts() {
-	handleJSON(n, callPorts, func(_ context.Context, ports []int) (any, error) {
+// PortOpener reports the service ports that a proxy could not open, each with the reason.
+type PortOpener interface {
+	PortErrors() map[int]string
+}
+
+// Listeners describes the addresses of this node.
+type Listeners interface {
+	// PortUse says what the node itself uses a port for, or "".
+	PortUse(port int) string
+	// InstanceHost is the node's address, as other nodes reach it.
+	InstanceHost() string
+}
+
+// Ports asks all nodes whether they can open the ports of services.
+type Ports struct{ cluster Cluster }
+
+// NewPorts returns the client.
+func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
+
+// Serve responds with what keeps this node from opening ports. The opener is nil on a node
+// without a proxy, where no service has a port.
+func (p *Ports) Serve(own Listeners, opener PortOpener) {
+	handleJSON(p.cluster, callPorts, func(_ context.Context, ports []int) (any, error) {
 		uses := map[int]portUse{}
-		if n.proxy != nil { // else no service has a port here
-			closed := n.proxy.PortErrors()
-			for _, port := range ports {
-				uses[port] = portUse{Own: n.cfg.PortUse(port), Problem: closed[port], Host: n.cfg.InstanceHost()}
-			}
+		if opener == nil {
+			return uses, nil
+		}
+
+		closed := opener.PortErrors()
+		for _, port := range ports {
+			uses[port] = portUse{Own: own.PortUse(port), Problem: closed[port], Host: own.InstanceHost()}
 		}
 		return uses, nil
 	})
 }
 
+// Admit reports whether a command should be proposed. It refuses a group that asks for a
+// port which a node uses itself. It drops, without an error, the report of a closed port that
+// another node on the same host has opened.
+func (p *Ports) Admit(ctx context.Context, c fsm.Command) (propose bool, err error) {
+	switch c := c.(type) {
+	case fsm.PutGroup:
+		if err := p.checkPorts(ctx, &c.Group); err != nil {
+			return false, err
+		}
+	case fsm.ApplyDescriptions:
+		for _, put := range c.Groups {
+			if err := p.checkPorts(ctx, &put.Group); err != nil {
+				return false, err
+			}
+		}
+	case fsm.ReportPort:
+		if c.Problem != "" && p.usesOfPorts(ctx, []int{c.Port}).problem(c.Node, c.Port) == "" {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
 // usesOfPorts asks all nodes about ports.
-func (n *Node) usesOfPorts(ctx context.Context, ports []int) portUses {
+func (p *Ports) usesOfPorts(ctx context.Context, ports []int) portUses {
 	raw, err := json.Marshal(ports)
 	if err != nil || len(ports) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
 	defer cancel()
-	return gather[map[int]portUse](ctx, n, callPorts, raw)
+	return gather[map[int]portUse](ctx, p.cluster, callPorts, raw)
 }
 
-// closedPorts says which nodes cannot open a port of a group's service, and why.
-func (n *Node) closedPorts(s *fsm.State, group string) (problems []string) {
+// Problems says which nodes cannot open a port of a group's service, and why.
+func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 	g, ok := s.Groups.Get(group)
 	if !ok {
 		return nil
 	}
 	ports := g.Service.OwnPorts()
-	uses := n.usesOfPorts(context.Background(), ports)
+	uses := p.usesOfPorts(context.Background(), ports)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
 			if why := uses.problem(node, port); why != "" {
@@ -88,12 +133,12 @@ func (n *Node) closedPorts(s *fsm.State, group string) (problems []string) {
 // The nodes are asked, because they may have different ports and change them.
 // Ports that the group has already are left out: a node that joined later must
 // not keep it from being changed.
-func (n *Node) checkPorts(ctx context.Context, g *fsm.Group) error {
+func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 	ports := g.Service.OwnPorts()
-	if old, ok := n.cluster.State().Groups.Get(g.Name); ok {
+	if old, ok := p.cluster.State().Groups.Get(g.Name); ok {
 		ports = slices.DeleteFunc(ports, func(port int) bool { return slices.Contains(old.Service.OwnPorts(), port) })
 	}
-	uses := n.usesOfPorts(ctx, ports)
+	uses := p.usesOfPorts(ctx, ports)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
 			if own := uses[node][port].Own; own != "" {
@@ -103,32 +148,4 @@ func (n *Node) checkPorts(ctx context.Context, g *fsm.Group) error {
 		}
 	}
 	return nil
-}
-
-// portGuard is the cluster for the API and the proxy, whose commands about ports
-// are checked with the other nodes first.
-type portGuard struct {
-	*cluster.Cluster
-	node *Node
-}
-
-// Propose implements [httpapi.Cluster] and [proxy.Proposer].
-func (p portGuard) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
-	switch c := c.(type) {
-	case fsm.PutGroup:
-		if err := p.node.checkPorts(ctx, &c.Group); err != nil {
-			return fsm.Result{}, err
-		}
-	case fsm.ApplyDescriptions:
-		for _, put := range c.Groups {
-			if err := p.node.checkPorts(ctx, &put.Group); err != nil {
-				return fsm.Result{}, err
-			}
-		}
-	case fsm.ReportPort:
-		if c.Problem != "" && p.node.usesOfPorts(ctx, []int{c.Port}).problem(c.Node, c.Port) == "" {
-			return fsm.Result{}, nil
-		}
-	}
-	return p.Cluster.Propose(ctx, c)
 }

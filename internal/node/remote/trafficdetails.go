@@ -1,4 +1,4 @@
-package node
+package remote
 
 import (
 	"cmp"
@@ -13,11 +13,8 @@ import (
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
-const (
-	callTrafficDetails = "traffic-details"
-	// detailedSteps is how far back the details of traffic reach.
-	detailedSteps = int64(15 * time.Minute / history.Length)
-)
+// detailedSteps is how far back the details of traffic reach.
+const detailedSteps = int64(15 * time.Minute / history.Length)
 
 type detailsQuestion struct {
 	Group string `json:"group"`
@@ -29,12 +26,12 @@ type detailsAnswer struct {
 	Ejections []client.Ejection `json:"ejections"`
 }
 
-func (n *Node) serveTrafficDetails(_ context.Context, q detailsQuestion) (any, error) {
-	a := detailsAnswer{Report: history.Reduce(n.traffic.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
-	if n.proxy != nil {
-		n.proxy.Ejections(func(group, instance, why string, age time.Duration) {
+func (t *Traffic) serveTrafficDetails(_ context.Context, q detailsQuestion) (any, error) {
+	a := detailsAnswer{Report: history.Reduce(t.own.Since(q.Last-detailedSteps), q.Group, q.Last)}
+	if t.proxy != nil {
+		t.proxy.Ejections(func(group, instance, why string, age time.Duration) {
 			if q.Group == "" || q.Group == group {
-				a.Ejections = append(a.Ejections, client.Ejection{Group: group, Instance: instance, By: n.cfg.Name, Reason: why, Since: n.cluster.Now().Add(-age).UTC()})
+				a.Ejections = append(a.Ejections, client.Ejection{Group: group, Instance: instance, By: t.node, Reason: why, Since: t.cluster.Now().Add(-age).UTC()})
 			}
 		})
 	}
@@ -42,16 +39,16 @@ func (n *Node) serveTrafficDetails(_ context.Context, q detailsQuestion) (any, e
 }
 
 // TrafficDetails implements [httpapi.TrafficSource].
-func (n *Node) TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error) {
-	raw, err := json.Marshal(detailsQuestion{group, history.StepAt(n.cluster.Now().Add(-trafficSettled))})
+func (t *Traffic) TrafficDetails(ctx context.Context, group string) (*client.TrafficDetails, error) {
+	raw, err := json.Marshal(detailsQuestion{group, history.StepAt(t.cluster.Now().Add(-trafficSettled))})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
 	defer cancel()
-	answers := gather[detailsAnswer](ctx, n, callTrafficDetails, raw)
+	answers := gather[detailsAnswer](ctx, t.cluster, callTrafficDetails, raw)
 	out := detailsView(answers)
-	out.Missing = appendMissing(out.Missing, n.cluster.State(), answers)
+	out.Missing = appendMissing(out.Missing, t.cluster.State(), answers)
 	return out, nil
 }
 

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/drain"
+	"github.com/pacelinehq/paceline/internal/node/remote"
+)
+
+// remotes are the questions that this node asks other nodes, and responds to.
+type remotes struct {
+	audit      remote.Audit
+	checks     *remote.Checks
+	heartbeats *remote.Heartbeats
+	images     *remote.Images
+	logs       *remote.Logs
+	ports      *remote.Ports
+	redis      *remote.RedisAddresses
+	samples    *remote.Samples
+	suspects   *remote.Suspects
+	tallies    *remote.Tallies
+	traffic    *remote.Traffic
+	witness    *remote.Witness
+}
+
+// newRemotes makes the clients that need only the cluster. The others are made
+// after the parts that they read from.
+func (n *Node) newRemotes() error {
+	r := &n.remote
+	r.checks = remote.NewChecks(n.cluster)
+	r.images = remote.NewImages(n.cluster)
+	r.ports = remote.NewPorts(n.cluster)
+	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
+	r.samples = remote.NewSamples(n.cluster)
+	r.tallies = remote.NewTallies(n.cluster)
+	return nil
+}
+
+// serveRemotes registers the handlers that every node has.
+func (n *Node) serveRemotes() error {
+	var dataPlane interface {
+		remote.PortOpener
+		remote.TallySource
+		remote.TrafficCounter
+	}
+	if n.proxy != nil { // a nil pointer would make an interface that is not nil
+		dataPlane = n.proxy
+	}
+
+	r := &n.remote
+	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
+	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
+	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
+	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
+
+	r.checks.Serve(n.agent)
+	r.heartbeats.Serve()
+	r.logs.Serve()
+	r.ports.Serve(&n.cfg, dataPlane)
+	r.redis.Serve()
+	r.samples.Serve(n.samplesSince)
+	r.suspects.Serve()
+	r.tallies.Serve(dataPlane)
+	r.traffic.Serve()
+	r.witness.Serve()
+	if n.trail != nil {
+		r.audit.Serve(n.cluster, n.trail.Serve)
+	}
+	return nil
+}
+
+// portGuard is the cluster for the API and the proxy, whose commands about ports
+// are checked with the other nodes first.
+type portGuard struct {
+	*cluster.Cluster
+	ports *remote.Ports
+}
+
+// Propose implements [httpapi.Cluster] and [proxy.Proposer].
+func (p portGuard) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+	propose, err := p.ports.Admit(ctx, c)
+	if !propose {
+		return fsm.Result{}, err
+	}
+	return p.Cluster.Propose(ctx, c)
+}
+
+// fleet implements [httpapi.Fleet].
+type fleet struct {
+	cluster *cluster.Cluster
+	checks  *remote.Checks
+}
+
+func (f fleet) PreviewDrain(s *fsm.State, node string) ([]client.DrainMove, error) {
+	return drain.Preview(s, node, f.cluster.Now(), f.cluster.Alive)
+}
+
+func (f fleet) Checks(ctx context.Context, i *fsm.Instance) ([]client.CheckResult, error) {
+	return f.checks.Of(ctx, i)
+}

@@ -1,0 +1,29 @@
+package remote
+
+import "context"
+
+// Audit connects the audit trail of this node with those of the others. The trail is opened
+// before the cluster, which writes to it, so the zero value is passed to the trail first. It
+// must not be used until Serve has been called.
+type Audit struct{ cluster Cluster }
+
+// Serve responds with this node's trail, and makes the client ready.
+func (a *Audit) Serve(c Cluster, trail Handler) {
+	a.cluster = c
+	c.Handle(callAudit, trail)
+}
+
+// AskTrail implements audit.Peers.
+func (a *Audit) AskTrail(ctx context.Context, node string, req []byte) ([]byte, error) {
+	return a.cluster.Call(ctx, node, callAudit, req)
+}
+
+// AskTrails implements audit.Peers.
+func (a *Audit) AskTrails(ctx context.Context, req []byte) (answers map[string][]byte, missing []string) {
+	answers = map[string][]byte{}
+	_ = askAll(ctx, a.cluster, callAudit, req, func(node string, answer []byte) error {
+		answers[node] = answer
+		return nil
+	})
+	return answers, appendMissing(nil, a.cluster.State(), answers)
+}

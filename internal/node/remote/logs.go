@@ -1,0 +1,93 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+const (
+	logPoll = 100 * time.Millisecond
+	// remoteLogWait is how long another node waits for output. A call that takes longer counts as failed.
+	remoteLogWait = 500 * time.Millisecond
+)
+
+type logsRequest struct {
+	Instance string           `json:"instance"`
+	Query    httpapi.LogQuery `json:"query"`
+}
+
+// LogReader reads the logs of this node's instances.
+type LogReader interface {
+	Logs(ctx context.Context, id string, q driver.LogQuery) (driver.LogChunk, error)
+}
+
+// Logs reads the log of an instance on the node that runs it.
+type Logs struct {
+	node    string
+	cluster Cluster
+	agent   LogReader
+}
+
+// NewLogs returns the client of a node.
+func NewLogs(node string, c Cluster, agent LogReader) *Logs {
+	return &Logs{node: node, cluster: c, agent: agent}
+}
+
+// Serve responds with the logs of this node's instances.
+func (l *Logs) Serve() {
+	handleJSON(l.cluster, callLogs, func(ctx context.Context, req logsRequest) (any, error) {
+		return l.localLogs(ctx, req.Instance, req.Query)
+	})
+}
+
+// Logs implements [httpapi.LogSource]: it reads them here or asks the node
+// that runs the instance.
+func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (chunk httpapi.LogChunk, err error) {
+	i, err := l.cluster.State().InstanceOrRun(instance)
+	if err != nil {
+		return chunk, err
+	}
+	if i.Node == l.node {
+		return l.localLogs(ctx, instance, q)
+	}
+	q.Wait = min(q.Wait, remoteLogWait)
+	raw, err := json.Marshal(logsRequest{Instance: instance, Query: q})
+	if err != nil {
+		return chunk, err
+	}
+	answer, err := l.cluster.Call(ctx, i.Node, callLogs, raw)
+	if fsm.KindOf(err) == fsm.NotFound { // it never started, or its log is gone
+		return chunk, err
+	}
+	if err != nil {
+		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "has its log on node %s, which does not answer: %v", i.Node, err)
+	}
+	err = json.Unmarshal(answer, &chunk)
+	return chunk, err
+}
+
+// localLogs reads the log of an instance of this node, waiting for output as
+// long as the query says.
+func (l *Logs) localLogs(ctx context.Context, instance string, q httpapi.LogQuery) (httpapi.LogChunk, error) {
+	deadline := time.Now().Add(q.Wait)
+	for {
+		// The end is looked up first: what is written before it is then read.
+		i, _ := l.cluster.State().InstanceOrRun(instance)
+		c, err := l.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail})
+		if err != nil {
+			return httpapi.LogChunk{}, err
+		}
+		chunk := httpapi.LogChunk{Data: c.Data, Next: c.Next}
+		chunk.Ended = len(c.Data) == 0 && (i == nil || i.State.Terminal())
+		if len(chunk.Data) > 0 || chunk.Ended || ctx.Err() != nil || !time.Now().Before(deadline) {
+			return chunk, nil
+		}
+		async.Sleep(ctx, logPoll)
+	}
+}

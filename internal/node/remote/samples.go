@@ -1,0 +1,58 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
+)
+
+type samplesRequest struct {
+	Within time.Duration `json:"within"`
+	// Packed asks for [scaling.PackSamples] in the place of JSON; from [fsm.LevelAutoscaling] on.
+	Packed bool `json:"packed,omitempty"`
+}
+
+// Samples collects the recent measurements of all nodes for the leader's autoscaler.
+type Samples struct{ cluster Cluster }
+
+// NewSamples returns the client.
+func NewSamples(c Cluster) *Samples { return &Samples{cluster: c} }
+
+// Serve responds with the samples that this node has taken since a time.
+func (s *Samples) Serve(since func(time.Time) []scaling.MetricSample) {
+	s.cluster.Handle(callSamples, func(_ context.Context, raw []byte) ([]byte, error) {
+		var req samplesRequest
+		if err := json.Unmarshal(raw, &req); err != nil {
+			return nil, err
+		}
+
+		list := since(time.Now().Add(-req.Within))
+		if req.Packed {
+			return scaling.PackSamples(list), nil
+		}
+		return json.Marshal(list)
+	})
+}
+
+// Collect implements [scaling.Collector].
+func (s *Samples) Collect(ctx context.Context, within time.Duration) (all []scaling.MetricSample, err error) {
+	req := samplesRequest{Within: within, Packed: s.cluster.State().Level() >= fsm.LevelAutoscaling}
+	raw, err := json.Marshal(req)
+	if err != nil {
+		return nil, err
+	}
+	err = askAll(ctx, s.cluster, callSamples, raw, func(_ string, answer []byte) (err error) {
+		if req.Packed {
+			all, err = scaling.UnpackSamples(all, answer)
+			return err
+		}
+		var list []scaling.MetricSample
+		err = json.Unmarshal(answer, &list)
+		all = append(all, list...)
+		return err
+	})
+	return all, err
+}

@@ -1,0 +1,155 @@
+package remote_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/routing/history"
+	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/agent"
+	"github.com/pacelinehq/paceline/scaling/canary"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// noon is the cluster time of these tests.
+var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+
+// wire is a cluster whose calls all reach one node, n2, and are recorded.
+type wire struct {
+	state    *fsm.State
+	handlers map[string]remote.Handler
+	calls    []string
+}
+
+func (w *wire) State() *fsm.State                      { return w.state }
+func (w *wire) Now() time.Time                         { return noon }
+func (w *wire) Alive(string) (alive, known bool)       { return true, true }
+func (w *wire) Leader() (name, api string, ok bool)    { return "n2", "", true }
+func (w *wire) Handle(method string, h remote.Handler) { w.handlers[method] = h }
+
+func (w *wire) Call(ctx context.Context, _, method string, request []byte) ([]byte, error) {
+	response, err := w.handlers[method](ctx, request)
+	w.calls = append(w.calls, fmt.Sprintf("%s %s -> %s", method, request, response))
+	return response, err
+}
+
+func (w *wire) CallFiles(ctx context.Context, node, method string, request []byte) ([]byte, error) {
+	return w.Call(ctx, node, method, request)
+}
+
+// local is everything that n2 responds from.
+type local struct{}
+
+func (local) Ask(context.Context, string, fsm.HealthCheck) error { return errors.New("refused") }
+func (local) Spared() map[string]string                          { return map[string]string{"web-1": "n3"} }
+func (local) PortUse(int) string                                 { return "its API" }
+func (local) InstanceHost() string                               { return "192.0.2.2" }
+func (local) PortErrors() map[int]string                         { return map[int]string{7700: "in use"} }
+func (local) Tallies() map[string]*canary.Tally                  { return map[string]*canary.Tally{"web": nil} }
+
+func (local) Resolve(_ context.Context, image string) (string, error) {
+	return image + "@sha256:0", nil
+}
+
+func (local) Checks(string) []agent.CheckResult {
+	return []agent.CheckResult{{At: noon, Took: time.Millisecond, Problem: "refused"}}
+}
+
+func (local) Heartbeat(context.Context, string, error) (time.Duration, error) {
+	return time.Minute, nil
+}
+
+func (local) Logs(context.Context, string, driver.LogQuery) (driver.LogChunk, error) {
+	return driver.LogChunk{Data: []byte("hi"), Next: 2}, nil
+}
+
+// newWire returns a cluster with one unhealthy instance, web-1. Its node is n2, which serves every call.
+func newWire() *wire {
+	c := fsmtest.New()
+	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n2", Incarnation: 1, Drivers: []string{"process", "docker"}, Resources: fsm.Resources{CPU: 8, MemoryMiB: 8192}}})
+	c.Group("web", nil)
+	c.Run("web", "web-1", "n2", "192.0.2.2:20001", fsm.Unhealthy)
+	w := &wire{state: c.State(), handlers: map[string]remote.Handler{}}
+
+	echo := func(_ context.Context, request []byte) ([]byte, error) { return request, nil }
+	new(remote.Audit).Serve(w, echo)
+	remote.NewChecks(w).Serve(local{})
+	remote.NewHeartbeats("n2", w, local{}).Serve()
+	remote.NewHistory(w).Serve(echo)
+	remote.NewImages(w).Serve(local{})
+	remote.NewLogs("n2", w, local{}).Serve()
+	remote.NewPorts(w).Serve(local{}, local{})
+	remote.NewRedisAddresses("n2", w, func() string { return "192.0.2.2:7706" }).Serve()
+	remote.NewSamples(w).Serve(func(time.Time) []scaling.MetricSample {
+		return []scaling.MetricSample{{Node: "n2", Group: "web", Metric: "cpu", Value: 1, At: noon}}
+	})
+	remote.NewSuspects("n2", w, local{}).Serve()
+	remote.NewTallies(w).Serve(local{})
+	remote.NewTraffic("n2", w, nil).Serve()
+	remote.NewWitness("n2", w, local{}, local{}.InstanceHost).Serve()
+	return w
+}
+
+// TestWireFormat pins the name, request and response of every call: released nodes send and expect them.
+func TestWireFormat(t *testing.T) {
+	ctx, w := t.Context(), newWire()
+	instance, _ := w.state.Instances.Get("web-1")
+	step := history.StepAt(noon.Add(-time.Second))
+
+	// The clients are those of n1. Their results are the business of the tests of package node.
+	var audit remote.Audit
+	audit.Serve(w, w.handlers["audit"])
+	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
+	_, _ = remote.NewChecks(w).Of(ctx, instance)
+	_, _ = remote.NewHeartbeats("n1", w, nil).Heartbeat(ctx, "web-1", client.Heartbeat{Status: client.HeartbeatPass})
+	_, _ = remote.NewHistory(w).AskHistory(ctx, "n2", []byte("opaque"))
+	_, _ = remote.NewImages(w).ResolveImage(ctx, "shop:1")
+	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
+	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ReportPort{Node: "n2", Port: 7700, Problem: "in use"})
+	remote.NewRedisAddresses("n1", w, nil).Of(ctx, "n2")
+	_, _ = remote.NewSamples(w).Collect(ctx, time.Second)
+	remote.NewSuspects("n1", w, nil).Of(w.state, "web")
+	remote.NewTallies(w).Tallies(ctx, func(string, map[string]*canary.Tally) {})
+	_, _ = remote.NewTraffic("n1", w, nil).TrafficSince(ctx, noon)
+	_, _ = remote.NewTraffic("n1", w, nil).TrafficDetails(ctx, "web")
+	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
+
+	want := []string{
+		`audit opaque -> opaque`,
+		`checks web-1 -> [{"at":"2030-01-01T12:00:00Z","tookMs":1,"problem":"refused"}]`,
+		`heartbeat {"instance":"web-1","beat":{"status":"pass"}} -> {"ttl":"1m0s"}`,
+		`group-history opaque -> opaque`,
+		`image shop:1 -> shop:1@sha256:0`,
+		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":500000000}} -> {"Data":"aGk=","Next":2,"Ended":false}`,
+		`ports [7700] -> {"7700":{"own":"its API","problem":"in use","host":"192.0.2.2"}}`,
+		`redis-address  -> 192.0.2.2:7706`,
+		`samples {"within":1000000000} -> [{"node":"n2","group":"web","metric":"cpu","value":1,"at":"2030-01-01T12:00:00Z"}]`,
+		`doubts  -> {"web-1":"n3"}`,
+		`tallies  -> {"web":null}`,
+		fmt.Sprintf(`traffic %d -> null`, step),
+		fmt.Sprintf(`traffic-details {"group":"web","last":%d} -> {"steps":{},"groups":null,"ejections":null}`, step),
+		`ask {"instance":"web-1"} -> {"asked":true,"problem":"refused"}`,
+	}
+	for _, call := range w.calls {
+		if !slices.Contains(want, call) {
+			t.Errorf("unexpected call: %s", call)
+		}
+	}
+	for _, call := range want {
+		if !slices.Contains(w.calls, call) {
+			t.Errorf("missing call: %s", call)
+		}
+	}
+	if len(w.handlers) != len(want) {
+		t.Errorf("%d calls are served, and %d are pinned", len(w.handlers), len(want))
+	}
+}

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/scaling"
+)
+
+// maxSampleEvery is the longest time between two measurements of an instance;
+// shorter evaluation intervals need shorter ones.
+const maxSampleEvery = 2 * time.Second
+
+// measured takes what the agent measures.
+func (n *Node) measured(group, instance, metric string, value float64) {
+	if err := n.samples.Push(group, metric, instance, value, time.Now()); err != nil {
+		n.log.Debug("a sample was not taken", "group", group, "metric", metric, "err", err)
+	}
+}
+
+// PushMetrics implements [httpapi.MetricsSink].
+func (n *Node) PushMetrics(_ context.Context, group string, samples []client.MetricSample) error {
+	for _, s := range samples {
+		at := s.At
+		if at.IsZero() {
+			at = time.Now()
+		}
+		if err := n.samples.Push(group, s.Metric, s.Instance, s.Value, at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sampleTraffic gives the autoscaler what the proxy sees of the instances.
+func (n *Node) sampleTraffic(ctx context.Context) {
+	tick := time.NewTicker(min(maxSampleEvery, n.cfg.EvaluationInterval/2))
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			n.proxy.Sample(n.cfg.Name, n.measured)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// samplesSince returns the node's samples, and what arrives and waits at its proxy at this moment.
+func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
+	list := n.samples.Since(since)
+	now := time.Now()
+	add := func(group, metric string, v float64) {
+		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
+	}
+	visit := func(group string, arriving, waiting float64) {
+		if arriving > 0 {
+			add(group, "requests", arriving)
+		}
+		if waiting > 0 {
+			add(group, "waiting", waiting)
+		}
+	}
+	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
+		add("", "", 0)
+	}
+	return list
+}
