@@ -98,6 +98,9 @@ lint: ## Check format, vet, staticcheck, errcheck, and list dead code
 	tools/errcheck.sh
 	-@$(TOOL) deadcode -tags '$(TAGS)' -test ./... | sed 's/^/dead code: /'
 
+lint-js: ## Lint and type-check new JavaScript files; needs Debian's eslint and node-typescript
+	tools/jscheck/check.sh
+
 fmt: ## Format the code and its imports
 	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -v /testdata/); \
 		$(TOOL) goimports -local github.com/pacelinehq/paceline -w $$files && gofmt -s -w $$files
@@ -190,4 +193,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

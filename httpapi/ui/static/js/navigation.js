@@ -27,7 +27,7 @@ export function draw() {
 /**
  * Navigates to a URL of the UI without loading the document again.
  * @param {string} href
- * @param {{ replace?: boolean }} [options] replace overwrites the current history entry
+ * @param {{ replace?: boolean }} options replace overwrites the current history entry
  */
 export function go(href, { replace = false } = {}) {
   const url = new URL(href, location.href)
