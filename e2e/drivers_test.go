@@ -128,7 +128,7 @@ func deployArchives(t *testing.T, f *fleet, name string) {
 	f.cli("deploy", "saved", "--env", "SAMPLE_FAULT=deaf", "--detach")
 	eventually(t, settleDeadline, "the tcp check fails", func() error {
 		if !slices.ContainsFunc(f.active("saved"), func(i fsm.Instance) bool {
-			return strings.Contains(i.Reason, "closed at once") || strings.Contains(i.Reason, "refused")
+			return strings.Contains(i.Reason, "closed immediately") || strings.Contains(i.Reason, "refused")
 		}) {
 			return errors.New(f.cli("instance", "list"))
 		}

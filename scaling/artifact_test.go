@@ -13,7 +13,7 @@ func TestPlaceSkipsNodesThatCannotRunTheArtifact(t *testing.T) {
 	pi.Node.ArtifactPlatform, pc.Node.ArtifactPlatform = "linux/arm64", "linux/amd64"
 	upload := fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: app.Template.Artifact, Programs: map[string]string{"web": "linux/amd64"}}}
 	c.must(t, node("db", "a", 4), pi, upload, app, group("web", 2, 0, 2))
-	const want = "no node can take it: db does not allow uploaded programs (--allow-artifacts); pi is linux/arm64, but the program is for linux/amd64"
+	const want = "no node can run it: db does not allow uploaded programs (--allow-artifacts); pi is linux/arm64, but the program is for linux/amd64"
 	if got := placeIn(t, c, "web", 2, nil); got.Reason != want {
 		t.Errorf("got %+v", got)
 	}

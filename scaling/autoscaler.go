@@ -170,7 +170,7 @@ func (r *run) samples(ctx context.Context) (samples []MetricSample, allAnswered 
 		defer cancel()
 		var err error
 		if got, err = r.collect.Collect(ctx, within); err != nil {
-			r.cfg.Log.Debug("not all nodes gave their metrics", "error", err)
+			r.cfg.Log.Debug("cannot collect metrics from some nodes", "error", err)
 		}
 		result <- err
 	})

@@ -275,7 +275,7 @@ func TestIdleGroupsWriteNothing(t *testing.T) {
 			t.Errorf("%d entries in 10 minutes without a sample", n)
 		}
 		for _, d := range c.State().Decisions.Prefix("web/") {
-			if policy.Describe(d); !strings.Contains(d.Reason, "no sample of cpu") {
+			if policy.Describe(d); !strings.Contains(d.Reason, "no cpu sample") {
 				t.Errorf("decision says %q", d.Reason)
 			}
 		}

@@ -46,5 +46,5 @@ func superseded(s *fsm.State, term uint64) error {
 	if s.Term() <= term {
 		return nil
 	}
-	return fsm.Errorf(fsm.Conflict, "term", "", "%d is over, the log is at term %d", term, s.Term())
+	return fsm.Errorf(fsm.Conflict, "term", "", "%d has ended; the log is at term %d", term, s.Term())
 }

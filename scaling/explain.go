@@ -93,6 +93,9 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 			parts = append(parts, fmt.Sprintf(format, args...))
 		}
 	}
+	if e.Running > e.Desired {
+		parts[0] = fmt.Sprintf("%d running (%d desired)", e.Running, e.Desired)
+	}
 	if v.group.Deleting {
 		parts[0] = fmt.Sprintf("being deleted; %s left", plural(e.Active+e.Draining, "instance"))
 	}
@@ -104,13 +107,13 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	unknown := e.Running - e.Healthy - e.Unhealthy
 	say(unknown > 0, "%d not healthy yet", unknown)
 	say(e.Unhealthy > 0, "%d unhealthy", e.Unhealthy)
-	say(e.Suspect > 0, "%d of them not replaced, because another node gets good answers", e.Suspect)
+	say(e.Suspect > 0, "%d of them not replaced because they pass health checks from another node", e.Suspect)
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
 	say(v.stage() > 0, "the new version gets %d %% of the traffic", v.traffic.Share)
-	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one leaves when its replacement has been healthy for %s", v.bake())
+	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", v.bake())
 	say(v.oldIsIll(), "%s", illAsWell)
-	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "no reason known"))
+	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 	moving := count(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.ready(i.Node) })
 	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
@@ -130,5 +133,5 @@ func (e *GroupExplanation) waits(now time.Time) string {
 		next = fmt.Sprintf("next trial launch in %s, others in %s",
 			seconds(max(0, e.NextTrialAt.Sub(now))), seconds(e.NextLaunchAt.Sub(now)))
 	}
-	return fmt.Sprintf("%s after %s in a row: %s", next, plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "no reason known"))
+	return fmt.Sprintf("%s after %s in a row: %s", next, plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 }

@@ -63,21 +63,21 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	m := &Metrics{
 		evaluations: counter("evaluations_total", "Groups evaluated by the autoscaler."),
 		decisions:   vec("decisions_total", "Decisions recorded, by outcome.", "outcome", outcomeOut, outcomeIn, outcomeNone),
-		proposals: vec("proposals_total", "Proposals of policies in recorded decisions, by verdict.", "verdict",
+		proposals: vec("proposals_total", "Policy proposals in recorded decisions, by verdict.", "verdict",
 			string(fsm.VerdictNoData), string(fsm.VerdictNotBreached), string(fsm.VerdictPending), string(fsm.VerdictCooldown),
 			string(fsm.VerdictDisabled), string(fsm.VerdictProposed), string(fsm.VerdictWon)),
-		rollouts:     vec("rollouts_total", "Rollouts that have run to their end, by outcome.", "outcome", string(fsm.RolloutSucceeded), string(fsm.RolloutRolledBack)),
-		late:         counter("late_collections_total", "Evaluations that went on without waiting for the metrics any longer."),
+		rollouts:     vec("rollouts_total", "Completed rollouts, by outcome.", "outcome", string(fsm.RolloutSucceeded), string(fsm.RolloutRolledBack)),
+		late:         counter("late_collections_total", "Evaluations that proceeded after metrics collection timed out."),
 		launches:     counter("launches_total", "Instances placed."),
-		replacements: counter("replacements_total", "Instances placed to make up for failed, lost, unhealthy or moved ones."),
-		drains:       counter("drains_total", "Instances told to drain."),
+		replacements: counter("replacements_total", "Instances placed to replace failed, lost, unhealthy or moved instances."),
+		drains:       counter("drains_total", "Instance drains started."),
 		nodesDown:    counter("nodes_down_total", "Nodes declared down."),
-		failures:     vec("loop_failures_total", "Proposals of the leader's loops that failed, by loop.", "loop", loopReconciler, loopAutoscaler, loopNodeWatcher),
-		questions: vec("confirmations_total", "Unhealthy instances that another node has asked before their replacement, by what they said.",
+		failures:     vec("loop_failures_total", "Failed Raft proposals from the leader's control loops, by loop.", "loop", loopReconciler, loopAutoscaler, loopNodeWatcher),
+		questions: vec("confirmations_total", "Unhealthy instances rechecked from another node before replacement, by result.",
 			"answer", answerGood, answerBad, answerNone),
 		suspected: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "paceline_scaling_suspect_instances",
-			Help: "Unhealthy instances that are not replaced because they answer another node, or are being asked.",
+			Help: "Unhealthy instances not being replaced because a recheck from another node passed or is pending.",
 		}),
 		doubted: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "paceline_scaling_doubted_instances", Help: "Deprecated: use paceline_scaling_suspect_instances.",
@@ -87,7 +87,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			Buckets: prometheus.ExponentialBuckets(0.00025, 4, 8),
 		}),
 		backoffs: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_scaling_backoff_groups", Help: "Groups whose launches a crash-loop back-off holds at present.",
+			Name: "paceline_scaling_backoff_groups", Help: "Groups currently in crash-loop backoff.",
 		}),
 	}
 	for _, c := range []prometheus.Collector{

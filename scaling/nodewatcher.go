@@ -114,11 +114,11 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 		if quiet < needed || ctx.Err() != nil {
 			continue
 		}
-		reason := fmt.Sprintf("the node did not answer for %s", seconds(quiet))
+		reason := fmt.Sprintf("the node did not respond for %s", seconds(quiet))
 		_, err := w.cluster.Propose(ctx, fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Term: term})
 		if err != nil {
 			w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
-			w.cfg.Log.Warn("a silent node could not be declared down yet", "peer", name, "error", err)
+			w.cfg.Log.Warn("cannot mark an unresponsive node as down yet", "peer", name, "error", err)
 			continue
 		}
 		w.cfg.Metrics.nodesDown.Inc()

@@ -37,7 +37,7 @@ func (r *run) gather(ctx context.Context) observer {
 	}
 	for _, p := range r.cluster.State().Policies.All() {
 		if p.Query != "" {
-			in.answers[p.Query] = fsm.Reading{Problem: "the leader knows no Prometheus; start every node with --prometheus-url"}
+			in.answers[p.Query] = fsm.Reading{Problem: "the leader has no Prometheus server configured; start every node with --prometheus-url"}
 		} else if p.Formula != "" {
 			in.formulas[p.Formula] = r.formulas[p.Formula]
 		}
@@ -88,9 +88,9 @@ func resultOf(source string, v float64, err error) fsm.Reading {
 	case err != nil:
 		return fsm.Reading{Problem: shorten(strings.ToValidUTF8(err.Error(), "?"))}
 	case !isFinite(v):
-		return fsm.Reading{Problem: source + " gives no finite number; does it divide by 0?"}
+		return fsm.Reading{Problem: source + " returned NaN or infinity; check for division by zero"}
 	case v < 0:
-		return fsm.Reading{Problem: source + " gives a negative number"}
+		return fsm.Reading{Problem: source + " returned a negative number"}
 	}
 	return fsm.Reading{Value: v, Total: v}
 }
@@ -151,7 +151,7 @@ func (r *reader) read(metric string) (out fsm.Reading, found bool) {
 		return fsm.Reading{}, false
 	}
 	if !isFinite(out.Value) || !isFinite(out.Total) {
-		out = fsm.Reading{Problem: "its samples are too large to add up"}
+		out = fsm.Reading{Problem: "its samples overflow when summed"}
 	}
 	out.Metric, out.Value, out.Total = metric, policy.Round(out.Value), policy.Round(out.Total)
 	r.readings[place] = out
@@ -172,7 +172,7 @@ func (r *reader) compute(text string) fsm.Reading {
 	for k, metric := range f.Metrics {
 		switch in, found := r.read(metric); {
 		case !found:
-			return fsm.Reading{Problem: "its input " + metric + " has no sample"}
+			return fsm.Reading{Problem: "its input " + metric + " has no samples"}
 		case in.Problem != "":
 			return fsm.Reading{Problem: shorten("its input " + metric + " has no value: " + in.Problem)}
 		case in.Total < 0:

@@ -82,7 +82,7 @@ func (p *place) barred(t *fsm.Template) string {
 	case p.avoid != "":
 		return p.avoid
 	case !slices.Contains(p.node.Drivers, t.Driver):
-		return fmt.Sprintf("does not have the driver %s", t.Driver)
+		return fmt.Sprintf("does not have the %s driver", t.Driver)
 	}
 	return p.state.ArtifactObstacle(p.node, t)
 }
@@ -158,7 +158,7 @@ func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 func placementReason(causes []Cause, g *fsm.Group, nodes int) string {
 	where := zonesText(g.Zones)
 	if nodes == 0 {
-		return "there is no node" + where
+		return "there are no nodes" + where
 	}
 	if lacks, ok := strings.CutPrefix(causes[0].Obstacle, "does not have "); ok && len(causes) == 1 {
 		return fmt.Sprintf("no node%s has %s", where, lacks)
@@ -170,7 +170,7 @@ func placementReason(causes []Cause, g *fsm.Group, nodes int) string {
 			parts[k] = listed(c.Nodes) + " " + pluralVerb(c.Obstacle)
 		}
 	}
-	return shorten(fmt.Sprintf("no node%s can take it: %s", where, strings.Join(parts, "; ")))
+	return shorten(fmt.Sprintf("no node%s can run it: %s", where, strings.Join(parts, "; ")))
 }
 
 // pluralVerb turns "is draining" into "are draining".

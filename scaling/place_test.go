@@ -98,7 +98,7 @@ func TestPlaceSaysWhatStandsInTheWay(t *testing.T) {
 	}{
 		{
 			name: "no node at all", setup: []fsm.Command{template("app", 0.5), group("web", 1, 0, 5)},
-			count: 1, says: "there is no node",
+			count: 1, says: "there are no nodes",
 		}, {
 			name:  "cores in a zone",
 			setup: []fsm.Command{node("n1", "a", 8), node("n2", "b", 1), template("app", 0.5), inZone(group("web", 3, 0, 5), "b")},
@@ -114,19 +114,19 @@ func TestPlaceSaysWhatStandsInTheWay(t *testing.T) {
 		}, {
 			name:  "no driver",
 			setup: []fsm.Command{node("n1", "a", 8), docker(template("app", 0)), group("web", 1, 0, 5)},
-			count: 1, says: "no node has the driver docker",
+			count: 1, says: "no node has the docker driver",
 		}, {
 			name:  "no zone",
 			setup: []fsm.Command{node("n1", "a", 8), template("app", 0), inZone(group("web", 1, 0, 5), "x", "y")},
-			count: 1, says: "there is no node in zones x, y",
+			count: 1, says: "there are no nodes in zones x, y",
 		}, {
 			name: "several causes",
 			setup: []fsm.Command{
 				node("n1", "a", 8), node("n2", "a", 8), node("n3", "a", 0.2), node("n4", "a", 8), template("app", 0.5), group("web", 1, 0, 5),
 				fsm.DrainNode{Node: "n1", Drain: true}, fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1},
 			},
-			avoid: map[string]string{"n4": "does not answer"},
-			count: 1, says: "no node can take it: n1 is draining; n2 is down; n3 does not have 0.5 cores free; n4 does not answer",
+			avoid: map[string]string{"n4": "does not respond"},
+			count: 1, says: "no node can run it: n1 is draining; n2 is down; n3 does not have 0.5 cores free; n4 does not respond",
 		},
 	} {
 		t.Run(k.name, func(t *testing.T) {

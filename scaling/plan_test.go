@@ -267,7 +267,7 @@ func TestPlanKeepsWhatADrainingNodeRunsUntilThereIsRoom(t *testing.T) {
 	s.must(t, fsm.DrainNode{Node: "n1", Drain: true})
 	p := s.step(0)
 	s.want("commands", len(p.Commands()), 0)
-	if want := "no node can take it: n1 is draining"; p.Groups[0].Placement.Reason != want {
+	if want := "no node can run it: n1 is draining"; p.Groups[0].Placement.Reason != want {
 		t.Errorf("reason %q, want %q", p.Groups[0].Placement.Reason, want)
 	}
 }
@@ -379,7 +379,7 @@ func TestExplain(t *testing.T) {
 	says("3 of 3 running; 1 unhealthy")
 	spared := map[string]string{s.in(fsm.Running)[0].ID: "n3"}
 	e, err := scaling.Explain(s.State(), "web", s.State().Time(), scaling.Limits{}, spared)
-	if want := "3 of 3 running; 1 unhealthy; 1 of them not replaced, because another node gets good answers"; err != nil || e.Sentence != want {
+	if want := "3 of 3 running; 1 unhealthy; 1 of them not replaced because they pass health checks from another node"; err != nil || e.Sentence != want {
 		t.Errorf("got  %q, %v\nwant %q", e.Sentence, err, want)
 	}
 	s.report("", fsm.Healthy, "", s.in(fsm.Running)[0])
@@ -388,7 +388,7 @@ func TestExplain(t *testing.T) {
 	for _, n := range []string{"n1", "n2", "n3"} {
 		s.must(t, fsm.DrainNode{Node: n, Drain: true})
 	}
-	if got := explain(time.Minute).Sentence; !strings.Contains(got, "2 to be moved off their node; 3 cannot be placed: no node can take it: n1, n2, n3 are draining") {
+	if got := explain(time.Minute).Sentence; !strings.Contains(got, "2 to be moved off their node; 3 cannot be placed: no node can run it: n1, n2, n3 are draining") {
 		t.Errorf("got %q", got)
 	}
 	s.must(t, fsm.DeleteGroup{Group: "web"})

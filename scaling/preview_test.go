@@ -12,7 +12,7 @@ import (
 func TestPreviewDrain(t *testing.T) {
 	t.Parallel()
 	type list = []fsm.Command
-	const full = "no node can take it: n1 is draining; n2 does not have 1 core free"
+	const full = "no node can run it: n1 is draining; n2 does not have 1 core free"
 	two := list{node("n2", "b", 100), node("n3", "c", 100)}
 	for name, c := range map[string]struct {
 		groups, then list
@@ -23,7 +23,7 @@ func TestPreviewDrain(t *testing.T) {
 		"spread over zones":        {list{group("a", 4, 4, 8)}, two, nil, "[{a 4 map[n2:2 n3:2] 0 0 }]"},
 		"at the maximum, in steps": {list{group("a", 8, 8, 8)}, two, nil, "[{a 8 map[n2:4 n3:4] 0 0 }]"},
 		"beyond the launch rate":   {list{group("a", 60, 60, 120)}, two, nil, "[{a 60 map[n2:30 n3:30] 0 0 }]"},
-		"a silent node":            {list{group("a", 2, 2, 4)}, two, map[string]string{"n2": "does not answer"}, "[{a 2 map[n3:2] 0 0 }]"},
+		"a silent node":            {list{group("a", 2, 2, 4)}, two, map[string]string{"n2": "does not respond"}, "[{a 2 map[n3:2] 0 0 }]"},
 		"groups compete for room": {list{group("a", 2, 2, 4), group("b", 2, 2, 4)}, list{node("n2", "b", 3)}, nil,
 			"[{a 2 map[n2:2] 0 0 } {b 2 map[n2:1] 1 0 " + full + "}]"},
 		"under way": {list{group("a", 1, 1, 2)}, list{two[0], fsm.DrainNode{Node: "n1", Drain: true},

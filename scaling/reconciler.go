@@ -184,7 +184,7 @@ func (r *Reconciler) silent(nodes []string) map[string]string {
 	silent := map[string]string{}
 	for k, name := range nodes {
 		if !answers[k] {
-			silent[name] = "does not answer"
+			silent[name] = "does not respond"
 		}
 	}
 	return silent
@@ -224,7 +224,7 @@ func (r *Reconciler) failed(ctx context.Context, group string, c fsm.Command, er
 		return
 	}
 	r.cfg.Metrics.failures.WithLabelValues(loopReconciler).Inc()
-	r.cfg.Log.Warn("a proposal failed and will be planned again", "group", group, "command", c.Name(), "error", err)
+	r.cfg.Log.Warn("proposal failed; will replan", "group", group, "command", c.Name(), "error", err)
 }
 
 // watch turns relevant change sets into events. When it lags it says so by an

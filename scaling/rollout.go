@@ -225,10 +225,10 @@ func (v *view) obstacle(progressAt time.Time) string {
 	}
 	switch verdict := v.verdict(); {
 	case v.cannotTry():
-		return "no instance can try the version while maxSize is 0"
+		return "the version cannot be tested while maxSize is 0"
 	case baked >= v.own.keep: // old instances drain, for as long as their template says
 		if late := those(those(v.ending, v.outdated), v.isOverdue); len(late) > 0 {
-			return fmt.Sprintf("instance %s does not end; look in the log of node %s", late[0].ID, late[0].Node)
+			return fmt.Sprintf("instance %s is not stopping; check the log of node %s", late[0].ID, late[0].Node)
 		}
 		return ""
 	case idle && v.out.Placement.Unplaced > 0 && len(v.Avoid) == 0: // a silent node answers soon, or is down
@@ -251,5 +251,5 @@ func (v *view) stopFirst(helps bool) string {
 	if !helps || v.group.Update.MaxUnavailable > 0 || len(v.old.usable) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; to stop an old one first: paceline group update %s --max-unavailable 1", v.group.Name)
+	return fmt.Sprintf("; to stop an old instance first: paceline group update %s --max-unavailable 1", v.group.Name)
 }

@@ -95,7 +95,7 @@ func TestNothingIsJudgedWhileOldInstancesAreIll(t *testing.T) {
 	w.dbDown = true
 	w.deploy(good)
 	w.until(fsm.RolloutStalled)
-	w.says("old instances fail as well")
+	w.says("old instances are failing too")
 	w.run(time.Minute)
 	w.dbDown = false
 	w.until(fsm.RolloutSucceeded)
@@ -115,7 +115,7 @@ func TestRolloutWithFixedPort(t *testing.T) {
 	w := newWorld(t, 3, fsm.Update{}, func(w *world) { w.port = 8080 })
 	w.deploy(good)
 	w.want("seconds until it says so", int(w.until(fsm.RolloutStalled).Seconds()), 1)
-	w.says("no node has port 8080 free; to stop an old one first: paceline group update web --max-unavailable 1")
+	w.says("no node has port 8080 free; to stop an old instance first: paceline group update web --max-unavailable 1")
 	w.change(func(g *fsm.Group) { g.Update.MaxUnavailable = 1 })
 	for range 60 {
 		if w.tick(); w.rollout().State == fsm.RolloutStalled {
@@ -225,7 +225,7 @@ func TestInstanceThatDoesNotEnd(t *testing.T) {
 	w.hanging = "n1"
 	w.deploy(good)
 	w.until(fsm.RolloutStalled)
-	w.says("does not end; look in the log of node n1")
+	w.says("is not stopping; check the log of node n1")
 	ill := w.in(fsm.Running)[0]
 	w.report("", fsm.Unhealthy, "", ill)
 	w.want("launches of both sides beside it", w.plan(0).Groups[0].Launches, 2)

@@ -119,6 +119,6 @@ func (r *run) recordSingly(ctx context.Context, list []*evaluated) []string {
 func (r *run) noteFailure(ctx context.Context, err error) {
 	if ctx.Err() == nil {
 		r.cfg.Metrics.failures.WithLabelValues(loopAutoscaler).Inc()
-		r.cfg.Log.Warn("decisions could not be recorded", "error", err)
+		r.cfg.Log.Warn("cannot record scaling decisions", "error", err)
 	}
 }

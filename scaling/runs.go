@@ -91,7 +91,7 @@ func (v *view) awaitRun() bool {
 func (v *view) progressAt(r *fsm.Run, obstacle string) fsm.RolloutProgress {
 	switch failure := fmt.Sprintf("%s failed: %s", r.Title(), r.Reason); {
 	case r.State == fsm.RunUnknown:
-		return fsm.RolloutProgress{State: fsm.RolloutPaused, AsksAbout: r.ID, Outcome: fmt.Sprintf("it is not known whether %s has finished: %s", r.Title(), r.Reason)}
+		return fsm.RolloutProgress{State: fsm.RolloutPaused, AsksAbout: r.ID, Outcome: fmt.Sprintf("the outcome of %s is unknown: %s", r.Title(), r.Reason)}
 	case r.State.Terminal() && v.group.Update.RollsBack() && !v.back.IsZero():
 		return fsm.RolloutProgress{State: fsm.RolloutRollingBack, Outcome: failure}
 	case r.State.Terminal():
@@ -99,7 +99,7 @@ func (v *view) progressAt(r *fsm.Run, obstacle string) fsm.RolloutProgress {
 	case v.rolloutIs(fsm.RolloutPaused):
 		return v.rollout.RolloutProgress
 	case obstacle != "":
-		return fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: fmt.Sprintf("%s cannot begin: %s", r.Title(), obstacle)}
+		return fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: fmt.Sprintf("%s cannot start: %s", r.Title(), obstacle)}
 	}
-	return fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: fmt.Sprintf("%s of %s must end first", r.Title(), r.Release)}
+	return fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: fmt.Sprintf("%s of %s must finish first", r.Title(), r.Release)}
 }

@@ -37,7 +37,7 @@ func (v *view) spread() {
 	i := slices.MinFunc(crowded, v.victimOrder(&v.own))
 	to.reserve(v.own.template)
 	v.launch(&v.own, Placement{Nodes: []string{to.node.Name}},
-		fsm.LaunchInstances{Moves: i.ID, Replaces: true, Cause: "spreads the group: moves an instance from " + i.Node + " to " + to.node.Name})
+		fsm.LaunchInstances{Moves: i.ID, Replaces: true, Cause: "rebalancing: moves an instance from " + i.Node + " to " + to.node.Name})
 }
 
 // isQuiet reports whether a group has all its instances, stable, and nothing has failed lately.

@@ -114,7 +114,7 @@ func (v *view) lacking() string {
 		return fmt.Sprintf("%d of %d new instances are ready", ready, max(v.own.want, 1))
 	}
 	if ready = count(v.baseline.usable, serves); ready < v.baseline.want {
-		return fmt.Sprintf("%d of %d fresh instances of %s to compare with are ready", ready, v.baseline.want, v.rollout.FromName())
+		return fmt.Sprintf("%d of %d baseline instances of %s are ready", ready, v.baseline.want, v.rollout.FromName())
 	}
 	return ""
 }
@@ -131,9 +131,9 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 		switch {
 		case i.HealthyAt.IsZero():
 		case later(i.HealthyAt, i.Since).After(v.traffic.Since):
-			return canary.Verdict{Reason: "measuring anew, because an instance has come or gone"}, true
+			return canary.Verdict{Reason: "restarting the measurement because an instance was added or removed"}, true
 		case known && i.State.Active() && !slices.Contains(e.Nodes, i.Node):
-			return canary.Verdict{Reason: fmt.Sprintf("measuring anew, because node %s does not answer", i.Node)}, true
+			return canary.Verdict{Reason: fmt.Sprintf("restarting the measurement because node %s is not responding", i.Node)}, true
 		}
 	}
 	if !known {
@@ -145,10 +145,10 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 		return v.withholdVerdict(e)
 	case verdict.Outcome != canary.Slow:
 	case v.traffic.Since.Before(warm):
-		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, but a canary is fresher than its baseline"
+		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, but a canary may still be warming up"
 		return verdict, !v.wakeAt(warm)
 	case v.wakeAt(v.traffic.Since.Add(minSlowTime)):
-		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, which may be a short stall"
+		verdict.Outcome, verdict.Reason = canary.Undecided, "slower so far, but this may be a brief stall"
 	}
 	return verdict, false
 }
@@ -159,11 +159,11 @@ func (v *view) judge() (verdict canary.Verdict, spoiled bool) {
 func (v *view) withholdVerdict(e *Evidence) (verdict canary.Verdict, spoiled bool) {
 	for name, n := range v.fleet.state.Nodes.All() {
 		if n.State != fsm.NodeStateDown && !slices.Contains(e.Nodes, name) {
-			reason := fmt.Sprintf("counts are missing, and node %s does not answer", name)
+			reason := fmt.Sprintf("request counts are incomplete because node %s is not responding", name)
 			return canary.Verdict{Reason: reason, Canary: v.rollout.Canary, Baseline: v.rollout.Baseline}, false
 		}
 	}
-	return canary.Verdict{Reason: "measuring anew, because a node has lost its counts"}, true
+	return canary.Verdict{Reason: "restarting the measurement because a node lost its request counts"}, true
 }
 
 // condemnCanary says why the canaries have failed, or "". It writes the measurement that shows it into p.
@@ -175,7 +175,7 @@ func (v *view) condemnCanary(p *fsm.RolloutProgress) string {
 		return i.State == fsm.Failed && !i.NodeFault && !i.HealthyAt.IsZero() && !i.Since.Before(v.traffic.Since)
 	})
 	if len(crashed) > 0 && !slices.ContainsFunc(crashed, v.outdated) {
-		return "a canary crashed: " + cmp.Or(crashed[0].Reason, "no reason known")
+		return "a canary crashed: " + cmp.Or(crashed[0].Reason, "reason unknown")
 	}
 	verdict, _ := v.judge()
 	isFair := v.traffic.Share == v.stage() && v.lacking() == ""
@@ -208,9 +208,9 @@ func (v *view) advanceStage(p *fsm.RolloutProgress) (remeasure bool) {
 	case share < fsm.AllTraffic && verdict.Outcome != canary.Sound:
 		p.Waiting = cmp.Or(verdict.Reason, v.rollout.Waiting) // until the proxies have reported
 	case early && share < fsm.AllTraffic:
-		p.Waiting = fmt.Sprintf("no harm so far; the step lasts %s", lasts)
+		p.Waiting = fmt.Sprintf("no regression so far; the step lasts %s", lasts)
 	case early:
-		p.Waiting = fmt.Sprintf("the instances of %s stay for %s", v.rollout.FromName(), lasts)
+		p.Waiting = fmt.Sprintf("keeping the instances of %s for %s", v.rollout.FromName(), lasts)
 	default:
 		p.Passed++
 	}
@@ -228,7 +228,7 @@ func (v *view) stageObstacle(waiting string) string {
 	case waiting == "":
 		return ""
 	case v.lacking() != "" && v.out.Placement.Unplaced > 0 && len(v.ending)+v.out.Launches+len(v.Avoid) == 0:
-		return v.out.Placement.Reason + "; canaries and blue/green need room beside the old instances"
+		return v.out.Placement.Reason + "; canary and blue/green rollouts need spare capacity alongside the old instances"
 	case v.wakeAt(v.rollout.ProgressAt.Add(allowed)):
 		return ""
 	}
@@ -247,7 +247,7 @@ func (v *view) awaitedProtection() (text string, endless bool) {
 	var end time.Time
 	for _, i := range those(awaited, v.isProtected) {
 		if i.Protection.Until.IsZero() {
-			return fmt.Sprintf("instance %s is protected without an end; to end that: paceline instance unprotect %[1]s", i.ID), true
+			return fmt.Sprintf("instance %s is protected indefinitely; to remove the protection: paceline instance unprotect %[1]s", i.ID), true
 		}
 		if i.Protection.Until.After(end) {
 			end = i.Protection.Until

@@ -169,7 +169,7 @@ func TestCanaryWithoutRoom(t *testing.T) {
 	w := newWorld(t, 3, canarySteps, func(w *world) { w.port = 8080 })
 	w.deploy(good)
 	w.want("seconds until it says so", int(w.until(fsm.RolloutStalled).Seconds()), 1)
-	w.says("need room beside the old instances")
+	w.says("need spare capacity alongside the old instances")
 }
 
 func TestBlueGreen(t *testing.T) {

@@ -20,8 +20,8 @@ func (v *view) remove() {
 
 // trim drains the usable instances that a side has beyond its number.
 func (v *view) trim() {
-	v.shrink(&v.old, fsm.LevelCanaries, "gives way to %s", v.own.release)
-	v.shrink(&v.baseline, fsm.LevelCanaries, "no canary is compared with it any more")
+	v.shrink(&v.old, fsm.LevelCanaries, "replaced by %s", v.own.release)
+	v.shrink(&v.baseline, fsm.LevelCanaries, "no longer needed as a canary baseline")
 	v.shrink(&v.own, fsm.LevelAutoscaling, "scale-in: desired is %d", v.group.Desired)
 }
 
@@ -150,7 +150,7 @@ func (v *view) unblock(t *fsm.Template) {
 		p := v.fleet.named[i.Node]
 		if sick(i) && p != nil && v.group.InZone(p.node.Zone) && p.barred(t) == "" {
 			v.leaving = slices.Delete(slices.Clone(v.leaving), k, k+1)
-			v.stop([]*fsm.Instance{i}, "unhealthy, and its replacement needs its place")
+			v.stop([]*fsm.Instance{i}, "unhealthy, and its replacement needs the capacity")
 			return
 		}
 	}
@@ -191,10 +191,10 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 // group last got its size.
 func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 	if b := s.backoff; trial {
-		return true, fmt.Sprintf("a trial after %s in a row; the last one: %s", plural(b.Failures, "failure"), cmp.Or(b.Reason, "no reason known"))
+		return true, fmt.Sprintf("trial launch after %s in a row; last failure: %s", plural(b.Failures, "failure"), cmp.Or(b.Reason, "reason unknown"))
 	}
 	if s == &v.baseline {
-		return false, "a fresh baseline for the canaries of " + v.own.release.String()
+		return false, "baseline for the canaries of " + v.own.release.String()
 	}
 	if s == &v.own && v.updating {
 		return true, "rolls out " + s.release.String()
@@ -210,7 +210,7 @@ func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 		}
 	}
 	if newest != nil {
-		return true, fmt.Sprintf("makes up for instances that ended; the last one %s: %s", newest.State, cmp.Or(newest.Reason, "no reason known"))
+		return true, fmt.Sprintf("replaces terminated instances; most recent (%s): %s", newest.State, cmp.Or(newest.Reason, "reason unknown"))
 	}
 	return false, fmt.Sprintf("desired is %d, %s missing", v.group.Desired, plural(n, "instance"))
 }
@@ -239,7 +239,7 @@ func (v *view) leaveCause() string {
 // retire drains leaving instances whose replacements are healthy.
 func (v *view) retire() {
 	cause := v.leaveCause()
-	v.stop(take(&v.leaving, v.budget(false), leaverOrder), cause+"; enough others are healthy")
+	v.stop(take(&v.leaving, v.budget(false), leaverOrder), cause+"; enough other instances are healthy")
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that

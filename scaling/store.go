@@ -89,7 +89,7 @@ func (s *Store) Push(group, metric, instance string, value float64, at time.Time
 		at = now
 	}
 	if now.Sub(at) > s.limits.KeepFor {
-		return fsm.Errorf(fsm.Invalid, "metric", metric, "has a sample that is %s old, at most %s is of use",
+		return fsm.Errorf(fsm.Invalid, "metric", metric, "has a sample that is %s old; the maximum age is %s",
 			now.Sub(at).Round(time.Second), s.limits.KeepFor)
 	}
 	s.mu.Lock()
@@ -113,9 +113,9 @@ func (s *Store) Push(group, metric, instance string, value float64, at time.Time
 func validSample(group, metric string, value float64) error {
 	switch {
 	case !fsm.ValidName(group):
-		return fsm.Errorf(fsm.Invalid, "group", group, "is not a name; it must match %s", fsm.NamePattern)
+		return fsm.Errorf(fsm.Invalid, "group", group, "is not a valid name; it must match %s", fsm.NamePattern)
 	case !fsm.ValidMetric(metric):
-		return fsm.Errorf(fsm.Invalid, "metric", metric, "is not the name of a metric").
+		return fsm.Errorf(fsm.Invalid, "metric", metric, "is not a valid metric name").
 			WithHint("use a name such as cpu or queue_depth")
 	case !isFinite(value):
 		return fsm.Errorf(fsm.Invalid, "metric", metric, "has a value that is not a finite number")
@@ -131,11 +131,11 @@ func (s *Store) open(key seriesKey, now time.Time) (*ring, error) {
 	metrics := s.groups[key.group]
 	switch {
 	case len(s.series) >= s.limits.Series:
-		return nil, fsm.Errorf(fsm.Exhausted, "metric", key.metric, "finds no room: this node keeps %d series", s.limits.Series)
+		return nil, fsm.Errorf(fsm.Exhausted, "metric", key.metric, "cannot be stored: this node has reached its limit of %d series", s.limits.Series)
 	case metrics == nil && len(s.groups) >= s.limits.Groups:
-		return nil, fsm.Errorf(fsm.Exhausted, "group", key.group, "finds no room: this node keeps the metrics of %d groups", s.limits.Groups)
+		return nil, fsm.Errorf(fsm.Exhausted, "group", key.group, "cannot be stored: this node has reached its limit of metrics for %d groups", s.limits.Groups)
 	case metrics[key.metric] == 0 && len(metrics) >= s.limits.Metrics:
-		return nil, fsm.Errorf(fsm.Exhausted, "group", key.group, "has %d metrics, the most that are allowed", s.limits.Metrics)
+		return nil, fsm.Errorf(fsm.Exhausted, "group", key.group, "has reached the limit of %d metrics", s.limits.Metrics)
 	}
 	if metrics == nil {
 		metrics = map[string]int{}

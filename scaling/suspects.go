@@ -144,7 +144,7 @@ func (d *suspects) heard(q *suspect, i *fsm.Instance, by string, err error) {
 		q.since = time.Time{}
 	case q.since.IsZero():
 		q.since = q.asked
-		d.log.Warn("an instance that its own node calls unhealthy answers another node; it is not replaced for now",
+		d.log.Warn("instance is unhealthy on its own node but passes checks from another; not replacing it yet",
 			"group", i.Group, "instance", i.ID, "runs_on", i.Node, "asked_by", by, "reason", i.Reason)
 	}
 	d.met.asked(by, err)

@@ -158,7 +158,7 @@ func TestAnInstanceThatAnswersIsNotReplaced(t *testing.T) {
 			t.Errorf("the deprecated name of the gauge has %v", n)
 		}
 		e, err := scaling.Explain(c.State(), "web", time.Now(), scaling.Limits{}, spared)
-		if err != nil || e.Suspect != 1 || !strings.HasSuffix(e.Sentence, "1 unhealthy; 1 of them not replaced, because another node gets good answers") {
+		if err != nil || e.Suspect != 1 || !strings.HasSuffix(e.Sentence, "1 unhealthy; 1 of them not replaced because they pass health checks from another node") {
 			t.Errorf("got %+v, %v", e, err)
 		}
 		asked := w.questions(id)

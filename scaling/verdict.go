@@ -32,7 +32,7 @@ func (v *view) verdict() string {
 	if oneNode && v.canRunElsewhere(append(those(v.own.launched, func(i *fsm.Instance) bool { return i.NodeFault }), last)) {
 		return ""
 	}
-	reason := cmp.Or(last.UnhealthyReason, last.Reason, "no reason known")
+	reason := cmp.Or(last.UnhealthyReason, last.Reason, "reason unknown")
 	return fmt.Sprintf("%d of %d launches failed: %s", len(bad), len(bad)+len(v.own.usable), reason)
 }
 
@@ -57,4 +57,4 @@ func (v *view) oldIsIll() bool {
 	return !v.oldIsWell() && (v.old.backoff.Failures > 0 || slices.ContainsFunc(v.old.launched, sick))
 }
 
-const illAsWell = "old instances fail as well, so the new version is not judged"
+const illAsWell = "old instances are failing too, so the new version cannot be judged"

@@ -124,7 +124,7 @@ func TestScaleInSparesProtectedInstances(t *testing.T) {
 	if left := s.in(fsm.Running); len(left) != 3 || left[0].ID != list[2].ID || !p.Wake.Equal(left[2].Protection.Until) {
 		t.Fatalf("%d are left, and the next pass is at %s", len(left), p.Wake)
 	}
-	if e, _ := scaling.Explain(s.State(), "web", s.State().Time(), scaling.Limits{}, nil); !strings.Contains(e.Sentence, "3 of 0 running; 3 protected") {
+	if e, _ := scaling.Explain(s.State(), "web", s.State().Time(), scaling.Limits{}, nil); !strings.Contains(e.Sentence, "3 running (0 desired); 3 protected") {
 		t.Errorf("the group says %q", e.Sentence)
 	}
 	s.want("commands while they are protected", len(s.plan(time.Minute).Commands()), 0)

@@ -15,7 +15,7 @@ const (
 	minPacked     = packedNumbers + 4
 )
 
-var errPackedSamples = errors.New("the samples do not decode")
+var errPackedSamples = errors.New("cannot decode samples")
 
 func (m *MetricSample) names() [4]*string {
 	return [...]*string{&m.Node, &m.Group, &m.Instance, &m.Metric}

@@ -106,14 +106,14 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 		}
 		break
 	}
-	if i := running(t, nodes[0], "beat", 1, fsm.Unhealthy)[0]; i.ID != away.ID || i.Reason != "its health check failed: the queue is stuck" {
+	if i := running(t, nodes[0], "beat", 1, fsm.Unhealthy)[0]; i.ID != away.ID || i.Reason != "health check failed: the queue is stuck" {
 		t.Errorf("got %s: %q", i.ID, i.Reason)
 	}
 	if _, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), waiting[1].ID, client.Heartbeat{Status: client.HeartbeatFail}); err != nil {
 		t.Fatal(err)
 	}
 	for _, i := range running(t, nodes[0], "beat", 2, fsm.Unhealthy) {
-		if i.ID != away.ID && i.Reason != "its health check failed: the instance says so" {
+		if i.ID != away.ID && i.Reason != "health check failed: the instance says so" {
 			t.Errorf("got %s: %q", i.ID, i.Reason)
 		}
 	}
@@ -126,7 +126,7 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 	propose(t, nodes, template("none", fsm.HealthCheck{Type: fsm.CheckNone}), group("none", 3))
 	for _, i := range running(t, nodes[0], "none", 3, fsm.Healthy) {
 		_, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), i.ID, client.Heartbeat{Status: client.HeartbeatPass})
-		if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "takes no heartbeats") {
+		if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "does not accept heartbeats") {
 			t.Errorf("an instance of %s without a ttl check: %v", i.Node, err)
 		}
 	}
@@ -140,7 +140,7 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 		fsm.LaunchInstances{Group: "gone", Term: term, Launches: []fsm.Launch{{ID: "gone-1", Node: "n9"}}},
 		fsm.RemoveNode{Node: "n9"})
 	_, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), "gone-1", client.Heartbeat{Status: client.HeartbeatPass})
-	if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is lost and takes no heartbeats") {
+	if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is lost and does not accept heartbeats") {
 		t.Errorf("an instance that is lost with its node: %v", err)
 	}
 	_, err = nodes[0].Checks().Of(t.Context(), &fsm.Instance{ID: "gone-1", Node: "n9"})
@@ -178,13 +178,13 @@ func witnesses(t *testing.T, nodes []*node.Node) {
 	for _, i := range healthy { // as a node would that cannot reach its instances
 		row, _ := nodes[0].Cluster().State().Nodes.Get(i.Node)
 		propose(t, nodes, fsm.ReportInstances{Node: i.Node, NodeIncarnation: row.Incarnation, Reports: []fsm.InstanceReport{
-			{ID: i.ID, State: fsm.Running, Health: fsm.Unhealthy, Reason: "no answer in time"},
+			{ID: i.ID, State: fsm.Running, Health: fsm.Unhealthy, Reason: "timed out"},
 		}})
 	}
 	for _, n := range nodes {
 		eventually(t, "every node tells of the suspect", func() bool {
 			st, err := clientOf(t, n).GroupStatus(t.Context(), "seen")
-			return err == nil && strings.Contains(st.Explanation, "3 unhealthy; 3 of them not replaced, because another node gets good answers")
+			return err == nil && strings.Contains(st.Explanation, "3 unhealthy; 3 of them not replaced because they pass health checks from another node")
 		})
 	}
 	for i := range nodes[0].Cluster().State().InstancesOf("seen") {
@@ -194,7 +194,7 @@ func witnesses(t *testing.T, nodes []*node.Node) {
 	}
 	broken.Store(1)
 	for _, n := range nodes {
-		if by, err := n.Witness().Ask(t.Context(), healthy[0], full); by == "" || fmt.Sprint(err) != "answered 418 I'm a teapot" {
+		if by, err := n.Witness().Ask(t.Context(), healthy[0], full); by == "" || fmt.Sprint(err) != "returned 418 I'm a teapot" {
 			t.Errorf("asked by %q: %v", by, err)
 		}
 	}

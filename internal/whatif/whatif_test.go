@@ -123,7 +123,7 @@ func TestBadRequests(t *testing.T) {
 		`{"input":{"model":{"capacity":0}}}`:       "capacity",
 		`{"input":{"model":{"price":1e308}}}`:      "price",
 		`{"input":{"model":{"maxSize":99999999}}}`: "maxSize",
-		`{"input":{"model":{"startup":"99h"}}}`:    "start-up",
+		`{"input":{"model":{"startup":"99h"}}}`:    "startup time",
 		`{"input":{"model":{"warmup":"5m"}}}`:      "warm-up",
 		`{"input":{"model":{"shape":"round"}}}`:    "steps",
 	} {

@@ -38,11 +38,11 @@ func TestHealthChecks(t *testing.T) {
 	}{
 		{known, "", ""},
 		{known, "shop.Cart", ""},
-		{known, "shop.Pay", "answered NOT_SERVING"},
-		{known, "shop.New", "answered UNKNOWN"},
-		{known, "shop.Other", `its gRPC health service does not know the service "shop.Other"`},
-		{newBackendWith(t, ended), "", "answered NOT_SERVING"},
-		{newBackendWith(t, refusing{}), "", "answered gRPC status 14: datenbank: 100% überlastet"},
+		{known, "shop.Pay", "returned NOT_SERVING"},
+		{known, "shop.New", "returned UNKNOWN"},
+		{known, "shop.Other", `unknown gRPC health service name "shop.Other"`},
+		{newBackendWith(t, ended), "", "returned NOT_SERVING"},
+		{newBackendWith(t, refusing{}), "", "returned gRPC status 14: datenbank: 100% überlastet"},
 		{newBackendWith(t, nil), "", "has no gRPC health service (grpc.health.v1)"},
 	} {
 		got := ""

@@ -197,7 +197,7 @@ func (a *Agent) pass(ctx context.Context, s *fsm.State) {
 	for _, d := range a.drivers {
 		list, err := d.List(ctx)
 		if err != nil {
-			a.log.Warn("a driver cannot list its instances", "driver", d.Name(), "error", err)
+			a.log.Warn("cannot list the driver's instances", "driver", d.Name(), "error", err)
 			continue
 		}
 		for _, st := range list {
@@ -215,7 +215,7 @@ func (a *Agent) compare(ctx context.Context, s *fsm.State, d driver.Driver, st d
 		a.tell(ctx, s, st.ID, row)
 	case row == nil && a.worker(st.ID) == nil:
 		if err := d.Remove(ctx, st.ID); err != nil {
-			a.log.Warn("an ended instance cannot be removed", "instance", st.ID, "error", err)
+			a.log.Warn("cannot remove a terminated instance", "instance", st.ID, "error", err)
 		}
 	}
 }
@@ -367,7 +367,7 @@ func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.
 		return driver.LogChunk{}, failure
 	}
 	return driver.LogChunk{}, driver.Unknown(id).
-		WithHint("it has not been started yet, or its log was removed with it")
+		WithHint("it has not started yet, or it was removed along with its log")
 }
 
 // Checks returns the last health checks of an instance of this node, oldest first.
@@ -381,15 +381,15 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 		return 0, err
 	}
 	if row.State.Terminal() {
-		return 0, fsm.Errorf(fsm.Conflict, "instance", id, "is %s and takes no heartbeats", row.State)
+		return 0, fsm.Errorf(fsm.Conflict, "instance", id, "is %s and does not accept heartbeats", row.State)
 	}
 	t, err := a.cfg.Cluster.State().TemplateAt(row.Template, row.Version)
 	if err != nil {
 		return 0, err
 	}
 	if check := t.CheckOrDefault(); check.Type != fsm.CheckTTL {
-		return 0, fsm.Errorf(fsm.Conflict, "instance", id, "has a health check of type %q, which takes no heartbeats", check.Type).
-			WithHint("give template %s the healthCheck {\"type\": \"ttl\"} to have its instances send them", t.Name)
+		return 0, fsm.Errorf(fsm.Conflict, "instance", id, "has a health check of type %q, which does not accept heartbeats", check.Type).
+			WithHint("to use heartbeats, set the healthCheck of template %s to {\"type\": \"ttl\"}", t.Name)
 	}
 	if w := a.worker(id); w != nil {
 		if c := w.checks.Load(); c != nil && c.beat(ctx, failure) {
@@ -397,7 +397,7 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 			return c.spec.TTL.Std(), nil
 		}
 	}
-	return 0, fsm.Errorf(fsm.Unavailable, "instance", id, "is %s and not checked at present", row.State).
+	return 0, fsm.Errorf(fsm.Unavailable, "instance", id, "is %s and is not being health-checked", row.State).
 		WithHint("send the next heartbeat when it is due")
 }
 

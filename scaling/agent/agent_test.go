@@ -61,7 +61,7 @@ func TestOnlyEdgesOfHealthAreReported(t *testing.T) {
 		w.pass(3500 * time.Millisecond) // two checks of three, at most
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.pass(3500 * time.Millisecond)
-		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "3 health checks in a row failed: no database")
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "3 consecutive health checks failed: no database")
 		w.setSick("i1", nil)
 		w.pass(3 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
@@ -78,13 +78,13 @@ func TestAnInstanceThatIsNeverHealthyFails(t *testing.T) {
 		w.pass(6 * time.Second)
 		before := w.State().Index()
 		w.pass(23 * time.Second)
-		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unknown), "not healthy since its start: answered 500")
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unknown), "not healthy since it started: answered 500")
 		if n := w.State().Index() - before; n != 0 {
 			t.Errorf("%d entries were written while nothing changed", n)
 		}
 		w.pass(2 * time.Second)
 		row := w.want(t, "i1", fsm.Failed, fsm.Unknown)
-		if row.Reason != "was not healthy within 30s of its start: answered 500" || w.runs("i1") {
+		if row.Reason != "did not become healthy within 30s: answered 500" || w.runs("i1") {
 			t.Errorf("runs: %v, reason %q", w.runs("i1"), row.Reason)
 		}
 	})
@@ -126,7 +126,7 @@ func TestALaunchThatIsRefusedFails(t *testing.T) {
 func TestAnUnknownDriverFails(t *testing.T) {
 	inBubble(t, func(t *fsm.Template) { t.Driver = "docker" }, func(w *world) {
 		w.launchAndWait("i1")
-		wantInReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "is not on node n1")
+		wantInReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "is not available on node n1")
 	})
 }
 

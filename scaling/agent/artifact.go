@@ -32,7 +32,7 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 // fetch returns the directory of an artifact, unless the instance is given up first.
 func (w *worker) fetch(ctx context.Context, digest string) (string, error) {
 	if w.agent.cfg.Artifacts == nil {
-		return "", fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "keeps no artifacts")
+		return "", fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "does not store artifacts")
 	}
 	return whileWanted(ctx, w, func(ctx context.Context) (string, error) { return w.agent.cfg.Artifacts.Dir(ctx, digest) })
 }

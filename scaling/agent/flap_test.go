@@ -155,7 +155,7 @@ func TestFlappingIsHeldAndShown(t *testing.T) {
 		}
 		row := w.want(t, "i1", fsm.Running, fsm.Unhealthy)
 		if row.HealthReason != fsm.HealthFlapping ||
-			row.Reason != "flapping: it counts as healthy again after 1m0s without a fall; 3 health checks in a row failed: no database" {
+			row.Reason != "flapping: considered healthy again after 1m0s without a failure; 3 consecutive health checks failed: no database" {
 			t.Errorf("got %q and %q", row.HealthReason, row.Reason)
 		}
 		if n := w.State().Index() - before; n != 5 {
@@ -166,7 +166,7 @@ func TestFlappingIsHeldAndShown(t *testing.T) {
 		w.pass(30 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Unhealthy)
 		w.pass(time.Minute)
-		if row = w.want(t, "i1", fsm.Running, fsm.Healthy); row.HealthReason != "" || row.Reason != "its health check passes" {
+		if row = w.want(t, "i1", fsm.Running, fsm.Healthy); row.HealthReason != "" || row.Reason != "health check passed" {
 			t.Errorf("got %q and %q", row.HealthReason, row.Reason)
 		}
 	})
@@ -205,13 +205,13 @@ func TestHeartbeatsKeepAnInstanceHealthy(t *testing.T) {
 		w.pass(9900 * time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.pass(200 * time.Millisecond)
-		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "its health check failed: no heartbeat for 10s")
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "health check failed: no heartbeat for 10s")
 		w.beat("i1", nil)
 		w.pass(time.Millisecond)
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.beat("i1", errQueue)
 		w.pass(time.Millisecond)
-		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "its health check failed: the queue is stuck")
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "health check failed: the queue is stuck")
 	})
 }
 
@@ -263,7 +263,7 @@ func TestAnInstanceThatNeverSendsAHeartbeatFails(t *testing.T) {
 		w.pass(29 * time.Second)
 		w.want(t, "i1", fsm.Running, fsm.Unknown)
 		w.pass(2 * time.Second)
-		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "was not healthy within 30s of its start: no heartbeat for 10s")
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "did not become healthy within 30s: no heartbeat for 10s")
 	})
 }
 
@@ -283,13 +283,13 @@ func TestHeartbeatsThatAreNotTaken(t *testing.T) {
 	inBubble(t, ttl, func(w *world) {
 		w.setDelay(time.Minute)
 		w.launchAndWait("i1")
-		refused(w, "i1", fsm.Unavailable, "is starting and not checked at present")
+		refused(w, "i1", fsm.Unavailable, "is starting and is not being health-checked")
 		w.pass(time.Minute)
 		w.beat("i1", nil)
 		w.Must(fsm.StopInstances{Instances: []string{"i1"}})
 		w.pass(time.Second)
 		refused(w, "i1", fsm.Unavailable, "is draining")
 		w.pass(10 * time.Second)
-		refused(w, "i1", fsm.Conflict, "is stopped and takes no heartbeats")
+		refused(w, "i1", fsm.Conflict, "is stopped and does not accept heartbeats")
 	})
 }

@@ -71,17 +71,17 @@ func (p *prober) grpc(ctx context.Context, addr, service string) error {
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("answered %s, which is not gRPC", resp.Status)
+		return fmt.Errorf("returned %s, which is not a gRPC response", resp.Status)
 	}
 	if t := resp.Header.Get("Content-Type"); !strings.HasPrefix(t, "application/grpc") {
-		return fmt.Errorf("answered %q, which is not gRPC", clip(t, maxGRPCMessage))
+		return fmt.Errorf("returned content type %q, which is not gRPC", clip(t, maxGRPCMessage))
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxGRPCAnswer+1))
 	if err != nil {
 		return brief(ctx, err)
 	}
 	if len(body) > maxGRPCAnswer {
-		return fmt.Errorf("answered more than %d bytes", maxGRPCAnswer)
+		return fmt.Errorf("response is larger than %d bytes", maxGRPCAnswer)
 	}
 	if err := callStatus(resp, service); err != nil {
 		return err
@@ -112,7 +112,7 @@ func callStatus(resp *http.Response, service string) error {
 	case grpcOK:
 		return nil
 	case "":
-		return errors.New("answered without a gRPC status")
+		return errors.New("response has no gRPC status")
 	case grpcUnimplemented:
 		return errors.New("has no gRPC health service (grpc.health.v1)")
 	case grpcNotFound:
@@ -122,29 +122,29 @@ func callStatus(resp *http.Response, service string) error {
 		if plain, err := url.PathUnescape(text); err == nil {
 			text = plain
 		}
-		return fmt.Errorf("answered gRPC status %s: %s", clip(status, maxGRPCMessage), clip(strings.ToValidUTF8(text, "?"), maxGRPCMessage))
+		return fmt.Errorf("returned gRPC status %s: %s", clip(status, maxGRPCMessage), clip(strings.ToValidUTF8(text, "?"), maxGRPCMessage))
 	}
 }
 
 func unknownService(service string) error {
-	return fmt.Errorf("its gRPC health service does not know the service %q", service)
+	return fmt.Errorf("unknown gRPC health service name %q", service)
 }
 
 // servingOrNot reads the one message of an answer, a framed
 // HealthCheckResponse.
 func servingOrNot(body []byte, service string) error {
 	if len(body) < grpcHeader || body[0] != 0 || int(binary.BigEndian.Uint32(body[1:grpcHeader])) != len(body)-grpcHeader {
-		return errors.New("answered what is not one plain gRPC message")
+		return errors.New("response is not a single uncompressed gRPC message")
 	}
 	status := uint64(0) // as protobuf has it: a field that is not there is 0
 	for rest := body[grpcHeader:]; len(rest) > 0; {
 		number, typ, n := protowire.ConsumeTag(rest)
 		if n < 0 {
-			return errors.New("answered what is not a HealthCheckResponse")
+			return errors.New("response is not a HealthCheckResponse")
 		}
 		rest = rest[n:]
 		if n = protowire.ConsumeFieldValue(number, typ, rest); n < 0 {
-			return errors.New("answered what is not a HealthCheckResponse")
+			return errors.New("response is not a HealthCheckResponse")
 		}
 		if number == healthField && typ == protowire.VarintType {
 			status, _ = protowire.ConsumeVarint(rest)
@@ -157,9 +157,9 @@ func servingOrNot(body []byte, service string) error {
 	case name == "SERVICE_UNKNOWN":
 		return unknownService(service)
 	case known:
-		return errors.New("answered " + name)
+		return errors.New("returned " + name)
 	}
-	return fmt.Errorf("answered the unknown health %d", status)
+	return fmt.Errorf("returned unknown health status %d", status)
 }
 
 // notGRPC says in plain words that the other side speaks something else. The first
@@ -171,7 +171,7 @@ func notGRPC(err error) error {
 	seen := func(what string) bool { return strings.Contains(text, what) }
 	closed := errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.ErrUnexpectedEOF)
 	if closed || seen("frame too large") || seen("HTTP/1") || seen("client conn could not be established") {
-		return errors.New("does not speak HTTP/2, which gRPC needs, or broke the connection off")
+		return errors.New("does not support HTTP/2, which gRPC requires, or closed the connection")
 	}
 	return err
 }

@@ -94,23 +94,23 @@ func TestGRPCChecksThatCanNotSucceed(t *testing.T) {
 	tail := strings.Repeat("x", 5000)
 	for name, c := range map[string]struct{ addr, want string }{
 		"no health service":   {httpServer(t, true, fails("12", "unknown service")), "has no gRPC health service (grpc.health.v1)"},
-		"an unknown service":  {httpServer(t, true, fails("5", "unknown service")), `its gRPC health service does not know the service ""`},
-		"an error of its own": {httpServer(t, true, fails("14", "datenbank: 100%25 %C3%BCberlastet")), "answered gRPC status 14: datenbank: 100% überlastet"},
-		"a long error":        {httpServer(t, true, fails("13", tail)), "answered gRPC status 13: " + tail[:97] + "…"},
-		"HTTP/1":              {httpServer(t, false, says(good, "0")), "does not speak HTTP/2, which gRPC needs, or broke the connection off"},
-		"nothing":             {hangsUp(t), "does not speak HTTP/2, which gRPC needs, or broke the connection off"},
-		"a web page":          {httpServer(t, true, http.NotFound), "answered 404 Not Found, which is not gRPC"},
-		"another type":        {httpServer(t, true, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hi") }), `answered "text/plain; charset=utf-8", which is not gRPC`},
+		"an unknown service":  {httpServer(t, true, fails("5", "unknown service")), `unknown gRPC health service name ""`},
+		"an error of its own": {httpServer(t, true, fails("14", "datenbank: 100%25 %C3%BCberlastet")), "returned gRPC status 14: datenbank: 100% überlastet"},
+		"a long error":        {httpServer(t, true, fails("13", tail)), "returned gRPC status 13: " + tail[:97] + "…"},
+		"HTTP/1":              {httpServer(t, false, says(good, "0")), "does not support HTTP/2, which gRPC requires, or closed the connection"},
+		"nothing":             {hangsUp(t), "does not support HTTP/2, which gRPC requires, or closed the connection"},
+		"a web page":          {httpServer(t, true, http.NotFound), "returned 404 Not Found, which is not a gRPC response"},
+		"another type":        {httpServer(t, true, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hi") }), `returned content type "text/plain; charset=utf-8", which is not gRPC`},
 		"good, by hand":       {httpServer(t, true, says(good, "0")), ""},
-		"no status":           {httpServer(t, true, says(good, "")), "answered without a gRPC status"},
-		"no message":          {httpServer(t, true, says("", "0")), "answered what is not one plain gRPC message"},
-		"a compressed one":    {httpServer(t, true, says("\x01"+good[1:], "0")), "answered what is not one plain gRPC message"},
-		"two messages":        {httpServer(t, true, says(good+good, "0")), "answered what is not one plain gRPC message"},
-		"a broken message":    {httpServer(t, true, says("\x00\x00\x00\x00\x02\x08\xff", "0")), "answered what is not a HealthCheckResponse"},
-		"a message of a day":  {httpServer(t, true, says("\x00\x00\x00\x00\x00", "0")), "answered UNKNOWN"},
-		"a health of a day":   {httpServer(t, true, says("\x00\x00\x00\x00\x02\x08\x07", "0")), "answered the unknown health 7"},
+		"no status":           {httpServer(t, true, says(good, "")), "response has no gRPC status"},
+		"no message":          {httpServer(t, true, says("", "0")), "response is not a single uncompressed gRPC message"},
+		"a compressed one":    {httpServer(t, true, says("\x01"+good[1:], "0")), "response is not a single uncompressed gRPC message"},
+		"two messages":        {httpServer(t, true, says(good+good, "0")), "response is not a single uncompressed gRPC message"},
+		"a broken message":    {httpServer(t, true, says("\x00\x00\x00\x00\x02\x08\xff", "0")), "response is not a HealthCheckResponse"},
+		"a message of a day":  {httpServer(t, true, says("\x00\x00\x00\x00\x00", "0")), "returned UNKNOWN"},
+		"a health of a day":   {httpServer(t, true, says("\x00\x00\x00\x00\x02\x08\x07", "0")), "returned unknown health status 7"},
 		"an unknown field":    {httpServer(t, true, says("\x00\x00\x00\x00\x04\x10\x05\x08\x01", "0")), ""},
-		"an answer too large": {httpServer(t, true, says(good+tail, "0")), "answered more than 4096 bytes"},
+		"an answer too large": {httpServer(t, true, says(good+tail, "0")), "response is larger than 4096 bytes"},
 		"nobody":              {"127.0.0.1:1", "connection refused"},
 	} {
 		if got := ask(t, c.addr, ""); got != c.want {
@@ -133,7 +133,7 @@ func TestGRPCChecksReadNoMoreThanTheyMust(t *testing.T) {
 			}
 		}
 	})
-	if got, want := ask(t, addr, ""), fmt.Sprintf("answered more than %d bytes", 4096); got != want {
+	if got, want := ask(t, addr, ""), fmt.Sprintf("response is larger than %d bytes", 4096); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	<-ended
@@ -188,5 +188,5 @@ func TestAGRPCCheckOfAnInstance(t *testing.T) {
 	c.Must(fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 	c.becomes(t, "i1", fsm.Running, fsm.Healthy)
 	healthy.Store(false)
-	wantReason(t, c.becomes(t, "i1", fsm.Running, fsm.Unhealthy), "2 health checks in a row failed: answered NOT_SERVING")
+	wantReason(t, c.becomes(t, "i1", fsm.Running, fsm.Unhealthy), "2 consecutive health checks failed: returned NOT_SERVING")
 }

@@ -177,16 +177,16 @@ func jitter(d time.Duration) time.Duration {
 // reportHealth carries the state running as well: a change of health that
 // comes late must not touch an instance that drains already.
 func (w *worker) reportHealth(c *checker, e edge) {
-	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: "its health check passes"}
+	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: "health check passed"}
 	if e.err != nil {
-		r.Reason = fmt.Sprintf("%d health checks in a row failed: %s", c.spec.Fall, e.err.Error())
+		r.Reason = fmt.Sprintf("%d consecutive health checks failed: %s", c.spec.Fall, e.err.Error())
 	}
 	if c.spec.Fall == 1 && e.err != nil {
-		r.Reason = "its health check failed: " + e.err.Error()
+		r.Reason = "health check failed: " + e.err.Error()
 	}
 	if e.held > 0 {
 		r.HealthReason = fsm.HealthFlapping
-		r.Reason = fmt.Sprintf("flapping: it counts as healthy again after %s without a fall; %s", fsm.Duration(e.held), r.Reason)
+		r.Reason = fmt.Sprintf("flapping: considered healthy again after %s without a failure; %s", fsm.Duration(e.held), r.Reason)
 	}
 	w.flapping(e.held > 0)
 	w.agent.met.edge(e)

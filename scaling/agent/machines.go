@@ -117,7 +117,7 @@ func (m *machines) watch(ctx context.Context) {
 	for failing := false; async.Sleep(ctx, listEvery); {
 		list, err := m.Driver.List(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
-			m.agent.log.Warn("a driver cannot list its instances", "driver", m.Name(), "error", err)
+			m.agent.log.Warn("cannot list the driver's instances", "driver", m.Name(), "error", err)
 		}
 		failing = err != nil
 		l := &listing{machines: map[string]driver.Status{}, err: err}
@@ -170,7 +170,7 @@ func (m *machines) awaitAddress(ctx context.Context, w *worker) (driver.Status, 
 			w.settle(ctx, fsm.Failed, "the provisioner does not list its machine")
 		case time.Since(began) >= bootTimeout:
 			w.nodeFault = err != nil // or the provisioner works, and the version does not boot
-			w.settle(ctx, fsm.Failed, fmt.Sprintf("the provisioner gave no usable private address within %s", bootTimeout))
+			w.settle(ctx, fsm.Failed, fmt.Sprintf("the provisioner returned no usable private address within %s", bootTimeout))
 		default:
 			continue
 		}
@@ -215,12 +215,12 @@ func (m *machines) discard(ctx context.Context, st driver.Status) {
 	if st.Phase == driver.Ended {
 		err = m.Remove(ctx, st.ID)
 	} else {
-		m.agent.log.Info("ending a machine that no group wants", "instance", st.ID)
+		m.agent.log.Info("terminating a machine that belongs to no group", "instance", st.ID)
 		rule := new(fsm.Template).StopOrDefault()
 		_, err = m.Driver.Stop(ctx, st.ID, driver.StopSpec{Term: st.Term, Signal: rule.Signal, Timeout: rule.Timeout.Std()})
 	}
 	if err != nil && fsm.KindOf(err) != fsm.NotFound {
-		m.agent.log.Warn("an instance does not end", "instance", st.ID, "error", err)
+		m.agent.log.Warn("cannot stop instance", "instance", st.ID, "error", err)
 	}
 }
 

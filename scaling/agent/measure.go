@@ -45,9 +45,9 @@ func (a *Agent) measureOne(ctx context.Context, id string) {
 
 var (
 	usageLabels = []string{"group", "instance"}
-	cpuUsed     = prometheus.NewDesc("paceline_instance_cpu_percent", "CPU that an instance of this node uses, as policies see it.", usageLabels, nil)
-	memoryUsed  = prometheus.NewDesc("paceline_instance_memory_percent", "Memory that an instance of this node uses, as policies see it.", usageLabels, nil)
-	bytesUsed   = prometheus.NewDesc("paceline_instance_memory_bytes", "Resident memory of an instance of this node.", usageLabels, nil)
+	cpuUsed     = prometheus.NewDesc("paceline_instance_cpu_percent", "CPU usage of an instance on this node, as seen by scaling policies.", usageLabels, nil)
+	memoryUsed  = prometheus.NewDesc("paceline_instance_memory_percent", "Memory usage of an instance on this node, as seen by scaling policies.", usageLabels, nil)
+	bytesUsed   = prometheus.NewDesc("paceline_instance_memory_bytes", "Resident memory of an instance on this node.", usageLabels, nil)
 )
 
 // Describe implements [prometheus.Collector].

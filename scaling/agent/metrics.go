@@ -23,15 +23,15 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		edges: prometheus.NewCounterVec(prometheus.CounterOpts(opts("health_changes_total",
-			"Changes of the health of this node's instances that were reported, by what they became.")), []string{"health"}),
+			"Health changes reported for instances on this node, by new health.")), []string{"health"}),
 		flaps: prometheus.NewCounter(prometheus.CounterOpts(opts("flaps_total",
-			"Times that an instance of this node was held as unhealthy because its health changed too often."))),
+			"Times an instance on this node was held unhealthy for flapping."))),
 		flapping: prometheus.NewGauge(prometheus.GaugeOpts(opts("flapping_instances",
-			"Instances of this node that are held as unhealthy because their health changed too often."))),
+			"Instances on this node that are currently held unhealthy for flapping."))),
 		heartbeats: prometheus.NewCounter(prometheus.CounterOpts(opts("heartbeats_total",
-			"Heartbeats of instances of this node that were taken."))),
+			"Heartbeats accepted from instances on this node."))),
 		runs: prometheus.NewCounterVec(prometheus.CounterOpts(opts("runs_total",
-			"Commands that have run once on this node, by outcome.")), []string{"outcome"}),
+			"One-off commands run on this node, by outcome.")), []string{"outcome"}),
 	}
 	for _, h := range []fsm.Health{fsm.Healthy, fsm.Unhealthy} {
 		m.edges.WithLabelValues(string(h))

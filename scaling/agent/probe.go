@@ -69,7 +69,7 @@ func inTurn(ctx context.Context, slots chan struct{}, ask func(context.Context) 
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		return errors.New("too many health checks wait on this node")
+		return errors.New("too many health checks are queued on this node")
 	}
 	return ask(ctx)
 }
@@ -97,7 +97,7 @@ func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxie
 	case fsm.CheckGRPC:
 		return p.grpc(ctx, addr, c.Service)
 	}
-	return fmt.Errorf("a check of type %q does not go over the network", c.Type)
+	return fmt.Errorf("check type %q is not a network check", c.Type)
 }
 
 func (p *prober) http(ctx context.Context, url string) error {
@@ -113,7 +113,7 @@ func (p *prober) http(ctx context.Context, url string) error {
 	defer resp.Body.Close() //nolint:errcheck // only read
 	_, _ = io.CopyN(io.Discard, resp.Body, maxProbeBody)
 	if resp.StatusCode < 200 || resp.StatusCode > 399 {
-		return fmt.Errorf("answered %s", resp.Status)
+		return fmt.Errorf("returned %s", resp.Status)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error
 	defer c.Close() //nolint:errcheck // only read
 	if hold > 0 && c.SetReadDeadline(time.Now().Add(hold)) == nil {
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return errors.New("the connection was closed at once; the container must listen on 0.0.0.0:$PORT")
+			return errors.New("the connection was closed immediately; the container must listen on 0.0.0.0:$PORT")
 		}
 	}
 	return nil
@@ -136,7 +136,7 @@ func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error
 // brief says what is wrong without the layers of a network error.
 func brief(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return errors.New("no answer in time")
+		return errors.New("timed out")
 	}
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
 		err = inner

@@ -131,11 +131,11 @@ func (r *reporter) send(ctx context.Context, batch []fsm.InstanceReport, seq uin
 		case err == nil:
 			return true
 		case refused(err):
-			r.log.Warn("reports are refused; they are kept", "reports", len(batch), "error", err)
+			r.log.Warn("instance reports were rejected; keeping them to retry", "reports", len(batch), "error", err)
 			r.putBack(batch)
 			return async.Sleep(ctx, retryLast)
 		}
-		r.log.Debug("reports are sent again", "reports", len(batch), "error", err)
+		r.log.Debug("resending instance reports", "reports", len(batch), "error", err)
 		async.Sleep(ctx, wait)
 	}
 	return false

@@ -52,7 +52,7 @@ func TestAMachineThatCrashedHasLostItsProcesses(t *testing.T) {
 		w.driver.EndAll()
 		w.comeBack()
 		w.pass(time.Second)
-		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "its process was gone when the node came back")
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "the process was gone when the node restarted")
 		w.want(t, "i2", fsm.Stopped, fsm.Unknown)
 		w.onceEach()
 	})

@@ -36,7 +36,7 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 		}
 	}
 	w.exitCode = exitCode(st.Exit)
-	reason := cmp.Or(st.Reason(), "its process is gone")
+	reason := cmp.Or(st.Reason(), "the process no longer exists")
 	if w.once.First && w.exitCode != nil && *w.exitCode != 0 { // viewers read reasons, and other runs may print data
 		reason = w.reasonOf(st)
 	}

@@ -37,7 +37,7 @@ func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template
 		return nil
 	}
 	if w.agent.cfg.Secrets == nil {
-		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "has secrets, which this node cannot open")
+		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses secrets, which this node cannot decrypt")
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout) // others wait for their turn to start
 	defer cancel()
@@ -57,7 +57,7 @@ func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template
 		case use.InFile():
 			s.Files[as] = value
 		case bytes.IndexByte(value, 0) >= 0:
-			return fsm.Errorf(fsm.Invalid, "secret", use.Secret, "has a NUL byte, so it cannot be variable %s; make it a file", as)
+			return fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
 		default:
 			env[as] = strings.TrimSuffix(string(value), "\n") // a file of one line ends in one
 		}

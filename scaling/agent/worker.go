@@ -108,12 +108,12 @@ func (w *worker) obtain(ctx context.Context) (driver.Status, bool) {
 	}
 	// An earlier process of this node has claimed it, and nothing runs.
 	w.nodeFault = true
-	w.settle(ctx, w.endState(), "its process was gone when the node came back")
+	w.settle(ctx, w.endState(), "the process was gone when the node restarted")
 	return driver.Status{}, false
 }
 
 // errNotWanted says that a claimed instance was given up before its launch.
-var errNotWanted = errors.New("it was not launched yet")
+var errNotWanted = errors.New("not launched yet")
 
 // claimAndStart launches a planned instance.
 func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
@@ -164,7 +164,7 @@ func (w *worker) launch(ctx context.Context) (driver.Status, error) {
 	}
 	d, ok := w.agent.drivers[t.Driver]
 	if !ok {
-		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not on node %s", w.agent.cfg.Node)
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "driver", t.Driver, "is not available on node %s", w.agent.cfg.Node)
 	}
 	select {
 	case w.agent.starts[t.Driver] <- struct{}{}:
@@ -292,7 +292,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			w.reportHealth(c, e)
 		case <-late:
 			if err := c.lastError.Load(); err != nil {
-				w.report(fsm.InstanceReport{State: fsm.Running, Reason: "not healthy since its start: " + (*err).Error()})
+				w.report(fsm.InstanceReport{State: fsm.Running, Reason: "not healthy since it started: " + (*err).Error()})
 			}
 		case <-grace:
 			return sick, neverHealthy(c)
@@ -301,7 +301,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 }
 
 func neverHealthy(c *checker) string {
-	text := fmt.Sprintf("was not healthy within %s of its start", c.spec.Grace)
+	text := fmt.Sprintf("did not become healthy within %s", c.spec.Grace)
 	if err := c.lastError.Load(); err != nil {
 		text += ": " + (*err).Error()
 	}
@@ -318,7 +318,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	}
 	if row.State == fsm.Draining {
 		if st, ended := w.drain(ctx, exit); ended {
-			w.settle(ctx, fsm.Stopped, why+"ended while it drained: "+w.reasonOf(st))
+			w.settle(ctx, fsm.Stopped, why+"exited while draining: "+w.reasonOf(st))
 			return
 		}
 		if ctx.Err() != nil {
@@ -331,7 +331,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	switch {
 	case !ok:
 	case orphan:
-		w.agent.log.Info("ended an instance that is not wanted here any more", "instance", w.id, "end", st.Reason())
+		w.agent.log.Info("stopped an instance that is no longer assigned to this node", "instance", w.id, "end", st.Reason())
 	default:
 		w.settle(ctx, fsm.Stopped, why+w.reasonOf(st))
 	}
@@ -354,7 +354,7 @@ func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 		if ctx.Err() != nil {
 			return st, false
 		}
-		w.agent.log.Warn("an instance does not end", "instance", w.id, "error", err)
+		w.agent.log.Warn("cannot stop instance", "instance", w.id, "error", err)
 		if !async.Sleep(ctx, wait) {
 			return st, false
 		}
@@ -420,7 +420,7 @@ func (w *worker) rowOrEmpty() *fsm.Instance {
 
 // reasonOf says how an instance ended, and the last line that it wrote.
 func (w *worker) reasonOf(st driver.Status) string {
-	reason := cmp.Or(st.Reason(), "its process is gone")
+	reason := cmp.Or(st.Reason(), "the process no longer exists")
 	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
 	defer cancel()
 	c, err := w.driver.Logs(ctx, w.id, driver.LogQuery{Offset: -1, TailLines: 1, Limit: 4 << 10})

@@ -147,13 +147,13 @@ func TestErrors(t *testing.T) {
 	m, load := byHour(1)
 	for want, err := range map[string]error{
 		"use lines or steps": errOf(backtest.NewLoad(monday, day, []float64{1, 1}, "curves")),
-		"whole seconds":      errOf(backtest.NewLoad(monday, 0, []float64{1, 1}, backtest.Lines)),
+		"whole number of":    errOf(backtest.NewLoad(monday, 0, []float64{1, 1}, backtest.Lines)),
 		"at least 2":         errOf(backtest.NewLoad(monday, day, nil, backtest.Lines)),
 		"more than 92 days":  errOf(backtest.NewLoad(monday, day, make([]float64, 94), backtest.Lines)),
 		"sample 2 is NaN":    errOf(backtest.NewLoad(monday, day, []float64{1, math.NaN()}, backtest.Lines)),
 		"use one of aws":     errOf(backtest.Peer("azure", 0.7)),
 		"at most 1":          errOf(backtest.Peer("hpa", 70)),
-		"cannot work out":    errOf(backtest.Policies(fsm.Basis{Policies: []*fsm.Policy{&target}}, "jobs")),
+		"cannot derive":      errOf(backtest.Policies(fsm.Basis{Policies: []*fsm.Policy{&target}}, "jobs")),
 		"capacity":           errOf(backtest.Run(t.Context(), backtest.Model{}, load, fixed(1))),
 		"warm-up":            errOf(backtest.Run(t.Context(), m, backtest.Load{}, fixed(1))),
 	} {

@@ -29,13 +29,13 @@ type Load struct {
 func NewLoad(start time.Time, step time.Duration, samples []float64, shape Shape) (Load, error) {
 	switch {
 	case shape != Lines && shape != Steps:
-		return Load{}, fmt.Errorf("shape %q does not exist; use %s or %s", shape, Lines, Steps)
+		return Load{}, fmt.Errorf("unknown shape %q; use %s or %s", shape, Lines, Steps)
 	case step < time.Second || step%time.Second != 0:
-		return Load{}, fmt.Errorf("samples are %s apart; they must be whole seconds apart", step)
+		return Load{}, fmt.Errorf("samples are %s apart; the interval must be a whole number of seconds", step)
 	case len(samples) < 2:
 		return Load{}, fmt.Errorf("a backtest needs at least 2 samples, not %d", len(samples))
 	case len(samples)-1 > int(MaxSpan/step):
-		return Load{}, fmt.Errorf("the samples span more than %.0f days; use a part of them", MaxSpan.Hours()/24)
+		return Load{}, fmt.Errorf("the samples span more than %.0f days; use a shorter range", MaxSpan.Hours()/24)
 	}
 	for i, v := range samples {
 		if !(v >= 0 && v <= 1e30) {

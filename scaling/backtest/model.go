@@ -38,17 +38,17 @@ func DefaultModel() Model {
 func (m Model) Validate() error {
 	switch {
 	case !(m.Capacity > 0) || math.IsInf(m.Capacity, 0):
-		return fmt.Errorf("the capacity of an instance is %v; it must be a number above 0", m.Capacity)
+		return fmt.Errorf("the capacity per instance is %v; it must be a number above 0", m.Capacity)
 	case !(m.TrueShare > 0 && m.TrueShare <= 100):
-		return fmt.Errorf("the true share of the capacity is %v; it must be above 0 and at most 100, such as 0.8", m.TrueShare)
+		return fmt.Errorf("the actual fraction of the capacity is %v; it must be above 0 and at most 100, such as 0.8", m.TrueShare)
 	case m.ServiceTime <= 0 || m.Objective <= m.ServiceTime:
 		return fmt.Errorf("the service time is %s; it must be above 0 and below the objective of %s", m.ServiceTime, m.Objective)
 	case min(m.Timeout, m.Startup, m.Drain) < 0 || max(m.Timeout, m.Startup, m.Drain) > time.Hour:
-		return errors.New("the timeout, the start-up time and the drain time must each be from 0s to 1h")
+		return errors.New("the timeout, startup time and drain time must each be between 0s and 1h")
 	case m.MinSize < 0 || m.MaxSize < max(m.MinSize, 1):
-		return fmt.Errorf("the sizes are %d to %d; the maximum must be at least 1, and the minimum from 0 to the maximum", m.MinSize, m.MaxSize)
+		return fmt.Errorf("the size range is %d to %d; the maximum must be at least 1, and the minimum between 0 and the maximum", m.MinSize, m.MaxSize)
 	case !(m.Missing >= 0 && m.Missing < 1):
-		return fmt.Errorf("the share of missing samples is %v; it must be at least 0 and below 1", m.Missing)
+		return fmt.Errorf("the fraction of missing samples is %v; it must be at least 0 and below 1", m.Missing)
 	case m.Warmup < 0 || m.Points < 0:
 		return errors.New("the warm-up and the number of points must not be negative")
 	}

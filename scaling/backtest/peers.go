@@ -32,7 +32,7 @@ func Peers() []string { return slices.Sorted(maps.Keys(peers)) }
 func Peer(name string, target float64) (Scaler, error) {
 	p, ok := peers[name]
 	if !ok {
-		return Scaler{}, fmt.Errorf("there is no model of %q; use one of %s", name, strings.Join(Peers(), ", "))
+		return Scaler{}, fmt.Errorf("unknown autoscaler model %q; use one of %s", name, strings.Join(Peers(), ", "))
 	}
 	if !(target > 0 && target <= 1) {
 		return Scaler{}, fmt.Errorf("the target of %s is %v; it must be above 0 and at most 1", name, target)

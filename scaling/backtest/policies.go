@@ -37,7 +37,7 @@ func Policies(b fsm.Basis, metric string) (Scaler, error) {
 		}
 		if p.Schedule == nil && !slices.Contains(metrics, p.Metric) {
 			if metric != "requests" || derived[p.Metric] == nil {
-				return Scaler{}, fmt.Errorf("policy %q uses %s, which a backtest on %s cannot work out; switch the policy off for the backtest", p.Name, p.Metric, metric)
+				return Scaler{}, fmt.Errorf("policy %q uses %s, which a backtest on %s cannot derive; disable the policy for the backtest", p.Name, p.Metric, metric)
 			}
 			metrics = append(metrics, p.Metric)
 		}

@@ -11,7 +11,7 @@ func Run(ctx context.Context, m Model, load Load, scaler Scaler) (Result, error)
 		return Result{}, err
 	}
 	if seconds(m.Warmup) >= len(load.PerSecond) {
-		return Result{}, fmt.Errorf("the load of %ds ends within the warm-up of %s; shorten the warm-up", len(load.PerSecond), m.Warmup)
+		return Result{}, fmt.Errorf("the load lasts %ds, no longer than the warm-up of %s; shorten the warm-up", len(load.PerSecond), m.Warmup)
 	}
 	clamp := func(size int) int { return min(max(size, m.MinSize), m.MaxSize) }
 	g := &group{Model: m, load: load, size: ceil(float64(load.PerSecond[0]) / (0.7 * m.Capacity))}

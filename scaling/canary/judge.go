@@ -67,18 +67,18 @@ func Judge(t *Tally, old string) Verdict {
 	ejected := hasUnexplainedEjection(t, errs)
 	n, requests := v.Canary.Requests, min(v.Canary.Requests, v.Baseline.Requests)
 
-	const worse = "worse than %s with 99 %% certainty after %d requests: %s"
+	const worse = "worse than %s with 99 %% confidence after %d requests: %s"
 	switch {
 	case t.Canary.Outages > 0 && t.Baseline.Outages+t.Baseline.Ejections == 0:
 		return say(Failing, "ejected after %d requests: it refused connections or hung, and %s did not", n, old)
 	case errs.provesHarm(errorMargin, errorOdds):
 		return say(Failing, worse, old, n, "more errors")
 	case ejected && (t.Canary.Ejections >= maxEjections || errs.odds() >= errorOdds):
-		return say(Failing, "ejected after %d requests: it failed many times in a row, and %s did not", n, old)
+		return say(Failing, "ejected after %d requests: it failed repeatedly, and %s did not", n, old)
 	case clientErrs.provesHarm(clientErrorMargin, clientErrorOdds):
-		return say(Failing, worse, old, n, "more 4xx answers")
+		return say(Failing, worse, old, n, "more 4xx responses")
 	case slow:
-		return say(Slow, worse, old, n, "slower answers")
+		return say(Slow, worse, old, n, "slower responses")
 	case n >= minRequests && requests < minRequests:
 		return say(Undecided, "too few requests to %s to judge: %d of %d", old, requests, minRequests)
 	case n < minRequests:
@@ -86,17 +86,17 @@ func Judge(t *Tally, old string) Verdict {
 	case errs.cohorts() < minCohorts:
 		return say(Undecided, "too few sessions to judge: about %d of %d", errs.cohorts(), minCohorts)
 	case ejected:
-		return say(Undecided, "may be worse than %s: it was ejected for failures in a row", old)
+		return say(Undecided, "may be worse than %s: ejected for consecutive failures", old)
 	case errs.leansToHarm(errorMargin):
-		return say(Undecided, "may be worse than %s: more errors, not yet certain", old)
+		return say(Undecided, "may be worse than %s: more errors, not yet conclusive", old)
 	case clientErrs.leansToHarm(clientErrorMargin):
-		return say(Undecided, "may be worse than %s: more 4xx answers, not yet certain", old)
+		return say(Undecided, "may be worse than %s: more 4xx responses, not yet conclusive", old)
 	case leansSlow:
-		return say(Undecided, "may be worse than %s: slower answers, not yet certain", old)
+		return say(Undecided, "may be worse than %s: slower responses, not yet conclusive", old)
 	case errs.canary.rate()+clientErrs.canary.rate() > 0.5:
 		return say(Undecided, "cannot judge: most requests fail, and %s does no better", old)
 	case errs.mayHideHarm() || clientErrs.mayHideHarm():
-		return say(Undecided, "too few requests to judge: %d do not rule out more failures than %s has", n, old)
+		return say(Undecided, "too few requests to judge: %d cannot rule out a higher failure rate than %s", n, old)
 	}
 	v.Outcome = Sound
 	return v

@@ -189,7 +189,7 @@ var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)
 // CheckID refuses an instance id that could not be a file name of its own.
 func CheckID(id string) error {
 	if !idPattern.MatchString(id) {
-		return fsm.Errorf(fsm.Invalid, "instance", id, "is not an instance id: letters, digits, - and _, at most 64")
+		return fsm.Errorf(fsm.Invalid, "instance", id, "is not a valid instance ID: use at most 64 letters, digits, - and _")
 	}
 	return nil
 }
@@ -203,8 +203,8 @@ func Unknown(id string) *fsm.Error {
 // the same instance: a deposed leader ordered it.
 func Fence(id string, term, seen uint64) error {
 	if term < seen {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "was ordered about by term %d already; this order is of term %d", seen, term).
-			WithHint("the order comes from a leader that has been replaced; nothing was done")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "has already received a command from term %d; this command is from term %d", seen, term).
+			WithHint("the command came from a former leader and was ignored")
 	}
 	return nil
 }

@@ -16,8 +16,8 @@ func TestReasonReadsLikeASentence(t *testing.T) {
 	}{
 		{driver.Exit{Known: true, Code: 1, At: begin.Add(3214 * time.Millisecond)}, "exit status 1 after 3.2s"},
 		{driver.Exit{Known: true, At: begin.Add(12345 * time.Microsecond)}, "exit status 0 after 12ms"},
-		{driver.Exit{Known: true, Signal: "KILL", Note: "out of memory", At: begin.Add(90*time.Second + 1)}, "was killed by signal KILL after 1m30s (out of memory)"},
-		{driver.Exit{At: begin.Add(time.Second)}, "ended, how is not known, after 1s"},
+		{driver.Exit{Known: true, Signal: "KILL", Note: "out of memory", At: begin.Add(90*time.Second + 1)}, "killed by signal KILL after 1m30s (out of memory)"},
+		{driver.Exit{At: begin.Add(time.Second)}, "exited with unknown status after 1s"},
 	} {
 		s := driver.Status{StartedAt: begin, Exit: &c.exit}
 		if got := s.Reason(); got != c.want {

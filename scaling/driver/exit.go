@@ -32,10 +32,10 @@ func (s Status) Reason() string {
 		return ""
 	}
 	e := *s.Exit
-	text := "ended, how is not known,"
+	text := "exited with unknown status"
 	switch {
 	case e.Signal != "":
-		text = "was killed by signal " + e.Signal
+		text = "killed by signal " + e.Signal
 	case e.Known:
 		text = fmt.Sprintf("exit status %d", e.Code)
 	}

@@ -42,11 +42,11 @@ func (p *Ports) Take(fixed int) (int, error) {
 		err := p.free(fixed)
 		if errors.Is(err, os.ErrPermission) {
 			return 0, fsm.Errorf(fsm.Forbidden, "port", strconv.Itoa(fixed),
-				"needs CAP_NET_BIND_SERVICE, which this node does not have; grant it, or leave networking.port out and listen on $PORT")
+				"requires CAP_NET_BIND_SERVICE, which this node lacks; grant it, or omit networking.port and listen on $PORT")
 		}
 		if err != nil || !p.hold(fixed) {
 			return 0, fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(fixed), "is in use on %s", p.host).
-				WithHint("leave networking.port out and listen on $PORT, or run at most one instance of the template on a node")
+				WithHint("omit networking.port and listen on $PORT, or run at most one instance of the template per node")
 		}
 		return fixed, nil
 	}
@@ -58,7 +58,7 @@ func (p *Ports) Take(fixed int) (int, error) {
 			return port, nil
 		}
 	}
-	return 0, fsm.Errorf(fsm.Exhausted, "port", "", "none of %d to %d on %s is free", p.min, p.max, p.host).
+	return 0, fsm.Errorf(fsm.Exhausted, "port", "", "no free port in the range %d to %d on %s", p.min, p.max, p.host).
 		WithHint("give the node a larger range of instance ports")
 }
 

@@ -69,14 +69,14 @@ func ReadCSV(r io.Reader) (*Series, error) {
 			return p.finish()
 		}
 		if bad, ok := errors.AsType[*csv.ParseError](err); ok {
-			return nil, badFile("has an error in line %d: %v", bad.Line, bad.Err)
+			return nil, badFile("has an error on line %d: %v", bad.Line, bad.Err)
 		}
 		if err != nil {
 			return nil, badFile("cannot be read: %v", err)
 		}
 		if err := take(fields); err != nil {
 			line, _ := in.FieldPos(0)
-			return nil, badFile("has an error in line %d: %v", line, err)
+			return nil, badFile("has an error on line %d: %v", line, err)
 		}
 	}
 }
@@ -102,10 +102,10 @@ func (b *boundedText) Read(p []byte) (int, error) {
 		}
 	}
 	if b.total += n; b.total > MaxCSVBytes {
-		return 0, fmt.Errorf("it has more than %d MiB; use a part of it, or longer steps", MaxCSVBytes>>20)
+		return 0, fmt.Errorf("it is larger than %d MiB; use a shorter range or a longer interval", MaxCSVBytes>>20)
 	}
 	if b.line > maxLine {
-		return 0, fmt.Errorf("it has a line of more than %d KiB; %s", maxLine>>10, columnsHint)
+		return 0, fmt.Errorf("it has a line longer than %d KiB; %s", maxLine>>10, columnsHint)
 	}
 	return n, err
 }
@@ -134,7 +134,7 @@ func (p *parser) header(fields []string) error {
 		}
 	}
 	if len(metrics) > maxMetrics {
-		return fmt.Errorf("it names %d metrics; at most %d are allowed", len(metrics), maxMetrics)
+		return fmt.Errorf("it has %d metrics; at most %d are allowed", len(metrics), maxMetrics)
 	}
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		p.series.Metrics = append(p.series.Metrics, Metric{Name: name})
@@ -143,7 +143,7 @@ func (p *parser) header(fields []string) error {
 	for k, name := range given {
 		c := slices.Index(names, name)
 		if c < 0 {
-			return fmt.Errorf("column %.60q is not known; %s", name, columnsHint)
+			return fmt.Errorf("unknown column %.60q; %s", name, columnsHint)
 		}
 		if slices.Contains(given[:k], name) {
 			return fmt.Errorf("column %q appears twice; remove one", name)
@@ -155,7 +155,7 @@ func (p *parser) header(fields []string) error {
 
 func (p *parser) row(fields []string) error {
 	if most := min(maxRows, maxValues/(2+3*len(p.series.Metrics))); p.rows == most {
-		return fmt.Errorf("at most %d rows are allowed; use a part of the file, or longer steps", most)
+		return fmt.Errorf("at most %d rows are allowed; use a shorter range or a longer interval", most)
 	}
 	at, err := p.parseTime(fields[0])
 	if err != nil {
@@ -165,20 +165,20 @@ func (p *parser) row(fields []string) error {
 	case p.rows == 0:
 		p.series.Start = at
 	case step <= 0:
-		return fmt.Errorf("%.40s is not later than the row before; sort the rows by time", fields[0])
+		return fmt.Errorf("%.40s is not later than the previous row; sort the rows by time", fields[0])
 	case p.rows == 1 && (step > maxStep || step%time.Second != 0):
-		return fmt.Errorf("the rows are %s apart; they must be whole seconds apart, an hour at most", step)
+		return fmt.Errorf("the rows are %s apart; the interval must be a whole number of seconds, at most 1h", step)
 	case p.rows == 1:
 		p.series.Step = step
 	case step != p.series.Step:
-		return fmt.Errorf("it is %s after the row before, but earlier rows are %s apart; write a gap as rows with empty values", step, p.series.Step)
+		return fmt.Errorf("it is %s after the previous row, but earlier rows are %s apart; fill gaps with rows of empty values", step, p.series.Step)
 	}
 	p.rows, p.last = p.rows+1, at
 	for c, field := range fields[1:] {
 		v := math.NaN()
 		if field != "" {
 			if v, err = strconv.ParseFloat(field, 64); err != nil || !isLoad(v) {
-				return fmt.Errorf("%.40q is not a number from 0 to 1e30; leave a value empty if it is not known", field)
+				return fmt.Errorf("%.40q is not a number from 0 to 1e30; leave unknown values empty", field)
 			}
 		}
 		*p.columns[c] = append(*p.columns[c], v)

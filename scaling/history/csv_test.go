@@ -37,16 +37,16 @@ func TestBadCSV(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                             "at least 2 rows",
 		"date,x\n":                     "the first column is",
-		"time,peak(x)\n":               `column "peak(x)" is not known`,
+		"time,peak(x)\n":               `unknown column "peak(x)"`,
 		"time,x,x\n":                   "appears twice",
 		"time,x\ntoday,1\n":            "is not a time",
 		head + "5,1\n15,1\n":           "line 4: it is 10s after",
 		head + "5,1\n3,1\n":            "sort the rows",
-		head + "7200,1\n":              "an hour at most",
+		head + "7200,1\n":              "at most 1h",
 		head + "5,NaN\n":               "is not a number",
 		head + "5,-1\n":                "is not a number",
 		head + "5,1,2\n":               "line 3: wrong number of fields",
-		strings.Repeat(",", 1e5):       "a line of more than",
+		strings.Repeat(",", 1e5):       "a line longer than",
 		strings.Repeat("\"\n\",", 1e4): "the CSV file",
 	} {
 		refused(strings.NewReader(text), want)

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	errDamaged = errors.New("the file is damaged")
-	errClosed  = errors.New("the node is stopping")
+	errDamaged = errors.New("the file is corrupt")
+	errClosed  = errors.New("the node is shutting down")
 
 	summariesBucket = []byte("summaries")
 )
@@ -116,7 +116,7 @@ func (r row) putInto(b *bbolt.Bucket) error {
 func verified(key, stored []byte) row {
 	r := row{key, stored[8:]}
 	if r.checksum() != binary.BigEndian.Uint64(stored) {
-		panic("a row has a wrong checksum")
+		panic("row checksum mismatch")
 	}
 	return r
 }

@@ -32,7 +32,7 @@ const (
 	partCount = 64
 )
 
-var errBadAnswer = errors.New("the answer is malformed")
+var errBadAnswer = errors.New("malformed response")
 
 // request asks for the summaries of all periods, unless it has a field.
 type request struct {
@@ -214,7 +214,7 @@ func (f *filler) pass(ctx context.Context, nodes []string) (failed int) {
 		if err := f.fillFrom(ctx, node); err != nil {
 			failed++
 			f.store.metrics.failures.WithLabelValues("peer").Inc()
-			f.store.cfg.Log.Debug("the history could not be compared", "with", node, "error", err)
+			f.store.cfg.Log.Debug("cannot compare scaling history with peer", "with", node, "error", err)
 		}
 	}
 	return failed

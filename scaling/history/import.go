@@ -39,7 +39,7 @@ func (s *Store) Import(ctx context.Context, g *fsm.Group, series *Series) (Impor
 		names = append(names, m.Name)
 	}
 	if b.len() == 0 {
-		return Imported{}, badFile("has no value within the last %d days; older ones are not kept", MinutesKept/day)
+		return Imported{}, badFile("has no values in the last %d days; older values are not kept", MinutesKept/day)
 	}
 	err := s.read(ctx, func(t txn) error {
 		names = append(names[1:], s.windowOf(minuteTier, time.Time{}, time.Time{}).metrics(t, prefix)...)
@@ -50,7 +50,7 @@ func (s *Store) Import(ctx context.Context, g *fsm.Group, series *Series) (Impor
 	}
 	// Without this limit, imports into one group could push out the history of all others.
 	if slices.Sort(names); len(slices.Compact(names)) > maxMetrics {
-		return Imported{}, badFile("would give group %s more than %d metrics; leave some columns out", g.Name, maxMetrics)
+		return Imported{}, badFile("would give group %s more than %d metrics; remove some columns", g.Name, maxMetrics)
 	}
 	if err := s.write(b); err != nil {
 		return Imported{}, err

@@ -22,8 +22,8 @@ func (s *Store) read(ctx context.Context, do func(txn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readPatience)
 	defer cancel()
 	if !s.cfg.Cluster.Confirmed() || !s.filler.await(ctx, s.lastGap()) {
-		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "has not yet completed its history from the other nodes").
-			WithHint("try again shortly, or ask another node")
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is still fetching history from other nodes").
+			WithHint("try again shortly, or use another node")
 	}
 	if err := s.writePending(); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (w window) metrics(t txn, prefix string) []string {
 func (s *Store) Series(ctx context.Context, g *fsm.Group, q Query) (out *Series, err error) {
 	of, ok := map[time.Duration]tier{FineStep: fineTier, MinuteStep: minuteTier}[cmp.Or(q.Step, MinuteStep)]
 	if !ok {
-		return nil, fsm.Errorf(fsm.Invalid, "history", g.Name, "has steps of 10s and of 1m, not of %s", q.Step)
+		return nil, fsm.Errorf(fsm.Invalid, "history", g.Name, "is available in steps of 10s or 1m, not %s", q.Step)
 	}
 	w := s.windowOf(of, q.From, q.To)
 	err = s.read(ctx, func(t txn) (err error) {
@@ -96,7 +96,7 @@ func (s *Store) Series(ctx context.Context, g *fsm.Group, q Query) (out *Series,
 		return err
 	})
 	if err == nil && out == nil {
-		err = fsm.Errorf(fsm.Invalid, "history", g.Name, "has more than %d metrics; name those that you want", maxMetrics)
+		err = fsm.Errorf(fsm.Invalid, "history", g.Name, "has more than %d metrics; select the ones you need", maxMetrics)
 	}
 	return out, err
 }

@@ -101,7 +101,7 @@ func (r *recorder) recordDecision(state *fsm.State, d *fsm.Decision) {
 	}
 	value, err := encodeDecision(d)
 	if err != nil {
-		r.store.cfg.Log.Error("a decision cannot be encoded", "group", d.Group, "error", err)
+		r.store.cfg.Log.Error("cannot encode scaling decision", "group", d.Group, "error", err)
 		return
 	}
 	r.store.hold(func(b batch) { b.decisions[addressOf(prefix, d)] = value })

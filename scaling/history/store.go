@@ -107,7 +107,7 @@ func (s *Store) Run(ctx context.Context) {
 	loops.Wait()
 	s.flush()
 	if err := s.file.close(); err != nil {
-		s.cfg.Log.Warn("the history could not be closed", "error", err)
+		s.cfg.Log.Warn("cannot close scaling history", "error", err)
 	}
 }
 
@@ -132,7 +132,7 @@ func (s *Store) hold(add func(batch)) {
 // flush writes the rows that wait, and logs a failure.
 func (s *Store) flush() {
 	if err := s.writePending(); err != nil {
-		s.cfg.Log.Warn("the history cannot be written; the gap is filled from other nodes later", "error", err)
+		s.cfg.Log.Warn("cannot write scaling history; the gap will be filled from other nodes", "error", err)
 	}
 }
 
@@ -210,7 +210,7 @@ func (s *Store) checkSpace() error {
 		return nil
 	}
 	if free, err := s.cfg.Free(); err == nil && free < reserve {
-		return fmt.Errorf("the disk has %d MiB free, and the last %d are left to the log", free>>20, reserve>>20)
+		return fmt.Errorf("the disk has %d MiB free, and the last %d MiB are reserved for the Raft log", free>>20, reserve>>20)
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (s *Store) transact(how access, do func(txn) error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, errDamaged):
-		s.cfg.Log.Error("the history is set aside, and fetched from other nodes", "file", s.file.path, "error", err)
+		s.cfg.Log.Error("scaling history is corrupt; moving it aside and fetching it from other nodes", "file", s.file.path, "error", err)
 		s.metrics.failures.WithLabelValues("damage").Inc()
 		s.filler.noteGap()
 	default:
@@ -262,5 +262,5 @@ func (s *Store) transact(how access, do func(txn) error) error {
 }
 
 func (s *Store) unavailable(err error) error {
-	return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot use its history: %v", err).WithHint("ask another node")
+	return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot use its history: %v", err).WithHint("try another node")
 }

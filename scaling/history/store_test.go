@@ -204,7 +204,7 @@ func TestImport(t *testing.T) {
 		w.mustImport(b, "t_seconds,requests\n0,2\n5,6\n10,1\n15,1\n")
 		for csv, want := range map[string]string{
 			"time,x\n2000-01-01T00:00:00Z,1\n2000-01-01T01:00:00Z,1": "ends in the future",
-			"time,x\n1960-01-01T00:00:00Z,1\n1960-01-01T01:00:00Z,1": "no value within the last 15 days",
+			"time,x\n1960-01-01T00:00:00Z,1\n1960-01-01T01:00:00Z,1": "no values in the last 15 days",
 		} {
 			if err := w.tryImport(a, csv); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)

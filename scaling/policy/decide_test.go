@@ -133,15 +133,15 @@ func TestDecide(t *testing.T) {
 		}, {
 			name: "no sample, no change, and it says so",
 			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Breaches: 3},
-			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no change: up: no sample of cpu",
+			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no change: up: no cpu sample",
 		}, {
 			name: "NaN is no sample",
 			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.NaN())},
-			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value of cpu",
+			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value for cpu",
 		}, {
 			name: "infinity is no sample",
 			in:   inputs{Group: web(3), Policies: []*fsm.Policy{up(1, 2)}, Metrics: cpu(math.Inf(1))},
-			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value of cpu",
+			to:   3, verdicts: []fsm.Verdict{fsm.VerdictNoData}, says: "no value for cpu",
 		}, {
 			name: "disabled",
 			in:   inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) { p.Enabled = &off })}, Metrics: cpu(99)},
@@ -185,7 +185,7 @@ func TestDecide(t *testing.T) {
 		}, {
 			name: "no policy",
 			in:   inputs{Group: web(3), Metrics: cpu(99)},
-			to:   3, says: "the group has no policy",
+			to:   3, says: "the group has no enabled policy",
 		},
 	} {
 		t.Run(c.name, c.check)
@@ -203,14 +203,14 @@ func TestCooldowns(t *testing.T) {
 					p.Cooldown, p.LastTriggeredAt = fsm.Duration(time.Minute), noon.Add(-time.Hour)
 				})}, Metrics: cpu(1),
 			},
-			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 42s since the group's last change of size",
+			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 42s after the group's last resize",
 		}, {
 			name: "to shrink, cooldown since the group was created",
 			in: inputs{
 				Group:    edited(web(10), func(g *fsm.Group) { g.CreatedAt = noon.Add(-5 * time.Second) }),
 				Policies: []*fsm.Policy{edited(down(1, 1), func(p *fsm.Policy) { p.Cooldown = fsm.Duration(time.Minute) })}, Metrics: cpu(1),
 			},
-			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 55s since the group's last change of size",
+			to: 10, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 55s after the group's last resize",
 		}, {
 			name: "to grow, no cooldown since somebody else's change",
 			in: inputs{
@@ -232,7 +232,7 @@ func TestCooldowns(t *testing.T) {
 			in: inputs{Group: web(3), Policies: []*fsm.Policy{edited(up(1, 2), func(p *fsm.Policy) {
 				p.Cooldown, p.LastTriggeredAt = fsm.Duration(time.Minute), noon.Add(-59*time.Second)
 			})}, Metrics: cpu(99)},
-			to: 3, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 1s since the policy's last change",
+			to: 3, verdicts: []fsm.Verdict{fsm.VerdictCooldown}, says: "cooldown for another 1s after the policy's last change",
 		}, {
 			name: "cooldown over",
 			in: inputs{

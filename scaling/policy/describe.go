@@ -64,7 +64,7 @@ func (d *decider) reason() string {
 	}
 	p := d.tellingPolicy()
 	if p == nil {
-		return text + "the group has no policy that is on"
+		return text + "the group has no enabled policy"
 	}
 	text += p.Name + ": " + d.findingText(p)
 	for _, c := range d.Clamps {
@@ -99,7 +99,7 @@ func (d *decider) findingText(p *fsm.Policy) string {
 	r, ok := readingFor(p, &d.Observation)
 	switch {
 	case f.Verdict == "":
-		return "is new or has changed, and counts from the next evaluation"
+		return "new or changed; takes effect at the next evaluation"
 	case f.Verdict == fsm.VerdictDisabled:
 		return "the policy is disabled"
 	case f.Verdict == fsm.VerdictSuspended:
@@ -111,35 +111,64 @@ func (d *decider) findingText(p *fsm.Policy) string {
 	case p.IsStep():
 		return d.stepText(p, f, r.Value)
 	}
-	text := amount(p.Metric, r.Total)
+	return d.needText(p, f, r.Total)
+}
+
+// needText says how many instances a load needs, with the details in parentheses.
+func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
+	var notes []string
 	if w, ok := d.Reading("waiting"); ok && p.Metric == "requests" && w.Total >= 1 {
-		text += fmt.Sprintf(" and %.0f that wait", w.Total)
+		notes = append(notes, fmt.Sprintf("%.0f queued", w.Total))
 	}
-	if expected, ok := d.Forecast(p.Name); ok {
-		text += fmt.Sprintf(", up to %s expected within %s", number(expected), span(d.Horizon()))
+	expected, hasForecast := d.Forecast(p.Name)
+	if hasForecast {
+		notes = append(notes, fmt.Sprintf("up to %s expected within %s", number(rounded(expected)), span(d.Horizon())))
 	} else if p.Type == fsm.PolicyPredictive {
-		text += " (no forecast does better yet)"
+		notes = append(notes, "no useful forecast yet")
 	}
-	work := ceil(f.Load / d.capacity(p))
-	text += fmt.Sprintf("; smoothed and with a reserve %s, work for %d", number(f.Load), work)
-	if _, expects := d.Forecast(p.Name); r.Total == 0 && f.Load > 0 && !expects {
-		text += fmt.Sprintf(" (the reserve ends after %s without load)", span(fsm.RecentSamples*d.Interval.Std()))
+	if load := number(rounded(f.Load)); load != number(rounded(total)) {
+		notes = append(notes, "sized for "+load)
 	}
-	if work != f.Size {
-		text += fmt.Sprintf(", too close to change from %d (tolerance)", f.Size)
+	if total == 0 && f.Load > 0 && !hasForecast {
+		notes = append(notes, fmt.Sprintf("headroom ends after %s without load", span(fsm.RecentSamples*d.Interval.Std())))
+	}
+
+	verb, unit := "needs", "instances"
+	if p.Metric == "requests" {
+		verb = "need"
+	}
+	need := ceil(f.Load / d.capacity(p))
+	if need == 1 {
+		unit = "instance"
+	}
+
+	text := fmt.Sprintf("%s with headroom %s %d %s", amount(p.Metric, rounded(total)), verb, need, unit)
+	if len(notes) > 0 {
+		text += " (" + strings.Join(notes, "; ") + ")"
+	}
+	if need != f.Size {
+		text += fmt.Sprintf(", too close to %d to change (tolerance)", f.Size)
 	}
 	return text
 }
 
+// rounded drops the fraction of a load that is large enough to do without it.
+func rounded(load float64) float64 {
+	if load < 10 {
+		return load
+	}
+	return math.Round(load)
+}
+
 func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) string {
-	text := fmt.Sprintf("no sample of %s in this evaluation; it is needed every %s", p.Metric, d.Interval)
+	text := fmt.Sprintf("no %s sample in this evaluation; one is needed every %s", p.Metric, d.Interval)
 	switch {
 	case r.Metric != "":
-		text = fmt.Sprintf("no value of %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
+		text = fmt.Sprintf("no value for %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
 	case d.From == 0 && fsm.IsBuiltin(p.Metric):
-		return fmt.Sprintf("no sample of %s, because the group has no instance", p.Metric)
+		return fmt.Sprintf("no %s sample because the group has no instances", p.Metric)
 	case p.Metric == "requests":
-		text = "no sample of requests; it is measured only for a group with a route"
+		text = "no requests sample; requests are measured only for groups with a route"
 	case !fsm.IsBuiltin(p.Metric):
 		var builtin []string
 		for _, m := range fsm.BuiltinMetrics() {
@@ -149,9 +178,9 @@ func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) strin
 	}
 	switch since := time.Unix(f.Since, 0); {
 	case f.Proposes():
-		text += fmt.Sprintf("; after %s without one it proposes its fallback, %d", span(d.At.Sub(since).Truncate(time.Second)), f.Size)
+		text += fmt.Sprintf("; after %s without data, proposes its fallback size of %d", span(d.At.Sub(since).Truncate(time.Second)), f.Size)
 	case p.Fallback != nil && f.Since != 0:
-		text += fmt.Sprintf("; its fallback, %d, follows in %s", p.Fallback.Size, d.until(since.Add(p.Fallback.AfterOrDefault())))
+		text += fmt.Sprintf("; its fallback size of %d applies in %s", p.Fallback.Size, d.until(since.Add(p.Fallback.AfterOrDefault())))
 	}
 	return text
 }
@@ -169,9 +198,9 @@ func (d *decider) stepText(p *fsm.Policy, f fsm.Finding, value float64) string {
 	}
 	text += "; cooldown for another " + d.until(stepCooldownEnd(d.basis, p))
 	if waitsForGroup(d.basis, p) {
-		return text + " since the group's last change of size"
+		return text + " after the group's last resize"
 	}
-	return text + " since the policy's last change"
+	return text + " after the policy's last change"
 }
 
 func thresholdText(p *fsm.Policy) string {
@@ -186,11 +215,11 @@ func (d *decider) scheduleText(s *fsm.Schedule, f fsm.Finding) string {
 	case err != nil:
 		return "its schedule " + err.Error()
 	case f.Proposes():
-		return fmt.Sprintf("its period has ended; proposes %d, as before it", f.Size)
+		return fmt.Sprintf("its period has ended; proposes %d, the size before the period", f.Size)
 	case f.Verdict == fsm.VerdictActive:
-		return fmt.Sprintf("%s in the period until %s", boundsText(s), start.Add(s.Duration.Std()).Format(layout))
+		return fmt.Sprintf("%s until %s", boundsText(s), start.Add(s.Duration.Std()).Format(layout))
 	}
-	return fmt.Sprintf("waits for %s, then %s", start.Format(layout), boundsText(s))
+	return fmt.Sprintf("next period starts %s: %s", start.Format(layout), boundsText(s))
 }
 
 func boundsText(s *fsm.Schedule) string {
@@ -220,29 +249,29 @@ func (d *decider) suspensionText(policy string) string {
 
 // clampText says what has held the size, and for how long.
 func (d *decider) clampText(c fsm.Clamp) string {
-	waits := "shrinking waits"
+	waits := "scale-in delayed"
 	if d.grows() {
-		waits = "growing waits"
+		waits = "scale-out delayed"
 	}
 	if c.To != d.From {
 		waits = "further " + waits
 	}
 	switch c.Limit {
 	case limitData:
-		return "nothing shrinks while a metric, or a node's part of it, is missing"
+		return "no scale-in while a metric is missing or incomplete"
 	case limitHistory:
-		return "nothing shrinks while the leader completes its history"
+		return "no scale-in while the leader is fetching history"
 	case limitBreach:
-		return fmt.Sprintf("nothing shrinks while %s is beyond its threshold", d.breachedPolicy())
+		return fmt.Sprintf("no scale-in while %s is breaching its threshold", d.breachedPolicy())
 	case limitWindow:
 		mark, _ := d.windowMark()
-		window, what := d.restraint().window, "the need was"
+		window, what := d.restraint().window, "the required size was"
 		if mark.Assumed {
-			what = "it began at or was set to"
+			what = "the group started at or was set to"
 		}
 		return fmt.Sprintf("%s for %s: %s %d within the last %s (window)", waits, d.until(time.Unix(mark.At, 0).Add(window)), what, mark.Size, span(window))
 	case limitCooldown:
-		return fmt.Sprintf("%s for %s: it changed within the last %s (cooldown)", waits, d.until(d.cooldownEnd()), span(d.restraint().cooldown))
+		return fmt.Sprintf("%s for %s: the size changed within the last %s (cooldown)", waits, d.until(d.cooldownEnd()), span(d.restraint().cooldown))
 	case limitFloor, limitCeiling:
 		return fmt.Sprintf("a schedule's %s is %d", c.Limit, c.To)
 	case limitSuspended:
@@ -257,9 +286,9 @@ func Rule(p *fsm.Policy) string {
 	case s != nil:
 		return fmt.Sprintf("%s for %s from %q %s", boundsText(s), span(s.Duration.Std()), s.Cron, cmp.Or(s.TimeZone, "UTC"))
 	case p.Type == fsm.PolicyTarget:
-		return amount(p.Metric, p.Target) + " for each instance"
+		return amount(p.Metric, p.Target) + " per instance"
 	case p.Type == fsm.PolicyPredictive:
-		return fmt.Sprintf("%s for each instance, by a forecast that is too low ≤ %s%% of the time", amount(p.Metric, p.Target), number(100*p.AboveOrDefault()))
+		return fmt.Sprintf("%s per instance, using a forecast that is exceeded at most %s%% of the time", amount(p.Metric, p.Target), number(100*p.AboveOrDefault()))
 	}
 	unit := ""
 	if p.AdjustmentType == fsm.Percentage {

@@ -65,7 +65,7 @@ func CheckFormula(p *fsm.Policy) []fsm.FieldError {
 	case err != nil:
 		return []fsm.FieldError{{Field: "formula", Message: err.Error()}}
 	case slices.Contains(f.Metrics, p.Metric):
-		return []fsm.FieldError{{Field: "formula", Message: "uses its own result, " + p.Metric + "; give the policy's metric another name"}}
+		return []fsm.FieldError{{Field: "formula", Message: "refers to its own result, " + p.Metric + "; give the policy's metric another name"}}
 	}
 	return nil
 }
@@ -73,13 +73,13 @@ func CheckFormula(p *fsm.Policy) []fsm.FieldError {
 // ParseFormula parses a formula. An error continues the words "the formula".
 func ParseFormula(text string) (*Formula, error) {
 	if len(text) > maxFormula {
-		return nil, fmt.Errorf("must have at most %d bytes", maxFormula)
+		return nil, fmt.Errorf("must be at most %d bytes long", maxFormula)
 	}
 	tokens, err := lexer.Lex(file.NewSource(text))
 	if at, ok := errors.AsType[*file.Error](err); ok {
-		return nil, fmt.Errorf("does not parse at column %d: %s", at.Column+1, at.Message)
+		return nil, fmt.Errorf("has a syntax error at column %d: %s", at.Column+1, at.Message)
 	} else if err != nil {
-		return nil, fmt.Errorf("does not parse: %w", err)
+		return nil, fmt.Errorf("has a syntax error: %w", err)
 	}
 	c := compiler{tokens: append(tokens, lexer.Token{Kind: lexer.EOF})}
 	root := c.conditional()
@@ -90,7 +90,7 @@ func ParseFormula(text string) (*Formula, error) {
 	case c.err != nil:
 		return nil, c.err
 	case len(c.metrics) > maxFormulaInputs:
-		return nil, fmt.Errorf("uses %d metrics, at most %d are allowed", len(c.metrics), maxFormulaInputs)
+		return nil, fmt.Errorf("uses %d metrics; at most %d are allowed", len(c.metrics), maxFormulaInputs)
 	}
 	return &Formula{c.metrics, root}, nil
 }
@@ -135,9 +135,9 @@ func (c *compiler) refuse(t lexer.Token) term {
 	switch {
 	case c.err != nil:
 	case t.Kind == lexer.EOF:
-		c.err = errors.New("ends too early")
+		c.err = errors.New("ends unexpectedly")
 	default:
-		c.err = fmt.Errorf("cannot have %q at column %d; %s", t.Value, t.From+1, formulaSyntax)
+		c.err = fmt.Errorf("has an unexpected %q at column %d; %s", t.Value, t.From+1, formulaSyntax)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func TestFormulas(t *testing.T) {
 
 func TestRefusedFormulas(t *testing.T) {
 	for text, want := range map[string]string{
-		"a +": "ends too early", "(a": "ends too early", " ": "ends too early", "a b": `"b" at column 3`, `"a`: "does not parse",
+		"a +": "ends unexpectedly", "(a": "ends unexpectedly", " ": "ends unexpectedly", "a b": `"b" at column 3`, `"a`: "has a syntax error",
 		"sum(1..999999999)": `".."`, "repeat(a, 9)": `"repeat"`, "a.b": `"."`, "1 < a < 3": `"<" at column 7`, "abs(1, 2)": `"abs"`,
 		`metric("a b")`: `"a b"`, "work + 1": "its own result", strings.Repeat("(", 2000): "1024 bytes",
 		"a+b+c+d+e+f+g+h+i+j+k+l+m+n+o+p+q": "17 metrics",

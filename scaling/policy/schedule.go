@@ -128,7 +128,7 @@ func periodStart(s *fsm.Schedule, now time.Time) (_ time.Time, err error) {
 		}
 	}
 	if c.asked, c.next = after, c.startAfter(after); c.next.IsZero() {
-		return time.Time{}, errors.New("names a day that never comes")
+		return time.Time{}, errors.New("never matches any date")
 	}
 	calendars.Lock()
 	defer calendars.Unlock()

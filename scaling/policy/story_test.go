@@ -68,12 +68,12 @@ var idle, flood = reading("jobs", 0), reading("jobs", 5000)
 func TestWindows(t *testing.T) {
 	s := newStory(t, target("load", "jobs"))
 	s.Scaling.Shrink.Window, s.Scaling.Grow.Window = minutes(5), minutes(1)
-	s.run(100, idle).run(5).run(195, idle).want(5, "shrinking waits for 5s: it began at or was set to 5 within the last 5m")
+	s.run(100, idle).run(5).run(195, idle).want(5, "scale-in delayed for 5s: the group started at or was set to 5 within the last 5m")
 	s.run(5, idle).want(1, "scale in") // the missing sample did not begin it anew
 	s.Desired = 4
 	s.run(300, idle).want(4, "was set to 4")
 	s.run(600).run(5, idle).want(4, "(window)") // nobody knows what was needed meanwhile
-	s.run(55, flood).want(4, "growing waits for 5s")
+	s.run(55, flood).want(4, "scale-out delayed for 5s")
 	s.run(5, flood).want(10, "maxSize allows 10")
 }
 
@@ -83,9 +83,9 @@ func TestRatesAndCooldowns(t *testing.T) {
 	s.run(60, idle).want(4, "rate allows 4")
 	s.run(5, idle).want(3, "rate allows 3")
 	s.Scaling.Shrink.Cooldown, s.Scaling.Grow.Cooldown = minutes(10), minutes(2)
-	s.run(60, idle).want(3, "shrinking waits for 9m")
+	s.run(60, idle).want(3, "scale-in delayed for 9m")
 	s.run(5, flood).want(5, "rate allows 5") // growing does not wait for a shrink
-	s.run(115, flood).want(5, "growing waits for 5s")
+	s.run(115, flood).want(5, "scale-out delayed for 5s")
 	s.run(5, flood).want(8, "rate allows 8")
 }
 
@@ -97,28 +97,28 @@ func TestTolerance(t *testing.T) {
 
 func TestMissingIsNeverZero(t *testing.T) {
 	for words, r := range map[string]fsm.Reading{
-		"no sample of jobs": {Metric: "other"}, "it is NaN": reading("jobs", math.NaN()), "it is -1": reading("jobs", -1),
+		"no jobs sample": {Metric: "other"}, "it is NaN": reading("jobs", math.NaN()), "it is -1": reading("jobs", -1),
 		"timed out": {Metric: "jobs", Problem: "timed out"},
 	} {
 		s := newStory(t, target("load", "jobs"))
 		s.Policies[0].Fallback = &fsm.Fallback{Size: 8, After: *minutes(1)}
 		s.run(60, r).want(5, words)
-		s.run(5, r).want(8, "its fallback, 8")
-		newStory(t, target("a", "cpu"), target("b", "jobs")).run(60, reading("cpu", 0), r).want(5, "nothing shrinks while a metric")
+		s.run(5, r).want(8, "its fallback size of 8")
+		newStory(t, target("a", "cpu"), target("b", "jobs")).run(60, reading("cpu", 0), r).want(5, "no scale-in while a metric")
 	}
 }
 
 func TestWhatOnlyHoldsShrinking(t *testing.T) {
 	part := func(r fsm.Reading) fsm.Reading { r.Partial = true; return r }
 	s := newStory(t, target("load", "jobs"))
-	s.run(60, part(idle)).want(5, "a node's part")
+	s.run(60, part(idle)).want(5, "missing or incomplete")
 	s.seen.CatchingUp = true
-	s.run(60, idle).want(5, "completes its history")
+	s.run(60, idle).want(5, "is fetching history")
 	s.run(5, part(flood)).want(10, "scale out")
-	newStory(t, down(1, 1)).run(5, part(reading("cpu", 1))).want(5, "a node's part")
+	newStory(t, down(1, 1)).run(5, part(reading("cpu", 1))).want(5, "missing or incomplete")
 	s = newStory(t, target("load", "jobs"), up(60, 1))
 	s.Scaling.Shrink.Window = minutes(1)
-	s.run(120, idle, reading("cpu", 99)).want(5, "up is beyond its threshold")
+	s.run(120, idle, reading("cpu", 99)).want(5, "up is breaching its threshold")
 	s.run(5, idle).want(5, "(window)")
 }
 
@@ -134,7 +134,7 @@ func TestSteps(t *testing.T) {
 
 func TestCostSuspensionAndShadow(t *testing.T) {
 	s := newStory(t, edited(target("load", "jobs"), func(p *fsm.Policy) { p.Mode = fsm.ModeShadow }))
-	s.run(5, flood).want(5, "no policy that is on")
+	s.run(5, flood).want(5, "no enabled policy")
 	if st := policy.Explain("web", s.Basis, nil, s.seen.At).Policies[0]; len(s.last.Evaluation.Findings) > 0 || st.Size == nil || *st.Size < 50 {
 		t.Errorf("a policy in shadow is recorded as %v and tells %+v", s.last.Evaluation.Findings, st)
 	}
@@ -150,13 +150,13 @@ func TestCostSuspensionAndShadow(t *testing.T) {
 func TestSchedules(t *testing.T) {
 	s := newStory(t, period("cap", "10 12 * * *", "", 0, new(3)), period("sale", "5 13 * * *", "Europe/Berlin", 8, nil))
 	s.seen.Startup = *minutes(1)
-	s.run(235).want(5, "waits for")
-	s.run(5).want(8, "at least 8 in the period until Mon 2 Nov 13:15 CET")
+	s.run(235).want(5, "next period starts")
+	s.run(5).want(8, "at least 8 until Mon 2 Nov 13:15 CET")
 	s.seen.Startup = 0
 	s.run(5).want(8, "at least 8")
 	s.run(650).want(8, "no change") // the floor beats the ceiling
 	s.run(5).want(3, "at most 3")
-	s.run(300).want(5, "proposes 5, as before it")
+	s.run(300).want(5, "proposes 5, the size before the period")
 }
 
 func TestScheduleTakesBackOnlyItsOwn(t *testing.T) {
@@ -260,7 +260,7 @@ func TestNextComesTrue(t *testing.T) {
 	s.Scaling.Shrink.Window = minutes(60)
 	s.run(3000, reading("jobs", 400)).run(5, reading("jobs", 1))
 	var limit float64
-	if _, err := fmt.Sscanf(policy.Explain("web", s.Basis, nil, s.seen.At).Next[0], "grows above about %g", &limit); err != nil {
+	if _, err := fmt.Sscanf(policy.Explain("web", s.Basis, nil, s.seen.At).Next[0], "scales out above about %g", &limit); err != nil {
 		t.Fatal(err)
 	}
 	s.run(120, reading("jobs", 400)).run(120, reading("jobs", 0.95*limit)).want(5, "")

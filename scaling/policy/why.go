@@ -34,7 +34,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 	}
 	why.Next = d.nextChanges()
 	if b.Scaling.MaxHourlyCost > 0 && b.Price == 0 {
-		why.Next = append(why.Next, "maxHourlyCost limits nothing, because this version of the template has no price")
+		why.Next = append(why.Next, "maxHourlyCost has no effect because this template version has no price")
 	}
 	return why
 }
@@ -49,26 +49,26 @@ func summary(group string, b *fsm.Basis, now time.Time) string {
 	}
 	switch {
 	case len(b.Policies) == 0:
-		return fmt.Sprintf("%s keeps %s: it has no policy", group, size)
+		return fmt.Sprintf("%s stays at %s: it has no policy", group, size)
 	case e.At.IsZero():
-		return fmt.Sprintf("%s keeps %s: it has not been evaluated yet", group, size)
+		return fmt.Sprintf("%s stays at %s: it has not been evaluated yet", group, size)
 	case now.Sub(e.At) > maxAge:
-		return fmt.Sprintf("%s keeps %s; the newest evaluation that this node knows is %s old", group, size, span(now.Sub(e.At)))
+		return fmt.Sprintf("%s stays at %s; the latest evaluation on this node is %s old", group, size, span(now.Sub(e.At)))
 	case b.Desired != e.To:
 		return fmt.Sprintf("%s was set to %s after its last evaluation", group, size)
 	case e.To > e.From:
-		return fmt.Sprintf("%s grows from %d to %s", group, e.From, size)
+		return fmt.Sprintf("%s scales out from %d to %s", group, e.From, size)
 	case e.To < e.From:
-		return fmt.Sprintf("%s shrinks from %d to %s", group, e.From, size)
+		return fmt.Sprintf("%s scales in from %d to %s", group, e.From, size)
 	}
-	return fmt.Sprintf("%s keeps %s", group, size)
+	return fmt.Sprintf("%s stays at %s", group, size)
 }
 
 func (d *decider) statusOf(p *fsm.Policy, now time.Time) fsm.PolicyStatus {
 	st, suffix := fsm.PolicyStatus{Policy: p.Name, Mode: p.ModeInForce()}, ""
 	if st.Mode == fsm.ModeShadow && !d.At.IsZero() {
-		if suffix = " (shadow, changes nothing)"; p.EvaluationPeriods > 1 {
-			suffix = " (shadow: judged by one evaluation, changes nothing)"
+		if suffix = " (shadow mode, no effect)"; p.EvaluationPeriods > 1 {
+			suffix = " (shadow mode, based on one evaluation, no effect)"
 			p = new(*p)
 			p.EvaluationPeriods = 1
 		}
@@ -107,10 +107,10 @@ func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 func (d *decider) nextChanges() (list []string) {
 	least, most := d.bounds()
 	if loads := d.loadsFor(d.To); d.To < most && len(loads) > 0 {
-		list = append(list, "grows above about "+strings.Join(loads, " or "))
+		list = append(list, "scales out above about "+strings.Join(loads, " or "))
 	}
 	if loads := d.loadsFor(d.To - 1); d.To > least && !d.Blind && d.breachedPolicy() == "" && len(loads) > 0 {
-		list = append(list, fmt.Sprintf("shrinks after %s at or below about %s", span(d.shrink.window), strings.Join(loads, " and ")))
+		list = append(list, fmt.Sprintf("scales in after %s at or below about %s", span(d.shrink.window), strings.Join(loads, " and ")))
 	}
 	return list
 }

@@ -65,9 +65,9 @@ func (c *Client) Query(ctx context.Context, query string) (float64, error) {
 	case err == nil:
 		return number(resp.StatusCode, body)
 	case ctx.Err() != nil:
-		return 0, errors.New("the Prometheus server did not answer in time")
+		return 0, errors.New("the Prometheus server did not respond in time")
 	case errors.As(err, &untrusted):
-		return 0, errors.New("the certificate of Prometheus is not trusted; see --prometheus-ca-file")
+		return 0, errors.New("the Prometheus server's certificate is not trusted; see --prometheus-ca-file")
 	}
 	return 0, errors.New("the leader cannot reach Prometheus")
 }
@@ -75,7 +75,7 @@ func (c *Client) Query(ctx context.Context, query string) (float64, error) {
 func (c *Client) request(ctx context.Context, query string) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(c.cfg.URL, "/")+"/api/v1/query?query="+url.QueryEscape(query), nil)
 	if err != nil {
-		return nil, errors.New("the leader's --prometheus-url is not a URL")
+		return nil, errors.New("the leader's --prometheus-url is not a valid URL")
 	}
 	if c.cfg.AuthFile == "" {
 		return req, nil
@@ -93,7 +93,7 @@ func (c *Client) request(ctx context.Context, query string) (*http.Request, erro
 	return req, nil
 }
 
-var errNotPrometheus = errors.New("the answer is not from Prometheus; check --prometheus-url")
+var errNotPrometheus = errors.New("the response is not from Prometheus; check --prometheus-url")
 
 // number reads an answer of the query API.
 func number(status int, body []byte) (float64, error) {
@@ -106,13 +106,13 @@ func number(status int, body []byte) (float64, error) {
 	}
 	switch err := json.Unmarshal(body, &answer); {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return 0, errors.New("the Prometheus server denies access; check --prometheus-auth-file")
+		return 0, errors.New("the Prometheus server denied access; check --prometheus-auth-file")
 	case answer.ErrorType == "bad_data": // other errors may name the servers behind it
 		return 0, fmt.Errorf("the query is not valid: %.160s", strings.TrimPrefix(answer.Error, `invalid parameter "query": `))
 	case status != http.StatusOK:
-		return 0, fmt.Errorf("the Prometheus server answers %d %s", status, http.StatusText(status))
+		return 0, fmt.Errorf("the Prometheus server returned %d %s", status, http.StatusText(status))
 	case len(body) == maxAnswer:
-		return 0, errors.New("the query gives far more than one number; wrap it in sum()")
+		return 0, errors.New("the query result is too large; wrap the query in sum() to get a single number")
 	case err != nil || answer.Status != "success":
 		return 0, errNotPrometheus
 	}
@@ -128,7 +128,7 @@ func single(resultType string, result []byte) (v float64, err error) {
 	case "vector":
 		err = json.Unmarshal(result, &series)
 	case "matrix":
-		return 0, errors.New("the query gives a range, not one number; use a function such as rate()")
+		return 0, errors.New("the query returned a range, not a single number; use a function such as rate()")
 	}
 	switch {
 	case err != nil:
@@ -136,11 +136,11 @@ func single(resultType string, result []byte) (v float64, err error) {
 	case len(series) == 0:
 		return 0, errors.New(`the query matches no series; if that means 0, add "or vector(0)"`)
 	case len(series) > 1:
-		return 0, fmt.Errorf("the query gives %d series, not one; wrap it in sum()", len(series))
+		return 0, fmt.Errorf("the query returned %d series instead of one; wrap it in sum()", len(series))
 	}
 	text, _ := series[0].Value[1].(string)
 	if v, err = strconv.ParseFloat(text, 64); err != nil {
-		return 0, errors.New("the query gives a string or a histogram, not a number")
+		return 0, errors.New("the query returned a string or a histogram, not a number")
 	}
 	return v, nil
 }

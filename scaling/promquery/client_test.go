@@ -60,12 +60,12 @@ func TestFailures(t *testing.T) {
 	cfg, seven := promquery.Config{URL: s.URL, AuthFile: file(t, "secret\n")}, `{"value":[1,"7"]}`
 	for query, want := range map[string]string{
 		vector(seven): "= 7", vector(""): "no series", vector(seven + "," + seven): "2 series", vector("{}"): "not a number",
-		"<html>secret": "not from Prometheus", "moved": "302 Found", strings.Repeat("x", 70_000): "far more than one number",
+		"<html>secret": "not from Prometheus", "moved": "302 Found", strings.Repeat("x", 70_000): "result is too large",
 	} {
 		expect(t.Context(), t, cfg, query, want)
 	}
-	expect(slow, t, cfg, "slow", "did not answer in time")
-	for auth, want := range map[string]string{file(t, "me:secret"): "= 7", "": "denies access", "/no/secret": "cannot read"} {
+	expect(slow, t, cfg, "slow", "did not respond in time")
+	for auth, want := range map[string]string{file(t, "me:secret"): "= 7", "": "denied access", "/no/secret": "cannot read"} {
 		expect(t.Context(), t, promquery.Config{URL: s.URL, AuthFile: auth}, vector(seven), want)
 	}
 	s.Close()

@@ -50,7 +50,7 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 	}
 	for k := range a.layers {
 		if ctx.Err() != nil {
-			return image{}, unavailable("did not get the image in time")
+			return image{}, unavailable("timed out loading the image")
 		}
 		if err := a.verify(k); err != nil {
 			return image{}, badArchive(err)
@@ -72,7 +72,7 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 }
 
 func badArchive(err error) error {
-	return fsm.Errorf(fsm.Invalid, "artifact", "", "is not a usable archive of `docker save`: %v", err)
+	return fsm.Errorf(fsm.Invalid, "artifact", "", "is not a valid `docker save` archive: %v", err)
 }
 
 // manifest is one image in an archive's manifest.json.
@@ -100,11 +100,11 @@ func (a *archive) choose(name string) (err error) {
 	if ref, _ := fsm.ParseImage(name); name != "" {
 		list = slices.DeleteFunc(list, func(m manifest) bool { return !slices.Contains(m.RepoTags, ref.String()) })
 		if len(list) == 0 {
-			return fmt.Errorf("it has no image %s; name one of its tags, or leave out the template's image or its artifact", name)
+			return fmt.Errorf("it contains no image %s; use one of its tags, or omit the template's image or artifact", name)
 		}
 	}
 	if len(list) != 1 {
-		return fmt.Errorf("it has %d images; save one, or name one as the template's image", count)
+		return fmt.Errorf("it contains %d images; save only one, or choose one with the template's image", count)
 	}
 	var config struct {
 		RootFS struct {
@@ -118,7 +118,7 @@ func (a *archive) choose(name string) (err error) {
 	sum := sha256.Sum256(slices.Concat([]byte(filepath.Base(a.root.Name())), a.config))
 	a.tag, a.layers, a.digests = fmt.Sprintf("%s:%x", artifactImages, sum), list[0].Layers, config.RootFS.Digests
 	if len(a.layers) != len(a.digests) || len(a.layers) > maxLayers {
-		return fmt.Errorf("it has %d layers for an image of %d; at most %d are allowed", len(a.layers), len(a.digests), maxLayers)
+		return fmt.Errorf("it contains %d layers, and its image lists %d; at most %d are allowed", len(a.layers), len(a.digests), maxLayers)
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (a *archive) verify(k int) error {
 		magic, _ := buffered.Peek(4) // a shorter file is not compressed
 		begins := func(prefix string) bool { return strings.HasPrefix(string(magic), prefix) }
 		if slices.ContainsFunc(otherCompressions, begins) || bytes.HasSuffix(magic, []byte("\x2a\x4d\x18")) { // a frame that zstd skips
-			return errors.New("is compressed, but not by gzip")
+			return errors.New("uses a compression other than gzip")
 		}
 		if r = buffered; begins("\x1f\x8b") {
 			if r, err = gzip.NewReader(r); err != nil {

@@ -122,7 +122,7 @@ func (c *container) edit(change func(*record)) {
 		err = os.WriteFile(c.file, raw, 0o600)
 	}
 	if err != nil {
-		c.log.Warn("the record of an instance cannot be written", "instance", c.id, "error", err)
+		c.log.Warn("cannot write instance record", "instance", c.id, "error", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func (c *container) begin(found inspection, adopted bool) {
 func (c *container) end(e *driver.Exit) {
 	if e != nil {
 		if e.NodeFault = c.outOfReach.Load(); e.NodeFault {
-			e.Note = cmp.Or(e.Note, "the docker engine was away")
+			e.Note = cmp.Or(e.Note, "the docker engine was unreachable")
 		}
 		c.removeSecrets()
 		c.edit(func(r *record) { r.Phase, r.Exit = driver.Ended, e })

@@ -93,13 +93,13 @@ func New(cfg Config) (*Driver, error) {
 	first, cancel := context.WithTimeout(d.life, briefly)
 	defer cancel()
 	if err := d.sweep(first); err != nil {
-		cfg.Logger.Warn("no container starts until the docker engine answers", "error", err)
+		cfg.Logger.Warn("cannot start containers until the docker engine responds", "error", err)
 	}
 	d.recordEnds(first)
 	d.tasks.Go(func() {
 		for async.Sleep(d.life, sweepEvery) {
 			if err := d.sweep(d.life); err != nil {
-				cfg.Logger.Debug("containers cannot be listed", "error", err)
+				cfg.Logger.Debug("cannot list containers", "error", err)
 			}
 		}
 	})
@@ -231,7 +231,7 @@ func (d *Driver) get(id string) (*container, error) {
 func (d *Driver) getRunning(id string) (*container, error) {
 	c, err := d.get(id)
 	if err == nil && c.hasEnded() {
-		return nil, fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+		return nil, fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
 	return c, err
 }
@@ -288,7 +288,7 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 		return err
 	}
 	if !c.hasEnded() {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "still runs").WithHint("stop it first")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running").WithHint("stop it first")
 	}
 	d.mu.Lock()
 	delete(d.containers, id) // if the engine keeps it, the next sweep brings it back

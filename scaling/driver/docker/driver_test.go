@@ -89,9 +89,9 @@ func TestEngineIsAwayAndRecordsAreLost(t *testing.T) {
 	socket := n.cfg.Socket
 	n.cfg.Socket += ".absent"
 	n.reopen(t)
-	n.refuses(t, app("b", ""), fsm.Unavailable, "does not answer")
+	n.refuses(t, app("b", ""), fsm.Unavailable, "is not responding")
 	_, err := n.Wait(t.Context(), "a")
-	wantError(t, err, fsm.Unavailable, "does not answer")
+	wantError(t, err, fsm.Unavailable, "is not responding")
 	isKnown := func() bool {
 		st, _, _ := driver.Find(t.Context(), n, "a")
 		return st.Phase == driver.Running && st.Address == first.Address && st.Term == 1
@@ -123,7 +123,7 @@ func TestEndWithTheEngineBlamesTheNode(t *testing.T) {
 	n.cfg.Socket = filepath.Join(t.TempDir(), "s")
 	n.reopen(t)
 	_, err := n.Wait(t.Context(), "a")
-	wantError(t, err, fsm.Unavailable, "does not answer")
+	wantError(t, err, fsm.Unavailable, "is not responding")
 	_, err = ask("POST", "/containers/"+n.nameOf("a")+"/wait", nil)
 	must(t, err)
 	must(t, os.Symlink(socket, n.cfg.Socket))
@@ -191,17 +191,17 @@ func TestBadArchives(t *testing.T) {
 		{"layer.tar", zipped(layer), "no space left", fsm.Unavailable}, // a good one, and a full disk
 		{"layer.tar", "", "does not match its digest", fsm.Invalid},
 		{"layer.tar", zipped(make([]byte, 4<<20)), "100 times", fsm.Invalid},
-		{"layer.tar", "BZh9", "not by gzip", fsm.Invalid},
+		{"layer.tar", "BZh9", "other than gzip", fsm.Invalid},
 		{"manifest.json", "ELF", "manifest.json", fsm.Invalid},
-		{"manifest.json", "[{},{}]", "has 2 images", fsm.Invalid},
-		{"manifest.json", `[{"Config":"c.json"}]`, "has 0 layers", fsm.Invalid},
+		{"manifest.json", "[{},{}]", "contains 2 images", fsm.Invalid},
+		{"manifest.json", `[{"Config":"c.json"}]`, "contains 0 layers", fsm.Invalid},
 		{"manifest.json", `[{"Config":"c.json","Layers":["../../../etc/passwd"]}]`, "escapes", fsm.Invalid},
 	} {
 		dir := saved(t, layer)
 		must(t, os.WriteFile(filepath.Join(dir, c.file), []byte(c.content), 0o600))
 		n.refuses(t, driver.Spec{ID: "a", ArtifactDir: dir}, c.kind, c.says)
 	}
-	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: "shop:2"}, fsm.Invalid, "has no image shop:2")
+	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: "shop:2"}, fsm.Invalid, "contains no image shop:2")
 	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: saved(t, layer), Image: own + "/victim"}, fsm.Unavailable, "no space left")
 }
 
@@ -237,6 +237,6 @@ func TestArchiveCannotBorrowALoadedImage(t *testing.T) {
 	whole, hollow := saved(t, layerOf("a", nil)), t.TempDir()
 	must(t, os.CopyFS(hollow, os.DirFS(whole)))
 	must(t, os.Truncate(filepath.Join(hollow, "layer.tar"), 0))
-	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: whole}, fsm.Invalid, "processor loaded")
+	n.refuses(t, driver.Spec{ID: "a", ArtifactDir: whole}, fsm.Invalid, "built for loaded")
 	n.refuses(t, driver.Spec{ID: "b", ArtifactDir: hollow}, fsm.Invalid, "does not match its digest")
 }

@@ -53,7 +53,7 @@ func (e engine) open(ctx context.Context, method, path string, in any) (io.ReadC
 	req.Header.Set("Content-Type", media)
 	resp, err := e.client.Do(req)
 	if err != nil {
-		return nil, unavailable("does not answer: %v", errors.Unwrap(err))
+		return nil, unavailable("is not responding: %v", errors.Unwrap(err))
 	}
 	if resp.StatusCode < http.StatusBadRequest {
 		return resp.Body, nil
@@ -77,7 +77,7 @@ func (e engine) call(ctx context.Context, method, path string, in, out any) erro
 		return nil
 	}
 	if err := json.NewDecoder(io.LimitReader(body, maxAnswer)).Decode(out); err != nil {
-		return unavailable("gave an answer that cannot be read: %v", err)
+		return unavailable("returned an invalid response: %v", err)
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (e engine) await(ctx context.Context, path string, in any) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return unavailable("broke off its answer: %v", err)
+			return unavailable("returned an incomplete response: %v", err)
 		case progress.ErrorDetail != nil:
 			return progress.ErrorDetail
 		}

@@ -58,7 +58,7 @@ func (d *Driver) allowedImage(text string) (fsm.Image, error) {
 	switch {
 	case err != nil:
 	case strings.HasSuffix("/"+ref.Name, "/"+artifactImages):
-		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for artifacts; name the artifact in the template")
+		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is reserved for artifacts; set the template's artifact instead")
 	case !slices.ContainsFunc(d.cfg.Images, allows):
 		err = fsm.Errorf(fsm.Forbidden, "image", ref.Name, "is not allowed on node %s; start the node with --docker-allow-image %s", d.cfg.Node, ref.Name)
 	}
@@ -98,8 +98,8 @@ func (d *Driver) keep(ctx context.Context, ref fsm.Image) error {
 func registryError(ref fsm.Image, err error) error {
 	if hasStatus(err, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound) ||
 		mentions(err, "manifest unknown", "name unknown", "no matching manifest", "access denied", "unauthorized", "no basic auth") {
-		return fsm.Errorf(fsm.NotFound, "image", ref.String(), "does not exist, or needs a login").
-			WithHint("check its name and tag; or upload an archive of `docker save` as the template's artifact")
+		return fsm.Errorf(fsm.NotFound, "image", ref.String(), "does not exist or requires a login").
+			WithHint("check the name and tag, or upload a `docker save` archive as the template's artifact")
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func (d *Driver) obtainImage(ctx context.Context, s driver.Spec) (img image, err
 		img, err = d.pull(ctx, s.Image)
 	}
 	if err == nil && img.Architecture != runtime.GOARCH {
-		err = fsm.Errorf(fsm.Invalid, "image", s.Image, "is for the processor %s; build it for %s", img.Architecture, runtime.GOARCH)
+		err = fsm.Errorf(fsm.Invalid, "image", s.Image, "is built for %s; rebuild it for %s", img.Architecture, runtime.GOARCH)
 	}
 	return img, err
 }

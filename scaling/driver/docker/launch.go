@@ -50,7 +50,7 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 	case c == nil:
 		c, err = d.launch(ctx, s)
 	case c.hasEnded():
-		err = fsm.Errorf(fsm.Conflict, "instance", s.ID, "has run already and is not started again")
+		err = fsm.Errorf(fsm.Conflict, "instance", s.ID, "has already run and cannot be restarted")
 	default:
 		err = c.fence(s.Term)
 	}
@@ -109,7 +109,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req creat
 	if mentions(err, "storage-opt", "storage opt", "quota") {
 		d.cfg.Logger.Warn("the docker engine cannot limit the disk of an instance", "instance", s.ID, "error", err)
 		delete(req.HostConfig, "StorageOpt")
-		req.Labels[labelLimits] += ", but not the disk"
+		req.Labels[labelLimits] += ", except disk"
 		err = post("/containers/create?name="+c.name, req)
 	}
 	for k := 1; k < len(s.SecurityGroups) && err == nil; k++ {
@@ -139,7 +139,7 @@ func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
 			return err
 		}
 		if found.Driver == "host" || found.Driver == "null" {
-			return fsm.Errorf(fsm.Forbidden, "network", name, "is of type %s, which instances never get; make one with `docker network create`", found.Driver)
+			return fsm.Errorf(fsm.Forbidden, "network", name, "has type %s, which instances may not use; create a network with `docker network create`", found.Driver)
 		}
 	}
 	return nil

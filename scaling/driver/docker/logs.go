@@ -102,14 +102,14 @@ func (d *Driver) readFrames(ctx context.Context, method, path string, in any, ta
 		}
 		size := binary.BigEndian.Uint32(header[4:])
 		if size > driver.MaxLogChunk {
-			return unavailable("sent %d bytes of output in one piece", size)
+			return unavailable("sent an oversized log frame of %d bytes", size)
 		}
 		frame := make([]byte, size)
 		if err == nil {
 			_, err = io.ReadFull(r, frame)
 		}
 		if err != nil {
-			return unavailable("broke off its answer: %v", err)
+			return unavailable("returned an incomplete response: %v", err)
 		}
 		take(frame)
 	}

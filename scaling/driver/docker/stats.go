@@ -50,7 +50,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	if u := c.usage.Load(); u != nil {
 		return *u, nil
 	}
-	return driver.Usage{}, unavailable("has not measured instance %s yet", id)
+	return driver.Usage{}, unavailable("has no statistics for instance %s yet", id)
 }
 
 // measure keeps a container's usage current, until it ends or the stream breaks.

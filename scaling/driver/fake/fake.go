@@ -80,7 +80,7 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 	d.launches[s.ID]++
 	st := driver.Status{
 		ID: s.ID, Group: s.Group, Term: s.Term, Phase: driver.Running, PID: d.nextPID,
-		Address: fmt.Sprintf("127.0.0.1:%d", 20000+d.nextPID%10000), StartedAt: time.Now(), Limits: "none asked for",
+		Address: fmt.Sprintf("127.0.0.1:%d", 20000+d.nextPID%10000), StartedAt: time.Now(), Limits: "none requested",
 	}
 	d.rows[s.ID] = &row{status: st, ended: make(chan struct{})}
 	return st, nil
@@ -99,7 +99,7 @@ func (d *Driver) known(s driver.Spec) (driver.Status, bool, error) {
 	}
 	r.status.Term = s.Term
 	if r.status.Phase == driver.Ended {
-		return driver.Status{}, true, fsm.Errorf(fsm.Conflict, "instance", s.ID, "has run already and is not started again")
+		return driver.Status{}, true, fsm.Errorf(fsm.Conflict, "instance", s.ID, "has already run and cannot be restarted")
 	}
 	return r.status, true, nil
 }
@@ -174,7 +174,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 		return driver.Usage{}, err
 	}
 	if d.over(r) {
-		return driver.Usage{}, fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+		return driver.Usage{}, fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
 	return driver.Usage{CPUPercent: 10, HasCPU: true, MemoryPercent: 5, RSSBytes: 8 << 20, Processes: 1}, nil
 }
@@ -197,7 +197,7 @@ func (d *Driver) Exec(ctx context.Context, id string, _ []string) error {
 		return err
 	}
 	if d.over(r) {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
 	if d.hooks.Check == nil {
 		return nil
@@ -212,7 +212,7 @@ func (d *Driver) Remove(_ context.Context, id string) error {
 		return err
 	}
 	if !d.over(r) {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "still runs")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running")
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

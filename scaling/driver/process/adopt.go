@@ -58,7 +58,7 @@ func (d *Driver) endForgotten() (found bool) {
 				continue
 			}
 			if lacks(p.pid, filepath.Join(d.cfg.Dir, dir)) {
-				d.log.Warn("a process of an instance that nobody knows any more is ended", "pid", p.pid, "directory", dir)
+				d.log.Warn("killing a process of an unknown instance", "pid", p.pid, "directory", dir)
 				killExactly(p)
 				found = true
 			}
@@ -97,13 +97,13 @@ func (d *Driver) adopt(i *instance, boot string) {
 			d.log.Info("found the process of an instance whose start was not recorded", "instance", i.id, "pid", p.pid)
 			r.Step, r.PID, r.Start, r.Boot = started, p.pid, p.start, boot
 			if err := r.save(i.dir, true); err != nil {
-				d.log.Warn("the record of an instance cannot be written", "instance", i.id, "error", err)
+				d.log.Warn("cannot write instance record", "instance", i.id, "error", err)
 			}
 			d.resume(i)
 			return
 		}
 	}
-	note := "its process was gone when the node came back"
+	note := "the process was gone when the node restarted"
 	if r.Boot != boot {
 		note = "the machine or container was restarted"
 		r.PID, r.Start = 0, 0 // the numbers are other processes' by now

@@ -23,7 +23,7 @@ type allowList []string
 // resolve returns the file to execute for a command.
 func (a allowList) resolve(command string) (string, error) {
 	if !filepath.IsAbs(command) || filepath.Clean(command) != command {
-		return "", notAllowed(command).WithHint("name it by its absolute path, without . or ..")
+		return "", notAllowed(command).WithHint("use an absolute path without . or ..")
 	}
 	file, err := filepath.EvalSymlinks(command)
 	if err != nil {

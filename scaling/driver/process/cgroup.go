@@ -55,13 +55,13 @@ const (
 // findCgroups looks for a place where this process may limit others.
 func findCgroups(config string) *cgroups {
 	if config == "off" {
-		return &cgroups{why: "switched off in the node's configuration"}
+		return &cgroups{why: "disabled in the node's configuration"}
 	}
 	if config != "" {
 		if delegated(config) {
 			return &cgroups{unified: config}
 		}
-		return &cgroups{why: "no rights on " + config}
+		return &cgroups{why: "no permission to use " + config}
 	}
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
@@ -83,7 +83,7 @@ func chooseCgroups(dirs map[string]string) *cgroups {
 	}
 	c := &cgroups{cpu: writable(dirs["cpu"]), memory: writable(dirs["memory"])}
 	if c.cpu == "" && c.memory == "" {
-		c.why = "no rights on cgroups"
+		c.why = "no permission to use cgroups"
 	}
 	return c
 }
@@ -161,10 +161,10 @@ func (c *cgroups) create(id string, r fsm.Resources) (dirs []string, limits stri
 		limits = "cgroup v2"
 	}
 	if r.CPU == 0 && r.MemoryMiB == 0 {
-		limits = "none asked for"
+		limits = "none requested"
 	}
 	if c.why != "" {
-		if limits != "none asked for" {
+		if limits != "none requested" {
 			limits = "none: " + c.why
 		}
 		return nil, limits
@@ -202,11 +202,11 @@ func (c *cgroups) limit(id string, r fsm.Resources) ([]string, error) {
 			w.set(dir, "cpu.cfs_quota_us", quota)
 		}
 	} else if r.CPU > 0 {
-		return nil, errors.New("no rights on the cpu cgroup")
+		return nil, errors.New("no permission to use the cpu cgroup")
 	}
 	if r.MemoryMiB > 0 {
 		if c.memory == "" {
-			return w.dirs, errors.New("no rights on the memory cgroup")
+			return w.dirs, errors.New("no permission to use the memory cgroup")
 		}
 		dir := filepath.Join(c.memory, groupPrefix+id)
 		w.dir(dir)

@@ -109,8 +109,8 @@ func (c Config) check() error {
 	case !filepath.IsAbs(c.Dir):
 		return fsm.Errorf(fsm.Invalid, "driver", Name, "needs an absolute directory, not %q", c.Dir)
 	case c.PortMin < 1 || c.PortMax > 65535 || c.PortMin > c.PortMax:
-		return fsm.Errorf(fsm.Invalid, "driver", Name, "cannot use the ports %d to %d", c.PortMin, c.PortMax).
-			WithHint("give a range within 1 and 65535")
+		return fsm.Errorf(fsm.Invalid, "driver", Name, "has an invalid port range, %d to %d", c.PortMin, c.PortMax).
+			WithHint("use a range between 1 and 65535")
 	case c.LogBytes < 0 || c.LogFiles < 0 || c.LogEvery < 0:
 		return fsm.Errorf(fsm.Invalid, "driver", Name, "has a negative log limit")
 	}

@@ -73,17 +73,17 @@ func New(cfg Config) (*Driver, error) {
 		d.memory = machineMemory()
 	}
 	if d.cgroups.why != "" {
-		d.log.Info("instances have no cgroup; only their nice value keeps CPU time for this node", "nice", d.nice, "reason", d.cgroups.why)
+		d.log.Info("running instances without cgroups; only their nice value protects this node's CPU time", "nice", d.nice, "reason", d.cgroups.why)
 	}
 	if at := cfg.openData(); at != "" {
 		d.homes = cfg.user().openTemp()
-		d.log.Info("instances have their working directories elsewhere; chmod o+x would let their user reach them",
+		d.log.Info("instances cannot reach the data directory, so their working directories are elsewhere; chmod o+x would give them access",
 			"directory", d.homes, "closed", at, "uid", cfg.UID)
 	}
 	var why error
 	d.secrets = secretsDir()
 	if d.private, why = cfg.private(d.secrets); why != nil {
-		d.log.Info("instances of one user can read each other's files and environment", "reason", why)
+		d.log.Info("instances that run as the same user can read each other's files and environment", "reason", why)
 	}
 	if err := d.adoptAll(); err != nil {
 		_ = d.Close()
@@ -104,7 +104,7 @@ func lockDir(dir string, mode os.FileMode) (*os.File, error) {
 		err = os.Chmod(dir, mode) // an earlier version, or the umask, may have closed it
 	}
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "cannot make its directory: %v", err)
+		return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "cannot create its directory: %v", err)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -112,8 +112,8 @@ func lockDir(dir string, mode os.FileMode) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
-		return nil, fsm.Errorf(fsm.Conflict, "driver", Name, "the directory %s is used by another node", dir).
-			WithHint("give each node a --data-dir of its own")
+		return nil, fsm.Errorf(fsm.Conflict, "driver", Name, "directory %s is in use by another node", dir).
+			WithHint("give each node its own --data-dir")
 	}
 	return f, nil
 }
@@ -189,7 +189,7 @@ func (d *Driver) Remove(_ context.Context, id string) error {
 		return err
 	}
 	if !i.over() {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "still runs").WithHint("stop it first")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running").WithHint("stop it first")
 	}
 	i.logMu.Lock()
 	defer i.logMu.Unlock()
@@ -231,7 +231,7 @@ func (d *Driver) live() []*instance {
 }
 
 func closedError() error {
-	return fsm.Errorf(fsm.Unavailable, "driver", Name, "is closed: the node is stopping")
+	return fsm.Errorf(fsm.Unavailable, "driver", Name, "is closed: the node is shutting down")
 }
 
 // instance is one process in the driver's memory.
@@ -305,7 +305,7 @@ func (i *instance) fence(term uint64) error {
 	}
 	i.rec.Term = term
 	if err := i.rec.save(i.dir, true); err != nil {
-		return fsm.Errorf(fsm.Unavailable, "instance", i.id, "its record cannot be written: %v", err)
+		return fsm.Errorf(fsm.Unavailable, "instance", i.id, "cannot write its record: %v", err)
 	}
 	return nil
 }

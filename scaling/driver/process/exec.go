@@ -28,10 +28,10 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		return err
 	}
 	if i.over() {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
 	if len(argv) == 0 {
-		return fsm.Errorf(fsm.Invalid, "instance", id, "was given no command to execute")
+		return fsm.Errorf(fsm.Invalid, "instance", id, "no command to execute")
 	}
 	u, err := userOf(i.record())
 	if err != nil {
@@ -75,7 +75,7 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 
 func execError(ctx context.Context, command string, err error, out *capped) error {
 	if ctx.Err() != nil {
-		return fsm.Errorf(fsm.Unavailable, "command", command, "did not end in time")
+		return fsm.Errorf(fsm.Unavailable, "command", command, "timed out")
 	}
 	text := err.Error()
 	if line := strings.TrimSpace(out.String()); line != "" {

@@ -56,7 +56,7 @@ func landlockABI() int {
 // private lists the directories that instances are kept out of, and says why it is none.
 func (c Config) private(secrets string) (dirs []string, why error) {
 	if landlockABI() < landlockReferABI {
-		return nil, errors.New("the kernel has no Landlock, which Linux has since 5.19")
+		return nil, errors.New("the kernel does not support Landlock (Linux 5.19 or later is required)")
 	}
 	for _, dir := range c.Private {
 		dir, err := filepath.EvalSymlinks(dir)
@@ -64,7 +64,7 @@ func (c Config) private(secrets string) (dirs []string, why error) {
 			return nil, err
 		}
 		if open := c.user().writableAbove(dir); open != "" {
-			return nil, fmt.Errorf("the data directory is in %s, where instances may make files; one such as /var/lib/paceline stands by itself", open)
+			return nil, fmt.Errorf("the data directory is inside %s, which instances can write to; use a separate directory such as /var/lib/paceline", open)
 		}
 		dirs = append(dirs, dir)
 	}
@@ -122,7 +122,7 @@ func (d *Driver) confine(artifact string, own ...string) (*confinement, error) {
 	}
 	fd, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&attr)), size, 0)
 	if errno != 0 {
-		return nil, fmt.Errorf("make Landlock's rules: %w", errno)
+		return nil, fmt.Errorf("create Landlock ruleset: %w", errno)
 	}
 	c := &confinement{int(fd), attr.files}
 	if artifact != "" {
@@ -181,7 +181,7 @@ func (c *confinement) enter() error {
 		return nil
 	}
 	if _, _, errno := unix.Syscall(unix.SYS_LANDLOCK_RESTRICT_SELF, uintptr(c.fd), 0, 0); errno != 0 {
-		return fmt.Errorf("confine the instance by Landlock: %w", errno)
+		return fmt.Errorf("apply Landlock ruleset: %w", errno)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (d *Driver) claim(id string) (i *instance, mine bool, err error) {
 		return i, false, nil
 	}
 	if len(d.instances) >= maxInstances {
-		return nil, false, fsm.Errorf(fsm.Exhausted, "driver", Name, "has %d instances on this node, the most that it keeps", maxInstances)
+		return nil, false, fsm.Errorf(fsm.Exhausted, "driver", Name, "has reached the limit of %d instances on this node", maxInstances)
 	}
 	i = d.newInstance(id)
 	d.instances[id] = i
@@ -82,7 +82,7 @@ func (i *instance) again(ctx context.Context, s driver.Spec) (driver.Status, err
 		return driver.Status{}, err
 	}
 	if i.over() {
-		return driver.Status{}, fsm.Errorf(fsm.Conflict, "instance", i.id, "has run already and is not started again")
+		return driver.Status{}, fsm.Errorf(fsm.Conflict, "instance", i.id, "has already run and cannot be restarted")
 	}
 	return i.status(), nil
 }
@@ -137,7 +137,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	}
 	if i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
 		if errors.Is(err, os.ErrNotExist) && fsm.InArtifact(s.Command) {
-			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or a C library that this node does not have; check a script's first line, also for a Windows line ending, or link a program statically")
+			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or C library that this node lacks; for a script, check the #! line and its line ending; for a binary, link it statically")
 		}
 		return unusable(argv[0], err)
 	}
@@ -155,7 +155,7 @@ func (d *Driver) started(i *instance) {
 	if err := r.save(i.dir, false); err != nil {
 		// The intent stands; a restarted node finds the process by its
 		// environment.
-		d.log.Warn("the record of an instance cannot be written", "instance", i.id, "error", err)
+		d.log.Warn("cannot write instance record", "instance", i.id, "error", err)
 	}
 	d.follow(i)
 }
@@ -194,9 +194,9 @@ func (d *Driver) checkLoaders(s driver.Spec) error {
 		}
 		if slices.Contains(s.AllowedEnv, name) {
 			return fsm.Errorf(fsm.Forbidden, "environment variable", name,
-				"makes programs load code, which this node does not allow; start every node with --allow-env %s, or leave it out of the template", name)
+				"can inject code into programs and is not allowed on this node; start every node with --allow-env %s, or remove it from the template", name)
 		}
-		d.log.Warn("an instance is launched with a variable that makes programs load code; new versions of its template may not set it",
+		d.log.Warn("launching an instance with a variable that can inject code; new versions of its template cannot set it",
 			"instance", s.ID, "group", s.Group, "variable", name)
 	}
 	return nil
@@ -298,7 +298,7 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 	joinAfter(group, pid)
 	if n := d.cfg.OpenFiles; n != 0 {
 		if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, nil); err != nil {
-			d.log.Warn("the limit of open files cannot be set", "instance", i.id, "error", err)
+			d.log.Warn("cannot set the open file limit", "instance", i.id, "error", err)
 		}
 	}
 	return pid, nil
@@ -306,7 +306,7 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 
 func cannotLaunch(id string, err error) error {
 	if errors.Is(err, os.ErrExist) {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "has a directory on this node already, so it may have run")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "already has a directory on this node, so it may have run before")
 	}
 	return fsm.Errorf(fsm.Unavailable, "instance", id, "cannot be launched: %v", err)
 }

@@ -84,7 +84,7 @@ func TestAnIntentWithoutProcessHasEnded(t *testing.T) {
 	if end.Phase != driver.Ended {
 		t.Fatalf("got %+v", end)
 	}
-	if !strings.Contains(end.Reason(), "gone when the node came back") {
+	if !strings.Contains(end.Reason(), "gone when the node restarted") {
 		t.Errorf("got the reason %q", end.Reason())
 	}
 	if _, err := n.Start(t.Context(), sample("a", "serve")); fsm.KindOf(err) != fsm.Conflict {

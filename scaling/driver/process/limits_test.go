@@ -274,7 +274,7 @@ func TestExecChecks(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := n.Exec(ctx, "a", []string{slow}); err == nil || !strings.Contains(err.Error(), "did not end in time") {
+	if err := n.Exec(ctx, "a", []string{slow}); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -294,7 +294,7 @@ func TestCgroups(t *testing.T) {
 	if err != nil {
 		t.Fatalf("256 MiB fit into 64: %v", err)
 	}
-	if end.Exit.Signal != "KILL" || !strings.Contains(end.Reason(), "used more memory than its limit") {
+	if end.Exit.Signal != "KILL" || !strings.Contains(end.Reason(), "exceeded its memory limit") {
 		t.Errorf("got %s", end.Reason())
 	}
 	s = sample("b", "family")
@@ -338,14 +338,14 @@ func TestNoCgroupIsSaid(t *testing.T) {
 	n := open(t)
 	s := sample("a", "serve")
 	s.Resources.CPU = 1
-	if st := n.run(t, s); st.Limits != "none: switched off in the node's configuration" {
+	if st := n.run(t, s); st.Limits != "none: disabled in the node's configuration" {
 		t.Errorf("got %q", st.Limits)
 	}
-	if st := n.run(t, sample("b", "serve")); st.Limits != "none asked for" {
+	if st := n.run(t, sample("b", "serve")); st.Limits != "none requested" {
 		t.Errorf("got %q", st.Limits)
 	}
 	m := open(t, func(c *process.Config) { c.Cgroup = t.TempDir() })
-	if st := m.run(t, s); !strings.HasPrefix(st.Limits, "none: no rights on ") {
+	if st := m.run(t, s); !strings.HasPrefix(st.Limits, "none: no permission to use ") {
 		t.Errorf("got %q", st.Limits)
 	}
 }

@@ -39,7 +39,7 @@ func (d *Driver) rotateLogs() {
 		case <-tick.C:
 			for _, i := range d.live() {
 				if err := d.rotate(i); err != nil {
-					d.log.Warn("a log cannot be rotated", "instance", i.id, "error", err)
+					d.log.Warn("cannot rotate instance log", "instance", i.id, "error", err)
 				}
 			}
 		}
@@ -114,7 +114,7 @@ func (d *Driver) Logs(_ context.Context, id string, q driver.LogQuery) (driver.L
 	parts := d.logParts(i.dir)
 	c, err := readLog(parts, q)
 	if err != nil {
-		return driver.LogChunk{}, fsm.Errorf(fsm.Unavailable, "instance", id, "its log cannot be read: %v", err)
+		return driver.LogChunk{}, fsm.Errorf(fsm.Unavailable, "instance", id, "cannot read its log: %v", err)
 	}
 	return c, nil
 }

@@ -13,7 +13,7 @@ import (
 // New says that this system cannot run instances: adoption and limits rest on
 // what Linux tells about processes.
 func New(Config) (driver.Driver, error) {
-	return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "needs Linux, this is %s", runtime.GOOS)
+	return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "requires Linux, but this node runs %s", runtime.GOOS)
 }
 
 // CanRunAs says that no instances run here.

@@ -131,7 +131,7 @@ func (d *Driver) yield(i *instance) {
 	}
 	r.Cgroup, r.Limits = d.cgroups.create(r.ID, r.Resources)
 	if err := r.save(i.dir, true); err != nil {
-		d.log.Warn("the record of an instance cannot be written", "instance", i.id, "error", err)
+		d.log.Warn("cannot write instance record", "instance", i.id, "error", err)
 	}
 	for _, dir := range r.Cgroup {
 		for _, p := range members {

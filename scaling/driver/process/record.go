@@ -99,7 +99,7 @@ func load(dir string) *record {
 	r := &record{}
 	b, err := readCapped(filepath.Join(dir, recordFile), maxRecord)
 	if err != nil || json.Unmarshal(b, r) != nil || r.ID != id {
-		return &record{ID: id, Step: intent, Limits: "not known"}
+		return &record{ID: id, Step: intent, Limits: "unknown"}
 	}
 	return r
 }

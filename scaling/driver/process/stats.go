@@ -72,7 +72,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 		return driver.Usage{}, err
 	}
 	if i.over() {
-		return driver.Usage{}, fsm.Errorf(fsm.Conflict, "instance", id, "has ended")
+		return driver.Usage{}, fsm.Errorf(fsm.Conflict, "instance", id, "has exited")
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()

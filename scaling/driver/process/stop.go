@@ -42,7 +42,7 @@ func (d *Driver) Stop(ctx context.Context, id string, s driver.StopSpec) (driver
 	}
 	done, err := d.within(ctx, i, killWait)
 	if !done && err == nil {
-		err = fsm.Errorf(fsm.Unavailable, "instance", id, "did not end within %s of KILL", killWait).
+		err = fsm.Errorf(fsm.Unavailable, "instance", id, "did not exit within %s of SIGKILL", killWait).
 			WithHint("its process is stuck in the kernel, usually on a disk or network file system")
 	}
 	return i.status(), err
@@ -93,7 +93,7 @@ func (d *Driver) killLeftovers(dir string, r *record) {
 		// A killed process takes a moment to become a zombie.
 		time.Sleep(5 * time.Millisecond)
 	}
-	d.log.Warn("processes of an ended instance do not end", "instance", r.ID)
+	d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
 }
 
 // leftovers lists the living processes of an instance whose first has ended.
@@ -162,7 +162,7 @@ func signalOf(id, name string) (syscall.Signal, error) {
 	case "KILL":
 		return unix.SIGKILL, nil
 	}
-	return 0, fsm.Errorf(fsm.Invalid, "instance", id, "cannot be stopped by the signal %q", name).
+	return 0, fsm.Errorf(fsm.Invalid, "instance", id, "cannot be stopped with signal %q", name).
 		WithHint("use TERM, INT, QUIT, HUP or KILL")
 }
 

@@ -50,7 +50,7 @@ func CanRunAs(uid, gid int) error {
 		return fmt.Errorf("this node runs as root without %s", strings.Join(missing, ", "))
 	}
 	if err := as(uid, gid, func() error { return nil }); err != nil {
-		return fmt.Errorf("this node cannot become uid %d: %w", uid, err) // a user namespace without it
+		return fmt.Errorf("this node cannot switch to uid %d: %w", uid, err) // a user namespace without it
 	}
 	return nil
 }
@@ -243,10 +243,10 @@ func (u user) checkReadable(command, file string) error {
 	}
 	wayOut := "chmod o+rx " + at
 	if at != file {
-		wayOut = "install the program where every user may read it, such as /usr/local/bin, or chmod o+x " + at
+		wayOut = "install the program in a world-readable directory such as /usr/local/bin, or chmod o+x " + at
 	}
 	// Few see the hint of a failed launch, so it stands in the message.
-	return fsm.Errorf(fsm.Invalid, "command", command, "cannot be run by uid %d, the user of the instance: %s is closed to it; %s", u.uid, at, wayOut)
+	return fsm.Errorf(fsm.Invalid, "command", command, "cannot be run by the instance's user (uid %d): permission denied on %s; %s", u.uid, at, wayOut)
 }
 
 // openTemp returns a directory for temporary files that a user can reach.

@@ -160,7 +160,7 @@ func TestPortsBelow1024(t *testing.T) {
 		if b, _ := os.ReadFile("/proc/sys/net/ipv4/ip_unprivileged_port_start"); string(b) != "1024\n" {
 			return
 		}
-		if _, err := n.Start(t.Context(), s); fsm.KindOf(err) != fsm.Forbidden || !strings.Contains(err.Error(), "needs CAP_NET_BIND_SERVICE") {
+		if _, err := n.Start(t.Context(), s); fsm.KindOf(err) != fsm.Forbidden || !strings.Contains(err.Error(), "requires CAP_NET_BIND_SERVICE") {
 			t.Errorf("a node that may not use the port says %v", err)
 		}
 	})
@@ -326,7 +326,7 @@ func TestAClosedProgramIsExplained(t *testing.T) {
 	for command, at := range map[string]string{closed + "/bin/app": closed, base + "/own": base + "/own"} {
 		_, err := n.Start(t.Context(), driver.Spec{ID: "a", Term: 1, Command: command})
 		for _, err := range []error{err, n.Exec(t.Context(), "running", []string{command})} {
-			if fsm.KindOf(err) != fsm.Invalid || !strings.Contains(err.Error(), ": "+at+" is closed to it") {
+			if fsm.KindOf(err) != fsm.Invalid || !strings.Contains(err.Error(), "permission denied on "+at+";") {
 				t.Errorf("%s: got %v, want %s named", command, err, at)
 			}
 		}

@@ -112,7 +112,7 @@ func reap(pid int) driver.Exit {
 func (d *Driver) conclude(i *instance, e driver.Exit) {
 	r := i.record()
 	if outOfMemory(r.Cgroup) {
-		e.Note = "it used more memory than its limit"
+		e.Note = "exceeded its memory limit"
 	}
 	d.killLeftovers(i.dir, &r)
 	removeCgroups(r.Cgroup)
@@ -122,7 +122,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	i.mu.Lock()
 	i.rec.Step, i.rec.Exit = ended, &e
 	if err := i.rec.save(i.dir, false); err != nil {
-		d.log.Warn("the end of an instance cannot be written", "instance", i.id, "error", err)
+		d.log.Warn("cannot record instance exit", "instance", i.id, "error", err)
 	}
 	i.mu.Unlock()
 	close(i.ended)

@@ -61,7 +61,7 @@ func New(cfg Config) (*Driver, error) {
 	}}
 	switch u, err := url.Parse(cfg.URL); {
 	case len(cfg.Key) < minKey:
-		return nil, fsm.Errorf(fsm.Invalid, "webhook key", "", "has %d bytes, at least %d are needed; `paceline keygen webhook.key` makes one", len(cfg.Key), minKey)
+		return nil, fsm.Errorf(fsm.Invalid, "webhook key", "", "is %d bytes long, but must be at least %d; create one with `paceline keygen webhook.key`", len(cfg.Key), minKey)
 	case err == nil && u.Scheme == "https" && u.Host != "":
 		d.base, d.local = u, u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
 	case err == nil && u.Scheme == "unix" && u.Host == "" && u.Path != "":
@@ -70,7 +70,7 @@ func New(cfg Config) (*Driver, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", u.Path)
 		}
 	default:
-		return nil, fsm.Errorf(fsm.Invalid, "webhook URL", "", "must be https://HOST/PATH or unix:///PATH, because orders carry secrets")
+		return nil, fsm.Errorf(fsm.Invalid, "webhook URL", "", "must be https://HOST/PATH or unix:///PATH, because requests contain secrets")
 	}
 	return d, nil
 }
@@ -93,7 +93,7 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 	for attempt := 1; ; attempt++ {
 		st, err := d.send(ctx, "start", o)
 		if err == nil && st.Phase == driver.Ended {
-			return driver.Status{}, fsm.Errorf(fsm.Conflict, "instance", s.ID, "has run already and is not started again: %s", st.Reason())
+			return driver.Status{}, fsm.Errorf(fsm.Conflict, "instance", s.ID, "has already run and cannot be restarted: %s", st.Reason())
 		}
 		if fsm.KindOf(err) != fsm.Unavailable || attempt == startAttempts || !async.Sleep(ctx, d.cfg.Poll) {
 			return st, err
@@ -108,11 +108,11 @@ func (d *Driver) send(ctx context.Context, action string, o order) (driver.Statu
 		return driver.Status{}, err
 	}
 	if m.ID != o.ID {
-		return driver.Status{}, unavailable("answered %s of %s with machine %.64q", action, o.ID, m.ID)
+		return driver.Status{}, unavailable("responded to %s of %s with a different machine, %.64q", action, o.ID, m.ID)
 	}
 	st, err := m.status(d.local)
 	if action == "start" && m.State == "running" && st.Address == "" {
-		return driver.Status{}, unavailable("gave the private address %.64q; it must be IP:PORT of another host", m.PrivateAddress)
+		return driver.Status{}, unavailable("returned the private address %.64q; it must be the IP:PORT of another host", m.PrivateAddress)
 	}
 	return st, err
 }
@@ -140,7 +140,7 @@ func (d *Driver) List(ctx context.Context) (all []driver.Status, _ error) {
 		return nil, err
 	}
 	if answer.Machines == nil {
-		return nil, unavailable(`answered list without "machines"`)
+		return nil, unavailable(`responded to list without "machines"`)
 	}
 	for _, m := range answer.Machines {
 		st, err := m.status(d.local)
@@ -181,7 +181,7 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 		return err
 	}
 	if st.Phase != driver.Ended {
-		return fsm.Errorf(fsm.Conflict, "instance", id, "still runs").WithHint("stop it first")
+		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running").WithHint("stop it first")
 	}
 	_, err = d.send(ctx, "stop", order{ID: id, Term: st.Term, Forget: true})
 	return err
@@ -201,12 +201,12 @@ func (d *Driver) Logs(ctx context.Context, id string, q driver.LogQuery) (driver
 
 // Stats implements [driver.Driver]: machines send their metrics to the API themselves.
 func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
-	return driver.Usage{}, fsm.Errorf(fsm.NotOffered, "instance", id, "is a machine, which no node can measure")
+	return driver.Usage{}, fsm.Errorf(fsm.NotOffered, "instance", id, "is a provisioned machine, whose usage nodes cannot measure")
 }
 
 // Exec implements [driver.Driver].
 func (d *Driver) Exec(_ context.Context, id string, _ []string) error {
-	return fsm.Errorf(fsm.NotOffered, "instance", id, "is a machine, on which no node can run a command")
+	return fsm.Errorf(fsm.NotOffered, "instance", id, "is a provisioned machine, on which nodes cannot run commands")
 }
 
 // Close implements [driver.Driver].

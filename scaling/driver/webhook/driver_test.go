@@ -68,14 +68,14 @@ func TestGarbageBlamesTheNode(t *testing.T) {
 			signed(200, good)(w, r)
 		}, "no valid signature"},
 		"a redirect":         {none, http.RedirectHandler("/elsewhere", http.StatusTemporaryRedirect).ServeHTTP, "status 307"},
-		"no JSON":            {none, signed(200, "<html>"), "cannot be read"},
-		"another machine":    {none, signed(200, `{"id":"b","state":"pending"}`), `machine "b"`},
+		"no JSON":            {none, signed(200, "<html>"), "an invalid body"},
+		"another machine":    {none, signed(200, `{"id":"b","state":"pending"}`), `machine, "b"`},
 		"another state":      {none, signed(200, `{"id":"a","state":"fine"}`), "pending, running or ended"},
 		"a metadata service": {none, signed(200, strings.Replace(good, "10.0.0.9", "169.254.169.254", 1)), "private address"},
 		"a name":             {none, signed(200, strings.Replace(good, "10.0.0.9", "localhost", 1)), "private address"},
 		"a failure":          {none, signed(500, `{"message":"no capacity"}`), "no capacity"},
 		"no list":            {signed(200, "{}"), signed(200, good), `without "machines"`},
-		"a refused list":     {signed(404, "{}"), signed(200, good), "refused list"},
+		"a refused list":     {signed(404, "{}"), signed(200, good), "rejected list"},
 		"an endless list":    {signed(200, strings.Repeat(" ", 17<<20)), signed(200, good), "larger than"},
 	} {
 		_, err := open(t, c.list, c.start, time.Minute).Start(t.Context(), driver.Spec{ID: "a"})

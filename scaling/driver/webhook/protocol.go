@@ -67,7 +67,7 @@ func (m machine) status(allowLoopback bool) (driver.Status, error) {
 	st := driver.Status{ID: m.ID, Group: m.Group, Term: m.Term, Phase: driver.Running, StartedAt: m.StartedAt, Limits: "provisioner"}
 	switch {
 	case driver.CheckID(m.ID) != nil:
-		return st, unavailable("names a machine %.64q, which is no instance id", m.ID)
+		return st, unavailable("returned machine %.64q, which is not a valid instance ID", m.ID)
 	case m.State == "running":
 		private, _ := netip.ParseAddrPort(m.PrivateAddress)
 		if ip := private.Addr().Unmap(); private.Port() != 0 && ip.Zone() == "" && (ip.IsGlobalUnicast() || allowLoopback && ip.IsLoopback()) {
@@ -80,7 +80,7 @@ func (m machine) status(allowLoopback bool) (driver.Status, error) {
 		st.Phase = driver.Ended
 		st.Exit = &driver.Exit{Known: m.ExitCode != nil || m.Signal != "", Code: *cmp.Or(m.ExitCode, new(0)), Signal: m.Signal, Note: m.Reason, At: m.EndedAt}
 	case m.State != "pending":
-		return st, unavailable("says that machine %s is %.32q; it must be pending, running or ended", m.ID, m.State)
+		return st, unavailable("reported machine %s as %.32q; the state must be pending, running or ended", m.ID, m.State)
 	}
 	return st, nil
 }
@@ -106,7 +106,7 @@ func (d *Driver) call(ctx context.Context, action string, o order, out any) erro
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
 	defer cancel()
 	if o.Cluster = d.cfg.Cluster(); o.Cluster == "" {
-		return unavailable("is not called before this node has joined a cluster")
+		return unavailable("cannot be called until this node has joined a cluster")
 	}
 	body, err := json.Marshal(o)
 	if err != nil {
@@ -121,23 +121,23 @@ func (d *Driver) call(ctx context.Context, action string, o order, out any) erro
 	req.Header = http.Header{"Content-Type": {"application/json"}, headerTimestamp: {now}, headerNonce: {nonce}, headerSignature: {signature}}
 	resp, err := d.client.Do(req)
 	if err != nil {
-		return unavailable("does not answer %s: %v", action, errors.Unwrap(err))
+		return unavailable("did not respond to %s: %v", action, errors.Unwrap(err))
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
 	if body, err = io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxAnswer)); err != nil {
-		return unavailable("answered %s with a body that is cut off, or larger than %d MiB", action, maxAnswer>>20)
+		return unavailable("responded to %s with a body that is truncated or larger than %d MiB", action, maxAnswer>>20)
 	}
 	want := sign(d.cfg.Key, body, "response", signature, strconv.Itoa(resp.StatusCode))
 	if !hmac.Equal([]byte(resp.Header.Get(headerSignature)), []byte(want)) {
-		return unavailable("answered %s with status %d and no valid signature; check --webhook-url and --webhook-key-file", action, resp.StatusCode)
+		return unavailable("responded to %s with status %d and no valid signature; check --webhook-url and --webhook-key-file", action, resp.StatusCode)
 	}
 	if resp.StatusCode != http.StatusOK {
 		refusal := struct{ Message string }{http.StatusText(resp.StatusCode)}
 		_ = json.Unmarshal(body, &refusal) // or the status says it
-		return fsm.Errorf(cmp.Or(refusals[resp.StatusCode], fsm.Unavailable), "provisioner", "", "refused %s: %.200q", action, refusal.Message)
+		return fsm.Errorf(cmp.Or(refusals[resp.StatusCode], fsm.Unavailable), "provisioner", "", "rejected %s: %.200q", action, refusal.Message)
 	}
 	if err := json.Unmarshal(body, out); err != nil {
-		return unavailable("answered %s with a body that cannot be read: %.200v", action, err)
+		return unavailable("responded to %s with an invalid body: %.200v", action, err)
 	}
 	return nil
 }
