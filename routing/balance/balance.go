@@ -101,7 +101,7 @@ type Set struct {
 func New(cfg Config, endpoints []Endpoint) (*Set, error) {
 	p := slices.Index(Policies(), cfg.Policy)
 	if p < 0 {
-		return nil, fmt.Errorf("balancer policy %q is unknown; it must be one of %s", cfg.Policy, strings.Join(Policies(), ", "))
+		return nil, fmt.Errorf("unknown balancer policy %q; use one of %s", cfg.Policy, strings.Join(Policies(), ", "))
 	}
 	s := &Set{policy: policy(p), slowStart: cfg.SlowStart, bounded: int64(cfg.BoundedLoadPercent)}
 	if err := cfg.validate(s.policy); err != nil {
@@ -129,11 +129,11 @@ func (c *Config) validate(p policy) error {
 	case c.SlowStart < 0:
 		return fmt.Errorf("slow start of %s is negative", c.SlowStart)
 	case c.BoundedLoadPercent != 0 && !p.hashes():
-		return fmt.Errorf("bounded load belongs to the policies ip_hash and hash, not to %s", c.Policy)
+		return fmt.Errorf("bounded load applies only to the ip_hash and hash policies, not %s", c.Policy)
 	case c.BoundedLoadPercent != 0 && (c.BoundedLoadPercent <= 100 || c.BoundedLoadPercent > maxBoundedLoad):
-		return fmt.Errorf("bounded load of %d percent must be 0 (off) or above 100, up to %d", c.BoundedLoadPercent, maxBoundedLoad)
+		return fmt.Errorf("bounded load of %d percent is out of range; it must be 0 (off), or above 100 and at most %d", c.BoundedLoadPercent, maxBoundedLoad)
 	case c.ZoneAware && !(c.ZoneShare > 0 && c.ZoneShare <= 1): // not a number is neither
-		return fmt.Errorf("zone share of %v must be above 0 and up to 1", c.ZoneShare)
+		return fmt.Errorf("zone share of %v is out of range; it must be above 0 and at most 1", c.ZoneShare)
 	}
 	return nil
 }
@@ -141,18 +141,18 @@ func (c *Config) validate(p policy) error {
 // adopt copies the endpoints.
 func (s *Set) adopt(endpoints []Endpoint) error {
 	if len(endpoints) > maxEndpoints {
-		return fmt.Errorf("%d endpoints are too many for a set, which holds up to %d", len(endpoints), maxEndpoints)
+		return fmt.Errorf("%d endpoints exceed the limit of %d", len(endpoints), maxEndpoints)
 	}
 	s.endpoints = slices.Clone(endpoints)
 	seen := make(map[string]bool, len(endpoints))
 	for i := range s.endpoints {
 		e := &s.endpoints[i]
 		if seen[e.Key] {
-			return fmt.Errorf("endpoint %q is in the set twice", e.Key)
+			return fmt.Errorf("duplicate endpoint %q", e.Key)
 		}
 		seen[e.Key] = true
 		if e.Weight > maxWeight {
-			return fmt.Errorf("weight %d of endpoint %q is above %d", e.Weight, e.Key, maxWeight)
+			return fmt.Errorf("weight %d of endpoint %q exceeds %d", e.Weight, e.Key, maxWeight)
 		}
 		e.Weight = max(e.Weight, 1)
 		if e.Load == nil {

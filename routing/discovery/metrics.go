@@ -19,7 +19,7 @@ const otherLabel = "other"
 
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	dropped := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "paceline_dns_dropped_total", Help: "Packets that got no answer or a format error: malformed, or more than are answered at one time.",
+		Name: "paceline_dns_dropped_total", Help: "Packets dropped or rejected with a format error, because they were malformed or exceeded the concurrency limit.",
 	}, []string{"reason"})
 	m := &metrics{
 		queries: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -28,7 +28,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		malformed: dropped.WithLabelValues("malformed"),
 		busy:      dropped.WithLabelValues("busy"),
 		truncated: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "paceline_dns_truncated_total", Help: "Answers cut short, for the client to ask again by TCP.",
+			Name: "paceline_dns_truncated_total", Help: "Truncated responses, which the client retries over TCP.",
 		}),
 	}
 	for _, c := range []prometheus.Collector{m.queries, dropped, m.truncated} {

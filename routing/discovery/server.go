@@ -68,11 +68,11 @@ func New(cfg Config) (*Server, error) {
 	}
 	cfg.Domain = cmp.Or(cfg.Domain, "paceline.")
 	if _, ok := dns.IsDomainName(cfg.Domain); !ok || cfg.Domain == "." || len(cfg.Domain) > maxDomain {
-		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "has the domain %.64q, which is not a domain name of at most %d bytes", cfg.Domain, maxDomain).
+		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "domain %.64q is not a valid domain name of at most %d bytes", cfg.Domain, maxDomain).
 			WithHint("use a name such as paceline or svc.example.com")
 	}
 	if cfg.TTL < 0 || cfg.TTL > MaxTTL {
-		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "has a TTL of %s, 0s to %s are allowed", cfg.TTL, MaxTTL)
+		return nil, fsm.Errorf(fsm.Invalid, "dns", "", "TTL is %s; it must be between 0s and %s", cfg.TTL, MaxTTL)
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Registerer == nil {
@@ -133,7 +133,7 @@ func (s *Server) Serve(pc net.PacketConn, l net.Listener) error {
 		if s.closed {
 			return nil
 		}
-		return fsm.Errorf(fsm.Conflict, "dns", "", "has been started before")
+		return fsm.Errorf(fsm.Conflict, "dns", "", "is already started")
 	}
 	s.serving = true
 	s.udp.PacketConn, s.tcp.Listener = pc, netutil.LimitListener(l, MaxConnections)
@@ -225,7 +225,7 @@ func sizeFor(ip net.IP) int {
 func (s *Server) answer(req *dns.Msg, size int) (resp *dns.Msg) {
 	defer func() {
 		if p := recover(); p != nil {
-			s.log.Error("the answer to a DNS query panicked", "panic", p, "stack", string(debug.Stack()))
+			s.log.Error("panic while handling a DNS query", "panic", p, "stack", string(debug.Stack()))
 			resp = new(dns.Msg).SetRcode(req, dns.RcodeServerFailure)
 		}
 	}()

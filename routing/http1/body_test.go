@@ -194,7 +194,7 @@ func TestBadAnswer(t *testing.T) {
 func TestExtensionsCost(t *testing.T) {
 	ext := ";" + strings.Repeat("x", 200)
 	_, err := copied(reading(strings.Repeat("1"+ext+"\r\na\r\n", 100)+"0\r\n\r\n", false, http1.Limits{}), http1.BodyChunked, 0, http1.CopyOptions{})
-	wantError(t, err, 400, "more extensions than data")
+	wantError(t, err, 400, "extensions are larger than the data")
 	data := strings.Repeat("a", 0x100)
 	got, err := copied(reading(strings.Repeat("100"+ext+"\r\n"+data+"\r\n", 100)+"0\r\n\r\n", false, http1.Limits{}), http1.BodyChunked, 0, http1.CopyOptions{})
 	if err != nil || len(got) != 25600 {

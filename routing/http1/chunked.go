@@ -11,7 +11,7 @@ func (r *Reader) nextChunk(s *sink, extensions *int64) (int64, error) {
 		return 0, err
 	}
 	if *extensions = max(0, *extensions-size) + int64(extension); *extensions > maxExtensions {
-		return 0, r.refuseBody(statusBadRequest, "the chunks have more extensions than data")
+		return 0, r.refuseBody(statusBadRequest, "chunk extensions are larger than the data")
 	}
 	if size == 0 {
 		return 0, r.trailers(s)
@@ -68,7 +68,7 @@ func (r *Reader) chunkLine(s *sink) (size int64, extension int, err error) {
 		}
 		b := r.Peek(most)
 		if classes[b[0]]&classHex == 0 {
-			return 0, 0, r.refuseBody(statusBadRequest, "the size of a chunk is not a hexadecimal number")
+			return 0, 0, r.refuseBody(statusBadRequest, "chunk size is not a hexadecimal number")
 		}
 		end := bytes.IndexByte(b[have:], '\n')
 		if end < 0 && len(b) < most {
@@ -76,7 +76,7 @@ func (r *Reader) chunkLine(s *sink) (size int64, extension int, err error) {
 			continue
 		}
 		if end < 0 {
-			return 0, 0, r.refuseBody(statusBadRequest, "the line of a chunk is too long")
+			return 0, 0, r.refuseBody(statusBadRequest, "chunk size line is too long")
 		}
 		line := b[:have+end+1]
 		r.r += len(line)
@@ -92,26 +92,26 @@ func (r *Reader) chunkLine(s *sink) (size int64, extension int, err error) {
 func parseChunkLine(line []byte) (size int64, extension int, reason string) {
 	n := len(line) - 2
 	if n < 0 || line[n] != '\r' {
-		return 0, 0, "the line of a chunk ends with a bare LF"
+		return 0, 0, "chunk size line ends with a bare LF"
 	}
 	line = line[:n]
 	i := 0
 	for i < n && classes[line[i]]&classHex != 0 {
 		if size > 1<<59-1 {
-			return 0, 0, "the size of a chunk is not a number of at most 63 bits"
+			return 0, 0, "chunk size exceeds 63 bits"
 		}
 		size = size<<4 | int64(hexValue(line[i]))
 		i++
 	}
 	switch {
 	case i > 16:
-		return 0, 0, "the size of a chunk has too many digits"
+		return 0, 0, "chunk size has too many digits"
 	case i == n:
 		return size, 0, ""
 	case line[i] != ';':
-		return 0, 0, "there is something other than an extension behind the size of a chunk"
+		return 0, 0, "unexpected data after the chunk size"
 	case !all(line[i:], classText):
-		return 0, 0, "there is a control character in the extension of a chunk"
+		return 0, 0, "control character in a chunk extension"
 	}
 	return size, n - i, ""
 }
@@ -129,7 +129,7 @@ func (r *Reader) chunkEnd(s *sink) error {
 		return err
 	}
 	if b := r.next(2); b[0] != '\r' || b[1] != '\n' {
-		return r.refuseBody(statusBadRequest, "a chunk is longer than its size")
+		return r.refuseBody(statusBadRequest, "a chunk is longer than its declared size")
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func trailer(b []byte) (n int, last bool, err error) {
 	}
 	name, _, n, err := field(b)
 	if err == nil && forbiddenTrailer(name) {
-		err = refuse(statusBadRequest, "the trailer section has a field that must not be there")
+		err = refuse(statusBadRequest, "the trailer section contains a forbidden field")
 	}
 	return n, false, err
 }

@@ -7,7 +7,7 @@ import (
 
 // ErrShort says that the bytes at hand are the beginning of a head that may
 // still become valid.
-var ErrShort = errors.New("the head is incomplete")
+var ErrShort = errors.New("the header section is incomplete")
 
 // Error is a message that is refused.
 type Error struct {
@@ -30,7 +30,7 @@ type ReadError struct {
 }
 
 // Error describes what happened on the reading side.
-func (e *ReadError) Error() string { return "reading a body: " + e.Err.Error() }
+func (e *ReadError) Error() string { return "reading body: " + e.Err.Error() }
 
 // Unwrap gives the cause.
 func (e *ReadError) Unwrap() error { return e.Err }
@@ -39,7 +39,7 @@ func (e *ReadError) Unwrap() error { return e.Err }
 type WriteError struct{ Err error }
 
 // Error describes what happened on the writing side.
-func (e *WriteError) Error() string { return "writing a body: " + e.Err.Error() }
+func (e *WriteError) Error() string { return "writing body: " + e.Err.Error() }
 
 // Unwrap gives the cause.
 func (e *WriteError) Unwrap() error { return e.Err }

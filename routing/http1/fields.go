@@ -73,11 +73,11 @@ func lineBreak(b []byte, i int) (int, error) {
 	case b[i] == '\n':
 		return 0, refuse(statusBadRequest, "a line ends with a bare LF")
 	case b[i] != '\r':
-		return 0, refuse(statusBadRequest, "there is a control character in the head")
+		return 0, refuse(statusBadRequest, "control character in the header section")
 	case i+1 == len(b):
 		return 0, ErrShort
 	case b[i+1] != '\n':
-		return 0, refuse(statusBadRequest, "there is a bare CR in the head")
+		return 0, refuse(statusBadRequest, "bare CR in the header section")
 	}
 	return i + 2, nil
 }
@@ -85,13 +85,13 @@ func lineBreak(b []byte, i int) (int, error) {
 func badName(name []byte, next byte) error {
 	switch {
 	case next == ':':
-		return refuse(statusBadRequest, "a field has an empty name")
+		return refuse(statusBadRequest, "empty header name")
 	case next == ' ' || next == '\t':
-		return refuse(statusBadRequest, "there is whitespace in or behind a field name")
+		return refuse(statusBadRequest, "whitespace in or after a header name")
 	case next == '\n' || next == '\r':
-		return refuse(statusBadRequest, "a field has no colon")
+		return refuse(statusBadRequest, "header line without a colon")
 	}
-	return refuse(statusBadRequest, "a field name has a character that no token has")
+	return refuse(statusBadRequest, "invalid character in a header name")
 }
 
 // parseFields parses fields and the empty line behind them. Bytes are judged
@@ -110,12 +110,12 @@ func (h *head) parseFields(b []byte, fs []Field, most int) ([]Field, int, error)
 			return fs, i + n, err
 		case ' ', '\t':
 			if len(fs) == 0 {
-				return fs, 0, refuse(statusBadRequest, "there is whitespace before the first field")
+				return fs, 0, refuse(statusBadRequest, "whitespace before the first header")
 			}
-			return fs, 0, refuse(statusBadRequest, "a field is folded over two lines")
+			return fs, 0, refuse(statusBadRequest, "header line folding is not allowed")
 		}
 		if len(fs) == most {
-			return fs, 0, refuse(statusHeadTooLarge, "the head has too many fields")
+			return fs, 0, refuse(statusHeadTooLarge, "too many headers")
 		}
 		name, value, n, err := field(rest)
 		if err != nil {
@@ -178,10 +178,10 @@ func (h *head) note(name, value, raw []byte, at int) (hop bool, err error) {
 
 func (h *head) noteHost(value []byte) error {
 	if h.host != nil {
-		return refuse(statusBadRequest, "Host is given twice")
+		return refuse(statusBadRequest, "duplicate Host header")
 	}
 	if !validHost(value) {
-		return refuse(statusBadRequest, "Host is not a host with an optional port")
+		return refuse(statusBadRequest, "malformed Host header")
 	}
 	h.host = value
 	return nil
@@ -189,7 +189,7 @@ func (h *head) noteHost(value []byte) error {
 
 func (h *head) noteExpect(value []byte) error {
 	if h.expect != nil || !is(value, "100-continue") {
-		return refuse(statusExpectationFailed, "the only expectation that is understood is 100-continue, once")
+		return refuse(statusExpectationFailed, "only a single Expect: 100-continue is supported")
 	}
 	h.expect = value
 	return nil
@@ -197,14 +197,14 @@ func (h *head) noteExpect(value []byte) error {
 
 func (h *head) noteUpgrade(value []byte) error {
 	if h.upgrade != nil {
-		return refuse(statusBadRequest, "Upgrade is given twice")
+		return refuse(statusBadRequest, "duplicate Upgrade header")
 	}
 	if len(value) == 0 {
-		return refuse(statusBadRequest, "Upgrade names no protocol")
+		return refuse(statusBadRequest, "empty Upgrade header")
 	}
 	for _, c := range value {
 		if classes[c]&classToken == 0 && !within("/, \t", c) {
-			return refuse(statusBadRequest, "Upgrade is not a list of protocols")
+			return refuse(statusBadRequest, "malformed Upgrade header")
 		}
 	}
 	h.upgrade = value
@@ -215,11 +215,11 @@ func (h *head) noteUpgrade(value []byte) error {
 // even when it agrees with the first, as is a list: a peer may use the other.
 func (h *head) noteLength(value []byte) error {
 	if h.length >= 0 {
-		return refuse(statusBadRequest, "Content-Length is given twice")
+		return refuse(statusBadRequest, "duplicate Content-Length header")
 	}
 	n, ok := decimal(value)
 	if !ok {
-		return refuse(statusBadRequest, "Content-Length is not a number of at most 63 bits")
+		return refuse(statusBadRequest, "invalid Content-Length header")
 	}
 	h.length = n
 	return nil
@@ -243,7 +243,7 @@ func decimal(b []byte) (n int64, ok bool) {
 // hides it from some parsers and not from others.
 func (h *head) noteEncoding(raw []byte) error {
 	if h.chunked || bytes.IndexByte(raw, '\t') >= 0 || !is(trim(raw), "chunked") {
-		return refuse(statusNotImplemented, "the only Transfer-Encoding that is understood is chunked, once")
+		return refuse(statusNotImplemented, "only a single Transfer-Encoding: chunked is supported")
 	}
 	h.chunked = true
 	return nil
@@ -254,7 +254,7 @@ func noteTrailer(value []byte) error {
 	for len(value) > 0 {
 		var name []byte
 		if name, value = element(value); forbiddenTrailer(name) {
-			return refuse(statusBadRequest, "Trailer names a field that must not be one")
+			return refuse(statusBadRequest, "the Trailer header lists a forbidden field")
 		}
 	}
 	return nil
@@ -269,7 +269,7 @@ func (h *head) noteConnection(value []byte) error {
 		var o []byte
 		o, value = element(value)
 		if h.options++; h.options > maxOptions {
-			return refuse(statusBadRequest, "Connection has too many options")
+			return refuse(statusBadRequest, "too many options in the Connection header")
 		}
 		switch {
 		case is(o, "close"):
@@ -279,9 +279,9 @@ func (h *head) noteConnection(value []byte) error {
 		case is(o, "upgrade"):
 			h.upgrades = true
 		case is(o, "host") || is(o, "content-length"):
-			return refuse(statusBadRequest, "Connection names a field that is for every recipient")
+			return refuse(statusBadRequest, "the Connection header lists an end-to-end header")
 		case !all(o, classToken):
-			return refuse(statusBadRequest, "Connection is not a list of options")
+			return refuse(statusBadRequest, "malformed Connection header")
 		case len(o) > 0:
 			h.named = true
 		}

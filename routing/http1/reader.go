@@ -118,7 +118,7 @@ func (r *Reader) skipEmptyLines() error {
 		switch b := r.Peek(2); {
 		case len(b) == 2 && b[0] == '\r' && b[1] == '\n':
 			if lines++; lines > maxEmptyLines {
-				return refuse(statusBadRequest, "there are too many empty lines before the request")
+				return refuse(statusBadRequest, "too many empty lines before the request")
 			}
 			r.r += 2
 		case len(b) == 2 || len(b) == 1 && b[0] != '\r':

@@ -42,13 +42,13 @@ func parseRequest(b []byte, r *Request, l *Limits) (int, error) {
 		return 0, err
 	}
 	if len(r.Target) > l.MaxTarget {
-		return 0, refuse(statusTargetTooLong, "the target is too long")
+		return 0, refuse(statusTargetTooLong, "the request target is too long")
 	}
 	var h head
 	fs, n, err := h.parseFields(b[line:], r.Fields, l.MaxFields)
 	r.Fields = fs
 	if err == ErrShort && full {
-		err = refuse(statusHeadTooLarge, "the head is too large")
+		err = refuse(statusHeadTooLarge, "the header section is too large")
 	}
 	if err != nil {
 		return 0, err
@@ -84,7 +84,7 @@ func (r *Request) splitLine(b []byte, rawTarget bool) (int, error) {
 	case i == len(b):
 		return 0, ErrShort
 	case b[i] != ' ' || i == 0:
-		return 0, refuse(statusBadRequest, "the method is not a token in capitals")
+		return 0, refuse(statusBadRequest, "the method is not an uppercase token")
 	}
 	end := targetEnd(b, i+1)
 	for rawTarget && end < len(b) && b[end] >= 0x80 {
@@ -108,19 +108,19 @@ func (r *Request) splitLine(b []byte, rawTarget bool) (int, error) {
 func badTarget(target []byte, next byte) error {
 	switch {
 	case next == '#':
-		return refuse(statusBadRequest, "the target has a fragment")
+		return refuse(statusBadRequest, "the request target contains a fragment")
 	case next == '\r' && len(target) > 0:
-		return refuse(statusBadVersion, "the request line has no version, as in HTTP/0.9")
+		return refuse(statusBadVersion, "the request line has no version; HTTP/0.9 is not supported")
 	case next == ' ':
-		return refuse(statusBadRequest, "there is more than one space between the parts of the request line")
+		return refuse(statusBadRequest, "extra space in the request line")
 	case next == '\n':
 		return refuse(statusBadRequest, "a line ends with a bare LF")
 	case next >= 0x80:
-		return refuse(statusBadRequest, "the target has a byte that is not ASCII")
+		return refuse(statusBadRequest, "non-ASCII byte in the request target")
 	case len(target) == 0:
-		return refuse(statusBadRequest, "the target is empty")
+		return refuse(statusBadRequest, "the request target is empty")
 	}
-	return refuse(statusBadRequest, "the target has a control character")
+	return refuse(statusBadRequest, "control character in the request target")
 }
 
 // parseVersion looks at what is behind the target when it is not HTTP/1.1.
@@ -153,20 +153,20 @@ func (r *Request) settle(h *head) error {
 		return err
 	}
 	if r.Minor == 1 && h.host == nil {
-		return refuse(statusBadRequest, "Host is missing")
+		return refuse(statusBadRequest, "missing Host header")
 	}
 	switch {
 	case h.chunked && h.length >= 0:
-		return refuse(statusBadRequest, "both Transfer-Encoding and Content-Length are given")
+		return refuse(statusBadRequest, "both Transfer-Encoding and Content-Length are set")
 	case h.chunked && r.Minor == 0:
-		return refuse(statusBadRequest, "HTTP/1.0 has no Transfer-Encoding")
+		return refuse(statusBadRequest, "HTTP/1.0 does not support Transfer-Encoding")
 	case h.chunked:
 		r.Body = BodyChunked
 	case h.length > 0:
 		r.Body, r.Length = BodyLength, h.length
 	}
 	if (h.chunked || h.length >= 0) && string(r.Method) == "CONNECT" {
-		return refuse(statusBadRequest, "CONNECT has no body")
+		return refuse(statusBadRequest, "CONNECT must not have a body")
 	}
 	r.Close = h.closes(r.Minor)
 	r.Upgrade = h.protocol(r.Minor)
@@ -182,14 +182,14 @@ func (r *Request) settleTarget(h *head) error {
 	switch t := r.Target; {
 	case connect:
 		if !validHost(t) || !hasPort(t) {
-			return refuse(statusBadRequest, "the target of CONNECT is not a host and a port")
+			return refuse(statusBadRequest, "the CONNECT target must be host:port")
 		}
 		return r.authority(t)
 	case t[0] == '/':
 		return r.splitPath(t)
 	case len(t) == 1 && t[0] == '*':
 		if string(r.Method) != "OPTIONS" {
-			return refuse(statusBadRequest, "the target * is for OPTIONS only")
+			return refuse(statusBadRequest, "the request target * is only valid for OPTIONS")
 		}
 		return nil
 	}
@@ -200,11 +200,11 @@ func (r *Request) absolute() error {
 	t := r.Target
 	slashes := bytes.IndexByte(t, ':') + 1
 	if scheme := t[:max(slashes-1, 0)]; !is(scheme, "http") && !is(scheme, "https") {
-		return refuse(statusBadRequest, "the target is neither a path nor an http URI")
+		return refuse(statusBadRequest, "the request target is neither a path nor an http URI")
 	}
 	rest := t[slashes:]
 	if len(rest) < 2 || rest[0] != '/' || rest[1] != '/' {
-		return refuse(statusBadRequest, "the target is neither a path nor an http URI")
+		return refuse(statusBadRequest, "the request target is neither a path nor an http URI")
 	}
 	slash, rest := rest[:1:1], rest[2:]
 	end := bytes.IndexAny(rest, "/?")
@@ -213,7 +213,7 @@ func (r *Request) absolute() error {
 	}
 	host := rest[:end:end]
 	if !validHost(host) {
-		return refuse(statusBadRequest, "the authority of the target is not a host with an optional port")
+		return refuse(statusBadRequest, "malformed host in the request target")
 	}
 	if err := r.authority(host); err != nil {
 		return err
@@ -231,7 +231,7 @@ func (r *Request) absolute() error {
 // authority replaces Host, which says the same where it is given.
 func (r *Request) authority(host []byte) error {
 	if r.Host != nil && !equalFold(r.Host, host) {
-		return refuse(statusBadRequest, "Host differs from the authority of the target")
+		return refuse(statusBadRequest, "the Host header does not match the request target")
 	}
 	r.Host = host
 	return nil
@@ -248,7 +248,7 @@ func (r *Request) splitPath(b []byte) error {
 			return nil
 		}
 		if p = p[i:]; len(p) < 3 || !all(p[1:3], classHex) {
-			return refuse(statusBadRequest, "the path has a percent sign without two hexadecimal digits")
+			return refuse(statusBadRequest, "invalid percent-encoding in the path")
 		}
 		p = p[3:]
 	}

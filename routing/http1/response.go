@@ -45,7 +45,7 @@ func (r *Response) parse(b, method []byte, l *Limits) (int, error) {
 		r.Fields, n, err = h.parseFields(b[line:], r.Fields, l.MaxFields)
 	}
 	if err == ErrShort && full {
-		err = refuse(statusBadGateway, "the head is too large")
+		err = refuse(statusBadGateway, "the header section is too large")
 	}
 	if err != nil {
 		return 0, err
@@ -96,10 +96,10 @@ func (r *Response) parseLine(b []byte) (int, error) {
 // settle finds out how the body is framed (RFC 9112 §6.3).
 func (r *Response) settle(h *head, method []byte) error {
 	if h.chunked && h.length >= 0 {
-		return refuse(statusBadGateway, "both Transfer-Encoding and Content-Length are given")
+		return refuse(statusBadGateway, "both Transfer-Encoding and Content-Length are set")
 	}
 	if h.chunked && r.Minor == 0 {
-		return refuse(statusBadGateway, "HTTP/1.0 has no Transfer-Encoding")
+		return refuse(statusBadGateway, "HTTP/1.0 does not support Transfer-Encoding")
 	}
 	r.Close = h.closes(r.Minor)
 	r.Upgrade = h.protocol(r.Minor)
@@ -127,12 +127,12 @@ func (r *Response) settle(h *head, method []byte) error {
 // length of zero is harmless and common; it is not passed on.
 func (r *Response) settleEmpty(h *head) error {
 	if h.chunked || h.length > 0 {
-		return refuse(statusBadGateway, "a body is announced where the status allows none")
+		return refuse(statusBadGateway, "the response declares a body, which its status does not allow")
 	}
 	h.dropLength(r.Fields)
 	if r.Status == 101 {
 		if r.Upgrade == nil {
-			return refuse(statusBadGateway, "101 does not say which protocol follows")
+			return refuse(statusBadGateway, "101 response without an Upgrade header")
 		}
 		r.Close = true
 	}

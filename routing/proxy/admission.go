@@ -164,11 +164,11 @@ func admit(t *target, client netip.Addr, req *http1.Request, now time.Duration) 
 	}
 	if !ok {
 		t.events.rateLimited.Add(1)
-		return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's request rate is used up", retryAfter: wait}, true
+		return problem{status: http.StatusTooManyRequests, code: "exhausted", message: "the service's rate limit is exceeded", retryAfter: wait}, true
 	}
 	if limits.MaxBodyMiB > 0 && req.Body == http1.BodyLength && req.Length > int64(limits.MaxBodyMiB)<<20 {
 		t.events.tooLarge.Add(1)
-		return problem{status: http.StatusRequestEntityTooLarge, code: "too_large", message: "the body is larger than the service allows"}, true
+		return problem{status: http.StatusRequestEntityTooLarge, code: "too_large", message: "the request body exceeds the service's size limit"}, true
 	}
 	return problem{}, false
 }

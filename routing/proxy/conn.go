@@ -216,7 +216,7 @@ func (c *conn) refuseHead(err error) {
 		c.sendProblem(problem{status: bad.Status, code: "invalid", message: "the request is not valid HTTP/1.1: " + bad.Reason, close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.p.stats.slowHeads.Add(1)
-		c.sendProblem(problem{status: 408, code: "timeout", message: "the request's head did not arrive in time", close: true})
+		c.sendProblem(problem{status: 408, code: "timeout", message: "timed out reading the request headers", close: true})
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) bool {
 	req, now := &w.req, p.clock.now()
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
-		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the method is not proxied"})
+		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
 	}
 	pl := p.plans.current.Load()
 	group, ok := pl.routes.HTTP(from.port, req.Host, req.Path)
@@ -32,13 +32,13 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	t.arrivals.count.Add(1)
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
-			message: "the path has a . or .. segment, which could lead out of the service's path prefix"})
+			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
 	}
 	client := from.clientOf(req)
 	if !quota.take(t, from.peer, now) {
 		t.events.connLimited.Add(1)
 		return decline(to, w, t, problem{status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit,
-			message: "the service has as many connections as it allows", retryAfter: time.Second, close: true})
+			message: "the service has reached its connection limit", retryAfter: time.Second, close: true})
 	}
 	if a, isOver := admit(t, client, req, now); isOver {
 		return decline(to, w, t, a)
@@ -86,10 +86,10 @@ func (c *party) clientOf(req *http1.Request) netip.Addr {
 // that has just started may not know the service yet.
 func (pl *plan) unrouted() problem {
 	if pl.complete {
-		return problem{status: http.StatusNotFound, code: "not_found", message: "no service takes this host and path"}
+		return problem{status: http.StatusNotFound, code: "not_found", message: "no service matches this host and path"}
 	}
 	return problem{status: http.StatusServiceUnavailable, code: "unavailable", retryAfter: time.Second,
-		message: "this node knows no service for this host and path, but no leader has confirmed its state since it started"}
+		message: "no service on this node matches this host and path, but no leader has confirmed the node's state since it started"}
 }
 
 // decline answers a request without asking an instance. The rest of its body is not read.

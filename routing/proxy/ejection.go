@@ -127,7 +127,7 @@ func (e *ejector) noteFailure(t *target, i *instance, isRefused bool) {
 	}
 	why := whyFailures
 	if isRefused {
-		why = "no connection"
+		why = "connection failed"
 	}
 	e.eject(t, i, t.spec.Health.EjectFor.Std(), false, why)
 }
@@ -154,7 +154,7 @@ func (e *ejector) eject(t *target, i *instance, first time.Duration, certain boo
 		t.tally.recordEjection(t.all[i.id], why != whyFailures)
 	}
 	t.events.ejections.Add(1)
-	e.log.Warn("an instance gets no more requests for a while", "group", t.group, "instance", i.id,
+	e.log.Warn("temporarily ejecting instance from load balancing", "group", t.group, "instance", i.id,
 		"address", i.addr, "failures", i.ejection.failures.Load(), "why", why)
 	e.plans.replanSoon(t.service)
 }

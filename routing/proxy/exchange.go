@@ -183,7 +183,7 @@ func (x *exchange) replyBodyError(err error) bool {
 		}
 		return x.replyError(problem{status: bad.Status, code: "invalid", message: bad.Reason, close: true})
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return x.replyError(problem{status: http.StatusRequestTimeout, code: "timeout", message: "the body did not arrive in time", close: true})
+		return x.replyError(problem{status: http.StatusRequestTimeout, code: "timeout", message: "timed out reading the request body", close: true})
 	}
 	x.t.events.clientGone.Add(1)
 	return false
@@ -191,7 +191,7 @@ func (x *exchange) replyBodyError(err error) bool {
 
 // replyFailure answers a request that no instance has answered; err is that of the last attempt.
 func (x *exchange) replyFailure(o outcome, err error) bool {
-	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance broke the connection off"}
+	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
 	isUnconnected := o == refused || o == unreachable || o == starved
 	if o != noInstance {
 		x.err = err
@@ -208,16 +208,16 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}
 	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "the service is to have no instances: its group has maxSize 0 or is being deleted"
+		a.message = "the service has no instances: its group has maxSize 0 or is being deleted"
 	case o == noInstance:
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "no instance of the service can take the request"
+		a.message = "no instance of the service is available"
 	case isUnconnected:
-		a.cause, a.message, a.retryAfter = causeNoConnection, "no connection to an instance could be made", time.Second
+		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
 	case isTimeout(err), errors.As(err, &timeout) && timeout.Timeout():
-		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not answer in time"
+		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not respond in time"
 	case o == hung:
-		a.cause, a.message = causeTimeout, "the instance has stopped answering; it may have carried out the request"
+		a.cause, a.message = causeTimeout, "the instance stopped responding; it may have processed the request"
 	}
 	return x.replyError(a)
 }

@@ -8,9 +8,9 @@ import (
 )
 
 var (
-	errClientGone     = errors.New("the client has gone")
-	errUpgrade        = errors.New("the instance switched protocols unasked")
-	errTooManyInterim = errors.New("the instance sent too many interim answers")
+	errClientGone     = errors.New("the client disconnected")
+	errUpgrade        = errors.New("the instance switched protocols without an upgrade request")
+	errTooManyInterim = errors.New("the instance sent too many 1xx responses")
 )
 
 // forward passes the instance's answer on to the client, and reports whether
@@ -59,7 +59,7 @@ func (x *exchange) forward(c *upConn) bool {
 type clientError struct{ err error }
 
 // Error says what the connection said.
-func (e *clientError) Error() string { return "the client's connection: " + e.err.Error() }
+func (e *clientError) Error() string { return "client connection: " + e.err.Error() }
 
 // Unwrap makes it an [errClientGone].
 func (e *clientError) Unwrap() []error { return []error{errClientGone, e.err} }

@@ -109,7 +109,7 @@ func (s *h2server) serveTLS(c *conn) {
 	err := t.HandshakeContext(ctx)
 	cancel()
 	if err != nil {
-		s.p.log.Debug("a TLS handshake failed", "peer", c.peer, "err", err)
+		s.p.log.Debug("TLS handshake failed", "peer", c.peer, "err", err)
 		_ = t.Close()
 		return
 	}

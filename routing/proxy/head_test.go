@@ -96,7 +96,7 @@ func TestUnconfirmedRoutes(t *testing.T) {
 func TestOwnAnswers(t *testing.T) {
 	f := newFleet(t, fsm.Service{Hosts: []string{"a.test"}})
 	r := f.ask("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n")
-	r.want(t, 404, "{\"title\":\"Not Found\",\"status\":404,\"detail\":\"no service takes this host and path\",\"code\":\"not_found\"}\n")
+	r.want(t, 404, "{\"title\":\"Not Found\",\"status\":404,\"detail\":\"no service matches this host and path\",\"code\":\"not_found\"}\n")
 	c := dial(t, f.addr)
 	if r := c.ask("HEAD / HTTP/1.1\r\nHost: b.test\r\n\r\n"); r.StatusCode != 404 || r.ContentLength <= 0 || r.body != "" {
 		t.Errorf("HEAD got %d, length %d, %q", r.StatusCode, r.ContentLength, r.body)

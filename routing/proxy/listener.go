@@ -40,7 +40,7 @@ func (l *listener) accept() {
 			return
 		}
 		if err != nil { // out of descriptors, mostly: those come back
-			l.p.log.Warn("a connection could not be accepted", "port", l.port, "err", err)
+			l.p.log.Warn("cannot accept connection", "port", l.port, "err", err)
 			if !async.Sleep(l.p.life, acceptPause) {
 				return
 			}
@@ -111,7 +111,7 @@ func (l *listener) serve(c *conn) {
 	if c.trusted && l.p.cfg.ProxyProtocol {
 		if err := c.readProxyHeader(); err != nil {
 			l.p.stats.malformed.Add(1)
-			l.p.log.Debug("a connection's PROXY header was refused", "peer", c.peer, "err", err)
+			l.p.log.Debug("invalid PROXY protocol header", "peer", c.peer, "err", err)
 			_ = c.Close()
 			return
 		}

@@ -20,16 +20,16 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("%v %v", problems, err)
 	}
 	want := `
-# HELP paceline_proxy_instance_requests_in_flight Requests that an instance has from this node.
+# HELP paceline_proxy_instance_requests_in_flight Requests in flight from this node to an instance.
 # TYPE paceline_proxy_instance_requests_in_flight gauge
 paceline_proxy_instance_requests_in_flight{group="web",instance="i1"} 0
-# HELP paceline_proxy_malformed_requests_total Requests refused because they are not valid HTTP.
+# HELP paceline_proxy_malformed_requests_total Requests rejected as invalid HTTP.
 # TYPE paceline_proxy_malformed_requests_total counter
 paceline_proxy_malformed_requests_total 1
-# HELP paceline_proxy_request_bytes_total Bytes of bodies of requests.
+# HELP paceline_proxy_request_bytes_total Bytes in request bodies.
 # TYPE paceline_proxy_request_bytes_total counter
 paceline_proxy_request_bytes_total{group="web"} 5
-# HELP paceline_proxy_requests_total Requests answered, by class of the status; "none" without an answer.
+# HELP paceline_proxy_requests_total Requests handled, by status class; "none" if no response was sent.
 # TYPE paceline_proxy_requests_total counter
 paceline_proxy_requests_total{code="1xx",group="web"} 0
 paceline_proxy_requests_total{code="2xx",group="web"} 1

@@ -159,7 +159,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.hash = newHashSource(&t.spec)
 	usable, steady := p.findUpstreams(s, t, before)
 	if err := t.fillPools(n, p.cfg.Zone, usable, steady); err != nil {
-		p.log.Warn("a service is not balanced as it asks for", "group", t.group, "err", err)
+		p.log.Warn("cannot apply a service's load balancing settings", "group", t.group, "err", err)
 	}
 	return t
 }

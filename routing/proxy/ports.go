@@ -69,7 +69,7 @@ func (s *ports) listen(port int, protocol string) error {
 		return nil
 	}
 	if s.failed[port] == "" {
-		s.p.log.Info("a service's port cannot be listened on; it is tried again", "port", port, "err", err)
+		s.p.log.Info("cannot listen on a service's port; will retry", "port", port, "err", err)
 	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno // the rest says again which port it is

@@ -28,7 +28,7 @@ import (
 // An instance that answers, or that no request waits for, is not probed.
 
 // errUnresponsive ends the wait for an instance that a probe found unresponsive.
-var errUnresponsive = errors.New("the instance does not answer, and a probe of it or of its node failed")
+var errUnresponsive = errors.New("the instance is not responding, and a probe of it or its node failed")
 
 // probeResult is how an instance or a node reacts to a probe.
 type probeResult int
@@ -118,7 +118,7 @@ func (p *prober) probeEjected(t *target, u *upstream, api string) {
 		if !i.ejection.probed(p.clock.now(), ok) {
 			return
 		}
-		p.log.Info("an instance gets requests again", "group", i.group, "instance", i.id)
+		p.log.Info("ejected instance is receiving requests again", "group", i.group, "instance", i.id)
 		p.plans.replanSoon(t.service)
 	})
 	if !started {
@@ -187,7 +187,7 @@ func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 func (p *prober) judge(suspects, all []candidate, results []probeResult, host probeResult, began time.Duration) {
 	reacts := func(r probeResult) bool { return r != probeUnreachable }
 	if !reacts(host) && !slices.ContainsFunc(results, reacts) && !slices.ContainsFunc(all, candidate.answered) {
-		p.ejectUnresponsive(all, true, "nothing on its node answers")
+		p.ejectUnresponsive(all, true, "its node is unreachable")
 		return
 	}
 	var closed, frozen []candidate
@@ -196,7 +196,7 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 			closed = append(closed, s)
 		}
 	}
-	p.ejectUnresponsive(closed, false, "no answer and no connection")
+	p.ejectUnresponsive(closed, false, "not responding and not accepting connections")
 	if host != probeHung {
 		return
 	}
@@ -205,7 +205,7 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 			frozen = append(frozen, c)
 		}
 	}
-	p.ejectUnresponsive(frozen, false, "no answer, and its node gives none either")
+	p.ejectUnresponsive(frozen, false, "neither the instance nor its node is responding")
 }
 
 // ejectUnresponsive ejects instances and retries the requests that wait for them

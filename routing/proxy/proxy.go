@@ -115,7 +115,7 @@ type proxyCounters struct {
 // New makes a proxy and listens on its address. Run begins to serve.
 func New(cfg Config) (*Proxy, error) {
 	if cfg.Cluster == nil || cfg.Addr == "" {
-		return nil, fsm.Errorf(fsm.Invalid, "proxy", "", "needs the cluster and an address")
+		return nil, fsm.Errorf(fsm.Invalid, "proxy", "", "needs a cluster and an address")
 	}
 	if cfg.Connections == 0 {
 		cfg.Connections = connectionLimit(openFileLimit())
@@ -125,8 +125,8 @@ func New(cfg Config) (*Proxy, error) {
 	e.life, e.end = context.WithCancel(context.Background())
 	l, err := net.Listen("tcp", cfg.Addr)
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot be listened on: %v", err).
-			WithHint("is another node running here? give this one other ports with --port-base, or choose another --traffic-addr")
+		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
+			WithHint("is another node running on this machine? Choose other ports with --port-base, or set --traffic-addr")
 	}
 	p := &Proxy{env: e}
 	shared := &listener{p: p, l: l, port: routing.Shared, protocol: fsm.ProtocolHTTP}
@@ -167,7 +167,7 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	p.ports.drain()
 	err := p.h2.shutdown(ctx)
 	if left := p.conns.wait(ctx); left > 0 {
-		p.log.Warn("connections were cut", "connections", left, "tunnels", p.tunnels.Load())
+		p.log.Warn("closed connections that were still open at shutdown", "connections", left, "tunnels", p.tunnels.Load())
 	}
 	p.end()
 	p.wg.Wait() // nobody accepts any more

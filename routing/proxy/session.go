@@ -256,7 +256,7 @@ func (t *target) hashed(key [16]byte, want fsm.Pool) *upstream {
 	return affinity.Rendezvous(key, t.order[want][0].ups, func(u *upstream) string { return u.Instance })
 }
 
-var errNoQuorum = errors.New("the cluster has no quorum to place a new session")
+var errNoQuorum = errors.New("cannot assign a new session: the cluster has no quorum")
 
 // unix is the cluster's time in seconds of Unix time.
 func (e *env) unix() uint32 { return uint32(e.cfg.Sessions.Now().Unix()) }

@@ -69,7 +69,7 @@ const (
 	maxProxyV2  = 2048
 )
 
-var errProxyHeader = errors.New("the connection does not begin with a PROXY protocol header of version 2")
+var errProxyHeader = errors.New("the connection does not start with a PROXY protocol v2 header")
 
 // readProxyHeader takes the client's address from the PROXY protocol header that a proxy
 // in front of this one sends first. It reads exactly the header.

@@ -59,7 +59,7 @@ func (w *waker) wake(s *service) {
 		defer s.waking.Store(false)
 		s.events.wakes.Add(1)
 		if err := w.propose(fsm.WakeGroup{Group: s.group}); err != nil && w.life.Err() == nil {
-			w.log.Warn("a group that requests wait for could not be woken; it is tried again", "group", s.group, "err", err)
+			w.log.Warn("cannot wake a group with queued requests; will retry", "group", s.group, "err", err)
 		}
 	})
 	if !started { // too many are under way; the next pass tries again

@@ -90,7 +90,7 @@ func (a *Assigner) AssignAt(ctx context.Context, group string, key [16]byte, at 
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			a.setDown(time.Now().Add(downFor))
 		}
-		return affinity.Assignment{}, fsm.Errorf(fsm.NoLeader, "group", group, "could not assign a session in time")
+		return affinity.Assignment{}, fsm.Errorf(fsm.NoLeader, "group", group, "timed out assigning a session")
 	}
 }
 
@@ -108,9 +108,9 @@ func (a *Assigner) enqueue(group string, r request) error {
 	defer a.mu.Unlock()
 	switch {
 	case a.closed:
-		return fsm.Errorf(fsm.Unavailable, "node", "", "is stopping")
+		return fsm.Errorf(fsm.Unavailable, "node", "", "is shutting down")
 	case time.Now().Before(a.down):
-		return fsm.Errorf(fsm.NoLeader, "group", group, "cannot assign sessions: the cluster could not agree a moment ago")
+		return fsm.Errorf(fsm.NoLeader, "group", group, "cannot assign sessions: a recent attempt did not reach a quorum")
 	case a.waiting >= maxWaiting:
 		return fsm.Errorf(fsm.Exhausted, "group", group, "has %d sessions waiting to be assigned", a.waiting)
 	}
@@ -197,7 +197,7 @@ func (a *Assigner) refused(group string, key [16]byte, err error) outcome {
 func (a *Assigner) lookUp(group string, key [16]byte) outcome {
 	v, ok := a.cluster.State().Session(group, key)
 	if !ok {
-		return outcome{err: fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")}
+		return outcome{err: fsm.Errorf(fsm.UnknownOutcome, "group", group, "the outcome of the session assignment is unknown").WithHint("try again")}
 	}
 	return outcome{Assignment: v.Assignment()}
 }

@@ -58,9 +58,9 @@ func InstanceTag(id string) [16]byte { return xxh3.HashString128(id).Bytes() }
 
 // Why a cookie does not count. Whoever gets one treats it as absent.
 var (
-	ErrMalformed  = errors.New("the cookie is not one of ours")
-	ErrUnknownKey = errors.New("the cookie was sealed with a key that is gone")
-	ErrForged     = errors.New("the cookie is forged, damaged, or of another group")
+	ErrMalformed  = errors.New("the cookie is malformed")
+	ErrUnknownKey = errors.New("the cookie was encrypted with an unknown or retired key")
+	ErrForged     = errors.New("the cookie is forged, corrupt, or belongs to another group")
 	ErrExpired    = errors.New("the cookie has expired")
 )
 

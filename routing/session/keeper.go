@@ -102,7 +102,7 @@ func (k *Keeper) rotate(ctx context.Context, s *fsm.State) {
 	secret := make([]byte, KeyBytes)
 	_, _ = rand.Read(secret) // never fails: it ends the process instead
 	if k.propose(ctx, affinity.RotateSessionKeys{ID: s.Sessions.NextCookieKey(), Secret: secret}) != nil {
-		k.log.Info("the session keys were rotated")
+		k.log.Info("rotated session keys")
 	}
 }
 
@@ -121,7 +121,7 @@ func (k *Keeper) rehome(ctx context.Context, group string) {
 		}
 	}
 	if moved > 0 {
-		k.log.Info("sessions of ended instances were moved", "group", group, "moved", moved, "took", time.Since(began))
+		k.log.Info("moved sessions off terminated instances", "group", group, "moved", moved, "took", time.Since(began))
 	}
 }
 
@@ -182,7 +182,7 @@ func (k *Keeper) propose(ctx context.Context, c affinity.Command) any {
 	res, err := k.cluster.Propose(limited, fsm.OnSessions(c))
 	if err != nil {
 		if ctx.Err() == nil {
-			k.log.Warn("sessions could not be kept in order", "command", c.Name(), "err", err)
+			k.log.Warn("session maintenance failed", "command", c.Name(), "err", err)
 		}
 		return nil
 	}

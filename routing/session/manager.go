@@ -58,7 +58,7 @@ func (m *Manager) Use(s *fsm.State) {
 	}
 	keys, err := NewKeys(secrets)
 	if err != nil {
-		m.log.Error("the session keys cannot be used", "err", err)
+		m.log.Error("cannot load session keys", "err", err)
 		return
 	}
 	m.keys.Store(&ring{row, keys})
@@ -134,7 +134,7 @@ func (m *Manager) touch(ctx context.Context, group string, keys [][16]byte) bool
 		return true // the group is gone, or has other sessions now
 	}
 	if ctx.Err() == nil {
-		m.log.Warn("uses of sessions were not recorded; they will be", "group", group, "sessions", len(keys), "err", err)
+		m.log.Warn("cannot record session activity; will retry", "group", group, "sessions", len(keys), "err", err)
 	}
 	return false
 }

@@ -23,19 +23,19 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	byType := []string{"type"}
 	m := &metrics{
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_xds_streams", Help: "xDS streams that are open: one for each client.",
+			Name: "paceline_xds_streams", Help: "Open xDS streams, one per client.",
 		}),
 		resources: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "paceline_xds_resources", Help: "xDS resources that can be asked for, by type.",
+			Name: "paceline_xds_resources", Help: "Available xDS resources, by type.",
 		}, byType),
 		pushes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "paceline_xds_pushes_total", Help: "Responses sent to xDS clients, first ones and changes, by type.",
+			Name: "paceline_xds_pushes_total", Help: "Initial responses and updates sent to xDS clients, by type.",
 		}, byType),
 		nacks: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "paceline_xds_nacks_total", Help: "Responses that an xDS client has refused, by type; the log has the reason.",
+			Name: "paceline_xds_nacks_total", Help: "Responses rejected (NACKed) by xDS clients, by type; the reason is logged.",
 		}, byType),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "paceline_xds_refused_total", Help: "xDS streams refused or ended, because the node is not ready, has too many, or the request is bad.",
+			Name: "paceline_xds_refused_total", Help: "xDS streams refused or closed because the node is not ready, the stream limit is reached, or the request is invalid.",
 		}, []string{"reason"}),
 	}
 	for _, c := range []prometheus.Collector{m.streams, m.resources, m.pushes, m.nacks, m.refused} {

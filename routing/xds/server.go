@@ -100,7 +100,7 @@ func (s *Server) Serve(l net.Listener) error {
 		if s.run.Err() != nil {
 			return nil
 		}
-		return fsm.Errorf(fsm.Conflict, "xDS", "", "has been started before")
+		return fsm.Errorf(fsm.Conflict, "xDS", "", "is already started")
 	}
 	s.serving = true
 	s.mu.Unlock()
@@ -120,7 +120,7 @@ func (s *Server) Serve(l net.Listener) error {
 // renew brings the resources to the present state.
 func (s *Server) renew() {
 	if err := s.book.renew(); err != nil {
-		s.log.Error("xDS resources could not be written", "err", err)
+		s.log.Error("cannot build xDS resources", "err", err)
 	}
 }
 

@@ -19,8 +19,8 @@ import (
 func (s *Server) StreamAggregatedResources(stream discoveryv3.AggregatedDiscoveryService_StreamAggregatedResourcesServer) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			s.log.Error("an xDS stream panicked", "panic", p, "stack", string(debug.Stack()))
-			err = status.Error(codes.Internal, "the stream has failed; the node's log has more")
+			s.log.Error("panic in an xDS stream", "panic", p, "stack", string(debug.Stack()))
+			err = status.Error(codes.Internal, "the stream failed; see the node's log")
 		}
 	}()
 	if err := s.usable(); err != nil {
@@ -28,7 +28,7 @@ func (s *Server) StreamAggregatedResources(stream discoveryv3.AggregatedDiscover
 	}
 	if s.streams.Add(1) > MaxStreams {
 		s.streams.Add(-1)
-		return s.refuse(refusedBusy, codes.ResourceExhausted, "node %s has its %d streams; try another node", s.cfg.Node, MaxStreams)
+		return s.refuse(refusedBusy, codes.ResourceExhausted, "node %s has reached its limit of %d streams; try another node", s.cfg.Node, MaxStreams)
 	}
 	s.metrics.streams.Inc()
 	defer func() {
@@ -40,7 +40,7 @@ func (s *Server) StreamAggregatedResources(stream discoveryv3.AggregatedDiscover
 	s.renew()
 	err = s.sotw.StreamHandler(pace(stream), resource.AnyType)
 	if err == nil && s.run.Err() != nil {
-		return status.Errorf(codes.Unavailable, "node %s is stopping; try another node", s.cfg.Node)
+		return status.Errorf(codes.Unavailable, "node %s is shutting down; try another node", s.cfg.Node)
 	}
 	return err
 }
@@ -53,7 +53,7 @@ func (s *Server) usable() error {
 	if !s.cfg.Cluster.Confirmed() {
 		// A client takes what it is not sent for deleted; without a stream it goes
 		// on with what it has.
-		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot tell yet: no leader has confirmed its state since it started")
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "is not ready: no leader has confirmed its state since it started")
 	}
 	if s.cfg.Ready != nil {
 		return s.cfg.Ready()
@@ -108,16 +108,16 @@ func (g guard) OnStreamRequest(_ int64, req *discoveryv3.DiscoveryRequest) error
 	switch names := req.GetResourceNames(); {
 	case !ok:
 		return s.refuse(refusedBadRequest, codes.InvalidArgument,
-			"type %.128q is not served; there are listeners, routes, clusters and endpoints, version 3", req.GetTypeUrl())
+			"type %.128q is not supported; use v3 listeners, routes, clusters or endpoints", req.GetTypeUrl())
 	case len(names) > MaxNames:
-		return s.refuse(refusedBadRequest, codes.InvalidArgument, "%d resources of a type are asked for, at most %d are allowed", len(names), MaxNames)
+		return s.refuse(refusedBadRequest, codes.InvalidArgument, "%d resources of one type were requested; at most %d are allowed", len(names), MaxNames)
 	case slices.Contains(names, "*"):
-		return s.refuse(refusedBadRequest, codes.InvalidArgument, "ask for groups by name: there is no wildcard")
+		return s.refuse(refusedBadRequest, codes.InvalidArgument, "wildcard subscriptions are not supported; request groups by name")
 	}
 	if req.GetErrorDetail() != nil {
 		s.metrics.nacks.WithLabelValues(label).Inc()
 		if s.nackLog.Allow() {
-			s.log.Warn("an xDS client refuses what it was sent", "type", label, "client", short(req.GetNode().GetId()),
+			s.log.Warn("xDS client rejected an update", "type", label, "client", short(req.GetNode().GetId()),
 				"version", short(req.GetVersionInfo()), "reason", short(req.GetErrorDetail().GetMessage()))
 		}
 	}

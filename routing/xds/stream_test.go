@@ -233,8 +233,8 @@ func TestGarbage(t *testing.T) {
 		text string
 	}{
 		"no type":      {&discoveryv3.DiscoveryRequest{}, codes.InvalidArgument, "type URL is required"},
-		"unknown type": {ask(resource.SecretType, "web"), codes.InvalidArgument, "is not served"},
-		"long type":    {ask(strings.Repeat("x", 100_000)), codes.InvalidArgument, "is not served"},
+		"unknown type": {ask(resource.SecretType, "web"), codes.InvalidArgument, "is not supported"},
+		"long type":    {ask(strings.Repeat("x", 100_000)), codes.InvalidArgument, "is not supported"},
 		"many names":   {ask(resource.EndpointType, many...), codes.InvalidArgument, "at most 2048"},
 		"wildcard":     {ask(resource.ListenerType, "*"), codes.InvalidArgument, "by name"},
 		"huge":         {ask(resource.ListenerType, strings.Repeat("x", xds.MaxRequest)), codes.ResourceExhausted, "larger than max"},
@@ -285,7 +285,7 @@ func TestNack(t *testing.T) {
 		})
 	}
 	eventually(t, "all refusals to be counted", func() bool { return s.metric(t, "paceline_xds_nacks_total", "cluster") == times })
-	lines := strings.Count(log.String(), "refuses")
+	lines := strings.Count(log.String(), "rejected an update")
 	if lines < 1 || lines > times/2 || !strings.Contains(log.String(), "unknown policy") || !strings.Contains(log.String(), "app-1") {
 		t.Errorf("%d lines: %.600s", lines, log.String())
 	}
@@ -357,7 +357,7 @@ func TestStop(t *testing.T) {
 	r := s.subscribe(t, resource.ListenerType, "web")
 	r.next("web")
 	s.stop()
-	if _, err := r.Recv(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "stopping") {
+	if _, err := r.Recv(); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "shutting down") {
 		t.Errorf("at the end: %v", err)
 	}
 	if n := s.metric(t, "paceline_xds_streams", ""); n != 0 {
