@@ -259,7 +259,7 @@ func (a *applier) restore(r io.Reader) error {
 // notServing returns the error of a node whose state must not be read.
 func notServing(err error) error {
 	return fsm.Errorf(fsm.Unavailable, "node", "", "has stopped applying the log: %v", err).
-		WithHint("ask another node; this one's /readyz and log say more")
+		WithHint("use another node; see this node's /readyz and log for details")
 }
 
 // raftFSM makes an applier Raft's FSM. What Raft applies is committed, which

@@ -90,11 +90,11 @@ func (f *boltFile) check(size int64) error {
 	b := make([]byte, boltMetaSize)
 	for page, at := range []int64{0, int64(os.Getpagesize())} {
 		if _, err := f.ReadAt(b, at); err != nil {
-			return fmt.Errorf("it is cut off in page %d", page)
+			return fmt.Errorf("truncated in page %d", page)
 		}
 		m, ok := parseBoltMeta(b)
 		if !ok {
-			return fmt.Errorf("page %d has another checksum", page)
+			return fmt.Errorf("checksum mismatch in page %d", page)
 		}
 		// The newer description may be of a change that was not finished.
 		if end := int64(m.pages) * m.pageSize; page == 0 || end < need {
@@ -105,7 +105,7 @@ func (f *boltFile) check(size int64) error {
 		}
 	}
 	if size < need {
-		return fmt.Errorf("it is cut off: it has %d bytes and should have at least %d", size, need)
+		return fmt.Errorf("truncated: %d bytes, expected at least %d", size, need)
 	}
 	f.used = make([]bool, min(f.pages, uint64(size/f.pageSize)+1))
 	if err := f.tree(f.root, nil, nil, f.bucket); err != nil {
@@ -125,11 +125,11 @@ func (f *boltFile) page(id uint64) ([]byte, error) {
 	}
 	more := uint64(binary.NativeEndian.Uint32(head[12:]))
 	if binary.NativeEndian.Uint64(head) != id || id+more >= uint64(len(f.used)) {
-		return nil, fmt.Errorf("page %d has the header of another", id)
+		return nil, fmt.Errorf("page %d has the header of another page", id)
 	}
 	for i := id; i <= id+more; i++ {
 		if f.used[i] {
-			return nil, fmt.Errorf("page %d is in two places", i)
+			return nil, fmt.Errorf("page %d is referenced twice", i)
 		}
 		f.used[i] = true
 	}
@@ -155,7 +155,7 @@ func boltItems(b []byte) (list []boltItem, kind uint16, err error) {
 	count := int(binary.NativeEndian.Uint16(b[10:]))
 	next := boltHeader + count*boltElement
 	if (kind != boltBranch && kind != boltLeaf) || next > len(b) || (kind == boltBranch && count == 0) {
-		return nil, 0, fmt.Errorf("it has kind %#x and %d elements", kind, count)
+		return nil, 0, fmt.Errorf("invalid page type %#x with %d elements", kind, count)
 	}
 	for i := range count {
 		at := boltHeader + i*boltElement
@@ -168,11 +168,11 @@ func boltItems(b []byte) (list []boltItem, kind uint16, err error) {
 		}
 		mid, end := next+int(key), next+int(key)+int(value)
 		if at+int(place) != next || key == 0 || end > len(b) {
-			return nil, 0, fmt.Errorf("element %d is not where it should be", i)
+			return nil, 0, fmt.Errorf("element %d has an invalid offset", i)
 		}
 		item.key, item.value = b[next:mid], b[mid:end]
 		if i > 0 && bytes.Compare(list[i-1].key, item.key) >= 0 {
-			return nil, 0, fmt.Errorf("element %d is not in order", i)
+			return nil, 0, fmt.Errorf("element %d is out of order", i)
 		}
 		list, next = append(list, item), end
 	}
@@ -191,7 +191,7 @@ func (f *boltFile) tree(id uint64, from, to []byte, leaf func(boltItem) error) e
 		return fmt.Errorf("page %d: %w", id, err)
 	}
 	if n := len(list); n > 0 && (bytes.Compare(list[0].key, from) < 0 || (to != nil && bytes.Compare(list[n-1].key, to) >= 0)) {
-		return fmt.Errorf("page %d has keys of another", id)
+		return fmt.Errorf("page %d has keys outside its range", id)
 	}
 	for i, item := range list {
 		if kind == boltLeaf {
@@ -215,7 +215,7 @@ func (f *boltFile) tree(id uint64, from, to []byte, leaf func(boltItem) error) e
 func (f *boltFile) bucket(item boltItem) error {
 	name := string(item.key)
 	if item.flags != 1 || !slices.Contains(boltBuckets, name) || len(item.value) < boltHeader {
-		return fmt.Errorf("it has a bucket %q", name)
+		return fmt.Errorf("unexpected bucket %q", name)
 	}
 	entry := func(item boltItem) error {
 		known := len(item.key) == 8
@@ -223,7 +223,7 @@ func (f *boltFile) bucket(item boltItem) error {
 			known = slices.Contains(boltConf, string(item.key))
 		}
 		if item.flags != 0 || !known {
-			return fmt.Errorf("bucket %q has a key %q", name, item.key)
+			return fmt.Errorf("bucket %q has an unexpected key %q", name, item.key)
 		}
 		return nil
 	}
@@ -231,11 +231,11 @@ func (f *boltFile) bucket(item boltItem) error {
 		return f.tree(root, nil, nil, entry)
 	}
 	if len(item.value) < 2*boltHeader {
-		return fmt.Errorf("bucket %q is cut off", name)
+		return fmt.Errorf("bucket %q is truncated", name)
 	}
 	list, kind, err := boltItems(item.value[boltHeader:])
 	if err != nil || kind != boltLeaf {
-		return fmt.Errorf("bucket %q is no page: %w", name, err)
+		return fmt.Errorf("bucket %q is not a valid page: %w", name, err)
 	}
 	for _, item := range list {
 		if err := entry(item); err != nil {
@@ -260,12 +260,12 @@ func (f *boltFile) freeList() error {
 		count, at = binary.NativeEndian.Uint64(b[at:]), at+8
 	}
 	if binary.NativeEndian.Uint16(b[8:]) != boltFreeList || count > uint64(len(b)-at)/8 {
-		return fmt.Errorf("page %d is no list of free pages", f.free)
+		return fmt.Errorf("page %d is not a freelist page", f.free)
 	}
 	for ; count > 0; count, at = count-1, at+8 {
 		id := binary.NativeEndian.Uint64(b[at:])
 		if id < 2 || id >= f.pages || (id < uint64(len(f.used)) && f.used[id]) {
-			return fmt.Errorf("page %d is in use and free", id)
+			return fmt.Errorf("page %d is both in use and free", id)
 		}
 		if id < uint64(len(f.used)) {
 			f.used[id] = true

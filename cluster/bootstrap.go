@@ -98,13 +98,13 @@ func (f *founding) run(ctx context.Context) {
 // tryBootstrap makes one attempt and returns the reason when it fails.
 func (f *founding) tryBootstrap(ctx context.Context) string {
 	if f.self.role() == roleDamaged {
-		return "a leader that has a majority without this node has to take it in"
+		return "this node must be admitted by a leader that has a quorum without it"
 	}
 	if f.door.knowsCluster() {
-		return "this node has the key of a cluster whose leader has to take it in; to found another cluster, empty the whole data directory"
+		return "this node holds the key of an existing cluster and must be admitted by its leader; to bootstrap a new cluster, empty the whole data directory"
 	}
 	if f.cfg.NonVoter {
-		return "this node is a non-voter; a leader has to take it in"
+		return "this node is a non-voter and must be admitted by a leader"
 	}
 	var candidates []peerInfo
 	for _, row := range f.dir.all() {
@@ -112,19 +112,19 @@ func (f *founding) tryBootstrap(ctx context.Context) string {
 			continue
 		}
 		if row.Cluster != "" && row.Name != f.cfg.Name {
-			return "a cluster exists; its leader has to take this node in"
+			return "a cluster already exists; its leader must admit this node"
 		}
 		candidates = append(candidates, row.peerInfo)
 	}
 	if f.dir.me().Cluster != "" {
-		return "this node's log is empty, but it belongs to a cluster; its leader has to take it in"
+		return "this node belongs to a cluster but its log is empty; the leader must admit it"
 	}
 	if n := f.cfg.BootstrapExpect; len(candidates) < n {
-		return fmt.Sprintf("%d of %d expected nodes are known", len(candidates), n)
+		return fmt.Sprintf("found %d of %d expected nodes", len(candidates), n)
 	}
 	set := founders{Expect: f.cfg.BootstrapExpect, Asker: f.cfg.Name, Inc: f.cfg.Incarnation, Members: candidates[:f.cfg.BootstrapExpect]}
 	if set.Members[0].Name != f.cfg.Name {
-		return "node " + set.Members[0].Name + " has to found the cluster"
+		return "node " + set.Members[0].Name + " is expected to bootstrap the cluster"
 	}
 	return f.bootstrapWith(ctx, set)
 }
@@ -168,7 +168,7 @@ func (f *founding) askFounders(ctx context.Context, set founders, method string,
 		agreed++
 	}
 	if agreed < len(others) {
-		return "this node is stopping"
+		return "this node is shutting down"
 	}
 	return ""
 }
@@ -200,18 +200,18 @@ func (f *founding) promiseTo(ctx context.Context, set founders) error {
 	case set.Expect != f.cfg.BootstrapExpect:
 		return refuse("expects %d nodes, not %d; bootstrap-expect must be the same on all nodes", f.cfg.BootstrapExpect, set.Expect)
 	case len(f.raft.servers()) > 0 || f.dir.me().Cluster != "" || f.self.role() == roleDamaged:
-		return refuse("belongs to a cluster already")
+		return refuse("already belongs to a cluster")
 	case !slices.Contains(names, f.cfg.Name):
 		return refuse("is not one of %s", strings.Join(names, ", "))
 	}
 	bound := f.promise()
 	if bound.Members != nil && !slices.Equal(bound.names(), names) && bound.Asker != set.Asker && f.lives(ctx, bound.Asker, bound.Inc) {
-		return refuse("has promised itself to %s", strings.Join(bound.names(), ", "))
+		return refuse("has already agreed to bootstrap with %s", strings.Join(bound.names(), ", "))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.promised.Asker != bound.Asker || f.promised.Inc != bound.Inc {
-		return refuse("has just promised itself to %s", strings.Join(f.promised.names(), ", "))
+		return refuse("has just agreed to bootstrap with %s", strings.Join(f.promised.names(), ", "))
 	}
 	if f.promised = set; set.Asker == f.cfg.Name {
 		f.self.on(asksItself)
@@ -241,7 +241,7 @@ func (f *founding) lives(ctx context.Context, name string, inc uint64) bool {
 // is the same on all founders, byte for byte, so any number of them may write it.
 func (f *founding) bootstrapLog(set founders) error {
 	if !slices.Equal(f.promise().names(), set.names()) {
-		return fsm.Errorf(fsm.Conflict, "node", f.cfg.Name, "has not promised itself to these founders")
+		return fsm.Errorf(fsm.Conflict, "node", f.cfg.Name, "has not agreed to bootstrap with these nodes")
 	}
 	var first servers
 	for _, m := range set.Members {
@@ -253,7 +253,7 @@ func (f *founding) bootstrapLog(set founders) error {
 	}
 	err := f.raft.bootstrap(first)
 	if err == nil {
-		f.log.Info("the cluster is founded", "voters", strings.Join(set.names(), ","))
+		f.log.Info("cluster bootstrapped", "voters", strings.Join(set.names(), ","))
 	}
 	if err == raft.ErrCantBootstrap {
 		return nil // Raft has already copied the log from another founder

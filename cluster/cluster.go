@@ -99,7 +99,7 @@ func Open(cfg Config) (*Cluster, error) {
 // only.
 func (c *Cluster) Start(ctx context.Context) error {
 	if c.stopping.Load() || !c.self.on(started) {
-		return fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, "was started before")
+		return fsm.Errorf(fsm.Conflict, "node", c.cfg.Name, "is already started")
 	}
 	if err := c.start(ctx); err != nil {
 		c.Kill()

@@ -195,16 +195,16 @@ func (c Config) normalised() (Config, error) {
 	f.address("gossipAddr", c.GossipAddr)
 	f.advertise("advertisePeer", c.AdvertisePeer, c.PeerAddr, c.Join)
 	f.advertise("advertiseGossip", c.AdvertiseGossip, c.GossipAddr, c.Join)
-	f.check(c.BootstrapExpect >= 1 && c.BootstrapExpect <= 9, "bootstrapExpect", "must be 1 to 9")
+	f.check(c.BootstrapExpect >= 1 && c.BootstrapExpect <= 9, "bootstrapExpect", "must be between 1 and 9")
 	f.check(c.BootstrapExpect <= 1 || len(c.Join) > 0, "join", "is required when more than one node is expected")
 	for _, j := range c.Join {
 		f.address("join", j)
 	}
-	f.check(c.MaxVoters >= 1 && c.MaxVoters <= 9, "maxVoters", "must be 1 to 9")
-	f.check(c.MaxVoters >= c.BootstrapExpect, "maxVoters", "must not be below bootstrapExpect")
+	f.check(c.MaxVoters >= 1 && c.MaxVoters <= 9, "maxVoters", "must be between 1 and 9")
+	f.check(c.MaxVoters >= c.BootstrapExpect, "maxVoters", "must be at least bootstrapExpect")
 	f.check(c.DeadVoterGrace > 0, "deadVoterGrace", "must be positive")
 	f.check(slices.Contains([]string{"", LogStoreBolt, LogStoreWAL}, c.LogStore), "logStore", "must be boltdb or wal")
-	f.check(len(encodeMeta(c.self())) <= maxGossipMeta, "apiAddr", "is too long: zone and addresses must fit in %d bytes of gossip", maxGossipMeta)
+	f.check(len(encodeMeta(c.self())) <= maxGossipMeta, "apiAddr", "is too long: the zone and addresses must fit in %d bytes of gossip metadata", maxGossipMeta)
 	f = append(f, c.Timing.problems()...)
 	if len(f) > 0 {
 		return c, &fsm.Error{Kind: fsm.Invalid, Noun: "node configuration", Key: c.Name, Message: "is not valid", Fields: f}
@@ -226,9 +226,9 @@ func (c Config) self() peerInfo {
 // problems returns the invalid fields of the timers.
 func (t Timing) problems() (f fields) {
 	f.check(t.Heartbeat >= 10*time.Millisecond, "timing.heartbeat", "must be at least 10ms")
-	f.check(t.Election >= t.Heartbeat, "timing.election", "must not be below the heartbeat")
-	f.check(t.Lease > 0 && t.Lease <= t.Heartbeat, "timing.lease", "must be positive and not above the heartbeat")
-	f.check(t.Commit >= time.Millisecond && t.Commit < t.Lease, "timing.commit", "must be at least 1ms and below the lease")
+	f.check(t.Election >= t.Heartbeat, "timing.election", "must be at least the heartbeat timeout")
+	f.check(t.Lease > 0 && t.Lease <= t.Heartbeat, "timing.lease", "must be positive and at most the heartbeat timeout")
+	f.check(t.Commit >= time.Millisecond && t.Commit < t.Lease, "timing.commit", "must be at least 1ms and less than the lease timeout")
 	for name, d := range map[string]time.Duration{
 		"patience": t.Patience, "diskStall": t.DiskStall, "peerTimeout": t.PeerTimeout, "redial": t.Redial, "stagger": t.Stagger,
 		"probe": t.Probe, "probeTimeout": t.ProbeTimeout, "gossip": t.Gossip, "pushPull": t.PushPull,
@@ -289,7 +289,7 @@ func hostOf(addr string) string {
 func advertised(want, bound string, join []string) (string, error) {
 	host, port, err := net.SplitHostPort(bound)
 	if err != nil {
-		return "", fmt.Errorf("listening address %q: %w", bound, err)
+		return "", fmt.Errorf("listen address %q: %w", bound, err)
 	}
 	switch {
 	case want == "":
@@ -333,6 +333,6 @@ func routeTo(join []string) (string, error) {
 		}
 		return host, nil
 	}
-	return "", fsm.Errorf(fsm.Invalid, "advertised address", "auto", "cannot be found: there is no route to the other nodes (%v)", last).
+	return "", fsm.Errorf(fsm.Invalid, "advertised address", "auto", "cannot be detected: there is no route to the other nodes (%v)", last).
 		WithHint("set the advertised address to this machine's address")
 }

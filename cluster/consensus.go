@@ -47,7 +47,7 @@ func (c *consensus) start(a *applier) error {
 	}
 	c.raft.Store(r)
 	if err := a.replay(logs, committed); err != nil {
-		c.log.Warn("the log could not be replayed; it will be when there is a leader", "error", err)
+		c.log.Warn("cannot replay the log; deferring until there is a leader", "error", err)
 	}
 	seen := make(chan raft.Observation, 64)
 	r.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
@@ -60,7 +60,7 @@ func (c *consensus) start(a *applier) error {
 			case <-seen:
 				c.moved.Fire()
 				name, _ := c.leader()
-				c.log.Info("the leader is "+cmp.Or(name, "not known"), "term", r.CurrentTerm())
+				c.log.Info("the leader is "+cmp.Or(name, "unknown"), "term", r.CurrentTerm())
 			case <-c.ctx.Done():
 				return
 			}
@@ -92,7 +92,7 @@ func (c *consensus) config() *raft.Config {
 func (c *consensus) stop() {
 	if r := c.raft.Load(); r != nil {
 		if err := r.Shutdown().Error(); err != nil {
-			c.log.Warn("stopping raft failed", "error", err)
+			c.log.Warn("cannot stop Raft", "error", err)
 		}
 	}
 	close(c.down)
@@ -184,7 +184,7 @@ func (c *consensus) transfer(ctx context.Context, to string) error {
 	var f raft.Future
 	switch addr, known := c.dir.addr(to); {
 	case len(all.voters()) == 1:
-		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is one voter only")
+		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is only one voter")
 	case to == "":
 		f = r.LeadershipTransfer()
 	case to == c.cfg.Name:
@@ -203,7 +203,7 @@ func transferError(err error) error {
 		return err
 	}
 	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
-		WithHint("retry; the target must be a living voter")
+		WithHint("retry; the target must be a healthy voter")
 }
 
 // resign hands leadership over, if this node leads and another one can.
@@ -212,7 +212,7 @@ func (c *consensus) resign(ctx context.Context) {
 		return
 	}
 	if err := c.transfer(ctx, ""); err != nil {
-		c.log.Warn("leadership could not be handed over", "error", err)
+		c.log.Warn("cannot transfer leadership", "error", err)
 	}
 }
 
@@ -226,7 +226,7 @@ func (c *consensus) campaign(ctx context.Context) {
 		err = c.trans.campaign(limited)
 	}
 	if err != nil && ctx.Err() == nil {
-		c.log.Warn("running for leader failed", "error", err)
+		c.log.Warn("cannot start an election", "error", err)
 	}
 }
 
@@ -302,7 +302,7 @@ func (c *consensus) adjustTimers(ctx context.Context) {
 		if conf := r.ReloadableConfig(); conf.HeartbeatTimeout != wait {
 			conf.HeartbeatTimeout, conf.ElectionTimeout = wait, max(wait, c.cfg.Timing.Election)
 			if err := r.ReloadConfig(conf); err != nil {
-				c.log.Warn("the time to wait for a leader cannot be changed", "to", wait, "error", err)
+				c.log.Warn("cannot change the election timeout", "to", wait, "error", err)
 			}
 		}
 		waitChange(ctx, changed, c.cfg.Timing.Heartbeat)
@@ -317,7 +317,7 @@ func (c *consensus) watchLostVote(ctx context.Context) {
 	for blocked := false; async.Sleep(ctx, c.cfg.Timing.Patience); {
 		before := blocked // the others get time to do without this node
 		if blocked = c.blocksElection(c.trans.candidate.Swap(nil)); blocked && before {
-			c.log.Warn("the leader died while it took this node's vote away; running for leader to finish that")
+			c.log.Warn("the leader failed while demoting this node; starting an election to complete the change")
 			c.campaign(ctx)
 		}
 	}
@@ -356,7 +356,7 @@ func (c *consensus) shortenLog(index uint64) {
 				return
 			}
 			if err := r.Snapshot().Error(); err != nil {
-				c.log.Info("no Raft snapshot could be taken yet", "error", err)
+				c.log.Info("cannot take a Raft snapshot yet", "error", err)
 			}
 		}
 	})

@@ -38,7 +38,7 @@ func (d dirStorage) convertLog(old raft.LogStore) error {
 	if err := os.Rename(unfinished, filepath.Join(d.dir, dirWAL)); err != nil {
 		return err
 	}
-	d.log.Info("the Raft log is in the wal store now", "entries", n, "took", time.Since(begun))
+	d.log.Info("migrated the Raft log to the wal store", "entries", n, "took", time.Since(begun))
 	return nil
 }
 

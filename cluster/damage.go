@@ -24,7 +24,7 @@ func (e *damagedError) Error() string { return e.Unwrap().Error() }
 // others.
 func (e *damagedError) Unwrap() error {
 	return fsm.Errorf(fsm.Unavailable, "Raft log", e.path, "cannot be used: %s", e.why).
-		WithHint("a node that has others joins them again by itself; without a majority of them, restore a backup and see `paceline recover`")
+		WithHint("the node rejoins automatically if the other nodes have a quorum; otherwise restore a backup and see `paceline recover`")
 }
 
 // checkStores returns an error when a log and its snapshots have lost data. It
@@ -35,7 +35,7 @@ func (e *damagedError) Unwrap() error {
 func checkStores(s *Stores) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("reading it fails: %v", p)
+			err = fmt.Errorf("read failed: %v", p)
 		}
 	}()
 	covered, newest, err := wholeSnapshot(s.Snapshots)
@@ -54,7 +54,7 @@ func checkStores(s *Stores) (err error) {
 		return err
 	}
 	if last < newest && covered < newest {
-		return fmt.Errorf("the snapshot at entry %d is damaged, and the log ends with entry %d", newest, last)
+		return fmt.Errorf("the snapshot at entry %d is corrupt, and the log ends at entry %d", newest, last)
 	}
 	if last > covered {
 		first = min(first, covered+1)
@@ -68,7 +68,7 @@ func checkStores(s *Stores) (err error) {
 			index = covered // Raft leaves such a gap when it installs a snapshot
 			continue
 		case err == nil && l.Term < term:
-			err = fmt.Errorf("it is of term %d, after one of term %d", l.Term, term)
+			err = fmt.Errorf("term %d follows term %d", l.Term, term)
 		}
 		if err != nil && index <= covered { // it is there for slow followers only
 			err = s.Log.DeleteRange(first, index)
@@ -86,14 +86,14 @@ func checkStores(s *Stores) (err error) {
 func readEntry(log raft.LogStore, index uint64, l *raft.Log) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("reading it fails: %v", p)
+			err = fmt.Errorf("read failed: %v", p)
 		}
 	}()
 	if err := log.GetLog(index, l); err != nil {
 		return err
 	}
 	if l.Index != index || l.Type > raft.LogConfiguration {
-		return fmt.Errorf("it says that it is number %d and of type %d", l.Index, l.Type)
+		return fmt.Errorf("unexpected index %d or type %d", l.Index, l.Type)
 	}
 	if l.Type == raft.LogConfiguration {
 		raft.DecodeConfiguration(l.Data) // panics when it is none
@@ -111,7 +111,7 @@ func checkVote(s Stores, last uint64) error {
 		return n
 	}
 	if term, vote := number("CurrentTerm"), number("LastVoteTerm"); term < last || vote > term {
-		return fmt.Errorf("the stored term is %d, with a vote in term %d, and the last entry is of term %d", term, vote, last)
+		return fmt.Errorf("inconsistent terms: current term %d, last vote in term %d, last entry in term %d", term, vote, last)
 	}
 	return nil
 }

@@ -8,16 +8,16 @@ import (
 )
 
 // errStalled is the answer of a leader whose disk has stalled.
-var errStalled = errors.New("this node's disk has stalled; it does not act as the leader")
+var errStalled = errors.New("this node's disk has stalled, so it cannot act as leader")
 
 // errMalformed is the error for a message of another node that cannot be decoded.
-var errMalformed = errors.New("the message does not have its form")
+var errMalformed = errors.New("malformed message")
 
 func errStopped() error {
-	return fsm.Errorf(fsm.Unavailable, "node", "", "is stopping").WithHint("send the request to another node")
+	return fsm.Errorf(fsm.Unavailable, "node", "", "is shutting down").WithHint("send the request to another node")
 }
 
-const quorumHint = "a majority of the voters must be up and reach each other; see `paceline cluster status`, then retry"
+const quorumHint = "a majority of the voters must be up and able to reach each other; check `paceline cluster status`, then retry"
 
 func errNoLeader(waited time.Duration) error {
 	return fsm.Errorf(fsm.NoLeader, "cluster", "", "had no leader for %s; the write was not applied", waited.Round(time.Millisecond)).
@@ -25,11 +25,11 @@ func errNoLeader(waited time.Duration) error {
 }
 
 func errLeaderless() error {
-	return fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader that this node knows of").WithHint(quorumHint)
+	return fsm.Errorf(fsm.NoLeader, "cluster", "", "has no leader known to this node").WithHint(quorumHint)
 }
 
 func errUnconfirmed() error {
-	return fsm.Errorf(fsm.Unavailable, "node", "", "has started, and no leader has confirmed its state since").WithHint(quorumHint)
+	return fsm.Errorf(fsm.Unavailable, "node", "", "is not ready: no leader has confirmed its state since it started").WithHint(quorumHint)
 }
 
 func errOverloaded(waited time.Duration) error {
@@ -38,13 +38,13 @@ func errOverloaded(waited time.Duration) error {
 }
 
 func errUnknownOutcome() error {
-	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "may or may not have been applied: the leader was lost while it was under way").
-		WithHint("read the state, or retry with the same Idempotency-Key, which applies it once")
+	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "may or may not have been applied: the leader was lost while it was in flight").
+		WithHint("check the current state, or retry with the same Idempotency-Key, which applies the write at most once")
 }
 
 func errQueueFull() error {
-	return fsm.Errorf(fsm.Exhausted, "node", "", "holds as many waiting writes as it may").
-		WithHint("retry later, or send fewer writes at once")
+	return fsm.Errorf(fsm.Exhausted, "node", "", "has too many pending writes").
+		WithHint("retry later, or send fewer concurrent writes")
 }
 
 // isTold reports whether an error is one for users, as opposed to one of the network.

@@ -125,7 +125,7 @@ func (f *failover) campaignAfterCrash(ctx context.Context, dead string) {
 	if s := f.raft.status(); s.term != term || s.state != raft.Follower {
 		return
 	}
-	f.log.Warn("the leader's process is dead; running for leader", "leader", dead, "rank", rank)
+	f.log.Warn("the leader's process has exited; starting an election", "leader", dead, "rank", rank)
 	f.met.elections.Inc()
 	f.raft.campaign(ctx)
 	// The election needs a moment: do not campaign twice for the same death.
@@ -180,7 +180,7 @@ func (f *failover) watchDisk(ctx context.Context) {
 		case stuck > f.cfg.Timing.DiskStall && s.stalled:
 			f.findLeader(ctx)
 		case stuck == 0 && s.stalled:
-			f.log.Info("the disk works again")
+			f.log.Info("the disk has recovered")
 			f.raft.stall(false)
 		}
 	}
@@ -188,7 +188,7 @@ func (f *failover) watchDisk(ctx context.Context) {
 
 // handOver stops acting as the leader and makes the best follower a candidate.
 func (f *failover) handOver(ctx context.Context, stuck time.Duration) {
-	f.log.Error("the disk has stalled; handing leadership over", "stalled", stuck)
+	f.log.Error("the disk has stalled; transferring leadership", "stalled", stuck)
 	f.met.handovers.Inc()
 	f.raft.stall(true)
 	for _, name := range f.byProgress(ctx) {
@@ -197,7 +197,7 @@ func (f *failover) handOver(ctx context.Context, stuck time.Duration) {
 			f.findLeader(ctx)
 			return
 		}
-		f.log.Warn("a follower cannot take over", "follower", name, "error", err)
+		f.log.Warn("cannot transfer leadership to follower", "follower", name, "error", err)
 	}
 }
 

@@ -101,14 +101,14 @@ func (f *forwarder) commit(ctx context.Context, leader string, id fsm.BatchID, e
 // servePropose commits a batch that another node has accepted.
 func (f *forwarder) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) > maxForwardedBytes {
-		return nil, fsm.Errorf(fsm.TooLarge, "batch", "", "has %d bytes, at most %d are allowed", len(req), maxForwardedBytes)
+		return nil, fsm.Errorf(fsm.TooLarge, "batch", "", "is %d bytes long; at most %d are allowed", len(req), maxForwardedBytes)
 	}
 	id, envs, err := decodeBatch(req)
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "batch", "", "does not decode: %v", err)
+		return nil, fsm.Errorf(fsm.Invalid, "batch", "", "is malformed: %v", err)
 	}
 	if from := peer.CallerFrom(ctx).From; from != id.Node { // the audit trail says who took a request
-		return nil, fsm.Errorf(fsm.Forbidden, "batch", "", "of node %s was sent by node %s", id.Node, from)
+		return nil, fsm.Errorf(fsm.Forbidden, "batch", "", "belongs to node %s but was sent by node %s", id.Node, from)
 	}
 	r, err := f.commitHere(ctx, id, envs)
 	if err != nil {
@@ -168,7 +168,7 @@ func (f *forwarder) screened(envs []fsm.Envelope, now time.Time) []fsm.Envelope 
 	envs = append([]fsm.Envelope(nil), envs...)
 	for k := range envs {
 		if err := bad[k]; err != nil {
-			f.log.Error("a command was not proposed", "command", envs[k].Name, "error", err)
+			f.log.Error("cannot propose command", "command", envs[k].Name, "error", err)
 			envs[k] = rejection(err)
 		}
 	}
@@ -180,8 +180,8 @@ func (f *forwarder) known(env fsm.Envelope) error {
 	if _, is := slices.BinarySearch(f.commands, env.Name); is || env.Ignorable {
 		return nil
 	}
-	return fsm.Errorf(fsm.Internal, "command", env.Name, "is not known to the leader").
-		WithHint("bring all nodes to the same version")
+	return fsm.Errorf(fsm.Internal, "command", env.Name, "is not supported by the leader").
+		WithHint("upgrade all nodes to the same version")
 }
 
 // rejection returns the replacement for a refused command, with its error.
@@ -213,7 +213,7 @@ func withRejections(errs []error, data []byte) []error {
 		if env.Name != rejectedName || !env.Ignorable {
 			continue
 		}
-		e := &fsm.Error{Kind: fsm.Internal, Noun: "command", Message: "was refused by the leader"}
+		e := &fsm.Error{Kind: fsm.Internal, Noun: "command", Message: "was rejected by the leader"}
 		if json.Unmarshal(env.Body, e) == nil {
 			out[k] = e
 		}

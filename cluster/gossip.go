@@ -124,7 +124,7 @@ func (g *gossip) joinOnce(ctx context.Context, addrs []string) error {
 		case err := <-results:
 			if text, is := peer.ForeignIn(err); is {
 				refused = fsm.Errorf(fsm.Conflict, "cluster", "", "%s", text).
-					WithHint("this data directory belongs to another cluster than the join peers: correct --join, or use an empty --data-dir")
+					WithHint("this data directory belongs to another cluster, not that of the join peers: fix --join, or use an empty --data-dir")
 			} else if text, is := peer.KeylessIn(err); is {
 				refused = fsm.Errorf(fsm.Conflict, "cluster", "", "cannot be joined: %s", text)
 			}
@@ -149,9 +149,9 @@ func (g *gossip) report(addr string, err error) {
 	switch {
 	case known && before == text:
 	case err != nil:
-		g.log.Warn("a join peer cannot be reached; it will be tried again", "peer", addr, "error", lastLine(err))
+		g.log.Warn("cannot reach join peer; will retry", "peer", addr, "error", lastLine(err))
 	case known:
-		g.log.Info("a join peer answers", "peer", addr)
+		g.log.Info("join peer is reachable again", "peer", addr)
 	}
 }
 
@@ -171,7 +171,7 @@ func (g *gossip) keepJoining(ctx context.Context) {
 	for async.Sleep(ctx, wait/2+rand.N(wait)) {
 		if missing := g.missing(); len(missing) > 0 {
 			if err := g.joinOnce(ctx, missing); err != nil {
-				g.log.Error("a join peer belongs to another cluster", "error", err)
+				g.log.Error("join peer belongs to another cluster", "error", err)
 			}
 		}
 		// Be quick while the cluster is being founded, slow afterwards.
@@ -207,7 +207,7 @@ func (g *gossip) announce() {
 		defer func() { <-g.announcing }()
 		// This waits for the first packets only; the others are sent later.
 		if err := g.list.UpdateNode(g.timing.Gossip); err != nil {
-			g.log.Debug("announcing the node takes longer", "error", err)
+			g.log.Debug("gossip broadcast of node metadata timed out", "error", err)
 		}
 	})
 }
@@ -219,11 +219,11 @@ func (g *gossip) stop(leave bool) {
 	}
 	if leave {
 		if err := g.list.Leave(byeTimeout); err != nil {
-			g.log.Debug("saying goodbye failed", "error", err)
+			g.log.Debug("cannot leave the gossip pool gracefully", "error", err)
 		}
 	}
 	if err := g.list.Shutdown(); err != nil {
-		g.log.Warn("stopping gossip failed", "error", err)
+		g.log.Warn("cannot stop gossip", "error", err)
 	}
 	g.wg.Wait()
 }

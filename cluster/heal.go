@@ -19,7 +19,7 @@ const healWait = 200 * time.Millisecond
 
 // errDiverged is the reason to stop when this node's state differs from the
 // majority's.
-var errDiverged = errors.New("the state differs from that of the majority at the same index")
+var errDiverged = errors.New("the state differs from the majority's at the same index")
 
 // raftMender is Raft as the healer needs it.
 type raftMender interface {
@@ -93,7 +93,7 @@ func (h *healer) judge(index, mine uint64, voices map[uint64][]string, heard int
 			continue
 		}
 		if digest != mine {
-			h.log.Error("this node's state differs from the majority's; it stops answering and heals", "index", index, "majority", strings.Join(names, ","))
+			h.log.Error("this node's state has diverged from the majority's; it stops serving until it has resynced", "index", index, "majority", strings.Join(names, ","))
 			h.applier.diverged(names)
 			return
 		}
@@ -106,7 +106,7 @@ func (h *healer) judge(index, mine uint64, voices map[uint64][]string, heard int
 		h.setAlarm("the state of node " + strings.Join(wrong, ", ") + " differs from the majority's")
 		return
 	}
-	h.setAlarm("nodes differ in their state and no majority says which is right")
+	h.setAlarm("node states have diverged, and there is no majority to decide which is correct")
 }
 
 // voice is one node's digest at the index of the comparison.
@@ -178,11 +178,11 @@ func (h *healer) heal(ctx context.Context, trusted []string) bool {
 		}
 		s, err := h.peers.fetchState(ctx, name)
 		if err != nil {
-			h.log.Warn("the state of a peer could not be fetched", "peer", name, "error", err)
+			h.log.Warn("cannot fetch state from peer", "peer", name, "error", err)
 		} else if h.applier.heal(s) {
 			h.met.heals.Inc()
 			h.setAlarm("")
-			h.log.Info("this node has healed", "from", name, "index", s.Index())
+			h.log.Info("resynced state from peer", "from", name, "index", s.Index())
 			h.raft.shortenLog(s.Index()) // the damaged part of the log must not be read again at the next start
 			return true
 		}
@@ -192,7 +192,7 @@ func (h *healer) heal(ctx context.Context, trusted []string) bool {
 
 // restored implements [applyObserver].
 func (h *healer) restored(index uint64) {
-	h.log.Warn("the state was replaced by a restored user snapshot", "index", index)
+	h.log.Warn("replaced the state with a restored snapshot", "index", index)
 	h.raft.shortenLog(index)
 }
 
@@ -203,6 +203,6 @@ func (h *healer) serveState(s *peer.Stream) {
 		return
 	}
 	if err := h.replica.State().WriteSnapshot(s.Moving(h.cfg.Timing.PeerTimeout)); err != nil {
-		h.log.Warn("sending the state failed", "peer", s.Peer.From, "error", err)
+		h.log.Warn("cannot send state to peer", "peer", s.Peer.From, "error", err)
 	}
 }

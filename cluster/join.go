@@ -67,10 +67,10 @@ func (d *door) serveJoin(s *peer.Stream) {
 	if err == nil {
 		reply.Key, reply.Revision = key.Secret.Text(), key.Revision
 	} else if !errors.As(err, &reply.Error) {
-		reply.Error = fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot let a machine in now: %v", err)
+		reply.Error = fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot admit a node right now: %v", err)
 	}
 	if fsm.KindOf(err) == fsm.Conflict {
-		d.log.Warn("a machine was not let in", "name", s.Peer.From, "remote", s.RemoteAddr(), "error", err)
+		d.log.Warn("rejected a join request", "name", s.Peer.From, "remote", s.RemoteAddr(), "error", err)
 	}
 	_ = json.NewEncoder(s).Encode(reply) // the machine asks again
 }
@@ -81,7 +81,7 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 		return ClusterKey{}, errLeaderless()
 	}
 	if _, closed := d.roster.chain(d.replica.State()); !closed {
-		return ClusterKey{}, fsm.Errorf(fsm.Unavailable, "cluster", "", "is not founded yet")
+		return ClusterKey{}, fsm.Errorf(fsm.Unavailable, "cluster", "", "is not bootstrapped yet")
 	}
 	if _, invited := d.replica.State().InvitationByKey(s.Invitation()); !s.IsMember() && !invited {
 		return ClusterKey{}, fsm.ErrNotInvited()
@@ -96,11 +96,11 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 		return key, nil
 	}
 	if taken && d.runsElsewhere(ctx, n.Node, n.Key) {
-		return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "is already running, on another machine").
-			WithHint("give this node another --name; or, to replace the other one, run `paceline node remove %s --force` first", n.Node)
+		return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "is already running on another machine").
+			WithHint("give this node a different --name, or, to replace the other one, first run `paceline node remove %s --force`", n.Node)
 	}
 	if n.ClusterKey, err = key.Secret.SealFor(req.SealKey); err != nil {
-		return key, fsm.Errorf(fsm.Invalid, "machine", n.Node, "has no key to seal secrets with")
+		return key, fsm.Errorf(fsm.Invalid, "machine", n.Node, "has no valid key for encrypting secrets")
 	}
 	var cmd fsm.Command
 	if s.IsMember() {
@@ -110,7 +110,7 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 		i, _ := state.InvitationByKey(s.Invitation())
 		if i != nil && i.ID == fsm.KeyFileInvitation && req.HasLog && !slices.Contains(d.raft.servers().names(), n.Node) {
 			return key, fsm.Errorf(fsm.Conflict, "node", n.Node, "was removed from the cluster").
-				WithHint("run `paceline node invite` on a member, and start the node with what it prints")
+				WithHint("run `paceline node invite` on a member, and start the node with the invitation that it prints")
 		}
 		cmd = fsm.UseInvitation{NewMember: n, Invitation: s.Invitation(), From: hostOf(s.RemoteAddr().String())}
 	}
@@ -179,7 +179,7 @@ func (d *door) askOnce(ctx context.Context) error {
 		case peer.IsStranger(a.err):
 			refused = a.err
 		case peer.IsRefused(a.err):
-			refused = &callError{a.err, fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "does not let this node in: %v", a.err)}
+			refused = &callError{a.err, fsm.Errorf(fsm.Conflict, "node", "at "+a.addr, "rejected this node: %v", a.err)}
 		case isRefusal(a.err):
 			refused = a.err
 		case isTold(a.err):
@@ -219,7 +219,7 @@ func (j Joining) Join(ctx context.Context, addrs []string) (ClusterKey, error) {
 			}
 			if text := err.Error(); text != last && ctx.Err() == nil {
 				last = text
-				j.Logger.Warn("the cluster has not let this node in yet; it will be tried again", "peer", addr, "error", err)
+				j.Logger.Warn("the cluster has not admitted this node yet; will retry", "peer", addr, "error", err)
 			}
 		}
 		if !async.Sleep(ctx, wait) {

@@ -58,7 +58,7 @@ func (k *keyring) endClosing() error {
 	if k.identity.TakesPlain() {
 		k.identity.TakePlain(false)
 		k.port.EndPlain()
-		k.log.Info("the cluster is closed: only members speak with its nodes")
+		k.log.Info("the cluster is secured: only members can connect to its nodes")
 		close(k.closing)
 	}
 	return nil
@@ -76,9 +76,9 @@ func (k *keyring) keyless(ctx context.Context) (list []string) {
 		}
 		switch {
 		case peer.IsKeyless(err):
-			list = append(list, name+" has another key")
+			list = append(list, name+" has a different key")
 		case err != nil:
-			list = append(list, name+" does not answer")
+			list = append(list, name+" is not responding")
 		case s.Key() == nil:
 			list = append(list, name+" has no key")
 		}
@@ -91,7 +91,7 @@ func (k *keyring) watchClosing(ctx context.Context) {
 	for k.identity.TakesPlain() {
 		missing := strings.Join(k.keyless(ctx), ", ")
 		if k.missing.Swap(missing) != missing && missing != "" {
-			k.log.Warn("the cluster stays open until all its nodes have the cluster key", "missing", missing)
+			k.log.Warn("the cluster stays unsecured until all nodes have the cluster key", "missing", missing)
 		}
 		if !async.Sleep(ctx, 4*k.cfg.Timing.Reconcile) {
 			return
@@ -123,7 +123,7 @@ func (k *keyring) closeCluster(ctx context.Context) error {
 	}
 	if k.identity.TakesPlain() {
 		if missing := k.keyless(ctx); len(missing) > 0 {
-			return fsm.Errorf(fsm.Unavailable, "cluster", "", "stays open until all its nodes have the cluster key: %s", strings.Join(missing, ", "))
+			return fsm.Errorf(fsm.Unavailable, "cluster", "", "stays unsecured until all nodes have the cluster key: %s", strings.Join(missing, ", "))
 		}
 	}
 	key := k.identity.ClusterKey()
@@ -138,7 +138,7 @@ func (k *keyring) closeCluster(ctx context.Context) error {
 	cmd := fsm.CloseCluster{Key: key.Public(), KeyFile: k.cfg.Keys.Shared, Vault: sealed, DataKey: v.Newest}
 	if k.identity.TakesPlain() || s.LetsIn() { // in a new cluster nothing does
 		if s.Level() < fsm.LevelAudit {
-			return fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot be closed before every node has the newest version")
+			return fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot be secured until every node is upgraded")
 		}
 		cmd.Purge = true
 		if forged != nil {
@@ -174,7 +174,7 @@ func (k *keyring) keepKeys(ctx context.Context) {
 			err = record(ctx, k.writes, fsm.AdmitMember{NewMember: k.roster.introduce()})
 		}
 		if err != nil && ctx.Err() == nil {
-			k.log.Warn("this node's keys are not up to date; it will be tried again", "error", err)
+			k.log.Warn("cannot update this node's keys; will retry", "error", err)
 			async.Sleep(ctx, k.cfg.Timing.Reconcile)
 			continue
 		}
@@ -197,10 +197,10 @@ func (k *keyring) followKey(s *fsm.State, newest *fsm.KeyChain) error {
 			return err
 		}
 		if !key.Public().Equal(ed25519.PublicKey(newest.Public)) {
-			return fsm.Errorf(fsm.Unavailable, "cluster key", "", "that was sealed for this node is an older one").
-				WithHint("start the node again: it asks the others for the newest")
+			return fsm.Errorf(fsm.Unavailable, "cluster key", "", "the copy encrypted for this node is out of date").
+				WithHint("restart the node to fetch the current key from the other nodes")
 		}
-		k.log.Info("the cluster key was renewed")
+		k.log.Info("rotated the cluster key")
 	}
 	return k.roster.adopt(ClusterKey{key, newest.Revision}, newest.Links)
 }
@@ -227,8 +227,8 @@ func (k *keyring) tryRenewKey(ctx context.Context, removed string, reset, force 
 	}
 	for _, name := range without(k.raft.servers().names(), removed) {
 		if !s.Members.Has(name) {
-			return fsm.Errorf(fsm.Conflict, "cluster key", "", "cannot be renewed: node %s would not get the new one, because its own key is not known yet", name).
-				WithHint("start that node, or remove it, and repeat this")
+			return fsm.Errorf(fsm.Conflict, "cluster key", "", "cannot be rotated: node %s would not receive the new key, because its node key is not known yet", name).
+				WithHint("start or remove that node, then try again")
 		}
 	}
 	cmd, err := k.nextKey(s, before.Secret, removed, reset)
@@ -280,7 +280,7 @@ func (k *keyring) nextKey(s *fsm.State, before peer.Secret, removed string, rese
 func (k *keyring) nextVault(sealed []byte, before peer.Secret) (vault, error) {
 	v, err := openVault(before, sealed)
 	if err != nil {
-		k.log.Error("the vault was lost: clients need new tokens, and secrets have to be set again", "error", err)
+		k.log.Error("the vault was lost: clients need new tokens, and secrets must be set again", "error", err)
 		return newVault(k.replica.Now())
 	}
 	v.addDataKey()
@@ -290,8 +290,8 @@ func (k *keyring) nextVault(sealed []byte, before peer.Secret) (vault, error) {
 // Invite opens the cluster to machines that have what it returns.
 func (k *keyring) Invite(ctx context.Context, id string, uses int, ttl fsm.Duration) (peer.Invitation, error) {
 	if !k.Closed() {
-		return peer.Invitation{}, fsm.Errorf(fsm.Conflict, "cluster", "", "needs no invitation: it has no key, and lets everybody in").
-			WithHint("add a node with --join and --insecure; docs/security.md says how to close the cluster")
+		return peer.Invitation{}, fsm.Errorf(fsm.Conflict, "cluster", "", "needs no invitation: it has no cluster key, so any node can join").
+			WithHint("add a node with --join and --insecure; see docs/security.md for how to secure the cluster")
 	}
 	key, _, err := k.roster.newestKey(ctx)
 	if err != nil {
@@ -304,7 +304,7 @@ func (k *keyring) Invite(ctx context.Context, id string, uses int, ttl fsm.Durat
 		return invitation, err
 	}
 	if _, made := k.replica.State().InvitationByKey(cmd.Key); !made { // the request was answered before
-		return invitation, fsm.Errorf(fsm.Conflict, "invitation", "", "was made already, and its text is kept nowhere").WithHint("make another one")
+		return invitation, fsm.Errorf(fsm.Conflict, "invitation", "", "already exists, and its secret cannot be shown again").WithHint("create a new invitation")
 	}
 	return invitation, nil
 }

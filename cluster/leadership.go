@@ -110,7 +110,7 @@ func (l *leadership) lead(ctx context.Context) {
 	defer l.replica.clock.lead(false)
 	term, err := l.settleIn(ctx)
 	if err != nil {
-		l.log.Info("leadership was lost before it began", "error", err)
+		l.log.Info("leadership lost before it was established", "error", err)
 		return
 	}
 	l.raft.setLeaderTerm(term)
@@ -162,7 +162,7 @@ func (l *leadership) keep(ctx context.Context, j leaderJob, term uint64) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		l.log.Error("the leader's work failed; it will be tried again", "job", j.name, "error", err, "pause", wait)
+		l.log.Error("leader task failed; will retry", "job", j.name, "error", err, "pause", wait)
 		if !async.Sleep(ctx, wait) {
 			return
 		}
@@ -271,7 +271,7 @@ func (l *leadership) standAgain(ctx context.Context, term uint64) {
 		}
 	}
 	if able() && l.raft.servers().isVoter(l.cfg.Name) {
-		l.log.Info("the followers answer again; running for leader", "term", term)
+		l.log.Info("followers are reachable again; starting an election", "term", term)
 		l.raft.campaign(ctx)
 	}
 }

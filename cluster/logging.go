@@ -252,7 +252,7 @@ func leftOut(untold int) string {
 	if untold == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (%d more such lines were left out)", untold)
+	return fmt.Sprintf(" (%d similar lines suppressed)", untold)
 }
 
 // levelOf returns the log level for a prefix such as "WARN".

@@ -25,7 +25,7 @@ func TestNonsenseIsLoggedOnceAMinute(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		fmt.Fprintln(w, "[ERR] memberlist: Failed to decode ping request: EOF from=10.0.0.9:1")
-		if !strings.Contains(out.String(), "99 more such lines") {
+		if !strings.Contains(out.String(), "99 similar lines") {
 			t.Errorf("what was left out is not said:\n%s", out.String())
 		}
 	})

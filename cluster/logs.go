@@ -134,7 +134,7 @@ func fromOutside(err error) bool {
 }
 
 // errHole is the error for an entry that would leave a hole in the log.
-var errHole = errors.New("an entry does not follow the others")
+var errHole = errors.New("gap in the log")
 
 // follows returns an error when an entry would leave a hole in the log. A gap
 // that a snapshot covers is no hole; Raft leaves one when it installs a snapshot.
@@ -145,7 +145,7 @@ func (s *logStore) follows(index uint64) error {
 	}
 	covered, err := s.covered()
 	if err == nil && index > covered+1 {
-		err = fmt.Errorf("%w: %d is to come after %d, and the newest snapshot ends with %d", errHole, index, last, covered)
+		err = fmt.Errorf("%w: entry %d would follow %d, and the latest snapshot ends at %d", errHole, index, last, covered)
 	}
 	return err
 }

@@ -55,7 +55,7 @@ func (ms *members) tend(ctx context.Context, _ uint64) error {
 			async.Sleep(ctx, retryWaitMin)
 			continue
 		} else if ctx.Err() == nil {
-			ms.log.Warn("changing the members failed; it will be tried again", "member", s.member.name, "error", err)
+			ms.log.Warn("membership change failed; will retry", "member", s.member.name, "error", err)
 		}
 		waitChange(ctx, changed, ms.cfg.Timing.Reconcile)
 		async.Sleep(ctx, retryWaitMax/5) // several entries of the address book change together
@@ -116,24 +116,24 @@ func (ms *members) takeStep(ctx context.Context, s step) error {
 	m, change := s.member, raft.AddNonvoter
 	switch s.action {
 	case stepAdd:
-		ms.log.Info("a node joins", "member", m.name, "address", m.peer)
+		ms.log.Info("adding node", "member", m.name, "address", m.peer)
 	case stepReaddress:
-		ms.log.Info("a node is given another address", "member", m.name, "why", s.why, "from", m.address, "to", m.peer)
+		ms.log.Info("updating node address", "member", m.name, "why", s.why, "from", m.address, "to", m.peer)
 		if m.voter {
 			change = raft.AddVoter
 		}
 	case stepPromote:
-		ms.log.Info("a node becomes a voter", "member", m.name)
+		ms.log.Info("promoting node to voter", "member", m.name)
 		ms.demoted.Delete(m.name)
 		change = raft.AddVoter
 	case stepDemote:
-		ms.log.Info("a node becomes a non-voter", "member", m.name, "why", s.why)
+		ms.log.Info("demoting node to non-voter", "member", m.name, "why", s.why)
 		return ms.takeVote(ctx, m.name, func() error {
 			_, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, m.name, "")
 			return err
 		})
 	case stepRemove:
-		ms.log.Warn("a node is removed", "member", m.name, "why", s.why)
+		ms.log.Warn("removing node", "member", m.name, "why", s.why)
 		return ms.removeHere(ctx, m.name)
 	}
 	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
@@ -157,10 +157,10 @@ func (ms *members) raiseLevel(ctx context.Context) {
 	if err := record(ctx, ms.writes, fsm.RaiseLevel{To: to}); ctx.Err() != nil {
 		return
 	} else if err != nil {
-		ms.log.Warn("the feature level could not be raised; it will be tried again", "to", to, "error", err)
+		ms.log.Warn("cannot raise the feature level; will retry", "to", to, "error", err)
 		return
 	}
-	ms.log.Info("every member knows the new feature level", "feature_level", to)
+	ms.log.Info("raised the feature level: all members support it", "feature_level", to)
 }
 
 // dropAbandonedRestore deletes the pieces of a restore that was interrupted. It
@@ -170,9 +170,9 @@ func (ms *members) dropAbandonedRestore(ctx context.Context) {
 	if r == nil || !r.Abandoned(ms.replica.Now()) {
 		return
 	}
-	ms.log.Warn("dropping a restore that was interrupted", "pieces", r.Pieces, "last", r.At)
+	ms.log.Warn("discarding an interrupted restore", "pieces", r.Pieces, "last", r.At)
 	if err := record(ctx, ms.writes, fsm.CancelRestore{ID: r.ID, Pieces: r.Pieces}); err != nil {
-		ms.log.Warn("an interrupted restore could not be dropped; it will be tried again", "error", err)
+		ms.log.Warn("cannot discard an interrupted restore; will retry", "error", err)
 	}
 }
 
@@ -190,17 +190,17 @@ func (ms *members) serveAdmit(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, peer.ErrNotLeader
 	}
 	if row, known := ms.dir.get(who.Name); !known || row.Inc != who.Inc {
-		return nil, fsm.Errorf(fsm.Conflict, "node", who.Name, "is not known by this process yet").WithHint("it is tried again")
+		return nil, fsm.Errorf(fsm.Conflict, "node", who.Name, "has not been seen in gossip since it started").WithHint("the node retries automatically")
 	}
 	if !ms.confirmTerm(ctx, ms.peers, ms.raft.servers().voters(), term, who.Name) {
-		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "has no majority without node %s", who.Name).
+		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "has no quorum without node %s", who.Name).
 			WithHint("bring another voter back")
 	}
-	ms.log.Warn("a node has no log; the others go on without its vote until it takes part again", "member", who.Name)
+	ms.log.Warn("a node has lost its log; it cannot vote until it has rejoined", "member", who.Name)
 	voted := ms.raft.servers().isVoter(who.Name)
 	index, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, who.Name, "")
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "node", who.Name, "could not be admitted: %v", err).WithHint("it is tried again")
+		return nil, fsm.Errorf(fsm.Unavailable, "node", who.Name, "could not be admitted: %v", err).WithHint("the node retries automatically")
 	}
 	if voted {
 		ms.demoted.Store(who.Name, who.Inc)
@@ -213,7 +213,7 @@ func (ms *members) serveAdmit(ctx context.Context, req []byte) ([]byte, error) {
 // force it also fails while the leader sees the node alive.
 func (ms *members) RemoveMember(ctx context.Context, name string, force bool) error {
 	if name == ms.cfg.Name {
-		return fsm.Errorf(fsm.Conflict, "node", name, "cannot remove itself").WithHint("use `paceline node leave`, or ask another node")
+		return fsm.Errorf(fsm.Conflict, "node", name, "cannot remove itself").WithHint("use `paceline node leave`, or send the request to another node")
 	}
 	if force {
 		return ms.request(ctx, methodLeave, name)
@@ -225,7 +225,7 @@ func (ms *members) RemoveMember(ctx context.Context, name string, force bool) er
 // means of access. It works on every node.
 func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 	if !ms.keys.Closed() {
-		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no key").WithHint("docs/security.md says how to close the cluster")
+		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no cluster key").WithHint("see docs/security.md for how to secure the cluster")
 	}
 	if reset {
 		return ms.request(ctx, methodReset, "")
@@ -289,14 +289,14 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 	found = found || registered || known // an earlier removal may have lost its leader half-way
 	switch needed := ms.checkShards(name); {
 	case lives && method == methodRemove:
-		return fsm.Errorf(fsm.Conflict, "node", name, "is alive").
-			WithHint("to shut it down in order: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
+		return fsm.Errorf(fsm.Conflict, "node", name, "is still running").
+			WithHint("to shut it down gracefully: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
 	case method == methodRemove && needed != nil:
 		return needed
 	case !found:
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
 	}
-	ms.log.Info("a node is removed", "member", name, "why", "by request")
+	ms.log.Info("removing node", "member", name, "why", "by request")
 	if err := ms.removeHere(ctx, name); err != nil || !ms.keys.Closed() {
 		return err
 	}
@@ -324,7 +324,7 @@ func (ms *members) removeHere(ctx context.Context, name string) error {
 		// Tell the node, so that it does not ask for admission again. If it
 		// cannot be told, it is not admitted before its next start.
 		if _, err := ms.peers.call(ctx, ms.cfg.Timing.PeerTimeout, name, methodRemoved, nil); err != nil {
-			ms.log.Info("the removed node could not be told", "member", name, "error", err)
+			ms.log.Info("cannot notify the removed node", "member", name, "error", err)
 		}
 	}
 	ms.dir.forget(name)
@@ -343,7 +343,7 @@ func (ms *members) takeVote(ctx context.Context, name string, change func() erro
 	case ms.voteLock <- struct{}{}:
 		defer func() { <-ms.voteLock }()
 	case <-ctx.Done():
-		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: another change of the voters is under way").WithHint("retry")
+		return fsm.Errorf(fsm.Unavailable, "node", name, "could not be removed: another membership change is in progress").WithHint("retry")
 	}
 	voters := ms.raft.servers().voters()
 	if !slices.Contains(voters, name) {
@@ -365,7 +365,7 @@ func (ms *members) takeVote(ctx context.Context, name string, change func() erro
 		}
 	}
 	return fsm.Errorf(fsm.Conflict, "node", name, "cannot be removed: only %d of the other %d voters are healthy", healthy, len(others)).
-		WithHint("bring the other voters back first, or use `paceline recover` when they are lost for ever")
+		WithHint("bring the other voters back first, or use `paceline recover` if they are permanently lost")
 }
 
 // checkShards returns an error while a keyspace still needs the shards on a node.
@@ -374,8 +374,8 @@ func (ms *members) checkShards(name string) error {
 	if !needed {
 		return nil
 	}
-	return fsm.Errorf(fsm.Conflict, "node", name, "still keeps shards of keyspace %s", keyspace).
-		WithHint("drain it with `paceline node drain %s`, and wait until `paceline keyspace status %s` does not show it any more", name, keyspace)
+	return fsm.Errorf(fsm.Conflict, "node", name, "still holds shards of keyspace %s", keyspace).
+		WithHint("drain it with `paceline node drain %s`, and wait until `paceline keyspace status %s` no longer lists it", name, keyspace)
 }
 
 // leave asks the leader to remove this node.
@@ -401,7 +401,7 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 	err := ms.markLeft()
 	if err == nil && ms.self.role() != roleLeaving {
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
-			WithHint("to let it join again, empty its directory %s, and start it with what `paceline node invite` prints on a member", ms.cfg.DataDir))
+			WithHint("to rejoin, empty its directory %s and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
 	}
 	return nil, err
 }
@@ -409,8 +409,8 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 // markLeft records in the data directory that this node has left its cluster.
 func (ms *members) markLeft() error {
 	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
-		return fsm.Errorf(fsm.Unavailable, "data directory", ms.cfg.DataDir, "could not be marked as left: %v", err).
-			WithHint("empty the directory before the node is started again")
+		return fsm.Errorf(fsm.Unavailable, "data directory", ms.cfg.DataDir, "cannot record that the node has left: %v", err).
+			WithHint("empty the directory before restarting the node")
 	}
 	return nil
 }

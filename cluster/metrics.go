@@ -36,8 +36,8 @@ func metricOpts(name, help string) prometheus.Opts {
 }
 
 func newMetrics() *metrics {
-	proposals := prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("proposals_total", "Writes accepted by this node, by what became of them.")), []string{"outcome"})
-	queueDepth := prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("queue_commands", "Writes that wait to be sent.")))
+	proposals := prometheus.NewCounterVec(prometheus.CounterOpts(metricOpts("proposals_total", "Writes accepted by this node, by outcome.")), []string{"outcome"})
+	queueDepth := prometheus.NewGauge(prometheus.GaugeOpts(metricOpts("queue_commands", "Writes waiting to be sent to the leader.")))
 	all := []prometheus.Collector{proposals, queueDepth}
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts(metricOpts(name, help)))
@@ -51,22 +51,22 @@ func newMetrics() *metrics {
 	}
 	m := &metrics{
 		proposals: map[string]prometheus.Counter{}, queueDepth: queueDepth,
-		latency:    histogram("proposal_seconds", "Time from accepting a write to its answer.", latencyBuckets),
+		latency:    histogram("proposal_seconds", "Time from accepting a write to returning its result.", latencyBuckets),
 		commit:     histogram("commit_seconds", "Time from appending an entry to its commit, on the leader.", latencyBuckets),
-		batchSize:  histogram("batch_commands", "Commands in a batch of this node.", prometheus.ExponentialBuckets(1, 2, 11)),
-		logStore:   histogram("log_store_seconds", "Time of an append to the log store.", latencyBuckets),
-		heartbeats: histogram("heartbeat_seconds", "Time until a follower has answered a heartbeat, on the leader.", latencyBuckets),
-		retries:    counter("forward_retries_total", "Further attempts to have a batch committed."),
-		changes:    counter("leader_gains_total", "Times that this node became the leader."),
-		readRounds: counter("read_rounds_total", "Rounds in which the leader has asked the voters to confirm strong reads."),
-		readers:    counter("readers_total", "Strong and leader reads answered by this node."),
-		mismatches: counter("digest_mismatches_total", "Comparisons in which a node's state differed."),
-		heals:      counter("heals_total", "Times that the state was replaced by that of a peer."),
-		handovers:  counter("disk_handovers_total", "Times that leadership was given up because of a slow disk."),
-		elections:  counter("crash_elections_total", "Elections started because the leader's process was seen dead."),
-		replaced:   counter("committed_deletions_total", "Times that a leader made this node delete entries that were committed. Acknowledged writes may be lost."),
-		searches:   counter("admission_attempts_total", "Times that this node, without a log of its own, looked for a leader to admit it."),
-		unsealed:   counter("unsealed_packets_total", "Gossip packets that were refused because they were not sealed with the cluster key."),
+		batchSize:  histogram("batch_commands", "Commands per batch sent by this node.", prometheus.ExponentialBuckets(1, 2, 11)),
+		logStore:   histogram("log_store_seconds", "Duration of appends to the log store.", latencyBuckets),
+		heartbeats: histogram("heartbeat_seconds", "Heartbeat round-trip time to followers, on the leader.", latencyBuckets),
+		retries:    counter("forward_retries_total", "Retries of batches sent to the leader."),
+		changes:    counter("leader_gains_total", "Times this node became the leader."),
+		readRounds: counter("read_rounds_total", "Quorum rounds run by the leader to confirm strong reads."),
+		readers:    counter("readers_total", "Strong and leader reads served by this node."),
+		mismatches: counter("digest_mismatches_total", "State digest comparisons that found a mismatch."),
+		heals:      counter("heals_total", "Times this node's state was replaced with a peer's."),
+		handovers:  counter("disk_handovers_total", "Times this node gave up leadership because of a slow disk."),
+		elections:  counter("crash_elections_total", "Elections started because the leader's process had exited."),
+		replaced:   counter("committed_deletions_total", "Times a leader made this node delete committed entries. Acknowledged writes may be lost."),
+		searches:   counter("admission_attempts_total", "Times this node, having no log, looked for a leader to admit it."),
+		unsealed:   counter("unsealed_packets_total", "Gossip packets rejected because they were not encrypted with the cluster key."),
 	}
 	for _, o := range []string{"ok", "error", "no_leader", "unknown", "refused"} {
 		m.proposals[o] = proposals.WithLabelValues(o)

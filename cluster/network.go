@@ -54,8 +54,8 @@ func (n tcpNetwork) Gossip(addr string) (memberlist.NodeAwareTransport, error) {
 
 // inUse returns the error for an address that cannot be listened on.
 func inUse(noun, addr string, err error) error {
-	return fsm.Errorf(fsm.Unavailable, noun, addr, "cannot be listened on: %v", err).
-		WithHint("choose a free port, or stop the process that holds it")
+	return fsm.Errorf(fsm.Unavailable, noun, addr, "cannot listen: %v", err).
+		WithHint("choose a free port, or stop the process that is using it")
 }
 
 // gossipPort is implemented by transports that choose a free port.

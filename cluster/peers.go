@@ -89,14 +89,14 @@ func (p *peers) callOn(ctx context.Context, node string, lane peer.Lane, method 
 	if errors.Is(err, peer.ErrNotSent) {
 		why = ErrNotSent
 	}
-	return nil, &callError{why, fsm.Errorf(fsm.Unavailable, "node", node, "did not answer %s: %v", method, err).
+	return nil, &callError{why, fsm.Errorf(fsm.Unavailable, "node", node, "did not respond to %s: %v", method, err).
 		WithHint("see `paceline cluster status`")}
 }
 
 // Why a call has failed. After [ErrNotSent] the node cannot have got the request.
 var (
 	ErrNotSent  = peer.ErrNotSent
-	ErrNoAnswer = errors.New("the node did not answer")
+	ErrNoAnswer = errors.New("the node did not respond")
 )
 
 // callError pairs the message for the user (told) with a cause for programs (why), such as [ErrNotSent].

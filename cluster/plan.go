@@ -65,7 +65,7 @@ func plan(members []memberView, now time.Time, maxVoters, expect int, grace time
 		case m.known && !m.server && m.healthy() && !m.old:
 			return addressFree(members, step{stepAdd, m, "it has joined"})
 		case m.server && m.known && m.healthy() && m.address != m.peer && now.Sub(m.since) > steadyTime:
-			return addressFree(members, step{stepReaddress, m, "it has another address"})
+			return addressFree(members, step{stepReaddress, m, "its address changed"})
 		}
 	}
 	voters, healthy, able := 0, 0, 0
@@ -89,7 +89,7 @@ func plan(members []memberView, now time.Time, maxVoters, expect int, grace time
 	}
 	if healthy < want {
 		if m, ok := bestCandidate(members, zones); ok {
-			return step{stepPromote, m, "a voter is wanted"}
+			return step{stepPromote, m, "the cluster needs another voter"}
 		}
 	}
 	// When a failed voter comes back, there is one voter too many. While a voter is
@@ -97,14 +97,14 @@ func plan(members []memberView, now time.Time, maxVoters, expect int, grace time
 	// keep fewer copies of acknowledged writes.
 	if healthy == voters && voters > max(want, minVoters) {
 		if m, ok := leastNeeded(members, zones, now); ok {
-			return step{stepDemote, m, "there is a voter too many"}
+			return step{stepDemote, m, "the cluster has too many voters"}
 		}
 	}
 	floor := min(minVoters, expect)
 	for _, m := range members {
 		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
 		if gone && (!m.voter || voters > floor && healthy > voters/2) {
-			return step{stepRemove, m, "it was gone for longer than the grace time"}
+			return step{stepRemove, m, "it was unreachable for longer than the grace period"}
 		}
 	}
 	return step{}
@@ -121,7 +121,7 @@ func addressFree(members []memberView, s step) step {
 		claims := other.known && other.healthy() && other.peer == other.address
 		if other.server && other.name != s.member.name && other.address == s.member.peer && !claims {
 			other.peer = string(raftAddress(other.name))
-			return step{stepReaddress, other, "its address is another node's now"}
+			return step{stepReaddress, other, "its address now belongs to another node"}
 		}
 	}
 	return s

@@ -100,8 +100,8 @@ func (p *presence) checkTwin(ctx context.Context) error {
 	if err != nil || other.Inc == p.cfg.Incarnation {
 		return nil // the other process is gone, or it is this one
 	}
-	return fsm.Errorf(fsm.Conflict, "node", p.cfg.Name, "is already running, at %s", twin.Peer).
-		WithHint("two nodes must not share a name; give one of them another --name and an empty --data-dir")
+	return fsm.Errorf(fsm.Conflict, "node", p.cfg.Name, "is already running at %s", twin.Peer).
+		WithHint("node names must be unique; give one of the two a different --name and an empty --data-dir")
 }
 
 // claimName tells the other nodes that this process now owns its name.
@@ -137,7 +137,7 @@ func (p *presence) watchIdentity(ctx context.Context) {
 		id, have := p.replica.State().ClusterID(), p.self.identity().Cluster
 		if have != "" {
 			if id != have {
-				p.fail(fsm.Errorf(fsm.Conflict, "data directory", p.cfg.DataDir, "belongs to cluster %s, but the log is that of %s", have, id))
+				p.fail(fsm.Errorf(fsm.Conflict, "data directory", p.cfg.DataDir, "belongs to cluster %s, but the log belongs to cluster %s", have, id))
 			}
 			return
 		}
@@ -147,7 +147,7 @@ func (p *presence) watchIdentity(ctx context.Context) {
 			p.gossip.announce()
 			return
 		}
-		p.log.Error("the identity file cannot be written", "error", err)
+		p.log.Error("cannot write the identity file", "error", err)
 		if !async.Sleep(ctx, p.cfg.Timing.Reconcile) {
 			return
 		}

@@ -87,9 +87,9 @@ func newProcess(cfg Config) (*process, error) {
 // fail stops the node because of an error after which it must not continue.
 func (p *process) fail(err error) {
 	if errors.Is(err, ErrRestart) {
-		p.log.Warn("this node starts again in the same process", "reason", err)
+		p.log.Warn("restarting the node in-process", "reason", err)
 	} else {
-		p.log.Error("this node stops", "error", err)
+		p.log.Error("stopping the node", "error", err)
 	}
 	p.setFailure(err)
 }
@@ -109,10 +109,10 @@ func (p *process) distrustLog(last, held uint64) {
 	for p.ctx.Err() == nil {
 		err := p.self.save(func(id *identity) { id.Held, id.Since = max(held, last+1), 0 })
 		if err == nil {
-			p.fail(fmt.Errorf("%w: its log ends with entry %d and should have entry %d", ErrRestart, last, held))
+			p.fail(fmt.Errorf("%w: its log ends at entry %d but should include entry %d", ErrRestart, last, held))
 			return
 		}
-		p.log.Error("the identity file cannot be written; it will be tried again", "error", err)
+		p.log.Error("cannot write the identity file; will retry", "error", err)
 		async.Sleep(p.ctx, p.cfg.Timing.Reconcile)
 	}
 }

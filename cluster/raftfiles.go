@@ -13,7 +13,7 @@ import (
 
 // ErrRestart is the reason of a node that stops in order to be started again in
 // the same process. It then reads its log again, or begins with an empty one.
-var ErrRestart = errors.New("the node has to start again")
+var ErrRestart = errors.New("the node must restart")
 
 // raftFiles is what Raft keeps on this node's disk.
 type raftFiles struct {
@@ -24,8 +24,8 @@ type raftFiles struct {
 }
 
 func errUnusable(dir string, err error) error {
-	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "holds a log that cannot be used: %v", err).
-		WithHint("restore it from a backup, or empty the directory and let the node join again")
+	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "contains an unusable Raft log: %v", err).
+		WithHint("restore it from a backup, or empty the directory and let the node rejoin")
 }
 
 // open opens the stores. If the log is damaged, the node gets empty stores in memory and waits
@@ -33,7 +33,7 @@ func errUnusable(dir string, err error) error {
 func (f *raftFiles) open() (err error) {
 	if f.self.identity().SetAside {
 		if err := f.cfg.Storage.SetAside(); err != nil {
-			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "holds an old log that cannot be moved: %v", err).
+			return fsm.Errorf(fsm.Unavailable, "data directory", f.cfg.DataDir, "contains an old Raft log that cannot be moved: %v", err).
 				WithHint("check that the directory is writable")
 		}
 		if err := f.self.save(func(id *identity) { id.SetAside, id.Abstains = false, false }); err != nil {
@@ -69,7 +69,7 @@ func (f *raftFiles) chooseRole(remembered func() uint64) error {
 	case last == 0:
 		f.self.on(logEmpty)
 	case held > max(last, id.Since):
-		f.drop(&damagedError{f.cfg.DataDir, fmt.Sprintf("it is an old copy, or has a hole: it ends with entry %d and should have entry %d", last, held)})
+		f.drop(&damagedError{f.cfg.DataDir, fmt.Sprintf("it is an old copy or has a gap: it ends at entry %d but should include entry %d", last, held)})
 	case id.Abstains:
 		f.self.on(logPartial)
 	default:
@@ -82,7 +82,7 @@ func (f *raftFiles) chooseRole(remembered func() uint64) error {
 // drop replaces the stores by empty ones in memory. The log in the data directory stays
 // unchanged.
 func (f *raftFiles) drop(why *damagedError) {
-	f.log.Error("the Raft log of this node cannot be used; it waits for a leader that has a majority without it", "path", why.path, "reason", why.why)
+	f.log.Error("this node's Raft log is unusable; waiting for a leader that has a quorum without this node", "path", why.path, "reason", why.why)
 	f.close()
 	f.self.damage = why
 	f.self.on(logDamaged)
@@ -95,7 +95,7 @@ func (f *raftFiles) close() {
 		return
 	}
 	if err := f.Close(); err != nil {
-		f.log.Warn("closing the log failed", "error", err)
+		f.log.Warn("cannot close the Raft log", "error", err)
 	}
 }
 
@@ -107,7 +107,7 @@ func (f *raftFiles) appended(took time.Duration) {
 
 // lostPlace implements [logObserver]. It restarts the node, so that Raft reads the log again.
 func (f *raftFiles) lostPlace(err error) {
-	f.fail(fmt.Errorf("%w: the Raft log could not be written when entries had to be replaced: %v", ErrRestart, err))
+	f.fail(fmt.Errorf("%w: cannot write the Raft log while replacing entries: %v", ErrRestart, err))
 }
 
 // replaces implements [logObserver]. If Raft replaces entries that this node has applied, it
@@ -116,7 +116,7 @@ func (f *raftFiles) lostPlace(err error) {
 func (f *raftFiles) replaces(from, to uint64) {
 	if applied := f.replica.position(); from <= applied {
 		f.met.replaced.Inc()
-		f.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader does not have what this node has applied; acknowledged writes may be lost",
+		f.log.Error("COMMITTED ENTRIES ARE BEING DELETED: the leader lacks entries that this node has applied; acknowledged writes may be lost",
 			"from", from, "to", to, "applied", applied)
 		f.fail(fmt.Errorf("%w: committed entries were replaced", ErrRestart))
 	}

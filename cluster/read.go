@@ -96,7 +96,7 @@ func (r *reads) readAt(ctx context.Context, shared *rounds) (*fsm.State, error) 
 func readError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return fsm.Errorf(fsm.NoLeader, "cluster", "", "did not confirm the read in time").
-			WithHint("a majority of the voters must be up and reach each other; a stale read is answered by any node")
+			WithHint("a majority of the voters must be up and able to reach each other; any node can serve a stale read")
 	}
 	return err
 }

@@ -71,8 +71,8 @@ func Recover(dataDir string, o RecoverOptions) (report RecoverReport, err error)
 		return report, recoverError(dataDir, err)
 	}
 	if !has {
-		return report, fsm.Errorf(fsm.NotFound, "data directory", dataDir, "holds no log").
-			WithHint("give the data directory of a node that was a member")
+		return report, fsm.Errorf(fsm.NotFound, "data directory", dataDir, "contains no Raft log").
+			WithHint("specify the data directory of a former cluster member")
 	}
 	if err := recoverStores(dataDir, o, stores, &report); err != nil || o.DryRun {
 		return report, err
@@ -158,13 +158,13 @@ func nextConfiguration(o RecoverOptions, old raft.Configuration, report *Recover
 	voters := o.Voters
 	if len(voters) == 0 {
 		if address == "" {
-			return next, fsm.Errorf(fsm.Conflict, "node", o.Name, "is not a member by its own log").
-				WithHint("name the voters and their peer addresses")
+			return next, fsm.Errorf(fsm.Conflict, "node", o.Name, "is not a member according to its own log").
+				WithHint("specify the voters and their peer addresses")
 		}
 		voters = map[string]string{o.Name: address}
 	}
 	if _, ok := voters[o.Name]; !ok {
-		return next, fsm.Errorf(fsm.Invalid, "voters", "", "do not contain the node %s itself", o.Name)
+		return next, fsm.Errorf(fsm.Invalid, "voters", "", "must include this node, %s", o.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(voters)) {
 		next.Servers = append(next.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(name), Address: raft.ServerAddress(voters[name])})

@@ -13,7 +13,7 @@ import (
 
 // errOldLeader is the error for a leader of the previous release, which cannot
 // admit nodes.
-var errOldLeader = errors.New("the leader is of the previous release")
+var errOldLeader = errors.New("the leader runs the previous release")
 
 // raftJoiner is Raft as admission needs it.
 type raftJoiner interface {
@@ -79,7 +79,7 @@ func (a *admission) seek(ctx context.Context) {
 		}
 		switch {
 		case err == nil:
-			a.log.Info("a leader has admitted this node", "leader", leader, "term", yes.term)
+			a.log.Info("admitted by the leader", "leader", leader, "term", yes.term)
 			return
 		case now != roleDamaged && errors.Is(err, errOldLeader):
 			// After a restart, a half-filled log would look complete.
@@ -88,7 +88,7 @@ func (a *admission) seek(ctx context.Context) {
 			}
 		case err.Error() != refusal:
 			refusal = err.Error()
-			a.log.Warn("the leader does not admit this node yet", "leader", leader, "error", err)
+			a.log.Warn("the leader has not admitted this node yet", "leader", leader, "error", err)
 		}
 	}
 }
@@ -104,11 +104,11 @@ func (a *admission) admitIfCaughtUp(ctx context.Context) {
 		return // no leader yet, or still far behind
 	}
 	if err := a.self.admit(a.rememberedByOthers(ctx)); err != nil {
-		a.log.Error("this node cannot vote yet: the identity file cannot be written", "error", err)
+		a.log.Error("this node cannot vote yet: cannot write the identity file", "error", err)
 		return
 	}
 	a.self.on(confirmed)
-	a.log.Info("this node has caught up and may vote", "index", a.replica.position())
+	a.log.Info("this node has caught up and can vote", "index", a.replica.position())
 }
 
 // askForLeader returns the leader that other nodes know, "" for none.
@@ -157,9 +157,9 @@ func (a *admission) takePart(ctx context.Context, leader string, yes notice) err
 // startAnew restarts this node with an empty log, after a leader has admitted it.
 func (a *admission) startAnew() error {
 	if err := a.self.save(func(id *identity) { id.SetAside = true }); err != nil {
-		return fmt.Errorf("the identity file cannot be written: %w", err)
+		return fmt.Errorf("cannot write the identity file: %w", err)
 	}
-	a.fail(fmt.Errorf("%w, with an empty log", ErrRestart))
+	a.fail(fmt.Errorf("%w with an empty log", ErrRestart))
 	return nil
 }
 
@@ -191,7 +191,7 @@ func (a *admission) watchProgress(ctx context.Context) {
 		if err != nil || p.Position <= last {
 			behind = 0
 		} else if behind++; behind == stuckChecks {
-			a.log.Error("this node takes no entries while its leader commits; it gives its log up", "index", last, "leader", leader)
+			a.log.Error("this node's log is not advancing although the leader is committing; discarding the log", "index", last, "leader", leader)
 			a.distrustLog(a.raft.status().last, p.Position)
 			return
 		}

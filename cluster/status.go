@@ -94,7 +94,7 @@ func (c *Cluster) trouble() string {
 	case !now.started:
 		return "the node has not started"
 	case c.self.role() == roleDamaged:
-		return c.self.damage.Error() + "; this node waits for a leader that has a majority without it"
+		return c.self.damage.Error() + "; waiting for a leader that has a quorum without this node"
 	case stop != nil:
 		return "the node has stopped applying the log: " + stop.err.Error()
 	case now.stalled:
@@ -104,7 +104,7 @@ func (c *Cluster) trouble() string {
 	case waiting != "":
 		return "waiting for the cluster: " + waiting
 	case c.self.role().seeksAdmission():
-		return "no leader; this node started without a log and takes no part before a leader has admitted it"
+		return "no leader; this node started without a log and cannot participate until a leader admits it"
 	}
 	return "no leader"
 }
@@ -155,10 +155,10 @@ func (c *Cluster) register(r prometheus.Registerer) error {
 	}
 	for _, metric := range append(c.met.all,
 		gauge("term", "Raft term.", func() float64 { return float64(c.consensus.status().term) }),
-		gauge("applied_index", "Index up to which this node has applied.", func() float64 { return float64(c.position()) }),
+		gauge("applied_index", "Last log index applied by this node.", func() float64 { return float64(c.position()) }),
 		gauge("leader", "1 while this node is the leader.", func() float64 { return asFloat(c.consensus.status().leads()) }),
 		gauge("stale_seconds", "Age of this node's state.", func() float64 { return c.Stale().Seconds() }),
-		gauge("serving", "0 while this node has stopped applying.", func() float64 { return asFloat(c.Halted() == nil) }),
+		gauge("serving", "0 while this node has stopped applying the log.", func() float64 { return asFloat(c.Halted() == nil) }),
 	) {
 		if err := r.Register(metric); err != nil {
 			return err

@@ -93,7 +93,7 @@ func TestStrangersGetOneSentence(t *testing.T) {
 	}{
 		{member.name, peer.NewSecret(), peer.NewSecret(), "does not know this node"},
 		{removed.name, removed.cfg.Keys.Own, founders, "does not know this node"},
-		{"n9", member.cfg.Keys.Own, founders, "does not speak for node n9"},
+		{"n9", member.cfg.Keys.Own, founders, "is not valid for node n9"},
 	} {
 		id, err := peer.NewIdentity(c.own, c.key, nil, gullible{})
 		must(t, err)

@@ -55,7 +55,7 @@ func (s *raftStream) hears(other peer.Hello) bool {
 		return true
 	}
 	if s.self.on(distrusted) {
-		s.log.Error("another node remembers more of this one than its log has", "peer", other.From, "index", now.last, "remembered", other.Held)
+		s.log.Error("this node's log lacks entries that it had acknowledged", "peer", other.From, "index", now.last, "remembered", other.Held)
 		s.wg.Go(func() { s.distrustLog(now.last, other.Held) })
 	}
 	return false
@@ -168,7 +168,7 @@ func (t *raftTransport) deliver(rpc raft.RPC) {
 
 // errTerm is the answer to a message with an impossible term. Terms only grow, so
 // one message with the highest possible term would end the cluster for good.
-var errTerm = errors.New("the message's term is too far ahead to be real")
+var errTerm = errors.New("the message's term is implausibly far ahead")
 
 // refuses reports whether a message has a term that is too far ahead to be real. If
 // so, it answers with an error.
@@ -337,7 +337,7 @@ func hearNewcomer(command any, self string, isNewcomer func(name string) bool) a
 }
 
 // errAbstains is the answer of a node that must not vote yet.
-var errAbstains = errors.New("the node has lost its log and does not vote before it has caught up")
+var errAbstains = errors.New("the node has lost its log and cannot vote until it has caught up")
 
 // abstain refuses a message of an election in Raft's place. It reports false for
 // any other message.

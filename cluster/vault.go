@@ -68,7 +68,7 @@ func (sc *secrets) vault(ctx context.Context) (v vault, revision uint64, err err
 }
 
 func errNoVault() error {
-	return fsm.Errorf(fsm.Conflict, "cluster", "", "has no key, and so no secrets and no certificates").WithHint("docs/security.md says how to close the cluster")
+	return fsm.Errorf(fsm.Conflict, "cluster", "", "has no cluster key, so it cannot store secrets or issue certificates").WithHint("see docs/security.md for how to secure the cluster")
 }
 
 // SealSecret returns the command that gives a secret a value.
@@ -88,7 +88,7 @@ func (sc *secrets) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error
 	}
 	key, has := v.Data[s.Key]
 	if !has || len(key) != len(peer.Secret{}) {
-		return nil, fsm.Errorf(fsm.Unavailable, "secret", s.Name, "was sealed by another cluster").WithHint("set it again: paceline secret set %s < FILE", s.Name)
+		return nil, fsm.Errorf(fsm.Unavailable, "secret", s.Name, "was encrypted by another cluster").WithHint("set it again: paceline secret set %s < FILE", s.Name)
 	}
 	return peer.Secret(key).OpenData("secret "+s.Name, s.Sealed)
 }
@@ -113,8 +113,8 @@ func (sc *secrets) NewRecoveryKey(ctx context.Context, replace bool) (string, er
 	key := peer.NewSecret()
 	err := sc.updateKeyChain(ctx, func(now *fsm.KeyChain, _ peer.Secret, cmd *fsm.UpdateKeyChain) error {
 		if len(now.Recovery) > 0 && !replace {
-			return fsm.Errorf(fsm.Conflict, "recovery key", "", "was made before, and is good for later snapshots as well").
-				WithHint("if it is lost, make another one with --replace; snapshots that were saved until then need the old one")
+			return fsm.Errorf(fsm.Conflict, "recovery key", "", "already exists, and also covers later snapshots").
+				WithHint("if it is lost, create a new one with --replace; existing snapshots still need the old key")
 		}
 		cmd.Recovery = key.SealKey()
 		return nil

@@ -132,7 +132,7 @@ func TestUnreachableJoin(t *testing.T) {
 	f := newFleet(t, 3)
 	first := f.nodes[0]
 	first.start()
-	first.says("cannot be reached; it will be tried again")
+	first.says("cannot reach join peer; will retry")
 	eventually(t, settleDeadline, "the node saying what it waits for", func() error { return first.complains("1 of 3 expected nodes") })
 	f.nodes[1].start()
 	f.nodes[2].start()

@@ -39,7 +39,7 @@ func (p *Port) Call(ctx context.Context, node string, lane Lane, method string, 
 		return p.run(ctx, method, req)
 	}
 	if len(req)+maxMethod+16 > maxFrame {
-		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.TooLarge, "request", method, "has %d bytes, at most %d are allowed", len(req), maxFrame))
+		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.TooLarge, "request", method, "is %d bytes long; at most %d are allowed", len(req), maxFrame))
 	}
 	c, err := p.caller(ctx, node, lane)
 	if err != nil {
@@ -98,7 +98,7 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 	}
 	cur, ok := newCaller(s, &p.callers, func() { p.cfg.Members.Heard(node) })
 	if !ok {
-		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "node", "", "is stopping"))
+		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "node", "", "is shutting down"))
 	}
 	l.cur, l.addr = cur, addr
 	return cur, nil

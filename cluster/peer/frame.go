@@ -144,7 +144,7 @@ func replyFrame(id uint64, status byte, payload []byte) []byte {
 }
 
 // errBadFrame is a frame that no peer of this version sends.
-var errBadFrame = errors.New("a frame does not have its form")
+var errBadFrame = errors.New("malformed frame")
 
 func splitRequest(b []byte) (id uint64, method string, payload []byte, err error) {
 	if len(b) < 9 || len(b) < 9+int(b[8]) || b[8] > maxMethod {

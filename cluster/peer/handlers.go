@@ -43,13 +43,13 @@ func (p *Port) run(ctx context.Context, method string, req []byte) (resp []byte,
 	f := p.methods[method]
 	p.mu.RUnlock()
 	if f == nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "method", method, "is not known to this node").
+		return nil, fsm.Errorf(fsm.Unavailable, "method", method, "is not supported by this node").
 			WithHint("all nodes should run the same version")
 	}
 	defer func() {
 		if what := recover(); what != nil {
-			p.log.Error("a peer method panicked", "method", method, "panic", what, "stack", string(debug.Stack()))
-			resp, err = nil, fsm.Errorf(fsm.Internal, "method", method, "panicked: %v", what).WithHint("this is a bug; the node's log has the stack")
+			p.log.Error("panic in a peer RPC", "method", method, "panic", what, "stack", string(debug.Stack()))
+			resp, err = nil, fsm.Errorf(fsm.Internal, "method", method, "panicked: %v", what).WithHint("this is a bug; the stack trace is in the node's log")
 		}
 	}()
 	return f(ctx, req)
@@ -79,7 +79,7 @@ func (p *Port) serveCalls(s *Stream) {
 			resp, err := p.run(ctx, method, req)
 			status := replyOK
 			if len(resp)+16 > maxFrame {
-				err = fsm.Errorf(fsm.TooLarge, "reply", method, "has %d bytes, at most %d are allowed", len(resp), maxFrame)
+				err = fsm.Errorf(fsm.TooLarge, "reply", method, "is %d bytes long; at most %d are allowed", len(resp), maxFrame)
 			}
 			if err != nil {
 				status, resp = encodeError(err)
@@ -116,7 +116,7 @@ func decodeReply(status byte, payload []byte) ([]byte, error) {
 	}
 	e := &fsm.Error{}
 	if err := json.Unmarshal(payload, e); err != nil {
-		return nil, fmt.Errorf("a peer's error does not decode: %w", err)
+		return nil, fmt.Errorf("cannot decode the peer's error: %w", err)
 	}
 	return nil, e
 }

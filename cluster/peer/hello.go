@@ -32,8 +32,8 @@ const (
 	helloStranger
 )
 
-const strangerSentence = "the cluster does not know this node or its invitation: it may have removed the node, or revoked the invitation; " +
-	"run `paceline node invite` on a member, and start this node with what it prints"
+const strangerSentence = "the cluster does not know this node or its invitation: the node may have been removed, or the invitation revoked; " +
+	"run `paceline node invite` on a member, and start this node with the invitation that it prints"
 
 // IsRefused reports whether two nodes do not fit together, so that it is of no use to
 // dial again.
@@ -106,7 +106,7 @@ func (p *Port) welcome(c *conn) {
 	if err != nil {
 		discard(c)
 		if !errors.Is(err, io.EOF) && p.ctx.Err() == nil {
-			p.log.Debug("a peer's handshake failed", "remote", c.RemoteAddr(), "error", err)
+			p.log.Debug("peer handshake failed", "remote", c.RemoteAddr(), "error", err)
 		}
 		return
 	}
@@ -140,7 +140,7 @@ func (p *Port) greet(c *conn) (kind Kind, s *Stream, err error) {
 	}
 	n := binary.BigEndian.Uint16(head[4:])
 	if head[0] != 'P' || head[1] != 'L' || n > maxHello {
-		return 0, nil, errors.New("it is not a paceline peer")
+		return 0, nil, errors.New("not a paceline peer")
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(s, body); err != nil {
@@ -194,7 +194,7 @@ func (p *Port) secure(c *conn, dialled, plain bool) (s *Stream, err error) {
 	if id.invitation == nil { // EndStrangers may have looked before the key was there
 		again, err := id.check(s.Conn.(*secured).ConnectionState().PeerCertificates)
 		if err != nil || again.member != s.proof.member {
-			return nil, errors.New("the cluster key was renewed during the handshake")
+			return nil, errors.New("the cluster key was rotated during the handshake")
 		}
 	}
 	return s, nil
@@ -206,7 +206,7 @@ func (p *Port) refusal(version byte, kind Kind, s *Stream) *refusedError {
 	case !s.proof.member && (kind != Join || !p.cfg.Identity.roster.IsInvited(s.proof.invitation)):
 		return &refusedError{helloStranger, strangerSentence}
 	case version != helloVersion || p.handler(kind) == nil:
-		return &refusedError{helloBadVersion, fmt.Sprintf("node %s does not speak this version of the peer protocol", me.From)}
+		return &refusedError{helloBadVersion, fmt.Sprintf("node %s does not support this version of the peer protocol", me.From)}
 	case Foreign(me.Cluster, peer.Cluster):
 		return &refusedError{helloForeign, (&ForeignError{me.From, me.Cluster, peer.Cluster}).Error()}
 	case peer.To != "" && peer.To != me.From:
@@ -220,7 +220,7 @@ func (s *Stream) impostor() *refusedError {
 	if s.proof.name == "" || s.proof.name == s.Peer.From {
 		return nil
 	}
-	return &refusedError{helloWrongName, fmt.Sprintf("the key of node %s does not speak for node %s", s.proof.name, s.Peer.From)}
+	return &refusedError{helloWrongName, fmt.Sprintf("the key of node %s is not valid for node %s", s.proof.name, s.Peer.From)}
 }
 
 func answer(w io.Writer, status byte, body []byte) error {
@@ -231,7 +231,7 @@ func answer(w io.Writer, status byte, body []byte) error {
 
 // ErrSlow is a node that took the connection, and did not end the handshake in
 // time. It may be busy; a dead process refuses connections.
-var ErrSlow = errors.New("the node does not answer the handshake in time")
+var ErrSlow = errors.New("the handshake timed out")
 
 // Dial opens a stream of a kind to a node.
 func (p *Port) Dial(ctx context.Context, node string, kind Kind) (*Stream, error) {
@@ -318,7 +318,7 @@ func (p *Port) introduce(c *conn, kind Kind, to string, plain bool) (*Stream, er
 	}
 	n := binary.BigEndian.Uint16(head[1:])
 	if n > maxHello {
-		return nil, errors.New("the peer's answer is too long")
+		return nil, errors.New("the peer's response is too long")
 	}
 	reply := make([]byte, n)
 	if _, err := io.ReadFull(s, reply); err != nil {

@@ -140,7 +140,7 @@ func certify(key any, signer ed25519.PrivateKey, clusterKey bool) ([]byte, error
 	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, cert, key, signer)
 	if err != nil {
-		return nil, fmt.Errorf("making a certificate: %w", err)
+		return nil, fmt.Errorf("creating a certificate: %w", err)
 	}
 	return der, nil
 }
@@ -181,7 +181,7 @@ const maxChain = 20
 func (i *Identity) check(chain []*x509.Certificate) (p proof, err error) {
 	own, ok := chain[0].PublicKey.(ed25519.PublicKey)
 	if !ok || len(chain) > maxChain {
-		return p, errors.New("it shows certificates that no node has")
+		return p, errors.New("it presented an invalid certificate chain")
 	}
 	p.key = own
 	if i.invitation != nil {
@@ -249,9 +249,9 @@ func signed(cert *x509.Certificate, by ed25519.PublicKey) bool {
 const sameKey = "; start all nodes of a cluster with the same --cluster-key-file"
 
 var (
-	errNotInvited = errors.New("the invitation is for another cluster, or from before a node was removed; run `paceline node invite` on a member for a new one")
-	errOtherKey   = errors.New("it has another cluster key" + sameKey)
-	errNoKeyThere = errors.New("it ended the TLS handshake, as a node without a cluster key does" + sameKey)
+	errNotInvited = errors.New("the invitation is for another cluster, or was created before a node was removed; run `paceline node invite` on a member for a new one")
+	errOtherKey   = errors.New("it has a different cluster key" + sameKey)
+	errNoKeyThere = errors.New("it closed the TLS handshake, so it probably has no cluster key" + sameKey)
 	errNoKeyHere  = errors.New("it has a cluster key, and this node has none" + sameKey)
 )
 
@@ -306,7 +306,7 @@ type limitedConn struct {
 // Read implements [net.Conn].
 func (l *limitedConn) Read(b []byte) (int, error) {
 	if l.left == 0 {
-		return 0, errors.New("the other side sends too much before it has proven who it is")
+		return 0, errors.New("the peer sent too much data before authenticating")
 	}
 	if l.left > 0 {
 		b = b[:min(len(b), l.left)]
@@ -371,7 +371,7 @@ func (s Secret) SealFor(sealKey []byte) ([]byte, error) { return SealTo(sealKey,
 func (i *Identity) Unseal(sealed []byte) (s Secret, err error) {
 	b, err := openSealed(i.seal, sealUse, sealed)
 	if err != nil || len(b) != len(s) {
-		return s, fsm.Errorf(fsm.Invalid, "cluster key", "", "was not sealed for this node")
+		return s, fsm.Errorf(fsm.Invalid, "cluster key", "", "was not encrypted for this node")
 	}
 	copy(s[:], b)
 	return s, nil

@@ -58,9 +58,9 @@ func TestKeys(t *testing.T) {
 	}{
 		{0, "b", ""},
 		{3, "open-too", ""},
-		{0, "stranger", "another cluster key"},
-		{2, "a", "another cluster key"},
-		{0, "open", "as a node without a cluster key does"},
+		{0, "stranger", "a different cluster key"},
+		{2, "a", "a different cluster key"},
+		{0, "open", "probably has no cluster key"},
 		{3, "a", "it has a cluster key, and this node has none"},
 	} {
 		resp, err := p[c.from].Call(t.Context(), c.to, peer.Core, "echo", []byte("hi"))

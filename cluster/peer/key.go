@@ -105,7 +105,7 @@ func (s Secret) OpenData(use string, sealed []byte) ([]byte, error) {
 	return data, nil
 }
 
-var errNotSealed = errors.New("it was not sealed with this key")
+var errNotSealed = errors.New("not encrypted with this key")
 
 func (s Secret) dataCipher(use string) cipher.AEAD {
 	c, err := chacha20poly1305.NewX(s.derive("data " + use))
@@ -137,11 +137,11 @@ func decode(noun, mark, text string, size int) ([]byte, error) {
 	body, marked := strings.CutPrefix(strings.TrimSpace(text), mark)
 	raw, err := secretText.DecodeString(body)
 	if !marked || err != nil || len(raw) != size+4 {
-		return nil, fsm.Errorf(fsm.Invalid, noun, "", "is not complete: it begins with %s and has %d characters", mark, len(mark)+secretText.EncodedLen(size+4))
+		return nil, fsm.Errorf(fsm.Invalid, noun, "", "is incomplete: it must start with %s and be %d characters long", mark, len(mark)+secretText.EncodedLen(size+4))
 	}
 	b := raw[:size]
 	if binary.BigEndian.Uint32(raw[size:]) != crc32.Checksum(b, secretSum) {
-		return nil, fsm.Errorf(fsm.Invalid, noun, "", "has a wrong character: its checksum does not match")
+		return nil, fsm.Errorf(fsm.Invalid, noun, "", "is mistyped: its checksum does not match")
 	}
 	return b, nil
 }

@@ -186,8 +186,8 @@ func (p *Port) handler(kind Kind) func(*Stream) {
 func (p *Port) Listen(addr string) (net.Addr, error) {
 	l, err := p.cfg.Network.Listen(addr)
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "peer address", addr, "cannot be listened on: %v", err).
-			WithHint("choose a free port, or stop the process that holds it")
+		return nil, fsm.Errorf(fsm.Unavailable, "peer address", addr, "cannot listen: %v", err).
+			WithHint("choose a free port, or stop the process that is using it")
 	}
 	p.listener = l
 	return l.Addr(), nil
@@ -203,7 +203,7 @@ func (p *Port) Serve() {
 				if p.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 					return
 				}
-				p.log.Warn("accepting a peer failed", "error", err)
+				p.log.Warn("cannot accept peer connection", "error", err)
 				if !async.Sleep(p.ctx, acceptPause) {
 					return
 				}

@@ -325,7 +325,7 @@ func TestMissingSegment(t *testing.T) {
 	l := openDir(t, dir)
 	store(t, l, 1, 300, 40)
 	must(t, errors.Join(l.Close(), os.Remove(files(t, dir)[2])))
-	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), "should be") {
+	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), ", expected ") {
 		t.Errorf("a file was taken away: %v", err)
 	}
 }
@@ -361,7 +361,7 @@ func TestCutOffFile(t *testing.T) {
 	store(t, l, 1, 300, 4)
 	must(t, l.Close())
 	must(t, os.Truncate(files(t, dir)[0], 2000))
-	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), "cut off") {
+	if _, err := tryDir(t, dir); err == nil || !strings.Contains(err.Error(), "truncated") {
 		t.Errorf("a file that was cut off: %v", err)
 	}
 }

@@ -68,7 +68,7 @@ type DamagedError struct {
 
 // Error names the file, the place and what is wrong there.
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("file %s is damaged at byte %d: %s", e.File, e.Offset, e.Reason)
+	return fmt.Sprintf("file %s is corrupt at byte %d: %s", e.File, e.Offset, e.Reason)
 }
 
 func appendSegmentHeader(b []byte, before, size uint64) []byte {
@@ -85,11 +85,11 @@ func parseSegmentHeader(b []byte) (before, size uint64, err error) {
 	const version = len(segmentMagic) - 1
 	switch {
 	case len(b) < segmentHeader || !bytes.HasPrefix(b, []byte(segmentMagic[:version])):
-		return 0, 0, errors.New("it does not begin as a segment does")
+		return 0, 0, errors.New("invalid segment header")
 	case b[version] != segmentMagic[version]:
-		return 0, 0, fmt.Errorf("it has version %d, this build reads version %d", b[version], segmentMagic[version])
+		return 0, 0, fmt.Errorf("format version %d; this build supports version %d", b[version], segmentMagic[version])
 	case binary.LittleEndian.Uint32(b[segmentSummed:]) != checksum(b[:segmentSummed]):
-		return 0, 0, errors.New("its header has another checksum")
+		return 0, 0, errors.New("segment header checksum mismatch")
 	}
 	return binary.LittleEndian.Uint64(b[8:]), binary.LittleEndian.Uint64(b[16:]), nil
 }

@@ -74,7 +74,7 @@ func (l *Log) open() error {
 func (l *Log) load(name string, newest bool) (before uint64, err error) {
 	f, err := l.files.Open(name)
 	if err != nil {
-		return 0, fmt.Errorf("opening a segment of the log: %w", err)
+		return 0, fmt.Errorf("opening a log segment: %w", err)
 	}
 	s := &segment{File: f, name: name, end: segmentHeader}
 	s.number, _ = parseName(name)
@@ -83,7 +83,7 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 		s.size, err = f.Size()
 	}
 	if err != nil {
-		return 0, fmt.Errorf("opening a segment of the log: %w", err)
+		return 0, fmt.Errorf("opening a log segment: %w", err)
 	}
 	head, err := s.read(min(s.size, segmentHeader))
 	if err != nil {
@@ -91,7 +91,7 @@ func (l *Log) load(name string, newest bool) (before uint64, err error) {
 	}
 	before, size, bad := parseSegmentHeader(head)
 	if bad == nil && uint64(s.size) < size {
-		return 0, &DamagedError{name, s.size, fmt.Sprintf("it is cut off; %d bytes were reserved for it", size)}
+		return 0, &DamagedError{name, s.size, fmt.Sprintf("truncated; expected %d bytes", size)}
 	}
 	if s.written, err = s.findEnd(); err != nil {
 		return 0, err
@@ -136,7 +136,7 @@ func (s *segment) findEnd() (int64, error) {
 	for at := int64(0); at < s.size; at += int64(len(piece)) {
 		n, err := s.ReadAt(piece, at)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return 0, fmt.Errorf("reading a segment of the log: %w", err)
+			return 0, fmt.Errorf("reading a log segment: %w", err)
 		}
 		if !allZero(piece[:n]) {
 			end = at + int64(len(bytes.TrimRight(piece[:n], "\x00")))
@@ -149,7 +149,7 @@ func (s *segment) findEnd() (int64, error) {
 func (s *segment) read(n int64) ([]byte, error) {
 	b := make([]byte, n)
 	if _, err := s.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("reading a segment of the log: %w", err)
+		return nil, fmt.Errorf("reading a log segment: %w", err)
 	}
 	return b, nil
 }
@@ -209,11 +209,11 @@ func (s *segment) torn(rest []byte, r record, ok bool) bool {
 func (l *Log) check(r record, ok bool, room int64) string {
 	switch {
 	case !ok:
-		return "the header of a record has another checksum"
+		return "record header checksum mismatch"
 	case len(l.places) > 0 && (r.index > l.next() || r.index < l.next() && r.kind != typeCut):
-		return fmt.Sprintf("it has entry %d where %d should be", r.index, l.next())
+		return fmt.Sprintf("found entry %d, expected %d", r.index, l.next())
 	case r.length() > room:
-		return fmt.Sprintf("entry %d goes beyond what was acknowledged", r.index)
+		return fmt.Sprintf("entry %d extends past the acknowledged end of the log", r.index)
 	}
 	return ""
 }

@@ -107,12 +107,12 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	}
 	r, ok := parseRecord(b, position{p.s.number, p.at})
 	if !ok || r.index != index || r.length() != p.n {
-		return &DamagedError{p.s.name, p.at, fmt.Sprintf("entry %d has no valid header any more", index)}
+		return &DamagedError{p.s.name, p.at, fmt.Sprintf("entry %d no longer has a valid header", index)}
 	}
 	payload := b[recordHeader : recordHeader+int64(r.size)]
 	flip(payload)
 	if r.kind != raft.LogCommand && checksum(payload) != r.sum {
-		return &DamagedError{p.s.name, p.at, fmt.Sprintf("entry %d has another checksum", index)}
+		return &DamagedError{p.s.name, p.at, fmt.Sprintf("checksum mismatch in entry %d", index)}
 	}
 	r.log(payload, out)
 	return nil
@@ -137,7 +137,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	from := logs[0].Index
 	for i, e := range logs {
 		if n := len(e.Data) + len(e.Extensions); e.Index != from+uint64(i) || n > maxRecord {
-			return fmt.Errorf("entry %d with %d bytes cannot be stored as number %d of a batch from %d", e.Index, n, i+1, from)
+			return fmt.Errorf("cannot store entry %d (%d bytes) at position %d of a batch starting at %d", e.Index, n, i+1, from)
 		}
 	}
 	anew := len(l.places) == 0 || from > l.next()
@@ -235,7 +235,7 @@ func (l *Log) room(n int64, anew bool) (s *segment, fresh bool, err error) {
 		}
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("making a segment of the log: %w", err)
+		return nil, false, fmt.Errorf("creating a log segment: %w", err)
 	}
 	return s, true, nil
 }
@@ -246,7 +246,7 @@ func (l *Log) sweep() error {
 		return nil
 	}
 	if err := errors.Join(l.files.Remove(l.stale), l.files.Sync()); err != nil {
-		return fmt.Errorf("deleting a segment of the log: %w", err)
+		return fmt.Errorf("deleting a log segment: %w", err)
 	}
 	l.stale = ""
 	return nil
@@ -284,7 +284,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		l.mu.Unlock()
 		return l.reclaim()
 	default:
-		return fmt.Errorf("entries %d to %d are in the middle of the log", from, to)
+		return fmt.Errorf("cannot delete entries %d to %d from the middle of the log", from, to)
 	}
 }
 
@@ -296,7 +296,7 @@ func (l *Log) reclaim() error {
 	for len(l.segments) > 1 && (len(l.places) == 0 || l.segments[0] != l.places[0].s) {
 		s := l.segments[0]
 		if err := errors.Join(l.files.Remove(s.name), l.files.Sync()); err != nil {
-			return fmt.Errorf("deleting a segment of the log: %w", err)
+			return fmt.Errorf("deleting a log segment: %w", err)
 		}
 		l.mu.Lock()
 		l.segments = l.segments[1:]
