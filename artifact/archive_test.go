@@ -34,15 +34,15 @@ func TestBadUploadsLeaveNothing(t *testing.T) {
 		}{
 			{nil, fsm.Invalid, "neither an executable"},
 			{[]byte("some text"), fsm.Invalid, "neither an executable"},
-			{good[:1024], fsm.Invalid, "cut off"},
-			{good[:1100], fsm.Invalid, "cut off"},
-			{zipped(t, good)[:len(zipped(t, good))-2], fsm.Invalid, "cut off"},
+			{good[:1024], fsm.Invalid, "truncated"},
+			{good[:1100], fsm.Invalid, "truncated"},
+			{zipped(t, good)[:len(zipped(t, good))-2], fsm.Invalid, "truncated"},
 			{zipped(t, tarOf(t)), fsm.Invalid, "no files"},
 			{tarOf(t, "a/../../x=1"), fsm.Invalid, "outside"},
 			{tarOf(t, "/x=1"), fsm.Invalid, "outside"},
 			{tarOf(t, "l->/etc"), fsm.Invalid, "outside"},
 			{tarOf(t, "a/l->../../keys"), fsm.Invalid, "outside"},
-			{tarOf(t, "l->.", "l/up->.."), fsm.Invalid, "below this link"},
+			{tarOf(t, "l->.", "l/up->.."), fsm.Invalid, "below that link"},
 			{tarOf(t, "h=>../file"), fsm.Invalid, "hard link"},
 			{tarOf(t, "a/l->..", "h=>a/l"), fsm.Invalid, "hard link"},
 			{tarOf(t, "a=1", "./a=2"), fsm.Invalid, "twice"},
@@ -57,9 +57,9 @@ func TestBadUploadsLeaveNothing(t *testing.T) {
 		}
 		n := w.nodes["a1"]
 		_, err := n.Upload(t.Context(), digestOf(nil), "", -1, bytes.NewReader(good))
-		refused(t, err, fsm.Invalid, "has the digest "+digestOf(good))
+		refused(t, err, fsm.Invalid, "has digest "+digestOf(good))
 		_, err = n.Upload(t.Context(), digestOf(good), "", 9, iotest.ErrReader(io.ErrUnexpectedEOF))
-		refused(t, err, fsm.Invalid, "cut off")
+		refused(t, err, fsm.Invalid, "truncated")
 		_, err = n.Upload(t.Context(), digestOf(good), "", 5<<30, nil)
 		refused(t, err, fsm.TooLarge, "4 GiB")
 		if left, _ := filepath.Glob(n.dir + "/*/*"); len(left) > 0 || w.State().Artifacts.Len() > 0 {

@@ -33,7 +33,7 @@ func (s *Store) repeat(ctx context.Context, every time.Duration, pass func(conte
 			pause = every
 		} else if ctx.Err() == nil {
 			pause = min(2*pause, max(every, retryEvery))
-			s.cfg.Log.Warn("work on artifacts has failed, and will be retried", "err", err)
+			s.cfg.Log.Warn("artifact maintenance failed; will retry", "err", err)
 		}
 	}
 }

@@ -74,14 +74,14 @@ func packDir(ctx context.Context, w io.Writer, dir, skipDir string) (string, err
 		return "", err
 	}
 	if size == 0 {
-		return "", invalid("has no files")
+		return "", invalid("contains no files")
 	}
 	err = archive.Close()
 	return digestOf(sum), err
 }
 
 func errTooLarge() error {
-	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("leave out data that the program can fetch by itself")
+	return fsm.Errorf(fsm.TooLarge, "artifact", "", "is larger than %d GiB", fsm.MaxArtifact>>30).WithHint("exclude data that the program can download itself")
 }
 
 // walk visits a directory and all entries below it, sorted. link is the target of a symbolic link.

@@ -57,7 +57,7 @@ func (s *Store) replicate(ctx context.Context, a *fsm.Artifact) (have []string, 
 		have, err = s.spread(ctx, a, have, slices.Concat(candidates(state, a)))
 		switch {
 		case len(have) == 0:
-			return nil, fsm.Errorf(fsm.NotFound, "artifact", a.Digest, "is on no node that answers").WithHint("upload it again")
+			return nil, fsm.Errorf(fsm.NotFound, "artifact", a.Digest, "is not on any reachable node").WithHint("upload it again")
 		case err == nil:
 			return have, nil
 		case giveUp.IsZero():
@@ -65,7 +65,7 @@ func (s *Store) replicate(ctx context.Context, a *fsm.Artifact) (have []string, 
 		}
 		if time.Now().After(giveUp) || !async.Sleep(ctx, passEvery) {
 			return nil, fsm.Errorf(fsm.Unavailable, "artifact", a.Digest, "has only %d of %d copies: %v", len(have), copies, err).
-				WithHint("see `paceline cluster status`, and upload it again")
+				WithHint("check `paceline cluster status`, then upload it again")
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (s *Store) repair(ctx context.Context, state *fsm.State) (failed error) {
 		}
 		holders, others = slices.DeleteFunc(holders, notReady), slices.DeleteFunc(others, notReady) // a draining node may leave at any moment
 		if have, err := s.spread(ctx, a, holders, others); len(have) < min(copies, len(holders)+len(others)) {
-			failed = cmp.Or[error](err, fsm.Errorf(fsm.Exhausted, "artifact", digest, "has only %d of %d copies; no other node has room", len(have), copies))
+			failed = cmp.Or[error](err, fsm.Errorf(fsm.Exhausted, "artifact", digest, "has only %d of %d copies; no other node has enough disk space", len(have), copies))
 		}
 	}
 	return failed

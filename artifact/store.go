@@ -130,17 +130,17 @@ func (s *Store) blameNode(ctx context.Context, err error) error {
 	case errors.As(err, &known):
 		return known
 	case ctx.Err() != nil:
-		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "did not get the artifact in time")
+		return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "timed out receiving the artifact")
 	}
-	return fsm.Errorf(fsm.Exhausted, "node", s.cfg.Node, "cannot store the artifact: %v", err).WithHint("look at its disk")
+	return fsm.Errorf(fsm.Exhausted, "node", s.cfg.Node, "cannot store the artifact: %v", err).WithHint("check the node's disk")
 }
 
 // room refuses bytes that would take the space that the log needs.
 func (s *Store) room(bytes int64) error {
 	free, err := s.cfg.Free()
 	if err == nil && free-bytes < reserve {
-		return fsm.Errorf(fsm.Exhausted, "node", s.cfg.Node, "has no room for the artifact: %d MiB of its disk are free, and %d MiB must stay free", free>>20, reserve>>20).
-			WithHint("free some space there, or use another node")
+		return fsm.Errorf(fsm.Exhausted, "node", s.cfg.Node, "has too little disk space for the artifact: %d MiB free, and %d MiB must stay free", free>>20, reserve>>20).
+			WithHint("free up disk space on that node, or use another node")
 	}
 	return err
 }
@@ -188,7 +188,7 @@ func (s *Store) verify(ctx context.Context, digest string) (bool, error) {
 	case got == digest:
 		return true, nil
 	}
-	s.cfg.Log.Warn("a damaged copy of an artifact is removed", "artifact", digest)
+	s.cfg.Log.Warn("removing a corrupt copy of an artifact", "artifact", digest)
 	return false, os.Remove(s.file(digest))
 }
 
@@ -200,7 +200,7 @@ func (s *Store) Dir(ctx context.Context, digest string) (string, error) {
 	}
 	a, has := s.cfg.Cluster.State().Artifacts.Get(digest)
 	if !has {
-		return "", fsm.Errorf(fsm.Unavailable, "artifact", fsm.ShortDigest(digest), "is not known; upload it again")
+		return "", fsm.Errorf(fsm.Unavailable, "artifact", fsm.ShortDigest(digest), "does not exist; upload it again")
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*copyTimeout(a.Size))
 	defer cancel()

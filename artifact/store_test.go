@@ -49,7 +49,7 @@ func TestUploadWaitsForCopies(t *testing.T) {
 
 		w.nodes["a1"].full.Store(true)
 		_, err = w.upload(script(4))
-		refused(t, err, fsm.Exhausted, "no room")
+		refused(t, err, fsm.Exhausted, "too little disk space")
 	})
 }
 
@@ -72,9 +72,9 @@ func TestFetchResumesAndChecks(t *testing.T) {
 			must(t, os.WriteFile(w.nodes[name].path("artifacts", b), script(5), 0o600))
 		}
 		_, err = w.nodes["a3"].Dir(t.Context(), a.Digest)
-		refused(t, err, fsm.Unavailable, "damaged bytes")
+		refused(t, err, fsm.Unavailable, "corrupt data")
 		_, err = w.nodes["a1"].Keep(t.Context(), a)
-		refused(t, err, fsm.NotFound, "no node")
+		refused(t, err, fsm.NotFound, "not on any reachable node")
 		w.uploadTo(b, "a1", "b1", "c1")
 	})
 }

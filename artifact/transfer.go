@@ -51,7 +51,7 @@ func (s *Store) call(ctx context.Context, timeout time.Duration, node, method st
 func (s *Store) serveRead(_ context.Context, r request) ([]byte, error) {
 	f, err := os.Open(s.file(r.Digest))
 	if err != nil {
-		return nil, fsm.Errorf(fsm.NotFound, "node", s.cfg.Node, "has no copy")
+		return nil, fsm.Errorf(fsm.NotFound, "node", s.cfg.Node, "has no copy of the artifact")
 	}
 	defer closeQuietly(f)
 	b := make([]byte, chunk)
@@ -129,7 +129,7 @@ func (s *Store) download(ctx context.Context, node string, r request) error {
 	if got != r.Digest {
 		removeQuietly(f.Name())
 		_, _ = s.call(ctx, callTimeout, node, callSuspect, request{Digest: r.Digest}) // otherwise it finds out within a day
-		return fsm.Errorf(fsm.Unavailable, "node", node, "has sent damaged bytes")
+		return fsm.Errorf(fsm.Unavailable, "node", node, "sent corrupt data")
 	}
 	return s.commit(f.Name(), r.Digest)
 }

@@ -47,7 +47,7 @@ func (m *meter) Read(p []byte) (int, error) {
 
 func errBomb() error {
 	return fsm.Errorf(fsm.TooLarge, "artifact", "", "unpacks to %d times its size, or to more than %d GiB", maxRatio, maxUnpacked>>30).
-		WithHint("if the files are right, upload their directory")
+		WithHint("if the contents are as intended, upload the unpacked directory instead")
 }
 
 // blameInput makes an error the input's fault, unless it is a disk's or has a kind.
@@ -61,7 +61,7 @@ func blameInput(err error) error {
 		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	return invalid("is cut off or damaged: %v", err).WithHint("make the file again, and upload it again")
+	return invalid("is truncated or corrupt: %v", err).WithHint("recreate the file and upload it again")
 }
 
 // unpacker writes the entries of one archive.
@@ -105,7 +105,7 @@ func unpack(ctx context.Context, file, dir, name string, room func(int64) error)
 		return u.add(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o755, Size: info.Size()}, in)
 	default:
 		return invalid("is neither an executable nor a tar or tar.gz archive").
-			WithHint("a script begins with #!; put other files into a directory, and upload that")
+			WithHint("a script must start with #!; put any other file in a directory and upload the directory")
 	}
 	return blameInput(u.addAll(in))
 }
@@ -118,7 +118,7 @@ func (u *unpacker) addAll(in *meter) error {
 		case errors.Is(err, io.EOF) && in.read-before < 2*tarBlock: // cut off between two entries
 			return io.ErrUnexpectedEOF
 		case errors.Is(err, io.EOF) && len(u.isDir) == 1:
-			return invalid("has no files")
+			return invalid("contains no files")
 		case errors.Is(err, io.EOF):
 			_, err = io.Copy(io.Discard, in) // gzip has its checksum at the end
 			return err
@@ -136,7 +136,7 @@ func (u *unpacker) addAll(in *meter) error {
 func (u *unpacker) add(h *tar.Header, content io.Reader) error {
 	name := path.Clean(h.Name)
 	if !fs.ValidPath(name) {
-		return invalid("has the entry %.200q, which is outside its directory or not UTF-8", h.Name).WithHint("pack it with relative paths: tar -C DIR -cf FILE .")
+		return invalid("contains the entry %.200q, which is outside the archive root or not valid UTF-8", h.Name).WithHint("pack it with relative paths: tar -C DIR -cf FILE .")
 	}
 	if err := u.claim(name, h.Typeflag == tar.TypeDir); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (u *unpacker) add(h *tar.Header, content io.Reader) error {
 	case tar.TypeLink:
 		info, err := u.root.Lstat(h.Linkname)
 		if err != nil || !info.Mode().IsRegular() {
-			return invalid("has the hard link %q to %.200q, which is not one of its files", name, h.Linkname)
+			return invalid("contains a hard link from %q to %.200q, which is not a file in the archive", name, h.Linkname)
 		}
 		if u.left -= info.Size(); u.left <= 0 { // it is hashed and packed like a file
 			return errBomb()
@@ -166,14 +166,14 @@ func (u *unpacker) add(h *tar.Header, content io.Reader) error {
 }
 
 func errSpecial(name string) error {
-	return invalid("has the entry %q, which is not a file, a directory or a link", name).WithHint("leave it out")
+	return invalid("contains the entry %q, which is not a file, directory or link", name).WithHint("remove it from the archive")
 }
 
 // linkTarget returns the cleaned target of a link. It climbs only at its beginning, through real
 // directories, so no chain of links leads outside.
 func linkTarget(name, target string) (string, error) {
 	if path.IsAbs(target) || len(target) > maxPath || !fs.ValidPath(path.Join(path.Dir(name), target)) {
-		return "", invalid("has the link %q to %.200q, which is outside its directory", name, target).WithHint("replace the link by the file, or leave it out")
+		return "", invalid("contains a link from %q to %.200q, which is outside the archive root", name, target).WithHint("replace the link with the file it points to, or remove it")
 	}
 	return path.Clean(target), nil
 }
@@ -184,7 +184,7 @@ func (u *unpacker) claim(name string, dir bool) error {
 		if was && dir {
 			return nil
 		}
-		return invalid("has %q twice, or has entries below this link or file", name).WithHint("unpack it, and upload the directory")
+		return invalid("contains %q twice, or has entries below that link or file", name).WithHint("unpack it and upload the directory")
 	}
 	if len(u.isDir) > maxEntries || len(name) > maxPath || len(path.Base(name)) > maxName || strings.Count(name, "/") >= maxDepth {
 		return fsm.Errorf(fsm.TooLarge, "artifact", "", "has more than %d entries, or the path %.200q is too long", maxEntries, name)

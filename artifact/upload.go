@@ -77,7 +77,7 @@ func (s *Store) receive(ctx context.Context, a *fsm.Artifact, body io.Reader) er
 	case a.Size > fsm.MaxArtifact:
 		return errTooLarge()
 	case digestOf(sum) != a.Digest:
-		return invalid("has the digest %s, not %s", digestOf(sum), a.Digest).WithHint("the file has changed or was cut off; upload it again")
+		return invalid("has digest %s, expected %s", digestOf(sum), a.Digest).WithHint("the file changed or was truncated; upload it again")
 	}
 	tree := filepath.Join(dir, "tree")
 	if err := errors.Join(os.Mkdir(tree, 0o755), os.Chmod(tree, 0o755)); err != nil {
