@@ -56,7 +56,7 @@ func openFiles(dir string) (*files, error) {
 		err = json.Unmarshal(raw, &f.Coverage)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("the audit trail's %s cannot be read; delete the directory %s, and its lines are fetched from other nodes: %w", fileCoverage, dir, err)
+		return nil, fmt.Errorf("cannot read the audit trail's %s; delete the directory %s to refetch its records from other nodes: %w", fileCoverage, dir, err)
 	}
 	f.To = f.Begin - 1
 	entries, err := os.ReadDir(dir) // in the order of their names
@@ -283,7 +283,7 @@ func parseLine(text []byte) line {
 	}
 	index, err := strconv.ParseUint(string(rest[:max(0, bytes.IndexAny(rest, ",}"))]), 10, 64)
 	if l.index = index; err != nil || !is && !l.mark || !json.Valid(text) {
-		l.index, l.fault = 0, "is not a record"
+		l.index, l.fault = 0, "is not a valid record"
 	}
 	return l
 }

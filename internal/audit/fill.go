@@ -28,7 +28,7 @@ func (t *Trail) fill(ctx context.Context) {
 			for _, span := range c.within(gap) {
 				known = min(known, span.From)
 				if err := t.fetch(ctx, node, span); err != nil {
-					t.cfg.Log.Info("a part of the audit trail could not be fetched; it will be tried again", "from", node, "error", err)
+					t.cfg.Log.Info("cannot fetch part of the audit trail; will retry", "from", node, "error", err)
 					return
 				}
 			}
@@ -54,7 +54,7 @@ func (t *Trail) fetch(ctx context.Context, node string, s Span) error {
 		}
 		var got extract
 		if err := json.Unmarshal(answer, &got); err != nil || got.To < s.From || got.To > s.To {
-			return fsm.Errorf(fsm.Invalid, "answer", "", "of node %s is no part of the audit trail", node)
+			return fsm.Errorf(fsm.Invalid, "response", "", "from node %s is not a valid audit trail segment", node)
 		}
 		t.io.Lock()
 		// The log may have delivered the same entries meanwhile.

@@ -183,7 +183,7 @@ func (t *Trail) write(expire bool) {
 func (t *Trail) complain(err error) {
 	if err != nil && time.Since(t.complained) > time.Minute {
 		t.complained = time.Now()
-		t.cfg.Log.Warn("the audit trail cannot be written; its lines are fetched from other nodes later", "error", err)
+		t.cfg.Log.Warn("cannot write the audit trail; missing records will be fetched from other nodes", "error", err)
 	}
 }
 

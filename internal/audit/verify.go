@@ -57,7 +57,7 @@ type extract struct {
 func (t *Trail) Serve(_ context.Context, raw []byte) ([]byte, error) {
 	var req request
 	if err := json.Unmarshal(raw, &req); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "request", "", "to the audit trail does not decode")
+		return nil, fsm.Errorf(fsm.Invalid, "request", "", "for the audit trail is malformed")
 	}
 	var answer any
 	files, err := t.upToDate()
