@@ -51,12 +51,12 @@ func (c *Coordinator) Run(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		s := c.cluster.State()
 		if s.Term() > term {
-			return fsm.Errorf(fsm.Conflict, "term", "", "%d is over, the log is at term %d", term, s.Term())
+			return fsm.Errorf(fsm.Conflict, "term", "", "%d has ended; the log is at term %d", term, s.Term())
 		}
 		wait, err := c.pass(ctx, s, term, since)
 		if err != nil {
 			if ctx.Err() == nil {
-				c.log.Warn("shards cannot be placed", "error", err)
+				c.log.Warn("cannot place shards", "error", err)
 			}
 			async.Sleep(ctx, retryAfter)
 			continue
@@ -127,9 +127,9 @@ func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uin
 		if len(changes) == 0 {
 			continue
 		}
-		c.log.Info("shards get another leader", "keyspace", k.Name, "shards", len(changes))
+		c.log.Info("changing shard leaders", "keyspace", k.Name, "shards", len(changes))
 		if _, err := c.cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: k.Name, Term: term, Changes: changes}); err != nil && ctx.Err() == nil {
-			c.log.Warn("shards cannot get another leader", "keyspace", k.Name, "error", err)
+			c.log.Warn("cannot change shard leaders", "keyspace", k.Name, "error", err)
 		}
 	}
 }

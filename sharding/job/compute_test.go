@@ -36,7 +36,7 @@ func TestCompute(t *testing.T) {
 		why     string
 	}{
 		{job.Spec{Reduce: "count"}, orders, `6`, 0, ""},
-		{job.Spec{Reduce: "count", By: "/to/country"}, orders, `{"de":2,"fr":1}`, 3, "k3: it has no short text or number at /to/country"},
+		{job.Spec{Reduce: "count", By: "/to/country"}, orders, `{"de":2,"fr":1}`, 3, "k3: it has no short string or number at /to/country"},
 		{job.Spec{Reduce: "count", Value: "/items/0"}, orders, `2`, 4, "k1: it has no /items/0"},
 		{job.Spec{Reduce: "count", Value: "/a~1b~0c"}, orders, `1`, 5, "k0: it has no /a~1b~0c"},
 		{job.Spec{Reduce: "sum", Value: "/total"}, orders, `0.3`, 3, "k3: /total is not a number"},
@@ -122,14 +122,14 @@ func TestValidate(t *testing.T) {
 		"reduce must be one of":      {Reduce: "collect"},
 		"map.value is":               {Reduce: "sum", Value: "total"},
 		"map.by is":                  {Reduce: "sum", By: "/a~2"},
-		"limit is for top":           {Reduce: "sum", Limit: 3},
+		"limit applies only to top":  {Reduce: "sum", Limit: 3},
 		"limit must be":              {Reduce: "top", Limit: 5000},
 		"map.path needs a group":     {Reduce: "sum", Path: "/x"},
 		"parallel needs a group":     {Reduce: "sum", Parallel: 3},
 		"timeout must be at most 1h": {Reduce: "sum", Timeout: 1 << 60},
-		"map.value must be left out": {Reduce: "sum", Group: "web", Path: "/x", Value: "/total"},
+		"map.value must be omitted":  {Reduce: "sum", Group: "web", Path: "/x", Value: "/total"},
 		"map.path must begin":        {Reduce: "sum", Group: "web"},
-		"of what instances answer":   {Reduce: "avg", Group: "web", Path: "/x"},
+		"when a group computes":      {Reduce: "avg", Group: "web", Path: "/x"},
 		"parallel must be":           {Reduce: "sum", Group: "web", Path: "/x", Parallel: 33},
 	} {
 		err := s.Validate()

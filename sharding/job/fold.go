@@ -70,7 +70,7 @@ func (f *folder) entry(e *store.Entry) error {
 		if s.By != "" {
 			var ok bool
 			if name, ok = text(f.doc.find(f.by)); !ok {
-				f.out.skip(e.Key, "it has no short text or number at "+s.By)
+				f.out.skip(e.Key, "it has no short string or number at "+s.By)
 				return nil
 			}
 		}

@@ -70,7 +70,7 @@ func (j *Jobs) Run(ctx context.Context, keyspace string, s Spec, progress func(P
 	case j.places <- struct{}{}:
 		defer func() { <-j.places }()
 	default:
-		return nil, fsm.Errorf(fsm.Exhausted, "node", j.cfg.Node, "runs %d jobs, the most that are allowed", maxJobs).WithHint("ask another node, or try again later")
+		return nil, fsm.Errorf(fsm.Exhausted, "node", j.cfg.Node, "has reached its limit of %d concurrent jobs", maxJobs).WithHint("use another node, or try again later")
 	}
 	s.Timeout = cmp.Or(s.Timeout, usualTimeout)
 	limited, cancel := context.WithTimeout(ctx, s.Timeout)
@@ -86,8 +86,8 @@ func (j *Jobs) Run(ctx context.Context, keyspace string, s Spec, progress func(P
 	}
 	out, err := j.run(limited, keyspace, &s, progress)
 	if err != nil && ctx.Err() == nil && limited.Err() != nil {
-		return nil, fsm.Errorf(fsm.TooLarge, "job", "", "was not finished within %s", s.Timeout).
-			WithHint("choose fewer keys by their prefix, or allow it more time, up to %s", MaxTimeout)
+		return nil, fsm.Errorf(fsm.TooLarge, "job", "", "did not finish within %s", s.Timeout).
+			WithHint("select fewer keys with a prefix, or raise the timeout, up to %s", MaxTimeout)
 	}
 	return out, err
 }
@@ -100,7 +100,7 @@ func (j *Jobs) run(ctx context.Context, keyspace string, s *Spec, progress func(
 			return nil, err
 		}
 		if k.Multi() {
-			return nil, fsm.Errorf(fsm.NotOffered, "keyspace", keyspace, "takes writes at all of its replicas; no node has all of a shard at one moment").
+			return nil, fsm.Errorf(fsm.NotOffered, "keyspace", keyspace, "accepts writes on every replica, so no node has a consistent view of a shard").
 				WithHint("use a keyspace with --replication primary")
 		}
 		r := &run{

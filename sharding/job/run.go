@@ -17,7 +17,7 @@ import (
 )
 
 // errDivided says that the shards were divided during the job: it begins again.
-var errDivided = errors.New("the keyspace is divided differently now")
+var errDivided = errors.New("the keyspace was resharded")
 
 // run reads each shard of a keyspace once, wherever its leader is.
 //
@@ -93,7 +93,7 @@ func (r *run) checkDivision(ctx context.Context, st *fsm.State) error {
 	case err != nil:
 		return err
 	case k.ID != r.keyspace.ID:
-		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was deleted and made again during the job")
+		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was deleted and recreated during the job")
 	case k.Shards != r.keyspace.Shards:
 		return errDivided
 	}
@@ -202,7 +202,7 @@ func (r *run) take(c *call) error {
 		} else if time.Since(since) > stalledAfter && told != nil {
 			return told
 		} else if time.Since(since) > stalledAfter {
-			return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no leader that answers", n, r.keyspace.Name).
+			return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no reachable leader", n, r.keyspace.Name).
 				WithHint("see `paceline keyspace status %s`", r.keyspace.Name)
 		}
 	}

@@ -267,7 +267,7 @@ func TestLimits(t *testing.T) {
 		fails("orders", fsm.NotFound, "nobody", job.Spec{Group: "nobody", Path: "/", Reduce: "sum"})
 		fails("orders", fsm.Conflict, "no healthy instance", job.Spec{Group: "empty", Path: "/", Reduce: "sum"})
 		fails("orders", fsm.Conflict, "no idea", job.Spec{Group: "broken", Path: "/", Reduce: "sum"})
-		fails("orders", fsm.TooLarge, "was not finished within 5s", job.Spec{Group: "workers", Path: "/", Reduce: "sum", Timeout: 5 * time.Second})
+		fails("orders", fsm.TooLarge, "did not finish within 5s", job.Spec{Group: "workers", Path: "/", Reduce: "sum", Timeout: 5 * time.Second})
 
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -278,7 +278,7 @@ func TestLimits(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		fails("orders", fsm.Exhausted, "runs 4 jobs", job.Spec{Reduce: "count"})
+		fails("orders", fsm.Exhausted, "limit of 4 concurrent jobs", job.Spec{Reduce: "count"})
 		cancel()
 		for range 4 {
 			<-done

@@ -58,7 +58,7 @@ func (s *sender) shard(ctx context.Context, from *store.Frozen) (err error) {
 			err = s.out.merge(&s.part.Spec, p)
 		}
 		if err == nil {
-			err = s.out.fits(maxAnswer, " of one shard")
+			err = s.out.fits(maxAnswer, " from one shard")
 		}
 	}
 	from.Scan(s.part.Spec.Prefix, func(e *store.Entry) bool {
@@ -132,8 +132,8 @@ func (t *task) run(ctx context.Context) (*Partial, error) {
 				silence = time.Now()
 			}
 			if failures == maxFailures || r.silent && time.Since(silence) > stalledAfter {
-				return nil, fsm.Errorf(fsm.Conflict, "group", t.part.Spec.Group, "cannot do a task of the job: instance %s %v", r.instance, r.err).
-					WithHint("see what it says: paceline instance logs %s", r.instance)
+				return nil, fsm.Errorf(fsm.Conflict, "group", t.part.Spec.Group, "cannot run a task of the job: instance %s %v", r.instance, r.err).
+					WithHint("check its logs: paceline instance logs %s", r.instance)
 			}
 		case <-slow.C:
 			if list := t.instances(); len(list) > 0 && t.tried[list[0].ID] == 0 {
@@ -161,7 +161,7 @@ func (t *task) next(ctx context.Context) (*fsm.Instance, error) {
 		}
 		if time.Now().After(until) {
 			group := t.part.Spec.Group
-			return nil, fsm.Errorf(fsm.Conflict, "group", group, "has no healthy instance that could take a task").WithHint("see `paceline group status %s`", group)
+			return nil, fsm.Errorf(fsm.Conflict, "group", group, "has no healthy instance to run a task").WithHint("see `paceline group status %s`", group)
 		}
 	}
 }
@@ -211,21 +211,21 @@ func (t *task) post(ctx context.Context, to *fsm.Instance) (r result) {
 	req.Header.Set(HeaderTask, t.id)
 	resp, err := t.j.cfg.Transport.RoundTrip(req)
 	if err != nil {
-		r.err, r.silent = fmt.Errorf("does not answer: %w", err), true
+		r.err, r.silent = fmt.Errorf("is not responding: %w", err), true
 		return r
 	}
 	defer func() { _ = resp.Body.Close() }()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		r.err, r.silent = fmt.Errorf("has not finished its answer: %w", err), true
+		r.err, r.silent = fmt.Errorf("returned an incomplete response: %w", err), true
 	case resp.StatusCode/100 != 2:
-		r.err = fmt.Errorf("answered %s: %q", resp.Status, raw[:min(len(raw), maxBlame)])
+		r.err = fmt.Errorf("returned %s: %q", resp.Status, raw[:min(len(raw), maxBlame)])
 	case len(raw) > maxAnswer:
-		r.err = fmt.Errorf("answered with more than %d MiB", maxAnswer>>20)
+		r.err = fmt.Errorf("returned more than %d MiB", maxAnswer>>20)
 	default:
 		if r.Partial, err = answered(&t.part.Spec, t.shard, raw); err != nil {
-			r.err = fmt.Errorf("answered %q: %w", raw[:min(len(raw), maxBlame)], err)
+			r.err = fmt.Errorf("returned %q: %w", raw[:min(len(raw), maxBlame)], err)
 		}
 	}
 	r.took = time.Since(begun)

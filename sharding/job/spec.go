@@ -56,12 +56,12 @@ func (s *Spec) Validate() error {
 			e.Fields = append(e.Fields, fsm.FieldError{Field: field, Message: fmt.Sprintf(format, args...)})
 		}
 	}
-	check(utf8.ValidString(s.Prefix), "prefix", "is not text in UTF-8")
+	check(utf8.ValidString(s.Prefix), "prefix", "is not valid UTF-8")
 	allowed, why := reductions[:len(reductions)-1], ""
 	if s.Group != "" {
-		allowed, why = groupReductions, " of what instances answer"
-		check(s.Value == "", "map.value", "must be left out with a group: its instances compute")
-		check(s.By == "", "map.by", "must be left out with a group: its instances compute")
+		allowed, why = groupReductions, " when a group computes the results"
+		check(s.Value == "", "map.value", "must be omitted when a group is set, because its instances compute the results")
+		check(s.By == "", "map.by", "must be omitted when a group is set, because its instances compute the results")
 		check(strings.HasPrefix(s.Path, "/"), "map.path", "must begin with a slash, such as /words")
 		check(s.Parallel >= 0 && s.Parallel <= MaxParallel, "parallel", "must be between 1 and %d", MaxParallel)
 	} else {
@@ -69,10 +69,10 @@ func (s *Spec) Validate() error {
 			check(jsontext.Pointer(p).IsValid(), field, "is %q and must be a JSON pointer, such as /total or /customer/country", p)
 		}
 		check(s.Path == "", "map.path", "needs a group")
-		check(s.Parallel == 0, "parallel", "needs a group: nodes compute by themselves, one core each")
+		check(s.Parallel == 0, "parallel", "needs a group; without one, each node uses a single core")
 	}
 	check(slices.Contains(allowed, s.Reduce), "reduce", "must be one of %s%s", strings.Join(allowed, ", "), why)
-	check(s.Limit == 0 || s.Reduce == Top, "limit", "is for top only")
+	check(s.Limit == 0 || s.Reduce == Top, "limit", "applies only to top")
 	check(s.Limit >= 0 && s.Limit <= MaxTop, "limit", "must be between 1 and %d", MaxTop)
 	check(s.Timeout >= 0 && s.Timeout <= MaxTimeout, "timeout", "must be at most %s", MaxTimeout)
 	if len(e.Fields) == 0 {

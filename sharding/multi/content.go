@@ -188,7 +188,7 @@ func ReadNotes(b []byte, take func(replica.ID, Change) error) error {
 		id := replica.ID{Keyspace: r.Uint(), Shard: int(r.Uint())}
 		ch := Change{kind: kind(r.Uint()), me: r.origin(), have: r.marks(), entries: r.entries()}
 		if r.Bad || ch.kind < put || ch.kind > drop {
-			return errors.New("a change of a shard does not decode")
+			return errors.New("cannot decode shard change")
 		}
 		if err := take(id, ch); err != nil {
 			return err

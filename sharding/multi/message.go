@@ -61,7 +61,7 @@ func ReadMessages(b []byte) (list []*Message, err error) {
 		m.seen, m.asked, m.me, m.have = r.Uint(), r.Uint(), r.origin(), r.marks()
 		m.behind, m.upTo, m.entries = string(r.Bytes()), r.marks(), r.entries()
 		if r.Bad {
-			return nil, errors.New("a message of a shard does not decode")
+			return nil, errors.New("cannot decode shard message")
 		}
 		list = append(list, m)
 	}

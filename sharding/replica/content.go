@@ -182,7 +182,7 @@ func ReadNotes(b []byte, take func(ID, Change) error) error {
 		id := IDAt(r.Uint(), r.Uint())
 		c := r.change()
 		if r.Bad {
-			return errors.New("a change of a shard does not decode")
+			return errors.New("cannot decode shard change")
 		}
 		if err := take(id, c); err != nil {
 			return err

@@ -102,7 +102,7 @@ func ReadMessages(b []byte) (list []*Message, err error) {
 	for r := (Reader{B: b}); len(r.B) > 0; {
 		list = append(list, r.message())
 		if r.Bad {
-			return nil, errors.New("a message of a shard does not decode")
+			return nil, errors.New("cannot decode shard message")
 		}
 	}
 	return list, nil

@@ -61,7 +61,7 @@ func (c *Commands) Apply(tx *store.Tx, text string) []byte {
 	for rest := text; len(rest) > 0; {
 		size, n := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return redcon.AppendError(nil, "ERR the command does not decode")
+			return redcon.AppendError(nil, "ERR malformed command")
 		}
 		end := n + int(size)
 		if x.name == "" {

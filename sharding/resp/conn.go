@@ -150,7 +150,7 @@ func (c *client) authorize(ctx context.Context, user, token string) bool {
 	if user != defaultKeyspace {
 		if _, err := c.s.cfg.Store.Keyspace(ctx, user); err != nil {
 			c.rights = nil // or its next commands would go to another keyspace
-			c.fail("WRONGPASS the user name chooses a keyspace: %v", err)
+			c.fail("WRONGPASS the username must be a keyspace: %v", err)
 			return false
 		}
 	}
@@ -162,7 +162,7 @@ func selectDB(c *client, _ context.Context, args [][]byte) {
 	if n, ok := integer(string(args[1])); !ok {
 		c.fail("ERR value is not an integer or out of range")
 	} else if n != 0 {
-		c.fail("ERR DB index is out of range: there are keyspaces instead, which the user name of AUTH chooses")
+		c.fail("ERR DB index is out of range: select a keyspace instead, as the username in AUTH")
 	} else {
 		c.out = redcon.AppendOK(c.out)
 	}
@@ -255,7 +255,7 @@ func config(c *client, _ context.Context, args [][]byte) {
 	case "resetstat":
 		c.out = redcon.AppendOK(c.out)
 	default:
-		c.fail("ERR CONFIG %s is not offered: see `paceline keyspace` and `paceline agent --help`", shorten(bytes.ToUpper(args[1])))
+		c.fail("ERR CONFIG %s is not supported: see `paceline keyspace` and `paceline agent --help`", shorten(bytes.ToUpper(args[1])))
 	}
 }
 
@@ -267,7 +267,7 @@ func function(c *client, _ context.Context, args [][]byte) {
 	case "list":
 		c.out = redcon.AppendArray(c.out, 0)
 	default:
-		c.fail("ERR functions are not offered; use EVAL")
+		c.fail("ERR functions are not supported; use EVAL")
 	}
 }
 
@@ -302,7 +302,7 @@ func (c *client) row(ctx context.Context) *fsm.Keyspace {
 		}
 		missing := c.keyspace == defaultKeyspace && fsm.KindOf(err) == fsm.NotFound
 		if missing && c.s.cfg.Cluster.State().Level() < fsm.LevelShards { // an older node would stop at the command
-			err = fsm.Errorf(fsm.Unavailable, "keyspace", c.keyspace, "cannot be made before all nodes are known to offer keyspaces")
+			err = fsm.Errorf(fsm.Unavailable, "keyspace", c.keyspace, "cannot be created until all nodes are known to support keyspaces")
 		} else if missing {
 			_, err = c.s.cfg.Cluster.Propose(fsm.WithActor(ctx, "redis"), fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: defaultKeyspace}, IfRevision: new(uint64)})
 			if err == nil || fsm.KindOf(err) == fsm.Conflict { // another client was first

@@ -18,7 +18,7 @@ func (x *exec) offered(cmd *command) bool {
 		plain = o == setOptions{expires: o.expires} && !o.expires.keeps
 	}
 	if !plain {
-		x.fail("ERR not offered: all replicas of this keyspace take writes, so nothing can depend on what was there. Use one with --replication primary")
+		x.fail("ERR not supported: every replica of this keyspace accepts writes, so a command cannot depend on the previous value. Use a keyspace with --replication primary")
 	}
 	return plain
 }

@@ -80,7 +80,7 @@ func parseCommand(b []byte) (args [][]byte, size int, err error) {
 			return nil, 0, errProtocol("too big inline request")
 		}
 		if bytes.ContainsAny(b[:end+1], `"'`) {
-			return nil, 0, errProtocol("quotes are not offered in inline requests")
+			return nil, 0, errProtocol("quotes are not supported in inline requests")
 		}
 		return bytes.Fields(b[:end+1]), end + 1, nil
 	}

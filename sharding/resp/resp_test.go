@@ -284,10 +284,10 @@ func TestScriptsThatMisbehave(t *testing.T) {
 		return string(c.Apply(&store.Tx{}, resp.Encode("eval", []byte(script), []byte("0"))))
 	}
 	for script, want := range map[string]string{
-		"while true do end": "-ERR the script has taken more than 50ms",
-		"local t = {} for i = 1, 100 do t[i] = t end return t":                              "-ERR the script returns more than 1048576 bytes",
-		"return string.rep('x', 1e11)":                                                      "-ERR user_script:1: the text would have more",
-		"return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')":                        "-ERR user_script:1: patterns are not offered",
+		"while true do end": "-ERR the script ran for more than 50ms",
+		"local t = {} for i = 1, 100 do t[i] = t end return t":                              "-ERR the script returned more than 1048576 bytes",
+		"return string.rep('x', 1e11)":                                                      "-ERR user_script:1: the resulting string would exceed",
+		"return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')":                        "-ERR user_script:1: patterns are not supported",
 		"local t = {} t[6e7] = 1 return #t":                                                 ":0",
 		"string.__index.sub = function() return '1' end string.sub = nil _G.tonumber = nil": "$-1",
 		"return string.format('%999999d', 1)":                                               "-ERR user_script:1: attempt to call a non-function object",

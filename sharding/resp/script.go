@@ -116,7 +116,7 @@ func newScripts() *scripts {
 
 func compile(text string) (*lua.FunctionProto, error) {
 	if len(text) > maxScript {
-		return nil, scriptError("ERR the script has " + strconv.Itoa(len(text)) + " bytes, at most " + strconv.Itoa(maxScript) + " are allowed")
+		return nil, scriptError("ERR the script is " + strconv.Itoa(len(text)) + " bytes long; at most " + strconv.Itoa(maxScript) + " are allowed")
 	}
 	chunk, err := parse.Parse(strings.NewReader(text), "user_script")
 	if err != nil {
@@ -188,7 +188,7 @@ func newInterpreter() *lua.LState {
 func find(l *lua.LState) int {
 	s, what, from := l.CheckString(1), l.CheckString(2), l.OptInt(3, 1)
 	if !l.ToBool(4) && strings.ContainsAny(what, "^$*+?.([%-") {
-		l.RaiseError("patterns are not offered: give string.find a fourth argument of true")
+		l.RaiseError("patterns are not supported: pass true as the fourth argument of string.find")
 	}
 	if from < 0 {
 		from = max(1, len(s)+from+1)
@@ -211,7 +211,7 @@ func find(l *lua.LState) int {
 func repeat(l *lua.LState) int {
 	s, n := l.CheckString(1), max(0, l.CheckInt(2))
 	if len(s) > 0 && n > store.MaxValue/len(s) {
-		l.RaiseError("the text would have more than %d bytes", store.MaxValue)
+		l.RaiseError("the resulting string would exceed %d bytes", store.MaxValue)
 	}
 	l.Push(lua.LString(strings.Repeat(s, n)))
 	return 1
@@ -237,7 +237,7 @@ func (s *scripts) run(c *Commands, x *exec) {
 	if err := l.PCall(0, 1, nil); err != nil {
 		x.Cancel()
 		if ctx.Err() != nil {
-			x.fail("ERR the script has taken more than %s", scriptTime)
+			x.fail("ERR the script ran for more than %s", scriptTime)
 		} else {
 			x.fail("%s", problemOf(err))
 		}
@@ -245,7 +245,7 @@ func (s *scripts) run(c *Commands, x *exec) {
 	}
 	if x.out = appendLua(nil, l.Get(-1), 0); len(x.out) > maxScriptAnswer {
 		x.Cancel()
-		x.fail("ERR the script returns more than %d bytes", maxScriptAnswer)
+		x.fail("ERR the script returned more than %d bytes", maxScriptAnswer)
 	}
 }
 

@@ -74,10 +74,10 @@ func New(cfg Config) *Server {
 		port = "cluster"
 	}
 	s.seen = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "paceline_redis_commands_total", Help: "Commands of Redis' clients.", ConstLabels: prometheus.Labels{"port": port},
+		Name: "paceline_redis_commands_total", Help: "Commands received from Redis clients.", ConstLabels: prometheus.Labels{"port": port},
 	}, []string{"command"})
 	connections := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "paceline_redis_connections", Help: "Connections of Redis' clients.", ConstLabels: prometheus.Labels{"port": port},
+		Name: "paceline_redis_connections", Help: "Open Redis client connections.", ConstLabels: prometheus.Labels{"port": port},
 	}, func() float64 {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -115,7 +115,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil:
-			s.cfg.Logger.Warn("a client of Redis cannot be accepted", "error", err)
+			s.cfg.Logger.Warn("cannot accept Redis connection", "error", err)
 			async.Sleep(ctx, acceptPause)
 			continue
 		}
@@ -127,7 +127,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		s.wg.Go(func() {
 			defer s.remove(conn)
 			if err := s.serve(ctx, conn); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Debug("a client of Redis has gone", "client", conn.RemoteAddr(), "error", err)
+				s.cfg.Logger.Debug("Redis client disconnected", "client", conn.RemoteAddr(), "error", err)
 			}
 		})
 	}
@@ -248,16 +248,16 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 	}
 	switch {
 	case string(lower) == "post" || string(lower) == "host:": // a web page makes a browser send this
-		c.s.cfg.Logger.Warn("a request of HTTP has come to the port for clients of Redis", "client", c.id)
+		c.s.cfg.Logger.Warn("received an HTTP request on the Redis port", "client", c.id)
 		c.ends = true
 	case arity == 0:
-		c.refuse(ctx, "ERR unknown command '%s', with args beginning with: %s(there are commands for strings only)", shorten(args[0]), quoted(args[1:]))
+		c.refuse(ctx, "ERR unknown command '%s', with args beginning with: %s(only string commands are supported)", shorten(args[0]), quoted(args[1:]))
 	case c.rights == nil && own.use != noToken:
 		c.refuse(ctx, "NOAUTH Authentication required.")
 	case c.unsure != nil && own.use != noToken:
 		c.refuse(ctx, "CLUSTERDOWN %v", c.unsure)
 	case !c.may(cmd, own):
-		c.refuse(ctx, "NOPERM this token has no right to '%s' in keyspace '%s', which AUTH KEYSPACE TOKEN chooses; see paceline token create --data", lower, c.keyspace)
+		c.refuse(ctx, "NOPERM this token has no permission to run '%s' in keyspace '%s'; select a keyspace with AUTH KEYSPACE TOKEN, or see paceline token create --data", lower, c.keyspace)
 	case arity > 0 && len(args) != arity || len(args) < -arity || own.run == nil && cmd.step == 2 && len(args)%2 == 0:
 		c.refuse(ctx, "ERR wrong number of arguments for '%s' command", lower)
 	case slices.ContainsFunc(args, func(a []byte) bool { return len(a) > store.MaxValue }):

@@ -38,7 +38,7 @@ func mget(x *exec) {
 	x.out = redcon.AppendArray(x.out, len(x.args))
 	for _, key := range x.args {
 		if x.value(x.Get(key)); len(x.out) > store.MaxAnswer {
-			x.fail("ERR the values have more than %d bytes together", store.MaxAnswer)
+			x.fail("ERR the values exceed %d bytes in total", store.MaxAnswer)
 			return
 		}
 	}
@@ -331,7 +331,7 @@ func fence(x *exec) {
 	case e == nil || e.Value != x.args[1]:
 		x.null()
 	case e.Number == 0:
-		x.fail("ERR the lock gets its number when the script has ended")
+		x.fail("ERR the lock's number is not assigned until the script has finished")
 	default:
 		x.int(int64(e.Number))
 	}

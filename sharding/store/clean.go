@@ -89,7 +89,7 @@ func (e *engine) trim(ctx context.Context) {
 		return
 	}
 	if err := e.disk.DropBefore(keep); err != nil {
-		e.log.Warn("the log of the store cannot be shortened", "error", err)
+		e.log.Warn("cannot truncate the store's log", "error", err)
 	}
 }
 

@@ -136,7 +136,7 @@ func (e *engine) replay(record []byte, at uint64) error {
 	case len(record) > 0 && record[0] == recordMulti:
 		return e.replayMulti(record[1:], at)
 	}
-	return errors.New("its kind is not known")
+	return errors.New("unknown record type")
 }
 
 // make returns a shard, and makes one that is not there.
@@ -178,19 +178,19 @@ func (e *engine) attach(ctx context.Context, incarnation uint64) error {
 		if err == nil {
 			st, ok := res.Value.(*fsm.Store)
 			if !ok {
-				return errors.New("the store was attached before") // cannot be: each process does it once
+				return errors.New("the store is already attached") // cannot be: each process does it once
 			}
 			e.number = st.Number
 			return nil
 		}
 		if fsm.KindOf(err) != fsm.StaleRevision { // there is no leader, or the node is not registered yet
-			e.log.Debug("the store cannot be attached yet", "error", err)
+			e.log.Debug("cannot attach the store yet", "error", err)
 			if !async.Sleep(ctx, pause) {
 				return ctx.Err()
 			}
 			continue
 		}
-		e.log.Warn("the store lacks writes, as one does that was restored from a backup; it joins as a new one", "store", e.self.Store)
+		e.log.Warn("the store is missing writes (restored from a backup?); rejoining as a new replica", "store", e.self.Store)
 		e.self.Store, was = newID(), 0
 		if err := e.noteIdentity(); err != nil {
 			return err

@@ -39,12 +39,12 @@ func (s *Store) nearest(st *fsm.State, row fsm.Replicas, tried int) string {
 // offered refuses requests that only a shard with a leader can carry out.
 func offered(k *fsm.Keyspace, list []*request) error {
 	if k.Multi() && slices.ContainsFunc(list, func(r *request) bool { return r.condition != nil }) {
-		return errNotOffered(k, "a condition")
+		return errNotOffered(k, "conditional requests")
 	}
 	return nil
 }
 
 func errNotOffered(k *fsm.Keyspace, what string) error {
-	return fsm.Errorf(fsm.NotOffered, "keyspace", k.Name, "takes writes at all of its replicas, so it cannot offer %s", what).
+	return fsm.Errorf(fsm.NotOffered, "keyspace", k.Name, "accepts writes on every replica, so it does not support %s", what).
 		WithHint("use a keyspace with --replication primary")
 }

@@ -69,8 +69,8 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 		}
 	}
 	if len(changes) > 0 && len(silent) > 0 && !acceptLoss {
-		return 0, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on %s, which cannot be asked", strings.Join(silent, ", ")).
-			WithHint("start these nodes with the `store` in their data directories, or accept the loss with --accept-loss")
+		return 0, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
+			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them")
 	}
 	if len(changes) == 0 {
 		return 0, nil

@@ -63,7 +63,7 @@ func (r *request) apply(tx *Tx, commands Commands) (out reply) {
 	}
 	out.err = fsm.CheckRevision("key", r.key, condition, revision)
 	if refused := (*fsm.Error)(nil); old != nil && errors.As(out.err, &refused) { // it may be somebody's lock
-		out.err = refused.WithHint("somebody else has written it: read it, and decide whether it is yours to change")
+		out.err = refused.WithHint("another client has written this key; read it again before overwriting it")
 	}
 	switch {
 	case out.err != nil:
@@ -121,7 +121,7 @@ func appendRequest(b []byte, r *request) []byte {
 
 func readRequest(b []byte) (*request, error) {
 	if len(b) == 0 {
-		return nil, errors.New("a request is empty")
+		return nil, errors.New("empty request")
 	}
 	in, r := replica.Reader{B: b[1:]}, &request{op: operation(b[0])}
 	r.keyspace, r.ttl, r.limit = in.Uint(), time.Duration(in.Uint()), int(in.Uint())
@@ -134,7 +134,7 @@ func readRequest(b []byte) (*request, error) {
 		r.condition = new(in.Uint())
 	}
 	if in.Bad || len(r.shards) == 0 || r.op < opGet || r.op > opChange {
-		return nil, errors.New("a request does not decode")
+		return nil, errors.New("cannot decode request")
 	}
 	return r, nil
 }
@@ -171,7 +171,7 @@ func readReply(b []byte) (out reply, err error) {
 		out.err, out.raw = e, nil
 	}
 	if in.Bad || err != nil {
-		return out, errors.New("an answer does not decode")
+		return out, errors.New("cannot decode response")
 	}
 	return out, nil
 }

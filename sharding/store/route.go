@@ -56,7 +56,7 @@ func (s *Store) Get(ctx context.Context, keyspace, key string) (Value, error) {
 // a condition it is refused unless the value has that revision; 0 stands for no value.
 func (s *Store) Put(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (Value, error) {
 	if len(value) > MaxValue {
-		return Value{}, fsm.Errorf(fsm.TooLarge, "value", "", "has %d bytes, at most %d are allowed", len(value), MaxValue)
+		return Value{}, fsm.Errorf(fsm.TooLarge, "value", "", "is %d bytes long; at most %d are allowed", len(value), MaxValue)
 	}
 	return s.one(ctx, keyspace, &request{op: opPut, key: key, value: string(value), ttl: ttl, condition: condition})
 }
@@ -68,7 +68,7 @@ func (s *Store) Delete(ctx context.Context, keyspace, key string, condition *uin
 
 func (s *Store) one(ctx context.Context, keyspace string, r *request) (Value, error) {
 	if !utf8.ValidString(r.key) {
-		return Value{}, fsm.Errorf(fsm.Invalid, "key", "", "is not text in UTF-8")
+		return Value{}, fsm.Errorf(fsm.Invalid, "key", "", "is not valid UTF-8")
 	}
 	out := s.send(ctx, keyspace, r)[0]
 	if out.err != nil || len(out.entries) == 0 {
@@ -114,7 +114,7 @@ func (s *Store) Do(ctx context.Context, keyspace string, list ...Command) []Answ
 }
 
 // errWaits marks a request that has no answer yet.
-var errWaits = errors.New("the request waits")
+var errWaits = errors.New("the request is waiting")
 
 // send has requests carried out by the leaders of their shards, whoever these are. For each shard that happens
 // in the order of the list.
@@ -162,7 +162,7 @@ func failOvertaken(list []*request, out []reply) {
 				changed[r.id(r.shards[0])] = true
 			}
 		} else if changed[r.id(r.shards[0])] {
-			out[i] = reply{err: fsm.Errorf(fsm.UnknownOutcome, "request", "", "was overtaken by a later one when its shard got another leader")}
+			out[i] = reply{err: fsm.Errorf(fsm.UnknownOutcome, "request", "", "was overtaken by a later request during a shard leader change")}
 		}
 	}
 }
@@ -219,7 +219,7 @@ func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list 
 // writes, it is another one with each attempt.
 func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string, err error) {
 	if r.keyspace != 0 && r.keyspace != k.ID {
-		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was deleted and made again").WithHint("try again")
+		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was deleted and recreated").WithHint("try again")
 	}
 	if r.among != 0 && r.among != k.Shards {
 		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was split into %d shards", k.Shards).WithHint("try again")
@@ -235,7 +235,7 @@ func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string
 		r.shards[0] = shard
 	}
 	if len(r.value) > maxWriteBytes {
-		return "", fsm.Errorf(fsm.TooLarge, "request", "", "has %d bytes, at most %d are allowed", len(r.value), maxWriteBytes)
+		return "", fsm.Errorf(fsm.TooLarge, "request", "", "is %d bytes long; at most %d are allowed", len(r.value), maxWriteBytes)
 	}
 	r.keyspace, r.division = k.ID, k.Division()
 	if e := s.engine.Load(); e != nil {
@@ -269,8 +269,8 @@ func (s *Store) keyspace(ctx context.Context, st *fsm.State, name string) (*fsm.
 		}
 	}
 	if k.Owners != "" {
-		return nil, fsm.Errorf(fsm.Conflict, "keyspace", name, "has its data with the instances of group %s", k.Owners).
-			WithHint("ask the owner of the key: paceline keyspace lookup %s KEY", name)
+		return nil, fsm.Errorf(fsm.Conflict, "keyspace", name, "stores its data on the instances of group %s", k.Owners).
+			WithHint("send the request to the key's owner: paceline keyspace lookup %s KEY", name)
 	}
 	return k, nil
 }
@@ -288,7 +288,7 @@ func (s *Store) again(ctx context.Context, st *fsm.State, behind uint64) bool {
 }
 
 func errLeaderless(k *fsm.Keyspace, shard int) error {
-	return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no leader that answers", shard, k.Name).
+	return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no reachable leader", shard, k.Name).
 		WithHint("see `paceline keyspace status %s`", k.Name)
 }
 

@@ -87,8 +87,8 @@ func (e *engine) do(ctx context.Context, list ...*request) []reply {
 func (e *engine) behind() reply { return reply{behind: max(1, e.seen.Load().Index())} }
 
 func errUnknown() error {
-	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "was sent to all replicas, and may or may not be kept").
-		WithHint("read the key before you write it again")
+	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "was sent to all replicas, and may or may not have been committed").
+		WithHint("read the key before retrying the write")
 }
 
 // wait returns when done is told, and whether that was true.
@@ -165,7 +165,7 @@ func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
 // limit refuses what is too large.
 func (b *begun) limit() {
 	if len(b.raw) > MaxAnswer {
-		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "answer", "", "has %d bytes, at most %d are allowed", len(b.raw), MaxAnswer)}
+		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "response", "", "is %d bytes long; at most %d are allowed", len(b.raw), MaxAnswer)}
 		b.tx.Cancel()
 	}
 	if b.tx.size() > maxWriteBytes {
@@ -208,11 +208,11 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 		s.mu.Unlock()
 		switch {
 		case have < need && time.Since(begun) > joinsWithin:
-			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d has %d replicas in sync, and a write needs %d", s.id.Shard, have, need).
-				WithHint("see `paceline keyspace status`; nodes that are down may come back")
+			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d has too few in-sync replicas: %d, and a write needs %d", s.id.Shard, have, need).
+				WithHint("see `paceline keyspace status`; writes resume when enough replicas are in sync")
 		case stuck != "":
-			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d waits for its replica on %s", s.id.Shard, stuck).
-				WithHint("see `paceline keyspace status`; another node can take the place of one that is down")
+			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d is waiting for its replica on %s", s.id.Shard, stuck).
+				WithHint("see `paceline keyspace status`; another node can replace one that is down")
 		case !async.Sleep(ctx, heldPause):
 			return false, nil
 		}

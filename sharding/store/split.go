@@ -133,7 +133,7 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 	delete(nodes, "")         // nobody has had these shards yet
 	for node := range nodes { // before others hold writes in vain
 		if !serving(ctx, s.cfg.Cluster, node) {
-			return 0, fsm.Errorf(fsm.Unavailable, "node", node, "leads shards of keyspace %s, and does not answer", k.Name)
+			return 0, fsm.Errorf(fsm.Unavailable, "node", node, "leads shards of keyspace %s and is not responding", k.Name)
 		}
 	}
 	raw, err := json.Marshal(k.ID)
@@ -151,7 +151,7 @@ func (s *Store) holdWrites(ctx context.Context, st *fsm.State, k *fsm.Keyspace) 
 			mu.Lock()
 			defer mu.Unlock()
 			if seen = min(seen, by); failed != nil || in.Bad {
-				err = fsm.Errorf(fsm.Unavailable, "node", node, "has not committed its writes to keyspace %s in time: %v", k.Name, failed)
+				err = fsm.Errorf(fsm.Unavailable, "node", node, "did not commit its writes to keyspace %s in time: %v", k.Name, failed)
 			}
 		})
 	}
@@ -189,7 +189,7 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 			return binary.AppendUvarint(nil, seen), nil
 		}
 		if !async.Sleep(ctx, heldPause) {
-			return nil, fsm.Errorf(fsm.Unavailable, "store", "", "has writes that are not committed yet")
+			return nil, fsm.Errorf(fsm.Unavailable, "store", "", "has uncommitted writes")
 		}
 	}
 }

@@ -36,7 +36,7 @@ type Cluster interface {
 // What may go wrong with a call.
 var (
 	ErrNotSent  = errors.New("the node could not be reached")
-	ErrNoAnswer = errors.New("the node did not answer")
+	ErrNoAnswer = errors.New("the node did not respond")
 )
 
 // Log is where a store keeps its records.
@@ -91,7 +91,7 @@ const confirmEvery = time.Second
 const reopenPause = time.Second
 
 // errReplaced ends a store that another process has opened, or whose node has another one.
-var errReplaced = errors.New("the cluster knows another process with this store")
+var errReplaced = errors.New("another process has registered with this store")
 
 // Store keeps a node's part of the data, and reaches the rest.
 type Store struct {
@@ -203,7 +203,7 @@ func (s *Store) HandOver(ctx context.Context) {
 }
 
 func errClosed() error {
-	return fsm.Errorf(fsm.Unavailable, "store", "", "is being opened").WithHint("try again in a moment")
+	return fsm.Errorf(fsm.Unavailable, "store", "", "is still opening").WithHint("try again in a moment")
 }
 
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was
@@ -211,7 +211,7 @@ func errClosed() error {
 func (s *Store) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := s.serve(ctx); err != nil && ctx.Err() == nil {
-			s.cfg.Logger.Warn("the store is opened again", "error", err)
+			s.cfg.Logger.Warn("reopening the store", "error", err)
 		}
 		async.Sleep(ctx, reopenPause)
 	}

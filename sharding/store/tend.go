@@ -93,7 +93,7 @@ func (e *engine) propose(ctx context.Context, st *fsm.State, changes map[uint64]
 		}
 		_, err := e.cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: name, By: e.number, Changes: due})
 		if err != nil && ctx.Err() == nil {
-			e.log.Debug("replicas cannot be changed yet", "keyspace", name, "error", err)
+			e.log.Debug("cannot change replicas yet", "keyspace", name, "error", err)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 			c.Drop = number
 			return c, true
 		default:
-			s.progress.stuck = cmp.Or(st.NodeWith(number), "a node that is gone")
+			s.progress.stuck = cmp.Or(st.NodeWith(number), "a removed node")
 		}
 	}
 	if e.leaving.Load() {

@@ -138,7 +138,7 @@ func (e *engine) askFresh(ctx context.Context, leader string) (uint64, error) {
 	in := replica.Reader{B: answer}
 	index, revision := in.Uint(), in.Uint()
 	if in.Bad {
-		return 0, errors.New("the answer does not decode")
+		return 0, errors.New("cannot decode response")
 	}
 	st, err := e.cluster.WaitIndex(ctx, index)
 	if err != nil {
@@ -189,7 +189,7 @@ func (s *Store) serveFresh(ctx context.Context, raw []byte) ([]byte, error) {
 		}
 	}
 	if changed {
-		return nil, fsm.Errorf(fsm.Unavailable, "store", "", "is taking over or giving away shards")
+		return nil, fsm.Errorf(fsm.Unavailable, "store", "", "is transferring shards")
 	}
 	return binary.AppendUvarint(binary.AppendUvarint(nil, seen.Index()), revision), nil
 }
