@@ -12,25 +12,33 @@ import (
 	"github.com/pacelinehq/paceline/internal/node"
 )
 
+// recoveryProcedure is the one place that lists the steps; e2e.TestRecoveryProcedure runs them.
+const recoveryProcedure = `"Recover from a lost quorum" in docs/backup-and-recovery.md`
+
 func recoverCommand() *cobra.Command {
 	var name, dir string
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover a cluster that has permanently lost its quorum",
-		Long: `Rewrite the Raft configuration in the data directory of a stopped node, so that
-it goes on as the only voter. Writes that only the lost voters had are gone.
+		Long: `Make a stopped node the only voter of its cluster, by rewriting the Raft
+configuration in its data directory. Use it only if a majority of the voters is
+permanently lost: writes that only they had are discarded.
 
-Run it without --force on every node that is left: it changes nothing and says
-up to which index the node has the log. Then run it with --force on the one
-with the highest index, start that node, and let the others join it with empty
-data directories.`,
+Without --force it changes nothing and prints the last index of the node's log.
+Use --force on one node only, the survivor with the highest index.
+
+Never empty the data directory of a survivor: it holds keyspace data and
+artifacts that may exist nowhere else.
+
+This is one step of a procedure that ends with "paceline keyspace recover".
+Follow ` + recoveryProcedure + `.`,
 		Example: `  paceline recover --name n1 --data-dir /var/lib/paceline
   paceline recover --name n1 --data-dir /var/lib/paceline --force`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if name == "" || dir == "" {
-				return fsm.Errorf(fsm.Invalid, "recovery", "", "needs --name and --data-dir of the stopped node")
+				return fsm.Errorf(fsm.Invalid, "recovery", "", "requires --name and --data-dir of the stopped node")
 			}
 			report, err := node.Recover(name, dir, force)
 			if err != nil {
@@ -49,14 +57,18 @@ data directories.`,
 		},
 	}
 	cmd.Flags().StringVar(&name, "name", "", "name of the stopped node")
-	cmd.Flags().StringVar(&dir, "data-dir", "", "its data directory")
-	cmd.Flags().BoolVar(&force, "force", false, "do it; without this, only say what would be done")
+	cmd.Flags().StringVar(&dir, "data-dir", "", "data directory of the stopped node")
+	cmd.Flags().BoolVar(&force, "force", false, "rewrite the configuration; without this flag, nothing is changed")
 	return cmd
 }
 
 func recoveryHint(dryRun bool) string {
 	if dryRun {
-		return "Nothing was changed. Compare the last index of all nodes that are left, and run\nthis with --force on the node with the highest one."
+		return "Nothing was changed. Compare the last index on all surviving nodes, and use --force only on\n" +
+			"the one with the highest. See " + recoveryProcedure + "."
 	}
-	return "Done. Start this node; the others join it after you have deleted the folder raft in their data directories."
+
+	return "Done. Start this node. On the other survivors, delete only the directory raft: the rest of the\n" +
+		"data directory may hold the last copy of your data. Keyspaces need \"paceline keyspace recover\".\n" +
+		"Continue with " + recoveryProcedure + "."
 }

@@ -73,7 +73,7 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them")
 	}
 	if len(changes) == 0 {
-		return 0, nil
+		return 0, checkLeadersRespond(st, keyspace, found)
 	}
 	res, err := s.cfg.Cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: keyspace, Term: st.Term(), Changes: changes})
 	if err != nil {
@@ -81,6 +81,26 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 	}
 	recovered, _ = res.Value.(int)
 	return recovered, nil
+}
+
+// checkLeadersRespond returns an error if shards are led by stores that did not respond. Such shards are
+// not served, but cannot be recovered until their nodes are declared down.
+func checkLeadersRespond(st *fsm.State, keyspace string, found map[uint64][]held) error {
+	var nodes []string
+	for _, row := range st.ReplicasOf(keyspace) {
+		_, responded := found[row.Leader]
+		node := st.NodeWith(row.Leader)
+		if !responded && node != "" && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+
+	slices.Sort(nodes)
+	return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on unreachable nodes that are not yet declared down: %s", strings.Join(nodes, ", ")).
+		WithHint("wait until `paceline node list` shows them as down, which takes about a minute, and run this again")
 }
 
 // findAll returns what every store has of a keyspace, and names those that do not answer. If the cluster has lost a split
