@@ -71,27 +71,26 @@ paceline cluster status`)
 	}
 }
 
-// TestReadmeSession runs the first session of the README as it is printed, but
-// for its first line, which builds the binary, and the two commands that go on
-// until they are interrupted.
+// TestReadmeSession runs the README's section "Deploy a program" as it is printed. The REST calls
+// of the docker-compose section go to the same local cluster, which has the same ports.
 func TestReadmeSession(t *testing.T) {
 	raw, err := os.ReadFile("../README.md")
 	must(t, err)
-	_, session, _ := strings.Cut(string(raw), "## A first session\n")
-	session, _, _ = strings.Cut(session, "\n## ")
-	blocks := strings.Split(session, "```\n")
-	if len(blocks) != 7 {
-		t.Fatalf("the session has %d blocks, not 3", len(blocks)/2)
+	block := func(with string) string {
+		for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(raw), -1) {
+			if strings.Contains(m[1], with) {
+				return m[1]
+			}
+		}
+		t.Fatalf("the README has no commands with %q", with)
+		return ""
 	}
-	dev, ok := strings.CutPrefix(blocks[1], "make build\n")
-	first, _, _ := strings.Cut(dev, "  #")
-	more := strings.NewReplacer("paceline top\n", "paceline top --once\n", "bin/paceline events -f\n", "timeout 2 bin/paceline events -f || [ $? = 124 ]\n").
-		Replace(blocks[3] + blocks[5])
-	if !ok || !strings.Contains(more, "--once") || !strings.Contains(more, "timeout") {
-		t.Errorf("the session has changed, and this test has to:\n%s", session)
-	}
-	out := alone(t, within+"mkdir bin; ln -s ../paceline bin/paceline\n"+first+" &\nuntil_ok bin/paceline health --ready\n"+more)
-	for _, part := range []string{`"instance"`, `"desired":4`, `"desired":3`, `"openapi": "3.1`} {
+
+	dev, _, _ := strings.Cut(block("paceline dev"), "  #")
+	out := alone(t, within+`mkdir bin; cp -L paceline bin/
+curl() { command curl --fail-with-body "$@"; }
+`+dev+" &\nuntil_ok bin/paceline node get n3\nuntil_ok bin/paceline health --ready\n"+block("paceline deploy")+block("/v1/templates/web"))
+	for _, part := range []string{`"instance"`, "v1 → v2", `"minSize":2`} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%s is missing in\n%s", part, out)
 		}

@@ -27,7 +27,7 @@ func (n *node) here(args ...string) (string, error) {
 }
 
 // TestInvitations makes a closed cluster of three machines with nothing prepared: three
-// commands and one invitation, as the README shows them.
+// commands and one invitation.
 func TestInvitations(t *testing.T) {
 	t.Parallel()
 	quick(t)
