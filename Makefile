@@ -13,7 +13,7 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
 # process, or there is only one goroutine. The simulation meets the detector in "make sim".
-PLAIN   := /(e2e|archtest|internal/sim|sharding/replica|sharding/multi)$$
+PLAIN   := /(e2e|archtest|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 NODES   ?= 3
@@ -139,6 +139,11 @@ bench-canary: ## The judge on 10,000 generated canaries, then bad versions and s
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/canary
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 4 -timeout 30m -run TestCanary -v ./e2e
 
+docs: ## Generate the OpenAPI document and docs/reference from the code
+	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestFieldDocs$$' -update
+	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
+	$(GO) test -tags '$(TAGS)' -vet=off ./internal/manual -run '^TestReferenceIsCurrent$$' -update
+
 pictures: build ## Draw docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
 
@@ -193,4 +198,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

@@ -56,17 +56,7 @@ func TestPrintedCommandsExist(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for i, text := range strings.Split(string(raw), "```") {
-				if i%2 == 1 {
-					if atPrompt.MatchString(text) { // and not a drawing, or Go
-						check(t, file, transcript(text), true)
-					}
-					continue
-				}
-				for _, span := range spans(text) {
-					check(t, file, span, false)
-				}
-			}
+			eachShown(string(raw), func(text string, whole bool) { check(t, file, text, whole) })
 		}
 	})
 	t.Run("hints", func(t *testing.T) {
@@ -86,10 +76,50 @@ func TestPrintedCommandsExist(t *testing.T) {
 	}
 }
 
+// A wrong command is found in a block, in a transcript and in a sentence.
+func TestPlantedCommands(t *testing.T) {
+	for document, want := range map[string]int{
+		"```sh\npaceline group list\n```\nSee `paceline group scale`.": 0,
+		"```sh\npaceline group list --planted\n```":                    1,
+		"```sh\nbin/paceline group scale\n```":                         1,
+		"```\n$ paceline group planted\npaceline is output here\n```":  1,
+		"See `paceline planted` and `paceline agent --planted`.":       2,
+	} {
+		found := 0
+		eachShown(document, func(text string, whole bool) {
+			for _, args := range calls(t, "planted", text) {
+				if parse(args, whole) != nil {
+					found++
+				}
+			}
+		})
+		if found != want {
+			t.Errorf("%d wrong commands found, %d planted, in\n%s", found, want, document)
+		}
+	}
+}
+
+// eachShown visits the blocks of commands in a document, which are whole, and the commands in its sentences.
+func eachShown(document string, visit func(text string, whole bool)) {
+	for i, text := range strings.Split(document, "```") {
+		if i%2 == 1 {
+			if atPrompt.MatchString(text) { // and not a drawing, or Go
+				visit(transcript(text), true)
+			}
+			continue
+		}
+		for _, span := range spans(text) {
+			visit(span, false)
+		}
+	}
+}
+
 // parse reads a command line as the binary does, and stops before it would run.
 // A mention in a sentence may leave arguments out.
 func parse(args []string, whole bool) error {
 	root := app.NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
 	c, rest, err := root.Find(args)
 	if err != nil {
 		return err

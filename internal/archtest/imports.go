@@ -64,6 +64,7 @@ var layers = []layer{
 	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/node/config"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/node", "internal/sample"}},
+	{dir: "internal/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client", "internal/release"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
@@ -90,7 +91,7 @@ var owners = []struct {
 	// These two are modules of their own: the main one has no gRPC.
 	{"google.golang.org/grpc", []string{"routing/xds", "bench"}},
 	{"github.com/envoyproxy", []string{"routing/xds"}},
-	{"github.com/spf13/cobra", []string{"internal/app", "internal/cli"}},
+	{"github.com/spf13/cobra", []string{"internal/app", "internal/cli", "internal/manual"}},
 }
 
 // importsOf calls visit for each import of a file.

@@ -1,0 +1,48 @@
+package manual
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// count formats a constant as a number with thousands separators.
+func (s *source) count(name string) (string, error) {
+	n, err := s.integer(name)
+	text := strconv.FormatInt(n, 10)
+	for at := len(text) - 3; at > 0; at -= 3 {
+		text = text[:at] + "," + text[at:]
+	}
+	return text, err
+}
+
+// bytes formats a constant as a size.
+func (s *source) bytes(name string) (string, error) {
+	n, err := s.integer(name)
+	return inUnits(n, unit{1 << 30, "GiB"}, unit{1 << 20, "MiB"}, unit{1 << 10, "KiB"}, unit{1, "bytes"}), err
+}
+
+// duration formats a constant as a time.
+func (s *source) duration(name string) (string, error) {
+	n, err := s.integer(name)
+	const day = 24 * time.Hour
+	if time.Duration(n) > day {
+		return inUnits(n, unit{int64(day), "days"}, unit{int64(time.Hour), "h"}), err
+	}
+	return inUnits(n, unit{int64(time.Hour), "h"}, unit{int64(time.Minute), "min"}, unit{int64(time.Second), "s"}, unit{int64(time.Millisecond), "ms"}), err
+}
+
+type unit struct {
+	size int64
+	name string
+}
+
+// inUnits formats n in the first unit that divides it.
+func inUnits(n int64, units ...unit) string {
+	for _, u := range units {
+		if n%u.size == 0 {
+			return fmt.Sprintf("%d %s", n/u.size, u.name)
+		}
+	}
+	return strconv.FormatInt(n, 10)
+}
