@@ -20,7 +20,7 @@ export function span(k, first, last = first) {
 export const start = (k, n) => k.strategy === 'range' ? k.splits?.[n - 1] ?? 'first key' : `${n ? '' : 'slot '}${n * SLOTS / k.shards}`
 
 export const keptBy = k => k.owners ? `owned by group ${k.owners}`
-  : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-leader', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
+  : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-writer', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
 
 /** The states of a shard that need a mark, the worst first. */
 export const TROUBLES = [

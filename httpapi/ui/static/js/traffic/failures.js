@@ -17,7 +17,7 @@ const CAUSES = {
   unanswered: ['No response sent', 'the client disconnected, or no instance was available for a TCP connection'],
   rate_limit: ['Rate limited', '429 · not counted as an error'],
 }
-const REASONS = { failures: 'too many consecutive failures', 'no connection': 'not accepting connections' }
+const REASONS = { failures: 'too many consecutive failures', 'no connection': 'connection failed' }
 
 /** The causes that occurred, in an order that does not change. */
 const causesOf = memo(d => [...new Set(d.steps.flatMap(s => Object.keys(s.failures ?? {})))].sort().map(cause => ({
