@@ -19,7 +19,7 @@ func Preview(s *fsm.State, node string, now time.Time, isAlive func(node string)
 	silent := map[string]string{}
 	for name := range s.Nodes.All() {
 		if alive, known := isAlive(name); known && !alive {
-			silent[name] = "does not answer"
+			silent[name] = "does not respond"
 		}
 	}
 	groups, err := scaling.PreviewDrain(s, node, now, silent)
@@ -68,11 +68,11 @@ func previewCopies(s *fsm.State, k *fsm.Keyspace, node string, now time.Time) cl
 		target := planned[shard].Target
 		switch added := slices.IndexFunc(target, func(name string) bool { return !slices.Contains(holders, name) }); {
 		case slices.Contains(target, node):
-			m.Stay, m.Reason = m.Stay+1, "no other node can keep data"
+			m.Stay, m.Reason = m.Stay+1, "no other node can store data"
 		case added >= 0:
 			m.To[target[added]]++
 		case len(target) < k.Replicas:
-			m.End, m.Reason = m.End+1, "no other node can take a copy, so these shards have one copy fewer"
+			m.End, m.Reason = m.End+1, "no other node can hold a replica, so these shards lose one replica"
 		default: // its replacement is in sync already
 			m.Count--
 		}

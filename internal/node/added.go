@@ -30,7 +30,7 @@ func (n *Node) startAdded(ctx context.Context) {
 	for a, l := range n.added {
 		n.wg.Go(func() {
 			if err := a.Serve(ctx, l, n.cluster, n.reg, n.log); err != nil {
-				n.fail(fmt.Errorf("the %s has ended: %w", a.Use, err))
+				n.fail(fmt.Errorf("the %s stopped: %w", a.Use, err))
 			}
 		})
 	}

@@ -20,5 +20,5 @@ func (n *Node) fullDisk() string {
 	if err != nil || u.Free >= minFree {
 		return ""
 	}
-	return fmt.Sprintf("the disk is full: %d MiB of space are left for %s, at least %d are needed", u.Free>>20, n.cfg.DataDir, minFree>>20)
+	return fmt.Sprintf("the disk is full: %d MiB of space left for %s, at least %d MiB required", u.Free>>20, n.cfg.DataDir, minFree>>20)
 }

@@ -47,7 +47,7 @@ func (n *Node) startDNS() {
 	}
 	n.wg.Go(func() {
 		if err := n.dns.Serve(n.dns.packets, n.dns.conns); err != nil {
-			n.fail(fmt.Errorf("the DNS server has ended: %w", err))
+			n.fail(fmt.Errorf("the DNS server stopped: %w", err))
 		}
 	})
 }

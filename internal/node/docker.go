@@ -12,8 +12,8 @@ func (n *Node) addDockerDriver() error {
 	c, dir := n.cfg.Docker, filepath.Join(n.cfg.DataDir, "containers")
 	if !c.On {
 		if docker.HasRunning(dir) {
-			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has containers, which would run on unwatched without --docker").
-				WithHint("start it with --docker and drain it first; or remove the containers yourself, and then %s", dir)
+			return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "has running containers, which would be left unmanaged without --docker").
+				WithHint("start the node with --docker and drain it first, or remove the containers manually and then delete %s", dir)
 		}
 		return nil
 	}

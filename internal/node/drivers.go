@@ -33,7 +33,7 @@ func (n *Node) newDrivers() error {
 	}
 	for _, d := range n.drivers {
 		if d.Name() == process.Name && n.cfg.ExposesDockerSocket() {
-			n.log.Warn("this node starts no processes, because their user could open the Docker socket; give them an --instance-user that cannot")
+			n.log.Warn("process driver disabled, because the instance user can open the Docker socket; set an --instance-user without access to it")
 			continue
 		}
 		n.row.Drivers = append(n.row.Drivers, d.Name())
@@ -83,13 +83,13 @@ func (n *Node) endInstances(ctx context.Context) error {
 		}
 		list, err := d.List(ctx)
 		if err != nil {
-			failed(fmt.Errorf("driver %s cannot list its instances, which may run on: %w", d.Name(), err))
+			failed(fmt.Errorf("driver %s cannot list its instances, which may still be running: %w", d.Name(), err))
 		}
 		for _, st := range list {
 			if st.Phase == driver.Running {
 				wg.Go(func() {
 					if _, err := d.Stop(ctx, st.ID, driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: endTimeout}); err != nil {
-						failed(fmt.Errorf("instance %s may run on: %w", st.ID, err))
+						failed(fmt.Errorf("instance %s may still be running: %w", st.ID, err))
 					}
 				})
 			}

@@ -60,12 +60,12 @@ func TestUnsafeDriversAreRefused(t *testing.T) {
 		t.Fatal("the file cannot be made")
 	}
 	for says, cfg := range map[string]config.Config{
-		"would make programs root": {Allow: []string{"/bin/"}, Docker: config.Docker{On: true, Socket: open}},
-		"never given to instances": {Docker: config.Docker{On: true, Networks: []string{"host"}}},
-		"without a tag":            {Docker: config.Docker{On: true, Images: []string{"shop:1"}}},
-		"--docker is required":     {Docker: config.Docker{Images: []string{"*"}}},
-		"both required":            {Webhook: config.Webhook{URL: "https://10.0.0.1"}},
-		"chmod 600":                {Webhook: config.Webhook{URL: "https://10.0.0.1", KeyFile: open}},
+		"would give programs root access": {Allow: []string{"/bin/"}, Docker: config.Docker{On: true, Socket: open}},
+		"not allowed for instances":       {Docker: config.Docker{On: true, Networks: []string{"host"}}},
+		"without a tag":                   {Docker: config.Docker{On: true, Images: []string{"shop:1"}}},
+		"--docker is required":            {Docker: config.Docker{Images: []string{"*"}}},
+		"both required":                   {Webhook: config.Webhook{URL: "https://10.0.0.1"}},
+		"chmod 600":                       {Webhook: config.Webhook{URL: "https://10.0.0.1", KeyFile: open}},
 	} {
 		cfg.Name, cfg.DataDir = "n1", t.TempDir()
 		if _, err := node.New(cfg.WithDefaults(), node.Environment{}); err == nil || !strings.Contains(err.Error(), says) {

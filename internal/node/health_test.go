@@ -113,7 +113,7 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 		t.Fatal(err)
 	}
 	for _, i := range running(t, nodes[0], "beat", 2, fsm.Unhealthy) {
-		if i.ID != away.ID && i.Reason != "health check failed: the instance says so" {
+		if i.ID != away.ID && i.Reason != "health check failed: the instance reported a failure" {
 			t.Errorf("got %s: %q", i.ID, i.Reason)
 		}
 	}
@@ -144,7 +144,7 @@ func endedBeats(t *testing.T, nodes []*node.Node) {
 		t.Errorf("an instance that is lost with its node: %v", err)
 	}
 	_, err = nodes[0].Checks().Of(t.Context(), &fsm.Instance{ID: "gone-1", Node: "n9"})
-	if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "node n9, which does not answer") {
+	if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "cannot fetch health checks from node n9") {
 		t.Errorf("its checks: %v", err)
 	}
 }

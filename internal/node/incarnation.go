@@ -58,7 +58,7 @@ func incarnationError(dir string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "cannot keep the number of this start: %v", err).
+	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "cannot save the node's incarnation number: %v", err).
 		WithHint("check that the directory is writable and the disk is not full")
 }
 
@@ -81,10 +81,10 @@ func newestProcess(s *fsm.State, name string) (newest uint64) {
 func (n *Node) outdated(newest uint64) error {
 	if n.known || n.env.Storage != nil {
 		return fsm.Errorf(fsm.Conflict, "node", n.cfg.Name, "is registered by a newer process").
-			WithHint("two nodes must not share a name; give one of them another --name and an empty --data-dir")
+			WithHint("node names must be unique; start one of the two with a different --name and an empty --data-dir")
 	}
 	if err := writeIncarnation(n.cfg.DataDir, newest); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: the cluster knows a later start of it", ErrRestart)
+	return fmt.Errorf("%w: the cluster has a higher incarnation number for this node", ErrRestart)
 }

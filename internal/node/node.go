@@ -316,7 +316,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.wg.Go(func() { n.remote.traffic.Record(run) })
 		n.wg.Go(func() {
 			if err := n.api.Serve(n.listen); err != nil {
-				n.fail(fmt.Errorf("the API has ended: %w", err))
+				n.fail(fmt.Errorf("the API server stopped: %w", err))
 			}
 		})
 	}
@@ -340,7 +340,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.wg.Go(func() { n.keepRegistered(run) })
 	n.wg.Go(func() {
 		if err := n.agent.Run(run); err != nil && run.Err() == nil {
-			n.fail(fmt.Errorf("the agent has ended: %w", err))
+			n.fail(fmt.Errorf("the agent stopped: %w", err))
 		}
 	})
 	return nil
@@ -376,7 +376,7 @@ func (n *Node) watchCluster(ctx context.Context) {
 	}
 	err := n.cluster.Err()
 	if err == nil || n.cluster.Left() {
-		n.log.Info("this node is no member of the cluster any more; its instances end")
+		n.log.Info("this node is no longer a cluster member; stopping its instances")
 		n.left.Store(true)
 	}
 	n.fail(err)
@@ -406,7 +406,7 @@ func (n *Node) Restart(ctx context.Context) (*Node, error) {
 	end, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	if err := n.Stop(end); err != nil {
-		n.log.Warn("the node did not end in order", "err", err)
+		n.log.Warn("the node did not shut down gracefully", "err", err)
 	}
 	next, err := New(cfg, n.env)
 	if err != nil {

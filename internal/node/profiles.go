@@ -18,6 +18,6 @@ func (n *Node) serveProfiles(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
 	defer stop()
 	if err := s.ListenAndServe(); ctx.Err() == nil {
-		n.log.Warn("profiles are not served", "address", n.cfg.DebugAddr, "err", err)
+		n.log.Warn("cannot serve pprof", "address", n.cfg.DebugAddr, "err", err)
 	}
 }

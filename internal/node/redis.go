@@ -40,7 +40,7 @@ func (n *Node) newRedis() error {
 		}
 		l, err := net.Listen("tcp", *port.addr)
 		if err != nil && n.cfg.IsImplicit(port.flag) {
-			n.log.Warn("clients of Redis are not served at this node: choose an address", "flag", "--"+port.flag, "error", err)
+			n.log.Warn("Redis listener disabled: cannot listen on its default address; set another with the flag", "flag", "--"+port.flag, "error", err)
 			*port.addr = config.Off
 			continue
 		}
@@ -78,7 +78,7 @@ func (n *Node) startRedis(ctx context.Context) {
 		go func() {
 			defer close(r.ended)
 			if err := r.Serve(ctx, n.access.SecureRedis(r.conns)); err != nil {
-				n.fail(fmt.Errorf("the server for clients of Redis has ended: %w", err))
+				n.fail(fmt.Errorf("the Redis server stopped: %w", err))
 			}
 		}()
 	}

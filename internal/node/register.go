@@ -70,7 +70,7 @@ func (n *Node) register(ctx context.Context) bool {
 	if fsm.KindOf(err) == fsm.Conflict {
 		n.fail(err)
 	} else if ctx.Err() == nil {
-		n.log.Warn("cannot register yet", "err", err)
+		n.log.Warn("cannot register the node; will retry", "err", err)
 	}
 	return false
 }

@@ -15,7 +15,7 @@ const maxSampleEvery = 2 * time.Second
 // measured takes what the agent measures.
 func (n *Node) measured(group, instance, metric string, value float64) {
 	if err := n.samples.Push(group, metric, instance, value, time.Now()); err != nil {
-		n.log.Debug("a sample was not taken", "group", group, "metric", metric, "err", err)
+		n.log.Debug("dropped a metric sample", "group", group, "metric", metric, "err", err)
 	}
 }
 

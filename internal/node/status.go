@@ -39,18 +39,18 @@ func (n *Node) status() client.ClusterStatus {
 // insecure lists what strangers can do at this node, a sentence for each open door.
 func (n *Node) insecure() (doors []string) {
 	if n.cluster.HasKey() && !n.cluster.Closed() {
-		doors = append(doors, "everybody who reaches the ports between nodes commands the cluster, until all nodes have the cluster key: "+cmp.Or(n.cluster.Missing(), "it closes now"))
+		doors = append(doors, "anyone who can reach the peer ports controls the cluster, until all nodes have the cluster key: "+cmp.Or(n.cluster.Missing(), "securing the cluster now"))
 	} else if !n.cluster.HasKey() {
-		doors = append(doors, "everybody who reaches the ports between nodes commands the cluster; see --cluster-key-file")
+		doors = append(doors, "anyone who can reach the peer ports controls the cluster; see --cluster-key-file")
 	}
 	if !n.cluster.Closed() && n.cfg.TokenFile == "" && !config.IsLoopback(n.cfg.APIAddr) {
-		doors = append(doors, "everybody who reaches the API commands the cluster; see --token-file")
+		doors = append(doors, "anyone who can reach the API controls the cluster; see --token-file")
 	}
 	switch n.cfg.OpenAPI {
 	case config.OpenMachine:
-		doors = append(doors, "every program of this machine commands the cluster, because of --open-api")
+		doors = append(doors, "any program on this machine controls the cluster, because --open-api is set")
 	case config.OpenContainer:
-		doors = append(doors, "whoever comes by this container's networks commands the cluster, because of --open-api")
+		doors = append(doors, "any client on this container's networks controls the cluster, because --open-api is set")
 	default: // with an open API, programs need no key
 		doors = append(doors, n.exposedKeys()...)
 	}
@@ -70,11 +70,11 @@ func (n *Node) explain(group string) string {
 // ready adds the node's own checks to /readyz.
 func (n *Node) ready() []client.Check {
 	if !n.registered.Load() {
-		return []client.Check{{Name: "registered", Reason: "the cluster does not know this process yet; it registers as soon as there is a leader"}}
+		return []client.Check{{Name: "registered", Reason: "the node is not registered yet; it will register once there is a leader"}}
 	}
-	list := []client.Check{{Name: "registered", OK: true, Reason: "the cluster knows this process"}}
+	list := []client.Check{{Name: "registered", OK: true, Reason: "the node is registered"}}
 	if n.store != nil && !n.store.CaughtUp() {
-		return append(list, client.Check{Name: "shards", Reason: "the node does not have all of its shards again"})
+		return append(list, client.Check{Name: "shards", Reason: "the node's shards are still catching up"})
 	}
-	return append(list, client.Check{Name: "shards", OK: true, Reason: "the node has had all of its shards since it started"})
+	return append(list, client.Check{Name: "shards", OK: true, Reason: "the node's shards have caught up since it started"})
 }

@@ -24,7 +24,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 	if leader, _, ok := n.cluster.Leader(); ok && leader == n.cfg.Name && n.cluster.Status().Quorum.Voters > 1 {
 		if err := n.cluster.TransferLeadership(ctx, ""); err != nil {
-			n.log.Warn("leadership could not be handed over", "err", err)
+			n.log.Warn("cannot transfer leadership", "err", err)
 		}
 	}
 	if n.store != nil {
@@ -85,7 +85,7 @@ func (n *Node) endWork(ctx context.Context) error {
 		limited, cancel := context.WithTimeout(ctx, requestsTimeout)
 		defer cancel()
 		if n.api.Shutdown(limited) != nil {
-			n.log.Warn("requests to the API did not end in time; their connections are cut", "waited", requestsTimeout)
+			n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
 		}
 	}
 	n.stopRedis()
@@ -99,7 +99,7 @@ func (n *Node) endWork(ctx context.Context) error {
 // reportEnded says that all instances of this node were told to end and have.
 // Without it the next start would find that they ended by themselves.
 func (n *Node) reportEnded(ctx context.Context) {
-	const why = "its node was ended with all its instances"
+	const why = "its node was shut down with all its instances"
 	var reports []fsm.InstanceReport
 	s := n.cluster.State()
 	for id, i := range s.Instances.All() {
@@ -119,6 +119,6 @@ func (n *Node) reportEnded(ctx context.Context) {
 	defer cancel()
 	cmd := fsm.ReportInstances{Node: n.cfg.Name, NodeIncarnation: n.row.Incarnation, Reports: reports}
 	if _, err := n.cluster.Propose(fsm.WithActor(ctx, "node "+n.cfg.Name), cmd); err != nil {
-		n.log.Warn("the cluster could not be told that the instances have ended", "err", err)
+		n.log.Warn("cannot report the stopped instances to the cluster", "err", err)
 	}
 }

@@ -31,7 +31,7 @@ func (n *Node) newProxy() error {
 		pair, err := tls.LoadX509KeyPair(n.cfg.TrafficCert, n.cfg.TrafficKey)
 		if err != nil {
 			return fsm.Errorf(fsm.Invalid, "traffic certificate", n.cfg.TrafficCert, "cannot be used: %v", err).
-				WithHint("--traffic-cert and --traffic-key must name PEM files of one certificate and its key")
+				WithHint("--traffic-cert and --traffic-key must be PEM files of a certificate and its matching private key")
 		}
 		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
 	}

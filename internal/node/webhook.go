@@ -36,7 +36,7 @@ func readRoots(flag, file string) (*x509.CertPool, error) {
 	}
 	roots := x509.NewCertPool()
 	if pem, err := os.ReadFile(file); err != nil || !roots.AppendCertsFromPEM(pem) {
-		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "--%s %q must be a readable file of PEM certificates", flag, file)
+		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "--%s %q must be a readable PEM certificate file", flag, file)
 	}
 	return roots, nil
 }

@@ -22,16 +22,16 @@ type Docker struct {
 }
 
 func (c *Docker) flags(f *pflag.FlagSet) {
-	f.BoolVar(&c.On, "docker", c.On, "run containers in this machine's Docker engine")
-	f.StringVar(&c.Socket, "docker-socket", cmp.Or(c.Socket, docker.DefaultSocket), "path of the Docker engine's socket")
+	f.BoolVar(&c.On, "docker", c.On, "run containers with this machine's Docker engine")
+	f.StringVar(&c.Socket, "docker-socket", cmp.Or(c.Socket, docker.DefaultSocket), "path to the Docker socket")
 	f.StringSliceVar(&c.Images, "docker-allow-image", c.Images, "image that templates may run: a name without a tag, a prefix ending in /, or * for all; repeatable")
-	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may name in securityGroups; repeatable")
-	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as their image's user, who may be root, instead of --instance-user")
+	f.StringSliceVar(&c.Networks, "docker-allow-network", c.Networks, "Docker network that templates may list in securityGroups; repeatable")
+	f.BoolVar(&c.AllowRoot, "docker-allow-root", c.AllowRoot, "run containers as the image's user, which may be root, instead of --instance-user")
 }
 
 func (c *Docker) check(bad reportFunc) {
 	if !c.On && (len(c.Images)+len(c.Networks) > 0 || c.AllowRoot) {
-		bad("docker", "is required by the other flags for Docker")
+		bad("docker", "is required when any --docker-allow-* flag is set")
 	}
 	if c.On && !filepath.IsAbs(c.Socket) {
 		bad("docker-socket", "%q must be an absolute path", c.Socket)
@@ -47,7 +47,7 @@ func (c *Docker) check(bad reportFunc) {
 	}
 	for _, name := range c.Networks {
 		if name == "host" || name == "none" || strings.Contains(name, ":") {
-			bad("docker-allow-network", "%q is never given to instances; make a network with `docker network create`", name)
+			bad("docker-allow-network", "%q is not allowed for instances; create a network with `docker network create`", name)
 		}
 	}
 }

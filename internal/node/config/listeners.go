@@ -33,8 +33,8 @@ const (
 // ListenError names the address that could not be listened on, and the flags
 // that choose another. Both `agent` and `dev` have --port-base.
 func ListenError(what, flag, addr string, err error) error {
-	return fsm.Errorf(fsm.Unavailable, what, addr, "cannot be listened on: %v", err).
-		WithHint("is another node running here? give this one other ports with --port-base, or choose another --%s", flag)
+	return fsm.Errorf(fsm.Unavailable, what, addr, "cannot listen: %v", err).
+		WithHint("another node may be running on this machine; change --port-base, or choose another --%s", flag)
 }
 
 // listener is one address that a node listens on.
@@ -59,10 +59,10 @@ type listener struct {
 func (c *Config) listeners() []listener {
 	list := []listener{
 		{flag: "api-addr", use: "API", addr: &c.APIAddr, port: 0, tls: true},
-		{flag: "peer-addr", use: "Raft", addr: &c.PeerAddr, port: PeerPort, forNodes: true},
-		{flag: "gossip-addr", use: "gossip", addr: &c.GossipAddr, port: GossipPort, forNodes: true},
-		{flag: "redis-addr", use: "clients of Redis", addr: &c.RedisAddr, port: RedisPort, tls: true, optional: true, withAPI: true},
-		{flag: "redis-cluster-addr", use: "cluster clients of Redis", addr: &c.RedisClusterAddr, port: 6, tls: true, optional: true, withAPI: true},
+		{flag: "peer-addr", use: "Raft listener", addr: &c.PeerAddr, port: PeerPort, forNodes: true},
+		{flag: "gossip-addr", use: "gossip listener", addr: &c.GossipAddr, port: GossipPort, forNodes: true},
+		{flag: "redis-addr", use: "Redis listener", addr: &c.RedisAddr, port: RedisPort, tls: true, optional: true, withAPI: true},
+		{flag: "redis-cluster-addr", use: "Redis Cluster listener", addr: &c.RedisClusterAddr, port: 6, tls: true, optional: true, withAPI: true},
 		{flag: "dns-addr", use: "DNS server", addr: &c.DNSAddr, port: 53, open: true, optional: true},
 		{flag: "traffic-addr", use: "shared traffic listener", addr: &c.TrafficAddr, port: TrafficPort, open: true, optional: true},
 	}
@@ -78,7 +78,7 @@ func (c *Config) listeners() []listener {
 // address of --bind.
 func (c *Config) fillAddresses(bad reportFunc) {
 	if net.ParseIP(c.Bind) == nil {
-		bad("bind", "%q must be an IP address such as 10.0.0.1 or 0.0.0.0, without a port; --port-base chooses the ports", c.Bind)
+		bad("bind", "%q must be an IP address such as 10.0.0.1 or 0.0.0.0, without a port; use --port-base to set the ports", c.Bind)
 	}
 	if c.PortBase < 1 || c.PortBase > 1<<16-PortSpan {
 		bad("port-base", "must be between 1 and %d", 1<<16-PortSpan)
@@ -112,7 +112,7 @@ func (c *Config) checkBinds(bad reportFunc) {
 		if _, _, err := net.SplitHostPort(*l.addr); err != nil {
 			bad(l.flag, "%q is not host:port", *l.addr)
 		} else if !l.open && !l.forNodes && !l.tls && !IsLoopback(*l.addr) && !c.Insecure {
-			bad("insecure", "is needed for --%s %s: other machines can reach that, and it has no TLS; bind it to loopback, or say --insecure on a network you trust", l.flag, *l.addr)
+			bad("insecure", "is required for --%s %s: the address is reachable from other machines and has no TLS; bind it to loopback, or pass --insecure on a trusted network", l.flag, *l.addr)
 		}
 	}
 	c.checkAdvertised(bad)
@@ -125,12 +125,12 @@ func (c *Config) checkAdvertised(bad reportFunc) {
 	bound, told := net.ParseIP(host), net.ParseIP(c.Advertise)
 	switch {
 	case told != nil && !told.IsLoopback() && IsLoopback(c.PeerAddr):
-		bad("advertise", "%s does not lead to this node, which listens for the others at %s; add --bind %s", c.Advertise, c.PeerAddr, c.Advertise)
+		bad("advertise", "%s is unreachable, because this node listens for peers on %s; add --bind %s", c.Advertise, c.PeerAddr, c.Advertise)
 	case c.Advertise != "" || bound == nil || !bound.IsUnspecified():
 	case len(c.Join) > 0:
 		c.Advertise = "auto"
 	default:
-		bad("advertise", "is required with %s, which other nodes cannot dial; name this machine's address", c.PeerAddr)
+		bad("advertise", "is required with %s, which other nodes cannot dial; set it to this machine's IP address", c.PeerAddr)
 	}
 }
 
@@ -139,8 +139,8 @@ func (c *Config) checkAdvertised(bad reportFunc) {
 func (c *Config) CheckExposed() error {
 	for _, l := range c.listeners() {
 		if l.tls && *l.addr != Off && !IsLoopback(*l.addr) && !c.Insecure {
-			return fsm.Errorf(fsm.Invalid, "configuration", "", "--insecure is needed for --%s %s: other machines can reach that, and a cluster without a key has no TLS", l.flag, *l.addr).
-				WithHint("docs/security.md says how to close the cluster; or say --insecure on a network that you trust")
+			return fsm.Errorf(fsm.Invalid, "configuration", "", "--insecure is required for --%s %s: the address is reachable from other machines, and a cluster without a key has no TLS", l.flag, *l.addr).
+				WithHint("secure the cluster as described in docs/security.md, or pass --insecure on a trusted network")
 		}
 	}
 	return nil

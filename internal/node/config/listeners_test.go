@@ -31,9 +31,9 @@ func TestAddresses(t *testing.T) {
 		cfg  config.Config
 		want string
 	}{
-		{"a port in --bind", config.Config{Bind: "10.0.0.1:7700"}, "--port-base chooses the ports"},
+		{"a port in --bind", config.Config{Bind: "10.0.0.1:7700"}, "use --port-base to set the ports"},
 		{"a base without room", config.Config{PortBase: 65500}, "--port-base must be between"},
-		{"strangers", config.Config{Added: []*config.AddedServer{{Flag: "xds-addr", Addr: "0.0.0.0:7754"}}}, "--insecure is needed for --xds-addr 0.0.0.0:7754:"},
+		{"strangers", config.Config{Added: []*config.AddedServer{{Flag: "xds-addr", Addr: "0.0.0.0:7754"}}}, "--insecure is required for --xds-addr 0.0.0.0:7754:"},
 		{"nobody knows who", config.Config{OpenAPI: "all"}, "--open-api must be on, container or off"},
 		{"nobody gets here", config.Config{Advertise: "10.0.0.1", PeerAddr: "127.0.0.1:7701"}, "add --bind 10.0.0.1"},
 		{"no address to tell", config.Config{Bind: "0.0.0.0", Insecure: true}, "--advertise is required with 0.0.0.0:7701"},

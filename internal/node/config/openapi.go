@@ -28,7 +28,7 @@ func (c *Config) checkOpen(bad reportFunc) {
 	if c.OpenAPI == OpenContainer {
 		addrs, err := net.InterfaceAddrs()
 		if err != nil {
-			bad("open-api", "cannot find the networks of this container: %v", err)
+			bad("open-api", "cannot list this container's networks: %v", err)
 		}
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsPrivate() {

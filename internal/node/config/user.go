@@ -38,9 +38,9 @@ func parseUser(s string) (uid, gid int, err error) {
 		v, err := strconv.ParseInt(n.text, 10, 32)
 		switch {
 		case err != nil || v < 0:
-			return 0, 0, fmt.Errorf("%q is neither known on this machine nor a number; give NAME or UID, or UID:GID", n.text)
+			return 0, 0, fmt.Errorf("%q is not a known user or group, or a valid ID; use NAME, UID or UID:GID", n.text)
 		case v == 0:
-			return 0, 0, fmt.Errorf("%q is root, and instances never run as root; leave it out for uid %s", s, nobody)
+			return 0, 0, fmt.Errorf("%q is root, and instances never run as root; omit the flag to use uid %s", s, nobody)
 		}
 		*n.to = int(v)
 	}
@@ -65,12 +65,12 @@ func (c *Config) ProcessUser(log *slog.Logger) (uid, gid int, err error) {
 	if c.isOwnUser(uid) {
 		groups, _ := os.Getgroups()
 		groups = slices.DeleteFunc(groups, func(g int) bool { return g == os.Getegid() })
-		log.Info("instances run as this node's own user, with its supplementary groups", "uid", os.Geteuid(), "groups", groups)
+		log.Info("running instances as the node's user, with its supplementary groups", "uid", os.Geteuid(), "groups", groups)
 		return 0, 0, nil
 	}
 	if why := process.CanRunAs(uid, gid); why != nil {
 		return 0, 0, fsm.Errorf(fsm.Invalid, "instance user", cmp.Or(c.InstanceUser, nobody), "cannot be used: %v", why).
-			WithHint("run the node as root with these capabilities, or as the user that its instances shall have and without --instance-user")
+			WithHint("run the node as root with these capabilities, or run it as the instance user and omit --instance-user")
 	}
 	return uid, gid, nil
 }

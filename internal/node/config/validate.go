@@ -24,7 +24,7 @@ func (c *Config) Normalise() error {
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			bad("name", "is not set and the host name is not known: %v", err)
+			bad("name", "is not set and the host name cannot be determined: %v", err)
 		}
 		c.Name, _, _ = strings.Cut(strings.ToLower(host), ".")
 	}
@@ -35,16 +35,16 @@ func (c *Config) Normalise() error {
 		bad("zone", "%q must match %s", c.Zone, fsm.NamePattern)
 	}
 	if c.BootstrapExpect < 1 {
-		bad("bootstrap-expect", "must be 1 or more")
+		bad("bootstrap-expect", "must be at least 1")
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 {
-		bad("join", "is required when --bootstrap-expect is above 1; give every node the same list")
+		bad("join", "is required when --bootstrap-expect is greater than 1; use the same list on every node")
 	}
 	if c.Profile != "lan" && c.Profile != "wan" {
 		bad("profile", "must be lan or wan")
 	}
 	if c.EvaluationInterval < 100*time.Millisecond {
-		bad("evaluation-interval", "must be 100ms or more")
+		bad("evaluation-interval", "must be at least 100ms")
 	}
 	if _, _, err := c.PortRange(); err != nil {
 		bad("instance-ports", "%v", err)
@@ -65,10 +65,10 @@ func (c *Config) Normalise() error {
 	c.Webhook.check(bad)
 	c.Prometheus.check(bad)
 	if len(c.Allow) > 0 && c.ExposesDockerSocket() {
-		bad("allow", "would make programs root, because their user can open the Docker socket; give them an --instance-user that cannot")
+		bad("allow", "would give programs root access, because their user can open the Docker socket; set an --instance-user without access to it")
 	}
 	if c.DebugAddr != "" && !IsLoopback(c.DebugAddr) {
-		bad("debug-addr", "%q must be a loopback address: profiles are for whoever is on the machine", c.DebugAddr)
+		bad("debug-addr", "%q must be a loopback address, because /debug/pprof has no authentication", c.DebugAddr)
 	}
 	if len(problems) > 0 {
 		return fsm.Errorf(fsm.Invalid, "configuration", "", "%s", strings.Join(problems, "; "))
@@ -85,13 +85,13 @@ func (c *Config) checkTraffic(bad reportFunc) {
 		bad("trusted-proxies", "%v", err)
 	}
 	if c.ProxyProtocol && len(c.TrustedProxies) == 0 {
-		bad("proxy-protocol", "needs --trusted-proxies: anybody could name any client otherwise")
+		bad("proxy-protocol", "requires --trusted-proxies; otherwise any client could spoof its address")
 	}
 	if (c.TrafficCert == "") != (c.TrafficKey == "") {
-		bad("traffic-cert", "and --traffic-key belong together")
+		bad("traffic-cert", "and --traffic-key must be set together")
 	}
 	if (c.APICert == "") != (c.APIKey == "") {
-		bad("api-cert", "and --api-key belong together")
+		bad("api-cert", "and --api-key must be set together")
 	}
 	if c.AccessLog < 0 || c.AccessLog > 1 {
 		bad("access-log", "must be between 0 and 1")
@@ -108,7 +108,7 @@ func (c *Config) TrustedNetworks() ([]netip.Prefix, error) {
 			p, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("has %q, which is neither a network such as 10.0.0.0/8 nor an address", s)
+			return nil, fmt.Errorf("%q must be an IP address or a network such as 10.0.0.0/8", s)
 		}
 		list = append(list, p)
 	}

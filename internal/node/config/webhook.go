@@ -10,16 +10,16 @@ import (
 type Webhook struct{ URL, KeyFile, CAFile string }
 
 func (c *Webhook) flags(f *pflag.FlagSet) {
-	f.StringVar(&c.URL, "webhook-url", c.URL, "provisioner that starts and stops machines: https://HOST/PATH or unix:///PATH; the same one on all nodes")
-	f.StringVar(&c.KeyFile, "webhook-key-file", c.KeyFile, "file of the key that signs the calls to the provisioner and its answers")
-	f.StringVar(&c.CAFile, "webhook-ca-file", c.CAFile, "PEM file of the authority of the provisioner's certificate (default: those of the system)")
+	f.StringVar(&c.URL, "webhook-url", c.URL, "URL of the provisioner that starts and stops machines: https://HOST/PATH or unix:///PATH; must be the same on all nodes")
+	f.StringVar(&c.KeyFile, "webhook-key-file", c.KeyFile, "file with the key that signs requests to the provisioner and its responses")
+	f.StringVar(&c.CAFile, "webhook-ca-file", c.CAFile, "PEM file of the CA that signed the provisioner's certificate (default: the system CAs)")
 }
 
 func (c *Webhook) check(bad reportFunc) {
 	if *c != (Webhook{}) && (c.URL == "" || c.KeyFile == "") {
-		bad("webhook-url", "and --webhook-key-file are both required for a provisioner")
+		bad("webhook-url", "and --webhook-key-file are both required for the webhook driver")
 	}
 	if info, err := os.Stat(c.KeyFile); err == nil && info.Mode()&0o004 != 0 {
-		bad("webhook-key-file", "can be read by every user, and so by instances; run chmod 600 %s", c.KeyFile)
+		bad("webhook-key-file", "is world-readable, so instances can read it; run chmod 600 %s", c.KeyFile)
 	}
 }

@@ -54,9 +54,9 @@ func (a *Access) SecureRedis(l net.Listener) net.Listener {
 }
 
 const (
-	refusedText = `{"title":"Use TLS","status":400,"code":"invalid","detail":"this port speaks TLS to other machines: use https://",` +
-		`"hint":"paceline login https://HOST:PORT takes a token, which \"paceline token create\" makes on a node"}` + "\n"
-	refusedRedis = "-ERR this port speaks TLS to other machines: connect with TLS, as redis-cli --tls does\r\n"
+	refusedText = `{"title":"Use TLS","status":400,"code":"invalid","detail":"this port requires TLS for remote clients: use https://",` +
+		`"hint":"create a token on a node with \"paceline token create\", then run paceline login https://HOST:PORT"}` + "\n"
+	refusedRedis = "-ERR this port requires TLS for remote clients: enable TLS, for example with redis-cli --tls\r\n"
 )
 
 // refusedHTTP answers a request of another machine in plain text.

@@ -139,7 +139,7 @@ func (c *Certificates) issue(authority *cluster.Authority) (*tls.Certificate, er
 		}
 	}
 	if err := durable.WriteFile(path, b.Bytes()); err != nil {
-		c.log.Warn("browsers will not know this node's certificate after a restart: it cannot be kept", "error", err)
+		c.log.Warn("cannot save the API certificate; browsers will see a new one after a restart", "error", err)
 	}
 	made, err := tls.X509KeyPair(b.Bytes(), b.Bytes())
 	return &made, err
@@ -177,7 +177,7 @@ func (c *Certificates) Load() error {
 	pair, err := tls.LoadX509KeyPair(c.cfg.APICert, c.cfg.APIKey)
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "API certificate", c.cfg.APICert, "cannot be used: %v", err).
-			WithHint("--api-cert and --api-key must name PEM files of one certificate and its key")
+			WithHint("--api-cert and --api-key must be PEM files of a certificate and its matching private key")
 	}
 	c.given.Store(&pair)
 	return nil

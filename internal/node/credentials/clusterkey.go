@@ -43,7 +43,7 @@ func readKeys(c *config.Config) (k keptKeys, err error) {
 	}
 	if err != nil {
 		return k, fsm.Errorf(fsm.Invalid, "file", path, "cannot be read: %v", err).
-			WithHint("remove it; then invite this node again with `paceline node invite` on a member, or start it with --cluster-key-file")
+			WithHint("remove the file, then invite this node again with `paceline node invite` on a member, or start it with --cluster-key-file")
 	}
 	return k, nil
 }
@@ -58,7 +58,7 @@ func saveKeys(c *config.Config, k keptKeys) error {
 		err = durable.WriteFile(path, append(b, '\n'))
 	}
 	if err != nil {
-		return fsm.Errorf(fsm.Unavailable, "data directory", c.DataDir, "cannot keep the node's keys: %v", err).
+		return fsm.Errorf(fsm.Unavailable, "data directory", c.DataDir, "cannot save the node's keys: %v", err).
 			WithHint("check that the directory is writable and the disk is not full")
 	}
 	return nil
@@ -95,8 +95,8 @@ func ClusterKeys(c *config.Config) (*cluster.Keys, error) {
 		kept.Cluster, kept.Revision, kept.KeyFile = given.Text(), 0, digest(given[:])
 	}
 	if kept.Cluster == "" && len(c.Join) > 0 {
-		return nil, errors.Join(fsm.Errorf(fsm.Invalid, "cluster key", "", "is missing, and without one everybody who reaches --peer-addr %s would command the cluster", c.PeerAddr).
-			WithHint("run `paceline node invite` on a member, and start this node with what it prints; or start all nodes with the same --cluster-key-file, which `paceline keygen` makes"), err)
+		return nil, errors.Join(fsm.Errorf(fsm.Invalid, "cluster key", "", "is missing; without one, anyone who can reach --peer-addr %s would control the cluster", c.PeerAddr).
+			WithHint("run `paceline node invite` on a member and pass the invitation to --join, or create a key with `paceline keygen` and start all nodes with the same --cluster-key-file"), err)
 	}
 	if kept.Cluster == "" {
 		kept.Cluster = peer.NewSecret().Text()

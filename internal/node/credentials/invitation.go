@@ -28,7 +28,7 @@ func AcceptInvitation(ctx context.Context, c *config.Config) error {
 		}
 		invitation, addr, _ := strings.Cut(join, "@")
 		if addr == "" {
-			return fsm.Errorf(fsm.Invalid, "invitation", "", "has no address: it must end in @ and the address of a member, as `paceline node invite` prints it")
+			return fsm.Errorf(fsm.Invalid, "invitation", "", "has no address: it must end in @HOST:PORT, as printed by `paceline node invite`")
 		}
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			addr = net.JoinHostPort(addr, strconv.Itoa(config.DefaultPortBase+config.PeerPort))

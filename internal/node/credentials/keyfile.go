@@ -62,17 +62,17 @@ func readKeyFile(path string) (*peer.Secret, error) {
 	}
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, refuse("does not exist").WithHint("run `paceline keygen %s` once, and copy the file to every machine of the cluster", path)
+		return nil, refuse("does not exist").WithHint("run `paceline keygen %s` once, and copy the file to every node", path)
 	}
 	if err != nil {
 		return nil, refuse("cannot be read: %v", err)
 	}
 	if info.Mode()&0o027 != 0 {
-		return nil, refuse("can be read by other users of this machine (its mode is %04o)", info.Mode().Perm()).
-			WithHint("run `chmod 600 %s`; secrets that are mounted need mode 0440", path)
+		return nil, refuse("is accessible by other users (mode %04o)", info.Mode().Perm()).
+			WithHint("run `chmod 600 %s`; mounted secrets need mode 0440", path)
 	}
 	if st, is := info.Sys().(*syscall.Stat_t); is && st.Uid != 0 && int(st.Uid) != os.Getuid() {
-		return nil, refuse("belongs to another user, %d", st.Uid).WithHint("run `chown %d %s`", os.Getuid(), path)
+		return nil, refuse("is owned by another user (uid %d)", st.Uid).WithHint("run `chown %d %s`", os.Getuid(), path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -29,12 +29,12 @@ func NewLocalToken(c *config.Config, log *slog.Logger) (string, error) {
 	}
 	path := filepath.Join(c.DataDir, fileLocalToken)
 	if err := durable.WriteFile(path, append(b, '\n')); err != nil {
-		return "", fsm.Errorf(fsm.Unavailable, "data directory", c.DataDir, "cannot be written to: %v", err)
+		return "", fsm.Errorf(fsm.Unavailable, "data directory", c.DataDir, "is not writable: %v", err)
 	}
 	if link, err := client.LocalCredentials(c.LocalAPI()); err == nil {
 		err = errors.Join(os.MkdirAll(filepath.Dir(link), 0o700), replaceLink(path, link))
 		if err != nil {
-			log.Debug("the command line will not find this node by itself", "error", err)
+			log.Debug("cannot link the local token; the CLI will not find it automatically", "error", err)
 		}
 	}
 	return own.Token, nil

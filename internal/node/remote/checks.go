@@ -45,9 +45,9 @@ func (c *Checks) Of(ctx context.Context, i *fsm.Instance) (list []client.CheckRe
 	var refusal *fsm.Error
 	switch {
 	case errors.As(err, &refusal) && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable:
-		return nil, fsm.Errorf(fsm.Conflict, "node", i.Node, "has a version that keeps no history of health checks").WithHint("upgrade it")
+		return nil, fsm.Errorf(fsm.Conflict, "node", i.Node, "runs a version that does not record health check history").WithHint("upgrade the node")
 	case err != nil:
-		return nil, fsm.Errorf(fsm.Unavailable, "instance", i.ID, "has its health checks on node %s, which does not answer: %v", i.Node, err)
+		return nil, fsm.Errorf(fsm.Unavailable, "instance", i.ID, "cannot fetch health checks from node %s: %v", i.Node, err)
 	}
 	err = json.Unmarshal(answer, &list)
 	return list, err

@@ -65,7 +65,7 @@ func (h *Heartbeats) Heartbeat(ctx context.Context, instance string, beat client
 func (h *Heartbeats) localBeat(ctx context.Context, instance string, beat client.Heartbeat) (client.HeartbeatTaken, error) {
 	var failure error
 	if beat.Status != client.HeartbeatPass {
-		failure = errors.New(cmp.Or(beat.Output, "the instance says so"))
+		failure = errors.New(cmp.Or(beat.Output, "the instance reported a failure"))
 	}
 	ttl, err := h.agent.Heartbeat(ctx, instance, failure)
 	return client.HeartbeatTaken{TTL: fsm.Duration(ttl)}, err

@@ -44,8 +44,8 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 		}
 	}
 	if len(nodes) == 0 {
-		return "", fsm.Errorf(fsm.Conflict, "image", image, "cannot be looked up: no node has the driver docker").
-			WithHint("start a node with --docker and --docker-allow-image, or name the image's digest")
+		return "", fsm.Errorf(fsm.Conflict, "image", image, "cannot be resolved: no node has the docker driver").
+			WithHint("start a node with --docker and --docker-allow-image, or specify the image by digest")
 	}
 	type answer struct {
 		image []byte
@@ -81,5 +81,5 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 	if kind := fsm.KindOf(failure); kind == fsm.NotFound || kind == fsm.Forbidden { // which clients would take to be about the template, or their token
 		return "", fsm.Errorf(fsm.Invalid, "", "", "%v", failure)
 	}
-	return "", fsm.Errorf(fsm.Unavailable, "image", image, "cannot be looked up: %v", failure).WithHint("try again, or name the image's digest")
+	return "", fsm.Errorf(fsm.Unavailable, "image", image, "cannot be resolved: %v", failure).WithHint("try again, or specify the image by digest")
 }

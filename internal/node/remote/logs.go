@@ -66,7 +66,7 @@ func (l *Logs) Logs(ctx context.Context, instance string, q httpapi.LogQuery) (c
 		return chunk, err
 	}
 	if err != nil {
-		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "has its log on node %s, which does not answer: %v", i.Node, err)
+		return chunk, fsm.Errorf(fsm.Unavailable, "instance", instance, "cannot fetch logs from node %s: %v", i.Node, err)
 	}
 	err = json.Unmarshal(answer, &chunk)
 	return chunk, err

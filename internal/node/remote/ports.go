@@ -142,8 +142,8 @@ func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
 			if own := uses[node][port].Own; own != "" {
-				return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot have port %d: node %s needs it for %s", port, node, own).
-					WithHint("every node opens the ports of services; choose one that no node uses")
+				return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use port %d: node %s uses it for %s", port, node, own).
+					WithHint("every node listens on a service's ports; choose a port that no node uses")
 			}
 		}
 	}
