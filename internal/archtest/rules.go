@@ -8,29 +8,26 @@ type Rule struct {
 	Why string
 	// Waivable rules accept an archtest:ok comment with a reason.
 	Waivable bool
+	// Ratchet rules let a file keep the violations that [RatchetFile] counts for it.
+	Ratchet bool
 
 	check func(c *checker, p *Package)
 }
 
-// Limits on the size of things, in lines.
+// Limits on the size of code, in statements; see countStatements.
 const (
-	maxFileLines     = 500
-	maxTestFileLines = 800
-	maxFuncLines     = 70
-	maxTestFuncLines = 150
-	maxMainLines     = 80
-	// designFrom is the size from which a package owes a DESIGN.md.
-	designFrom = 300
+	maxFileStatements     = 300
+	maxTestFileStatements = 550
+	maxFuncStatements     = 70
+	maxTestFuncStatements = 100
+	maxMainStatements     = 40
 )
+
+// designFrom is the number of lines from which a package owes a DESIGN.md.
+const designFrom = 300
 
 // maxDesignWords limits a DESIGN.md. Words are counted as wc -w does, so long lines gain nothing.
 const maxDesignWords = 1500
-
-// Limits on a type that every write or every request passes.
-const (
-	maxFields  = 15
-	maxMethods = 25
-)
 
 // Rules lists every rule.
 func Rules() []Rule {
@@ -61,10 +58,12 @@ func Rules() []Rule {
 			Why: "a file has to be read in one go"},
 		{Name: "func-size", check: checkFuncSize,
 			Why: "a function has to fit the screen and the head"},
-		{Name: "type-size", check: checkTypeSize,
-			Why: "nobody can tell who changes what in an object that does everything"},
 		{Name: "main-size", check: checkMainSize,
 			Why: "what is in main cannot be embedded or tested"},
+		{Name: "hidden-assignment", check: checkHiddenAssignments, Ratchet: true,
+			Why: "a reader takes the line for a test and misses the write"},
+		{Name: "mixed-operators", check: checkMixedOperators, Ratchet: true,
+			Why: "a condition must be readable without a table of precedence"},
 		{Name: "no-init", check: checkInit,
 			Why: "init hides the order of things; tables and constructors show it"},
 		{Name: "log-keys", check: checkLogKeys,

@@ -26,7 +26,8 @@ type Tree struct {
 	// Packages are ordered by directory.
 	Packages []*Package
 
-	fset *token.FileSet
+	fset    *token.FileSet
+	ratchet map[debt]int
 }
 
 // Package is the Go files of one directory.
@@ -95,6 +96,9 @@ func Load(root string) (*Tree, error) {
 	})
 	if err != nil {
 		return nil, fmt.Errorf("load %s: %w", root, err)
+	}
+	if t.ratchet, err = readRatchet(root); err != nil {
+		return nil, err
 	}
 	for _, dir := range slices.Sorted(maps.Keys(byDir)) {
 		t.Packages = append(t.Packages, byDir[dir])
@@ -169,13 +173,22 @@ func (t *Tree) Check() []Violation {
 	return all
 }
 
-// CheckRule runs one rule, and drops what is waived with a reason.
+// CheckRule runs one rule, and drops what is waived with a reason or allowed by the ratchet.
 func (t *Tree) CheckRule(r Rule) []Violation {
+	found := t.find(r)
+	if r.Ratchet {
+		found = t.applyRatchet(r, found)
+	}
+	sortViolations(found)
+	return found
+}
+
+// find returns the violations of a rule that are not waived.
+func (t *Tree) find(r Rule) []Violation {
 	c := &checker{Tree: t, rule: r}
 	for _, p := range t.Packages {
 		r.check(c, p)
 	}
-	sortViolations(c.found)
 	return c.found
 }
 
@@ -209,6 +222,11 @@ func (c *checker) reportLine(name string, line int, format string, args ...any) 
 // sources are the files of p that are part of the program.
 func (p *Package) sources() []*File {
 	return slices.DeleteFunc(slices.Clone(p.Files), func(f *File) bool { return f.Test })
+}
+
+// handwritten are the files of p, tests included, that no tool wrote.
+func (p *Package) handwritten() []*File {
+	return slices.DeleteFunc(slices.Clone(p.Files), func(f *File) bool { return f.Generated })
 }
 
 // name is the package's name in its sources, or "" when it has only tests.

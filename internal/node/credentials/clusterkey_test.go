@@ -64,7 +64,7 @@ func TestClusterKey(t *testing.T) {
 		"a missing file":       {cfg: config.Config{DataDir: t.TempDir(), ClusterKeyFile: file + "x"}, says: "does not exist"},
 	} {
 		got, err := keyOf(t, c.cfg)
-		if got != c.want || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if got != c.want || (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: the key is %q, %v", what, got, err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestKeyFileThatIsNoSecret(t *testing.T) {
 		must(t, os.WriteFile(file, []byte(c.text), c.mode))
 		must(t, os.Chmod(file, c.mode))
 		_, err := keyOf(t, config.Config{DataDir: t.TempDir(), ClusterKeyFile: file})
-		if (err == nil) != c.ok || err != nil && (fsm.KindOf(err) != fsm.Invalid || c.text != "" && strings.Contains(err.Error(), c.text)) {
+		if (err == nil) != c.ok || (err != nil && (fsm.KindOf(err) != fsm.Invalid || (c.text != "" && strings.Contains(err.Error(), c.text)))) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

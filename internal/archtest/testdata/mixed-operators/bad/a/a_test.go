@@ -1,0 +1,3 @@
+package a_test
+
+var x = a || b && c
