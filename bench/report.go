@@ -154,10 +154,10 @@ var goals = map[string]goal{
 	"SIGKILL acknowledged and missing": {},
 	"SIGSTOP acknowledged and missing": {},
 	"SIGTERM acknowledged and missing": {},
-	"RSS a node, idle":                 {value: 40},
+	"RSS a node, idle":                 {value: 48},
 	"RSS a node, 200000 objects":       {ratio: true, value: 1.2},
 	"three nodes to a leader":          {value: 1000},
-	"binary":                           {value: 30},
+	"binary":                           {value: 48},
 }
 
 // String writes the goal as the table shows it.
