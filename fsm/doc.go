@@ -9,8 +9,8 @@
 // log therefore holds the same State, byte for byte, which the rolling
 // [State.Digest] checks at run time.
 //
-// The nouns carry their JSON tags and are the nouns of the HTTP API as well:
-// there is no second set of types.
+// The nouns carry their JSON tags and are the nouns of the HTTP API as well.
+// Package client adds the types that are not replicated, such as requests and statuses.
 //
 // See DESIGN.md beside this file for the invariants and the rejected ideas.
 package fsm

@@ -3,7 +3,7 @@
 //
 // The package has a pure half and a looping half. The pure half maps a
 // [fsm.State] and a time to proposals and can be tested as plain functions:
-// [Decide] evaluates policies, [Place] chooses nodes, [Planner.Plan] makes a
+// package policy evaluates policies, [Place] chooses nodes, [Planner.Plan] makes a
 // whole reconcile pass, and [Explain] says in one sentence why a group looks as
 // it does. The looping half runs on the leader only and does nothing but read
 // the state, call the pure half, and propose: [Reconciler], [NodeWatcher] and
