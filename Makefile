@@ -44,7 +44,7 @@ help: ## Show this list
 build: ## Build the static binary into bin/paceline
 	$(BUILD) -o bin/paceline ./cmd/paceline
 
-build-xds: ## Build bin/paceline-xds, which has the xDS server for gRPC clients, too, and some 18 MB more
+build-xds: ## Build bin/paceline-xds, which adds the xDS server for gRPC clients (about 18 MB larger)
 	cd routing/xds && $(BUILD) -o ../../bin/paceline-xds ./cmd/paceline-xds
 
 bin/testsum: tools/testsum/main.go tools/testsum/summary.go
@@ -53,7 +53,7 @@ bin/testsum: tools/testsum/main.go tools/testsum/summary.go
 # Vet is lint's: here it would read all dependencies once more. The tests with real processes
 # come first and wait much, so "go list" compiles the others meanwhile. On Linux, timers may
 # be a millisecond late: else each Go process wakes its monitor thread every 20 µs while it is busy.
-test: bin/testsum ## Run the tests in their short forms, with the race detector where it is available
+test: bin/testsum ## Run the regular test suite, with the race detector if available
 	@$(if $(RACE),,echo "note: no C compiler, so the race detector is off")
 	@{ echo 1000000 >/proc/self/timerslack_ns; } 2>/dev/null; \
 		flags="-tags $(TAGS) -vet=off -timeout $(TIMEOUT)"; all=$$($(GO) list $(PKGS)) || exit; \
@@ -65,7 +65,7 @@ test-short: bin/testsum ## Run the quick tests only, without the race detector
 	bin/testsum -- -tags '$(TAGS)' -short -timeout $(TIMEOUT) $(PKGS)
 
 # Seed 8 has found a fault under the race detector. The seeds of TestMajorityElects are cheap: it gets ten times as many.
-sim: bin/testsum ## Simulate 12 clusters under faults, SEEDS=1000 for more, and one with the race detector
+sim: bin/testsum ## Simulate 12 clusters under faults (SEEDS=1000 for more), plus one with the race detector
 	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
 	PACELINE_SIM_SEEDS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestMajorityElects ./internal/sim
 	$(if $(RACE),PACELINE_SIM_SEED=8 PACELINE_SIM_SECONDS=25 bin/testsum -- -tags '$(TAGS)' -vet=off -race -timeout $(TIMEOUT) ./internal/sim)
@@ -76,7 +76,7 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
 		$(GO) test -tags '$(TAGS)' -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) ./$${t%:*}; done
 
-nightly: ## Run the long forms of the tests, which take hours
+nightly: ## Run the extended test suite (takes hours)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
 	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster ./internal/cli ./internal/audit
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
@@ -87,10 +87,10 @@ nightly: ## Run the long forms of the tests, which take hours
 	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x
 
-race: ## Run all tests with the race detector, or fail
+race: ## Run all tests with the race detector; fails if it is unavailable
 	@$(MAKE) --no-print-directory test RACE=-race
 
-lint: ## Check format, vet, staticcheck, errcheck, and list dead code
+lint: ## Check formatting, run vet, staticcheck and errcheck, and list dead code
 	@out=$$(gofmt -s -l $$(git ls-files -co --exclude-standard '*.go')); \
 		if [ -n "$$out" ]; then echo "not formatted (make fmt):"; echo "$$out"; exit 1; fi
 	$(GO) vet -tags '$(TAGS)' ./...
@@ -105,7 +105,7 @@ fmt: ## Format the code and its imports
 	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -v /testdata/); \
 		$(TOOL) goimports -local github.com/pacelinehq/paceline -w $$files && gofmt -s -w $$files
 
-bench: ## Run the benchmarks of the packages
+bench: ## Run the Go package benchmarks
 	$(GO) test -tags '$(TAGS)' -run '^$$' -bench . -benchmem $(PKGS)
 
 bench-core: build ## Compare with a three-node etcd; ARGS="-run writes -reps 1" selects parts
@@ -113,29 +113,29 @@ bench-core: build ## Compare with a three-node etcd; ARGS="-run writes -reps 1" 
 	@mv bin/bench bin/paceline-bench && mv bin/server bin/etcd
 	bin/paceline-bench core -paceline bin/paceline -out bench/results/core.json $(ARGS)
 
-bench-keys: build ## Compare keys with a three-node etcd, and the Redis port with redis-server
+bench-keys: build ## Compare the key-value store with a three-node etcd, and the Redis port with redis-server
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/ . go.etcd.io/etcd/server/v3
 	@mv bin/bench bin/paceline-bench && mv bin/server bin/etcd
 	bin/paceline-bench redis -paceline bin/paceline
 	bin/paceline-bench core -paceline bin/paceline -systems keys,etcd -run writes,reads -clients 1,64 -out bench/results/keys.json $(ARGS)
 
-bench-sharding: build ## A million keys while nodes join, die and return, beside Redis Cluster; ARGS="-run join,redis" selects parts
+bench-sharding: build ## Compare with Redis Cluster on a million keys while nodes join, fail and return; ARGS="-run join,redis" selects parts
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)
 
-bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh gets them
+bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh installs them
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
 
-bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 draws other loads
+bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 generates different loads
 	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/backtest
 	$(GO) test -count=1 -tags '$(TAGS)' -run 'TestLostLeaders|TestCostOfARound|TestStateOfAGroup' -v ./scaling -groups 1000
 
-bench-rollout: ## Rollouts under load, bad versions, and 500 leaders lost on the way (Linux)
+bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
-bench-canary: ## The judge on 10,000 generated canaries, then bad versions and shares through real proxies (Linux)
+bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then bad versions and traffic splits on real proxies (Linux)
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/canary
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 4 -timeout 30m -run TestCanary -v ./e2e
 
@@ -144,13 +144,13 @@ docs: ## Generate the OpenAPI document and docs/reference from the code
 	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
 	$(GO) test -tags '$(TAGS)' -vet=off ./internal/manual -run '^TestReferenceIsCurrent$$' -update
 
-pictures: build ## Draw docs/img/scaling-*.svg with paceline backtest
+pictures: build ## Generate docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
 
-screenshots: build ## Photograph the web UI of a busy cluster into docs/img/ui-*.png; needs Chromium and three minutes
+screenshots: build ## Capture screenshots of a busy cluster's web UI in docs/img/ui-*.png; needs Chromium, takes three minutes
 	cd e2e/browser && PACELINE_BIN='$(CURDIR)/bin/paceline' $(GO) test -count=1 -v -run '^TestScreenshots$$' . -screenshots '$(CURDIR)/docs/img' $(ARGS)
 
-measure-vanish: ## How long a vanished or frozen node holds up clients (root), and what gossip makes of lost packets
+measure-vanish: ## Measure how long an unreachable or frozen node stalls clients (needs root), and how gossip handles packet loss
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run MeasureVanish -v ./e2e
 	$(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run MeasureGossip ./internal/sim -gossip.only 'memberlist,few news,paceline' -gossip.hours 6
 
@@ -163,13 +163,13 @@ test-compose: ## Test docker-compose.yml under faults; needs a Docker engine
 test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
-bench-ui: ## Time one update of a large cluster on each page of the web UI, and its memory over an hour of events
+bench-ui: ## Measure each web UI page's update time on a large cluster, and its memory use over an hour of events
 	cd e2e/browser && $(GO) test -run '^$$' -bench . -benchtime 1x
 
-demo: build ## Three nodes, load, a killed leader: the failover story, measured
+demo: build ## Run the failover demo: three nodes under load, with the leader killed
 	bin/paceline demo --page bin/backtest.html
 
-dev: build ## A local cluster to play with; NODES=3 sets its size
+dev: build ## Start a local development cluster; NODES=3 sets its size
 	bin/paceline dev --nodes $(NODES)
 
 image: ## Build the container image from scratch; needs no registry

@@ -27,12 +27,12 @@ x-environment: &environment
   PACELINE_GOSSIP_ADDR: 0.0.0.0:7702
   PACELINE_TRAFFIC_ADDR: 0.0.0.0:7780
   PACELINE_CLUSTER_KEY_FILE: /keys/cluster.key
-  # Programs of this machine need no token: the published ports are bound to
-  # loopback below. Others do.
+  # Programs on this machine need no token, because the published ports below
+  # are bound to loopback. All other clients need one.
   PACELINE_OPEN_API: container
 
 services:
-  # Makes the key that closes the ports between the nodes, once.
+  # Generates the cluster key that secures traffic between the nodes, on first start.
   key:
     <<: *node
     restart: "no"

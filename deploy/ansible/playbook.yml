@@ -1,9 +1,9 @@
-# Installs Paceline on the machines of the group "paceline", and joins them to one
-# closed cluster. README.md shows how to use it.
+# Installs Paceline on the machines in the group "paceline" and joins them into one
+# secured cluster. README.md shows how to use it.
 
-- name: Install Paceline, one machine after the other
+- name: Install Paceline, one machine at a time
   hosts: paceline
-  serial: 1 # a machine that fails stops the run, and the next ones keep what they have
+  serial: 1 # a failure stops the run and leaves the remaining machines unchanged
   become: true
   gather_facts: false
   tasks:
@@ -30,7 +30,7 @@
         mode: "0755"
       when: paceline_url is defined
 
-    - name: Install the systemd unit, with the settings at its end
+    - name: Install the systemd unit with the node settings
       ansible.builtin.copy:
         dest: /etc/systemd/system/paceline.service
         mode: "0644"
@@ -49,14 +49,14 @@
 
     # A node writes admin.json when it starts; a new machine has none. Unlike a handler,
     # this also finds what an interrupted run has installed.
-    - name: Look for files that are newer than the running node
+    - name: Check for files newer than the running node
       ansible.builtin.command:
         cmd: find /usr/local/bin/paceline /etc/systemd/system/paceline.service -newer /var/lib/paceline/admin.json
       register: newer
       changed_when: false
       failed_when: false
 
-    - name: Tell new machines from nodes
+    - name: Group hosts into new machines and existing nodes
       ansible.builtin.group_by:
         key: "{{ 'paceline_nodes' if newer.rc == 0 else 'paceline_new' }}"
       changed_when: false
@@ -64,8 +64,8 @@
     - name: Restart the node
       when: newer.stdout != ""
       block:
-        # There is nothing to wait for if the node does not answer, or if the quorum is
-        # lost already. A cluster of one or two voters cannot spare any.
+        # There is nothing to wait for if the node does not respond, or if the quorum is
+        # already lost. A cluster of one or two voters cannot spare any.
         - name: Wait until the other nodes have a quorum without this one
           ansible.builtin.command:
             cmd: /usr/local/bin/paceline cluster status -o json
@@ -93,18 +93,18 @@
           retries: 60
           delay: 1
 
-- name: Join the machines to one cluster
+- name: Join the machines into one cluster
   hosts: paceline
   become: true
   gather_facts: false
   vars:
     new: "{{ groups.paceline_new | default([]) }}"
-    # The first machine that is a node already, or else the one that founds the cluster.
+    # The first existing node, or else the machine that bootstraps the cluster.
     inviter: "{{ groups.paceline_nodes | default(groups.paceline) | first }}"
     invited: "{{ new | difference([inviter]) }}"
   tasks:
-    # Only if all machines were looked at and none is a node: there must be no second cluster.
-    - name: Found the cluster on the first machine
+    # Only if every machine was checked and none is a node yet, so that no second cluster is created.
+    - name: Bootstrap the cluster on the first machine
       ansible.builtin.systemd:
         name: paceline
         state: started
@@ -114,7 +114,7 @@
     - name: Invite the new machines
       when: invited | length > 0
       block:
-        - name: Wait until a node can invite them
+        - name: Wait until the inviting node is ready
           ansible.builtin.uri:
             url: http://127.0.0.1:7700/readyz
           register: ready
@@ -124,7 +124,7 @@
           delegate_to: "{{ inviter }}"
           run_once: true
 
-        - name: Make an invitation
+        - name: Create an invitation
           ansible.builtin.command:
             cmd: /usr/local/bin/paceline node invite --uses {{ invited | length }} --ttl 10m -o json
           register: invitation
@@ -132,18 +132,18 @@
           run_once: true
           no_log: true
 
-    - name: Tell the new machines where the cluster is
+    - name: Configure the join address
       when: invited | length > 0 and inventory_hostname in invited + [inviter]
       block:
-        - name: Create the directory for it
+        - name: Create the configuration directory
           ansible.builtin.file:
             path: /etc/paceline
             state: directory
             mode: "0755"
 
         # The inviting machine gets its own address. If it ever loses its data, it then asks
-        # for an invitation, too, and does not found a second cluster.
-        - name: Write the invitation, for root only
+        # for an invitation, too, and does not bootstrap a second cluster.
+        - name: Write the invitation, readable only by root
           ansible.builtin.lineinfile:
             path: /etc/paceline/paceline.env
             regexp: ^PACELINE_JOIN=
@@ -154,17 +154,17 @@
             join: "{{ (invitation.stdout | from_json).join }}"
           no_log: true
 
-    - name: Start the nodes, now and at boot
+    - name: Start and enable the service
       ansible.builtin.systemd:
         name: paceline
         state: "{{ 'restarted' if inventory_hostname in invited else 'started' }}"
         enabled: true
         daemon_reload: true
 
-    - name: Complete the new nodes
+    - name: Finish setting up the new nodes
       when: inventory_hostname in invited
       block:
-        - name: Wait until they are ready
+        - name: Wait until the new nodes are ready
           ansible.builtin.uri:
             url: http://127.0.0.1:7700/readyz
           register: ready
@@ -172,7 +172,7 @@
           retries: 60
           delay: 1
 
-        - name: Remove the invitation, which is used up
+        - name: Remove the used invitation
           ansible.builtin.replace:
             path: /etc/paceline/paceline.env
             regexp: ^PACELINE_JOIN=.*@

@@ -1,4 +1,4 @@
-# Data that the nodes keep, on up to three of them.
+# A keyspace stored on the nodes, with up to three replicas.
 kind: keyspace
 name: carts
 shards: 16

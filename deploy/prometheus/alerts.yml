@@ -1,4 +1,4 @@
-# Alert rules for a cluster that is scraped as the job "paceline". Critical: users are hurt, or nothing heals.
+# Alert rules for a cluster that is scraped as the job "paceline". Critical means that users are affected or the cluster cannot self-heal.
 # After a change: promtool test rules alerts_test.yml
 groups:
   - name: paceline
@@ -8,68 +8,68 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus"
-          description: "`paceline cluster status` says how many more voters may fail."
+          summary: "{{ $labels.instance }} is unreachable from Prometheus"
+          description: "Run `paceline cluster status` to see how many more voter failures the cluster can tolerate."
       - alert: PacelineClusterDown
         expr: absent(up{job="paceline"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node answers Prometheus"
-          description: "Run `paceline status`. If it answers, check Prometheus' token and targets."
+          summary: "Prometheus cannot reach any node"
+          description: "Run `paceline status`. If that works, check the token and targets in the Prometheus configuration."
       - alert: PacelineNoLeader
         expr: sum by (job) (paceline_cluster_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader"
-          description: "Nothing is scaled or replaced. Start the missing voters; see `paceline cluster status`."
+          description: "Autoscaling and instance replacement have stopped. Start the missing voters; see `paceline cluster status`."
       - alert: PacelineLeaderChangesOften
         expr: sum by (job) (increase(paceline_cluster_leader_gains_total[15m])) > 4
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing"
-          description: "Look for a slow disk, network or CPU; `paceline events --type leader` shows when."
+          description: "Check for a slow disk, network or CPU. `paceline events --type leader` lists the changes."
       - alert: PacelineNodeNotServing
         expr: paceline_cluster_serving == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has stopped applying the log"
-          description: "The node's log says why."
+          description: "Check the node's logs for the cause."
       - alert: PacelineNodeStale
         expr: paceline_cluster_stale_seconds > 5
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers from an old state"
-          description: "It does not hear from the leader, or cannot keep up with it."
+          summary: "{{ $labels.instance }} is serving stale state"
+          description: "The node has lost contact with the leader or cannot keep up with it."
       - alert: PacelineSlowHeartbeats
         expr: histogram_quantile(0.99, rate(paceline_cluster_heartbeat_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Followers answer {{ $labels.instance }} slowly"
-          description: "The nodes get too little CPU time, or the network is slow."
+          summary: "Heartbeats from {{ $labels.instance }} to its followers are slow"
+          description: "The nodes are short of CPU, or the network is slow."
       - alert: PacelineSlowDisk
         expr: histogram_quantile(0.99, rate(paceline_cluster_log_store_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
-          description: "Writes wait for it. Give the data directory a disk of its own."
+          description: "The disk is delaying writes. Move the data directory to a dedicated disk."
       - alert: PacelineDiskHandover
         expr: increase(paceline_cluster_disk_handovers_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gave up leading because of its disk"
-          description: "Look at that machine's disk."
+          summary: "{{ $labels.instance }} stepped down as leader because of its disk"
+          description: "Check the disk on that machine."
       - alert: PacelineStateDiffers
         expr: increase(paceline_cluster_digest_mismatches_total[15m]) > 0 or increase(paceline_cluster_heals_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has found that the nodes' states differ"
-          description: "Read the node's log, and look at the disk of the node that differed."
+          summary: "{{ $labels.instance }} detected a state mismatch between nodes"
+          description: "Check this node's logs, and the disk of the node that diverged."
       - alert: PacelineWritesFail
         expr: sum by (job) (rate(paceline_cluster_proposals_total{outcome!="ok"}[2m])) > 0
         for: 5m
@@ -82,29 +82,29 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The history on {{ $labels.instance }} keeps failing ({{ $labels.cause }})"
-          description: "Forecasts and backtests may lack data. The node's log says more."
+          summary: "The load history on {{ $labels.instance }} keeps failing ({{ $labels.cause }})"
+          description: "Forecasts and backtests may be missing data. Check the node's logs for details."
       - alert: PacelineGroupLacksInstances
         expr: max by (job, group) (paceline_group_healthy) < max by (job, group) (paceline_group_desired)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} has fewer healthy instances than it should"
+          summary: "{{ $labels.group }} has fewer healthy instances than desired"
           description: "See `paceline status`."
       - alert: PacelineGroupDown
         expr: max by (job, group) (paceline_group_healthy) == 0 and max by (job, group) (paceline_group_desired) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.group }} has no healthy instance"
+          summary: "{{ $labels.group }} has no healthy instances"
           description: "See `paceline status`."
       - alert: PacelineInstancesCrash
         expr: max by (job) (max_over_time(paceline_scaling_backoff_groups[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Instances crash soon after their start"
-          description: "`paceline status` names the group."
+          summary: "Instances are crash looping"
+          description: "Run `paceline status` to find the affected group."
       - alert: PacelineInstancesSuspect
         expr: max by (job) (paceline_scaling_suspect_instances) > 0
         for: 5m
@@ -124,19 +124,19 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.group }} fail"
-          description: "`paceline top` shows at which instances."
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.group }} are failing"
+          description: "Run `paceline top` to find the failing instances."
       - alert: PacelineShardsUnserved
         expr: max by (job, keyspace) (paceline_keyspace_shards{state=~"unowned|leaderless"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Nobody serves some shards of {{ $labels.keyspace }}"
+          summary: "Some shards of {{ $labels.keyspace }} are unavailable"
           description: "See `paceline status`."
       - alert: PacelineShardsLackReplicas
         expr: max by (job, keyspace) (paceline_keyspace_shards{state="short"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Shards of {{ $labels.keyspace }} lack replicas"
-          description: "Start the missing node, or add one."
+          summary: "Shards of {{ $labels.keyspace }} are under-replicated"
+          description: "Start the missing node, or add a new one."
