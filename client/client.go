@@ -81,7 +81,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Endpoints = []string{strings.TrimPrefix(DefaultEndpoint, "http://")}
 	}
 	if len(cfg.Endpoints) > maxEndpoints {
-		return nil, invalid("has %d endpoints, at most %d are allowed", len(cfg.Endpoints), maxEndpoints)
+		return nil, invalid("too many endpoints: %d (the limit is %d)", len(cfg.Endpoints), maxEndpoints)
 	}
 	c := &Client{token: cfg.Token, agent: cfg.UserAgent, timeout: cfg.Timeout, patient: cfg.Timeout > 0, http: cfg.HTTP, observe: cfg.Observe}
 	for _, e := range cfg.Endpoints {
@@ -131,7 +131,7 @@ func endpoint(s string, marked bool) (string, error) {
 	}
 	u, err := url.Parse(base)
 	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") || strings.Trim(u.Path, "/") != "" {
-		return "", invalid("endpoint %q is not host:port or http(s)://host:port", s)
+		return "", invalid("endpoint %q must be host:port or http(s)://host:port", s)
 	}
 	if u.Hostname() == "" { // a node refuses a Host that is only a port
 		u.Host = "localhost" + u.Host
@@ -152,7 +152,7 @@ func (c *Client) call(ctx context.Context, r *request, in, out any) error {
 	if in != nil {
 		body, err := json.Marshal(in)
 		if err != nil {
-			return invalid("the request cannot be encoded: %v", err)
+			return invalid("cannot encode the request: %v", err)
 		}
 		r.body = body
 		if r.header.Get("Content-Type") == "" {
@@ -178,9 +178,9 @@ func (c *Client) call(ctx context.Context, r *request, in, out any) error {
 	}
 	if err := json.Unmarshal(body, out); err != nil {
 		return &Problem{
-			Title: "Bad answer", Code: fsm.Internal, Status: resp.StatusCode,
-			Detail: fmt.Sprintf("the answer of %s is not what was expected: %v", resp.Request.URL.Host, err),
-			Hint:   "is this address the API of a paceline node?", cause: err,
+			Title: "Bad response", Code: fsm.Internal, Status: resp.StatusCode,
+			Detail: fmt.Sprintf("unexpected response from %s: %v", resp.Request.URL.Host, err),
+			Hint:   "check that this address is the API of a Paceline node", cause: err,
 		}
 	}
 	return nil
@@ -295,8 +295,8 @@ func (c *Client) onceWith(ctx context.Context, token, base string, r *request) (
 // again.
 func removedSince() *Problem {
 	return &Problem{
-		Title: "Removed since", Code: fsm.NotFound, Status: http.StatusNoContent,
-		Detail: "the write was applied, and what it wrote was removed since",
+		Title: "Already deleted", Code: fsm.NotFound, Status: http.StatusNoContent,
+		Detail: "the write was applied, but the resource has since been deleted",
 		Hint:   "to write it again, send it with a new Idempotency-Key",
 	}
 }
@@ -311,8 +311,8 @@ func problemOf(resp *http.Response) *Problem {
 	}
 	p = &Problem{
 		Title: http.StatusText(resp.StatusCode), Status: resp.StatusCode, Code: fsm.Internal,
-		Detail: fmt.Sprintf("%s answered %s without a problem document", resp.Request.URL.Host, resp.Status),
-		Hint:   "is this address the API of a paceline node?",
+		Detail: fmt.Sprintf("%s returned %s without a problem document", resp.Request.URL.Host, resp.Status),
+		Hint:   "check that this address is the API of a Paceline node",
 	}
 	if resp.StatusCode == http.StatusBadGateway || resp.StatusCode == http.StatusServiceUnavailable {
 		p.Code = fsm.Unavailable
@@ -323,24 +323,24 @@ func problemOf(resp *http.Response) *Problem {
 // unreachable describes a transport error, or the caller's own deadline.
 func unreachable(ctx context.Context, host string, err error) *Problem {
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return &Problem{Title: "Interrupted", Code: CodeTimeout, cause: ctx.Err(), Detail: fmt.Sprintf("interrupted before %s has answered", host)}
+		return &Problem{Title: "Interrupted", Code: CodeTimeout, cause: ctx.Err(), Detail: fmt.Sprintf("interrupted while waiting for %s", host)}
 	}
 	if ctx.Err() != nil {
 		return &Problem{
 			Title: "Timeout", Code: CodeTimeout, cause: ctx.Err(),
-			Detail: fmt.Sprintf("%s did not answer before the deadline", host),
-			Hint:   "is the cluster without a leader? see: paceline cluster status",
+			Detail: fmt.Sprintf("timed out waiting for %s", host),
+			Hint:   "the cluster may have no leader; see: paceline cluster status",
 		}
 	}
 	if u, is := errors.AsType[*url.Error](err); is {
 		err = u.Err
 	}
-	hint := "is a node running there? give other nodes with --endpoint or PACELINE_ENDPOINTS"
+	hint := "check that a node is running there, or specify other nodes with --endpoint or PACELINE_ENDPOINTS"
 	var unknown x509.UnknownAuthorityError
 	if errors.Is(err, errStranger) {
-		hint = "this is another cluster, or its access was reset since the token was made: log in with a new one"
+		hint = "this is a different cluster, or its access was reset after the token was created; log in with a new token"
 	} else if errors.As(err, &unknown) {
-		hint = "log in with a token that the cluster has made, which names its certificate authority: paceline login https://" + host
+		hint = "log in with a token issued by the cluster, which identifies its CA: paceline login https://" + host
 	}
 	return &Problem{
 		Title: "Unreachable", Code: CodeUnreachable, cause: err,

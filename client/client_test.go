@@ -206,7 +206,7 @@ func TestAnswersThatAreNotOurs(t *testing.T) {
 	for _, answer := range []func(http.ResponseWriter){html, proxy} {
 		_, err := connect(t, newNode(t, answer).URL).GetGroup(t.Context(), "web")
 		var p *client.Problem
-		if !errors.As(err, &p) || !strings.Contains(p.Hint, "API of a paceline node") {
+		if !errors.As(err, &p) || !strings.Contains(p.Hint, "API of a Paceline node") {
 			t.Errorf("%v", err)
 		}
 	}

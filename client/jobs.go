@@ -81,7 +81,7 @@ const (
 func (c *Client) RunJob(ctx context.Context, keyspace string, job Job, progress func(JobProgress), opts ...Option) (*JobResult, error) {
 	body, err := json.Marshal(job)
 	if err != nil {
-		return nil, invalid("the job cannot be encoded: %v", err)
+		return nil, invalid("cannot encode the job: %v", err)
 	}
 	r := newRequest(http.MethodPost, path("keyspaces", keyspace, "jobs"), opts)
 	r.header.Set("Content-Type", "application/json")

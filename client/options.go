@@ -65,7 +65,7 @@ func WithIndex(index uint64, wait time.Duration) Option {
 }
 
 // ErrNotModified is the error of a read that has waited for a change in vain.
-var ErrNotModified = errors.New("it has not changed")
+var ErrNotModified = errors.New("not modified")
 
 // WithChange makes a read wait until the resource is another than the one that meta is of. If
 // it has not changed when wait is over, the read ends with [ErrNotModified]. Listings have no

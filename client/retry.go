@@ -46,8 +46,8 @@ func (f *failures) problem() *Problem {
 	}
 	return &Problem{
 		Title: "Unknown outcome", Code: fsm.UnknownOutcome, Status: f.told.Status, RequestID: f.told.RequestID, cause: f.told,
-		Detail: f.told.Error() + "; another attempt at this write was not answered, and may be applied",
-		Hint:   "read the state, or retry with the same Idempotency-Key, which applies it once",
+		Detail: f.told.Error() + "; another attempt at this write got no response and may still be applied",
+		Hint:   "check the current state, or retry with the same Idempotency-Key so that the write is applied only once",
 	}
 }
 

@@ -49,7 +49,7 @@ func isName(host string) bool {
 	return err != nil && host != "localhost"
 }
 
-var errStranger = errors.New("its certificate is not from the cluster that the token is for")
+var errStranger = errors.New("the server's certificate does not belong to the cluster that issued the token")
 
 // check takes a certificate that the authority has signed. For a host with a name, such as
 // a balancer's, it may also be one that everybody trusts.

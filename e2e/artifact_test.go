@@ -35,7 +35,7 @@ func TestArtifacts(t *testing.T) {
 		return err
 	})
 	says("to 3 nodes", "artifact", "upload", os.Getenv(binEnv))
-	says("the cluster has", "template", "create", "web", "--artifact", os.Getenv(binEnv), "--arg", "sample", "--check", "tcp")
+	says("is already on", "template", "create", "web", "--artifact", os.Getenv(binEnv), "--arg", "sample", "--check", "tcp")
 	digest := strings.TrimSpace(says("sha256:", "artifact", "list", "-o", "name"))
 	hex := strings.TrimPrefix(digest, "sha256:")
 	says("is not an executable in", "template", "update", "web", "--command", "typo")
@@ -75,7 +75,7 @@ func TestArtifacts(t *testing.T) {
 	says("job", "template", "get", "shop-a")
 
 	must(t, os.WriteFile(script+"2", []byte("#!/bin/sh\n"), 0o700))
-	says("it has: job, job2", "deploy", "several", filepath.Dir(script))
+	says("choose one of: job, job2", "deploy", "several", filepath.Dir(script))
 	eventually(t, settleDeadline, "the upload in the audit trail", func() error {
 		if out, _ := paceline(t.Context(), "audit", "list", "--actor", "ci", "-o", "json", "-e", f.nodes[0].api()); !strings.Contains(out, "PutArtifact") {
 			return errors.New(out)

@@ -120,7 +120,7 @@ echo "--- log"; cat log`)
 	if log != "" {
 		t.Errorf("a quiet cluster logs:\n%s", log)
 	}
-	if !strings.Contains(out, "holds a cluster of 3 nodes") {
+	if !strings.Contains(out, "contains a cluster of 3 nodes") {
 		t.Errorf("--nodes 1 with the data of three nodes is not explained:\n%s", out)
 	}
 	if strings.Contains(out, "cannot listen") {
@@ -138,7 +138,7 @@ func TestUnknownVariable(t *testing.T) {
 	cmd.Env = append(environment(), "PACELINE_DATADIR=data", "PACELINE_INSTANCE=i1")
 	b, _ := cmd.CombinedOutput() // it fails, for want of an address
 	out := string(b)
-	if !strings.Contains(out, "PACELINE_DATADIR is not a setting") || !strings.Contains(out, "did you mean PACELINE_DATA_DIR?") {
+	if !strings.Contains(out, "unknown environment variable PACELINE_DATADIR") || !strings.Contains(out, "did you mean PACELINE_DATA_DIR?") {
 		t.Errorf("a misspelt setting is not reported:\n%s", out)
 	}
 	if strings.Contains(out, "PACELINE_INSTANCE") {

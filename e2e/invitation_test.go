@@ -123,7 +123,7 @@ func fromElsewhere(t *testing.T, f *fleet) {
 	if out, err := laptop("", "status", "-e", node); err == nil {
 		t.Errorf("a stranger sees the cluster: %s", out)
 	}
-	if out, err := laptop("pl_anna_"+strings.Repeat("A", 43)+"_"+strings.Repeat("A", 22), "login", node); err == nil || !strings.Contains(out, "not from the cluster that the token is for") {
+	if out, err := laptop("pl_anna_"+strings.Repeat("A", 43)+"_"+strings.Repeat("A", 22), "login", node); err == nil || !strings.Contains(out, "does not belong to the cluster that issued the token") {
 		t.Errorf("a token of another cluster is sent to this one: %v %s", err, out)
 	}
 	if out, err := laptop(token.Token+"\n", "login", node); err != nil {

@@ -106,7 +106,7 @@ func (f *fleet) copied(keyspace string) {
 	file, count := filepath.Join(f.t.TempDir(), "lines"), strings.Count(lines, "\n")-2 // the first and the last say what it is
 	must(f.t, os.WriteFile(file, []byte(lines), 0o600))
 	run("keyspace", "create", "copy", "--shards", "16")
-	for _, want := range []string{fmt.Sprintf("%d keys were written to copy, 0 existed", count), fmt.Sprintf("0 keys were written to copy, %d existed", count)} {
+	for _, want := range []string{fmt.Sprintf("wrote %d keys to copy (0 already existed", count), fmt.Sprintf("wrote 0 keys to copy (%d already existed", count)} {
 		if out := run("kv", "import", "copy", "--file", file); !strings.HasPrefix(out, want) {
 			f.t.Errorf("the import says %q, want %q", out, want)
 		}

@@ -135,7 +135,7 @@ func TestRolloutIsJudged(t *testing.T) {
 	for kind, flags := range map[string][]string{"exits": {"--arg", "wrong"}, "is never healthy": {"--check-port", "1", "--check-grace", "500ms"}} {
 		for range runs {
 			v, out, code := f.underLoad(append([]string{"deploy", "web"}, flags...)...)
-			if code != 1 || v.fewest < size || !strings.Contains(out, "rolled back to v1, which served all the time") {
+			if code != 1 || v.fewest < size || !strings.Contains(out, "rolled back to v1, which kept serving throughout") {
 				t.Fatalf("a version that %s: exit code %d, and at times %d healthy:\n%s", kind, code, v.fewest, out)
 			}
 			for id := range v.answered {
@@ -153,7 +153,7 @@ func TestRolloutIsJudged(t *testing.T) {
 	must(t, os.RemoveAll(dir))
 	must(t, os.WriteFile(dir, nil, 0o600))
 	for run := range runs {
-		if out := f.cli("deploy", "web", "--label", fmt.Sprint("run=", run)); !strings.Contains(out, "a launch on n4 failed") {
+		if out := f.cli("deploy", "web", "--label", fmt.Sprint("run=", run)); !strings.Contains(out, "launch failed on n4") {
 			t.Fatalf("the broken node was not tried:\n%s", out)
 		}
 	}
@@ -165,7 +165,7 @@ func TestRolloutIsJudged(t *testing.T) {
 func TestDeploymentsGuide(t *testing.T) {
 	t.Parallel()
 	out := runGuide(t, "../docs/rollouts.md", "")
-	for _, part := range []string{"3 of 3 healthy", "3 of 3 replaced", "runs already", "no such key db_url", "rolled back to v2", "web v2 → v1", "is paused",
+	for _, part := range []string{"3 of 3 healthy", "3 of 3 replaced", "is already running", "no such key db_url", "rolled back to v2", "web v2 → v1", "is paused",
 		"migrate up: schema 1", "run 2 (migrate up) failed", "SCHEMA: is not set", "migrate status: schema 1", "timed out after 300ms"} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%q is missing in\n%s", part, out)
@@ -186,7 +186,7 @@ up; until_ok paceline deploy shop shop --command migrate --run-first migrate --d
 paceline node drain n1 --wait=2s || true
 kill $!; wait
 up; until_ok ended; paceline runs list shop`)
-	for _, part := range []string{"run 1 (migrate) of group shop still lives on node n1", " unknown "} {
+	for _, part := range []string{"run 1 (migrate) of group shop is still active on node n1", " unknown "} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%q is missing in\n%s", part, out)
 		}

@@ -202,7 +202,7 @@ func TestUICommand(t *testing.T) {
 	drive(t, first, signOut)
 	second := browser(t)
 	must(t, chromedp.Do(second, chromedp.Navigate(link), chromedp.WaitReady(".login input")))
-	if got := eval[string](t, second, `document.querySelector('.login [role=alert]').textContent`); !strings.Contains(got, "used already") {
+	if got := eval[string](t, second, `document.querySelector('.login [role=alert]').textContent`); !strings.Contains(got, "already used") {
 		t.Errorf("the link is good twice, or the page says %q", got)
 	}
 }

@@ -22,6 +22,23 @@ import (
 // safe as well.
 const stopTimeout = 20 * time.Second
 
+// agentFlagGroups are the headings of the agent's help.
+var agentFlagGroups = []cli.FlagGroup{
+	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir"}},
+	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "profile", "raft-log-store"}},
+	{Title: "Network", Flags: []string{
+		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
+	}},
+	{Title: "Security", Flags: []string{"cluster-key-file", "token-file", "api-cert", "api-key", "open-api", "allow-host", "insecure"}},
+	{Title: "Instance", Flags: []string{"cpu", "memory", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-address", "instance-ports"}},
+	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
+	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
+	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log"}},
+	{Title: "Service Discovery", Flags: []string{"dns-addr", "dns-domain", "dns-ttl", "xds-addr"}},
+	{Title: "Autoscaling", Flags: []string{"evaluation-interval", "prometheus-url", "prometheus-auth-file", "prometheus-ca-file"}},
+	{Title: "Logging and Debugging", Flags: []string{"log-level", "log-format", "debug-addr"}},
+}
+
 func agentCommand(version string, added []*config.AddedServer) *cobra.Command {
 	cfg := config.Config{Version: version, Added: added}
 	var file string
@@ -30,16 +47,16 @@ func agentCommand(version string, added []*config.AddedServer) *cobra.Command {
 		Short: "Run a node",
 		Long: `Run a node of the cluster until SIGTERM or SIGINT.
 
-Every node of a cluster gets the same --bootstrap-expect and --join; there is
-no special first one. Stopping is not leaving: a node that stops hands
-leadership over, leaves its instances running, and finds them again when it
-comes back. "paceline node leave" removes it for good.
+Start every founding node with the same --bootstrap-expect and --join; no node
+is special. Stopping a node does not remove it from the cluster: it transfers
+leadership, leaves its instances running, and adopts them again when it
+restarts. To remove a node permanently, use "paceline node leave".
 
-Each flag can also be set by an environment variable (--data-dir is
-PACELINE_DATA_DIR) or by a key of the same name in the YAML file of --config.
-The command line wins over the environment, the environment over the file.
-SIGHUP reads the token file again.`,
-		Example: `  # three nodes on one machine; the API of the first is where the command line looks
+Every flag can also be set with an environment variable (--data-dir becomes
+PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
+Flags override the environment, which overrides the file.
+SIGHUP reloads the token file.`,
+		Example: `  # three nodes on one machine; the CLI connects to the first by default
   for i in 7700 7800 7900; do
     paceline agent --name n$i --data-dir data/n$i --port-base $i \
       --bootstrap-expect 3 --join 127.0.0.1:7702,127.0.0.1:7802,127.0.0.1:7902 &
@@ -56,14 +73,15 @@ SIGHUP reads the token file again.`,
 	}
 	cfg.Flags(cmd.Flags())
 	if len(added) == 0 { // "off" is taken, so that one configuration fits both binaries
-		cmd.Flags().Func("xds-addr", "address of the xDS server for gRPC clients; only the binary paceline-xds has one", func(addr string) error {
+		cmd.Flags().Func("xds-addr", "address of the xDS server for gRPC clients; requires the paceline-xds binary", func(addr string) error {
 			if addr == "off" {
 				return nil
 			}
-			return errors.New("this binary has no xDS server; run paceline-xds, which `make build-xds` builds")
+			return errors.New("this binary has no xDS server; build paceline-xds with `make build-xds` and run that instead")
 		})
 	}
-	cmd.Flags().StringVar(&file, "config", "", "YAML file with the same keys as the flags")
+	cmd.Flags().StringVar(&file, "config", "", "YAML configuration file; its keys are the flag names")
+	cli.GroupFlags(cmd, agentFlagGroups)
 	return cmd
 }
 
@@ -98,7 +116,7 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 		select {
 		case <-hup:
 			if err := n.Reload(); err != nil {
-				fmt.Fprintln(os.Stderr, "paceline: the tokens were not read again, the old ones stay:", err)
+				fmt.Fprintln(os.Stderr, "paceline: cannot reload the token file, keeping the previous tokens:", err)
 			}
 		case err := <-n.Failed():
 			if !errors.Is(err, node.ErrRestart) {

@@ -12,7 +12,7 @@ import (
 // A binary without xDS names the one that has it. "off" is no mistake: the next
 // flag is.
 func TestWithoutXDS(t *testing.T) {
-	for addr, want := range map[string]string{"on": "run paceline-xds", "off": "--bootstrap-expect"} {
+	for addr, want := range map[string]string{"on": "build paceline-xds", "off": "--bootstrap-expect"} {
 		root := app.NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
 		root.SetArgs([]string{"agent", "--xds-addr", addr, "--bootstrap-expect", "none"})
 		if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) {

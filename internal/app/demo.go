@@ -20,14 +20,13 @@ func demoCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run and time a scripted failover",
-		Long: `Start three nodes as three processes on free loopback ports, declare a group of
-the sample application, drive real load at it, kill the leader with SIGKILL, and
-show the next leader carry on. Everything printed was measured. The demo ends by
-itself within 90 seconds, leaves nothing running, and fails if anything of what
-it tells did not happen.
+		Long: `Start three node processes on free loopback ports, deploy the sample application,
+send it real traffic, kill the leader with SIGKILL, and watch a new leader take
+over. Every figure is measured. The demo finishes within 90 seconds, leaves
+nothing running, and fails if any step does not go as described.
 
-With --ui the story is told in the browser, beside the live cluster. It waits
-for you to kill the leader, and keeps the cluster until you end it.`,
+With --ui the demo runs in the browser, next to a live view of the cluster. It
+waits for you to kill the leader, and keeps the cluster running until you stop it.`,
 		Example: "  paceline demo\n  paceline demo --ui\n  paceline demo shards\n  paceline demo locks",
 		Args:    cli.NoArgs,
 	}
@@ -42,34 +41,33 @@ for you to kill the leader, and keeps the cluster until you end it.`,
 	})
 	shards := &cobra.Command{
 		Use:   "shards",
-		Short: "Add and kill nodes under 100,000 keys, and verify each key",
-		Long: `Start three nodes as three processes on free loopback ports, write 100,000 keys,
-add a fourth node, kill another one, and read every key, while clients read and
-write. Everything printed was measured. The demo takes about a minute, leaves
-nothing running, and fails if a key is lost or old.`,
+		Short: "Add and kill nodes that hold 100,000 keys, then verify every key",
+		Long: `Start three node processes on free loopback ports and write 100,000 keys. While
+clients keep reading and writing, add a fourth node and kill another, then read
+back every key. Every figure is measured. The demo takes about a minute, leaves
+nothing running, and fails if any key is lost or stale.`,
 		Example: "  paceline demo shards",
 		Args:    cli.NoArgs,
 		RunE:    playDemo(&o, demo.RunShards),
 	}
 	locks := &cobra.Command{
 		Use:   "locks",
-		Short: "Kill the machine that has a lock: one owner here, two with Redis",
-		Long: `Start three nodes as three processes on free loopback ports, take a lock through
-the port for clients of Redis, and kill the node that has it. The lock keeps its
-owner, its time to live and its fencing number. If redis-server and
-redis-sentinel are installed, the same follows with Redis, a replica and
-Sentinel, where two clients end up with one lock. The demo takes about 15
-seconds, leaves nothing running, and fails if anything of what it tells did not
-happen.`,
+		Short: "Kill the node that stores a lock, and compare the result with Redis",
+		Long: `Start three node processes on free loopback ports, acquire a lock through the
+Redis port, and kill the node that stores it. The lock keeps its owner, TTL and
+fencing token. If redis-server and redis-sentinel are installed, the demo repeats
+this with Redis, a replica and Sentinel, where two clients end up holding the
+same lock. The demo takes about 15 seconds, leaves nothing running, and fails if
+any step does not go as described.`,
 		Example: "  paceline demo locks",
 		Args:    cli.NoArgs,
 		RunE:    playDemo(&o, demo.RunLocks),
 	}
-	cmd.Flags().StringVar(&o.Page, "page", "", "file for the page of the backtest (default: a new one in the temporary directory)")
-	cmd.Flags().BoolVar(&ui, "ui", false, "tell the story in the browser, with a button that kills the leader")
-	cmd.Flags().BoolVar(&noOpen, "no-open", false, "like --ui, but only print the link")
+	cmd.Flags().StringVar(&o.Page, "page", "", "file to write the backtest report to (default: a temporary file)")
+	cmd.Flags().BoolVar(&ui, "ui", false, "run the demo in the browser, with a button to kill the leader")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "like --ui, but print the link instead of opening a browser")
 	cmd.AddCommand(shards, locks)
-	cmd.PersistentFlags().StringVar(&o.Dir, "dir", "", "directory for the nodes' data and logs, kept afterwards (default: a temporary one)")
+	cmd.PersistentFlags().StringVar(&o.Dir, "dir", "", "directory for the nodes' data and logs, kept after the demo (default: a temporary directory)")
 	return cmd
 }
 

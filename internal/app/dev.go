@@ -44,14 +44,14 @@ func devCommand(version string) *cobra.Command {
 	o := devOptions{version: version}
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole local cluster in this process",
-		Long: `Run a whole cluster in this process, to play with: the APIs and the web UI are at
-127.0.0.1:7700, 7710, 7720 and so on, the proxies at 7780, 7781, 7782, DNS at 7753. Ctrl-C ends it with all its instances.
-Without --data-dir everything is forgotten at the end. A second cluster on the same machine needs another --port-base,
-100 above the first one's.
+		Short: "Run a local development cluster in one process",
+		Long: `Run a complete cluster in one process, for development and experiments. The API and web UI listen on
+127.0.0.1:7700, 7710, 7720 and so on, the proxies on 7780, 7781, 7782, and DNS on 7753. Ctrl-C stops the cluster
+and all its instances. Without --data-dir, all data is discarded on exit. To run a second cluster on the same
+machine, use a --port-base that is 100 higher.
 
-The nodes run with --open-api: every program of this machine may command them without a token.
-They share one process, so none can be killed alone. To see a node die, run "paceline demo --ui".`,
+The nodes run with --open-api, so any program on this machine can control them without a token.
+They share one process and cannot be killed individually. To see a node fail, run "paceline demo --ui".`,
 		Example: `  paceline dev
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
@@ -68,10 +68,10 @@ They share one process, so none can be killed alone. To see a node die, run "pac
 	}
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	cmd.Flags().IntVar(&o.base, "port-base", config.DefaultPortBase, "first of the 100 ports that the cluster uses")
-	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to keep the data in (default: a temporary one)")
-	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run; repeatable")
-	cmd.Flags().BoolVar(&o.docker, "docker", false, "run containers of any image in this machine's Docker engine; unless you are root, the nodes then start no processes")
-	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' logs, not only their warnings")
+	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to store the data in (default: a temporary directory)")
+	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run (repeatable)")
+	cmd.Flags().BoolVar(&o.docker, "docker", false, "allow any container image on the local Docker engine; unless you are root, this disables the process driver")
+	cmd.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "show the nodes' info logs as well as warnings")
 	return cmd
 }
 
@@ -89,8 +89,8 @@ func (o *devOptions) check(chosen bool) error {
 	case o.nodes < 1 || o.nodes > maxDevNodes:
 		return fsm.Errorf(fsm.Invalid, "number of nodes", "", "--nodes must be between 1 and %d", maxDevNodes)
 	case o.nodes < len(kept):
-		return fsm.Errorf(fsm.Conflict, "data directory", o.dataDir, "holds a cluster of %d nodes, which cannot run with --nodes %d", len(kept), o.nodes).
-			WithHint("leave --nodes out, or choose another --data-dir")
+		return fsm.Errorf(fsm.Conflict, "data directory", o.dataDir, "contains a cluster of %d nodes, which cannot run with --nodes %d", len(kept), o.nodes).
+			WithHint("omit --nodes, or use a different --data-dir")
 	}
 	return nil
 }
@@ -113,12 +113,12 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%d nodes, %s leads, ready after %s\n\n", o.nodes, leader, time.Since(began).Round(time.Millisecond))
+	fmt.Fprintf(out, "cluster ready in %s (nodes: %d, leader: %s)\n\n", time.Since(began).Round(time.Millisecond), o.nodes, leader)
 	fmt.Fprint(out, devHints(nodes[0].API(), nodes[0].Traffic()))
 	if err := keepDev(ctx, nodes); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "\nending the cluster and its instances …")
+	fmt.Fprintln(out, "\nstopping the cluster and its instances …")
 	return nil
 }
 
@@ -227,25 +227,25 @@ func awaitLeader(ctx context.Context, nodes []*node.Node) (string, error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return "", fmt.Errorf("no leader within %s; see the log above", devReady)
+			return "", fmt.Errorf("no leader was elected within %s; see the log above", devReady)
 		}
 	}
 }
 
 func devHints(api, traffic string) string {
 	lines := []string{
-		"open http://" + api + "/ui/ in a browser to see it all",
+		"open http://" + api + "/ui/ in a browser for the web UI",
 		"",
-		"try, in another terminal:",
+		"try this in another terminal:",
 		"  paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz",
 		"  paceline group create web --template web --min 2 --max 6 --route --wait",
 		"  paceline group status web",
-		"  curl http://" + traffic + "/whoami   # through a proxy, to any of them",
+		"  curl http://" + traffic + "/whoami   # load balanced across the instances",
 		"  paceline top",
 		"  paceline policy create web busy --metric cpu --operator '>' --threshold 60 --direction up --adjustment 1",
 		"  paceline events -f",
 		"",
-		"the API is at http://" + api + " and on every other node; Ctrl-C ends it all",
+		"the API is at http://" + api + " and on every other node; press Ctrl-C to stop",
 		"",
 	}
 	if "http://"+api != client.DefaultEndpoint || cli.LoggedIn(os.Getenv) {

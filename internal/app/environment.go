@@ -32,7 +32,7 @@ func unknownVariables(f *pflag.FlagSet, environ []string) (problems []string) {
 		if !strings.HasPrefix(name, config.EnvName("")) || slices.Contains(known, name) || slices.Contains(otherVariables, name) {
 			continue
 		}
-		problem := fmt.Sprintf("the environment variable %s is not a setting and has no effect", name)
+		problem := fmt.Sprintf("ignoring unknown environment variable %s", name)
 		if near := settings.SuggestionsFor(name); len(near) > 0 {
 			problem += "; did you mean " + strings.Join(near, " or ") + "?"
 		}

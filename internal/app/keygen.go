@@ -13,14 +13,14 @@ func keygenCommand() *cobra.Command {
 	var ifMissing bool
 	cmd := &cobra.Command{
 		Use:   "keygen FILE",
-		Short: "Make the key that closes a cluster to strangers",
-		Long: `Write a new cluster key to FILE, which only you can read.
+		Short: "Generate a key that secures traffic between nodes",
+		Long: `Write a new cluster key to FILE, readable only by you.
 
-All nodes of a cluster need the same key: copy the file to every machine, and start each node with --cluster-key-file
-FILE. Nodes then encrypt what they say to each other, and speak to nobody else. Whoever has the key can join the cluster
-and command it.
+All nodes in a cluster need the same key: copy the file to every machine and start each node with
+--cluster-key-file FILE. Nodes then encrypt their traffic to each other and reject unauthenticated peers.
+Anyone who has the key can join and control the cluster.
 
-Nodes that all run on this machine need no key file: they share one that the first of them makes.`,
+Nodes that all run on one machine do not need a key file: they share a key that the first node generates.`,
 		Example: `  paceline keygen cluster.key
   paceline keygen --if-missing /etc/paceline/cluster.key`,
 		Args: cobra.ExactArgs(1),
@@ -30,10 +30,10 @@ Nodes that all run on this machine need no key file: they share one that the fir
 			case err != nil:
 				return err
 			case made:
-				fmt.Fprintf(cmd.OutOrStdout(), "%s made; start each node with --cluster-key-file %s\n", args[0], args[0])
+				fmt.Fprintf(cmd.OutOrStdout(), "created %s; start each node with --cluster-key-file %s\n", args[0], args[0])
 			case !ifMissing:
-				return fsm.Errorf(fsm.Conflict, "file", args[0], "exists").
-					WithHint("a running cluster may need this key; choose another name, or keep the file with --if-missing")
+				return fsm.Errorf(fsm.Conflict, "file", args[0], "already exists").
+					WithHint("a running cluster may depend on this key; use a different file name, or pass --if-missing to keep it")
 			}
 			return nil
 		},

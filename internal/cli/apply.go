@@ -43,7 +43,7 @@ func itemOf(source string, d document) (item, error) {
 		}
 	}
 	if i.kind == "" {
-		return i, &usageError{text: source + " does not say what it describes", hint: "begin it with kind: template, group, policy or keyspace"}
+		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy or keyspace"}
 	}
 	delete(d, "kind")
 	if i.kind == "template" {
@@ -56,7 +56,7 @@ func itemOf(source string, d document) (item, error) {
 	for _, field := range needs {
 		name, _ := d[field].(string)
 		if name == "" {
-			return i, usagef("%s is a %s without a %s", source, i.kind, field)
+			return i, usagef("%s: the %s has no %s", source, i.kind, field)
 		}
 		i.names = append(i.names, name)
 	}
@@ -83,14 +83,14 @@ func (a *app) items(paths []string) ([]item, error) {
 					return nil, err
 				}
 				if at := slices.IndexFunc(list, func(x item) bool { return x.String() == i.String() }); at >= 0 {
-					return nil, usagef("%s describes %s, which %s describes already", i.source, i, list[at].source)
+					return nil, usagef("%s: %s is already defined in %s", i.source, i, list[at].source)
 				}
 				list = append(list, i)
 			}
 		}
 	}
 	if len(list) == 0 {
-		return nil, usagef("%s describes nothing", strings.Join(paths, ", "))
+		return nil, usagef("no resources found in %s", strings.Join(paths, ", "))
 	}
 	rank := func(i item) int {
 		return slices.IndexFunc(kinds, func(k struct{ name, field string }) bool { return k.name == i.kind })
@@ -113,7 +113,7 @@ func (a *app) filesOf(path string) (files []string, err error) {
 		case slices.Contains([]string{".json", ".yaml", ".yml"}, filepath.Ext(file)):
 			files = append(files, file)
 		case e.IsDir() && !strings.HasPrefix(e.Name(), "."):
-			_, _ = fmt.Fprintf(a.Err, "note: directory %s is read only with an -f of its own\n", file)
+			_, _ = fmt.Fprintf(a.Err, "note: skipping subdirectory %s; pass it with its own -f to include it\n", file)
 		}
 	}
 	return files, nil
@@ -139,15 +139,15 @@ func applyCommand(a *app) *cobra.Command {
 	var hash string
 	var wait *time.Duration
 	var cmd *cobra.Command
-	cmd = a.verb("apply -f FILE", "Create or change all that files describe",
+	cmd = a.verb("apply -f FILE", "Create or update resources from files",
 		"paceline apply -f web.yaml\npaceline apply -f fleet/ --wait=10m\npaceline apply -f fleet/ --prune=policy/web/night\n"+
 			"paceline template get web -o yaml | sed s/v1/v2/ | paceline apply -f -", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if strings.Trim(hash, "0123456789abcdef") != "" {
-				return usagef("--plan %q is not a hash; give it the hash from the last line of a plan", hash)
+				return usagef("--plan %q is not a hash; use the hash from the last line of `paceline plan`", hash)
 			}
 			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
-				return usagef("--plan is empty; give it the hash from the last line of a plan")
+				return usagef("--plan is empty; use the hash from the last line of `paceline plan`")
 			}
 			req, err := f.request(a)
 			if err != nil {
@@ -156,12 +156,13 @@ func applyCommand(a *app) *cobra.Command {
 			req.Plan = hash
 			return a.apply(ctx, c, req, *wait)
 		})
-	cmd.Long = `Create or change all that files describe, in one step: everything or nothing.
+	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
-A file has one or more YAML documents, or one of JSON. Each says its kind (template, group,
-policy or keyspace), its name, a policy also its group, and the fields of the API. A field that
-is left out gets its default; a group's desired size and a policy's evaluationPeriods stay as
-they are. Nothing is deleted without --prune, which needs --plan or names. Such a file is:
+A file contains one or more YAML documents, or one JSON document. Each document has a kind
+(template, group, policy or keyspace), a name and the resource's API fields; a policy also names
+its group. Omitted fields are reset to their defaults, except a group's desired size and a
+policy's evaluationPeriods, which keep their current values. Nothing is deleted without --prune,
+which requires either --plan or a list of names. For example:
 
   kind: template
   name: web
@@ -174,7 +175,7 @@ they are. Nothing is deleted without --prune, which needs --plan or names. Such 
   minSize: 2
   maxSize: 5`
 	f.add(cmd)
-	cmd.Flags().StringVar(&hash, "plan", "", "make only the changes of the plan with this `hash`; exit code 5 if they would be others")
+	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
 	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
 	cmd.Flags().Lookup("wait").NoOptDefVal = waitToEnd
 	return cmd
@@ -191,7 +192,7 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 		if err := a.showPlan(plan); err != nil {
 			return err
 		}
-		return &usageError{text: "nothing was changed: " + why, hint: "if this plan is right, add --plan " + plan.Hash}
+		return &usageError{text: "nothing was changed: " + why, hint: "to apply this plan, add --plan " + plan.Hash}
 	}
 	if req.Plan = plan.Hash; plan.Hash != "" {
 		done, err := c.Apply(ctx, req, client.Capture(&meta))
@@ -224,9 +225,9 @@ func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 	for _, i := range plan.Items {
 		switch {
 		case prunesAll && i.Result == fsm.PlanDeleted:
-			return "--prune deletes only what was shown or named"
+			return "--prune requires a reviewed plan or a list of names"
 		case i.Retries:
-			return "group " + i.Name + " would get a version that was taken back; correct its template, or pin the group with version"
+			return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
 		}
 	}
 	return ""

@@ -42,22 +42,22 @@ func fileSize(bytes int64) string {
 }
 
 func artifactCommand(a *app) *cobra.Command {
-	upload := a.verb("upload PATH", "Upload an executable, a directory, a tar or a tar.gz",
+	upload := a.verb("upload PATH", "Upload an executable, a directory, or a tar or tar.gz archive",
 		"paceline artifact upload ./build/web\npaceline artifact upload ./dist -o name", exactly(1),
 		showing(a, artifactView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Artifact, error) {
 			up, err := a.uploadArtifact(ctx, c, args[0])
 			return up.Artifact, err
 		}))
-	list := listAll(a, "list", "List the artifacts", "paceline artifact list",
+	list := listAll(a, "list", "List artifacts", "paceline artifact list",
 		artifactView(a), (*client.Client).ListArtifacts)
-	remove := a.verb("delete DIGEST", "Remove an artifact that no template version names", "paceline artifact delete sha256:3f1c…", exactly(1),
+	remove := a.verb("delete DIGEST", "Delete an artifact that no template version uses", "paceline artifact delete sha256:3f1c…", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteArtifact(ctx, args[0]); err != nil {
 				return err
 			}
-			return a.said("artifact %s was removed; the nodes delete its files within about two hours", fsm.ShortDigest(args[0]))
+			return a.said("artifact %s deleted; nodes will remove its files within about two hours", fsm.ShortDigest(args[0]))
 		})
-	return noun("artifact", "Uploaded programs", upload, list, remove)
+	return noun("artifact", "Manage uploaded programs", upload, list, remove)
 }
 
 // uploaded is an artifact that the cluster has. Its Image is set for an archive of `docker save`.
@@ -80,7 +80,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	if bad, is := errors.AsType[*fsm.Error](err); is {
 		return up, &usageError{text: path + " " + bad.Message, hint: bad.Hint}
 	} else if err != nil {
-		return up, usagef("%s cannot be packed: %v", path, err)
+		return up, usagef("cannot archive %s: %v", path, err)
 	}
 	size, err := packed.Seek(0, io.SeekCurrent)
 	if err != nil {
@@ -89,7 +89,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	if abs, err := filepath.Abs(path); err == nil {
 		path = abs // "." has a name, too
 	}
-	name, line := filepath.Base(path), "the cluster has %s, %s, %s, on %s\n"
+	name, line := filepath.Base(path), "%s (%s, %s) is already on %s\n"
 	if up.Artifact, err = c.KeepArtifact(ctx, digest); client.CodeOf(err) == fsm.NotFound {
 		content := &uploadProgress{file: packed, out: io.Discard, name: clean(name), size: size}
 		if terminal(a.Err) {
@@ -97,7 +97,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 		}
 		up.Artifact, err = c.PutArtifact(ctx, digest, name, content, size)
 		_, _ = io.WriteString(content.out, eraseLine)
-		line = "uploaded %s, %s, %s, to %s\n"
+		line = "uploaded %s (%s, %s) to %s\n"
 	}
 	if err != nil {
 		return up, err

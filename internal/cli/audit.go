@@ -35,7 +35,7 @@ func auditView(a *app) view[fsm.AuditRecord] {
 func auditedAct(r *fsm.AuditRecord) string {
 	switch act := r.Route; {
 	case r.More > 0:
-		return fmt.Sprintf("%d more requests were refused", r.More)
+		return amount(r.More, "more request") + " refused"
 	case act == "":
 		return r.Command
 	case r.Refused != "":
@@ -64,13 +64,13 @@ func auditedRows(r *fsm.AuditRecord) string {
 }
 
 func auditCommand(a *app) *cobra.Command {
-	return noun("audit", "Who has changed what", auditList(a), auditVerify(a))
+	return noun("audit", "Inspect the audit log", auditList(a), auditVerify(a))
 }
 
 func auditList(a *app) *cobra.Command {
 	var q client.AuditQuery
 	var since, until string
-	cmd := a.verb("list [NAME]", "Show who has changed what, newest first; NAME is that of a group, template, node or other thing",
+	cmd := a.verb("list [NAME]", "List audit records, newest first; NAME filters by group, template, node or other resource",
 		"paceline audit list --since 1h --actor ci\npaceline audit list web\npaceline audit list --refused --since 7d", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) (err error) {
 			q.Name = strings.Join(args, "")
@@ -85,17 +85,17 @@ func auditList(a *app) *cobra.Command {
 				return err
 			}
 			if len(list.Missing) > 0 && a.human() {
-				_, _ = fmt.Fprintf(a.Err, "%s did not answer; sign-ins and refused requests there are not shown\n", strings.Join(list.Missing, ", "))
+				_, _ = fmt.Fprintf(a.Err, "no response from %s; sign-ins and refused requests recorded there are not shown\n", strings.Join(list.Missing, ", "))
 			}
 			return showList(a, a.Out, auditView(a), list.Items, "")
 		})
 	f := cmd.Flags()
-	f.StringVar(&since, "since", "", "only what came after this time, such as 1h, 7d or 2026-05-01")
-	f.StringVar(&until, "until", "", "only what came before this time")
-	f.StringVar(&q.Actor, "actor", "", "only what this token did, or this part of the cluster")
-	f.StringVar(&q.Via, "via", "", "only what came through this node")
-	f.BoolVar(&q.Refused, "refused", false, "only what was refused")
-	f.IntVar(&q.Limit, "limit", 0, "maximum number of records; 100 by default")
+	f.StringVar(&since, "since", "", "only show records after this time, such as 1h, 7d or 2026-05-01")
+	f.StringVar(&until, "until", "", "only show records before this time")
+	f.StringVar(&q.Actor, "actor", "", "only show records of this token or cluster component")
+	f.StringVar(&q.Via, "via", "", "only show requests received by this node")
+	f.BoolVar(&q.Refused, "refused", false, "only show refused requests")
+	f.IntVar(&q.Limit, "limit", 0, "maximum number of records (default 100)")
 	return cmd
 }
 
@@ -111,15 +111,15 @@ func (a *app) ago(flag, text string) (time.Time, error) {
 	}
 	span, err := days(text)
 	if err != nil || span < 0 {
-		return time.Time{}, usagef("--%s %q is neither a span, such as 1h or 7d, nor a time, such as 2026-05-01 or 2026-05-01T12:00:00Z", flag, text)
+		return time.Time{}, usagef("--%s must be a duration (1h, 7d) or a time (2026-05-01, 2026-05-01T12:00:00Z), not %q", flag, text)
 	}
 	return a.Now().Add(-span), nil
 }
 
-var errTrailsDiffer = errors.New("the audit trails are not the same: somebody, or a fault, has changed a file")
+var errTrailsDiffer = errors.New("the audit logs differ between nodes: a file was modified or corrupted")
 
 func auditVerify(a *app) *cobra.Command {
-	return a.verb("verify", "Compare the audit trails of all nodes, and name the lines that differ", "paceline audit verify", exactly(0),
+	return a.verb("verify", "Compare the audit logs of all nodes and report differences", "paceline audit verify", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			report, err := c.VerifyAudit(ctx)
 			if err != nil {
@@ -142,15 +142,15 @@ func showReport(w io.Writer, r *client.AuditReport) {
 	for _, n := range r.Nodes {
 		note := ""
 		if n.Lacks > 0 {
-			note = fmt.Sprintf("; lacks %d indexes, which it is fetching", n.Lacks)
+			note = fmt.Sprintf("; still fetching missing indexes (%d left)", n.Lacks)
 		}
-		say("%s has %d records from index %d on%s", n.Node, n.Records, n.Begin, note)
+		say("%s: %s since index %d%s", n.Node, amount(n.Records, "record"), n.Begin, note)
 		for _, d := range n.Damaged {
 			say("  %s", d)
 		}
 	}
 	if len(r.Missing) > 0 {
-		say("%s did not answer", strings.Join(r.Missing, ", "))
+		say("no response from %s", strings.Join(r.Missing, ", "))
 	}
 	for _, d := range r.Differences {
 		say("index %d differs", d.Index)
@@ -159,11 +159,11 @@ func showReport(w io.Writer, r *client.AuditReport) {
 		}
 	}
 	if !r.OK() {
-		say("keep copies of the files in the folder audit of these nodes before you restart one: it writes the newest lines again")
+		say("back up the audit directory of these nodes before restarting them: a restart rewrites the newest records")
 	}
 	if r.OK() && len(r.Nodes) > 1 {
-		say("the same on %d nodes up to index %d", len(r.Nodes), r.To)
+		say("audit logs match on %d nodes up to index %d", len(r.Nodes), r.To)
 	} else if r.OK() {
-		say("there is no other node to compare with")
+		say("no other node to compare with")
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 func groupWhy(a *app) *cobra.Command {
 	var again *bool
-	cmd := a.verb("why NAME", "Why a group has its size, and what would change it", "paceline group why web\npaceline group why web --watch", exactly(1),
+	cmd := a.verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return watch(ctx, a, *again, readerOf(c.Why, args[0]), a.showWhy)
 		})
@@ -51,14 +51,14 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
 
 // scalingFields are the flags that say how a group is scaled.
 func scalingFields(cmd *cobra.Command, f *fields) {
-	cmd.Flags().String("scale-on", "", "METRIC=TARGET, such as requests=100, what one instance carries: sets the default policies")
-	f.number(cmd, "max-hourly-cost", "scaling.maxHourlyCost", "policies choose no size that costs more, by the template's price; 0 for no limit")
+	cmd.Flags().String("scale-on", "", "create the default scaling policies for `METRIC=TARGET`, such as requests=100; TARGET is the capacity per instance")
+	f.number(cmd, "max-hourly-cost", "scaling.maxHourlyCost", "hourly cost limit for scaling policies, based on the template's price; 0 for no limit")
 	for _, way := range []string{"grow", "shrink"} {
 		path, rate := "scaling."+way+".", way+"-rate"
-		f.span(cmd, way+"-window", path+"window", way+" only when that has been needed for so long")
-		f.span(cmd, way+"-cooldown", path+"cooldown", "pause after a change before the group may "+way)
-		f.percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the point by so much, such as 10%")
-		cmd.Flags().String(rate, "", way+" by at most so many instances a minute, such as 4 or 25%; 0 for no limit")
+		f.span(cmd, way+"-window", path+"window", way+" only after it has been needed for this long")
+		f.span(cmd, way+"-cooldown", path+"cooldown", "minimum time after a size change before the group may "+way)
+		f.percent(cmd, way+"-tolerance", path+"tolerance", way+" only when the load is past the threshold by this margin, such as 10%")
+		cmd.Flags().String(rate, "", way+" by at most this many instances per minute, such as 4 or 25%; 0 for no limit")
 		f.tie(cmd, rate, path+"ratePercent", rateReader(rate, true))
 		f.tie(cmd, rate, path+"rate", rateReader(rate, false))
 	}
@@ -91,7 +91,7 @@ func scaleOn(cmd *cobra.Command) []client.Option {
 func (a *app) tellPushedMetric(cmd *cobra.Command, group string) {
 	text, _ := cmd.Flags().GetString("scale-on") // empty for a command without the flag
 	if metric, _, ok := strings.Cut(text, "="); ok && fsm.ValidMetric(metric) && !fsm.IsBuiltin(metric) {
-		_, _ = fmt.Fprintf(a.Err, "note: %s is not built in, as requests and cpu are; send it every 2s: paceline metrics push %s %s=VALUE\n", metric, group, metric)
+		_, _ = fmt.Fprintf(a.Err, "note: %s is not a built-in metric like requests or cpu; push it every 2s: paceline metrics push %s %s=VALUE\n", metric, group, metric)
 	}
 }
 
@@ -124,23 +124,23 @@ func scopedVerb(a *app, verb, short, example string, run func(ctx context.Contex
 	cmd := a.verb(verb+" [GROUP] [POLICY]", short, example, checked(cobra.MaximumNArgs(2)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if all == (len(args) > 0) || slices.Contains(args, "") {
-				return usagef("name a group, or a group and a policy, or give --all")
+				return usagef("specify a group, a group and a policy, or --all")
 			}
 			args = append(args, "", "")
 			return run(ctx, c, args[0], args[1])
 		})
-	cmd.Flags().BoolVar(&all, "all", false, "the autoscaler as a whole")
+	cmd.Flags().BoolVar(&all, "all", false, "apply to the whole autoscaler")
 	return a.live(cmd, groupNames, policyNames)
 }
 
 func autoscalerSuspend(a *app) *cobra.Command {
 	var req client.SuspendRequest
-	cmd := scopedVerb(a, "suspend", "Keep policies from changing sizes; failed instances are still replaced",
+	cmd := scopedVerb(a, "suspend", "Suspend autoscaling; failed instances are still replaced",
 		"paceline autoscaler suspend web --for 2h --reason 'load test'\npaceline autoscaler suspend web busy --reason 'its metric is wrong'\n"+
 			"paceline autoscaler suspend --all --for 30m --reason 'database upgrade'",
 		func(ctx context.Context, c *client.Client, group, policy string) error {
 			if req.Reason == "" {
-				return usagef("--reason is required: it tells others why nothing scales")
+				return usagef("--reason is required, so that others can see why scaling is suspended")
 			}
 			s, err := c.SuspendScaling(ctx, group, policy, req)
 			if err != nil {
@@ -148,22 +148,22 @@ func autoscalerSuspend(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, suspensionView(a), s)
 		})
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "why; required")
-	cmd.Flags().DurationVar((*time.Duration)(&req.For), "for", 0, "how long; until it is resumed by default")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "reason for the suspension (required)")
+	cmd.Flags().DurationVar((*time.Duration)(&req.For), "for", 0, "how long to suspend scaling (default: until resumed)")
 	return cmd
 }
 
 func autoscalerResume(a *app) *cobra.Command {
-	return scopedVerb(a, "resume", "End the suspension that was begun with the same names", "paceline autoscaler resume web\npaceline autoscaler resume --all",
+	return scopedVerb(a, "resume", "Resume autoscaling; takes the same arguments as suspend", "paceline autoscaler resume web\npaceline autoscaler resume --all",
 		func(ctx context.Context, c *client.Client, group, policy string) error {
 			if err := c.ResumeScaling(ctx, group, policy); err != nil {
 				return err
 			}
-			return a.said("the suspension has ended")
+			return a.said("suspension lifted")
 		})
 }
 
 func autoscalerSuspensions(a *app) *cobra.Command {
-	return listAll(a, "suspensions", "List the suspensions in force", "paceline autoscaler suspensions",
+	return listAll(a, "suspensions", "List active suspensions", "paceline autoscaler suspensions",
 		suspensionView(a), (*client.Client).Suspensions)
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/pacelinehq/paceline/internal/whatif/page"
 )
 
-const backtestHelp = `Try scaling settings on recorded load. Nothing is changed.
+const backtestHelp = `Simulate scaling settings against recorded load. Nothing is changed.
 
-The load is a group's history, or a CSV file, which needs no cluster. Each --with changes one
-setting; all of them are tried together:
+The load comes from a group's history, or from a CSV file, in which case no cluster is needed.
+Each --with overrides one setting, and all overrides are simulated together:
 
   POLICY=on, POLICY=off
   POLICY.SETTING=VALUE   target, above, metric; threshold, operator, periods, direction, adjustment,
@@ -38,20 +38,21 @@ type backtestRun struct {
 
 func backtestCommand(a *app) *cobra.Command {
 	r := &backtestRun{app: a}
-	cmd := a.verb("backtest [GROUP]", "Try scaling settings on recorded load",
+	cmd := a.verb("backtest [GROUP]", "Simulate scaling settings against recorded load",
 		"paceline backtest web --days 14 --with ahead=on --compare hpa,knative,aws --html week.html\n"+
 			"paceline backtest web --with load.target=80 --with pattern.target=80 --with shrink.window=10m\n"+
 			"paceline backtest -f load.csv --scale-on requests=100", checked(cobra.MaximumNArgs(1)), r.run)
 	cmd.Long, cmd.GroupID = backtestHelp, groupTools
 	f := cmd.Flags()
-	f.StringArrayVar(&r.req.With, "with", nil, "a setting to change, such as ahead=on; may be repeated")
-	f.StringSliceVar(&r.req.Compare, "compare", nil, "models of other autoscalers: "+strings.Join(whatif.Models(), ", "))
-	f.StringVar(&r.html, "html", "", "write a page with charts to this file")
-	f.StringVar(&r.svg, "svg", "", "write one small chart to this file")
-	f.StringVar(&r.title, "title", "", "the title of the page or chart")
+	f.StringArrayVar(&r.req.With, "with", nil, "setting to override, such as ahead=on (repeatable)")
+	f.StringSliceVar(&r.req.Compare, "compare", nil, "also simulate models of other autoscalers: "+strings.Join(whatif.Models(), ", "))
+	f.StringVar(&r.html, "html", "", "write an HTML report with charts to this file")
+	f.StringVar(&r.svg, "svg", "", "write a single SVG chart to this file")
+	f.StringVar(&r.title, "title", "", "title of the report or chart")
 	r.source.add(cmd)
-	r.source.fields.percent(cmd, "peer-target", "input.model.peerTarget", "model: the utilisation that other autoscalers aim at; 70% by default")
+	r.source.fields.percent(cmd, "peer-target", "input.model.peerTarget", "target utilization of the other autoscalers (default 70%)")
 	_ = cmd.RegisterFlagCompletionFunc("compare", cobra.FixedCompletions(whatif.Models(), cobra.ShellCompDirectiveNoFileComp))
+	GroupFlags(cmd, backtestFlagGroups)
 	return a.live(cmd, groupNames)
 }
 
@@ -91,7 +92,7 @@ func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.
 
 func groupAdvise(a *app) *cobra.Command {
 	var source loadSource
-	cmd := a.verb("advise NAME", "Propose the scaling settings that did best on the group's history",
+	cmd := a.verb("advise NAME", "Recommend scaling settings based on the group's history",
 		"paceline group advise web\npaceline group advise web --days 14 --above 0.1% --capacity 120", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var req client.AdviceRequest
@@ -110,12 +111,13 @@ func groupAdvise(a *app) *cobra.Command {
 			}
 			text := backtestText(&advice.Backtest) + "\n" + advice.Summary + "\n"
 			if len(advice.Commands) > 0 {
-				text += "It was chosen on this load, and other days may differ. To apply it:\n" + indent(strings.Join(advice.Commands, "\n")) + "\n"
+				text += "This is based on past load; future load may differ. To apply it:\n" + indent(strings.Join(advice.Commands, "\n")) + "\n"
 			}
 			return a.showReport(advice, args[0], text)
 		})
 	source.add(cmd)
-	source.fields.percent(cmd, "above", "above", "the goal: how much of the time the load may be above capacity; 1% by default")
+	source.fields.percent(cmd, "above", "above", "acceptable share of time with load above capacity (default 1%)")
+	GroupFlags(cmd, backtestFlagGroups)
 	return a.live(cmd, groupNames)
 }
 
@@ -161,7 +163,7 @@ func decodeInto(v any, d document, source string) error {
 	in := json.NewDecoder(bytes.NewReader(raw))
 	in.DisallowUnknownFields()
 	if err := in.Decode(v); err != nil {
-		return usagef("%s cannot be read: %s", source, strings.TrimPrefix(err.Error(), "json: "))
+		return usagef("cannot parse %s: %s", source, strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return nil
 }

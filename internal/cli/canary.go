@@ -17,11 +17,11 @@ import (
 
 // stageFields are the flags for canaries and blue/green.
 func stageFields(cmd *cobra.Command, f *fields) {
-	cmd.Flags().String("canary", "", "`shares` of traffic at which a new version is compared with the old one, such as 5%,25%; none ends that")
+	cmd.Flags().String("canary", "", "traffic `percentages` at which to compare a new version with the old one, such as 5%,25%; none disables canaries")
 	f.tie(cmd, "canary", "update.canary", func(c *cobra.Command) (any, error) { return parseShares(c.Flag("canary").Value.String()) })
-	f.span(cmd, "canary-time", "update.canaryTime", "least time of each canary step; 2m by default")
+	f.span(cmd, "canary-time", "update.canaryTime", "minimum duration of each canary step (default 2m)")
 	f.boolean(cmd, "blue-green", "update.blueGreen", "start all new instances, then switch all traffic at once")
-	f.span(cmd, "keep", "update.keep", "time that the old instances stay after a blue/green switch; 5m by default")
+	f.span(cmd, "keep", "update.keep", "how long to keep the old instances after a blue/green switch (default 5m)")
 }
 
 // parseShares wants the percent sign: other tools count instances here.
@@ -34,7 +34,7 @@ func parseShares(text string) ([]int, error) {
 		digits, signed := strings.CutSuffix(part, "%")
 		share, err := strconv.Atoi(digits)
 		if err != nil || !signed {
-			return nil, fmt.Errorf("--canary %q must be whole percentages with their sign, such as 5%%,25%%, or none", text)
+			return nil, fmt.Errorf("--canary must be whole percentages such as 5%%,25%%, or none, not %q", text)
 		}
 		shares = append(shares, share)
 	}
@@ -44,7 +44,7 @@ func parseShares(text string) ([]int, error) {
 func groupPromote(a *app) *cobra.Command {
 	var all bool
 	var rollout, share *int
-	cmd := a.rolloutVerb("promote", "Skip a canary step, or stop keeping the old side of a blue/green switch", "paceline group promote web\npaceline group promote web --all",
+	cmd := a.rolloutVerb("promote", "Skip a canary step, or stop the old instances after a blue/green switch", "paceline group promote web\npaceline group promote web --all",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
 			st, err := c.GroupStatus(ctx, group, strong)
 			if err != nil {
@@ -58,7 +58,7 @@ func groupPromote(a *app) *cobra.Command {
 		})
 	cmd.Flags().BoolVar(&all, "all", false, "skip all canary steps")
 	rollout = ifRolloutFlag(cmd)
-	share = cmd.Flags().Int("if-share", 0, "only if the rollout is at the step with this `percentage` of the traffic, such as 5")
+	share = cmd.Flags().Int("if-share", 0, "only promote if the rollout is at the step with this `percentage` of traffic, such as 5")
 	return cmd
 }
 
@@ -72,7 +72,7 @@ func comparison(r *fsm.Rollout) string {
 		if of == 0 {
 			return "no requests"
 		}
-		return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(of))
+		return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(of))
 	}
 	text := fmt.Sprintf("errors %s (%s: %s)", rate(c.Errors, c.Requests), r.FromName(), rate(b.Errors, b.Requests))
 	if c.ClientErrors+b.ClientErrors > 0 {
@@ -95,19 +95,19 @@ const retellEvery = 15 * time.Second
 func (n *narrator) tellStage(r *fsm.Rollout) {
 	for _, share := range r.Shares[:r.Passed] {
 		if share < fsm.AllTraffic {
-			n.say("   the step of %d %% is over", share)
+			n.say("   %d%% step complete", share)
 		}
 	}
 	switch figures := comparison(r); {
 	case r.HasSwitched():
-		n.say("   all traffic goes to %s       back at once: paceline group rollback %s", r.To, r.Group)
+		n.say("   all traffic goes to %s       to switch back: paceline group rollback %s", r.To, r.Group)
 	case r.Share > 0 && r.Share == r.NextShare() && figures != "":
-		n.retell(r, fmt.Sprintf("   canary   %d %% of requests   %s", r.Share, figures))
+		n.retell(r, fmt.Sprintf("   canary   %d%% of requests   %s", r.Share, figures))
 	}
 	if r.Waiting != "" {
 		n.retell(r, "   waiting: "+r.Waiting)
 		if r.Share > 0 && r.Share == r.NextShare() && r.Canary.Requests == 0 {
-			n.say("   to go on without waiting: paceline group promote %s", r.Group)
+			n.say("   to continue without waiting: paceline group promote %s", r.Group)
 		}
 	}
 }

@@ -66,7 +66,7 @@ func New(o Options) *cobra.Command {
 		Use:   "paceline",
 		Short: "Keep groups of instances running and scaled on a fleet of machines",
 		Long: "Paceline keeps groups of instances running and scaled on a fleet of machines.\n\n" +
-			"Any node answers; give several with --endpoint or PACELINE_ENDPOINTS and the next one\ntakes over when one fails.\n\n" + exitHelp,
+			"Any node can serve a command. List several with --endpoint or PACELINE_ENDPOINTS to fail over\nautomatically when one is down.\n\n" + exitHelp,
 		Example:           "  paceline status\n  paceline group status web\n  paceline group decisions web",
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -79,13 +79,13 @@ func New(o Options) *cobra.Command {
 	root.SetErr(o.Err)
 	root.SetFlagErrorFunc(flagError)
 	f := root.PersistentFlags()
-	f.StringSliceVarP(&a.endpoints, "endpoint", "e", nil, "address of a node, host:port or URL; may be repeated [PACELINE_ENDPOINTS]")
-	f.StringVar(&a.token, "token", "", "bearer token; better in a file [PACELINE_TOKEN, PACELINE_TOKEN_FILE]")
+	f.StringSliceVarP(&a.endpoints, "endpoint", "e", nil, "node address, as host:port or URL (repeatable) [PACELINE_ENDPOINTS]")
+	f.StringVar(&a.token, "token", "", "bearer token; prefer a token file [PACELINE_TOKEN, PACELINE_TOKEN_FILE]")
 	f.DurationVar(&a.timeout, "timeout", 0,
-		fmt.Sprintf("how long one call may take, with all its retries; when given, a call also waits for a leader as long (default %s)", client.DefaultTimeout))
+		fmt.Sprintf("time limit for each request, including retries; if set, also how long to wait for a leader (default %s)", client.DefaultTimeout))
 	_ = f.SetAnnotation("timeout", pathOfFlag, []string{"timeout"}) // of a job
-	f.StringVarP(&a.output, "output", "o", "table", "table, wide, json, yaml, jsonl or name")
-	f.BoolVar(&a.noColor, "no-color", false, "no colours [NO_COLOR]")
+	f.StringVarP(&a.output, "output", "o", "table", "output format: table, wide, json, yaml, jsonl or name")
+	f.BoolVar(&a.noColor, "no-color", false, "disable colored output [NO_COLOR]")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputs, cobra.ShellCompDirectiveNoFileComp))
 	root.AddGroup(&cobra.Group{ID: groupResources, Title: "Resources:"}, &cobra.Group{ID: groupTools, Title: "Tools:"})
 	root.AddCommand(
@@ -142,7 +142,7 @@ func (a *app) connect(endpoints ...string) (*client.Client, error) {
 // answers does not hear a leader, or does not keep up.
 func (a *app) warnOfAge(m client.Meta) {
 	if m.Stale > oldAnswer && a.warned.CompareAndSwap(false, true) {
-		_, _ = fmt.Fprintf(a.Err, "warning: node %s has not heard from a leader for %s; this may no longer be true\n", m.ServedBy, m.Stale.Round(time.Second))
+		_, _ = fmt.Fprintf(a.Err, "warning: node %s has not heard from a leader for %s; this output may be stale\n", m.ServedBy, m.Stale.Round(time.Second))
 	}
 }
 
@@ -158,13 +158,13 @@ func (a *app) bearer() (string, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return "", usagef("PACELINE_TOKEN_FILE cannot be read: %v", err)
+		return "", usagef("cannot read PACELINE_TOKEN_FILE: %v", err)
 	}
 	defer func() { _ = f.Close() }()
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	token := strings.TrimSpace(string(b))
 	if strings.ContainsAny(token, " \t\r\n:") {
-		return "", usagef("PACELINE_TOKEN_FILE %s holds more than one token; a node's token file has lines of role:token, a client's only a token", path)
+		return "", usagef("PACELINE_TOKEN_FILE %s must contain a single token and nothing else; role:token lines belong in a node's --token-file", path)
 	}
 	return token, err
 }
@@ -185,7 +185,7 @@ func nounOnly(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return c.Help()
 	}
-	err := usagef("%q is not a command of %q", args[0], c.CommandPath())
+	err := usagef("unknown command %q for %q", args[0], c.CommandPath())
 	c.SuggestionsMinimumDistance = 2
 	if near := c.SuggestionsFor(args[0]); len(near) > 0 {
 		err.hint = "did you mean: " + c.CommandPath() + " " + strings.Join(near, ", ")
@@ -201,9 +201,9 @@ func exactly(n int) cobra.PositionalArgs {
 		names := strings.Fields(c.Use)[1:]
 		switch {
 		case len(args) < n:
-			return fmt.Errorf("%s is missing", strings.Join(names[min(len(args), len(names)):], " "))
+			return fmt.Errorf("missing argument: %s", strings.Join(names[min(len(args), len(names)):], " "))
 		case len(args) > n:
-			return fmt.Errorf("%q is one argument too many", args[n])
+			return fmt.Errorf("unexpected argument %q", args[n])
 		}
 		return nil
 	})

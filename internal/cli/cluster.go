@@ -17,8 +17,8 @@ import (
 )
 
 func clusterCommand(a *app) *cobra.Command {
-	c := noun("cluster", "Leader, members, snapshots", clusterStatus(a), clusterTransfer(a), clusterAuthority(a), clusterResetAccess(a), clusterRecoveryKey(a))
-	snapshot := noun("snapshot", "Save and restore the whole state", snapshotSave(a), snapshotRestore(a))
+	c := noun("cluster", "Manage the cluster's leader, members and snapshots", clusterStatus(a), clusterTransfer(a), clusterAuthority(a), clusterResetAccess(a), clusterRecoveryKey(a))
+	snapshot := noun("snapshot", "Save and restore the cluster state", snapshotSave(a), snapshotRestore(a))
 	snapshot.GroupID = ""
 	c.AddCommand(snapshot)
 	return c
@@ -50,7 +50,7 @@ func memberView(leader string) view[client.Member] {
 
 func clusterStatus(a *app) *cobra.Command {
 	var again *bool
-	cmd := a.verb("status", "Leader, members and how many may fail", "paceline cluster status\npaceline cluster status --watch", exactly(0),
+	cmd := a.verb("status", "Show the leader, members and failure tolerance", "paceline cluster status\npaceline cluster status --watch", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			read := func(ctx context.Context, opts ...client.Option) (*client.ClusterStatus, error) {
 				return c.Cluster(ctx, append(opts, client.WithFilter("wait", leaderlessEach))...)
@@ -63,8 +63,8 @@ func clusterStatus(a *app) *cobra.Command {
 					_, err := fmt.Fprintln(w, st.Leader)
 					return err
 				}
-				leader := cmp.Or(st.Leader, "none: no quorum of the nodes answers")
-				_, err := fmt.Fprintf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, %d more may fail\n",
+				leader := cmp.Or(st.Leader, "none (a quorum of nodes is not reachable)")
+				_, err := fmt.Fprintf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, can lose %d\n",
 					dash(st.ID), leader, st.Term, st.Index, st.Quorum.Healthy, st.Quorum.Voters, max(0, st.Quorum.CanLose))
 				if err != nil {
 					return err
@@ -73,7 +73,7 @@ func clusterStatus(a *app) *cobra.Command {
 					_, _ = fmt.Fprintf(w, "problem    %s\n", clean(st.Problem))
 				}
 				if len(st.Away) > 0 {
-					_, _ = fmt.Fprintf(w, "away       %s; each comes back by itself, unless you run `paceline node remove NAME`\n", clean(strings.Join(st.Away, ", ")))
+					_, _ = fmt.Fprintf(w, "away       %s; absent nodes rejoin automatically unless removed with `paceline node remove NAME`\n", clean(strings.Join(st.Away, ", ")))
 				}
 				for _, door := range st.Insecure {
 					_, _ = fmt.Fprintf(w, "INSECURE   %s\n", clean(door))
@@ -87,7 +87,7 @@ func clusterStatus(a *app) *cobra.Command {
 }
 
 func clusterTransfer(a *app) *cobra.Command {
-	cmd := a.verb("transfer-leadership [NODE]", "Hand leadership to another node", "paceline cluster transfer-leadership\npaceline cluster transfer-leadership n2",
+	cmd := a.verb("transfer-leadership [NODE]", "Transfer leadership to another node", "paceline cluster transfer-leadership\npaceline cluster transfer-leadership n2",
 		checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			done, err := c.TransferLeadership(ctx, strings.Join(args, ""))
@@ -100,7 +100,7 @@ func clusterTransfer(a *app) *cobra.Command {
 }
 
 func snapshotSave(a *app) *cobra.Command {
-	return a.verb("save FILE", "Save the whole state to a file", "paceline cluster snapshot save paceline.snapshot", exactly(1),
+	return a.verb("save FILE", "Save a snapshot of the cluster state to a file", "paceline cluster snapshot save paceline.snapshot", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			r, err := c.SaveSnapshot(ctx)
 			if err != nil {
@@ -115,7 +115,7 @@ func snapshotSave(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.said("%d bytes were saved to %s", n, args[0])
+			return a.said("saved %d bytes to %s", n, args[0])
 		})
 }
 
@@ -135,7 +135,7 @@ func writeWhole(path string, r io.Reader) (n int64, err error) {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name())
-		return 0, fmt.Errorf("the snapshot was not saved: %w", err)
+		return 0, fmt.Errorf("cannot save the snapshot: %w", err)
 	}
 	return n, nil
 }
@@ -143,11 +143,11 @@ func writeWhole(path string, r io.Reader) (n int64, err error) {
 func snapshotRestore(a *app) *cobra.Command {
 	var yes bool
 	var keyFile string
-	cmd := a.verb("restore FILE", "Replace the whole state by a saved one",
+	cmd := a.verb("restore FILE", "Replace the cluster state with a snapshot",
 		"paceline cluster snapshot restore paceline.snapshot --yes\npaceline cluster snapshot restore paceline.snapshot --yes --recovery-key-file recovery.key", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !yes {
-				return &usageError{text: "this replaces everything that the cluster knows", hint: "say --yes if that is what you want"}
+				return &usageError{text: "restoring a snapshot replaces the entire cluster state", hint: "add --yes to confirm"}
 			}
 			f, err := os.Open(args[0])
 			if err != nil {
@@ -166,14 +166,14 @@ func snapshotRestore(a *app) *cobra.Command {
 			}
 			return a.said("%s", done.Message)
 		})
-	cmd.Flags().BoolVar(&yes, "yes", false, "replace everything that the cluster knows")
-	cmd.Flags().StringVar(&keyFile, "recovery-key-file", "", "the recovery key of the cluster that saved the state; it opens the secrets")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm replacing the entire cluster state")
+	cmd.Flags().StringVar(&keyFile, "recovery-key-file", "", "file with the recovery key of the cluster that saved the snapshot, used to decrypt its secrets")
 	return cmd
 }
 
 func clusterRecoveryKey(a *app) *cobra.Command {
 	var replace bool
-	cmd := a.verb("recovery-key FILE", "Make a key that opens the secrets of all later snapshots in another cluster; keep it elsewhere",
+	cmd := a.verb("recovery-key FILE", "Create a key that lets another cluster decrypt the secrets in future snapshots",
 		"paceline cluster recovery-key recovery.key", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -188,8 +188,8 @@ func clusterRecoveryKey(a *app) *cobra.Command {
 				_ = os.Remove(args[0])
 				return err
 			}
-			return a.said("%s opens the secrets of all snapshots that are saved from now on; keep it away from them", args[0])
+			return a.said("%s decrypts the secrets in all snapshots saved from now on; store it separately from them", args[0])
 		})
-	cmd.Flags().BoolVar(&replace, "replace", false, "make it also if there is one already")
+	cmd.Flags().BoolVar(&replace, "replace", false, "replace the existing recovery key")
 	return cmd
 }

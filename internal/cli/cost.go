@@ -35,7 +35,7 @@ func costView() view[client.Cost] {
 }
 
 func costCommand(a *app) *cobra.Command {
-	cmd := a.verb("cost [GROUP]", "Show what groups cost now and this month, and what scaling saves",
+	cmd := a.verb("cost [GROUP]", "Show current and month-to-date cost per group, and savings from autoscaling",
 		"paceline cost\npaceline cost web -o json", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if len(args) == 1 {

@@ -31,7 +31,7 @@ type decisionFilter struct {
 }
 
 func (f *decisionFilter) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.changed, "changed", false, "only those that changed the size")
+	cmd.Flags().BoolVar(&f.changed, "changed", false, "only include decisions that changed the size")
 	cmd.Flags().StringVar(&f.since, "since", "", sinceHelp)
 }
 
@@ -59,7 +59,7 @@ func (f *decisionFilter) each(ctx context.Context, a *app, c *client.Client, gro
 
 func decisionExport(a *app) *cobra.Command {
 	var filter decisionFilter
-	cmd := a.verb("export GROUP", "Write a group's decisions with their whole records as lines of JSON, newest first",
+	cmd := a.verb("export GROUP", "Export a group's full decision records as JSON lines, newest first",
 		"paceline decision export web --changed --since 7d > web.jsonl", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			out := json.NewEncoder(a.Out)
@@ -72,17 +72,17 @@ func decisionExport(a *app) *cobra.Command {
 func decisionReplay(a *app) *cobra.Command {
 	var filter decisionFilter
 	var file string
-	cmd := a.verb("replay [GROUP [ID]]", "Decide again on recorded decisions, and fail if an answer differs",
+	cmd := a.verb("replay [GROUP [ID]]", "Replay recorded decisions and fail if any result differs",
 		"paceline decision replay web\npaceline decision replay web 1742\npaceline decision replay -f web.jsonl   # needs no cluster", checked(cobra.MaximumNArgs(2)),
 		func(ctx context.Context, c *client.Client, args []string) (err error) {
 			var r replay
 			switch {
 			case (file == "") == (len(args) == 0):
-				return usagef("name either a group, or a file with -f")
+				return usagef("specify either a group or a file with -f")
 			case len(args) == 1:
 				err = filter.each(ctx, a, c, args[0], r.check)
 			case filter != decisionFilter{}:
-				return usagef("--changed and --since select among the decisions of a group; leave them out with an ID or a file")
+				return usagef("--changed and --since cannot be used with a decision ID or a file")
 			case file != "":
 				err = r.checkFile(a, file)
 			default:
@@ -94,7 +94,7 @@ func decisionReplay(a *app) *cobra.Command {
 			return r.report(a)
 		})
 	filter.add(cmd)
-	cmd.Flags().StringVarP(&file, "file", "f", "", "a file of exported decisions; - for standard input")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "file of exported decisions, or - for standard input")
 	return a.live(cmd, groupNames)
 }
 
@@ -132,7 +132,7 @@ func (r *replay) check(d *fsm.Decision) error {
 func (r *replay) checkOne(ctx context.Context, c *client.Client, group, text string) error {
 	id, err := strconv.ParseUint(text, 10, 63)
 	if err != nil {
-		return usagef("%q is not the ID of a decision; see: paceline group decisions %s", text, group)
+		return usagef("invalid decision ID %q; see: paceline group decisions %s", text, group)
 	}
 	d, err := c.Decision(ctx, group, id)
 	if err != nil {
@@ -155,7 +155,7 @@ func (r *replay) checkFile(a *app, path string) error {
 		}
 		var d fsm.Decision
 		if err := json.Unmarshal(lines.Bytes(), &d); err != nil || d.ID == 0 {
-			return usagef("%s: line %d is not a decision; make the file with: paceline decision export GROUP", path, n)
+			return usagef("%s: line %d is not a decision; create the file with: paceline decision export GROUP", path, n)
 		}
 		if err := r.check(&d); err != nil {
 			return err
@@ -170,21 +170,21 @@ func (r *replay) checkFile(a *app, path string) error {
 func (r *replay) report(a *app) (err error) {
 	total := r.Same + len(r.Different)
 	if total == 0 {
-		return errors.New("found no decision with a record to replay")
+		return errors.New("no decision records to replay")
 	}
 	if a.human() {
 		for _, d := range r.Different {
 			_, _ = fmt.Fprintf(a.Out, "decision %d\n  recorded  %s\n  replayed  %s\n", d.ID, clean(d.Recorded), clean(d.Replayed))
 		}
 		if r.Skipped > 0 {
-			_, _ = fmt.Fprintf(a.Err, "skipped %d without a record\n", r.Skipped)
+			_, _ = fmt.Fprintf(a.Err, "skipped %s without a record\n", amount(r.Skipped, "decision"))
 		}
-		_, err = fmt.Fprintf(a.Out, "%d of %d came to the same answer\n", r.Same, total)
+		_, err = fmt.Fprintf(a.Out, "%d of %s matched\n", r.Same, amount(total, "decision"))
 	} else {
 		err = a.encode(a.Out, r)
 	}
 	if len(r.Different) > 0 {
-		return fmt.Errorf("%d of %d came to a different answer", len(r.Different), total)
+		return fmt.Errorf("%d of %s did not match", len(r.Different), amount(total, "decision"))
 	}
 	return err
 }

@@ -39,12 +39,12 @@ func deployCommand(a *app) *cobra.Command {
 	var ofGroup fields
 	var reason *string
 	var detach *bool
-	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out; a bad version is taken back",
+	cmd = a.verb("deploy GROUP [PATH]", "Upload a program and roll it out, rolling back if it fails",
 		"paceline deploy web ./build/web --check-http /healthz --route --min 3\n"+
-			"paceline deploy web ./build/web                  # the next version; the settings stay\n"+
+			"paceline deploy web ./build/web                  # new version, same settings\n"+
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
-			"paceline deploy web ./dist --command bin/web     # a directory, a tar or a tar.gz\n"+
-			"paceline deploy web --env COLOUR=blue            # the same program, another setting",
+			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
+			"paceline deploy web --env COLOR=blue             # same program, new setting",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
 			if err := cmp.Or(ofTemplate.fill(cmd, d.template), ofGroup.fill(cmd, d.group)); err != nil {
@@ -58,7 +58,7 @@ func deployCommand(a *app) *cobra.Command {
 				return err
 			}
 			a.tellPushedMetric(cmd, d.name)
-			g, err := d.writeGroup(ctx, t, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "a deploy"))))
+			g, err := d.writeGroup(ctx, t, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "deploy"))))
 			if err != nil {
 				return err
 			}
@@ -66,17 +66,18 @@ func deployCommand(a *app) *cobra.Command {
 		})
 	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
 
-PATH is an executable, a directory, a tar, a tar.gz, or an archive of "docker save". The program must listen
-on $PORT. A missing template or group is created, with one instance unless --min says more. Settings that
-are not named stay as they are. Ctrl-C stops the watching, not the rollout.
+PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". The program must
+listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
+Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
 
-Exit codes: 0 the version runs everywhere, 1 it has failed, 3 the rollout has stalled or is no longer
-watched, 5 a newer deploy has taken its place.`
+Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
+interrupted, 5 a newer deploy superseded it.`
 	cmd.GroupID = groupTools
 	ofTemplate = templateFields(cmd)
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
+	GroupFlags(cmd, deployFlagGroups)
 	return cmd
 }
 
@@ -85,7 +86,7 @@ var strong = client.WithConsistency(client.Strong)
 // prepare uploads the program, if a path is given, and reads the group.
 func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []string) (err error) {
 	if !fsm.ValidName(d.name) {
-		return &usageError{text: fmt.Sprintf("%q is not the name of a group, which has small letters, digits and dashes", d.name), hint: "the name comes first: paceline deploy web ./build/web"}
+		return &usageError{text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), hint: "the group name comes first: paceline deploy web ./build/web"}
 	}
 	if len(paths) > 0 {
 		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
@@ -126,7 +127,7 @@ func (d *deployment) writeTemplate(ctx context.Context) (*fsm.Template, error) {
 		return nil, err
 	}
 	if current != nil && current.Version != base.Version {
-		_, _ = fmt.Fprintf(d.Err, "note: starting from the settings of v%d, which the group has, not from v%d\n", base.Version, current.Version)
+		_, _ = fmt.Fprintf(d.Err, "note: using the settings of v%d, the group's current version, not those of v%d\n", base.Version, current.Version)
 	}
 	if next.Name = name; base != nil && len(fsm.CompareTemplates(base, next)) == 0 {
 		return base, nil
@@ -146,7 +147,7 @@ func (d *deployment) writeTemplate(ctx context.Context) (*fsm.Template, error) {
 func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 	if base == nil {
 		if base = (&fsm.Template{}); d.upload.Artifact == nil && d.template["command"] == nil && d.template["image"] == nil {
-			return nil, &usageError{text: "PATH is missing: there is no template " + d.name + " yet", hint: "paceline deploy " + d.name + " ./build/" + d.name}
+			return nil, &usageError{text: "PATH is required: template " + d.name + " does not exist yet", hint: "paceline deploy " + d.name + " ./build/" + d.name}
 		}
 	}
 	if up := d.upload; up.Artifact != nil {
@@ -167,7 +168,7 @@ func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 	runProcess(row)
 	if up := d.upload; up.Artifact != nil && len(up.Programs) > 1 && row["driver"] == "process" && (row["command"] == nil || row["command"] == "") {
 		names := slices.Sorted(maps.Keys(up.Programs))
-		return nil, &usageError{text: "--command is missing: the upload has several executables", hint: clean("it has: " + strings.Join(names[:min(len(names), 8)], ", "))}
+		return nil, &usageError{text: "--command is required: the upload contains several executables", hint: clean("choose one of: " + strings.Join(names[:min(len(names), 8)], ", "))}
 	}
 	return next, convert(row, next)
 }
@@ -191,7 +192,7 @@ func (d *deployment) dropProgram(row document) {
 func convert(from, to any) error {
 	raw, err := json.Marshal(from)
 	if err != nil {
-		return usagef("the input cannot be sent as JSON: %v", err)
+		return usagef("cannot encode the input as JSON: %v", err)
 	}
 	return json.Unmarshal(raw, to)
 }
@@ -238,8 +239,8 @@ func (d *deployment) overtaken(err error, kinds ...fsm.Kind) error {
 	if err == nil || !slices.Contains(kinds, client.CodeOf(err)) {
 		return err
 	}
-	return fsm.Errorf(fsm.Conflict, "group", d.name, "was changed by somebody else during this deploy: %s", problemOf(err).Detail).
-		WithHint("see what runs, then deploy again: paceline rollout list %s", d.name)
+	return fsm.Errorf(fsm.Conflict, "group", d.name, "was modified by another client during this deploy: %s", problemOf(err).Detail).
+		WithHint("check what is running, then deploy again: paceline rollout list %s", d.name)
 }
 
 // follow finds the rollout that leads to the version which g has, and follows it.
@@ -256,8 +257,8 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	case st.Template != g.Template || st.Version != g.Version:
 		return errMovedOn(st.Group, st.Template, st.Version)
 	case r == nil && (d.before == nil || d.before.Version != g.Version || len(st.Versions) > 1):
-		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "gets %s without a rollout, because not all nodes are upgraded", g.Release()).
-			WithHint("watch it yourself: paceline group status %s --watch", g.Name)
+		return fsm.Errorf(fsm.Unavailable, "group", g.Name, "is being updated to %s without a rollout, because not all nodes are upgraded", g.Release()).
+			WithHint("to follow its progress: paceline group status %s --watch", g.Name)
 	case r == nil || r.State.Terminal():
 		return d.confirm(ctx, g, meta.Index, detach)
 	case r.State == fsm.RolloutRollingBack:
@@ -269,7 +270,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		return err
 	}
 	if b := d.before; b != nil && b.Rollout == g.Rollout && (!slices.Equal(b.Update.Canary, g.Update.Canary) || b.Update.BlueGreen != g.Update.BlueGreen) {
-		_, _ = fmt.Fprintf(d.Err, "note: the rollout under way keeps its steps; to skip them: paceline group promote %s --all\n", g.Name)
+		_, _ = fmt.Fprintf(d.Err, "note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all\n", g.Name)
 	}
 	if detach {
 		return showOne(d.app, d.Out, rolloutView(d.app), r)
@@ -278,9 +279,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		return err
 	}
 	if g.Service == nil {
-		return d.said("no requests are routed to it; to change that: paceline deploy %s --route", g.Name)
+		return d.said("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)
 	}
-	return d.said("every node routes to it: %s; the shared port is 7780 by default", clean(routes(g.Service)))
+	return d.said("every node routes to this group: %s (the shared port is 7780 by default)", clean(routes(g.Service)))
 }
 
 // confirm says that a group has the version already, once its instances are healthy.
@@ -291,7 +292,7 @@ func (d *deployment) confirm(ctx context.Context, g *fsm.Group, index uint64, de
 		}
 	}
 	if d.human() || g.Rollout == 0 {
-		return d.said("%s runs already", g.Release())
+		return d.said("%s is already running", g.Release())
 	}
 	r, err := d.c.GetRollout(ctx, g.Name, g.Rollout, strong)
 	if err != nil {

@@ -37,7 +37,7 @@ const (
 	ExitDiffers = 10
 )
 
-const exitHelp = "Exit codes: 0 ok, 1 error, 2 usage, 3 timeout, 4 not found, 5 conflict, 6 no leader, 7 denied, 10 a plan has changes."
+const exitHelp = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 no leader,\n7 permission denied, 10 plan has changes."
 
 // usageError is a mistake in the command line.
 type usageError struct{ text, hint string }
@@ -91,15 +91,15 @@ var hints = []struct {
 	pattern *regexp.Regexp
 	text    string
 }{
-	{regexp.MustCompile(`change minSize or maxSize of the group first`), "paceline group update GROUP --min N --max N sets the limits"},
+	{regexp.MustCompile(`change minSize or maxSize of the group first`), "change the limits first with paceline group update GROUP --min N --max N"},
 	{regexp.MustCompile(`set service\.stickiness\.strategy of the group to "(\w+)"`), "paceline group update GROUP --sessions $1"},
 	{regexp.MustCompile(`give the group a service, such as .*"strategy":"(\w+)".*`), "give the group a service with paceline group update GROUP --sessions $1"},
-	{regexp.MustCompile(`another host, path prefix or port`), "a --host, --path-prefix or --listen of its own"},
+	{regexp.MustCompile(`another host, path prefix or port`), "a different --host, --path-prefix or --listen"},
 	{regexp.MustCompile(`If-Match: "(\d+)"`), "--if-revision $1"},
 	{regexp.MustCompile(`If-None-Match`), "--create-only"},
 	{regexp.MustCompile(`If-Match`), "--if-revision"},
 	{regexp.MustCompile(`Idempotency-Key`), "--idempotency-key"},
-	{regexp.MustCompile(`Authorization: Bearer <token>`), "--token, or PACELINE_TOKEN_FILE"},
+	{regexp.MustCompile(`Authorization: Bearer <token>`), "--token or PACELINE_TOKEN_FILE"},
 }
 
 func hintFor(c *cobra.Command, hint string) string {

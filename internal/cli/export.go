@@ -17,11 +17,11 @@ import (
 )
 
 func exportCommand(a *app) *cobra.Command {
-	cmd := a.verb("export [DIRECTORY]", "Write templates, groups, policies and keyspaces as files",
+	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies and keyspaces as YAML",
 		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !a.human() && a.output != "yaml" {
-				return &usageError{text: "export writes YAML only", hint: "for JSON: paceline api GET /v1/export"}
+				return &usageError{text: "export only supports YAML", hint: "for JSON: paceline api GET /v1/export"}
 			}
 			all, err := c.Export(ctx, strong)
 			if err != nil {
@@ -48,8 +48,9 @@ func exportCommand(a *app) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + `.
 
-Their plan is empty. They go to standard output, or into a directory that has no descriptions yet.
-They contain the values of the environment, but no secrets, artifacts or data.`
+The output goes to standard output, or to a directory that contains no YAML or JSON files yet.
+Running "paceline plan" on it shows no changes. It includes the values of environment variables,
+but not secrets, artifacts or data.`
 	cmd.GroupID = groupTools
 	return cmd
 }
@@ -66,10 +67,10 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 		_, _ = fmt.Fprintf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
 	}
 	if environment, _ := fields["environment"].(map[string]any); slices.Contains(slices.Collect(maps.Values(environment)), nil) {
-		warn("has null for values that this token may not see; fill them in before a plan")
+		warn("has null in place of values that this token may not read; fill them in before running plan or apply")
 	}
 	if d.Kind == fsm.KindGroup && fields["version"] != nil {
-		warn("is pinned to an older version of its template, which only this cluster has")
+		warn("is pinned to an older template version that exists only in this cluster")
 	}
 	head := document{"kind": d.Kind, "name": fields["name"]}
 	delete(fields, "name")
@@ -97,7 +98,7 @@ func (a *app) writeExport(dir string, files map[string][]byte) error {
 		return err
 	}
 	if len(old) > 0 {
-		return &usageError{text: old[0] + " exists already", hint: "export into a new directory"}
+		return &usageError{text: old[0] + " already exists", hint: "export to a new directory"}
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(dir, name)

@@ -26,7 +26,7 @@ func flagError(c *cobra.Command, err error) error {
 		if words, ok := valueWords[flag.Value.Type()]; ok {
 			return &usageError{
 				text: fmt.Sprintf("--%s must be %s, not %q", flag.Name, words, value.GetValue()),
-				hint: "--" + flag.Name + " is: " + flag.Usage,
+				hint: "--" + flag.Name + ": " + flag.Usage,
 			}
 		}
 	case errors.As(err, &unknown) && unknown.GetSpecifiedShortnames() == "":
@@ -40,7 +40,7 @@ func flagError(c *cobra.Command, err error) error {
 			err = errors.New(err.Error() + spell.DidYouMean("--"+near))
 		}
 	case errors.As(err, &unknown) && c.Flags().Lookup("arg") != nil:
-		return &usageError{text: err.Error(), hint: "arguments of the program go in --arg, with a =: --arg=-" + unknown.GetSpecifiedShortnames()}
+		return &usageError{text: err.Error(), hint: "pass program arguments with --arg and an equals sign: --arg=-" + unknown.GetSpecifiedShortnames()}
 	}
 	return usage(c, err)
 }

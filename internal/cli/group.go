@@ -35,7 +35,8 @@ func groupView(a *app) view[fsm.Group] {
 
 func groupCommand(a *app) *cobra.Command {
 	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true, createReplaces: true}
-	return noun("group", "Instances of a template, kept at a size",
+	r.flagGroups = deployFlagGroups
+	return noun("group", "Manage groups of instances",
 		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
 		groupRollback(a), groupRestart(a), groupPromote(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupAdvise(a), groupWatch(a))
 }
@@ -43,10 +44,10 @@ func groupCommand(a *app) *cobra.Command {
 // groupFields are the flags of create and update.
 func groupFields(cmd *cobra.Command) *fields {
 	f := &fields{}
-	f.text(cmd, "template", "template", "the template that its instances are of")
-	f.integer(cmd, "version", "version", "version of the template; the current one by default")
-	f.integer(cmd, "desired", "desired", "number of instances now")
-	f.pairs(cmd, "label", "labels", "label")
+	f.text(cmd, "template", "template", "template to launch instances from")
+	f.integer(cmd, "version", "version", "template version (default: the latest)")
+	f.integer(cmd, "desired", "desired", "desired number of instances")
+	f.pairs(cmd, "label", "labels", "label to set")
 	settingFields(cmd, f)
 	_ = cmd.RegisterFlagCompletionFunc("template", cobra.NoFileCompletions)
 	return f
@@ -54,9 +55,9 @@ func groupFields(cmd *cobra.Command) *fields {
 
 // settingFields are the flags of a group that deploy has too.
 func settingFields(cmd *cobra.Command, f *fields) {
-	f.integer(cmd, "min", "minSize", "least number of instances")
-	f.integer(cmd, "max", "maxSize", "greatest number of instances")
-	f.list(cmd, "zone", "zones", "a zone to place instances in; may be repeated")
+	f.integer(cmd, "min", "minSize", "minimum number of instances")
+	f.integer(cmd, "max", "maxSize", "maximum number of instances")
+	f.list(cmd, "zone", "zones", "zone to place instances in (repeatable)")
 	serviceFields(cmd, f)
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
@@ -69,7 +70,7 @@ const (
 		"paceline group create web --template web --min 1 --max 20 --route --scale-on requests=100\n" +
 		"paceline group create -f web-group.yaml"
 	updateGroup = "paceline group update web --max 10\n" +
-		"paceline group update web --template web --wait   # move to the template's current version\n" +
+		"paceline group update web --template web --wait   # roll out the template's latest version\n" +
 		"paceline group update web --balancer least_requests"
 )
 
@@ -91,18 +92,18 @@ func groupGet(a *app) *cobra.Command {
 
 func groupList(a *app) *cobra.Command {
 	var template string
-	cmd := listVerb(a, "list", "List the groups", "paceline group list\npaceline group list --template web -o wide", exactly(0), groupItemView(a),
+	cmd := listVerb(a, "list", "List groups", "paceline group list\npaceline group list --template web -o wide", exactly(0), groupItemView(a),
 		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[client.GroupItem], error) {
 			return c.ListGroups(ctx, append(opts, client.WithFilter("template", template))...)
 		})
-	cmd.Flags().StringVar(&template, "template", "", "only groups of this template")
+	cmd.Flags().StringVar(&template, "template", "", "only show groups that use this template")
 	return watchable(cmd)
 }
 
 func groupDelete(a *app) *cobra.Command {
 	var w writeFlags
 	var wait *time.Duration
-	cmd := a.verb("delete NAME", "Drain a group's instances, then remove it", "paceline group delete web --wait", exactly(1),
+	cmd := a.verb("delete NAME", "Drain a group's instances and delete it", "paceline group delete web --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			if _, err := c.DeleteGroup(ctx, args[0], append(w.options(), client.Capture(&meta))...); err != nil {
@@ -112,12 +113,12 @@ func groupDelete(a *app) *cobra.Command {
 				return err
 			}
 			if *wait > 0 {
-				return a.said("group %s was deleted", args[0])
+				return a.said("group %s deleted", args[0])
 			}
-			return a.said("group %s is being deleted: its instances are drained first", args[0])
+			return a.said("group %s will be deleted once its instances have drained", args[0])
 		})
 	w.add(cmd)
-	wait = waitFlag(cmd, "the group is gone")
+	wait = waitFlag(cmd, "the group is deleted")
 	return a.live(cmd, groupNames)
 }
 
@@ -131,7 +132,7 @@ func groupScale(a *app) *cobra.Command {
 		func(ctx context.Context, c *client.Client, args []string) error {
 			size, err := strconv.Atoi(args[1])
 			if err != nil || args[1][0] == '+' {
-				return usagef("SIZE %q is not a whole number: it is the new size, not a change", args[1])
+				return usagef("SIZE must be a whole number (the new size, not a change), not %q", args[1])
 			}
 			req := client.ScaleRequest{Desired: size, Reason: reason}
 			if cmd.Flags().Changed("from") {
@@ -144,16 +145,16 @@ func groupScale(a *app) *cobra.Command {
 			}
 			return a.settled(ctx, c, g, *wait, meta.Index)
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why; shown in the group's activities")
-	cmd.Flags().IntVar(&from, "from", 0, "only if the desired size is this now")
-	cmd.Flags().StringVar(&key, "idempotency-key", "", "makes a repeated command apply once, for 24 hours")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
+	cmd.Flags().IntVar(&from, "from", 0, "only scale if the current desired size equals this value")
+	cmd.Flags().StringVar(&key, "idempotency-key", "", "key that makes retries of this command apply only once (valid for 24 hours)")
 	wait = waitFlag(cmd, "every instance is healthy")
 	return a.live(cmd, groupNames)
 }
 
 func groupRetry(a *app) *cobra.Command {
 	var wait *time.Duration
-	cmd := a.verb("retry NAME", "Launch missing instances now, although earlier ones failed", "paceline group retry web --wait", exactly(1),
+	cmd := a.verb("retry NAME", "Retry failed instance launches immediately", "paceline group retry web --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			g, err := c.RetryGroup(ctx, args[0], client.Capture(&meta))
@@ -168,7 +169,7 @@ func groupRetry(a *app) *cobra.Command {
 
 func groupStatus(a *app) *cobra.Command {
 	var again *bool
-	cmd := a.verb("status NAME", "What a group wants and has, and why", "paceline group status web\npaceline group status web --watch", exactly(1),
+	cmd := a.verb("status NAME", "Show a group's desired and actual state", "paceline group status web\npaceline group status web --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.status(ctx, c, args[0], *again)
 		})
@@ -177,7 +178,7 @@ func groupStatus(a *app) *cobra.Command {
 }
 
 func groupWatch(a *app) *cobra.Command {
-	cmd := a.verb("watch NAME", "Follow a group's status until interrupted", "paceline group watch web\npaceline group watch web -o jsonl", exactly(1),
+	cmd := a.verb("watch NAME", "Watch a group's status until interrupted", "paceline group watch web\npaceline group watch web -o jsonl", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.status(ctx, c, args[0], true)
 		})
@@ -194,7 +195,7 @@ type statusOf struct {
 func versions(list []client.VersionCount) string {
 	parts := make([]string, len(list))
 	for k, v := range list {
-		parts[k] = fmt.Sprintf("%d of %s v%d", v.Current, v.Template, v.Version)
+		parts[k] = fmt.Sprintf("%d on %s v%d", v.Current, v.Template, v.Version)
 	}
 	return strings.Join(parts, ", ")
 }

@@ -23,8 +23,8 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 		}
 		return pflag.NormalizedName(name)
 	})
-	cmd.Flags().Bool("no-service", false, "route nothing to the group")
-	cmd.Flags().Bool("route", false, "route requests to the group that reach the nodes' shared listener")
+	cmd.Flags().Bool("no-service", false, "do not route traffic to the group")
+	cmd.Flags().Bool("route", false, "route requests from the nodes' shared listener to the group")
 	f.tie(cmd, "no-service", "service", func(c *cobra.Command) (any, error) { return nil, alone(c) })
 	// A listing of listeners that is empty means the shared one.
 	f.tie(cmd, "route", "service.listeners", func(c *cobra.Command) (any, error) {
@@ -33,15 +33,15 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 		}
 		return []any{}, isTrue(c, "route")
 	})
-	cmd.Flags().StringArray("listen", nil, "a port of the service's own on every node, PORT or PORT/tcp; may be repeated; "+
-		"update keeps the shared one unless --route=false is given; none for no port of its own")
+	cmd.Flags().StringArray("listen", nil, "dedicated port for the service on every node, as PORT or PORT/tcp, or none (repeatable); "+
+		"an update keeps the shared listener unless --route=false is set")
 	f.tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return listeners(c) })
-	f.list(cmd, "host", "service.hosts", "a host name that requests must ask for, or *.name; any by default; may be repeated")
-	f.text(cmd, "path-prefix", "service.pathPrefix", "what paths must begin with")
-	f.text(cmd, "balancer", "service.balancer.policy", "how an instance is chosen: "+strings.Join(fsm.BalancerPolicies(), ", "))
-	f.text(cmd, "hash-on", "service.balancer.hashOn", "what the hash balancer looks at: header:NAME, cookie:NAME or query:NAME")
-	f.text(cmd, "sessions", "service.stickiness.strategy", "how clients keep to an instance: "+strings.Join(fsm.StickyStrategies(), ", "))
-	f.span(cmd, "session-ttl", "service.stickiness.ttl", "how long an unused session is remembered; it may end after half that time")
+	f.list(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
+	f.text(cmd, "path-prefix", "service.pathPrefix", "path prefix to match")
+	f.text(cmd, "balancer", "service.balancer.policy", "load balancing policy: "+strings.Join(fsm.BalancerPolicies(), ", "))
+	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
+	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
+	f.span(cmd, "session-ttl", "service.stickiness.ttl", "how long an idle session is kept; it may expire after half this time")
 	for flag, values := range map[string][]string{"balancer": fsm.BalancerPolicies(), "sessions": fsm.StickyStrategies()} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -54,7 +54,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 func alone(c *cobra.Command) error {
 	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl"} {
 		if c.Flags().Changed(flag) {
-			return fmt.Errorf("--no-service cannot be given with --%s", flag)
+			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
 	}
 	return isTrue(c, "no-service")
@@ -63,7 +63,7 @@ func alone(c *cobra.Command) error {
 // isTrue refuses --flag=false, of which nobody could say what it means.
 func isTrue(c *cobra.Command, flag string) error {
 	if on, err := c.Flags().GetBool(flag); err != nil || !on {
-		return errors.Join(err, fmt.Errorf("--%s can only be given as it is", flag))
+		return errors.Join(err, fmt.Errorf("--%s cannot be set to false", flag))
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func listeners(c *cobra.Command) ([]fsm.Listener, error) {
 		port, protocol, named := strings.Cut(text, "/")
 		n, err := strconv.Atoi(port)
 		if err != nil || named && protocol == "" {
-			return nil, fmt.Errorf("--listen %q is not PORT or PORT/tcp", text)
+			return nil, fmt.Errorf("--listen must be PORT or PORT/tcp, not %q", text)
 		}
 		out = append(out, fsm.Listener{Port: n, Protocol: protocol})
 	}
@@ -120,7 +120,7 @@ func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, na
 		}
 	}
 	if len(out) == 0 {
-		return usagef("--listen none leaves group %s without a port: add --route for the shared one, or use --no-service", name)
+		return usagef("--listen none would leave group %s without a port; add --route to use the shared port, or use --no-service", name)
 	}
 	if len(out) == 1 && out[0].Port == 0 { // as a service has it that names none
 		out = out[:0]

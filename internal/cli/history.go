@@ -14,16 +14,16 @@ import (
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 
-const sinceHelp = "only what came after this time, such as 1h, 7d or 2026-05-01"
+const sinceHelp = "only include entries after this time, such as 1h, 7d or 2026-05-01"
 
 func historyCommand(a *app) *cobra.Command {
-	return noun("history", "Export and import the past load of a group", historyExport(a), historyImport(a))
+	return noun("history", "Export and import a group's load history", historyExport(a), historyImport(a))
 }
 
 func historyExport(a *app) *cobra.Command {
 	var since, step string
 	var metrics []string
-	cmd := a.verb("export GROUP", "Write a group's past load and size as CSV",
+	cmd := a.verb("export GROUP", "Export a group's load and size history as CSV",
 		"paceline history export web > web.csv\npaceline history export web --since 2h --step 10s --metric requests", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			from, err := a.ago("since", since)
@@ -39,18 +39,18 @@ func historyExport(a *app) *cobra.Command {
 			return err
 		})
 	cmd.Flags().StringVar(&since, "since", "", sinceHelp)
-	cmd.Flags().StringVar(&step, "step", "1m", "1m (kept for 15 days) or 10s (kept for a day)")
-	cmd.Flags().StringSliceVar(&metrics, "metric", nil, "only these metrics")
+	cmd.Flags().StringVar(&step, "step", "1m", "resolution: 1m (kept for 15 days) or 10s (kept for 1 day)")
+	cmd.Flags().StringSliceVar(&metrics, "metric", nil, "only export these metrics")
 	return a.live(cmd, groupNames)
 }
 
 func historyImport(a *app) *cobra.Command {
 	var file string
-	cmd := a.verb("import GROUP -f FILE", "Add past load from a CSV file; minutes that were measured stay as they are",
+	cmd := a.verb("import GROUP -f FILE", "Import load history from a CSV file; measured data is not overwritten",
 		"paceline history import web -f web.csv\npaceline history export web | paceline history import web-next -f -", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if file == "" {
-				return usagef("name the CSV file with -f, or standard input with -f -")
+				return usagef("specify a CSV file with -f, or -f - for standard input")
 			}
 			in, err := a.open(file)
 			if err != nil {
@@ -69,11 +69,11 @@ func historyImport(a *app) *cobra.Command {
 				return a.encode(a.Out, done)
 			}
 			if len(done.Missing) > 0 {
-				_, _ = fmt.Fprintf(a.Err, "%s did not answer, and will fetch the import later\n", strings.Join(done.Missing, ", "))
+				_, _ = fmt.Fprintf(a.Err, "no response from %s; the import will be copied there later\n", strings.Join(done.Missing, ", "))
 			}
 			_, err = fmt.Fprintf(a.Out, "group %s: imported %s to %s\n", args[0], done.From.Format(time.RFC3339), done.To.Format(time.RFC3339))
 			return err
 		})
-	cmd.Flags().StringVarP(&file, "file", "f", "", "the CSV file; - for standard input")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "CSV file, or - for standard input")
 	return a.live(cmd, groupNames)
 }

@@ -31,7 +31,7 @@ func (a *app) readDocument(path, kind string) (document, error) {
 	case err != nil:
 		return nil, err
 	case len(docs) > 1:
-		return nil, &usageError{text: fmt.Sprintf("%s has %d documents, one is allowed here", path, len(docs)), hint: "paceline apply -f " + path + " takes them all"}
+		return nil, &usageError{text: fmt.Sprintf("%s contains %d documents, but this command accepts only one", path, len(docs)), hint: "paceline apply -f " + path + " applies all of them"}
 	case len(docs) == 0:
 		return document{}, nil
 	}
@@ -73,9 +73,9 @@ func (a *app) readDocuments(path string) ([]document, error) {
 // errYAML explains why a file cannot be read.
 func errYAML(path string, err error) error {
 	if twice := kindTwice.FindStringSubmatch(err.Error()); twice != nil {
-		return &usageError{text: fmt.Sprintf("%s, line %s: a document has a second kind", path, twice[1]), hint: "put a line with --- between two documents"}
+		return &usageError{text: fmt.Sprintf("%s, line %s: duplicate kind field", path, twice[1]), hint: "separate documents with a --- line"}
 	}
-	return usagef("%s cannot be read: %v", path, err)
+	return usagef("cannot parse %s: %v", path, err)
 }
 
 var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defined`)
@@ -107,10 +107,10 @@ func (a *app) readFile(path string) ([]byte, error) {
 	defer func() { _ = in.Close() }()
 	raw, err := io.ReadAll(io.LimitReader(in, maxInput+1))
 	if err != nil {
-		return nil, usagef("%s cannot be read: %v", path, err)
+		return nil, usagef("cannot read %s: %v", path, err)
 	}
 	if len(raw) > maxInput {
-		return nil, usagef("%s has more than %d bytes", path, maxInput)
+		return nil, usagef("%s is larger than %d bytes", path, maxInput)
 	}
 	return raw, nil
 }
@@ -146,7 +146,7 @@ func (d document) set(path string, v any) {
 func (d document) json() ([]byte, error) {
 	raw, err := json.Marshal(map[string]any(d))
 	if err != nil {
-		return nil, usagef("the input cannot be sent as JSON: %v", err)
+		return nil, usagef("cannot encode the input as JSON: %v", err)
 	}
 	return raw, nil
 }
@@ -159,7 +159,7 @@ func (d document) named(args []string, at int, field string) (string, error) {
 	if name, ok := d[field].(string); ok && name != "" {
 		return name, nil
 	}
-	return "", usagef("the %s is missing: give it as an argument, or in the file", field)
+	return "", usagef("missing %s: pass it as an argument or set it in the file", field)
 }
 
 // field ties a flag to a place in the document.
@@ -227,7 +227,7 @@ func (f *fields) list(c *cobra.Command, flag, path, help string) {
 }
 
 func (f *fields) pairs(c *cobra.Command, flag, path, help string) {
-	c.Flags().StringArray(flag, nil, help+" (key=value, may be repeated)")
+	c.Flags().StringArray(flag, nil, help+" (key=value, repeatable)")
 	f.tie(c, flag, path, func(c *cobra.Command) (any, error) {
 		list, err := c.Flags().GetStringArray(flag)
 		if err != nil {
@@ -237,7 +237,7 @@ func (f *fields) pairs(c *cobra.Command, flag, path, help string) {
 		for _, kv := range list {
 			k, v, ok := strings.Cut(kv, "=")
 			if !ok {
-				return nil, fmt.Errorf("--%s %q is not key=value", flag, kv)
+				return nil, fmt.Errorf("--%s must be key=value, not %q", flag, kv)
 			}
 			out[k] = v
 		}

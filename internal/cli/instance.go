@@ -49,13 +49,13 @@ func protectionNote(p *fsm.Protection, now time.Time) string {
 }
 
 func instanceCommand(a *app) *cobra.Command {
-	return noun("instance", "One running copy on one node", instanceList(a), instanceGet(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a),
+	return noun("instance", "Manage the running instances of groups", instanceList(a), instanceGet(a), instanceStop(a), instanceLogs(a), instanceHeartbeat(a),
 		instanceProtect(a), instanceUnprotect(a))
 }
 
 func instanceList(a *app) *cobra.Command {
 	filters := map[string]*string{}
-	cmd := listVerb(a, "list", "List the instances", "paceline instance list\npaceline instance list --group web --state running -o wide", exactly(0), instanceView(a),
+	cmd := listVerb(a, "list", "List instances", "paceline instance list\npaceline instance list --group web --state running -o wide", exactly(0), instanceView(a),
 		func(ctx context.Context, c *client.Client, _ []string, opts ...client.Option) (*client.List[fsm.Instance], error) {
 			for name, v := range filters {
 				opts = append(opts, client.WithFilter(name, *v))
@@ -63,13 +63,13 @@ func instanceList(a *app) *cobra.Command {
 			return c.ListInstances(ctx, opts...)
 		})
 	for _, name := range []string{"group", "node", "zone", "template", "state", "health"} {
-		filters[name] = cmd.Flags().String(name, "", "only instances of this "+name)
+		filters[name] = cmd.Flags().String(name, "", "filter by "+name)
 	}
 	return watchable(cmd)
 }
 
 func instanceGet(a *app) *cobra.Command {
-	return a.instanceVerb("get ID", "Show an instance", "paceline instance get 7QK3ZN -o yaml   # the end of the id will do",
+	return a.instanceVerb("get ID", "Show an instance", "paceline instance get 7QK3ZN -o yaml   # a unique prefix or suffix of the ID is enough",
 		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
 			return c.GetInstance(ctx, args[0])
 		}))
@@ -78,7 +78,7 @@ func instanceGet(a *app) *cobra.Command {
 func instanceStop(a *app) *cobra.Command {
 	var reason string
 	var wait *time.Duration
-	cmd := a.instanceVerb("stop ID", "Drain an instance, then end it; its group launches another",
+	cmd := a.instanceVerb("stop ID", "Drain and stop an instance; its group launches a replacement",
 		"paceline instance stop 7QK3ZN --reason 'leaks memory' --wait",
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
@@ -95,8 +95,8 @@ func instanceStop(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, instanceView(a), i)
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why; shown in the group's activities")
-	wait = waitFlag(cmd, "the instance has ended")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the group's activities")
+	wait = waitFlag(cmd, "the instance has stopped")
 	return cmd
 }
 
@@ -107,12 +107,12 @@ func instanceProtect(a *app) *cobra.Command {
 		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
 			return c.ProtectInstance(ctx, args[0], client.ProtectRequest{For: fsm.Duration(length)})
 		}))
-	cmd.Flags().DurationVar(&length, "for", 0, "how long (default: until you unprotect it)")
+	cmd.Flags().DurationVar(&length, "for", 0, "how long to protect the instance (default: until unprotected)")
 	return cmd
 }
 
 func instanceUnprotect(a *app) *cobra.Command {
-	return a.instanceVerb("unprotect ID", "End an instance's protection from scale-in and rollouts", "paceline instance unprotect 7QK3ZN",
+	return a.instanceVerb("unprotect ID", "Remove an instance's protection from scale-in and rollouts", "paceline instance unprotect 7QK3ZN",
 		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
 			return c.UnprotectInstance(ctx, args[0])
 		}))
@@ -120,7 +120,7 @@ func instanceUnprotect(a *app) *cobra.Command {
 
 func instanceHeartbeat(a *app) *cobra.Command {
 	var failure string
-	cmd := a.instanceVerb("heartbeat ID", "Say for an instance with a ttl check that it can serve, or not",
+	cmd := a.instanceVerb("heartbeat ID", "Send a heartbeat for an instance with a ttl health check",
 		"paceline instance heartbeat $PACELINE_INSTANCE --endpoint $PACELINE_API\n"+
 			"paceline instance heartbeat 7QK3ZN --fail 'the queue is stuck'",
 		func(ctx context.Context, c *client.Client, args []string) error {
@@ -132,15 +132,15 @@ func instanceHeartbeat(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.said("instance %s: taken; the next one is due within %s", args[0], taken.TTL)
+			return a.said("instance %s: heartbeat accepted; the next one is due within %s", args[0], taken.TTL)
 		})
-	cmd.Flags().StringVar(&failure, "fail", "", "that it cannot serve, and why")
+	cmd.Flags().StringVar(&failure, "fail", "", "report the instance as unhealthy, with this reason")
 	return cmd
 }
 
 func instanceLogs(a *app) *cobra.Command {
 	var o client.LogOptions
-	cmd := a.instanceVerb("logs ID", "Read an instance's output", "paceline instance logs 7QK3ZN --tail 20\npaceline instance logs 7QK3ZN -f",
+	cmd := a.instanceVerb("logs ID", "Show an instance's logs", "paceline instance logs 7QK3ZN --tail 20\npaceline instance logs 7QK3ZN -f",
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.instanceLog(ctx, c, args[0], o)
 		})

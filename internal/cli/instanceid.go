@@ -48,10 +48,10 @@ func wholeID(ctx context.Context, c *client.Client, typed string) (string, error
 		return l.Items[0].ID, nil
 	}
 	p := &client.Problem{
-		Title: "Ambiguous", Code: fsm.Invalid, Detail: fmt.Sprintf("%q may be several instances", typed), Hint: "type more of the id, from its beginning or its end",
+		Title: "Ambiguous", Code: fsm.Invalid, Detail: fmt.Sprintf("%q matches more than one instance", typed), Hint: "use a longer prefix or suffix of the ID",
 	}
 	for _, i := range l.Items {
-		p.Errors = append(p.Errors, fsm.FieldError{Field: i.ID, Message: fmt.Sprintf("of group %s, %s on %s", i.Group, i.State, i.Node)})
+		p.Errors = append(p.Errors, fsm.FieldError{Field: i.ID, Message: fmt.Sprintf("in group %s, %s on %s", i.Group, i.State, i.Node)})
 	}
 	return "", p
 }

@@ -45,7 +45,7 @@ func invitationView(a *app) view[fsm.Invitation] {
 func nodeInvite(a *app) *cobra.Command {
 	var req client.InvitationRequest
 	var ttl time.Duration
-	cmd := a.verb("invite", "Let another machine join the cluster", "paceline node invite\npaceline node invite --uses 5 --ttl 24h", exactly(0),
+	cmd := a.verb("invite", "Create an invitation for another machine to join the cluster", "paceline node invite\npaceline node invite --uses 5 --ttl 24h", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			req.TTL = fsm.Duration(ttl)
 			made, err := c.CreateInvitation(ctx, req)
@@ -55,27 +55,27 @@ func nodeInvite(a *app) *cobra.Command {
 			if a.output != "table" {
 				return a.encodeLine(a.Out, made)
 			}
-			_, err = fmt.Fprintf(a.Out, "run this on the other machine, until %s:\n\n    paceline agent --advertise auto --join %s\n\n`paceline node uninvite %s` revokes it\n",
+			_, err = fmt.Fprintf(a.Out, "run this on the other machine before %s:\n\n    paceline agent --advertise auto --join %s\n\nto revoke the invitation: `paceline node uninvite %s`\n",
 				made.ExpiresAt.Local().Format(time.DateTime), made.Join, made.ID)
 			return err
 		})
-	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many machines may join by it")
-	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long it is good for, at most 720h")
+	cmd.Flags().IntVar(&req.Uses, "uses", 1, "number of machines that may join with the invitation")
+	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the invitation is valid, at most 720h")
 	return cmd
 }
 
 func nodeInvitations(a *app) *cobra.Command {
-	return listAll(a, "invitations", "List the open invitations, and who has used them", "paceline node invitations",
+	return listAll(a, "invitations", "List open invitations and the nodes that used them", "paceline node invitations",
 		invitationView(a), (*client.Client).ListInvitations)
 }
 
 func nodeUninvite(a *app) *cobra.Command {
-	return a.verb("uninvite INVITATION", "Revoke an invitation; machines that have joined stay",
-		"paceline node uninvite key-file   # nobody joins by the founders' key file any more", exactly(1),
+	return a.verb("uninvite INVITATION", "Revoke an invitation; nodes that already joined are not affected",
+		"paceline node uninvite key-file   # stop new nodes from joining with the original key file", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteInvitation(ctx, args[0]); err != nil {
 				return err
 			}
-			return a.said("invitation %s was revoked", args[0])
+			return a.said("invitation %s revoked", args[0])
 		})
 }

@@ -17,16 +17,16 @@ import (
 )
 
 func jobCommand(a *app) *cobra.Command {
-	return noun("job", "Computations over the keys and values that the nodes keep", jobRun(a))
+	return noun("job", "Run map-reduce jobs over a keyspace", jobRun(a))
 }
 
 func jobRun(a *app) *cobra.Command {
 	var job client.Job
-	cmd := a.verb("run KEYSPACE", "Compute over the values of a keyspace, and show the result",
+	cmd := a.verb("run KEYSPACE", "Run a map-reduce job over a keyspace and print the result",
 		"paceline job run orders --reduce count\n"+
 			"paceline job run orders --prefix order/ --value /total --by /country --reduce sum\n"+
 			"paceline job run orders --value /total --reduce top --limit 3\n"+
-			"paceline job run texts --group words --path /words --reduce sum   # instances compute", exactly(1),
+			"paceline job run texts --group words --path /words --reduce sum   # map on a group's instances", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			job.Timeout = fsm.Duration(a.timeout)
 			var progress func(client.JobProgress)
@@ -42,20 +42,20 @@ func jobRun(a *app) *cobra.Command {
 			}
 			return a.showJob(r)
 		})
-	cmd.Long = `Reads every value of a keyspace whose keys begin with --prefix, each shard at the node that leads it, and shows what --reduce makes of them.
---value and --by are JSON pointers into the values: /total is the field total, /items/0/price the price of the first item.
-With --group the instances of a group compute: each gets values by POST at --path, as JSON lines, and answers with JSON.
+	cmd.Long = `Read every value whose key starts with --prefix and aggregate the values with --reduce. Each shard is read on its leader.
+--value and --by are JSON pointers into each value: /total selects the field total, /items/0/price the price of the first item.
+With --group, the group's instances run the map step: each receives values as JSON lines in a POST to --path and responds with JSON.
 
-The job ends when the command does. --timeout is how long it may take, 10m by default.`
+The job is canceled when the command exits. --timeout limits how long it may run (default 10m).`
 	f := cmd.Flags()
-	f.StringVar(&job.Prefix, "prefix", "", "only keys that begin so")
-	f.StringVar(&job.Map.Value, "value", "", "where each value has its number, such as /total; the whole value by default")
-	f.StringVar(&job.Map.By, "by", "", "what the result is grouped by, such as /country")
-	f.StringVar(&job.Reduce, "reduce", "", "count, sum, min, max, avg or top; with --group: sum, min, max or collect")
-	f.IntVar(&job.Limit, "limit", 0, "how many values top has; 10 by default")
-	f.StringVar(&job.Map.Group, "group", "", "a group whose instances compute")
-	f.StringVar(&job.Map.Path, "path", "", "where the instances take values, such as /words")
-	f.IntVar(&job.Parallel, "parallel", 0, "how many tasks the instances get at a time; 8 by default")
+	f.StringVar(&job.Prefix, "prefix", "", "only include keys with this prefix")
+	f.StringVar(&job.Map.Value, "value", "", "JSON pointer to the number in each value, such as /total (default: the whole value)")
+	f.StringVar(&job.Map.By, "by", "", "JSON pointer to the field to group by, such as /country")
+	f.StringVar(&job.Reduce, "reduce", "", "aggregation: count, sum, min, max, avg or top; with --group: sum, min, max or collect")
+	f.IntVar(&job.Limit, "limit", 0, "number of results for --reduce top (default 10)")
+	f.StringVar(&job.Map.Group, "group", "", "group whose instances run the map step")
+	f.StringVar(&job.Map.Path, "path", "", "HTTP path on the instances that receives the values, such as /words")
+	f.IntVar(&job.Parallel, "parallel", 0, "number of tasks sent to the instances concurrently (default 8)")
 	for flag, path := range map[string]string{
 		"prefix": "prefix", "value": "map.value", "by": "map.by", "reduce": "reduce", "limit": "limit", "group": "map.group", "path": "map.path", "parallel": "parallel",
 	} {
@@ -80,7 +80,7 @@ func (a *app) showJob(r *client.JobResult) error {
 		return a.encodeLine(a.Out, r)
 	}
 	if r.Skipped > 0 {
-		_, _ = fmt.Fprintf(a.Err, "%d of %d values are left out, such as %s: %s\n", r.Skipped, r.Keys, clean(r.SkippedKey), clean(r.SkippedReason))
+		_, _ = fmt.Fprintf(a.Err, "skipped %d of %d values, for example %s: %s\n", r.Skipped, r.Keys, clean(r.SkippedKey), clean(r.SkippedReason))
 	}
 	v := view[jobRow]{name: func(r *jobRow) string { return cmp.Or(r.group, r.key, r.value) }}
 	add := func(title string, cell func(*jobRow) string) {

@@ -31,7 +31,7 @@ var keyspaceView = view[fsm.Keyspace]{
 				return fmt.Sprintf("%d in memory", k.Replicas)
 			}
 			if k.Multi() {
-				return fmt.Sprintf("%d, all take writes", k.Replicas)
+				return fmt.Sprintf("%d, all writable", k.Replicas)
 			}
 			return fmt.Sprintf("%d, at least %d in sync", k.Replicas, k.MinInSync)
 		}},
@@ -50,25 +50,25 @@ func keyspaceCommand(a *app) *cobra.Command {
 		"paceline keyspace create files --owners workers\n" +
 		"paceline keyspace create regions --owners workers --splits h,p")
 	update := r.update("paceline keyspace update orders --frozen\npaceline keyspace update orders --release-timeout 2m")
-	return noun("keyspace", "Keys that are divided into shards", create, update,
+	return noun("keyspace", "Manage sharded keyspaces", create, update,
 		keyspaceGet(a), keyspaceList(a), keyspaceDelete(a), keyspaceStatus(a), keyspaceLookup(a), keyspaceReshard(a), keyspaceRecover(a))
 }
 
 func keyspaceFields(cmd *cobra.Command) *fields {
 	f := &fields{}
-	f.text(cmd, "owners", "owners", "the group whose instances own the shards and keep the data; the nodes keep it by default")
-	f.integer(cmd, "replicas", "replicas", "how many nodes keep each shard, 1 to 5; 3 by default, or as many as there are")
-	f.integer(cmd, "min-in-sync", "minInSync", "how many of them must have a write on their disks; one less than --replicas by default")
-	f.boolean(cmd, "in-memory", "inMemory", "keep the data off the disks, as a cache does; they are lost when all nodes that have them stop")
-	f.text(cmd, "replication", "replication", "primary (one replica of a shard takes the writes, the default) or multi (all do, and the later write wins)")
-	f.text(cmd, "strategy", "strategy", "how keys are divided: hash (the default), range or directory")
-	f.integer(cmd, "shards", "shards", "how many shards: a power of two from 16 to 16384; 1024 by default")
-	cmd.Flags().StringSlice("splits", nil, "the keys at which a keyspace is cut by range, in ascending order")
+	f.text(cmd, "owners", "owners", "group whose instances own the shards and store the data (default: the nodes store it)")
+	f.integer(cmd, "replicas", "replicas", "number of replicas per shard, 1 to 5 (default 3, or the number of nodes if fewer)")
+	f.integer(cmd, "min-in-sync", "minInSync", "number of replicas that must have a write on disk (default: --replicas minus 1)")
+	f.boolean(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
+	f.text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
+	f.text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
+	f.integer(cmd, "shards", "shards", "number of shards, a power of two from 16 to 16384 (default 1024)")
+	cmd.Flags().StringSlice("splits", nil, "keys at which to split a range keyspace, in ascending order")
 	f.tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
-	f.boolean(cmd, "numeric", "numeric", "compare the keys of a range as whole numbers")
-	f.text(cmd, "placement", "placement", "balanced (equal numbers of shards, the default) or ring (consistent hashing)")
-	f.span(cmd, "release-timeout", "releaseTimeout", "how long an owner may take to release a shard that is to move; 30s by default")
-	f.boolean(cmd, "frozen", "frozen", "move shards only when their owner has ended")
+	f.boolean(cmd, "numeric", "numeric", "compare range keys as integers")
+	f.text(cmd, "placement", "placement", "shard placement: balanced (equal shard counts; the default) or ring (consistent hashing)")
+	f.span(cmd, "release-timeout", "releaseTimeout", "how long an owner may take to release a shard that is moving (default 30s)")
+	f.boolean(cmd, "frozen", "frozen", "only move a shard when its owner has terminated")
 	for flag, words := range map[string][]string{"replication": {fsm.Primary, fsm.Multi}, "strategy": {fsm.ByHash, fsm.ByRange, fsm.ByDirectory}, "placement": {fsm.Balanced, fsm.Ring}} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	}
@@ -91,27 +91,27 @@ func keyspaceGet(a *app) *cobra.Command {
 }
 
 func keyspaceList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List the keyspaces", "paceline keyspace list",
+	return watchable(listAll(a, "list", "List keyspaces", "paceline keyspace list",
 		keyspaceView, (*client.Client).ListKeyspaces))
 }
 
 func keyspaceDelete(a *app) *cobra.Command {
 	var w writeFlags
 	var yes bool
-	cmd := a.verb("delete NAME", "Remove a keyspace, with the values that the nodes keep; what owners keep stays theirs", "paceline keyspace delete orders --yes", exactly(1),
+	cmd := a.verb("delete NAME", "Delete a keyspace and the data stored on nodes; data held by owner instances is not affected", "paceline keyspace delete orders --yes", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if k, err := c.GetKeyspace(ctx, args[0]); err != nil {
 				return err
 			} else if k.Owners == "" && !yes {
-				return &usageError{text: "this deletes all values of keyspace " + k.Name, hint: "say --yes if that is what you want"}
+				return &usageError{text: "this deletes all data in keyspace " + k.Name, hint: "add --yes to confirm"}
 			}
 			if err := c.DeleteKeyspace(ctx, args[0], w.options()...); err != nil {
 				return err
 			}
-			return a.said("keyspace %s was deleted", args[0])
+			return a.said("keyspace %s deleted", args[0])
 		})
 	w.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "delete the values, too")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm deleting the keyspace's data")
 	return a.live(cmd, keyspaceNames)
 }
 
@@ -148,15 +148,15 @@ var multiNodeView = view[client.ShardNode]{
 
 func keyspaceStatus(a *app) *cobra.Command {
 	var again *bool
-	cmd := a.verb("status NAME", "Show how the shards are placed, and what moves", "paceline keyspace status orders\npaceline keyspace status orders --watch", exactly(1),
+	cmd := a.verb("status NAME", "Show shard placement and moves in progress", "paceline keyspace status orders\npaceline keyspace status orders --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return watch(ctx, a, *again, readerOf(c.KeyspaceStatus, args[0]), a.showKeyspaceStatus)
 		})
-	cmd.Long = `Show how the shards are placed, and what moves. If the nodes keep the data, the columns count shards by node:
-LEADS     those that the node leads: it answers for them
-REPLICAS  those of which it has every acknowledged write
-INCOMING  those that it does not have completely yet
-BEHIND    with --replication multi, those of which it may still lack writes`
+	cmd.Long = `Show shard placement and moves in progress. If the nodes store the data, the columns count shards per node:
+  LEADS     shards that the node leads and serves
+  REPLICAS  shards for which it has every acknowledged write
+  INCOMING  shards that it is still copying
+  BEHIND    with --replication multi, shards for which it may be missing writes`
 	again = watchFlag(cmd)
 	return a.live(cmd, keyspaceNames)
 }
@@ -174,8 +174,8 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 			}
 			return showRows(a, w, shardNodeView, st.Nodes)
 		}
-		_, _ = fmt.Fprintf(w, "%s: %d shards by %s; %d owned, %d moving, %d without an owner\n%s\n",
-			st.Keyspace, st.Shards, st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
+		_, _ = fmt.Fprintf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
+			st.Keyspace, amount(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
 		if len(st.Owners) == 0 {
 			return nil
 		}
@@ -187,10 +187,10 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 func placed(st *client.KeyspaceStatus) string {
 	all, lost := "", fmt.Sprintf(", %d without a leader", st.Leaderless)
 	if st.Replication == fsm.Multi {
-		all, lost = ", which all take writes", ""
+		all, lost = ", all writable", ""
 	}
-	return fmt.Sprintf("%d shards by %s on %s each%s; %d in place, %d moving, %d on too few nodes%s",
-		st.Shards, st.Strategy, amount(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
+	return fmt.Sprintf("%s by %s on %s each%s; %d settled, %d moving, %d under-replicated%s",
+		amount(st.Shards, "shard"), st.Strategy, amount(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
 }
 
 var shardView = view[fsm.ShardView]{
@@ -219,7 +219,7 @@ func keysOf(s *fsm.ShardView) string {
 }
 
 func keyspaceLookup(a *app) *cobra.Command {
-	cmd := a.verb("lookup NAME KEY", "Find the shard of a key, and its owner", "paceline keyspace lookup orders alice", exactly(2),
+	cmd := a.verb("lookup NAME KEY", "Look up a key's shard and owner", "paceline keyspace lookup orders alice", exactly(2),
 		showing(a, shardView, func(ctx context.Context, c *client.Client, args []string) (*fsm.ShardView, error) {
 			return c.LookupKey(ctx, args[0], args[1])
 		}))
@@ -229,11 +229,11 @@ func keyspaceLookup(a *app) *cobra.Command {
 func keyspaceReshard(a *app) *cobra.Command {
 	var shards int
 	var span *time.Duration
-	cmd := a.verb("reshard NAME --shards N", "Split the shards until there are N, while all of them serve",
+	cmd := a.verb("reshard NAME --shards N", "Split the keyspace into N shards, without downtime",
 		"paceline keyspace reshard orders --shards 4096\npaceline keyspace reshard orders --shards 4096 --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if shards == 0 {
-				return usagef("--shards is missing: say how many there are to be")
+				return usagef("--shards is required")
 			}
 			var meta client.Meta
 			k, err := c.ReshardKeyspace(ctx, args[0], shards, client.Capture(&meta))
@@ -249,23 +249,23 @@ func keyspaceReshard(a *app) *cobra.Command {
 			}
 			return a.said("keyspace %s has %d shards", k.Name, k.Shards)
 		})
-	cmd.Flags().IntVar(&shards, "shards", 0, "how many there are to be: a power of two up to 16384, not fewer than now")
-	span = waitFlag(cmd, "every shard is where it should be")
+	cmd.Flags().IntVar(&shards, "shards", 0, "new number of shards: a power of two up to 16384, no lower than the current number")
+	span = waitFlag(cmd, "all shards have settled")
 	return a.live(cmd, keyspaceNames)
 }
 
 func keyspaceRecover(a *app) *cobra.Command {
 	var accept bool
-	cmd := a.verb("recover NAME", "Serve shards again whose replicas are lost, from the newest data that is left",
+	cmd := a.verb("recover NAME", "Recover shards that lost their replicas, using the newest remaining data",
 		"paceline keyspace recover orders\npaceline keyspace recover orders --accept-loss", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			r, err := c.RecoverKeyspace(ctx, args[0], accept)
 			if err != nil {
 				return err
 			}
-			return a.said("%d shards of keyspace %s are served again", r.Shards, args[0])
+			return a.said("recovered %s of keyspace %s", amount(r.Shards, "shard"), args[0])
 		})
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "do it although nodes cannot be asked, which may have newer data")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data")
 	return a.live(cmd, keyspaceNames)
 }
 
@@ -273,7 +273,7 @@ func shardCommand(a *app) *cobra.Command {
 	var p pageFlags
 	var again *bool
 	var owner, top string
-	list := a.verb("list KEYSPACE", "List the shards of a keyspace with their owners", "paceline shard list orders\npaceline shard list orders --watch\npaceline shard list orders --top requests   # the busiest", exactly(1),
+	list := a.verb("list KEYSPACE", "List a keyspace's shards and their owners", "paceline shard list orders\npaceline shard list orders --watch\npaceline shard list orders --top requests   # the busiest", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if top != "" {
 				return a.topShards(ctx, c, args[0], top, p.limit)
@@ -286,20 +286,22 @@ func shardCommand(a *app) *cobra.Command {
 			})
 			return listing(ctx, a, *again, shardView, read)
 		})
-	list.Long = `List the shards of a keyspace with their owners. If the nodes keep the data, the state of a shard is
-settled (on the nodes where it should be), moving (to other nodes), short (on too few nodes) or leaderless (no node can serve it now).
-If instances own it: owned, releasing (its owner is to give it up) or unowned.`
-	list.Flags().StringVar(&owner, "owner", "", "only shards of this instance")
-	list.Flags().StringVar(&top, "top", "", "the greatest shards by requests (a second, over the last ten), keys or bytes; for data that the nodes keep")
+	list.Long = `List a keyspace's shards and their owners.
+
+If the nodes store the data, a shard is settled (on its assigned nodes), moving (to other nodes),
+short (under-replicated) or leaderless (no node can currently serve it).
+If instances own the shards, a shard is owned, releasing (its owner must give it up) or unowned.`
+	list.Flags().StringVar(&owner, "owner", "", "only show shards owned by this instance")
+	list.Flags().StringVar(&top, "top", "", "show the top shards by requests (per second, over the last 10s), keys or bytes; only for data stored on nodes")
 	p.add(list)
 	again = watchFlag(list)
-	return noun("shard", "The shards of a keyspace", a.live(list, keyspaceNames))
+	return noun("shard", "Inspect the shards of a keyspace", a.live(list, keyspaceNames))
 }
 
 // topShards shows the greatest shards of a keyspace.
 func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by string, limit int) error {
 	if !slices.Contains([]string{"requests", "keys", "bytes"}, by) {
-		return usagef("--top is %q and must be requests, keys or bytes", by)
+		return usagef("--top must be requests, keys or bytes, not %q", by)
 	}
 	load, err := c.KeyspaceLoad(ctx, keyspace, by, limit)
 	if err != nil {
@@ -322,7 +324,7 @@ func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by stri
 		return err
 	}
 	if len(load.Silent) > 0 {
-		return a.said("without the shards of %s, which do not answer", strings.Join(load.Silent, ", "))
+		return a.said("no response from %s; shards there are not included", strings.Join(load.Silent, ", "))
 	}
-	return a.said("%d keys, %d bytes and %.1f requests a second in all shards", load.Keys, load.Bytes, load.Requests)
+	return a.said("total: %s, %s, %.1f requests/s", amount(load.Keys, "key"), amount(load.Bytes, "byte"), load.Requests)
 }

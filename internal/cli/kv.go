@@ -51,14 +51,14 @@ func onLine(text string) string {
 }
 
 func kvCommand(a *app) *cobra.Command {
-	return noun("kv", "Keys and values that the nodes keep", kvPut(a), kvGet(a), kvDelete(a), kvList(a), kvExport(a), kvImport(a))
+	return noun("kv", "Read and write the key-value store", kvPut(a), kvGet(a), kvDelete(a), kvList(a), kvExport(a), kvImport(a))
 }
 
 // splitKey takes KEYSPACE/KEY apart.
 func splitKey(arg string) (keyspace, key string, err error) {
 	keyspace, key, found := strings.Cut(arg, "/")
 	if !found || keyspace == "" || key == "" {
-		return "", "", usagef("%q is not KEYSPACE/KEY, such as orders/alice", arg)
+		return "", "", usagef("expected KEYSPACE/KEY, such as orders/alice, not %q", arg)
 	}
 	return keyspace, key, nil
 }
@@ -72,14 +72,14 @@ type keyCondition struct {
 
 func (k *keyCondition) add(cmd *cobra.Command) {
 	k.flags = cmd.Flags()
-	cmd.Flags().Uint64Var(&k.revision, "if-revision", 0, "only if the value still has this revision")
+	cmd.Flags().Uint64Var(&k.revision, "if-revision", 0, "fail unless the key is at this revision")
 }
 
 func (k *keyCondition) options() ([]client.Option, error) {
 	revised := k.flags.Changed("if-revision")
 	switch {
 	case revised && k.create:
-		return nil, usagef("--create-only and --if-revision exclude each other")
+		return nil, usagef("--create-only cannot be used with --if-revision")
 	case revised: // 0 as well: no value has it, and the write is refused
 		return []client.Option{client.IfRevision(k.revision)}, nil
 	case k.create:
@@ -101,7 +101,7 @@ type keyLevel string
 
 func (l *keyLevel) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(l), "consistency", "",
-		"what must be promised at least: strong (reads return the newest value), weak (or one that was the newest within 10m) or eventual; by default what the keyspace offers")
+		"minimum consistency: strong (reads return the latest value), weak (at most 10m stale) or eventual (default: what the keyspace offers)")
 	_ = cmd.RegisterFlagCompletionFunc("consistency", cobra.FixedCompletions([]string{"strong", "weak", "eventual"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -117,7 +117,7 @@ func kvPut(a *app) *cobra.Command {
 	var level keyLevel
 	var ttl time.Duration
 	var k keyCondition
-	cmd := a.verb("put KEYSPACE/KEY [VALUE]", "Write the value of a key",
+	cmd := a.verb("put KEYSPACE/KEY [VALUE]", "Set the value of a key",
 		"paceline kv put orders/alice 42\npaceline kv put orders/alice 42 --ttl 1h\npaceline kv put orders/balance -- -5\npaceline kv put orders/alice -f cart.json", checked(cobra.RangeArgs(1, 2)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			keyspace, key, opts, err := k.parse(args[0])
@@ -127,7 +127,7 @@ func kvPut(a *app) *cobra.Command {
 			var value []byte
 			switch {
 			case (len(args) == 2) == (file != ""):
-				return usagef("give the value either as an argument or as --file")
+				return usagef("specify the value either as an argument or with --file")
 			case file != "":
 				if value, err = a.readFile(file); err != nil {
 					return err
@@ -142,11 +142,11 @@ func kvPut(a *app) *cobra.Command {
 			if a.forPrograms() {
 				return a.encodeLine(a.Out, info)
 			}
-			return a.said("%s was written at revision %d", args[0], info.Revision)
+			return a.said("wrote %s at revision %d", args[0], info.Revision)
 		})
-	cmd.Flags().StringVarP(&file, "file", "f", "", "file with the value, - for standard input")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the value is kept; for ever by default")
-	cmd.Flags().BoolVar(&k.create, "create-only", false, "fail if it exists")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "read the value from this file, or - for standard input")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the key expires (default: never)")
+	cmd.Flags().BoolVar(&k.create, "create-only", false, "fail if the key already exists")
 	k.add(cmd)
 	level.add(cmd)
 	return cmd
@@ -160,7 +160,7 @@ func (a *app) forPrograms() bool {
 func kvGet(a *app) *cobra.Command {
 	var maxStale time.Duration
 	var level keyLevel
-	cmd := a.verb("get KEYSPACE/KEY", "Write the value of a key to standard output, as it is",
+	cmd := a.verb("get KEYSPACE/KEY", "Print the raw value of a key",
 		"paceline kv get orders/alice\npaceline kv get orders/alice -o json    # with its revision\npaceline kv get orders/alice --max-stale 10s", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			keyspace, key, err := splitKey(args[0])
@@ -188,7 +188,7 @@ func kvGet(a *app) *cobra.Command {
 			_, err = a.Out.Write(value)
 			return err
 		})
-	cmd.Flags().DurationVar(&maxStale, "max-stale", 0, "accept a value that was the newest within this time, from any replica; by default the answer has every acknowledged write")
+	cmd.Flags().DurationVar(&maxStale, "max-stale", 0, "read from any replica, accepting a value that is at most this stale (default: see every acknowledged write)")
 	level.add(cmd)
 	return cmd
 }
@@ -204,7 +204,7 @@ func kvDelete(a *app) *cobra.Command {
 			if err := c.DeleteKey(ctx, keyspace, key, opts...); err != nil {
 				return err
 			}
-			return a.said("%s was deleted", args[0])
+			return a.said("%s deleted", args[0])
 		})
 	k.add(cmd)
 	return cmd
@@ -212,10 +212,10 @@ func kvDelete(a *app) *cobra.Command {
 
 func kvList(a *app) *cobra.Command {
 	var prefix string
-	cmd := listVerb(a, "list KEYSPACE", "List keys and values in the order of the keys", "paceline kv list orders\npaceline kv list orders --prefix a", exactly(1), keyView(a),
+	cmd := listVerb(a, "list KEYSPACE", "List keys and values, sorted by key", "paceline kv list orders\npaceline kv list orders --prefix a", exactly(1), keyView(a),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[client.KeyValue], error) {
 			return c.ListKeys(ctx, args[0], prefix, opts...)
 		})
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys that begin so")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only show keys with this prefix")
 	return a.live(cmd, keyspaceNames)
 }

@@ -50,7 +50,7 @@ const (
 
 func kvExport(a *app) *cobra.Command {
 	var prefix string
-	cmd := a.verb("export KEYSPACE", "Write all keys and values as JSON lines, for `kv import`",
+	cmd := a.verb("export KEYSPACE", "Export keys and values as JSON lines for `kv import`",
 		"paceline kv export orders > orders.jsonl\npaceline kv export orders | paceline kv import orders2", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			out := bufio.NewWriter(a.Out)
@@ -80,18 +80,18 @@ func kvExport(a *app) *cobra.Command {
 				return err
 			}
 			if left > 0 {
-				return fmt.Errorf("%d keys were left out: they are no text in UTF-8, and only clients of Redis can read them", left)
+				return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", amount(left, "key"))
 			}
 			return nil
 		})
-	cmd.Flags().StringVar(&prefix, "prefix", "", "only keys that begin so")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only export keys with this prefix")
 	return a.live(cmd, keyspaceNames)
 }
 
 func kvImport(a *app) *cobra.Command {
 	var file string
 	var overwrite bool
-	cmd := a.verb("import KEYSPACE", "Write the keys and values that `kv export` has written",
+	cmd := a.verb("import KEYSPACE", "Import keys and values written by `kv export`",
 		"paceline kv import orders -f orders.jsonl\npaceline kv export orders | paceline kv import orders2", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			in, err := a.open(file)
@@ -104,13 +104,13 @@ func kvImport(a *app) *cobra.Command {
 			}
 			m := importer{client: c, keyspace: args[0], overwrite: overwrite}
 			if err := m.run(ctx, a, in); err != nil {
-				_, _ = fmt.Fprintf(a.Err, "%s; after a repair, the same command writes the rest\n", m.progress())
+				_, _ = fmt.Fprintf(a.Err, "%s; fix the error and run the same command again to import the rest\n", m.progress())
 				return err
 			}
 			return a.said("%s", m.progress())
 		})
-	cmd.Flags().StringVarP(&file, "file", "f", "-", "file with the lines, - for standard input")
-	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace the values of keys that exist; by default they stay, so that an import can be repeated")
+	cmd.Flags().StringVarP(&file, "file", "f", "-", "file to import, or - for standard input")
+	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "overwrite existing keys; by default they are skipped, so an import is safe to repeat")
 	return a.live(cmd, keyspaceNames)
 }
 
@@ -123,7 +123,7 @@ type importer struct {
 }
 
 func (m *importer) progress() string {
-	return fmt.Sprintf("%d keys were written to %s, %d existed already, %d had expired", m.written.Load(), m.keyspace, m.there.Load(), m.expired.Load())
+	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", amount(int(m.written.Load()), "key"), m.keyspace, m.there.Load(), m.expired.Load())
 }
 
 // run writes all lines, each key by the same writer, so that the last line of a key counts.
@@ -137,7 +137,7 @@ func (m *importer) run(ctx context.Context, a *app, in io.Reader) error {
 		wg.Go(func() {
 			for v := range writers[n] {
 				if err := m.write(ctx, v); err != nil {
-					cancel(fmt.Errorf("key %q cannot be written: %w", v.Key, err))
+					cancel(fmt.Errorf("cannot write key %q: %w", v.Key, err))
 				}
 			}
 		})
@@ -181,14 +181,14 @@ func eachLine(in io.Reader, take func(client.KeyValue) error) error {
 		case errors.Is(err, io.EOF) && !begun && n > 1:
 			return nil
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return usagef("the input broke off after %s: export them again", amount(keys, "key"))
+			return usagef("the input is truncated after %s; export the keyspace again", amount(keys, "key"))
 		case err != nil:
-			return usagef("line %d is not what `paceline kv export` writes: %v", n, err)
+			return usagef("line %d is not in the format of `paceline kv export`: %v", n, err)
 		case v.Export == exportBegin:
 			begun = true
 			continue
 		case v.Export == exportEnd && v.Keys != keys:
-			return usagef("the input has %s, and %d were exported: export them again", amount(keys, "key"), v.Keys)
+			return usagef("the input has %s, but the export had %d; export the keyspace again", amount(keys, "key"), v.Keys)
 		case v.Export == exportEnd:
 			begun, keys = false, 0
 			continue
@@ -208,7 +208,7 @@ func (m *importer) write(ctx context.Context, v client.KeyValue) error {
 	if v.Base64 != "" {
 		var err error
 		if value, err = base64.StdEncoding.DecodeString(v.Base64); err != nil {
-			return fmt.Errorf("its value: %w", err)
+			return fmt.Errorf("invalid base64 value: %w", err)
 		}
 	}
 	var opts []client.Option

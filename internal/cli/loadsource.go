@@ -22,26 +22,25 @@ type loadSource struct {
 
 func (s *loadSource) add(cmd *cobra.Command) {
 	s.cmd = cmd
-	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVarP(&s.file, "file", "f", "", "a CSV file with the load, instead of the group's history; - for standard input")
+	cmd.Flags().StringVarP(&s.file, "file", "f", "", "read the load from this CSV file instead of the group's history, or - for standard input")
 	cmd.Flags().StringVar(&s.scaleOn, "scale-on", "", "with -f: use the default policies for METRIC=TARGET")
-	cmd.Flags().StringVar(&s.policies, "policies", "", "with -f: use the policies, group and price of a file for paceline apply")
+	cmd.Flags().StringVar(&s.policies, "policies", "", "with -f: take the policies, group and price from this file, in the format of paceline apply")
 	f := &s.fields
-	f.number(cmd, "days", "input.days", fmt.Sprintf("how much of the newest load to play; by default 7 of a history, and up to %d of a file", whatif.MaxDays))
-	f.text(cmd, "metric", "input.metric", "the metric whose sum is the load; by default that of the policies")
-	f.number(cmd, "capacity", "input.model.capacity", "model: how much load one instance is stated to carry; by default the policies' target")
-	f.percent(cmd, "carries", "input.model.carries", "model: how much of that it really carries; 100% by default")
-	f.number(cmd, "price", "input.model.price", "model: the price of an instance for an hour; by default the template's")
-	f.span(cmd, "startup", "input.model.startup", "model: from launch to serving; by default as measured, or 1m")
-	f.span(cmd, "drain", "input.model.drain", "model: how long a removed instance is still paid for; 30s by default")
-	f.span(cmd, "service-time", "input.model.serviceTime", "model: how long a request takes when none waits; 100ms by default")
-	f.span(cmd, "objective", "input.model.objective", "model: a slower answer is a violation; 500ms by default")
-	f.span(cmd, "queue-timeout", "input.model.queueTimeout", "model: requests that would wait longer are dropped; 10s by default")
-	f.integer(cmd, "min", "input.model.minSize", "model: the least size; by default the group's, or 1")
-	f.integer(cmd, "max", "input.model.maxSize", "model: the greatest size; by default the group's, or twice what the peak needs")
-	f.span(cmd, "warmup", "input.model.warmup", "model: how much of the load is only learnt from, and not scored")
-	f.text(cmd, "shape", "input.model.shape", "model: steps (the default) holds each sample, lines joins them")
-	f.boolean(cmd, "scatter", "input.model.scatter", "model: add the randomness of real arrivals to each second")
+	f.number(cmd, "days", "input.days", fmt.Sprintf("days of the most recent load to replay (default: 7 from history, up to %d from a file)", whatif.MaxDays))
+	f.text(cmd, "metric", "input.metric", "metric whose sum is the load (default: the policies' metric)")
+	f.number(cmd, "capacity", "input.model.capacity", "nominal capacity per instance (default: the policies' target)")
+	f.percent(cmd, "carries", "input.model.carries", "actual capacity per instance, as a percentage of the nominal one (default 100%)")
+	f.number(cmd, "price", "input.model.price", "hourly price per instance (default: the template's price)")
+	f.span(cmd, "startup", "input.model.startup", "time from launch until an instance serves (default: as measured, or 1m)")
+	f.span(cmd, "drain", "input.model.drain", "how long a removed instance is still billed (default 30s)")
+	f.span(cmd, "service-time", "input.model.serviceTime", "time to serve a request, without queueing (default 100ms)")
+	f.span(cmd, "objective", "input.model.objective", "latency objective; slower responses count as violations (default 500ms)")
+	f.span(cmd, "queue-timeout", "input.model.queueTimeout", "maximum time in the queue before a request is dropped (default 10s)")
+	f.integer(cmd, "min", "input.model.minSize", "minimum group size (default: the group's, or 1)")
+	f.integer(cmd, "max", "input.model.maxSize", "maximum group size (default: the group's, or twice what the peak needs)")
+	f.span(cmd, "warmup", "input.model.warmup", "initial period that is used for learning and not scored")
+	f.text(cmd, "shape", "input.model.shape", "interpolation between samples: steps (hold each sample; the default) or lines (linear)")
+	f.boolean(cmd, "scatter", "input.model.scatter", "add random variation to each second's arrivals")
 }
 
 // read fills a request from the flags. It returns the subject of a file, or nil if the cluster has the load.
@@ -54,15 +53,15 @@ func (s *loadSource) read(a *app, args []string, req any) (*whatif.Subject, erro
 	case err != nil:
 		return nil, err
 	case s.cmd.Flags().Changed("days") && s.cmd.Flag("days").Value.String() == "0":
-		return nil, usagef("--days must be above 0")
+		return nil, usagef("--days must be greater than 0")
 	case s.file == "" && len(args) == 0:
-		return nil, usagef("name a group, or a file of load with -f")
+		return nil, usagef("specify a group, or a load file with -f")
 	case s.file == "" && s.scaleOn+s.policies != "":
-		return nil, usagef("--scale-on and --policies need a file of load (-f); paceline backtest --with changes a group's settings")
+		return nil, usagef("--scale-on and --policies require a load file (-f); to override a group's settings, use paceline backtest --with")
 	case s.file == "":
 		return nil, nil
 	case s.scaleOn+s.policies == "":
-		return nil, usagef("a file of load needs policies: add --scale-on requests=100, or --policies FILE")
+		return nil, usagef("a load file requires policies: add --scale-on requests=100 or --policies FILE")
 	}
 	subject := &whatif.Subject{Group: append(args, "")[0], Basis: fsm.Basis{MinSize: 1}}
 	if err := s.readSettings(a, subject); err != nil {
@@ -112,7 +111,7 @@ func takeSettings(subject *whatif.Subject, items []item) error {
 		subject.Group = groups[0]
 	}
 	if !slices.Contains(groups, subject.Group) {
-		return usagef("--policies describes the groups %q; name one of them as the argument", groups)
+		return usagef("--policies defines the groups %q; pass one of them as the argument", groups)
 	}
 	b, prices := &subject.Basis, map[string]float64{}
 	for _, i := range items {

@@ -39,7 +39,7 @@ func (a *app) login() (client.Credentials, error) {
 		return c, nil
 	}
 	if err != nil {
-		return c, usagef("%s cannot be read: %v; `paceline logout` removes it", path, err)
+		return c, usagef("cannot read %s: %v; run `paceline logout` to remove it", path, err)
 	}
 	return c, nil
 }
@@ -53,10 +53,10 @@ func LoggedIn(env func(string) string) bool {
 
 func loginCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "login URL", Short: "Use a cluster from this machine, with a token", GroupID: groupTools,
-		Long: `Use a cluster from this machine. It asks for a token, which "paceline token create" makes on a
-node. Other commands then go to that cluster, unless --endpoint or PACELINE_ENDPOINTS names another one.
-There is no certificate to compare: the token names the cluster that it is for.`,
+		Use: "login URL", Short: "Log in to a cluster with a token", GroupID: groupTools,
+		Long: `Log in to a cluster from this machine. The command prompts for a token; create one by running
+"paceline token create" on a node. Later commands use this cluster unless --endpoint or PACELINE_ENDPOINTS is set.
+You do not need to verify a certificate: the token identifies its cluster.`,
 		Example: indent("paceline login https://10.0.0.1:7700\npaceline login https://10.0.0.1:7700 < token-file"),
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -88,7 +88,7 @@ There is no certificate to compare: the token names the cluster that it is for.`
 			if err != nil {
 				return err
 			}
-			return a.said("logged in to cluster %s by %d of its nodes", st.ID, len(kept.Endpoints))
+			return a.said("logged in to cluster %s (%s)", st.ID, amount(len(kept.Endpoints), "endpoint"))
 		},
 	}
 }
@@ -119,7 +119,7 @@ func (a *app) ask(prompt string) (string, error) {
 	}
 	line, err := bufio.NewReader(io.LimitReader(a.In, maxTokenFile)).ReadString('\n')
 	if line = strings.TrimSpace(line); line == "" {
-		return "", usagef("no token was given; `paceline token create NAME` on a node makes one")
+		return "", usagef("no token provided; to create one, run `paceline token create NAME` on a node")
 	}
 	if errors.Is(err, io.EOF) {
 		err = nil
@@ -152,7 +152,7 @@ func writePrivate(path string, v any) error {
 
 func logoutCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "logout", Short: "Forget the token of `paceline login`", GroupID: groupTools,
+		Use: "logout", Short: "Remove the token saved by `paceline login`", GroupID: groupTools,
 		Example: indent("paceline logout"), Args: NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			path, err := a.loginFile()
@@ -162,7 +162,7 @@ func logoutCommand(a *app) *cobra.Command {
 			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
-			return a.said("logged out; the token itself is still good until `paceline token delete`")
+			return a.said("logged out; the token remains valid until it expires or you revoke it with `paceline token delete`")
 		},
 	}
 }

@@ -25,7 +25,7 @@ const (
 
 func logsCommand(a *app) *cobra.Command {
 	var o client.LogOptions
-	cmd := a.verb("logs GROUP|INSTANCE", "Read the output of a group's instances, the last one that died included",
+	cmd := a.verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, including the last one that failed",
 		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs 7QK3ZN", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			_, err := c.GetGroup(ctx, args[0])
@@ -41,7 +41,7 @@ func logsCommand(a *app) *cobra.Command {
 				err = a.instanceLog(ctx, c, id, o)
 			}
 			if client.CodeOf(err) == fsm.NotFound {
-				return &client.Problem{Title: "Not found", Code: fsm.NotFound, Detail: fmt.Sprintf("%q is neither a group nor an instance", args[0]), Hint: "see: paceline group list"}
+				return &client.Problem{Title: "Not found", Code: fsm.NotFound, Detail: fmt.Sprintf("no group or instance named %q", args[0]), Hint: "see: paceline group list"}
 			}
 			return err
 		})
@@ -51,8 +51,8 @@ func logsCommand(a *app) *cobra.Command {
 }
 
 func logFlags(cmd *cobra.Command, o *client.LogOptions) {
-	cmd.Flags().IntVar(&o.Tail, "tail", 0, "the number of last lines of an instance; 100 by default")
-	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "go on until interrupted, or until a single instance has ended")
+	cmd.Flags().IntVar(&o.Tail, "tail", 0, "number of recent lines to show per instance (default 100)")
+	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "stream logs until interrupted; for a single instance, until it exits")
 }
 
 // instanceLog copies the output of one instance.
@@ -179,7 +179,7 @@ func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOption
 	r, err := g.c.InstanceLogs(ctx, i.ID, o, client.Once())
 	if err != nil {
 		if ctx.Err() == nil && client.CodeOf(err) != fsm.NotFound { // which has not begun yet
-			g.say("the output of %s on %s cannot be read: %v", shortID(i.ID), i.Node, err)
+			g.say("cannot read the logs of %s on %s: %v", shortID(i.ID), i.Node, err)
 		}
 		return o.Offset
 	}
@@ -188,7 +188,7 @@ func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOption
 	_, err = io.Copy(g.logOutput(lines), r)
 	lines.end()
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && ctx.Err() == nil {
-		g.say("the output of %s on %s was cut off: %v", shortID(i.ID), i.Node, err)
+		g.say("the log stream of %s on %s was interrupted: %v", shortID(i.ID), i.Node, err)
 	}
 	if i.State.Terminal() {
 		g.tellEnd(&i)

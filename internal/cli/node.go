@@ -33,12 +33,12 @@ func nodeView(a *app) view[fsm.Node] {
 }
 
 func nodeCommand(a *app) *cobra.Command {
-	return noun("node", "One machine of the fleet", nodeList(a), nodeGet(a), nodeDrain(a), nodeUndrain(a), nodeRemove(a), nodeLeave(a),
+	return noun("node", "Manage the cluster's nodes", nodeList(a), nodeGet(a), nodeDrain(a), nodeUndrain(a), nodeRemove(a), nodeLeave(a),
 		nodeInvite(a), nodeInvitations(a), nodeUninvite(a))
 }
 
 func nodeList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List the nodes", "paceline node list -o wide",
+	return watchable(listAll(a, "list", "List nodes", "paceline node list -o wide",
 		nodeView(a), (*client.Client).ListNodes))
 }
 
@@ -54,7 +54,7 @@ func nodeDrain(a *app) *cobra.Command {
 	var reason string
 	var dryRun bool
 	var wait *time.Duration
-	cmd := a.verb("drain NAME", "Move a node's instances elsewhere and place none there",
+	cmd := a.verb("drain NAME", "Move instances off a node and stop placing new ones on it",
 		"paceline node drain n1 --dry-run\npaceline node drain n1 --reason 'new kernel' --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if dryRun {
@@ -70,9 +70,9 @@ func nodeDrain(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, nodeView(a), n)
 		})
-	cmd.Flags().StringVar(&reason, "reason", "", "why")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing; show what would move where, and what would find no place")
-	wait = waitFlag(cmd, "no instance or run lives on the node")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
+	wait = waitFlag(cmd, "no instances or runs remain on the node")
 	return a.live(cmd, nodeNames)
 }
 
@@ -126,7 +126,7 @@ func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, spa
 	err := await(ctx, a, span, index, read,
 		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
 		func(l *client.List[fsm.Instance]) string {
-			return fmt.Sprintf("%d instances still live on node %s", living(l), node)
+			return fmt.Sprintf("node %s still has %s", node, amount(living(l), "instance"))
 		})
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (a *app) awaitRuns(ctx context.Context, c *client.Client, node string, span
 	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
 	say := func(l *client.List[fsm.Run]) string {
 		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
-			return fmt.Sprintf("%s of group %s still lives on node %s", l.Items[k].Title(), l.Items[k].Group, node)
+			return fmt.Sprintf("%s of group %s is still active on node %s", l.Items[k].Title(), l.Items[k].Group, node)
 		}
 		return ""
 	}
@@ -159,7 +159,7 @@ func (a *app) awaitRuns(ctx context.Context, c *client.Client, node string, span
 }
 
 func nodeUndrain(a *app) *cobra.Command {
-	cmd := a.verb("undrain NAME", "Let a node take instances again", "paceline node undrain n1", exactly(1),
+	cmd := a.verb("undrain NAME", "Allow instances on a drained node again", "paceline node undrain n1", exactly(1),
 		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
 			return c.UndrainNode(ctx, args[0])
 		}))
@@ -169,7 +169,7 @@ func nodeUndrain(a *app) *cobra.Command {
 func nodeRemove(a *app) *cobra.Command {
 	var wait *time.Duration
 	var force bool
-	cmd := a.verb("remove NAME", "Forget a node that is gone for good", "paceline node remove n3", exactly(1),
+	cmd := a.verb("remove NAME", "Remove a node that is permanently gone", "paceline node remove n3", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			opts := []client.Option{client.Capture(&meta)}
@@ -182,17 +182,17 @@ func nodeRemove(a *app) *cobra.Command {
 			if err := awaitGone(ctx, a, *wait, "node "+args[0], meta.Index, readerOf(c.GetNode, args[0])); err != nil {
 				return err
 			}
-			return a.said("node %s was removed", args[0])
+			return a.said("node %s removed", args[0])
 		})
-	cmd.Flags().BoolVar(&force, "force", false, "also if it is alive: its instances are lost, and replaced elsewhere")
-	wait = waitFlag(cmd, "the node is gone from the state")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is alive; its instances are lost and replaced on other nodes")
+	wait = waitFlag(cmd, "the node is removed")
 	return a.live(cmd, nodeNames)
 }
 
 // nodeLeave asks the node itself, at the address that the cluster knows: it
 // has to hand over what it holds.
 func nodeLeave(a *app) *cobra.Command {
-	cmd := a.verb("leave NAME", "Make a running node hand over and leave the cluster", "paceline node leave n3", exactly(1),
+	cmd := a.verb("leave NAME", "Make a running node leave the cluster gracefully", "paceline node leave n3", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			n, err := c.GetNode(ctx, args[0])
 			if err != nil {

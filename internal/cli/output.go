@@ -25,7 +25,7 @@ func (a *app) checkOutput() error {
 	if slices.Contains(outputs, a.output) {
 		return nil
 	}
-	return usagef("--output %q is not one of %s", a.output, strings.Join(outputs, ", "))
+	return usagef("--output must be one of %s, not %q", strings.Join(outputs, ", "), a.output)
 }
 
 // human reports whether the output is one for people.
@@ -67,7 +67,7 @@ func showList[T any](a *app, w io.Writer, v view[T], items []T, next string) err
 		return err
 	}
 	if next != "" && a.output != "jsonl" && a.output != "name" {
-		_, _ = fmt.Fprintf(a.Err, "there are more: --cursor %s\n", next)
+		_, _ = fmt.Fprintf(a.Err, "more results available: --cursor %s\n", next)
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ type fileFlags struct{ files, prune []string }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.GroupID = groupTools
-	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of them, or - for standard input; may be repeated")
-	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all that the files do not describe, or only a `list`: --prune=group/old,policy/web/night")
+	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, or - for standard input (repeatable)")
+	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
 }
 
@@ -35,9 +35,9 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	err := usagef("%q is one argument too many", args[0])
-	if err.hint = "each file or directory needs an -f: -f " + args[0]; len(f.files) > 0 && cmd.Flags().Changed("prune") {
-		err.hint += "; names to delete need a =: --prune=KIND/NAME"
+	err := usagef("unexpected argument %q", args[0])
+	if err.hint = "each file or directory needs its own -f: -f " + args[0]; len(f.files) > 0 && cmd.Flags().Changed("prune") {
+		err.hint += "; to name resources to delete, use an equals sign: --prune=KIND/NAME"
 	}
 	return err
 }
@@ -45,13 +45,13 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 // request reads the files.
 func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
-		return req, &usageError{text: "no file was given", hint: "name a file or a directory with -f"}
+		return req, &usageError{text: "no file specified", hint: "pass a file or directory with -f"}
 	}
 	if req.Prune = slices.Equal(f.prune, []string{pruneAll}); !req.Prune {
 		for _, text := range f.prune {
 			kind, name, _ := strings.Cut(text, "/")
 			if name == "" {
-				return req, usagef("--prune has %q, which is not KIND/NAME, such as group/old", text)
+				return req, usagef("--prune expects KIND/NAME, such as group/old, not %q", text)
 			}
 			req.Delete = append(req.Delete, fsm.Ref{Kind: kind, Name: name})
 		}
@@ -84,11 +84,11 @@ func planCommand(a *app) *cobra.Command {
 			}
 			return errDiffers
 		})
-	cmd.Long = cmd.Short + `, and what follows from it.
+	cmd.Long = cmd.Short + `, and the effects of those changes.
 
-The exit code is 10 if there is a difference, and 0 if there is none. The last line has the
-plan's hash: with --plan HASH, apply makes these changes and refuses any others.
--o wide also shows the fields of new resources.`
+Exits with code 10 if there are changes and 0 if there are none. The last line is the plan's
+hash: pass it to apply as --plan HASH to make exactly these changes and no others.
+Use -o wide to also show the fields of new resources.`
 	f.add(cmd)
 	return cmd
 }
@@ -96,7 +96,7 @@ plan's hash: with --plan HASH, apply makes these changes and refuses any others.
 // hintAtUpgrade explains the answer of a node that is too old to make plans.
 func hintAtUpgrade(err error) error {
 	if p, is := errors.AsType[*client.Problem](err); is && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "/v1/plan"`) {
-		p.Hint = "this node runs an older version; upgrade every node first, or use the paceline of that version"
+		p.Hint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
 	}
 	return err
 }

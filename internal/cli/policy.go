@@ -49,6 +49,7 @@ var signs = map[string]fsm.Operator{">": fsm.Greater, "<": fsm.Less, ">=": fsm.G
 func policyCommand(a *app) *cobra.Command {
 	r := resource[fsm.Policy]{
 		app: a, kind: "policy", group: true, view: policyView(a, nil), names: []namer{groupNames, policyNames}, fields: policyFields,
+		flagGroups: policyFlagGroups,
 		after: func(ctx context.Context, c *client.Client, p *fsm.Policy) error {
 			return cmp.Or(a.tellLowerTarget(ctx, c, p), a.tellUnknownMetric(ctx, c, p))
 		},
@@ -59,47 +60,47 @@ func policyCommand(a *app) *cobra.Command {
 		"paceline policy create web busy --metric cpu --operator '>' --threshold 70 --direction up --adjustment 1\n" +
 		"paceline policy create web -f busy.yaml")
 	update := r.update("paceline policy update web busy --threshold 80\npaceline policy update web busy --mode off")
-	return noun("policy", "Rules that scale a group", create, update, r.put(), policyGet(a), policyList(a), policyDelete(a))
+	return noun("policy", "Manage scaling policies", create, update, r.put(), policyGet(a), policyList(a), policyDelete(a))
 }
 
 // policyFields are the flags that describe a policy.
 func policyFields(cmd *cobra.Command) *fields {
 	f := &fields{}
 	metrics := make([]string, 0, 8)
-	help := "what the policy looks at"
+	help := "metric to scale on: "
 	for _, m := range fsm.BuiltinMetrics() {
 		metrics = append(metrics, m.Name+"\t"+m.Unit)
-		help += "; " + m.Name + ": " + m.Unit
+		help += m.Name + " (" + m.Unit + "), "
 	}
-	f.text(cmd, "metric", "metric", help+"; or the name of a metric that you push, or for the result of --query or --formula")
-	f.text(cmd, "type", "type", "step (the default), target, predictive or schedule")
+	f.text(cmd, "metric", "metric", help+"a metric that you push, or a name for the result of --query or --formula")
+	f.text(cmd, "type", "type", "policy type: step (the default), target, predictive or schedule")
 	f.tie(cmd, "mode", "enabled", func(*cobra.Command) (any, error) { return true, nil }) // or the mode would not count
-	f.text(cmd, "mode", "mode", "on (the default), off, or shadow: only say what it would do")
-	f.text(cmd, "query", "query", "a Prometheus query that gives the metric")
-	f.text(cmd, "formula", "formula", "computes the metric from others, such as 'requests + 5 * jobs'")
-	f.integer(cmd, "fallback", "fallback.size", "the size to propose when the metric has been missing for a while")
-	f.span(cmd, "fallback-after", "fallback.after", "how long it must be missing; 5m by default")
-	f.number(cmd, "target", "target", "target, predictive: how much of the metric one instance carries; a reserve is added")
-	f.percent(cmd, "above", "above", "predictive: how much of the time the load may be above capacity; 1% by default")
-	f.text(cmd, "cron", "schedule.cron", "schedule: when a period begins: minute, hour, day of month, month, day of week")
-	f.text(cmd, "time-zone", "schedule.timeZone", "schedule: such as Europe/Berlin; UTC by default")
-	f.span(cmd, "duration", "schedule.duration", "schedule: how long a period lasts")
-	f.integer(cmd, "floor", "schedule.floor", "schedule: least size during a period")
-	f.integer(cmd, "ceiling", "schedule.ceiling", "schedule: greatest size during a period")
-	cmd.Flags().StringArray("step", nil, "step: a further THRESHOLD=ADJUSTMENT, such as 90=3; may be repeated")
+	f.text(cmd, "mode", "mode", "on (the default), off, or shadow (only report what the policy would do)")
+	f.text(cmd, "query", "query", "Prometheus query that provides the metric")
+	f.text(cmd, "formula", "formula", "formula that computes the metric from other metrics, such as 'requests + 5 * jobs'")
+	f.integer(cmd, "fallback", "fallback.size", "size to propose when the metric has been missing for --fallback-after")
+	f.span(cmd, "fallback-after", "fallback.after", "how long the metric must be missing before --fallback applies (default 5m)")
+	f.number(cmd, "target", "target", "capacity per instance, in units of the metric; headroom is added")
+	f.percent(cmd, "above", "above", "predictive only: acceptable share of time with load above capacity (default 1%)")
+	f.text(cmd, "cron", "schedule.cron", "start of each period, as a cron expression: minute, hour, day of month, month, day of week")
+	f.text(cmd, "time-zone", "schedule.timeZone", "time zone of --cron, such as Europe/Berlin (default UTC)")
+	f.span(cmd, "duration", "schedule.duration", "length of each period")
+	f.integer(cmd, "floor", "schedule.floor", "minimum size during a period")
+	f.integer(cmd, "ceiling", "schedule.ceiling", "maximum size during a period")
+	cmd.Flags().StringArray("step", nil, "additional step as THRESHOLD=ADJUSTMENT, such as 90=3 (repeatable)")
 	f.tie(cmd, "step", "steps", readSteps)
-	cmd.Flags().String("operator", "", "step: greater, less, greater_equal or less_equal; or >, <, >=, <=")
+	cmd.Flags().String("operator", "", "comparison: greater, less, greater_equal or less_equal (or >, <, >=, <=)")
 	f.tie(cmd, "operator", "operator", func(c *cobra.Command) (any, error) {
 		o, err := c.Flags().GetString("operator")
 		return cmp.Or(signs[o], fsm.Operator(o)), err
 	})
-	f.number(cmd, "threshold", "threshold", "step: what the metric is compared with")
-	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("step: evaluations in a row, one every 5s, that must be beyond it; %d for a new policy", fsm.UsualPeriods))
-	f.text(cmd, "direction", "direction", "step: up or down")
-	f.integer(cmd, "adjustment", "adjustment", "step: by how much to change the size")
-	f.text(cmd, "adjustment-type", "adjustmentType", "step: absolute or percentage")
-	f.span(cmd, "cooldown", "cooldown", "step: to grow, least time since the policy's last change; to shrink, since anybody's; 5m by default")
-	f.boolean(cmd, "enabled", "enabled", "false switches it off")
+	f.number(cmd, "threshold", "threshold", "value to compare the metric with")
+	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("consecutive evaluations (one every 5s) that must breach the threshold (default %d for a new policy)", fsm.UsualPeriods))
+	f.text(cmd, "direction", "direction", "scaling direction: up or down")
+	f.integer(cmd, "adjustment", "adjustment", "amount to change the size by")
+	f.text(cmd, "adjustment-type", "adjustmentType", "unit of --adjustment: absolute or percentage")
+	f.span(cmd, "cooldown", "cooldown", "minimum time since this policy last scaled (to grow) or since any size change (to shrink) (default 5m)")
+	f.boolean(cmd, "enabled", "enabled", "set to false to disable the policy")
 	words := map[string][]string{
 		"operator": {"greater", "less", "greater_equal", "less_equal"}, "direction": {"up", "down"},
 		"adjustment-type": {"absolute", "percentage"}, "metric": metrics,
@@ -116,7 +117,7 @@ func readSteps(c *cobra.Command) (any, error) {
 	steps := make([]fsm.Step, len(list))
 	for k, text := range list {
 		if _, err := fmt.Sscanf(text, "%g=%d\n", &steps[k].Threshold, &steps[k].Adjustment); err != nil {
-			return nil, fmt.Errorf("--step %q is not THRESHOLD=ADJUSTMENT, such as 90=3", text)
+			return nil, fmt.Errorf("--step must be THRESHOLD=ADJUSTMENT, such as 90=3, not %q", text)
 		}
 	}
 	return steps, err
@@ -133,7 +134,7 @@ func (a *app) tellLowerTarget(ctx context.Context, c *client.Client, p *fsm.Poli
 	}
 	for _, q := range list.Items {
 		if q.Name != p.Name && q.TracksLoad() && q.On() && q.Metric == p.Metric && q.Target < p.Target {
-			_, _ = fmt.Fprintf(a.Err, "note: policy %s has a lower target, %s, and the largest need wins; change it too\n", q.Name, plain(q.Target))
+			_, _ = fmt.Fprintf(a.Err, "note: policy %s has a lower target (%s), and the largest proposed size wins; update that policy too\n", q.Name, plain(q.Target))
 		}
 	}
 	return nil
@@ -161,11 +162,11 @@ func (a *app) tellUnknownMetric(ctx context.Context, c *client.Client, p *fsm.Po
 			return nil
 		}
 	}
-	text := fmt.Sprintf("note: %s is not a built-in metric, and group %s has no value of it yet", p.Metric, p.Group)
+	text := fmt.Sprintf("note: %s is not a built-in metric, and group %s has no samples of it yet", p.Metric, p.Group)
 	if near := known.SuggestionsFor(p.Metric); len(near) > 0 {
 		text += "; did you mean " + near[0] + "?"
 	} else {
-		text += fmt.Sprintf("; to send one: paceline metrics push %s %s=VALUE", p.Group, p.Metric)
+		text += fmt.Sprintf("; to push one: paceline metrics push %s %s=VALUE", p.Group, p.Metric)
 	}
 	_, err = fmt.Fprintln(a.Err, text)
 	return err
@@ -199,12 +200,12 @@ func policyList(a *app) *cobra.Command {
 
 func policyDelete(a *app) *cobra.Command {
 	var w writeFlags
-	cmd := a.verb("delete GROUP NAME", "Remove a policy", "paceline policy delete web busy", exactly(2),
+	cmd := a.verb("delete GROUP NAME", "Delete a policy", "paceline policy delete web busy", exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeletePolicy(ctx, args[0], args[1], w.options()...); err != nil {
 				return err
 			}
-			return a.said("policy %s of group %s was deleted", args[1], args[0])
+			return a.said("policy %s of group %s deleted", args[1], args[0])
 		})
 	w.add(cmd)
 	return a.live(cmd, groupNames, policyNames)

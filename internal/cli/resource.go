@@ -26,6 +26,8 @@ type resource[T any] struct {
 	view   view[T]
 	names  []namer
 	fields func(*cobra.Command) *fields
+	// flagGroups are the headings of its writers' help; nil for none.
+	flagGroups []FlagGroup
 	// keep adds to the fields of an update what the API would replace with them
 	// although no flag names it; nil for nothing.
 	keep func(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, d document) error
@@ -49,7 +51,7 @@ func (r resource[T]) create(example string) *cobra.Command {
 }
 
 func (r resource[T]) update(example string) *cobra.Command {
-	return r.writer("update", "Change what is named of a "+r.kind+"; the rest stays", example)
+	return r.writer("update", "Update a "+r.kind+"; fields that you do not specify are unchanged", example)
 }
 
 // put is the verb that create, update and apply have replaced.
@@ -71,7 +73,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil {
-				return &usageError{text: "nothing to change was given", hint: "see: " + cmd.CommandPath() + " --help"}
+				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, err := r.app.readDocument(file, r.kind)
 			if err != nil {
@@ -107,20 +109,23 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	f = r.fields(cmd)
 	switch verb {
 	case "create":
-		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, - for standard input; flags win over it")
+		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, or - for standard input; flags override its fields")
 		w.addKey(cmd)
 		if r.createReplaces {
 			cmd.Flags().Uint64Var(&w.revision, "if-revision", 0, "replace the existing "+r.kind+" as a whole, if it still has this revision")
 		}
 	case "update":
-		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with the fields to change, - for standard input; null removes one; flags win over it")
+		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with the fields to change (null removes a field), or - for standard input; flags override its fields")
 		w.add(cmd)
 	default:
-		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, - for standard input; flags win over it")
+		cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, or - for standard input; flags override its fields")
 		w.addCreate(cmd)
 	}
 	if r.waits {
 		wait = waitFlag(cmd, "every instance is healthy")
+	}
+	if r.flagGroups != nil {
+		GroupFlags(cmd, r.flagGroups)
 	}
 	return r.app.live(cmd, r.names...)
 }
@@ -141,7 +146,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	case "update":
 		method = http.MethodPatch
 	case "put":
-		_, _ = fmt.Fprintf(r.app.Err, "note: put goes away in the next release; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
+		_, _ = fmt.Fprintf(r.app.Err, "note: put is deprecated and will be removed in the next release; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
 	}
 	done, err := submit(ctx, c, method, pathOf(r.kind, names...), d, opts...)
 	if p, is := errors.AsType[*client.Problem](err); is && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
@@ -174,7 +179,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 // the command has not failed.
 func (a *app) warnUntold(err error) {
 	if err != nil {
-		_, _ = fmt.Fprintf(a.Err, "warning: it was written, but what it leaves to do could not be read: %s\n", clean(err.Error()))
+		_, _ = fmt.Fprintf(a.Err, "warning: the change was saved, but checking for follow-up steps failed: %s\n", clean(err.Error()))
 	}
 }
 

@@ -33,7 +33,7 @@ func TestNotesDoNotFailAWrite(t *testing.T) {
 		var out, told strings.Builder
 		root := cli.New(cli.Options{Out: &out, Err: &told})
 		code := cli.Run(t.Context(), root, append(strings.Fields(command), "--endpoint", node.URL))
-		if code != cli.ExitOK || !strings.Contains(out.String(), "web") || !strings.Contains(told.String(), "warning: it was written, but") {
+		if code != cli.ExitOK || !strings.Contains(out.String(), "web") || !strings.Contains(told.String(), "warning: the change was saved, but") {
 			t.Errorf("%s: exit code %d\n%s%s", command, code, &out, &told)
 		}
 	}

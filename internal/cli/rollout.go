@@ -31,10 +31,10 @@ func rolloutView(a *app) view[fsm.Rollout] {
 }
 
 func rolloutCommand(a *app) *cobra.Command {
-	cmd := noun("rollout", "The move of a group to another version; promote, pause and rollback are verbs of group", rolloutList(a), rolloutStatus(a))
+	cmd := noun("rollout", "Inspect rollouts; to promote, pause or roll back, see `paceline group`", rolloutList(a), rolloutStatus(a))
 	cmd.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 && slices.Contains([]string{"promote", "pause", "resume", "rollback", "restart"}, args[0]) {
-			return &usageError{text: args[0] + " is a command of group", hint: "paceline group " + strings.Join(args, " ")}
+			return &usageError{text: args[0] + " is a subcommand of `paceline group`", hint: "paceline group " + strings.Join(args, " ")}
 		}
 		return nounOnly(c, args)
 	}
@@ -42,7 +42,7 @@ func rolloutCommand(a *app) *cobra.Command {
 }
 
 func rolloutList(a *app) *cobra.Command {
-	cmd := listVerb(a, "list [GROUP]", "List a group's rollouts, or the newest of each group", "paceline rollout list\npaceline rollout list web -o wide",
+	cmd := listVerb(a, "list [GROUP]", "List a group's rollouts, or the latest rollout of each group", "paceline rollout list\npaceline rollout list web -o wide",
 		checked(cobra.MaximumNArgs(1)), rolloutView(a),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Rollout], error) {
 			if len(args) == 0 {
@@ -55,7 +55,7 @@ func rolloutList(a *app) *cobra.Command {
 
 func rolloutStatus(a *app) *cobra.Command {
 	var follow bool
-	cmd := a.verb("status GROUP", "Show how far a group's newest rollout has come", "paceline rollout status web\npaceline rollout status web --watch", exactly(1),
+	cmd := a.verb("status GROUP", "Show the progress of a group's latest rollout", "paceline rollout status web\npaceline rollout status web --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			opts := []client.Option{client.Capture(&meta)}
@@ -67,7 +67,7 @@ func rolloutStatus(a *app) *cobra.Command {
 			case err != nil:
 				return err
 			case st.Rollout == nil:
-				return fsm.Errorf(fsm.NotFound, "group", args[0], "has had no rollout yet")
+				return fsm.Errorf(fsm.NotFound, "group", args[0], "has no rollouts yet")
 			case follow:
 				return a.followRollout(ctx, c, st.Rollout, meta.Index, fsm.RolloutSucceeded)
 			case !a.human():
@@ -75,7 +75,7 @@ func rolloutStatus(a *app) *cobra.Command {
 			}
 			return a.showRollout(st)
 		})
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "follow it to its end; exit code 1 if it fails, 3 if it stalls")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "watch until the rollout finishes; exit with code 1 if it fails, 3 if it stalls")
 	return a.live(cmd, groupNames)
 }
 
@@ -88,7 +88,7 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 		}
 	}
 	line("rollout", fmt.Sprintf("%d of group %s: %s", r.ID, r.Group, r.Title()))
-	line("begun", fmt.Sprintf("%s ago by %s: %s", a.age(r.StartedAt), dash(r.Actor), r.Reason))
+	line("started", fmt.Sprintf("%s ago by %s: %s", a.age(r.StartedAt), dash(r.Actor), r.Reason))
 	for _, change := range r.Changes {
 		line("changes", change)
 	}
@@ -97,7 +97,7 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 	line("stuck", r.Stuck)
 	line("stages", r.DescribeStages())
 	if r.Share > 0 {
-		line("share", fmt.Sprintf("%d %% of the traffic, for %s now", r.Share, a.age(r.ShareSince)))
+		line("share", fmt.Sprintf("%d%% of traffic for the last %s", r.Share, a.age(r.ShareSince)))
 	}
 	line("measured", comparison(r))
 	line("waiting", r.Waiting)
@@ -114,7 +114,7 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 func wayOn(r *fsm.Rollout) string {
 	back := ""
 	if !r.From.IsZero() && !r.Rollback {
-		back = fmt.Sprintf("; to go back: paceline group rollback %s", r.Group)
+		back = fmt.Sprintf("; to roll back: paceline group rollback %s", r.Group)
 	}
 	if r.AsksAbout != 0 {
 		return fsm.AnswerHint(r.Group, r.AsksAbout) + back
@@ -124,11 +124,11 @@ func wayOn(r *fsm.Rollout) string {
 	}
 	switch r.State {
 	case fsm.RolloutPaused:
-		return fmt.Sprintf("to go on: paceline group resume %s", r.Group) + back
+		return fmt.Sprintf("to continue: paceline group resume %s", r.Group) + back
 	case fsm.RolloutFailed:
-		return fmt.Sprintf("deploy a version that works, or try again: paceline group resume %s", r.Group) + back
+		return fmt.Sprintf("deploy a working version, or retry: paceline group resume %s", r.Group) + back
 	case fsm.RolloutStalled:
-		return fmt.Sprintf("it goes on by itself once it can; to watch it: paceline rollout status %s --watch", r.Group) + back
+		return fmt.Sprintf("the rollout will continue automatically when it can; to watch it: paceline rollout status %s --watch", r.Group) + back
 	}
 	return ""
 }
@@ -159,39 +159,39 @@ func (a *app) rolloutVerb(verb, short, example string, steer steering) *cobra.Co
 }
 
 func detachFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().BoolP("detach", "d", false, "return at once instead of following the rollout")
+	return cmd.Flags().BoolP("detach", "d", false, "return immediately instead of watching the rollout")
 }
 
 func ifRolloutFlag(cmd *cobra.Command) *int {
-	return cmd.Flags().Int("if-rollout", 0, "only if the group's newest rollout has this `id`; see: paceline rollout list")
+	return cmd.Flags().Int("if-rollout", 0, "only proceed if the group's latest rollout has this `id`; see: paceline rollout list")
 }
 
 func reasonFlag(cmd *cobra.Command) *string {
-	return cmd.Flags().String("reason", "", "why; shown in the list of rollouts")
+	return cmd.Flags().String("reason", "", "reason to record with the rollout")
 }
 
 func groupRollback(a *app) *cobra.Command {
 	var version int
 	var rollout *int
-	cmd := a.rolloutVerb("rollback", "Go back to the last version that has worked", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
+	cmd := a.rolloutVerb("rollback", "Roll back to the last working version", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
 			return c.RollBackGroup(ctx, group, version, append(opts, client.IfRollout(*rollout))...)
 		})
-	cmd.Flags().IntVar(&version, "to", 0, "an earlier `version` that has worked in this group")
+	cmd.Flags().IntVar(&version, "to", 0, "earlier `version` to roll back to; it must have run successfully in this group")
 	rollout = ifRolloutFlag(cmd)
 	reasonFlag(cmd)
 	return cmd
 }
 
 func groupRestart(a *app) *cobra.Command {
-	cmd := a.rolloutVerb("restart", "Replace all instances by new ones of the same version", "paceline group restart web", (*client.Client).RestartGroup)
+	cmd := a.rolloutVerb("restart", "Replace all instances with new ones of the same version", "paceline group restart web", (*client.Client).RestartGroup)
 	reasonFlag(cmd)
 	return cmd
 }
 
 func groupResume(a *app) *cobra.Command {
 	var rollout *int
-	cmd := a.rolloutVerb("resume", "Let a paused, stalled or failed rollout go on", "paceline group resume web",
+	cmd := a.rolloutVerb("resume", "Resume a paused, stalled or failed rollout", "paceline group resume web",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
 			return c.ResumeRollout(ctx, group, append(opts, client.IfRollout(*rollout))...)
 		})
@@ -201,7 +201,7 @@ func groupResume(a *app) *cobra.Command {
 
 func groupPause(a *app) *cobra.Command {
 	var rollout *int
-	cmd := a.verb("pause NAME", "Hold a rollout at its step; scaling and repairs go on", "paceline group pause web", exactly(1),
+	cmd := a.verb("pause NAME", "Pause a rollout at its current step; scaling and self-healing continue", "paceline group pause web", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			r, err := c.PauseRollout(ctx, args[0], client.IfRollout(*rollout))
 			if err != nil {
@@ -215,10 +215,10 @@ func groupPause(a *app) *cobra.Command {
 
 // updateFields are the flags that say how a group's rollouts go.
 func updateFields(cmd *cobra.Command, f *fields) {
-	f.integer(cmd, "max-surge", "update.maxSurge", "instances that a rollout may add; by default a quarter of the size, at least 1")
-	f.integer(cmd, "max-unavailable", "update.maxUnavailable", "old instances that may stop before their replacements serve; 0 by default")
-	f.span(cmd, "bake", "update.bake", "time that a new instance must be healthy before an old one stops; 10s by default")
-	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout has stalled; 10m by default")
-	f.boolean(cmd, "auto-rollback", "update.autoRollback", "take a failed version back; on unless --auto-rollback=false is given")
+	f.integer(cmd, "max-surge", "update.maxSurge", "maximum number of extra instances during a rollout (default: 25% of the size, at least 1)")
+	f.integer(cmd, "max-unavailable", "update.maxUnavailable", "maximum number of old instances stopped before their replacements are ready (default 0)")
+	f.span(cmd, "bake", "update.bake", "how long a new instance must be healthy before an old one is stopped (default 10s)")
+	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout is marked as stalled (default 10m)")
+	f.boolean(cmd, "auto-rollback", "update.autoRollback", "roll back automatically when a rollout fails; on unless --auto-rollback=false is set")
 	stageFields(cmd, f)
 }

@@ -37,7 +37,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		n.tell(st)
 		return r.State.Terminal() || r.NeedsPerson()
 	})
-	switch again := fmt.Sprintf("the rollout goes on; to watch it: paceline rollout status %s --watch", r.Group); {
+	switch again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group); {
 	case ctx.Err() != nil:
 		return &client.Problem{Title: "Interrupted", Code: client.CodeTimeout, Detail: "stopped watching", Hint: cmp.Or(wayOn(r), again)}
 	case err != nil:
@@ -64,19 +64,19 @@ func errRollout(r *fsm.Rollout) error {
 	case fsm.RolloutStalled:
 		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s has stalled: %s", r.To, r.Outcome)
 	case fsm.RolloutRollingBack:
-		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("going back to %s has stalled: %s", r.From, r.Stuck)
-		p.Hint = fmt.Sprintf("it keeps trying; see: paceline group status %s", r.Group)
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollback to %s has stalled: %s", r.From, r.Stuck)
+		p.Hint = fmt.Sprintf("the rollback is still being retried; see: paceline group status %s", r.Group)
 	case fsm.RolloutPaused:
-		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s is paused and needs an answer", r.To)
+		p.Code, p.Detail = client.CodeTimeout, fmt.Sprintf("the rollout of %s is paused and needs your decision", r.To)
 	case fsm.RolloutSuperseded:
 		p.Code, p.Detail = fsm.Conflict, fmt.Sprintf("the rollout of %s was superseded: %s", r.To, r.Outcome)
 	case fsm.RolloutFailed:
-		p.Detail = fmt.Sprintf("the rollout of %s has failed", r.To)
+		p.Detail = fmt.Sprintf("the rollout of %s failed", r.To)
 	default:
-		p.Detail = fmt.Sprintf("the rollout of %s was taken back", r.To)
-		p.Hint = fmt.Sprintf("see what its instances have printed: paceline logs %s", r.Group)
+		p.Detail = fmt.Sprintf("the rollout of %s was rolled back", r.To)
+		p.Hint = fmt.Sprintf("check the instance logs: paceline logs %s", r.Group)
 		if strings.HasPrefix(r.Outcome, fmt.Sprintf("run %d ", r.Run)) {
-			p.Hint = fmt.Sprintf("to read its output again: paceline runs logs %s %d", r.Group, r.Run)
+			p.Hint = fmt.Sprintf("to see the run's output: paceline runs logs %s %d", r.Group, r.Run)
 		}
 	}
 	p.Detail = clean(p.Detail)
@@ -114,7 +114,7 @@ func (n *narrator) tell(st *client.GroupStatus) {
 			}
 		}
 		if r.Supersedes > 0 {
-			n.say("   takes the place of rollout %d", r.Supersedes)
+			n.say("   supersedes rollout %d", r.Supersedes)
 		}
 	}
 	n.share = max(n.share, r.Share)
@@ -139,15 +139,15 @@ func pace(st *client.GroupStatus) string {
 	case len(st.Rollout.Shares) > 0:
 		return text + "; " + st.Rollout.DescribeStages()
 	case st.Desired == 0 && st.MaxSize > 0 && !st.Rollout.IsFirst() && !st.Rollout.Rollback:
-		return "the group has size 0, so one instance tries it"
+		return "the group has size 0, so one instance is started to test the version"
 	case st.Desired == 0 || st.Rollout.From.IsZero():
 		return text
 	case st.Update.MaxUnavailable > 0:
-		return fmt.Sprintf("%s, up to %d more and %d fewer at a time", text, surge, st.Update.MaxUnavailable)
+		return fmt.Sprintf("%s, up to %d extra and %d unavailable at a time", text, surge, st.Update.MaxUnavailable)
 	case surge == 1:
-		return text + ", one more at a time"
+		return text + ", 1 extra at a time"
 	}
-	return fmt.Sprintf("%s, %d more at a time", text, surge)
+	return fmt.Sprintf("%s, %d extra at a time", text, surge)
 }
 
 func (n *narrator) tellProgress(st *client.GroupStatus) {
@@ -156,7 +156,7 @@ func (n *narrator) tellProgress(st *client.GroupStatus) {
 		switch why, _, _ := strings.Cut(i.Reason, lastOutput); {
 		case i.Release() != r.To || i.LaunchedAt.Before(r.JudgedFrom) || why == "":
 		case i.State == fsm.Failed:
-			n.say("   a launch on %s failed: %s", i.Node, why)
+			n.say("   launch failed on %s: %s", i.Node, why)
 		case i.State == fsm.Running && i.Health == fsm.Unknown:
 			n.say("   an instance on %s is %s", i.Node, why)
 		}
@@ -164,9 +164,9 @@ func (n *narrator) tellProgress(st *client.GroupStatus) {
 	switch {
 	case r.Replaced == 0 || r.Replaced >= st.Desired || r.From.IsZero():
 	case r.Rollback:
-		n.say("   %d healthy, going on", r.Replaced)
+		n.say("   %d healthy, continuing", r.Replaced)
 	default:
-		n.say("   %d healthy for %s, going on", r.Replaced, st.Update.BakeOrDefault())
+		n.say("   %d healthy for %s, continuing", r.Replaced, st.Update.BakeOrDefault())
 	}
 }
 
@@ -179,7 +179,7 @@ func (n *narrator) tellSuccess(r *fsm.Rollout) {
 	case r.Rollback || r.From.SameVersion(r.To):
 		n.say("   %d of %[1]d replaced", r.Step)
 	default:
-		n.say("   %d of %[1]d replaced              back again: paceline group rollback %s", r.Step, r.Group)
+		n.say("   %d of %[1]d replaced              to undo: paceline group rollback %s", r.Step, r.Group)
 	}
 }
 
@@ -191,7 +191,7 @@ func (n *narrator) tellFailure(r *fsm.Rollout) {
 	share := n.share
 	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
 	if figures := comparison(r); isCanary && figures != "" {
-		n.say("   canary   %d %% of requests   %s", share, figures)
+		n.say("   canary   %d%% of requests   %s", share, figures)
 	}
 	if strings.Contains(why, "launches failed") {
 		why = "stopped after " + why
@@ -204,11 +204,11 @@ func (n *narrator) tellFailure(r *fsm.Rollout) {
 		n.say("   waiting: %s", r.Waiting)
 	case r.AsksAbout != 0:
 	case r.From.IsZero():
-		n.say("there is no version to go back to, so the group keeps trying this one")
+		n.say("there is no earlier version to roll back to, so the group keeps retrying this one")
 	case r.State == fsm.RolloutRolledBack && n.served && isCanary:
-		n.say("rolled back to %s, which served %d %% all the time", back, fsm.AllTraffic-share)
+		n.say("rolled back to %s, which kept serving %d%% of traffic throughout", back, fsm.AllTraffic-share)
 	case r.State == fsm.RolloutRolledBack && n.served && r.ShareSince.IsZero():
-		n.say("rolled back to %s, which served all the time", back)
+		n.say("rolled back to %s, which kept serving throughout", back)
 	case r.State == fsm.RolloutRolledBack:
 		n.say("rolled back to %s", back)
 	}

@@ -32,7 +32,7 @@ type runError struct{ run *fsm.Run }
 func (e runError) Error() string {
 	why, _, _ := strings.Cut(e.run.Reason, lastOutput)
 	if e.run.State == fsm.RunUnknown {
-		return clean(fmt.Sprintf("it is not known whether %s has finished: %s", e.run.Title(), why))
+		return clean(fmt.Sprintf("the outcome of %s is unknown: %s", e.run.Title(), why))
 	}
 	return clean(fmt.Sprintf("%s %s: %s", e.run.Title(), e.run.State, why))
 }
@@ -65,7 +65,7 @@ func runView(a *app) view[fsm.Run] {
 func runCommand(a *app) *cobra.Command {
 	var req client.RunRequest
 	var detach bool
-	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a command once, with a group's program, settings and secrets",
+	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a one-off command with a group's program, settings and secrets",
 		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all", groupAndCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
 			req.Command = args[1:]
@@ -80,19 +80,19 @@ func runCommand(a *app) *cobra.Command {
 		})
 	cmd.Long = `Run a command once on one node, print its output, and exit with its status.
 
-COMMAND is a path in the group's artifact or image, or an absolute path that the nodes allow. It gets no
-shell and no input, and it is never repeated. Ctrl-C stops it; a second Ctrl-C stops the waiting.
-The exit code is 125 if it could not start, or if its outcome is not known. See also: paceline runs --help`
+COMMAND is a path inside the group's artifact or image, or an absolute path that the nodes allow. It runs without
+a shell or standard input and is never retried. Ctrl-C stops the command; a second Ctrl-C exits without waiting.
+The exit code is 125 if the command could not start or its outcome is unknown. See also: paceline runs --help`
 	cmd.GroupID = groupTools
-	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "time after which the command is stopped; 1h by default")
-	cmd.Flags().IntVar(&req.Version, "version", 0, "a version of the group's template; the group's own by default")
-	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return at once instead of waiting for the end")
+	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "stop the command after this long (default 1h)")
+	cmd.Flags().IntVar(&req.Version, "version", 0, "template version to run (default: the group's current version)")
+	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of waiting for the command to finish")
 	return a.live(cmd, groupNames)
 }
 
 func groupAndCommand(c *cobra.Command, args []string) error {
 	if c.ArgsLenAtDash() != 1 || len(args) < 2 {
-		return &usageError{text: "name one group, then --, then the command", hint: "paceline run web -- bin/web migrate; for earlier runs: paceline runs list web"}
+		return &usageError{text: "expected a group name, then --, then the command", hint: "paceline run web -- bin/web migrate; for earlier runs: paceline runs list web"}
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (f *runReader) copy(ctx context.Context, out io.Writer) error {
 			return err
 		}
 		if log.Offset > f.offset {
-			_, _ = fmt.Fprintf(f.Err, "-- %d bytes of output are no longer kept\n", log.Offset-f.offset)
+			_, _ = fmt.Fprintf(f.Err, "-- %d bytes of earlier output were discarded\n", log.Offset-f.offset)
 		}
 		n, err := io.Copy(out, log)
 		_ = log.Close()
@@ -199,7 +199,7 @@ func (a *app) tellRunFirst(ctx context.Context, c *client.Client, n *narrator, s
 }
 
 func runsCommand(a *app) *cobra.Command {
-	stop := a.runVerb("stop", "Tell a run to end", func(ctx context.Context, c *client.Client, group string, id int) error {
+	stop := a.runVerb("stop", "Stop a run", func(ctx context.Context, c *client.Client, group string, id int) error {
 		r, err := c.StopRun(ctx, group, id)
 		if err != nil {
 			return err
@@ -207,16 +207,16 @@ func runsCommand(a *app) *cobra.Command {
 		return showOne(a, a.Out, runView(a), r)
 	})
 	var follow bool
-	logs := a.runVerb("logs", "Read the output of a run", func(ctx context.Context, c *client.Client, group string, id int) error {
+	logs := a.runVerb("logs", "Show a run's logs", func(ctx context.Context, c *client.Client, group string, id int) error {
 		if err := (&runReader{app: a, c: c, run: &fsm.Run{Group: group, ID: id}}).read(ctx, follow); ctx.Err() == nil {
 			return err
 		}
 		return nil
 	})
-	logs.Flags().BoolVarP(&follow, "follow", "f", false, "go on until the run has ended")
-	return noun("runs", "Commands that run once, such as migrations", runsList(a), logs, stop,
-		runsAnswer(a, fsm.RetryRun, "Run a migration again that a rollout asks about"),
-		runsAnswer(a, fsm.AcceptRun, "Take a migration as done that a rollout asks about"))
+	logs.Flags().BoolVarP(&follow, "follow", "f", false, "stream logs until the run finishes")
+	return noun("runs", "Manage one-off commands, such as migrations", runsList(a), logs, stop,
+		runsAnswer(a, fsm.RetryRun, "Retry a migration that is blocking a rollout"),
+		runsAnswer(a, fsm.AcceptRun, "Mark a migration that is blocking a rollout as done"))
 }
 
 // runVerb makes a verb about one run.
@@ -224,7 +224,7 @@ func (a *app) runVerb(verb, short string, do func(ctx context.Context, c *client
 	return a.live(a.verb(verb+" GROUP ID", short, "paceline runs "+verb+" web 1", exactly(2), func(ctx context.Context, c *client.Client, args []string) error {
 		id, err := strconv.Atoi(args[1])
 		if err != nil {
-			return &usageError{text: fmt.Sprintf("%q is not the number of a run", args[1]), hint: fmt.Sprintf("see: paceline runs list %s", args[0])}
+			return &usageError{text: fmt.Sprintf("invalid run ID %q", args[1]), hint: fmt.Sprintf("see: paceline runs list %s", args[0])}
 		}
 		return do(ctx, c, args[0], id)
 	}), groupNames)
@@ -257,15 +257,15 @@ func runsAnswer(a *app, answer fsm.RunAnswer, short string) *cobra.Command {
 
 // runFirstFields are the flags of a template's runFirst.
 func runFirstFields(cmd *cobra.Command, f *fields) {
-	line := cmd.Flags().String("run-first", "", "command that runs once before the first launch of each new version, such as 'bin/web migrate'; '' removes it")
+	line := cmd.Flags().String("run-first", "", "command to run once before each new version is launched, such as 'bin/web migrate'; '' removes it")
 	f.tie(cmd, "run-first", "runFirst", func(*cobra.Command) (any, error) {
 		if strings.ContainsAny(*line, "'\"\\&|;<>$`") {
-			return nil, &usageError{text: "--run-first is split at spaces, and no shell reads it", hint: "put the line into a script, or give runFirst.command as a list in a file"}
+			return nil, &usageError{text: "--run-first is split on spaces and does not support shell syntax", hint: "put the command in a script, or set runFirst.command to a list in a file"}
 		}
 		if words := strings.Fields(*line); len(words) > 0 {
 			return map[string]any{"command": words}, nil
 		}
 		return nil, nil
 	})
-	f.span(cmd, "run-first-timeout", "runFirst.timeout", "time after which that command is stopped; 1h by default")
+	f.span(cmd, "run-first-timeout", "runFirst.timeout", "stop the --run-first command after this long (default 1h)")
 }

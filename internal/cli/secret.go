@@ -28,12 +28,12 @@ func secretView(a *app) view[fsm.Secret] {
 }
 
 func secretCommand(a *app) *cobra.Command {
-	return noun("secret", "Passwords and keys for instances", secretSet(a), secretList(a), secretDelete(a))
+	return noun("secret", "Manage secrets for instances", secretSet(a), secretList(a), secretDelete(a))
 }
 
 func secretSet(a *app) *cobra.Command {
-	return a.verb("set NAME", "Give a secret a value, from standard input; instances that use it are replaced one by one",
-		"paceline secret set shop-db < password-file\npaceline secret set shop-db      # asks for it", exactly(1),
+	return a.verb("set NAME", "Set a secret from standard input; instances that use it are replaced one by one",
+		"paceline secret set shop-db < password-file\npaceline secret set shop-db      # prompts for the value", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			value, err := a.secretValue(args[0])
 			if err != nil {
@@ -44,9 +44,9 @@ func secretSet(a *app) *cobra.Command {
 				return err
 			}
 			if s.Version > 1 {
-				return a.said("secret %s has version %d; groups get it by a rollout: paceline rollout list", s.Name, s.Version)
+				return a.said("secret %s saved as version %d; groups that use it are updated by a rollout: paceline rollout list", s.Name, s.Version)
 			}
-			return a.said("secret %s has version %d", s.Name, s.Version)
+			return a.said("secret %s saved as version %d", s.Name, s.Version)
 		})
 }
 
@@ -58,23 +58,23 @@ func (a *app) secretValue(name string) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(a.In, fsm.MaxSecret+1))
 	if err == nil && len(b) == 0 {
-		return nil, usagef("no value was given: paceline secret set %s < FILE", name)
+		return nil, usagef("no value provided; usage: paceline secret set %s < FILE", name)
 	}
 	return b, err
 }
 
 func secretList(a *app) *cobra.Command {
-	return listAll(a, "list", "List the secrets, without their values", "paceline secret list",
+	return listAll(a, "list", "List secrets, without their values", "paceline secret list",
 		secretView(a), (*client.Client).ListSecrets)
 }
 
 func secretDelete(a *app) *cobra.Command {
-	return a.verb("delete SECRET", "Remove a secret that no template uses", "paceline secret delete shop-db", exactly(1),
+	return a.verb("delete SECRET", "Delete a secret that no template uses", "paceline secret delete shop-db", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteSecret(ctx, args[0]); err != nil {
 				return err
 			}
-			return a.said("secret %s was removed", args[0])
+			return a.said("secret %s deleted", args[0])
 		})
 }
 
@@ -89,7 +89,7 @@ func secretUses(c *cobra.Command) (any, error) {
 		for _, kv := range list {
 			name, secret, ok := strings.Cut(kv, "=")
 			if !ok {
-				return nil, fmt.Errorf("--%s %q is not NAME=SECRET", flag, kv)
+				return nil, fmt.Errorf("--%s must be NAME=SECRET, not %q", flag, kv)
 			}
 			uses[name] = map[string]any{"secret": secret, "as": as}
 		}

@@ -62,11 +62,11 @@ func healthOf(e *client.ServiceEndpoint) string {
 }
 
 func serviceCommand(a *app) *cobra.Command {
-	return noun("service", "What a group offers: its endpoints", serviceList(a), serviceGet(a), serviceWatch(a))
+	return noun("service", "Discover services and their endpoints", serviceList(a), serviceGet(a), serviceWatch(a))
 }
 
 func serviceList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List the services", "paceline service list\npaceline service list -o wide --watch",
+	return watchable(listAll(a, "list", "List services", "paceline service list\npaceline service list -o wide --watch",
 		serviceView(), (*client.Client).Services))
 }
 
@@ -78,8 +78,8 @@ type endpointFlags struct {
 }
 
 func (f *endpointFlags) add(c *cobra.Command) {
-	c.Flags().BoolVar(&f.passing, "passing", false, "only endpoints that are healthy and not draining")
-	c.Flags().StringVar(&f.zone, "zone", "", "only endpoints in this zone")
+	c.Flags().BoolVar(&f.passing, "passing", false, "only show endpoints that are healthy and not draining")
+	c.Flags().StringVar(&f.zone, "zone", "", "only show endpoints in this zone")
 	c.Flags().IntVar(&f.limit, "limit", 0, "maximum number of results; healthy ones come first")
 }
 
@@ -98,7 +98,7 @@ func serviceGet(a *app) *cobra.Command {
 	var f endpointFlags
 	var again *bool
 	cmd := a.verb("get NAME", "Show a service's endpoints",
-		"paceline service get web\npaceline service get web --passing -o name   # addresses, one a line", exactly(1),
+		"paceline service get web\npaceline service get web --passing -o name   # one address per line", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.service(ctx, c, args[0], &f, *again)
 		})
@@ -109,7 +109,7 @@ func serviceGet(a *app) *cobra.Command {
 
 func serviceWatch(a *app) *cobra.Command {
 	var f endpointFlags
-	cmd := a.verb("watch NAME", "Follow a service's endpoints until interrupted", "paceline service watch web\npaceline service watch web --passing -o jsonl", exactly(1),
+	cmd := a.verb("watch NAME", "Watch a service's endpoints until interrupted", "paceline service watch web\npaceline service watch web --passing -o jsonl", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.service(ctx, c, args[0], &f, true)
 		})

@@ -14,7 +14,7 @@ import (
 )
 
 func sessionCommand(a *app) *cobra.Command {
-	return noun("session", "A client's affinity to an instance",
+	return noun("session", "Manage sticky and shared sessions",
 		sessionStats(a), sessionRoute(a), sessionGet(a), sessionDelete(a), sessionData(a))
 }
 
@@ -60,7 +60,7 @@ func sessionStats(a *app) *cobra.Command {
 }
 
 func consistencyFlag(cmd *cobra.Command, to *string) {
-	cmd.Flags().StringVar(to, "consistency", "", "stale (the default), leader or strong")
+	cmd.Flags().StringVar(to, "consistency", "", "read consistency: stale (the default), leader or strong")
 	_ = cmd.RegisterFlagCompletionFunc("consistency", cobra.FixedCompletions([]string{"stale", "leader", "strong"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -90,7 +90,7 @@ func routeView() view[client.SessionRoute] {
 }
 
 func sessionRoute(a *app) *cobra.Command {
-	cmd := a.verb("route GROUP SESSION", "Tell which instance serves a session; a new one is placed",
+	cmd := a.verb("route GROUP SESSION", "Show which instance serves a session, assigning one if the session is new",
 		"paceline session route web anna\npaceline session route web anna -o json", exactly(2),
 		showing(a, routeView(), func(ctx context.Context, c *client.Client, args []string) (*client.SessionRoute, error) {
 			return c.RouteSession(ctx, args[0], args[1])
@@ -117,7 +117,7 @@ func sessionView(a *app) view[client.Session] {
 
 func sessionGet(a *app) *cobra.Command {
 	var consistency string
-	cmd := a.verb("get GROUP SESSION", "Show where a sticky session lives", "paceline session get web anna", exactly(2),
+	cmd := a.verb("get GROUP SESSION", "Show the instance that a sticky session is assigned to", "paceline session get web anna", exactly(2),
 		showing(a, sessionView(a), func(ctx context.Context, c *client.Client, args []string) (*client.Session, error) {
 			return c.GetSession(ctx, args[0], args[1], client.WithConsistency(client.Consistency(consistency)))
 		}))
@@ -127,26 +127,26 @@ func sessionGet(a *app) *cobra.Command {
 
 func sessionDelete(a *app) *cobra.Command {
 	var key string
-	cmd := a.verb("delete GROUP SESSION", "Forget a sticky session; a client that has its cookie stays where it is until that ends", "paceline session delete web anna", exactly(2),
+	cmd := a.verb("delete GROUP SESSION", "Delete a sticky session; a client that holds its cookie stays on its instance until the cookie expires", "paceline session delete web anna", exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteSession(ctx, args[0], args[1], client.WithIdempotencyKey(key)); err != nil {
 				return err
 			}
-			return a.said("session %s of group %s was deleted", args[1], args[0])
+			return a.said("session %s of group %s deleted", args[1], args[0])
 		})
-	cmd.Flags().StringVar(&key, "idempotency-key", "", "makes a repeated command apply once, for 24 hours")
+	cmd.Flags().StringVar(&key, "idempotency-key", "", "key that makes retries of this command apply only once (valid for 24 hours)")
 	return a.live(cmd, groupNames)
 }
 
 // sessionData is a noun within the noun: what a shared session holds.
 func sessionData(a *app) *cobra.Command {
-	c := noun("data", "What a shared session holds", dataGet(a), dataPut(a), dataDelete(a))
+	c := noun("data", "Manage the data of shared sessions", dataGet(a), dataPut(a), dataDelete(a))
 	c.GroupID = ""
 	return c
 }
 
 func dataGet(a *app) *cobra.Command {
-	cmd := a.verb("get GROUP SESSION", "Write a session's data to standard output, as it is", "paceline session data get web anna > cart.json", exactly(2),
+	cmd := a.verb("get GROUP SESSION", "Print a session's raw data", "paceline session data get web anna > cart.json", exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			d, err := c.GetSessionData(ctx, args[0], args[1])
 			if err != nil {
@@ -176,13 +176,13 @@ func dataPut(a *app) *cobra.Command {
 	var file, text, media string
 	var ttl time.Duration
 	var cmd *cobra.Command
-	cmd = a.verb("put GROUP SESSION", "Write a session's data, up to 4 KiB of any type",
+	cmd = a.verb("put GROUP SESSION", "Set a session's data (up to 4 KiB, any content type)",
 		"paceline session data put web anna -d '{\"cart\":[7]}' --type application/json --ttl 30m\npaceline session data put web anna -f cart.bin", exactly(2),
 		showing(a, dataInfoView(a), func(ctx context.Context, c *client.Client, args []string) (*client.SessionDataInfo, error) {
 			body := []byte(text)
 			switch sent := cmd.Flags().Changed("data"); {
 			case sent == (file != ""):
-				return nil, usagef("give the data either as --data or as --file")
+				return nil, usagef("specify the data with either --data or --file")
 			case file != "":
 				var err error
 				if body, err = a.readFile(file); err != nil {
@@ -191,22 +191,22 @@ func dataPut(a *app) *cobra.Command {
 			}
 			return c.PutSessionData(ctx, args[0], args[1], body, media, ttl, w.options()...)
 		}))
-	cmd.Flags().StringVarP(&file, "file", "f", "", "file to send, - for standard input")
-	cmd.Flags().StringVarP(&text, "data", "d", "", "text to send")
-	cmd.Flags().StringVar(&media, "type", "", "content type, kept with the data")
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "how long the data is kept; by default as long as the service's sessions")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "read the data from this file, or - for standard input")
+	cmd.Flags().StringVarP(&text, "data", "d", "", "data to store")
+	cmd.Flags().StringVar(&media, "type", "", "content type to store with the data")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "time until the data expires (default: the service's session TTL)")
 	w.addCreate(cmd)
 	return a.live(cmd, groupNames)
 }
 
 func dataDelete(a *app) *cobra.Command {
 	var w writeFlags
-	cmd := a.verb("delete GROUP SESSION", "Remove a session's data", "paceline session data delete web anna", exactly(2),
+	cmd := a.verb("delete GROUP SESSION", "Delete a session's data", "paceline session data delete web anna", exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteSessionData(ctx, args[0], args[1], w.options()...); err != nil {
 				return err
 			}
-			return a.said("the data of session %s of group %s was deleted", args[1], args[0])
+			return a.said("data of session %s in group %s deleted", args[1], args[0])
 		})
 	w.add(cmd)
 	return a.live(cmd, groupNames)

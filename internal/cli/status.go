@@ -26,13 +26,13 @@ const (
 func statusCommand(a *app) *cobra.Command {
 	var again *bool
 	var check bool
-	cmd := a.verb("status", "The whole cluster on one page, and what is wrong",
+	cmd := a.verb("status", "Show an overview of the cluster and any problems",
 		"paceline status\npaceline status --watch\npaceline status --check || echo 'something is wrong'", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			return a.clusterStatus(ctx, c, *again, check)
 		})
 	cmd.GroupID = groupResources
-	cmd.Flags().BoolVar(&check, "check", false, "exit code 1 when there is a problem")
+	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are problems")
 	again = watchFlag(cmd)
 	return cmd
 }
@@ -68,7 +68,7 @@ func (a *app) statusOrHelp(cmd *cobra.Command, args []string) error {
 		if c, err := near.client(); err == nil {
 			defer c.Close()
 			if near.clusterStatus(cmd.Context(), c, false, false) == nil {
-				_, _ = fmt.Fprintln(a.Err, "\nfor the commands: paceline --help")
+				_, _ = fmt.Fprintln(a.Err, "\nfor a list of commands: paceline --help")
 				return nil
 			}
 		}
@@ -82,7 +82,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	if n := len(st.Problems); n > 0 {
 		fmt.Fprintf(&b, "%s\n\n", amount(n, "problem"))
 	} else if g := starting(st.Groups); g != nil {
-		fmt.Fprintf(&b, "no problem; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
+		fmt.Fprintf(&b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
 	} else {
 		b.WriteString("all is well\n")
 	}
@@ -101,13 +101,13 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	if st.Cluster.Leader != "" {
 		leader = "leader " + st.Cluster.Leader
 	}
-	voters := fmt.Sprintf("%d of %d voters healthy, %d more may fail", q.Healthy, q.Voters, max(0, q.CanLose))
+	voters := fmt.Sprintf("%d of %d voters healthy, can lose %d", q.Healthy, q.Voters, max(0, q.CanLose))
 	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead ones may be counted for some seconds
-		voters = fmt.Sprintf("%s, not known yet how many answer", amount(q.Voters, "voter"))
+		voters = fmt.Sprintf("%s, health not yet known", amount(q.Voters, "voter"))
 	}
 	fmt.Fprintf(&b, "\ncluster    %s, %s\n", leader, voters)
 	s := st.Sessions
-	fmt.Fprintf(&b, "sessions   %d sticky (%d without their instance), %d shared\n\n", s.Sticky, s.Orphaned, s.Shared)
+	fmt.Fprintf(&b, "sessions   %d sticky (%d orphaned), %d shared\n\n", s.Sticky, s.Orphaned, s.Shared)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 		}
 	}
 	if st.Truncated {
-		_, _ = fmt.Fprintf(a.Err, "there are more: %d nodes and %d groups in all\n", st.Totals.Nodes, st.Totals.Groups)
+		_, _ = fmt.Fprintf(a.Err, "output truncated: the cluster has %s and %s\n", amount(st.Totals.Nodes, "node"), amount(st.Totals.Groups, "group"))
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func policiesOf(g *client.GroupSummary) string {
 		case !p.Enabled:
 			line += " (off)"
 		case p.Value != nil:
-			line += fmt.Sprintf(" (is %.4g)", *p.Value)
+			line += fmt.Sprintf(" (now %.4g)", *p.Value)
 		}
 		lines = append(lines, line)
 	}

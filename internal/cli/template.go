@@ -49,6 +49,8 @@ func limit(v float64, unit string) string {
 func templateCommand(a *app) *cobra.Command {
 	r := resource[fsm.Template]{
 		app: a, kind: "template", view: templateView(a), names: []namer{templateNames}, fields: templateFields,
+		flagGroups: deployFlagGroups,
+
 		upload: a.uploadForTemplate,
 		preset: runProcess,
 		after:  a.tellOutdated,
@@ -59,8 +61,8 @@ func templateCommand(a *app) *cobra.Command {
 		"paceline template create worker --command /usr/bin/worker --check ttl --check-ttl 15s\n" +
 		"paceline template create -f web.yaml")
 	update := r.update("paceline template update web --memory 128\n" +
-		"paceline template update web --env COLOUR=blue")
-	return noun("template", "What an instance is", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
+		"paceline template update web --env COLOR=blue")
+	return noun("template", "Manage instance templates", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
 }
 
 // runProcess gives a template that names neither a driver nor an image the driver that every node has.
@@ -73,37 +75,37 @@ func runProcess(template document) {
 // templateFields are the flags that describe a template.
 func templateFields(cmd *cobra.Command) *fields {
 	f := &fields{}
-	f.text(cmd, "driver", "driver", "what runs it; process by default")
-	f.text(cmd, "artifact", "artifact", "executable, directory or archive to upload, or the digest of an uploaded one")
-	cmd.Flags().String("command", "", "absolute path of the executable, its path in the artifact, or @sample; its arguments go in --arg")
+	f.text(cmd, "driver", "driver", "driver that runs the instances (default process)")
+	f.text(cmd, "artifact", "artifact", "executable, directory or archive to upload, or the digest of an uploaded artifact")
+	cmd.Flags().String("command", "", "executable to run: an absolute path, a path in the artifact, or @sample; pass arguments with --arg")
 	f.tie(cmd, "command", "command", func(c *cobra.Command) (any, error) { return executable(c) })
-	f.list(cmd, "arg", "args", "an argument of the command, in which '$PORT' becomes the instance's port; may be repeated, and replaces those that there were")
+	f.list(cmd, "arg", "args", "argument for the command; '$PORT' expands to the instance's port (repeatable; replaces all existing arguments)")
 	runFirstFields(cmd, f)
-	f.text(cmd, "image", "image", "image of a container or a machine; it makes docker the default driver")
-	f.text(cmd, "instance-type", "instanceType", "type of a machine, for the driver webhook")
-	f.text(cmd, "user-data", "userData", "text that a machine gets at its start; $PACELINE_USER_DATA for others")
-	f.list(cmd, "security-group", "securityGroups", "network of a container, or security group of a machine; may be repeated")
+	f.text(cmd, "image", "image", "container or machine image; makes docker the default driver")
+	f.text(cmd, "instance-type", "instanceType", "machine type, for the webhook driver")
+	f.text(cmd, "user-data", "userData", "user data passed to a machine at boot; other instances get it as $PACELINE_USER_DATA")
+	f.list(cmd, "security-group", "securityGroups", "container network or machine security group (repeatable)")
 	f.pairs(cmd, "env", "environment", "environment variable")
-	cmd.Flags().StringArray("secret", nil, "environment variable with a secret's value (VARIABLE=SECRET, may be repeated)")
-	cmd.Flags().StringArray("secret-file", nil, "file with a secret's value in the directory $PACELINE_SECRETS (FILE=SECRET, may be repeated)")
+	cmd.Flags().StringArray("secret", nil, "expose a secret as an environment variable (VARIABLE=SECRET, repeatable)")
+	cmd.Flags().StringArray("secret-file", nil, "expose a secret as a file in $PACELINE_SECRETS (FILE=SECRET, repeatable)")
 	f.tie(cmd, "secret", "secrets", secretUses)
 	f.tie(cmd, "secret-file", "secrets", secretUses)
-	f.pairs(cmd, "label", "labels", "label")
-	f.number(cmd, "cpu", "resources.cpu", "cores of one instance")
-	f.integer(cmd, "memory", "resources.memoryMiB", "MiB of one instance")
-	f.integer(cmd, "storage", "resources.storageGiB", "GiB of disk of one container or machine")
-	f.integer(cmd, "port", "networking.port", "fixed port; a free one by default")
-	f.text(cmd, "check", "healthCheck.type", "type of the health check: http, tcp, grpc, exec, ttl or none")
-	f.text(cmd, "check-http", "healthCheck.path", "path of an HTTP health check; the same as --check http with a path")
+	f.pairs(cmd, "label", "labels", "label to set")
+	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance")
+	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")
+	f.integer(cmd, "storage", "resources.storageGiB", "disk space per container or machine, in GiB")
+	f.integer(cmd, "port", "networking.port", "fixed port to listen on (default: a free port)")
+	f.text(cmd, "check", "healthCheck.type", "health check type: http, tcp, grpc, exec, ttl or none")
+	f.text(cmd, "check-http", "healthCheck.path", "path for an HTTP health check; implies --check http")
 	*f = append(*f, field{"check-http", "healthCheck.type", func(*cobra.Command) (any, error) { return fsm.CheckHTTP, nil }})
-	f.text(cmd, "check-service", "healthCheck.service", "service that a grpc check asks for; the whole server by default")
-	f.list(cmd, "check-command", "healthCheck.command", "path and arguments of an exec check; once for each")
-	f.integer(cmd, "check-port", "healthCheck.port", "port to check; the instance's own by default")
-	f.span(cmd, "check-ttl", "healthCheck.ttl", "time that a heartbeat of a ttl check counts; 10s by default")
+	f.text(cmd, "check-service", "healthCheck.service", "service name for a grpc check (default: the whole server)")
+	f.list(cmd, "check-command", "healthCheck.command", "command for an exec check; repeat the flag for each argument")
+	f.integer(cmd, "check-port", "healthCheck.port", "port to check (default: the instance's port)")
+	f.span(cmd, "check-ttl", "healthCheck.ttl", "how long a heartbeat stays valid in a ttl check (default 10s)")
 	f.span(cmd, "check-interval", "healthCheck.interval", "time between health checks")
-	f.span(cmd, "check-grace", "healthCheck.grace", "time that a new instance has to become healthy")
-	f.span(cmd, "stop-grace", "stop.grace", "time between draining and the signal")
-	f.number(cmd, "price", "pricePerHour", "price of one instance for an hour")
+	f.span(cmd, "check-grace", "healthCheck.grace", "time allowed for a new instance to become healthy")
+	f.span(cmd, "stop-grace", "stop.grace", "delay between draining an instance and sending the stop signal")
+	f.number(cmd, "price", "pricePerHour", "hourly price per instance")
 	return f
 }
 
@@ -116,8 +118,8 @@ func executable(c *cobra.Command) (string, error) {
 		return command, err
 	}
 	e := &usageError{
-		text: "--command has arguments in it; arguments go in --arg, one in each",
-		hint: "a path with a space in it can be given by a file (-f)",
+		text: "--command must not contain arguments; pass each one with --arg",
+		hint: "if the path contains a space, set it in a file (-f)",
 	}
 	if strings.ContainsAny(command, "'\"\\") { // only a shell could tell which words belong together
 		return "", e
@@ -152,7 +154,7 @@ func (a *app) tellOutdated(ctx context.Context, c *client.Client, t *fsm.Templat
 			return err
 		}
 		if g.Version != t.Version && !g.Deleting {
-			_, _ = fmt.Fprintf(a.Err, "group %s stays on version %d; to move it: paceline group update %[1]s --template %[3]s\n", g.Name, g.Version, t.Name)
+			_, _ = fmt.Fprintf(a.Err, "group %s still uses version %d; to update it: paceline group update %[1]s --template %[3]s\n", g.Name, g.Version, t.Name)
 		}
 	}
 	return nil
@@ -167,7 +169,7 @@ func templateGet(a *app) *cobra.Command {
 }
 
 func templateList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List the templates", "paceline template list\npaceline template list -o name",
+	return watchable(listAll(a, "list", "List templates", "paceline template list\npaceline template list -o name",
 		templateView(a), (*client.Client).ListTemplates))
 }
 
@@ -180,12 +182,12 @@ func listing[T any](ctx context.Context, a *app, again bool, v view[T], read fun
 
 func templateDelete(a *app) *cobra.Command {
 	var w writeFlags
-	cmd := a.verb("delete NAME", "Remove a template that no group uses", "paceline template delete web", exactly(1),
+	cmd := a.verb("delete NAME", "Delete a template that no group uses", "paceline template delete web", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteTemplate(ctx, args[0], w.options()...); err != nil {
 				return err
 			}
-			return a.said("template %s was deleted", args[0])
+			return a.said("template %s deleted", args[0])
 		})
 	w.add(cmd)
 	return a.live(cmd, templateNames)

@@ -13,7 +13,7 @@ import (
 )
 
 func templateVersions(a *app) *cobra.Command {
-	cmd := listVerb(a, "versions NAME", "List the versions of a template that are kept", "paceline template versions web", exactly(1), templateView(a),
+	cmd := listVerb(a, "versions NAME", "List the retained versions of a template", "paceline template versions web", exactly(1), templateView(a),
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Template], error) {
 			return c.TemplateVersions(ctx, args[0], opts...)
 		})
@@ -21,12 +21,12 @@ func templateVersions(a *app) *cobra.Command {
 }
 
 func templateDiff(a *app) *cobra.Command {
-	cmd := a.verb("diff NAME FROM TO", "Show what differs between two versions of a template", "paceline template diff web 7 8", exactly(3),
+	cmd := a.verb("diff NAME FROM TO", "Show the differences between two versions of a template", "paceline template diff web 7 8", exactly(3),
 		func(ctx context.Context, c *client.Client, args []string) (err error) {
 			var versions [2]int
 			for k, text := range args[1:] {
 				if versions[k], err = strconv.Atoi(strings.TrimPrefix(text, "v")); err != nil {
-					return usagef("%q is not the number of a version", text)
+					return usagef("invalid version number %q", text)
 				}
 			}
 			list, err := c.DiffTemplate(ctx, args[0], versions[0], versions[1])
@@ -36,7 +36,7 @@ func templateDiff(a *app) *cobra.Command {
 			case !a.human():
 				return showList(a, a.Out, view[fsm.Difference]{name: func(d *fsm.Difference) string { return d.Field }}, list.Items, "")
 			case len(list.Items) == 0:
-				return a.said("the two versions are the same")
+				return a.said("the versions are identical")
 			}
 			for _, d := range list.Items {
 				_, _ = fmt.Fprintln(a.Out, clean(d.String()))

@@ -42,13 +42,13 @@ func tokenView(a *app) view[fsm.Token] {
 }
 
 func tokenCommand(a *app) *cobra.Command {
-	return noun("token", "Who may use the cluster", tokenCreate(a), tokenList(a), tokenDelete(a))
+	return noun("token", "Manage API tokens", tokenCreate(a), tokenList(a), tokenDelete(a))
 }
 
 func tokenCreate(a *app) *cobra.Command {
 	var req client.TokenRequest
 	var ttl string
-	cmd := a.verb("create NAME", "Make a token for a person or a program",
+	cmd := a.verb("create NAME", "Create an API token for a person or program",
 		"paceline token create anna --role admin\n"+
 			"paceline token create ci --role deployer --groups 'shop-*' --ttl 90d\n"+
 			"paceline token create reports --role viewer --data orders:r", exactly(1),
@@ -66,15 +66,15 @@ func tokenCreate(a *app) *cobra.Command {
 			if a.output != "table" {
 				return a.encodeLine(a.Out, made)
 			}
-			_, _ = fmt.Fprintln(a.Err, "this is shown once; PACELINE_TOKEN, `paceline login` and the Authorization header take it:")
+			_, _ = fmt.Fprintln(a.Err, "this token is shown only once; use it with PACELINE_TOKEN, `paceline login` or the Authorization header:")
 			_, err = fmt.Fprintln(a.Out, made.Token)
 			return err
 		})
 	f := cmd.Flags()
-	f.StringVar(&req.Role, "role", fsm.RoleViewer, "viewer reads, operator also scales and drains, deployer also changes what runs, admin may everything")
-	f.StringSliceVar(&req.Groups, "groups", nil, "names or patterns of the groups, templates and keyspaces that it may change (default: all)")
-	f.StringSliceVar(&req.Data, "data", nil, "keyspaces whose data it may read (orders:r) or also change (orders:rw)")
-	f.StringVar(&ttl, "ttl", "", "how long it is good for, such as 8h or 90d (default: until it is deleted)")
+	f.StringVar(&req.Role, "role", fsm.RoleViewer, "viewer (read-only), operator (also scale and drain), deployer (also change what runs) or admin (full access)")
+	f.StringSliceVar(&req.Groups, "groups", nil, "names or patterns of the groups, templates and keyspaces that the token may modify (default: all)")
+	f.StringSliceVar(&req.Data, "data", nil, "keyspaces whose data the token may read (orders:r) or read and write (orders:rw)")
+	f.StringVar(&ttl, "ttl", "", "how long the token is valid, such as 8h or 90d (default: until deleted)")
 	return cmd
 }
 
@@ -91,18 +91,18 @@ func days(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 {
-		return 0, usagef("--ttl %q must be a time such as 8h or 90d", text)
+		return 0, usagef("--ttl must be a duration such as 8h or 90d, not %q", text)
 	}
 	return d, nil
 }
 
 func tokenList(a *app) *cobra.Command {
-	return listAll(a, "list", "List the tokens, without their secrets", "paceline token list",
+	return listAll(a, "list", "List tokens, without their secrets", "paceline token list",
 		tokenView(a), (*client.Client).ListTokens)
 }
 
 func tokenDelete(a *app) *cobra.Command {
-	return a.verb("delete TOKEN", "Revoke a token; what was begun with it ends", "paceline token delete ci", exactly(1),
+	return a.verb("delete TOKEN", "Revoke a token and close its open sessions and streams", "paceline token delete ci", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteToken(ctx, args[0]); err != nil {
 				return err
@@ -118,14 +118,14 @@ func tokenDelete(a *app) *cobra.Command {
 				}
 			}
 			if len(others) > 0 {
-				_, _ = fmt.Fprintf(a.Err, "note: it has made others, which are still good: %s\n", strings.Join(others, ", "))
+				_, _ = fmt.Fprintf(a.Err, "note: tokens created with this token remain valid: %s\n", strings.Join(others, ", "))
 			}
-			return a.said("token %s was revoked", args[0])
+			return a.said("token %s revoked", args[0])
 		})
 }
 
 func clusterAuthority(a *app) *cobra.Command {
-	return a.verb("authority", "Print the certificate by which browsers and other programs know the nodes",
+	return a.verb("authority", "Print the cluster's CA certificate, for browsers and other clients",
 		"paceline cluster authority > paceline-ca.pem\ncurl --cacert paceline-ca.pem https://10.0.0.1:7700/readyz", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			answer, err := c.Raw(ctx, http.MethodGet, "/v1/cluster/authority", nil)
@@ -139,18 +139,18 @@ func clusterAuthority(a *app) *cobra.Command {
 
 func clusterResetAccess(a *app) *cobra.Command {
 	yes := false
-	cmd := a.verb("reset-access", "After a theft: revoke all tokens and invitations, and replace the cluster's keys",
+	cmd := a.verb("reset-access", "Revoke all tokens and invitations and rotate the cluster's keys after a compromise",
 		"paceline node remove n4 --force\npaceline cluster reset-access --yes", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if !yes {
-				return &usageError{text: "this revokes all tokens and invitations, your own included", hint: "say --yes if that is what you want"}
+				return &usageError{text: "this revokes all tokens and invitations, including your own", hint: "add --yes to confirm"}
 			}
 			if err := c.ResetAccess(ctx); err != nil {
 				return err
 			}
-			return a.said("all tokens and invitations are revoked; on a node, `paceline token create NAME` makes new ones.\n" +
-				"curl, Prometheus and other programs also need the new certificate: `paceline cluster authority`")
+			return a.said("all tokens and invitations revoked; to create a new token, run `paceline token create NAME` on a node.\n" +
+				"curl, Prometheus and other clients also need the new CA certificate: `paceline cluster authority`")
 		})
-	cmd.Flags().BoolVar(&yes, "yes", false, "revoke everything that lets somebody in")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm revoking all tokens and invitations")
 	return cmd
 }

@@ -19,7 +19,7 @@ import (
 
 func metricsCommand(a *app) *cobra.Command {
 	var instance, file string
-	push := a.verb("push GROUP [METRIC=VALUE]...", "Send metric samples to a group",
+	push := a.verb("push GROUP [METRIC=VALUE]...", "Push metric samples for a group",
 		"paceline metrics push web queue_depth=31\npaceline metrics push web cpu=85 --instance 7QK3ZN\npaceline metrics push web -f samples.json", checked(cobra.MinimumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			id, err := wholeID(ctx, c, instance)
@@ -36,9 +36,9 @@ func metricsCommand(a *app) *cobra.Command {
 			}
 			return a.said("group %s: %s accepted", args[0], amount(done.Accepted, "sample"))
 		})
-	push.Flags().StringVar(&instance, "instance", "", "the instance that the values are of")
-	push.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with samples, - for standard input")
-	return noun("metrics", "Values that policies look at", a.live(push, groupNames))
+	push.Flags().StringVar(&instance, "instance", "", "instance that the samples belong to")
+	push.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with samples, or - for standard input")
+	return noun("metrics", "Push custom metrics for scaling policies", a.live(push, groupNames))
 }
 
 func (a *app) samples(file string, args []string, instance string) (*client.MetricsRequest, error) {
@@ -62,7 +62,7 @@ func (a *app) samples(file string, args []string, instance string) (*client.Metr
 		name, text, ok := strings.Cut(arg, "=")
 		value, err := strconv.ParseFloat(text, 64)
 		if !ok || err != nil {
-			return nil, usagef("%q is not METRIC=VALUE with a number", arg)
+			return nil, usagef("expected METRIC=VALUE with a numeric value, not %q", arg)
 		}
 		if value-value != 0 { // NaN and the infinities, which JSON cannot carry
 			return nil, usagef("%q is not a finite number", arg)
@@ -70,7 +70,7 @@ func (a *app) samples(file string, args []string, instance string) (*client.Metr
 		req.Samples = append(req.Samples, client.MetricSample{Metric: name, Value: value, Instance: instance})
 	}
 	if len(req.Samples) == 0 {
-		return nil, usagef("no values were given")
+		return nil, usagef("no samples specified")
 	}
 	return req, nil
 }
@@ -93,7 +93,7 @@ func eventsCommand(a *app) *cobra.Command {
 	var follow bool
 	var since string
 	filters := map[string]*string{}
-	cmd := a.verb("events", "What happened, and what happens",
+	cmd := a.verb("events", "List or stream cluster events",
 		"paceline events\npaceline events -f --group web\npaceline events -f --type instance,node.down -o jsonl\npaceline events -f --since 4711.1   # resume after this event", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			var opts []client.Option
@@ -115,11 +115,11 @@ func eventsCommand(a *app) *cobra.Command {
 		})
 	cmd.GroupID = groupTools
 	p.add(cmd)
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on until interrupted")
-	cmd.Flags().StringVar(&since, "since", "", "follow from after the event with this id")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new events until interrupted")
+	cmd.Flags().StringVar(&since, "since", "", "stream the events that follow the one with this ID")
 	for name, help := range map[string]string{
-		"type": "only these types or nouns, with commas", "group": "only events of this group",
-		"instance": "only events of this instance", "node": "only events of this node",
+		"type": "only show these event types or resource kinds (comma-separated)", "group": "only show events for this group",
+		"instance": "only show events for this instance", "node": "only show events for this node",
 	} {
 		filters[name] = cmd.Flags().String(name, "", help)
 	}
@@ -154,7 +154,7 @@ func (a *app) follow(ctx context.Context, events func(func(client.Event, error) 
 func healthCommand(a *app) *cobra.Command {
 	var ready bool
 	cmd := &cobra.Command{
-		Use: "health", Short: "Ask one node whether it lives, or is ready; for container health checks", GroupID: groupTools, Args: exactly(0),
+		Use: "health", Short: "Check a node's liveness or readiness, for container health checks", GroupID: groupTools, Args: exactly(0),
 		Example: "  paceline health\n  paceline health --ready\n  paceline health --ready -e 10.0.0.1:7700",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(a.endpoints) == 0 && a.Env("PACELINE_ENDPOINTS") == "" {
@@ -177,7 +177,7 @@ func healthCommand(a *app) *cobra.Command {
 			return a.said("ok")
 		},
 	}
-	cmd.Flags().BoolVar(&ready, "ready", false, "also ask whether it is ready to serve")
+	cmd.Flags().BoolVar(&ready, "ready", false, "also check that the node is ready to serve")
 	return cmd
 }
 
@@ -198,17 +198,17 @@ func apiCommand(a *app) *cobra.Command {
 	var data string
 	var headers []string
 	var include bool
-	cmd := a.verb("api METHOD PATH", "Send any request to the API",
+	cmd := a.verb("api METHOD PATH", "Send a raw request to the API",
 		"paceline api GET /v1/cluster\npaceline api POST /v1/groups/web/scale -d '{\"desired\":3}'\npaceline api PUT /v1/templates/web -d @web.json -i", exactly(2),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !strings.HasPrefix(args[1], "/") {
-				return usagef("PATH %q does not begin with /", args[1])
+				return usagef("PATH must start with /, not %q", args[1])
 			}
 			var opts []client.Option
 			for _, h := range headers {
 				name, value, ok := strings.Cut(h, ":")
 				if !ok {
-					return usagef("--header %q is not Name: value", h)
+					return usagef("--header must be 'Name: value', not %q", h)
 				}
 				opts = append(opts, client.WithHeader(strings.TrimSpace(name), strings.TrimSpace(value)))
 			}
@@ -226,9 +226,9 @@ func apiCommand(a *app) *cobra.Command {
 			return a.answer(answer, include)
 		})
 	cmd.GroupID = groupTools
-	cmd.Flags().StringVarP(&data, "data", "d", "", "body; @file reads a file, @- standard input")
-	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "a header, Name: value; may be repeated")
-	cmd.Flags().BoolVarP(&include, "include", "i", false, "also tell status, index, node and age")
+	cmd.Flags().StringVarP(&data, "data", "d", "", "request body; @FILE reads a file, @- reads standard input")
+	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "request header as 'Name: value' (repeatable)")
+	cmd.Flags().BoolVarP(&include, "include", "i", false, "also print the response's status, index, serving node and age")
 	return cmd
 }
 
@@ -255,7 +255,7 @@ type build struct {
 
 func versionCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Tell the version of this binary", GroupID: groupTools, Args: exactly(0),
+		Use: "version", Short: "Print the version of this binary", GroupID: groupTools, Args: exactly(0),
 		Example: "  paceline version\n  paceline version -o json",
 		RunE: func(*cobra.Command, []string) error {
 			if err := a.checkOutput(); err != nil {

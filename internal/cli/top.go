@@ -31,8 +31,8 @@ func topCommand(a *app) *cobra.Command {
 	var every time.Duration
 	var once bool
 	var cmd *cobra.Command
-	cmd = a.verb("top", "Live view of the traffic of all nodes",
-		"paceline top\npaceline top --every 5s\npaceline top --once -o json   # the rates of one second", exactly(0),
+	cmd = a.verb("top", "Show live traffic across all nodes",
+		"paceline top\npaceline top --every 5s\npaceline top --once -o json   # rates over one second", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if every < minEvery || every > maxEvery {
 				return usagef("--every must be between %s and %s", minEvery, maxEvery)
@@ -57,13 +57,13 @@ func topCommand(a *app) *cobra.Command {
 			return a.showTop(a.Out, t)
 		})
 	cmd.GroupID = groupTools
-	cmd.Long = `Shows requests, errors, latencies and states for each service and each of its instances, from the metrics
-of all nodes. Rates are those of the time between two readings. FAIL/S are attempts at instances that failed,
-whether or not another instance answered then. Latencies of single instances are not measured.
+	cmd.Long = `Show requests, errors, latency and state for each service and its instances, using the metrics of all nodes.
+Rates are computed between two consecutive samples. FAIL/S counts failed attempts to reach an instance, even if
+another instance then served the request. Latency is not measured per instance.
 
-Without a terminal, or with --once or --output, it takes two readings and prints the rates between them.`
-	cmd.Flags().DurationVar(&every, "every", time.Second, "time between two readings")
-	cmd.Flags().BoolVar(&once, "once", false, "print the rates of one interval, and end")
+Without a terminal, or with --once or --output, top takes two samples, prints the rates and exits.`
+	cmd.Flags().DurationVar(&every, "every", time.Second, "time between samples")
+	cmd.Flags().BoolVar(&once, "once", false, "print the rates for one interval and exit")
 	return cmd
 }
 
@@ -74,7 +74,7 @@ func topOnce(ctx context.Context, k *collect.Collector, every time.Duration) (*t
 		return nil, err
 	}
 	if !async.Sleep(ctx, every) {
-		return nil, errors.New("interrupted before the second reading")
+		return nil, errors.New("interrupted before the second sample")
 	}
 	after, err := k.Read(ctx)
 	if err != nil {
@@ -138,7 +138,7 @@ func topState(r *topRow) string {
 	case r.instance == nil && r.service.Gone, r.instance != nil && r.instance.State == "":
 		return "gone"
 	case r.instance == nil:
-		return fmt.Sprintf("%d of %d healthy", r.service.Healthy, r.service.Desired)
+		return r.service.HealthSummary()
 	case r.instance.Ejected > 0:
 		return fmt.Sprintf("ejected by %d of %d", r.instance.Ejected, r.instance.Seen)
 	}
@@ -173,7 +173,7 @@ func (a *app) showTop(w io.Writer, t *top.Table) error {
 		n := &t.Nodes[i]
 		line := decimal(n.Requests) + " requests/s, " + n.State
 		if !n.Answers {
-			line = "no answer: " + n.Problem
+			line = "no response: " + n.Problem
 		}
 		_, _ = fmt.Fprintf(w, "node       %s: %s\n", n.Name, clean(line))
 	}

@@ -32,7 +32,7 @@ const uiHeaderTime = 10 * time.Second
 func uiCommand(a *app) *cobra.Command {
 	var quiet bool
 	var port int
-	cmd := a.verb("ui", "Open the web UI, signed in", "paceline ui\npaceline ui --no-open --port 7799", exactly(0),
+	cmd := a.verb("ui", "Open the web UI in a browser, already signed in", "paceline ui\npaceline ui --no-open --port 7799", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			if _, err := c.Cluster(ctx); err != nil {
 				return err
@@ -47,8 +47,8 @@ func uiCommand(a *app) *cobra.Command {
 			return nil
 		})
 	cmd.GroupID = groupTools
-	cmd.Flags().BoolVar(&quiet, "no-open", false, "only print the link: where others use this machine as well, they could see it while the browser starts")
-	cmd.Flags().IntVar(&port, "port", 0, "port of this machine to serve it at (default: a free one)")
+	cmd.Flags().BoolVar(&quiet, "no-open", false, "print the link instead of opening a browser; safer on a shared machine")
+	cmd.Flags().IntVar(&port, "port", 0, "local port to serve the UI on (default: a free port)")
 	return cmd
 }
 
@@ -73,7 +73,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if u.Demo != nil {
 		link += "&demo"
 	}
-	_, _ = fmt.Fprintf(u.Out, "the web UI is at %s\nthe link is good once, and the page as long as this command runs; Ctrl-C ends it\n", link)
+	_, _ = fmt.Fprintf(u.Out, "the web UI is at %s\nthe link works only once, and the UI is available while this command runs; press Ctrl-C to stop\n", link)
 	if !u.NoOpen {
 		openBrowser(link)
 	}
@@ -120,7 +120,7 @@ func newUIDoor(c *client.Client, host string, demo http.Handler) *uiDoor {
 				}
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-				refuse(w, http.StatusBadGateway, client.CodeUnreachable, "no node can be reached: "+err.Error())
+				refuse(w, http.StatusBadGateway, client.CodeUnreachable, "cannot reach any node: "+err.Error())
 			},
 		},
 	}
@@ -131,16 +131,16 @@ func (d *uiDoor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, signedIn, _ := d.sessions.Find(r, time.Now())
 	switch err := d.pages.Check(r); {
 	case r.Host != d.host: // a name that leads here may be a stranger's
-		refuse(w, http.StatusForbidden, fsm.Forbidden, "this is for the pages of http://"+d.host+" only")
+		refuse(w, http.StatusForbidden, fsm.Forbidden, "unexpected Host header; use http://"+d.host)
 	case err != nil:
-		refuse(w, http.StatusForbidden, fsm.Forbidden, "a web page of another site may not change anything here")
+		refuse(w, http.StatusForbidden, fsm.Forbidden, "cross-origin requests are not allowed to make changes")
 	case r.URL.Path == "/v1/session" && r.Method == http.MethodPost:
 		d.signIn(w, r)
 	case r.URL.Path == "/v1/session" && r.Method == http.MethodDelete:
 		d.sessions.End(r, time.Now())
 		w.WriteHeader(http.StatusNoContent)
 	case !signedIn && !isUIFile(r):
-		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "the link was used already, or is of an earlier `paceline ui`; run it again")
+		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this link was already used or belongs to an earlier session; run `paceline ui` again")
 	case d.demo != nil && strings.HasPrefix(r.URL.Path, "/demo/"):
 		d.demo.ServeHTTP(w, r)
 	default:
@@ -165,7 +165,7 @@ func (d *uiDoor) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	d.mu.Unlock()
 	if !good {
-		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "the link was used already; run `paceline ui` again")
+		refuse(w, http.StatusUnauthorized, fsm.Unauthorized, "this link was already used; run `paceline ui` again")
 		return
 	}
 	session := client.SignedIn{Session: d.sessions.Begin(w, r, struct{}{}, time.Now())}

@@ -30,13 +30,13 @@ const (
 // refused with the other flags, before anything is written.
 func waitFlag(c *cobra.Command, until string) *time.Duration {
 	span := new(time.Duration)
-	c.Flags().Func("wait", "wait until "+until+"; exit code 3 when the `time` is over first", func(s string) error {
+	c.Flags().Func("wait", "wait until "+until+"; exit with code 3 if that takes longer than `time`", func(s string) error {
 		d, err := time.ParseDuration(s)
 		if s == waitToEnd && c.Flags().Lookup("wait").NoOptDefVal == s {
 			d, err = noTimeLimit, nil
 		}
 		if err != nil || d <= 0 {
-			return errors.New("must be a time such as 30s")
+			return errors.New("must be a duration such as 30s")
 		}
 		*span = d
 		return nil
@@ -78,7 +78,7 @@ func await[T any](ctx context.Context, a *app, span time.Duration, index uint64,
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &client.Problem{
-			Title: "Timeout", Code: client.CodeTimeout, Detail: fmt.Sprintf("not done within %s: %s", span, last),
+			Title: "Timeout", Code: client.CodeTimeout, Detail: fmt.Sprintf("timed out after %s: %s", span, last),
 			Hint: "the change continues in the background; only this command stopped waiting",
 		}
 	}
@@ -129,7 +129,7 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 		return lost
 	}
 	if err == nil && watched {
-		_, _ = fmt.Fprintf(a.Err, "group %s has no health check; its instances have run for a few seconds\n", clean(name))
+		_, _ = fmt.Fprintf(a.Err, "group %s has no health check; its instances have stayed up for a few seconds\n", clean(name))
 	}
 	return err
 }
@@ -141,7 +141,7 @@ func givenUp(st *client.GroupStatus, release fsm.Release) error {
 	case r == nil || release.IsZero() || r.ID < release.Rollout:
 		return nil
 	case r.To == release && !r.From.IsZero() && (r.State == fsm.RolloutRolledBack || r.State == fsm.RolloutFailed):
-		return fmt.Errorf("group %s has stopped the rollout of %s: %s", st.Group, release, clean(r.Outcome))
+		return fmt.Errorf("group %s stopped the rollout of %s: %s", st.Group, release, clean(r.Outcome))
 	case r.ID > release.Rollout && !release.SameVersion(fsm.Release{Template: st.Template, Version: st.Version}):
 		return errMovedOn(st.Group, st.Template, st.Version)
 	}
@@ -149,7 +149,7 @@ func givenUp(st *client.GroupStatus, release fsm.Release) error {
 }
 
 func errMovedOn(group, template string, version int) error {
-	return fsm.Errorf(fsm.Conflict, "group", group, "has moved on to %s v%d", template, version)
+	return fsm.Errorf(fsm.Conflict, "group", group, "has since been updated to %s v%d", template, version)
 }
 
 // awaitGone waits until a resource does not exist any more.
@@ -160,7 +160,7 @@ func awaitGone[T any](ctx context.Context, a *app, span time.Duration, what stri
 		return nil
 	}
 	never := func(*T) bool { return false }
-	err := await(ctx, a, span, index, read, never, func(*T) string { return what + " is still there" })
+	err := await(ctx, a, span, index, read, never, func(*T) string { return what + " still exists" })
 	if client.CodeOf(err) == fsm.NotFound {
 		return nil
 	}
@@ -203,7 +203,7 @@ func watch[T any](ctx context.Context, a *app, on bool, read func(context.Contex
 }
 
 func watchFlag(c *cobra.Command) *bool {
-	return c.Flags().BoolP("watch", "w", false, "keep watching for changes, until interrupted")
+	return c.Flags().BoolP("watch", "w", false, "watch for changes until interrupted")
 }
 
 // pageFlags are those of every listing.
@@ -215,7 +215,7 @@ type pageFlags struct {
 
 func (p *pageFlags) add(c *cobra.Command) {
 	c.Flags().IntVar(&p.limit, "limit", 0, "maximum number of results")
-	c.Flags().StringVar(&p.cursor, "cursor", "", "the next page, as told by the last one")
+	c.Flags().StringVar(&p.cursor, "cursor", "", "cursor for the next page, as printed with the previous one")
 	c.Flags().BoolVar(&p.all, "all", false, "fetch all pages")
 }
 
@@ -257,18 +257,18 @@ type writeFlags struct {
 }
 
 func (w *writeFlags) add(c *cobra.Command) {
-	c.Flags().Uint64Var(&w.revision, "if-revision", 0, "only if it still has this revision")
+	c.Flags().Uint64Var(&w.revision, "if-revision", 0, "fail unless the resource is at this revision")
 	w.addKey(c)
 }
 
 func (w *writeFlags) addKey(c *cobra.Command) {
 	w.flags = c.Flags()
-	c.Flags().StringVar(&w.key, "idempotency-key", "", "makes a repeated command apply once, for 24 hours")
+	c.Flags().StringVar(&w.key, "idempotency-key", "", "key that makes retries of this command apply only once (valid for 24 hours)")
 }
 
 func (w *writeFlags) addCreate(c *cobra.Command) {
 	w.add(c)
-	c.Flags().BoolVar(&w.create, "create-only", false, "fail if it exists")
+	c.Flags().BoolVar(&w.create, "create-only", false, "fail if the resource already exists")
 }
 
 func (w *writeFlags) options() []client.Option {

@@ -58,7 +58,7 @@ func proposalsOf(d *fsm.Decision) string {
 		lines = append(lines, line+" ("+p.Reason+")")
 	}
 	for _, c := range d.Clamps {
-		lines = append(lines, fmt.Sprintf("%s: %d held at %d", c.Limit, c.From, c.To))
+		lines = append(lines, fmt.Sprintf("%s: %d clamped to %d", c.Limit, c.From, c.To))
 	}
 	return dash(strings.Join(lines, "\n"))
 }
@@ -69,7 +69,7 @@ func groupDecisions(a *app) *cobra.Command {
 	var p pageFlags
 	var filter decisionFilter
 	var again *bool
-	cmd := a.verb("decisions NAME", "Why a group scaled, or did not",
+	cmd := a.verb("decisions NAME", "List a group's scaling decisions and their reasons",
 		"paceline group decisions web\npaceline group decisions web --changed\npaceline group decisions web -o wide   # what each policy proposed", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			only, err := filter.options(a)
@@ -79,7 +79,7 @@ func groupDecisions(a *app) *cobra.Command {
 			read := pages(&p, func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Decision], error) {
 				l, err := c.Decisions(ctx, args[0], append(opts, only...)...)
 				if err == nil && len(l.Items) == 0 && filter == (decisionFilter{}) {
-					_, _ = fmt.Fprintln(a.Err, "hint: policies are evaluated every 5s; a group without one has no decisions, see: paceline policy --help")
+					_, _ = fmt.Fprintln(a.Err, "hint: policies are evaluated every 5s, and a group without policies has no decisions; see: paceline policy --help")
 				}
 				return l, err
 			})
@@ -109,10 +109,10 @@ func groupActivities(a *app) *cobra.Command {
 			{title: "INSTANCES", wide: true, cell: func(x *fsm.Activity) string { return dash(strings.Join(x.Instances, "\n")) }},
 		},
 	}
-	cmd := listVerb(a, "activities NAME", "What was done to a group", "paceline group activities web\npaceline group activities web --type scaled", exactly(1), v,
+	cmd := listVerb(a, "activities NAME", "List a group's activity history", "paceline group activities web\npaceline group activities web --type scaled", exactly(1), v,
 		func(ctx context.Context, c *client.Client, args []string, opts ...client.Option) (*client.List[fsm.Activity], error) {
 			return c.Activities(ctx, args[0], append(opts, client.WithFilter("type", typ))...)
 		})
-	cmd.Flags().StringVar(&typ, "type", "", "only this type, such as scaled")
+	cmd.Flags().StringVar(&typ, "type", "", "only show activities of this type, such as scaled")
 	return a.live(watchable(cmd), groupNames)
 }

@@ -14,7 +14,7 @@ func (s *story) why(ctx context.Context) error {
 
 // backtest gives the load of the story to models of other autoscalers, and leaves a page with the result.
 func (s *story) backtest(ctx context.Context) (err error) {
-	s.heading("9. The same load again, in a simulation, beside models of other autoscalers")
+	s.heading("9. Replay the same load in a simulation, next to models of other autoscalers")
 	if s.page == "" {
 		file, err := os.CreateTemp("", "paceline-backtest-*.html")
 		if err = cmp.Or(err, file.Close()); err != nil {
@@ -25,6 +25,6 @@ func (s *story) backtest(ctx context.Context) (err error) {
 	if s.page, err = filepath.Abs(s.page); err != nil {
 		return err
 	}
-	s.fact("page of the backtest       %s", s.page)
-	return s.command(ctx, "as it was", "backtest", groupName, "--compare", "hpa,knative,aws", "--html", s.page)
+	s.fact("backtest report            %s", s.page)
+	return s.command(ctx, "recorded sizes", "backtest", groupName, "--compare", "hpa,knative,aws", "--html", s.page)
 }

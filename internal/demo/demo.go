@@ -108,7 +108,7 @@ func run(ctx context.Context, o Options, limit time.Duration, play func(*story, 
 
 func (s *story) play(ctx context.Context) error {
 	return inOrder(ctx, s.form, s.openUI, s.declare, s.grow,
-		s.waitForButton("Kill the leader", "100 writes a second begin. A second later the leader gets SIGKILL, with no chance to hand over."), s.crash,
+		s.waitForButton("Kill the leader", "The demo starts 100 writes per second. One second later the leader is killed with SIGKILL, with no chance to hand over."), s.crash,
 		s.waitForButton("Continue", "Next: more load, the dead node comes back, and three deploys, two of them bad."),
 		s.carryOn, s.comeBack, s.deploy, s.shrink, s.backtest)
 }
@@ -140,7 +140,7 @@ func (s *story) heading(text string) {
 
 // form starts three nodes at once.
 func (s *story) form(ctx context.Context) error {
-	s.heading("1. Three nodes, started at the same moment, with the same configuration")
+	s.heading("1. Start three nodes at the same time, with the same configuration")
 	at := time.Now()
 	if err := s.fleet.startAll(); err != nil {
 		return err
@@ -150,14 +150,14 @@ func (s *story) form(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(at)
-	s.say("%s leads in term %d, %s after the processes were started", st.Leader, st.Term, round(took))
+	s.say("%s is the leader in term %d, %s after the processes started", st.Leader, st.Term, round(took))
 	s.fact("start to leader            %s", round(took))
 	return s.allReady(ctx)
 }
 
 // allReady waits until every node is registered.
 func (s *story) allReady(ctx context.Context) error {
-	return s.until(ctx, "every node is ready", func() (bool, error) {
+	return s.until(ctx, "all nodes to be ready", func() (bool, error) {
 		nodes, err := s.fleet.client.ListNodes(ctx)
 		if err != nil {
 			return false, err
@@ -174,7 +174,7 @@ func (s *story) allReady(ctx context.Context) error {
 
 // declare applies a template, and a group with the default set of policies.
 func (s *story) declare(ctx context.Context) error {
-	s.heading("2. A template, and a group of 2 to 7 instances with a service and --scale-on requests=10")
+	s.heading("2. Create a template and a group of 2 to 7 instances, with a service and --scale-on requests=10")
 	c := s.fleet.client
 	at := time.Now()
 	_, err := c.PutTemplate(ctx, fsm.Template{
@@ -198,7 +198,7 @@ func (s *story) declare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("%d instances healthy %s after the group was declared, on %s", st.Healthy, round(time.Since(at)), places(st))
+	s.say("%d instances healthy %s after the group was created, on %s", st.Healthy, round(time.Since(at)), places(st))
 	return nil
 }
 
@@ -212,7 +212,7 @@ const workMs = 15
 
 // grow drives load until the autoscaler has doubled the group.
 func (s *story) grow(ctx context.Context) error {
-	s.heading("3. 30 requests a second, on instances that carry 10 each: the group grows")
+	s.heading("3. Send 30 requests/s to instances that handle 10 each: the group scales out")
 	s.addLoad(ctx, 30)
 	at := time.Now()
 	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 4 }, "4 healthy instances under load")
@@ -220,13 +220,13 @@ func (s *story) grow(ctx context.Context) error {
 		return err
 	}
 	s.say("%d instances healthy %s after the load began, on %s", st.Healthy, round(time.Since(at)), places(st))
-	s.fact("load to twice the size     %s", round(time.Since(at)))
+	s.fact("load to doubled size       %s", round(time.Since(at)))
 	return s.why(ctx)
 }
 
 // carryOn adds load, so that the new leader has to scale as well.
 func (s *story) carryOn(ctx context.Context) error {
-	s.heading("5. More load: the next leader scales on, with one node missing")
+	s.heading("5. Add more load: the new leader keeps scaling with one node down")
 	s.addLoad(ctx, 30)
 	st, err := s.size(ctx, func(st *client.GroupStatus) bool { return st.Healthy >= 7 }, "7 healthy instances under more load")
 	if err != nil {
@@ -238,7 +238,7 @@ func (s *story) carryOn(ctx context.Context) error {
 
 // crash kills the leader while writes go on, and waits for the next one.
 func (s *story) crash(ctx context.Context) error {
-	s.heading("4. SIGKILL for the leader, while 100 writes a second go on")
+	s.heading("4. Kill the leader with SIGKILL during 100 writes/s")
 	before, err := s.fleet.leader(ctx, "")
 	if err != nil {
 		return err
@@ -268,11 +268,11 @@ func (s *story) crash(ctx context.Context) error {
 	p.end(ctx)
 	first, gap, failed, total := p.failover(at)
 	s.stage.editStep(func(st *step) { st.Failover = &failoverChart{milliseconds(first), failed, p.since(at)} })
-	s.say("%s leads in term %d", after.Leader, after.Term)
+	s.say("%s is the leader in term %d", after.Leader, after.Term)
 	s.say("first write acknowledged %s after the kill; longest pause %s; %d of %d writes failed", round(first), round(gap), failed, total)
 	s.fact("SIGKILL to next write      %s (longest pause %s), %d of %d writes failed", round(first), round(gap), failed, total)
 	if failed > 0 || first == 0 {
-		return errors.New("writes were lost to the failover")
+		return errors.New("writes failed during the failover")
 	}
 	st, err = s.size(ctx, func(st *client.GroupStatus) bool {
 		return st.Healthy >= st.Desired && !onNode(st, before.Leader)
@@ -280,14 +280,14 @@ func (s *story) crash(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.say("its instances are replaced %s after the kill: %d healthy on %s", round(time.Since(at)), st.Healthy, places(st))
-	s.fact("SIGKILL to full strength   %s", round(time.Since(at)))
+	s.say("its instances were replaced %s after the kill: %d healthy on %s", round(time.Since(at)), st.Healthy, places(st))
+	s.fact("SIGKILL to full capacity   %s", round(time.Since(at)))
 	return s.checkSessions(sessions)
 }
 
 // comeBack starts the dead node again and waits until it has caught up.
 func (s *story) comeBack(ctx context.Context) error {
-	s.heading("6. The dead node comes back")
+	s.heading("6. Restart the dead node")
 	for _, a := range s.fleet.agents {
 		if a.running() {
 			continue
@@ -299,7 +299,7 @@ func (s *story) comeBack(ctx context.Context) error {
 		if err := s.caughtUp(ctx, a); err != nil {
 			return err
 		}
-		s.say("%s is ready and holds what the others hold, %s after its start", a.name, round(time.Since(at)))
+		s.say("%s is ready and caught up %s after its restart", a.name, round(time.Since(at)))
 		s.fact("restart to caught up       %s", round(time.Since(at)))
 	}
 	return s.allReady(ctx)
@@ -328,13 +328,13 @@ func (s *story) caughtUp(ctx context.Context, a *agent) error {
 
 // shrink waits until the quiet group is at its least size again.
 func (s *story) shrink(ctx context.Context) error {
-	s.heading("8. Quiet: the group shrinks again")
+	s.heading("8. Stop the load: the group scales in")
 	var sent, failed, retried int64
 	for _, l := range s.loads {
 		l.end()
 		sent, failed, retried = sent+l.sent.Load(), failed+l.failed.Load(), retried+l.retried.Load()
 	}
-	s.fact("requests through 3 proxies %d, %d failed, %d sent again to another node", sent, failed, retried)
+	s.fact("requests through 3 proxies %d, %d failed, %d retried on another node", sent, failed, retried)
 	if failed > 0 {
 		return fmt.Errorf("%d of %d requests failed", failed, sent)
 	}
@@ -352,7 +352,7 @@ func (s *story) summary() {
 	for _, f := range s.facts {
 		fmt.Fprintf(s.out, "  %s\n", f)
 	}
-	fmt.Fprintf(s.out, "  whole demo                 %s\n", round(time.Since(s.began)))
+	fmt.Fprintf(s.out, "  total time                 %s\n", round(time.Since(s.began)))
 }
 
 // cleanUp ends the groups, then the nodes, so that nothing is left running.
@@ -364,7 +364,7 @@ func (s *story) cleanUp() {
 	defer cancel()
 	pids := s.instancePIDs(ctx)
 	if len(pids) > 0 {
-		_ = s.until(ctx, "the groups to end", func() (bool, error) {
+		_ = s.until(ctx, "the groups to be deleted", func() (bool, error) {
 			left, err := s.fleet.client.ListGroups(ctx)
 			if err != nil {
 				return false, err
@@ -439,7 +439,7 @@ func (s *story) until(ctx context.Context, what string, ok func() (bool, error))
 		}
 		last = err
 		if !async.Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("waited in vain for %s: %w", what, errors.Join(last, context.Cause(ctx)))
+			return fmt.Errorf("gave up waiting for %s: %w", what, errors.Join(last, context.Cause(ctx)))
 		}
 	}
 }

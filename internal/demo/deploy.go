@@ -14,7 +14,7 @@ import (
 
 // deploy rolls out a good version and a broken one under load, by the commands that a user types.
 func (s *story) deploy(ctx context.Context) error {
-	s.heading("7. Still under load: a new version, one that cannot start, and one that runs and is wrong")
+	s.heading("7. Deploy under load: a good version, one that cannot start, and one that returns errors")
 	at := time.Now()
 	if err := s.command(ctx, "replaced", "deploy", groupName, "--env", "COLOUR=blue", "--bake", "1s", "--max-surge", "2"); err != nil {
 		return err
@@ -41,14 +41,14 @@ func (s *story) badCanary(ctx context.Context) error {
 		"--command", "@sample", "--check-http", "/healthz", "--cpu", "0.1", "--min", "2", "--bake", "200ms", "--host", canaryGroup); err != nil {
 		return err
 	}
-	s.say("%d visitors a second arrive at %s; its next version is healthy, and fails one request in five", rate, canaryGroup)
+	s.say("sending %d requests/s to %s; its next version passes health checks but fails one request in five", rate, canaryGroup)
 	visitors := startLoad(ctx, s.loads[0].proxies, canaryGroup, rate, 0)
 	defer visitors.end()
 	at := time.Now()
 	if err := s.command(ctx, "worse than", "deploy", canaryGroup, "--env", "SAMPLE_FAULT=flaky", "--canary", "10%,25%"); err != nil {
 		return err
 	}
-	s.fact("bad canary to rolled back  %s, %d wrong answers to %d visitors", round(time.Since(at)), visitors.retried.Load(), visitors.sent.Load())
+	s.fact("bad canary to rolled back  %s, %d of %d requests got an error", round(time.Since(at)), visitors.retried.Load(), visitors.sent.Load())
 	return nil
 }
 
@@ -73,7 +73,7 @@ func (s *story) command(ctx context.Context, want string, args ...string) error 
 		seen = seen || strings.Contains(lines.Text(), want)
 	}
 	if err := cmd.Wait(); !seen {
-		return fmt.Errorf("the command has not said %q (%v): %s", want, err, complaint.String())
+		return fmt.Errorf("the command's output does not contain %q (%v): %s", want, err, complaint.String())
 	}
 	return nil
 }

@@ -161,5 +161,5 @@ func (f *fleet) leader(ctx context.Context, not string) (*client.ClusterStatus, 
 		last = err
 		async.Sleep(ctx, 5*time.Millisecond)
 	}
-	return nil, fmt.Errorf("no leader in time: %w", errors.Join(last, context.Cause(ctx)))
+	return nil, fmt.Errorf("timed out waiting for a leader: %w", errors.Join(last, context.Cause(ctx)))
 }

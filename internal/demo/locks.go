@@ -58,7 +58,7 @@ func (s *story) playLocks(ctx context.Context) error {
 func (l *locks) prepare(ctx context.Context) error {
 	first := &redisClient{addr: l.fleet.agents[0].redis}
 	defer first.close()
-	if err := l.until(ctx, "a first write", func() (bool, error) {
+	if err := l.until(ctx, "the first write", func() (bool, error) {
 		_, err := first.do(ctx, "SET", "ready", "1")
 		return err == nil, err
 	}); err != nil {
@@ -92,18 +92,18 @@ func (l *locks) prepare(ctx context.Context) error {
 
 // take has the first client take the lock, and the second one try.
 func (l *locks) take(ctx context.Context) error {
-	l.heading("2. A lock, taken as lock libraries take it, through the port for clients of Redis")
+	l.heading("2. Acquire a lock through the Redis port, the way lock libraries do")
 	got, err := l.a.lock(ctx)
 	if err != nil || !got {
-		return errors.Join(errors.New("client A does not get the lock"), err)
+		return errors.Join(errors.New("client A could not acquire the lock"), err)
 	}
 	l.taken = time.Now()
 	if l.fence, err = l.a.number(ctx, "PACELINE.FENCE", lockName, l.a.token); err != nil {
 		return err
 	}
-	l.say("A: SET %s %s NX PX %d  → OK, with the fencing number %d", lockName, l.a.token, lockTTL.Milliseconds(), l.fence)
+	l.say("A: SET %s %s NX PX %d  → OK, fencing token %d", lockName, l.a.token, lockTTL.Milliseconds(), l.fence)
 	if got, err = l.b.lock(ctx); got || err != nil {
-		return errors.Join(errors.New("client B is not refused"), err)
+		return errors.Join(errors.New("client B was not refused"), err)
 	}
 	l.say("B: SET %s %s NX PX %d  → refused", lockName, l.b.token, lockTTL.Milliseconds())
 	return nil
@@ -111,12 +111,12 @@ func (l *locks) take(ctx context.Context) error {
 
 // crash kills the node that has the lock, while the second client tries to get it all the time.
 func (l *locks) crash(ctx context.Context) error {
-	l.heading("3. SIGKILL for the machine that has the lock")
+	l.heading("3. Kill the node that stores the lock with SIGKILL")
 	at := time.Now()
 	if err := l.holder.kill(); err != nil {
 		return err
 	}
-	l.say("%s is dead. B tries to get the lock every 10 ms", l.holder.name)
+	l.say("%s is dead; B tries to acquire the lock every 10 ms", l.holder.name)
 	refused, unanswered, first := 0, 0, time.Duration(0)
 	for time.Since(at) < watched {
 		got, err := l.b.lock(ctx)
@@ -135,12 +135,12 @@ func (l *locks) crash(ctx context.Context) error {
 		}
 	}
 	if refused == 0 {
-		return errors.New("nobody answers for the lock")
+		return errors.New("no node is serving the lock")
 	}
-	l.say("B was refused %d times, the first time %s after the kill; %d attempts had an error", refused, round(first), unanswered)
+	l.say("B was refused %d times, starting %s after the kill; attempts that returned an error: %d", refused, round(first), unanswered)
 	fence, err := l.a.number(ctx, "PACELINE.FENCE", lockName, l.a.token)
 	if err != nil || fence != l.fence {
-		return fmt.Errorf("client A had the lock with the number %d, and has it with %d: %w", l.fence, fence, err)
+		return fmt.Errorf("client A's fencing token changed from %d to %d: %w", l.fence, fence, err)
 	}
 	left, err := l.a.number(ctx, "PTTL", lockName)
 	if err != nil {
@@ -150,29 +150,29 @@ func (l *locks) crash(ctx context.Context) error {
 	if wrong := rest + since - lockTTL; wrong.Abs() > lockSlack {
 		return fmt.Errorf("the lock has %s left after %s of %s", rest, since, lockTTL)
 	}
-	l.say("A still has it, with the same number, and %s of its %s left after %s", round(rest), lockTTL, round(since))
-	l.fact("SIGKILL to next answer     %s; one owner all the time", round(first))
+	l.say("A still holds the lock with the same fencing token, and %s of its %s TTL left after %s", round(rest), lockTTL, round(since))
+	l.fact("SIGKILL to next response   %s; one owner throughout", round(first))
 	return nil
 }
 
 // release passes the lock on.
 func (l *locks) release(ctx context.Context) error {
-	l.heading("4. The second client gets the lock when the first one releases it")
+	l.heading("4. The second client acquires the lock once the first releases it")
 	if n, err := l.a.number(ctx, "EVAL", releaseLock, "1", lockName, l.a.token); err != nil || n != 1 {
-		return errors.Join(errors.New("client A cannot release the lock"), err)
+		return errors.Join(errors.New("client A could not release the lock"), err)
 	}
-	l.say("A: releases it by the script of its library")
+	l.say("A: releases the lock with its library's script")
 	if got, err := l.b.lock(ctx); err != nil || !got {
-		return errors.Join(errors.New("client B does not get the lock"), err)
+		return errors.Join(errors.New("client B could not acquire the lock"), err)
 	}
 	fence, err := l.b.number(ctx, "PACELINE.FENCE", lockName, l.b.token)
 	if err != nil {
 		return err
 	}
 	if fence <= l.fence {
-		return fmt.Errorf("the fencing number %d comes after %d", fence, l.fence)
+		return fmt.Errorf("fencing token %d is not greater than the previous one, %d", fence, l.fence)
 	}
-	l.say("B: SET %s %s NX PX %d  → OK, with the higher number %d", lockName, l.b.token, lockTTL.Milliseconds(), fence)
-	l.fact("fencing numbers            %d, then %d: storage can refuse who comes late", l.fence, fence)
+	l.say("B: SET %s %s NX PX %d  → OK, higher fencing token %d", lockName, l.b.token, lockTTL.Milliseconds(), fence)
+	l.fact("fencing tokens             %d, then %d: storage can reject a stale owner", l.fence, fence)
 	return nil
 }

@@ -26,7 +26,7 @@ func (p *process) run(binary string, args ...string) error {
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the demo, which stops its processes itself
 	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("%s does not start: %w", p.name, err)
+		return fmt.Errorf("cannot start %s: %w", p.name, err)
 	}
 	p.cmd, p.exited = cmd, make(chan struct{})
 	go func() {
@@ -53,7 +53,7 @@ func (p *process) end(sig os.Signal, patience time.Duration) error {
 	case <-time.After(patience):
 		_ = p.cmd.Process.Kill()
 		<-p.exited
-		return fmt.Errorf("%s did not end within %s and was killed", p.name, patience)
+		return fmt.Errorf("%s did not exit within %s and was killed", p.name, patience)
 	}
 }
 

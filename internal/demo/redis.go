@@ -77,7 +77,7 @@ func (c *redisClient) read() (string, error) {
 		_, err = io.ReadFull(c.in, text)
 		return string(text[:size]), err
 	}
-	return "", fmt.Errorf("the answer %q is not understood", line)
+	return "", fmt.Errorf("unexpected reply %q", line)
 }
 
 func (c *redisClient) number(ctx context.Context, args ...string) (int64, error) {

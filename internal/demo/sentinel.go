@@ -27,7 +27,7 @@ type server struct {
 
 // playRedis tells the same story with Redis, if it is installed.
 func (s *story) playRedis(ctx context.Context) error {
-	s.heading("5. The same with Redis: a master, a replica, and Sentinel")
+	s.heading("5. Repeat with Redis: a master, a replica and Sentinel")
 	for _, binary := range []string{"redis-server", "redis-sentinel"} {
 		if _, err := exec.LookPath(binary); err != nil {
 			s.say("skipped: %s is not on the PATH. On Debian: apt-get install redis-server redis-sentinel", binary)
@@ -85,7 +85,7 @@ func (p *server) serve(dir string, args ...string) error {
 
 // has waits until a server says something of itself.
 func (r *sentinels) has(ctx context.Context, p *server, section, text string) error {
-	return r.until(ctx, p.process.name+" to say "+text, func() (bool, error) {
+	return r.until(ctx, p.process.name+" to log "+text, func() (bool, error) {
 		info, err := p.do(ctx, "INFO", section)
 		return strings.Contains(info, text), err
 	})
@@ -103,21 +103,21 @@ func (r *sentinels) loseLock(ctx context.Context) error {
 	r.say("the replica is frozen and its connection cut, so that the next write does not reach it")
 	got, err := a.lock(ctx)
 	if err != nil || !got {
-		return errors.Join(errors.New("client A does not get the lock of Redis"), err)
+		return errors.Join(errors.New("client A could not acquire the lock in Redis"), err)
 	}
 	taken := time.Now()
 	r.say("A: SET %s %s NX PX %d  → OK", lockName, a.token, lockTTL.Milliseconds())
 	if err := errors.Join(r.master.kill(), r.replica.cmd.Process.Signal(syscall.SIGCONT)); err != nil {
 		return err
 	}
-	r.say("SIGKILL for the master; the replica goes on. In real life a machine dies before it has sent its last writes:")
-	r.say("Redis answers first, and sends to its replicas afterwards")
+	r.say("the master is killed with SIGKILL and the replica resumes. This mimics a machine that dies before sending its last writes:")
+	r.say("Redis acknowledges a write first and replicates it afterwards")
 	if err := r.has(ctx, &r.replica, "replication", "role:master"); err != nil {
 		return err
 	}
-	r.say("Sentinel has made the replica the master, %s after the kill", round(time.Since(taken)))
+	r.say("Sentinel promoted the replica to master %s after the kill", round(time.Since(taken)))
 	if got, err = b.lock(ctx); err != nil || !got {
-		return errors.Join(errors.New("client B does not get the lock of Redis, which should have lost it"), err)
+		return errors.Join(errors.New("client B could not acquire the lock, although Redis should have lost it"), err)
 	}
 	left := lockTTL - time.Since(taken)
 	r.say("B: SET %s %s NX PX %d  → OK, and A's lock has %s left: two owners", lockName, b.token, lockTTL.Milliseconds(), round(left))

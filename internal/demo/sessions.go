@@ -41,10 +41,10 @@ func (s *story) checkSessions(before [][]string) error {
 			}
 		}
 	}
-	s.say("%d of %d sessions on the other nodes are where they were", kept, total)
-	s.fact("sessions kept              %d of %d whose instance lived", kept, total)
+	s.say("%d of %d sessions on the surviving nodes stayed on their instance", kept, total)
+	s.fact("sessions kept              %d of %d on surviving instances", kept, total)
 	if kept < total {
-		return errors.New("sessions of living instances have moved")
+		return errors.New("sessions moved although their instances survived")
 	}
 	return nil
 }

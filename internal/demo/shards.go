@@ -44,7 +44,7 @@ func demoValue(n int) string { return strconv.Itoa(n * 7919) }
 
 // fillKeyspace makes a keyspace and writes its keys.
 func (s *story) fillKeyspace(ctx context.Context) error {
-	s.heading(fmt.Sprintf("2. A keyspace of 1024 shards with three replicas each, and %d keys", keysWritten))
+	s.heading(fmt.Sprintf("2. Create a keyspace of 1024 shards with three replicas each, and write %d keys", keysWritten))
 	c := s.fleet.client
 	if _, err := c.PutKeyspace(ctx, fsm.Keyspace{Name: keyspaceName}); err != nil {
 		return err
@@ -69,8 +69,8 @@ func (s *story) fillKeyspace(ctx context.Context) error {
 		return err
 	}
 	took := time.Since(at)
-	s.say("written in %s: each is on the disks of all its replicas", round(took))
-	s.fact("keys written               %.0f a second, by HTTP", keysWritten/took.Seconds())
+	s.say("written in %s; every key is on disk on all its replicas", round(took))
+	s.fact("keys written               %.0f per second over HTTP", keysWritten/took.Seconds())
 	return s.placed(ctx, nodeCount)
 }
 
@@ -87,7 +87,7 @@ func (s *story) placed(ctx context.Context, nodes int) error {
 				holding++
 			}
 		}
-		return st.Settled == st.Shards && holding == nodes, fmt.Errorf("%d of %d are settled, on %d nodes", st.Settled, st.Shards, holding)
+		return st.Settled == st.Shards && holding == nodes, fmt.Errorf("%d of %d shards settled on %d nodes", st.Settled, st.Shards, holding)
 	})
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (t *traffic) work(ctx context.Context, worker int) {
 		began := time.Now()
 		if value, _, err := c.GetKey(ctx, keyspaceName, key); err == nil && sure[at] != 0 && string(value) != strconv.Itoa(sure[at]) {
 			t.mu.Lock()
-			t.wrong = fmt.Errorf("%s is %s, and %d was acknowledged", key, value, sure[at])
+			t.wrong = fmt.Errorf("%s is %s, but %d was acknowledged", key, value, sure[at])
 			t.mu.Unlock()
 		}
 		sure[at] = 0
@@ -146,7 +146,7 @@ func (t *traffic) work(ctx context.Context, worker int) {
 // report says what the clients have seen since the last report.
 func (t *traffic) report(what string) error {
 	requests, unknown, slowest := t.requests.Swap(0), t.unknown.Swap(0), time.Duration(t.slowest.Swap(0))
-	t.say("%d reads and writes meanwhile: none wrong, %d without an answer, the slowest pair took %s", requests, unknown, round(slowest))
+	t.say("%d concurrent reads and writes: none incorrect, %d without a response; the slowest pair took %s", requests, unknown, round(slowest))
 	t.fact("%-26s %d requests, slowest pair %s", what, requests, round(slowest))
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -155,7 +155,7 @@ func (t *traffic) report(what string) error {
 
 // join adds a node, which gets its part of the shards.
 func (t *traffic) join(ctx context.Context) error {
-	t.heading("3. A fourth node joins, while clients read and write")
+	t.heading("3. Add a fourth node while clients read and write")
 	if !async.Sleep(ctx, time.Second) {
 		return context.Cause(ctx)
 	}
@@ -166,26 +166,26 @@ func (t *traffic) join(ctx context.Context) error {
 	if err := t.placed(ctx, nodeCount+1); err != nil {
 		return err
 	}
-	t.say("%s after its process was started, the new node has its part", round(time.Since(at)))
-	t.fact("a node more                %s until all shards are settled", round(time.Since(at)))
-	return t.report("  clients meanwhile")
+	t.say("the new node has its share of the shards %s after it started", round(time.Since(at)))
+	t.fact("node added                 %s until all shards are settled", round(time.Since(at)))
+	return t.report("  client traffic")
 }
 
 // killOne ends a node for good. The others get its replicas.
 func (t *traffic) killOne(ctx context.Context) error {
-	t.heading("4. SIGKILL for a node, which does not come back")
+	t.heading("4. Kill a node with SIGKILL, permanently")
 	victim := t.fleet.agents[1]
 	at := time.Now()
 	if err := victim.kill(); err != nil {
 		return err
 	}
-	t.say("%s is dead; the others wait for it for 10 s before they copy what it had", victim.name)
+	t.say("%s is dead; the other nodes wait 10 s before re-replicating its shards", victim.name)
 	if err := t.placed(ctx, nodeCount); err != nil {
 		return err
 	}
-	t.say("%s after its death every shard has three replicas again", round(time.Since(at)))
-	t.fact("a node less                %s until every shard has three replicas again", round(time.Since(at)))
-	return t.report("  clients meanwhile")
+	t.say("every shard has three replicas again %s after the kill", round(time.Since(at)))
+	t.fact("node lost                  %s until every shard has three replicas again", round(time.Since(at)))
+	return t.report("  client traffic")
 }
 
 func (t *traffic) end() {
@@ -195,7 +195,7 @@ func (t *traffic) end() {
 
 // verifyKeys reads every key.
 func (s *story) verifyKeys(ctx context.Context) error {
-	s.heading("5. Every key is read")
+	s.heading("5. Read back every key")
 	at, found := time.Now(), 0
 	list := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
 		return s.fleet.client.ListKeys(ctx, keyspaceName, "order-", opts...)
@@ -205,14 +205,14 @@ func (s *story) verifyKeys(ctx context.Context) error {
 			return err
 		}
 		if v.Key != demoKey(found) || v.Value != demoValue(found) {
-			return fmt.Errorf("key %s with %q comes where %s should have %s", v.Key, v.Value, demoKey(found), demoValue(found))
+			return fmt.Errorf("got key %s with value %q, want key %s with value %s", v.Key, v.Value, demoKey(found), demoValue(found))
 		}
 		found++
 	}
 	if found != keysWritten {
-		return fmt.Errorf("%d keys are there, %d were written", found, keysWritten)
+		return fmt.Errorf("found %d keys, but %d were written", found, keysWritten)
 	}
-	s.say("all %d keys have their values, read in %s", found, round(time.Since(at)))
+	s.say("all %d keys have the correct value, read in %s", found, round(time.Since(at)))
 	s.fact("keys lost                  0 of %d", found)
 	return nil
 }

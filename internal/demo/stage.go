@@ -98,7 +98,7 @@ func (st *stage) press(w http.ResponseWriter, r *http.Request) {
 	defer st.mu.Unlock()
 	b := st.scene.Button
 	if b == nil || strconv.Itoa(b.ID) != r.PathValue("id") {
-		http.Error(w, "the demo does not wait for this button", http.StatusConflict)
+		http.Error(w, "the demo is not waiting for this button", http.StatusConflict)
 		return
 	}
 	close(b.pressed)

@@ -9,14 +9,14 @@ import (
 // openUI shows the story in a browser, if that was asked for. It needs running nodes: they have the UI's files.
 func (s *story) openUI(ctx context.Context) error {
 	if s.serveUI == nil {
-		s.say("http://%s/ui/ shows it all in a browser, and goes on when that node dies", s.fleet.agents[0].api)
+		s.say("watch in a browser at http://%s/ui/; the page keeps working if that node dies", s.fleet.agents[0].api)
 		return nil
 	}
 	if err := s.serveUI(s.fleet.client, s.stage.routes()); err != nil {
 		return err
 	}
 	s.watched = true
-	return s.waitForButton("Start the application", "Three real nodes run on this machine. Next they get an application, and users who keep it busy.")(ctx)
+	return s.waitForButton("Start the application", "Three real nodes are running on this machine. Next, the demo deploys an application and sends it traffic.")(ctx)
 }
 
 // waitForButton returns a step that waits for the viewer, if there is one. The story's clock stands still, and its limit begins anew.
@@ -25,7 +25,7 @@ func (s *story) waitForButton(label, says string) func(context.Context) error {
 		if !s.watched {
 			return nil
 		}
-		fmt.Fprintf(s.out, "         waiting for %q on the page\n", label)
+		fmt.Fprintf(s.out, "         waiting for you to click %q in the browser\n", label)
 		s.timeout.Stop()
 		played := time.Since(s.began)
 		if !s.stage.offer(ctx, label, says) {
@@ -44,5 +44,5 @@ func (s *story) linger(ctx context.Context, outcome error) {
 			sc.Problem = outcome.Error()
 		}
 	})
-	_ = s.waitForButton("End the demo", "The cluster is yours to look around in. Ending the demo stops its nodes and instances.")(ctx) // Ctrl-C does the same
+	_ = s.waitForButton("End the demo", "Feel free to explore the cluster. Ending the demo stops its nodes and instances.")(ctx) // Ctrl-C does the same
 }

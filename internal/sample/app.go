@@ -124,7 +124,7 @@ func burn(ctx context.Context, span time.Duration) {
 // metrics answers in the Prometheus text format.
 func (a *app) metrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_, _ = fmt.Fprintf(w, "# HELP sample_requests_total Requests for work.\n# TYPE sample_requests_total counter\nsample_requests_total %d\n"+
-		"# HELP sample_inflight Requests being worked on.\n# TYPE sample_inflight gauge\nsample_inflight %d\n",
+	_, _ = fmt.Fprintf(w, "# HELP sample_requests_total Total number of work requests.\n# TYPE sample_requests_total counter\nsample_requests_total %d\n"+
+		"# HELP sample_inflight Number of requests in flight.\n# TYPE sample_inflight gauge\nsample_inflight %d\n",
 		a.requests.Load(), a.inflight.Load())
 }

@@ -38,7 +38,7 @@ func newHeart(env func(string) string) (*heart, error) {
 	}
 	api, id := env("PACELINE_API"), env("PACELINE_INSTANCE")
 	if api == "" || id == "" {
-		return nil, errors.New("HEARTBEAT is set, and PACELINE_API or PACELINE_INSTANCE is not: there is nobody to send heartbeats to")
+		return nil, errors.New("HEARTBEAT is set, but PACELINE_API or PACELINE_INSTANCE is missing")
 	}
 	return &heart{every: every, url: api + "/v1/instances/" + url.PathEscape(id) + "/health", token: env("PACELINE_TOKEN")}, nil
 }

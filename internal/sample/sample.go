@@ -95,15 +95,15 @@ func serve(ctx context.Context, env func(string) string, out io.Writer) error {
 // requests in flight have.
 func (a *app) drain(s *http.Server, served <-chan error, out io.Writer) error {
 	a.failing.Store(true)
-	_, _ = fmt.Fprintf(out, "sample: stopping, %d requests in flight\n", a.inflight.Load())
+	_, _ = fmt.Fprintf(out, "sample: shutting down, requests in flight: %d\n", a.inflight.Load())
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
-		return fmt.Errorf("requests in flight did not end: %w", err)
+		return fmt.Errorf("cannot drain in-flight requests: %w", err)
 	}
 	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
-	_, _ = fmt.Fprintf(out, "sample: stopped after %d requests\n", a.requests.Load())
+	_, _ = fmt.Fprintf(out, "sample: stopped, requests served: %d\n", a.requests.Load())
 	return nil
 }

@@ -172,7 +172,7 @@ func TestTermFinishesRequestsInFlight(t *testing.T) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !strings.Contains(r.out.String(), "1 requests in flight") || !strings.Contains(r.out.String(), "stopped after 1 requests") {
+	if !strings.Contains(r.out.String(), "requests in flight: 1") || !strings.Contains(r.out.String(), "requests served: 1") {
 		t.Errorf("log: %s", r.out.String())
 	}
 }

@@ -2,6 +2,7 @@ package top
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -77,6 +78,15 @@ type Service struct {
 	Healthy   int        `json:"healthy"`
 	Gone      bool       `json:"gone,omitempty"`
 	Instances []Instance `json:"instances"`
+}
+
+// HealthSummary compares the number of healthy instances with the desired size. There can be
+// more than desired, as during a rollout.
+func (s *Service) HealthSummary() string {
+	if s.Healthy > s.Desired {
+		return fmt.Sprintf("%d healthy (%d desired)", s.Healthy, s.Desired)
+	}
+	return fmt.Sprintf("%d of %d healthy", s.Healthy, s.Desired)
 }
 
 // Instance is a row for an instance.

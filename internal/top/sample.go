@@ -76,7 +76,7 @@ func Parse(r io.Reader, at time.Time) (*Sample, error) {
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(text)
 	if err != nil {
-		return nil, fmt.Errorf("the metrics cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot read metrics: %w", err)
 	}
 	s := &Sample{At: at, Services: map[string]*ServiceCounters{}, Instances: map[InstanceKey]*InstanceCounters{}}
 	for name, read := range readers {
@@ -101,7 +101,7 @@ func ours(r io.Reader) (*bytes.Buffer, error) {
 	lines.Buffer(nil, maxLine)
 	for n := 0; lines.Scan(); n++ {
 		if n == maxSeries {
-			return nil, fmt.Errorf("the metrics have more than %d lines", maxSeries)
+			return nil, fmt.Errorf("the metrics response exceeds %d lines", maxSeries)
 		}
 		line := lines.Bytes()
 		if bytes.Contains(line, []byte(prefixProxy)) || bytes.Contains(line, []byte(prefixSessions)) {
@@ -110,7 +110,7 @@ func ours(r io.Reader) (*bytes.Buffer, error) {
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("the metrics cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot read metrics: %w", err)
 	}
 	return &out, nil
 }

@@ -32,7 +32,7 @@ func (o option) and(other option) option {
 func Advise(ctx context.Context, subject Subject, req client.AdviceRequest) (*client.Advice, error) {
 	goal := fill(&req.Above, 1)
 	if !(goal > 0 && goal <= 50) {
-		return nil, invalid("the time above capacity must be more than 0 and at most 50 percent, not %v", goal)
+		return nil, invalid("the time above capacity must be greater than 0 and at most 50 percent, not %v", goal)
 	}
 	s, err := newStudy(subject, req.Input, 0)
 	if err != nil {
@@ -45,7 +45,7 @@ func Advise(ctx context.Context, subject Subject, req client.AdviceRequest) (*cl
 	s.report.Runs = []client.BacktestRun{current}
 	advice := &client.Advice{Backtest: s.report}
 	if scored := s.report.Scored.Std(); scored < adviceNeeds {
-		advice.Summary = fmt.Sprintf("The history is too short for advice: it has %s of load, and a full day is needed.", Span(scored))
+		advice.Summary = fmt.Sprintf("Not enough history for a recommendation: %s of load is recorded, and a full day is required.", Span(scored))
 		return advice, nil
 	}
 	best, chosen, tried := current, option{}, 0
@@ -64,13 +64,13 @@ func Advise(ctx context.Context, subject Subject, req client.AdviceRequest) (*cl
 		}
 	}
 	advice.With, advice.Commands = chosen.with, chosen.commands
-	advice.Summary = fmt.Sprintf("Keep the settings of the policies: none of %d others did clearly better.", tried)
+	advice.Summary = fmt.Sprintf("Keep the current settings: none of the %d alternatives did clearly better.", tried)
 	if len(chosen.with) > 0 {
 		advice.Backtest.Runs = append(advice.Backtest.Runs, best)
-		advice.Summary = fmt.Sprintf("The best of %d other settings %s.", tried, tradeOff(best, current))
+		advice.Summary = fmt.Sprintf("The best of %d alternatives %s.", tried, tradeOff(best, current))
 	}
 	if best.AboveCapacity > goal {
-		advice.Summary += fmt.Sprintf(" That misses the goal of %v %% above capacity; a faster start or a larger minimum or maximum size may reach it.", goal)
+		advice.Summary += fmt.Sprintf(" That misses the goal of at most %v%% of the time above capacity; a faster startup or a larger minimum or maximum size may help.", goal)
 	}
 	return advice, nil
 }

@@ -30,9 +30,9 @@ type contender struct {
 func Backtest(ctx context.Context, subject Subject, req client.BacktestRequest) (*client.Backtest, error) {
 	switch {
 	case req.Points < 0 || req.Points > maxPoints:
-		return nil, invalid("the number of points is %d; it must be from 0 to %d", req.Points, maxPoints)
+		return nil, invalid("the number of points is %d; it must be between 0 and %d", req.Points, maxPoints)
 	case len(req.With) > maxChanges:
-		return nil, invalid("%d changes are too many; try at most %d together", len(req.With), maxChanges)
+		return nil, invalid("too many overrides: %d (the limit is %d)", len(req.With), maxChanges)
 	}
 	s, err := newStudy(subject, req.Input, req.Points)
 	if err != nil {
@@ -50,16 +50,16 @@ func Backtest(ctx context.Context, subject Subject, req client.BacktestRequest) 
 		s.report.Runs = append(s.report.Runs, run)
 	}
 	if s.report.Scored.Std() < 30*time.Minute {
-		s.note("so short a load proves nothing: the first seconds decide, and a window has hardly ended")
+		s.note("the load is too short for meaningful results: the first seconds dominate, and scaling windows have barely elapsed")
 	}
 	return &s.report, nil
 }
 
 func (s *study) contenders(req client.BacktestRequest) (all []contender, err error) {
 	if !slices.ContainsFunc(s.stretches, func(t stretch) bool { return t.sizes == nil }) {
-		all = append(all, contender{BacktestRun: client.BacktestRun{Name: "as it was", Kind: client.RunRecorded}, maxSize: maxSize})
+		all = append(all, contender{BacktestRun: client.BacktestRun{Name: "recorded sizes", Kind: client.RunRecorded}, maxSize: maxSize})
 	} else if slices.ContainsFunc(s.Series.Desired, isKnown) {
-		s.note(`there is no row "as it was": the sizes are known for only a part of the load`)
+		s.note(`the "recorded sizes" row is omitted: sizes were recorded for only part of the period`)
 	}
 	variants := [][]string{nil}
 	if len(req.With) > 0 {
@@ -74,12 +74,12 @@ func (s *study) contenders(req client.BacktestRequest) (all []contender, err err
 	}
 	for i, name := range req.Compare {
 		if !slices.Contains(Models(), name) || slices.Contains(req.Compare[:i], name) {
-			return nil, invalid("cannot compare with %.40q; name each of these at most once: %s", name, strings.Join(Models(), ", "))
+			return nil, invalid("cannot compare with %.40q; choose from these, each at most once: %s", name, strings.Join(Models(), ", "))
 		}
 		c := contender{client.BacktestRun{Name: "perfect foresight", Kind: client.RunModel}, s.model.MinSize, s.model.MaxSize, backtest.Foresight()}
 		if name != foresight {
-			c.Name = name + " (a model of it)"
-			s.note("the models aim at %v %% of the capacity; --peer-target changes that", *s.report.Model.PeerTarget)
+			c.Name = name + " (model)"
+			s.note("the models target %v%% utilization; use --peer-target to change this", *s.report.Model.PeerTarget)
 			if c.scaler, err = backtest.Peer(name, *s.report.Model.PeerTarget/100); err != nil {
 				return nil, err
 			}
@@ -92,7 +92,7 @@ func (s *study) contenders(req client.BacktestRequest) (all []contender, err err
 // own returns the group's policies after some changes, without those that cannot be simulated.
 func (s *study) own(with []string) (contender, error) {
 	b, err := s.changed(with)
-	c := contender{BacktestRun: client.BacktestRun{Name: "as it is set", Kind: client.RunCurrent}, minSize: b.MinSize, maxSize: max(b.MaxSize, 1)}
+	c := contender{BacktestRun: client.BacktestRun{Name: "current settings", Kind: client.RunCurrent}, minSize: b.MinSize, maxSize: max(b.MaxSize, 1)}
 	if err != nil {
 		return c, err
 	}
@@ -104,7 +104,7 @@ func (s *study) own(with []string) (contender, error) {
 		c.Policies = append(c.Policies, p.Name+": "+policy.Rule(p))
 	}
 	if len(b.Policies) == 0 {
-		s.note("%q applies no policy, and keeps the size that fits the first sample", c.Name)
+		s.note("%q has no active policy, so it keeps the size that fits the first sample", c.Name)
 	}
 	c.scaler, err = backtest.Policies(b, s.Metric)
 	return c, err
@@ -114,13 +114,13 @@ func (s *study) own(with []string) (contender, error) {
 func (s *study) admit(p *fsm.Policy) bool {
 	switch _, err := backtest.Policies(fsm.Basis{Policies: []*fsm.Policy{p}}, s.Metric); {
 	case err != nil:
-		s.note("policy %s is left out: %s cannot be worked out from %s", p.Name, p.Metric, s.Metric)
+		s.note("policy %s is skipped: %s cannot be derived from %s", p.Name, p.Metric, s.Metric)
 		return false
 	case p.IsStep() && p.Metric == s.Metric && (p.DefinesMetric() || s.isGroupWide()):
-		s.note("policy %s is left out: %s is one number for the group, and it is not known how another size would change it", p.Name, p.Metric)
+		s.note("policy %s is skipped: %s is a group-wide value, so the effect of a different size on it is unknown", p.Name, p.Metric)
 		return false
 	case p.Schedule == nil && p.Metric != s.Metric:
-		s.note("policy %s sees the model's %s, not the recorded one", p.Name, p.Metric)
+		s.note("policy %s uses the simulated %s, not the recorded values", p.Name, p.Metric)
 	}
 	return true
 }

@@ -44,12 +44,12 @@ func Cost(s *fsm.State, g *fsm.Group, used history.Usage, now time.Time) client.
 	if price == 0 {
 		note("template %s v%d has no pricePerHour", g.Template, g.Version)
 	} else if unpriced > 0 {
-		note("the cost per hour leaves out %d of the instances, whose template version has no price", unpriced)
+		note("the hourly cost excludes %d of the instances because their template version has no price", unpriced)
 	}
 	if missing := now.Sub(c.From) - used.Covered; used.Covered == 0 {
-		note("this node has no history of this month yet")
+		note("this node has no history for this month yet")
 	} else if missing > recordingLag {
-		note("the month counts only %s; the other %s have no history on this node", Span(used.Covered), Span(missing))
+		note("the monthly figures cover only %s; this node has no history for the other %s", Span(used.Covered), Span(missing))
 	}
 	fixedHours := max(float64(used.Peak)*used.Covered.Hours(), used.InstanceHours)
 	if fixedHours > 0 {
@@ -59,7 +59,7 @@ func Cost(s *fsm.State, g *fsm.Group, used history.Usage, now time.Time) client.
 		mean := used.Cost / used.InstanceHours
 		c.Month, c.Fixed = &used.Cost, new(fixedHours*mean)
 		if math.Abs(mean-price) > 0.01*price {
-			note("the price has changed; the month's mean is %s an hour, in which time without a price counts as free", Money(&mean))
+			note("the price changed this month; the average is %s per hour, counting time without a price as free", Money(&mean))
 		}
 	} else if price > 0 && used.Covered > 0 && used.InstanceHours == 0 {
 		c.Month, c.Fixed = new(0.0), new(0.0)

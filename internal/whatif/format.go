@@ -11,7 +11,7 @@ import (
 
 // Heading says which load a backtest has played.
 func Heading(b *client.Backtest) string {
-	return fmt.Sprintf("%s of %s from %s; an instance carries %v and starts in %s",
+	return fmt.Sprintf("%s of %s from %s; capacity per instance %v, startup time %s",
 		Span(b.Scored.Std()), b.Metric, Stamp(b.From), *b.Model.Capacity, Span(b.Model.Startup.Std()))
 }
 
@@ -53,13 +53,13 @@ func Money(v *float64) string {
 func Percent(v float64) string {
 	switch {
 	case v == 0:
-		return "0 %"
+		return "0%"
 	case v > 0 && v < 0.01:
-		return "<0.01 %"
+		return "<0.01%"
 	case v > 0 && v < 1:
-		return fmt.Sprintf("%.2f %%", v)
+		return fmt.Sprintf("%.2f%%", v)
 	}
-	return fmt.Sprintf("%.1f %%", v)
+	return fmt.Sprintf("%.1f%%", v)
 }
 
 // Span formats a duration in one unit.

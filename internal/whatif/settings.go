@@ -29,7 +29,7 @@ func (s *study) changed(with []string) (fsm.Basis, error) {
 	}
 	for _, change := range with {
 		if err := s.apply(&b, change); err != nil {
-			return b, invalid("cannot try %.80q: %v", change, err)
+			return b, invalid("invalid override %.80q: %v", change, err)
 		}
 	}
 	slices.SortFunc(b.Policies, func(p, q *fsm.Policy) int { return cmp.Compare(p.Name, q.Name) })
@@ -39,7 +39,7 @@ func (s *study) changed(with []string) (fsm.Basis, error) {
 func (s *study) apply(b *fsm.Basis, change string) error {
 	key, value, ok := strings.Cut(change, "=")
 	if !ok || value == "" || len(change) > maxChangeBytes {
-		return errors.New("write POLICY=on, POLICY.SETTING=VALUE or SETTING=VALUE, such as shrink.window=10m")
+		return errors.New("expected POLICY=on, POLICY.SETTING=VALUE or SETTING=VALUE, such as shrink.window=10m")
 	}
 	name, setting, _ := strings.Cut(key, ".")
 	if setting == "type" && policyNamed(b, name) == nil {
@@ -52,9 +52,9 @@ func (s *study) apply(b *fsm.Basis, change string) error {
 	}
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(k string) bool { return strings.Count(k, ".") != strings.Count(key, ".") })
 	if near := spell.Nearest(key, keys); near != "" {
-		return fmt.Errorf("there is no such policy or setting; did you mean %s?", near)
+		return fmt.Errorf("unknown policy or setting; did you mean %s?", near)
 	}
-	return errors.New("there is no such policy or setting; `paceline backtest --help` lists the settings")
+	return errors.New("unknown policy or setting; see `paceline backtest --help` for a list")
 }
 
 func policyNamed(b *fsm.Basis, name string) *fsm.Policy {
@@ -151,7 +151,7 @@ func (s *study) validate(b *fsm.Basis) error {
 		return err
 	}
 	if b.Scaling.MaxHourlyCost > 0 && b.Price == 0 {
-		return invalid("a limit of the hourly cost needs a price").WithHint("name one with --price")
+		return invalid("an hourly cost limit requires a price").WithHint("set one with --price")
 	}
 	for _, p := range b.Policies {
 		if err := p.Validate(); err != nil {

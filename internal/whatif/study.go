@@ -78,9 +78,9 @@ func byRelevance(policies []*fsm.Policy) []*fsm.Policy {
 func Period(in client.BacktestInput) (time.Duration, error) {
 	switch most := float64(MaxDays); {
 	case !(in.Days >= 0 && in.Days <= most):
-		return 0, invalid("the number of days is %v; it must be above 0 and at most %v", in.Days, most)
+		return 0, invalid("the number of days is %v; it must be greater than 0 and at most %v", in.Days, most)
 	case in.Metric == "responseTime" || in.Metric != "" && !fsm.ValidMetric(in.Metric):
-		return 0, invalid("%.80q is not a metric that sums up to a load; use one such as requests", in.Metric)
+		return 0, invalid("%.80q cannot be summed to a load; use a metric such as requests", in.Metric)
 	}
 	return time.Duration(cmp.Or(in.Days, 7) * float64(day)).Round(time.Second), nil
 }
@@ -96,7 +96,7 @@ func newStudy(subject Subject, in client.BacktestInput, points int) (*study, err
 		return m != nil && slices.ContainsFunc(m.Total, isKnown)
 	})
 	if at < 0 {
-		return nil, invalid("the load has no values of %s", strings.Join(wanted, " or ")).WithHint("name a recorded metric with --metric")
+		return nil, invalid("the load has no data for %s", strings.Join(wanted, " or ")).WithHint("choose a recorded metric with --metric")
 	}
 	in.Model.Shape = cmp.Or(in.Model.Shape, string(backtest.Steps))
 	s := &study{Subject: subject, Metric: wanted[at], report: client.Backtest{Group: subject.Group, Metric: wanted[at], Model: in.Model}}
@@ -107,7 +107,7 @@ func newStudy(subject Subject, in client.BacktestInput, points int) (*study, err
 		return nil, err
 	}
 	if s.Metric != "requests" {
-		s.note("%s is played as recorded, although another size might have changed it; violations treat it like a rate of requests", s.Metric)
+		s.note("%s is replayed as recorded, although a different size might have changed it; violations treat it as a request rate", s.Metric)
 	}
 	if need := math.Ceil(s.peak / s.model.Capacity); need > float64(s.Basis.MaxSize) {
 		s.note("the peak needs %v instances, but the maximum size is %d", need, s.Basis.MaxSize)
@@ -120,7 +120,7 @@ func (s *study) setModel(points int) error {
 	p, m, b := &s.report.Model, backtest.DefaultModel(), &s.Basis
 	if p.Capacity == nil {
 		if p.Capacity = s.capacity(); p.Capacity == nil {
-			return invalid("no policy says how much of %s one instance carries", s.Metric).WithHint("name it with --capacity")
+			return invalid("no policy defines the capacity per instance for %s", s.Metric).WithHint("set it with --capacity")
 		}
 	}
 	if b.Price > 0 || p.Price != nil {
@@ -129,7 +129,7 @@ func (s *study) setModel(points int) error {
 	m.Capacity, m.TrueShare, m.Points = *p.Capacity, fill(&p.Carries, 100)/100, points
 	fill(&p.PeerTarget, 100*backtest.PeerTarget)
 	if err := cmp.Or(within("capacity", p.Capacity, minAmount, maxAmount), within("price", p.Price, minAmount, maxAmount),
-		within("percentage that an instance carries", p.Carries, 1, 1000), within("peers' target in percent", p.PeerTarget, 1, 100)); err != nil {
+		within("actual capacity percentage", p.Carries, 1, 1000), within("peer target percentage", p.PeerTarget, 1, 100)); err != nil {
 		return err
 	}
 	m.Startup = fill(&p.Startup, cmp.Or(min(b.Memory.Last.Startup, fsm.Duration(time.Hour)), fsm.Duration(m.Startup))).Std()
@@ -156,7 +156,7 @@ func (s *study) capacity() *float64 {
 		case p.Metric == "cpu" || p.Metric == "memory":
 			return new(100.0)
 		case p.Direction == fsm.Up && p.Threshold > 0:
-			s.note("the threshold of policy %s is taken as the capacity of an instance; --capacity names the real one", p.Name)
+			s.note("using the threshold of policy %s as the capacity per instance; set the real value with --capacity", p.Name)
 			return new(p.Threshold)
 		}
 	}
@@ -182,5 +182,5 @@ func within(name string, v *float64, least, most float64) error {
 	if v == nil || *v >= least && *v <= most {
 		return nil
 	}
-	return invalid("the %s is %v; it must be from %v to %v", name, *v, least, most)
+	return invalid("the %s is %v; it must be between %v and %v", name, *v, least, most)
 }

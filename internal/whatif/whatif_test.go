@@ -57,7 +57,7 @@ func TestAsItWasIgnoresTheLimitsOfToday(t *testing.T) {
 	s := web(minutes(45, 500), minutes(15, 700))
 	s.Basis.MaxSize = 3
 	b := run(t, s)
-	if was := b.Runs[0]; was.Name != "as it was" || was.InstanceHours != 6 || *was.Cost != 3 || was.AboveCapacity != 25 {
+	if was := b.Runs[0]; was.Name != "recorded sizes" || was.InstanceHours != 6 || *was.Cost != 3 || was.AboveCapacity != 25 {
 		t.Error(whatif.Table(b))
 	}
 	mentions(t, b.Notes, "the peak needs 7 instances")
@@ -74,7 +74,7 @@ func TestGapsAreNeverLoadZero(t *testing.T) {
 			t.Fatalf("%+v", p)
 		}
 	}
-	mentions(t, b.Notes, "10m of short gaps", "3h of long gaps")
+	mentions(t, b.Notes, "short gaps (10m in total)", "long gaps (3h in total)")
 }
 
 func TestChangesApplyToACopy(t *testing.T) {
@@ -101,16 +101,16 @@ func TestPoliciesThatCannotBeSimulatedAreNamed(t *testing.T) {
 	for name, metric := range map[string]string{"slow": "responseTime", "long": "jobs"} {
 		s.Basis.Policies = append(s.Basis.Policies, &fsm.Policy{Group: "web", Name: name, Metric: metric, Operator: fsm.Greater, Direction: fsm.Up, Adjustment: 1})
 	}
-	mentions(t, run(t, s).Notes, "jobs is played as recorded", "policy slow is left out", "policy long is left out")
+	mentions(t, run(t, s).Notes, "jobs is replayed as recorded", "policy slow is skipped", "policy long is skipped")
 }
 
 func TestBadRequests(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"input":{"days":1e300}}`:                 "at most 92",
-		`{"input":{"days":1e-300}}`:                "the load begins at",
-		`{"input":{"metric":"responseTime"}}`:      "sums up",
-		`{"input":{"metric":"jobs"}}`:              "no values of jobs",
-		`{"points":1000000}`:                       "from 0 to 2000",
+		`{"input":{"days":1e-300}}`:                "the recorded load starts at",
+		`{"input":{"metric":"responseTime"}}`:      "cannot be summed",
+		`{"input":{"metric":"jobs"}}`:              "no data for jobs",
+		`{"points":1000000}`:                       "between 0 and 2000",
 		`{"compare":["hpa","hpa"]}`:                "at most once",
 		`{"compare":["keda"]}`:                     "knative",
 		`{"with":["load"]}`:                        "POLICY=on",
@@ -165,9 +165,9 @@ func TestBacktestEndsWithItsContext(t *testing.T) {
 
 func TestAdvice(t *testing.T) {
 	for want, s := range map[string]whatif.Subject{
-		"too short":            web(minutes(600, 50), minutes(900, math.NaN()), minutes(1, 50)),
-		"Keep the settings":    web(minutes(1440, 50)),
-		"fewer instance-hours": web(slices.Repeat(slices.Concat(minutes(30, 900), minutes(330, 50)), 4)),
+		"Not enough history":        web(minutes(600, 50), minutes(900, math.NaN()), minutes(1, 50)),
+		"Keep the current settings": web(minutes(1440, 50)),
+		"fewer instance-hours":      web(slices.Repeat(slices.Concat(minutes(30, 900), minutes(330, 50)), 4)),
 	} {
 		a, err := whatif.Advise(t.Context(), s, client.AdviceRequest{})
 		if err != nil {
@@ -189,11 +189,11 @@ func TestCost(t *testing.T) {
 		used        history.Usage
 		want, noted string
 	}{
-		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 60, Peak: 4}, "2.00 60.00 80.00 25.0 %", ""},
-		{2, history.Usage{Covered: 4 * time.Hour, InstanceHours: 8, Cost: 16, Peak: 4}, "2.00 16.00 32.00 50.0 %", "other 6h have no history"},
-		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 30, Peak: 3}, "2.00 30.00 30.00 0 %", "price has changed"},
-		{2, history.Usage{}, "2.00 - - 0 %", "no history"},
-		{0, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Peak: 4}, "- - - 25.0 %", "no pricePerHour"},
+		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 60, Peak: 4}, "2.00 60.00 80.00 25.0%", ""},
+		{2, history.Usage{Covered: 4 * time.Hour, InstanceHours: 8, Cost: 16, Peak: 4}, "2.00 16.00 32.00 50.0%", "no history for the other 6h"},
+		{2, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Cost: 30, Peak: 3}, "2.00 30.00 30.00 0%", "price changed"},
+		{2, history.Usage{}, "2.00 - - 0%", "no history"},
+		{0, history.Usage{Covered: 10 * time.Hour, InstanceHours: 30, Peak: 4}, "- - - 25.0%", "no pricePerHour"},
 	} {
 		cluster, g := fsmtest.New(), fsm.Group{Name: "web", Template: "web", Version: 1, MaxSize: 5}
 		cluster.Node(fsm.Node{Name: "n1"})

@@ -83,7 +83,7 @@ func (k *Collector) Read(ctx context.Context) (*top.Reading, error) {
 	case len(k.last.nodes) == 0:
 		return nil, err
 	default:
-		problem = "groups and instances are of an earlier time: " + err.Error()
+		problem = "group and instance data is stale: " + err.Error()
 	}
 	if k.last.cut {
 		problem = fmt.Sprintf("only the first %d groups and instances are shown", maxRows)

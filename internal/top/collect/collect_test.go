@@ -173,7 +173,7 @@ func TestNobodyAnswers(t *testing.T) {
 	f.set("n1:7700", "refuses")
 	f.set("n2:7700", "refuses")
 	r := read(t, k)
-	if len(r.Groups) != 1 || !strings.Contains(r.Problem, "earlier time") || !strings.Contains(show(r), "n2 silent") {
+	if len(r.Groups) != 1 || !strings.Contains(r.Problem, "data is stale") || !strings.Contains(show(r), "n2 silent") {
 		t.Errorf("%s; %+v", show(r), r)
 	}
 }

@@ -33,13 +33,14 @@ type column struct {
 	title string
 	width int
 	order top.Order
-	keep  int // columns with a smaller one go first
+	keep  int  // columns with a smaller one go first
+	grows bool // widens to fit its longest cell
 }
 
 var columns = []column{
 	{title: "SERVICE", width: minName, order: top.ByName, keep: 9},
 	{title: "NODE", width: 8, keep: 4},
-	{title: "STATE", width: 17, keep: 6},
+	{title: "STATE", width: 17, keep: 6, grows: true},
 	{title: "REQ/S", width: 8, order: top.ByRequests, keep: 8},
 	{title: "ERR/S", width: 7, order: top.ByErrors, keep: 7},
 	{title: "FAIL/S", width: 7, keep: 2},
@@ -79,7 +80,7 @@ func (m *Model) serviceRow(s *top.Service) row {
 	if m.folded[s.Group] {
 		mark = "+ "
 	}
-	state := fmt.Sprintf("%d of %d healthy", s.Healthy, s.Desired)
+	state := s.HealthSummary()
 	r := row{key: rowKey{group: s.Group}, mood: head}
 	switch {
 	case s.Gone:

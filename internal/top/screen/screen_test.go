@@ -170,6 +170,17 @@ func TestScreens(t *testing.T) {
 	u.golden("error")
 }
 
+// A group with more healthy instances than desired shows both numbers, uncut.
+func TestSurplusInstances(t *testing.T) {
+	u := start(t, screen.Config{Plain: true})
+	r := take(1)
+	r.Groups[0].Desired = 0
+	u.send(screen.Took{Reading: r})
+	if got := u.screen(); !strings.Contains(got, "1 healthy (0 desired)") || !strings.Contains(got, "1 of 3 healthy") {
+		t.Errorf("the screen is\n%s", got)
+	}
+}
+
 // The row under the cursor is in sight, however low the screen is.
 func TestScrolls(t *testing.T) {
 	u := start(t, screen.Config{Plain: true})

@@ -31,9 +31,9 @@ func (m *Model) View() tea.View {
 
 func (m *Model) lines() []string {
 	out := []string{m.line(m.title(), head), m.line(m.nodes(), plain), m.line(m.problem(), alarm)}
-	shown := fit(m.width)
-	out = append(out, m.line(m.cells(heads(m.order), shown, "  "), head))
 	rows := m.rows()
+	shown := fit(m.width, rows)
+	out = append(out, m.line(m.cells(heads(m.order), shown, "  "), head))
 	at := m.at(rows)
 	m.offset = min(max(m.offset, at-m.page()+1, 0), max(at, 0))
 	for k := m.offset; k < len(rows) && k < m.offset+m.page(); k++ {
@@ -53,9 +53,9 @@ func (m *Model) lines() []string {
 	if m.typing || m.filter != "" {
 		foot = "filter: " + m.filter
 		if m.typing {
-			foot += "_   enter keeps it, esc clears it"
+			foot += "_   enter apply  esc clear"
 		} else {
-			foot += "   esc clears it"
+			foot += "   esc clear"
 		}
 	}
 	return append(out, m.line(foot, plain))
@@ -63,14 +63,14 @@ func (m *Model) lines() []string {
 
 func (m *Model) nothing() string {
 	if m.filter != "" {
-		return "nothing has this text in its group, instance or node"
+		return "no group, instance or node matches the filter"
 	}
 	return "no group has a service; see: paceline group create --help"
 }
 
 func (m *Model) title() string {
 	if m.table == nil {
-		return "paceline top   reading …"
+		return "paceline top   loading …"
 	}
 	t, answer := m.table, 0
 	for _, n := range t.Nodes {
@@ -96,7 +96,7 @@ func (m *Model) nodes() string {
 	for _, n := range m.table.Nodes {
 		switch {
 		case !n.Answers:
-			parts = append(parts, n.Name+" no answer")
+			parts = append(parts, n.Name+" no response")
 		case n.State != "ready":
 			parts = append(parts, n.Name+" "+rate(n.Requests)+" "+n.State)
 		default:
@@ -126,11 +126,16 @@ func (m *Model) problem() string {
 }
 
 // fit chooses the columns for a width, and gives each its own; 0 hides it.
-func fit(width int) []int {
+func fit(width int, rows []row) []int {
 	out, left := make([]int, len(columns)), width-2
 	for k, c := range columns {
 		out[k] = c.width
-		left -= c.width + 1
+		if c.grows {
+			for _, r := range rows {
+				out[k] = max(out[k], ansi.StringWidth(r.cells[k]))
+			}
+		}
+		left -= out[k] + 1
 	}
 	for left < 0 {
 		least := 0

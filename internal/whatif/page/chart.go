@@ -69,7 +69,7 @@ func (c *chart) y(instances float64) int {
 func (c *chart) begin(name string) {
 	height := c.stripBase() + axisHeight
 	c.add(`<svg xmlns="http://www.w3.org/2000/svg" class="chart" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img" aria-label="%s">`,
-		c.width, height, name+": need, supply and violations over time")
+		c.width, height, name+": demand, supply and violations over time")
 	c.add(`<rect class="sheet" x=".5" y=".5" width="%d" height="%d" rx="6"/>`, c.width-1, height-1)
 }
 
@@ -100,14 +100,14 @@ func (c *chart) legend(run, before client.BacktestRun) {
 		c.add(`<path class="%s" d="M%d %d%s"/><text x="%d" y="%d">%s</text>`, class, x, y, shape, x+22, y+4, text)
 		x += 44 + 6*len(text)
 	}
-	entry("need", box, "need, in instances")
+	entry("need", box, "demand, in instances")
 	entry("late", box, "violations")
 	if before.Name == "" {
 		entry("supply", line, "supply")
 		return
 	}
 	entry("before", line, before.Name)
-	entry("supply", line, "supply "+run.Name)
+	entry("supply", line, "supply: "+run.Name)
 }
 
 func (c *chart) gridLine(y int, label string) {

@@ -100,29 +100,29 @@ func (m *markup) table(b *client.Backtest) {
 }
 
 func (m *markup) model(b *client.Backtest) {
-	m.add(`<h2>The model</h2><p>Every row is simulated on the same load; “as it was” repeats the recorded sizes. Other autoscalers are
-models of their algorithms with default settings. Need is the load divided by the capacity; supply counts the serving instances.
-Above capacity is the share of the time with more need than supply. Violations are the share of the load that was late or dropped.
-A turn reverses a change of the last 10 minutes. Charts show means, which hide short peaks.</p><dl>`)
+	m.add(`<h2>The model</h2><p>Every row is simulated on the same load; “recorded sizes” replays the sizes that the group actually had.
+Other autoscalers are models of their algorithms with default settings. Demand is the load divided by the capacity per instance; supply is
+the number of serving instances. Above capacity is the share of time in which demand exceeded supply. Violations are the share of the load
+that was late or dropped. A turn is a size change that reverses one from the previous 10 minutes. Charts show averages, which hide short peaks.</p><dl>`)
 	p := b.Model
 	flag := func(name string, value any, meaning string) {
 		m.add(`<dt><code>--%s=%v</code></dt><dd>%s</dd>`, name, value, meaning)
 	}
-	flag("capacity", *p.Capacity, "the load that one instance is stated to carry")
-	flag("carries", fmt.Sprint(*p.Carries, "%"), "the share of it that an instance really carries")
+	flag("capacity", *p.Capacity, "nominal capacity per instance")
+	flag("carries", fmt.Sprint(*p.Carries, "%"), "actual capacity per instance, as a percentage of the nominal one")
 	if p.Price != nil {
-		flag("price", *p.Price, "for one instance and hour")
+		flag("price", *p.Price, "hourly price per instance")
 	}
-	flag("startup", *p.Startup, "from launch to serving")
-	flag("drain", *p.Drain, "a removed instance is still paid for")
-	flag("service-time", *p.ServiceTime, "for a request that does not wait")
-	flag("objective", *p.Objective, "a slower answer is a violation")
-	flag("queue-timeout", *p.QueueTimeout, "requests that would wait longer are dropped")
-	flag("min", *p.MinSize, "the least size")
-	flag("max", *p.MaxSize, "the greatest size")
-	flag("peer-target", fmt.Sprint(*p.PeerTarget, "%"), "the utilisation that other autoscalers aim at")
-	flag("warmup", p.Warmup, "played first, and not scored")
-	flag("shape", p.Shape, "how the load runs between two samples")
-	flag("scatter", p.Scatter, "whether each second gets the randomness of real arrivals")
+	flag("startup", *p.Startup, "time from launch until an instance serves")
+	flag("drain", *p.Drain, "how long a removed instance is still billed")
+	flag("service-time", *p.ServiceTime, "time to serve a request, without queueing")
+	flag("objective", *p.Objective, "latency objective; slower responses count as violations")
+	flag("queue-timeout", *p.QueueTimeout, "maximum time in the queue before a request is dropped")
+	flag("min", *p.MinSize, "minimum group size")
+	flag("max", *p.MaxSize, "maximum group size")
+	flag("peer-target", fmt.Sprint(*p.PeerTarget, "%"), "target utilization of the other autoscalers")
+	flag("warmup", p.Warmup, "initial period that is simulated but not scored")
+	flag("shape", p.Shape, "interpolation between samples")
+	flag("scatter", p.Scatter, "whether random variation is added to each second's arrivals")
 	m.add(`</dl>`)
 }

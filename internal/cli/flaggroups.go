@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// FlagGroupAnnotation is the annotation of a flag that holds the title of its group.
+const FlagGroupAnnotation = "group"
+
+// FlagGroup is a heading in a command's help, with the flags listed under it.
+type FlagGroup struct {
+	Title string
+	Flags []string
+}
+
+// GroupFlags makes the help of a command without subcommands list its flags under headings.
+// Call it once all flags are defined. Commands share groups, so names that this one lacks are
+// skipped. Flags in no group are listed last.
+func GroupFlags(cmd *cobra.Command, groups []FlagGroup) {
+	for _, g := range groups {
+		for _, name := range g.Flags {
+			_ = cmd.Flags().SetAnnotation(name, FlagGroupAnnotation, []string{g.Title})
+		}
+	}
+
+	// A usage template would be shorter, but it keeps the linker from dropping unused methods.
+	cmd.SetUsageFunc(func(c *cobra.Command) error {
+		_, err := io.WriteString(c.OutOrStderr(), groupedUsage(c, groups))
+		return err
+	})
+}
+
+// groupedUsage is cobra's usage text with one section for each group of flags.
+func groupedUsage(c *cobra.Command, groups []FlagGroup) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Usage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), c.Example)
+	section := func(title string, flags *pflag.FlagSet) {
+		if flags.HasAvailableFlags() {
+			fmt.Fprintf(&b, "\n%s:\n%s", title, flags.FlagUsages())
+		}
+	}
+
+	local := c.LocalFlags()
+	for _, g := range groups {
+		members := &pflag.FlagSet{} // unsorted
+		for _, name := range g.Flags {
+			if f := local.Lookup(name); f != nil {
+				members.AddFlag(f)
+			}
+		}
+		section(g.Title+" Flags", members)
+	}
+
+	rest := &pflag.FlagSet{}
+	local.VisitAll(func(f *pflag.Flag) {
+		if f.Annotations[FlagGroupAnnotation] == nil {
+			rest.AddFlag(f)
+		}
+	})
+	section("Other Flags", rest)
+	section("Global Flags", c.InheritedFlags())
+	return b.String()
+}
+
+var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "detach", "wait", "if-revision", "create-only", "idempotency-key"}}
+
+// deployFlagGroups are those of deploy, and of the commands that write a template or a group.
+var deployFlagGroups = []FlagGroup{
+	{"Template", []string{"template", "version"}},
+	{"Program", []string{"artifact", "command", "arg", "image", "driver", "port", "stop-grace", "run-first", "run-first-timeout"}},
+	{"Environment", []string{"env", "secret", "secret-file", "user-data"}},
+	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
+	{"Health Check", []string{"check", "check-http", "check-service", "check-command", "check-port", "check-ttl", "check-interval", "check-grace"}},
+	{"Size and Placement", []string{"desired", "min", "max", "zone"}},
+	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "no-service"}},
+	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "canary", "canary-time", "blue-green", "keep"}},
+	{"Autoscaling", []string{
+		"scale-on", "max-hourly-cost",
+		"grow-window", "grow-cooldown", "grow-tolerance", "grow-rate",
+		"shrink-window", "shrink-cooldown", "shrink-tolerance", "shrink-rate",
+	}},
+	generalFlags,
+}
+
+var policyFlagGroups = []FlagGroup{
+	{"Policy", []string{"type", "mode", "enabled"}},
+	{"Metric", []string{"metric", "query", "formula", "fallback", "fallback-after"}},
+	{"Target and Predictive Policy", []string{"target", "above"}},
+	{"Step Policy", []string{"operator", "threshold", "periods", "direction", "adjustment", "adjustment-type", "step", "cooldown"}},
+	{"Schedule Policy", []string{"cron", "time-zone", "duration", "floor", "ceiling"}},
+	generalFlags,
+}
+
+// backtestFlagGroups are those of backtest and of group advise.
+var backtestFlagGroups = []FlagGroup{
+	{"Scenario", []string{"with", "compare", "peer-target", "above"}},
+	{"Load", []string{"file", "scale-on", "policies", "days", "metric"}},
+	{"Model", []string{
+		"capacity", "carries", "price", "startup", "drain", "service-time", "objective", "queue-timeout",
+		"min", "max", "warmup", "shape", "scatter",
+	}},
+	{"Report", []string{"html", "svg", "title"}},
+}
