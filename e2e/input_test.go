@@ -74,7 +74,7 @@ func TestForeignData(t *testing.T) {
 		ip, dir, name := n.ip, n.dir, n.name
 		defer func() { n.ip, n.dir, n.name = ip, dir, name }()
 		n.dir, n.name = f.nodes[0].dir, "n1"
-		n.refuses("is in use by another")
+		n.refuses("by another") // process or node: the log store decides which lock is met first
 	})
 	must(t, os.Rename(mine, n.dir))
 	n.start()
