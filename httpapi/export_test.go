@@ -12,20 +12,3 @@ func (s *Server) Feeds() int {
 	defer s.directory.mu.Unlock()
 	return len(s.directory.feeds)
 }
-
-// RouteInfo describes a route to tests.
-type RouteInfo struct {
-	ID, Method, Path string
-	Access           Access
-	// Data is "read" or "write" for a route to the data of a keyspace.
-	Data string
-}
-
-// Routes lists every route of the API.
-func Routes() []RouteInfo {
-	var list []RouteInfo
-	for _, r := range routes() {
-		list = append(list, RouteInfo{r.id, r.method, r.path, r.access, string(r.data)})
-	}
-	return list
-}

@@ -21,7 +21,11 @@ type GroupExplanation struct {
 	Unhealthy int `json:"unhealthy"`
 	// Suspect instances are unhealthy for their own node, but answer another
 	// one, and are not replaced.
-	Suspect  int `json:"suspect,omitempty"`
+	Suspect int `json:"suspect,omitempty"`
+	// Doubted has the same value as Suspect.
+	//
+	// Deprecated: Use Suspect.
+	Doubted  int `json:"doubted,omitempty"`
 	Draining int `json:"draining"`
 	// Protected instances are spared by a scale-in.
 	Protected int `json:"protected,omitempty"`
@@ -81,6 +85,7 @@ func (e *GroupExplanation) count(v *view) {
 			e.Unhealthy++
 			if v.Spared[i.ID] != "" && v.fleet.ready(i.Node) {
 				e.Suspect++
+				e.Doubted++
 			}
 		}
 	}

@@ -34,6 +34,10 @@ type ReconcilerConfig struct {
 	Witness    Witness
 	AskEvery   time.Duration
 	SuspectFor time.Duration
+	// DoubtFor is used if SuspectFor is 0.
+	//
+	// Deprecated: Use SuspectFor.
+	DoubtFor time.Duration
 	// Proxies measure canaries; without them no canary is judged.
 	Proxies Proxies
 	Log     *slog.Logger
@@ -65,7 +69,7 @@ func NewReconciler(cfg ReconcilerConfig, cluster Cluster, nodes Liveness) *Recon
 	cfg.Debounce = orDefault(cfg.Debounce, 10*time.Millisecond)
 	cfg.Retry = orDefault(cfg.Retry, 500*time.Millisecond)
 	cfg.AskEvery = orDefault(cfg.AskEvery, 30*time.Second)
-	cfg.SuspectFor = orDefault(cfg.SuspectFor, 10*time.Minute)
+	cfg.SuspectFor = orDefault(cfg.SuspectFor, orDefault(cfg.DoubtFor, 10*time.Minute))
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Metrics == nil {
 		cfg.Metrics = unregistered()

@@ -65,6 +65,10 @@ type Config struct {
 	// SelfArgs are the arguments with which "@sample" runs this executable;
 	// "sample" by default.
 	SelfArgs []string
+	// SelfPath is what "@sample" runs instead of this executable; SelfArgs then has no default.
+	//
+	// Deprecated: Put the program into Allow, and name it in the template.
+	SelfPath string
 
 	// UID and GID run instances as another user, see [CanRunAs]; 0 keeps the
 	// node's own.
@@ -94,7 +98,7 @@ func (c Config) withDefaults() Config {
 	c.PortMin = cmp.Or(c.PortMin, 20000)
 	c.PortMax = cmp.Or(c.PortMax, 29999)
 	c.LogFiles = cmp.Or(c.LogFiles, 3)
-	if c.SelfArgs == nil {
+	if c.SelfPath == "" && c.SelfArgs == nil {
 		c.SelfArgs = []string{"sample"}
 	}
 	c.LogBytes = cmp.Or(c.LogBytes, 10<<20)
