@@ -13,7 +13,7 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
 # process, or there is only one goroutine. The simulation meets the detector in "make sim".
-PLAIN   := /(e2e|archtest|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
+PLAIN   := /(e2e|archtest|internal/compat|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 NODES   ?= 3
@@ -86,6 +86,9 @@ nightly: ## Run the extended test suite (takes hours)
 	$(MAKE) --no-print-directory sim SEEDS=2000
 	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x
+
+compat: bin/testsum ## Compare the Go API and the other public names with each release; a shallow clone skips the Go API
+	PACELINE_LONG=1 bin/testsum -- -tags '$(TAGS)' -vet=off -count=1 -timeout $(TIMEOUT) ./internal/compat
 
 race: ## Run all tests with the race detector; fails if it is unavailable
 	@$(MAKE) --no-print-directory test RACE=-race
@@ -198,4 +201,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

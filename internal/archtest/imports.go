@@ -51,6 +51,7 @@ var layers = []layer{
 	{dir: "internal/spell"},
 	{dir: "internal/sample"},
 	{dir: "internal/release"},
+	{dir: "internal/compat", testsMay: []string{"internal/release"}},
 	{dir: "internal/archtest", testsMay: []string{"fsm"}},
 	{dir: "internal/whatif", may: []string{"fsm", "client", "scaling/backtest", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/top", may: []string{"fsm", "client"}},
