@@ -146,7 +146,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	case "update":
 		method = http.MethodPatch
 	case "put":
-		_, _ = fmt.Fprintf(r.app.Err, "note: put is deprecated and will be removed in the next release; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
+		_, _ = fmt.Fprintf(r.app.Err, "note: put is deprecated; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
 	}
 	done, err := submit(ctx, c, method, pathOf(r.kind, names...), d, opts...)
 	if p, is := errors.AsType[*client.Problem](err); is && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
