@@ -202,7 +202,7 @@ func (p groupPage) migration() {
 	p.do(`for (const [run, answer] of [[1, 'Retry'], [2, 'Mark as done']]) {
 	    (await wait('link', () => $('.rollout a[href$="run=' + run + '"]'))).click()
 	    await see('.stages [aria-current]', /Migration/); await see('.log', /sample: instance/)
-	    await act('Stop: run ' + run); await see('.rollout', /needs your decision Retry Mark as done Roll back It is not known/)
+	    await act('Stop: run ' + run); await see('.rollout', /needs your decision Retry Mark as done Roll back The outcome of run \d .*is unknown/)
 	    await act(answer + ': run ' + run)
 	  }
 	  await see('.stages', /Migration passed/); await see('.group-entries', /Run 2.*marked as done.*Run 1.*was retried/)`)
