@@ -16,7 +16,7 @@ import (
 func (s *story) deploy(ctx context.Context) error {
 	s.heading("7. Deploy under load: a good version, one that cannot start, and one that returns errors")
 	at := time.Now()
-	if err := s.command(ctx, "replaced", "deploy", groupName, "--env", "COLOUR=blue", "--bake", "1s", "--max-surge", "2"); err != nil {
+	if err := s.command(ctx, "replaced", "deploy", groupName, "--env", "COLOR=blue", "--bake", "1s", "--max-surge", "2"); err != nil {
 		return err
 	}
 	s.fact("deploy to all replaced     %s", round(time.Since(at)))
