@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"net/http"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -174,10 +175,14 @@ type Answer struct {
 	Body        []byte
 }
 
+// storeWrites matches the writes that the nodes' stores serve, which refuse an Idempotency-Key.
+var storeWrites = regexp.MustCompile(`^/v1/keyspaces/[^/?]+/(keys/|(reshard|recover)(\?|$))`)
+
 // Raw sends any request: path begins with "/", body may be nil.
 func (c *Client) Raw(ctx context.Context, method, path string, body []byte, opts ...Option) (*Answer, error) {
 	r := newRequest(method, path, opts)
 	r.body = body
+	r.unkeyed = method != http.MethodGet && storeWrites.MatchString(path)
 	if len(body) > 0 && r.header.Get("Content-Type") == "" {
 		r.header.Set("Content-Type", "application/json")
 	}
