@@ -71,13 +71,17 @@ func (h *healer) compareDigests(ctx context.Context) {
 	mine := s.Digest()
 	voices := map[uint64][]string{mine: {h.cfg.Name}}
 	heard := 1
-	for v := range askAll(ctx, &h.wg, h.digestPeers(), func(node string) voice { return h.askDigest(ctx, node, s.Index()) }) {
+	peers := h.digestPeers()
+	for v := range askAll(ctx, &h.wg, peers, func(node string) voice { return h.askDigest(ctx, node, s.Index()) }) {
 		if v.known {
 			voices[v.digest] = append(voices[v.digest], v.node)
 			heard++
 		}
 	}
 	if len(voices) == 1 {
+		if len(peers) > 0 && heard == 1+len(peers) {
+			h.met.matches.Inc()
+		}
 		h.setAlarm("")
 		return
 	}

@@ -20,6 +20,7 @@ type metrics struct {
 	changes    prometheus.Counter
 	readRounds prometheus.Counter
 	readers    prometheus.Counter
+	matches    prometheus.Counter
 	mismatches prometheus.Counter
 	heals      prometheus.Counter
 	handovers  prometheus.Counter
@@ -60,6 +61,7 @@ func newMetrics() *metrics {
 		changes:    counter("leader_gains_total", "Times this node became the leader."),
 		readRounds: counter("read_rounds_total", "Quorum rounds run by the leader to confirm strong reads."),
 		readers:    counter("readers_total", "Strong and leader reads served by this node."),
+		matches:    counter("digest_matches_total", "Comparisons in which every node that was asked reported the same state."),
 		mismatches: counter("digest_mismatches_total", "State digest comparisons that found a mismatch."),
 		heals:      counter("heals_total", "Times this node's state was replaced with a peer's."),
 		handovers:  counter("disk_handovers_total", "Times this node gave up leadership because of a slow disk."),
