@@ -160,6 +160,13 @@ measure-vanish: ## Measure how long an unreachable or frozen node stalls clients
 test-ansible: ## Test deploy/ansible with three machines; needs ansible-playbook and root
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -run TestAnsible ./e2e
 
+test-upgrade: ## Upgrade clusters of each release under traffic; builds the releases from git history
+	PACELINE_E2E_UPGRADE=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -run 'TestRollingUpgrade|TestStopAllUpgrade' -v ./e2e
+
+release-data: ## Write the test data of a new release, RELEASE=97b98e1, with its own code; not as root
+	$(GO) test -count=1 -tags '$(TAGS)' -vet=off -run TestWriteFixture ./e2e -fixture '$(or $(RELEASE),$(error name the release: RELEASE=HASH))'
+	fsm/testdata/releases/record.sh '$(RELEASE)'
+
 test-compose: ## Test docker-compose.yml under faults; needs a Docker engine
 	PACELINE_E2E_COMPOSE=1 $(GO) test -count=1 -tags '$(TAGS)' -run TestCompose -v ./e2e
 
@@ -201,4 +208,4 @@ dist: ## Build archives and checksums for all platforms into dist/
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

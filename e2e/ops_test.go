@@ -230,9 +230,9 @@ func TestRecover(t *testing.T) {
 	f.equalStates()
 }
 
-// TestUpgrade restarts the nodes one by one with another binary in the place
-// of the old one, while instances and clients go on.
-func TestUpgrade(t *testing.T) {
+// TestRestartKeepsInstances restarts the nodes one by one with the same binary,
+// while instances and clients go on. TestRollingUpgrade does it with two versions.
+func TestRestartKeepsInstances(t *testing.T) {
 	t.Parallel()
 	quick(t)
 	f := running(t, 3)

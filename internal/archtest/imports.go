@@ -67,7 +67,7 @@ var layers = []layer{
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/node", "internal/sample"}},
 	{dir: "internal/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},
 	{dir: "cmd", may: []string{"internal/app"}},
-	{dir: "e2e", may: []string{"fsm", "client", "internal/release"}},
+	{dir: "e2e", may: []string{"fsm", "client", "internal/release"}, testsMay: []string{"cluster/peer", "internal/audit", "internal/fsmtest", "routing/session", "scaling/history"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
 	// It knows the protocol from the documentation alone.
 	{dir: "examples/provisioner", testsMay: []string{"fsm", "scaling/driver"}},

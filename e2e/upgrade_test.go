@@ -1,0 +1,346 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/release"
+)
+
+// upgradeEnv runs the tests that build releases.
+const upgradeEnv = "PACELINE_E2E_UPGRADE"
+
+// fromEachRelease runs a test with three nodes of each release.
+func fromEachRelease(t *testing.T, test func(t *testing.T, f *releaseFleet)) {
+	quick(t)
+	if os.Getenv(upgradeEnv) == "" {
+		t.Skip(`builds the releases, for which the 10 minutes of "make test" have no time; run "make test-upgrade"`)
+	}
+	t.Parallel()
+
+	for _, from := range release.List() {
+		bin := releaseBinary(t, from)
+		t.Run(from.Name(), func(t *testing.T) {
+			t.Parallel()
+			// With the timers of lan, a node that a busy machine restarts slowly would be declared down.
+			f := newReleaseFleet(t, from, 3, "--profile", "wan")
+			f.nodes[1].argv = append(f.nodes[1].argv, "--raft-log-store", "wal")
+			f.nodes[2].argv = append(f.nodes[2].argv, "--raft-log-store", "boltdb")
+			f.startOld(bin)
+			test(t, f)
+		})
+	}
+}
+
+// TestRollingUpgrade replaces the release node by node, under traffic. While one node and while
+// two are new, an old and a new one each lead, and the cluster is changed through both.
+func TestRollingUpgrade(t *testing.T) {
+	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
+		inv := f.fill(false) // the new binary replays the release's whole log
+		f.startChurn()
+		traffic := f.startTraffic(inv)
+
+		for k, n := range f.nodes {
+			f.noMismatch()
+			traffic.without(n)
+			n.term()
+			traffic.flows()
+			f.startNew(n)
+			f.whole()
+			f.keyspacesSettled()
+			traffic.without(nil)
+
+			if k == len(f.nodes)-1 {
+				break
+			}
+			// The old leader comes last, so that the next node is stopped while it leads.
+			for _, leader := range []*node{n, f.nodes[k+1]} {
+				f.lead(leader)
+				f.churn(fmt.Sprintf("%d-%s", k, leader.name), n, f.nodes[k+1])
+				traffic.flows()
+			}
+			f.digestsMatch(n)
+		}
+
+		f.reachesNewestLevel()
+		f.converged("churn")
+		traffic.flows()
+		traffic.finish()
+		f.checkUpgraded(inv, inMemory)
+	})
+}
+
+// TestStopAllUpgrade stops every node and starts the new binary on the release's Raft snapshots.
+// Then it restores the release's backup, into that cluster and into a new one.
+func TestStopAllUpgrade(t *testing.T) {
+	fromEachRelease(t, func(t *testing.T, f *releaseFleet) {
+		inv := f.fill(true)
+		f.noMismatch()
+		for _, n := range f.nodes {
+			n.signal(syscall.SIGTERM)
+		}
+		for _, n := range f.nodes {
+			n.gone()
+		}
+		for _, n := range f.nodes {
+			f.startNew(n)
+		}
+		f.whole()
+		f.reachesNewestLevel()
+		f.keyspacesSettled()
+		f.checkUpgraded(inv, whileRunning)
+
+		f.mustRun(present(), "template delete late")
+		f.mustRun(present(), "policy delete web busy")
+		f.mustRun(present(), "session data delete carts late")
+		f.mustRun(present(), "cluster snapshot restore backup.snapshot --yes")
+		f.compare(inv, onDisk, "revision")
+		f.servesSessions(inv)
+		f.noMismatch()
+
+		restoreIntoNewCluster(t, f, inv).servesSessions(inv)
+	})
+}
+
+// restoreIntoNewCluster ends a fleet, and gives its backup to a new one of the binary under test.
+func restoreIntoNewCluster(t *testing.T, old *releaseFleet, inv *inventory) *releaseFleet {
+	old.shutDown()
+	f := newReleaseFleet(t, old.from, len(old.nodes))
+	restore := "cluster snapshot restore --yes " + old.path("backup.snapshot")
+	if f.secured() {
+		f.mustRun(present(), "keygen cluster.key")
+		restore += " --recovery-key-file " + old.path("recovery.key")
+	}
+	f.startAll()
+	f.whole()
+	f.reachesNewestLevel()
+
+	f.mustRun(present(), restore)
+	f.compare(inv, inBackup, "revision")
+	f.converged("web")
+	if f.secured() {
+		f.mustRun(present(), "artifact upload "+old.path("bin/tool")) // a backup has no files
+		f.launchesWithSecret()
+	}
+	return f
+}
+
+// checkUpgraded makes the checks that end every upgrade.
+func (f *releaseFleet) checkUpgraded(inv *inventory, survived durability) {
+	f.t.Helper()
+	f.compare(inv, survived)
+	for _, was := range inv.Cookies {
+		is, err := f.nodes[0].browse("web", was.Cookie)
+		if err != nil || is.Instance != was.Instance {
+			f.t.Errorf("a session of %s is at %q: %v", was.Instance, is.Instance, err)
+		}
+	}
+
+	f.redeploy()
+	f.digestsMatch(f.nodes[0]) // which also gives the leader time to do what it should not
+	f.compare(inv, survived, "revision", "updatedAt")
+	f.keepsProcesses(inv)
+
+	f.stillHonours(inv)
+	if f.secured() {
+		f.mustRun(present(), "audit verify")
+		f.keepsHistory()
+		f.launchesWithSecret()
+	}
+}
+
+// servesSessions checks that a restored cluster has the backup's session data, and serves its cookies.
+func (f *releaseFleet) servesSessions(inv *inventory) {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		answer, err := n.call(http.MethodGet, "/v1/groups/carts/sessions/late/data", "")
+		if err != nil || string(answer.Body) != "last" {
+			f.t.Errorf("session data at %s: %v, %v", n.name, answer, err)
+		}
+		eventually(f.t, settleDeadline, "a response through "+n.name, func() error {
+			_, err := n.browse("web", inv.Cookies[0].Cookie)
+			return err
+		})
+	}
+}
+
+// lead makes a node the leader.
+func (f *releaseFleet) lead(n *node) {
+	f.t.Helper()
+	eventually(f.t, settleDeadline, n.name+" as the leader", func() error {
+		if f.leader() == n {
+			return nil
+		}
+		_, err := f.invoke(invocation{bin: f.old, line: "cluster transfer-leadership " + n.name})
+		return errors.Join(errors.New("another node leads"), err)
+	})
+}
+
+func (f *releaseFleet) putChurn(n *node, version string) {
+	f.t.Helper()
+	f.mustInvoke(invocation{
+		bin: f.old, line: "template put -f - -e " + n.api(),
+		input: "name: churn\ndriver: process\ncommand: '@sample'\nenvironment: {VERSION: v" + version + "}\n" + tolerantCheck,
+	})
+}
+
+func (f *releaseFleet) startChurn() {
+	f.t.Helper()
+	f.putChurn(f.nodes[0], "0")
+	f.mustRun(f.old, "group create churn --template churn --min 1 --max 4 --route --host churn")
+	if f.secured() {
+		f.mustRun(f.old, "group update churn --bake 1ms")
+	}
+	f.converged("churn")
+	for _, n := range f.nodes {
+		eventually(f.t, settleDeadline, "routing by "+n.name, func() error {
+			_, err := n.browse("churn", "")
+			return err
+		})
+	}
+}
+
+// churn rolls out a version and scales a group while versions are mixed, and sends commands that
+// are refused. Each has an idempotency key, so that every node stores its own text of the error.
+func (f *releaseFleet) churn(round string, upgraded, old *node) {
+	f.t.Helper()
+	f.putChurn(upgraded, round)
+	f.mustRun(f.old, "group update churn --template churn -e "+old.api())
+	f.mustRun(present(), "group scale churn 2 -e "+old.api())
+	eventually(f.t, 2*settleDeadline, "two healthy instances", func() error {
+		active := f.active("churn")
+		if len(active) != 2 || active[0].Health != fsm.Healthy || active[1].Health != fsm.Healthy {
+			return fmt.Errorf("the instances are %+v", active)
+		}
+		return nil
+	})
+	f.mustRun(f.old, "group scale churn 1 -e "+upgraded.api())
+
+	// A leader of the first release replaces no instance; the next leader has to.
+	rollsOut := f.secured() || !f.leader().isOld()
+	eventually(f.t, 2*settleDeadline, "one healthy instance of the new version", func() error {
+		tmpl, err := f.any().GetTemplate(f.t.Context(), "churn")
+		if err != nil {
+			return err
+		}
+		active := f.active("churn")
+		if len(active) != 1 || active[0].Health != fsm.Healthy || (rollsOut && active[0].Version != tmpl.Version) {
+			return fmt.Errorf("the instances are %+v", active)
+		}
+		return nil
+	})
+
+	for _, n := range []*node{upgraded, old} {
+		for k, r := range f.refusals() {
+			key := client.WithIdempotencyKey(fmt.Sprintf("refused-%s-%s-%d", round, n.name, k))
+			if _, err := n.call(r.method, r.path, r.body, key); client.CodeOf(err) != r.want {
+				f.t.Errorf("%s %s at %s: got %v, want %s", r.method, r.path, n.name, err, r.want)
+			}
+		}
+	}
+	s, err := upgraded.state()
+	must(f.t, err)
+	stored := 0
+	for id, r := range s.Requests.All() {
+		if r.Err != nil && strings.Contains(id, "refused-"+round) {
+			stored++
+		}
+	}
+	if stored == 0 {
+		f.t.Error("no refusal is in the replicated state, so none is compared")
+	}
+	f.t.Logf("round %s: a new version, two changes of size, %d stored refusals", round, stored)
+}
+
+type refusal struct {
+	method, path, body string
+	want               fsm.Kind
+}
+
+func (f *releaseFleet) refusals() []refusal {
+	list := []refusal{
+		{http.MethodDelete, "/v1/templates/web", "", fsm.Conflict},
+		{http.MethodDelete, "/v1/templates/gone", "", fsm.NotFound},
+		{http.MethodDelete, "/v1/groups/gone", "", fsm.NotFound},
+		{http.MethodDelete, "/v1/groups/web/policies/gone", "", fsm.NotFound},
+		{http.MethodPost, "/v1/groups/churn/scale", `{"desired":99}`, fsm.Invalid},
+		{http.MethodPut, "/v1/groups/orphan", `{"template":"gone","minSize":0,"maxSize":1}`, fsm.NotFound},
+		{http.MethodPut, "/v1/groups/twin", `{"template":"web","minSize":0,"maxSize":1,"service":{"hosts":["web"]}}`, fsm.Conflict},
+	}
+	if f.secured() {
+		list = append(list,
+			refusal{http.MethodDelete, "/v1/secrets/password", "", fsm.Conflict},
+			refusal{http.MethodPost, "/v1/groups/web/rollback", "{}", fsm.Conflict},
+			refusal{http.MethodPost, "/v1/groups/web/pause", "{}", fsm.Conflict},
+			refusal{http.MethodPut, "/v1/keyspaces/regions", `{"shards":32}`, fsm.Invalid},
+		)
+	}
+	return list
+}
+
+// digestsMatch waits until an upgraded node has compared its state with those of all others, in a
+// comparison that began after the call, and found them equal.
+func (f *releaseFleet) digestsMatch(n *node) {
+	f.t.Helper()
+	f.whole()
+	before, err := n.digestCounter("digest_matches_total")
+	must(f.t, err)
+
+	tick := time.NewTicker(500 * time.Millisecond) // all metrics are too much to read without a pause
+	defer tick.Stop()
+	eventually(f.t, 2*settleDeadline, "equal digests", func() error {
+		<-tick.C
+		f.noMismatch()
+		now, err := n.digestCounter("digest_matches_total")
+		if err == nil && now < before+2 { // the first may have begun earlier
+			err = fmt.Errorf("%s has made %v comparisons", n.name, now-before)
+		}
+		return err
+	})
+
+	var old []string
+	for _, other := range f.nodes {
+		if other.isOld() {
+			old = append(old, other.name)
+		}
+	}
+	f.t.Logf("%s has compared its digest with all nodes %v times, 0 mismatches; old nodes: %v", n.name, before+2, old)
+}
+
+// noMismatch ends the test if a node has seen a different digest, or healed, since it started.
+func (f *releaseFleet) noMismatch() {
+	f.t.Helper()
+	for _, n := range f.nodes {
+		for _, name := range []string{"digest_mismatches_total", "heals_total"} {
+			count, err := n.digestCounter(name)
+			must(f.t, err)
+			if count > 0 {
+				f.t.Fatalf("%s has %s %v", n.name, name, count)
+			}
+		}
+	}
+}
+
+// digestCounter reads a metric of the cluster. It sends the node's own token, which a secured cluster needs.
+func (n *node) digestCounter(name string) (value float64, err error) {
+	answer, err := n.call(http.MethodGet, "/metrics", "")
+	if err != nil {
+		return 0, err
+	}
+	_, rest, found := strings.Cut(string(answer.Body), "\npaceline_cluster_"+name+" ")
+	if !found {
+		return 0, fmt.Errorf("%s has no metric %s", n.name, name)
+	}
+	_, err = fmt.Sscan(rest, &value)
+	return value, err
+}
