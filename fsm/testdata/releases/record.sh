@@ -1,5 +1,5 @@
 #!/bin/sh
-# Records what a release computes from Raft logs, for TestReleaseLogs. From the repository's root:
+# Records what a release computes from Raft logs, for TestReleaseLogs, and its texts. From the repository's root:
 #   fsm/testdata/releases/record.sh 97b98e1
 # It runs the release's own tests with a tap on Machine.Apply, and then record/, built against
 # the release, which selects logs, adds refused commands, and notes the digest after each entry.
@@ -11,6 +11,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 git archive "$release" | tar -C "$tree" -x
+go test -vet=off ./fsm -run TestReleaseTexts -texts-of "$tree/fsm" -texts-to "$here/$release.texts"
 cd "$tree"
 
 mkdir record taps
