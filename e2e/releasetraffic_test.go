@@ -8,9 +8,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // page is a response of a proxy.
@@ -62,12 +66,17 @@ type upgradeTraffic struct {
 	out      *node
 
 	requests, failed atomic.Int64
+	repeated         atomic.Int64 // writes of keys whose first outcome was unknown
 	mu               sync.Mutex
 	acknowledged     map[string]string // bodies by path
 }
 
-// trafficPause is each client's time between two requests.
-const trafficPause = 50 * time.Millisecond
+const (
+	// trafficPause is each client's time between two requests.
+	trafficPause = 50 * time.Millisecond
+	// maxRepeated is one write of unknown outcome for each time that a node stops or returns.
+	maxRepeated = 6
+)
 
 func (f *releaseFleet) startTraffic(inv *inventory) *upgradeTraffic {
 	ctx, stop := context.WithCancel(f.t.Context())
@@ -134,7 +143,15 @@ func (u *upgradeTraffic) client(ctx context.Context, send func(n *node, k int) e
 
 func (u *upgradeTraffic) write(n *node, path string, k int) error {
 	body := fmt.Sprint(k)
-	if _, err := n.call(http.MethodPut, path, body); err != nil {
+	_, err := n.call(http.MethodPut, path, body)
+	if client.CodeOf(err) == fsm.UnknownOutcome && strings.HasPrefix(path, "/v1/keyspaces/") {
+		// A shard's leader waits only briefly for the writes under way before it hands over. The Go
+		// client leaves it to the application to repeat them; nobody else writes this key.
+		u.repeated.Add(1)
+		u.f.t.Logf("%s at %s is repeated: %v", path, n.name, err)
+		_, err = n.call(http.MethodPut, path, body)
+	}
+	if err != nil {
 		return err
 	}
 
@@ -183,6 +200,10 @@ func (u *upgradeTraffic) finish() {
 	}
 
 	t.Logf("%d of %d requests failed; %d of %d acknowledged writes were lost", u.failed.Load(), u.requests.Load(), len(lost), k)
+	t.Logf("%d writes of keys had an unknown outcome, and were repeated", u.repeated.Load())
+	if u.repeated.Load() > maxRepeated {
+		t.Errorf("want at most %d", maxRepeated)
+	}
 	if u.failed.Load() > 0 || len(lost) > 0 || k == 0 {
 		slices.Sort(lost)
 		t.Errorf("want no failure and no loss; lost: %q", lost[:min(len(lost), 5)])
