@@ -144,8 +144,12 @@ func (c *Copy) Serves() bool { return c.inSync(c.self.Store) }
 func (c *Copy) TakesWrites() bool { return c.Serves() && !c.stopped }
 
 // Write takes writes at a cluster time in milliseconds, and gives them one number. Each has another key.
-func (c *Copy) Write(now int64, list ...*replica.Entry) {
+func (c *Copy) Write(now int64, list ...*replica.Entry) { c.WriteAfter(now, 0, list...) }
+
+// WriteAfter is [Copy.Write] with a number above floor, so that the writes win against one that this copy has not heard of yet.
+func (c *Copy) WriteAfter(now int64, floor replica.Number, list ...*replica.Entry) {
 	ch := c.mark(now)
+	ch.have[0].clock = max(ch.have[0].clock, floor+1)
 	for _, e := range list {
 		e.Number = ch.have[0].clock
 		ch.entries = append(ch.entries, &Entry{Entry: *e, Origin: ch.me})

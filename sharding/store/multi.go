@@ -268,10 +268,14 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
 	}
 	tx := s.begin(e.cluster.Now(), r.reads())
 	b := begun{request: r, reply: r.apply(tx, e.commands), tx: tx, merged: true}
-	if b.limit(); len(tx.writes) > 0 {
+	b.limit()
+	if len(tx.writes) > 0 {
 		s.multi.Seen(e.seen.Load().Revision())
-		s.multi.Write(tx.now, tx.writes...)
+		s.multi.WriteAfter(tx.now, r.floor, tx.writes...)
 		s.multi.wrote = true
+		if r.op == opChange { // the sender needs the number as the floor of its next write
+			b.entries = []*Entry{{Number: tx.writes[0].Number}}
+		}
 	}
 	b.onDisk = s.multi.OnDisk()
 	return b

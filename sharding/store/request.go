@@ -37,7 +37,9 @@ type request struct {
 	condition *uint64
 	after     string // what a list begins behind
 	limit     int
-	tried     int // how many nodes were asked, if any replica may answer
+	// floor is the number that a write to a multi keyspace has to exceed; see [writeOrder].
+	floor replica.Number
+	tried int // how many nodes were asked, if any replica may answer
 }
 
 func (r *request) id(shard int) replica.ID {
@@ -106,7 +108,12 @@ func (r *reply) size() int {
 
 func appendRequest(b []byte, r *request) []byte {
 	b = append(b, byte(r.op))
-	for _, n := range []uint64{r.keyspace, uint64(r.ttl), uint64(r.limit), uint64(len(r.shards))} {
+	// A write sends its floor in the place of a list's limit, where nodes that know no floors ignore it.
+	bound := uint64(r.floor)
+	if r.op == opList {
+		bound = uint64(r.limit)
+	}
+	for _, n := range []uint64{r.keyspace, uint64(r.ttl), bound, uint64(len(r.shards))} {
 		b = binary.AppendUvarint(b, n)
 	}
 	for _, n := range r.shards {
@@ -124,7 +131,12 @@ func readRequest(b []byte) (*request, error) {
 		return nil, errors.New("empty request")
 	}
 	in, r := replica.Reader{B: b[1:]}, &request{op: operation(b[0])}
-	r.keyspace, r.ttl, r.limit = in.Uint(), time.Duration(in.Uint()), int(in.Uint())
+	r.keyspace, r.ttl = in.Uint(), time.Duration(in.Uint())
+	if bound := in.Uint(); r.op == opList {
+		r.limit = int(bound)
+	} else {
+		r.floor = replica.Number(bound)
+	}
 	for n := in.Uint(); n > 0 && !in.Bad; n-- {
 		id := replica.IDAt(r.keyspace, in.Uint())
 		r.shards, r.division = append(r.shards, id.Shard), id.Division

@@ -133,6 +133,9 @@ func (s *Store) send(ctx context.Context, keyspace string, list ...*request) []r
 			return fail(out, func(*request) error { return err }, list)
 		}
 		s.round(ctx, st, k, list, out)
+		if k.Multi() {
+			s.order.record(list, out)
+		}
 		failOvertaken(list, out)
 		behind := uint64(0)
 		waits := false
@@ -238,6 +241,9 @@ func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string
 		return "", fsm.Errorf(fsm.TooLarge, "request", "", "is %d bytes long; at most %d are allowed", len(r.value), maxWriteBytes)
 	}
 	r.keyspace, r.division = k.ID, k.Division()
+	if k.Multi() && !r.reads() {
+		r.floor = s.order.floor(r)
+	}
 	if e := s.engine.Load(); e != nil {
 		if own := e.shard(r.id(r.shards[0])); own != nil && own.leads.Load() {
 			return s.cfg.Node, nil

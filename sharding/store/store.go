@@ -97,6 +97,7 @@ var errReplaced = errors.New("another process has registered with this store")
 type Store struct {
 	cfg    Config
 	engine atomic.Pointer[engine] // nil while the store takes no part
+	order  writeOrder
 }
 
 // New returns a store. It answers other nodes from now on.

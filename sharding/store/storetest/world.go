@@ -41,7 +41,11 @@ type Node struct {
 	handlers map[string]func(context.Context, []byte) ([]byte, error)
 	stop     func()
 	Cut      atomic.Pointer[fsm.State] // the node is cut off, and knows this state only
+	Skew     atomic.Int64              // by how many nanoseconds its idea of the cluster's time is ahead
 }
+
+// Now implements [store.Cluster].
+func (n *Node) Now() time.Time { return n.World.Now().Add(time.Duration(n.Skew.Load())) }
 
 // State is what the node knows.
 func (n *Node) State() *fsm.State {
