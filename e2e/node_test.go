@@ -63,18 +63,18 @@ func (n *node) args() []string {
 	return append(append(args, n.f.flags...), n.flags...)
 }
 
-// store is the store of the node's Raft log: that of the fleet's flags, or both
-// side by side, so that every fault meets both.
+// store is the store of the node's Raft log: that of the fleet's flags, or the default.
+// One node has the other store, so that faults meet both.
 func (n *node) store() string {
 	for i, flag := range n.f.flags {
 		if flag == "--raft-log-store" {
 			return n.f.flags[i+1]
 		}
 	}
-	if n.name == "n2" || n.name == "n4" {
-		return "wal"
+	if n.name == "n2" {
+		return "boltdb"
 	}
-	return "boltdb"
+	return "wal"
 }
 
 // start runs the node's process.
