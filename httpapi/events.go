@@ -198,6 +198,7 @@ func (c *call) follow(run func(*stream) error) error {
 	}
 	out := &stream{c: c, ctx: ctx, rc: http.NewResponseController(c.gin.Writer)}
 	err := run(out)
+	_ = out.rc.SetWriteDeadline(time.Now().Add(streamTimeout)) // for the end of the response
 	if errors.Is(err, io.EOF) || out.begun {
 		return nil
 	}
@@ -240,4 +241,12 @@ func (s *stream) write(b []byte) error {
 	return s.flush()
 }
 
-func (s *stream) flush() error { return s.rc.Flush() }
+// flush sends what was written, and lifts the deadline: HTTP/2 resets a stream whose deadline
+// passes, even while it has nothing to send.
+func (s *stream) flush() error {
+	if err := s.rc.Flush(); err != nil {
+		return err
+	}
+	_ = s.rc.SetWriteDeadline(time.Time{})
+	return nil
+}

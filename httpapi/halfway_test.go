@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -85,10 +84,6 @@ func TestShutdownOfAServer(t *testing.T) {
 	must(t, err)
 	served := make(chan error, 1)
 	go func() { served <- a.server.Serve(l) }()
-	res, err := http.Get("http://" + l.Addr().String() + "/v1/groups?a b")
-	if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusBadRequest || res.Header.Get("Content-Type") != client.ProblemType {
-		t.Errorf("a request that is not valid HTTP: %v, %v", res, err)
-	}
 	c := connect(t, l.Addr().String(), "")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

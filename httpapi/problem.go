@@ -3,9 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 
@@ -84,17 +82,6 @@ func (c *call) problem(err error) *client.Problem {
 		p.Hint = cmp.Or(p.Hint, "look in the log of node "+c.s.cfg.Node+" for requestId "+c.requestID)
 	}
 	return p
-}
-
-// refuse answers a request that the server cannot read.
-func (s *Server) refuse(w http.ResponseWriter, reason string, status int) {
-	w.Header()["Content-Type"] = typeProblem
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(client.Problem{ // the client is gone; there is nobody to tell
-		Type: "urn:paceline:problem:" + string(fsm.Invalid), Title: titles[fsm.Invalid], Status: status, Code: fsm.Invalid,
-		Detail: "the request is not valid HTTP/1.1: " + reason, RequestID: s.ids.of(nil),
-		Hint: fmt.Sprintf("percent-encode spaces in the URL, and send at most %d KiB of URL and headers", maxHeaderBytes>>10),
-	})
 }
 
 // asError gives any error its kind. A deadline that the cluster did not turn

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/httpserver"
 	"github.com/pacelinehq/paceline/internal/signin"
 )
 
@@ -120,7 +120,7 @@ type Server struct {
 
 	simulating sync.Mutex // held by the backtest that runs
 
-	http    *httpserver.Server
+	http    *http.Server
 	start   sync.Once
 	life    context.Context // ends every request
 	end     context.CancelFunc
@@ -170,10 +170,7 @@ func New(cfg Config) (*Server, error) {
 	if err := s.build(); err != nil {
 		return nil, err
 	}
-	s.http = httpserver.New(s.life, httpserver.Config{
-		Handler: s, Refuse: s.refuse, Logger: s.log, MaxHeadBytes: maxHeaderBytes,
-		HeadTimeout: headerTimeout, BodyTimeout: bodyTimeout, AnswerTimeout: answerTimeout, IdleTimeout: idleTimeout,
-	})
+	s.http = s.newHTTPServer()
 	return s, nil
 }
 
@@ -192,7 +189,10 @@ func (s *Server) Serve(l net.Listener) error {
 	if s.cfg.Secure != nil {
 		l = s.cfg.Secure(l)
 	}
-	return s.http.Serve(l)
+	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
 }
 
 // NotReady makes /readyz fail with a reason, so that balancers look
@@ -205,6 +205,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.NotReady("the node is stopping")
 	s.stop()
 	err := s.http.Shutdown(ctx)
+	if err != nil {
+		_ = s.http.Close()
+	}
 	s.end()
 	s.start.Do(func() {}) // a Serve that comes late starts nothing
 	s.workers.Wait()
