@@ -45,8 +45,8 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{process: p, replica: p.replica, peers: newPeers(p, view, roster.identity)}
 	c.consensus = newConsensus(p, view, c.peers.port)
 	follower, forwarder := newFollower(p, c.consensus), newForwarder(p, c.consensus, c.peers)
-	c.writes = newWrites(p, view, forwarder, follower)
 	c.reads = newReads(p, view, c.peers, follower)
+	c.writes = newWrites(p, view, forwarder, follower, c.reads)
 	healer := newHealer(p, c.consensus, c.peers, c.writes)
 	c.applier = healer.applier
 	c.leadership = newLeadership(p, c.consensus, c.peers)
@@ -63,7 +63,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.loops = []func(context.Context){
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress,
-		c.presence.watchIdentity, c.presence.watchTwin, c.presence.gossip.keepJoining,
+		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)

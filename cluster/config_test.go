@@ -84,6 +84,7 @@ func TestProfilesAreValid(t *testing.T) {
 func TestDataDirectoriesThatAreRefused(t *testing.T) {
 	for what, identity := range map[string]string{
 		"newer format":     `{"format":99,"name":"n1"}`,
+		"feature level 99": `{"format":2,"name":"n1","level":99}`,
 		"belongs to node":  `{"format":1,"name":"n2"}`,
 		"damaged":          `{"format":`,
 		"left its cluster": `{"format":1,"name":"n1","left":true}`,

@@ -183,7 +183,7 @@ func (f *Fake) RunHealer() (halted func() error) {
 
 // RunWrites runs that part.
 func (f *Fake) RunWrites() (w writer, applied func(fsm.Outcome), stop func()) {
-	part := newWrites(f.p, f, f, f)
+	part := newWrites(f.p, f, f, f, f.Reads())
 	f.run(part.run, part.run)
 	return part, func(o fsm.Outcome) { part.settle(&o, nil) }, part.close
 }

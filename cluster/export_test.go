@@ -280,3 +280,16 @@ func (p *proposer) Answers(to func(fsm.Envelope, fsm.Result, error)) {
 	}
 	p.answered = nil
 }
+
+// DirFormatAt is the format of a new data directory once it has a feature level.
+func DirFormatAt(level int) int {
+	id := identity{Format: dirFormatFirst}
+	id.setLevel(level)
+	return id.Format
+}
+
+// RecordedLevel is the feature level that the next start finds in the data directory.
+func (c *Cluster) RecordedLevel() int {
+	id, _ := loadIdentity(c.cfg.Storage, c.cfg.DataDir, c.cfg.Name)
+	return id.Level
+}

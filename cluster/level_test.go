@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/cluster"
@@ -28,6 +29,12 @@ func TestFeatureLevel(t *testing.T) {
 	if level := leader.State().Level(); level != fsm.LevelFirst {
 		t.Fatalf("with a member that does not say its level, the cluster's is %d", level)
 	}
+	for _, n := range f.nodes {
+		_, err := n.Propose(within(t), fsm.RetryGroup{Group: "web"})
+		if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), "RetryGroup needs level 2") {
+			t.Errorf("a command that a member does not know, at %s: %v", n.name, err)
+		}
+	}
 	f.kill(old)
 	old.opened = nil
 	f.start(old)
@@ -36,6 +43,24 @@ func TestFeatureLevel(t *testing.T) {
 			if level := n.State().Level(); level != fsm.NewestLevel {
 				return fmt.Errorf("%s has level %d", n.name, level)
 			}
+		}
+		return nil
+	})
+}
+
+// A level above that of 97b98e1 changes the directory's format, by which that release refuses it.
+func TestLevelInTheIdentityFile(t *testing.T) {
+	for level, want := range map[int]int{fsm.LevelFirst: 1, fsm.LevelCanaries: 1, fsm.LevelCanaries + 1: 2} {
+		if got := cluster.DirFormatAt(level); got != want {
+			t.Errorf("level %d has format %d, want %d", level, got, want)
+		}
+	}
+
+	f := newFleet(t, 1)
+	f.start(f.nodes...)
+	f.eventually("the identity file has the newest level", func() error {
+		if level := f.nodes[0].RecordedLevel(); level != fsm.NewestLevel {
+			return fmt.Errorf("it has level %d", level)
 		}
 		return nil
 	})

@@ -287,8 +287,12 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// dirFormat is the newest layout of a data directory that this version reads.
-const dirFormat = 1
+// The formats of a data directory. The layout is the same in both. Releases up to feature level
+// 10 check only the format, so a directory changes to the second one when its level passes theirs.
+const (
+	dirFormatFirst = 1
+	dirFormat      = 2
+)
 
 // identity is the content of the identity file, which says to which node the data
 // belongs.
@@ -296,6 +300,8 @@ type identity struct {
 	Format  int    `json:"format"`
 	Name    string `json:"name"`
 	Cluster string `json:"cluster,omitempty"`
+	// Level is the highest feature level that the node has applied.
+	Level int `json:"level,omitempty"`
 	// Abstains says that the node must not vote before it has caught up.
 	Abstains bool `json:"abstains,omitempty"`
 	// Since is the index of the entry with which a leader admitted this node.
@@ -329,7 +335,7 @@ func HasRun(dir string) (has, closed bool) {
 
 // loadIdentity reads and checks the identity of a data directory.
 func loadIdentity(s Storage, dir, name string) (identity, error) {
-	id := identity{Format: dirFormat, Name: name}
+	id := identity{Format: dirFormatFirst, Name: name}
 	b, err := s.ReadIdentity()
 	if err != nil {
 		return id, fsm.Errorf(fsm.Unavailable, "data directory", dir, "has an identity file that cannot be read: %v", err)
@@ -342,6 +348,9 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 			WithHint("the file is %s; restore it, or empty the directory and let the node join again", fileIdentity)
 	}
 	switch {
+	case id.Level > fsm.NewestLevel:
+		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "has feature level %d, but this version supports only up to %d", id.Level, fsm.NewestLevel).
+			WithHint("start a newer paceline on this node; a cluster cannot be downgraded once its feature level has risen")
 	case id.Format > dirFormat:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "has format %d, this version reads up to %d", id.Format, dirFormat).
 			WithHint("start a newer paceline on this node")
@@ -353,6 +362,14 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 			WithHint("empty the directory and let the node join again")
 	}
 	return id, nil
+}
+
+// setLevel records a feature level, and the format that goes with it.
+func (id *identity) setLevel(level int) {
+	id.Level = level
+	if level > fsm.LevelCanaries {
+		id.Format = dirFormat
+	}
 }
 
 // save writes the identity file.

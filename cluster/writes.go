@@ -30,6 +30,7 @@ type writes struct {
 	raft      raftView
 	committer committer
 	follower  catcher
+	reads     strongReader
 	wake      chan struct{} // makes one carrier look at the queue
 
 	mu       sync.Mutex
@@ -37,9 +38,9 @@ type writes struct {
 	carried  map[*batch]context.CancelFunc
 }
 
-func newWrites(p *process, r raftView, c committer, f catcher) *writes {
+func newWrites(p *process, r raftView, c committer, f catcher, reads strongReader) *writes {
 	return &writes{
-		process: p, raft: r, committer: c, follower: f, wake: make(chan struct{}, 1), carried: map[*batch]context.CancelFunc{},
+		process: p, raft: r, committer: c, follower: f, reads: reads, wake: make(chan struct{}, 1), carried: map[*batch]context.CancelFunc{},
 		proposer: proposer{last: fsm.BatchID{Node: p.cfg.Name, Boot: p.cfg.Incarnation}},
 	}
 }
@@ -77,6 +78,9 @@ func (w *writes) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 	env.Fingerprint, env.Client = fsm.FingerprintFrom(ctx), fsm.ClientFrom(ctx)
 	ctx, cancel := withDeadline(ctx, defaultProposeWait)
 	defer cancel()
+	if err := w.checkLevel(ctx, cmd); err != nil {
+		return fsm.Result{}, err
+	}
 	start, mine := time.Now(), &write{env: env, done: make(chan struct{})}
 	w.step(func(p *proposer) {
 		err = p.add(mine)

@@ -92,11 +92,10 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 	if len(requestID) > maxRequestID {
 		return Envelope{}, Errorf(Invalid, "request", "", "has an id of %d bytes, at most %d are allowed", len(requestID), maxRequestID)
 	}
-	var content any = c
-	if s, is := c.(SessionCommand); is {
-		content = s.Command
+	if raise, is := c.(RaiseLevel); is && raise.To > NewestLevel { // it would stop every node
+		return Envelope{}, raise.errUnknown()
 	}
-	body, err := json.Marshal(content)
+	body, err := json.Marshal(bodyOf(c))
 	if err != nil {
 		return Envelope{}, Errorf(Invalid, "command", c.Name(), "cannot be encoded: %v", err)
 	}
@@ -104,6 +103,14 @@ func Seal(c Command, actor, requestID string) (Envelope, error) {
 		return Envelope{}, Errorf(TooLarge, "command", c.Name(), "has %d bytes, at most %d are allowed", len(body), MaxCommandBytes)
 	}
 	return Envelope{Name: c.Name(), Body: body, Actor: actor, RequestID: requestID}, nil
+}
+
+// bodyOf returns the value that the log has of a command.
+func bodyOf(c Command) any {
+	if s, is := c.(SessionCommand); is {
+		return s.Command
+	}
+	return c
 }
 
 // Open decodes the command of an envelope.

@@ -58,3 +58,33 @@ func TableNames(s *State) []string {
 func Rows(s *State, name string) iter.Seq[any] {
 	return table.Named(s.tables(), name).(*table.Rows).Values
 }
+
+// FieldEntryName is the name of a field in levels.txt.
+var FieldEntryName = fieldEntryName
+
+// ListedLevels returns the level of each entry of levels.txt.
+func ListedLevels() map[string]int {
+	listed := map[string]int{}
+	for name, entry := range levels {
+		listed[name] = entry.level
+	}
+	return listed
+}
+
+// CommandBodies returns an empty body of each command, by the command's name.
+func CommandBodies() map[string]any {
+	bodies := map[string]any{}
+	for _, c := range commands {
+		empty, _ := c.decode([]byte("{}"))
+		bodies[c.name] = bodyOf(empty)
+	}
+	return bodies
+}
+
+// SectionNames returns the names of the tables in a snapshot.
+func SectionNames() (names []string) {
+	for _, t := range NewState().tables() {
+		names = append(names, t.Name())
+	}
+	return names
+}

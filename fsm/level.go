@@ -3,7 +3,8 @@ package fsm
 // The feature levels of the replicated state. During an upgrade nodes of two
 // versions hold the same rows and compare their digests, so a version writes
 // new commands, and new content of rows, only from the level on that every
-// member knows.
+// member knows. levels.txt gives each command and field its level, and
+// [State.CheckLevel] enforces it.
 const (
 	// LevelFirst is that of the first release.
 	LevelFirst = 1
@@ -60,7 +61,11 @@ func (c RaiseLevel) Apply(tx *Tx) (any, error) {
 		return have, err
 	}
 	if c.To > NewestLevel {
-		return nil, Errorf(Invalid, "feature level", "", "%d is not known; the newest is %d", c.To, NewestLevel)
+		return nil, c.errUnknown()
 	}
 	return edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.FeatureLevel = c.To }), nil
+}
+
+func (c RaiseLevel) errUnknown() error {
+	return Errorf(Invalid, "feature level", "", "%d is not known; the newest is %d", c.To, NewestLevel)
 }

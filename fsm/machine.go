@@ -102,6 +102,9 @@ func applyEntry(s *State, log LogEntry) (Outcome, *State, error) {
 		if _, known := commandsByName[c.Name]; !known && !c.Ignorable {
 			return Outcome{}, s, &UnknownCommandError{Name: c.Name}
 		}
+		if err := checkKnownLevel(c); err != nil {
+			return Outcome{}, s, err
+		}
 	}
 	o := Outcome{Index: log.Index, Batch: e.Batch}
 	origin, seen := s.Origins.Get(e.Batch.Node)

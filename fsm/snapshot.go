@@ -122,6 +122,9 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 			return nil, err
 		}
 	}
+	if s.Level() > NewestLevel {
+		return nil, unknownLevel("snapshot", s.Level())
+	}
 	s.index, s.term, s.time, s.revision = header.Index, header.Term, header.Time, header.Revision
 	if len(s.unknown) == 0 && s.Digest() != header.Digest {
 		return nil, errSnapshot("its content does not match its digest")

@@ -19,7 +19,7 @@ func applyRoutes() []*route {
 		{id: "plan", method: http.MethodPost, path: "/v1/plan", tag: tag, summary: "Show what applying descriptions would change",
 			access: Operator, anyGroup: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: planDescriptions},
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply all descriptions or none; each needs the rights of its own PUT or DELETE",
-			access: Operator, anyGroup: true, write: true, level: fsm.LevelCanaries, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
+			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
 		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Describe the templates, groups, policies and keyspaces that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
@@ -96,9 +96,6 @@ func (b *batch) read(c *call) (err error) {
 	}
 	if b.state, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
 		return err
-	}
-	if b.state.Level() < fsm.LevelCanaries {
-		return errOldNodes()
 	}
 	described := map[fsm.Ref]bool{}
 	for _, d := range req.Items {

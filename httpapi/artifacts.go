@@ -24,12 +24,12 @@ func artifactRoutes() []*route {
 	const tag, one = "artifacts", "/v1/artifacts/{sha256}"
 	return []*route{
 		{id: "put-artifact", method: http.MethodPut, path: one, tag: tag, summary: "Upload an executable, a tar or a tar.gz, up to 4 GiB; the answer comes when 3 nodes have it",
-			access: Deployer, anyGroup: true, write: true, level: fsm.LevelDeployments, timeout: uploadTimeout, media: octets, answer: fsm.Artifact{}, handle: putArtifact,
+			access: Deployer, anyGroup: true, write: true, timeout: uploadTimeout, media: octets, answer: fsm.Artifact{}, handle: putArtifact,
 			query: []param{{name: "name", kind: "string", doc: "What listings call it."}}},
 		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check the copies of an artifact and keep it for another day; 404 says that it has to be uploaded",
-			access: Deployer, anyGroup: true, write: true, level: fsm.LevelDeployments, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
+			access: Deployer, anyGroup: true, write: true, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
 		{id: "delete-artifact", method: http.MethodDelete, path: one, tag: tag, summary: "Remove an artifact that no template version names",
-			access: Admin, write: true, level: fsm.LevelDeployments, status: http.StatusNoContent, handle: deleteArtifact},
+			access: Admin, write: true, status: http.StatusNoContent, handle: deleteArtifact},
 		{id: "list-artifacts", method: http.MethodGet, path: "/v1/artifacts", tag: tag, summary: "List the artifacts",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Artifact]{}, handle: listArtifacts},
 	}
@@ -51,6 +51,9 @@ func (c *call) beginUpload() (string, *fsm.State, error) {
 	}
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
 	if err != nil {
+		return "", nil, err
+	}
+	if err := s.CheckLevel(fsm.PutArtifact{}); err != nil { // before the file is sent in vain
 		return "", nil, err
 	}
 	c.waited, c.index = true, 0 // the answer reflects a later state

@@ -26,9 +26,9 @@ func autoscalerRoutes() []*route {
 	} {
 		list = append(list,
 			&route{id: "suspend-" + scope.id, method: http.MethodPut, path: scope.path + "/suspension", tag: tag, summary: "Suspend " + scope.what,
-				access: Operator, write: true, level: fsm.LevelAutoscaling, body: client.SuspendRequest{}, answer: fsm.Suspension{}, handle: suspendScaling},
+				access: Operator, write: true, body: client.SuspendRequest{}, answer: fsm.Suspension{}, handle: suspendScaling},
 			&route{id: "resume-" + scope.id, method: http.MethodDelete, path: scope.path + "/suspension", tag: tag, summary: "End the suspension of " + scope.what,
-				access: Operator, write: true, level: fsm.LevelAutoscaling, status: http.StatusNoContent, handle: resumeScaling})
+				access: Operator, write: true, status: http.StatusNoContent, handle: resumeScaling})
 	}
 	return list
 }
@@ -94,8 +94,7 @@ func (c *call) defaultSet() ([]fsm.Policy, error) {
 	if !c.query.Has(scaleOnParam.name) {
 		return nil, nil
 	}
-	set, err := policy.ScaleOn(c.param("group"), c.query.Get(scaleOnParam.name))
-	return set, cmp.Or(err, c.needLevel(fsm.LevelAutoscaling))
+	return policy.ScaleOn(c.param("group"), c.query.Get(scaleOnParam.name))
 }
 
 func suspensionEvent(c fsm.Change, s *fsm.Suspension) (client.Event, bool) {

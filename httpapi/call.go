@@ -105,9 +105,6 @@ func (c *call) handle() error {
 	if !c.route.write {
 		return c.route.handle(c)
 	}
-	if err := c.needLevel(c.route.level); err != nil { // an older node would stop at the command
-		return err
-	}
 	ctx := fsm.WithActor(c.ctx, c.caller.Actor())
 	if c.s.cfg.Cluster.State().Level() >= fsm.LevelAudit && Access(c.caller.Role) != Instance {
 		ctx = fsm.WithClient(ctx, c.client())
@@ -123,19 +120,6 @@ func (c *call) handle() error {
 	defer cancel()
 	c.ctx = ctx
 	return c.route.handle(c)
-}
-
-// needLevel refuses a write until every node knows a feature level.
-func (c *call) needLevel(level int) error {
-	if c.s.cfg.Cluster.State().Level() < level {
-		return errOldNodes()
-	}
-	return nil
-}
-
-func errOldNodes() error {
-	return fsm.Errorf(fsm.Unavailable, "cluster", "", "has nodes that do not know this command").
-		WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
 }
 
 // credentials are the request's headers. The token of Consul's clients, which has a

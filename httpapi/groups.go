@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -31,7 +30,7 @@ func groupRoutes() []*route {
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
 			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, handle: scaleGroup},
 		{id: "retry-group", method: http.MethodPost, path: one + "/retry", tag: tag, summary: "Launch what is missing now, whatever has failed before",
-			access: Operator, write: true, level: fsm.LevelTruth, answer: fsm.Group{}, handle: retryGroup},
+			access: Operator, write: true, answer: fsm.Group{}, handle: retryGroup},
 		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "What a group wants and has, and why",
 			access: Viewer, read: true, answer: client.GroupStatus{}, handle: groupStatus},
 	}
@@ -78,15 +77,6 @@ var groupResource = resource[fsm.Group]{
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})
-		if err == nil && !reflect.ValueOf(g.Update).IsZero() {
-			err = c.needLevel(fsm.LevelDeployments) // an older node would drop it
-		}
-		if err == nil && g.Update.UsesStages() {
-			err = c.needLevel(fsm.LevelCanaries)
-		}
-		if err == nil && g.Scaling != (fsm.Scaling{}) {
-			err = c.needLevel(fsm.LevelAutoscaling)
-		}
 		set, setErr := c.defaultSet()
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set}

@@ -21,18 +21,13 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 	if err := fsm.CheckDriver(t); err != nil {
 		return err
 	}
-	s, err := c.fresh(c.s.cfg.Cluster.StrongState) // a node that is behind may know an old level, and too few nodes
-	switch {
-	case err != nil:
-		return err
-	case s.Level() < fsm.LevelDeployments:
-		return errOldNodes()
-	case t.Driver != fsm.DriverDocker || t.Artifact != "":
+	if t.Driver != fsm.DriverDocker || t.Artifact != "" {
 		return nil
 	}
 	if ref, err := fsm.ParseImage(t.Image); err != nil || ref.Digest != "" || c.s.cfg.Images == nil {
 		return err
 	}
+	var err error
 	t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
 	return err
 }

@@ -125,9 +125,6 @@ func unprotectInstance(c *call) error {
 }
 
 func (c *call) saveProtection(cmd fsm.ProtectInstance) error {
-	if err := c.needLevel(fsm.LevelAutoscaling); err != nil {
-		return err
-	}
 	return save(c, cmd, func(s *fsm.State) *fsm.Table[fsm.Instance] { return &s.Instances }, cmd.Instance)
 }
 

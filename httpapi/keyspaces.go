@@ -22,11 +22,11 @@ func keyspaceRoutes() []*route {
 		{id: "get-keyspace", method: http.MethodGet, path: one, tag: tag, summary: "Read a keyspace",
 			access: Viewer, read: true, answer: fsm.Keyspace{}, handle: getKeyspace},
 		{id: "put-keyspace", method: http.MethodPut, path: one, tag: tag, summary: "Create a keyspace, or change how its shards are placed",
-			access: Deployer, write: true, level: fsm.LevelShards, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, handle: keyspaceResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, handle: keyspaceResource.put},
 		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a keyspace (JSON merge patch)",
-			access: Deployer, write: true, level: fsm.LevelShards, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, handle: keyspaceResource.patch},
+			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, handle: keyspaceResource.patch},
 		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a keyspace; the data of its owners stays theirs",
-			access: Deployer, data: dataWrite, write: true, level: fsm.LevelShards, conditional: true, status: http.StatusNoContent, handle: deleteKeyspace},
+			access: Deployer, data: dataWrite, write: true, conditional: true, status: http.StatusNoContent, handle: deleteKeyspace},
 		{id: "get-keyspace-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "How the shards of a keyspace are placed, and what it waits for",
 			access: Viewer, read: true, answer: client.KeyspaceStatus{}, handle: keyspaceStatus},
 		{id: "list-shards", method: http.MethodGet, path: one + "/shards", tag: tag, summary: "List the shards of a keyspace with their owners",
@@ -41,7 +41,7 @@ func keyspaceRoutes() []*route {
 		{id: "get-instance-shards", method: http.MethodGet, path: own, tag: tag, summary: "Which shards an instance owns, and which of them it is to release",
 			access: Viewer, own: "instance", read: true, answer: fsm.InstanceShards{}, handle: instanceShards},
 		{id: "release-shards", method: http.MethodPost, path: own + "/{keyspace}/release", tag: tag, summary: "Give up shards of an instance, once it has saved them",
-			access: Operator, own: "instance", write: true, level: fsm.LevelShards, body: client.ReleaseRequest{}, answer: fsm.InstanceShards{}, handle: releaseShards},
+			access: Operator, own: "instance", write: true, body: client.ReleaseRequest{}, answer: fsm.InstanceShards{}, handle: releaseShards},
 	}
 }
 
@@ -73,9 +73,6 @@ var keyspaceResource = resource[fsm.Keyspace]{
 			sent, k.Name = k.Name, name
 			k.Revision, k.FirstShards, k.CreatedAt, k.UpdatedAt = 0, 0, time.Time{}, time.Time{}
 		})
-		if err == nil && (k.Multi() || k.InMemory) && c.s.cfg.Cluster.State().Level() < fsm.LevelKinds {
-			err = errOldNodes()
-		}
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutKeyspace{Keyspace: k, IfRevision: revision}
 		}, sameName("keyspace", "name", name, sent, err)

@@ -78,10 +78,14 @@ func TestKeyspacesWaitForTheLastUpgrade(t *testing.T) {
 	old := fsmtest.New()
 	old.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelShards - 1})
 	a.cluster.Replace(old.State())
-	for method, path := range map[string]string{"PUT": "/v1/keyspaces/x", "DELETE": "/v1/keyspaces/x", "POST": "/v1/instances/i/shards/x/release"} {
-		p := problem(t, a.do(method, path, `{"owners":"web","shards":[]}`), http.StatusServiceUnavailable, fsm.Unavailable)
-		if !strings.Contains(p.Detail, "do not know this command") {
-			t.Errorf("%s: %s", method, p.Detail)
+	for _, c := range []struct{ method, path, body string }{
+		{"PUT", "/v1/keyspaces/x", `{"owners":"web"}`},
+		{"DELETE", "/v1/keyspaces/x", ""},
+		{"POST", "/v1/instances/i/shards/x/release", `{"shards":[]}`},
+	} {
+		p := problem(t, a.do(c.method, c.path, c.body), http.StatusServiceUnavailable, fsm.Unavailable)
+		if !strings.Contains(p.Detail, "needs level 4") {
+			t.Errorf("%s: %s", c.method, p.Detail)
 		}
 	}
 }

@@ -142,9 +142,6 @@ func (c *call) checkPolicy(p *fsm.Policy) error {
 	if len(problems) > 0 {
 		return &fsm.Error{Kind: fsm.Invalid, Noun: "policy", Key: c.policyKey(), Message: "is not valid", Fields: problems}
 	}
-	if level := p.Level(); level > fsm.LevelFirst {
-		return c.needLevel(level)
-	}
 	return nil
 }
 

@@ -15,7 +15,7 @@ func rolloutRoutes() []*route {
 	const tag, group = "rollouts", "/v1/groups/{group}"
 	act := func(verb, summary string, command func(c *call, group string, rollout int) fsm.Command, query ...param) *route {
 		return &route{id: verb + "-group", method: http.MethodPost, path: group + "/" + verb, tag: tag, summary: summary, query: query,
-			access: Operator, write: true, level: fsm.LevelDeployments, answer: fsm.Rollout{},
+			access: Operator, write: true, answer: fsm.Rollout{},
 			handle: func(c *call) error {
 				id, err := c.expectedRollout()
 				if err != nil {
@@ -40,7 +40,7 @@ func rolloutRoutes() []*route {
 				return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")}
 			}, rolloutReason),
 		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop keeping the old side of a blue/green switch",
-			access: Operator, write: true, level: fsm.LevelCanaries, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
+			access: Operator, write: true, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
 		act("pause", "Hold the rollout at its step",
 			func(_ *call, g string, id int) fsm.Command { return fsm.PauseRollout{Group: g, Rollout: id} }, ifRollout),
 		act("resume", "Let a paused, stalled or failed rollout go on",
@@ -56,7 +56,7 @@ var ifRollout = param{name: "rollout", kind: "integer", doc: "Only if this is th
 // a rollback must work during an upgrade too, so until then this node checks it beforehand.
 func (c *call) expectedRollout() (int, error) {
 	id := c.number(ifRollout.name, 0)
-	if id == 0 || c.needLevel(fsm.LevelCanaries) == nil {
+	if id == 0 || c.s.cfg.Cluster.State().Level() >= fsm.LevelCanaries {
 		return id, nil
 	}
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)

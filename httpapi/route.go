@@ -44,10 +44,8 @@ type route struct {
 	headers  []string // of the answer, beyond those that others of its sort have
 	// read has the parameters of consistency and blocking.
 	read bool
-	// write changes the state: it has a deadline and an Idempotency-Key. level is the
-	// feature level that its command needs.
+	// write changes the state: it has a deadline and an Idempotency-Key.
 	write bool
-	level int
 	// conditional takes If-Match and If-None-Match.
 	conditional bool
 	// service reads one service: it blocks for that service's own index.

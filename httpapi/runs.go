@@ -13,7 +13,7 @@ func runRoutes() []*route {
 	const tag, all, one = "rollouts", "/v1/groups/{group}/runs", "/v1/groups/{group}/runs/{run}"
 	answer := func(a fsm.RunAnswer, summary string) *route {
 		return &route{id: string(a) + "-run", method: http.MethodPost, path: one + "/" + string(a), tag: tag, summary: summary,
-			access: Deployer, write: true, level: fsm.LevelCanaries, answer: fsm.Rollout{},
+			access: Deployer, write: true, answer: fsm.Rollout{},
 			handle: func(c *call) error {
 				return steerRollout(c, fsm.AnswerRun{Group: c.param("group"), Run: c.runID(), Answer: a})
 			}}
@@ -22,11 +22,11 @@ func runRoutes() []*route {
 		{id: "list-runs", method: http.MethodGet, path: all, tag: tag, summary: "List a group's runs, newest first",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Run]{}, handle: listRuns},
 		{id: "start-run", method: http.MethodPost, path: all, tag: tag, summary: "Run a command once, with the program, settings and secrets of the group's version",
-			access: Deployer, write: true, level: fsm.LevelCanaries, body: client.RunRequest{}, answer: fsm.Run{}, status: http.StatusAccepted, handle: startRun},
+			access: Deployer, write: true, body: client.RunRequest{}, answer: fsm.Run{}, status: http.StatusAccepted, handle: startRun},
 		{id: "get-run", method: http.MethodGet, path: one, tag: tag, summary: "Read a run",
 			access: Viewer, read: true, answer: fsm.Run{}, handle: func(c *call) error { return show(c, c.findRun) }},
 		{id: "stop-run", method: http.MethodPost, path: one + "/stop", tag: tag, summary: "Tell a run to end",
-			access: Operator, write: true, level: fsm.LevelCanaries, answer: fsm.Run{}, status: http.StatusAccepted, handle: stopRun},
+			access: Operator, write: true, answer: fsm.Run{}, status: http.StatusAccepted, handle: stopRun},
 		answer(fsm.RetryRun, "Run the runFirst again that a rollout asks about"),
 		answer(fsm.AcceptRun, "Take the runFirst as done that a rollout asks about"),
 	}

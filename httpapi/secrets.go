@@ -22,13 +22,13 @@ func secretRoutes() []*route {
 	const tag, one = "secrets", "/v1/secrets/{secret}"
 	return []*route{
 		{id: "put-secret", method: http.MethodPut, path: one, tag: tag, summary: "Give a secret a value, up to 64 KiB; the instances that use it are replaced one by one",
-			access: Admin, write: true, level: fsm.LevelTokens, media: octets, answer: fsm.Secret{}, handle: putSecret},
+			access: Admin, write: true, media: octets, answer: fsm.Secret{}, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
 		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a secret that no template uses",
-			access: Admin, write: true, level: fsm.LevelTokens, status: http.StatusNoContent, handle: deleteSecret},
+			access: Admin, write: true, status: http.StatusNoContent, handle: deleteSecret},
 		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Make the key that opens the secrets of snapshots in another cluster",
-			access: Admin, write: true, level: fsm.LevelAudit, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,
+			access: Admin, write: true, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,
 			query: []param{{name: "replace", kind: "boolean", doc: "Make it also if there is one, which then opens earlier snapshots only."}}},
 	}
 }

@@ -86,15 +86,6 @@ var templateResource = resource[fsm.Template]{
 			}
 			t.Version, t.Revision, t.CreatedAt, t.AllowedEnv = 0, 0, time.Time{}, nil
 		})
-		if err == nil && t.Artifact != "" && c.s.cfg.Cluster.State().Level() < fsm.LevelDeployments {
-			err = errOldNodes()
-		}
-		if err == nil && len(t.Secrets) > 0 && c.s.cfg.Cluster.State().Level() < fsm.LevelTokens { // an older node would drop them
-			err = errOldNodes()
-		}
-		if err == nil && t.RunFirst != nil {
-			err = c.needLevel(fsm.LevelCanaries)
-		}
 		if err := sameName("template", "name", name, sent, err); err != nil {
 			return nil, err
 		}

@@ -16,13 +16,13 @@ func tokenRoutes() []*route {
 	const tag, one = "tokens", "/v1/tokens/{token}"
 	return []*route{
 		{id: "create-token", method: http.MethodPost, path: "/v1/tokens", tag: tag, summary: "Make a token for a person or a program",
-			access: Admin, write: true, level: fsm.LevelTokens, body: client.TokenRequest{}, answer: client.NewToken{}, status: http.StatusCreated, handle: createToken},
+			access: Admin, write: true, body: client.TokenRequest{}, answer: client.NewToken{}, status: http.StatusCreated, handle: createToken},
 		{id: "list-tokens", method: http.MethodGet, path: "/v1/tokens", tag: tag, summary: "List the tokens, without their secrets",
 			access: Admin, read: true, paged: true, answer: client.List[fsm.Token]{}, handle: listTokens},
 		{id: "delete-token", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke a token; its streams end",
-			access: Admin, write: true, level: fsm.LevelTokens, status: http.StatusNoContent, handle: deleteToken},
+			access: Admin, write: true, status: http.StatusNoContent, handle: deleteToken},
 		{id: "reset-access", noted: true, method: http.MethodPost, path: "/v1/cluster/reset-access", tag: tag, summary: "Revoke all tokens and invitations, and replace the cluster's key and certificate authority",
-			access: Admin, write: true, level: fsm.LevelTokens, status: http.StatusNoContent, handle: resetAccess},
+			access: Admin, write: true, status: http.StatusNoContent, handle: resetAccess},
 		{id: "get-authority", method: http.MethodGet, path: "/v1/cluster/authority", tag: tag, summary: "The certificate of the authority that vouches for the nodes, in PEM",
 			access: Public, produces: pemFile, handle: getAuthority},
 		{id: "sign-in", noted: true, method: http.MethodPost, path: "/v1/session", tag: tag, summary: "Sign in at the web UI with a token: the browser gets a cookie, and the page the other half",

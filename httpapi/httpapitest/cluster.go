@@ -73,6 +73,9 @@ func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	if err := c.failing(); err != nil {
 		return fsm.Result{}, err
 	}
+	if err := c.State().CheckLevel(cmd); err != nil {
+		return fsm.Result{}, err
+	}
 	return c.Cluster.Propose(ctx, cmd)
 }
 
