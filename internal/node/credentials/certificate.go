@@ -59,7 +59,7 @@ func (c *Certificates) clientTLS() *tls.Config {
 	if !c.cluster.HasKey() && c.cfg.APICert == "" {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, GetCertificate: c.certificate}
+	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}, GetCertificate: c.certificate}
 }
 
 // certificate returns that of --api-cert, or one that the cluster's authority has signed:
