@@ -102,7 +102,7 @@ curl() { command curl --fail-with-body "$@"; }
 func TestQuietDev(t *testing.T) {
 	out := alone(t, within+`
 dev() { paceline dev "$@" 2>>log & pid=$!; }
-end() { kill -INT $pid; wait $pid; }
+end() { kill -INT $pid; wait $pid || { cat log; exit 1; }; }
 dev --nodes 1;           until_ok paceline health --ready; end
 dev --data-dir data;     until_ok paceline health --ready
   dev --port-base 7800;  until_ok paceline health --ready -e 127.0.0.1:7800; end
@@ -128,6 +128,18 @@ echo "--- log"; cat log`)
 	}
 	if strings.Contains(out, "failed") || !strings.Contains(out, "stopped") {
 		t.Errorf("instances that were told to end do not count as stopped:\n%s", out)
+	}
+}
+
+// TestDevInterruptedWhileStarting: Ctrl-C before the cluster is ready ends it with status 0 and no error.
+func TestDevInterruptedWhileStarting(t *testing.T) {
+	out := alone(t, `
+paceline dev --data-dir data & pid=$!
+for _ in $(seq 6000); do [ -e data/cluster.key ] && break; sleep 0.005; done
+kill -INT $pid
+wait $pid`)
+	if strings.Contains(out, "no leader") {
+		t.Errorf("an interruption is reported as a failed election:\n%s", out)
 	}
 }
 

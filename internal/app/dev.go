@@ -106,10 +106,13 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	began := time.Now()
 	nodes, err := startDev(ctx, o, dir)
 	defer func() { err = errors.Join(err, stopDev(nodes)) }()
-	if err != nil {
-		return err
+	var leader string
+	if err == nil {
+		leader, err = awaitLeader(ctx, nodes)
 	}
-	leader, err := awaitLeader(ctx, nodes)
+	if ctx.Err() != nil { // Ctrl-C during the start is no failure
+		return nil
+	}
 	if err != nil {
 		return err
 	}
