@@ -132,7 +132,8 @@ func readRequest(b []byte) (*request, error) {
 	}
 	in, r := replica.Reader{B: b[1:]}, &request{op: operation(b[0])}
 	r.keyspace, r.ttl = in.Uint(), time.Duration(in.Uint())
-	if bound := in.Uint(); r.op == opList {
+	bound := in.Uint()
+	if r.op == opList {
 		r.limit = int(bound)
 	} else {
 		r.floor = replica.Number(bound)
