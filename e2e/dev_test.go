@@ -101,7 +101,7 @@ curl() { command curl --fail-with-body "$@"; }
 // like trouble, and remember that their instances were told to end.
 func TestQuietDev(t *testing.T) {
 	out := alone(t, within+`
-dev() { n=$((n+1)); paceline dev "$@" >out$n 2>>log & pid=$!; until_ok grep -q 'ready after' out$n; }
+dev() { n=$((n+1)); paceline dev "$@" >out$n 2>>log & pid=$!; until_ok grep -q 'cluster ready' out$n; }
 end() { kill -INT $pid; wait $pid || { cat log; exit 1; }; }
 dev --nodes 1;           until_ok paceline health --ready; end
 dev --data-dir data;     until_ok paceline health --ready
