@@ -127,7 +127,7 @@ func (e *ejector) noteFailure(t *target, i *instance, isRefused bool) {
 	}
 	why := whyFailures
 	if isRefused {
-		why = "connection failed"
+		why = "no connection"
 	}
 	e.eject(t, i, t.spec.Health.EjectFor.Std(), false, why)
 }
