@@ -87,7 +87,10 @@ func surfaceProblems(t *testing.T, edits *strings.Replacer, attempts int) []stri
 	var problems []string
 	for attempt := range attempts {
 		observed, err := p.Observe(t.Context(), 0)
-		must(t, err)
+		if err != nil {
+			missing := slices.DeleteFunc(lists[len(lists)-1].Missing(present), func(f string) bool { return !strings.HasPrefix(f, "commands: ") })
+			t.Fatalf("the scenario failed; missing commands and flags: %q\n%v", missing, err)
+		}
 		maps.Copy(present, observed)
 
 		problems = nil
@@ -117,7 +120,7 @@ func TestSurfacePlanted(t *testing.T) {
 	var edits, wanted []string
 	for _, c := range []struct{ old, planted, want string }{
 		{`"dry-run"`, `"preview"`, "commands: paceline node drain: --dry-run"},
-		{`"file", "f"`, `"file", "F"`, "commands: paceline group create: --file/-f"},
+		{`"endpoint", "e"`, `"endpoint", "E"`, "commands: paceline group create: --endpoint/-e"},
 		{`"undrain NAME"`, `"resume NAME"`, "commands: paceline node undrain: exists"},
 		{`"max-voters"`, `"voters"`, "configuration: agent: max-voters"},
 		{`"max-voters"`, `"voters"`, "environment: agent: PACELINE_MAX_VOTERS"},
