@@ -68,8 +68,8 @@ func Open(cfg Config) (*Cluster, error) {
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
 	}
-	c.WhileLeader("name the cluster", founding.nameCluster)
-	c.WhileLeader("tend the members", c.members.tend)
+	c.WhileLeader("assign cluster ID", founding.nameCluster)
+	c.WhileLeader("manage membership", c.members.tend)
 	for method, h := range map[string]peer.Handler{
 		methodPropose: forwarder.servePropose, methodCommitted: follower.serveCommitted,
 		methodReadIndex: c.reads.serveReadIndex, methodApplied: c.reads.serveApplied, methodTerm: c.peers.serveTerm,

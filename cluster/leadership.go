@@ -47,7 +47,7 @@ type leadership struct {
 
 func newLeadership(p *process, r raftLeader, peers caller) *leadership {
 	l := &leadership{process: p, raft: r, peers: peers}
-	l.jobs = []leaderJob{{"keep the time", l.keepTime}, {"announce commits", l.announceCommits}}
+	l.jobs = []leaderJob{{"advance cluster clock", l.keepTime}, {"announce commits", l.announceCommits}}
 	return l
 }
 

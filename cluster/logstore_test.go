@@ -87,7 +87,7 @@ func TestLogStoreIsConverted(t *testing.T) {
 		}
 	}
 	n.cfg.LogStore = cluster.LogStoreBolt
-	if err := f.tryStart(n); fsm.KindOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "wal store") {
+	if err := f.tryStart(n); fsm.KindOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "wal format") {
 		t.Errorf("a log in wal is left behind: %v", err)
 	}
 	report, err := cluster.Recover(n.cfg.DataDir, cluster.RecoverOptions{Name: n.name, DryRun: true})

@@ -124,8 +124,8 @@ func (d dirStorage) openBolt() (*raftboltdb.BoltStore, error) {
 
 // inUse returns the error for a directory that another process uses.
 func (d dirStorage) inUse() error {
-	return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "is used by another process").
-		WithHint("stop that process, or give this node another --data-dir")
+	return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "is in use by another process").
+		WithHint("stop that process, or give this node a different --data-dir")
 }
 
 // whileUnused runs do, or fails if another process has the files open. It holds bbolt's
@@ -168,8 +168,8 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 	}
 	want := cmp.Or(d.logStore, has, LogStoreWAL)
 	if has == LogStoreWAL && want != has {
-		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "holds a Raft log of the wal store").
-			WithHint("start without --raft-log-store; to change the store, remove the node, empty its directory and let it join again")
+		return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "contains a Raft log in the wal format").
+			WithHint("start without --raft-log-store; to change the store, remove the node, empty its directory and let it rejoin")
 	}
 	if has == LogStoreBolt || want == LogStoreBolt {
 		if err := checkStores(s); err != nil {
@@ -239,7 +239,7 @@ func (d dirStorage) moveAside() error {
 			return err
 		}
 	}
-	d.log.Warn("the old Raft log was set aside", "directory", to)
+	d.log.Warn("moved the old Raft log aside", "directory", to)
 	old, err := filepath.Glob(filepath.Join(d.dir, prefixAside+"*"))
 	for _, dir := range old[:max(0, len(old)-keepAside)] { // in the order of their times
 		err = errors.Join(err, os.RemoveAll(dir))
@@ -338,28 +338,28 @@ func loadIdentity(s Storage, dir, name string) (identity, error) {
 	id := identity{Format: dirFormatFirst, Name: name}
 	b, err := s.ReadIdentity()
 	if err != nil {
-		return id, fsm.Errorf(fsm.Unavailable, "data directory", dir, "has an identity file that cannot be read: %v", err)
+		return id, fsm.Errorf(fsm.Unavailable, "data directory", dir, "has an unreadable identity file: %v", err)
 	}
 	if b == nil {
 		return id, nil
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
-		return id, fsm.Errorf(fsm.Invalid, "data directory", dir, "has a damaged identity file: %v", err).
-			WithHint("the file is %s; restore it, or empty the directory and let the node join again", fileIdentity)
+		return id, fsm.Errorf(fsm.Invalid, "data directory", dir, "has a corrupt identity file: %v", err).
+			WithHint("restore the file %s, or empty the directory and let the node rejoin", fileIdentity)
 	}
 	switch {
 	case id.Level > fsm.NewestLevel:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "has feature level %d, but this version supports only up to %d", id.Level, fsm.NewestLevel).
 			WithHint("start a newer paceline on this node; a cluster cannot be downgraded once its feature level has risen")
 	case id.Format > dirFormat:
-		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "has format %d, this version reads up to %d", id.Format, dirFormat).
-			WithHint("start a newer paceline on this node")
+		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "has format %d; this release supports up to %d", id.Format, dirFormat).
+			WithHint("upgrade paceline on this node")
 	case id.Name != name:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "belongs to node %s, not to %s", id.Name, name).
 			WithHint("start with --name %s, or with an empty --data-dir", id.Name)
 	case id.Left:
 		return id, fsm.Errorf(fsm.Conflict, "data directory", dir, "belongs to a node that left its cluster").
-			WithHint("empty the directory and let the node join again")
+			WithHint("empty the directory and let the node rejoin")
 	}
 	return id, nil
 }
