@@ -47,15 +47,15 @@ func (c *call) admit() error {
 	case err != nil:
 		return err
 	case who == nil:
-		return fsm.Errorf(fsm.Unauthorized, "", "", "this needs a token of role %s", need)
+		return fsm.Errorf(fsm.Unauthorized, "", "", "this request requires a token with role %s", need)
 	}
 	c.caller = who
 	if Access(who.Role) == Instance {
 		return nil // holderInstance has looked at the route
 	}
 	if !Access(who.Role).allows(need) {
-		return fsm.Errorf(fsm.Forbidden, "", "", "this needs role %s, the token has role %s", need, who.Role).
-			WithHint("use a token of role %s", need)
+		return fsm.Errorf(fsm.Forbidden, "", "", "this request requires role %s, but the token has role %s", need, who.Role).
+			WithHint("use a token with role %s", need)
 	}
 	if need == Admin {
 		err = c.s.Confirm(c.ctx, who, 0)
@@ -77,8 +77,8 @@ func errNoData(keyspace string, change bool) *fsm.Error {
 	if change {
 		verb, right = "change", ":rw"
 	}
-	return fsm.Errorf(fsm.Forbidden, "keyspace", keyspace, "has data that this token may not %s", verb).
-		WithHint("make one that may: paceline token create NAME --role viewer --data %s%s", keyspace, right)
+	return fsm.Errorf(fsm.Forbidden, "keyspace", keyspace, "this token has no permission to %s its data", verb).
+		WithHint("create a token with access: paceline token create NAME --role viewer --data %s%s", keyspace, right)
 }
 
 // checkReach refuses changes of groups that the token is not for. What is read of them is

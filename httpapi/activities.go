@@ -12,7 +12,7 @@ import (
 func activityRoutes() []*route {
 	return []*route{{
 		id: "list-all-activities", method: http.MethodGet, path: "/v1/activities", tag: "why", access: Viewer, read: true,
-		summary: "What was done to all groups, newest first",
+		summary: "List the activities of all groups, newest first",
 		query:   []param{sinceParam, {name: "limit", kind: "integer", doc: "Maximum number of activities: 1 to 1000, 100 by default."}},
 		answer:  client.List[fsm.Activity]{}, handle: listAllActivities,
 	}}

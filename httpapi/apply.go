@@ -16,12 +16,12 @@ func applyRoutes() []*route {
 	const tag = "files"
 	return []*route{
 		// Not for viewers: a plan tells whether a guessed value of the environment is right.
-		{id: "plan", method: http.MethodPost, path: "/v1/plan", tag: tag, summary: "Show what applying descriptions would change",
+		{id: "plan", method: http.MethodPost, path: "/v1/plan", tag: tag, summary: "Show what applying resource definitions would change",
 			access: Operator, anyGroup: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: planDescriptions},
-		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply all descriptions or none; each needs the rights of its own PUT or DELETE",
+		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Describe the templates, groups, policies and keyspaces that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies and keyspaces that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -90,9 +90,9 @@ func (b *batch) read(c *call) (err error) {
 	}
 	switch {
 	case req.Prune && (len(req.Items) == 0 || len(req.Delete) > 0):
-		return invalidField("body", "", "prune", "needs items, and cannot be combined with delete")
+		return invalidField("body", "", "prune", "requires items and cannot be combined with delete")
 	case req.Prune && req.Plan == "" && c.route.write:
-		return invalidField("body", "", "plan", "is required with prune: nothing is deleted that was not shown or named")
+		return invalidField("body", "", "plan", "is required with prune, so that only reviewed deletions are applied")
 	}
 	if b.state, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
 		return err
@@ -182,7 +182,7 @@ func (c *call) admitItem(r fsm.Ref, method string) (err error) {
 		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
 	case !c.route.write:
 	case r.Kind != fsm.KindPolicy && !Access(c.caller.Role).allows(Deployer):
-		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "needs role %s, the token has role %s", Deployer, c.caller.Role).WithHint("use a token of role %s", Deployer)
+		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", Deployer, c.caller.Role).WithHint("use a token with role %s", Deployer)
 	case r.Kind == fsm.KindKeyspace && method == http.MethodDelete && !c.caller.MayUseData(r.Name, true):
 		err = errNoData(r.Name, true)
 	}

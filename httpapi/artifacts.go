@@ -23,12 +23,12 @@ type Artifacts interface {
 func artifactRoutes() []*route {
 	const tag, one = "artifacts", "/v1/artifacts/{sha256}"
 	return []*route{
-		{id: "put-artifact", method: http.MethodPut, path: one, tag: tag, summary: "Upload an executable, a tar or a tar.gz, up to 4 GiB; the answer comes when 3 nodes have it",
+		{id: "put-artifact", method: http.MethodPut, path: one, tag: tag, summary: "Upload an executable, tar or tar.gz of up to 4 GiB; returns once 3 nodes have a copy",
 			access: Deployer, anyGroup: true, write: true, timeout: uploadTimeout, media: octets, answer: fsm.Artifact{}, handle: putArtifact,
-			query: []param{{name: "name", kind: "string", doc: "What listings call it."}}},
-		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check the copies of an artifact and keep it for another day; 404 says that it has to be uploaded",
+			query: []param{{name: "name", kind: "string", doc: "The name shown in listings."}}},
+		{id: "keep-artifact", method: http.MethodPost, path: one + "/keep", tag: tag, summary: "Check an artifact's copies and keep it for another day; 404 means that it must be uploaded",
 			access: Deployer, anyGroup: true, write: true, timeout: uploadTimeout, answer: fsm.Artifact{}, handle: keepArtifact},
-		{id: "delete-artifact", method: http.MethodDelete, path: one, tag: tag, summary: "Remove an artifact that no template version names",
+		{id: "delete-artifact", method: http.MethodDelete, path: one, tag: tag, summary: "Delete an artifact that no template version uses",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteArtifact},
 		{id: "list-artifacts", method: http.MethodGet, path: "/v1/artifacts", tag: tag, summary: "List the artifacts",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Artifact]{}, handle: listArtifacts},
@@ -44,10 +44,10 @@ func (c *call) digest() string {
 func (c *call) beginUpload() (string, *fsm.State, error) {
 	digest := c.digest()
 	if !fsm.ValidDigest(digest) {
-		return "", nil, invalidField("artifact", "", "sha256", "must be the SHA-256 of the file in 64 small hex digits, as sha256sum prints it")
+		return "", nil, invalidField("artifact", "", "sha256", "must be the file's SHA-256 as 64 lowercase hex digits, as printed by sha256sum")
 	}
 	if c.s.cfg.Artifacts == nil {
-		return "", nil, unavailable(c.s.cfg.Node + " keeps no artifacts")
+		return "", nil, unavailable(c.s.cfg.Node + " does not store artifacts")
 	}
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
 	if err != nil {
@@ -162,7 +162,7 @@ func (v *overview) addArtifacts() {
 	for name, g := range v.state.Groups.All() {
 		if t, err := v.state.TemplateAt(g.Template, g.Version); err == nil && t.Artifact != "" && isLostArtifact(v.state, t.Artifact) {
 			v.problem(client.ProblemGroup, name, time.Time{}, uploadAgain,
-				"group %s needs artifact %s, which no node that is up has", name, fsm.ShortDigest(t.Artifact))
+				"group %s needs artifact %s, which is not on any live node", name, fsm.ShortDigest(t.Artifact))
 		}
 	}
 }

@@ -22,13 +22,13 @@ type AuditTrail interface {
 func auditRoutes() []*route {
 	const tag = "audit"
 	return []*route{
-		{id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "Who has changed what, newest first", access: Admin,
+		{id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List audit records, newest first", access: Admin,
 			query: []param{
-				sinceParam, {name: "until", kind: "integer", doc: "Only what came before this time, in milliseconds since 1970."},
-				{name: "actor", kind: "string", doc: "Only what this token did, or this part of the cluster."},
-				{name: "via", kind: "string", doc: "Only what came through this node."},
-				{name: "name", kind: "string", doc: "Only changes of the group, template, node or other thing of this name."},
-				{name: "refused", kind: "boolean", doc: "Only what was refused."},
+				sinceParam, {name: "until", kind: "integer", doc: "Only records before this time, in Unix milliseconds."},
+				{name: "actor", kind: "string", doc: "Only actions of this token or cluster component."},
+				{name: "via", kind: "string", doc: "Only requests received by this node."},
+				{name: "name", kind: "string", doc: "Only changes to the group, template, node or other resource with this name."},
+				{name: "refused", kind: "boolean", doc: "Only rejected requests."},
 				{name: "limit", kind: "integer", doc: "Maximum number of records: 1 to 1000, 100 by default."},
 			},
 			answer: client.AuditList{}, handle: listAudit},
@@ -63,7 +63,7 @@ func verifyAudit(c *call) error {
 }
 
 func errNoAudit(node string) error {
-	return fsm.Errorf(fsm.Unavailable, "node", node, "keeps no audit trail")
+	return fsm.Errorf(fsm.Unavailable, "node", node, "has no audit trail")
 }
 
 // client says where the request came from, and what it is about.

@@ -14,9 +14,9 @@ import (
 func autoscalerRoutes() []*route {
 	const tag, group = "policies", "/v1/groups/{group}"
 	list := []*route{
-		{id: "get-why", method: http.MethodGet, path: group + "/why", tag: "why", summary: "Why a group has its size, and what would change it",
+		{id: "get-why", method: http.MethodGet, path: group + "/why", tag: "why", summary: "Explain a group's size and what would change it",
 			access: Viewer, read: true, answer: fsm.Why{}, handle: getWhy},
-		{id: "list-suspensions", method: http.MethodGet, path: "/v1/autoscaler/suspensions", tag: tag, summary: "List the suspensions in force",
+		{id: "list-suspensions", method: http.MethodGet, path: "/v1/autoscaler/suspensions", tag: tag, summary: "List active suspensions",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Suspension]{}, handle: listSuspensions},
 	}
 	for _, scope := range []struct{ id, path, what string }{
@@ -27,7 +27,7 @@ func autoscalerRoutes() []*route {
 		list = append(list,
 			&route{id: "suspend-" + scope.id, method: http.MethodPut, path: scope.path + "/suspension", tag: tag, summary: "Suspend " + scope.what,
 				access: Operator, write: true, body: client.SuspendRequest{}, answer: fsm.Suspension{}, handle: suspendScaling},
-			&route{id: "resume-" + scope.id, method: http.MethodDelete, path: scope.path + "/suspension", tag: tag, summary: "End the suspension of " + scope.what,
+			&route{id: "resume-" + scope.id, method: http.MethodDelete, path: scope.path + "/suspension", tag: tag, summary: "Resume " + scope.what,
 				access: Operator, write: true, status: http.StatusNoContent, handle: resumeScaling})
 	}
 	return list
@@ -87,7 +87,7 @@ func resumeScaling(c *call) error {
 	return c.remove(fsm.ResumeScaling{Group: c.param("group"), Policy: c.param("policy")})
 }
 
-var scaleOnParam = param{name: "scaleOn", kind: "string", doc: "A metric and what one instance carries, such as requests=100: the group gets the default set of policies."}
+var scaleOnParam = param{name: "scaleOn", kind: "string", doc: "A metric and the capacity per instance, such as requests=100. Gives the group the default set of policies."}
 
 // defaultSet returns the policies that the request asks for beside its group.
 func (c *call) defaultSet() ([]fsm.Policy, error) {
@@ -126,7 +126,7 @@ func (v *overview) scalingProblem(g *fsm.Group, row *client.GroupSummary) bool {
 	for _, p := range b.Policies {
 		if since := b.Memory.Last.Finding(p.Name).Since; p.TracksLoad() && since != 0 && !g.Deleting && v.now.Sub(time.Unix(since, 0)) > blindFor {
 			v.problem(client.ProblemGroup, g.Name, time.Unix(since, 0), fmt.Sprintf("see: paceline group why %s", g.Name),
-				"group %s cannot follow its load: policy %s gets no value of %s", g.Name, p.Name, p.Metric)
+				"group %s cannot autoscale: policy %s has no data for %s", g.Name, p.Name, p.Metric)
 			return true
 		}
 	}

@@ -15,13 +15,13 @@ import (
 func backtestRoutes() []*route {
 	const tag, group = "policies", "/v1/groups/{group}"
 	return []*route{
-		{id: "run-backtest", method: http.MethodPost, path: group + "/backtest", tag: tag, summary: "Try settings on a group's recorded load",
+		{id: "run-backtest", method: http.MethodPost, path: group + "/backtest", tag: tag, summary: "Backtest scaling settings against a group's recorded load",
 			access: Viewer, body: client.BacktestRequest{}, bodyOptional: true, answer: client.Backtest{}, handle: runBacktest},
-		{id: "advise-group", method: http.MethodPost, path: group + "/advice", tag: tag, summary: "Find the settings that did best on a group's recorded load",
+		{id: "advise-group", method: http.MethodPost, path: group + "/advice", tag: tag, summary: "Find the settings that perform best on a group's recorded load",
 			access: Viewer, body: client.AdviceRequest{}, bodyOptional: true, answer: client.Advice{}, handle: adviseGroup},
-		{id: "get-cost", method: http.MethodGet, path: group + "/cost", tag: tag, summary: "What a group costs",
+		{id: "get-cost", method: http.MethodGet, path: group + "/cost", tag: tag, summary: "Get a group's cost",
 			access: Viewer, read: true, answer: client.Cost{}, handle: getCost},
-		{id: "list-costs", method: http.MethodGet, path: "/v1/costs", tag: tag, summary: "What the groups cost that the token is for",
+		{id: "list-costs", method: http.MethodGet, path: "/v1/costs", tag: tag, summary: "List the costs of the groups that the token covers",
 			access: Viewer, read: true, paged: true, answer: client.List[client.Cost]{}, handle: listCosts},
 	}
 }
@@ -53,7 +53,7 @@ func (c *call) simulate(in client.BacktestInput, run func(context.Context, whati
 	answer, err := func() (any, error) {
 		defer done()
 		if !c.s.simulating.TryLock() {
-			return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "is busy with another backtest").WithHint("try again shortly, or ask another node")
+			return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "is busy with another backtest").WithHint("try again shortly, or use another node")
 		}
 		defer c.s.simulating.Unlock()
 		subject := whatif.Subject{Group: g.Name, Basis: s.BasisOf(g)}
@@ -64,7 +64,7 @@ func (c *call) simulate(in client.BacktestInput, run func(context.Context, whati
 		return run(ctx, subject)
 	}()
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fsm.Errorf(fsm.Invalid, "", "", "the backtest takes more than %s", client.BacktestTimeout).WithHint("ask for fewer days, or run it on a file")
+		return fsm.Errorf(fsm.Invalid, "", "", "the backtest timed out after %s", client.BacktestTimeout).WithHint("request fewer days, or run it on a file")
 	}
 	return c.result(answer, err)
 }
@@ -89,22 +89,22 @@ func (c *call) recordedLoad(ctx context.Context, g *fsm.Group, b *fsm.Basis, in 
 	case minutes.Len() > 0:
 		return minutes, nil
 	}
-	none := fsm.Errorf(fsm.Conflict, "group", g.Name, "has no history of the last %s on node %s", whatif.Span(span), c.s.cfg.Node)
+	none := fsm.Errorf(fsm.Conflict, "group", g.Name, "has no history for the last %s on node %s", whatif.Span(span), c.s.cfg.Node)
 	switch all, err := c.s.cfg.History.Series(ctx, g, history.Query{Metrics: q.Metrics}); {
 	case err != nil:
 		return nil, err
 	case all.Len() > 0:
-		return nil, none.WithHint("there is some from %s to %s; ask for more days", whatif.Stamp(all.Start), whatif.Stamp(all.At(all.Len())))
+		return nil, none.WithHint("history exists from %s to %s; request more days", whatif.Stamp(all.Start), whatif.Stamp(all.At(all.Len())))
 	case len(b.Policies) == 0:
 		return nil, none.WithHint("load is recorded once the group has a policy; one with --mode shadow is enough")
 	}
-	return nil, none.WithHint("nothing is recorded yet; try again in half a minute")
+	return nil, none.WithHint("nothing has been recorded yet; try again in 30 seconds")
 }
 
 // stateWithHistory is [call.state] for a request that needs the history too.
 func (c *call) stateWithHistory() (*fsm.State, error) {
 	if c.s.cfg.History == nil {
-		return nil, unavailable(c.s.cfg.Node + " keeps no history")
+		return nil, unavailable(c.s.cfg.Node + " does not store history")
 	}
 	return c.state()
 }

@@ -49,7 +49,7 @@ func TestBacktestOnHalfAMinute(t *testing.T) {
 		t.Errorf("%+v", b)
 	}
 	p := problem(t, a.do("POST", backtestOfWeb, `{"input":{"days":1}}`), http.StatusConflict, fsm.Conflict)
-	if !strings.Contains(p.Hint, "some from "+h.start.UTC().Format(time.DateOnly)) {
+	if !strings.Contains(p.Hint, "exists from "+h.start.UTC().Format(time.DateOnly)) {
 		t.Error(p.Hint)
 	}
 }

@@ -39,9 +39,9 @@ func (f *faults) read(raw []byte, v any) error {
 	r.token()
 	switch {
 	case r.tooDeep:
-		return fsm.Errorf(fsm.Invalid, "body", "", "nests deeper than %d levels", MaxDepth)
+		return fsm.Errorf(fsm.Invalid, "body", "", "is nested deeper than %d levels", MaxDepth)
 	case r.err == nil:
-		return fsm.Errorf(fsm.Invalid, "body", "", "is not valid JSON: it has more than one value")
+		return fsm.Errorf(fsm.Invalid, "body", "", "is not valid JSON: it contains more than one value")
 	case r.err != io.EOF:
 		return notJSON(raw, r.err)
 	}
@@ -55,7 +55,7 @@ func notJSON(raw []byte, err error) error {
 	}
 	e := fsm.Errorf(fsm.Invalid, "body", "", "is not valid JSON: line %d: %v", line, err)
 	if bytes.Contains(raw, []byte("NaN")) || bytes.Contains(raw, []byte("Infinity")) {
-		return e.WithHint("NaN and Infinity are not numbers of JSON; leave the value out")
+		return e.WithHint("JSON does not allow NaN or Infinity; omit the value")
 	}
 	return e
 }
@@ -177,7 +177,7 @@ func (r *bodyReader) entries(v reflect.Value) {
 	}
 	if len(null) > 0 {
 		r.masked = true
-		r.add(r.path(), "has null for %s, which stands for values that the reader's token may not see; give the values, or leave the names out",
+		r.add(r.path(), "has null for %s, which marks values hidden from the token that read them; provide the values or omit the names",
 			strings.Join(null, ", "))
 	}
 }
@@ -229,7 +229,7 @@ func (r *bodyReader) skip() {
 // repeated leaves out what is given twice.
 func (r *bodyReader) repeated() {
 	if len(r.twice) < MaxFieldErrors {
-		r.twice = append(r.twice, fsm.FieldError{Field: r.path(), Message: "is given twice"})
+		r.twice = append(r.twice, fsm.FieldError{Field: r.path(), Message: "is set twice"})
 	}
 	r.skip()
 }
@@ -286,7 +286,7 @@ func word(t reflect.Type) string {
 	case reflect.Struct, reflect.Map:
 		return "an object"
 	}
-	return "a whole number"
+	return "an integer"
 }
 
 // shape is what a body needs to know of a Go type.

@@ -21,8 +21,8 @@ import (
 // may be a stranger's (DNS rebinding).
 func (c *call) refuseStrangeHost() error {
 	if host := c.gin.Request.Host; !c.route.anyHost && !c.s.ownHost(host) {
-		return fsm.Errorf(fsm.Forbidden, "host", host, "is not a name of this node").
-			WithHint("ask for the node's address, or start it with --allow-host and this name")
+		return fsm.Errorf(fsm.Forbidden, "host", host, "is not an allowed host name for this node").
+			WithHint("use the node's address, or start the node with --allow-host and this name")
 	}
 	return nil
 }
@@ -32,8 +32,8 @@ func (c *call) refuseStrangeHost() error {
 func (c *call) refusePages() error {
 	r := c.gin.Request
 	if err := c.s.pages.Check(r); err != nil && !c.s.fromMember(r) {
-		return fsm.Errorf(fsm.Forbidden, "", "", "a web page of another site may not change anything here").
-			WithHint("send the request from a program, or from a page that a node of this cluster serves")
+		return fsm.Errorf(fsm.Forbidden, "", "", "cross-site write requests are not allowed").
+			WithHint("send the request from a non-browser client, or from a page served by a node of this cluster")
 	}
 	return nil
 }

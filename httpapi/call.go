@@ -139,8 +139,8 @@ func (c *call) panicked(p any) {
 	}
 	c.s.log.Error("handler panicked", "requestId", c.requestID, "route", c.route.id,
 		"panic", p, "stack", string(debug.Stack()))
-	c.fail(fsm.Errorf(fsm.Internal, "", "", "the node hit a bug while it handled this request; nothing was answered by it").
-		WithHint("look in the log of node %s for requestId %s", c.s.cfg.Node, c.requestID))
+	c.fail(fsm.Errorf(fsm.Internal, "", "", "the node hit a bug while handling this request").
+		WithHint("search the log of node %s for requestId %s", c.s.cfg.Node, c.requestID))
 }
 
 // statusClientGone is nginx's status of a request whose client did not wait for the

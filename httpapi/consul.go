@@ -25,27 +25,27 @@ const consulDatacenter = "paceline"
 // consulParams are those of every read of Consul's. Parameters that would
 // narrow the answer and are not served are refused, as unknown ones are.
 var consulParams = []param{
-	{name: "index", kind: "integer", doc: "Block until X-Consul-Index is above this, or until wait is over."},
+	{name: "index", kind: "integer", doc: "Block until X-Consul-Index exceeds this value or wait elapses."},
 	{name: "wait", kind: "string", doc: "How long to block: 5m by default, at most 10m."},
-	{name: "stale", kind: "boolean", doc: "This node's own state; the default."},
+	{name: "stale", kind: "boolean", doc: "Read this node's local state (the default)."},
 	{name: "consistent", kind: "boolean", doc: "Linearizable."},
-	{name: "cached", kind: "boolean", doc: "Ignored; this node's own state is the cache."},
+	{name: "cached", kind: "boolean", doc: "Ignored; this node's local state acts as the cache."},
 	{name: "dc", kind: "string", doc: "Ignored; there is one datacenter."},
-	{name: "near", kind: "string", doc: "Ignored; the order of the answer means nothing."},
+	{name: "near", kind: "string", doc: "Ignored; results are in no particular order."},
 }
 
 func consulRoutes() []*route {
 	const tag = "consul"
-	tags := param{name: "tag", kind: "string", repeated: true, doc: "Only services with this tag: key=value of a label, or its key alone; several must all be there."}
+	tags := param{name: "tag", kind: "string", repeated: true, doc: "Only services with this tag: a label's key=value, or just its key. If repeated, all tags must match."}
 	return []*route{
-		{id: "consul-health-service", method: http.MethodGet, path: "/v1/health/service/{service}", tag: tag, summary: "A service's endpoints, as Consul tells them",
+		{id: "consul-health-service", method: http.MethodGet, path: "/v1/health/service/{service}", tag: tag, summary: "List a service's endpoints in Consul's format",
 			access: Viewer, consul: true, answer: []consulEntry{}, handle: consulHealth,
 			query: []param{{name: "passing", kind: "boolean", doc: "Only endpoints that are healthy and not draining."}, tags}},
-		{id: "consul-catalog-service", method: http.MethodGet, path: "/v1/catalog/service/{service}", tag: tag, summary: "A service's endpoints without their health, as Consul tells them",
+		{id: "consul-catalog-service", method: http.MethodGet, path: "/v1/catalog/service/{service}", tag: tag, summary: "List a service's endpoints without health, in Consul's format",
 			access: Viewer, consul: true, answer: []consulCatalogEntry{}, handle: consulCatalog, query: []param{tags}},
-		{id: "consul-catalog-services", method: http.MethodGet, path: "/v1/catalog/services", tag: tag, summary: "The services with their tags, as Consul tells them",
+		{id: "consul-catalog-services", method: http.MethodGet, path: "/v1/catalog/services", tag: tag, summary: "List services and their tags in Consul's format",
 			access: Viewer, consul: true, answer: map[string][]string{}, handle: consulServices},
-		{id: "consul-agent-self", method: http.MethodGet, path: "/v1/agent/self", tag: tag, summary: "This node, as Consul tells it",
+		{id: "consul-agent-self", method: http.MethodGet, path: "/v1/agent/self", tag: tag, summary: "Describe this node in Consul's format",
 			access: Viewer, answer: consulAgent{}, consul: true, handle: consulSelf},
 	}
 }

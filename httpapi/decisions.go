@@ -16,14 +16,14 @@ func decisionRoutes() []*route {
 	const tag, all = "why", "/v1/groups/{group}/decisions"
 	return []*route{
 		{id: "list-decisions", method: http.MethodGet, path: all, tag: tag,
-			summary: "Why a group scaled or did not, newest first", access: Viewer, read: true, paged: true,
+			summary: "List a group's scaling decisions, newest first", access: Viewer, read: true, paged: true,
 			query: []param{
 				{name: "changed", kind: "boolean", doc: "Only decisions that changed the size."}, sinceParam,
-				{name: "record", kind: "boolean", doc: "Include all that is needed to decide again."},
+				{name: "record", kind: "boolean", doc: "Include the inputs needed to replay each decision."},
 			},
 			answer: client.List[fsm.Decision]{}, handle: listDecisions},
 		{id: "get-decision", method: http.MethodGet, path: all + "/{decision}", tag: tag,
-			summary: "One decision, with all that is needed to decide again", access: Viewer, read: true,
+			summary: "Read a decision, with the inputs needed to replay it", access: Viewer, read: true,
 			answer: fsm.Decision{}, handle: getDecision},
 	}
 }
@@ -57,7 +57,7 @@ func listDecisions(c *call) error {
 	q := history.DecisionQuery{Since: c.since(), Changed: c.flag("changed"), Limit: p.limit + 1}
 	if p.after != "" {
 		if q.Below, err = strconv.ParseUint(strings.TrimPrefix(p.after, g.Name+"/"), 10, 64); err != nil {
-			return invalidField("query", "", "cursor", "is not one that this API gave")
+			return invalidField("query", "", "cursor", "is not a valid cursor")
 		}
 	}
 	found, err := c.decisions(s, g, q)
@@ -87,7 +87,7 @@ func getDecision(c *call) error {
 	}
 	id, err := strconv.ParseUint(c.param("decision"), 10, 63)
 	if err != nil {
-		return invalidField("decision", "", "id", "must be a number, as the list of decisions shows it")
+		return invalidField("decision", "", "id", "must be a number from the list of decisions")
 	}
 	found, err := c.decisions(s, g, history.DecisionQuery{Below: id + 1, Limit: 1})
 	if err != nil {
@@ -95,7 +95,7 @@ func getDecision(c *call) error {
 	}
 	if len(found) == 0 || id >= found[0].ID+uint64(found[0].Count) {
 		return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no decision %d", id).
-			WithHint("changes of size are kept for 30 days, other decisions for a day")
+			WithHint("decisions that changed the size are kept for 30 days, others for one day")
 	}
 	policy.Describe(found[0])
 	return c.json(http.StatusOK, found[0])

@@ -38,7 +38,7 @@ func (c *call) body(v any, prepare func()) error {
 		if c.route.bodyOptional {
 			return nil
 		}
-		return fsm.Errorf(fsm.Invalid, "body", "", "is empty, JSON is needed")
+		return fsm.Errorf(fsm.Invalid, "body", "", "is empty; expected JSON")
 	}
 	return decode(raw, v, prepare)
 }
@@ -53,7 +53,7 @@ func (c *call) checkMedia(allowed ...string) error {
 	if err == nil && slices.Contains(allowed, media) {
 		return nil
 	}
-	return fsm.Errorf(client.CodeUnsupportedMedia, "body", "", "has content type %q, %s is needed", sent, strings.Join(allowed, " or ")).
+	return fsm.Errorf(client.CodeUnsupportedMedia, "body", "", "has content type %q; expected %s", sent, strings.Join(allowed, " or ")).
 		WithHint("curl: -H 'Content-Type: %s'", allowed[0])
 }
 
@@ -68,7 +68,7 @@ func (c *call) readBody(b *buffer) error {
 	case n > MaxBodyBytes:
 		return tooLarge(n)
 	case err != nil:
-		return fsm.Errorf(fsm.Invalid, "body", "", "ended early: %v", err)
+		return fsm.Errorf(fsm.Invalid, "body", "", "is truncated: %v", err)
 	}
 	c.fingerprint(b.Bytes())
 	return nil
@@ -87,7 +87,7 @@ func (c *call) fingerprint(body []byte) {
 }
 
 func tooLarge(n int64) error {
-	return fsm.Errorf(fsm.TooLarge, "body", "", "has %d bytes or more, at most %d are allowed", n, MaxBodyBytes)
+	return fsm.Errorf(fsm.TooLarge, "body", "", "is at least %d bytes long; at most %d are allowed", n, MaxBodyBytes)
 }
 
 // decode reads a body into v and says everything that is wrong with it: what does
@@ -168,15 +168,15 @@ func follows(x fsm.FieldError, wrong, told []string) bool {
 
 // notFoundPath and methodNotAllowed are what the router itself answers.
 func notFoundPath(path string) error {
-	return fsm.Errorf(fsm.NotFound, "path", path, "does not exist").WithHint("GET / lists the resources, GET /openapi.json describes them")
+	return fsm.Errorf(fsm.NotFound, "path", path, "does not exist").WithHint("GET / lists the resources, and GET /openapi.json describes them")
 }
 
 // methodNotAllowed may get the route of a collection's members: whoever tries to POST to the
 // collection wants that one.
 func methodNotAllowed(method, path, allow string, member *route) error {
 	if method == http.MethodPost && member != nil {
-		return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "has no POST").
-			WithHint("the client names what it creates: %s %s", member.method, member.path)
+		return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "does not support POST").
+			WithHint("to create a resource, put its name in the path: %s %s", member.method, member.path)
 	}
-	return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "has no %s", method).WithHint("it has: %s", cmp.Or(allow, http.MethodGet))
+	return fsm.Errorf(client.CodeMethodNotAllowed, "path", path, "does not support %s", method).WithHint("allowed methods: %s", cmp.Or(allow, http.MethodGet))
 }

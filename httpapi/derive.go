@@ -17,7 +17,7 @@ func eventsOf(set fsm.ChangeSet) []client.Event {
 	if set.Reset {
 		return []client.Event{{
 			ID: eventID(set.Index, 1), Index: set.Index, At: set.Time, Type: client.EventReset,
-			Message: "the state was replaced by a snapshot; read again what you need",
+			Message: "the state was replaced by a snapshot; reload any cached state",
 		}}
 	}
 	var out []client.Event
@@ -88,7 +88,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return accessEvent(c, "invitation", row.ID, "used", "ended"), true
 	case *fsm.Quarantined:
 		return client.Event{Type: "entry.quarantined",
-			Message: fmt.Sprintf("command %s of entry %d panicked and was left out: %s", row.Command, row.Index, row.Panic)}, !c.Removed()
+			Message: fmt.Sprintf("command %s in entry %d panicked and was skipped: %s", row.Command, row.Index, row.Panic)}, !c.Removed()
 	}
 	return client.Event{}, false
 }
@@ -173,9 +173,9 @@ func nodeEvent(c fsm.Change, n *fsm.Node) (client.Event, bool) {
 	case c.Removed():
 		e.Type, e.Message = "node.removed", fmt.Sprintf("node %s was removed", n.Name)
 	case old == nil:
-		e.Type, e.Message = "node.joined", fmt.Sprintf("node %s has joined", n.Name)
+		e.Type, e.Message = "node.joined", fmt.Sprintf("node %s joined", n.Name)
 	case old.Incarnation != n.Incarnation:
-		e.Type, e.Message = "node.restarted", fmt.Sprintf("node %s has started again", n.Name)
+		e.Type, e.Message = "node.restarted", fmt.Sprintf("node %s restarted", n.Name)
 	case old.State != n.State:
 		e.Type = "node." + string(n.State)
 		e.Message = fmt.Sprintf("node %s is %s%s", n.Name, n.State, because(n.Reason))
@@ -192,11 +192,11 @@ func leaderEvent(c fsm.Change, row *fsm.ClusterInfo) (client.Event, bool) {
 	case old == nil || old.LeaderTerm == row.LeaderTerm:
 		return e, false
 	case old.Leader == row.Leader:
-		e.Message = fmt.Sprintf("node %s was elected leader again, in term %d", row.Leader, row.LeaderTerm)
+		e.Message = fmt.Sprintf("node %s was re-elected leader in term %d", row.Leader, row.LeaderTerm)
 	case old.Leader == "":
 		e.Message = fmt.Sprintf("node %s was elected leader in term %d", row.Leader, row.LeaderTerm)
 	default:
-		e.Message = fmt.Sprintf("node %s was elected leader in term %d; %s led before", row.Leader, row.LeaderTerm, old.Leader)
+		e.Message = fmt.Sprintf("node %s was elected leader in term %d, replacing %s", row.Leader, row.LeaderTerm, old.Leader)
 	}
 	return e, true
 }
@@ -219,7 +219,7 @@ func groupEvent(c fsm.Change, g *fsm.Group) (client.Event, bool) {
 		return e, false // the group's activity tells
 	}
 	e.Type = "group.updated"
-	e.Message = fmt.Sprintf("group %s was changed: template %s version %d, size %d to %d", g.Name, g.Template, g.Version, g.MinSize, g.MaxSize)
+	e.Message = fmt.Sprintf("group %s was updated: template %s version %d, size %d to %d", g.Name, g.Template, g.Version, g.MinSize, g.MaxSize)
 	return e, true
 }
 
@@ -234,7 +234,7 @@ func templateEvent(c fsm.Change, t *fsm.Template) (client.Event, bool) {
 	case c.Created():
 		e.Type, e.Message = "template.created", fmt.Sprintf("template %s was created", t.Name)
 	default:
-		e.Type, e.Message = "template.updated", fmt.Sprintf("template %s has version %d", t.Name, t.Version)
+		e.Type, e.Message = "template.updated", fmt.Sprintf("template %s was updated to version %d", t.Name, t.Version)
 	}
 	return e, true
 }
@@ -250,7 +250,7 @@ func policyEvent(c fsm.Change, p *fsm.Policy) (client.Event, bool) {
 	case !old.LastTriggeredAt.Equal(p.LastTriggeredAt):
 		return e, false // the group's activity tells
 	default:
-		e.Type, e.Message = "policy.updated", fmt.Sprintf("policy %s of group %s was changed", p.Name, p.Group)
+		e.Type, e.Message = "policy.updated", fmt.Sprintf("policy %s of group %s was updated", p.Name, p.Group)
 	}
 	return e, true
 }
@@ -269,7 +269,7 @@ func accessEvent(c fsm.Change, noun, name, changed, removed string) client.Event
 }
 
 func keyspaceEvent(c fsm.Change, k *fsm.Keyspace) (client.Event, bool) {
-	e := client.Event{Type: "keyspace.updated", Group: k.Owners, Message: fmt.Sprintf("keyspace %s was changed", k.Name)}
+	e := client.Event{Type: "keyspace.updated", Group: k.Owners, Message: fmt.Sprintf("keyspace %s was updated", k.Name)}
 	switch {
 	case c.Removed():
 		e.Type, e.Message = "keyspace.deleted", fmt.Sprintf("keyspace %s was deleted", k.Name)

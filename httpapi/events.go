@@ -18,13 +18,13 @@ import (
 func eventRoutes() []*route {
 	return []*route{{
 		id: "list-events", method: http.MethodGet, path: "/v1/events", tag: "events", access: Viewer, stream: true, paged: true,
-		summary: "What happened, newest first; a live stream with Accept: text/event-stream",
+		summary: "List events, newest first, or stream them with Accept: text/event-stream",
 		query: []param{
-			{name: "type", kind: "string", doc: "Only events of this type (group.scaled) or noun (group); several with commas."},
+			{name: "type", kind: "string", doc: "Only events of this type (group.scaled) or resource kind (group); separate several with commas."},
 			{name: "group", kind: "string", doc: "Only events of this group."},
 			{name: "instance", kind: "string", doc: "Only events of this instance."},
 			{name: "node", kind: "string", doc: "Only events of this node."},
-			{name: "text", kind: "string", doc: "Only events whose type or message contains this text, in upper or lower case."},
+			{name: "text", kind: "string", doc: "Only events whose type or message contains this text, ignoring case."},
 		},
 		answer: client.List[client.Event]{}, handle: events,
 	}}
@@ -91,7 +91,7 @@ func (c *call) followEvents(out *stream) error {
 	if id := c.gin.Request.Header.Get("Last-Event-ID"); id != "" {
 		last, ok := placeOf(id)
 		if !ok {
-			return invalidField("request", "", "Last-Event-ID", "is not the id of an event, such as 42.1")
+			return invalidField("request", "", "Last-Event-ID", "must be an event ID such as 42.1")
 		}
 		at = last
 	}
@@ -178,7 +178,7 @@ func (c *call) stream(run func(*stream) error) error {
 	m := c.s.metrics
 	if m.openStreams.Add(1) > MaxStreams {
 		m.openStreams.Add(-1)
-		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has %d open streams, the most that are allowed", MaxStreams)
+		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d open streams", MaxStreams)
 	}
 	m.streams.Inc()
 	defer func() { m.openStreams.Add(-1); m.streams.Dec() }()

@@ -58,7 +58,7 @@ func TestRecentEvents(t *testing.T) {
 	if all[0].Type != "template.created" || all[0].Template != "last" {
 		t.Errorf("the newest is %+v", all[0])
 	}
-	if want := "node n2 was elected leader in term 2199023255552; n1 led before"; all[1].Message != want || all[1].Node != "n2" {
+	if want := "node n2 was elected leader in term 2199023255552, replacing n1"; all[1].Message != want || all[1].Node != "n2" {
 		t.Errorf("got %+v, want %q", all[1], want)
 	}
 	seen := map[string]bool{}
@@ -69,7 +69,7 @@ func TestRecentEvents(t *testing.T) {
 		seen[e.ID] = true
 	}
 	for query, types := range map[string]string{
-		"?type=group.scaled": "group.scaled", "?text=HAS+joined": "node.joined", "?type=node": "node.draining node.joined",
+		"?type=group.scaled": "group.scaled", "?text=N1+joined": "node.joined", "?type=node": "node.draining node.joined",
 		"?type=policy,node.joined": "policy.deleted policy.created policy.created node.joined", "?node=n9": "",
 		"?instance=" + httpapitest.InstanceID(2) + "&type=instance": "instance.starting instance.planned",
 	} {

@@ -22,7 +22,7 @@ func previewDrain(c *call) error {
 		return err
 	}
 	if c.s.cfg.Fleet == nil {
-		return unavailable("does not preview drains")
+		return unavailable("does not support drain previews")
 	}
 	moves, err := c.s.cfg.Fleet.PreviewDrain(s, n.Name)
 	if err != nil {
@@ -37,7 +37,7 @@ func listInstanceChecks(c *call) error {
 		return err
 	}
 	if c.s.cfg.Fleet == nil {
-		return unavailable("does not keep health checks")
+		return unavailable("does not store health check results")
 	}
 	var out client.CheckHistory
 	if t, err := s.TemplateAt(i.Template, i.Version); err == nil { // that of an ended instance may be gone

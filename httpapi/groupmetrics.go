@@ -12,9 +12,9 @@ import (
 type groupCollector struct{ cluster Cluster }
 
 var groupSizes = struct{ desired, running, healthy *prometheus.Desc }{
-	prometheus.NewDesc("paceline_group_desired", "Instances that a group should have.", []string{"group"}, nil),
-	prometheus.NewDesc("paceline_group_running", "Instances of a group that run.", []string{"group"}, nil),
-	prometheus.NewDesc("paceline_group_healthy", "Instances of a group that run and are healthy.", []string{"group"}, nil),
+	prometheus.NewDesc("paceline_group_desired", "Desired number of instances in a group.", []string{"group"}, nil),
+	prometheus.NewDesc("paceline_group_running", "Running instances in a group.", []string{"group"}, nil),
+	prometheus.NewDesc("paceline_group_healthy", "Running, healthy instances in a group.", []string{"group"}, nil),
 }
 
 // Describe implements [prometheus.Collector].
@@ -45,7 +45,7 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 type shardCollector struct{ cluster Cluster }
 
 var keyspaceShards = prometheus.NewDesc("paceline_keyspace_shards",
-	"Shards of a keyspace by their state: owned, releasing or unowned; settled, moving, short or leaderless if the nodes keep the data.", []string{"keyspace", "state"}, nil)
+	"Shards of a keyspace by state: owned, releasing or unowned; or, if the nodes store the data, settled, moving, short or leaderless.", []string{"keyspace", "state"}, nil)
 
 // Describe implements [prometheus.Collector].
 func (shardCollector) Describe(out chan<- *prometheus.Desc) { out <- keyspaceShards }

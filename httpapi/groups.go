@@ -23,15 +23,15 @@ func groupRoutes() []*route {
 			access: Viewer, read: true, answer: fsm.Group{}, handle: getGroup},
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
 			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam}},
-		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a group (JSON merge patch)",
+		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a group (JSON merge patch)",
 			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam}},
-		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then remove it",
+		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then delete it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
 			access: Operator, write: true, body: client.ScaleRequest{}, answer: fsm.Group{}, handle: scaleGroup},
-		{id: "retry-group", method: http.MethodPost, path: one + "/retry", tag: tag, summary: "Launch what is missing now, whatever has failed before",
+		{id: "retry-group", method: http.MethodPost, path: one + "/retry", tag: tag, summary: "Launch missing instances now, skipping the backoff from earlier failures",
 			access: Operator, write: true, answer: fsm.Group{}, handle: retryGroup},
-		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "What a group wants and has, and why",
+		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a group's desired and actual state, with an explanation",
 			access: Viewer, read: true, answer: client.GroupStatus{}, handle: groupStatus},
 	}
 }
@@ -200,6 +200,9 @@ func versionOf(st *client.GroupStatus, i *fsm.Instance) *client.VersionCount {
 // explain is the plain account of a group, for nodes that have no better one.
 func explain(st *client.GroupStatus) string {
 	parts := []string{fmt.Sprintf("%d of %d running, %d healthy", st.Running, st.Desired, st.Healthy)}
+	if st.Running > st.Desired {
+		parts[0] = fmt.Sprintf("%d running (%d desired), %d healthy", st.Running, st.Desired, st.Healthy)
+	}
 	for _, state := range []fsm.InstanceState{fsm.Planned, fsm.Starting, fsm.Draining, fsm.Stopping, fsm.Failed, fsm.Lost} {
 		if n := st.States[state]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))

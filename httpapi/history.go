@@ -34,13 +34,13 @@ const (
 func seriesRoutes() []*route {
 	const tag, path = "why", "/v1/groups/{group}/history"
 	return []*route{
-		{id: "export-history", method: http.MethodGet, path: path, tag: tag, summary: "A group's past load and size, as CSV",
+		{id: "export-history", method: http.MethodGet, path: path, tag: tag, summary: "Export a group's load and size history as CSV",
 			access: Viewer, produces: mediaCSV, handle: withCSVFile(exportHistory),
 			query: []param{
 				sinceParam, {name: "metrics", kind: "string", doc: "Only these metrics, separated by commas."},
-				{name: "step", kind: "string", enum: []string{"1m", "10s"}, doc: "Minutes, the default, are kept for 15 days; steps of 10s for a day."},
+				{name: "step", kind: "string", enum: []string{"1m", "10s"}, doc: "The resolution: 1m (the default) is kept for 15 days, 10s for one day."},
 			}},
-		{id: "import-history", method: http.MethodPost, path: path, tag: tag, summary: "Add past load from a CSV file; minutes that were measured stay as they are",
+		{id: "import-history", method: http.MethodPost, path: path, tag: tag, summary: "Import load history from CSV; measured minutes are not overwritten",
 			access: Operator, write: true, noted: true, timeout: importTimeout, media: mediaCSV, answer: client.HistoryImport{}, handle: withCSVFile(importHistory)},
 	}
 }
@@ -49,7 +49,7 @@ func seriesRoutes() []*route {
 func withCSVFile(handle func(*call) error) func(*call) error {
 	return func(c *call) error {
 		if c.s.cfg.History == nil {
-			return unavailable(c.s.cfg.Node + " keeps no history")
+			return unavailable(c.s.cfg.Node + " does not store history")
 		}
 		defer c.s.csvFiles.Add(-1)
 		if c.s.csvFiles.Add(1) > maxCSVFiles {
@@ -72,13 +72,13 @@ func exportHistory(c *call) error {
 	if err != nil {
 		return err
 	}
-	const hint = "a group is recorded while it has a policy; one in shadow is enough"
+	const hint = "history is recorded only while the group has a policy; one in shadow mode is enough"
 	if series.Len() == 0 {
-		return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history for this time").WithHint(hint)
+		return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history for this period").WithHint(hint)
 	}
 	for _, name := range q.Metrics {
 		if series.Metric(name) == nil {
-			return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history of metric %.64q for this time", name).WithHint("name no metric to see all")
+			return fsm.Errorf(fsm.NotFound, "group", g.Name, "has no history of metric %.64q for this period", name).WithHint("omit the metric to see all of them")
 		}
 	}
 	var out bytes.Buffer

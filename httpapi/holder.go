@@ -99,14 +99,14 @@ func (s *Server) Holder(ctx context.Context, text string, near bool) (*fsm.Token
 	}
 	if t == nil {
 		return nil, fsm.Errorf(fsm.Unauthorized, "", "", "the token is not known to this cluster").
-			WithHint("it was revoked, or is for another cluster; `paceline token create` makes one")
+			WithHint("it was revoked or belongs to another cluster; create one with `paceline token create`")
 	}
 	return s.unexpired(t)
 }
 
 func (s *Server) unexpired(t *fsm.Token) (*fsm.Token, error) {
 	if t.Expired(s.cfg.Cluster.Now()) {
-		return nil, fsm.Errorf(fsm.Unauthorized, "token", t.Name, "has expired at %s", t.ExpiresAt.UTC().Format(time.DateTime))
+		return nil, fsm.Errorf(fsm.Unauthorized, "token", t.Name, "expired at %s", t.ExpiresAt.UTC().Format(time.DateTime))
 	}
 	return t, nil
 }
@@ -124,7 +124,7 @@ func (s *Server) stillValid(t *fsm.Token) (*fsm.Token, error) {
 }
 
 func errCannotTell() error {
-	return fsm.Errorf(fsm.Unavailable, "", "", "this node cannot tell whether the token is good, because it hears no leader").WithHint("retry, or ask another node")
+	return fsm.Errorf(fsm.Unavailable, "", "", "this node cannot verify the token because it has no contact with a leader").WithHint("retry, or use another node")
 }
 
 // Confirm asks the leader whether a token is still good, unless this node has heard of one
@@ -157,8 +157,8 @@ func (c *call) holderInstance(token string) (*fsm.Token, error) {
 		i, _ = s.InstanceByToken(token)
 	}
 	if i == nil {
-		return nil, fsm.Errorf(fsm.Unauthorized, "", "", "the token is of no instance that lives").
-			WithHint("an instance's token, PACELINE_TOKEN, ends with the instance")
+		return nil, fsm.Errorf(fsm.Unauthorized, "", "", "the token does not belong to a live instance").
+			WithHint("an instance's token, PACELINE_TOKEN, expires when the instance stops")
 	}
 	own := map[string]string{"instance": i.ID, "group": i.Group}
 	if k, ok := c.s.cfg.Cluster.State().Keyspaces.Get(c.param("keyspace")); ok && k.Owners == i.Group {
@@ -167,6 +167,6 @@ func (c *call) holderInstance(token string) (*fsm.Token, error) {
 	if name, open := own[c.route.own]; open && c.param(c.route.own) == name {
 		return &fsm.Token{Role: string(Instance)}, nil
 	}
-	return nil, fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is for its own heartbeats, protection and shards, and the metrics and session data of group %s", i.ID, i.Group).
-		WithHint("use a token of role %s", c.route.access)
+	return nil, fsm.Errorf(fsm.Forbidden, "", "", "the token of instance %s is limited to its own heartbeats, protection and shards, and to the metrics and session data of group %s", i.ID, i.Group).
+		WithHint("use a token with role %s", c.route.access)
 }

@@ -131,6 +131,6 @@ func (h *hub) recent() []fsm.ChangeSet {
 func lagged(at place) client.Event {
 	return client.Event{
 		ID: eventID(at.index, at.n), Index: at.index, Type: client.EventReset,
-		Message: "events before this one are no longer known here; read again what you need",
+		Message: "earlier events are no longer available on this node; reload any cached state",
 	}
 }

@@ -15,13 +15,13 @@ import (
 )
 
 var instanceFilters = []param{
-	{name: "id", kind: "string", doc: "Only instances whose id begins or ends with this."},
+	{name: "id", kind: "string", doc: "Only instances whose ID starts or ends with this."},
 	{name: "node", kind: "string", doc: "Only instances on this node."},
 	{name: "zone", kind: "string", doc: "Only instances in this zone."},
 	{name: "template", kind: "string", doc: "Only instances of this template."},
 	{name: "state", kind: "string", doc: "Only instances in this state.",
 		enum: []string{"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"}},
-	{name: "health", kind: "string", doc: "Only instances of this health.", enum: []string{"unknown", "healthy", "unhealthy"}},
+	{name: "health", kind: "string", doc: "Only instances with this health.", enum: []string{"unknown", "healthy", "unhealthy"}},
 }
 
 func instanceRoutes() []*route {
@@ -34,23 +34,23 @@ func instanceRoutes() []*route {
 			access: Viewer, read: true, paged: true, query: instanceFilters, answer: client.List[fsm.Instance]{}, handle: listGroupInstances},
 		{id: "get-instance", method: http.MethodGet, path: one, tag: tag, summary: "Read an instance",
 			access: Viewer, read: true, answer: fsm.Instance{}, handle: getInstance},
-		{id: "stop-instance", method: http.MethodDelete, path: one, tag: tag, summary: "Drain an instance, then end it",
+		{id: "stop-instance", method: http.MethodDelete, path: one, tag: tag, summary: "Drain and stop an instance",
 			access: Operator, write: true, answer: fsm.Instance{}, status: http.StatusAccepted, handle: stopInstance,
-			query: []param{{name: "reason", kind: "string", doc: "Why; it is shown in the group's activities."}}},
+			query: []param{{name: "reason", kind: "string", doc: "The reason, shown in the group's activities."}}},
 		{id: "protect-instance", method: http.MethodPut, path: one + "/protection", tag: tag, summary: "Protect an instance from scale-in and rollouts",
 			access: Operator, own: "instance", write: true, body: client.ProtectRequest{}, bodyOptional: true, answer: fsm.Instance{}, handle: protectInstance},
-		{id: "unprotect-instance", method: http.MethodDelete, path: one + "/protection", tag: tag, summary: "End an instance's protection from scale-in and rollouts",
+		{id: "unprotect-instance", method: http.MethodDelete, path: one + "/protection", tag: tag, summary: "Remove an instance's protection from scale-in and rollouts",
 			access: Operator, own: "instance", write: true, answer: fsm.Instance{}, handle: unprotectInstance},
-		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Say for an instance with a ttl check whether it can serve",
+		{id: "send-heartbeat", method: http.MethodPut, path: one + "/health", tag: tag, summary: "Report the health of an instance that has a ttl check",
 			access: Operator, own: "instance", body: client.Heartbeat{}, answer: client.HeartbeatTaken{}, handle: sendHeartbeat},
-		{id: "list-instance-checks", method: http.MethodGet, path: one + "/checks", tag: tag, summary: "The last health checks of an instance, from its node",
+		{id: "list-instance-checks", method: http.MethodGet, path: one + "/checks", tag: tag, summary: "List an instance's recent health checks, as recorded by its node",
 			access: Viewer, read: true, answer: client.CheckHistory{}, handle: listInstanceChecks},
 		{id: "get-instance-logs", method: http.MethodGet, path: one + "/logs", tag: tag, summary: "Read an instance's output",
 			access: Operator, stream: true, produces: "text/plain", headers: []string{client.HeaderLogOffset}, handle: instanceLogs,
 			query: []param{
-				{name: "tail", kind: "integer", doc: "The number of last lines: 100 by default, at most 10000."},
-				{name: "offset", kind: "integer", doc: "Go on at this byte, as told in Paceline-Log-Offset."},
-				{name: "follow", kind: "boolean", doc: "Go on while the instance lives."},
+				{name: "tail", kind: "integer", doc: "Number of lines from the end: 100 by default, at most 10000."},
+				{name: "offset", kind: "integer", doc: "Resume at this byte offset, as returned in Paceline-Log-Offset."},
+				{name: "follow", kind: "boolean", doc: "Keep streaming until the instance stops."},
 			}},
 	}
 }
@@ -99,7 +99,7 @@ func stopInstance(c *call) error {
 	id := c.param("instance")
 	cause := cmp.Or(c.query.Get("reason"), "stopped by hand")
 	if len(cause) > maxReason {
-		return invalidField("query", "", "reason", "has "+strconv.Itoa(len(cause))+" bytes, at most "+strconv.Itoa(maxReason)+" are allowed")
+		return invalidField("query", "", "reason", "is "+strconv.Itoa(len(cause))+" bytes long; at most "+strconv.Itoa(maxReason)+" are allowed")
 	}
 	if _, err := c.write(fsm.StopInstances{Instances: []string{id}, Cause: cause}); err != nil {
 		return err
@@ -139,13 +139,13 @@ func sendHeartbeat(c *call) error {
 		f.add("status", "must be %q or %q", client.HeartbeatPass, client.HeartbeatFail)
 	}
 	if len(beat.Output) > MaxHeartbeatOutput {
-		f.add("output", "has %d bytes, at most %d are allowed", len(beat.Output), MaxHeartbeatOutput)
+		f.add("output", "is %d bytes long; at most %d are allowed", len(beat.Output), MaxHeartbeatOutput)
 	}
 	if len(f.list) > 0 {
 		return &fsm.Error{Kind: fsm.Invalid, Noun: "heartbeat", Key: id, Message: "is not valid", Fields: f.list}
 	}
 	if c.s.cfg.Heartbeats == nil {
-		return unavailable("does not take heartbeats")
+		return unavailable("does not accept heartbeats")
 	}
 	var taken client.HeartbeatTaken
 	err := c.confirmRefusal(func(s *fsm.State) (err error) {
@@ -238,7 +238,7 @@ func pushMetrics(c *call) error {
 		return err
 	}
 	if c.s.cfg.Metrics == nil {
-		return unavailable("does not take metrics")
+		return unavailable("does not accept metrics")
 	}
 	for i := range req.Samples {
 		if req.Samples[i].At.IsZero() {
@@ -258,7 +258,7 @@ func checkSamples(s *fsm.State, group string, samples []client.MetricSample, now
 	}
 	f := &faults{}
 	if len(samples) == 0 || len(samples) > MaxSamples {
-		f.add("samples", "has %d entries, 1 to %d are allowed", len(samples), MaxSamples)
+		f.add("samples", "has %d entries; 1 to %d are allowed", len(samples), MaxSamples)
 	}
 	for n, x := range samples {
 		at := "samples[" + strconv.Itoa(n) + "]"
@@ -272,7 +272,7 @@ func checkSamples(s *fsm.State, group string, samples []client.MetricSample, now
 			f.add(at+".instance", "is %q, which is not an instance of group %q", x.Instance, group)
 		}
 		if !x.At.IsZero() && now.Sub(x.At).Abs() > maxSampleSkew {
-			f.add(at+".at", "is %s, more than %s away from now", x.At.Format(time.RFC3339), maxSampleSkew)
+			f.add(at+".at", "is %s, more than %s from the current time", x.At.Format(time.RFC3339), maxSampleSkew)
 		}
 		if len(f.list) >= MaxFieldErrors {
 			break

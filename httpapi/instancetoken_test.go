@@ -60,7 +60,7 @@ func TestAnInstanceMayDoNothingElse(t *testing.T) {
 		default:
 			opened++
 			p := problem(t, a.do(r.Method, others.Replace(r.Path), body, "Authorization: Bearer "+token), http.StatusForbidden, fsm.Forbidden)
-			if !strings.Contains(p.Detail, "the token of instance 01MINE is for its own heartbeats") {
+			if !strings.Contains(p.Detail, "the token of instance 01MINE is limited to its own heartbeats") {
 				t.Errorf("%s says %q", r.ID, p.Detail)
 			}
 		}

@@ -23,11 +23,11 @@ type Inviter interface {
 func invitationRoutes() []*route {
 	const tag, one = "nodes", "/v1/invitations/{invitation}"
 	return []*route{
-		{id: "create-invitation", method: http.MethodPost, path: "/v1/invitations", tag: tag, summary: "Let further machines join the cluster",
+		{id: "create-invitation", method: http.MethodPost, path: "/v1/invitations", tag: tag, summary: "Create an invitation for new nodes to join the cluster",
 			access: Admin, write: true, body: client.InvitationRequest{}, bodyOptional: true, answer: client.NewInvitation{}, status: http.StatusCreated, handle: createInvitation},
-		{id: "list-invitations", method: http.MethodGet, path: "/v1/invitations", tag: tag, summary: "List the invitations that are open, and who has used them",
+		{id: "list-invitations", method: http.MethodGet, path: "/v1/invitations", tag: tag, summary: "List open invitations and the nodes that used them",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Invitation]{}, handle: listInvitations},
-		{id: "delete-invitation", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke an invitation; machines that have joined stay",
+		{id: "delete-invitation", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke an invitation; nodes that already joined are not affected",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteInvitation},
 	}
 }
@@ -68,5 +68,5 @@ func deleteInvitation(c *call) error {
 }
 
 func errNoInviter() error {
-	return fsm.Errorf(fsm.Unavailable, "invitations", "", "are not made by this node")
+	return fsm.Errorf(fsm.Unavailable, "invitations", "", "cannot be created on this node")
 }

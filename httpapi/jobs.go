@@ -21,7 +21,7 @@ type Jobs interface {
 func jobRoutes() []*route {
 	return []*route{{
 		id: "run-job", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/jobs", tag: "keys", access: Viewer, data: dataRead, stream: true,
-		summary: "Compute over the values of a keyspace; with Accept: text/event-stream, tell the progress, too",
+		summary: "Run a job over a keyspace's values; with Accept: text/event-stream, also stream its progress",
 		body:    client.Job{}, answer: client.JobResult{}, handle: runJob,
 	}}
 }
@@ -53,7 +53,7 @@ func runJob(c *call) error {
 	}
 	if b.Map.Group != "" { // its instances are sent what the caller likes
 		if !Access(c.caller.Role).allows(Operator) || !c.caller.Covers(b.Map.Group) {
-			return fsm.Errorf(fsm.Forbidden, "group", b.Map.Group, "may be sent values by tokens of role %s that are for it, only", Operator)
+			return fsm.Errorf(fsm.Forbidden, "group", b.Map.Group, "sending it values requires a token with role %s that covers the group", Operator)
 		}
 	}
 	c.stale = 0 // each shard's leader was confirmed

@@ -44,34 +44,34 @@ func keyRoutes() []*route {
 	const tag, all = "keys", "/v1/keyspaces/{keyspace}/keys"
 	const one = all + "/{key}"
 	level := param{name: "consistency", kind: "string", enum: []string{"strong", "weak", "eventual"},
-		doc: "The least that the answer must promise: strong by default, eventual if all replicas of the keyspace take writes. Those offer nothing else."}
+		doc: "The minimum consistency. The default is strong, except in keyspaces where every replica accepts writes, which support only eventual."}
 	// Values may be secrets, and are no business of a dashboard.
 	return []*route{
 		{id: "get-key", method: http.MethodGet, path: one, tag: tag, summary: "Read the value of a key",
 			access: Viewer, data: dataRead, produces: "*/*", headers: []string{"ETag", client.HeaderExpiresAt}, handle: withKeys(getKey),
-			query: []param{level, {name: "maxStale", kind: "string", doc: "Let any replica answer that was up to date at most so long ago, such as 5s. Without it the answer has every acknowledged write."}}},
+			query: []param{level, {name: "maxStale", kind: "string", doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."}}},
 		{id: "put-key", method: http.MethodPut, path: one, tag: tag, summary: "Write the value of a key, up to 1 MiB of any type",
 			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, headers: []string{"ETag"}, handle: withKeys(putKey),
-			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m; for ever by default."}}},
+			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m. By default it does not expire."}}},
 		{id: "delete-key", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a key",
 			access: Viewer, data: dataWrite, conditional: true, status: http.StatusNoContent, handle: withKeys(deleteKey), query: []param{level}},
-		{id: "list-keys", method: http.MethodGet, path: all, tag: tag, summary: "List keys and values in the order of the keys",
+		{id: "list-keys", method: http.MethodGet, path: all, tag: tag, summary: "List keys and values, sorted by key",
 			access: Viewer, data: dataRead, paged: true, answer: client.List[client.KeyValue]{}, handle: withKeys(listKeys),
-			query: []param{level, {name: "prefix", kind: "string", doc: "Only keys that begin so."}}},
-		{id: "get-key-copies", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/copies", tag: tag, summary: "Compare the copies of a key on the nodes of its shard",
+			query: []param{level, {name: "prefix", kind: "string", doc: "Only keys with this prefix."}}},
+		{id: "get-key-copies", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/copies", tag: tag, summary: "Compare a key's value across the replicas of its shard",
 			access: Viewer, data: dataRead, read: true, answer: client.KeyCopies{}, handle: withKeys(getKeyCopies),
 			query: []param{{name: "key", kind: "string", doc: "The key."}}},
-		{id: "get-keyspace-load", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/load", tag: tag, summary: "What the shards of a keyspace have and are asked for, the greatest first",
+		{id: "get-keyspace-load", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/load", tag: tag, summary: "List the size and request rate of a keyspace's shards, highest first",
 			access: Viewer, answer: client.KeyspaceLoad{}, handle: withKeys(keyspaceLoad),
 			query: []param{
-				{name: "by", kind: "string", doc: "What is compared: requests (the default), keys or bytes."},
-				{name: "limit", kind: "integer", doc: "How many shards there are at most; 20 by default."},
+				{name: "by", kind: "string", doc: "The sort order: requests (the default), keys or bytes."},
+				{name: "limit", kind: "integer", doc: "Maximum number of shards; 20 by default."},
 			}},
-		{id: "reshard-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/reshard", tag: tag, summary: "Split the shards of a keyspace until there are more, while all of them serve",
+		{id: "reshard-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/reshard", tag: tag, summary: "Increase a keyspace's shard count by splitting shards online",
 			access: Operator, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, handle: withKeys(reshardKeyspace)},
-		{id: "recover-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/recover", tag: tag, summary: "Serve shards again whose replicas are lost, from the newest data that is left",
+		{id: "recover-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/recover", tag: tag, summary: "Recover shards whose replicas are lost, using the newest remaining data",
 			access: Admin, answer: client.Recovered{}, handle: withKeys(recoverKeyspace),
-			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Do it although nodes cannot be asked, which may have newer data."}}},
+			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Recover even if unreachable nodes may hold newer data."}}},
 	}
 }
 
@@ -82,7 +82,7 @@ func withKeys(handle func(context.Context, *call, Keys) error) func(*call) error
 			return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "has no store")
 		}
 		if c.gin.Request.Header.Get(client.HeaderIdempotencyKey) != "" {
-			return invalidField("request", "", client.HeaderIdempotencyKey, "is not offered for keys; make the write conditional with If-Match")
+			return invalidField("request", "", client.HeaderIdempotencyKey, "is not supported for keys; make the write conditional with If-Match")
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, c.s.cfg.WriteTimeout)
 		defer cancel()
@@ -98,7 +98,7 @@ func (c *call) keyAge(ctx context.Context, keys Keys) (time.Duration, error) {
 		return 0, err
 	}
 	if level := client.Consistency(c.query.Get("consistency")); level != "" && level != client.Eventual {
-		return 0, fsm.Errorf(fsm.NotOffered, "keyspace", k.Name, "takes writes at all of its replicas, so it cannot offer the consistency %s", level).
+		return 0, fsm.Errorf(fsm.NotOffered, "keyspace", k.Name, "accepts writes on every replica, so it does not support %s consistency", level).
 			WithHint("use a keyspace with --replication primary")
 	}
 	return ageless, nil

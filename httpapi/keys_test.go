@@ -25,7 +25,7 @@ func TestKeys(t *testing.T) {
 		{"PUT", alice, "43", []string{"If-None-Match: *"}, 412, "exists already"},
 		{"PUT", bob, "43", []string{"If-Match: *"}, 412, "does not exist"},
 		{"PUT", alice + "?ttl=soon", "43", nil, 422, "ttl"},
-		{"PUT", alice, "43", []string{"Idempotency-Key: x"}, 422, "is not offered for keys"},
+		{"PUT", alice, "43", []string{"Idempotency-Key: x"}, 422, "is not supported for keys"},
 		{"PUT", alice, strings.Repeat("x", 1<<20+1), nil, 413, "value"},
 		{"DELETE", alice, "", nil, 204, ""},
 		{"DELETE", bob, "", nil, 404, "does not exist"},

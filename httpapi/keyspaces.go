@@ -23,24 +23,24 @@ func keyspaceRoutes() []*route {
 			access: Viewer, read: true, answer: fsm.Keyspace{}, handle: getKeyspace},
 		{id: "put-keyspace", method: http.MethodPut, path: one, tag: tag, summary: "Create a keyspace, or change how its shards are placed",
 			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, handle: keyspaceResource.put},
-		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a keyspace (JSON merge patch)",
+		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a keyspace (JSON merge patch)",
 			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, handle: keyspaceResource.patch},
-		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a keyspace; the data of its owners stays theirs",
+		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a keyspace; data stored by its owner instances is not deleted",
 			access: Deployer, data: dataWrite, write: true, conditional: true, status: http.StatusNoContent, handle: deleteKeyspace},
-		{id: "get-keyspace-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "How the shards of a keyspace are placed, and what it waits for",
+		{id: "get-keyspace-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a keyspace's shard placement and pending changes",
 			access: Viewer, read: true, answer: client.KeyspaceStatus{}, handle: keyspaceStatus},
 		{id: "list-shards", method: http.MethodGet, path: one + "/shards", tag: tag, summary: "List the shards of a keyspace with their owners",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.ShardView]{}, handle: listShards,
-			query: []param{{name: "owner", kind: "string", doc: "Only shards of this instance, or of this node."}}},
-		{id: "get-shard-map", method: http.MethodGet, path: one + "/map", tag: tag, summary: "The state and load of all shards in at most 128 parts, and the progress of moves",
+			query: []param{{name: "owner", kind: "string", doc: "Only shards owned by this instance or node."}}},
+		{id: "get-shard-map", method: http.MethodGet, path: one + "/map", tag: tag, summary: "Summarize the state and load of all shards in at most 128 buckets, with the progress of moves",
 			access: Viewer, read: true, answer: client.ShardMap{}, handle: getShardMap,
-			query: []param{{name: "shard", kind: "integer", doc: "List the shards of this shard's part, instead of the busiest."}}},
-		{id: "lookup-key", method: http.MethodGet, path: one + "/lookup", tag: tag, summary: "Find the shard of a key, and its owner",
+			query: []param{{name: "shard", kind: "integer", doc: "List the shards in this shard's bucket instead of the busiest ones."}}},
+		{id: "lookup-key", method: http.MethodGet, path: one + "/lookup", tag: tag, summary: "Look up a key's shard and owner",
 			access: Viewer, own: "keyspace", read: true, answer: fsm.ShardView{}, handle: lookupKey,
 			query: []param{{name: "key", kind: "string", doc: "The key."}}},
-		{id: "get-instance-shards", method: http.MethodGet, path: own, tag: tag, summary: "Which shards an instance owns, and which of them it is to release",
+		{id: "get-instance-shards", method: http.MethodGet, path: own, tag: tag, summary: "List the shards that an instance owns and those it must release",
 			access: Viewer, own: "instance", read: true, answer: fsm.InstanceShards{}, handle: instanceShards},
-		{id: "release-shards", method: http.MethodPost, path: own + "/{keyspace}/release", tag: tag, summary: "Give up shards of an instance, once it has saved them",
+		{id: "release-shards", method: http.MethodPost, path: own + "/{keyspace}/release", tag: tag, summary: "Release an instance's shards after it has saved them",
 			access: Operator, own: "instance", write: true, body: client.ReleaseRequest{}, answer: fsm.InstanceShards{}, handle: releaseShards},
 	}
 }
@@ -220,15 +220,15 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	slices.SortFunc(st.Owners, func(a, b client.ShardOwner) int { return cmp.Compare(a.Instance, b.Instance) })
 	switch {
 	case st.Unowned > 0 && len(s.SessionTakers(k.Owners)) == 0:
-		st.Explanation = fmt.Sprintf("%s wait for a healthy instance of group %s", count(st.Unowned, "shard"), k.Owners)
+		st.Explanation = fmt.Sprintf("%s waiting for a healthy instance of group %s", count(st.Unowned, "shard"), k.Owners)
 	case st.Unowned > 0:
-		st.Explanation = count(st.Unowned, "shard") + " are about to get an owner"
+		st.Explanation = count(st.Unowned, "shard") + " about to be assigned an owner"
 	case st.Releasing > 0:
-		st.Explanation = fmt.Sprintf("%s wait until their owner releases them, at most %s", count(st.Releasing, "shard"), k.ReleaseTimeout)
+		st.Explanation = fmt.Sprintf("%s waiting to be released by the current owner, for at most %s", count(st.Releasing, "shard"), k.ReleaseTimeout)
 	case k.Frozen:
-		st.Explanation = "frozen: shards move only when their owner has ended"
+		st.Explanation = "frozen: shards move only when their owner stops"
 	default:
-		st.Explanation = "all shards are where they should be"
+		st.Explanation = "all shards are in place"
 	}
 	return st
 }
@@ -270,13 +270,13 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	slices.SortFunc(st.Nodes, func(a, b client.ShardNode) int { return cmp.Compare(a.Node, b.Node) })
 	switch {
 	case st.Leaderless > 0:
-		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node that has all of their data is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
+		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
 	case st.Short > 0:
-		st.Explanation = fmt.Sprintf("%s have fewer than %d replicas, and get them as soon as a node can take them", count(st.Short, "shard"), k.Replicas)
+		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available", count(st.Short, "shard"), k.Replicas)
 	case st.Moving > 0:
-		st.Explanation = count(st.Moving, "shard") + " move, and can be read and written meanwhile"
+		st.Explanation = count(st.Moving, "shard") + " moving; reads and writes continue"
 	default:
-		st.Explanation = "all shards are where they should be"
+		st.Explanation = "all shards are in place"
 	}
 	return st
 }

@@ -32,7 +32,7 @@ func TestKeyspaces(t *testing.T) {
 	}
 	problem(t, a.do("GET", "/v1/keyspaces/regions/lookup", ""), http.StatusUnprocessableEntity, fsm.Invalid)
 	st := want[client.KeyspaceStatus](t, a.do("GET", "/v1/keyspaces/regions/status", ""), http.StatusOK)
-	if st.Unowned != 3 || st.Explanation != "3 shards are about to get an owner" {
+	if st.Unowned != 3 || st.Explanation != "3 shards about to be assigned an owner" {
 		t.Errorf("got %+v", st)
 	}
 	want[any](t, a.do("DELETE", "/v1/keyspaces/regions", ""), http.StatusNoContent)

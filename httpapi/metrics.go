@@ -35,23 +35,23 @@ func newMetrics(reg prometheus.Registerer, routes []*route) (*metrics, error) {
 	labels := []string{"route", "method"}
 	m := &metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "paceline_http_requests_total", Help: "Requests answered, by route, method and class of status code.",
+			Name: "paceline_http_requests_total", Help: "Requests handled, by route, method and status class.",
 		}, append(labels, "code")),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "paceline_http_request_seconds", Help: "Time to answer a request; blocking reads and streams are left out.",
+			Name: "paceline_http_request_seconds", Help: "Request duration, excluding blocking reads and streams.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5},
 		}, labels),
 		inFlight: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "paceline_http_requests_in_flight", Help: "Requests being answered.",
+			Name: "paceline_http_requests_in_flight", Help: "Requests in flight.",
 		}, labels),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "paceline_http_streams", Help: "Open event and log streams.",
 		}),
 		watchers: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "paceline_http_service_watchers", Help: "Readers that wait for a change of a service, blocking or by a stream.",
+			Name: "paceline_http_service_watchers", Help: "Clients watching a service with a blocking read or a stream.",
 		}),
 		encoded: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "paceline_http_service_encodes_total", Help: "Answers of services that were encoded; all readers of one version share one.",
+			Name: "paceline_http_service_encodes_total", Help: "Service responses encoded; all readers of the same version share one.",
 		}),
 		byRoute: map[*route]*routeMetrics{},
 	}

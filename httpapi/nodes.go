@@ -19,17 +19,17 @@ func nodeRoutes() []*route {
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Node]{}, handle: listNodes},
 		{id: "get-node", method: http.MethodGet, path: one, tag: tag, summary: "Read a node",
 			access: Viewer, read: true, answer: fsm.Node{}, handle: getNode},
-		{id: "drain-node", method: http.MethodPost, path: one + "/drain", tag: tag, summary: "Move a node's instances elsewhere and place none there",
+		{id: "drain-node", method: http.MethodPost, path: one + "/drain", tag: tag, summary: "Move a node's instances elsewhere and stop placing new ones on it",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(true)},
-		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "What a drain would move where, and what would find no place",
+		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "Preview a drain: what would move where, and what could not be placed",
 			access: Operator, read: true, answer: client.List[client.DrainMove]{}, handle: previewDrain},
-		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Let a node take instances again",
+		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Allow instances to be placed on a node again",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(false)},
-		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make this very node leave the cluster",
+		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make the node that receives this request leave the cluster",
 			access: Admin, write: true, timeout: leaveTimeout, answer: client.Done{}, handle: leaveNode},
-		{id: "remove-node", noted: true, method: http.MethodDelete, path: one, tag: tag, summary: "Forget a node that is gone for good",
+		{id: "remove-node", noted: true, method: http.MethodDelete, path: one, tag: tag, summary: "Remove a node that is permanently gone",
 			access: Admin, write: true,
-			query:   []param{{name: "force", kind: "boolean", doc: "Remove the node although it is alive. Its instances are lost and replaced."}},
+			query:   []param{{name: "force", kind: "boolean", doc: "Remove the node even if it is still running. Its instances are marked lost and replaced."}},
 			timeout: leaveTimeout, status: http.StatusNoContent, handle: removeNode},
 	}
 }
@@ -68,9 +68,9 @@ func leaveNode(c *call) error {
 	if name != c.s.cfg.Node {
 		err := fsm.Errorf(fsm.Conflict, "node", name, "cannot leave through node %q", c.s.cfg.Node)
 		if n, ok := c.s.cfg.Cluster.State().Nodes.Get(name); ok && n.API != "" {
-			return err.WithHint("ask it itself, at %s; or remove it from outside: paceline node remove %s --force", n.API, name)
+			return err.WithHint("send the request to the node itself, at %s, or force its removal: paceline node remove %s --force", n.API, name)
 		}
-		return err.WithHint("run this on that machine; or remove it from here: paceline node remove %s --force", name)
+		return err.WithHint("run this command on that node, or force its removal: paceline node remove %s --force", name)
 	}
 	if err := c.s.cfg.Cluster.Leave(c.ctx); err != nil {
 		return err
@@ -107,14 +107,14 @@ func removeNode(c *call) error {
 func clusterRoutes() []*route {
 	const tag = "cluster"
 	return []*route{
-		{id: "get-cluster", method: http.MethodGet, path: "/v1/cluster", tag: tag, summary: "Leader, members and the margin of the quorum",
+		{id: "get-cluster", method: http.MethodGet, path: "/v1/cluster", tag: tag, summary: "Get the leader, the members and the quorum's failure tolerance",
 			access: Viewer, read: true, answer: client.ClusterStatus{}, handle: getCluster},
-		{id: "transfer-leadership", noted: true, method: http.MethodPost, path: "/v1/cluster/transfer-leadership", tag: tag, summary: "Hand leadership to another node",
+		{id: "transfer-leadership", noted: true, method: http.MethodPost, path: "/v1/cluster/transfer-leadership", tag: tag, summary: "Transfer leadership to another node",
 			access: Admin, write: true, timeout: leaveTimeout, body: client.TransferRequest{}, bodyOptional: true,
 			answer: client.Done{}, handle: transferLeadership},
-		{id: "save-snapshot", noted: true, method: http.MethodGet, path: "/v1/cluster/snapshot", tag: tag, summary: "Download the whole state",
+		{id: "save-snapshot", noted: true, method: http.MethodGet, path: "/v1/cluster/snapshot", tag: tag, summary: "Download a snapshot of the cluster state",
 			access: Admin, stream: true, produces: octets, handle: saveSnapshot},
-		{id: "restore-snapshot", method: http.MethodPut, path: "/v1/cluster/snapshot", tag: tag, summary: "Replace the whole state",
+		{id: "restore-snapshot", method: http.MethodPut, path: "/v1/cluster/snapshot", tag: tag, summary: "Restore the cluster state from a snapshot",
 			access: Admin, write: true, stream: true, timeout: snapshotTimeout, media: octets, answer: client.Done{}, handle: restoreSnapshot},
 	}
 }
@@ -162,9 +162,9 @@ func transferLeadership(c *call) error {
 	}
 	leader := c.s.cfg.Status().Leader
 	if leader == "" {
-		return c.json(http.StatusOK, client.Done{Message: "leadership was handed over; the next leader is being elected"})
+		return c.json(http.StatusOK, client.Done{Message: "leadership was transferred; a new leader is being elected"})
 	}
-	return c.json(http.StatusOK, client.Done{Message: fmt.Sprintf("leadership was handed over; the leader is %s", leader)})
+	return c.json(http.StatusOK, client.Done{Message: fmt.Sprintf("leadership was transferred; the leader is %s", leader)})
 }
 
 func saveSnapshot(c *call) error {
@@ -201,17 +201,17 @@ func restoreSnapshot(c *call) error {
 	c.unhurried()
 	r := c.gin.Request
 	if r.ContentLength > MaxSnapshotBytes {
-		return fsm.Errorf(fsm.TooLarge, "snapshot", "", "has %d bytes, at most %d are allowed", r.ContentLength, int64(MaxSnapshotBytes))
+		return fsm.Errorf(fsm.TooLarge, "snapshot", "", "is %d bytes long; at most %d are allowed", r.ContentLength, int64(MaxSnapshotBytes))
 	}
 	if err := c.s.cfg.Cluster.RestoreSnapshot(c.ctx, io.LimitReader(r.Body, MaxSnapshotBytes), r.Header.Get(client.HeaderRecoveryKey)); err != nil {
 		return err
 	}
 	done := client.Done{Message: "the state was replaced by the snapshot"}
 	if lost := c.lostSecrets(); len(lost) > 0 {
-		done.Message += "; these secrets are of another cluster, and have to be set again: " + strings.Join(lost, ", ")
+		done.Message += "; these secrets were encrypted by another cluster and must be set again: " + strings.Join(lost, ", ")
 	}
 	if lost := lostArtifacts(c.s.cfg.Cluster.State()); len(lost) > 0 {
-		done.Message += "; these artifacts are missing, and the versions that name them cannot start: " + strings.Join(lost, ", ") + "; " + uploadAgain
+		done.Message += "; these artifacts are missing, so the versions that use them cannot start: " + strings.Join(lost, ", ") + "; " + uploadAgain
 	}
 	return c.json(http.StatusOK, done)
 }

@@ -19,20 +19,20 @@ import (
 
 // tags are the chapters of the document, in the order of a first reading.
 var tags = []*huma.Tag{
-	{Name: "templates", Description: "What an instance is: its program, resources and health check."},
-	{Name: "groups", Description: "Instances of a template, kept at a size."},
-	{Name: "policies", Description: "When the autoscaler changes a group's size."},
-	{Name: "files", Description: "Many resources at once: plan, apply and export."},
-	{Name: "why", Description: "What was decided and done about a group, with the reasons."},
-	{Name: "metrics", Description: "Values that policies look at."},
-	{Name: "instances", Description: "Single instances, their health and their output."},
+	{Name: "templates", Description: "Instance definitions: program, resources and health check."},
+	{Name: "groups", Description: "Sets of instances of a template, kept at a desired size."},
+	{Name: "policies", Description: "Rules that the autoscaler uses to resize a group."},
+	{Name: "files", Description: "Bulk operations on resources: plan, apply and export."},
+	{Name: "why", Description: "A group's scaling decisions and activities, with their reasons."},
+	{Name: "metrics", Description: "Metric samples used by scaling policies."},
+	{Name: "instances", Description: "Individual instances, their health and their output."},
 	{Name: "services", Description: "Where the instances of a group can be reached."},
-	{Name: "sessions", Description: "Which instance serves a client, and what is kept for it."},
-	{Name: "nodes", Description: "The machines."},
+	{Name: "sessions", Description: "Session affinity and shared session data."},
+	{Name: "nodes", Description: "The nodes of the cluster."},
 	{Name: "cluster", Description: "Leader, members and snapshots."},
-	{Name: "events", Description: "What happens, as it happens."},
-	{Name: "node", Description: "The answering node alone: probes, its metrics and this document."},
-	{Name: "consul", Description: "A part of Consul's API, for clients that look for services there."},
+	{Name: "events", Description: "Event history and live streams."},
+	{Name: "node", Description: "Endpoints local to the responding node: probes, metrics and this document."},
+	{Name: "consul", Description: "A subset of Consul's API, for clients that use it for service discovery."},
 }
 
 const schemaPrefix = "#/components/schemas/"
@@ -45,21 +45,21 @@ func newDocument() *huma.OpenAPI {
 		OpenAPI: "3.1.0",
 		Info: &huma.Info{
 			Title: "Paceline", Version: "v1", License: &huma.License{Name: "Apache-2.0", Identifier: "Apache-2.0"},
-			Description: "Any node answers; writes are forwarded to the leader. Every answer says which index of the replicated state it " +
-				"reflects (Paceline-Index), who answered (Paceline-Served-By) and how old that state was (Paceline-Stale-Ms).",
+			Description: "Any node accepts requests; writes are forwarded to the leader. Every response reports which index of the replicated state it " +
+				"reflects (Paceline-Index), which node served it (Paceline-Served-By) and how old that state was (Paceline-Stale-Ms).",
 		},
-		Servers: []*huma.Server{{URL: "/", Description: "The node that this document is from; any other node answers as well."}},
+		Servers: []*huma.Server{{URL: "/", Description: "The node that served this document; any other node works too."}},
 		Tags:    tags,
 		Components: &huma.Components{
 			Schemas: schemas,
 			Headers: map[string]*huma.Header{},
 			Responses: map[string]*huma.Response{"Problem": {
-				Description: "A problem: its code says which.", Headers: headers("Retry-After", "WWW-Authenticate"),
+				Description: "An error, identified by its code.", Headers: headers("Retry-After", "WWW-Authenticate"),
 				Content: map[string]*huma.MediaType{client.ProblemType: {Schema: schemas.Schema(reflect.TypeFor[client.Problem](), true, "")}},
 			}},
 			SecuritySchemes: map[string]*huma.SecurityScheme{
-				"token": {Type: "http", Scheme: "bearer", Description: "A token of the node's token file; not needed when the node has none. " +
-					"Heartbeats, metrics and session data also take the one that each instance has in PACELINE_TOKEN."},
+				"token": {Type: "http", Scheme: "bearer", Description: "A token from the node's token file; not required if the node has none. " +
+					"Heartbeats, metrics and session data also accept the instance token in PACELINE_TOKEN."},
 			},
 		},
 	}
@@ -119,11 +119,11 @@ func headerParams(r *route) []*huma.Param {
 	}
 	var list []*huma.Param
 	if r.write && !r.stream {
-		list = add(list, client.HeaderIdempotencyKey, "Makes a write that is sent again apply once, for 24 hours. The ETag stays that of the first answer; Paceline-Superseded: true says that the resource was changed or removed since.")
+		list = add(list, client.HeaderIdempotencyKey, "Makes a retried write apply only once, for 24 hours. The ETag is that of the first response; Paceline-Superseded: true means that the resource has since been changed or deleted.")
 	}
 	if r.conditional {
-		list = add(list, "If-Match", "Write only if the resource still has this ETag; * if it exists.")
-		list = add(list, "If-None-Match", "* writes only if the resource does not exist.")
+		list = add(list, "If-Match", "Write only if the resource still has this ETag, or, with *, if it exists.")
+		list = add(list, "If-None-Match", "With *, write only if the resource does not exist.")
 	}
 	if r.id == "list-events" || r.id == "get-state" || r.service {
 		list = add(list, "Last-Event-ID", "Resume a stream after this event.")
@@ -153,7 +153,7 @@ func describeAnswers(reg huma.Registry, r *route, op *huma.Operation) {
 		op.Responses["201"] = success(reg, r, http.StatusCreated)
 	}
 	if (r.read || r.service) && r.answer != nil && !r.paged {
-		op.Responses["304"] = &huma.Response{Description: "It still has the ETag of If-None-Match.", Headers: headers("ETag")}
+		op.Responses["304"] = &huma.Response{Description: "The resource still has the ETag in If-None-Match.", Headers: headers("ETag")}
 	}
 	op.Responses["default"] = &huma.Response{Ref: "#/components/responses/Problem"}
 }
@@ -191,20 +191,20 @@ func success(reg huma.Registry, r *route, status int) *huma.Response {
 
 // headerDocs describes the headers of answers. Every answer has the first four.
 var headerDocs = map[string]string{
-	client.HeaderIndex:        "The index of the replicated log that the answer reflects.",
-	client.HeaderServedBy:     "The node that answered.",
-	client.HeaderStale:        "The age of the state that answered, in milliseconds.",
-	client.HeaderRequestID:    "Names the request in the node's log.",
-	client.HeaderSuperseded:   "true in the answer to a write that was sent again, when the resource has changed since the first time.",
-	client.HeaderServiceIndex: "The index at which the service last changed; a reader blocks for a later one.",
-	client.HeaderLogOffset:    "Where to go on reading the log.",
-	client.HeaderExpiresAt:    "When the data ends, as RFC 3339.",
+	client.HeaderIndex:        "The index of the replicated log that the response reflects.",
+	client.HeaderServedBy:     "The node that served the request.",
+	client.HeaderStale:        "The age of the state used for the response, in milliseconds.",
+	client.HeaderRequestID:    "Identifies the request in the node's log.",
+	client.HeaderSuperseded:   "true in the response to a retried write if the resource has changed since the original write.",
+	client.HeaderServiceIndex: "The index at which the service last changed; use it to block until the next change.",
+	client.HeaderLogOffset:    "The offset at which to continue reading the log.",
+	client.HeaderExpiresAt:    "When the data expires, in RFC 3339 format.",
 	"ETag":                    "The revision of the resource, for If-Match and If-None-Match.",
 	"Retry-After":             "When to try again, in seconds.",
 	"WWW-Authenticate":        "How to authenticate.",
-	"X-Consul-Index":          "The same as Paceline-Index, for Consul's clients.",
+	"X-Consul-Index":          "The same as Paceline-Index, for Consul clients.",
 	"X-Consul-KnownLeader":    "true while there is a leader.",
-	"X-Consul-LastContact":    "The same as Paceline-Stale-Ms, for Consul's clients.",
+	"X-Consul-LastContact":    "The same as Paceline-Stale-Ms, for Consul clients.",
 }
 
 var (
@@ -270,14 +270,14 @@ var comments []byte
 
 // commonFields describe the fields that mean the same wherever they stand.
 var commonFields = map[string]string{
-	"name": "The name: lower-case letters, digits and dashes.", "labels": "Free labels, for people and filters.",
-	"revision": "The version of this resource: its ETag, and what If-Match is compared with.",
+	"name": "The name: lowercase letters, digits and dashes.", "labels": "Free-form labels for organizing and filtering.",
+	"revision": "The revision of this resource, used as its ETag and compared with If-Match.",
 	"group":    "The group.", "template": "The template.", "version": "The version of the template.", "policy": "The policy.",
-	"node": "The node.", "zone": "The node's zone.", "instance": "The id of the instance.",
-	"incarnation": "Counts the starts of the instance.", "session": "The id of the session.",
+	"node": "The node.", "zone": "The node's zone.", "instance": "The instance ID.",
+	"incarnation": "The number of times the instance has started.", "session": "The session ID.",
 	"index": "The index of the replicated log.", "at": "When it happened.",
 	"createdAt": "When it was created.", "updatedAt": "When it was last changed.",
-	"actor": "Who did it: the role of a token, or a part of the cluster.", "reason": "Why, as a sentence.",
+	"actor": "Who made the change: a token's role, or a cluster component.", "reason": "A human-readable reason.",
 	"members": "The nodes that belong to the cluster.",
 }
 

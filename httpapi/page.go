@@ -25,7 +25,7 @@ func (c *call) page() (page, error) {
 	if cursor := c.query.Get("cursor"); cursor != "" {
 		key, err := base64.RawURLEncoding.DecodeString(cursor)
 		if err != nil || len(key) < 2 || key[0] != cursorVersion {
-			return p, invalidField("query", "", "cursor", "is not one that this API gave")
+			return p, invalidField("query", "", "cursor", "is not a valid cursor")
 		}
 		p.after = string(key[1:])
 	}

@@ -179,7 +179,7 @@ func (c *call) mergePatch() (map[string]any, error) {
 	// null hides a value and must delete nothing. Other faults are found when it is merged.
 	if f.masked && !f.partial {
 		return nil, (&fsm.Error{Kind: fsm.Invalid, Noun: "patch", Message: "is not valid", Fields: f.list}).
-			WithHint("to delete an entry by null, send only the fields that change")
+			WithHint("to delete an entry with null, send only the fields that change")
 	}
 	return patch, nil
 }

@@ -21,9 +21,9 @@ func policyRoutes() []*route {
 			access: Viewer, read: true, answer: fsm.Policy{}, handle: getPolicy},
 		{id: "put-policy", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a policy",
 			access: Operator, write: true, conditional: true, body: fsm.Policy{}, answer: fsm.Policy{}, handle: putPolicy},
-		{id: "patch-policy", method: http.MethodPatch, path: one, tag: tag, summary: "Change some fields of a policy (JSON merge patch)",
+		{id: "patch-policy", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a policy (JSON merge patch)",
 			access: Operator, write: true, conditional: true, body: fsm.Policy{}, media: mergePatch, answer: fsm.Policy{}, handle: policyResource.patch},
-		{id: "delete-policy", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a policy",
+		{id: "delete-policy", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a policy",
 			access: Operator, write: true, conditional: true, status: http.StatusNoContent, handle: deletePolicy},
 	}
 }
@@ -157,7 +157,7 @@ func historyRoutes() []*route {
 	const tag = "why"
 	return []*route{
 		{id: "list-activities", method: http.MethodGet, path: "/v1/groups/{group}/activities", tag: tag,
-			summary: "What was done to a group, newest first", access: Viewer, read: true, paged: true,
+			summary: "List a group's activities, newest first", access: Viewer, read: true, paged: true,
 			query:  []param{{name: "type", kind: "string", doc: "Only activities of this type, such as scaled."}},
 			answer: client.List[fsm.Activity]{}, handle: listActivities},
 	}

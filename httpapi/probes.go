@@ -13,16 +13,16 @@ import (
 func probeRoutes() []*route {
 	const tag = "node"
 	return []*route{
-		{id: "index", method: http.MethodGet, path: "/", tag: tag, summary: "What there is; a browser is led to the web UI",
+		{id: "index", method: http.MethodGet, path: "/", tag: tag, summary: "List the API's resources; browsers are redirected to the web UI",
 			access: Public, answer: client.Index{}, handle: index},
-		{id: "livez", method: http.MethodGet, path: "/livez", tag: tag, summary: "The process runs",
+		{id: "livez", method: http.MethodGet, path: "/livez", tag: tag, summary: "Check that the process is running",
 			access: Public, anyHost: true, produces: "text/plain", handle: livez},
-		{id: "readyz", method: http.MethodGet, path: "/readyz", tag: tag, summary: "The node can serve; with reasons",
+		{id: "readyz", method: http.MethodGet, path: "/readyz", tag: tag, summary: "Check that the node is ready to serve, with reasons if it is not",
 			access: Public, anyHost: true, produces: "text/plain", answer: client.Readiness{}, handle: readyz,
-			query: []param{{name: "verbose", kind: "boolean", doc: "Answer with every check."}}},
-		{id: "metrics", method: http.MethodGet, path: "/metrics", tag: tag, summary: "Metrics for Prometheus",
+			query: []param{{name: "verbose", kind: "boolean", doc: "Include every check in the response."}}},
+		{id: "metrics", method: http.MethodGet, path: "/metrics", tag: tag, summary: "Get Prometheus metrics",
 			access: Viewer, anyHost: true, produces: "text/plain", handle: scrape},
-		{id: "openapi", method: http.MethodGet, path: "/openapi.json", tag: tag, summary: "This description of the API",
+		{id: "openapi", method: http.MethodGet, path: "/openapi.json", tag: tag, summary: "Get this OpenAPI document",
 			access: Public, produces: "application/openapi+json", handle: openAPI},
 	}
 }

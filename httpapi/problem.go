@@ -36,9 +36,9 @@ var titles = map[fsm.Kind]string{
 	fsm.Invalid:                 "Invalid input",
 	fsm.NotFound:                "Not found",
 	fsm.Conflict:                "Conflict",
-	fsm.NotOffered:              "Not offered",
-	fsm.StaleRevision:           "Revision has moved on",
-	fsm.KeyReused:               "Idempotency-Key used again",
+	fsm.NotOffered:              "Not supported",
+	fsm.StaleRevision:           "Stale revision",
+	fsm.KeyReused:               "Idempotency-Key reused",
 	fsm.Exhausted:               "Limit reached",
 	fsm.TooLarge:                "Too large",
 	fsm.NoLeader:                "No leader",
@@ -53,10 +53,10 @@ var titles = map[fsm.Kind]string{
 
 // hints are what to do when the error itself does not say.
 var hints = map[fsm.Kind]string{
-	fsm.NoLeader:       "no quorum answered in time; see which members are alive: paceline cluster status",
-	fsm.Unavailable:    "ask another node, or try again shortly",
-	fsm.UnknownOutcome: "send it again with the same Idempotency-Key, or read the resource to see",
-	fsm.Unauthorized:   "send a token as Authorization: Bearer <token>; on a node, the user who runs it makes one by `paceline token create NAME`",
+	fsm.NoLeader:       "no quorum responded in time; check which members are alive: paceline cluster status",
+	fsm.Unavailable:    "use another node, or try again shortly",
+	fsm.UnknownOutcome: "retry with the same Idempotency-Key, or read the resource to check",
+	fsm.Unauthorized:   "send a token as Authorization: Bearer <token>; to create one, run `paceline token create NAME` on a node, as the user that runs it",
 }
 
 // problem makes the problem document of an error.
@@ -79,7 +79,7 @@ func (c *call) problem(err error) *client.Problem {
 		p.Leader = c.s.cfg.Status().Leader
 	case fsm.Internal:
 		c.s.log.Error("request failed", "requestId", c.requestID, "route", c.route.id, "error", err)
-		p.Hint = cmp.Or(p.Hint, "look in the log of node "+c.s.cfg.Node+" for requestId "+c.requestID)
+		p.Hint = cmp.Or(p.Hint, "search the log of node "+c.s.cfg.Node+" for requestId "+c.requestID)
 	}
 	return p
 }
@@ -97,10 +97,10 @@ func asError(err error, r *route) fsm.Error {
 	case errors.Is(err, context.DeadlineExceeded) && r.write:
 		return fsm.Error{Kind: fsm.UnknownOutcome, Message: "the write was not confirmed in time"}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return fsm.Error{Kind: fsm.Unavailable, Message: "the request was not finished in time"}
+		return fsm.Error{Kind: fsm.Unavailable, Message: "the request timed out"}
 	}
 	text := strings.TrimSpace(err.Error())
-	return fsm.Error{Kind: fsm.Internal, Message: "the node failed to do this: " + text}
+	return fsm.Error{Kind: fsm.Internal, Message: "the request failed: " + text}
 }
 
 // unavailable is the error for a part that this node does not run.

@@ -47,8 +47,8 @@ func stateWith[T any](c *call, find func(*fsm.State) (*T, error)) (*fsm.State, *
 // unconfirmed is the answer of a node that started a moment ago, or without a
 // quorum, and cannot know whether what it does not find exists.
 func (c *call) unconfirmed() error {
-	return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "cannot tell yet: no leader has confirmed its state since it started").
-		WithHint("try again shortly, or ask another node")
+	return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is not ready: no leader has confirmed its state since it started").
+		WithHint("try again shortly, or use another node")
 }
 
 // found refuses an answer that says that there is nothing when this node cannot
@@ -105,7 +105,7 @@ func noFreshRead(ctx context.Context, err error) error {
 		return err
 	}
 	return fsm.Errorf(fsm.NoLeader, "read", "", "found no leader within %s", readTimeout).
-		WithHint("consistency=stale answers from this node's own state")
+		WithHint("use consistency=stale to read this node's local state")
 }
 
 // block waits for an index, at most for wait. That the time is over is no
@@ -116,7 +116,7 @@ func (c *call) block(index uint64, wait time.Duration) error {
 	}
 	if c.s.blocked.Add(1) > MaxBlocked {
 		c.s.blocked.Add(-1)
-		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has %d blocking reads, the most that are allowed", MaxBlocked)
+		return fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d blocking reads", MaxBlocked)
 	}
 	defer c.s.blocked.Add(-1)
 	ctx, done := c.waiting(wait)

@@ -51,20 +51,20 @@ func printable(s string) bool {
 // Query parameters that many routes share.
 var (
 	readParams = []param{
-		{name: "consistency", kind: "string", enum: []string{"stale", "leader", "strong"}, doc: "How fresh the answer must be; stale (this node's own state) by default."},
-		{name: "maxStale", kind: "string", doc: "The greatest age of a stale read, such as 2s; an older state asks the leader instead."},
-		{name: "index", kind: "integer", doc: "Block until the state is newer than this index, or until wait is over."},
-		{name: "wait", kind: "string", doc: "How long a read with index may block, such as 30s (the default), at most 10m."},
+		{name: "consistency", kind: "string", enum: []string{"stale", "leader", "strong"}, doc: "The read consistency; the default, stale, reads this node's local state."},
+		{name: "maxStale", kind: "string", doc: "The maximum age of a stale read, such as 2s; if the local state is older, the node checks with the leader."},
+		{name: "index", kind: "integer", doc: "Block until the state is newer than this index or wait elapses."},
+		{name: "wait", kind: "string", doc: "How long a read with index may block: 30s by default, at most 10m."},
 	}
 	// serviceParams are readParams with the index of one service.
 	serviceParams = []param{
 		readParams[0], readParams[1],
-		{name: "index", kind: "integer", doc: "Block until this service has changed after this index, or until wait is over."},
+		{name: "index", kind: "integer", doc: "Block until the service changes after this index or wait elapses."},
 		readParams[3],
 	}
 	pageParams = []param{
-		{name: "limit", kind: "integer", doc: "Items in a page: 1 to 1000, 100 by default."},
-		{name: "cursor", kind: "string", doc: "The page that the last answer's next names."},
+		{name: "limit", kind: "integer", doc: "Items per page: 1 to 1000, 100 by default."},
+		{name: "cursor", kind: "string", doc: "The page to fetch, from the next field of the previous response."},
 	}
 )
 
@@ -94,7 +94,7 @@ func (c *call) parseQuery() error {
 		return nil
 	}
 	if len(raw) > maxQueryBytes {
-		return fsm.Errorf(fsm.TooLarge, "query", "", "has %d bytes, at most %d are allowed", len(raw), maxQueryBytes)
+		return fsm.Errorf(fsm.TooLarge, "query", "", "is %d bytes long; at most %d are allowed", len(raw), maxQueryBytes)
 	}
 	q, err := url.ParseQuery(raw)
 	if err != nil {
@@ -128,12 +128,12 @@ func checkParam(known []param, name string, values []string) string {
 	switch {
 	case p.repeated && len(values) <= maxRepeated:
 	case len(values) != 1:
-		return "is given more than once"
+		return "is set more than once"
 	case len(p.enum) > 0 && !slices.Contains(p.enum, values[0]):
 		return "must be one of " + strings.Join(p.enum, ", ")
 	case p.kind == "integer":
 		if _, err := strconv.ParseUint(values[0], 10, 63); err != nil {
-			return "must be a whole number, 0 or more"
+			return "must be a non-negative integer"
 		}
 	case p.kind == "boolean":
 		if _, err := parseBool(values[0]); err != nil {

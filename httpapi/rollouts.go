@@ -25,32 +25,32 @@ func rolloutRoutes() []*route {
 			}}
 	}
 	return []*route{
-		{id: "list-all-rollouts", method: http.MethodGet, path: "/v1/rollouts", tag: tag, summary: "List the newest rollout of each group",
+		{id: "list-all-rollouts", method: http.MethodGet, path: "/v1/rollouts", tag: tag, summary: "List the latest rollout of each group",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Rollout]{}, handle: listAllRollouts},
 		{id: "list-rollouts", method: http.MethodGet, path: group + "/rollouts", tag: tag, summary: "List a group's rollouts, newest first",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Rollout]{}, handle: listRollouts},
 		{id: "get-rollout", method: http.MethodGet, path: group + "/rollouts/{rollout}", tag: tag, summary: "Read a rollout",
 			access: Viewer, read: true, answer: fsm.Rollout{}, handle: getRollout},
-		act("rollback", "Take back the rollout that is under way, or go back to the good version before the present one",
+		act("rollback", "Roll back the rollout in progress, or return to the previous good version",
 			func(c *call, g string, id int) fsm.Command {
 				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.number("version", 0), Reason: c.query.Get("reason")}
-			}, rolloutReason, ifRollout, param{name: "version", kind: "integer", doc: "An earlier version that has worked in this group."}),
-		act("restart", "Replace all instances by a rollout to the same version",
+			}, rolloutReason, ifRollout, param{name: "version", kind: "integer", doc: "An earlier version that ran successfully in this group."}),
+		act("restart", "Replace all instances with a rollout of the same version",
 			func(c *call, g string, _ int) fsm.Command {
 				return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")}
 			}, rolloutReason),
-		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop keeping the old side of a blue/green switch",
+		{id: "promote-group", method: http.MethodPost, path: group + "/promote", tag: tag, summary: "Skip a canary step, or stop the old instances after a blue/green switch",
 			access: Operator, write: true, body: client.PromoteRequest{}, bodyOptional: true, answer: fsm.Rollout{}, handle: promoteRollout},
-		act("pause", "Hold the rollout at its step",
+		act("pause", "Pause the rollout at its current step",
 			func(_ *call, g string, id int) fsm.Command { return fsm.PauseRollout{Group: g, Rollout: id} }, ifRollout),
-		act("resume", "Let a paused, stalled or failed rollout go on",
+		act("resume", "Resume a paused, stalled or failed rollout",
 			func(_ *call, g string, id int) fsm.Command { return fsm.ResumeRollout{Group: g, Rollout: id} }, ifRollout),
 	}
 }
 
-var rolloutReason = param{name: "reason", kind: "string", doc: "Why; it is shown in the rollout."}
+var rolloutReason = param{name: "reason", kind: "string", doc: "The reason, shown in the rollout."}
 
-var ifRollout = param{name: "rollout", kind: "integer", doc: "Only if this is the id of the group's newest rollout."}
+var ifRollout = param{name: "rollout", kind: "integer", doc: "Act only if this is the ID of the group's latest rollout."}
 
 // expectedRollout returns the rollout that a command is to insist on; 0 for any. Older nodes would ignore it, and
 // a rollback must work during an upgrade too, so until then this node checks it beforehand.
@@ -128,7 +128,7 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 	old, _ := c.Old().(*fsm.Rollout)
 	if old == nil {
 		e.Type, e.Actor = "rollout.started", r.Actor
-		e.Message = fmt.Sprintf("rollout %d of group %s (%s) has begun: %s", r.ID, r.Group, r.Title(), r.Reason)
+		e.Message = fmt.Sprintf("rollout %d of group %s (%s) started: %s", r.ID, r.Group, r.Title(), r.Reason)
 		return e, !r.IsFirst() // the group's activity tells
 	}
 	if old.State == r.State && r.Share > old.Share {
@@ -152,8 +152,8 @@ func (v *overview) rolloutProblem(g *fsm.Group) bool {
 	case r.NeedsPerson():
 		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, fmt.Sprintf("see: paceline rollout status %s", g.Name), "%s", describeRollout(r))
 	case len(held) > 0:
-		v.problem(client.ProblemGroup, g.Name, r.StartedAt, fmt.Sprintf("set a value that works, or try again: paceline group restart %s", g.Name),
-			"group %s keeps an earlier value of secret %s, because the rollout of the new one was taken back", g.Name, strings.Join(held, ", "))
+		v.problem(client.ProblemGroup, g.Name, r.StartedAt, fmt.Sprintf("set a working value, or try again: paceline group restart %s", g.Name),
+			"group %s still uses an earlier value of secret %s because the rollout of the new value was rolled back", g.Name, strings.Join(held, ", "))
 	default:
 		return false
 	}

@@ -25,10 +25,10 @@ func runRoutes() []*route {
 			access: Deployer, write: true, body: client.RunRequest{}, answer: fsm.Run{}, status: http.StatusAccepted, handle: startRun},
 		{id: "get-run", method: http.MethodGet, path: one, tag: tag, summary: "Read a run",
 			access: Viewer, read: true, answer: fsm.Run{}, handle: func(c *call) error { return show(c, c.findRun) }},
-		{id: "stop-run", method: http.MethodPost, path: one + "/stop", tag: tag, summary: "Tell a run to end",
+		{id: "stop-run", method: http.MethodPost, path: one + "/stop", tag: tag, summary: "Stop a run",
 			access: Operator, write: true, answer: fsm.Run{}, status: http.StatusAccepted, handle: stopRun},
-		answer(fsm.RetryRun, "Run the runFirst again that a rollout asks about"),
-		answer(fsm.AcceptRun, "Take the runFirst as done that a rollout asks about"),
+		answer(fsm.RetryRun, "Retry the runFirst command that a paused rollout is waiting on"),
+		answer(fsm.AcceptRun, "Accept as successful the runFirst command that a paused rollout is waiting on"),
 	}
 }
 

@@ -21,21 +21,21 @@ type Secrets interface {
 func secretRoutes() []*route {
 	const tag, one = "secrets", "/v1/secrets/{secret}"
 	return []*route{
-		{id: "put-secret", method: http.MethodPut, path: one, tag: tag, summary: "Give a secret a value, up to 64 KiB; the instances that use it are replaced one by one",
+		{id: "put-secret", method: http.MethodPut, path: one, tag: tag, summary: "Set a secret's value, up to 64 KiB; instances that use it are replaced one by one",
 			access: Admin, write: true, media: octets, answer: fsm.Secret{}, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
-		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Remove a secret that no template uses",
+		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template uses",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteSecret},
-		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Make the key that opens the secrets of snapshots in another cluster",
+		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			access: Admin, write: true, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,
-			query: []param{{name: "replace", kind: "boolean", doc: "Make it also if there is one, which then opens earlier snapshots only."}}},
+			query: []param{{name: "replace", kind: "boolean", doc: "Replace an existing key; the old key then decrypts only earlier snapshots."}}},
 	}
 }
 
 func createRecoveryKey(c *call) error {
 	if c.s.cfg.Secrets == nil {
-		return unavailable(c.s.cfg.Node + " keeps no secrets")
+		return unavailable(c.s.cfg.Node + " does not store secrets")
 	}
 	key, err := c.s.cfg.Secrets.NewRecoveryKey(c.ctx, c.flag("replace"))
 	if err != nil {
@@ -60,7 +60,7 @@ func (c *call) lostSecrets() (names []string) {
 // putSecret writes nothing if the secret has this value: its instances need not be replaced.
 func putSecret(c *call) error {
 	if c.s.cfg.Secrets == nil {
-		return unavailable(c.s.cfg.Node + " keeps no secrets")
+		return unavailable(c.s.cfg.Node + " does not store secrets")
 	}
 	name := c.param("secret")
 	value, err := c.smallBody(fsm.MaxSecret, "value")

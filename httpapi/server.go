@@ -202,7 +202,7 @@ func (s *Server) NotReady(reason string) { s.leaving.Store(&reason) }
 // Shutdown lets the running requests finish, ends the streams, and waits for
 // the server's goroutines. When ctx ends first, connections are cut.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.NotReady("the node is stopping")
+	s.NotReady("the node is shutting down")
 	s.stop()
 	err := s.http.Shutdown(ctx)
 	if err != nil {

@@ -19,19 +19,19 @@ import (
 func serviceRoutes() []*route {
 	const tag = "services"
 	return []*route{
-		{id: "list-services", method: http.MethodGet, path: "/v1/services", tag: tag, summary: "List the services: every group with what it offers",
+		{id: "list-services", method: http.MethodGet, path: "/v1/services", tag: tag, summary: "List the services of all groups",
 			access: Viewer, read: true, paged: true, answer: client.List[client.ServiceSummary]{}, handle: listServices},
 		{id: "get-service", method: http.MethodGet, path: "/v1/services/{group}", tag: tag,
-			summary: "Read a service's endpoints; a live stream with Accept: text/event-stream",
+			summary: "Read a service's endpoints, or stream them with Accept: text/event-stream",
 			access:  Viewer, service: true, answer: client.ServiceView{}, handle: getService,
 			query: []param{
 				{name: "passing", kind: "boolean", doc: "Only endpoints that are healthy and not draining."},
 				{name: "zone", kind: "string", doc: "Only endpoints in this zone."},
-				{name: "limit", kind: "integer", doc: "At most so many endpoints, those that pass first; 0 for all."},
-				{name: "snapshot", kind: "boolean", doc: "Begin a stream with the endpoints even if Last-Event-ID says that they are known."},
+				{name: "limit", kind: "integer", doc: "Maximum number of endpoints, passing ones first; 0 for all."},
+				{name: "snapshot", kind: "boolean", doc: "Start the stream with the full list of endpoints even if Last-Event-ID is up to date."},
 			}},
 		{id: "discover-prometheus", method: http.MethodGet, path: "/v1/discovery/prometheus", tag: tag,
-			summary: "The endpoints as targets of Prometheus (http_sd_configs)", access: Viewer, answer: []targetGroup{}, handle: prometheusTargets,
+			summary: "List endpoints as Prometheus targets (http_sd_configs)", access: Viewer, answer: []targetGroup{}, handle: prometheusTargets,
 			query: []param{{name: "service", kind: "string", doc: "Only endpoints of this group."}}},
 	}
 }
@@ -256,7 +256,7 @@ func (c *call) watching() (release func(), err error) {
 	m := c.s.metrics
 	if m.openWatches.Add(1) > MaxWatchers {
 		m.openWatches.Add(-1)
-		return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has %d watchers of services, the most that are allowed", MaxWatchers)
+		return nil, fsm.Errorf(fsm.Exhausted, "node", c.s.cfg.Node, "has reached its limit of %d service watchers", MaxWatchers)
 	}
 	m.watchers.Inc()
 	return func() { m.openWatches.Add(-1); m.watchers.Dec() }, nil

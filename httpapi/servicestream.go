@@ -27,7 +27,7 @@ func (c *call) followService() error {
 	if id := c.gin.Request.Header.Get("Last-Event-ID"); id != "" {
 		sent, err := strconv.ParseUint(id, 10, 63)
 		if err != nil {
-			return invalidField("request", "", "Last-Event-ID", "is not the id of an event of this stream, such as 42")
+			return invalidField("request", "", "Last-Event-ID", "must be an event ID from this stream, such as 42")
 		}
 		if !c.flag("snapshot") {
 			w.sent = sent

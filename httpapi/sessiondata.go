@@ -56,8 +56,8 @@ func sessionDataRoutes() []*route {
 			access: Operator, own: "group", read: true, produces: "*/*", headers: []string{client.HeaderExpiresAt}, handle: getSessionData},
 		{id: "put-session-data", method: http.MethodPut, path: one, tag: sessionTag, summary: "Write the data of a shared session, up to 4 KiB of any type",
 			access: Operator, own: "group", write: true, conditional: true, media: octets, answer: client.SessionDataInfo{}, handle: putSessionData,
-			query: []param{{name: "ttl", kind: "string", doc: "How long the data is kept, 1s to 720h; by default that of the service's sessions."}}},
-		{id: "delete-session-data", method: http.MethodDelete, path: one, tag: sessionTag, summary: "Remove the data of a shared session",
+			query: []param{{name: "ttl", kind: "string", doc: "How long the data is kept, 1s to 720h; the service's session TTL by default."}}},
+		{id: "delete-session-data", method: http.MethodDelete, path: one, tag: sessionTag, summary: "Delete the data of a shared session",
 			access: Operator, own: "group", write: true, conditional: true, status: http.StatusNoContent, handle: deleteSessionData},
 	}
 }
@@ -164,15 +164,15 @@ func (c *call) smallBody(most int64, noun string) ([]byte, error) {
 	case int64(len(b)) > most:
 		return nil, dataTooLarge(most, noun)
 	case err != nil && !errors.Is(err, io.EOF):
-		return nil, fsm.Errorf(fsm.Invalid, "body", "", "ended early: %v", err)
+		return nil, fsm.Errorf(fsm.Invalid, "body", "", "is truncated: %v", err)
 	}
 	c.fingerprint(b)
 	return b, nil
 }
 
 func dataTooLarge(most int64, noun string) error {
-	return fsm.Errorf(fsm.TooLarge, noun, "", "is more than %d bytes", most).
-		WithHint("keep large data elsewhere, and its address here")
+	return fsm.Errorf(fsm.TooLarge, noun, "", "is larger than %d bytes", most).
+		WithHint("store large data elsewhere and keep only a reference to it here")
 }
 
 func deleteSessionData(c *call) error {

@@ -25,17 +25,17 @@ func sessionMetrics() []sessionMetric {
 	}
 	return []sessionMetric{
 		series("", "Sticky sessions.", prometheus.GaugeValue, func(s *affinity.SessionStats) float64 { return float64(s.Sessions) }),
-		series("_orphaned", "Sticky sessions whose instance has ended and that were not moved yet.", prometheus.GaugeValue,
+		series("_orphaned", "Sticky sessions whose instance has stopped and that have not been moved yet.", prometheus.GaugeValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
 		series("_homeless", "Deprecated: use paceline_sessions_orphaned.", prometheus.GaugeValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Orphaned) }),
-		series("_assigned_total", "Sticky sessions that were placed.", prometheus.CounterValue,
+		series("_assigned_total", "Sticky sessions assigned to an instance.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Assigned) }),
-		series("_moved_total", "Sticky sessions that were moved because their instance had ended.", prometheus.CounterValue,
+		series("_moved_total", "Sticky sessions moved because their instance stopped.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Moved) }),
-		series("_expired_total", "Sticky sessions that ended because nobody used them.", prometheus.CounterValue,
+		series("_expired_total", "Sticky sessions that expired from inactivity.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Expired) }),
-		series("_deleted_total", "Sticky sessions that were deleted.", prometheus.CounterValue,
+		series("_deleted_total", "Sticky sessions deleted.", prometheus.CounterValue,
 			func(s *affinity.SessionStats) float64 { return float64(s.Deleted) }),
 	}
 }

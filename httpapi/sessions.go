@@ -29,11 +29,11 @@ func sessionRoutes() []*route {
 		{id: "get-session-stats", method: http.MethodGet, path: allSessions, tag: sessionTag, summary: "Count a group's sessions",
 			access: Viewer, read: true, answer: client.SessionStats{}, handle: sessionStats},
 		{id: "route-session", method: http.MethodPost, path: oneSession + "/route", tag: sessionTag,
-			summary: "Tell which instance serves a session; a new one is placed",
+			summary: "Get the instance that serves a session, assigning one if the session is new",
 			access:  Operator, write: true, answer: client.SessionRoute{}, handle: routeSession},
-		{id: "get-session", method: http.MethodGet, path: oneSession, tag: sessionTag, summary: "Read where a sticky session lives",
+		{id: "get-session", method: http.MethodGet, path: oneSession, tag: sessionTag, summary: "Read a sticky session's assignment",
 			access: Viewer, read: true, answer: client.Session{}, handle: getSession},
-		{id: "delete-session", method: http.MethodDelete, path: oneSession, tag: sessionTag, summary: "Forget a sticky session",
+		{id: "delete-session", method: http.MethodDelete, path: oneSession, tag: sessionTag, summary: "Delete a sticky session",
 			access: Operator, write: true, status: http.StatusNoContent, handle: deleteSession},
 	}
 }
@@ -62,7 +62,7 @@ func (o oneByOne) Assign(ctx context.Context, group string, key [16]byte) (affin
 	}
 	v, ok := o.cluster.State().Session(group, key) // the command was answered before
 	if !ok {
-		return affinity.Assignment{}, fsm.Errorf(fsm.UnknownOutcome, "group", group, "lost the answer to an assignment").WithHint("try again")
+		return affinity.Assignment{}, fsm.Errorf(fsm.UnknownOutcome, "group", group, "the outcome of the session assignment is unknown").WithHint("try again")
 	}
 	return v.Assignment(), nil
 }
@@ -80,7 +80,7 @@ func strategyOf(s *fsm.State, group string) (string, error) {
 		return "", err
 	}
 	if g.Service == nil {
-		return "", fsm.Errorf(fsm.Conflict, "group", g.Name, "has no service, so it routes no sessions").
+		return "", fsm.Errorf(fsm.Conflict, "group", g.Name, "has no service, so it has no sessions").
 			WithHint("give the group a service, such as {\"stickiness\":{\"strategy\":%q}}", fsm.StickyTable)
 	}
 	return g.Service.WithDefaults().Stickiness.Strategy, nil

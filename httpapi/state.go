@@ -19,7 +19,7 @@ import (
 func stateRoutes() []*route {
 	return []*route{{
 		id: "get-state", method: http.MethodGet, path: "/v1/state", tag: "events", access: Viewer, stream: true,
-		summary: "All nodes, groups, instances, keyspaces and rollouts; with Accept: text/event-stream their changes follow",
+		summary: "Get all nodes, groups, instances, keyspaces and rollouts; with Accept: text/event-stream, also stream their changes",
 		answer:  client.StateUpdate{}, handle: getState,
 	}}
 }
@@ -62,11 +62,11 @@ func (c *call) resumeAt(s *fsm.State) (at stateCursor, ok bool, err error) {
 		at.milli, err = strconv.ParseInt(milli, 10, 64)
 	}
 	if err != nil {
-		return at, false, invalidField("request", "", "Last-Event-ID", "is not an id of this stream, such as 42@1767225600000; leave it out to get all rows")
+		return at, false, invalidField("request", "", "Last-Event-ID", "must be an event ID from this stream, such as 42@1767225600000; omit it to get all rows")
 	}
 	if s.Index() < at.index {
 		if s, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
-			return at, false, fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is behind index %d and hears no leader", at.index)
+			return at, false, fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "is behind index %d and has no contact with a leader", at.index)
 		}
 	}
 	return at, at.index <= s.Index() && c.s.hub.reaches(at), nil

@@ -15,7 +15,7 @@ import (
 
 func statusRoutes() []*route {
 	return []*route{{
-		id: "get-status", method: http.MethodGet, path: "/v1/status", tag: "cluster", summary: "The whole cluster on one page, and what is wrong",
+		id: "get-status", method: http.MethodGet, path: "/v1/status", tag: "cluster", summary: "Get an overview of the cluster and its problems",
 		access: Viewer, read: true, answer: client.Status{}, handle: getStatus,
 	}}
 }
@@ -201,14 +201,14 @@ func (v *overview) addGroups() {
 // explainGroup says how a group stands. What it waits for is said of those with
 // problems only: finding out takes a plan.
 func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
-	text := fmt.Sprintf("wants %d, has %d", g.Desired, t.Healthy)
+	text := fmt.Sprintf("%d desired, %d healthy", g.Desired, t.Healthy)
 	if g.Deleting {
-		text = fmt.Sprintf("is being deleted, has %d left", t.Current)
+		text = fmt.Sprintf("being deleted, %d left", t.Current)
 	} else if r := v.state.LastRollout(g.Name); r != nil && !r.From.IsZero() && !r.State.Terminal() {
-		text += ", in a rollout"
+		text += ", rollout in progress"
 	}
 	if t.outOfReach > 0 {
-		text += fmt.Sprintf("; %s on nodes that do not answer", count(t.outOfReach, "instance"))
+		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
 	}
 	return text
 }
@@ -313,7 +313,7 @@ func (s *Server) explainStatus(st *client.GroupStatus) {
 		st.Explanation = explain(st)
 	}
 	if !leader {
-		st.Explanation += "; there is no leader: nothing is started or replaced until there is one"
+		st.Explanation += "; no leader: instances cannot be started or replaced until one is elected"
 	}
 }
 

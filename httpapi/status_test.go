@@ -77,7 +77,7 @@ func TestStatusOfAHealthyCluster(t *testing.T) {
 		t.Errorf("status %+v", st)
 	}
 	g := st.Groups[slices.IndexFunc(st.Groups, func(g client.GroupSummary) bool { return g.Name == "api" })]
-	if g.Desired != 2 || g.Running != 2 || g.Healthy != 2 || g.Version != 1 || g.Explanation != "wants 2, has 2" {
+	if g.Desired != 2 || g.Running != 2 || g.Healthy != 2 || g.Version != 1 || g.Explanation != "2 desired, 2 healthy" {
 		t.Errorf("group %+v", g)
 	}
 	if p := g.Policies[0]; p.Name != "busy" || !p.Enabled || p.Value == nil || *p.Value != 80 || p.At.IsZero() {
@@ -121,21 +121,21 @@ func TestStatusProblems(t *testing.T) {
 		"node silent": {func(s *statusCase) {
 			s.cluster.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n2", Incarnation: 1}})
 			s.status.Members = append(s.status.Members, client.Member{Name: "n2", Role: "voter", Status: "suspect", LastContactMs: 9000})
-		}, client.ProblemNode, "node n2 does not answer", 9 * time.Second},
+		}, client.ProblemNode, "node n2 is unreachable", 9 * time.Second},
 		"no leader, and no voter known to be gone": {func(s *statusCase) {
 			s.status.Leader, s.status.Quorum = "", client.Quorum{Voters: 3, Healthy: 3, CanLose: 1}
-		}, client.ProblemNoLeader, "does not know yet which voters are gone", 0},
+		}, client.ProblemNoLeader, "has not yet detected which voters are down", 0},
 		"all drained": {func(s *statusCase) {
 			s.cluster.Must(fsm.DrainNode{Node: "n1", Drain: true})
 			s.after(time.Hour)
-		}, client.ProblemNode, "no node takes instances", time.Hour},
+		}, client.ProblemNode, "no node accepts instances", time.Hour},
 		"never healthy": {func(s *statusCase) {
 			s.group("api", 1)
 			s.cluster.Must(fsm.SetDesired{Group: "api", To: 2})
 			s.launch("api", "api-9", "n1")
 			s.cluster.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "api-9", State: fsm.Running, Reason: "answered 500"}}})
 			s.after(time.Minute)
-		}, client.ProblemGroup, "group api has 1 healthy of 2: answered 500", time.Minute},
+		}, client.ProblemGroup, "group api has 1 of 2 instances healthy: answered 500", time.Minute},
 		"crashes": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)
@@ -144,32 +144,32 @@ func TestStatusProblems(t *testing.T) {
 			s.launch("api", "api-9", "n1")
 			s.cluster.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "api-9", State: fsm.Failed, Reason: "exit status 3"}}})
 			s.after(8 * time.Second)
-		}, client.ProblemGroup, "group api has 1 healthy of 2: exit status 3", 12 * time.Second},
+		}, client.ProblemGroup, "group api has 1 of 2 instances healthy: exit status 3", 12 * time.Second},
 		"never started": {func(s *statusCase) {
 			s.group("api", 0)
 			s.cluster.Must(fsm.SetDesired{Group: "api", To: 2})
 			s.after(time.Second)
 			s.launch("api", "api-9", "n1")
 			s.cluster.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "api-9", State: fsm.Failed, Reason: "is not on this node's list"}}})
-		}, client.ProblemGroup, "group api has 0 healthy of 2: is not on this node's list", 0},
+		}, client.ProblemGroup, "group api has 0 of 2 instances healthy: is not on this node's list", 0},
 		"unhealthy": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)
 			s.cluster.Report("api-0", fsm.Running, fsm.Unhealthy)
 			s.after(time.Minute)
-		}, client.ProblemGroup, "group api has 1 healthy of 2: planned: api", time.Minute},
+		}, client.ProblemGroup, "group api has 1 of 2 instances healthy: planned: api", time.Minute},
 		"lost artifact": {func(s *statusCase) {
 			digest := "sha256:" + strings.Repeat("a", 64)
 			s.cluster.Must(fsm.PutArtifact{Sent: true, Artifact: fsm.Artifact{Digest: digest}},
 				fsm.PutTemplate{Template: fsm.Template{Name: "api", Driver: "process", Artifact: digest, Command: "/bin/sh"}},
 				fsm.PutGroup{Group: fsm.Group{Name: "api", Template: "api", MaxSize: 1}})
-		}, client.ProblemGroup, "group api needs artifact sha256:aaaa…, which no node that is up has", -1},
+		}, client.ProblemGroup, "group api needs artifact sha256:aaaa…, which is not on any live node", -1},
 		"no room": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)
 			s.cluster.Must(fsm.SetDesired{Group: "api", To: 5})
 			s.after(2 * time.Minute)
-		}, client.ProblemGroup, "group api has 2 healthy of 5: planned: api", 2 * time.Minute},
+		}, client.ProblemGroup, "group api has 2 of 5 instances healthy: planned: api", 2 * time.Minute},
 		"stuck update": {func(s *statusCase) {
 			s.group("api", 2)
 			s.after(time.Hour)
@@ -183,8 +183,8 @@ func TestStatusProblems(t *testing.T) {
 		"shards that nobody serves": {func(s *statusCase) {
 			s.cluster.Must(fsm.RaiseLevel{To: fsm.LevelShards}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
 			s.after(time.Hour)
-		}, client.ProblemKeyspace, "keyspace orders has 16 shards that nobody serves", -1},
-		"old answer": {func(s *statusCase) { s.cluster.Age = time.Minute }, client.ProblemOldAnswer, "what node n1 tells is old", time.Minute},
+		}, client.ProblemKeyspace, "keyspace orders has 16 shards not being served", -1},
+		"old answer": {func(s *statusCase) { s.cluster.Age = time.Minute }, client.ProblemOldAnswer, "the data from node n1 is stale", time.Minute},
 		"state":      {func(s *statusCase) { s.status.Problem = "the disk is full" }, client.ProblemState, "node n1: the disk is full", -1},
 	}
 	for name, c := range cases {
@@ -280,7 +280,7 @@ func TestGroupStatusTellsHistoryApart(t *testing.T) {
 		t.Errorf("%+v, last change %+v", st, x)
 	}
 	s.status.Leader = ""
-	if text := read().Explanation; strings.Contains(text, "planned") || !strings.Contains(text, "there is no leader") {
+	if text := read().Explanation; strings.Contains(text, "planned") || !strings.Contains(text, "no leader:") {
 		t.Errorf("without a leader: %s", text)
 	}
 }

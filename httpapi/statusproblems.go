@@ -32,24 +32,24 @@ func (v *overview) addCluster() {
 	}
 	switch {
 	case st.Leader == "" && v.state.Index() == 0:
-		v.problem(client.ProblemNoLeader, "", heard, "start the other nodes, and check --join and --bootstrap-expect of this one",
-			"node %s knows no leader and has no state: it has not joined a cluster yet%s", v.out.Node, because(st.Problem))
+		v.problem(client.ProblemNoLeader, "", heard, "start the other nodes, and check this node's --join and --bootstrap-expect",
+			"node %s has no leader and no state: it has not joined a cluster yet%s", v.out.Node, because(st.Problem))
 	case st.Leader == "" && st.Quorum.CanLose >= 0: // an election takes no second with so many
-		v.problem(client.ProblemNoLeader, "", heard, "look again in a few seconds",
-			"no leader: nothing can be changed, started or replaced; one is being elected, or node %s does not know yet which voters are gone", v.out.Node)
+		v.problem(client.ProblemNoLeader, "", heard, "check again in a few seconds",
+			"no leader: nothing can be changed, started or replaced; an election is in progress, or node %s has not yet detected which voters are down", v.out.Node)
 	case st.Leader == "":
-		v.problem(client.ProblemNoLeader, "", heard, "bring a majority of the voters back; if they are lost for good: paceline recover --help",
-			"no leader: nothing can be changed, started or replaced; %d of %d voters answer node %s", st.Quorum.Healthy, st.Quorum.Voters, v.out.Node)
+		v.problem(client.ProblemNoLeader, "", heard, "bring a majority of the voters back; if they are permanently lost: paceline recover --help",
+			"no leader: nothing can be changed, started or replaced; %d of %d voters are reachable from node %s", st.Quorum.Healthy, st.Quorum.Voters, v.out.Node)
 	case st.Quorum.Voters > 1 && st.Quorum.CanLose <= 0:
-		v.problem(client.ProblemQuorum, "", v.lastLoss(), "bring the missing voters back, or add nodes: three voters can lose one, five can lose two",
-			"the loss of one more voter stops all changes: %d of %d are healthy", st.Quorum.Healthy, st.Quorum.Voters)
+		v.problem(client.ProblemQuorum, "", v.lastLoss(), "bring the missing voters back, or add nodes: three voters tolerate one failure, five tolerate two",
+			"losing one more voter would block all changes: %d of %d are healthy", st.Quorum.Healthy, st.Quorum.Voters)
 	}
 	if st.Leader != "" && st.Problem != "" {
-		v.problem(client.ProblemState, v.out.Node, time.Time{}, "look in the log of node "+v.out.Node, "node %s: %s", v.out.Node, st.Problem)
+		v.problem(client.ProblemState, v.out.Node, time.Time{}, "check the log of node "+v.out.Node, "node %s: %s", v.out.Node, st.Problem)
 	}
 	if v.age >= oldAnswer && v.state.Index() > 0 {
-		v.problem(client.ProblemOldAnswer, v.out.Node, heard, "ask another node with --endpoint",
-			"what node %s tells is old: it has not heard from a leader", v.out.Node)
+		v.problem(client.ProblemOldAnswer, v.out.Node, heard, "query another node with --endpoint",
+			"the data from node %s is stale: it has not heard from a leader", v.out.Node)
 	}
 }
 
@@ -65,9 +65,9 @@ func (v *overview) lastLoss() time.Time {
 }
 
 func (v *overview) nodeProblem(n client.NodeSummary) {
-	hint := fmt.Sprintf("start it again; if it is gone for good: paceline node remove %s", n.Name)
+	hint := fmt.Sprintf("restart it; if it is permanently gone: paceline node remove %s", n.Name)
 	if n.State == client.NodeUnreachable {
-		v.problem(client.ProblemNode, n.Name, n.Since, hint, "node %s does not answer; %s there", n.Name, areOn(n.Instances))
+		v.problem(client.ProblemNode, n.Name, n.Since, hint, "node %s is unreachable; %s on it", n.Name, areOn(n.Instances))
 		return
 	}
 	reason := ""
@@ -82,7 +82,7 @@ func (v *overview) keyspaceProblems() {
 	for name, k := range v.state.Keyspaces.All() {
 		st := statusOfKeyspace(v.state, k)
 		if lost := st.Leaderless + st.Unowned; lost > 0 && v.now.Sub(k.CreatedAt) > newKeyspace {
-			v.problem(client.ProblemKeyspace, name, time.Time{}, fmt.Sprintf("see: paceline keyspace status %s", name), "keyspace %s has %s that nobody serves", name, count(lost, "shard"))
+			v.problem(client.ProblemKeyspace, name, time.Time{}, fmt.Sprintf("see: paceline keyspace status %s", name), "keyspace %s has %s not being served", name, count(lost, "shard"))
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (v *overview) placeProblem() {
 	}
 	if last.Name != "" {
 		v.problem(client.ProblemNode, last.Name, last.Since, "paceline node undrain "+last.Name,
-			"no node takes instances: those that answer are drained, the last one is %s", last.Name)
+			"no node accepts instances: all reachable nodes are drained, most recently %s", last.Name)
 	}
 }
 
@@ -135,12 +135,12 @@ func (v *overview) groupProblem(g *fsm.Group, t *groupTally, row *client.GroupSu
 		row.Explanation = cmp.Or(v.explain(g.Name), row.Explanation)
 	}
 	failure = cmp.Or(failure, sickness(t.instances))
-	hint := fmt.Sprintf("see what it waits for: paceline group status %s", g.Name)
+	hint := fmt.Sprintf("see what it is waiting for: paceline group status %s", g.Name)
 	if failure != "" {
-		hint = fmt.Sprintf("see what it has printed: paceline logs %s", g.Name)
+		hint = fmt.Sprintf("check its logs: paceline logs %s", g.Name)
 	}
 	v.problem(client.ProblemGroup, g.Name, since, hint,
-		"group %s has %d healthy of %d: %s", g.Name, t.Healthy, g.Desired, cmp.Or(failure, row.Explanation))
+		"group %s has %d of %d instances healthy: %s", g.Name, t.Healthy, g.Desired, cmp.Or(failure, row.Explanation))
 	return true
 }
 
@@ -206,8 +206,8 @@ func latest(a, b time.Time) time.Time {
 func (v *overview) addQuarantine() {
 	for _, q := range v.state.Quarantine.All() {
 		if v.now.Sub(q.At) < quarantineTold {
-			v.problem(client.ProblemQuarantined, q.Command, q.At, "this is a bug; please report it with the log of a node",
-				"command %s of entry %d panicked and was left out: %s", q.Command, q.Index, q.Panic)
+			v.problem(client.ProblemQuarantined, q.Command, q.At, "this is a bug; please report it with a node's log",
+				"command %s in entry %d panicked and was skipped: %s", q.Command, q.Index, q.Panic)
 		}
 	}
 }

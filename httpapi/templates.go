@@ -19,11 +19,11 @@ func templateRoutes() []*route {
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, handle: listTemplates},
 		{id: "get-template", method: http.MethodGet, path: "/v1/templates/{template}", tag: tag, summary: "Read a template's current version",
 			access: Viewer, read: true, answer: fsm.Template{}, handle: getTemplate},
-		{id: "put-template", method: http.MethodPut, path: "/v1/templates/{template}", tag: tag, summary: "Create a template or make its next version",
+		{id: "put-template", method: http.MethodPut, path: "/v1/templates/{template}", tag: tag, summary: "Create a template or a new version of it",
 			access: Deployer, write: true, conditional: true, body: fsm.Template{}, answer: fsm.Template{}, handle: templateResource.put},
-		{id: "patch-template", method: http.MethodPatch, path: "/v1/templates/{template}", tag: tag, summary: "Make a template's next version by changing some fields (JSON merge patch)",
+		{id: "patch-template", method: http.MethodPatch, path: "/v1/templates/{template}", tag: tag, summary: "Create a new template version by updating fields (JSON merge patch)",
 			access: Deployer, write: true, conditional: true, body: fsm.Template{}, media: mergePatch, answer: fsm.Template{}, handle: templateResource.patch},
-		{id: "delete-template", method: http.MethodDelete, path: "/v1/templates/{template}", tag: tag, summary: "Remove a template that no group uses",
+		{id: "delete-template", method: http.MethodDelete, path: "/v1/templates/{template}", tag: tag, summary: "Delete a template that no group uses",
 			access: Deployer, write: true, conditional: true, status: http.StatusNoContent, handle: deleteTemplate},
 	}
 }
@@ -139,7 +139,7 @@ func sameName(noun, field, inPath, inBody string, err error) error {
 	if inBody == "" || inBody == inPath {
 		return err
 	}
-	bad := invalidField(noun, inPath, field, "is \""+inBody+"\", the path says \""+inPath+"\"")
+	bad := invalidField(noun, inPath, field, "is \""+inBody+"\", but the path says \""+inPath+"\"")
 	f := &faults{list: bad.Fields}
 	f.merge(err)
 	bad.Fields = f.list

@@ -12,13 +12,13 @@ import (
 func templateVersionRoutes() []*route {
 	const tag, one = "templates", "/v1/templates/{template}"
 	return []*route{
-		{id: "list-template-versions", method: http.MethodGet, path: one + "/versions", tag: tag, summary: "List the versions of a template that are kept, newest first",
+		{id: "list-template-versions", method: http.MethodGet, path: one + "/versions", tag: tag, summary: "List a template's retained versions, newest first",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Template]{}, handle: listTemplateVersions},
 		{id: "get-template-version", method: http.MethodGet, path: one + "/versions/{version}", tag: tag, summary: "Read one version of a template",
 			access: Viewer, read: true, answer: fsm.Template{}, handle: getTemplateVersion},
-		{id: "diff-template-versions", method: http.MethodGet, path: one + "/diff", tag: tag, summary: "List the fields that differ between two versions, without the values of variables",
+		{id: "diff-template-versions", method: http.MethodGet, path: one + "/diff", tag: tag, summary: "List the fields that differ between two versions, omitting the values of environment variables",
 			access: Viewer, read: true, answer: client.List[fsm.Difference]{}, handle: diffTemplateVersions,
-			query: []param{{name: "from", kind: "integer", doc: "One version; the current one by default."}, {name: "to", kind: "integer", doc: "The other version; the current one by default."}}},
+			query: []param{{name: "from", kind: "integer", doc: "The version to compare from; the current one by default."}, {name: "to", kind: "integer", doc: "The version to compare to; the current one by default."}}},
 	}
 }
 
@@ -72,5 +72,5 @@ func (c *call) templateVersion(s *fsm.State, version string) (*fsm.Template, err
 		return t, nil
 	}
 	return nil, fsm.Errorf(fsm.NotFound, "template", current.Name, "has no version %.20s", version).
-		WithHint("see those that are kept: paceline template versions %s", current.Name)
+		WithHint("list the retained versions: paceline template versions %s", current.Name)
 }

@@ -22,12 +22,12 @@ func (s *Server) Reload() error {
 	}
 	defer func() { _ = f.Close() }()
 	if info, err := f.Stat(); err == nil && info.Mode()&0o004 != 0 {
-		s.log.Warn("every user of this machine can read the API tokens; run chmod o-r on the file", "file", s.cfg.TokenFile)
+		s.log.Warn("the API token file is world-readable; run chmod o-r on it", "file", s.cfg.TokenFile)
 	}
 	set, err := readTokens(io.LimitReader(f, maxTokenFile))
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "token file", s.cfg.TokenFile, "%v", err).
-			WithHint("each line is role:token, with a role of viewer, operator, deployer or admin")
+			WithHint("each line must be role:token, where role is viewer, operator, deployer or admin")
 	}
 	s.fileTokens.Store(&set)
 	s.EndLocal()
@@ -65,7 +65,7 @@ func readTokens(r io.Reader) (set []*fsm.Token, err error) {
 		set = append(set, t)
 	}
 	if len(set) == 0 || len(set) > maxTokens {
-		return nil, fsm.Errorf(fsm.Invalid, "", "", "has %d tokens, 1 to %d are allowed", len(set), maxTokens)
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "has %d tokens; 1 to %d are allowed", len(set), maxTokens)
 	}
 	return set, nil
 }

@@ -15,21 +15,21 @@ import (
 func tokenRoutes() []*route {
 	const tag, one = "tokens", "/v1/tokens/{token}"
 	return []*route{
-		{id: "create-token", method: http.MethodPost, path: "/v1/tokens", tag: tag, summary: "Make a token for a person or a program",
+		{id: "create-token", method: http.MethodPost, path: "/v1/tokens", tag: tag, summary: "Create an API token",
 			access: Admin, write: true, body: client.TokenRequest{}, answer: client.NewToken{}, status: http.StatusCreated, handle: createToken},
 		{id: "list-tokens", method: http.MethodGet, path: "/v1/tokens", tag: tag, summary: "List the tokens, without their secrets",
 			access: Admin, read: true, paged: true, answer: client.List[fsm.Token]{}, handle: listTokens},
-		{id: "delete-token", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke a token; its streams end",
+		{id: "delete-token", method: http.MethodDelete, path: one, tag: tag, summary: "Revoke a token and close its streams",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteToken},
-		{id: "reset-access", noted: true, method: http.MethodPost, path: "/v1/cluster/reset-access", tag: tag, summary: "Revoke all tokens and invitations, and replace the cluster's key and certificate authority",
+		{id: "reset-access", noted: true, method: http.MethodPost, path: "/v1/cluster/reset-access", tag: tag, summary: "Revoke all tokens and invitations, and replace the cluster key and CA",
 			access: Admin, write: true, status: http.StatusNoContent, handle: resetAccess},
-		{id: "get-authority", method: http.MethodGet, path: "/v1/cluster/authority", tag: tag, summary: "The certificate of the authority that vouches for the nodes, in PEM",
+		{id: "get-authority", method: http.MethodGet, path: "/v1/cluster/authority", tag: tag, summary: "Get the cluster's CA certificate in PEM format",
 			access: Public, produces: pemFile, handle: getAuthority},
-		{id: "sign-in", noted: true, method: http.MethodPost, path: "/v1/session", tag: tag, summary: "Sign in at the web UI with a token: the browser gets a cookie, and the page the other half",
+		{id: "sign-in", noted: true, method: http.MethodPost, path: "/v1/session", tag: tag, summary: "Sign in to the web UI with a token; the session is split between a cookie and a value returned to the page",
 			access: Viewer, answer: client.SignedIn{}, headers: []string{"Set-Cookie"}, handle: signIn},
 		{id: "sign-out", method: http.MethodDelete, path: "/v1/session", tag: tag, summary: "Sign out of the web UI",
 			access: Viewer, status: http.StatusNoContent, handle: signOut},
-		{id: "whoami", method: http.MethodGet, path: "/v1/whoami", tag: tag, summary: "The caller's role, and the operations that it may use",
+		{id: "whoami", method: http.MethodGet, path: "/v1/whoami", tag: tag, summary: "Get the caller's role and permitted operations",
 			access: Viewer, answer: client.Caller{}, handle: whoami},
 	}
 }
@@ -60,7 +60,7 @@ func createToken(c *call) error {
 	}
 	made, is := res.Value.(*fsm.Token)
 	if !is || made.Actor() != cmd.Token.Actor() { // the request was answered before
-		return fsm.Errorf(fsm.Conflict, "token", req.Name, "was made already, and its text is kept nowhere").WithHint("delete it, and make another one")
+		return fsm.Errorf(fsm.Conflict, "token", req.Name, "already exists, and its secret cannot be shown again").WithHint("delete it and create a new one")
 	}
 	return c.json(http.StatusCreated, client.NewToken{Token: text, Name: made.Name, ExpiresAt: made.ExpiresAt})
 }
@@ -100,7 +100,7 @@ const pemFile = "application/x-pem-file"
 
 func getAuthority(c *call) error {
 	if c.s.cfg.Authority == nil {
-		return fsm.Errorf(fsm.NotFound, "authority", "", "does not exist: the cluster has no key").WithHint("docs/security.md says how to close the cluster")
+		return fsm.Errorf(fsm.NotFound, "CA", "", "does not exist: the cluster has no key").WithHint("see docs/security.md for how to secure the cluster")
 	}
 	authority, err := c.s.cfg.Authority(c.ctx)
 	if err != nil {

@@ -19,17 +19,17 @@ type TrafficSource interface {
 func trafficRoutes() []*route {
 	return []*route{{
 		id: "get-traffic", method: http.MethodGet, path: "/v1/traffic", tag: "services", access: Viewer,
-		summary: "An hour of requests, errors and latencies of each service, from all nodes",
+		summary: "Get each service's requests, errors and latency for the last hour, from all nodes",
 		query:   []param{sinceParam}, answer: client.Traffic{}, handle: getTraffic,
 	}, {
 		id: "get-traffic-details", method: http.MethodGet, path: "/v1/traffic/details", tag: "services", access: Viewer,
-		summary: "Traffic by service and node, failures by cause, histograms of latency, and ejected instances",
+		summary: "Get traffic by service and node, failures by cause, latency histograms and ejected instances",
 		query:   []param{{name: "group", kind: "string", doc: "Only the service of this group."}}, answer: client.TrafficDetails{}, handle: getTrafficDetails,
 	}}
 }
 
 // sinceParam lets a reader fetch only what is new. It is never changed.
-var sinceParam = param{name: "since", kind: "integer", doc: "Only what came after this time, in milliseconds since 1970."}
+var sinceParam = param{name: "since", kind: "integer", doc: "Only data after this time, in Unix milliseconds."}
 
 // since is the time of the parameter; zero without one.
 func (c *call) since() time.Time {
@@ -41,14 +41,14 @@ func (c *call) since() time.Time {
 
 func getTraffic(c *call) error {
 	if c.s.cfg.Traffic == nil {
-		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
+		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "does not store traffic history")
 	}
 	return c.result(c.s.cfg.Traffic.TrafficSince(c.ctx, c.since()))
 }
 
 func getTrafficDetails(c *call) error {
 	if c.s.cfg.Traffic == nil {
-		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "keeps no history of traffic")
+		return fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "does not store traffic history")
 	}
 	return c.result(c.s.cfg.Traffic.TrafficDetails(c.ctx, c.query.Get("group")))
 }

@@ -69,8 +69,8 @@ func propose[T any](ctx context.Context, cluster Cluster, cmd fsm.Command, table
 }
 
 func errOutcomeLost() error {
-	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "was applied, and this node cannot tell what it has left").
-		WithHint("ask another node")
+	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "was applied, but this node cannot read its result").
+		WithHint("read the resource from another node")
 }
 
 // answeredBefore is what a remembered request has left: the row as it is now,
@@ -140,11 +140,11 @@ func (c *call) condition(exists func(*fsm.State) bool) (*uint64, error) {
 	case match == "" && none == "":
 		return nil, nil
 	case match != "" && none != "":
-		return nil, invalidField("request", "", "If-Match", "cannot be given together with If-None-Match")
+		return nil, invalidField("request", "", "If-Match", "cannot be combined with If-None-Match")
 	case none == "*":
 		return new(uint64), nil
 	case none != "":
-		return nil, invalidField("request", "", "If-None-Match", "must be * on a write: create only")
+		return nil, invalidField("request", "", "If-None-Match", "must be * on a write (create only)")
 	case match == "*" && exists == nil:
 		return nil, nil
 	case match == "*" && c.s.cfg.Cluster.State().Level() < fsm.LevelTruth: // its nodes do not know AnyRevision
@@ -152,7 +152,7 @@ func (c *call) condition(exists func(*fsm.State) bool) (*uint64, error) {
 			if exists(s) {
 				return nil
 			}
-			return fsm.Errorf(fsm.StaleRevision, "resource", "", "does not exist").WithHint("drop If-Match to create it")
+			return fsm.Errorf(fsm.StaleRevision, "resource", "", "does not exist").WithHint("omit If-Match to create it")
 		})
 	case match == "*":
 		return new(uint64(fsm.AnyRevision)), nil
@@ -162,8 +162,8 @@ func (c *call) condition(exists func(*fsm.State) bool) (*uint64, error) {
 	case ok && revision != 0 && revision != fsm.AnyRevision:
 		return &revision, nil
 	case wellFormedTag(match):
-		return nil, fsm.Errorf(fsm.StaleRevision, "resource", "", "has another ETag than %s", match).
-			WithHint("read it again and send the ETag that it has now")
+		return nil, fsm.Errorf(fsm.StaleRevision, "resource", "", "does not match the ETag %s", match).
+			WithHint("read it again and send its current ETag")
 	}
 	return nil, invalidField("request", "", "If-Match", `must be * or one ETag of this resource, such as "42"`)
 }

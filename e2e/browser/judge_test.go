@@ -30,7 +30,7 @@ func TestJudge(t *testing.T) {
 		"an instance is sick":   {`s.instances[1].health = 'unhealthy'`, "watch", "web has 1 of 2 instances healthy. Requests are succeeding."},
 		"none is healthy":       {`s.instances = []`, "bad", "web has no healthy instances"},
 		"a group grows":         {`s.groups[0].desired = 3`, "ok", "Cluster is healthy"},
-		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 healthy of 3: no room' }]`, "watch", "web has 2 of 3 instances healthy. Requests are succeeding."},
+		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 of 3 instances healthy: no room' }]`, "watch", "web has 2 of 3 instances healthy. Requests are succeeding."},
 		"a group is deleted":    {`s.groups[0].deleting = true; s.instances = []`, "ok", "Cluster is healthy"},
 		"the state is damaged":  {`s.problems = [{ kind: 'state', name: 'n1', message: 'node n1: the disk is full' }]`, "watch", "Node n1: the disk is full. Requests are succeeding."},
 		"shards are not served": {`s.problems = [{ kind: 'keyspace', name: 'carts', message: 'carts has 3 lost shards' }]`, "bad", "Carts has 3 lost shards"},
