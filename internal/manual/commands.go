@@ -1,13 +1,16 @@
 package manual
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
@@ -52,7 +55,7 @@ func writeCommand(page *strings.Builder, c *cobra.Command, heading string) {
 	case c.CommandPath() == "paceline agent":
 		page.WriteString("[Configuration](configuration.md) lists its flags.\n\n")
 	case c.LocalFlags().HasAvailableFlags():
-		fmt.Fprintf(page, "%s\n", flagTable(c.LocalFlags()))
+		writeFlags(page, c.LocalFlags())
 	}
 	if c.Example != "" && !c.HasAvailableSubCommands() {
 		example := strings.ReplaceAll("\n"+c.Example, "\n  ", "\n")
@@ -74,6 +77,28 @@ func writeHelpText(page *strings.Builder, text string) {
 		default:
 			fmt.Fprintf(page, "%s\n\n", prose(paragraph))
 		}
+	}
+}
+
+// writeFlags writes one table of flags, or one for each heading of the command's help.
+func writeFlags(page *strings.Builder, flags *pflag.FlagSet) {
+	groups := map[string]*pflag.FlagSet{}
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden || f.Name == "help" {
+			return
+		}
+		title := cmp.Or(f.Annotations[cli.FlagGroupAnnotation]...)
+		if groups[title] == nil {
+			groups[title] = &pflag.FlagSet{}
+		}
+		groups[title].AddFlag(f)
+	})
+
+	for _, title := range slices.Sorted(maps.Keys(groups)) {
+		if title != "" {
+			fmt.Fprintf(page, "**%s flags**\n\n", title)
+		}
+		fmt.Fprintf(page, "%s\n", flagTable(groups[title]))
 	}
 }
 
