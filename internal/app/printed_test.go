@@ -1,6 +1,7 @@
 package app_test
 
 import (
+	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -15,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"mvdan.cc/sh/v3/expand"
 	"mvdan.cc/sh/v3/syntax"
 
@@ -115,7 +117,7 @@ func eachShown(document string, visit func(text string, whole bool)) {
 }
 
 // parse reads a command line as the binary does, and stops before it would run.
-// A mention in a sentence may leave arguments out.
+// A mention in a sentence may leave out arguments, and the last flag's value.
 func parse(args []string, whole bool) error {
 	root := app.NewRoot(cli.Options{Out: io.Discard, Err: io.Discard})
 	root.InitDefaultHelpCmd()
@@ -125,7 +127,11 @@ func parse(args []string, whole bool) error {
 		return err
 	}
 	c.InitDefaultHelpFlag()
-	if err := c.ParseFlags(rest); err != nil {
+	err = c.ParseFlags(rest)
+	if _, noValue := errors.AsType[*pflag.ValueRequiredError](err); noValue && !whole {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	given := c.Flags().Args()
