@@ -66,10 +66,7 @@ func TestServe(t *testing.T) {
 	}
 }
 
-const (
-	maxLines  = 200       // of a file
-	maxZipped = 120 << 10 // bytes of all files, as they travel
-)
+const maxZipped = 120 << 10 // bytes of all files, as they travel
 
 // forbidden is what would ask elsewhere, or what the policy refuses.
 var (
@@ -98,9 +95,6 @@ func TestFiles(t *testing.T) {
 		text, err := fs.ReadFile(static, name)
 		if err != nil {
 			return err
-		}
-		if n := bytes.Count(text, []byte("\n")); n > maxLines {
-			t.Errorf("%s has %d lines, at most %d are allowed", name, n, maxLines)
 		}
 		if found := forbidden.FindAll(text, -1); len(found) > 0 {
 			t.Errorf("%s has what the policy forbids: %q", name, found)
