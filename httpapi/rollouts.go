@@ -132,7 +132,7 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 		return e, !r.IsFirst() // the group's activity tells
 	}
 	if old.State == r.State && r.Share > old.Share {
-		e.Type, e.Message = "rollout.shifted", fmt.Sprintf("%s gets %d %% of the traffic of group %s", r.To, r.Share, r.Group)
+		e.Type, e.Message = "rollout.shifted", fmt.Sprintf("%s gets %d%% of the traffic of group %s", r.To, r.Share, r.Group)
 		return e, true
 	}
 	return e, old.State != r.State && (!r.IsFirst() || r.Outcome != fsm.NotTried)

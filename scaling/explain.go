@@ -115,7 +115,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Suspect > 0, "%d of them not replaced because they pass health checks from another node", e.Suspect)
 	say(e.Outdated > 0 && !v.group.Deleting, "%d to be replaced by %s v%d", e.Outdated, v.group.Template, v.group.Version)
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
-	say(v.stage() > 0, "the new version gets %d %% of the traffic", v.traffic.Share)
+	say(v.stage() > 0, "the new version gets %d%% of the traffic", v.traffic.Share)
 	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", v.bake())
 	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))

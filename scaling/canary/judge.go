@@ -67,7 +67,7 @@ func Judge(t *Tally, old string) Verdict {
 	ejected := hasUnexplainedEjection(t, errs)
 	n, requests := v.Canary.Requests, min(v.Canary.Requests, v.Baseline.Requests)
 
-	const worse = "worse than %s with 99 %% confidence after %d requests: %s"
+	const worse = "worse than %s with 99%% confidence after %d requests: %s"
 	switch {
 	case t.Canary.Outages > 0 && t.Baseline.Outages+t.Baseline.Ejections == 0:
 		return say(Failing, "ejected after %d requests: it refused connections or hung, and %s did not", n, old)

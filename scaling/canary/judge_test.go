@@ -49,7 +49,7 @@ func TestJudge(t *testing.T) {
 		{"little traffic", side(load{n: 2}), side(good), undecided, "too few requests to judge: 32 of 200"},
 		{"no baseline", side(wrong, thrice), side(), undecided, "too few requests to v7 to judge: 0 of 200"},
 		{"equal", side(good), side(good), sound, ""},
-		{"errors", side(wrong), side(good), failing, "worse than v7 with 99 % confidence after 400 requests: more errors"},
+		{"errors", side(wrong), side(good), failing, "worse than v7 with 99% confidence after 400 requests: more errors"},
 		{"4xx", side(load{n: 25, notFound: 5}), side(good), failing, "more 4xx"},
 		{"twice as slow", side(load{n: 25, latency: 40 * ms}), side(good), slow, "slower"},
 		{"slower than the last bucket", side(load{n: 25, latency: time.Hour}), side(good), slow, "slower"},

@@ -79,7 +79,7 @@ func (c *chart) draw(run, before client.BacktestRun) {
 	for n := 0.0; n <= c.instances; n += roundUp(c.instances / 5) {
 		c.gridLine(c.y(n), fmt.Sprint(n))
 	}
-	c.gridLine(c.stripBase()-stripHeight, fmt.Sprint(c.violations, " %"))
+	c.gridLine(c.stripBase()-stripHeight, fmt.Sprint(c.violations, "%"))
 	c.gridLine(c.stripBase(), "")
 	c.times()
 	supply := func(p client.BacktestPoint) int { return c.y(p.Supply) }
