@@ -8,30 +8,30 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Description is one resource as a file describes it.
+// Description is one resource as declared in a file.
 type Description struct {
 	// Kind is template, group, policy or keyspace.
 	Kind string `json:"kind"`
 	// Name is the resource's name; for a policy it is GROUP/NAME.
 	Name string `json:"name"`
-	// Source says where the description stands; errors quote it.
+	// Source is the location of the declaration, which error messages quote.
 	Source string `json:"source,omitempty"`
-	// Fields is the body that a PUT of the resource takes.
+	// Fields is the request body of a PUT of the resource.
 	Fields json.RawMessage `json:"fields"`
 }
 
 // Ref names the described resource.
 func (d Description) Ref() fsm.Ref { return fsm.Ref{Kind: d.Kind, Name: d.Name} }
 
-// ApplyRequest says how a part of the cluster should be.
+// ApplyRequest declares the desired state of a set of resources.
 type ApplyRequest struct {
 	// Items are the resources to create or replace.
 	Items []Description `json:"items"`
 	// Delete names resources to delete.
 	Delete []fsm.Ref `json:"delete,omitempty"`
-	// Prune deletes all resources that the token covers and items does not describe. To apply it, plan is required.
+	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
 	Prune bool `json:"prune,omitempty"`
-	// Plan is the hash of a plan. Any other change is refused.
+	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
 }
 

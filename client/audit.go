@@ -24,11 +24,12 @@ type AuditQuery struct {
 	Limit int `json:"limit,omitempty"`
 }
 
-// AuditList is a part of the audit trail.
+// AuditList is a page of the audit trail.
 type AuditList struct {
 	// Items are the records, newest first.
 	Items []fsm.AuditRecord `json:"items"`
-	// Missing are nodes that did not answer: sign-ins and refusals that only they know are not in Items.
+	// Missing lists the nodes that did not respond. Items lacks the sign-ins and rejected requests that only they
+	// recorded.
 	Missing []string `json:"missing,omitempty"`
 }
 
@@ -37,39 +38,39 @@ type AuditReport struct {
 	// From and To are the first and the last index that were compared.
 	From uint64 `json:"from"`
 	To   uint64 `json:"to"`
-	// Nodes are those whose trails were compared.
+	// Nodes are the nodes whose audit trails were compared.
 	Nodes []AuditNode `json:"nodes"`
-	// Missing are nodes that did not answer.
+	// Missing lists the nodes that did not respond.
 	Missing []string `json:"missing,omitempty"`
 	// Differences are the indexes at which the trails differ, at most 20.
 	Differences []AuditDifference `json:"differences,omitempty"`
 }
 
-// AuditNode is one node's trail.
+// AuditNode summarizes one node's audit trail.
 type AuditNode struct {
 	Node string `json:"node"`
 	// Begin is the first index that the trail covers.
 	Begin uint64 `json:"begin"`
-	// Records counts the records.
+	// Records is the number of records.
 	Records int `json:"records"`
-	// Lacks counts the indexes that the node has missed, and has not fetched yet.
+	// Lacks is the number of indexes that the node missed and has not yet fetched.
 	Lacks uint64 `json:"lacks,omitempty"`
-	// Damaged are lines that are no records, or are out of order, by file and line; at most 20.
+	// Damaged lists up to 20 malformed or out-of-order lines, by file and line number.
 	Damaged []string `json:"damaged,omitempty"`
 }
 
-// AuditDifference is an index at which trails differ.
+// AuditDifference is a log index at which the nodes' audit trails differ.
 type AuditDifference struct {
 	Index uint64 `json:"index"`
-	// Versions are what the nodes have, those of the most nodes first.
+	// Versions are the differing versions, the most common first.
 	Versions []AuditVersion `json:"versions"`
 }
 
-// AuditVersion is what some nodes have at an index.
+// AuditVersion is the content that a set of nodes recorded at one index.
 type AuditVersion struct {
-	// Nodes are their names.
+	// Nodes are the names of the nodes with this version.
 	Nodes []string `json:"nodes"`
-	// Lines are the records as they stand in the files; none if they are missing.
+	// Lines are the records exactly as stored; empty if they are missing.
 	Lines []string `json:"lines"`
 }
 

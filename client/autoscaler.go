@@ -15,11 +15,11 @@ func (c *Client) Why(ctx context.Context, group string, opts ...Option) (*fsm.Wh
 // ScaleOn gives a group that is written the default set of policies for a text such as "requests=100".
 func ScaleOn(text string) Option { return WithFilter("scaleOn", text) }
 
-// SuspendRequest asks for a [fsm.Suspension].
+// SuspendRequest suspends autoscaling.
 type SuspendRequest struct {
-	// Reason tells others why.
+	// Reason is a human-readable reason.
 	Reason string `json:"reason"`
-	// For is how long it lasts; without it, until it is ended.
+	// For is how long the suspension lasts. If omitted, it lasts until it is removed.
 	For fsm.Duration `json:"for,omitzero"`
 }
 

@@ -11,71 +11,71 @@ import (
 // BacktestTimeout is how long a node works on one backtest or advice.
 const BacktestTimeout = 2 * time.Minute
 
-// BacktestInput chooses the load of a backtest, and the model that it is played against.
+// BacktestInput selects the load to replay and the simulation model.
 type BacktestInput struct {
-	// Days is how much of the newest history is played; 7 by default.
+	// Days is the number of days of recent history to replay; 7 by default.
 	Days float64 `json:"days,omitempty"`
-	// Metric is the one whose sum is the load; by default that of the policies.
+	// Metric is the metric whose sum is the load; the policies' metric by default.
 	Metric string        `json:"metric,omitempty"`
 	Model  BacktestModel `json:"model,omitzero"`
 }
 
-// BacktestModel has the parameters of the simulated group. An answer has the defaults filled in.
+// BacktestModel holds the parameters of the simulated group. Responses include the defaults.
 type BacktestModel struct {
-	// Capacity is how much of the metric one instance is stated to carry; by default the policies' target.
+	// Capacity is the nominal capacity per instance, in units of the metric; the policies' target by default.
 	Capacity *float64 `json:"capacity,omitempty"`
-	// Carries is the percentage of the capacity that an instance really carries; 100 by default.
+	// Carries is the actual capacity per instance, as a percentage of Capacity; 100 by default.
 	Carries *float64 `json:"carries,omitempty"`
-	// Price is that of an instance for an hour; by default the template's.
+	// Price is the price per instance-hour; the template's price by default.
 	Price *float64 `json:"price,omitempty"`
-	// Startup is the time from launch to serving; by default the measured one, or 1m.
+	// Startup is the time from launch to serving; by default the measured startup time, or 1m.
 	Startup *fsm.Duration `json:"startup,omitempty"`
-	// Drain is how long a removed instance is still paid for; 30s by default.
+	// Drain is how long a removed instance is still billed; 30s by default.
 	Drain *fsm.Duration `json:"drain,omitempty"`
-	// ServiceTime is how long a request takes when none waits; 100ms by default.
+	// ServiceTime is the duration of a request without queueing; 100ms by default.
 	ServiceTime *fsm.Duration `json:"serviceTime,omitempty"`
-	// Objective is the time after which an answer is a violation; 500ms by default.
+	// Objective is the latency objective: slower responses are violations; 500ms by default.
 	Objective *fsm.Duration `json:"objective,omitempty"`
 	// QueueTimeout is the wait after which a request is dropped; 10s by default.
 	QueueTimeout *fsm.Duration `json:"queueTimeout,omitempty"`
-	// MinSize and MaxSize are by default the group's.
+	// MinSize and MaxSize default to the group's limits.
 	MinSize *int `json:"minSize,omitempty"`
 	MaxSize *int `json:"maxSize,omitempty"`
-	// PeerTarget is the percentage of the capacity that models of other autoscalers aim at; 70 by default.
+	// PeerTarget is the target utilization of the models of other autoscalers, in percent; 70 by default.
 	PeerTarget *float64 `json:"peerTarget,omitempty"`
-	// Warmup is the beginning of the load, which policies learn from and which is not scored.
+	// Warmup is the initial period of the load, which trains the policies and is not scored.
 	Warmup fsm.Duration `json:"warmup,omitzero"`
-	// Shape is "steps" (the default) to hold each sample, or "lines" to join them.
+	// Shape is "steps" (the default) to hold each sample, or "lines" to interpolate between samples.
 	Shape string `json:"shape,omitempty"`
-	// Scatter adds the randomness of real arrivals to each second.
+	// Scatter adds random variation to the arrivals in each second.
 	Scatter bool `json:"scatter,omitempty"`
 }
 
-// BacktestRequest asks how a group would have done on its recorded load.
+// BacktestRequest requests a simulation of a group on its recorded load.
 type BacktestRequest struct {
 	Input BacktestInput `json:"input,omitzero"`
-	// With are changes to try together, such as "ahead=on", "load.target=80" or "shrink.window=10m".
+	// With lists overrides to apply together, such as "ahead=on", "load.target=80" or "shrink.window=10m".
 	With []string `json:"with,omitempty"`
 	// Compare names models of other autoscalers, such as "hpa", or "foresight".
 	Compare []string `json:"compare,omitempty"`
-	// Points is about how many points each timeline has, up to 2000; 0 for no timelines.
+	// Points is the approximate number of points per timeline, up to 2000; 0 omits the timelines.
 	Points int `json:"points,omitempty"`
 }
 
-// Backtest says how several ways to size a group did on the same load.
+// Backtest compares scaling configurations on the same load.
 type Backtest struct {
 	Group string `json:"group"`
-	// Metric is the one whose sum was the load.
+	// Metric is the metric whose sum was used as the load.
 	Metric string `json:"metric"`
-	// From and To bound the time that was scored.
+	// From and To delimit the scored period.
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
-	// Scored is that time without the long gaps.
+	// Scored is the length of the scored period, excluding long gaps.
 	Scored fsm.Duration  `json:"scored"`
 	Model  BacktestModel `json:"model"`
-	// Runs are the rows of the table.
+	// Runs are the results, one per configuration.
 	Runs []BacktestRun `json:"runs"`
-	// Notes name what limits the result, such as gaps and policies that were left out.
+	// Notes lists caveats, such as gaps in the data and omitted policies.
 	Notes []string `json:"notes,omitempty"`
 }
 
@@ -87,42 +87,43 @@ const (
 	RunModel    = "model"
 )
 
-// BacktestRun is the result of one way to size the group.
+// BacktestRun is the result of one scaling configuration.
 type BacktestRun struct {
 	Name string `json:"name"`
 	// Kind is "recorded" sizes, "current" or "changed" settings, or the "model" of another autoscaler.
 	Kind string `json:"kind"`
-	// Policies describes those that were applied.
+	// Policies describes the policies that were applied.
 	Policies []string `json:"policies,omitempty"`
 	// InstanceHours counts starting, serving and draining instances.
 	InstanceHours float64 `json:"instanceHours"`
-	// Cost is missing without a price.
+	// Cost is omitted if no price is set.
 	Cost *float64 `json:"cost,omitempty"`
 	// AboveCapacity is the percentage of the time in which the load exceeded the serving instances' capacity.
 	AboveCapacity float64 `json:"aboveCapacity"`
-	// Violations is the percentage of the load that was answered late or dropped.
+	// Violations is the percentage of the load that was served late or dropped.
 	Violations float64 `json:"violations"`
-	// Changes counts changes of size, Turns those that reversed one of the last 10 minutes.
+	// Changes is the number of size changes.
 	Changes int `json:"changes"`
-	Turns   int `json:"turns"`
-	// Timeline has the points in order. Long gaps have none.
+	// Turns is the number of size changes that reversed a change made in the preceding 10 minutes.
+	Turns int `json:"turns"`
+	// Timeline lists the points in chronological order, skipping long gaps.
 	Timeline []BacktestPoint `json:"timeline,omitempty"`
 }
 
-// BacktestPoint has the means of a part of a run.
+// BacktestPoint holds the averages over one interval of a run.
 type BacktestPoint struct {
-	// From and To bound the part.
+	// From and To delimit the interval.
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
 	// Need is the load divided by the capacity of an instance.
 	Need float64 `json:"need"`
 	// Supply is the number of serving instances.
 	Supply float64 `json:"supply"`
-	// Violations is a percentage of the load.
+	// Violations is the percentage of the load that was served late or dropped.
 	Violations float64 `json:"violations,omitempty"`
 }
 
-// AdviceRequest asks for the settings that did best on a group's recorded load.
+// AdviceRequest requests the settings that perform best on a group's recorded load.
 type AdviceRequest struct {
 	Input BacktestInput `json:"input,omitzero"`
 	// Above is the percentage of the time that the load may be above capacity; 1 by default.
@@ -131,13 +132,13 @@ type AdviceRequest struct {
 
 // Advice proposes settings for a group.
 type Advice struct {
-	// Summary tells the trade-off, or why nothing is proposed.
+	// Summary explains the trade-off, or why nothing is proposed.
 	Summary string `json:"summary"`
-	// With are the proposed changes, as a backtest takes them.
+	// With lists the proposed changes, in the format of a backtest request.
 	With []string `json:"with,omitempty"`
-	// Commands apply them.
+	// Commands are the CLI commands that apply the proposed settings.
 	Commands []string `json:"commands,omitempty"`
-	// Backtest has the current settings and, if there are any, the proposed ones.
+	// Backtest has the results of the current settings and of the proposed ones, if any.
 	Backtest Backtest `json:"backtest"`
 }
 

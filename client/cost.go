@@ -7,25 +7,25 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Cost is what a group costs now and in this month, by UTC. Amounts are missing without a price.
+// Cost is a group's current and month-to-date cost, in UTC months. Amounts are omitted if no price is set.
 type Cost struct {
 	Group string `json:"group"`
-	// Instances counts those that have not ended, and PerHour is their price.
+	// Instances is the number of instances that have not terminated, and PerHour their hourly cost.
 	Instances int      `json:"instances"`
 	PerHour   *float64 `json:"perHour,omitempty"`
 	// From is the beginning of the month, or the creation of the group if that is later.
 	From time.Time `json:"from"`
-	// Recorded is the time since then that has a history. The figures of the month count only this time.
+	// Recorded is the time since From for which history exists. The monthly figures cover only this time.
 	Recorded fsm.Duration `json:"recorded"`
-	// InstanceHours were used in this month, and Month is their cost.
+	// InstanceHours is the usage in this month, and Month its cost.
 	InstanceHours float64  `json:"instanceHours"`
 	Month         *float64 `json:"month,omitempty"`
-	// Peak is the most instances at one time, and Fixed the cost of always running so many.
+	// Peak is the highest number of concurrent instances, and Fixed the cost of running that many all the time.
 	Peak  int      `json:"peak"`
 	Fixed *float64 `json:"fixed,omitempty"`
-	// Saved is the percentage of instance-hours saved against that fixed size.
+	// Saved is the percentage of instance-hours saved compared with a fixed size of Peak.
 	Saved float64 `json:"saved"`
-	// Notes name what the figures leave out.
+	// Notes lists what the figures exclude.
 	Notes []string `json:"notes,omitempty"`
 }
 

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// DrainMove is what a drain does with the instances of one group, or with the shard copies of one keyspace.
+// DrainMove describes how a drain affects the instances of one group or the shard replicas of one keyspace.
 type DrainMove struct {
 	// Kind is "group" or "keyspace".
 	Kind string `json:"kind"`
-	// Name is that of the group or keyspace.
+	// Name is the name of the group or keyspace.
 	Name string `json:"name"`
-	// Count is how many the node has: the sum of To, Stay and End.
+	// Count is the number on the node: the sum of To, Stay and End.
 	Count int `json:"count"`
-	// To is how many go to each other node.
+	// To is the number that move to each other node.
 	To map[string]int `json:"to"`
-	// Stay is how many find no place and remain on the node.
+	// Stay is the number that cannot be placed elsewhere and remain on the node.
 	Stay int `json:"stay"`
-	// End is how many end without a replacement.
+	// End is the number that stop without a replacement.
 	End int `json:"end"`
 	// Reason explains an outcome other than a plain move.
 	Reason string `json:"reason,omitempty"`
@@ -28,9 +28,9 @@ func (c *Client) PreviewDrain(ctx context.Context, name string, opts ...Option) 
 	return get[List[DrainMove]](ctx, c, path("nodes", name, "drain"), opts)
 }
 
-// CheckHistory has the last health checks of an instance.
+// CheckHistory lists the recent health check results of an instance.
 type CheckHistory struct {
-	// Type is that of the health check, such as "http"; "none" for an instance that is not checked.
+	// Type is the health check type, such as "http"; "none" if the instance has no check.
 	Type string `json:"type"`
 	// Items are the last 100 checks since the instance's node started, newest first.
 	Items []CheckResult `json:"items"`

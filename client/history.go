@@ -12,10 +12,10 @@ import (
 
 // HistoryImport is the outcome of an import into a group's history.
 type HistoryImport struct {
-	// From and To are the part of the file that is young enough to be kept.
+	// From and To delimit the part of the file that is within the retention period.
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
-	// Missing are the nodes that do not have it yet. They fetch it later.
+	// Missing lists the nodes that do not have the data yet. They fetch it later.
 	Missing []string `json:"missing,omitempty"`
 }
 

@@ -8,21 +8,21 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// InvitationRequest says whom an invitation is for.
+// InvitationRequest holds the parameters of a new invitation.
 type InvitationRequest struct {
-	// Uses is how many machines may join by it; 1 when it is missing.
+	// Uses is how many machines may join with the invitation; 1 by default.
 	Uses int `json:"uses,omitempty"`
-	// TTL is how long it is good for; an hour when it is missing.
+	// TTL is how long the invitation is valid; 1h by default.
 	TTL fsm.Duration `json:"ttl,omitempty"`
 }
 
-// NewInvitation is an invitation with its secret, which nobody can read again.
+// NewInvitation is a new invitation with its secret, which cannot be retrieved again.
 type NewInvitation struct {
 	// ID is the name by which the invitation can be revoked.
 	ID string `json:"id"`
 	// Join is the value of --join for `paceline agent` on the other machine.
 	Join string `json:"join"`
-	// ExpiresAt is when the invitation ends.
+	// ExpiresAt is when the invitation expires.
 	ExpiresAt time.Time `json:"expiresAt"`
 }
 

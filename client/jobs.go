@@ -14,48 +14,49 @@ import (
 
 // Job is a computation over the values of a keyspace.
 type Job struct {
-	// Prefix chooses the keys that begin so; all keys by default.
+	// Prefix selects the keys with this prefix; all keys by default.
 	Prefix string `json:"prefix,omitempty"`
-	// Map says what counts of each value.
+	// Map is the map step, applied to each value.
 	Map JobMap `json:"map,omitzero"`
-	// Reduce is what is made of it.
+	// Reduce is the function that aggregates the mapped values.
 	Reduce string `json:"reduce"`
-	// Limit is how many values top has: 1 to 1000, 10 by default.
+	// Limit is the number of values that top returns: 1 to 1000, 10 by default.
 	Limit int `json:"limit,omitempty"`
-	// Parallel is how many tasks the instances of a group get at a time: 1 to 32, 8 by default.
+	// Parallel is the number of tasks sent concurrently to the group's instances: 1 to 32, 8 by default.
 	Parallel int `json:"parallel,omitempty"`
 	// Timeout is how long the job may take: up to 1h, 10m by default.
 	Timeout fsm.Duration `json:"timeout,omitzero"`
 }
 
-// JobMap says what counts of each value: a number in its JSON, or what the instances of a group make of it.
+// JobMap is the map step of a job: it extracts a number from each JSON value, or sends the values to a group's
+// instances.
 type JobMap struct {
 	// Value is a JSON pointer to the number, such as /total; the whole value by default.
 	Value string `json:"value,omitempty"`
-	// By is a JSON pointer to what the result is grouped by, such as /country.
+	// By is a JSON pointer to the field to group the result by, such as /country.
 	By string `json:"by,omitempty"`
-	// Group names a group whose instances compute: they get the values by POST, as JSON lines.
+	// Group is the group whose instances run the map step. They receive the values as JSON lines in POST requests.
 	Group string `json:"group,omitempty"`
-	// Path is where the instances take them, such as /words.
+	// Path is the path of those requests, such as /words.
 	Path string `json:"path,omitempty"`
 }
 
 // JobResult is what a job has computed.
 type JobResult struct {
-	// Result is a number, or an object of numbers by the names of their groups. For top and collect it is a list, and null if
-	// there is nothing to compute from.
+	// Result is a number, or an object of numbers by grouping key. For top and collect it is a list. It is null if
+	// there is no input.
 	Result any `json:"result"`
 	// Keys is how many values were read.
 	Keys int `json:"keys"`
-	// Skipped counts those that have no place in the result.
+	// Skipped is the number of values excluded from the result.
 	Skipped int `json:"skipped,omitempty"`
-	// SkippedKey is the key of one of them.
+	// SkippedKey is the key of one skipped value.
 	SkippedKey string `json:"skippedKey,omitempty"`
-	// SkippedReason says why that one has no place.
+	// SkippedReason is why that value was skipped.
 	SkippedReason string `json:"skippedReason,omitempty"`
-	// Tasks is the number of shards, or that of the tasks for instances.
+	// Tasks is the number of shards, or of tasks sent to instances.
 	Tasks int `json:"tasks"`
-	// Retried counts those that were done again, because their node or instance failed or was slow.
+	// Retried is the number of tasks that were retried because their node or instance failed or was slow.
 	Retried int `json:"retried"`
 }
 

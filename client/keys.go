@@ -13,9 +13,9 @@ import (
 type KeyInfo struct {
 	// Key is the key of the value.
 	Key string `json:"key"`
-	// Revision is that of the write. Each later write of the key has a higher one.
+	// Revision is the revision of the write. It increases with every write of the key.
 	Revision uint64 `json:"revision"`
-	// ExpiresAt is when the value is deleted.
+	// ExpiresAt is when the value expires.
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
 }
 
@@ -24,43 +24,44 @@ type KeyValue struct {
 	KeyInfo
 	// Value is the value if it is text.
 	Value string `json:"value,omitempty"`
-	// Base64 is the value if it is not.
+	// Base64 is the base64-encoded value, if it is not text.
 	Base64 string `json:"base64,omitempty"`
 }
 
-// Recovered says how many shards are served again.
+// Recovered reports how many shards are available again.
 type Recovered struct {
-	// Shards is their number.
+	// Shards is the number of recovered shards.
 	Shards int `json:"shards"`
 }
 
-// ShardLoad is what a shard has and is asked for.
+// ShardLoad is the size and request rate of a shard.
 type ShardLoad struct {
 	// Shard is the number of the shard.
 	Shard int `json:"shard"`
-	// Node leads the shard.
+	// Node is the shard's leader.
 	Node string `json:"node"`
-	// Keys is how many values there are.
+	// Keys is the number of keys.
 	Keys int `json:"keys"`
-	// Bytes is what they take in the memory of each replica.
+	// Bytes is the memory used per replica.
 	Bytes int `json:"bytes"`
-	// Requests is how many came each second, as an average of the last ten seconds.
+	// Requests is the number of requests per second, averaged over the last ten seconds.
 	Requests float64 `json:"requests"`
-	// Used is when the last request came, if there was one since the node leads.
+	// Used is the time of the last request, if there was one since the node became the shard's leader.
 	Used time.Time `json:"used,omitzero"`
 }
 
-// KeyspaceLoad is what the shards of a keyspace have and are asked for.
+// KeyspaceLoad is the size and request rate of a keyspace's shards.
 type KeyspaceLoad struct {
-	// Keys is how many values all shards have.
+	// Keys is the number of keys in all shards.
 	Keys int `json:"keys"`
-	// Bytes is what they take in memory, each replica.
+	// Bytes is the memory used per replica.
 	Bytes int `json:"bytes"`
-	// Requests is how many came each second.
+	// Requests is the number of requests per second.
 	Requests float64 `json:"requests"`
-	// Silent are nodes that lead shards and did not answer; "none" stands for shards without a leader. What they have is left out.
+	// Silent lists the shard leaders that did not respond; "none" represents shards without a leader. Their shards are
+	// excluded from the figures.
 	Silent []string `json:"silent,omitempty"`
-	// Shards are the greatest ones.
+	// Shards are the top shards by the requested measure, in descending order.
 	Shards []ShardLoad `json:"shards"`
 }
 
@@ -75,7 +76,7 @@ func (c *Client) KeyspaceLoad(ctx context.Context, keyspace, by string, limit in
 
 // ReshardRequest asks for more shards.
 type ReshardRequest struct {
-	// Shards is how many there are to be: a power of two, and not fewer than there are.
+	// Shards is the new number of shards: a power of two, and at least the current number.
 	Shards int `json:"shards"`
 }
 

@@ -33,17 +33,17 @@ type Problem struct {
 	Title string `json:"title"`
 	// Status is the HTTP status code.
 	Status int `json:"status,omitempty"`
-	// Detail is the sentence for a human.
+	// Detail is a human-readable explanation.
 	Detail string `json:"detail"`
-	// Code is a kind of fsm, or one of this package's codes; programs switch on it.
+	// Code is the machine-readable error code.
 	Code fsm.Kind `json:"code"`
 	// Hint says what to do next.
 	Hint string `json:"hint,omitempty"`
-	// RequestID finds the request in the log of the node that answered.
+	// RequestID identifies the request in the responding node's log.
 	RequestID string `json:"requestId,omitempty"`
-	// Errors are all offending fields of an invalid input.
+	// Errors lists all invalid fields of the request.
 	Errors []fsm.FieldError `json:"errors,omitempty"`
-	// Leader is the present leader, when knowing it helps.
+	// Leader is the current leader, where relevant.
 	Leader string `json:"leader,omitempty"`
 	// RetryAfterMs is when to try again, in milliseconds.
 	RetryAfterMs int64 `json:"retryAfterMs,omitempty"`

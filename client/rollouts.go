@@ -36,11 +36,12 @@ func (c *Client) RestartGroup(ctx context.Context, group string, opts ...Option)
 
 // PromoteRequest says which stages of a rollout are skipped.
 type PromoteRequest struct {
-	// All skips all canary steps, and not only the present one.
+	// All skips all remaining canary steps instead of only the current one.
 	All bool `json:"all,omitempty"`
-	// Rollout, if given, refuses the request when another rollout is under way.
+	// Rollout is a precondition: if set, the request is rejected when a different rollout is in progress.
 	Rollout int `json:"rollout,omitempty"`
-	// Share, if given, refuses the request when the rollout is at the stage of another share.
+	// Share is a precondition: if set, the request is rejected when the current stage has a different traffic
+	// percentage.
 	Share int `json:"share,omitempty"`
 }
 

@@ -14,7 +14,7 @@ type RunRequest struct {
 	Command []string `json:"command"`
 	// Timeout is how long it may take before it is stopped; 1h by default, 24h at most.
 	Timeout fsm.Duration `json:"timeout,omitzero"`
-	// Version is one of the group's template; by default the one that the group has.
+	// Version is a version of the group's template; the group's current version by default.
 	Version int `json:"version,omitempty"`
 }
 

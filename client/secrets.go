@@ -29,9 +29,9 @@ func (c *Client) DeleteSecret(ctx context.Context, name string, opts ...Option) 
 	return c.act(ctx, http.MethodDelete, path("secrets", name), nil, opts)
 }
 
-// RecoveryKey opens the secrets of snapshots in another cluster.
+// RecoveryKey decrypts the secrets in a snapshot that is restored to another cluster.
 type RecoveryKey struct {
-	// Key is a text that nobody can read again.
+	// Key is the recovery key. It cannot be retrieved again.
 	Key string `json:"key"`
 }
 

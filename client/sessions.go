@@ -8,14 +8,14 @@ import (
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// SessionRoute is where a session is to be served.
+// SessionRoute is the instance that serves a session.
 type SessionRoute struct {
 	Group   string `json:"group"`
 	Session string `json:"session"`
-	// Key names the session in the replicated state, in hexadecimal digits.
+	// Key is the session's key in the replicated state, in hexadecimal.
 	Key string `json:"key"`
-	// Strategy is that of the group's service. Only a sticky session is
-	// remembered; the others may get another instance with the next request.
+	// Strategy is the session affinity strategy of the group's service. Only sticky sessions are stored; others may
+	// get a different instance on the next request.
 	Strategy    string `json:"strategy"`
 	Instance    string `json:"instance"`
 	Incarnation int    `json:"incarnation"`
@@ -23,29 +23,29 @@ type SessionRoute struct {
 	Zone        string `json:"zone,omitempty"`
 	// Address is host:port.
 	Address string `json:"address"`
-	// Epoch is how often a sticky session has moved.
+	// Epoch is the number of times a sticky session has moved.
 	Epoch uint32 `json:"epoch"`
-	// Created and Moved say that this request has placed or moved it.
+	// Created and Moved report whether this request assigned or moved the session.
 	Created bool `json:"created"`
 	Moved   bool `json:"moved"`
 }
 
-// Session is a sticky session and where it lives.
+// Session is a sticky session and its assigned instance.
 type Session struct {
 	Group   string `json:"group"`
 	Session string `json:"session"`
-	// Key is the hash by which the cluster knows the session.
+	// Key is the hash that identifies the session.
 	Key string `json:"key"`
 	affinity.SessionView
 	Node string `json:"node,omitempty"`
 	Zone string `json:"zone,omitempty"`
-	// Address is host:port; empty when the instance has ended.
+	// Address is the instance's host:port; empty if the instance has terminated.
 	Address string `json:"address,omitempty"`
 }
 
-// SessionStats says how many sessions a group has, and where.
+// SessionStats reports the number and distribution of a group's sessions.
 type SessionStats struct {
-	// Strategy is that of the group's service; empty without one.
+	// Strategy is the session affinity strategy of the group's service; empty if there is no service.
 	Strategy string `json:"strategy"`
 	affinity.SessionStats
 	// DataEntries and DataBytes are what shared sessions use of the quota.
@@ -59,9 +59,9 @@ type SessionDataInfo struct {
 	Session string `json:"session"`
 	// Bytes is the length of the data.
 	Bytes int `json:"bytes"`
-	// ContentType is what the writer said that it is.
+	// ContentType is the media type that the writer specified.
 	ContentType string `json:"contentType,omitempty"`
-	// ExpiresAt is when the data is dropped.
+	// ExpiresAt is when the data expires.
 	ExpiresAt time.Time `json:"expiresAt"`
 	UpdatedAt time.Time `json:"updatedAt"`
 	Revision  uint64    `json:"revision"`

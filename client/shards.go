@@ -7,46 +7,50 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// KeyspaceStatus is how the shards of a keyspace are placed.
+// KeyspaceStatus describes the placement of a keyspace's shards.
 type KeyspaceStatus struct {
 	// Keyspace is the name of the keyspace.
 	Keyspace string `json:"keyspace"`
-	// Strategy is how keys are divided: hash, range or directory.
+	// Strategy is the partitioning strategy: "hash", "range" or "directory".
 	Strategy string `json:"strategy"`
-	// Shards is how many there are.
+	// Shards is the number of shards.
 	Shards int `json:"shards"`
-	// Owned counts the shards whose owner serves them, Releasing those that are about to
-	// move, and Unowned those without a living owner.
-	Owned     int `json:"owned"`
+	// Owned is the number of shards served by their owner.
+	Owned int `json:"owned"`
+	// Releasing is the number of shards that are about to move.
 	Releasing int `json:"releasing"`
-	Unowned   int `json:"unowned"`
-	// Owners are the instances with shards, and those that are to get some.
+	// Unowned is the number of shards without a live owner.
+	Unowned int `json:"unowned"`
+	// Owners are the instances that own shards or are assigned some.
 	Owners []ShardOwner `json:"owners"`
-	// Replicas is on how many nodes each shard should be, if the nodes keep the data. Then Settled
-	// counts the shards that are where they should be, Moving those that are on enough nodes but not
-	// the right ones, Short those on too few, and Leaderless those that cannot be served now.
-	Replicas   int `json:"replicas,omitempty"`
-	Settled    int `json:"settled,omitempty"`
-	Moving     int `json:"moving,omitempty"`
-	Short      int `json:"short,omitempty"`
+	// Replicas is the desired number of replicas per shard, if the nodes store the data.
+	Replicas int `json:"replicas,omitempty"`
+	// Settled is the number of shards whose replicas are on their target nodes.
+	Settled int `json:"settled,omitempty"`
+	// Moving is the number of shards that have enough replicas, but not on their target nodes.
+	Moving int `json:"moving,omitempty"`
+	// Short is the number of under-replicated shards.
+	Short int `json:"short,omitempty"`
+	// Leaderless is the number of shards that are currently unavailable.
 	Leaderless int `json:"leaderless,omitempty"`
-	// Replication is multi if all replicas take writes, and empty if one of them does.
+	// Replication is "multi" if all replicas accept writes, and empty if only one does.
 	Replication string `json:"replication,omitempty"`
-	// Nodes are the nodes with replicas, and those that are to get some.
+	// Nodes are the nodes that hold replicas or are assigned some.
 	Nodes []ShardNode `json:"nodes,omitempty"`
 	// Explanation says what the keyspace waits for, if anything.
 	Explanation string `json:"explanation"`
 }
 
-// ShardNode is a node that keeps shards.
+// ShardNode is a node that stores shards.
 type ShardNode struct {
 	Node string `json:"node"`
-	// Leads counts the shards that the node leads, Replicas those of which it has every
-	// acknowledged write, and Coming those that it is still to get.
-	Leads    int `json:"leads"`
+	// Leads is the number of shards that the node leads.
+	Leads int `json:"leads"`
+	// Replicas is the number of shards for which the node has every acknowledged write.
 	Replicas int `json:"replicas"`
-	Coming   int `json:"coming"`
-	// Behind counts the shards of which the node is not known to have all writes yet, if all replicas take writes.
+	// Coming is the number of shards that the node has yet to receive.
+	Coming int `json:"coming"`
+	// Behind is the number of shards for which the node is not yet known to have all writes, with multi replication.
 	Behind int `json:"behind,omitempty"`
 }
 
@@ -56,18 +60,16 @@ type ShardOwner struct {
 	Node     string `json:"node"`
 	// Address is host:port.
 	Address string `json:"address,omitempty"`
-	// Shards counts those that the instance has, Leaving included.
+	// Shards is the number of shards that the instance owns, including Leaving.
 	Shards int `json:"shards"`
-	// Leaving counts the shards that the instance is to release, and Coming those that it
-	// gets next.
+	// Leaving is the number of shards that the instance must release, and Coming the number that it receives next.
 	Leaving int `json:"leaving"`
 	Coming  int `json:"coming"`
 }
 
-// ReleaseRequest gives up shards.
+// ReleaseRequest releases ownership of shards.
 type ReleaseRequest struct {
-	// Shards are the numbers and epochs of what is given up. One that has a newer epoch is
-	// left alone.
+	// Shards are the numbers and epochs of the shards to release. Shards that have a newer epoch are ignored.
 	Shards []fsm.ReleasedShard `json:"shards"`
 }
 

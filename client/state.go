@@ -6,16 +6,16 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// StateUpdate is one message of GET /v1/state: all rows, or the rows that have changed.
-// Each table maps keys to rows; null stands for a row that was removed.
+// StateUpdate is one message of GET /v1/state, with all objects or only the changed ones. Each collection maps
+// keys to objects; null marks a deleted object.
 type StateUpdate struct {
-	// Index is the entry of the log that the reader's rows reflect after this update.
+	// Index is the Raft index that the client's state reflects after this update.
 	Index uint64 `json:"index"`
-	// Full says that these rows replace all that the reader has.
+	// Full is true if this update replaces the client's entire state.
 	Full bool `json:"full,omitempty"`
 	// Now is the cluster's time.
 	Now time.Time `json:"now"`
-	// StaleMs is the age of the answering node's state.
+	// StaleMs is the age of the responding node's state.
 	StaleMs int64 `json:"staleMs"`
 	// Nodes are the nodes, by name.
 	Nodes map[string]*fsm.Node `json:"nodes,omitempty"`
@@ -33,7 +33,7 @@ type StateUpdate struct {
 	Events []Event `json:"events,omitempty"`
 }
 
-// Caller says who sent a request, and what they may do.
+// Caller describes the identity and permissions of a request's sender.
 type Caller struct {
 	// Name is the name of the token, if it has one.
 	Name string `json:"name,omitempty"`

@@ -7,26 +7,25 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Status is the answer of GET /v1/status: the cluster on one page, as the
-// answering node knows it.
+// Status is the response of GET /v1/status: an overview of the cluster from the responding node's state.
 type Status struct {
-	// Node is the node that answers.
+	// Node is the responding node.
 	Node string `json:"node"`
-	// At is the cluster's time of the answer, which the other times compare with.
+	// At is the cluster time of the response, and the reference for its other times.
 	At time.Time `json:"at"`
-	// AgeMs is how old the answering node's state is.
+	// AgeMs is the age of the responding node's state.
 	AgeMs int64 `json:"ageMs"`
-	// Problems are what is wrong, the worst first.
+	// Problems are the current problems, most severe first.
 	Problems []StatusProblem `json:"problems"`
 	Cluster  ClusterStatus   `json:"cluster"`
-	// Nodes and Groups have those with problems first, and at most 100 each.
+	// Nodes and Groups list up to 100 entries each, those with problems first.
 	Nodes  []NodeSummary  `json:"nodes"`
 	Groups []GroupSummary `json:"groups"`
 	// Changes are the autoscaler's last five changes of size, the newest first.
 	Changes  []SizeChange   `json:"changes"`
 	Sessions SessionSummary `json:"sessions"`
 	Totals   StatusTotals   `json:"totals"`
-	// Truncated says that there are more nodes or groups than the lists have.
+	// Truncated is true if the list of nodes or groups is incomplete.
 	Truncated bool `json:"truncated,omitempty"`
 }
 
@@ -42,14 +41,14 @@ const (
 	ProblemOldAnswer   = "old_answer"
 )
 
-// StatusProblem is something that is wrong now.
+// StatusProblem is a current problem in the cluster.
 type StatusProblem struct {
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
 	// "quarantined" or "old_answer".
 	Kind string `json:"kind"`
-	// Name is that of the node or group.
+	// Name is the name of the affected node or group.
 	Name string `json:"name,omitempty"`
-	// Since is when it began; absent when the state does not tell.
+	// Since is when the problem began; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
 	// Message says what is wrong, in a sentence.
 	Message string `json:"message"`
@@ -70,28 +69,29 @@ type NodeSummary struct {
 	Name string `json:"name"`
 	// State is "ready", "draining", "down", "unreachable" or "joining".
 	State string `json:"state"`
-	// Since is when it entered its state; absent when the state does not tell.
+	// Since is when the node entered its current state; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
-	// Role is "leader", "voter" or "nonvoter"; empty for a node that is no member.
+	// Role is "leader", "voter" or "nonvoter"; empty if the node is not a member.
 	Role    string `json:"role,omitempty"`
 	Zone    string `json:"zone,omitempty"`
 	Version string `json:"version,omitempty"`
 	// API is the address that clients reach.
 	API string `json:"api,omitempty"`
-	// Instances counts those that have not ended. Used is what their templates
-	// reserve of Resources.
-	Instances int           `json:"instances"`
-	Used      fsm.Resources `json:"used"`
+	// Instances is the number of instances that have not terminated.
+	Instances int `json:"instances"`
+	// Used is the part of Resources that the instances' templates reserve.
+	Used fsm.Resources `json:"used"`
+	// Resources is the node's capacity for instances.
 	Resources fsm.Resources `json:"resources"`
 }
 
-// GroupCounts says how many instances a group has.
+// GroupCounts holds a group's instance counts.
 type GroupCounts struct {
 	// Current counts the instances that are planned, starting or running.
 	Current int `json:"current"`
-	// Running counts those with a live process.
+	// Running is the number of instances with a running process.
 	Running int `json:"running"`
-	// Healthy counts the running ones that pass their checks, or have none.
+	// Healthy is the number of running instances that pass their health check or have none.
 	Healthy int `json:"healthy"`
 }
 
@@ -106,29 +106,29 @@ type GroupSummary struct {
 	Name     string `json:"name"`
 	Template string `json:"template"`
 	Version  int    `json:"version"`
-	// Desired is the size that is held, between MinSize and MaxSize.
+	// Desired is the desired number of instances, between MinSize and MaxSize.
 	Desired int `json:"desired"`
-	// MinSize is the least size.
+	// MinSize is the minimum desired size.
 	MinSize int `json:"minSize"`
-	// MaxSize is the greatest size.
+	// MaxSize is the maximum desired size.
 	MaxSize int `json:"maxSize"`
 	// Deleting is set while the instances of a deleted group are drained.
 	Deleting bool `json:"deleting,omitempty"`
 	GroupCounts
-	// Policies are all policies of the group, with what they saw last.
+	// Policies are the group's policies, with their latest metric values.
 	Policies []PolicySummary `json:"policies"`
-	// Explanation says in a sentence how the group stands and what it waits for.
+	// Explanation is a human-readable description of the group's state and of what it is waiting for.
 	Explanation string `json:"explanation"`
 }
 
-// PolicySummary is one policy of a group, with what it saw last.
+// PolicySummary is one policy of a group, with its latest metric value.
 type PolicySummary struct {
 	Name string `json:"name"`
-	// Rule says in a few words what it does.
+	// Rule is a short description of the policy.
 	Rule string `json:"rule"`
 	// Mode is "on", "off" or "shadow".
 	Mode fsm.PolicyMode `json:"mode"`
-	// Metric is what the policy looks at.
+	// Metric is the metric that the policy evaluates.
 	Metric string `json:"metric"`
 	// Operator compares the metric with Threshold.
 	Operator fsm.Operator `json:"operator"`
@@ -138,8 +138,7 @@ type PolicySummary struct {
 	Direction string `json:"direction"`
 	// Enabled is false for a policy that is switched off.
 	Enabled bool `json:"enabled"`
-	// Value is the newest value of the metric, of the time At; absent before the
-	// first one.
+	// Value is the latest value of the metric, and At its time; omitted before the first sample.
 	Value *float64  `json:"value,omitempty"`
 	At    time.Time `json:"at,omitzero"`
 }
@@ -152,30 +151,31 @@ type SizeChange struct {
 	From int `json:"from"`
 	// To is the size after the change.
 	To int `json:"to"`
-	// Policy is the one that won; empty for a change by hand or by a request
-	// that woke the group.
+	// Policy is the policy that made the change; empty for a manual change or a request that scaled the group up from
+	// zero.
 	Policy string `json:"policy,omitempty"`
-	// Actor is who asked for a change by hand.
+	// Actor identifies who requested a manual change.
 	Actor  string `json:"actor,omitempty"`
 	Reason string `json:"reason"`
 }
 
 // SessionSummary counts the sessions of all groups.
 type SessionSummary struct {
-	// Sticky sessions belong to an instance. That of the Orphaned ones has ended.
-	Sticky   int `json:"sticky"`
+	// Sticky is the number of sessions assigned to an instance.
+	Sticky int `json:"sticky"`
+	// Orphaned is the number of sticky sessions whose instance has terminated.
 	Orphaned int `json:"orphaned"`
-	// Shared sessions have their data in the replicated state.
+	// Shared is the number of sessions whose data is stored in the replicated state.
 	Shared int `json:"shared"`
 }
 
-// StatusTotals counts everything, also what the lists of a [Status] leave out.
+// StatusTotals holds cluster-wide counts, including entries omitted from the lists of a Status.
 type StatusTotals struct {
 	// Nodes counts the nodes, those that are down included.
 	Nodes int `json:"nodes"`
 	// Groups counts the groups.
 	Groups int `json:"groups"`
-	// Instances counts those that have not ended.
+	// Instances is the number of instances that have not terminated.
 	Instances int `json:"instances"`
 }
 

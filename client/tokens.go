@@ -8,37 +8,37 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// TokenRequest says what a new token is for.
+// TokenRequest holds the parameters of a new token.
 type TokenRequest struct {
-	// Name is what the token is listed and revoked by.
+	// Name identifies the token for listing and revocation.
 	Name string `json:"name"`
 	// Role is viewer, operator, deployer or admin.
 	Role string `json:"role"`
-	// Groups are patterns such as shop-* for the groups, templates and keyspaces that the
-	// token may change; all when it is missing.
+	// Groups are name patterns, such as shop-*, for the groups, templates and keyspaces that the token may modify; all
+	// by default.
 	Groups []string `json:"groups,omitempty"`
-	// Data are the keyspaces whose data it may read (orders:r) or change (orders:rw).
+	// Data lists the keyspaces whose data the token may read (orders:r) or read and write (orders:rw).
 	Data []string `json:"data,omitempty"`
-	// TTL is how long it is good for; for ever when it is missing.
+	// TTL is how long the token is valid. If omitted, it never expires.
 	TTL fsm.Duration `json:"ttl,omitempty"`
 }
 
-// NewToken is a token with its secret, which nobody can read again.
+// NewToken is a new token with its secret, which cannot be retrieved again.
 type NewToken struct {
-	// Token is the text that requests carry.
+	// Token is the bearer token to send with requests.
 	Token string `json:"token"`
-	// Name is what the token is listed and revoked by.
+	// Name identifies the token for listing and revocation.
 	Name string `json:"name"`
-	// ExpiresAt is when the token ends; missing for one without end.
+	// ExpiresAt is when the token expires; omitted if it never does.
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
 }
 
-// SignedIn is what a page keeps of having signed in.
+// SignedIn is the response to a browser sign-in.
 type SignedIn struct {
-	// Session is the value of the header Paceline-Session. It is of use together with the
-	// cookie that comes with it only.
+	// Session is the value for the Paceline-Session header. It is valid only together with the cookie of the same
+	// response.
 	Session string `json:"session"`
-	// Role is that of the token.
+	// Role is the token's role.
 	Role string `json:"role"`
 }
 

@@ -6,33 +6,32 @@ import (
 	"time"
 )
 
-// Traffic is the answer of GET /v1/traffic: what the proxies of all nodes have
-// counted, in steps of one length, the last hour at most.
+// Traffic is the response of GET /v1/traffic: the traffic through all nodes' proxies over at most the last hour,
+// in equal time steps.
 type Traffic struct {
 	// StepMs is the length of a step.
 	StepMs int64 `json:"stepMs"`
-	// At has the end of each step, in milliseconds since 1970.
+	// At lists the end of each step, in milliseconds of Unix time.
 	At []int64 `json:"at"`
-	// Groups have a value for each step; null where none is known.
+	// Groups holds each group's time series, with null for unknown values.
 	Groups map[string]*TrafficSeries `json:"groups"`
-	// Nodes tell how many requests a second each node had in the last step.
+	// Nodes holds each node's requests per second in the last step.
 	Nodes map[string]float64 `json:"nodes"`
-	// Instances tell of the last step, by id. One that was asked nothing is absent.
+	// Instances holds the traffic of the last step, by instance ID. Instances without requests are omitted.
 	Instances map[string]InstanceTraffic `json:"instances"`
-	// Missing are the nodes whose part is not in the figures: they are down, or did not
-	// answer in time.
+	// Missing lists the nodes excluded from the figures because they are down or did not respond in time.
 	Missing []string `json:"missing"`
 }
 
 // TrafficSeries is the traffic of one group, a value for each step.
 type TrafficSeries struct {
-	// Requests are those a second. A group without a service has none of these figures.
+	// Requests is the number of requests per second. A group without a service has no request figures.
 	Requests []float64 `json:"requests,omitempty"`
-	// Errors are the answers of class 5xx and the requests without any, a second.
+	// Errors is the number of requests per second with a 5xx response or no response.
 	Errors []float64 `json:"errors,omitempty"`
-	// P50Ms is the time that half of the answers did not exceed.
+	// P50Ms is the median latency, in milliseconds.
 	P50Ms []*float64 `json:"p50Ms,omitempty"`
-	// P99Ms is the time that 99 % of the answers did not exceed.
+	// P99Ms is the 99th percentile latency, in milliseconds.
 	P99Ms []*float64 `json:"p99Ms,omitempty"`
 	// Healthy counts the healthy instances.
 	Healthy []*int `json:"healthy"`
@@ -40,38 +39,38 @@ type TrafficSeries struct {
 
 // InstanceTraffic is the traffic of an instance or a service in one step.
 type InstanceTraffic struct {
-	// Requests are those a second.
+	// Requests is the number of requests per second.
 	Requests float64 `json:"requests"`
-	// Errors are the answers of class 5xx and the requests without any, a second.
+	// Errors is the number of requests per second with a 5xx response or no response.
 	Errors float64 `json:"errors"`
-	// P50Ms is the time that half of the answers did not exceed.
+	// P50Ms is the median latency, in milliseconds.
 	P50Ms *float64 `json:"p50Ms"`
-	// P99Ms is the time that 99 % of the answers did not exceed.
+	// P99Ms is the 99th percentile latency, in milliseconds.
 	P99Ms *float64 `json:"p99Ms"`
 }
 
-// TrafficDetails tells where requests arrive, why they fail and how long they take, for one
-// service or for all together.
+// TrafficDetails breaks down the traffic of one or all services by node, failure cause and latency.
 type TrafficDetails struct {
 	// StepMs is the length of a step.
 	StepMs int64 `json:"stepMs"`
-	// Steps are those of the last 15 minutes, the oldest first.
+	// Steps are the steps of the last 15 minutes, oldest first.
 	Steps []TrafficStep `json:"steps"`
-	// BoundsMs has the upper bound of each bucket of latency.
+	// BoundsMs lists the upper bounds of the latency buckets.
 	BoundsMs []float64 `json:"boundsMs"`
-	// Groups have the last step of each service. One without requests may be absent.
+	// Groups holds the last step of each service. Services without requests may be omitted.
 	Groups map[string]InstanceTraffic `json:"groups"`
-	// Nodes have the same for each node at which requests arrive. One that has not recorded the step is absent.
+	// Nodes holds the last step of each node that receives requests. Nodes that have not recorded the step are
+	// omitted.
 	Nodes map[string]map[string]InstanceTraffic `json:"nodes"`
-	// Ejections are in force now.
+	// Ejections are the active ejections.
 	Ejections []Ejection `json:"ejections"`
-	// Missing are the nodes whose part is not in the figures: they did not answer, or their version is too old.
+	// Missing lists the nodes excluded from the figures because they did not respond or their version is too old.
 	Missing []string `json:"missing"`
 }
 
 // TrafficStep is the traffic within one step.
 type TrafficStep struct {
-	// At is the end of the step, in milliseconds since 1970.
+	// At is the end of the step, in milliseconds of Unix time.
 	At int64 `json:"at"`
 	InstanceTraffic
 	// Failures counts requests by cause: instance_5xx, no_instance, no_connection, timeout, broken,
@@ -81,15 +80,15 @@ type TrafficStep struct {
 	Latency []uint64 `json:"latency,omitempty"`
 }
 
-// Ejection says that one node avoids an instance for a while.
+// Ejection reports that a node has temporarily removed an instance from load balancing.
 type Ejection struct {
-	// Group is that of the instance.
+	// Group is the instance's group.
 	Group string `json:"group"`
-	// Instance is the id of the instance.
+	// Instance is the instance ID.
 	Instance string `json:"instance"`
-	// By is the node that has ejected it. Each node decides for itself.
+	// By is the node that ejected the instance. Nodes eject independently.
 	By string `json:"by"`
-	// Reason is what the node saw, such as "failures" or "no connection".
+	// Reason is the cause of the ejection, such as "failures" or "no connection".
 	Reason string `json:"reason"`
 	// Since is when the node ejected it.
 	Since time.Time `json:"since"`

@@ -48,32 +48,32 @@ type List[T any] struct {
 // ServiceSummary is one service in a listing.
 type ServiceSummary struct {
 	Group string `json:"group"`
-	// Index is that of the log at which the service last changed.
+	// Index is the Raft index at which the service last changed.
 	Index uint64 `json:"index"`
-	// Endpoints counts the instances that can be asked, Passing those that
-	// clients should ask, and Draining those that are on their way out.
+	// Endpoints is the number of instances that can receive requests.
 	Endpoints int `json:"endpoints"`
-	Passing   int `json:"passing"`
-	Draining  int `json:"draining"`
-	// Routed says that the nodes' proxy sends traffic to the service, for
-	// what Hosts, PathPrefix and Listeners say.
+	// Passing is the number of endpoints that clients should use.
+	Passing int `json:"passing"`
+	// Draining is the number of endpoints that are shutting down.
+	Draining int `json:"draining"`
+	// Routed is true if the nodes' proxies route traffic to the service, according to Hosts, PathPrefix and Listeners.
 	Routed     bool           `json:"routed"`
 	Hosts      []string       `json:"hosts,omitempty"`
 	PathPrefix string         `json:"pathPrefix,omitempty"`
 	Listeners  []fsm.Listener `json:"listeners,omitempty"`
 }
 
-// ServiceView is what a group offers: its endpoints, at one index.
+// ServiceView lists a group's endpoints at one index.
 type ServiceView struct {
 	Group string `json:"group"`
-	// Index is that of the log at which the service last changed. It is the
-	// same on every node, and a reader goes on at any of them.
+	// Index is the Raft index at which the service last changed. It is the same on every node, so a client can resume
+	// on any of them.
 	Index uint64 `json:"index"`
-	// Endpoints are the instances that can be asked.
+	// Endpoints are the instances that can receive requests.
 	Endpoints []ServiceEndpoint `json:"endpoints"`
 }
 
-// ServiceEndpoint is one instance that can be asked.
+// ServiceEndpoint is an instance that can receive requests.
 type ServiceEndpoint struct {
 	Instance    string `json:"instance"`
 	Incarnation int    `json:"incarnation"`
@@ -83,7 +83,7 @@ type ServiceEndpoint struct {
 	Address string `json:"address"`
 	// Health is the result of its health check.
 	Health fsm.Health `json:"health"`
-	// Draining says that it is on its way out: only its own sessions should ask it.
+	// Draining is true if the instance is shutting down and should receive only requests of its existing sessions.
 	Draining bool `json:"draining"`
 	// Weight is the endpoint's share of the requests, 1 to 256.
 	Weight int `json:"weight"`
@@ -107,15 +107,15 @@ type Member struct {
 	Zone   string `json:"zone,omitempty"`
 	// API is the address that clients reach.
 	API string `json:"api,omitempty"`
-	// LastContactMs is how long ago the answering node heard of it.
+	// LastContactMs is the time since the responding node last heard from this member.
 	LastContactMs int64 `json:"lastContactMs"`
 }
 
-// Heartbeat is what an instance with a ttl check says about itself.
+// Heartbeat is the health report of an instance with a ttl check.
 type Heartbeat struct {
 	// Status is "pass" or "fail".
 	Status string `json:"status"`
-	// Output says why, for people; the state keeps the beginning of it.
+	// Output is a human-readable explanation. Long output is truncated.
 	Output string `json:"output,omitempty"`
 }
 
@@ -125,43 +125,43 @@ const (
 	HeartbeatFail = "fail"
 )
 
-// HeartbeatTaken is the answer to a [Heartbeat].
+// HeartbeatTaken is the response to a Heartbeat.
 type HeartbeatTaken struct {
-	// TTL is how long it counts: the next one is due before.
+	// TTL is how long the heartbeat stays valid. The next one must arrive within this time.
 	TTL fsm.Duration `json:"ttl"`
 }
 
-// Quorum says how far the cluster is from losing its ability to write.
+// Quorum describes the cluster's failure tolerance.
 type Quorum struct {
-	// Voters counts the nodes that vote, Healthy those of them that answer.
+	// Voters is the number of voting nodes, and Healthy the number of them that respond.
 	Voters  int `json:"voters"`
 	Healthy int `json:"healthy"`
 	// CanLose is how many more voters may fail.
 	CanLose int `json:"canLose"`
 }
 
-// ClusterStatus is the answer of GET /v1/cluster.
+// ClusterStatus is the response of GET /v1/cluster.
 type ClusterStatus struct {
-	// ID is the random name that the cluster got when it was founded.
+	// ID is the random identifier assigned when the cluster was bootstrapped.
 	ID string `json:"id,omitempty"`
 	// Leader is the leader's name; empty while there is none.
 	Leader string `json:"leader"`
-	// Term counts the elections.
+	// Term is the current Raft term.
 	Term    uint64   `json:"term"`
 	Index   uint64   `json:"index"`
 	Members []Member `json:"members"`
 	Quorum  Quorum   `json:"quorum"`
-	// Problem is what is wrong with the answering node, as a sentence.
+	// Problem is a human-readable description of a problem with the responding node.
 	Problem string `json:"problem,omitempty"`
-	// Away are machines that belong to the cluster and are no nodes now. They come back by
-	// themselves, until somebody removes them.
+	// Away lists machines that belong to the cluster but are not currently nodes. They rejoin automatically unless
+	// they are removed.
 	Away []string `json:"away,omitempty"`
-	// Insecure is what strangers can do at the answering node, a sentence for each
-	// open door.
+	// Insecure describes what unauthenticated clients can do on the responding node, one sentence per unauthenticated
+	// port.
 	Insecure []string `json:"insecure,omitempty"`
 }
 
-// GroupStatus is the answer of GET /v1/groups/{group}/status.
+// GroupStatus is the response of GET /v1/groups/{group}/status.
 type GroupStatus struct {
 	Group    string `json:"group"`
 	Template string `json:"template"`
@@ -170,35 +170,34 @@ type GroupStatus struct {
 	Desired int `json:"desired"`
 	// Current counts the instances that are planned, starting or running.
 	Current int `json:"current"`
-	// Running counts the instances that run, Healthy those that pass their health check too.
+	// Running is the number of running instances.
 	Running int `json:"running"`
+	// Healthy is the number of running instances that pass their health check.
 	Healthy int `json:"healthy"`
 	// MinSize and MaxSize limit the desired size.
 	MinSize int `json:"minSize"`
 	MaxSize int `json:"maxSize"`
-	// Versions counts the current instances by template version, the group's own
-	// first.
+	// Versions counts the current instances by template version, starting with the group's version.
 	Versions []VersionCount `json:"versions"`
-	// Rollout is the group's newest one, which may have ended.
+	// Rollout is the group's most recent rollout, which may have finished.
 	Rollout *fsm.Rollout `json:"rollout,omitempty"`
 	// Update says how rollouts replace the instances.
 	Update fsm.Update `json:"update,omitzero"`
-	// Converged says that exactly Desired instances run and are healthy, that all
-	// are of the group's version, and that nothing is on its way in or out.
+	// Converged is true if exactly Desired instances are running and healthy, all at the group's version, and none is
+	// starting or stopping.
 	Converged bool `json:"converged"`
-	// UnprovenMs is how long the instances of a converged group still have to run
-	// before one can tell that they do not crash at once. It is 0 with a health check.
+	// UnprovenMs is how much longer the instances of a converged group must run to rule out a crash on startup. It is
+	// 0 if there is a health check.
 	UnprovenMs int64 `json:"unprovenMs,omitempty"`
-	// Deleting says that the group is being deleted: its instances are drained first.
+	// Deleting is true while the instances of a deleted group are draining.
 	Deleting bool `json:"deleting,omitempty"`
-	// States counts the instances by state, ended ones included while they
-	// are remembered.
+	// States counts the instances by state, including terminated ones that are still retained.
 	States map[fsm.InstanceState]int `json:"states"`
-	// Instances are the newest instances, ended ones included while they are remembered.
+	// Instances are the most recent instances, including terminated ones that are still retained.
 	Instances []fsm.Instance `json:"instances"`
-	// Truncated says that Instances does not hold all of them.
+	// Truncated is true if Instances is incomplete.
 	Truncated bool `json:"truncated,omitempty"`
-	// Explanation says in a sentence how the group stands now and what it waits for.
+	// Explanation is a human-readable description of the group's state and of what it is waiting for.
 	Explanation string `json:"explanation"`
 	// LastChange is the last change of Desired, which may be long ago.
 	LastChange *SizeChange `json:"lastChange,omitempty"`
@@ -208,9 +207,9 @@ type GroupStatus struct {
 type VersionCount struct {
 	Template string `json:"template"`
 	Version  int    `json:"version"`
-	// Current counts those that are planned, starting or running.
+	// Current is the number of planned, starting or running instances.
 	Current int `json:"current"`
-	// Healthy counts those that run and are healthy.
+	// Healthy is the number of running, healthy instances.
 	Healthy int `json:"healthy"`
 }
 
@@ -218,14 +217,14 @@ type VersionCount struct {
 type ScaleRequest struct {
 	// Desired is the new size.
 	Desired int `json:"desired"`
-	// From, when given, refuses the change if the size has moved on.
+	// From is a precondition: if set, the request is rejected when the current desired size differs.
 	From   *int   `json:"from,omitempty"`
 	Reason string `json:"reason,omitempty"`
 }
 
 // ProtectRequest protects an instance from scale-in and rollouts.
 type ProtectRequest struct {
-	// For is how long the protection lasts; without it, until somebody ends it.
+	// For is how long the protection lasts. If omitted, it lasts until it is removed.
 	For fsm.Duration `json:"for,omitzero"`
 }
 
@@ -235,7 +234,7 @@ type MetricSample struct {
 	Metric string `json:"metric"`
 	// Value is the measured value.
 	Value float64 `json:"value"`
-	// Instance is the instance that the value is of; empty for the group.
+	// Instance is the instance that the value belongs to; empty for a group-level value.
 	Instance string `json:"instance,omitempty"`
 	// At is when it was measured; the time of arrival when absent.
 	At time.Time `json:"at,omitzero"`
@@ -243,17 +242,17 @@ type MetricSample struct {
 
 // MetricsRequest pushes samples to a group.
 type MetricsRequest struct {
-	// Samples are taken together, or none of them.
+	// Samples are the values to record. Either all are accepted or none.
 	Samples []MetricSample `json:"samples"`
 }
 
-// Accepted says how many samples were taken.
+// Accepted reports how many samples were accepted.
 type Accepted struct {
-	// Accepted counts the samples that were taken.
+	// Accepted is the number of samples accepted.
 	Accepted int `json:"accepted"`
 }
 
-// DrainRequest says why a node is drained.
+// DrainRequest gives the reason for draining a node.
 type DrainRequest struct {
 	Reason string `json:"reason,omitempty"`
 }
@@ -264,36 +263,35 @@ type TransferRequest struct {
 	To string `json:"to,omitempty"`
 }
 
-// Done is the answer of an action that has nothing else to say.
+// Done is the response of an action that returns no resource.
 type Done struct {
-	// Message says what was done, as a sentence.
+	// Message is a human-readable description of the result.
 	Message string `json:"message"`
 }
 
-// Check is one reason for a node to be ready or not.
+// Check is one readiness check of a node.
 type Check struct {
 	Name string `json:"name"`
-	// OK says that this is no reason against it.
+	// OK is true if the check passed.
 	OK     bool   `json:"ok"`
 	Reason string `json:"reason"`
 }
 
-// Readiness is the answer of GET /readyz?verbose.
+// Readiness is the response of GET /readyz?verbose.
 type Readiness struct {
-	// Ready says that every check is ok.
+	// Ready is true if all checks pass.
 	Ready bool `json:"ready"`
-	// Checks are the reasons.
+	// Checks are the individual readiness checks.
 	Checks []Check `json:"checks"`
 }
 
-// Event is something that happened to the replicated state. Its ID is the
-// same on every node.
+// Event describes a change to the cluster state. Its ID is the same on every node.
 type Event struct {
 	// ID is "<index>.<number>"; a stream resumes after it.
 	ID    string    `json:"id"`
 	Index uint64    `json:"index"`
 	At    time.Time `json:"at"`
-	// Type is the noun and what happened to it, such as "group.scaled".
+	// Type is the kind of resource and the action, such as "group.scaled".
 	Type     string `json:"type"`
 	Group    string `json:"group,omitempty"`
 	Instance string `json:"instance,omitempty"`
@@ -301,7 +299,7 @@ type Event struct {
 	Template string `json:"template,omitempty"`
 	Policy   string `json:"policy,omitempty"`
 	Actor    string `json:"actor,omitempty"`
-	// Message is the event as a sentence.
+	// Message is a human-readable description.
 	Message string `json:"message"`
 }
 
@@ -309,14 +307,14 @@ type Event struct {
 // reader must look at the state again. It is never remembered.
 const EventReset = "stream.reset"
 
-// Index is the answer of GET /: what there is.
+// Index is the response of GET /. It lists the API's entry points.
 type Index struct {
 	// Product is "paceline".
 	Product string `json:"product"`
 	Version string `json:"version"`
 	Node    string `json:"node"`
-	// Resources are the paths of the listings.
+	// Resources are the paths of the resource collections.
 	Resources []string `json:"resources"`
-	// OpenAPI is the path of the description of the API.
+	// OpenAPI is the path of the OpenAPI document.
 	OpenAPI string `json:"openapi"`
 }

@@ -10,30 +10,31 @@ import (
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
-// Artifact is an uploaded executable or archive. Its bytes are on the disks of nodes.
+// Artifact is an uploaded executable or archive, stored on the nodes' disks.
 type Artifact struct {
 	// Digest is "sha256:" and the SHA-256 of the uploaded bytes, in hex.
 	Digest string `json:"digest"`
-	// Name is what the file was called at its first upload.
+	// Name is the file name at the first upload.
 	Name string `json:"name,omitempty"`
 	// Size is in bytes.
 	Size int64 `json:"size"`
 	// Tree is a hash of the unpacked files.
 	Tree string `json:"tree"`
-	// Programs are its executables, each with its platform, such as "linux/amd64". A script has none.
+	// Programs are the artifact's executables, each with its platform, such as "linux/amd64". Scripts have no
+	// platform.
 	Programs map[string]string `json:"programs,omitempty"`
-	// MorePrograms says that it has more executables than are listed.
+	// MorePrograms is true if the artifact has more executables than Programs lists.
 	MorePrograms bool `json:"morePrograms,omitempty"`
 	// Image is set for an archive of `docker save` with one image.
 	Image *ArtifactImage `json:"image,omitempty"`
-	// Nodes have a copy, as far as they have reported.
+	// Nodes are the nodes that have reported a copy.
 	Nodes []string `json:"nodes,omitempty"`
-	// Senders are the tokens for some groups that have uploaded it, and so may use it. No answer has them.
+	// Senders are the group-scoped tokens that uploaded the artifact and may therefore use it. It is never returned.
 	Senders []string `json:"senders,omitempty"`
-	// UploadedBy is who has uploaded it first.
+	// UploadedBy identifies who first uploaded the artifact.
 	UploadedBy string    `json:"uploadedBy,omitempty"`
 	CreatedAt  time.Time `json:"createdAt"`
-	// UnusedSince is set while no template version names it. It is removed a day later.
+	// UnusedSince is set while no template version references the artifact, which is deleted a day later.
 	UnusedSince time.Time `json:"unusedSince,omitzero"`
 	Revision    uint64    `json:"revision"`
 }

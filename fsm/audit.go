@@ -2,41 +2,42 @@ package fsm
 
 import "time"
 
-// AuditRecord is one line of the audit trail: a command that somebody has asked for. It says
-// who and what, and has no values. Every node makes the same lines from the log, so a
-// field that is added needs a feature level. What only one node knows, such as a sign-in
-// or a request that it refused, has no index.
+// Every node derives the same audit records from the log, so a new field needs a feature level.
+
+// AuditRecord is one entry of the audit trail. It records who requested which change, without field values. Events
+// local to one node, such as sign-ins and requests that it rejected, have no index.
 type AuditRecord struct {
-	// Index is that of the log entry, and Number the command's place in it, from 0.
-	Index  uint64 `json:"index,omitempty"`
-	Number int    `json:"number,omitempty"`
-	// Time is the cluster's time of the entry.
+	// Index is the index of the Raft log entry.
+	Index uint64 `json:"index,omitempty"`
+	// Number is the zero-based position of the command in the log entry.
+	Number int `json:"number,omitempty"`
+	// Time is the cluster time of the entry.
 	Time time.Time `json:"time"`
-	// Actor is the token, or the part of the cluster, that asked.
+	// Actor is the token or cluster component that made the request.
 	Actor string `json:"actor,omitempty"`
 	// Client is where the request came from; absent for the cluster's own commands.
 	Client
-	// Via is the node that took the request and gave it to the leader.
+	// Via is the node that received the request and forwarded it to the leader.
 	Via string `json:"via,omitempty"`
-	// Command is the change that was asked for, as the log names it.
+	// Command is the name of the requested change in the Raft log.
 	Command string `json:"command,omitempty"`
-	// Rows are what the command has changed: at most 16, but every resource of an apply.
+	// Rows are the objects that the command changed: at most 16, except that an apply lists every resource.
 	Rows []AuditRow `json:"rows,omitempty"`
-	// Uses are the secrets of a template that was written.
+	// Uses lists the secrets referenced by a template that was written.
 	Uses []string `json:"uses,omitempty"`
-	// Refused says why nothing was changed, such as "forbidden" or "conflict".
+	// Refused is the reason why nothing was changed, such as "forbidden" or "conflict".
 	Refused Kind `json:"refused,omitempty"`
-	// More counts refusals in the same second that were not written down one by one.
+	// More is the number of further rejections in the same second that were not recorded individually.
 	More int `json:"more,omitempty"`
 }
 
-// AuditRow is one row that a command has changed.
+// AuditRow identifies an object that a command changed.
 type AuditRow struct {
-	// Table is what the row is one of, such as "groups".
+	// Table is the kind of object, such as "groups".
 	Table string `json:"table"`
-	// Key is its name.
+	// Key is the object's name.
 	Key string `json:"key"`
-	// Before and After are the row's revisions; 0 means that there was no row.
+	// Before and After are the object's revisions; 0 means that it did not exist.
 	Before uint64 `json:"before,omitempty"`
 	After  uint64 `json:"after,omitempty"`
 }

@@ -79,11 +79,11 @@ type Envelope struct {
 type Client struct {
 	// Address is the client's IP address.
 	Address string `json:"address,omitempty"`
-	// Route is the operation of the API, such as "put-group".
+	// Route is the API operation, such as "put-group".
 	Route string `json:"route,omitempty"`
-	// Request is the X-Request-Id of the answer.
+	// Request is the X-Request-Id of the response.
 	Request string `json:"request,omitempty"`
-	// Name is that of the group, node or other thing in the request's path.
+	// Name is the name of the resource in the request path.
 	Name string `json:"name,omitempty"`
 }
 

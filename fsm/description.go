@@ -18,7 +18,7 @@ const (
 // describedKinds are in the order in which they need each other.
 var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindKeyspace}
 
-// Ref names a resource that files can describe.
+// Ref identifies a resource that can be declared in a file.
 type Ref struct {
 	// Kind is template, group, policy or keyspace.
 	Kind string `json:"kind"`

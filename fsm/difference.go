@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Difference is one field that differs between two descriptions.
+// Difference is a field that differs between two versions of a resource.
 type Difference struct {
 	// Field is its dotted path.
 	Field string `json:"field"`

@@ -9,19 +9,19 @@ import (
 type Reading struct {
 	// Metric is its name.
 	Metric string `json:"metric"`
-	// Value is the mean of the instances, Total their sum. A number for the group as a whole is both.
+	// Value is the mean across instances, and Total the sum. They are equal for a group-level metric.
 	Value float64 `json:"value"`
 	Total float64 `json:"total"`
-	// Partial is set if the part of a living node is missing.
+	// Partial is true if data from a live node is missing.
 	Partial bool `json:"partial,omitempty"`
-	// Problem says why there is no value, such as that a query has failed.
+	// Problem is why there is no value, such as a failed query.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Forecast is the load that a predictive policy expects at most, until an instance launched now serves.
+// Forecast is the peak load that a predictive policy expects before an instance launched now can serve.
 type Forecast struct {
 	Policy string `json:"policy"`
-	// Load is a total of the policy's metric.
+	// Load is the forecast sum of the policy's metric.
 	Load float64 `json:"load"`
 }
 
@@ -30,17 +30,17 @@ type Observation struct {
 	At time.Time `json:"at"`
 	// Interval is the time between two evaluations.
 	Interval Duration `json:"interval,omitzero"`
-	// Readings lacks the metrics without a sample.
+	// Readings are the metric values. Metrics without samples are omitted.
 	Readings []Reading `json:"readings,omitempty"`
-	// Serving is the number of healthy instances; at most the size while a rollout divides the traffic.
+	// Serving is the number of healthy instances, capped at the group's size while a rollout splits traffic.
 	Serving int `json:"serving,omitempty"`
-	// Weight is what an instance carries on average, as a multiple of a policy's target; 0 means 1.
+	// Weight is the average capacity per instance, as a multiple of a policy's target; 0 means 1.
 	Weight float64 `json:"weight,omitempty"`
 	// Startup is how long an instance takes from its launch until it is healthy.
 	Startup Duration `json:"startup,omitzero"`
-	// Forecasts lacks the policies whose forecast is no better than the present load.
+	// Forecasts are the load forecasts. Policies whose forecast is no better than the current load are omitted.
 	Forecasts []Forecast `json:"forecasts,omitempty"`
-	// CatchingUp is set while a new leader completes the history that forecasts are made of.
+	// CatchingUp is true while a new leader is still collecting the history that forecasts need.
 	CatchingUp bool `json:"catchingUp,omitempty"`
 }
 
@@ -67,17 +67,17 @@ func (o *Observation) Forecast(policy string) (float64, bool) {
 	return 0, false
 }
 
-// Finding is what one policy made of an observation: a [Proposal] without words.
+// Finding is one policy's result in an evaluation: a Proposal in machine-readable form.
 type Finding struct {
 	Policy  string  `json:"policy"`
 	Verdict Verdict `json:"verdict"`
 	// Size is the proposed size.
 	Size int `json:"size,omitempty"`
-	// Breaches counts the evaluations in a row that were beyond a step policy's threshold.
+	// Breaches is the number of consecutive evaluations that breached a step policy's threshold.
 	Breaches int `json:"breaches,omitempty"`
-	// Load is what the size was chosen for, with the reserve.
+	// Load is the load that the size was computed for, including headroom.
 	Load float64 `json:"load,omitempty"`
-	// Carry is what the policy has learnt and hands to its next evaluation.
+	// Carry is the learned state that the policy passes to its next evaluation.
 	Carry [2]float64 `json:"carry,omitzero"`
 	// Since is when the metric went missing, or when a schedule's period begins, in seconds of Unix time.
 	Since int64 `json:"since,omitempty"`
@@ -86,22 +86,22 @@ type Finding struct {
 // Proposes reports whether Size means something.
 func (f *Finding) Proposes() bool { return f.Verdict == VerdictProposed || f.Verdict == VerdictWon }
 
-// Evaluation is an observation with what was decided on it. It has no sentences: they are written for a reader.
+// Evaluation holds the observed inputs and the outcome of one autoscaler evaluation, in machine-readable form.
 type Evaluation struct {
 	Observation
-	// Findings are those of the policies that are not in shadow, by name.
+	// Findings are the results of the policies that are not in shadow mode, by name.
 	Findings []Finding `json:"findings,omitempty"`
 	// From and To are the desired sizes before and after. Need is the largest proposal, or From.
 	From int `json:"from"`
 	Need int `json:"need"`
 	To   int `json:"to"`
-	// ShrinkWindow is how long the need is remembered.
+	// ShrinkWindow is the stabilization window for scaling in.
 	ShrinkWindow Duration `json:"shrinkWindow,omitzero"`
-	// Blind is set if the need may be larger, because data is missing.
+	// Blind is true if data is missing, so the required size may be underestimated.
 	Blind bool `json:"blind,omitempty"`
-	// Clamps lead from Need to To.
+	// Clamps are the limits that were applied to Need to arrive at To.
 	Clamps []Clamp `json:"clamps,omitempty"`
-	// Winner is the policy that has set the size.
+	// Winner is the policy that determined the size.
 	Winner string `json:"winner,omitempty"`
 }
 
@@ -137,21 +137,21 @@ func (e *Evaluation) triggers(policy string) bool {
 	return policy == e.Winner || e.To > e.From && f.Proposes() && f.Size > e.From
 }
 
-// Basis is all that an evaluation of a group needs from the state.
+// Basis is the cluster state that an autoscaler evaluation of a group depends on.
 type Basis struct {
-	// MinSize, MaxSize and Desired are the group's.
+	// MinSize, MaxSize and Desired are the group's size limits and desired size.
 	MinSize int     `json:"minSize"`
 	MaxSize int     `json:"maxSize"`
 	Desired int     `json:"desired"`
 	Scaling Scaling `json:"scaling,omitzero"`
-	// Price is that of an instance for an hour, if the cost is limited.
+	// Price is the price per instance-hour, if a cost limit is set.
 	Price float64 `json:"price,omitempty"`
-	// ScaledAt is the last change of size or the creation of the group, WokenAt its last wake.
+	// ScaledAt is when the group was last resized or created, and WokenAt when a request last scaled it up from zero.
 	ScaledAt time.Time `json:"scaledAt,omitzero"`
 	WokenAt  time.Time `json:"wokenAt,omitzero"`
-	// Policies are in the order of their names.
+	// Policies are the group's policies, sorted by name.
 	Policies []*Policy `json:"policies"`
-	// Suspensions are those that concern the group, ended ones too.
+	// Suspensions are the suspensions that apply to the group, including expired ones.
 	Suspensions []*Suspension `json:"suspensions,omitempty"`
 	Memory      Memory        `json:"memory,omitzero"`
 }

@@ -15,39 +15,37 @@ import (
 type Group struct {
 	Name     string `json:"name"`
 	Template string `json:"template"`
-	// Version is the template version that new instances get. 0 in a request
-	// means the template's current version.
+	// Version is the template version of new instances. In a request, 0 selects the template's current version.
 	Version int `json:"version,omitempty"`
-	// MinSize and MaxSize limit the desired size. The surge of a rollout comes on top.
+	// MinSize is the minimum desired size.
 	MinSize int `json:"minSize"`
+	// MaxSize is the maximum desired size. A rollout's surge instances may exceed it.
 	MaxSize int `json:"maxSize"`
-	// Desired is the size that the reconciler holds; it always lies within
-	// [MinSize, MaxSize]. A PUT that leaves it out keeps the present size.
+	// Desired is the desired number of instances, always between MinSize and MaxSize. A PUT that omits it keeps the
+	// current size.
 	Desired int `json:"desired"`
-	// Zones limits placement; empty means every zone.
+	// Zones restricts placement to these zones; all zones if empty.
 	Zones  []string          `json:"zones,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"`
-	// Service routes traffic to the group's instances; nil for none.
+	// Service configures routing to the group's instances. If omitted, no traffic is routed.
 	Service *Service `json:"service,omitempty"`
-	// Update says how rollouts replace the instances.
+	// Update is the rollout strategy.
 	Update Update `json:"update,omitzero"`
-	// Scaling restrains the sizes that policies choose.
+	// Scaling limits how policies resize the group.
 	Scaling Scaling `json:"scaling,omitzero"`
 
-	// Rollout is the id of the rollout that brought the group's version.
+	// Rollout is the ID of the rollout that introduced the group's version.
 	Rollout int `json:"rollout,omitempty"`
-	// Deleting is set while a deleted group's instances are drained.
+	// Deleting is true while the instances of a deleted group are draining.
 	Deleting bool `json:"deleting,omitempty"`
-	// LastScaledAt is the log time of the last change of Desired.
+	// LastScaledAt is when Desired last changed.
 	LastScaledAt time.Time `json:"lastScaledAt,omitzero"`
-	// WokenAt is the log time at which a request last brought the group up
-	// from 0.
+	// WokenAt is when a request last scaled the group up from zero.
 	WokenAt time.Time `json:"wokenAt,omitzero"`
-	// RetriedAt is the log time at which a user last ended the group's
-	// back-off: failures before it do not hold launches back.
+	// RetriedAt is when a user last reset the group's launch backoff. Earlier failures no longer delay launches.
 	RetriedAt time.Time `json:"retriedAt,omitzero"`
-	// SecretsAt is the revision at which a secret of the group's template last got a new
-	// value: instances launched before are replaced.
+	// SecretsAt is the revision at which a secret of the group's template was last updated. Instances launched earlier
+	// are replaced.
 	SecretsAt uint64    `json:"secretsAt,omitempty"`
 	CreatedAt time.Time `json:"createdAt"`
 	UpdatedAt time.Time `json:"updatedAt"`

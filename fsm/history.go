@@ -33,7 +33,7 @@ var windowTable = tableSpec[Window]{
 	Key: func(w *Window) string { return w.Group + "/" + w.Metric },
 }
 
-// Verdict says what became of a policy's proposal.
+// Verdict is the outcome of a policy's proposal.
 type Verdict string
 
 // The verdicts on a proposal.
@@ -59,63 +59,64 @@ const (
 	VerdictInactive Verdict = "inactive"
 )
 
-// Proposal is what one policy made of an evaluation.
+// Proposal is one policy's result in an evaluation.
 type Proposal struct {
 	Policy string `json:"policy"`
-	// Metric is what the policy looks at.
+	// Metric is the metric that the policy evaluates.
 	Metric string `json:"metric,omitempty"`
-	// Value is that of the metric; absent when there was none.
+	// Value is the value of the metric; omitted if there was none.
 	Value    *float64 `json:"value,omitempty"`
 	Operator Operator `json:"operator,omitempty"`
 	// Threshold is what the value was compared with.
 	Threshold float64 `json:"threshold"`
-	// Breaches of Periods evaluations in a row are beyond the threshold.
+	// Breaches is the number of consecutive evaluations that breached the threshold, and Periods the number required.
 	Breaches int `json:"breaches"`
 	Periods  int `json:"periods"`
 	// Size is the proposed size; 0 when nothing was proposed.
 	Size    int     `json:"size,omitempty"`
 	Verdict Verdict `json:"verdict"`
-	// Reason is a sentence for a human.
+	// Reason is a human-readable explanation.
 	Reason string `json:"reason"`
 }
 
-// Clamp is a limit that changed the size which had won.
+// Clamp is a limit that overrode the proposed size.
 type Clamp struct {
-	// Limit is what held the size: "minSize", "maxSize" and so on.
+	// Limit names the limit, such as "minSize" or "maxSize".
 	Limit string `json:"limit"`
-	// From is the size that had won, To the size that was allowed.
+	// From is the size before the limit was applied, and To the size after.
 	From int `json:"from"`
 	To   int `json:"to"`
 }
 
-// Decision is the record of one evaluation of a group. If it changed nothing, it also stands
-// for the evaluations after it that came to the same verdicts. The state has its Record;
-// Count, Metrics, Proposals, Clamps and the sentences are filled in for a reader.
+// The state stores only Record; Count, Metrics, Proposals, Clamps and the reasons are derived on read.
+
+// Decision records one autoscaler evaluation of a group. If it changed nothing, it also represents the following
+// evaluations with the same verdicts.
 type Decision struct {
-	// ID numbers the evaluations of a group.
+	// ID is the evaluation's sequence number within its group.
 	ID    uint64    `json:"id"`
 	Group string    `json:"group"`
 	At    time.Time `json:"at"`
 	// From and To are the desired sizes before and after; they are equal when nothing changed.
 	From int `json:"from"`
 	To   int `json:"to"`
-	// Metrics are the values that were looked at.
+	// Metrics are the metric values that were evaluated.
 	Metrics map[string]float64 `json:"metrics,omitempty"`
-	// Proposals say what each policy made of them.
+	// Proposals are the results of the individual policies.
 	Proposals []Proposal `json:"proposals,omitempty"`
-	// Clamps are the limits that changed the size which had won.
+	// Clamps are the limits that overrode the proposed size.
 	Clamps []Clamp `json:"clamps,omitempty"`
 	// Winner is the policy that changed the size.
 	Winner string `json:"winner,omitempty"`
-	// Reason is the whole decision as one sentence.
+	// Reason is a human-readable summary of the decision.
 	Reason string `json:"reason"`
-	// Count is how many evaluations in a row it stands for.
+	// Count is the number of consecutive evaluations that this decision represents.
 	Count int `json:"count,omitempty"`
-	// Record is all that is needed to decide again.
+	// Record holds the inputs needed to replay the decision.
 	Record *Record `json:"record,omitempty"`
 }
 
-// Record is an evaluation together with what it was based on.
+// Record is an evaluation together with its inputs.
 type Record struct {
 	Basis      Basis      `json:"basis"`
 	Evaluation Evaluation `json:"evaluation"`
@@ -160,9 +161,9 @@ const (
 	ActivitySecretChanged = "secret_changed"
 )
 
-// Activity is something that was done to a group, with its cause.
+// Activity records an action on a group, and its cause.
 type Activity struct {
-	// ID numbers the activities of a group.
+	// ID is the activity's sequence number within its group.
 	ID    uint64    `json:"id"`
 	Group string    `json:"group"`
 	At    time.Time `json:"at"`
@@ -171,13 +172,13 @@ type Activity struct {
 	// From and To are the desired sizes before and after.
 	From int `json:"from,omitempty"`
 	To   int `json:"to,omitempty"`
-	// Count is the number of instances that it was about.
+	// Count is the number of instances affected.
 	Count int `json:"count,omitempty"`
-	// Instances are the ids of some of the instances that it was about.
+	// Instances are the IDs of some of the affected instances.
 	Instances []string `json:"instances,omitempty"`
 	Policy    string   `json:"policy,omitempty"`
 	Actor     string   `json:"actor,omitempty"`
-	// Cause says why, as a sentence.
+	// Cause is a human-readable explanation.
 	Cause string `json:"cause"`
 }
 

@@ -75,62 +75,61 @@ const HealthFlapping = "flapping"
 // Instance is one running copy of a template on one node. Its ID is a ULID
 // and is never used again.
 type Instance struct {
-	// ID is a ULID: ids sort by the time at which they were made.
+	// ID is a ULID, so IDs sort by creation time.
 	ID       string `json:"id"`
 	Group    string `json:"group"`
 	Template string `json:"template"`
 	Version  int    `json:"version"`
-	// Rollout is the id of the rollout that brought its version.
+	// Rollout is the ID of the rollout that introduced the instance's version.
 	Rollout int `json:"rollout,omitempty"`
-	// SecretsAt is that of the group when the instance was launched.
-	SecretsAt uint64        `json:"secretsAt,omitempty"`
-	Node      string        `json:"node"`
-	Zone      string        `json:"zone,omitempty"`
-	State     InstanceState `json:"state"`
-	Health    Health        `json:"health"`
-	// HealthReason is "flapping" while the instance counts as unhealthy because
-	// its health changes too often, whatever its last check said.
+	// SecretsAt is the group's secretsAt at the time of the launch.
+	SecretsAt uint64 `json:"secretsAt,omitempty"`
+	Node      string `json:"node"`
+	Zone      string `json:"zone,omitempty"`
+	// State is the lifecycle state: planned, starting, running, draining, stopping, and finally stopped, failed (it
+	// exited on its own) or lost (its node is gone).
+	State InstanceState `json:"state"`
+	// Health is the result of the instance's health check.
+	Health Health `json:"health"`
+	// HealthReason is "flapping" while the instance is considered unhealthy because its health changes too often,
+	// regardless of its last check.
 	HealthReason string `json:"healthReason,omitempty"`
-	// UnhealthyReason says why the instance was unhealthy when it was told to end;
-	// empty for one that was not. It is kept from [LevelFingerprint] on.
+	// UnhealthyReason is why the instance was unhealthy when it was told to stop; empty if it was not. It is recorded
+	// at feature level 3 and later.
 	UnhealthyReason string `json:"unhealthyReason,omitempty"`
-	// HealthSince is the log time at which Health last changed while the instance
-	// ran.
+	// HealthSince is when Health last changed while the instance was running.
 	HealthSince time.Time `json:"healthSince,omitzero"`
-	// HealthyAt is the log time at which the instance was healthy for the first time.
-	// It is kept from [LevelAutoscaling] on.
+	// HealthyAt is when the instance first became healthy. It is recorded at feature level 9 and later.
 	HealthyAt time.Time `json:"healthyAt,omitzero"`
-	// Protection, while it is in force, spares the instance in a scale-in and in a rollout.
+	// Protection protects the instance from scale-in and rollouts while it is active.
 	Protection *Protection `json:"protection,omitempty"`
-	// StableAt is the log time at which the instance has been healthy for 30 s
-	// without a break. It may lie ahead, and is dropped when the instance does
-	// not stay healthy until then.
+	// StableAt is when the instance completes 30s of continuous health. It may be in the future, and is cleared if the
+	// instance does not stay healthy until then.
 	StableAt time.Time `json:"stableAt,omitzero"`
-	// Trial is set when the instance was launched while the group's back-off
-	// held others back, to find out whether they would start.
+	// Trial is true if the instance was launched during the group's backoff, to test whether launches succeed.
 	Trial bool `json:"trial,omitempty"`
-	// Moves is the instance on a crowded node whose place this one takes.
+	// Moves is the ID of the instance that this one replaces to rebalance the nodes.
 	Moves string `json:"moves,omitempty"`
-	// BaselineOf is the id of the rollout whose canaries are compared with this instance.
+	// BaselineOf is the ID of the rollout that uses this instance as the baseline for its canaries.
 	BaselineOf int `json:"baselineOf,omitempty"`
-	// NodeFault says that the instance failed because of its node, such as a full disk.
+	// NodeFault is true if the instance failed because of a node problem, such as a full disk.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing
 	// and sessions refer to an instance and its incarnation.
 	Incarnation int `json:"incarnation,omitempty"`
-	// Address is where it serves, as host:port.
+	// Address is the instance's host:port.
 	Address string `json:"address,omitempty"`
-	// PublicAddress is the IP address that a machine has for the outside, if any.
+	// PublicAddress is the machine's public IP address, if any.
 	PublicAddress string `json:"publicAddress,omitempty"`
-	// PID is the process on the node.
+	// PID is the process ID on the node.
 	PID int `json:"pid,omitempty"`
 	// Reason says why the instance is in its state.
 	Reason string `json:"reason,omitempty"`
-	// Term is the leader's Raft term that placed the instance.
+	// Term is the Raft term in which the instance was placed.
 	Term uint64 `json:"term"`
-	// LaunchedAt is when the present process was started.
+	// LaunchedAt is when the current process was started.
 	LaunchedAt time.Time `json:"launchedAt"`
-	// Since is the log time at which State was entered.
+	// Since is when the instance entered its current state.
 	Since    time.Time `json:"since"`
 	Revision uint64    `json:"revision"`
 }

@@ -9,27 +9,27 @@ import (
 	"time"
 )
 
-// Invitation lets machines join that do not have the newest cluster key.
+// Invitation allows machines to join without the current cluster key.
 type Invitation struct {
 	// ID is the name by which the invitation can be revoked.
 	ID string `json:"id"`
-	// Key is the public half of what an invited machine proves.
+	// Key is the public key that verifies an invited machine.
 	Key []byte `json:"key"`
 	// Uses is how many machines may join, 0 for any number.
 	Uses int `json:"uses"`
-	// UsedBy names those that have.
+	// UsedBy lists the machines that have joined with the invitation.
 	UsedBy []InvitationUse `json:"usedBy,omitempty"`
-	// ExpiresAt is when it ends; zero for never.
+	// ExpiresAt is when the invitation expires; zero if it never does.
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
 	CreatedAt time.Time `json:"createdAt"`
 	Revision  uint64    `json:"revision"`
 }
 
-// InvitationUse is a machine that joined by an invitation.
+// InvitationUse is a machine that joined with an invitation.
 type InvitationUse struct {
 	Node string    `json:"node"`
 	At   time.Time `json:"at"`
-	// From is the address that it came from.
+	// From is the machine's source address.
 	From string `json:"from,omitempty"`
 }
 

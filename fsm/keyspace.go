@@ -48,54 +48,49 @@ const (
 	maxReplicas       = 5
 )
 
-// Keyspace is a set of keys that is divided into shards. The nodes keep the data of each
-// shard, or leave it to an instance of a group, which owns the shard.
+// Keyspace is a set of keys divided into shards. Each shard is either stored by the nodes or owned by an instance
+// of a group, which manages its data.
 type Keyspace struct {
 	Name string `json:"name"`
-	// ID tells the keyspace from earlier ones of the name, whose data a node may still have.
+	// ID distinguishes the keyspace from earlier ones with the same name, whose data a node may still hold.
 	ID uint64 `json:"id,omitempty"`
-	// Owners is the group whose instances own the shards. If it is left out, the nodes keep the
-	// data.
+	// Owners is the group whose instances own the shards. If omitted, the nodes store the data.
 	Owners string `json:"owners,omitempty"`
-	// Replicas is how many nodes keep each shard, 1 to 5; 3 when it is left out, or as many as
-	// there are.
+	// Replicas is the number of nodes that store each shard, 1 to 5; by default 3, or the number of nodes if that is
+	// lower.
 	Replicas int `json:"replicas,omitempty"`
-	// MinInSync is how many of them must have a write on their disks before it is
-	// acknowledged; one less than replicas when it is left out, and at least 1.
+	// MinInSync is the number of replicas that must persist a write before it is acknowledged; by default one less
+	// than Replicas, and at least 1.
 	MinInSync int `json:"minInSync,omitempty"`
-	// Grows is set while there are fewer replicas than three because there were fewer nodes. They
-	// become more with the nodes. It is never taken from a description.
+	// Grows is true while there are fewer than three replicas for lack of nodes. More are added as nodes join. It is
+	// ignored in requests.
 	Grows bool `json:"grows,omitempty"`
-	// InMemory keeps the data off the disks. A shard loses it when all nodes that have a
-	// replica have stopped; with one replica also when its node is down for 10 seconds.
+	// InMemory stores the data in memory only. A shard loses its data when all nodes with a replica have stopped or,
+	// with one replica, when its node is down for 10 seconds.
 	InMemory bool `json:"inMemory,omitempty"`
-	// Replication is primary (the default: one replica of a shard takes the writes) or multi: all do, and
-	// the later write wins.
+	// Replication is "primary" (the default: one replica of each shard accepts writes) or "multi" (all replicas accept
+	// writes, and the last write wins).
 	Replication string `json:"replication,omitempty"`
-	// Strategy is how keys are divided: hash (the default), range or directory.
+	// Strategy is the partitioning strategy: "hash" (the default), "range" or "directory".
 	Strategy string `json:"strategy,omitempty"`
-	// Shards is how many there are: a power of two from 16 to 16384, 1024 when it is
-	// left out. A range keyspace has one more than splits.
+	// Shards is the number of shards: a power of two from 16 to 16384, 1024 by default. A range keyspace has one more
+	// shard than it has Splits.
 	Shards int `json:"shards,omitempty"`
-	// FirstShards is how many there were before the first split; 0 if there was none. It is
-	// never taken from a description.
+	// FirstShards is the number of shards before the first split; 0 if there was none. It is ignored in requests.
 	FirstShards int `json:"firstShards,omitempty"`
-	// Splits are the keys at which a range keyspace is cut, in ascending order. Shard 0 has
-	// all keys below the first of them, shard 1 begins with it, and so on.
+	// Splits are the shard boundaries of a range keyspace, in ascending order. Shard 0 holds the keys below the first
+	// boundary, shard 1 starts at it, and so on.
 	Splits []string `json:"splits,omitempty"`
-	// Numeric compares the keys of a range keyspace as whole numbers, so that 999 comes
-	// before 1000. Other keys are refused.
+	// Numeric compares the keys of a range keyspace as integers, so that 999 sorts before 1000. Other keys are
+	// rejected.
 	Numeric bool `json:"numeric,omitempty"`
-	// Directory names the shard of a key, or of all keys that begin with a prefix: one
-	// that ends in *. The longest entry that fits counts.
+	// Directory maps keys, or key prefixes ending in *, to shard numbers. The longest match wins.
 	Directory map[string]int `json:"directory,omitempty"`
-	// Placement is balanced (the default: equal numbers) or ring (consistent hashing with
-	// virtual nodes).
+	// Placement is "balanced" (the default: equal shard counts) or "ring" (consistent hashing with virtual nodes).
 	Placement string `json:"placement,omitempty"`
-	// ReleaseTimeout is how long an owner may take to release a shard that is to move; 30s
-	// when it is left out.
+	// ReleaseTimeout is how long an owner may take to release a shard that is being moved; 30s by default.
 	ReleaseTimeout Duration `json:"releaseTimeout,omitzero"`
-	// Frozen keeps shards where they are. Only those whose owner has ended get another.
+	// Frozen disables rebalancing. Only shards whose owner has terminated are reassigned.
 	Frozen bool `json:"frozen,omitempty"`
 
 	CreatedAt time.Time `json:"createdAt"`

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// Member is a node that the others let in. Unlike a [Node] it stays when the machine
-// has been off for long: only a person removes it.
+// Member is a node admitted to the cluster. Unlike a Node, it is retained however long the machine is offline,
+// until an operator removes it.
 type Member struct {
 	Name string `json:"name"`
-	// Key is the public half of the key that only this node has.
+	// Key is the node's public key.
 	Key []byte `json:"key"`
-	// SealKey is what secrets for this node are sealed with.
+	// SealKey is the key with which secrets are encrypted for this node.
 	SealKey []byte `json:"sealKey"`
-	// ClusterKey is the newest cluster key, sealed for this node.
+	// ClusterKey is the current cluster key, encrypted for this node.
 	ClusterKey []byte    `json:"clusterKey"`
 	JoinedAt   time.Time `json:"joinedAt"`
 	Revision   uint64    `json:"revision"`

@@ -14,28 +14,28 @@ const (
 	maxMarks = 12
 )
 
-// Memory is what a group's evaluations hand to the next one, whichever leader makes it.
+// Memory is the autoscaler state that is carried between a group's evaluations, across leader changes.
 type Memory struct {
 	Group string `json:"group,omitempty"`
-	// Evaluations counts them, and the changes of size between them. Last is the newest.
+	// Evaluations counts the evaluations and the size changes between them. Last is the most recent one.
 	Evaluations uint64     `json:"evaluations,omitempty"`
 	Last        Evaluation `json:"last,omitzero"`
 	// Loads are the recent totals of the metrics that policies track.
 	Loads []RecentLoad `json:"loads,omitempty"`
-	// Highs are the needs that no later one has reached, oldest first: so the first within a
-	// window is its largest. Lows are the same for the smallest.
+	// Highs are the required sizes that no later one has reached, oldest first, so the first in a window is its
+	// maximum. Lows are the equivalent for the minimum.
 	Highs []Mark `json:"highs,omitempty"`
 	Lows  []Mark `json:"lows,omitempty"`
-	// Changes are those of the last minute, as differences, if a rate is limited.
+	// Changes are the size changes of the last minute, as deltas, if a rate limit is set.
 	Changes []Mark `json:"changes,omitempty"`
-	// GrewAt is the last evaluation that raised the size.
+	// GrewAt is the time of the last evaluation that scaled out.
 	GrewAt   time.Time `json:"grewAt,omitzero"`
 	Revision uint64    `json:"revision,omitempty"`
 }
 
-// RecentLoad has a total for each of the last intervals, oldest first; -1 where there was none.
+// RecentLoad holds a metric's total for each recent interval, oldest first; -1 marks missing data.
 type RecentLoad struct {
-	// Metric is what the Totals are of.
+	// Metric is the name of the metric, and Totals are its values.
 	Metric string    `json:"metric"`
 	Totals []float64 `json:"totals"`
 }
@@ -44,9 +44,9 @@ type RecentLoad struct {
 type Mark struct {
 	// At is in seconds of Unix time.
 	At int64 `json:"at"`
-	// Size is a need, or a difference between two sizes.
+	// Size is a required size, or the difference between two sizes.
 	Size int `json:"size"`
-	// Assumed is set for a size that the group had while its need was not known.
+	// Assumed is true if Size is the group's actual size at a time when its required size was unknown.
 	Assumed bool `json:"assumed,omitempty"`
 }
 

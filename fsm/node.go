@@ -16,30 +16,30 @@ const (
 	NodeStateDown     NodeState = "down"
 )
 
-// Node is a member of the fleet: one running `paceline agent`.
+// Node is a cluster member: one running `paceline agent`.
 type Node struct {
 	Name string `json:"name"`
-	// Incarnation is new at every start of the process, so that what is
-	// known of an earlier one cannot be mistaken for this one.
+	// Incarnation changes at every start of the agent, to distinguish it from earlier runs.
 	Incarnation uint64            `json:"incarnation"`
 	Zone        string            `json:"zone,omitempty"`
 	Labels      map[string]string `json:"labels,omitempty"`
-	// Drivers are the kinds of instances that it can run, such as "process".
+	// Drivers are the drivers that the node supports, such as "process".
 	Drivers []string `json:"drivers"`
-	// ArtifactPlatform is what uploaded programs must be built for, such as "linux/amd64"; empty
-	// for a node that does not allow them.
+	// ArtifactPlatform is the platform that artifacts must be built for, such as "linux/amd64"; empty if the node does
+	// not allow artifacts.
 	ArtifactPlatform string `json:"artifactPlatform,omitempty"`
-	// Resources is what the node offers to instances.
+	// Resources is the node's capacity for instances.
 	Resources Resources `json:"resources"`
 	// API is the address that clients reach, such as "10.0.0.1:7700".
 	API string `json:"api"`
-	// Traffic is the address of the shared listener of the node's proxy; empty
-	// for a node that routes nothing.
-	Traffic string    `json:"traffic,omitempty"`
-	Version string    `json:"version"`
-	State   NodeState `json:"state"`
-	Reason  string    `json:"reason,omitempty"`
-	// Since is the log time at which State was entered.
+	// Traffic is the address of the node's shared proxy listener; empty if the node does not route traffic.
+	Traffic string `json:"traffic,omitempty"`
+	Version string `json:"version"`
+	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader; the node becomes
+	// ready when it restarts).
+	State  NodeState `json:"state"`
+	Reason string    `json:"reason,omitempty"`
+	// Since is when the node entered its current state.
 	Since time.Time `json:"since"`
 	// JoinedAt is when it first registered.
 	JoinedAt time.Time `json:"joinedAt"`

@@ -11,28 +11,29 @@ import (
 	"strings"
 )
 
-// Plan says what applying descriptions would do, or has done.
+// Plan lists the changes that an apply would make, or has made.
 type Plan struct {
-	// Items has one entry for each resource that is described or pruned.
+	// Items has one entry for each declared or pruned resource.
 	Items []PlanItem `json:"items,omitempty"`
-	// Hash stands for the changes, including the values that are not shown. It is absent if nothing changes.
+	// Hash identifies the changes, including hidden values. It is omitted if nothing changes.
 	Hash string `json:"hash,omitempty"`
 }
 
-// PlanItem is what becomes of one resource.
+// PlanItem is the planned change to one resource.
 type PlanItem struct {
 	Ref
 	// Result is created, changed, unchanged, deleted, or kept: a pruned template that is still in use.
 	Result string `json:"result"`
 	// Changes are the fields that differ.
 	Changes []Difference `json:"changes,omitempty"`
-	// Consequences are sentences for people. Their numbers of instances are not part of the hash.
+	// Consequences are human-readable descriptions of the effects. The instance counts in them are not part of the
+	// hash.
 	Consequences []string `json:"consequences,omitempty"`
-	// Rollout is the id of the rollout that a group has under way afterwards.
+	// Rollout is the ID of the group's rollout that is in progress after the change.
 	Rollout int `json:"rollout,omitempty"`
-	// RollsBack says that this rollout is being taken back.
+	// RollsBack is true if that rollout is being rolled back.
 	RollsBack bool `json:"rollsBack,omitempty"`
-	// Retries says that the group gets a version that was taken back before.
+	// Retries is true if the group gets a version that was previously rolled back.
 	Retries bool `json:"retries,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.

@@ -84,9 +84,8 @@ func IsBuiltin(metric string) bool {
 	return slices.ContainsFunc(BuiltinMetrics(), func(m Metric) bool { return m.Name == metric })
 }
 
-// Policy proposes a desired size for a group. A step policy proposes its
-// adjustment when the metric was beyond the threshold for EvaluationPeriods
-// evaluations in a row and the cooldown is over.
+// Policy proposes a desired size for a group. A step policy proposes its adjustment once the metric has breached
+// the threshold for EvaluationPeriods consecutive evaluations and the cooldown has elapsed.
 type Policy struct {
 	Group string `json:"group"`
 	Name  string `json:"name"`
@@ -94,81 +93,81 @@ type Policy struct {
 	Type PolicyType `json:"type,omitempty"`
 	// Mode is "on" (the default), "off" or "shadow".
 	Mode PolicyMode `json:"mode,omitempty"`
-	// Metric is a built-in one, a pushed one, or the name for the result of Query or Formula.
-	// A step policy sees the mean of the healthy instances, the others see the sum.
+	// Metric is the name of a built-in or pushed metric, or a name for the result of Query or Formula. Policies of
+	// type step use the mean across healthy instances; the others use the sum.
 	Metric string `json:"metric,omitempty"`
-	// Query is a Prometheus query that gives the metric, as one number for the group.
+	// Query is a Prometheus query that returns the metric, as a single value for the group.
 	Query string `json:"query,omitempty"`
-	// Formula computes the metric from others, as one number for the group.
+	// Formula is an expression that computes the metric from other metrics, as a single value for the group.
 	Formula string `json:"formula,omitempty"`
-	// Fallback is what the policy proposes when its metric has been missing for a while.
+	// Fallback is the size to propose while the metric is missing.
 	Fallback *Fallback `json:"fallback,omitempty"`
 
-	// Target is how much of the metric one instance carries.
+	// Target is the target value of the metric per instance.
 	Target float64 `json:"target,omitempty"`
 	// Above is the percentage of the time that a predictive policy lets the load be above capacity; 1 by default.
 	Above float64 `json:"above,omitempty"`
-	// Schedule is that of a schedule policy.
+	// Schedule is the recurring period and size limits of a schedule policy.
 	Schedule *Schedule `json:"schedule,omitempty"`
 
+	// Operator is the comparison between the metric and Threshold.
 	Operator Operator `json:"operator,omitempty"`
-	// Threshold is what the metric is compared with.
+	// Threshold is the value that the metric is compared with.
 	Threshold float64 `json:"threshold"`
-	// EvaluationPeriods is how many evaluations in a row must be beyond the threshold;
-	// when a description leaves it out, a new policy gets 2, an old one keeps its own.
+	// EvaluationPeriods is the number of consecutive evaluations that must breach the threshold. If omitted, a new
+	// policy gets 2 and an existing one keeps its value.
 	EvaluationPeriods int `json:"evaluationPeriods,omitempty"`
 	// Direction is "up" or "down".
 	Direction string `json:"direction,omitempty"`
-	// Adjustment is a number of instances, or a percentage of the desired
-	// size (rounded away from the present size, at least one instance).
+	// Adjustment is a number of instances, or a percentage of the desired size (rounded away from the current size,
+	// and at least one instance).
 	Adjustment int `json:"adjustment,omitempty"`
 	// Steps are larger adjustments for values further beyond the threshold.
 	Steps []Step `json:"steps,omitempty"`
 	// AdjustmentType is "absolute" (the default) or "percentage".
 	AdjustmentType string `json:"adjustmentType,omitempty"`
-	// Cooldown is how long the policy waits before it changes the size again.
-	// To grow, it waits from its own last change; to shrink, from the group's
-	// last change of size, whoever made it. It is 5m when a
-	// description leaves it out.
+	// Cooldown is how long the policy waits before resizing the group again; 5m by default. For scaling out, it starts
+	// at the policy's own last change; for scaling in, at the group's last size change from any source.
 	Cooldown Duration `json:"cooldown,omitzero"`
-	// Enabled, if false, switches the policy off whatever its mode.
+	// Enabled disables the policy if false, regardless of Mode.
 	Enabled *bool `json:"enabled,omitempty"`
 
-	// LastTriggeredAt is the log time at which the policy last changed the
-	// size, or proposed to grow together with the policy that did. A new leader
-	// honours it.
+	// LastTriggeredAt is when the policy last resized the group, or proposed scaling out together with the policy that
+	// did. It persists across leader changes.
 	LastTriggeredAt time.Time `json:"lastTriggeredAt,omitzero"`
 	Revision        uint64    `json:"revision"`
 }
 
 // Step is a further threshold of a step policy, with its own adjustment.
 type Step struct {
-	// Beyond Threshold, Adjustment takes the place of the policy's own.
-	Threshold  float64 `json:"threshold"`
-	Adjustment int     `json:"adjustment"`
+	// Threshold is the metric value beyond which this step applies.
+	Threshold float64 `json:"threshold"`
+	// Adjustment replaces the policy's adjustment when this step applies.
+	Adjustment int `json:"adjustment"`
 }
 
-// Fallback is a size for times without data.
+// Fallback is the size to propose while a metric is missing.
 type Fallback struct {
-	// Size is what the policy proposes then.
+	// Size is the number of instances to propose.
 	Size int `json:"size"`
-	// After is how long the size holds first; 5m by default.
+	// After is how long the metric must be missing before the fallback applies; 5m by default.
 	After Duration `json:"after,omitzero"`
 }
 
 // AfterOrDefault is how long a metric must be missing.
 func (f *Fallback) AfterOrDefault() time.Duration { return f.After.Or(5 * time.Minute).Std() }
 
-// Schedule limits a group's size during a period that recurs.
+// Schedule limits a group's size during a recurring period.
 type Schedule struct {
-	// Cron says when a period begins: minute, hour, day of month, month, day of week.
+	// Cron is a cron expression for the start of each period: minute, hour, day of month, month, day of week.
 	Cron string `json:"cron"`
-	// TimeZone is that of Cron, such as "Europe/Berlin"; UTC by default.
+	// TimeZone is the time zone of Cron, such as "Europe/Berlin"; UTC by default.
 	TimeZone string `json:"timeZone,omitempty"`
 	// Duration is how long a period lasts.
 	Duration Duration `json:"duration"`
-	// Floor is the least size during a period, Ceiling the greatest.
-	Floor   int  `json:"floor,omitempty"`
+	// Floor is the minimum size during a period.
+	Floor int `json:"floor,omitempty"`
+	// Ceiling is the maximum size during a period.
 	Ceiling *int `json:"ceiling,omitempty"`
 }
 

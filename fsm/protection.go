@@ -2,9 +2,9 @@ package fsm
 
 import "time"
 
-// Protection keeps a scale-in or a rollout from ending an instance.
+// Protection prevents scale-in and rollouts from stopping an instance.
 type Protection struct {
-	// Until is when it ends; absent if it lasts until somebody ends it.
+	// Until is when the protection expires; omitted if it lasts until it is removed.
 	Until time.Time `json:"until,omitzero"`
 }
 

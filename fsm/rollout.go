@@ -8,15 +8,14 @@ import (
 	"time"
 )
 
-// Release is what an instance is launched from: a template version, and the rollout
-// that brought it. A restart makes a new release of the same version.
+// Release identifies what an instance is launched from: a template version and the rollout that introduced it. A
+// restart creates a new release of the same version.
 type Release struct {
 	Template string `json:"template"`
 	Version  int    `json:"version"`
-	// Rollout is the id of the rollout that brought the release; 0 for one from before
-	// there were rollouts.
+	// Rollout is the ID of the rollout that introduced the release; 0 if the release predates support for rollouts.
 	Rollout int `json:"rollout,omitempty"`
-	// SecretsAt tells apart releases from before there were rollouts.
+	// SecretsAt distinguishes releases that predate support for rollouts.
 	SecretsAt uint64 `json:"secretsAt,omitempty"`
 }
 
@@ -73,43 +72,42 @@ var rolloutSteps = map[RolloutState][]RolloutState{
 // Terminal reports whether the state is an end.
 func (s RolloutState) Terminal() bool { return len(rolloutSteps[s]) == 0 }
 
-// Rollout is the move of a group from one release to another. Only the newest
-// rollout of a group can be under way.
+// Rollout is the transition of a group from one release to another. Only a group's most recent rollout can be in
+// progress.
 type Rollout struct {
-	// ID numbers the rollouts of a group.
+	// ID is the rollout's sequence number within its group.
 	ID    int    `json:"id"`
 	Group string `json:"group"`
-	// Actor is who began it.
+	// Actor identifies who started the rollout.
 	Actor string `json:"actor,omitempty"`
-	// Reason says why it was begun.
+	// Reason is why the rollout was started.
 	Reason string `json:"reason"`
 	// Changes are the fields that differ between the two versions, at most 16, and the secrets with a new value.
 	Changes []string `json:"changes,omitempty"`
-	// From is the release to go back to; absent if none has worked yet.
+	// From is the release to roll back to; omitted if no release has succeeded yet.
 	From Release `json:"from,omitzero"`
 	// To is the release that is rolled out.
 	To Release `json:"to"`
-	// Previous is where a rollback leads once this rollout has succeeded: the last good
-	// release of another version.
+	// Previous is the rollback target after this rollout has succeeded: the last good release of another version.
 	Previous Release `json:"previous,omitzero"`
-	// Rollback says that a user goes back to an earlier release. Its instances do not
-	// bake, and it is never given up.
+	// Rollback is true if a user requested a rollback to an earlier release. It skips the bake time and is never
+	// abandoned.
 	Rollback bool `json:"rollback,omitempty"`
-	// Supersedes is the id of the rollout that this one has ended.
+	// Supersedes is the ID of the rollout that this one superseded.
 	Supersedes int `json:"supersedes,omitempty"`
-	// Run is the id of the run that must be done before the first launch: the runFirst of the version.
+	// Run is the ID of the version's runFirst run, which must complete before the first launch.
 	Run int `json:"run,omitempty"`
-	// Shares are the percentages of traffic that the new release must carry, one stage after another, before
-	// old instances stop: the canary steps, and 100 for a blue/green switch.
+	// Shares are the percentages of traffic that the new release must serve, stage by stage, before old instances
+	// stop: the canary steps, and 100 for a blue/green switch.
 	Shares []int `json:"shares,omitempty"`
-	// ShareSince is when the present share was set, or its measurement began anew.
+	// ShareSince is when the current share was set or its measurement was restarted.
 	ShareSince time.Time `json:"shareSince,omitzero"`
 	RolloutProgress
 	// StartedAt is when it began.
 	StartedAt time.Time `json:"startedAt"`
-	// ProgressAt is when it began, was resumed, or last replaced an instance.
+	// ProgressAt is when the rollout started, was resumed or last replaced an instance.
 	ProgressAt time.Time `json:"progressAt"`
-	// JudgedFrom is the time from which launches count for or against the version.
+	// JudgedFrom is the time from which launches count toward the success or failure of the version.
 	JudgedFrom time.Time `json:"judgedFrom"`
 	// EndedAt is when it ended.
 	EndedAt  time.Time `json:"endedAt,omitzero"`
@@ -120,25 +118,29 @@ type Rollout struct {
 type RolloutProgress struct {
 	// State is running, stalled, paused, failed, rolling_back, succeeded, rolled_back or superseded.
 	State RolloutState `json:"state"`
-	// Step is how many instances of the new release are wanted now.
+	// Step is the number of instances of the new release that are currently desired.
 	Step int `json:"step"`
-	// Replaced is the greatest number of new instances that have been healthy for bake.
+	// Replaced is the highest number of new instances that have been healthy for the bake time.
 	Replaced int `json:"replaced"`
 	// Outcome says why the rollout is in its state.
 	Outcome string `json:"outcome,omitempty"`
-	// Stuck says why rolling back makes no progress. It keeps trying.
+	// Stuck is why a rollback is making no progress. The rollback keeps retrying.
 	Stuck string `json:"stuck,omitempty"`
-	// Waiting says what a running rollout waits for. It and the fields below are used from [LevelCanaries] on.
+
+	// Waiting and the fields below it are used from LevelCanaries on.
+
+	// Waiting is what a running rollout is waiting for. It is set at feature level 10 and later.
 	Waiting string `json:"waiting,omitempty"`
-	// AsksAbout is the id of the run that a person must retry or accept before the rollout goes on.
+	// AsksAbout is the ID of the run that a user must retry or accept before the rollout continues.
 	AsksAbout int `json:"asksAbout,omitempty"`
-	// Passed is the number of stages that are over.
+	// Passed is the number of completed stages.
 	Passed int `json:"passed,omitempty"`
-	// Share is the percentage of requests and new sessions that a stage gives to the new release now.
+	// Share is the percentage of requests and new sessions that the current stage sends to the new release.
 	Share int `json:"share,omitempty"`
 	// Canary is the last measurement of the new release.
 	Canary Measurement `json:"canary,omitzero"`
-	// Baseline is the last measurement of equally fresh old instances.
+	// Baseline is the latest measurement of the baseline: instances of the old release that are as new as the
+	// canaries.
 	Baseline Measurement `json:"baseline,omitzero"`
 }
 

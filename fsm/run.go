@@ -57,9 +57,9 @@ const (
 
 // RunSpec is a command that runs once, with the program, settings and secrets of a template version.
 type RunSpec struct {
-	// Command is the executable, named as in a template, and its arguments. No shell reads it.
+	// Command is the executable, specified as in a template, and its arguments. It runs without a shell.
 	Command []string `json:"command"`
-	// Timeout is how long it may take before it is stopped; 1h by default, 24h at most.
+	// Timeout is how long the command may run before it is stopped; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
 }
 
@@ -88,18 +88,18 @@ func (s RunSpec) validate(f *fieldErrors, prefix string, t *Template) {
 	}
 }
 
-// Run is one execution of a command for a group, to its end. It serves no requests, and does not count
-// towards the group's size. Runs exist from [LevelCanaries] on.
+// Run is a one-off execution of a command for a group. It serves no requests and does not count toward the group's
+// size. Runs require feature level 10.
 type Run struct {
-	// ID numbers the runs of a group.
+	// ID is the run's sequence number within its group.
 	ID    int    `json:"id"`
 	Group string `json:"group"`
-	// Actor is who asked for it.
+	// Actor identifies who requested the run.
 	Actor string `json:"actor,omitempty"`
-	// Release has the program, settings and secrets.
+	// Release is the release that provides the program, settings and secrets.
 	Release Release `json:"release"`
 	RunSpec
-	// First says that it is the runFirst of its version.
+	// First is true if this is the runFirst of its version.
 	First bool `json:"first,omitempty"`
 	// State is pending, planned, starting, running, stopping, succeeded, failed, canceled or unknown.
 	State RunState `json:"state"`
@@ -107,18 +107,18 @@ type Run struct {
 	Reason string `json:"reason,omitempty"`
 	// ExitCode is the exit status, or 128 plus the number of a signal; absent if there is none.
 	ExitCode *int `json:"exitCode,omitempty"`
-	// Answer is what a person has decided about a runFirst that did not succeed: retry or accept.
+	// Answer is the user's decision on a runFirst that did not succeed: retry or accept.
 	Answer RunAnswer `json:"answer,omitempty"`
 	// Node is where it runs.
 	Node string `json:"node,omitempty"`
-	// Instance is its id on that node. GET /v1/instances/{instance}/logs has its output.
+	// Instance is the run's instance ID on its node. GET /v1/instances/{instance}/logs returns its output.
 	Instance string `json:"instance,omitempty"`
-	// Term is the leader's Raft term that placed it.
+	// Term is the Raft term in which the run was placed.
 	Term uint64 `json:"term,omitempty"`
-	// FaultyNodes could not start it.
+	// FaultyNodes are the nodes that could not start the run.
 	FaultyNodes []string  `json:"faultyNodes,omitempty"`
 	CreatedAt   time.Time `json:"createdAt"`
-	// PlacedAt is when it got its node. The timeout counts from then.
+	// PlacedAt is when the run was assigned to a node. The timeout starts then.
 	PlacedAt time.Time `json:"placedAt,omitzero"`
 	// EndedAt is when it ended.
 	EndedAt time.Time `json:"endedAt,omitzero"`

@@ -5,27 +5,31 @@ import "time"
 // MaxWindow is the longest window of a [Restraint].
 const MaxWindow = time.Hour
 
-// Scaling restrains the sizes that a group's policies choose.
+// Scaling limits how policies resize a group.
 type Scaling struct {
-	// Grow and Shrink restrain changes in one direction each.
-	Grow   Restraint `json:"grow,omitzero"`
+	// Grow limits scaling out.
+	Grow Restraint `json:"grow,omitzero"`
+	// Shrink limits scaling in.
 	Shrink Restraint `json:"shrink,omitzero"`
-	// MaxHourlyCost limits the size to what this pays for at the template's pricePerHour; 0 for no limit.
+	// MaxHourlyCost caps the group's size at this cost per hour, based on the template's pricePerHour; 0 means no
+	// limit.
 	MaxHourlyCost float64 `json:"maxHourlyCost,omitempty"`
 }
 
-// Restraint slows changes of size in one direction. What is left out has its default.
+// Restraint limits scaling in one direction. Omitted fields use their defaults.
 type Restraint struct {
-	// Window is how long a change must have been needed without a break.
+	// Window is the stabilization window: how long a change must be needed continuously before it is made.
 	Window *Duration `json:"window,omitempty"`
-	// Cooldown is the pause before the next change. To grow, it counts from the last growth by
-	// a policy; to shrink, from any change of size.
+	// Cooldown is the minimum time before the next change. For scaling out, it starts at the last scale-out by a
+	// policy; for scaling in, at the last size change of any kind.
 	Cooldown *Duration `json:"cooldown,omitempty"`
-	// Rate is the most instances in a minute, RatePercent the same as a percentage of the size.
-	// The larger one counts; without either there is no limit.
-	Rate        int `json:"rate,omitempty"`
+	// Rate is the maximum change per minute, in instances. The larger of Rate and RatePercent applies; if neither is
+	// set, there is no limit.
+	Rate int `json:"rate,omitempty"`
+	// RatePercent is the maximum change per minute, as a percentage of the group's size.
 	RatePercent int `json:"ratePercent,omitempty"`
-	// Tolerance is by how many percent the load must pass the point at which another size fits.
+	// Tolerance is the percentage by which the load must cross the boundary to another size before the group is
+	// resized.
 	Tolerance *float64 `json:"tolerance,omitempty"`
 }
 

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Secret is a value that only the instances get whose templates name it.
+// Secret is a value that is provided only to instances whose template references it.
 type Secret struct {
 	Name string `json:"name"`
-	// Version counts the values that the secret has had.
+	// Version increases with each new value.
 	Version int `json:"version"`
-	// Key names the key that the value is sealed with. No answer has it, or the value.
+	// Key identifies the key that the value is encrypted with. Neither it nor the value is ever returned.
 	Key string `json:"key,omitempty"`
 	// Sealed is the value, encrypted.
 	Sealed []byte `json:"sealed,omitempty"`
-	// UpdatedBy is who has set it last.
+	// UpdatedBy identifies who last set the value.
 	UpdatedBy string    `json:"updatedBy,omitempty"`
 	UpdatedAt time.Time `json:"updatedAt"`
 	Revision  uint64    `json:"revision"`
@@ -35,9 +35,9 @@ var secretTable = tableSpec[Secret]{
 
 func (s *Secret) revision() *uint64 { return &s.Revision }
 
-// SecretUse says how an instance gets a secret.
+// SecretUse specifies how a secret is provided to an instance.
 type SecretUse struct {
-	// Secret is its name.
+	// Secret is the name of the secret.
 	Secret string `json:"secret"`
 	// As is "env", the default, or "file": a file that only the instance can read, in the
 	// directory that $PACELINE_SECRETS names.

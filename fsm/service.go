@@ -13,35 +13,33 @@ import (
 	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
-// Service is the routable face of a group: on which listeners and for which
-// requests every node's proxy sends traffic to the group's instances, and how.
-// The zero value routes every request that reaches the shared listener.
+// Service configures how every node's proxy routes traffic to a group's instances: on which listeners, for which
+// requests and with which policies. An empty service matches every request on the shared listener.
 type Service struct {
-	// Listeners are where the nodes accept the service's traffic; none means
-	// the shared HTTP listener.
+	// Listeners are the ports on which the nodes accept the service's traffic; the shared HTTP listener by default.
 	Listeners []Listener `json:"listeners,omitempty"`
-	// Hosts are the names that requests must ask for, in lower case; one may
-	// begin with "*." to match the names one label below. None means any.
+	// Hosts are the host names to match, in lowercase. A leading "*." matches one label. If empty, all hosts match.
 	Hosts []string `json:"hosts,omitempty"`
-	// PathPrefix is what paths must begin with, up to a "/" or their end; the
-	// longest prefix wins. Empty means any.
+	// PathPrefix is the path prefix to match, on whole path segments. The longest prefix wins. If empty, all paths
+	// match.
 	PathPrefix string `json:"pathPrefix,omitempty"`
 
-	Balancer   Balancer      `json:"balancer,omitzero"`
-	Stickiness Stickiness    `json:"stickiness,omitzero"`
-	Health     ServiceHealth `json:"health,omitzero"`
-	Retry      Retry         `json:"retry,omitzero"`
-	Limits     ServiceLimits `json:"limits,omitzero"`
-	Timeouts   Timeouts      `json:"timeouts,omitzero"`
+	Balancer   Balancer   `json:"balancer,omitzero"`
+	Stickiness Stickiness `json:"stickiness,omitzero"`
+	// Health configures passive health checking: a node ejects an instance based on the responses that it receives.
+	// Active health checks are set in the template.
+	Health ServiceHealth `json:"health,omitzero"`
+	Retry  Retry         `json:"retry,omitzero"`
+	// Limits are the per-node limits on clients of the service. 0 means no limit.
+	Limits   ServiceLimits `json:"limits,omitzero"`
+	Timeouts Timeouts      `json:"timeouts,omitzero"`
 }
 
-// Listener is one place where every node accepts traffic of a service.
+// Listener is a port on which every node accepts traffic for a service.
 type Listener struct {
-	// Port is a port of the service's own, on the nodes' traffic address; 0
-	// is the shared listener, which speaks HTTP only.
+	// Port is a dedicated port on the nodes' traffic address; 0 selects the shared listener, which supports only HTTP.
 	Port int `json:"port,omitempty"`
-	// Protocol is "http" (the default) or "tcp", which passes bytes through
-	// and so has its port for itself.
+	// Protocol is "http" (the default) or "tcp". A TCP listener forwards raw bytes and cannot share its port.
 	Protocol string `json:"protocol,omitempty"`
 }
 
@@ -51,25 +49,24 @@ const (
 	ProtocolTCP  = "tcp"
 )
 
-// Balancer says how an instance is chosen for a request.
+// Balancer configures load balancing across the instances.
 type Balancer struct {
-	// Policy is one of [BalancerPolicies]; "power_of_two" when empty.
+	// Policy is the load balancing algorithm: "power_of_two" (the default), "random", "round_robin",
+	// "weighted_round_robin", "least_requests", "peak_ewma", "ip_hash" or "hash".
 	Policy string `json:"policy,omitempty"`
-	// HashOn names what the "hash" policy hashes: "header:NAME",
-	// "cookie:NAME" or "query:NAME". A request without it is hashed by the
-	// client's address.
+	// HashOn is the hash key of the "hash" policy: "header:NAME", "cookie:NAME" or "query:NAME". Requests that lack it
+	// are hashed by client address.
 	HashOn string `json:"hashOn,omitempty"`
-	// BoundedLoadPercent lets a hash policy pass over an instance that has
-	// more than this share of the mean load; 0 switches that off.
+	// BoundedLoadPercent makes a hash policy skip instances whose load exceeds this percentage of the mean; 0 disables
+	// the bound.
 	BoundedLoadPercent int `json:"boundedLoadPercent,omitempty"`
-	// ZoneAware prefers instances of the node's own zone as long as they are
-	// not asked for more than their share of the group.
+	// ZoneAware prefers instances in the receiving node's zone, as long as they get no more than their share of the
+	// group's traffic.
 	ZoneAware bool `json:"zoneAware,omitempty"`
-	// SlowStart is how long a new instance gets a growing share.
+	// SlowStart is the period over which a new instance ramps up to its full share of traffic.
 	SlowStart Duration `json:"slowStart,omitzero"`
-	// PanicThresholdPercent is the share of usable instances below which all
-	// are used, because sending everything to a few would end those as well;
-	// 50 when nil, 0 switches it off.
+	// PanicThresholdPercent is the percentage of available instances below which traffic goes to all instances, to
+	// avoid overloading the remaining ones; 50 by default, 0 disables it.
 	PanicThresholdPercent *int `json:"panicThresholdPercent,omitempty"`
 }
 
@@ -100,19 +97,18 @@ const WeightLabel = "weight"
 // MaxWeight is the largest weight of an instance.
 const MaxWeight = 256
 
-// Stickiness says how a client's requests keep to an instance.
+// Stickiness configures session affinity.
 type Stickiness struct {
-	// Strategy is one of [StickyStrategies]; "stateless" when empty.
+	// Strategy is "stateless" (the default), "sticky", "shared" or "hash".
 	Strategy string `json:"strategy,omitempty"`
-	// CookieName is the name of the session cookie; "paceline" when empty.
+	// CookieName is the name of the session cookie; "paceline" by default.
 	CookieName string `json:"cookieName,omitempty"`
-	// TTL is how long an unused session is remembered; 30 minutes when 0.
+	// TTL is how long an idle session is kept; 30m by default.
 	TTL Duration `json:"ttl,omitzero"`
-	// Insecure lets the cookie travel over plain HTTP even when the request
-	// came by TLS.
+	// Insecure allows the cookie to be sent over plain HTTP even if the request used TLS.
 	Insecure bool `json:"insecure,omitempty"`
-	// RefuseWithoutQuorum answers 503 to a new session that the cluster cannot
-	// agree on now, in the place of a provisional one.
+	// RefuseWithoutQuorum responds with 503 to a new session that the cluster cannot commit, instead of creating a
+	// provisional session.
 	RefuseWithoutQuorum bool `json:"refuseWithoutQuorum,omitempty"`
 }
 
@@ -135,73 +131,69 @@ func StickyStrategies() []string {
 	return []string{StickyStateless, StickyTable, StickyShared, StickyHash}
 }
 
-// ServiceHealth says when a node stops sending requests to an instance because
-// of the answers that it got itself. Health checks are the template's.
+// ServiceHealth configures passive health checking: a node ejects an instance based on the responses that it
+// receives. Active health checks are set in the template.
 type ServiceHealth struct {
-	// ConsecutiveFailures ejects an instance; 5 when 0. A connection that is
-	// refused ejects at once.
+	// ConsecutiveFailures is the number of consecutive failures that ejects an instance; 5 by default. A refused
+	// connection ejects it immediately.
 	ConsecutiveFailures int `json:"consecutiveFailures,omitempty"`
-	// EjectFor is the first time out, doubled with each further one; 5 s
-	// when 0.
+	// EjectFor is the duration of the first ejection, which doubles with each further one; 5s by default.
 	EjectFor Duration `json:"ejectFor,omitzero"`
-	// MaxEjectedPercent bounds the share of instances that may be out; 50
-	// when nil.
+	// MaxEjectedPercent is the maximum percentage of instances that may be ejected; 50 by default.
 	MaxEjectedPercent *int `json:"maxEjectedPercent,omitempty"`
 }
 
-// Retry says when a request is tried again on another instance.
+// Retry configures retries of a request on another instance.
 type Retry struct {
-	// Attempts is how often a request is tried in all; 3 when 0, 1 switches
-	// retries off.
+	// Attempts is the maximum number of attempts, including the first; 3 by default, 1 disables retries.
 	Attempts int `json:"attempts,omitempty"`
-	// BudgetPercent bounds retries to this share of the requests; 20 when 0.
+	// BudgetPercent limits retries to this percentage of requests; 20 by default.
 	BudgetPercent int `json:"budgetPercent,omitempty"`
-	// Statuses are answers that are tried again when the request is safe to
-	// repeat, of 500, 502, 503 and 504; 502, 503 and 504 when nil.
+	// Statuses are the status codes that cause a retry if the request is safe to repeat: any of 500, 502, 503 and 504.
+	// The default is 502, 503 and 504.
 	Statuses []int `json:"statuses,omitempty"`
-	// PerTryTimeout bounds the wait for an answer's head; 0 leaves it to the
-	// request's timeout.
+	// PerTryTimeout is how long each attempt waits for the response headers. If 0, only the request timeout applies.
 	PerTryTimeout Duration `json:"perTryTimeout,omitzero"`
-	// HedgeAfter has no effect. Earlier versions sent a second copy of a slow
-	// request after this time. They keep the field in their rows, so this
-	// version keeps it as well: else the digests of a mixed cluster would
-	// differ. It can go once a feature level has cleared it in all groups.
+
+	// Earlier versions store HedgeAfter, so this one must too, or the digests of a mixed cluster would differ. It can
+	// go once a feature level has cleared it in all groups.
+
+	// HedgeAfter has no effect and is kept for compatibility. Earlier versions sent a second copy of a slow request
+	// after this time.
 	HedgeAfter Duration `json:"hedgeAfter,omitzero" hidden:"true"`
 }
 
-// ServiceLimits bound what clients may ask of a service, on each node. 0
-// means no limit.
+// ServiceLimits are the per-node limits on clients of a service. 0 means no limit.
 type ServiceLimits struct {
 	// MaxConnections limits the connections of all clients, on each node.
 	MaxConnections int `json:"maxConnections,omitempty"`
-	// MaxConnectionsPerClient limits those of one client address.
+	// MaxConnectionsPerClient limits the connections from one client address.
 	MaxConnectionsPerClient int `json:"maxConnectionsPerClient,omitempty"`
-	// RequestsPerSecond limits the requests of all clients, on each node.
+	// RequestsPerSecond limits the request rate of all clients, on each node.
 	RequestsPerSecond int `json:"requestsPerSecond,omitempty"`
-	// RequestsPerSecondPerClient limits those of one client address.
+	// RequestsPerSecondPerClient limits the request rate of one client address.
 	RequestsPerSecondPerClient int `json:"requestsPerSecondPerClient,omitempty"`
-	// MaxInFlightPerInstance is how many requests an instance gets at once.
+	// MaxInFlightPerInstance is the maximum number of concurrent requests per instance.
 	MaxInFlightPerInstance int `json:"maxInFlightPerInstance,omitempty"`
-	// MaxBodyMiB bounds the body of a request.
+	// MaxBodyMiB is the maximum size of a request body, in MiB.
 	MaxBodyMiB int `json:"maxBodyMiB,omitempty"`
-	// MaxQueue is how many requests wait for an instance when there is none;
-	// 1024 when 0.
+	// MaxQueue is the maximum number of requests that wait while no instance is available; 1024 by default.
 	MaxQueue int `json:"maxQueue,omitempty"`
 }
 
-// Timeouts bound each wait of the proxy; a zero field has its default.
+// Timeouts are the proxy's timeouts. Omitted or zero fields use their defaults.
 type Timeouts struct {
-	// Connect bounds the dialling of an instance; 1 s.
+	// Connect is the timeout for connecting to an instance; 1s by default.
 	Connect Duration `json:"connect,omitzero"`
-	// Request bounds the wait for an answer's head; 30 s.
+	// Request is the timeout for receiving the response headers; 30s by default.
 	Request Duration `json:"request,omitzero"`
-	// Idle ends a connection of a client that sends no request; 60 s.
+	// Idle is how long a client connection may stay open without a request; 60s by default.
 	Idle Duration `json:"idle,omitzero"`
-	// Stall ends a body that does not move; 30 s.
+	// Stall is how long the transfer of a body may make no progress; 30s by default.
 	Stall Duration `json:"stall,omitzero"`
-	// Tunnel ends an upgraded or TCP connection that does not move; 1 h.
+	// Tunnel is the idle timeout of upgraded and TCP connections; 1h by default.
 	Tunnel Duration `json:"tunnel,omitzero"`
-	// Queue bounds the wait for an instance when there is none; 10 s.
+	// Queue is how long a request waits while no instance is available; 10s by default.
 	Queue Duration `json:"queue,omitzero"`
 }
 

@@ -117,11 +117,11 @@ func (tx *Tx) give(s *Shard, to string) {
 	*s = Shard{Owner: to, Epoch: max(s.Epoch+1, uint64(tx.Meta.Time.UnixMilli()))}
 }
 
-// ReleasedShard is a shard that its owner gives up.
+// ReleasedShard is a shard that its owner releases.
 type ReleasedShard struct {
 	// Shard is the number of the shard.
 	Shard int `json:"shard"`
-	// Epoch is that in which the owner had it.
+	// Epoch is the epoch in which the owner held the shard.
 	Epoch uint64 `json:"epoch"`
 }
 

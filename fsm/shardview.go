@@ -27,35 +27,34 @@ const (
 	ShardLeaderless = "leaderless"
 )
 
-// ShardView is a shard as users see it.
+// ShardView describes a shard and its placement.
 type ShardView struct {
 	// Keyspace is the name of the keyspace.
 	Keyspace string `json:"keyspace"`
 	// Shard is the number of the shard.
 	Shard int `json:"shard"`
-	// Epoch is that of the owner: each owner gets a higher one than all before it. A store
-	// behind the owners must refuse writes with lower ones.
+	// Epoch is the owner's fencing token, which increases with each new owner. A store behind the owners must reject
+	// writes with a lower epoch.
 	Epoch uint64 `json:"epoch"`
-	// State is owned, releasing (the owner is to give the shard up) or unowned. If the nodes keep the
-	// data, it is settled, moving, short (of replicas) or leaderless.
+	// State is owned, releasing (the owner must release the shard) or unowned. If the nodes store the data, it is
+	// settled, moving, short (under-replicated) or leaderless.
 	State string `json:"state"`
-	// Owner is the instance that has the shard.
+	// Owner is the instance that owns the shard.
 	Owner string `json:"owner,omitempty"`
-	// Address is where the owner serves, as host:port.
+	// Address is the owner's host:port.
 	Address string `json:"address,omitempty"`
 	// Node is where the owner runs, or the node that leads the shard.
 	Node string `json:"node,omitempty"`
-	// InSync are the nodes that have every acknowledged write, and Target those that should have
-	// the shard, the leader first.
+	// InSync are the nodes that have every acknowledged write, and Target the nodes that should hold the shard, leader
+	// first.
 	InSync []string `json:"inSync,omitempty"`
 	Target []string `json:"target,omitempty"`
 	// Next is the instance that gets the shard when it is released.
 	Next string `json:"next,omitempty"`
-	// FirstSlot and LastSlot are the hash slots of a shard that is not divided by range.
+	// FirstSlot and LastSlot delimit the shard's hash slots, unless the keyspace is partitioned by range.
 	FirstSlot *int `json:"firstSlot,omitempty"`
 	LastSlot  *int `json:"lastSlot,omitempty"`
-	// From is the first key of a shard that is divided by range, and To the first key after
-	// it; each is left out at the end of the range.
+	// From is the inclusive start and To the exclusive end of a range shard's keys; each is omitted if unbounded.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
 }
@@ -86,11 +85,11 @@ func (s *State) ViewShard(k *Keyspace, n int, shard Shard) ShardView {
 // InstanceShards are the shards that an instance owns.
 type InstanceShards struct {
 	Instance string `json:"instance"`
-	// Keyspaces are those whose shards the instance can own.
+	// Keyspaces are the keyspaces whose shards the instance can own.
 	Keyspaces []*Keyspace `json:"keyspaces"`
-	// Shards are in the order of their keyspaces and numbers.
+	// Shards are the owned shards, sorted by keyspace and number.
 	Shards []ShardView `json:"shards"`
-	// Revision changes with the list.
+	// Revision changes whenever the list changes.
 	Revision uint64 `json:"revision"`
 
 	of [3]uint64 // what it was made of

@@ -14,15 +14,15 @@ const (
 	maxCanarySteps = 10
 )
 
-// Measurement is what the proxies have measured of one side of a canary step.
+// Measurement is the traffic that the proxies measured for the canary or the baseline during a canary step.
 type Measurement struct {
 	// Requests counts attempts: a request that was retried counts at each instance.
 	Requests uint64 `json:"requests"`
-	// Errors counts answers of class 5xx, and attempts without an answer.
+	// Errors is the number of attempts with a 5xx response or no response.
 	Errors uint64 `json:"errors"`
-	// ClientErrors counts answers of class 4xx.
+	// ClientErrors is the number of 4xx responses.
 	ClientErrors uint64 `json:"clientErrors"`
-	// P99 is the time within which 99 % of the answers began.
+	// P99 is the 99th percentile of the time to the start of the response.
 	P99 Duration `json:"p99"`
 }
 

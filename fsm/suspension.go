@@ -9,7 +9,7 @@ type Suspension struct {
 	Policy string `json:"policy,omitempty"`
 	Reason string `json:"reason"`
 	Actor  string `json:"actor,omitempty"`
-	// Since is when it began. Until is when it ends; absent if it lasts until somebody ends it.
+	// Since is when the suspension began. Until is when it expires; omitted if it lasts until it is removed.
 	Since    time.Time `json:"since"`
 	Until    time.Time `json:"until,omitzero"`
 	Revision uint64    `json:"revision"`

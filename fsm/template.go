@@ -16,103 +16,109 @@ import (
 // node's own binary, allowed everywhere.
 const SampleCommand = "@sample"
 
-// Template says what an instance is. Each version is immutable: a change
-// makes the next version, and instances keep the one they were launched from.
+// Template defines an instance. Versions are immutable: a change creates a new version, and instances keep the
+// version that they were launched from.
 type Template struct {
 	Name    string `json:"name"`
 	Version int    `json:"version"`
 
-	// Driver runs the instances: "process" or another driver of the nodes.
+	// Driver is the driver that runs the instances: "process" or another driver that the nodes support.
 	Driver string `json:"driver"`
-	// Artifact is the digest of uploaded files that the instances get: "sha256:" and 64 hex digits.
+	// Artifact is the digest of the uploaded files to provide to instances: "sha256:" and 64 hex digits.
 	Artifact string `json:"artifact,omitempty"`
-	// Command is a relative path in the artifact, an absolute path on the node's allow-list, or "@sample".
+	// Command is a relative path in the artifact, an absolute path on the node's allowlist, or "@sample".
 	Command string `json:"command,omitempty"`
-	// Args are the arguments of the command. $PORT and ${PORT} in them become the
-	// port of the instance; nothing else is expanded.
+	// Args are the command's arguments. $PORT and ${PORT} expand to the instance's port; nothing else is expanded.
 	Args []string `json:"args,omitempty"`
-	// RunFirst runs once in each group before the first launch of this version, as a migration does.
+	// RunFirst is a command that runs once per group before the first launch of this version, such as a database
+	// migration.
 	RunFirst *RunSpec `json:"runFirst,omitempty"`
-	// Image is what a container or a machine runs. For the driver docker, which it makes the default, the API adds the tag's digest.
+	// Image is the container or machine image. Setting it makes docker the default driver; for that driver, the API
+	// pins the tag to its digest.
 	Image string `json:"image,omitempty"`
-	// InstanceType is for drivers that offer several.
-	InstanceType string    `json:"instanceType,omitempty"`
-	Resources    Resources `json:"resources,omitzero"`
-	// Environment is added to the few variables that every instance gets. Readers
-	// below role operator get null for its values; no write takes null.
+	// InstanceType is the machine type, for drivers that offer several.
+	InstanceType string `json:"instanceType,omitempty"`
+	// Resources are the resource limits of each instance.
+	Resources Resources `json:"resources,omitzero"`
+	// Environment sets environment variables in addition to the built-in ones. Roles below operator read the values as
+	// null; null is rejected in writes.
 	Environment map[string]string `json:"environment,omitempty"`
-	// Secrets are what the instance gets beside it, by the name of the variable or file.
+	// Secrets are the secrets to provide to the instance, keyed by environment variable or file name.
 	Secrets     map[string]SecretUse `json:"secrets,omitempty"`
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
 	Stop        *Stop                `json:"stop,omitempty"`
 	Networking  *Networking          `json:"networking,omitempty"`
-	// SecurityGroups are the networks of a container, or what the provisioner gives a machine.
+	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
 	SecurityGroups []string `json:"securityGroups,omitempty"`
-	// UserData is handed to drivers that take it.
+	// UserData is opaque data passed to drivers that support it.
 	UserData string            `json:"userData,omitempty"`
 	Labels   map[string]string `json:"labels,omitempty"`
-	// PricePerHour is what one instance costs, for reports.
+	// PricePerHour is the hourly price of one instance, for cost reports.
 	PricePerHour float64 `json:"pricePerHour,omitempty"`
-	// AllowedEnv names the variables in the environment that make programs load
-	// code, and that the node which took this version allowed.
+	// AllowedEnv lists the variables in Environment that make programs load code and were allowed by the node that
+	// accepted this version.
 	AllowedEnv []string `json:"allowedEnv,omitempty"`
 
 	CreatedAt time.Time `json:"createdAt"`
 	Revision  uint64    `json:"revision"`
 }
 
-// Resources is what one instance may use, or what one node offers.
+// Resources is the resource limit of an instance, or the capacity of a node.
 type Resources struct {
-	// CPU is in cores; 0.5 is half a core. 0 in a template means unlimited
-	// and reserves nothing.
+	// CPU is the number of cores; 0.5 is half a core. In a template, 0 means no limit and no reservation.
 	CPU float64 `json:"cpu,omitempty"`
-	// MemoryMiB is in MiB; 0 in a template means unlimited.
+	// MemoryMiB is the memory in MiB. In a template, 0 means no limit.
 	MemoryMiB int64 `json:"memoryMiB,omitempty"`
-	// StorageGiB is in GiB; only provisioners and some Docker engines enforce it.
+	// StorageGiB is the disk space in GiB. Only provisioners and some Docker engines enforce it.
 	StorageGiB int64 `json:"storageGiB,omitempty"`
 }
 
-// HealthCheck says how an instance shows that it can serve.
+// HealthCheck determines whether an instance can serve traffic.
 type HealthCheck struct {
 	// Type is "http", "tcp", "grpc", "exec", "ttl" or "none".
 	Type string `json:"type"`
-	// Path is requested by an http check; 2xx and 3xx are healthy.
+	// Path is the path that an http check requests; "/" by default. 2xx and 3xx responses are healthy.
 	Path string `json:"path,omitempty"`
-	// Service is what a grpc check asks for (grpc.health.v1); the default is
-	// the whole server. SERVING is healthy.
+	// Service is the service name that a grpc check queries (grpc.health.v1); the whole server by default. SERVING is
+	// healthy.
 	Service string `json:"service,omitempty"`
-	// Port overrides the instance's port.
+	// Port is the port to check; the instance's port by default.
 	Port int `json:"port,omitempty"`
-	// Command is run by an exec check, argv without a shell, on the node's
-	// allow-list; exit status 0 is healthy.
+	// Command is the executable and arguments of an exec check. It runs without a shell and must be on the node's
+	// allowlist. Exit status 0 is healthy.
 	Command []string `json:"command,omitempty"`
-	// TTL is how long a heartbeat of a ttl check counts. The instance sends it
-	// to PUT /v1/instances/{id}/health of any node.
-	TTL      Duration `json:"ttl,omitzero"`
+	// TTL is how long a heartbeat of a ttl check stays valid; by default Interval if set, otherwise 10s. The instance
+	// sends heartbeats to PUT /v1/instances/{id}/health on any node.
+	TTL Duration `json:"ttl,omitzero"`
+	// Interval is the time between checks; 2s by default.
 	Interval Duration `json:"interval,omitzero"`
-	Timeout  Duration `json:"timeout,omitzero"`
-	// Rise and Fall are how many answers in a row change the health.
+	// Timeout is how long a check may take before it fails; 1s by default.
+	Timeout Duration `json:"timeout,omitzero"`
+	// Rise is the number of consecutive successes after which an instance is healthy; 1 by default.
 	Rise int `json:"rise,omitempty"`
+	// Fall is the number of consecutive failures after which an instance is unhealthy; 3 by default, 1 for a ttl
+	// check.
 	Fall int `json:"fall,omitempty"`
-	// Grace is how long after its start an instance may be not healthy yet.
+	// Grace is how long an instance may take to become healthy after it starts; 30s by default, or the heartbeat TTL
+	// if that is longer.
 	Grace Duration `json:"grace,omitzero"`
 }
 
-// Stop says how an instance is ended: no new work for Grace, then Signal,
-// then KILL after Timeout.
+// Stop configures graceful shutdown: the instance gets no new traffic during the grace period, then the stop
+// signal, then KILL after the timeout.
 type Stop struct {
-	// Signal is "TERM" (the default), "INT", "QUIT" or "HUP".
+	// Signal is "TERM" (the default), "INT", "QUIT", "HUP" or "KILL".
 	Signal string `json:"signal,omitempty"`
-	// Grace is the time between draining and the signal.
+	// Grace is the delay between the start of draining and the stop signal.
 	Grace Duration `json:"grace,omitzero"`
-	// Timeout is the time between the signal and KILL.
+	// Timeout is the time between the stop signal and KILL; 10s by default.
 	Timeout Duration `json:"timeout,omitzero"`
 }
 
-// Networking says on which address an instance listens.
+// Networking configures the address that an instance listens on.
 type Networking struct {
-	// Port is a fixed port; 0 lets the node choose a free one, which is the
-	// only choice when a node may run two instances of the template.
+	// Port is a fixed port. 0 lets the node allocate one, which is required to run more than one instance of the
+	// template per node.
 	Port int `json:"port,omitempty"`
 }
 

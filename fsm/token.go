@@ -26,23 +26,22 @@ const (
 
 var roles = []string{RoleViewer, RoleOperator, RoleDeployer, RoleAdmin}
 
-// Token lets a person or a program use the API.
+// Token grants access to the API.
 type Token struct {
 	Name string `json:"name"`
-	// Hash is the SHA-256 of the token's text, which is kept nowhere. No answer has it.
+	// Hash is the SHA-256 of the token's secret, which is not stored. It is never returned.
 	Hash []byte `json:"hash,omitempty"`
 	// Role is viewer, operator, deployer or admin.
 	Role string `json:"role"`
-	// Groups are patterns such as shop-* for the names of groups, templates and keyspaces
-	// that the token may change, and whose logs and environment it may read. Without any
-	// it may all.
+	// Groups are name patterns, such as shop-*, for the groups, templates and keyspaces that the token may modify and
+	// whose logs and environment it may read. If empty, all names match.
 	Groups []string `json:"groups,omitempty"`
-	// Data are the keyspaces whose data it may read (orders:r) or change as well
-	// (orders:rw). An admin may all.
+	// Data lists the keyspaces whose data the token may read (orders:r) or read and write (orders:rw). Admins can
+	// access all keyspaces.
 	Data []string `json:"data,omitempty"`
-	// ExpiresAt is when the token ends; zero for never.
+	// ExpiresAt is when the token expires; zero if it never does.
 	ExpiresAt time.Time `json:"expiresAt,omitzero"`
-	// CreatedBy is who has made it: revoking that one's token does not revoke this one.
+	// CreatedBy identifies who created the token. Revoking the creator's token does not revoke this one.
 	CreatedBy string    `json:"createdBy,omitempty"`
 	CreatedAt time.Time `json:"createdAt"`
 	Revision  uint64    `json:"revision"`

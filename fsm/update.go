@@ -5,28 +5,28 @@ import (
 	"time"
 )
 
-// Update says how a group's rollouts replace its instances.
+// Update is a group's rollout strategy.
 type Update struct {
-	// MaxSurge is how many instances may run above the desired size, also above
-	// maxSize. The default is a quarter of the size, and at least 1.
+	// MaxSurge is the number of instances that may run above the desired size, even beyond maxSize. The default is a
+	// quarter of the size, and at least 1.
 	MaxSurge *int `json:"maxSurge,omitempty"`
 	// MaxUnavailable is how many old instances may stop before their replacements serve.
 	MaxUnavailable int `json:"maxUnavailable,omitempty"`
 	// Bake is how long a new instance must be healthy before an old one stops; 10s by default.
 	Bake *Duration `json:"bake,omitempty"`
-	// Deadline is how long a rollout may make no progress, on top of bake, before it is
-	// called stalled; 10m by default.
+	// Deadline is how long a rollout may make no progress, in addition to Bake, before it is marked stalled; 10m by
+	// default.
 	Deadline Duration `json:"deadline,omitzero"`
-	// AutoRollback takes a failed version back without being asked; true by default.
+	// AutoRollback rolls back a failed version automatically; true by default.
 	AutoRollback *bool `json:"autoRollback,omitempty"`
-	// Canary lists rising percentages of traffic, up to 50, at which a new version is compared with the old one
-	// before it replaces it. A last step of 100 may be left out.
+	// Canary lists increasing traffic percentages, up to 50, at which the new version is compared with the old one
+	// before replacing it. A final step of 100 is optional.
 	Canary []int `json:"canary,omitempty"`
-	// CanaryTime is the least time that each canary step lasts; 2m by default.
+	// CanaryTime is the minimum duration of each canary step; 2m by default.
 	CanaryTime Duration `json:"canaryTime,omitzero"`
 	// BlueGreen starts all new instances, and then switches all traffic at once.
 	BlueGreen bool `json:"blueGreen,omitempty"`
-	// Keep is how long the old instances stay after a blue/green switch; 5m by default.
+	// Keep is how long the old instances keep running after a blue/green switch; 5m by default.
 	Keep *Duration `json:"keep,omitempty"`
 }
 

@@ -2,33 +2,33 @@ package fsm
 
 import "time"
 
-// Why explains the desired size of a group. It is worked out for a reader, and is no row of the state.
+// Why explains a group's desired size. It is computed on request and not stored.
 type Why struct {
 	Group string `json:"group"`
-	// Desired is the size now.
+	// Desired is the current desired size.
 	Desired int `json:"desired"`
 	// At is the time of the newest evaluation; absent before the first.
 	At time.Time `json:"at,omitzero"`
 	// Summary is the outcome in a few words.
 	Summary string `json:"summary"`
-	// Policies has what each policy made of that evaluation.
+	// Policies lists each policy's result in the latest evaluation.
 	Policies []PolicyStatus `json:"policies"`
-	// Held lists the restraints and limits that keep the size from the need.
+	// Held lists the scaling limits that keep the group from its required size.
 	Held []string `json:"held,omitempty"`
 	// Next lists what would change the size.
 	Next []string `json:"next,omitempty"`
 }
 
-// PolicyStatus is one policy's part of a [Why].
+// PolicyStatus is one policy's result in the latest evaluation.
 type PolicyStatus struct {
 	Policy string `json:"policy"`
 	// Mode is "on", "off" or "shadow".
 	Mode    PolicyMode `json:"mode"`
 	Verdict Verdict    `json:"verdict,omitempty"`
-	// Size is what it proposes, or would propose if it were not in shadow.
+	// Size is the size that the policy proposes, or would propose if it were not in shadow mode.
 	Size *int `json:"size,omitempty"`
-	// Reason is a sentence for a human.
+	// Reason is a human-readable explanation.
 	Reason string `json:"reason"`
-	// CooldownLeft is how long a cooldown still keeps it from acting, in either direction.
+	// CooldownLeft is the remaining cooldown, in either direction.
 	CooldownLeft Duration `json:"cooldownLeft,omitzero"`
 }

@@ -235,7 +235,7 @@ type note struct {
 
 var notes = map[string]note{
 	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{}, defaulted: []string{"driver"}},
-	"Group": {readOnly: []string{"deleting", "lastScaledAt", "wokenAt", "retriedAt", "createdAt", "updatedAt", "revision"},
+	"Group": {readOnly: []string{"rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
 		required: []string{"template", "minSize", "maxSize"}},
 	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{}, requires: requiredOfPolicy,
 		enums: map[string][]any{
@@ -245,10 +245,11 @@ var notes = map[string]note{
 			"type":           {"step", "target", "predictive", "schedule"},
 			"mode":           {"on", "off", "shadow"},
 		}},
+	"Keyspace":        {readOnly: []string{"id", "grows", "firstShards", "createdAt", "updatedAt", "revision"}, required: []string{}},
 	"Description":     {required: []string{"kind", "name", "fields"}},
 	"Fallback":        {required: []string{"size"}},
 	"Step":            {required: []string{"threshold", "adjustment"}},
-	"HealthCheck":     {enums: map[string][]any{"type": {"none", "http", "tcp", "exec"}}},
+	"HealthCheck":     {enums: map[string][]any{"type": {"none", "http", "tcp", "grpc", "exec", "ttl"}}},
 	"Stop":            {enums: map[string][]any{"signal": {"TERM", "INT", "QUIT", "HUP", "KILL"}}},
 	"ServiceEndpoint": {enums: map[string][]any{"health": {"unknown", "healthy", "unhealthy"}}},
 	"Job":             {required: []string{"reduce"}, enums: map[string][]any{"reduce": {"count", "sum", "min", "max", "avg", "top", "collect"}}},

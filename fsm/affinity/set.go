@@ -59,14 +59,13 @@ func (s *Set) slotAt(number uint32) int {
 type SessionView struct {
 	Instance    string `json:"instance"`
 	Incarnation int    `json:"incarnation"`
-	// Slot numbers the incarnations of instances within the group.
+	// Slot identifies the instance's incarnation within the group.
 	Slot uint32 `json:"slot"`
-	// Epoch is how often the session has moved.
+	// Epoch is the number of times the session has moved.
 	Epoch uint32 `json:"epoch"`
-	// Seen is the log time of the last use that was recorded, in seconds.
+	// Seen is the time of the last recorded use, in seconds.
 	Seen time.Time `json:"seen"`
-	// Lives is false when the instance has ended: the next AssignSessions or
-	// RehomeSessions moves the session.
+	// Lives is false if the instance has terminated. The session is then moved at its next assignment or reassignment.
 	Lives bool `json:"lives"`
 }
 
@@ -99,24 +98,23 @@ func (s *Set) view(r *row, serves func(Owner) bool) SessionView {
 	}
 }
 
-// SessionStats says how many sessions a group has, and where.
+// SessionStats reports the number and distribution of a group's sessions.
 type SessionStats struct {
 	Group string `json:"group"`
-	// Sessions counts those that are remembered.
+	// Sessions is the number of stored sessions.
 	Sessions int `json:"sessions"`
-	// Orphaned sessions are those whose instance has ended, until they are moved.
+	// Orphaned is the number of sessions whose instance has terminated and that have not been moved yet.
 	Orphaned int `json:"orphaned"`
 	// Homeless has the same value as Orphaned.
 	//
 	// Deprecated: Use Orphaned.
 	Homeless int `json:"homeless"`
 	SessionTotals
-	// Slots are the incarnations of instances, with the sessions of each.
+	// Slots lists the session counts by instance incarnation.
 	Slots []SlotStats `json:"slots"`
 }
 
-// SessionTotals counts what was done with the sessions of a group since it
-// exists: Assigned, Moved, Expired and Deleted ones.
+// SessionTotals counts the sessions that were Assigned, Moved, Expired and Deleted since the group was created.
 type SessionTotals struct {
 	Assigned uint64 `json:"assigned"`
 	Moved    uint64 `json:"moved"`
@@ -126,13 +124,13 @@ type SessionTotals struct {
 
 // SlotStats is one incarnation of an instance and its sessions.
 type SlotStats struct {
-	// Slot numbers the incarnations of instances within the group.
+	// Slot identifies the instance's incarnation within the group.
 	Slot        uint32 `json:"slot"`
 	Instance    string `json:"instance"`
 	Incarnation int    `json:"incarnation"`
-	// Sessions counts those that belong to it.
+	// Sessions is the number of sessions assigned to the instance.
 	Sessions int `json:"sessions"`
-	// Lives is false when the instance has ended.
+	// Lives is false if the instance has terminated.
 	Lives bool `json:"lives"`
 }
 

@@ -47,7 +47,7 @@ const (
 	Internal Kind = "internal"
 )
 
-// FieldError is one offending field of an [Invalid] input.
+// FieldError describes one invalid field of a request.
 type FieldError struct {
 	// Field is the JSON path of the field, such as "healthCheck.interval".
 	Field string `json:"field"`
