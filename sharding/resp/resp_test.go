@@ -268,6 +268,17 @@ func TestGarbage(t *testing.T) {
 	})
 }
 
+// A web page can make a browser send a request whose body has commands.
+func TestHTTPRequestsRunNoCommands(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		for _, head := range []string{"POST / HTTP/1.1\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n"} {
+			if got, _ := ask(p.dial(head, p.plain), head+"\r\nPING\r\n", 3); strings.Contains(got, "PONG") {
+				t.Errorf("after %q: %q", head, got)
+			}
+		}
+	})
+}
+
 // TestUnknownOutcome gives a client an error that it does not take for a refusal, which it would repeat.
 func TestUnknownOutcome(t *testing.T) {
 	for kind, want := range map[fsm.Kind]string{fsm.NoLeader: "-CLUSTERDOWN", fsm.Unavailable: "-CLUSTERDOWN", fsm.UnknownOutcome: "-ERR", fsm.Invalid: "-ERR"} {

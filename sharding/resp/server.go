@@ -247,7 +247,7 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		arity = cmd.arity
 	}
 	switch {
-	case string(lower) == "post" || string(lower) == "host:": // a web page makes a browser send this
+	case string(lower) == "post" || string(lower) == "host:" || string(lower) == "pri": // a web page makes a browser send this
 		c.s.cfg.Logger.Warn("received an HTTP request on the Redis port", "client", c.id)
 		c.ends = true
 	case arity == 0:

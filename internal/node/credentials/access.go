@@ -45,12 +45,13 @@ const httpGreeting = 10 * time.Second
 
 // SecureHTTP adds TLS to the listener of the API.
 func (a *Access) SecureHTTP(l net.Listener) net.Listener {
-	return secureport.Listen(l, secureport.Config{TLS: a.certs.clientTLS(), Plain: a.mayBePlain, Greeting: httpGreeting, Refusal: refusedHTTP})
+	return secureport.Listen(l, secureport.Config{TLS: a.certs.clientTLS("h2", "http/1.1"), Plain: a.mayBePlain, Greeting: httpGreeting, Refusal: refusedHTTP})
 }
 
-// SecureRedis adds TLS to a listener for Redis clients.
+// SecureRedis adds TLS to a listener for Redis clients. It does not offer HTTP/2, whose binary
+// headers would hide from the server that a web page has made a browser send the request.
 func (a *Access) SecureRedis(l net.Listener) net.Listener {
-	return secureport.Listen(l, secureport.Config{TLS: a.certs.clientTLS(), Plain: a.mayBePlain, Refusal: refusedRedis})
+	return secureport.Listen(l, secureport.Config{TLS: a.certs.clientTLS("http/1.1"), Plain: a.mayBePlain, Refusal: refusedRedis})
 }
 
 const (

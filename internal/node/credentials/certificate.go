@@ -55,11 +55,11 @@ type ownCertificate struct {
 }
 
 // clientTLS is how clients of other machines are spoken to, nil if they cannot be.
-func (c *Certificates) clientTLS() *tls.Config {
+func (c *Certificates) clientTLS(protocols ...string) *tls.Config {
 	if !c.cluster.HasKey() && c.cfg.APICert == "" {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}, GetCertificate: c.certificate}
+	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols, GetCertificate: c.certificate}
 }
 
 // certificate returns that of --api-cert, or one that the cluster's authority has signed:
