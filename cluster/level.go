@@ -38,3 +38,17 @@ func (p *presence) recordLevel(ctx context.Context) {
 		}
 	}
 }
+
+// recordLeader records a leader whose term began before the level allowed that, such as the first
+// one of a cluster. The state recognizes a recovery by the jump from the last recorded term.
+func (ms *members) recordLeader(ctx context.Context, term uint64) {
+	s, cmd := ms.replica.State(), fsm.RecordLeader{Node: ms.cfg.Name, Term: term}
+	for _, info := range s.Clusters.All() {
+		if info.LeaderTerm >= term || s.CheckLevel(cmd) != nil {
+			return
+		}
+		if err := record(ctx, ms.writes, cmd); err != nil && ctx.Err() == nil {
+			ms.log.Warn("cannot record the leader; will retry", "error", err)
+		}
+	}
+}

@@ -65,3 +65,12 @@ func TestLevelInTheIdentityFile(t *testing.T) {
 		return nil
 	})
 }
+
+// Without a recorded term, a recovery would go unnoticed and stale replicas of shards would be trusted.
+func TestFirstLeaderIsRecorded(t *testing.T) {
+	f := running(t, 1)
+	f.until("the state names the leader", func() bool {
+		info, _ := f.nodes[0].State().Clusters.Get("cluster")
+		return info.Leader == "n1" && info.LeaderTerm != 0
+	})
+}

@@ -44,12 +44,13 @@ func newMembers(p *process, r raftConfigurer, peers caller, w writer, keys keyRe
 }
 
 // tend keeps Raft's configuration in line with the nodes that exist. It runs on the leader.
-func (ms *members) tend(ctx context.Context, _ uint64) error {
+func (ms *members) tend(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
 		s := plan(ms.view(ctx), time.Now(), ms.cfg.MaxVoters, ms.cfg.BootstrapExpect, ms.cfg.DeadVoterGrace)
 		if s.action == stepNone {
 			ms.raiseLevel(ctx)
+			ms.recordLeader(ctx, term)
 			ms.dropAbandonedRestore(ctx)
 		} else if err := ms.takeStep(ctx, s); err == nil {
 			async.Sleep(ctx, retryWaitMin)
