@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // smallDisk is the size of a data directory that is to be filled.
@@ -53,6 +56,19 @@ func fill(t testing.TB, dir string) (free func()) {
 	return func() { must(t, os.Remove(name)) }
 }
 
+// useUpLog appends half a MiB to the Raft log. The log store allocates its segments in advance, so
+// a node meets its full disk only when it needs the next one.
+func useUpLog(t testing.TB, n *node) {
+	ctx, cancel := n.ctx(attemptDeadline)
+	defer cancel()
+
+	ballast := fsm.Template{Name: "ballast", Driver: "process", Command: fsm.SampleCommand}
+	ballast.Args = slices.Repeat([]string{strings.Repeat("x", 4096)}, 128)
+	if _, err := n.cli().PutTemplate(ctx, ballast); err != nil {
+		t.Logf("ballast: %v", err) // the leader may be failing just now
+	}
+}
+
 // TestFullDisk fills the leader's disk under load. It must hand over and say
 // why it is not well, the others go on, and it recovers when there is space.
 func TestFullDisk(t *testing.T) {
@@ -72,6 +88,7 @@ func TestFullDisk(t *testing.T) {
 		l.hit(leader)
 		free := fill(t, leader.dir)
 		eventually(t, settleDeadline, "another leader", func() error {
+			useUpLog(t, f.others(leader)[0])
 			st, err := f.others(leader)[0].status()
 			if err == nil && (st.Leader == leader.name || st.Leader == "") {
 				err = fmt.Errorf("%q leads", st.Leader)
