@@ -61,9 +61,6 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 
 // Preview returns what the command would do to a state if an actor proposed it.
 func (c ApplyDescriptions) Preview(s *State, actor string) (*Plan, error) {
-	if err := s.CheckLevel(c); err != nil {
-		return nil, err
-	}
 	sealed, err := Seal(c, actor, "") // the limit of size, and the same values as from the log
 	if err != nil {
 		return nil, err

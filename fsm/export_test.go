@@ -62,11 +62,17 @@ func Rows(s *State, name string) iter.Seq[any] {
 // FieldEntryName is the name of a field in levels.txt.
 var FieldEntryName = fieldEntryName
 
-// ListedLevels returns the level of each entry of levels.txt.
-func ListedLevels() map[string]int {
-	listed := map[string]int{}
+// LevelEntry is an entry of levels.txt.
+type LevelEntry struct {
+	Level   int
+	Ungated bool
+}
+
+// ListedLevels returns the entries of levels.txt.
+func ListedLevels() map[string]LevelEntry {
+	listed := map[string]LevelEntry{}
 	for name, entry := range levels {
-		listed[name] = entry.level
+		listed[name] = LevelEntry{Level: entry.level, Ungated: entry.ungated}
 	}
 	return listed
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // CheckLevel refuses a command that some member might not know, or that sets a field which such a
-// member would drop. It is the one gate of feature levels: every proposal passes it, and levels.txt
+// member would drop. It is the one gate of feature levels: cluster.Propose calls it, and levels.txt
 // has its data. Levels only rise, so an old state may refuse too much but never admits too much.
 func (s *State) CheckLevel(c Command) error {
 	have := max(s.Level(), LevelFirst)

@@ -25,15 +25,15 @@ type levelEntry struct {
 func parseLevels(text string) map[string]levelEntry {
 	entries := map[string]levelEntry{}
 	for line := range strings.Lines(text) {
-		content, _, _ := strings.Cut(line, "#")
+		content, reason, _ := strings.Cut(line, "#")
 		words := strings.Fields(content)
 		if len(words) == 0 {
 			continue
 		}
 
-		ungated := len(words) == 4 && words[3] == "ungated"
+		ungated := len(words) == 4 && words[3] == "ungated" && strings.TrimSpace(reason) != ""
 		if len(words) != 3 && !ungated {
-			panic(fmt.Sprintf("fsm: levels.txt: %q is not KIND NAME LEVEL [ungated]", line))
+			panic(fmt.Sprintf("fsm: levels.txt: %q is not KIND NAME LEVEL [ungated # REASON]", line))
 		}
 
 		name := words[0] + " " + words[1]

@@ -17,19 +17,25 @@ import (
 // releasedLevels has a checksum of the entries up to the level of each release. Nodes of that
 // release know exactly those entries, so a checksum never changes.
 var releasedLevels = map[int]string{
-	1:  "da6060ed2c087a4c",
-	10: "2fce33f3d48eb8e0",
+	1:  "4dafaa62ab0490f7",
+	10: "378ddb3497bf98e6",
 }
 
 // inventory is everything that the log and the snapshots can hold, by its name in levels.txt.
 type inventory struct {
-	names   map[string]bool
-	always  map[string]bool // fields that are encoded even when they are not set
-	visited map[reflect.Type]bool
+	names  map[string]bool
+	always map[string]bool // fields that are encoded even when they are not set
+	text   map[string]bool // fields that are strings
+	// embeddedAs has the fields that embed a type, by the beginning of the names of that type's fields.
+	embeddedAs map[string][]string
+	visited    map[reflect.Type]bool
 }
 
 func takeInventory() *inventory {
-	inv := &inventory{names: map[string]bool{}, always: map[string]bool{}, visited: map[reflect.Type]bool{}}
+	inv := &inventory{
+		names: map[string]bool{}, always: map[string]bool{}, text: map[string]bool{},
+		embeddedAs: map[string][]string{}, visited: map[reflect.Type]bool{},
+	}
 	for name, body := range fsm.CommandBodies() {
 		inv.names["command "+name] = true
 		inv.addType(reflect.TypeOf(body))
@@ -68,13 +74,26 @@ func (inv *inventory) addType(t reflect.Type) {
 		inv.addType(t.Elem())
 	case reflect.Struct:
 		for field := range t.Fields() {
-			if name, encoded := fsm.FieldEntryName(t, field); encoded {
-				inv.names["field "+name] = true
-				inv.always["field "+name] = encodedWhenUnset(t, field)
-				inv.addType(field.Type)
-			}
+			inv.addField(t, field)
 		}
 	}
+}
+
+func (inv *inventory) addField(owner reflect.Type, field reflect.StructField) {
+	name, encoded := fsm.FieldEntryName(owner, field)
+	if !encoded {
+		return
+	}
+
+	name = "field " + name
+	inv.names[name] = true
+	inv.always[name] = encodedWhenUnset(owner, field)
+	inv.text[name] = field.Type.Kind() == reflect.String
+	if field.Anonymous {
+		inner := "field " + strings.TrimPrefix(field.Type.String(), "fsm.") + "."
+		inv.embeddedAs[inner] = append(inv.embeddedAs[inner], name)
+	}
+	inv.addType(field.Type)
 }
 
 // encodedWhenUnset reports whether a field shows in the encoding of a row that does not use it.
@@ -90,7 +109,7 @@ func encodedWhenUnset(owner reflect.Type, field reflect.StructField) bool {
 }
 
 // problems compares the inventory with a list of levels.
-func (inv *inventory) problems(listed map[string]int) (problems []string) {
+func (inv *inventory) problems(listed map[string]fsm.LevelEntry) (problems []string) {
 	for _, name := range slices.Sorted(maps.Keys(inv.names)) {
 		if _, has := listed[name]; !has {
 			problems = append(problems, name+" has no feature level: add it to levels.txt with a level that no release has")
@@ -102,9 +121,11 @@ func (inv *inventory) problems(listed map[string]int) (problems []string) {
 		switch {
 		case !inv.names[subject]:
 			problems = append(problems, name+" is gone, but stored logs and snapshots may hold it")
-		case listed[name] < fsm.LevelFirst || listed[name] > fsm.NewestLevel:
+		case listed[name].Level < fsm.LevelFirst || listed[name].Level > fsm.NewestLevel:
 			problems = append(problems, name+" has a level that level.go does not define")
-		case inv.always[name] && listed[name] > levelOfOwner(listed, name):
+		case subject != name && !inv.text[subject]:
+			problems = append(problems, name+" is not enforced, because its field is no string")
+		case inv.always[name] && listed[name].Level > inv.levelOfObject(listed, name):
 			problems = append(problems, name+" needs omitzero or omitempty, or it changes the digest of rows that do not use it")
 		}
 	}
@@ -117,22 +138,26 @@ func (inv *inventory) problems(listed map[string]int) (problems []string) {
 	return problems
 }
 
-// levelOfOwner returns the lowest level among the fields of the type that a field belongs to.
-func levelOfOwner(listed map[string]int, field string) int {
+// levelOfObject returns the lowest level among the fields of the JSON objects that a field is part of.
+func (inv *inventory) levelOfObject(listed map[string]fsm.LevelEntry, field string) int {
 	owner := field[:strings.LastIndex(field, ".")+1]
-	lowest := listed[field]
-	for name, level := range listed {
+	lowest := listed[field].Level
+	for name, entry := range listed {
 		if strings.HasPrefix(name, owner) {
-			lowest = min(lowest, level)
+			lowest = min(lowest, entry.Level)
 		}
+	}
+
+	for _, embedding := range inv.embeddedAs[owner] {
+		lowest = min(lowest, inv.levelOfObject(listed, embedding))
 	}
 	return lowest
 }
 
-func checksumUpTo(listed map[string]int, level int) string {
+func checksumUpTo(listed map[string]fsm.LevelEntry, level int) string {
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(listed)) {
-		if listed[name] <= level {
+		if listed[name].Level <= level {
 			text = fmt.Appendln(text, name, listed[name])
 		}
 	}
@@ -145,26 +170,47 @@ func TestEverythingReplicatedHasALevel(t *testing.T) {
 	}
 }
 
+func TestEveryReleasedLevelIsFrozen(t *testing.T) {
+	for line := range strings.Lines(string(readFile(t, "../internal/release/releases.txt"))) {
+		var commit string
+		var level int
+		if _, err := fmt.Sscan(line, &commit, &level); err == nil && releasedLevels[level] == "" {
+			t.Errorf("release %.7s has level %d: add %q to releasedLevels", commit, level, checksumUpTo(fsm.ListedLevels(), level))
+		}
+	}
+}
+
 func TestPlantedLevelMistakesAreFound(t *testing.T) {
+	type Embedded struct {
+		Weight int `json:"weight"`
+	}
 	type Planted struct {
 		Name     string `json:"name"`
 		Priority int    `json:"priority"`
+		Embedded
 	}
-	const name, priority = "field fsm_test.Planted.name", "field fsm_test.Planted.priority"
+	const name, priority, weight = "field fsm_test.Planted.name", "field fsm_test.Planted.priority", "field fsm_test.Embedded.weight"
+	type entries = map[string]fsm.LevelEntry
 
-	for want, change := range map[string]func(listed map[string]int){
-		priority + " has no feature level": func(listed map[string]int) { listed[name] = 1 },
-		priority + " needs omitzero":       func(listed map[string]int) { listed[name], listed[priority] = 1, 2 },
-		priority + " has a level that":     func(listed map[string]int) { listed[priority] = fsm.NewestLevel + 1 },
-		"level 10 is released":             func(listed map[string]int) { listed[name], listed[priority] = 10, 10 },
-		"command Removed is gone":          func(listed map[string]int) { listed["command Removed"] = 1 },
+	for _, c := range []struct {
+		want    string
+		planted entries
+	}{
+		{priority + " has no feature level", entries{name: {Level: 1}}},
+		{priority + " needs omitzero", entries{name: {Level: 1}, priority: {Level: 2}}},
+		{weight + " needs omitzero", entries{name: {Level: 1}, "field fsm_test.Planted.Embedded": {Level: 2}, weight: {Level: 2}}},
+		{priority + " has a level that", entries{priority: {Level: fsm.NewestLevel + 1}}},
+		{"level 10 is released", entries{name: {Level: 10}}},
+		{"level 10 is released", entries{"command CreateToken": {Level: fsm.LevelTokens, Ungated: true}}},
+		{"command Removed is gone", entries{"command Removed": {Level: 1}}},
+		{"value Group.desired=3 is not enforced", entries{"value Group.desired=3": {Level: 1}}},
 	} {
 		inv, listed := takeInventory(), fsm.ListedLevels()
 		inv.addType(reflect.TypeFor[Planted]())
-		change(listed)
+		maps.Copy(listed, c.planted)
 
-		if got := strings.Join(inv.problems(listed), "\n"); !strings.Contains(got, want) {
-			t.Errorf("want %q among:\n%s", want, got)
+		if got := strings.Join(inv.problems(listed), "\n"); !strings.Contains(got, c.want) {
+			t.Errorf("want %q among:\n%s", c.want, got)
 		}
 	}
 }

@@ -27,7 +27,13 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 	if ref, err := fsm.ParseImage(t.Image); err != nil || ref.Digest != "" || c.s.cfg.Images == nil {
 		return err
 	}
-	var err error
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState) // a node that is behind may know an old level, and too few nodes
+	if err != nil {
+		return err
+	}
+	if err := s.CheckLevel(fsm.PutTemplate{Template: *t}); err != nil { // before a registry is asked in vain
+		return err
+	}
 	t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
 	return err
 }
