@@ -129,7 +129,7 @@ func fromElsewhere(t *testing.T, f *fleet) {
 	if out, err := laptop(token.Token+"\n", "login", node); err != nil {
 		t.Fatal(out)
 	}
-	if out, err := laptop("", "group", "scale", "other", "3"); err == nil || !strings.Contains(out, "out of reach for token anna") {
+	if out, err := laptop("", "group", "scale", "other", "3"); err == nil || !strings.Contains(out, "not accessible to token anna") {
 		t.Errorf("a token for one group scales another: %s", out)
 	}
 	first.kill()

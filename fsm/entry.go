@@ -108,7 +108,7 @@ func CheckEntry(data []byte) error {
 	case len(data) < entryHeader:
 		return &CorruptError{"it is too short"}
 	case data[0] != entryMagic:
-		return &CorruptError{"it does not begin as an entry"}
+		return &CorruptError{"it has no entry header"}
 	case entrySum(data) != binary.LittleEndian.Uint32(data[4:]):
 		return &CorruptError{"its checksum does not match"}
 	}
@@ -254,7 +254,7 @@ func (r *reader) commands() []Envelope {
 
 func (r *reader) done() error {
 	if r.bad || len(r.b) != 0 {
-		return &CorruptError{"its fields do not add up"}
+		return &CorruptError{"its field lengths are inconsistent"}
 	}
 	return nil
 }

@@ -147,11 +147,11 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 	case i.Result == PlanCreated:
 		i.say("starts %s of %s", countInstances(g.Desired), r.To)
 	case i.RollsBack:
-		i.say("takes back rollout %d (%s)", r.ID, r.Title())
+		i.say("rolls back rollout %d (%s)", r.ID, r.Title())
 	case last != nil && r.ID == last.ID:
 		i.say("resumes rollout %d (%s)", r.ID, r.Title())
 	default:
-		i.say("begins a rollout of %s (%s)%s", countInstances(g.Desired), r.Title(), stagesText(r.Shares))
+		i.say("starts a rollout of %s (%s)%s", countInstances(g.Desired), r.Title(), stagesText(r.Shares))
 		if r.Supersedes != 0 {
 			i.say("supersedes rollout %d (%s), which is %s", last.ID, last.Title(), last.State)
 		}
@@ -159,7 +159,7 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 	i.explainRunFirst(s, g.Name)
 	if back := s.takenBackBy(t, last); back != nil {
 		i.Retries = true
-		i.say("tries %s again, which was taken back: %s", g.Release(), cmp.Or(back.Outcome, back.Reason))
+		i.say("tries %s again, which was rolled back: %s", g.Release(), cmp.Or(back.Outcome, back.Reason))
 	}
 }
 
@@ -219,7 +219,7 @@ func (i *PlanItem) explainOutdated(s *State) {
 	t, _ := s.Templates.Get(i.Name)
 	for name, g := range s.Groups.All() {
 		if g.Template == t.Name && g.Version != t.Version && !g.Deleting {
-			i.say("group %s stays on version %d; to move it, describe it without a version", name, g.Version)
+			i.say("group %s stays on version %d; to update it, omit its version", name, g.Version)
 		}
 	}
 }

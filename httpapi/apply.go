@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 func applyRoutes() []*route {
@@ -29,6 +30,9 @@ func applyRoutes() []*route {
 func planDescriptions(c *call) error {
 	var b batch
 	if err := b.read(c); err != nil {
+		return err
+	}
+	if err := b.state.CheckLevel(b.command); err != nil {
 		return err
 	}
 	plan, err := b.command.Preview(b.state, c.caller.Actor())
@@ -167,7 +171,7 @@ func inSource(d client.Description, err error) error {
 	if !errors.As(err, &e) {
 		return err
 	}
-	plain := *e
+	plain := errtext.Reword(*e)
 	plain.Fields = nil
 	if plain.Noun == "body" { // a file has none
 		plain.Noun, plain.Key = d.Kind, d.Name

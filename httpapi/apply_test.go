@@ -231,7 +231,7 @@ func TestPlanKnowsWhatWasTakenBack(t *testing.T) {
 				a.cluster.Must(fsm.AdvanceRollout{Group: "shop", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutState(step)}})
 			}
 		}
-		if got := a.do("POST", "/v1/plan", files(version("bad")...)).Body.String(); strings.Contains(got, "was taken back") != retries {
+		if got := a.do("POST", "/v1/plan", files(version("bad")...)).Body.String(); strings.Contains(got, "was rolled back") != retries {
 			t.Errorf("%s: %s", history, got)
 		}
 	}

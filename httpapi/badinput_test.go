@@ -43,7 +43,7 @@ func TestBadInput(t *testing.T) {
 		{"wrong type", "PUT", "/v1/groups/web", `{"template":"web","minSize":"1","maxSize":5,"desired":2.5}`, 422, []string{"desired", "minSize"}, "an integer"},
 		{"wrong type of all", "PUT", "/v1/groups/web", `[1]`, 422, []string{"body", "template"}, "an object"},
 		{"duration as number", "PUT", "/v1/groups/web/policies/p", policy(`"cooldown":30`), 422, []string{"cooldown"}, `such as "30s"`},
-		{"duration nonsense", "PUT", "/v1/groups/web/policies/p", policy(`"cooldown":"soon"`), 422, []string{"cooldown"}, `not "soon"`},
+		{"duration nonsense", "PUT", "/v1/groups/web/policies/p", policy(`"cooldown":"soon"`), 422, []string{"cooldown"}, `got "soon"`},
 		{"name out of pattern", "PUT", "/v1/groups/Web_1", groupBody, 422, []string{"name"}, "must match"},
 		{"name in the body", "PUT", "/v1/groups/web", strings.Replace(groupBody, "{", `{"name":"other",`, 1), 422, []string{"name"}, "the path says"},
 		{"min over max", "PUT", "/v1/groups/web", `{"template":"web","minSize":6,"maxSize":5,"desired":6}`, 422, []string{"minSize"}, ""},

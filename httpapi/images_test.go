@@ -41,7 +41,7 @@ func TestImageTagsAreStoredAsDigests(t *testing.T) {
 func TestTemplatesThatNoDriverRuns(t *testing.T) {
 	a := newAPI(t)
 	for body, says := range map[string]string{
-		`{"driver":"docker"}`:                                                "is required for the driver docker",
+		`{"driver":"docker"}`:                                                "is required for the docker driver",
 		`{"image":"shop/../../containers/x"}`:                                "NAME:TAG",
 		`{"image":"sha256:3f1c"}`:                                            "NAME:TAG",
 		`{"image":"shop","securityGroups":["container:db"]}`:                 "securityGroups",

@@ -22,7 +22,7 @@ func TestKeys(t *testing.T) {
 		{"PUT", alice, "43", nil, 200, `"revision":8`},
 		{"PUT", alice + "?ttl=1h", "43", []string{`If-Match: "7"`}, 200, `"revision":8`},
 		{"PUT", alice, "43", []string{`If-Match: "6"`}, 412, "stale_revision"},
-		{"PUT", alice, "43", []string{"If-None-Match: *"}, 412, "exists already"},
+		{"PUT", alice, "43", []string{"If-None-Match: *"}, 412, "already exists"},
 		{"PUT", bob, "43", []string{"If-Match: *"}, 412, "does not exist"},
 		{"PUT", alice + "?ttl=soon", "43", nil, 422, "ttl"},
 		{"PUT", alice, "43", []string{"Idempotency-Key: x"}, 422, "is not supported for keys"},

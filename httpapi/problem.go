@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 // statusOf is the one place that maps kinds of errors to HTTP.
@@ -61,7 +62,7 @@ var hints = map[fsm.Kind]string{
 
 // problem makes the problem document of an error.
 func (c *call) problem(err error) *client.Problem {
-	e := asError(err, c.route)
+	e := errtext.Reword(asError(err, c.route))
 	status, ok := statusOf[e.Kind]
 	if !ok {
 		e.Kind, status = fsm.Internal, http.StatusInternalServerError

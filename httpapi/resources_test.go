@@ -104,7 +104,7 @@ func TestIdempotencyKeyAppliesOnce(t *testing.T) {
 	if g, _ := a.cluster.State().Groups.Get("web"); g.Desired != 5 {
 		t.Errorf("the retried write applied twice: desired is %d", g.Desired)
 	}
-	if p := scale(3); p == nil || !strings.Contains(p.Detail, "another write") {
+	if p := scale(3); p == nil || !strings.Contains(p.Detail, "a different write") {
 		t.Errorf("a key used for two writes: %v", p)
 	}
 	problem(t, a.do("POST", "/v1/groups/web/scale", `{"desired":5}`, "Idempotency-Key: "+strings.Repeat("x", 121)), 422, fsm.Invalid)

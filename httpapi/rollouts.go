@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 func rolloutRoutes() []*route {
@@ -139,7 +140,7 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 }
 
 func describeRollout(r *fsm.Rollout) string {
-	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(cmp.Or(r.Stuck, r.Outcome)))
+	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(cmp.Or(r.Stuck, errtext.Outcome(r.Outcome))))
 }
 
 // rolloutProblem reports whether a group's rollout needs a person, and tells why. A group

@@ -156,8 +156,8 @@ func (p groupPage) canary() {
 	promote := p.copied(`await act('Resume'); await press('Promote')`) + " --detach"
 	p.do(`await press('Promote')`)
 	mustRunLine(p.T, promote)
-	p.mustRefuse(promote, "moved on to 25 %")
-	p.do(`await refused(/moved on/); await see('.stages [aria-current]', /Canary 25/)
+	p.mustRefuse(promote, "already advanced to 25%")
+	p.do(`await refused(/already advanced/); await see('.stages [aria-current]', /Canary 25/)
 	  await act('Promote'); await see('.rollout h2', /receiving 50%/)`)
 	p.loadWhileRunning()
 	p.do(`await see('.rollout', /rolled back.*Canary 50% stopped/)
@@ -172,7 +172,7 @@ func (p groupPage) canary() {
 		p.mustRefuse(line, "rollout 4")
 	}
 	p.do(`await refused(/is at rollout 4/); await see('.rollout h2', /v4/)
-	  await act('Roll back to v1', { reason: 'green & wrong' }); await see('.rollout', /Taken back by .*green & wrong/)`)
+	  await act('Roll back to v1', { reason: 'green & wrong' }); await see('.rollout', /Rolled back by .*green & wrong/)`)
 }
 
 // loadWhileRunning sends requests to the group until the judge has a verdict.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 // The exit codes.
@@ -126,9 +127,10 @@ func problemOf(err error) client.Problem {
 	case errors.As(err, &u):
 		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: u.text, Hint: u.hint}
 	case errors.As(err, &f):
-		plain := *f
+		plain := errtext.Reword(*f)
+		fields := plain.Fields
 		plain.Fields = nil
-		return client.Problem{Title: "Error", Code: f.Kind, Detail: plain.Error(), Hint: f.Hint, Errors: f.Fields}
+		return client.Problem{Title: "Error", Code: f.Kind, Detail: plain.Error(), Hint: plain.Hint, Errors: fields}
 	}
 	return client.Problem{Title: "Error", Code: fsm.Internal, Detail: err.Error()}
 }

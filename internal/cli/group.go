@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 func groupView(a *app) view[fsm.Group] {
@@ -224,7 +225,7 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 			st.Group, st.Template, st.Version, st.Desired, st.MinSize, st.MaxSize, st.Current, st.Running, st.Healthy)
 		_, _ = fmt.Fprintf(w, "versions   %s\n", dash(versions(st.Versions)))
 		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
-			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(r.Outcome), ": "))
+			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(errtext.Outcome(r.Outcome)), ": "))
 		}
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 func rolloutView(a *app) view[fsm.Rollout] {
@@ -25,7 +26,7 @@ func rolloutView(a *app) view[fsm.Rollout] {
 			{title: "BY", cell: func(r *fsm.Rollout) string { return dash(r.Actor) }},
 			{title: "REASON", cell: func(r *fsm.Rollout) string { return r.Reason }},
 			{title: "CHANGES", wide: true, cell: func(r *fsm.Rollout) string { return dash(strings.Join(r.Changes, ", ")) }},
-			{title: "OUTCOME", cell: func(r *fsm.Rollout) string { return dash(r.Outcome) }},
+			{title: "OUTCOME", cell: func(r *fsm.Rollout) string { return dash(errtext.Outcome(r.Outcome)) }},
 		},
 	}
 }
@@ -93,7 +94,7 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 		line("changes", change)
 	}
 	line("state", string(r.State))
-	line("why", r.Outcome)
+	line("why", errtext.Outcome(r.Outcome))
 	line("stuck", r.Stuck)
 	line("stages", r.DescribeStages())
 	if r.Share > 0 {

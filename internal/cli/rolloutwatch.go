@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 // followRollout tells how a rollout goes until it has ended or needs a person. It fails
@@ -187,7 +188,7 @@ func (n *narrator) tellSuccess(r *fsm.Rollout) {
 const lastOutput = "; last output: "
 
 func (n *narrator) tellFailure(r *fsm.Rollout) {
-	why, output, printed := strings.Cut(r.Outcome, lastOutput)
+	why, output, printed := strings.Cut(errtext.Outcome(r.Outcome), lastOutput)
 	share := n.share
 	isCanary := share > 0 && share < fsm.AllTraffic && r.NextShare() > 0
 	if figures := comparison(r); isCanary && figures != "" {

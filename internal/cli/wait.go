@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
 )
 
 const (
@@ -141,7 +142,7 @@ func givenUp(st *client.GroupStatus, release fsm.Release) error {
 	case r == nil || release.IsZero() || r.ID < release.Rollout:
 		return nil
 	case r.To == release && !r.From.IsZero() && (r.State == fsm.RolloutRolledBack || r.State == fsm.RolloutFailed):
-		return fmt.Errorf("group %s stopped the rollout of %s: %s", st.Group, release, clean(r.Outcome))
+		return fmt.Errorf("group %s stopped the rollout of %s: %s", st.Group, release, clean(errtext.Outcome(r.Outcome)))
 	case r.ID > release.Rollout && !release.SameVersion(fsm.Release{Template: st.Template, Version: st.Version}):
 		return errMovedOn(st.Group, st.Template, st.Version)
 	}

@@ -3,7 +3,7 @@ import { h } from '../dom.js'
 import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
 import { state } from '../store.js'
-import { ago, count, ms, now, num, short } from '../words.js'
+import { ago, count, ms, now, num, outcomeOf, short } from '../words.js'
 import { output, runAct } from './runs.js'
 import { capital, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
@@ -94,7 +94,7 @@ export function headline(r, g) {
 }
 
 /** What the leader says about the rollout. */
-export const finding = r => sentence(r.outcome || r.waiting) + sentence(r.stuck)
+export const finding = r => sentence(outcomeOf(r) || r.waiting) + sentence(r.stuck)
 
 /** What must happen for the rollout to go on. */
 export function gate(r, g, migrating) {

@@ -1,0 +1,106 @@
+// Package errtext gives the errors of the replicated state the wording that users read.
+//
+// The state remembers the error of each request with an Idempotency-Key, and nodes of different
+// versions compare digests of their state. So the texts in package fsm are a stored format and can
+// never change. catalog.txt maps them to the present wording, which the API and the CLI apply when
+// they report an error.
+package errtext
+
+import (
+	_ "embed"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+//go:embed catalog.txt
+var catalogText string
+
+// verb matches a formatting verb of the catalog.
+var verb = regexp.MustCompile(`%(?:\.\d+)?[dqsv%]`)
+
+// arguments has the pattern of what each verb prints.
+var arguments = map[byte]string{'d': `(-?\d+)`, 'q': `("(?:[^"\\]|\\.)*")`, 's': `(.*?)`, 'v': `(.*?)`, '%': `(%)`}
+
+// entry is one line of the catalog.
+type entry struct {
+	stored *regexp.Regexp // with a group for each verb
+	shown  string
+}
+
+// catalog is compiled at the first error, which many processes never see.
+var catalog = sync.OnceValue(func() (entries []entry) {
+	for line := range strings.SplitSeq(catalogText, "\n") {
+		stored, shown, found := strings.Cut(line, " => ")
+		if found && !strings.HasPrefix(line, "#") {
+			entries = append(entries, entry{stored: patternOf(stored), shown: shown})
+		}
+	}
+	return entries
+})
+
+// patternOf returns a pattern that matches exactly the texts which a format prints.
+func patternOf(format string) *regexp.Regexp {
+	verbs := verb.FindAllString(format, -1)
+	var pattern strings.Builder
+	for i, literal := range verb.Split(format, -1) {
+		pattern.WriteString(regexp.QuoteMeta(literal))
+		if i < len(verbs) {
+			pattern.WriteString(arguments[verbs[i][len(verbs[i])-1]])
+		}
+	}
+	return regexp.MustCompile("^" + pattern.String() + "$")
+}
+
+// Reword returns an error with its message, hint and field errors in the present wording. Texts
+// that the catalog lacks stay as they are.
+func Reword(e fsm.Error) fsm.Error {
+	e.Message = reword(e.Message)
+	e.Hint = reword(e.Hint)
+
+	e.Fields = slices.Clone(e.Fields) // they may belong to a row of the state
+	for i := range e.Fields {
+		e.Fields[i].Message = reword(e.Fields[i].Message)
+	}
+	return e
+}
+
+func reword(text string) string {
+	if shown, found := lookUp(text); found {
+		return shown
+	}
+
+	// Some texts end in another one, as in "cannot be promoted: REASON".
+	if before, reason, has := strings.Cut(text, ": "); has {
+		if shown, found := lookUp(reason); found {
+			return before + ": " + shown
+		}
+	}
+	return text
+}
+
+func lookUp(text string) (shown string, found bool) {
+	for _, e := range catalog() {
+		match := e.stored.FindStringSubmatch(text)
+		if match == nil {
+			continue
+		}
+
+		return verb.ReplaceAllStringFunc(e.shown, func(string) string {
+			match = match[1:]
+			return match[0]
+		}), true
+	}
+	return "", false
+}
+
+// Outcome returns the stored outcome of a rollout in the present wording.
+func Outcome(stored string) string {
+	if rest, found := strings.CutPrefix(stored, "taken back by "); found {
+		return "rolled back by " + rest
+	}
+	return stored
+}

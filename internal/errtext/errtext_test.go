@@ -1,0 +1,80 @@
+package errtext_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
+)
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(content)
+}
+
+// Each line of the catalog rewords a text that a release stores, and keeps its arguments.
+func TestCatalog(t *testing.T) {
+	released := read(t, "../../fsm/testdata/releases/97b98e1.texts")
+	verbs := regexp.MustCompile(`%(?:\.\d+)?[dqsv]`)
+
+	for line := range strings.SplitSeq(read(t, "catalog.txt"), "\n") {
+		if line == "" || strings.HasPrefix(line, "#") {
+			continue
+		}
+
+		stored, shown, _ := strings.Cut(line, " => ")
+		if !strings.Contains(released, "\n"+strconv.Quote(stored)+"\n") {
+			t.Errorf("fsm has no text %q", stored)
+		}
+
+		var args []any
+		for i, verb := range verbs.FindAllString(stored, -1) {
+			if verb == "%d" {
+				args = append(args, 100+i)
+			} else {
+				args = append(args, fmt.Sprintf(`a "$1" %%d %d`, i))
+			}
+		}
+		got, want := errtext.Reword(fsm.Error{Message: fmt.Sprintf(stored, args...)}).Message, fmt.Sprintf(shown, args...)
+		if got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestReword(t *testing.T) {
+	stored := fsm.Error{
+		Message: "cannot be promoted: its rollout is being taken back",
+		Hint:    "name a larger maximum with --max",
+		Fields:  []fsm.FieldError{{Field: "a", Message: "is named twice"}, {Field: "b", Message: "is named twice or more"}},
+	}
+
+	shown := errtext.Reword(stored)
+	want := "cannot be promoted: its rollout is being rolled back: a is listed twice; b is named twice or more"
+	if shown.Error() != want || shown.Hint != "set a larger maximum with --max" {
+		t.Errorf("got %q with the hint %q", shown.Error(), shown.Hint)
+	}
+	if stored.Fields[0].Message != "is named twice" {
+		t.Error("the stored error was changed")
+	}
+}
+
+func TestOutcome(t *testing.T) {
+	for stored, want := range map[string]string{
+		"taken back by anna: taken back by mistake": "rolled back by anna: taken back by mistake",
+		"3 launches failed":                         "3 launches failed",
+	} {
+		if got := errtext.Outcome(stored); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
