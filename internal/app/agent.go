@@ -55,7 +55,7 @@ restarts. To remove a node permanently, use "paceline node leave".
 Every flag can also be set with an environment variable (--data-dir becomes
 PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
 Flags override the environment, which overrides the file.
-SIGHUP reloads the token file.`,
+SIGHUP reloads the token file and the files of --api-cert and --api-key.`,
 		Example: `  # three nodes on one machine; the CLI connects to the first by default
   for i in 7700 7800 7900; do
     paceline agent --name n$i --data-dir data/n$i --port-base $i \
