@@ -43,7 +43,7 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{process: p, replica: p.replica, peers: newPeers(p, view, roster.identity)}
-	c.consensus = newConsensus(p, view, c.peers.port)
+	c.consensus = newConsensus(p, view, c.peers)
 	follower, forwarder := newFollower(p, c.consensus), newForwarder(p, c.consensus, c.peers)
 	c.reads = newReads(p, view, c.peers, follower)
 	c.writes = newWrites(p, view, forwarder, follower, c.reads)

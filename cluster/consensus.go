@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -26,12 +25,17 @@ type consensus struct {
 	leaderships chan bool
 	futures     async.Group   // ends with Raft
 	down        chan struct{} // closed when Raft has shut down
+
+	caller       caller
+	transferring chan struct{} // holds a token during a transfer of leadership
+	refusing     refusalStreak
 }
 
-func newConsensus(p *process, state *raftState, port *peer.Port) *consensus {
+func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 	return &consensus{
-		process: p, raftState: state, files: &raftFiles{process: p}, stream: newRaftStream(p, state, port),
+		process: p, raftState: state, files: &raftFiles{process: p}, stream: newRaftStream(p, state, peers.port),
 		leaderships: make(chan bool, 64), down: make(chan struct{}),
+		caller: peers, transferring: make(chan struct{}, 1),
 	}
 }
 
@@ -133,12 +137,16 @@ func (c *consensus) append(ctx context.Context, data []byte) (batchReply, error)
 		f = c.raft.Load().Apply(data, 0)
 		err := awaitFuture(f, c.down)
 		if err == nil { // here, because the caller may have its answer already
+			c.refusing.accepted()
 			c.met.commit.Observe(time.Since(start).Seconds())
 		}
 		return err
 	})
 	switch {
-	case errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		c.noteRefusal()
+		return batchReply{}, peer.ErrNotLeader
+	case errors.Is(err, raft.ErrNotLeader):
 		return batchReply{}, peer.ErrNotLeader
 	case err != nil:
 		return batchReply{}, errors.Join(errUnknownOutcome(), err)
@@ -176,44 +184,6 @@ func (c *consensus) reconfigure(ctx context.Context, change raft.ConfigurationCh
 // bootstrap begins this node's log with a configuration.
 func (c *consensus) bootstrap(first servers) error {
 	return c.raft.Load().BootstrapCluster(raft.Configuration{Servers: first}).Error()
-}
-
-// transfer hands leadership to a voter or, with "", to the one with the longest log.
-func (c *consensus) transfer(ctx context.Context, to string) error {
-	all, r := c.servers(), c.raft.Load()
-	var f raft.Future
-	switch addr, known := c.dir.addr(to); {
-	case len(all.voters()) == 1:
-		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is only one voter")
-	case to == "":
-		f = r.LeadershipTransfer()
-	case to == c.cfg.Name:
-		return nil
-	case !known || !all.isVoter(to):
-		return fsm.Errorf(fsm.NotFound, "voter", to, "does not exist").WithHint("see `paceline cluster status` for the voters")
-	default:
-		f = r.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(addr))
-	}
-	return transferError(c.await(ctx, func() error { return awaitFuture(f, c.down) }))
-}
-
-// transferError turns an error of Raft's transfer into one with a hint.
-func transferError(err error) error {
-	if err == nil || fsm.KindOf(err) != fsm.Internal {
-		return err
-	}
-	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
-		WithHint("retry; the target must be a healthy voter")
-}
-
-// resign hands leadership over, if this node leads and another one can.
-func (c *consensus) resign(ctx context.Context) {
-	if !c.status().leads() || len(c.servers().voters()) < 2 {
-		return
-	}
-	if err := c.transfer(ctx, ""); err != nil {
-		c.log.Warn("cannot transfer leadership", "error", err)
-	}
 }
 
 // campaign makes this node a candidate at once, like the target of a leadership transfer.

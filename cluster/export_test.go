@@ -293,3 +293,8 @@ func (c *Cluster) RecordedLevel() int {
 	id, _ := loadIdentity(c.cfg.Storage, c.cfg.DataDir, c.cfg.Name)
 	return id.Level
 }
+
+// TransferUnchecked gives Raft a transfer without checking the target.
+func (c *Cluster) TransferUnchecked(to string) {
+	_ = c.consensus.raft.Load().LeadershipTransferToServer(raft.ServerID(to), "unused").Error()
+}

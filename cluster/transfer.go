@@ -1,0 +1,165 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// Raft refuses all entries while it transfers leadership, and a second transfer to a follower that
+// is away can keep it in that state for good (hashicorp/raft issue 696). Three things bound the pause:
+//
+//   - Raft sees only one transfer at a time, and only to a voter that has just responded and is up to date.
+//   - The transport gives up on a target that goes silent in the middle.
+//   - A leader that still refuses entries for too long restarts, whatever the cause.
+
+// transfer hands leadership to a voter or, with "", to one that is up to date.
+func (c *consensus) transfer(ctx context.Context, to string) error {
+	select {
+	case c.transferring <- struct{}{}:
+		defer func() { <-c.transferring }()
+	case <-ctx.Done():
+		return transferError(ctx.Err())
+	}
+
+	all := c.servers()
+	candidates := []string{to}
+	switch {
+	case len(all.voters()) == 1:
+		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is only one voter")
+	case !c.status().leads():
+		return transferError(raft.ErrNotLeader)
+	case to == c.cfg.Name:
+		return nil
+	case to == "":
+		candidates = without(all.voters(), c.cfg.Name)
+	case !all.isVoter(to):
+		return fsm.Errorf(fsm.NotFound, "voter", to, "does not exist").WithHint("see `paceline cluster status` for the voters")
+	}
+
+	target, err := c.firstReady(ctx, candidates)
+	if err != nil {
+		return transferError(err)
+	}
+
+	addr, _ := c.dir.addr(target)
+	future := c.raft.Load().LeadershipTransferToServer(raft.ServerID(target), raft.ServerAddress(addr))
+	err = c.await(ctx, func() error { return awaitFuture(future, c.down) })
+	if err != nil {
+		async.Sleep(ctx, c.cfg.Timing.Election) // the writes that have waited go first
+	}
+	return transferError(err)
+}
+
+// firstReady returns the first of some voters to show that it could lead now.
+func (c *consensus) firstReady(ctx context.Context, voters []string) (string, error) {
+	type result struct {
+		node string
+		err  error
+	}
+
+	err := errors.New("no voter is ready to lead")
+	for r := range askAll(ctx, &c.wg, voters, func(node string) result { return result{node, c.checkTarget(ctx, node)} }) {
+		if r.err == nil {
+			return r.node, nil
+		}
+		err = r.err
+	}
+	return "", err
+}
+
+// checkTarget returns why a voter cannot take over, or nil.
+func (c *consensus) checkTarget(ctx context.Context, node string) error {
+	last := c.status().last
+	its, err := c.caller.ask(ctx, c.cfg.Timing.Patience, node)
+	switch {
+	case err != nil:
+		return fmt.Errorf("node %s does not respond", node)
+	case its.Outside:
+		return fmt.Errorf("node %s has not rejoined yet", node)
+	case its.Last+maxLagToVote < last:
+		return fmt.Errorf("node %s is %d log entries behind", node, last-its.Last)
+	}
+	return nil
+}
+
+// transferError turns an error of Raft's transfer into one with a hint.
+func transferError(err error) error {
+	if err == nil || fsm.KindOf(err) != fsm.Internal {
+		return err
+	}
+	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
+		WithHint("retry; the target must be a healthy voter")
+}
+
+// resign hands leadership over, if this node leads and another one can.
+func (c *consensus) resign(ctx context.Context) {
+	if !c.status().leads() || len(c.servers().voters()) < 2 {
+		return
+	}
+	if err := c.transfer(ctx, ""); err != nil {
+		c.log.Warn("cannot transfer leadership", "error", err)
+	}
+}
+
+// TimeoutNow implements [raft.Transport]. Raft refuses entries until it returns, so it waits for an
+// election timeout and not for the transport's much longer one.
+func (t *raftTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+	done := make(chan error, 1)
+	sent := t.node.wg.Go(func() { done <- t.NetworkTransport.TimeoutNow(id, to, req, &raft.TimeoutNowResponse{}) })
+	if !sent {
+		return errStopped()
+	}
+
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(t.node.cfg.Timing.Election):
+		return peer.ErrSlow
+	}
+}
+
+// refusalStreak measures for how long Raft has refused every entry although this node leads.
+type refusalStreak struct {
+	open atomic.Bool // spares accepted entries the lock
+
+	mu          sync.Mutex
+	first, last time.Time
+}
+
+// accepted ends the streak.
+func (s *refusalStreak) accepted() { s.open.Store(false) }
+
+// refused returns the length of the streak. Proposers retry at once, so a refusal that comes later
+// than maxGap after the last one begins a new streak.
+func (s *refusalStreak) refused(now time.Time, maxGap time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	wasOpen := s.open.Swap(true)
+	if !wasOpen || now.Sub(s.last) > maxGap {
+		s.first = now
+	}
+	s.last = now
+	return now.Sub(s.first)
+}
+
+// noteRefusal restarts a leader that has refused entries for longer than any transfer takes, which
+// is two election timeouts. Nothing else resets that state of Raft.
+func (c *consensus) noteRefusal() {
+	longestElection := c.cfg.Timing.Patience
+	lasted := c.refusing.refused(time.Now(), longestElection)
+	if lasted > 3*longestElection {
+		c.refusing.accepted()
+		c.fail(fmt.Errorf("%w: it leads but has accepted no log entry for %s", ErrRestart, lasted.Round(time.Millisecond)))
+	}
+}

@@ -1,0 +1,57 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Clients repeat a transfer that has failed, and the second one is what blocks Raft.
+func TestTransferToStoppedNodeChangesNothing(t *testing.T) {
+	f := running(t, 3)
+	stopped := f.followers()[0]
+	f.kill(stopped)
+	leader := f.leader()
+
+	for range 3 {
+		mustPut(t, leader.Cluster, "before")
+		err := leader.TransferLeadership(within(t), stopped.name)
+		if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), stopped.name+" does not respond") {
+			t.Fatalf("got %v", err)
+		}
+	}
+	mustPut(t, leader.Cluster, "after")
+	must(t, leader.Err())
+}
+
+func TestTransferWithoutTargetSkipsStoppedNode(t *testing.T) {
+	f := running(t, 3)
+	f.kill(f.followers()[0]) // its log is as long as any other
+
+	for range 2 {
+		f.eventually("the other living node leads", func() error { return f.leader().TransferLeadership(within(t), "") })
+	}
+	mustPut(t, f.leader().Cluster, "after")
+}
+
+func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
+	f := running(t, 3)
+	stopped := f.followers()[0]
+	f.kill(stopped)
+	leader := f.leader()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	f.eventually("the leader asks for a restart", func() error {
+		leader.TransferUnchecked(stopped.name)
+		_, err := leader.Propose(ctx, put("a"))
+		if errors.Is(leader.Err(), cluster.ErrRestart) {
+			return nil
+		}
+		return errors.Join(errors.New("it has not"), err)
+	})
+}
