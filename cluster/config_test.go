@@ -86,7 +86,7 @@ func TestDataDirectoriesThatAreRefused(t *testing.T) {
 		"newer format":     `{"format":99,"name":"n1"}`,
 		"feature level 99": `{"format":2,"name":"n1","level":99}`,
 		"belongs to node":  `{"format":1,"name":"n2"}`,
-		"damaged":          `{"format":`,
+		"corrupt":          `{"format":`,
 		"left its cluster": `{"format":1,"name":"n1","left":true}`,
 	} {
 		cfg := goodConfig(t)

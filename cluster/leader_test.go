@@ -86,10 +86,12 @@ func TestLeaderWorkIsTriedAgain(t *testing.T) {
 }
 
 func TestPoisonousCommandIsRefusedAlone(t *testing.T) {
-	f := running(t, 3)
-	for _, n := range f.nodes {
-		n.PoisonOn(func(e fsm.Envelope) bool { return e.RequestID == "poison" })
+	f := newFleet(t, 3)
+	for _, n := range f.nodes { // before the start, because the leader proposes commands of its own
+		n.opened = func(c *cluster.Cluster) { c.PoisonOn(func(e fsm.Envelope) bool { return e.RequestID == "poison" }) }
 	}
+	f.start(f.nodes...)
+	f.settled()
 	for _, n := range f.nodes {
 		var wg sync.WaitGroup
 		for i := range 20 {
