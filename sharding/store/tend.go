@@ -21,6 +21,8 @@ const (
 	// pause is how long writes wait at most, and pauseEvery the time between two pauses.
 	pause      = 150 * time.Millisecond
 	pauseEvery = time.Second
+	// maxHandOver bounds the longer pause while the cluster records a shard's next leader.
+	maxHandOver = time.Second
 	// leadsAtLeast is how long a store leads before it hands over to the one that should lead: that
 	// one may have been out of reach.
 	leadsAtLeast = 2 * time.Second
@@ -43,6 +45,8 @@ type progress struct {
 	streams  time.Time // since when one that is to join gets new entries
 	// paused is when writes began to wait, so that another store can catch up, and join or lead.
 	paused time.Time
+	// handOver is the proposal of another leader, for whose outcome writes wait.
+	handOver handOver
 	// committed is how far the entries were committed, and moved when that changed last.
 	committed replica.Number
 	moved     time.Time
@@ -70,14 +74,19 @@ func (e *engine) tend(ctx context.Context) {
 		e.mu.RUnlock()
 		st := e.seen.Load()
 		changes := map[uint64][]fsm.ReplicaChange{}
+		var handedOver []*shard
 		for _, s := range list {
 			s.mu.Lock()
 			if c, due := e.nextChange(st, s); due {
 				changes[s.id.Keyspace] = append(changes[s.id.Keyspace], c)
+				if s.beginHandOver(c) {
+					handedOver = append(handedOver, s)
+				}
 			}
 			s.mu.Unlock()
 		}
 		e.propose(ctx, st, changes)
+		e.endFailedHandOvers(handedOver)
 	}
 }
 
@@ -257,7 +266,9 @@ func (s *shard) pauseWrites(now time.Time) {
 }
 
 // writesPaused reports whether a new write has to wait.
-func (s *shard) writesPaused() bool { return s.Held() || time.Since(s.progress.paused) < pause }
+func (s *shard) writesPaused() bool {
+	return s.Held() || time.Since(s.progress.paused) < pause || s.handingOver()
+}
 
 // rest says that a shard has nothing to do until it changes.
 func (e *engine) rest(s *shard) {

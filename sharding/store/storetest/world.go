@@ -42,6 +42,8 @@ type Node struct {
 	stop     func()
 	Cut      atomic.Pointer[fsm.State] // the node is cut off, and knows this state only
 	Skew     atomic.Int64              // by how many nanoseconds its idea of the cluster's time is ahead
+	// Delay, if set, is called before each proposal of the node.
+	Delay atomic.Pointer[func(fsm.Command)]
 }
 
 // Now implements [store.Cluster].
@@ -59,6 +61,9 @@ func (n *Node) State() *fsm.State {
 func (n *Node) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	if n.Cut.Load() != nil {
 		return fsm.Result{}, fsm.Errorf(fsm.NoLeader, "cluster", "", "cut off")
+	}
+	if delay := n.Delay.Load(); delay != nil {
+		(*delay)(c)
 	}
 	return n.World.Propose(ctx, c)
 }
