@@ -2,6 +2,9 @@ package cluster
 
 import (
 	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -18,7 +21,24 @@ func (w *writes) checkLevel(ctx context.Context, cmd fsm.Command) error {
 	if err != nil {
 		return err
 	}
-	return newest.CheckLevel(cmd)
+	refusal := newest.CheckLevel(cmd)
+	if refusal == nil || w.hasOlderMember() {
+		return refusal
+	}
+
+	// The level is about to rise, as it does in a new cluster a moment after the first election.
+	if w.replica.waitUntil(ctx, func() bool { return w.replica.State().CheckLevel(cmd) == nil }) {
+		return nil
+	}
+	return refusal
+}
+
+// hasOlderMember reports whether a member is known to run a version with a lower feature level.
+func (w *writes) hasOlderMember() bool {
+	return slices.ContainsFunc(w.raft.servers(), func(s raft.Server) bool {
+		row, known := w.dir.get(string(s.ID))
+		return known && row.Level < fsm.NewestLevel
+	})
 }
 
 // recordLevel keeps the state's feature level in the identity file, so that a version which does
