@@ -238,7 +238,7 @@ func (c *consensus) stall(stalled bool) {
 // transfer needs its main loop, which waits for the disk.
 func (c *consensus) tellToCampaign(name string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: header(c.cfg.Name)}
-	return c.trans.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
+	return c.trans.NetworkTransport.TimeoutNow(raft.ServerID(name), raftAddress(name), req, &raft.TimeoutNowResponse{})
 }
 
 // stuckFor returns how long the append or the apply has been running, 0 when none is.

@@ -283,8 +283,8 @@ func (l *leadership) Leader() (name, apiAddr string, ok bool) {
 	return name, row.API, name != ""
 }
 
-// TransferLeadership hands leadership to the named voter or, with "", to the one
-// with the longest log. It works on every node.
+// TransferLeadership hands leadership to the named voter or, with "", to one
+// that is up to date. It works on every node.
 func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 	leader, _ := l.raft.leader()
 	if leader == "" {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -67,6 +66,9 @@ func (c *consensus) firstReady(ctx context.Context, voters []string) (string, er
 		err  error
 	}
 
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
 	err := errors.New("no voter is ready to lead")
 	for r := range askAll(ctx, &c.wg, voters, func(node string) result { return result{node, c.checkTarget(ctx, node)} }) {
 		if r.err == nil {
@@ -77,19 +79,35 @@ func (c *consensus) firstReady(ctx context.Context, voters []string) (string, er
 	return "", err
 }
 
-// checkTarget returns why a voter cannot take over, or nil.
+// checkTarget waits a moment until a voter has the whole log, and else returns why it cannot take
+// over. Being nearly up to date is not enough: a voter with a full disk still responds.
 func (c *consensus) checkTarget(ctx context.Context, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, c.longestElection())
+	defer cancel()
+
 	last := c.status().last
-	its, err := c.caller.ask(ctx, c.cfg.Timing.Patience, node)
-	switch {
-	case err != nil:
-		return fmt.Errorf("node %s does not respond", node)
-	case its.Outside:
-		return fmt.Errorf("node %s has not rejoined yet", node)
-	case its.Last+maxLagToVote < last:
-		return fmt.Errorf("node %s is %d log entries behind", node, last-its.Last)
+	unready := fmt.Errorf("node %s does not respond", node)
+	for {
+		its, err := c.caller.ask(ctx, 0, node)
+		switch {
+		case err != nil:
+			return unready
+		case its.Outside:
+			return fmt.Errorf("node %s has not rejoined yet", node)
+		case its.Last >= last:
+			return nil
+		}
+
+		unready = fmt.Errorf("node %s is behind: its log ends at entry %d of %d", node, its.Last, last)
+		if !async.Sleep(ctx, retryWaitMin) {
+			return unready
+		}
 	}
-	return nil
+}
+
+// longestElection is the most that the election timeout grows to on a busy machine.
+func (c *consensus) longestElection() time.Duration {
+	return max(c.cfg.Timing.Patience, c.cfg.Timing.Election)
 }
 
 // transferError turns an error of Raft's transfer into one with a hint.
@@ -124,7 +142,7 @@ func (t *raftTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req 
 	case err := <-done:
 		return err
 	case <-time.After(t.node.cfg.Timing.Election):
-		return peer.ErrSlow
+		return fmt.Errorf("node %s did not respond", id)
 	}
 }
 
@@ -156,9 +174,8 @@ func (s *refusalStreak) refused(now time.Time, maxGap time.Duration) time.Durati
 // noteRefusal restarts a leader that has refused entries for longer than any transfer takes, which
 // is two election timeouts. Nothing else resets that state of Raft.
 func (c *consensus) noteRefusal() {
-	longestElection := c.cfg.Timing.Patience
-	lasted := c.refusing.refused(time.Now(), longestElection)
-	if lasted > 3*longestElection {
+	lasted := c.refusing.refused(time.Now(), c.longestElection())
+	if lasted > 3*c.longestElection() {
 		c.refusing.accepted()
 		c.fail(fmt.Errorf("%w: it leads but has accepted no log entry for %s", ErrRestart, lasted.Round(time.Millisecond)))
 	}

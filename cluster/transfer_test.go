@@ -38,6 +38,20 @@ func TestTransferWithoutTargetSkipsStoppedNode(t *testing.T) {
 	mustPut(t, f.leader().Cluster, "after")
 }
 
+// A voter whose disk is stuck still responds, and is only a few entries behind.
+func TestTransferAvoidsNodeThatCannotAppend(t *testing.T) {
+	f := running(t, 3, mayFail)
+	stuck := f.followers()[0]
+	release := f.stall(stuck)
+	defer release()
+	mustPut(t, f.leader().Cluster, "missing")
+
+	err := f.leader().TransferLeadership(within(t), stuck.name)
+	if fsm.KindOf(err) != fsm.Unavailable || !strings.Contains(err.Error(), stuck.name+" is behind") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
 	f := running(t, 3)
 	stopped := f.followers()[0]
