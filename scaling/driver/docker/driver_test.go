@@ -42,7 +42,7 @@ func TestContainerIsConfined(t *testing.T) {
 	_, err := ask("POST", "/networks/create", fmt.Appendf(nil, `{"Name":%q}`, own))
 	must(t, err)
 	s := app("a", "")
-	for network, says := range map[string]string{"host": "of type host", "other": "--docker-allow-network"} {
+	for network, says := range map[string]string{"host": "has type host", "other": "--docker-allow-network"} {
 		s.SecurityGroups = []string{network}
 		n.refuses(t, s, fsm.Forbidden, says)
 	}
