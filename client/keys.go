@@ -32,6 +32,8 @@ type KeyValue struct {
 type Recovered struct {
 	// Shards is the number of recovered shards.
 	Shards int `json:"shards"`
+	// Empty is how many of them came back empty, because no reachable node had data for them. Older nodes omit it.
+	Empty *int `json:"empty,omitempty"`
 }
 
 // ShardLoad is the size and request rate of a shard.

@@ -71,7 +71,7 @@ func keyRoutes() []*route {
 			access: Operator, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, handle: withKeys(reshardKeyspace)},
 		{id: "recover-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/recover", tag: tag, summary: "Recover shards whose replicas are lost, using the newest remaining data",
 			access: Admin, answer: client.Recovered{}, handle: withKeys(recoverKeyspace),
-			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Recover even if unreachable nodes may hold newer data."}}},
+			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Recover even if unreachable nodes may hold newer data. A shard without a surviving replica comes back empty."}}},
 	}
 }
 
@@ -209,7 +209,22 @@ func reshardKeyspace(ctx context.Context, c *call, keys Keys) error {
 	return c.json(http.StatusOK, k)
 }
 
+// emptyCounter is a [Keys] that also reports how many recovered shards came back empty.
+type emptyCounter interface {
+	RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error)
+}
+
+var _ emptyCounter = (*store.Store)(nil)
+
 func recoverKeyspace(ctx context.Context, c *call, keys Keys) error {
+	if counter, counts := keys.(emptyCounter); counts {
+		n, empty, err := counter.RecoverAndCount(ctx, c.param("keyspace"), c.flag("acceptLoss"))
+		if err != nil {
+			return err
+		}
+		return c.json(http.StatusOK, client.Recovered{Shards: n, Empty: &empty})
+	}
+
 	n, err := keys.Recover(ctx, c.param("keyspace"), c.flag("acceptLoss"))
 	if err != nil {
 		return err

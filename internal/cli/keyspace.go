@@ -263,10 +263,23 @@ func keyspaceRecover(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.said("recovered %s of keyspace %s", amount(r.Shards, "shard"), args[0])
+			return a.said("recovered %s of keyspace %s%s", amount(r.Shards, "shard"), args[0], emptyShardsNote(r))
 		})
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data; a shard without a surviving replica comes back EMPTY")
 	return a.live(cmd, keyspaceNames)
+}
+
+// emptyShardsNote says what a recovery has lost.
+func emptyShardsNote(r *client.Recovered) string {
+	switch {
+	case r.Shards == 0:
+		return ""
+	case r.Empty == nil:
+		return "; any shard without a surviving replica came back EMPTY"
+	case *r.Empty == 0:
+		return "; none came back empty"
+	}
+	return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node: restore lost keys with `paceline kv import`", *r.Empty)
 }
 
 func shardCommand(a *app) *cobra.Command {

@@ -43,9 +43,16 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 // there were. That loses what only others have, so it is refused while a store does not answer, unless the
 // loss is accepted.
 func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (recovered int, err error) {
+	recovered, _, err = s.RecoverAndCount(ctx, keyspace, acceptLoss)
+	return recovered, err
+}
+
+// RecoverAndCount is [Store.Recover], and also returns how many of the shards came back empty, because no
+// store that answered had data for them.
+func (s *Store) RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error) {
 	st, found, silent, err := s.findAll(ctx, keyspace)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	var changes []fsm.ReplicaChange
 	for n, row := range st.ReplicasOf(keyspace) {
@@ -64,23 +71,28 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 				best.Lead, most = store, h
 			}
 		}
-		if best.Lead != 0 {
-			changes = append(changes, best)
+		if best.Lead == 0 {
+			continue
+		}
+		changes = append(changes, best)
+		if most.High == 0 {
+			empty++
 		}
 	}
 	if len(changes) > 0 && len(silent) > 0 && !acceptLoss {
-		return 0, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
-			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them")
+		return 0, 0, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
+			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them; "+
+				"a shard without a surviving replica then comes back EMPTY (now %d of the %d to recover)", empty, len(changes))
 	}
 	if len(changes) == 0 {
-		return 0, checkLeadersRespond(st, keyspace, found)
+		return 0, 0, checkLeadersRespond(st, keyspace, found)
 	}
 	res, err := s.cfg.Cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: keyspace, Term: st.Term(), Changes: changes})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	recovered, _ = res.Value.(int)
-	return recovered, nil
+	return recovered, min(empty, recovered), nil // shards that changed meanwhile are not recovered
 }
 
 // checkLeadersRespond returns an error if shards are led by stores that did not respond. Such shards are
