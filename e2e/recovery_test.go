@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,17 +19,21 @@ import (
 )
 
 // TestRecoveryProcedure loses three of five nodes and runs the commands of "Recover from a lost quorum"
-// as the manual prints them. Every key that had a replica on a survivor must be readable afterwards.
+// as the manual prints them. Every key that had a replica on a survivor must be readable afterwards,
+// and every other key after the import.
 func TestRecoveryProcedure(t *testing.T) {
 	t.Parallel()
 	quick(t)
 	steps := recoverySteps(t)
 	stop, inspect, force, rejoin, listNodes, recoverKeyspace := steps[0], steps[1], steps[2], steps[3], steps[4], steps[5]
+	removeNode, check, importKeys := steps[6], steps[7], steps[8]
 
 	f := running(t, 5)
 	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 64, Replicas: 3})
 	survivors, lost := slices.Clone(f.nodes[:2]), f.nodes[2:]
 	replicas := writeAndLocateKeys(t, f, 200)
+	export := survivors[0].follow("paceline kv export orders 2>/dev/null")
+	must(t, os.WriteFile(filepath.Join(f.dir, "orders.jsonl"), []byte(export), 0o600))
 	for _, n := range lost {
 		n.kill()
 	}
@@ -58,11 +63,12 @@ func TestRecoveryProcedure(t *testing.T) {
 		}
 		return nil
 	})
-	first.follow(recoverKeyspace)
+	recovered := first.follow(recoverKeyspace)
 
-	onlyOnSecond := 0
+	onlyOnSecond, lostKeys := 0, 0
 	for key, nodes := range replicas {
 		if !slices.Contains(nodes, first.name) && !slices.Contains(nodes, second.name) {
+			lostKeys++
 			continue
 		}
 		if !slices.Contains(nodes, first.name) {
@@ -76,6 +82,36 @@ func TestRecoveryProcedure(t *testing.T) {
 	}
 	if onlyOnSecond == 0 {
 		t.Errorf("no key depended on the data directory of %s, so its loss would go unnoticed", second.name)
+	}
+	if !strings.Contains(recovered, "recovered 64 shards") || (lostKeys > 0 && !strings.Contains(recovered, "came back EMPTY")) {
+		t.Errorf("%d keys were lost, and the recovery printed: %s", lostKeys, recovered)
+	}
+
+	for _, n := range lost {
+		first.follow(strings.Replace(removeNode, "n3", n.name, 1))
+	}
+
+	// The two survivors are enough for writes, so the test adds no replacements.
+	eventually(t, settleDeadline, "two replicas of every shard", func() error {
+		for _, key := range append(slices.Collect(maps.Keys(replicas)), "recovery-test") {
+			shard, err := first.cli().LookupKey(t.Context(), "orders", key)
+			if err != nil {
+				return err
+			}
+			if len(shard.InSync) < 2 {
+				return fmt.Errorf("%s is in sync on %v", key, shard.InSync)
+			}
+		}
+		return nil
+	})
+	first.follow(check)
+
+	first.follow(importKeys)
+	for key := range replicas {
+		value, _, err := first.cli().GetKey(t.Context(), "orders", key)
+		if err != nil || string(value) != key {
+			t.Fatalf("%s is %q after the import: %v", key, value, err)
+		}
 	}
 }
 
@@ -114,8 +150,8 @@ func recoverySteps(t *testing.T) []string {
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?) *```").FindAllStringSubmatch(section, -1) {
 		steps = append(steps, block[1])
 	}
-	if len(steps) != 6 {
-		t.Fatalf("the procedure has %d blocks of commands, and this test knows 6", len(steps))
+	if len(steps) != 9 {
+		t.Fatalf("the procedure has %d blocks of commands, and this test knows 9", len(steps))
 	}
 	return steps
 }

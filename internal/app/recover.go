@@ -31,7 +31,7 @@ Use --force on one node only, the survivor with the highest index.
 Never empty the data directory of a survivor: it holds keyspace data and
 artifacts that may exist nowhere else.
 
-This is one step of a procedure that ends with "paceline keyspace recover".
+This is one step of a procedure that also needs "paceline keyspace recover".
 Follow ` + recoveryProcedure + `.`,
 		Example: `  paceline recover --name n1 --data-dir /var/lib/paceline
   paceline recover --name n1 --data-dir /var/lib/paceline --force`,
