@@ -258,7 +258,7 @@ func (a *applier) restore(r io.Reader) error {
 
 // notServing returns the error of a node whose state must not be read.
 func notServing(err error) error {
-	return fsm.Errorf(fsm.Unavailable, "node", "", "has stopped applying the log: %v", err).
+	return fsm.Errorf(fsm.Unavailable, "", "", "the node has stopped applying the log: %v", err).
 		WithHint("use another node; see this node's /readyz and log for details")
 }
 

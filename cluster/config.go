@@ -54,7 +54,7 @@ type Config struct {
 	// node's own.
 	Join []string
 
-	// NonVoter keeps this node from ever becoming a voter.
+	// NonVoter keeps this node from being promoted to a voter. It does not demote one.
 	NonVoter bool
 	// MaxVoters limits the number of voters. Further nodes only hold the state.
 	MaxVoters int
@@ -317,7 +317,9 @@ func AdvertisedHost(want, bind string, join []string) (string, error) {
 // routeTo returns the local IP address that leads to the first reachable join
 // peer, or out of the machine when there is none. It sends no packet.
 func routeTo(join []string) (string, error) {
+	missing := "there is no route to the other nodes"
 	if len(join) == 0 {
+		missing = "this machine has no default route"
 		join = []string{"192.0.2.1:9"} // reserved for documentation: any route leads there
 	}
 	var last error
@@ -333,6 +335,6 @@ func routeTo(join []string) (string, error) {
 		}
 		return host, nil
 	}
-	return "", fsm.Errorf(fsm.Invalid, "advertised address", "auto", "cannot be detected: there is no route to the other nodes (%v)", last).
-		WithHint("set the advertised address to this machine's address")
+	return "", fsm.Errorf(fsm.Invalid, "advertised address", "auto", "cannot be detected: %s (%v)", missing, last).
+		WithHint("pass --advertise ADDRESS, with the IP address at which other nodes reach this machine")
 }

@@ -101,14 +101,14 @@ func (f *forwarder) commit(ctx context.Context, leader string, id fsm.BatchID, e
 // servePropose commits a batch that another node has accepted.
 func (f *forwarder) servePropose(ctx context.Context, req []byte) ([]byte, error) {
 	if len(req) > maxForwardedBytes {
-		return nil, fsm.Errorf(fsm.TooLarge, "batch", "", "is %d bytes long; at most %d are allowed", len(req), maxForwardedBytes)
+		return nil, fsm.Errorf(fsm.TooLarge, "", "", "the batch is %d bytes long; at most %d are allowed", len(req), maxForwardedBytes)
 	}
 	id, envs, err := decodeBatch(req)
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "batch", "", "is malformed: %v", err)
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the batch is malformed: %v", err)
 	}
 	if from := peer.CallerFrom(ctx).From; from != id.Node { // the audit trail says who took a request
-		return nil, fsm.Errorf(fsm.Forbidden, "batch", "", "belongs to node %s but was sent by node %s", id.Node, from)
+		return nil, fsm.Errorf(fsm.Forbidden, "", "", "the batch belongs to node %s but was sent by node %s", id.Node, from)
 	}
 	r, err := f.commitHere(ctx, id, envs)
 	if err != nil {

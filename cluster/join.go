@@ -67,7 +67,7 @@ func (d *door) serveJoin(s *peer.Stream) {
 	if err == nil {
 		reply.Key, reply.Revision = key.Secret.Text(), key.Revision
 	} else if !errors.As(err, &reply.Error) {
-		reply.Error = fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot admit a node right now: %v", err)
+		reply.Error = fsm.Errorf(fsm.Unavailable, "", "", "the cluster cannot admit a node right now: %v", err)
 	}
 	if fsm.KindOf(err) == fsm.Conflict {
 		d.log.Warn("rejected a join request", "name", s.Peer.From, "remote", s.RemoteAddr(), "error", err)
@@ -81,7 +81,7 @@ func (d *door) takeIn(ctx context.Context, s *peer.Stream, req joinRequest) (Clu
 		return ClusterKey{}, errLeaderless()
 	}
 	if _, closed := d.roster.chain(d.replica.State()); !closed {
-		return ClusterKey{}, fsm.Errorf(fsm.Unavailable, "cluster", "", "is not bootstrapped yet")
+		return ClusterKey{}, fsm.Errorf(fsm.Unavailable, "", "", "the cluster is not bootstrapped yet")
 	}
 	if _, invited := d.replica.State().InvitationByKey(s.Invitation()); !s.IsMember() && !invited {
 		return ClusterKey{}, fsm.ErrNotInvited()

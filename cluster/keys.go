@@ -123,7 +123,7 @@ func (k *keyring) closeCluster(ctx context.Context) error {
 	}
 	if k.identity.TakesPlain() {
 		if missing := k.keyless(ctx); len(missing) > 0 {
-			return fsm.Errorf(fsm.Unavailable, "cluster", "", "stays unsecured until all nodes have the cluster key: %s", strings.Join(missing, ", "))
+			return fsm.Errorf(fsm.Unavailable, "", "", "the cluster stays unsecured until all nodes have the cluster key: %s", strings.Join(missing, ", "))
 		}
 	}
 	key := k.identity.ClusterKey()
@@ -138,7 +138,7 @@ func (k *keyring) closeCluster(ctx context.Context) error {
 	cmd := fsm.CloseCluster{Key: key.Public(), KeyFile: k.cfg.Keys.Shared, Vault: sealed, DataKey: v.Newest}
 	if k.identity.TakesPlain() || s.LetsIn() { // in a new cluster nothing does
 		if s.Level() < fsm.LevelAudit {
-			return fsm.Errorf(fsm.Unavailable, "cluster", "", "cannot be secured until every node is upgraded")
+			return fsm.Errorf(fsm.Unavailable, "", "", "the cluster cannot be secured until every node is upgraded")
 		}
 		cmd.Purge = true
 		if forged != nil {
@@ -227,7 +227,7 @@ func (k *keyring) tryRenewKey(ctx context.Context, removed string, reset, force 
 	}
 	for _, name := range without(k.raft.servers().names(), removed) {
 		if !s.Members.Has(name) {
-			return fsm.Errorf(fsm.Conflict, "cluster key", "", "cannot be rotated: node %s would not receive the new key, because its node key is not known yet", name).
+			return fsm.Errorf(fsm.Conflict, "", "", "the cluster key cannot be rotated: node %s would not receive the new key, because its node key is not known yet", name).
 				WithHint("start or remove that node, then try again")
 		}
 	}
@@ -290,7 +290,7 @@ func (k *keyring) nextVault(sealed []byte, before peer.Secret) (vault, error) {
 // Invite opens the cluster to machines that have what it returns.
 func (k *keyring) Invite(ctx context.Context, id string, uses int, ttl fsm.Duration) (peer.Invitation, error) {
 	if !k.Closed() {
-		return peer.Invitation{}, fsm.Errorf(fsm.Conflict, "cluster", "", "needs no invitation: it has no cluster key, so any node can join").
+		return peer.Invitation{}, fsm.Errorf(fsm.Conflict, "", "", "the cluster needs no invitation: it has no cluster key, so any node can join").
 			WithHint("add a node with --join and --insecure; see docs/security.md for how to secure the cluster")
 	}
 	key, _, err := k.roster.newestKey(ctx)
@@ -304,7 +304,7 @@ func (k *keyring) Invite(ctx context.Context, id string, uses int, ttl fsm.Durat
 		return invitation, err
 	}
 	if _, made := k.replica.State().InvitationByKey(cmd.Key); !made { // the request was answered before
-		return invitation, fsm.Errorf(fsm.Conflict, "invitation", "", "already exists, and its secret cannot be shown again").WithHint("create a new invitation")
+		return invitation, fsm.Errorf(fsm.Conflict, "", "", "the invitation already exists, and its secret cannot be shown again").WithHint("create a new invitation")
 	}
 	return invitation, nil
 }

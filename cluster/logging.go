@@ -190,6 +190,9 @@ func (w *prefixWriter) Write(p []byte) (int, error) {
 	if strings.Contains(line, net.ErrClosed.Error()) { // this node closed it, because it ends
 		level = slog.LevelDebug
 	}
+	if strings.HasPrefix(line, "Refuting a dead message") { // the others remember the node's last shutdown
+		level = slog.LevelInfo
+	}
 	if level > slog.LevelInfo && strings.Contains(line, senderMark) {
 		more, tell := w.strangers.mayTell("", 0, time.Now())
 		if !tell {

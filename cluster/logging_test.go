@@ -31,6 +31,17 @@ func TestNonsenseIsLoggedOnceAMinute(t *testing.T) {
 	})
 }
 
+// Every node that restarts refutes the news of its own death.
+func TestRefutingADeadMessageIsNoWarning(t *testing.T) {
+	var out strings.Builder
+	w := cluster.GossipLog(slog.New(slog.NewTextHandler(&out, nil)))
+
+	fmt.Fprintln(w, "[WARN] memberlist: Refuting a dead message (from: n1)")
+	if !strings.Contains(out.String(), "level=INFO") {
+		t.Errorf("logged: %s", out.String())
+	}
+}
+
 // What Raft says of another node is logged when it lasts, and then once a
 // minute: a node that stops, or an election, is no trouble.
 func TestTroubleWithPeersIsLoggedWhenItLasts(t *testing.T) {

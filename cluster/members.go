@@ -194,11 +194,16 @@ func (ms *members) serveAdmit(ctx context.Context, req []byte) ([]byte, error) {
 		return nil, fsm.Errorf(fsm.Conflict, "node", who.Name, "has not been seen in gossip since it started").WithHint("the node retries automatically")
 	}
 	if !ms.confirmTerm(ctx, ms.peers, ms.raft.servers().voters(), term, who.Name) {
-		return nil, fsm.Errorf(fsm.NoLeader, "cluster", "", "has no quorum without node %s", who.Name).
+		return nil, fsm.Errorf(fsm.NoLeader, "", "", "the cluster has no quorum without node %s", who.Name).
 			WithHint("bring another voter back")
 	}
-	ms.log.Warn("a node has lost its log; it cannot vote until it has rejoined", "member", who.Name)
 	voted := ms.raft.servers().isVoter(who.Name)
+	if voted {
+		ms.log.Warn("a voter has an empty log; it cannot vote until it has rejoined", "member", who.Name)
+	} else {
+		ms.log.Info("admitting a node with an empty log as a non-voter", "member", who.Name)
+	}
+
 	index, err := ms.raft.reconfigure(ctx, raft.DemoteVoter, who.Name, "")
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "node", who.Name, "could not be admitted: %v", err).WithHint("the node retries automatically")
@@ -226,7 +231,7 @@ func (ms *members) RemoveMember(ctx context.Context, name string, force bool) er
 // means of access. It works on every node.
 func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 	if !ms.keys.Closed() {
-		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no cluster key").WithHint("see docs/security.md for how to secure the cluster")
+		return fsm.Errorf(fsm.Conflict, "", "", "the cluster has no cluster key").WithHint("see docs/security.md for how to secure the cluster")
 	}
 	if reset {
 		return ms.request(ctx, methodReset, "")

@@ -95,7 +95,7 @@ func (r *reads) readAt(ctx context.Context, shared *rounds) (*fsm.State, error) 
 // readError turns the end of a context into an error with a reason.
 func readError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return fsm.Errorf(fsm.NoLeader, "cluster", "", "did not confirm the read in time").
+		return fsm.Errorf(fsm.NoLeader, "", "", "the cluster did not confirm the read in time").
 			WithHint("a majority of the voters must be up and able to reach each other; any node can serve a stale read")
 	}
 	return err

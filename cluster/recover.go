@@ -164,7 +164,7 @@ func nextConfiguration(o RecoverOptions, old raft.Configuration, report *Recover
 		voters = map[string]string{o.Name: address}
 	}
 	if _, ok := voters[o.Name]; !ok {
-		return next, fsm.Errorf(fsm.Invalid, "voters", "", "must include this node, %s", o.Name)
+		return next, fsm.Errorf(fsm.Invalid, "", "", "the voters must include this node, %s", o.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(voters)) {
 		next.Servers = append(next.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(name), Address: raft.ServerAddress(voters[name])})

@@ -78,7 +78,7 @@ func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader, recovery str
 			_, _ = b.writes.Propose(context.WithoutCancel(part), fsm.CancelRestore{ID: staged})
 		}
 		if isPiece && fsm.KindOf(err) == fsm.UnknownOutcome {
-			return fsm.Errorf(fsm.Unavailable, "snapshot", "", "was not restored: the cluster took too long to accept it").
+			return fsm.Errorf(fsm.Unavailable, "", "", "the snapshot was not restored: the cluster took too long to accept it").
 				WithHint("the state is unchanged; restore the snapshot again")
 		}
 		if err != nil {
@@ -98,7 +98,7 @@ func (b *backups) restorable(ctx context.Context, s *fsm.State) error {
 	if b.replica.waitUntil(ctx, func() bool { return b.replica.State().Level() >= max(fsm.LevelTruth, s.Level()) }) {
 		return nil
 	}
-	return fsm.Errorf(fsm.Unavailable, "snapshot", "", "cannot be restored until every node runs a version that supports it").
+	return fsm.Errorf(fsm.Unavailable, "", "", "the snapshot cannot be restored until every node runs a version that supports it").
 		WithHint("upgrade every node (`paceline node list` shows their versions), then restore the snapshot again")
 }
 
@@ -110,12 +110,12 @@ func (b *backups) recoverKeys(ctx context.Context, s *fsm.State, recovery string
 	}
 	row, has := s.NewestKey()
 	if !has || len(row.Recovery) == 0 {
-		return fsm.Errorf(fsm.Invalid, "snapshot", "", "was saved by a cluster without a recovery key").WithHint("restore it without a recovery key, then set its secrets again")
+		return fsm.Errorf(fsm.Invalid, "", "", "the snapshot was saved by a cluster without a recovery key").WithHint("restore it without a recovery key, then set its secrets again")
 	}
 	data, err := key.OpenSealed(recoveryUse, row.Vault)
 	var keys map[string][]byte
 	if err != nil || json.Unmarshal(data, &keys) != nil {
-		return fsm.Errorf(fsm.Invalid, "recovery key", "", "does not match the key that the cluster had when the snapshot was saved")
+		return fsm.Errorf(fsm.Invalid, "", "", "the recovery key does not match the key that the cluster had when the snapshot was saved")
 	}
 	return b.updateKeyChain(ctx, func(now *fsm.KeyChain, clusterKey peer.Secret, cmd *fsm.UpdateKeyChain) error {
 		v, err := openVault(clusterKey, now.Vault)

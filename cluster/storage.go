@@ -125,7 +125,7 @@ func (d dirStorage) openBolt() (*raftboltdb.BoltStore, error) {
 // inUse returns the error for a directory that another process uses.
 func (d dirStorage) inUse() error {
 	return fsm.Errorf(fsm.Conflict, "data directory", d.dir, "is in use by another process").
-		WithHint("stop that process, or give this node a different --data-dir")
+		WithHint("stop the node that runs on it first; a second node needs a different --data-dir")
 }
 
 // whileUnused runs do, or fails if another process has the files open. It holds bbolt's

@@ -34,7 +34,7 @@ func (c *consensus) transfer(ctx context.Context, to string) error {
 	candidates := []string{to}
 	switch {
 	case len(all.voters()) == 1:
-		return fsm.Errorf(fsm.Conflict, "leadership", "", "cannot be transferred: there is only one voter")
+		return fsm.Errorf(fsm.Conflict, "", "", "the leadership cannot be transferred: there is only one voter")
 	case !c.status().leads():
 		return transferError(raft.ErrNotLeader)
 	case to == c.cfg.Name:
@@ -115,7 +115,7 @@ func transferError(err error) error {
 	if err == nil || fsm.KindOf(err) != fsm.Internal {
 		return err
 	}
-	return fsm.Errorf(fsm.Unavailable, "leadership", "", "was not transferred: %v", err).
+	return fsm.Errorf(fsm.Unavailable, "", "", "the leadership was not transferred: %v", err).
 		WithHint("retry; the target must be a healthy voter")
 }
 

@@ -68,7 +68,7 @@ func (sc *secrets) vault(ctx context.Context) (v vault, revision uint64, err err
 }
 
 func errNoVault() error {
-	return fsm.Errorf(fsm.Conflict, "cluster", "", "has no cluster key, so it cannot store secrets or issue certificates").WithHint("see docs/security.md for how to secure the cluster")
+	return fsm.Errorf(fsm.Conflict, "", "", "the cluster has no cluster key, so it cannot store secrets or issue certificates").WithHint("see docs/security.md for how to secure the cluster")
 }
 
 // SealSecret returns the command that gives a secret a value.
@@ -113,7 +113,7 @@ func (sc *secrets) NewRecoveryKey(ctx context.Context, replace bool) (string, er
 	key := peer.NewSecret()
 	err := sc.updateKeyChain(ctx, func(now *fsm.KeyChain, _ peer.Secret, cmd *fsm.UpdateKeyChain) error {
 		if len(now.Recovery) > 0 && !replace {
-			return fsm.Errorf(fsm.Conflict, "recovery key", "", "already exists, and also covers later snapshots").
+			return fsm.Errorf(fsm.Conflict, "", "", "the recovery key already exists, and also covers later snapshots").
 				WithHint("if it is lost, create a new one with --replace; existing snapshots still need the old key")
 		}
 		cmd.Recovery = key.SealKey()

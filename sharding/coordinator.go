@@ -51,7 +51,7 @@ func (c *Coordinator) Run(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		s := c.cluster.State()
 		if s.Term() > term {
-			return fsm.Errorf(fsm.Conflict, "term", "", "%d has ended; the log is at term %d", term, s.Term())
+			return fsm.Errorf(fsm.Conflict, "", "", "term %d has ended; the log is at term %d", term, s.Term())
 		}
 		wait, err := c.pass(ctx, s, term, since)
 		if err != nil {

@@ -98,7 +98,7 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 	}
 	cur, ok := newCaller(s, &p.callers, func() { p.cfg.Members.Heard(node) })
 	if !ok {
-		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "node", "", "is shutting down"))
+		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "", "", "the node is shutting down"))
 	}
 	l.cur, l.addr = cur, addr
 	return cur, nil

@@ -371,7 +371,7 @@ func (s Secret) SealFor(sealKey []byte) ([]byte, error) { return SealTo(sealKey,
 func (i *Identity) Unseal(sealed []byte) (s Secret, err error) {
 	b, err := openSealed(i.seal, sealUse, sealed)
 	if err != nil || len(b) != len(s) {
-		return s, fsm.Errorf(fsm.Invalid, "cluster key", "", "was not encrypted for this node")
+		return s, fsm.Errorf(fsm.Invalid, "", "", "the cluster key was not encrypted for this node")
 	}
 	copy(s[:], b)
 	return s, nil

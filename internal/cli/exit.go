@@ -30,7 +30,7 @@ const (
 	ExitNotFound = 4
 	// ExitConflict is a state that does not allow it, or a revision that has moved on.
 	ExitConflict = 5
-	// ExitNoLeader is a cluster without a quorum, or without a node that answers.
+	// ExitNoLeader is a cluster without a quorum or a node that answers, or a shard with too few in-sync replicas.
 	ExitNoLeader = 6
 	// ExitDenied is a missing token, or one without the role.
 	ExitDenied = 7
@@ -38,7 +38,7 @@ const (
 	ExitDiffers = 10
 )
 
-const exitHelp = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 no leader,\n7 permission denied, 10 plan has changes."
+const exitHelp = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 unavailable\n(no leader, no reachable node, or too few in-sync replicas), 7 permission denied, 10 plan has changes."
 
 // usageError is a mistake in the command line.
 type usageError struct{ text, hint string }
@@ -109,6 +109,9 @@ func hintFor(c *cobra.Command, hint string) string {
 	}
 	for _, h := range hints {
 		hint = h.pattern.ReplaceAllString(hint, h.text)
+	}
+	if c.Flags().Lookup("max-stale") != nil {
+		hint = strings.Replace(hint, "any node can serve a stale read", "a stale read may still work: add --max-stale DURATION", 1)
 	}
 	if group := c.Flags().Arg(0); group != "" {
 		hint = strings.Replace(hint, "update GROUP", "update "+group, 1)

@@ -55,7 +55,8 @@ func nodeInvite(a *app) *cobra.Command {
 			if a.output != "table" {
 				return a.encodeLine(a.Out, made)
 			}
-			_, err = fmt.Fprintf(a.Out, "run this on the other machine before %s:\n\n    paceline agent --advertise auto --join %s\n\nto revoke the invitation: `paceline node uninvite %s`\n",
+			_, err = fmt.Fprintf(a.Out, "run this on the other machine before %s:\n\n    paceline agent --advertise auto --join %s\n\n"+
+				"add the flags that your nodes usually have, such as --data-dir and --allow\nto revoke the invitation: `paceline node uninvite %s`\n",
 				made.ExpiresAt.Local().Format(time.DateTime), made.Join, made.ID)
 			return err
 		})

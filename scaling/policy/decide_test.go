@@ -157,7 +157,7 @@ func TestDecide(t *testing.T) {
 		}, {
 			name: "clamped to minSize",
 			in:   inputs{Group: web(2), Policies: []*fsm.Policy{down(1, 5)}, Metrics: cpu(1)},
-			to:   1, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "minSize allows 1",
+			to:   1, winner: "down", verdicts: []fsm.Verdict{fsm.VerdictWon}, says: "minSize requires 1",
 		}, {
 			name: "out beats in",
 			in: inputs{Group: web(5), Policies: []*fsm.Policy{

@@ -152,10 +152,11 @@ func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
 	return text
 }
 
-// rounded drops the fraction of a load that is large enough to do without it.
+// rounded keeps two significant digits of a load below 10, and drops the fraction of a larger one.
 func rounded(load float64) float64 {
 	if load < 10 {
-		return load
+		short, _ := strconv.ParseFloat(strconv.FormatFloat(load, 'g', 2, 64), 64) // it parses what it has formatted
+		return short
 	}
 	return math.Round(load)
 }
@@ -276,6 +277,8 @@ func (d *decider) clampText(c fsm.Clamp) string {
 		return fmt.Sprintf("a schedule's %s is %d", c.Limit, c.To)
 	case limitSuspended:
 		return d.suspensionText("")
+	case limitMin:
+		return fmt.Sprintf("%s requires %d", c.Limit, c.To)
 	}
 	return fmt.Sprintf("%s allows %d", c.Limit, c.To)
 }

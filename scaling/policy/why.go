@@ -138,7 +138,7 @@ func (d *decider) loadsFor(size int) (loads []string) {
 			most = min(most, low)
 		}
 		if !math.IsInf(most, 1) {
-			loads = append(loads, amount(r.Metric, most))
+			loads = append(loads, amount(r.Metric, rounded(most)))
 		}
 	}
 	return loads

@@ -86,7 +86,7 @@ func (j *Jobs) Run(ctx context.Context, keyspace string, s Spec, progress func(P
 	}
 	out, err := j.run(limited, keyspace, &s, progress)
 	if err != nil && ctx.Err() == nil && limited.Err() != nil {
-		return nil, fsm.Errorf(fsm.TooLarge, "job", "", "did not finish within %s", s.Timeout).
+		return nil, fsm.Errorf(fsm.TooLarge, "", "", "the job did not finish within %s", s.Timeout).
 			WithHint("select fewer keys with a prefix, or raise the timeout, up to %s", MaxTimeout)
 	}
 	return out, err

@@ -56,11 +56,11 @@ func (p *Partial) group(s *Spec, name string) (*tally, error) {
 		return t, nil
 	}
 	if most := maxGroups / s.ranked(); len(p.Groups) >= most {
-		return nil, fsm.Errorf(fsm.TooLarge, "job", "", "has more than %d groups in its result", most).
+		return nil, fsm.Errorf(fsm.TooLarge, "", "", "the job has more than %d groups in its result", most).
 			WithHint("group by a field with fewer distinct values, or select fewer keys with a prefix")
 	}
 	if len(name) > maxGroupName {
-		return nil, fsm.Errorf(fsm.TooLarge, "job", "", "has a group name of %d bytes; at most %d are allowed", len(name), maxGroupName)
+		return nil, fsm.Errorf(fsm.TooLarge, "", "", "the job has a group name of %d bytes; at most %d are allowed", len(name), maxGroupName)
 	}
 	if p.Groups == nil {
 		p.Groups = map[string]*tally{}
@@ -126,7 +126,7 @@ func (p *Partial) fits(most int, where string) error {
 	if p.collected <= most {
 		return nil
 	}
-	return fsm.Errorf(fsm.TooLarge, "job", "", "collects more than %d MiB%s", most>>20, where).
+	return fsm.Errorf(fsm.TooLarge, "", "", "the job collects more than %d MiB%s", most>>20, where).
 		WithHint("select fewer keys with a prefix, or have the instances return less data")
 }
 
@@ -168,7 +168,7 @@ func (t *tally) result(s *Spec) any {
 }
 
 // errShape refuses what an instance has answered.
-var errShape = fsm.Errorf(fsm.Invalid, "response", "", "is neither a number nor an object of numbers")
+var errShape = fsm.Errorf(fsm.Invalid, "", "", "the response is neither a number nor an object of numbers")
 
 // answered takes what an instance has answered to a task: for [Collect] a list or one value, else a number, or several by
 // their names.
@@ -180,7 +180,7 @@ func answered(s *Spec, shard int, raw []byte) (*Partial, error) {
 	if s.Reduce == Collect {
 		values := []json.RawMessage{raw}
 		if !json.Valid(raw) {
-			return nil, fsm.Errorf(fsm.Invalid, "response", "", "is not JSON")
+			return nil, fsm.Errorf(fsm.Invalid, "", "", "the response is not JSON")
 		}
 		if raw[0] == '[' {
 			if err := json.Unmarshal(raw, &values); err != nil {

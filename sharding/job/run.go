@@ -202,7 +202,7 @@ func (r *run) take(c *call) error {
 		} else if time.Since(since) > stalledAfter && told != nil {
 			return told
 		} else if time.Since(since) > stalledAfter {
-			return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no reachable leader", n, r.keyspace.Name).
+			return fsm.Errorf(fsm.NoLeader, "", "", "shard %d of keyspace %s has no reachable leader", n, r.keyspace.Name).
 				WithHint("see `paceline keyspace status %s`", r.keyspace.Name)
 		}
 	}

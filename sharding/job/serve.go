@@ -52,14 +52,14 @@ type answer struct {
 func (j *Jobs) servePart(ctx context.Context, raw []byte) ([]byte, error) {
 	var p part
 	if err := json.Unmarshal(raw, &p); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "job", "", "is malformed: %v", err)
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the job is malformed: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.Within)
 	defer cancel()
 	defer j.stoppable(p.ID, cancel)()
 	out := answer{}
 	if err := j.compute(ctx, &p, &out); ctx.Err() != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "job", "", "was canceled")
+		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the job was canceled")
 	} else if err != nil {
 		return nil, err
 	}

@@ -356,7 +356,7 @@ func (s *Store) serveBehind(_ context.Context, raw []byte) ([]byte, error) {
 	}
 	var keyspace uint64
 	if err := json.Unmarshal(raw, &keyspace); err != nil {
-		return nil, fsm.Errorf(fsm.Invalid, "keyspace", "", "has an invalid ID: %v", err)
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the keyspace has an invalid ID: %v", err)
 	}
 	out := map[string]int{}
 	st := e.seen.Load()

@@ -56,7 +56,7 @@ func (s *Store) Get(ctx context.Context, keyspace, key string) (Value, error) {
 // a condition it is refused unless the value has that revision; 0 stands for no value.
 func (s *Store) Put(ctx context.Context, keyspace, key string, value []byte, ttl time.Duration, condition *uint64) (Value, error) {
 	if len(value) > MaxValue {
-		return Value{}, fsm.Errorf(fsm.TooLarge, "value", "", "is %d bytes long; at most %d are allowed", len(value), MaxValue)
+		return Value{}, fsm.Errorf(fsm.TooLarge, "", "", "the value is %d bytes long; at most %d are allowed", len(value), MaxValue)
 	}
 	return s.one(ctx, keyspace, &request{op: opPut, key: key, value: string(value), ttl: ttl, condition: condition})
 }
@@ -68,7 +68,7 @@ func (s *Store) Delete(ctx context.Context, keyspace, key string, condition *uin
 
 func (s *Store) one(ctx context.Context, keyspace string, r *request) (Value, error) {
 	if !utf8.ValidString(r.key) {
-		return Value{}, fsm.Errorf(fsm.Invalid, "key", "", "is not valid UTF-8")
+		return Value{}, fsm.Errorf(fsm.Invalid, "", "", "the key is not valid UTF-8")
 	}
 	out := s.send(ctx, keyspace, r)[0]
 	if out.err != nil || len(out.entries) == 0 {
@@ -165,7 +165,7 @@ func failOvertaken(list []*request, out []reply) {
 				changed[r.id(r.shards[0])] = true
 			}
 		} else if changed[r.id(r.shards[0])] {
-			out[i] = reply{err: fsm.Errorf(fsm.UnknownOutcome, "request", "", "was overtaken by a later request during a shard leader change")}
+			out[i] = reply{err: fsm.Errorf(fsm.UnknownOutcome, "", "", "the request was overtaken by a later request during a shard leader change")}
 		}
 	}
 }
@@ -238,7 +238,7 @@ func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string
 		r.shards[0] = shard
 	}
 	if len(r.value) > maxWriteBytes {
-		return "", fsm.Errorf(fsm.TooLarge, "request", "", "is %d bytes long; at most %d are allowed", len(r.value), maxWriteBytes)
+		return "", fsm.Errorf(fsm.TooLarge, "", "", "the request is %d bytes long; at most %d are allowed", len(r.value), maxWriteBytes)
 	}
 	r.keyspace, r.division = k.ID, k.Division()
 	if k.Multi() && !r.reads() {
@@ -294,7 +294,7 @@ func (s *Store) again(ctx context.Context, st *fsm.State, behind uint64) bool {
 }
 
 func errLeaderless(k *fsm.Keyspace, shard int) error {
-	return fsm.Errorf(fsm.NoLeader, "shard", "", "%d of keyspace %s has no reachable leader", shard, k.Name).
+	return fsm.Errorf(fsm.NoLeader, "", "", "shard %d of keyspace %s has no reachable leader", shard, k.Name).
 		WithHint("see `paceline keyspace status %s`", k.Name)
 }
 

@@ -87,7 +87,7 @@ func (e *engine) do(ctx context.Context, list ...*request) []reply {
 func (e *engine) behind() reply { return reply{behind: max(1, e.seen.Load().Index())} }
 
 func errUnknown() error {
-	return fsm.Errorf(fsm.UnknownOutcome, "write", "", "was sent to all replicas, and may or may not have been committed").
+	return fsm.Errorf(fsm.UnknownOutcome, "", "", "the write was sent to all replicas, and may or may not have been committed").
 		WithHint("read the key before retrying the write")
 }
 
@@ -165,11 +165,11 @@ func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
 // limit refuses what is too large.
 func (b *begun) limit() {
 	if len(b.raw) > MaxAnswer {
-		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "response", "", "is %d bytes long; at most %d are allowed", len(b.raw), MaxAnswer)}
+		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "", "", "the response is %d bytes long; at most %d are allowed", len(b.raw), MaxAnswer)}
 		b.tx.Cancel()
 	}
 	if b.tx.size() > maxWriteBytes {
-		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "write", "", "changes more than %d bytes of a shard at once", maxWriteBytes)}
+		b.reply = reply{err: fsm.Errorf(fsm.TooLarge, "", "", "the write changes more than %d bytes of a shard at once", maxWriteBytes)}
 		b.tx.Cancel()
 	}
 }
@@ -208,10 +208,10 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 		s.mu.Unlock()
 		switch {
 		case have < need && time.Since(begun) > joinsWithin:
-			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d has too few in-sync replicas: %d, and a write needs %d", s.id.Shard, have, need).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", s.id.Shard, have, need).
 				WithHint("see `paceline keyspace status`; writes resume when enough replicas are in sync")
 		case stuck != "":
-			return false, fsm.Errorf(fsm.Unavailable, "shard", "", "%d is waiting for its replica on %s", s.id.Shard, stuck).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d is waiting for its replica on %s", s.id.Shard, stuck).
 				WithHint("see `paceline keyspace status`; another node can replace one that is down")
 		case !async.Sleep(ctx, heldPause):
 			return false, nil

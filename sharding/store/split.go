@@ -93,7 +93,7 @@ func (s *Store) Split(ctx context.Context, keyspace string, shards int) (*fsm.Ke
 			return k, err
 		}
 		if st.Level() < fsm.LevelKinds { // an older node would stop at the command
-			return nil, fsm.Errorf(fsm.Conflict, "cluster", "", "has nodes that cannot split shards").
+			return nil, fsm.Errorf(fsm.Conflict, "", "", "the cluster has nodes that cannot split shards").
 				WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
 		}
 		seen, err := s.holdWrites(ctx, st, k)
@@ -189,7 +189,7 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 			return binary.AppendUvarint(nil, seen), nil
 		}
 		if !async.Sleep(ctx, heldPause) {
-			return nil, fsm.Errorf(fsm.Unavailable, "store", "", "has uncommitted writes")
+			return nil, fsm.Errorf(fsm.Unavailable, "", "", "the store has uncommitted writes")
 		}
 	}
 }

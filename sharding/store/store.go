@@ -204,7 +204,7 @@ func (s *Store) HandOver(ctx context.Context) {
 }
 
 func errClosed() error {
-	return fsm.Errorf(fsm.Unavailable, "store", "", "is still opening").WithHint("try again in a moment")
+	return fsm.Errorf(fsm.Unavailable, "", "", "the store is still opening").WithHint("try again in a moment")
 }
 
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was

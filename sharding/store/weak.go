@@ -189,7 +189,7 @@ func (s *Store) serveFresh(ctx context.Context, raw []byte) ([]byte, error) {
 		}
 	}
 	if changed {
-		return nil, fsm.Errorf(fsm.Unavailable, "store", "", "is transferring shards")
+		return nil, fsm.Errorf(fsm.Unavailable, "", "", "the store is transferring shards")
 	}
 	return binary.AppendUvarint(binary.AppendUvarint(nil, seen.Index()), revision), nil
 }

@@ -93,7 +93,7 @@ func executable(command, file string) error {
 }
 
 func notAllowed(command string) *fsm.Error {
-	return fsm.Errorf(fsm.Forbidden, "command", command, "is not on this node's list of allowed executables").
+	return fsm.Errorf(fsm.Forbidden, "command", command, "is not on this node's list of allowed executables (--allow)").
 		WithHint("start the nodes with --allow %s (paceline agent, paceline dev), then: paceline group retry GROUP", command)
 }
 
