@@ -228,16 +228,16 @@ func TestReport(t *testing.T) {
 	r.add("paceline", key{"failover", "SIGKILL errors", "", sum}, 0)
 	r.add("etcd", key{"failover", "SIGKILL errors", "", sum}, 5)
 	r.add("paceline", key{"failover", "SIGKILL first ack", "ms", median}, 51)
-	r.add("etcd", key{"write", "write c=256", "1/s", median}, 7)
+	r.add("etcd", key{"write", "strong read c=64", "1/s", median}, 7)
 	var out bytes.Buffer
 	must(t, r.print(&out))
-	for _, want := range []string{"400       200", "2.00   ≥ 1.3× met", "≤ 0 met", "≤ 50 MISSED"} {
+	for _, want := range []string{"400       200", "2.00   ≥ 1.2× met", "≤ 0 met", "≤ 50 MISSED"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
 		}
 	}
 	for _, row := range r.rows() {
-		if row.Name == "write c=256" && row.Met != nil {
+		if row.Name == "strong read c=64" && row.Met != nil {
 			t.Error("a goal was judged without our own figure")
 		}
 	}

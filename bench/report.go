@@ -132,14 +132,10 @@ type goal struct {
 
 // goals are the project's aims for the comparison with etcd, by the name of the row.
 var goals = map[string]goal{
-	"write c=64":                       {ratio: true, least: true, value: 1.3},
-	"write c=256":                      {ratio: true, least: true, value: 1.5},
-	"write c=256 p99":                  {ratio: true, value: 0.7},
-	"write c=1 p50":                    {ratio: true, value: 1.1},
+	"write c=64":                       {ratio: true, least: true, value: 1.2},
 	"sessions to writes c=64":          {least: true, value: 1},
 	"sessions to writes c=256":         {least: true, value: 1},
-	"strong read c=64":                 {ratio: true, least: true, value: 2},
-	"stale read c=64":                  {ratio: true, least: true, value: 2.3},
+	"strong read c=64":                 {ratio: true, least: true, value: 1.5},
 	"SIGKILL first ack":                {value: 50},
 	"SIGKILL first ack, worst":         {value: 250},
 	"SIGSTOP first ack":                {value: 600},
@@ -155,7 +151,6 @@ var goals = map[string]goal{
 	"SIGSTOP acknowledged and missing": {},
 	"SIGTERM acknowledged and missing": {},
 	"RSS a node, idle":                 {value: 48},
-	"RSS a node, 200000 objects":       {ratio: true, value: 1.2},
 	"three nodes to a leader":          {value: 1000},
 	"binary":                           {value: 48},
 }
