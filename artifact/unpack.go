@@ -46,7 +46,7 @@ func (m *meter) Read(p []byte) (int, error) {
 }
 
 func errBomb() error {
-	return fsm.Errorf(fsm.TooLarge, "artifact", "", "unpacks to %d times its size, or to more than %d GiB", maxRatio, maxUnpacked>>30).
+	return fsm.Errorf(fsm.TooLarge, "artifact", "", "exceeds the limit for unpacking (%d times its size, or %d GiB)", maxRatio, maxUnpacked>>30).
 		WithHint("if the contents are as intended, upload the unpacked directory instead")
 }
 

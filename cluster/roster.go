@@ -113,7 +113,7 @@ func (r *roster) linkSavedKey() {
 	key := ClusterKey{r.identity.ClusterKey(), r.revision.Load()}
 	if links := r.linksTo(key); links != nil {
 		if err := r.identity.Renew(key.Secret, links); err != nil {
-			r.log.Warn("lagging nodes may not recognize this node", "error", err)
+			r.log.Warn("cannot renew this node's certificate; nodes with an older cluster key may reject it", "error", err)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "balancer", "service.balancer.policy", "load balancing policy: "+strings.Join(fsm.BalancerPolicies(), ", "))
 	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
-	f.span(cmd, "session-ttl", "service.stickiness.ttl", "how long an idle session is kept; it may expire after half this time")
+	f.span(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
 	for flag, values := range map[string][]string{"balancer": fsm.BalancerPolicies(), "sessions": fsm.StickyStrategies()} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	}

@@ -122,7 +122,7 @@ type parser struct {
 func (p *parser) header(fields []string) error {
 	first, given := strings.TrimPrefix(fields[0], "\ufeff"), fields[1:]
 	if p.relative = first == "t_seconds"; !p.relative && first != "time" || len(given) == 0 {
-		return fmt.Errorf("the columns are %.60q; %s", strings.Join(fields, ","), columnsHint)
+		return fmt.Errorf("invalid header %.60q; %s", strings.Join(fields, ","), columnsHint)
 	}
 	if p.relative && given[0] == "requests_per_second" {
 		given[0] = "requests"

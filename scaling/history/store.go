@@ -262,5 +262,5 @@ func (s *Store) transact(how access, do func(txn) error) error {
 }
 
 func (s *Store) unavailable(err error) error {
-	return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot use its history: %v", err).WithHint("try another node")
+	return fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "cannot access its scaling history: %v", err).WithHint("try another node")
 }

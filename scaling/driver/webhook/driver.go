@@ -108,7 +108,7 @@ func (d *Driver) send(ctx context.Context, action string, o order) (driver.Statu
 		return driver.Status{}, err
 	}
 	if m.ID != o.ID {
-		return driver.Status{}, unavailable("responded to %s of %s with a different machine, %.64q", action, o.ID, m.ID)
+		return driver.Status{}, unavailable("responded to %s of machine %s with a different machine ID, %.64q", action, o.ID, m.ID)
 	}
 	st, err := m.status(d.local)
 	if action == "start" && m.State == "running" && st.Address == "" {
