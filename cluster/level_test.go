@@ -68,9 +68,15 @@ func TestLevelInTheIdentityFile(t *testing.T) {
 
 // Without a recorded term, a recovery would go unnoticed and stale replicas of shards would be trusted.
 func TestFirstLeaderIsRecorded(t *testing.T) {
-	f := running(t, 1)
+	running(t, 1).awaitRecordedLeader()
+}
+
+// awaitRecordedLeader waits for the last entry that a new cluster writes by itself.
+func (f *fleet) awaitRecordedLeader() {
+	f.t.Helper()
+	leader := f.leader()
 	f.until("the state names the leader", func() bool {
-		info, _ := f.nodes[0].State().Clusters.Get("cluster")
-		return info.Leader == "n1" && info.LeaderTerm != 0
+		info, _ := leader.State().Clusters.Get("cluster")
+		return info.Leader == leader.name && info.LeaderTerm != 0
 	})
 }

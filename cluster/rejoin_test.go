@@ -222,6 +222,7 @@ func TestStuckNodeJoinsAgain(t *testing.T) {
 func TestDeletedCommittedEntriesAreCounted(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	f := running(t, 1, func(c *cluster.Config) { c.Metrics = reg })
+	f.awaitRecordedLeader() // nothing else may be appended while the log is changed under Raft
 	mustPut(t, f.leader().Cluster, "t")
 	must(t, f.nodes[0].ReplaceNewest())
 	if n := counted(t, reg, "paceline_cluster_committed_deletions_total"); n != 1 {

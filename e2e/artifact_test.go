@@ -70,7 +70,7 @@ func TestArtifacts(t *testing.T) {
 	must(t, os.WriteFile(script, []byte("#!/bin/sh\n"), 0o700))
 	says("uploaded job", "artifact", "upload", script)
 	says("is used by", "artifact", "delete", digest)
-	says("out of reach", "template", "create", "shop-a", "--artifact", digest, "--command", "/bin/cat", token)
+	says("is not accessible", "template", "create", "shop-a", "--artifact", digest, "--command", "/bin/cat", token)
 	says("uploaded job", "template", "create", "shop-a", "--artifact", script, token)
 	says("job", "template", "get", "shop-a")
 

@@ -16,7 +16,7 @@ import (
 )
 
 // smallDisk is the size of a data directory that is to be filled.
-const smallDisk = 64 << 20
+const smallDisk = 256 << 20
 
 // tmpfs mounts a file system of a fixed size as a node's data directory.
 func tmpfs(t testing.TB, n *node, size int) {

@@ -69,7 +69,7 @@ func TestGarbageBlamesTheNode(t *testing.T) {
 		}, "no valid signature"},
 		"a redirect":         {none, http.RedirectHandler("/elsewhere", http.StatusTemporaryRedirect).ServeHTTP, "status 307"},
 		"no JSON":            {none, signed(200, "<html>"), "an invalid body"},
-		"another machine":    {none, signed(200, `{"id":"b","state":"pending"}`), `machine, "b"`},
+		"another machine":    {none, signed(200, `{"id":"b","state":"pending"}`), `machine ID, "b"`},
 		"another state":      {none, signed(200, `{"id":"a","state":"fine"}`), "pending, running or ended"},
 		"a metadata service": {none, signed(200, strings.Replace(good, "10.0.0.9", "169.254.169.254", 1)), "private address"},
 		"a name":             {none, signed(200, strings.Replace(good, "10.0.0.9", "localhost", 1)), "private address"},
