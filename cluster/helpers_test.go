@@ -21,7 +21,11 @@ import (
 
 func TestMain(m *testing.M) {
 	// memberlist's probe under way outlives its Shutdown by up to a probe's time.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe"))
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe"),
+		// TestLeaderThatRefusesEntriesRestarts blocks these two for good: that is the library's bug.
+		goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*Raft).leadershipTransfer"),
+		goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*Raft).leaderLoop.func2"),
+	)
 }
 
 // patience is how long a test waits for something that must happen.
