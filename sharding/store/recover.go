@@ -50,11 +50,38 @@ func (s *Store) Recover(ctx context.Context, keyspace string, acceptLoss bool) (
 // RecoverAndCount is [Store.Recover], and also returns how many of the shards came back empty, because no
 // store that answered had data for them.
 func (s *Store) RecoverAndCount(ctx context.Context, keyspace string, acceptLoss bool) (recovered, empty int, err error) {
+	for attempt := range recoverAttempts {
+		round, err := s.recoverOnce(ctx, keyspace, acceptLoss)
+		if err != nil {
+			return recovered, empty, err
+		}
+		if attempt == 0 {
+			empty = round.empty
+		}
+
+		recovered += round.recovered
+		if round.skipped == 0 {
+			return recovered, min(empty, recovered), nil
+		}
+	}
+	return recovered, min(empty, recovered), fsm.Errorf(fsm.Unavailable, "keyspace", keyspace, "is only partly recovered, because its shards keep changing").
+		WithHint("run the recovery again")
+}
+
+// recoverAttempts bounds how often a recovery is repeated for shards that changed meanwhile.
+const recoverAttempts = 5
+
+// recovery is the result of one attempt. A shard is skipped if its row has changed since it was
+// read, as happens when the leader places shards again just after nodes were declared down.
+type recovery struct{ recovered, skipped, empty int }
+
+func (s *Store) recoverOnce(ctx context.Context, keyspace string, acceptLoss bool) (recovery, error) {
 	st, found, silent, err := s.findAll(ctx, keyspace)
 	if err != nil {
-		return 0, 0, err
+		return recovery{}, err
 	}
 	var changes []fsm.ReplicaChange
+	empty := 0
 	for n, row := range st.ReplicasOf(keyspace) {
 		node, lives := st.Nodes.Get(st.NodeWith(row.Leader))
 		if row.Epoch == 0 || lives && node.State != fsm.NodeStateDown {
@@ -80,19 +107,19 @@ func (s *Store) RecoverAndCount(ctx context.Context, keyspace string, acceptLoss
 		}
 	}
 	if len(changes) > 0 && len(silent) > 0 && !acceptLoss {
-		return 0, 0, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
+		return recovery{}, fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards whose newest data may be on unreachable %s", strings.Join(silent, ", ")).
 			WithHint("start those nodes with the `store` directory intact, or pass --accept-loss to recover without them; "+
 				"a shard without a surviving replica then comes back EMPTY (now %d of the %d to recover)", empty, len(changes))
 	}
 	if len(changes) == 0 {
-		return 0, 0, checkLeadersRespond(st, keyspace, found)
+		return recovery{}, checkLeadersRespond(st, keyspace, found)
 	}
 	res, err := s.cfg.Cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: keyspace, Term: st.Term(), Changes: changes})
 	if err != nil {
-		return 0, 0, err
+		return recovery{}, err
 	}
-	recovered, _ = res.Value.(int)
-	return recovered, min(empty, recovered), nil // shards that changed meanwhile are not recovered
+	recovered, _ := res.Value.(int)
+	return recovery{recovered: recovered, skipped: len(changes) - recovered, empty: empty}, nil
 }
 
 // checkLeadersRespond returns an error if shards are led by stores that did not respond. Such shards are
