@@ -17,6 +17,8 @@ type Status struct {
 	AgeMs int64 `json:"ageMs"`
 	// Problems are the current problems, most severe first.
 	Problems []StatusProblem `json:"problems"`
+	// Warnings need attention but do not harm clients yet. They do not fail `paceline status --check`.
+	Warnings []StatusProblem `json:"warnings,omitempty"`
 	Cluster  ClusterStatus   `json:"cluster"`
 	// Nodes and Groups list up to 100 entries each, those with problems first.
 	Nodes  []NodeSummary  `json:"nodes"`
@@ -41,8 +43,18 @@ const (
 	ProblemOldAnswer   = "old_answer"
 )
 
+// Severities of a [StatusProblem].
+const (
+	SeverityProblem = "problem"
+	SeverityWarning = "warning"
+)
+
 // StatusProblem is a current problem in the cluster.
 type StatusProblem struct {
+	// Code identifies the rule that found the problem, such as "disk_full". Codes are stable across releases.
+	Code string `json:"code,omitempty"`
+	// Severity is "problem" or "warning".
+	Severity string `json:"severity,omitempty"`
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
 	// "quarantined" or "old_answer".
 	Kind string `json:"kind"`

@@ -29,9 +29,11 @@ const (
 	LevelAutoscaling = 9
 	// LevelCanaries adds shares of traffic in rollouts, runs, and changes of several resources at once.
 	LevelCanaries = 10
+	// LevelOperations adds node conditions, drains that survive a reboot, checks of fixed ports, and notifiers.
+	LevelOperations = 11
 
 	// NewestLevel is the highest level that this version knows.
-	NewestLevel = LevelCanaries
+	NewestLevel = LevelOperations
 )
 
 // Level is the feature level that every member of the cluster knows, 0 before

@@ -43,7 +43,9 @@ type Node struct {
 	Since time.Time `json:"since"`
 	// JoinedAt is when it first registered.
 	JoinedAt time.Time `json:"joinedAt"`
-	Revision uint64    `json:"revision"`
+	// Conditions are the node's current faults, such as a full disk.
+	Conditions []NodeCondition `json:"conditions,omitempty"`
+	Revision   uint64          `json:"revision"`
 }
 
 var nodeTable = tableSpec[Node]{
