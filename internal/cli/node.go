@@ -2,9 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -46,122 +43,6 @@ func nodeGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a node", "paceline node get n1 -o yaml", exactly(1),
 		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
 			return c.GetNode(ctx, args[0])
-		}))
-	return a.live(cmd, nodeNames)
-}
-
-func nodeDrain(a *app) *cobra.Command {
-	var reason string
-	var dryRun bool
-	var wait *time.Duration
-	cmd := a.verb("drain NAME", "Move instances off a node and stop placing new ones on it",
-		"paceline node drain n1 --dry-run\npaceline node drain n1 --reason 'new kernel' --wait", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			if dryRun {
-				return a.previewDrain(ctx, c, args[0])
-			}
-			var meta client.Meta
-			n, err := c.DrainNode(ctx, args[0], client.DrainRequest{Reason: reason}, client.Capture(&meta))
-			if err != nil {
-				return err
-			}
-			if err := a.awaitEmpty(ctx, c, args[0], *wait, meta.Index); err != nil {
-				return err
-			}
-			return showOne(a, a.Out, nodeView(a), n)
-		})
-	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
-	wait = waitFlag(cmd, "no instances or runs remain on the node")
-	return a.live(cmd, nodeNames)
-}
-
-// previewDrain shows what draining a node would do.
-func (a *app) previewDrain(ctx context.Context, c *client.Client, node string) error {
-	moves, err := c.PreviewDrain(ctx, node)
-	if err != nil {
-		return err
-	}
-	if len(moves.Items) == 0 && a.human() {
-		return a.said("node %s has nothing to move", node)
-	}
-	targets := func(m *client.DrainMove) string {
-		var list []string
-		for _, to := range slices.Sorted(maps.Keys(m.To)) {
-			list = append(list, fmt.Sprintf("%d to %s", m.To[to], to))
-		}
-		return dash(strings.Join(list, ", "))
-	}
-	return showList(a, a.Out, view[client.DrainMove]{
-		name: func(m *client.DrainMove) string { return m.Name },
-		columns: []column[client.DrainMove]{
-			{title: "KIND", cell: func(m *client.DrainMove) string { return m.Kind }},
-			{title: "NAME", cell: func(m *client.DrainMove) string { return m.Name }},
-			{title: "WOULD MOVE", cell: targets},
-			{title: "STAY", cell: func(m *client.DrainMove) string { return fmt.Sprint(m.Stay) }},
-			{title: "END", cell: func(m *client.DrainMove) string { return fmt.Sprint(m.End) }},
-			{title: "REASON", cell: func(m *client.DrainMove) string { return m.Reason }},
-		},
-	}, moves.Items, "")
-}
-
-// awaitEmpty waits until nothing lives on a node.
-func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
-	if span == 0 {
-		return nil
-	}
-	read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
-		return c.ListInstances(ctx, append(opts, client.WithFilter("node", node), client.WithLimit(maxPage))...)
-	}
-	living := func(l *client.List[fsm.Instance]) (n int) {
-		for _, i := range l.Items {
-			if !i.State.Terminal() {
-				n++
-			}
-		}
-		return n
-	}
-	ctx, cancel := context.WithTimeout(ctx, span)
-	defer cancel()
-	err := await(ctx, a, span, index, read,
-		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
-		func(l *client.List[fsm.Instance]) string {
-			return fmt.Sprintf("node %s still has %s", node, amount(living(l), "instance"))
-		})
-	if err != nil {
-		return err
-	}
-	return a.awaitRuns(ctx, c, node, span, index)
-}
-
-// awaitRuns waits for the end of the runs on a drained node. They cannot move, and it gets no new ones.
-func (a *app) awaitRuns(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
-	isHere := func(r fsm.Run) bool { return r.Node == node && !r.State.Terminal() }
-	say := func(l *client.List[fsm.Run]) string {
-		if k := slices.IndexFunc(l.Items, isHere); k >= 0 {
-			return fmt.Sprintf("%s of group %s is still active on node %s", l.Items[k].Title(), l.Items[k].Group, node)
-		}
-		return ""
-	}
-	for g, err := range client.Pages(ctx, c.ListGroups, strong) {
-		if err != nil {
-			return err
-		}
-		read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Run], error) {
-			return c.Runs(ctx, g.Name, append(opts, client.WithLimit(maxPage))...)
-		}
-		err = await(ctx, a, span, index, read, func(l *client.List[fsm.Run]) bool { return say(l) == "" }, say)
-		if ignoreNotFound(err) != nil { // the group is gone, or the node is of an earlier release
-			return err
-		}
-	}
-	return nil
-}
-
-func nodeUndrain(a *app) *cobra.Command {
-	cmd := a.verb("undrain NAME", "Allow instances on a drained node again", "paceline node undrain n1", exactly(1),
-		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
-			return c.UndrainNode(ctx, args[0])
 		}))
 	return a.live(cmd, nodeNames)
 }
