@@ -17,6 +17,7 @@ var commands = []commandEntry{
 	entry[RegisterNode](),
 	entry[DrainNode]().audited(always),
 	entry[NodeDown](),
+	entry[RecordConditions](),
 	entry[RemoveNode]().audited(always),
 
 	entry[CloseCluster]().audited(always),
@@ -60,6 +61,7 @@ var commands = []commandEntry{
 	entry[AnswerRun]().audited(always),
 
 	entry[LaunchInstances](),
+	entry[CancelLaunches](),
 	entry[StopInstances]().audited(ofClients),
 	entry[ProtectInstance]().audited(always),
 	entry[ReportInstances](),

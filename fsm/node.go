@@ -99,6 +99,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 			n.State, n.Reason, n.Since = old.State, old.Reason, old.Since
 		}
 	}
+	n.Conditions = tx.conditionsOf(n.Name, n.Incarnation)
 	row := put(tx, &tx.State.Nodes, &n)
 	tx.handOverMachines("")
 	return row, nil

@@ -134,11 +134,15 @@ func (s *State) viewReplicas(k *Keyspace, v *ShardView, r Replicas) {
 		st, has := s.StoreOn(node)
 		missing = missing || !has || !slices.Contains(r.InSync, st.Number)
 	}
-	up := 0
+	up, serving := 0, 0
 	for _, number := range r.InSync {
 		if n, has := s.Nodes.Get(s.NodeWith(number)); has {
 			v.InSync = append(v.InSync, n.Name)
-			if n.State != NodeStateDown {
+			if !n.servesShards() {
+				continue
+			}
+			serving++
+			if _, unreliable := n.ReplicaObstacle(k); !unreliable {
 				up++
 			}
 		}
@@ -148,7 +152,7 @@ func (s *State) viewReplicas(k *Keyspace, v *ShardView, r Replicas) {
 	if lives {
 		v.Node = n.Name
 	}
-	lives = lives || k.Multi() && up > 0 // who leads only looks after the row
+	lives = (lives && n.servesShards()) || (k.Multi() && serving > 0) // who leads only looks after the row
 	switch {
 	case !lives:
 		v.State = ShardLeaderless

@@ -20,7 +20,7 @@ var everywhere = []string{"internal/async", "internal/secureport", "internal/sig
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
-	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/sample",
+	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/conditions", "internal/sample",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -43,6 +43,7 @@ var layers = []layer{
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
 	{dir: "internal/fsmtest", may: []string{"fsm"}},
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
+	{dir: "internal/conditions", may: []string{"fsm", "cluster/wal"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/async"},
 	{dir: "internal/secureport"},
 	{dir: "internal/socket"},
@@ -62,7 +63,7 @@ var layers = []layer{
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
-	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/node/config"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/conditions", "internal/node/config"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/node", "internal/sample"}},
 	{dir: "internal/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},

@@ -1,24 +1,17 @@
 package node
 
-import (
-	"fmt"
+import "github.com/pacelinehq/paceline/fsm"
 
-	"github.com/shirou/gopsutil/v4/disk"
-)
-
-// minFree is the space below which a node says that its disk is full: what the
-// log's file grows by in one step.
-const minFree = 16 << 20
-
-// fullDisk says that the data directory has no space left, "" when it has. A
-// follower whose disk is full still hears the leader, so nothing else shows it.
-func (n *Node) fullDisk() string {
-	if n.env.Storage != nil {
-		return "" // the data is not on this machine's disk
+// diskProblem says that a node's own disk is full or stalled; "" if it is neither. A follower with such
+// a disk still hears the leader, so Raft reports no problem.
+func diskProblem(own []fsm.NodeCondition) string {
+	for _, c := range own {
+		if c.Type == fsm.ConditionDiskFull {
+			return "the disk is full: " + c.Message
+		}
+		if c.Type == fsm.ConditionDiskStalled {
+			return "the disk has stalled: " + c.Message
+		}
 	}
-	u, err := disk.Usage(n.cfg.DataDir)
-	if err != nil || u.Free >= minFree {
-		return ""
-	}
-	return fmt.Sprintf("the disk is full: %d MiB of space left for %s, at least %d MiB required", u.Free>>20, n.cfg.DataDir, minFree>>20)
+	return ""
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/internal/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -84,6 +85,7 @@ type Node struct {
 	drivers []driver.Driver
 	agent   *agent.Agent
 	samples *scaling.Store
+	monitor *conditions.Monitor
 	trail   *audit.Trail // nil without a directory
 	remote  remotes
 	// reconciler is asked which instances it spares.
@@ -139,7 +141,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis,
-		n.listenAdded, n.newLoops, n.serveRemotes, n.newAPI,
+		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -335,6 +337,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if n.history != nil {
 		n.wg.Go(func() { n.history.Run(run) })
 	}
+	n.wg.Go(func() { n.monitor.Run(run) })
 	n.wg.Go(func() { n.watchCluster(run) })
 	n.wg.Go(func() { n.endOpenTimes(run) })
 	n.wg.Go(func() { n.keepRegistered(run) })

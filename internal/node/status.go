@@ -16,12 +16,12 @@ func (n *Node) status() client.ClusterStatus {
 	out := client.ClusterStatus{
 		ID: st.ClusterID, Leader: st.Leader, Term: st.Term, Index: st.Index, Problem: st.Problem,
 		Members:  make([]client.Member, len(st.Members)),
-		Quorum:   client.Quorum{Voters: st.Quorum.Voters, Healthy: st.Quorum.Healthy, CanLose: st.Quorum.CanLose},
+		Quorum:   quorumOf(st, n.cluster.State(), n.conditions()),
 		Insecure: n.insecure(),
 	}
 	out.Problem = cmp.Or(out.Problem, st.DigestAlarm)
 	if out.Problem == "" {
-		out.Problem = n.fullDisk()
+		out.Problem = diskProblem(n.conditions())
 	}
 	for k, m := range st.Members {
 		out.Members[k] = client.Member{

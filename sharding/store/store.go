@@ -98,6 +98,8 @@ type Store struct {
 	cfg    Config
 	engine atomic.Pointer[engine] // nil while the store takes no part
 	order  writeOrder
+	// failure is why the store is closed; see [Store.Failure].
+	failure atomic.Pointer[error]
 }
 
 // New returns a store. It answers other nodes from now on.
@@ -212,6 +214,7 @@ func errClosed() error {
 func (s *Store) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := s.serve(ctx); err != nil && ctx.Err() == nil {
+			s.failure.Store(&err)
 			s.cfg.Logger.Warn("reopening the store", "error", err)
 		}
 		async.Sleep(ctx, reopenPause)
@@ -232,7 +235,10 @@ func (s *Store) serve(ctx context.Context) (err error) {
 		return err
 	}
 	defer s.engine.Store(nil)
-	return e.run(ctx, func() { s.engine.Store(e) })
+	return e.run(ctx, func() {
+		s.engine.Store(e)
+		s.failure.Store(nil)
+	})
 }
 
 func newID() string {

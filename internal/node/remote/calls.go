@@ -16,6 +16,7 @@ const (
 	callAudit          = "audit"
 	callBeat           = "heartbeat"
 	callChecks         = "checks"
+	callConditions     = "conditions"
 	callHistory        = "group-history"
 	callImage          = "image"
 	callLogs           = "logs"

@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/conditions"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/routing/history"
@@ -84,6 +85,9 @@ func newWire() *wire {
 	new(remote.Audit).Serve(w, echo)
 	remote.NewChecks(w).Serve(local{})
 	remote.NewHeartbeats("n2", w, local{}).Serve()
+	remote.NewConditions(w).Serve(func(uint64) conditions.Report {
+		return conditions.Report{Incarnation: 1, Conditions: []fsm.NodeCondition{{Type: fsm.ConditionDiskFull, Message: "full", Since: noon}}}
+	})
 	remote.NewHistory(w).Serve(echo)
 	remote.NewImages(w).Serve(local{})
 	remote.NewLogs("n2", w, local{}).Serve()
@@ -111,6 +115,7 @@ func TestWireFormat(t *testing.T) {
 	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
 	_, _ = remote.NewChecks(w).Of(ctx, instance)
 	_, _ = remote.NewHeartbeats("n1", w, nil).Heartbeat(ctx, "web-1", client.Heartbeat{Status: client.HeartbeatPass})
+	remote.NewConditions(w).Collect(ctx, 7)
 	_, _ = remote.NewHistory(w).AskHistory(ctx, "n2", []byte("opaque"))
 	_, _ = remote.NewImages(w).ResolveImage(ctx, "shop:1")
 	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
@@ -127,6 +132,7 @@ func TestWireFormat(t *testing.T) {
 		`audit opaque -> opaque`,
 		`checks web-1 -> [{"at":"2030-01-01T12:00:00Z","tookMs":1,"problem":"refused"}]`,
 		`heartbeat {"instance":"web-1","beat":{"status":"pass"}} -> {"ttl":"1m0s"}`,
+		`conditions 7 -> {"incarnation":1,"conditions":[{"type":"disk_full","message":"full","since":"2030-01-01T12:00:00Z"}]}`,
 		`group-history opaque -> opaque`,
 		`image shop:1 -> shop:1@sha256:0`,
 		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":500000000}} -> {"Data":"aGk=","Next":2,"Ended":false}`,

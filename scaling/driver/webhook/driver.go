@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -50,6 +51,7 @@ type Driver struct {
 	client *http.Client
 	local  bool // the provisioner is on this host
 	opened time.Time
+	listed atomic.Pointer[time.Time] // when a list last succeeded
 }
 
 // New returns a driver. The provisioner need not run yet.
@@ -150,6 +152,7 @@ func (d *Driver) List(ctx context.Context) (all []driver.Status, _ error) {
 		st.Adopted = st.StartedAt.Before(d.opened)
 		all = append(all, st)
 	}
+	d.listed.Store(new(time.Now()))
 	return all, nil
 }
 

@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/conditions"
+	"github.com/pacelinehq/paceline/internal/node/remote"
+)
+
+// newMonitor makes the checks of this node's conditions, and the leader's loop that records those of all nodes.
+func (n *Node) newMonitor() error {
+	progress := conditions.NewLogProgress(n.cluster)
+	checks := []conditions.Check{progress.Check}
+	if n.env.Storage == nil { // or the data is not on this machine's disk
+		checks = append(checks, conditions.Disk(n.cfg.DataDir, conditions.ProbeDir))
+	}
+	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime))
+	if n.store != nil {
+		checks = append(checks, conditions.Store(n.store.Failure), conditions.Appends("the store", n.store.AppendTime))
+	}
+	for _, d := range n.drivers {
+		if pinger, ok := d.(conditions.Pinger); ok {
+			checks = append(checks, conditions.Driver(pinger))
+		}
+	}
+	if n.proxy != nil {
+		unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.proxy) }
+		checks = append(checks, conditions.Ports(unopened))
+	}
+	n.monitor = conditions.NewMonitor(n.cluster.Now, checks...)
+
+	nodes := remote.NewConditions(n.cluster)
+	nodes.Serve(func(leaderIndex uint64) conditions.Report {
+		progress.LeaderHas(leaderIndex)
+		return conditions.Report{Incarnation: n.row.Incarnation, Conditions: n.conditions()}
+	})
+	n.cluster.WhileLeader("node conditions", conditions.NewRecorder(n.cluster, nodes, n.log).Run)
+	return nil
+}
+
+// conditions returns this node's current conditions, which its own state may not have.
+func (n *Node) conditions() []fsm.NodeCondition { return n.monitor.Current() }
+
+// quorumOf returns the quorum without the voters that cannot append. own are the conditions of the responding node.
+// A negative CanLose says that writes have stopped, which conditions alone do not prove: a full disk
+// still accepts appends until the log needs its next segment.
+func quorumOf(st cluster.Status, s *fsm.State, own []fsm.NodeCondition) client.Quorum {
+	unable := 0
+	for _, m := range st.Members {
+		row, known := s.Nodes.Get(m.Name)
+		if m.Name == st.Node {
+			row, known = &fsm.Node{Conditions: own}, true
+		}
+		if known && m.Role == cluster.RoleVoter && m.Status == cluster.StatusAlive && row.CannotAppend() {
+			unable++
+		}
+	}
+
+	q := st.Quorum
+	return client.Quorum{Voters: q.Voters, Healthy: q.Healthy - unable, CanLose: max(q.CanLose-unable, min(q.CanLose, 0))}
+}

@@ -1,0 +1,69 @@
+package remote
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/conditions"
+)
+
+// Conditions asks all nodes for their conditions. The request is the leader's applied index.
+type Conditions struct{ cluster Cluster }
+
+// NewConditions returns the client.
+func NewConditions(c Cluster) *Conditions { return &Conditions{cluster: c} }
+
+// Serve responds with this node's report, which must not wait for the disk.
+func (c *Conditions) Serve(report func(leaderIndex uint64) conditions.Report) {
+	handleJSON(c.cluster, callConditions, func(_ context.Context, index uint64) (any, error) {
+		return report(index), nil
+	})
+}
+
+// Collect implements [conditions.Nodes]. Nodes of older releases refuse the call, and are left out.
+func (c *Conditions) Collect(ctx context.Context, index uint64) map[string]conditions.Report {
+	return gather[conditions.Report](ctx, c.cluster, callConditions, strconv.AppendUint(nil, index, 10))
+}
+
+// Unopened returns the ports that a node's proxy cannot open, each with the reason. Of several nodes on one
+// host only one can open a port, so those that a neighbor has opened, or may have, are left out.
+func (p *Ports) Unopened(ctx context.Context, node string, opener PortOpener) map[int]string {
+	failed := opener.PortErrors()
+	if len(failed) == 0 {
+		return nil
+	}
+	neighbors := neighborsOf(p.cluster.State(), node)
+	if len(neighbors) == 0 {
+		return failed
+	}
+
+	uses := p.usesOfPorts(ctx, slices.Collect(maps.Keys(failed)))
+	if slices.ContainsFunc(neighbors, func(name string) bool { return uses[name] == nil }) {
+		return nil
+	}
+	maps.DeleteFunc(failed, func(port int, _ string) bool { return uses.problem(node, port) == "" })
+	return failed
+}
+
+// neighborsOf returns the other nodes that are not down and have their API on the same host as a node.
+func neighborsOf(s *fsm.State, node string) (names []string) {
+	own, ok := s.Nodes.Get(node)
+	if !ok {
+		return nil
+	}
+
+	hostOf := func(n *fsm.Node) string {
+		host, _, _ := net.SplitHostPort(n.API) // empty for a node without an API
+		return host
+	}
+	for name, n := range s.Nodes.All() {
+		if name != node && n.State != fsm.NodeStateDown && hostOf(n) == hostOf(own) {
+			names = append(names, name)
+		}
+	}
+	return names
+}

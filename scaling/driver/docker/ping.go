@@ -1,0 +1,23 @@
+package docker
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// pingTimeout is how long the engine may take to respond to a ping.
+const pingTimeout = 3 * time.Second
+
+// Ping returns an error if the engine does not respond. A proxy in front of the socket may refuse the
+// request, which is a response too.
+func (d *Driver) Ping(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+
+	err := d.engine.call(ctx, http.MethodGet, "/_ping", nil, nil)
+	if hasStatus(err, http.StatusForbidden) || hasStatus(err, http.StatusNotFound) {
+		return nil
+	}
+	return err
+}
