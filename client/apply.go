@@ -10,7 +10,7 @@ import (
 
 // Description is one resource as declared in a file.
 type Description struct {
-	// Kind is template, group, policy or keyspace.
+	// Kind is template, group, policy, keyspace or notifier.
 	Kind string `json:"kind"`
 	// Name is the resource's name; for a policy it is GROUP/NAME.
 	Name string `json:"name"`
@@ -30,6 +30,7 @@ type ApplyRequest struct {
 	// Delete names resources to delete.
 	Delete []fsm.Ref `json:"delete,omitempty"`
 	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
+	// Notifiers are pruned only if Items has one.
 	Prune bool `json:"prune,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`

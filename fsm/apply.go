@@ -16,6 +16,7 @@ type ApplyDescriptions struct {
 	Groups    []PutGroup    `json:"groups,omitempty"`
 	Policies  []PutPolicy   `json:"policies,omitempty"`
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
+	Notifiers []PutNotifier `json:"notifiers,omitempty"`
 	Delete    []Ref         `json:"delete,omitempty"`
 	// Plan, if given, refuses changes that have another hash.
 	Plan string `json:"plan,omitempty"`
@@ -26,7 +27,7 @@ func (ApplyDescriptions) Name() string { return "ApplyDescriptions" }
 
 // Apply implements [Command]; its value is the [*Plan].
 func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
-	steps, err := c.steps()
+	steps, err := c.steps(tx.Level())
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +73,7 @@ func (c ApplyDescriptions) Preview(s *State, actor string) (*Plan, error) {
 }
 
 // steps puts the writes and deletions in order, whatever their order in the files.
-func (c ApplyDescriptions) steps() (steps []applyStep, err error) {
+func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	for _, p := range c.Templates {
 		steps = append(steps, applyStep{Ref{KindTemplate, p.Template.Name}, p})
 	}
@@ -85,13 +86,16 @@ func (c ApplyDescriptions) steps() (steps []applyStep, err error) {
 	for _, p := range c.Keyspaces {
 		steps = append(steps, applyStep{Ref{KindKeyspace, p.Keyspace.Name}, p})
 	}
+	for _, p := range c.Notifiers {
+		steps = append(steps, applyStep{Ref{KindNotifier, p.Notifier.Name}, p})
+	}
 	for _, r := range c.Delete {
 		steps = append(steps, applyStep{Ref: r})
 	}
 	seen := map[Ref]bool{}
 	for _, s := range steps {
 		switch {
-		case !slices.Contains(describedKinds, s.Kind):
+		case !slices.Contains(describedKinds, s.Kind), s.Kind == KindNotifier && level < LevelOperations:
 			return nil, ErrUnknownKind(s.Kind)
 		case seen[s.Ref]:
 			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")

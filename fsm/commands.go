@@ -93,6 +93,11 @@ var commands = []commandEntry{
 	entry[ChangeReplicas](),
 	entry[SplitShards](),
 
+	entry[PutNotifier]().audited(always),
+	entry[DeleteNotifier]().audited(always),
+	entry[RecordAlerts](),
+	entry[RecordDelivery](),
+
 	entry[ApplyDescriptions]().audited(always),
 
 	entry[StageRestore](),

@@ -13,14 +13,15 @@ const (
 	KindGroup    = "group"
 	KindPolicy   = "policy"
 	KindKeyspace = "keyspace"
+	KindNotifier = "notifier"
 )
 
 // describedKinds are in the order in which they need each other.
-var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindKeyspace}
+var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindKeyspace, KindNotifier}
 
 // Ref identifies a resource that can be declared in a file.
 type Ref struct {
-	// Kind is template, group, policy or keyspace.
+	// Kind is template, group, policy, keyspace or notifier.
 	Kind string `json:"kind"`
 	// Name is the resource's name; for a policy it is GROUP/NAME.
 	Name string `json:"name"`
@@ -44,6 +45,8 @@ func (r Ref) deletion() Command {
 	case KindPolicy:
 		group, name, _ := strings.Cut(r.Name, "/")
 		return DeletePolicy{Group: group, Policy: name}
+	case KindNotifier:
+		return DeleteNotifier{Notifier: r.Name}
 	}
 	return DeleteKeyspace{Keyspace: r.Name}
 }
@@ -57,13 +60,19 @@ func (s *State) tableOf(kind string) *table.Rows {
 		return table.Of(&s.Groups)
 	case KindPolicy:
 		return table.Of(&s.Policies)
+	case KindNotifier:
+		return table.Of(&s.Notifiers)
 	}
 	return table.Of(&s.Keyspaces)
 }
 
 // Describable lists the resources that a token covers, except groups that are being deleted and their policies.
+// Only admins cover notifiers.
 func (s *State) Describable(t *Token) (list []Ref) {
 	for _, kind := range describedKinds {
+		if kind == KindNotifier && t.Role != RoleAdmin {
+			continue
+		}
 		for _, name := range s.tableOf(kind).Keys("") {
 			r := Ref{kind, name}
 			g, _ := s.Groups.Get(r.Scope())
@@ -123,7 +132,7 @@ func describe(row any) (d map[string]any) {
 	_ = decodeJSON(raw, &d)
 	for _, field := range []string{
 		"revision", "createdAt", "updatedAt", "allowedEnv", "rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt",
-		"lastTriggeredAt", "id", "grows", "firstShards",
+		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId",
 	} {
 		delete(d, field)
 	}

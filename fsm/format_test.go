@@ -93,7 +93,8 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	m = fsm.NewMachine()
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
-	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30), goldenConditions(t, 31))
+	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30), goldenConditions(t, 31),
+		goldenNotifiers(t, 32))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.

@@ -109,6 +109,7 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		delPrefix(tx, &tx.State.Tokens, "")
 		delPrefix(tx, &tx.State.Secrets, "")
 		delPrefix(tx, &tx.State.heldSecrets, "")
+		tx.purgeNotifiers()
 	}
 	if c.KeyFile {
 		put(tx, &tx.State.Invitations, &Invitation{ID: KeyFileInvitation, Key: c.Key, CreatedAt: tx.Meta.Time})

@@ -99,6 +99,9 @@ func (i *PlanItem) explainDeletion(s *State, row any) {
 			}
 		}
 		i.say("deletes %s, with the group's policies and sessions", countInstances(living))
+	case *Notifier:
+		i.facts = append(i.facts, row.CreatedAt)
+		i.say("its messages and heartbeats stop, and undelivered events are dropped")
 	case *Keyspace:
 		i.facts = append(i.facts, row.CreatedAt, row.ID)
 		if row.Owners == "" {

@@ -72,6 +72,7 @@ func (s *State) keep(of *State) {
 	if of.Sessions.LastSlot() > s.Sessions.LastSlot() {
 		s.Sessions.SlotNumbers = of.Sessions.SlotNumbers
 	}
+	s.NotifierStates, s.Alerts, s.Outbox = of.NotifierStates, of.Alerts, of.Outbox // old events must not be sent again
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
@@ -223,6 +224,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	for name := range tx.Groups.All() {
 		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
+	tx.adoptRestoredNotifiers(&old)
 	tx.loseRestoredRuns()
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)

@@ -51,6 +51,7 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	if c.State == RolloutRollingBack {
 		tx.giveRelease(g, r.From)
 	}
+	tx.notifyFailedRollout(r, c.RolloutProgress)
 	return tx.moveRollout(&next, c.State, c.Outcome), nil
 }
 

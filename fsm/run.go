@@ -219,6 +219,7 @@ func (tx *Tx) addRun(r Run) *Run {
 
 // moveRun stores a run in another state. Its end is progress for the rollout that waits for it.
 func (tx *Tx) moveRun(r *Run, to RunState, reason string) *Run {
+	tx.notifyFailedRun(r, to, reason)
 	if awaited := tx.AwaitedRun(r.Group); to.Terminal() && awaited != nil && awaited.ID == r.ID {
 		edit(tx, &tx.State.Rollouts, tx.ActiveRollout(r.Group), func(o *Rollout) { o.ProgressAt, o.Waiting = tx.Meta.Time, "" })
 	}

@@ -91,6 +91,9 @@ func (tx *Tx) secretsExist(t *Template) error {
 		if !tx.Secrets.Has(name) {
 			return errNoSecret(name, t)
 		}
+		if err := tx.checkNotNotifierSecret(name); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -222,7 +225,7 @@ func (s *State) HeldSecrets(g *Group) (names []string) {
 	return names
 }
 
-// DeleteSecret removes a secret that no template uses.
+// DeleteSecret removes a secret that no template or notifier uses.
 type DeleteSecret struct {
 	Secret string `json:"secret"`
 }
@@ -234,6 +237,10 @@ func (DeleteSecret) Name() string { return "DeleteSecret" }
 func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 	if _, err := tx.Secrets.Lookup(c.Secret); err != nil {
 		return nil, err
+	}
+	if notifiers := tx.NotifiersOfSecret(c.Secret); len(notifiers) > 0 {
+		return nil, Errorf(Conflict, "secret", c.Secret, "is used by notifier %s", strings.Join(notifiers, ", ")).
+			WithHint("delete the notifier, or give it another secret, first")
 	}
 	var users []string
 	for _, group := range tx.UsersOfSecret(c.Secret) {

@@ -56,6 +56,12 @@ type State struct {
 	RemovedNodes Table[RemovedNode]
 	restore      restoreTable // see Restoring
 
+	// Notifiers are what users declare. The other three are what the leader has found and delivered.
+	Notifiers      Table[Notifier]
+	NotifierStates Table[NotifierState]
+	Alerts         Table[Alert]
+	Outbox         Table[Notification]
+
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
 	unknown []section
@@ -99,6 +105,10 @@ func NewState() *State {
 		Tokens:           newTable(&tokenTable),
 		Secrets:          newTable(&secretTable),
 		restore:          newRestoreTable(),
+		Notifiers:        newTable(&notifierTable),
+		NotifierStates:   newTable(&notifierStateTable),
+		Alerts:           newTable(&alertTable),
+		Outbox:           newTable(&outboxTable),
 	}
 }
 
@@ -161,6 +171,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Keyspaces), table.Of(&s.Shards), table.Of(&s.Stores), table.Of(&s.Replicas),
 		table.Of(&s.Members), table.Of(&s.KeyChains), table.Of(&s.Invitations), table.Of(&s.Tokens), table.Of(&s.Secrets),
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
+		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 	})
 }
 
