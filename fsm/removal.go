@@ -1,12 +1,22 @@
 package fsm
 
+import "time"
+
 // RemovedNode is the process of a node that was removed: it is not taken in
 // again, whoever leads. A later process of the node is.
 type RemovedNode struct {
 	Name        string `json:"name"`
 	Incarnation uint64 `json:"incarnation"`
-	Revision    uint64 `json:"revision"`
+	// DownSince is set for a node that the leader removed because it was down. It is cleared when a
+	// user removes the node.
+	DownSince time.Time `json:"downSince,omitzero"`
+	// Peer is the last peer address of such a node.
+	Peer     string `json:"peer,omitempty"`
+	Revision uint64 `json:"revision"`
 }
+
+// Missing reports whether the node was removed because it was down, and is still expected back.
+func (n *RemovedNode) Missing() bool { return !n.DownSince.IsZero() }
 
 var removedNodeTable = tableSpec[RemovedNode]{
 	Name: "removedNodes", Noun: "removed node",
@@ -24,23 +34,42 @@ func (s *State) NodeRemoved(name string, incarnation uint64) bool {
 	return ok && incarnation <= r.Incarnation
 }
 
-// bury remembers a process that was removed, and forgets the one that was
-// removed first when there are too many.
-func (tx *Tx) bury(name string, incarnation uint64) {
-	if tx.NodeRemoved(name, incarnation) {
-		return
+// bury remembers a process that was removed. When there are too many, it forgets the one that was
+// removed first, and missing nodes last.
+func (tx *Tx) bury(row RemovedNode) {
+	old, buried := tx.RemovedNodes.Get(row.Name)
+	if buried && row.Incarnation <= old.Incarnation {
+		if old.Missing() == row.Missing() {
+			return
+		}
+		row.Incarnation = old.Incarnation
 	}
-	put(tx, &tx.State.RemovedNodes, &RemovedNode{Name: name, Incarnation: incarnation})
+
+	put(tx, &tx.State.RemovedNodes, &row)
 	if tx.RemovedNodes.Len() <= maxRemovedNodes {
 		return
 	}
+
 	var first *RemovedNode
-	for _, r := range tx.RemovedNodes.All() {
-		if first == nil || r.Revision < first.Revision {
+	for name, r := range tx.RemovedNodes.All() {
+		if name != row.Name && (first == nil || r.forgottenBefore(first)) {
 			first = r
 		}
 	}
 	del(tx, &tx.State.RemovedNodes, first.Name)
+}
+
+func (n *RemovedNode) forgottenBefore(other *RemovedNode) bool {
+	if n.Missing() != other.Missing() {
+		return other.Missing()
+	}
+	return n.Revision < other.Revision
+}
+
+// NodeMissing reports whether a node was removed because it was down, and is still expected back.
+func (s *State) NodeMissing(name string) bool {
+	r, ok := s.RemovedNodes.Get(name)
+	return ok && r.Missing()
 }
 
 // RemoveNode forgets a node for good: it has left, or was dead for longer than
@@ -52,6 +81,27 @@ type RemoveNode struct {
 	// Process, when not 0, is the newest process of the node that is known to
 	// whoever removes it. It may not have registered yet.
 	Process uint64 `json:"process,omitempty"`
+	// Dead says that the leader removes the node because it is down, and not at a user's request.
+	Dead bool `json:"dead,omitempty"`
+	// Peer is the last peer address of a dead node.
+	Peer string `json:"peer,omitempty"`
+}
+
+// tombstone returns what is remembered of the node, whose row is n, or nil if it has none.
+func (c RemoveNode) tombstone(tx *Tx, n *Node) RemovedNode {
+	row := RemovedNode{Name: c.Node, Incarnation: c.Process}
+	if n != nil {
+		row.Incarnation = max(n.Incarnation, c.Process)
+	}
+	if !c.Dead {
+		return row
+	}
+
+	row.DownSince, row.Peer = tx.Meta.Time, c.Peer
+	if n != nil && n.State == NodeStateDown {
+		row.DownSince = n.Since
+	}
+	return row
 }
 
 // Name implements [Command].
@@ -61,8 +111,8 @@ func (RemoveNode) Name() string { return "RemoveNode" }
 // that had not registered.
 func (c RemoveNode) Apply(tx *Tx) (any, error) {
 	n, err := tx.Nodes.Lookup(c.Node)
-	if err != nil && c.Process != 0 && ValidName(c.Node) {
-		tx.bury(c.Node, c.Process)
+	if err != nil && (c.Process != 0 || tx.NodeMissing(c.Node)) && ValidName(c.Node) {
+		tx.bury(c.tombstone(tx, nil))
 		return nil, nil
 	}
 	if err != nil {
@@ -81,6 +131,6 @@ func (c RemoveNode) Apply(tx *Tx) (any, error) {
 	}
 	del(tx, &tx.State.Nodes, c.Node)
 	del(tx, &tx.State.Origins, c.Node)
-	tx.bury(c.Node, max(n.Incarnation, c.Process))
+	tx.bury(c.tombstone(tx, n))
 	return n, nil
 }

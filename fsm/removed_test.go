@@ -27,6 +27,48 @@ func TestRemovedNodesAreBounded(t *testing.T) {
 	}
 }
 
+// TestMissingNodesAreForgottenLast: removals by users do not push a missing node out of status.
+func TestMissingNodesAreForgottenLast(t *testing.T) {
+	m := fsm.NewMachine()
+	applyNext(t, m, fsm.RemoveNode{Node: "dead", Process: 1, Dead: true})
+	for k := range 300 {
+		applyNext(t, m, fsm.RemoveNode{Node: fmt.Sprint("n", k), Process: 1})
+	}
+
+	if s := m.State(); !s.NodeMissing("dead") || s.RemovedNodes.Len() != 256 {
+		t.Errorf("missing: %v, with %d rows", s.NodeMissing("dead"), s.RemovedNodes.Len())
+	}
+}
+
+// TestDeadNodeIsMissing: a node that was removed as dead is missing until it is back or a user removes it.
+func TestDeadNodeIsMissing(t *testing.T) {
+	for what, end := range map[string]fsm.Command{
+		"it is back":                    fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 6}},
+		"a user removes it":             fsm.RemoveNode{Node: "n1"},
+		"a user removes an old process": fsm.RemoveNode{Node: "n1", Process: 4},
+	} {
+		m := fsm.NewMachine()
+		applyNext(t, m, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 5}})
+		applyNext(t, m, fsm.NodeDown{Node: "n1", Incarnation: 5, Term: 1})
+		down, _ := m.State().Nodes.Get("n1")
+
+		applyNext(t, m, fsm.RemoveNode{Node: "n1", Dead: true, Peer: "10.0.0.1:7701"})
+		row, _ := m.State().RemovedNodes.Get("n1")
+		if !row.Missing() || !row.DownSince.Equal(down.Since) || row.Peer != "10.0.0.1:7701" {
+			t.Fatalf("the removed node is %+v, and was down since %s", row, down.Since)
+		}
+
+		applyNext(t, m, end)
+		s := m.State()
+		if s.NodeMissing("n1") {
+			t.Errorf("%s: it is still missing", what)
+		}
+		if !s.Nodes.Has("n1") && !s.NodeRemoved("n1", 5) {
+			t.Errorf("%s: its old process is no longer refused", what)
+		}
+	}
+}
+
 // TestARemovedNodeLeavesNoOrigin: what is known of the batches of a node goes
 // with it.
 func TestARemovedNodeLeavesNoOrigin(t *testing.T) {
