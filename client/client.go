@@ -207,6 +207,9 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 	for attempt := 0; attempt < attempts || r.patient && failed.noLeader(); attempt++ {
 		leaderless := failed.leaderless(begun)
 		if attempt > 0 && attempt%len(c.endpoints) == 0 { // a full round is tried at once
+			if failed.onlyForeign() {
+				break
+			}
 			wait := backoff/2 + rand.N(backoff)
 			if !leaderless {
 				wait = max(wait, time.Duration(failed.told.RetryAfterMs)*time.Millisecond)
@@ -338,7 +341,7 @@ func unreachable(ctx context.Context, host string, err error) *Problem {
 	hint := "check that a node is running there, or specify other nodes with --endpoint or PACELINE_ENDPOINTS"
 	var unknown x509.UnknownAuthorityError
 	if errors.Is(err, errStranger) {
-		hint = "this is a different cluster, or its access was reset after the token was created; log in with a new token"
+		hint = "this is a different cluster, or its access was reset after the token was created; log in again with a new token: paceline login https://" + host
 	} else if errors.As(err, &unknown) {
 		hint = "log in with a token issued by the cluster, which identifies its CA: paceline login https://" + host
 	}

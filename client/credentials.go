@@ -17,6 +17,8 @@ type Credentials struct {
 	// Endpoints are base URLs of nodes.
 	Endpoints []string `json:"endpoints"`
 	Token     string   `json:"token"`
+	// Cluster is the ID of the cluster, if it is known.
+	Cluster string `json:"cluster,omitempty"`
 }
 
 const maxCredentials = 64 << 10

@@ -22,6 +22,8 @@ type NewInvitation struct {
 	ID string `json:"id"`
 	// Join is the value of --join for `paceline agent` on the other machine.
 	Join string `json:"join"`
+	// Command is a shell command that starts a node with this invitation and the responding node's settings.
+	Command string `json:"command,omitempty"`
 	// ExpiresAt is when the invitation expires.
 	ExpiresAt time.Time `json:"expiresAt"`
 }

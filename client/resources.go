@@ -288,8 +288,7 @@ func (c *Client) RemoveNode(ctx context.Context, name string, opts ...Option) er
 	return c.act(ctx, http.MethodDelete, path("nodes", name), nil, opts)
 }
 
-// LeaveNode makes the node that answers leave the cluster; name must be its
-// name, so that no other node leaves by mistake.
+// LeaveNode makes a running node leave the cluster. The node that responds passes the request on.
 func (c *Client) LeaveNode(ctx context.Context, name string, opts ...Option) error {
 	return c.act(ctx, http.MethodPost, path("nodes", name, "leave"), nil, opts)
 }

@@ -25,6 +25,10 @@ type failures struct {
 	told *Problem
 	// open is an attempt at a write that may have been applied, or still may be.
 	open *Problem
+	// foreign is an attempt at a server whose certificate is not of the token's cluster.
+	foreign *Problem
+	// responded says that a node has responded.
+	responded bool
 }
 
 // add takes the outcome of an attempt. What a node has answered says more than
@@ -36,7 +40,18 @@ func (f *failures) add(p *Problem) {
 	if f.told == nil || f.told.Status == 0 || p.Code != CodeTimeout {
 		f.told = p
 	}
+
+	f.responded = f.responded || p.Status != 0
+	if errors.Is(p.cause, errStranger) {
+		f.foreign = p
+	}
+	if f.onlyForeign() {
+		f.told = f.foreign // it says more than a node that is gone
+	}
 }
+
+// onlyForeign reports whether all servers that were reached are not of the token's cluster.
+func (f *failures) onlyForeign() bool { return f.foreign != nil && !f.responded }
 
 // problem is the error of the whole call. A node that says "it was not applied"
 // speaks of its own attempt only.
@@ -66,7 +81,8 @@ func (p *Problem) mayApply() bool {
 	case fsm.UnknownOutcome, CodeTimeout:
 		return true
 	case CodeUnreachable:
-		return !errors.As(p.cause, &dial) || dial.Op != "dial"
+		unsent := errors.Is(p.cause, errStranger) || (errors.As(p.cause, &dial) && dial.Op == "dial")
+		return !unsent
 	}
 	return false
 }

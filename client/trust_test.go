@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"io"
 	"math/big"
 	"net"
@@ -83,5 +84,26 @@ func TestTokensAreSentToTheirClusterOnly(t *testing.T) {
 	cl, err := client.New(client.Config{Endpoints: []string{"10.0.0.1:7700", net.JoinHostPort("127.0.0.1", "7700")}, Token: token})
 	if err != nil || strings.Join(cl.Endpoints(), " ") != "https://10.0.0.1:7700 https://127.0.0.1:7700" {
 		t.Errorf("the endpoints are %v, %v", cl.Endpoints(), err)
+	}
+}
+
+// After a reset of access, nodes show another certificate, and removed ones are gone.
+func TestForeignCertificateOutweighsAbsentNodes(t *testing.T) {
+	authority, _ := signed(t, nil, nil, time.Now())
+	token, _ := fsm.NewTokenText("ci", [32]byte{1}, fsm.MarkOf(authority.RawSubjectPublicKeyInfo))
+	reset, removed := httptest.NewTLSServer(http.NotFoundHandler()), httptest.NewTLSServer(http.NotFoundHandler())
+	defer reset.Close()
+	removed.Close()
+
+	cl, err := client.New(client.Config{Endpoints: []string{reset.URL, removed.URL}, Token: token})
+	must(t, err)
+	defer cl.Close()
+
+	_, read := cl.Cluster(t.Context())
+	for _, err := range []error{read, cl.RemoveNode(t.Context(), "n1")} {
+		p, is := errors.AsType[*client.Problem](err)
+		if !is || p.Code != client.CodeUnreachable || !strings.Contains(p.Hint, "log in again") {
+			t.Errorf("the error is %#v", err)
+		}
 	}
 }

@@ -159,6 +159,18 @@ type ClusterStatus struct {
 	// Insecure describes what unauthenticated clients can do on the responding node, one sentence per unauthenticated
 	// port.
 	Insecure []string `json:"insecure,omitempty"`
+	// Foreign lists the nodes of other clusters that the responding node is in contact with.
+	Foreign []ForeignPeer `json:"foreign,omitempty"`
+}
+
+// ForeignPeer is a node of another cluster, or one with another cluster key. It is not authenticated.
+type ForeignPeer struct {
+	// Node is the member at whose address it responds; empty for one that keeps connecting to the responding node.
+	Node string `json:"node,omitempty"`
+	// Address is that member's peer address, or the IP address that the connections come from.
+	Address string `json:"address"`
+	// Since is when it was first seen.
+	Since time.Time `json:"since"`
 }
 
 // GroupStatus is the response of GET /v1/groups/{group}/status.
