@@ -27,6 +27,7 @@ type Cluster struct {
 	consensus *consensus
 	applier   *applier
 	admission *admission
+	foreign   *foreignPeers
 	loops     []func(context.Context)
 }
 
@@ -59,11 +60,12 @@ func Open(cfg Config) (*Cluster, error) {
 	founding := newFounding(p, c.consensus, c.peers, door, c.writes)
 	c.admission = newAdmission(p, c.consensus, c.peers, c.reads)
 	c.members = newMembers(p, c.consensus, c.peers, c.writes, c.keyring)
+	c.foreign = newForeignPeers(c.keyring)
 
 	c.loops = []func(context.Context){
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress,
-		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining,
+		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
@@ -75,7 +77,7 @@ func Open(cfg Config) (*Cluster, error) {
 		methodReadIndex: c.reads.serveReadIndex, methodApplied: c.reads.serveApplied, methodTerm: c.peers.serveTerm,
 		methodStatus: c.peers.serveStatus, methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
 		methodPrepare: founding.servePrepare, methodBootstrap: founding.serveBootstrap, methodBye: c.presence.serveBye,
-		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved,
+		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
 	} {
 		c.Handle(method, h)
 	}
@@ -179,18 +181,4 @@ func (c *Cluster) shutDown(leave bool) {
 	c.wg.Wait()
 	c.consensus.files.close()
 	close(c.stopped)
-}
-
-// Leave removes this node from the cluster and stops it. Its data directory
-// cannot be used again.
-func (c *Cluster) Leave(ctx context.Context) error {
-	if !c.Confirmed() { // an unconfirmed state may lack shards that this node keeps
-		if _, err := c.StrongState(ctx); err != nil {
-			return err
-		}
-	}
-	if err := c.members.leave(ctx); err != nil {
-		return err
-	}
-	return c.Stop(ctx)
 }

@@ -65,7 +65,7 @@ type MemberView struct {
 }
 
 // Plan names the step that plan chooses.
-func Plan(list []MemberView, now time.Time, maxVoters, expect int, grace time.Duration) string {
+func Plan(list []MemberView, now time.Time, maxVoters int, grace time.Duration) string {
 	members := make([]memberView, len(list))
 	for i, m := range list {
 		members[i] = memberView{
@@ -73,7 +73,7 @@ func Plan(list []MemberView, now time.Time, maxVoters, expect int, grace time.Du
 			server: m.Server, voter: m.Voter, address: m.Address, never: m.Never, caught: m.Caught, self: m.Self,
 		}
 	}
-	s := plan(members, now, maxVoters, expect, grace)
+	s := plan(members, now, maxVoters, grace)
 	names := map[stepAction]string{stepAdd: "add ", stepReaddress: "readdress ", stepPromote: "promote ", stepDemote: "demote ", stepRemove: "remove "}
 	if s.action == stepNone {
 		return ""
@@ -298,3 +298,6 @@ func (c *Cluster) RecordedLevel() int {
 func (c *Cluster) TransferUnchecked(to string) {
 	_ = c.consensus.raft.Load().LeadershipTransferToServer(raft.ServerID(to), "unused").Error()
 }
+
+// CheckShards is checkShards.
+var CheckShards = checkShards

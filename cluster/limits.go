@@ -41,6 +41,7 @@ const (
 // Waits that are not part of a timing profile.
 const (
 	defaultProposeWait = 5 * time.Second
+	leaveWait          = 30 * time.Second
 	startJoinWait      = time.Second
 	stopLinger         = 50 * time.Millisecond // after the hand-over, at least
 	stopPatience       = time.Second           // for writes that were accepted

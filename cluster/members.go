@@ -47,7 +47,7 @@ func newMembers(p *process, r raftConfigurer, peers caller, w writer, keys keyRe
 func (ms *members) tend(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
-		s := plan(ms.view(ctx), time.Now(), ms.cfg.MaxVoters, ms.cfg.BootstrapExpect, ms.cfg.DeadVoterGrace)
+		s := plan(ms.view(ctx), time.Now(), ms.cfg.MaxVoters, ms.cfg.DeadVoterGrace)
 		if s.action == stepNone {
 			ms.raiseLevel(ctx)
 			ms.recordLeader(ctx, term)
@@ -135,7 +135,7 @@ func (ms *members) takeStep(ctx context.Context, s step) error {
 		})
 	case stepRemove:
 		ms.log.Warn("removing node", "member", m.name, "why", s.why)
-		return ms.removeHere(ctx, m.name)
+		return ms.removeHere(ctx, ms.removalOfDead(m))
 	}
 	_, err := ms.raft.reconfigure(ctx, change, m.name, m.peer)
 	return err
@@ -293,29 +293,48 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 	_, registered := ms.replica.State().Nodes.Get(name)
 	_, known := ms.replica.State().Members.Get(name)
 	found = found || registered || known // an earlier removal may have lost its leader half-way
-	switch needed := ms.checkShards(name); {
+	found = found || ms.replica.State().NodeMissing(name)
+	switch needed := checkShards(ms.replica.State(), name, false); {
 	case lives && method == methodRemove:
-		return fsm.Errorf(fsm.Conflict, "node", name, "is still running").
-			WithHint("to shut it down gracefully: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
+		return ms.errStillAlive(ctx, name)
 	case method == methodRemove && needed != nil:
 		return needed
 	case !found:
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
 	}
 	ms.log.Info("removing node", "member", name, "why", "by request")
-	if err := ms.removeHere(ctx, name); err != nil || !ms.keys.Closed() {
+	if err := ms.removeHere(ctx, fsm.RemoveNode{Node: name}); err != nil || !ms.keys.Closed() {
 		return err
 	}
 	return ms.keys.renewKey(ctx, name, false)
 }
 
+// errStillAlive refuses the removal of a node that gossip calls alive, as it does for seconds after a crash.
+func (ms *members) errStillAlive(ctx context.Context, name string) error {
+	_, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
+	if err != nil {
+		return fsm.Errorf(fsm.Conflict, "node", name, "does not respond, but is not known to be down yet").WithHint("retry in a few seconds")
+	}
+	return fsm.Errorf(fsm.Conflict, "node", name, "is still running").
+		WithHint("to shut it down gracefully: `paceline node drain %s --wait`, then `paceline node leave %s`; or remove it with --force", name, name)
+}
+
+// removalOfDead returns the command that removes a dead node. It has to pass the gate of feature
+// levels, because the node has left Raft's configuration when it is proposed.
+func (ms *members) removalOfDead(m memberView) fsm.RemoveNode {
+	if ms.replica.State().Level() < fsm.LevelOperations {
+		return fsm.RemoveNode{Node: m.name}
+	}
+	return fsm.RemoveNode{Node: m.name, Dead: true, Peer: m.peer}
+}
+
 // removeHere removes a node from Raft's configuration and from the state. It runs
 // on the leader.
-func (ms *members) removeHere(ctx context.Context, name string) error {
-	var process uint64
+func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
+	name := cmd.Node
 	err := ms.takeVote(ctx, name, func() error {
 		if row, known := ms.dir.get(name); known {
-			process = row.Inc
+			cmd.Process = row.Inc
 			ms.dir.ban(name, row.Inc)
 		}
 		if _, err := ms.raft.reconfigure(ctx, raft.RemoveServer, name, ""); err != nil {
@@ -334,7 +353,7 @@ func (ms *members) removeHere(ctx context.Context, name string) error {
 		}
 	}
 	ms.dir.forget(name)
-	err = record(ctx, ms.writes, fsm.RemoveNode{Node: name, Process: process})
+	err = record(ctx, ms.writes, cmd)
 	if fsm.KindOf(err) == fsm.NotFound {
 		return nil
 	}
@@ -374,22 +393,12 @@ func (ms *members) takeVote(ctx context.Context, name string, change func() erro
 		WithHint("bring the other voters back first, or use `paceline recover` if they are permanently lost")
 }
 
-// checkShards returns an error while a keyspace still needs the shards on a node.
-func (ms *members) checkShards(name string) error {
-	keyspace, needed := ms.replica.State().NeedsStoreOf(name)
-	if !needed {
-		return nil
-	}
-	return fsm.Errorf(fsm.Conflict, "node", name, "still holds shards of keyspace %s", keyspace).
-		WithHint("drain it with `paceline node drain %s`, and wait until `paceline keyspace status %s` no longer lists it", name, keyspace)
-}
-
 // leave asks the leader to remove this node.
 func (ms *members) leave(ctx context.Context) error {
 	if slices.Equal(ms.raft.servers().voters(), []string{ms.cfg.Name}) {
 		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("stop it instead")
 	}
-	if err := ms.checkShards(ms.cfg.Name); err != nil {
+	if err := checkShards(ms.replica.State(), ms.cfg.Name, true); err != nil {
 		return err
 	}
 	if ms.self.on(leaves); ms.self.role() != roleLeaving {

@@ -352,7 +352,7 @@ func TestPlanOfMembers(t *testing.T) {
 			member("d", func(m *cluster.MemberView) { long(m); m.Voter = false })}, "remove d"},
 	}
 	for _, c := range cases {
-		if got := cluster.Plan(c.members, now, 5, 3, time.Minute); got != c.want {
+		if got := cluster.Plan(c.members, now, 5, time.Minute); got != c.want {
 			t.Errorf("%s: the step is %q, not %q", c.what, got, c.want)
 		}
 	}

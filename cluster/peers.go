@@ -32,6 +32,7 @@ const (
 	methodDigest    = "raft.digest"
 	methodAdmit     = "raft.admit"
 	methodLeave     = "raft.leave"
+	methodDepart    = "raft.depart"
 	methodRemove    = "raft.remove"
 	methodRenew     = "raft.renew"
 	methodReset     = "raft.reset"

@@ -59,7 +59,7 @@ const (
 //	known by gossip ──add──► non-voter ──caught up, voters wanted──► voter
 //	                             ▲──────all alive, one too many───────┘
 //	voter or non-voter ──dead for longer than grace, quorum stays healthy──► removed
-func plan(members []memberView, now time.Time, maxVoters, expect int, grace time.Duration) step {
+func plan(members []memberView, now time.Time, maxVoters int, grace time.Duration) step {
 	for _, m := range members {
 		switch {
 		case m.known && !m.server && m.healthy() && !m.old:
@@ -100,10 +100,11 @@ func plan(members []memberView, now time.Time, maxVoters, expect int, grace time
 			return step{stepDemote, m, "the cluster has too many voters"}
 		}
 	}
-	floor := min(minVoters, expect)
+	// A dead voter of three stays until another node has been promoted: two voters
+	// tolerate no failure either, and it could not vote when it came back.
 	for _, m := range members {
 		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
-		if gone && (!m.voter || voters > floor && healthy > voters/2) {
+		if gone && (!m.voter || (voters > minVoters && healthy > voters/2)) {
 			return step{stepRemove, m, "it was unreachable for longer than the grace period"}
 		}
 	}

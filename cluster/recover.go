@@ -48,7 +48,7 @@ type RecoverReport struct {
 
 // Recover rewrites the Raft configuration of a stopped node, so that it can
 // continue without the lost voters. Run it only on the node with the highest last
-// index. The other nodes then join it with empty directories.
+// index. The other nodes then join it without their Raft directories.
 func Recover(dataDir string, o RecoverOptions) (report RecoverReport, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -36,6 +36,8 @@ type Status struct {
 	DigestAlarm string `json:"digestAlarm,omitempty"`
 	// Problem is why this node does not serve, "" when it does.
 	Problem string `json:"problem,omitempty"`
+	// Foreign lists the nodes of other clusters that this node is in contact with.
+	Foreign []ForeignPeer `json:"foreign,omitempty"`
 }
 
 // Member is one node of the cluster, as the answering node sees it.
@@ -69,6 +71,7 @@ func (c *Cluster) Status() Status {
 	}
 	s.Leader, _ = c.consensus.leader()
 	s.Term, s.Commit, s.Last = now.term, now.commit, now.last
+	s.Foreign = c.foreign.list()
 	s.DigestAlarm, _ = c.alarm.Load().(string)
 	s.LogStoreMs = float64(c.consensus.files.took.Load()) / 1000
 	for _, server := range c.consensus.servers() {

@@ -136,6 +136,9 @@ func (p *Port) greet(c *conn) (kind Kind, s *Stream, err error) {
 	}
 	var head [6]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
+		if s.proof.key != nil && s.proof.name == "" {
+			p.visitors.add(s) // a node of another secured cluster hangs up when it has seen this one's certificate
+		}
 		return 0, nil, err
 	}
 	n := binary.BigEndian.Uint16(head[4:])
@@ -151,8 +154,13 @@ func (p *Port) greet(c *conn) (kind Kind, s *Stream, err error) {
 	}
 	kind = Kind(head[3])
 	if refusal := p.refusal(head[2], kind, s); refusal != nil {
+		if refusal.code == helloForeign {
+			p.visitors.add(s)
+		}
 		return 0, nil, errors.Join(refusal, answer(s, refusal.code, []byte(refusal.reason)))
 	}
+	p.visitors.forget(s)
+
 	var me Hello // a machine that is no member yet learns nothing by it
 	if s.proof.member {
 		me = p.cfg.Members.Hello(s.Peer.From)

@@ -11,9 +11,11 @@ const (
 	maxConnCalls  = 256      // requests under way on one connection
 	maxFrameQueue = 64       // frames waiting for the writer of a connection
 	maxHandshakes = 256      // of those, that have not said who they are
+	maxVisitors   = 16       // nodes of other clusters that are remembered
 	maxProof      = 32 << 10 // what one sends until then
 
 	handshakeTimeout = 2 * time.Second
 	frameTimeout     = 30 * time.Second // from a frame's length to its last byte
+	visitorMemory    = 30 * time.Second // after its last connection
 	acceptPause      = 100 * time.Millisecond
 )

@@ -146,6 +146,7 @@ type Port struct {
 	conns    connSet
 	callers  async.Group // reads and writes what was dialled for calls
 	greeting handshakes
+	visitors visitors
 
 	mu      sync.RWMutex
 	methods map[string]Handler

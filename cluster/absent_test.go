@@ -1,0 +1,120 @@
+package cluster_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// hasty makes nodes look for absent members often, and remove them at once.
+func hasty(c *cluster.Config) {
+	c.DeadVoterGrace = time.Millisecond
+	c.Timing.Rejoin, c.Timing.Reconcile = 100*time.Millisecond, 50*time.Millisecond
+}
+
+// grown returns a cluster that began with one node, and has grown to a size of three or four.
+func grown(t *testing.T, size int, opts ...option) *fleet {
+	f := running(t, 1, opts...)
+	for range size - 1 {
+		f.start(f.add(1, opts...))
+	}
+
+	f.until("the cluster has grown", func() bool {
+		l := f.leader()
+		s := l.Status()
+		enrolled := !l.HasKey() || l.State().Members.Len() == size
+		return len(s.Members) == size && s.Quorum.Voters == 3 && enrolled && l.State().Level() == fsm.NewestLevel
+	})
+	return f
+}
+
+// Of two nodes that stop, the first is removed and stays missing. The second is the third voter, and stays.
+func TestGrownClusterKeepsThreeVoters(t *testing.T) {
+	t.Parallel()
+	f := grown(t, 4, closed, hasty)
+	first := f.followers()[0]
+	f.stop(first)
+	f.until("the first is missing", func() bool { return f.leader().State().NodeMissing(first.name) })
+
+	// The leader removes nodes in the order of their names, so it has passed over the voter when n5 is gone.
+	second := f.followers()[0]
+	witness := f.add(1, closed, hasty, func(c *cluster.Config) { c.NonVoter, c.Join = true, []string{f.leader().cfg.GossipAddr} })
+	f.start(witness)
+	f.until("n5 is a member", func() bool {
+		return f.leader().State().Members.Has(witness.name) && len(f.leader().Status().Members) == 4
+	})
+	f.stop(second)
+	f.stop(witness)
+	f.until("n5 is missing", func() bool { return f.leader().State().NodeMissing(witness.name) })
+	if q := f.leader().Status().Quorum; q.Voters != 3 {
+		t.Fatalf("the quorum is %+v", q)
+	}
+
+	l := f.leader()
+	must(t, l.RemoveMember(within(t), first.name, false))
+	if s := l.State(); s.NodeMissing(first.name) || s.Members.Has(first.name) || !s.NodeRemoved(first.name, first.cfg.Incarnation) {
+		t.Error("after its removal by a user, the node is still missing, keeps its key, or is let in again")
+	}
+}
+
+// A first node restarts on an empty disk, without join peers.
+func TestSecondClusterIsReported(t *testing.T) {
+	t.Parallel()
+	ownKey := func(c *cluster.Config) {
+		closed(c)
+		c.Keys.Secret = peer.NewSecret()
+	}
+	for name, c := range map[string]struct {
+		size        int
+		old, second option
+	}{
+		"secured, and removed as dead": {4, closed, ownKey},
+		"with one key file":            {3, closed, closed},
+		"unsecured":                    {3, func(*cluster.Config) {}, func(*cluster.Config) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := grown(t, c.size, c.old, hasty)
+			first := f.nodes[0]
+			f.stop(first)
+			f.until("n1 is removed if it can be", func() bool { return c.size == 3 || f.leader().State().NodeMissing(first.name) })
+			for _, n := range f.nodes[1:] {
+				if found := n.Status().Foreign; len(found) > 0 {
+					t.Errorf("%s reports %+v before there is a second cluster", n.name, found)
+				}
+			}
+
+			// It is founded elsewhere: with the same key, the old cluster could adopt it before it has an ID.
+			other := running(t, 1, c.second, hasty)
+			second := other.nodes[0]
+			other.stop(second)
+			second.cfg.PeerAddr, second.cfg.GossipAddr, second.cfg.Join = first.cfg.PeerAddr, first.cfg.GossipAddr, nil
+			other.start(second)
+
+			for _, n := range f.nodes[1:] {
+				reports(t, n, cluster.ForeignPeer{Node: first.name, Address: first.cfg.PeerAddr})
+			}
+			reports(t, second, cluster.ForeignPeer{Address: "127.0.0.1"})
+
+			other.kill(second)
+			reports(t, f.nodes[1])
+		})
+	}
+}
+
+// reports waits until a node reports exactly these foreign peers.
+func reports(t *testing.T, n *node, want ...cluster.ForeignPeer) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s reports %+v", n.name, want), func() error {
+		got := n.Status().Foreign
+		if !slices.EqualFunc(got, want, func(a, b cluster.ForeignPeer) bool { return a.Node == b.Node && a.Address == b.Address }) {
+			return fmt.Errorf("it reports %+v", got)
+		}
+		return nil
+	})
+}

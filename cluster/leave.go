@@ -1,0 +1,141 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Leave removes this node from the cluster and stops it. Its data directory
+// cannot be used again.
+func (c *Cluster) Leave(ctx context.Context) error {
+	if err := c.endMembership(ctx); err != nil {
+		return err
+	}
+	return c.Stop(ctx)
+}
+
+// endMembership removes this node from the cluster.
+func (c *Cluster) endMembership(ctx context.Context) error {
+	if !c.Confirmed() { // an unconfirmed state may lack shards that this node keeps
+		if _, err := c.StrongState(ctx); err != nil {
+			return err
+		}
+	}
+	return c.members.leave(ctx)
+}
+
+// AskToLeave has another node run [Cluster.Leave], and returns when it has left. Unlike a forced
+// removal, this fails while the node holds shards that are needed.
+func (c *Cluster) AskToLeave(ctx context.Context, name string) error {
+	ctx, cancel := withDeadline(ctx, leaveWait)
+	defer cancel()
+
+	s, err := c.StrongState(ctx)
+	if err != nil {
+		return err
+	}
+	if !s.Nodes.Has(name) && !slices.Contains(c.consensus.servers().names(), name) {
+		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
+	}
+
+	row, _ := c.dir.get(name)
+	_, err = c.peers.call(ctx, 0, name, methodDepart, nil)
+	told, isError := errors.AsType[*fsm.Error](err)
+	switch {
+	case errors.Is(err, peer.ErrNotSent):
+		return fsm.Errorf(fsm.Conflict, "node", name, "cannot be reached, so it cannot leave").
+			WithHint("start it; if it is permanently gone: `paceline node remove %s`", name)
+	case isError && told.Noun == "method" && told.Kind == fsm.Unavailable:
+		return fsm.Errorf(fsm.Conflict, "node", name, "runs an older version, and cannot leave through node %q", c.cfg.Name).
+			WithHint("send the request to the node itself: `paceline node leave %s --endpoint %s`", name, row.API)
+	case isError:
+		return err
+	}
+
+	// The new cluster key usually ends the stream before the reply.
+	left := func() bool {
+		s := c.State()
+		return s.NodeRemoved(name, row.Inc) && !(c.Closed() && s.Members.Has(name))
+	}
+	if !c.replica.waitUntil(ctx, left) {
+		return fsm.Errorf(fsm.UnknownOutcome, "node", name, "was asked to leave, but has not left yet").WithHint("see `paceline node list`, and the node's log")
+	}
+	return nil
+}
+
+// serveDepart is the other side of [Cluster.AskToLeave]. Leaving ends the request's stream, and
+// stopping waits for all handlers and for the node's goroutines. So the work is done outside both.
+func (c *Cluster) serveDepart(request context.Context, _ []byte) ([]byte, error) {
+	c.log.Info("leaving the cluster", "why", "by request", "through", peer.CallerFrom(request).From)
+
+	result := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(c.ctx, leaveWait)
+		defer cancel()
+
+		err := c.endMembership(ctx)
+		result <- err
+		if err == nil {
+			_ = c.Stop(ctx) // it returns no error
+		}
+	}()
+
+	select {
+	case err := <-result:
+		return nil, err
+	case <-request.Done():
+		return nil, peer.ErrNotLeader // nobody gets the reply
+	}
+}
+
+// checkShards returns an error while a keyspace still needs the shards on a node.
+func checkShards(s *fsm.State, name string, running bool) error {
+	keyspace, needed := s.NeedsStoreOf(name)
+	if !needed {
+		return nil
+	}
+
+	k, _ := s.Keyspaces.Get(keyspace)
+	return fsm.Errorf(fsm.Conflict, "node", name, "still holds shards of keyspace %s", keyspace).WithHint("%s", shardsHint(s, k, name, running))
+}
+
+// shardsHint names the next step after which a keyspace no longer needs a node.
+func shardsHint(s *fsm.State, k *fsm.Keyspace, name string, running bool) string {
+	others := 0
+	for other, n := range s.Nodes.All() {
+		_, stores := s.StoreOn(other)
+		if stores && other != name && n.State == fsm.NodeStateReady {
+			others++
+		}
+	}
+
+	n, registered := s.Nodes.Get(name)
+	switch {
+	case !running && !k.InMemory && lacksOtherReplica(s, k, name):
+		return fmt.Sprintf("no other node is known to have all their data: start it again; if it is permanently gone, run `paceline keyspace recover %s --accept-loss` first", k.Name)
+	case others == 0:
+		return "no other node can take them: add a node, or undrain one"
+	case others < k.MinInSync:
+		return fmt.Sprintf("the keyspace needs %d replicas in sync, on different nodes: add a node, or run `paceline keyspace update %s --replicas %d --min-in-sync %d` first",
+			k.MinInSync, k.Name, others, max(1, others-1))
+	case !running:
+		return "they are being handed to the other nodes: retry in a few seconds"
+	case registered && n.State == fsm.NodeStateDraining:
+		return fmt.Sprintf("they are moving: retry when `paceline keyspace status %s` no longer lists it", k.Name)
+	}
+	return fmt.Sprintf("drain it first: `paceline node drain %s --wait`", name)
+}
+
+// lacksOtherReplica reports whether a shard has no replica in sync apart from a node's.
+func lacksOtherReplica(s *fsm.State, k *fsm.Keyspace, name string) bool {
+	store, _ := s.StoreOn(name)
+	isOther := func(number uint64) bool { return number != store.Number }
+	return slices.ContainsFunc(s.ReplicasOf(k.Name), func(r fsm.Replicas) bool {
+		return r.Version != 0 && !slices.ContainsFunc(r.InSync, isOther)
+	})
+}

@@ -1,0 +1,98 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+)
+
+func hintOf(err error) string {
+	if e, is := errors.AsType[*fsm.Error](err); is {
+		return e.Hint
+	}
+	return ""
+}
+
+func TestLeaveThroughAnotherNode(t *testing.T) {
+	t.Parallel()
+	f := grown(t, 4, closed)
+	leader := f.leader()
+	through := f.followers()[0]
+	if err := through.AskToLeave(within(t), "n9"); fsm.KindOf(err) != fsm.NotFound {
+		t.Errorf("an unknown node: %v", err)
+	}
+
+	must(t, through.AskToLeave(within(t), leader.name))
+	if err := f.ends(leader); err != nil || !leader.Left() {
+		t.Errorf("the node ended with %v; it has left: %v", err, leader.Left())
+	}
+	if through.State().Members.Has(leader.name) {
+		t.Error("the node that left can still get the cluster key")
+	}
+
+	f.until("three voters", func() bool { return f.leader().Status().Quorum.Voters == 3 })
+	dead := f.followers()[0]
+	f.kill(dead)
+	f.until("a dead node is to be removed instead", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the first request may go into its broken stream
+		defer cancel()
+		return strings.Contains(hintOf(f.leader().AskToLeave(ctx, dead.name)), "node remove "+dead.name)
+	})
+
+	// Gossip still calls it alive, unless this machine is slow.
+	if err := f.leader().RemoveMember(within(t), dead.name, false); err != nil && hintOf(err) != "retry in a few seconds" {
+		t.Errorf("removing a node that has just died: %v, with the hint %q", err, hintOf(err))
+	}
+}
+
+// shardsOn returns commands after which keyspace "orders" has its replicas on n1 to nN, with n1 as their leader.
+func shardsOn(nodes, replicas int) (list []fsm.Command) {
+	var target []string
+	for k := 1; k <= nodes; k++ {
+		name := fmt.Sprint("n", k)
+		list = append(list, fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1}},
+			fsm.AttachStore{Node: name, Incarnation: 1, Store: "s" + name, Process: 1})
+		target = append(target, name)
+	}
+
+	return append(list,
+		fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Strategy: fsm.ByRange, Replicas: replicas}},
+		fsm.PlanReplicas{Keyspace: "orders", Term: 1, Plans: []fsm.ReplicaPlan{{Target: target[:replicas]}}})
+}
+
+// Each hint names a step that can succeed in that state.
+func TestHintsOfANodeWithShards(t *testing.T) {
+	drain := fsm.DrainNode{Node: "n1", Drain: true}
+	for _, c := range []struct {
+		what            string
+		nodes, replicas int
+		then            fsm.Command
+		running         bool
+		want            string
+	}{
+		{"not drained", 3, 3, nil, true, "paceline node drain n1 --wait"},
+		{"draining", 3, 3, drain, true, "they are moving"},
+		{"from two nodes to one", 3, 3, fsm.RemoveNode{Node: "n3"}, true, "paceline keyspace update orders --replicas 1 --min-in-sync 1"},
+		{"the others are drained", 2, 2, fsm.DrainNode{Node: "n2", Drain: true}, true, "undrain"},
+		{"just died", 3, 3, nil, false, "retry in a few seconds"},
+		{"died with the only replica", 3, 1, nil, false, "paceline keyspace recover orders --accept-loss"},
+	} {
+		state := fsmtest.New()
+		state.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+		state.Must(shardsOn(c.nodes, c.replicas)...)
+		if c.then != nil {
+			state.Must(c.then)
+		}
+
+		if err := cluster.CheckShards(state.State(), "n1", c.running); !strings.Contains(hintOf(err), c.want) {
+			t.Errorf("%s: %v, with the hint %q; want %q", c.what, err, hintOf(err), c.want)
+		}
+	}
+}
