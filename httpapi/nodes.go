@@ -25,7 +25,7 @@ func nodeRoutes() []*route {
 			access: Operator, read: true, answer: client.List[client.DrainMove]{}, handle: previewDrain},
 		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Allow instances to be placed on a node again",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(false)},
-		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make the node that receives this request leave the cluster",
+		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make a running node leave the cluster",
 			access: Admin, write: true, timeout: leaveTimeout, answer: client.Done{}, handle: leaveNode},
 		{id: "remove-node", noted: true, method: http.MethodDelete, path: one, tag: tag, summary: "Remove a node that is permanently gone",
 			access: Admin, write: true,
@@ -61,21 +61,28 @@ func drainNode(drain bool) func(*call) error {
 	}
 }
 
-// leaveNode acts on the node that answers only: a node that is told to leave
-// must be asked itself, because it has to hand over what it holds.
 func leaveNode(c *call) error {
 	name := c.param("node")
-	if name != c.s.cfg.Node {
-		err := fsm.Errorf(fsm.Conflict, "node", name, "cannot leave through node %q", c.s.cfg.Node)
-		if n, ok := c.s.cfg.Cluster.State().Nodes.Get(name); ok && n.API != "" {
-			return err.WithHint("send the request to the node itself, at %s, or force its removal: paceline node remove %s --force", n.API, name)
-		}
-		return err.WithHint("run this command on that node, or force its removal: paceline node remove %s --force", name)
-	}
-	if err := c.s.cfg.Cluster.Leave(c.ctx); err != nil {
+	if err := c.leave(name); err != nil {
 		return err
 	}
 	return c.json(http.StatusOK, client.Done{Message: fmt.Sprintf("node %s has left the cluster", name)})
+}
+
+// leave has a node leave. It does so itself, because it has to hand over what it holds.
+func (c *call) leave(name string) error {
+	switch {
+	case name == c.s.cfg.Node:
+		return c.s.cfg.Cluster.Leave(c.ctx)
+	case c.s.cfg.AskToLeave != nil:
+		return c.s.cfg.AskToLeave(c.ctx, name)
+	}
+
+	err := fsm.Errorf(fsm.Conflict, "node", name, "cannot leave through node %q", c.s.cfg.Node)
+	if n, ok := c.s.cfg.Cluster.State().Nodes.Get(name); ok && n.API != "" {
+		return err.WithHint("send the request to the node itself, at %s, or force its removal: paceline node remove %s --force", n.API, name)
+	}
+	return err.WithHint("run this command on that node, or force its removal: paceline node remove %s --force", name)
 }
 
 // removeNode removes the member, and then its row if the cluster has left it.

@@ -61,6 +61,8 @@ type Config struct {
 	Audit AuditTrail
 	// History tells the past load and cost of groups; nil refuses it as unavailable.
 	History History
+	// AskToLeave has another node leave the cluster; nil lets only this node leave.
+	AskToLeave func(ctx context.Context, node string) error
 	// Inviter lets machines join the cluster; nil refuses it as unavailable.
 	Inviter Inviter
 	// Jobs computes over that data; nil refuses it as unavailable.

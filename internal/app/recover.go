@@ -29,7 +29,8 @@ Without --force it changes nothing and prints the last index of the node's log.
 Use --force on one node only, the survivor with the highest index.
 
 Never empty the data directory of a survivor: it holds keyspace data and
-artifacts that may exist nowhere else.
+artifacts that may exist nowhere else. On the other survivors, delete the
+directory "raft" in it and nothing else.
 
 This is one step of a procedure that also needs "paceline keyspace recover".
 Follow ` + recoveryProcedure + `.`,

@@ -280,9 +280,10 @@ func (n *Node) newAPI() (err error) {
 	cfg := httpapi.Config{
 		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain,
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
-		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
+		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
+		AskToLeave: n.cluster.AskToLeave,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
 	if n.trail != nil {

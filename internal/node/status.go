@@ -28,6 +28,9 @@ func (n *Node) status() client.ClusterStatus {
 			Name: m.Name, Role: m.Role, Status: string(m.Status), Zone: m.Zone, API: m.API, LastContactMs: m.LastContactMs,
 		}
 	}
+	for _, f := range st.Foreign {
+		out.Foreign = append(out.Foreign, client.ForeignPeer(f))
+	}
 	for name := range n.cluster.State().Members.All() {
 		if !slices.ContainsFunc(out.Members, func(m client.Member) bool { return m.Name == name }) {
 			out.Away = append(out.Away, name)

@@ -71,7 +71,10 @@ func AcceptInvitation(ctx context.Context, c *config.Config) error {
 }
 
 // Inviter creates and revokes invitations for the API.
-type Inviter struct{ Cluster *cluster.Cluster }
+type Inviter struct {
+	Cluster *cluster.Cluster
+	Config  *config.Config
+}
 
 // Invite implements httpapi.Inviter.
 func (i Inviter) Invite(ctx context.Context, uses int, ttl time.Duration) (client.NewInvitation, error) {
@@ -81,7 +84,8 @@ func (i Inviter) Invite(ctx context.Context, uses int, ttl time.Duration) (clien
 		return client.NewInvitation{}, err
 	}
 	at, _ := i.Cluster.Addrs()
-	return client.NewInvitation{ID: id, Join: invitation.Text() + "@" + at, ExpiresAt: i.Cluster.Now().Add(ttl)}, nil
+	join := invitation.Text() + "@" + at
+	return client.NewInvitation{ID: id, Join: join, Command: i.Config.JoinCommand(join), ExpiresAt: i.Cluster.Now().Add(ttl)}, nil
 }
 
 // ResetAccess implements httpapi.Inviter.

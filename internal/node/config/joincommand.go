@@ -1,0 +1,65 @@
+package config
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// sharedFlags are the flags that a new node takes over from the one that invites it: they decide
+// what it can run, or should be the same on all nodes. None holds a secret, or needs a file.
+var sharedFlags = []string{
+	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval",
+	"allow-artifacts", "allow", "allow-env", "instance-user", "instance-ports",
+	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root",
+}
+
+// JoinCommand returns a shell command that starts a node like this one on another machine, with an invitation.
+func (c Config) JoinCommand(invitation string) string {
+	c.Added = nil // Flags would write to what the original shares with this copy
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.Flags(own)
+	defaults := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(Config).Flags(defaults)
+
+	words := []string{"paceline", "agent", "--data-dir", shellWord(c.DataDir), "--advertise", "auto"}
+	for _, name := range sharedFlags {
+		value := own.Lookup(name).Value
+		if value.String() != defaults.Lookup(name).Value.String() {
+			words = append(words, flagWords(name, value)...)
+		}
+	}
+
+	words = append(words, "--join", shellWord(invitation))
+	return strings.Join(words, " ")
+}
+
+// flagWords returns the arguments that give a flag its value.
+func flagWords(name string, value pflag.Value) (words []string) {
+	list, isList := value.(pflag.SliceValue)
+	switch {
+	case value.Type() == "bool":
+		return []string{"--" + name}
+	case !isList:
+		return []string{"--" + name, shellWord(value.String())}
+	}
+
+	for _, item := range list.GetSlice() {
+		if strings.ContainsAny(item, `,"`) { // the flag's value is read as CSV
+			item = `"` + strings.ReplaceAll(item, `"`, `""`) + `"`
+		}
+		words = append(words, "--"+name, shellWord(item))
+	}
+	return words
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord quotes text for a POSIX shell, if it needs that.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

@@ -1,0 +1,23 @@
+package config_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/internal/node/config"
+)
+
+func TestJoinCommand(t *testing.T) {
+	for want, c := range map[string]config.Config{
+		"--data-dir /var/lib/paceline --advertise auto --allow-artifacts": {
+			Name: "n1", Zone: "a", DataDir: "/var/lib/paceline", AllowArtifacts: true, TokenFile: "/etc/tokens", OpenAPI: config.OpenMachine,
+		},
+		`--data-dir '/srv/anna'\''s $data' --advertise auto --port-base 8800 --profile wan --allow /opt/ --allow '"/a,b"'`: {
+			DataDir: "/srv/anna's $data", PortBase: 8800, Profile: "wan", Allow: []string{"/opt/", "/a,b"},
+		},
+	} {
+		want = "paceline agent " + want + " --join 'plj1-x@[2001:db8::1]:7701'"
+		if got := c.JoinCommand("plj1-x@[2001:db8::1]:7701"); got != want {
+			t.Errorf("the command is\n%s\nwant\n%s", got, want)
+		}
+	}
+}
