@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -50,6 +51,7 @@ type app struct {
 	output    string
 	noColor   bool
 	warned    *atomic.Bool // of the age of an answer
+	reached   *atomic.Bool // a node has accepted a request
 }
 
 // New returns the root command with every verb that needs only the API. The
@@ -61,7 +63,7 @@ func New(o Options) *cobra.Command {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	a := &app{Options: o, warned: new(atomic.Bool)}
+	a := &app{Options: o, warned: new(atomic.Bool), reached: new(atomic.Bool)}
 	root := &cobra.Command{
 		Use:   "paceline",
 		Short: "Keep groups of instances running and scaled on a fleet of machines",
@@ -127,15 +129,23 @@ func (a *app) client() (*client.Client, error) {
 // connect is client for nodes that are named; none stands for those of [app.target].
 func (a *app) connect(endpoints ...string) (*client.Client, error) {
 	if len(endpoints) > 0 {
-		a = &app{Options: a.Options, endpoints: endpoints, token: a.token, timeout: a.timeout, warned: a.warned}
+		a = &app{Options: a.Options, endpoints: endpoints, token: a.token, timeout: a.timeout, warned: a.warned, reached: a.reached}
 	}
 	endpoints, token, err := a.target()
 	if err != nil {
 		return nil, err
 	}
 	return client.New(client.Config{
-		Endpoints: endpoints, Token: token, Timeout: a.timeout, UserAgent: "paceline-cli/" + a.Version, Observe: a.warnOfAge,
+		Endpoints: endpoints, Token: token, Timeout: a.timeout, UserAgent: "paceline-cli/" + a.Version, Observe: a.observe,
 	})
+}
+
+// observe sees the headers of each response.
+func (a *app) observe(m client.Meta) {
+	a.warnOfAge(m)
+	if m.Status < http.StatusBadRequest {
+		a.reached.Store(true)
+	}
 }
 
 // warnOfAge says once when what is shown may no longer be true: the node that
@@ -233,7 +243,10 @@ func (a *app) verb(use, short, example string, args cobra.PositionalArgs, run fu
 			defer c.Close()
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			return run(ctx, c, args)
+
+			err = run(ctx, c, args)
+			a.refreshLogin(ctx, c)
+			return a.explainLogin(err)
 		},
 	}
 }

@@ -4,3 +4,9 @@ import "io"
 
 // TerminalText is how an instance's output reaches a terminal.
 func TerminalText(to io.Writer) io.Writer { return &terminalText{to: to} }
+
+// CurrentEndpoints and IsPinned decide how a login is refreshed.
+var (
+	CurrentEndpoints = currentEndpoints
+	IsPinned         = isPinned
+)

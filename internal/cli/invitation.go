@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
@@ -55,14 +56,33 @@ func nodeInvite(a *app) *cobra.Command {
 			if a.output != "table" {
 				return a.encodeLine(a.Out, made)
 			}
-			_, err = fmt.Fprintf(a.Out, "run this on the other machine before %s:\n\n    paceline agent --advertise auto --join %s\n\n"+
-				"add the flags that your nodes usually have, such as --data-dir and --allow\nto revoke the invitation: `paceline node uninvite %s`\n",
-				made.ExpiresAt.Local().Format(time.DateTime), made.Join, made.ID)
+			_, err = fmt.Fprint(a.Out, invitationText(made))
 			return err
 		})
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "number of machines that may join with the invitation")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the invitation is valid, at most 720h")
 	return cmd
+}
+
+// invitationText says how to use an invitation.
+func invitationText(made *client.NewInvitation) string {
+	where := "on the other machine"
+	advice := "the node takes its host name; add --name to choose another, and --zone if your nodes have zones"
+	_, at, _ := strings.Cut(made.Join, "@")
+	addr, err := netip.ParseAddrPort(at)
+	if err == nil && addr.Addr().IsLoopback() {
+		where = "on the node's own machine"
+		advice = "give the new node its own --name, --data-dir and --port-base; other machines can join once the cluster's nodes run with --advertise"
+	}
+
+	command := made.Command
+	if command == "" { // a node of an older version
+		command = "paceline agent --advertise auto --join " + made.Join
+		advice = "add the flags that your nodes usually have, such as --data-dir and --allow-artifacts"
+	}
+
+	return fmt.Sprintf("run this %s before %s:\n\n    %s\n\n%s\nto revoke the invitation: `paceline node uninvite %s`\n",
+		where, made.ExpiresAt.Local().Format(time.DateTime), clean(command), advice, made.ID)
 }
 
 func nodeInvitations(a *app) *cobra.Command {

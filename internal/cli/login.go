@@ -56,7 +56,8 @@ func loginCommand(a *app) *cobra.Command {
 		Use: "login URL", Short: "Log in to a cluster with a token", GroupID: groupTools,
 		Long: `Log in to a cluster from this machine. The command prompts for a token; create one by running
 "paceline token create" on a node. Later commands use this cluster unless --endpoint or PACELINE_ENDPOINTS is set.
-You do not need to verify a certificate: the token identifies its cluster.`,
+You do not need to verify a certificate: the token identifies its cluster. If you log in to a node's
+IP address, later commands keep the list of nodes up to date, and fail over between them.`,
 		Example: indent("paceline login https://10.0.0.1:7700\npaceline login https://10.0.0.1:7700 < token-file"),
 		Args:    exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,7 +81,7 @@ You do not need to verify a certificate: the token identifies its cluster.`,
 			if err != nil {
 				return err
 			}
-			kept := client.Credentials{Endpoints: endpointsOf(base, st), Token: token}
+			kept := client.Credentials{Endpoints: endpointsOf(base, st), Token: token, Cluster: st.ID}
 			path, err := a.loginFile()
 			if err == nil {
 				err = writePrivate(path, kept)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,28 +71,32 @@ func nodeRemove(a *app) *cobra.Command {
 	return a.live(cmd, nodeNames)
 }
 
-// nodeLeave asks the node itself, at the address that the cluster knows: it
-// has to hand over what it holds.
 func nodeLeave(a *app) *cobra.Command {
-	cmd := a.verb("leave NAME", "Make a running node leave the cluster gracefully", "paceline node leave n3", exactly(1),
+	cmd := a.verb("leave NAME", "Make a running node leave the cluster gracefully", "paceline node drain n3 --wait\npaceline node leave n3", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			n, err := c.GetNode(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			at := *a
-			if n.API != "" {
-				at.endpoints = []string{n.API}
+
+			// Any node passes the request on, except those of older versions. So the node itself is
+			// asked if it is among the endpoints.
+			asked := c
+			own := slices.IndexFunc(c.Endpoints(), func(e string) bool { return hostOf(e) == n.API })
+			if own >= 0 {
+				asked, err = a.connect(slices.Concat(c.Endpoints()[own:], c.Endpoints()[:own])...)
+				if err != nil {
+					return err
+				}
+				defer asked.Close()
 			}
-			direct, err := at.client()
-			if err != nil {
-				return err
-			}
-			defer direct.Close()
-			if err := direct.LeaveNode(ctx, args[0]); err != nil {
+
+			if err := asked.LeaveNode(ctx, args[0]); err != nil {
 				return err
 			}
 			return a.said("node %s has left the cluster", args[0])
 		})
+	cmd.Long = `Make a running node leave the cluster. It stops its instances and exits with 0. Run this on any node,
+or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards.`
 	return a.live(cmd, nodeNames)
 }
