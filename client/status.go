@@ -19,15 +19,19 @@ type Status struct {
 	Problems []StatusProblem `json:"problems"`
 	// Warnings need attention but do not harm clients yet. They do not fail `paceline status --check`.
 	Warnings []StatusProblem `json:"warnings,omitempty"`
-	Cluster  ClusterStatus   `json:"cluster"`
+	// Unreported lists the nodes that did not report their recent traffic, so errors there may be missing from Problems.
+	Unreported []string      `json:"unreported,omitempty"`
+	Cluster    ClusterStatus `json:"cluster"`
 	// Nodes and Groups list up to 100 entries each, those with problems first.
 	Nodes  []NodeSummary  `json:"nodes"`
 	Groups []GroupSummary `json:"groups"`
+	// Keyspaces lists up to 100 keyspaces, those with problems first.
+	Keyspaces []KeyspaceSummary `json:"keyspaces,omitempty"`
 	// Changes are the autoscaler's last five changes of size, the newest first.
 	Changes  []SizeChange   `json:"changes"`
 	Sessions SessionSummary `json:"sessions"`
 	Totals   StatusTotals   `json:"totals"`
-	// Truncated is true if the list of nodes or groups is incomplete.
+	// Truncated is true if one of the lists is incomplete.
 	Truncated bool `json:"truncated,omitempty"`
 }
 
@@ -58,7 +62,7 @@ type StatusProblem struct {
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
 	// "quarantined" or "old_answer".
 	Kind string `json:"kind"`
-	// Name is the name of the affected node or group.
+	// Name is the name of the affected node, group or keyspace. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`
 	// Since is when the problem began; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
@@ -133,6 +137,25 @@ type GroupSummary struct {
 	Explanation string `json:"explanation"`
 }
 
+// KeyspaceSummary is one keyspace of a [Status]. Each shard is settled, moving, short or unavailable.
+type KeyspaceSummary struct {
+	Name string `json:"name"`
+	// Owners is the group whose instances own the shards; omitted if the nodes store the data.
+	Owners string `json:"owners,omitempty"`
+	// Shards is the number of shards.
+	Shards int `json:"shards"`
+	// Replicas is the desired number of replicas per shard, if the nodes store the data.
+	Replicas int `json:"replicas,omitempty"`
+	// Settled is the number of shards that are where they should be.
+	Settled int `json:"settled"`
+	// Moving is the number of shards that are moving to other nodes or owners.
+	Moving int `json:"moving"`
+	// Short is the number of under-replicated shards. Replicas on nodes with a faulty disk or store do not count.
+	Short int `json:"short"`
+	// Unavailable is the number of shards that are not being served.
+	Unavailable int `json:"unavailable"`
+}
+
 // PolicySummary is one policy of a group, with its latest metric value.
 type PolicySummary struct {
 	Name string `json:"name"`
@@ -187,6 +210,8 @@ type StatusTotals struct {
 	Nodes int `json:"nodes"`
 	// Groups counts the groups.
 	Groups int `json:"groups"`
+	// Keyspaces counts the keyspaces.
+	Keyspaces int `json:"keyspaces,omitempty"`
 	// Instances is the number of instances that have not terminated.
 	Instances int `json:"instances"`
 }

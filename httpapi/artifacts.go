@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 // Artifacts keeps uploaded programs on the disks of the nodes.
@@ -138,31 +139,13 @@ func liveCopies(s *fsm.State, a *fsm.Artifact) []string {
 	})
 }
 
-const uploadAgain = "upload the same files again (paceline artifact upload FILE), or deploy another version"
-
-// isLostArtifact reports whether no node that is up has an artifact. After a restore it may have no row.
-func isLostArtifact(s *fsm.State, digest string) bool {
-	a, has := s.Artifacts.Get(digest)
-	return !has || len(liveCopies(s, a)) == 0
-}
-
 // lostArtifacts lists the lost artifacts that template versions name, each with one of these templates.
 func lostArtifacts(s *fsm.State) (lost []string) {
 	for digest, users := range s.ArtifactUsers() {
-		if digest != "" && isLostArtifact(s, digest) {
+		if digest != "" && diagnosis.IsLostArtifact(s, digest) {
 			lost = append(lost, fsm.ShortDigest(digest)+" of template "+users[0])
 		}
 	}
 	slices.Sort(lost)
 	return lost
-}
-
-// addArtifacts tells of the groups whose artifact no node has any more. They run, but cannot move.
-func (v *overview) addArtifacts() {
-	for name, g := range v.state.Groups.All() {
-		if t, err := v.state.TemplateAt(g.Template, g.Version); err == nil && t.Artifact != "" && isLostArtifact(v.state, t.Artifact) {
-			v.problem(client.ProblemGroup, name, time.Time{}, uploadAgain,
-				"group %s needs artifact %s, which is not on any live node", name, fsm.ShortDigest(t.Artifact))
-		}
-	}
 }

@@ -2,9 +2,7 @@ package httpapi
 
 import (
 	"cmp"
-	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -110,25 +108,4 @@ func suspensionEvent(c fsm.Change, s *fsm.Suspension) (client.Event, bool) {
 		e.Type, e.Actor, e.Message = "scaling.suspended", s.Actor, what+" was suspended: "+s.Reason
 	}
 	return e, !c.Removed()
-}
-
-// blindFor is how long a policy may lack its metric before that is a problem.
-const blindFor = 2 * time.Minute
-
-// scalingProblem reports whether a group cannot follow its load for lack of data. A suspension is
-// somebody's intent, so it is only named in the group's row.
-func (v *overview) scalingProblem(g *fsm.Group, row *client.GroupSummary) bool {
-	b := v.state.BasisOf(g)
-	if len(b.Policies) > 0 && b.Suspension("", v.now) != nil {
-		row.Explanation += ", autoscaling is suspended"
-		return false
-	}
-	for _, p := range b.Policies {
-		if since := b.Memory.Last.Finding(p.Name).Since; p.TracksLoad() && since != 0 && !g.Deleting && v.now.Sub(time.Unix(since, 0)) > blindFor {
-			v.problem(client.ProblemGroup, g.Name, time.Unix(since, 0), fmt.Sprintf("see: paceline group why %s", g.Name),
-				"group %s cannot autoscale: policy %s has no data for %s", g.Name, p.Name, p.Metric)
-			return true
-		}
-	}
-	return false
 }

@@ -76,13 +76,8 @@ const (
 	statusInstances  = 1000
 	patchAttempts    = 5
 
-	maxStatusRows  = 100              // nodes, groups and problems of a status
-	recentChanges  = 5                // changes of size of a status
-	maxExplained   = 10               // groups of a status that a plan is made for
-	silentAfter    = 3 * time.Second  // a busy machine explains no longer silence of a member
-	usualLaunch    = 10 * time.Second // a group may be short for so long without a problem
-	oldAnswer      = 5 * time.Second  // the age from which an answer is told to be old
-	quarantineTold = 24 * time.Hour   // how long a command that panicked is told as a problem
+	maxStatusRows = 100 // rows in each list of a status
+	recentChanges = 5   // changes of size of a status
 
 	maxSampleSkew     = 5 * time.Minute
 	staleNotReady     = 10 * time.Second

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 func nodeRoutes() []*route {
@@ -218,7 +219,7 @@ func restoreSnapshot(c *call) error {
 		done.Message += "; these secrets were encrypted by another cluster and must be set again: " + strings.Join(lost, ", ")
 	}
 	if lost := lostArtifacts(c.s.cfg.Cluster.State()); len(lost) > 0 {
-		done.Message += "; these artifacts are missing, so the versions that use them cannot start: " + strings.Join(lost, ", ") + "; " + uploadAgain
+		done.Message += "; these artifacts are missing, so the versions that use them cannot start: " + strings.Join(lost, ", ") + "; " + diagnosis.UploadAgain
 	}
 	return c.json(http.StatusOK, done)
 }

@@ -1,15 +1,13 @@
 package httpapi
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
 func rolloutRoutes() []*route {
@@ -125,7 +123,7 @@ func steerRollout(c *call, cmd fsm.Command) error {
 
 // rolloutEvent tells that a rollout has begun, or has another state or share.
 func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
-	e := client.Event{Type: "rollout." + string(r.State), Group: r.Group, Template: r.To.Template, Message: describeRollout(r)}
+	e := client.Event{Type: "rollout." + string(r.State), Group: r.Group, Template: r.To.Template, Message: diagnosis.DescribeRollout(r)}
 	old, _ := c.Old().(*fsm.Rollout)
 	if old == nil {
 		e.Type, e.Actor = "rollout.started", r.Actor
@@ -137,26 +135,4 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 		return e, true
 	}
 	return e, old.State != r.State && (!r.IsFirst() || r.Outcome != fsm.NotTried)
-}
-
-func describeRollout(r *fsm.Rollout) string {
-	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), strings.ReplaceAll(string(r.State), "_", " "), because(cmp.Or(r.Stuck, errtext.Outcome(r.Outcome))))
-}
-
-// rolloutProblem reports whether a group's rollout needs a person, and tells why. A group
-// whose first version fails is short of instances, which is told as such.
-func (v *overview) rolloutProblem(g *fsm.Group) bool {
-	r, held := v.state.LastRollout(g.Name), v.state.HeldSecrets(g)
-	switch {
-	case r == nil || g.Deleting || r.From.IsZero() && r.AsksAbout == 0:
-		return false
-	case r.NeedsPerson():
-		v.problem(client.ProblemGroup, g.Name, r.ProgressAt, fmt.Sprintf("see: paceline rollout status %s", g.Name), "%s", describeRollout(r))
-	case len(held) > 0:
-		v.problem(client.ProblemGroup, g.Name, r.StartedAt, fmt.Sprintf("set a working value, or try again: paceline group restart %s", g.Name),
-			"group %s still uses an earlier value of secret %s because the rollout of the new value was rolled back", g.Name, strings.Join(held, ", "))
-	default:
-		return false
-	}
-	return true
 }

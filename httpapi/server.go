@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/signin"
 )
 
@@ -33,6 +34,9 @@ type Config struct {
 	// Explain says in a sentence why a group is as it is; nil for a plain
 	// account of its instances.
 	Explain func(group string) string
+	// Evidence supplies recent traffic and other live data for the problems in a status; nil finds
+	// only those that follow from the state and from Status.
+	Evidence func(ctx context.Context) diagnosis.Evidence
 	// Forecast tells what a predictive policy expects, and whether it has a forecast; nil for none.
 	Forecast func(ctx context.Context, p *fsm.Policy, now time.Time, horizon time.Duration) (float64, bool)
 	// Ready adds checks to /readyz.
@@ -164,7 +168,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.directory = newDirectory(cfg.Cluster.State().Index(), s.metrics.encoded)
 	s.hub = newHub(cfg.Cluster, s.directory, &s.held)
-	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, shardCollector{cfg.Cluster}} {
+	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, shardCollector{cfg.Cluster}, statusCollector{s}} {
 		if err := cfg.Registerer.Register(c); err != nil {
 			return nil, err
 		}

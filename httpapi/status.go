@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"iter"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -25,57 +27,98 @@ func getStatus(c *call) error {
 	if err != nil {
 		return err
 	}
+
+	result := diagnosis.Diagnose(diagnosis.Input{
+		Node: c.s.cfg.Node, State: s, Now: c.s.cfg.Cluster.Now(), Age: c.stale, Cluster: cluster, Evidence: c.s.evidence(c.ctx),
+	})
+
 	v := &overview{
 		// Without a leader since its start, a node's clock goes on from the newest entry.
-		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, explain: c.s.cfg.Explain,
+		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, diagnosis: result,
 		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{}, templates: map[string]*fsm.Template{},
 	}
 	return c.json(http.StatusOK, v.status(c.s.cfg.Node, cluster))
 }
 
-// overview makes a [client.Status] of one state and of what the node knows of
-// the cluster's members. Each section is one method, which also tells its
-// problems: a new feature adds a field, a method and a kind of problem. It is used
-// once.
+// evidence returns what the configuration offers to a diagnosis.
+func (s *Server) evidence(ctx context.Context) (e diagnosis.Evidence) {
+	if s.cfg.Evidence != nil {
+		e = s.cfg.Evidence(ctx)
+	}
+
+	if e.Explain == nil && s.cfg.Explain != nil {
+		e.Explain = func(group string) diagnosis.Explanation { return diagnosis.Explanation{Sentence: s.cfg.Explain(group)} }
+	}
+	return e
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// overview makes a [client.Status] of one state, its diagnosis, and what the node knows of
+// the cluster's members. Each section is one method. It is used once.
 type overview struct {
 	state *fsm.State
 	now   time.Time
 	// age is how old the state is.
-	age time.Duration
-	// explain says why a group is as it is; nil for a plain account.
-	explain func(group string) string
+	age       time.Duration
+	diagnosis diagnosis.Result
 
 	out       client.Status
 	groups    map[string]*groupTally
 	nodes     map[string]*client.NodeSummary
 	templates map[string]*fsm.Template // by name and version: they are stored encoded
-	explained int                      // groups that explain was asked for
 }
 
-// groupTally is the instances of one group.
+// groupTally counts the instances of one group.
 type groupTally struct {
 	client.GroupCounts
-	instances []*fsm.Instance
 	// outOfReach instances are on nodes that do not answer.
 	outOfReach int
 }
 
-// status calls one method for each section. A section tells what is wrong in it
-// by [overview.problem].
+// status calls one method for each section.
 func (v *overview) status(node string, cluster client.ClusterStatus) client.Status {
-	v.out = client.Status{Node: node, At: v.now, AgeMs: v.age.Milliseconds(), Cluster: cluster, Problems: []client.StatusProblem{}}
+	v.out = client.Status{Node: node, At: v.now, AgeMs: v.age.Milliseconds(), Cluster: cluster, Unreported: v.diagnosis.Unreported}
+	v.out.Problems = append([]client.StatusProblem{}, firstRows(v, v.diagnosis.Problems)...)
+	v.out.Warnings = firstRows(v, v.diagnosis.Warnings)
+
 	v.addNodes()
-	v.addCluster()
-	v.addArtifacts()
 	v.addGroups()
+	v.addKeyspaces()
 	v.addSessions()
-	v.addQuarantine()
 	v.out.Changes = v.changes(recentChanges)
-	slices.SortStableFunc(v.out.Problems, func(a, b client.StatusProblem) int {
-		return cmp.Compare(slices.Index(problemKinds, a.Kind), slices.Index(problemKinds, b.Kind))
-	})
-	v.out.Problems = firstRows(v, v.out.Problems)
 	return v.out
+}
+
+// troubledFirst moves the rows with a problem or a warning of a kind to the front, and keeps as many
+// rows as a status has at most.
+func troubledFirst[T any](v *overview, kind string, rows []T, name func(T) string) []T {
+	rank := map[string]int{}
+	for _, p := range v.diagnosis.Warnings {
+		if p.Kind == kind {
+			rank[p.Name] = -1
+		}
+	}
+	for _, p := range v.diagnosis.Problems {
+		if p.Kind == kind {
+			rank[p.Name] = -2
+		}
+	}
+
+	slices.SortFunc(rows, func(a, b T) int {
+		return cmp.Or(cmp.Compare(rank[name(a)], rank[name(b)]), cmp.Compare(name(a), name(b)))
+	})
+	return firstRows(v, rows)
+}
+
+func (v *overview) addKeyspaces() {
+	v.out.Totals.Keyspaces = len(v.diagnosis.Keyspaces)
+	v.out.Keyspaces = troubledFirst(v, client.ProblemKeyspace, v.diagnosis.Keyspaces, func(k client.KeyspaceSummary) string { return k.Name })
 }
 
 // addNodes lists the nodes and counts the instances of each node and group.
@@ -94,11 +137,10 @@ func (v *overview) addNodes() {
 		if n.Role = m.Role; m.Name == v.out.Cluster.Leader {
 			n.Role = "leader"
 		}
-		if silent(m) && n.State != string(fsm.NodeStateDown) {
-			n.State, n.Since = client.NodeUnreachable, time.Time{}
-			if m.LastContactMs >= 0 {
-				n.Since = v.now.Add(-time.Duration(m.LastContactMs) * time.Millisecond)
-			}
+
+		since, isUnreachable := diagnosis.Unreachable(m, v.now)
+		if isUnreachable && n.State != string(fsm.NodeStateDown) {
+			n.State, n.Since = client.NodeUnreachable, since
 		}
 	}
 	for _, i := range v.state.Instances.All() {
@@ -107,31 +149,8 @@ func (v *overview) addNodes() {
 	for _, n := range v.nodes {
 		v.out.Nodes = append(v.out.Nodes, *n)
 	}
-	broken := func(n client.NodeSummary) int {
-		if n.State == client.NodeUnreachable || n.State == string(fsm.NodeStateDown) {
-			return 0
-		}
-		return 1
-	}
-	slices.SortFunc(v.out.Nodes, func(a, b client.NodeSummary) int {
-		return cmp.Or(cmp.Compare(broken(a), broken(b)), cmp.Compare(a.Name, b.Name))
-	})
-	for _, n := range v.out.Nodes {
-		if broken(n) == 0 {
-			v.nodeProblem(n)
-		}
-	}
-	v.placeProblem()
-	v.keyspaceProblems()
 	v.out.Totals.Nodes = len(v.out.Nodes)
-	v.out.Nodes = firstRows(v, v.out.Nodes)
-}
-
-// silent reports whether a member has not answered for longer than a busy
-// machine explains.
-func silent(m client.Member) bool {
-	unheard := time.Duration(m.LastContactMs) * time.Millisecond
-	return m.Status == "dead" || m.Status == "suspect" && (unheard < 0 || unheard >= silentAfter)
+	v.out.Nodes = troubledFirst(v, client.ProblemNode, v.out.Nodes, func(n client.NodeSummary) string { return n.Name })
 }
 
 func (v *overview) addInstance(i *fsm.Instance) {
@@ -140,7 +159,6 @@ func (v *overview) addInstance(i *fsm.Instance) {
 		t = &groupTally{}
 		v.groups[i.Group] = t
 	}
-	t.instances = append(t.instances, i)
 	countInstance(&t.GroupCounts, i)
 	if i.State.Terminal() {
 		return
@@ -173,7 +191,6 @@ func (v *overview) template(name string, version int) *fsm.Template {
 
 // addGroups lists the groups, those with problems first.
 func (v *overview) addGroups() {
-	var fine []client.GroupSummary
 	v.out.Groups = []client.GroupSummary{}
 	for name, g := range v.state.Groups.All() {
 		t := v.groups[name]
@@ -184,15 +201,10 @@ func (v *overview) addGroups() {
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
 			Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
 		}
-		stuck, unscaled := v.rolloutProblem(g), v.scalingProblem(g, &row)
-		if v.groupProblem(g, t, &row) || stuck || unscaled {
-			v.out.Groups = append(v.out.Groups, row)
-		} else {
-			fine = append(fine, row)
-		}
+		v.out.Groups = append(v.out.Groups, row)
 	}
-	v.out.Totals.Groups = len(v.out.Groups) + len(fine)
-	v.out.Groups = firstRows(v, append(v.out.Groups, fine...))
+	v.out.Totals.Groups = len(v.out.Groups)
+	v.out.Groups = troubledFirst(v, client.ProblemGroup, v.out.Groups, func(g client.GroupSummary) string { return g.Name })
 	for k := range v.out.Groups {
 		v.out.Groups[k].Policies = v.policies(v.out.Groups[k].Name)
 	}
@@ -201,6 +213,11 @@ func (v *overview) addGroups() {
 // explainGroup says how a group stands. What it waits for is said of those with
 // problems only: finding out takes a plan.
 func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
+	planned := v.diagnosis.Explanations[g.Name]
+	if planned != "" {
+		return planned
+	}
+
 	text := fmt.Sprintf("%d desired, %d healthy", g.Desired, t.Healthy)
 	if g.Deleting {
 		text = fmt.Sprintf("being deleted, %d left", t.Current)
@@ -209,6 +226,11 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	}
 	if t.outOfReach > 0 {
 		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
+	}
+
+	b := v.state.BasisOf(g)
+	if len(b.Policies) > 0 && b.Suspension("", v.now) != nil {
+		text += ", autoscaling is suspended"
 	}
 	return text
 }

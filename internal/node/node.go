@@ -105,6 +105,8 @@ type Node struct {
 	certs      *credentials.Certificates
 	access     *credentials.Access
 
+	diagnostics diagnostics
+
 	registered atomic.Bool
 	left       atomic.Bool // it has left the cluster, and nobody else knows its instances any more
 	known      bool        // the cluster has known this process; for keepRegistered
@@ -141,7 +143,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis,
-		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newAPI,
+		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -278,7 +280,7 @@ func (n *Node) newAPI() (err error) {
 		authority = n.certs.Authority
 	}
 	cfg := httpapi.Config{
-		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain,
+		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain, Evidence: n.evidence,
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
@@ -312,6 +314,7 @@ func (n *Node) Start(ctx context.Context) error {
 		n.log.Log(ctx, n.doorLevel(), "INSECURE: "+door)
 	}
 	n.startTraffic(run)
+	n.startDiagnostics(run)
 	n.startDNS()
 	n.startRedis(run)
 	n.startAdded(run)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/scaling"
 )
@@ -61,13 +62,17 @@ func (n *Node) insecure() (doors []string) {
 }
 
 // explain says in a sentence why a group is as it is.
-func (n *Node) explain(group string) string {
+func (n *Node) explain(group string) string { return n.explainGroup(group).Sentence }
+
+func (n *Node) explainGroup(group string) diagnosis.Explanation {
 	s := n.cluster.State()
 	e, err := scaling.Explain(s, group, n.cluster.Now(), scaling.DefaultLimits(), n.remote.suspects.Of(s, group))
 	if err != nil {
-		return ""
+		return diagnosis.Explanation{}
 	}
-	return strings.Join(append([]string{e.Sentence}, n.remote.ports.Problems(s, group)...), "; ")
+
+	parts := append([]string{e.Sentence}, n.remote.ports.Problems(s, group)...)
+	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced}
 }
 
 // ready adds the node's own checks to /readyz.

@@ -22,6 +22,7 @@ const (
 	callLogs           = "logs"
 	callPorts          = "ports"
 	callRedis          = "redis-address"
+	callReport         = "diagnosis-report"
 	callSamples        = "samples"
 	callSuspects       = "doubts"
 	callTallies        = "tallies"

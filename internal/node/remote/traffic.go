@@ -7,11 +7,13 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
@@ -44,6 +46,7 @@ type Traffic struct {
 	cluster ClockCluster
 	proxy   TrafficCounter
 	own     history.History
+	samples atomic.Pointer[[]diagnosis.Sample]
 
 	mu    sync.Mutex // held while the nodes are asked, so that others wait for the same answers
 	asked time.Time
@@ -83,7 +86,10 @@ func (t *Traffic) Record(ctx context.Context) {
 				healthy[i.Group]++
 			}
 		}
-		t.own.Record(history.StepAt(t.cluster.Now()), counts, healthy)
+
+		step := history.StepAt(t.cluster.Now())
+		t.own.Record(step, counts, healthy)
+		t.recordSample(step)
 	}
 }
 

@@ -1,0 +1,117 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// lastHeard is when this node last had all that a leader had; zero if it never had.
+func (d *diagnosis) lastHeard() time.Time {
+	if d.State.Index() == 0 {
+		return time.Time{}
+	}
+	return d.Now.Add(-d.Age)
+}
+
+func noLeader(d *diagnosis) {
+	const effect = "no leader: nothing can be changed, started or replaced"
+	q := d.Cluster.Quorum
+
+	switch {
+	case d.Cluster.Leader != "":
+	case d.State.Index() == 0:
+		d.report("", d.lastHeard(), "start the other nodes, and check this node's --join and --bootstrap-expect",
+			"node %s has no leader and no state: it has not joined a cluster yet%s", d.Node, because(d.Cluster.Problem))
+	case q.CanLose >= 0: // a quorum is up, so an election should end within a second
+		d.report("", d.lastHeard(), "check again in a few seconds",
+			"%s; an election is in progress, or node %s has not yet detected which voters are down", effect, d.Node)
+	default:
+		d.report("", d.lastHeard(), "bring a majority of the voters back; if they are permanently lost: paceline recover --help",
+			"%s; %d of %d voters are reachable from node %s", effect, q.Healthy, q.Voters, d.Node)
+	}
+}
+
+func quorumAtRisk(d *diagnosis) {
+	q := d.Cluster.Quorum
+	if d.Cluster.Leader == "" || q.Voters <= 1 || q.CanLose > 0 {
+		return
+	}
+
+	var since time.Time
+	for _, n := range d.nodes {
+		if n.isVoter {
+			since = latest(since, n.failedAt())
+		}
+	}
+
+	hint := "bring the missing voters back, or add nodes: three voters tolerate one failure, five tolerate two"
+	if q.Healthy == q.Voters {
+		hint = "add a node, because three voters tolerate one failure: paceline node invite --help"
+	}
+
+	if q.CanLose < 0 {
+		d.report("", since, hint, "too few voters can accept changes: %d of %d are healthy", q.Healthy, q.Voters)
+		return
+	}
+	d.report("", since, hint, "losing one more voter would block all changes: %d of %d are healthy", q.Healthy, q.Voters)
+}
+
+// singleVoter describes a cluster of two machines, which looks redundant but is not.
+func singleVoter(d *diagnosis) {
+	if d.Cluster.Leader == "" || d.Cluster.Quorum.Voters != 1 || len(d.Cluster.Members) < 2 {
+		return
+	}
+
+	d.report("", time.Time{}, "three voters tolerate one failure; add nodes that may vote: paceline node invite --help",
+		"node %s is the only voter of %d nodes: if it fails, instances keep serving, but nothing can be changed, started or replaced",
+		d.Cluster.Leader, len(d.Cluster.Members))
+}
+
+func frequentElections(d *diagnosis) {
+	recent := slices.DeleteFunc(slices.Clone(d.History.elections), func(at time.Time) bool { return d.Now.Sub(at) > electionWindow })
+	if len(recent) <= usualElections || d.Now.Sub(recent[len(recent)-1]) > loopEndsAfter {
+		return
+	}
+
+	d.report("", recent[0], "look for an overloaded machine, disk or network: paceline events --type leader",
+		"%d leader elections in the last 10 minutes: writes pause during each", len(recent))
+}
+
+func nodeState(d *diagnosis) {
+	if d.Cluster.Leader != "" && d.Cluster.Problem != "" {
+		d.report(d.Node, time.Time{}, "check the log of node "+d.Node, "node %s: %s", d.Node, d.Cluster.Problem)
+	}
+}
+
+func staleState(d *diagnosis) {
+	if d.Age >= staleAfter && d.State.Index() > 0 {
+		d.report(d.Node, d.lastHeard(), "query another node with --endpoint", "the data from node %s is stale: it has not heard from a leader", d.Node)
+	}
+}
+
+func commandQuarantined(d *diagnosis) {
+	for _, q := range d.State.Quarantine.All() {
+		if d.Now.Sub(q.At) < quarantineTold {
+			d.report(q.Command, q.At, "this is a bug; please report it with a node's log",
+				"command %s in entry %d panicked and was skipped: %s", q.Command, q.Index, q.Panic)
+		}
+	}
+}
+
+// nonMembers lists the nodes that count as up although Raft does not know them, as after a recovery.
+func nonMembers(s *fsm.State, cluster client.ClusterStatus) (names []string) {
+	if cluster.Leader == "" {
+		return nil
+	}
+
+	for name, row := range s.Nodes.All() {
+		isMember := slices.ContainsFunc(cluster.Members, func(m client.Member) bool { return m.Name == name })
+		if !isMember && row.State != fsm.NodeStateDown {
+			names = append(names, name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,85 @@
+package diagnosis
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// failures are a group's recent failures of one kind. Unlike the launch back-off, they include
+// instances that had been healthy for a while.
+type failures struct {
+	instances int
+	// waves counts instances that failed together as one.
+	waves  int
+	since  time.Time
+	reason string // of the newest
+}
+
+// isOutOfMemory recognizes the notes of the process driver and the Docker driver.
+func isOutOfMemory(i *fsm.Instance) bool {
+	reason := withoutOutput(i.Reason)
+	return strings.Contains(reason, "(exceeded its memory limit)") || strings.Contains(reason, "(out of memory)")
+}
+
+// recentFailures returns the group's kills for memory, or its other failures. Those of another
+// version do not count: a deploy or a rollback may have fixed them.
+func (g *group) recentFailures(now time.Time, forMemory bool) failures {
+	var list []*fsm.Instance
+	for _, i := range g.instances {
+		isCurrent := i.Template == g.Template && i.Version == g.Version
+		if i.State == fsm.Failed && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
+			list = append(list, i)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b *fsm.Instance) int { return a.Since.Compare(b.Since) })
+
+	if g.Deleting || len(list) == 0 || now.Sub(list[len(list)-1].Since) > loopEndsAfter {
+		return failures{}
+	}
+
+	f := failures{instances: len(list), since: list[0].Since, reason: list[len(list)-1].Reason}
+	var wave time.Time
+	for _, i := range list {
+		if i.LaunchedAt.After(wave) || i.Since.Sub(wave) > sameFailure {
+			f.waves++
+			wave = i.Since
+		}
+	}
+	return f
+}
+
+func crashLoop(d *diagnosis) {
+	for _, g := range d.groups {
+		f := g.recentFailures(d.Now, false)
+		if f.waves >= crashesInLoop {
+			d.report(g.Name, f.since, "check its logs: paceline logs "+g.Name,
+				"group %s is in a crash loop: at least %d instances failed in the last 5 minutes%s", g.Name, f.instances, because(f.reason))
+		}
+	}
+}
+
+func memoryHint(g *group) string {
+	return "raise the memory of template " + g.Template + " (--memory), or look for a leak: paceline logs " + g.Name
+}
+
+func outOfMemoryLoop(d *diagnosis) {
+	for _, g := range d.groups {
+		f := g.recentFailures(d.Now, true)
+		if f.waves >= killsInLoop {
+			d.report(g.Name, f.since, memoryHint(g),
+				"group %s keeps running out of memory: at least %d instances were killed in the last 5 minutes", g.Name, f.instances)
+		}
+	}
+}
+
+func outOfMemory(d *diagnosis) {
+	for _, g := range d.groups {
+		f := g.recentFailures(d.Now, true)
+		if f.waves > 0 && f.waves < killsInLoop {
+			d.report(g.Name, f.since, memoryHint(g), "%s of group %s ran out of memory", count(f.instances, "instance"), g.Name)
+		}
+	}
+}

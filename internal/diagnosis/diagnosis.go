@@ -1,0 +1,145 @@
+package diagnosis
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Input is what one node knows at one moment.
+type Input struct {
+	// Node is the node that diagnoses.
+	Node  string
+	State *fsm.State
+	// Now is the cluster time.
+	Now time.Time
+	// Age is how old the state is.
+	Age     time.Duration
+	Cluster client.ClusterStatus
+	Evidence
+}
+
+// Evidence is what a node knows besides the replicated state. Every field is optional: a rule that
+// lacks its evidence reports nothing.
+type Evidence struct {
+	// Conditions are this node's own, which a full disk may have kept out of the state.
+	Conditions []fsm.NodeCondition
+	// Reports has the latest report of each node that has responded; nil if none was asked.
+	Reports map[string]Report
+	// History is what this node has observed over time.
+	History History
+	// Explain plans a group, which is expensive, and says what it waits for.
+	Explain func(group string) Explanation
+}
+
+// Explanation says what a group waits for.
+type Explanation struct {
+	Sentence string
+	// Unplaced is the number of instances for which no node has capacity.
+	Unplaced int
+}
+
+// Result is the outcome of a diagnosis.
+type Result struct {
+	// Problems and Warnings are sorted by kind, the most severe first.
+	Problems, Warnings []client.StatusProblem
+	// Keyspaces has the statistics of all keyspaces, sorted by name.
+	Keyspaces []client.KeyspaceSummary
+	// Explanations says what groups wait for; it has only some groups with problems.
+	Explanations map[string]string
+	// Unreported lists the nodes that are not down, but whose recent traffic is missing.
+	Unreported []string
+
+	unknown map[identity]bool
+}
+
+type identity struct{ code, name string }
+
+// Unknown reports whether a finding is absent only because samples are missing. It may not have ended.
+func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code, name}] }
+
+// kinds is the order of findings, the most severe first.
+var kinds = []string{
+	client.ProblemNoLeader, client.ProblemQuorum, client.ProblemState, client.ProblemNode, client.ProblemKeyspace, client.ProblemGroup,
+	client.ProblemQuarantined, client.ProblemOldAnswer,
+}
+
+// Diagnose applies all rules.
+func Diagnose(in Input) Result {
+	// Without a leader since its start, a node's clock goes on from the newest entry.
+	in.Now = latest(in.Now, in.State.Time().Add(in.Age))
+
+	d := &diagnosis{Input: in, found: map[identity]bool{}}
+	d.result = Result{Explanations: map[string]string{}, unknown: map[identity]bool{}}
+	d.collectNodes()
+	d.collectReports()
+	d.collectGroups()
+	d.collectKeyspaces()
+
+	for _, d.rule = range rules {
+		d.rule.check(d)
+	}
+
+	for id := range d.found {
+		delete(d.result.unknown, id)
+	}
+	slices.SortStableFunc(d.result.Problems, byKind)
+	slices.SortStableFunc(d.result.Warnings, byKind)
+	return d.result
+}
+
+func byKind(a, b client.StatusProblem) int {
+	rank := func(kind string) uint { return uint(slices.Index(kinds, kind)) } // an unlisted kind comes last
+	return cmp.Compare(rank(a.Kind), rank(b.Kind))
+}
+
+// diagnosis is one run of the rules, with the summaries that they share.
+type diagnosis struct {
+	Input
+	nodes     []*node
+	nodeNamed map[string]*node
+	groups    []*group
+	keyspaces []*keyspace
+	explained int // calls of Explain
+
+	rule   Rule // the one that is being checked
+	found  map[identity]bool
+	result Result
+}
+
+// report records a finding of the current rule. Only the first one for a name counts. The message
+// ends where instance output would begin.
+func (d *diagnosis) report(name string, since time.Time, hint, format string, args ...any) {
+	id := identity{d.rule.Code, name}
+	if d.found[id] {
+		return
+	}
+	d.found[id] = true
+
+	if d.mayBeCutOff() && (strings.Contains(hint, " recover") || strings.Contains(hint, "node remove")) {
+		hint = fmt.Sprintf("node %s may be the one that is cut off, so first run paceline status on the other nodes. If they agree: %s", d.Node, hint)
+	}
+
+	p := client.StatusProblem{
+		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: hint,
+		Message: withoutOutput(fmt.Sprintf(format, args...)),
+	}
+	if p.Severity == client.SeverityWarning {
+		d.result.Warnings = append(d.result.Warnings, p)
+	} else {
+		d.result.Problems = append(d.result.Problems, p)
+	}
+}
+
+// markUnknown records that the current rule lacks the evidence to judge a name.
+func (d *diagnosis) markUnknown(name string) { d.result.unknown[identity{d.rule.Code, name}] = true }
+
+// mayBeCutOff reports whether this node may be on the minority side of a partition.
+func (d *diagnosis) mayBeCutOff() bool {
+	return d.Cluster.Leader == "" || d.Cluster.Quorum.CanLose < 0 || d.Age >= staleAfter
+}

@@ -1,0 +1,323 @@
+package diagnosis
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/errtext"
+)
+
+// group is a group with its instances.
+type group struct {
+	*fsm.Group
+	instances []*fsm.Instance
+	active    int
+	healthy   int
+	unhealthy int
+	// unreachable counts the healthy instances on nodes that do not respond.
+	unreachable int
+	explanation *Explanation // nil until it is needed
+	lacksRoom   bool         // reported as no_capacity
+	isShort     bool         // reported as too_few_healthy
+}
+
+func (d *diagnosis) collectGroups() {
+	named := map[string]*group{}
+	for name, row := range d.State.Groups.All() {
+		named[name] = &group{Group: row}
+		d.groups = append(d.groups, named[name])
+	}
+
+	for _, i := range d.State.Instances.All() {
+		n := d.nodeNamed[i.Node]
+		if n != nil && !i.State.Terminal() {
+			n.instances++
+		}
+
+		g := named[i.Group]
+		if g != nil {
+			g.add(i, n != nil && n.isUnreachable())
+		}
+	}
+}
+
+func (g *group) add(i *fsm.Instance, isUnreachable bool) {
+	g.instances = append(g.instances, i)
+	if i.State.Active() {
+		g.active++
+	}
+	if i.State == fsm.Running && i.Health == fsm.Unhealthy {
+		g.unhealthy++
+	}
+	if i.Serves() {
+		g.healthy++
+	}
+	if i.Serves() && isUnreachable {
+		g.unreachable++
+	}
+}
+
+// explain says what a group waits for. It is empty without a leader, which alone could act on a plan,
+// and once maxExplained groups have been planned.
+func (d *diagnosis) explain(g *group) Explanation {
+	if g.explanation != nil {
+		return *g.explanation
+	}
+	if d.Explain == nil || d.Cluster.Leader == "" || d.explained == maxExplained {
+		return Explanation{}
+	}
+
+	e := d.Explain(g.Name)
+	e.Sentence = withoutOutput(e.Sentence)
+	d.explained++
+	g.explanation = &e
+	d.result.Explanations[g.Name] = e.Sentence
+	return e
+}
+
+// noCapacity does not count from the last change of size, which an autoscaler may renew for ever.
+func noCapacity(d *diagnosis) {
+	for _, g := range d.groups {
+		if g.Deleting || g.active >= g.Desired {
+			continue
+		}
+
+		since, hasLasted := d.lasted(unlaunched, g.Name, usualLaunch)
+		if !hasLasted {
+			continue
+		}
+
+		e := d.explain(g)
+		if g.explanation == nil {
+			d.markUnknown(g.Name)
+		}
+		if e.Unplaced == 0 {
+			continue
+		}
+
+		g.lacksRoom = true
+		d.report(g.Name, since, "add or undrain nodes, or lower the group's size or its template's resources; see: paceline group status "+g.Name,
+			"group %s has %d of %d instances healthy: %s", g.Name, g.healthy, g.Desired, e.Sentence)
+	}
+}
+
+// tooFewHealthy reports a group that has been short for longer than a launch takes, or that has never worked.
+func tooFewHealthy(d *diagnosis) {
+	hasWorked := func(i *fsm.Instance) bool {
+		return i.Health == fsm.Healthy || (!i.StableAt.IsZero() && !i.StableAt.After(d.Now))
+	}
+
+	for _, g := range d.groups {
+		if g.Deleting || g.healthy >= g.Desired {
+			continue
+		}
+		if g.lacksRoom {
+			d.markUnknown(g.Name) // it has not ended, but no_capacity names its cause
+			continue
+		}
+
+		since, failure := g.shortage(d.Now)
+		usual := usualLaunch
+		template, err := d.State.TemplateAt(g.Template, g.Version)
+		if err == nil && failure == "" {
+			usual = max(usual, g.Check(template).Grace.Std())
+		}
+		if d.Now.Sub(since) < usual && (failure == "" || slices.ContainsFunc(g.instances, hasWorked)) {
+			continue
+		}
+
+		failure = cmp.Or(failure, g.unhealthyReason())
+		hint := "see what it is waiting for: paceline group status " + g.Name
+		if failure != "" {
+			hint = "check its logs: paceline logs " + g.Name
+		}
+
+		g.isShort = true
+		d.report(g.Name, since, hint, "group %s has %d of %d instances healthy%s",
+			g.Name, g.healthy, g.Desired, because(cmp.Or(failure, d.explain(g).Sentence)))
+	}
+}
+
+// groupDegraded reports a fault that has cost a group instances, before that is a problem.
+func groupDegraded(d *diagnosis) {
+	for _, g := range d.groups {
+		serving := g.healthy - g.unreachable
+		if g.Deleting || serving >= g.Desired || g.lacksRoom || g.isShort {
+			continue
+		}
+
+		_, cause := g.shortage(d.Now)
+		switch {
+		case g.unreachable > 0:
+			cause = count(g.unreachable, "instance") + " on unreachable nodes"
+		case g.unhealthy > 0:
+			cause = fmt.Sprintf("%d unhealthy", g.unhealthy)
+		case cause == "":
+			continue
+		}
+
+		d.report(g.Name, time.Time{}, "instances are replaced automatically; see: paceline group status "+g.Name,
+			"group %s has %d of %d instances healthy: %s", g.Name, serving, g.Desired, cause)
+	}
+}
+
+// shortage returns since when a group has had too few healthy instances, and how the newest of them
+// has failed since; "" if none has. Both follow from the rows, so that all nodes agree:
+//
+//	whole ──an instance fails, is lost or gets unhealthy──► short ──one is healthy for 30 s──► whole
+//	  └──the size is set, or an instance is stopped first─► short
+func (g *group) shortage(now time.Time) (since time.Time, failure string) {
+	sized := latest(g.CreatedAt, g.LastScaledAt)
+	whole := sized
+	for _, i := range g.instances {
+		if !i.StableAt.After(now) {
+			whole = latest(whole, i.StableAt)
+		}
+	}
+
+	var lastFailure, lastStop time.Time
+	for _, i := range g.instances {
+		switch {
+		case i.State == fsm.Failed || i.State == fsm.Lost:
+			if !i.Since.After(whole) {
+				continue
+			}
+
+			since = earliest(since, i.Since)
+			if !i.Since.Before(lastFailure) {
+				lastFailure = i.Since
+				failure = cmp.Or(i.Reason, "an instance is "+string(i.State))
+			}
+		case !i.State.Active():
+			lastStop = latest(lastStop, i.Since)
+		case i.Health != fsm.Healthy:
+			since = earliest(since, latest(i.LaunchedAt, i.HealthSince))
+		}
+	}
+
+	if since.IsZero() {
+		since = latest(sized, lastStop)
+	}
+	return since, failure
+}
+
+// unhealthyReason is why the newest running instance that is not healthy fails its check.
+func (g *group) unhealthyReason() (reason string) {
+	for _, i := range g.instances {
+		if i.State == fsm.Running && i.Health != fsm.Healthy {
+			reason = cmp.Or(i.Reason, reason)
+		}
+	}
+	return reason
+}
+
+// UploadAgain is the remedy for a lost artifact.
+const UploadAgain = "upload the same files again (paceline artifact upload FILE), or deploy another version"
+
+// IsLostArtifact reports whether no node that is up has an artifact. After a restore it may have no row.
+func IsLostArtifact(s *fsm.State, digest string) bool {
+	a, has := s.Artifacts.Get(digest)
+	return !has || !slices.ContainsFunc(a.Nodes, func(name string) bool {
+		n, has := s.Nodes.Get(name)
+		return has && n.State != fsm.NodeStateDown
+	})
+}
+
+// artifactLost reports groups whose instances may still run, but cannot be replaced.
+func artifactLost(d *diagnosis) {
+	for _, g := range d.groups {
+		t, err := d.State.TemplateAt(g.Template, g.Version)
+		if err == nil && t.Artifact != "" && IsLostArtifact(d.State, t.Artifact) {
+			d.report(g.Name, time.Time{}, UploadAgain, "group %s needs artifact %s, which is not on any live node", g.Name, fsm.ShortDigest(t.Artifact))
+		}
+	}
+}
+
+// DescribeRollout says in a sentence how a rollout stands.
+func DescribeRollout(r *fsm.Rollout) string {
+	state := strings.ReplaceAll(string(r.State), "_", " ")
+	return fmt.Sprintf("rollout %d of group %s (%s) %s%s", r.ID, r.Group, r.Title(), state, because(cmp.Or(r.Stuck, errtext.Outcome(r.Outcome))))
+}
+
+// lastUpdate returns a group's last rollout, or nil. A first version that fails is left to tooFewHealthy.
+func (d *diagnosis) lastUpdate(g *group) *fsm.Rollout {
+	r := d.State.LastRollout(g.Name)
+	if r == nil || g.Deleting || (r.From.IsZero() && r.AsksAbout == 0) {
+		return nil
+	}
+	return r
+}
+
+func rolloutStuck(d *diagnosis) {
+	for _, g := range d.groups {
+		r := d.lastUpdate(g)
+		if r != nil && r.NeedsPerson() {
+			d.report(g.Name, r.ProgressAt, "see: paceline rollout status "+g.Name, "%s", DescribeRollout(r))
+		}
+	}
+}
+
+func secretRolledBack(d *diagnosis) {
+	for _, g := range d.groups {
+		r := d.lastUpdate(g)
+		if r == nil || r.NeedsPerson() {
+			continue
+		}
+
+		held := d.State.HeldSecrets(g.Group)
+		if len(held) > 0 {
+			d.report(g.Name, r.StartedAt, "set a working value, or try again: paceline group restart "+g.Name,
+				"group %s still uses an earlier value of secret %s because the rollout of the new value was rolled back", g.Name, strings.Join(held, ", "))
+		}
+	}
+}
+
+// metricMissing reports a group that cannot follow its load. A suspension is intended, and no fault.
+func metricMissing(d *diagnosis) {
+	for _, g := range d.groups {
+		b := d.State.BasisOf(g.Group)
+		if g.Deleting || b.Suspension("", d.Now) != nil {
+			continue
+		}
+
+		for _, p := range b.Policies {
+			since := b.Memory.Last.Finding(p.Name).Since
+			if p.TracksLoad() && since != 0 && d.Now.Sub(time.Unix(since, 0)) > blindFor {
+				d.report(g.Name, time.Unix(since, 0), "see: paceline group why "+g.Name,
+					"group %s cannot autoscale: policy %s has no data for %s", g.Name, p.Name, p.Metric)
+			}
+		}
+	}
+}
+
+func instanceUserDiffers(d *diagnosis) {
+	for _, g := range d.groups {
+		var differing []UserChange
+		for _, i := range g.instances {
+			if i.State != fsm.Running || g.Deleting {
+				continue
+			}
+
+			r, has := d.Reports[i.Node]
+			if !has {
+				d.markUnknown(g.Name)
+			}
+
+			change, differs := r.Users[i.ID]
+			if differs {
+				differing = append(differing, change)
+			}
+		}
+
+		if len(differing) > 0 {
+			c := differing[0]
+			d.report(g.Name, time.Time{},
+				fmt.Sprintf("give uid %d access to the program's files, or set the nodes' --instance-user; then: paceline group restart %s", c.Next, g.Name),
+				"group %s has %s running as uid %d, but its next launch will run as uid %d", g.Name, count(len(differing), "instance"), c.Current, c.Next)
+		}
+	}
+}

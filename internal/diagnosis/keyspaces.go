@@ -1,0 +1,257 @@
+package diagnosis
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// keyspace counts the shards of a keyspace by what is wrong with them. A shard is in at most one of
+// the counts from damaged to copying, the first that applies.
+type keyspace struct {
+	*fsm.Keyspace
+	damaged    int // no usable copy, and a damaged one
+	unserved   int // no leader or owner that can serve
+	unwritable int // fewer usable replicas than a write needs
+	missing    int // short of replicas because of a faulty node
+	copying    int // short of replicas, with no fault in sight
+
+	short  int // served, with fewer usable replicas than configured
+	moving int
+
+	// hosts counts the nodes that are meant to hold replicas, and usableHosts those of them that can.
+	hosts, usableHosts int
+	// faulty has the nodes whose replicas are missing, and since when.
+	faulty map[string]time.Time
+}
+
+// replicaHost is a node with a store, as one keyspace sees it.
+type replicaHost struct {
+	*node
+	isUsable  bool // its replicas count
+	canServe  bool // it can at least be read from
+	isDamaged bool
+	faultAt   time.Time
+}
+
+func newReplicaHost(n *node, k *fsm.Keyspace) replicaHost {
+	faults := []fsm.ConditionType{fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionLogNotApplied}
+	if !k.InMemory {
+		faults = append(faults, fsm.ConditionDiskFull, fsm.ConditionDiskStalled)
+	}
+
+	fault, hasFault := n.condition(faults...)
+	_, isClosed := n.condition(fsm.ConditionStoreClosed)
+	_, isDamaged := n.condition(fsm.ConditionStoreDamaged)
+	if n.isDown() {
+		return replicaHost{node: n, faultAt: n.since}
+	}
+	return replicaHost{node: n, isUsable: !hasFault, canServe: !isClosed && !isDamaged, isDamaged: isDamaged, faultAt: fault.Since}
+}
+
+func (d *diagnosis) collectKeyspaces() {
+	for name, row := range d.State.Keyspaces.All() {
+		k := &keyspace{Keyspace: row, faulty: map[string]time.Time{}}
+		if k.Owners == "" {
+			d.countReplicas(k)
+		} else {
+			d.countOwners(k)
+		}
+
+		unavailable := k.damaged + k.unserved
+		d.keyspaces = append(d.keyspaces, k)
+		d.result.Keyspaces = append(d.result.Keyspaces, client.KeyspaceSummary{
+			Name: name, Owners: k.Owners, Shards: k.Shards, Replicas: k.Replicas,
+			Settled: k.Shards - unavailable - k.short - k.moving, Moving: k.moving, Short: k.short, Unavailable: unavailable,
+		})
+	}
+}
+
+func (d *diagnosis) countOwners(k *keyspace) {
+	for _, shard := range d.State.ShardsOf(k.Name) {
+		owner, has := d.State.Instances.Get(shard.Owner)
+		switch {
+		case !has || owner.State.Terminal():
+			k.unserved++
+		case shard.Next != "":
+			k.moving++
+		}
+	}
+}
+
+func (d *diagnosis) countReplicas(k *keyspace) {
+	hosts := map[uint64]replicaHost{}
+	for _, store := range d.State.Stores.All() {
+		row, has := d.State.Nodes.Get(store.Node)
+		if !has {
+			continue
+		}
+
+		h := newReplicaHost(d.nodeNamed[store.Node], k.Keyspace)
+		hosts[store.Number] = h
+		if row.State == fsm.NodeStateDraining {
+			continue
+		}
+
+		k.hosts++
+		if h.isUsable {
+			k.usableHosts++
+		}
+	}
+
+	for _, shard := range d.State.ReplicasOf(k.Name) {
+		k.countShard(shard, hosts)
+	}
+
+	// Without a spare node, replicas that were dropped from a faulty node are missing, too.
+	if k.usableHosts < min(k.Replicas, k.hosts) {
+		for _, h := range hosts {
+			if !h.isUsable {
+				k.faulty[h.name] = h.faultAt
+			}
+		}
+	}
+}
+
+func (k *keyspace) countShard(shard fsm.Replicas, hosts map[uint64]replicaHost) {
+	var usable, onTarget int
+	var hasFault, hasDamage, isReadable bool
+	for _, number := range shard.InSync {
+		h, has := hosts[number]
+		if !has {
+			continue
+		}
+
+		isReadable = isReadable || h.canServe
+		hasDamage = hasDamage || h.isDamaged
+		if slices.Contains(shard.Target, h.name) {
+			onTarget++
+		}
+		if h.isUsable {
+			usable++
+		} else {
+			hasFault = true
+			k.faulty[h.name] = h.faultAt
+		}
+	}
+
+	leader := hosts[shard.Leader]
+	isServed := leader.canServe || (k.Multi() && isReadable)
+	wanted := min(k.Replicas, k.hosts)
+
+	switch {
+	case hasDamage && !isReadable:
+		k.damaged++
+		return
+	case !isServed:
+		k.unserved++
+		return
+	case usable < k.MinInSync:
+		k.unwritable++
+	case usable < wanted && (hasFault || k.usableHosts < wanted):
+		k.missing++
+	case usable < wanted:
+		k.copying++
+	}
+
+	isInPlace := onTarget == len(shard.Target) && onTarget == len(shard.InSync)
+	if usable < k.Replicas {
+		k.short++
+	} else if !isInPlace || (!k.Multi() && leader.name != shard.Target[0]) {
+		k.moving++
+	}
+}
+
+// faults names the nodes whose replicas do not count, as the end of a sentence, and returns when the first one failed.
+func (k *keyspace) faults() (text string, since time.Time) {
+	if len(k.faulty) == 0 {
+		return "", since
+	}
+
+	for _, at := range k.faulty {
+		since = earliest(since, at)
+	}
+	return ": the replicas on " + listNames(slices.Sorted(maps.Keys(k.faulty))) + " are unusable", since
+}
+
+func (k *keyspace) statusHint() string { return "see: paceline keyspace status " + k.Name }
+
+func lastCopyDamaged(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.damaged == 0 {
+			continue
+		}
+
+		cause, since := k.faults()
+		d.report(k.Name, since, "keep the damaged store/ directory, and bring back any other node that had a copy; otherwise the keys must be imported again",
+			"keyspace %s has %s whose last available copy is damaged%s", k.Name, count(k.damaged, "shard"), cause)
+	}
+}
+
+func shardsUnavailable(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.unserved == 0 || d.Now.Sub(k.CreatedAt) <= newKeyspace {
+			continue
+		}
+
+		cause, since := k.faults()
+		d.report(k.Name, since, k.statusHint(), "keyspace %s has %s not being served%s", k.Name, count(k.unserved, "shard"), cause)
+	}
+}
+
+func writesRefused(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.unwritable == 0 {
+			continue
+		}
+
+		cause, since := k.faults()
+		isCertain := cause != ""
+		if !isCertain {
+			since, isCertain = d.lasted(belowMinInSync, k.Name, usualCopy)
+		}
+
+		if isCertain {
+			d.report(k.Name, since, "repair, undrain or add nodes; "+k.statusHint(),
+				"keyspace %s refuses writes to %d of %d shards, which need %s in sync%s", k.Name, k.unwritable, k.Shards, count(k.MinInSync, "replica"), cause)
+		}
+	}
+}
+
+func replicasMissing(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.missing == 0 {
+			continue
+		}
+
+		cause, since := k.faults()
+		d.report(k.Name, since, "repair those nodes, or add one; "+k.statusHint(),
+			"keyspace %s has %d of %d shards with fewer than %d replicas%s", k.Name, k.missing, k.Shards, k.Replicas, cause)
+	}
+}
+
+func replicasCatchingUp(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.copying == 0 {
+			continue
+		}
+
+		since, hasLasted := d.lasted(underReplicated, k.Name, usualCopy)
+		if hasLasted {
+			d.report(k.Name, since, "if the number does not fall, look for a slow disk or network; "+k.statusHint(),
+				"keyspace %s has %d of %d shards with fewer than %d replicas until new ones have caught up", k.Name, k.copying, k.Shards, k.Replicas)
+		}
+	}
+}
+
+func tooFewNodes(d *diagnosis) {
+	for _, k := range d.keyspaces {
+		if k.short > 0 && k.hosts < k.Replicas {
+			d.report(k.Name, time.Time{}, "add or undrain nodes, or lower the number: paceline keyspace update "+k.Name+" --replicas N",
+				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, count(k.Replicas, "replica"), count(k.hosts, "node"))
+		}
+	}
+}

@@ -1,0 +1,47 @@
+package diagnosis
+
+import "time"
+
+// The thresholds must let a fault be named within 30 s of its start, and be gone 2 minutes after its end.
+const (
+	silentAfter    = 3 * time.Second  // a busy machine explains no longer silence of a member
+	staleAfter     = 5 * time.Second  // the age from which a node's state is reported as stale
+	usualLaunch    = 10 * time.Second // a group may be short of instances for so long
+	newKeyspace    = 10 * time.Second // a new keyspace has so long to place its shards
+	usualCopy      = 15 * time.Second // a shard may be short of replicas for so long while it is copied
+	usualRemoval   = 5 * time.Second  // a node that leaves is in the state for so long after Raft has dropped it
+	blindFor       = 2 * time.Minute  // a policy may lack its metric for so long
+	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
+
+	loopWindow    = 5 * time.Minute  // failures within this time count towards a loop
+	loopEndsAfter = 90 * time.Second // crashes and elections are reported for so long after the last one
+	sameFailure   = 5 * time.Second  // instances that fail within this time fail together
+	crashesInLoop = 3
+	killsInLoop   = 2
+
+	electionWindow = 10 * time.Minute
+	usualElections = 3
+
+	maxExplained = 10 // groups that a plan is made for
+	maxNames     = 3  // names in one message
+)
+
+// The thresholds of traffic. A step is the time of one [Sample].
+const (
+	// Step is the time between two samples, and between two calls of [History.Observe].
+	Step = 5 * time.Second
+	// Window is how far back the rules look at samples.
+	Window = time.Minute
+
+	recentWindow = 30 * time.Second // failed or waiting requests are reported for so long after the last ones
+	reportMaxAge = 15 * time.Second // an older report is missing
+
+	failingSteps = 3    // steps with errors that are a problem; a single burst touches two at most
+	groupShare   = 0.01 // of a group's requests must fail
+	partShare    = 0.2  // or of those at one node or to one instance, where chance plays a larger part
+	outageShare  = 0.5  // with this share and outageErrors, two steps are enough
+	outageErrors = 5
+
+	waitingSteps = 4 // steps within recentWindow that end with a queue
+	minWaiting   = 5 // requests in a queue
+)

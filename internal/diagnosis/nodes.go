@@ -1,0 +1,185 @@
+package diagnosis
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// node joins what the state, the membership and the reports say about one node.
+type node struct {
+	name string
+	// state is that of [client.NodeSummary].
+	state      string
+	since      time.Time
+	reason     string
+	isVoter    bool
+	instances  int // that have not terminated
+	conditions []fsm.NodeCondition
+}
+
+func (n *node) isDown() bool { return n.state == string(fsm.NodeStateDown) }
+
+func (n *node) isUnreachable() bool { return n.state == client.NodeUnreachable }
+
+// condition returns the first of the node's conditions that has one of the types.
+func (n *node) condition(types ...fsm.ConditionType) (fsm.NodeCondition, bool) {
+	for _, c := range n.conditions {
+		if slices.Contains(types, c.Type) {
+			return c, true
+		}
+	}
+	return fsm.NodeCondition{}, false
+}
+
+// failedAt is when the node stopped appending to the log; zero if it has not, or nobody knows.
+func (n *node) failedAt() time.Time {
+	if n.isDown() || n.isUnreachable() {
+		return n.since
+	}
+
+	c, _ := n.condition(fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied)
+	return c.Since
+}
+
+// addConditions adds those that the node does not have yet.
+func (n *node) addConditions(list []fsm.NodeCondition) {
+	for _, c := range list {
+		isSame := func(o fsm.NodeCondition) bool { return o.Type == c.Type && o.Subject == c.Subject }
+		if !slices.ContainsFunc(n.conditions, isSame) {
+			n.conditions = append(n.conditions, c)
+		}
+	}
+}
+
+// Unreachable reports whether a member has been silent for longer than a busy machine explains, and
+// since when; that time is zero if the member was never heard.
+func Unreachable(m client.Member, now time.Time) (since time.Time, is bool) {
+	unheard := time.Duration(m.LastContactMs) * time.Millisecond
+	if unheard >= 0 {
+		since = now.Add(-unheard)
+	}
+	return since, m.Status == "dead" || (m.Status == "suspect" && (unheard < 0 || unheard >= silentAfter))
+}
+
+func (d *diagnosis) collectNodes() {
+	d.nodeNamed = map[string]*node{}
+	for name, row := range d.State.Nodes.All() {
+		n := &node{name: name, state: string(row.State), since: row.Since, reason: row.Reason}
+		n.addConditions(row.Conditions)
+		d.nodeNamed[name] = n
+	}
+
+	for _, m := range d.Cluster.Members {
+		n := cmp.Or(d.nodeNamed[m.Name], &node{name: m.Name, state: client.NodeJoining})
+		n.isVoter = m.Role == "voter"
+		d.nodeNamed[m.Name] = n
+
+		since, isUnreachable := Unreachable(m, d.Now)
+		if isUnreachable && !n.isDown() {
+			n.state, n.since = client.NodeUnreachable, since
+		}
+	}
+
+	own := cmp.Or(d.nodeNamed[d.Node], &node{name: d.Node, state: client.NodeJoining})
+	own.addConditions(d.Conditions)
+	d.nodeNamed[d.Node] = own
+
+	d.nodes = slices.SortedFunc(maps.Values(d.nodeNamed), func(a, b *node) int { return cmp.Compare(a.name, b.name) })
+}
+
+func restartHint(name string) string {
+	return "restart it; if it is permanently gone: paceline node remove " + name
+}
+
+func nodeDown(d *diagnosis) {
+	for _, n := range d.nodes {
+		if n.isDown() {
+			d.report(n.name, n.since, restartHint(n.name), "node %s is down%s", n.name, because(n.reason))
+		}
+	}
+}
+
+func nodeUnreachable(d *diagnosis) {
+	for _, n := range d.nodes {
+		if !n.isUnreachable() {
+			continue
+		}
+
+		verb := "are"
+		if n.instances == 1 {
+			verb = "is"
+		}
+		d.report(n.name, n.since, restartHint(n.name), "node %s is unreachable; %s %s on it", n.name, count(n.instances, "instance"), verb)
+	}
+}
+
+func nodeNotMember(d *diagnosis) {
+	for _, name := range nonMembers(d.State, d.Cluster) {
+		since, hasLasted := d.lasted(notMember, name, usualRemoval)
+		if hasLasted {
+			d.report(name, since, restartHint(name), "node %s is not a member of the cluster, and has not been marked down yet", name)
+		}
+	}
+}
+
+func allNodesDrained(d *diagnosis) {
+	last := &node{}
+	for _, n := range d.nodes {
+		if n.state == string(fsm.NodeStateReady) {
+			return
+		}
+		if n.state == string(fsm.NodeStateDraining) && !n.since.Before(last.since) {
+			last = n
+		}
+	}
+
+	if last.name != "" {
+		d.report(last.name, last.since, "paceline node undrain "+last.name,
+			"no node accepts instances: all reachable nodes are drained, most recently %s", last.name)
+	}
+}
+
+// conditionTexts has the fallback message and the hint for each type of condition. NODE stands for the node's name.
+var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
+	fsm.ConditionDiskLow:       {"the disk is almost full", "free space in the data directory of node NODE, or enlarge its disk"},
+	fsm.ConditionDiskFull:      {"the disk is full", "free space in the data directory of node NODE, or enlarge its disk; it resumes by itself"},
+	fsm.ConditionDiskStalled:   {"the disk has stalled", "check the disk and the kernel log of node NODE; to move its work away: paceline node drain NODE"},
+	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and restart it"},
+	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
+	fsm.ConditionStoreDamaged: {"its store is damaged",
+		"unless status reports a damaged last copy, stop node NODE, move store/ out of its data directory, and start it: it copies its shards again"},
+	fsm.ConditionDriverDown:  {"a driver is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
+	fsm.ConditionPortNotOpen: {"a service port is not open", "stop the program that uses the port on node NODE, or give the service another port"},
+}
+
+// nodeCondition reports the conditions whose type is the rule's code. The last conditions of a node
+// that is down say nothing about the present.
+func nodeCondition(d *diagnosis) {
+	kind := fsm.ConditionType(d.rule.Code)
+	texts := conditionTexts[kind]
+
+	for _, n := range d.nodes {
+		var since time.Time
+		var messages []string
+		for _, c := range n.conditions {
+			if c.Type == kind {
+				since = earliest(since, c.Since)
+				messages = append(messages, cmp.Or(c.Message, texts.message+because(c.Subject)))
+			}
+		}
+
+		switch {
+		case len(messages) == 0:
+		case n.isDown() && n.name != d.Node:
+			d.markUnknown(n.name)
+		default:
+			d.report(n.name, since, strings.ReplaceAll(texts.hint, "NODE", n.name), "node %s: %s", n.name, strings.Join(messages, "; "))
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Report is what a node tells the others for their diagnosis. Nodes of different releases exchange
+// it, so its JSON names never change, and any field may be missing.
+type Report struct {
+	// At is when the report was received.
+	At time.Time `json:"-"`
+	// Samples are those of the node's proxy, oldest first.
+	Samples []Sample `json:"samples,omitempty"`
+	// Conditions also arrive when too many disks are full for the log to record them.
+	Conditions []fsm.NodeCondition `json:"conditions,omitempty"`
+	// Users has the instances, by ID, that run as another user than new ones will.
+	Users map[string]UserChange `json:"users,omitempty"`
+}
+
+// UserChange has the user ID of a running instance, and that of the next launch on its node.
+type UserChange struct {
+	Current int `json:"current"`
+	Next    int `json:"next"`
+}
+
+// Sample is the traffic of one proxy within one [Step].
+type Sample struct {
+	// End is the end of the step, in seconds of Unix time.
+	End int64 `json:"end"`
+	// Groups has the groups that had requests.
+	Groups map[string]Flow `json:"g,omitempty"`
+	// Instances has the instances that failed attempts, by ID. A retry may have hidden these from clients.
+	Instances map[string]Flow `json:"i,omitempty"`
+}
+
+// Flow counts the requests to a group or an instance.
+type Flow struct {
+	Requests uint64 `json:"r,omitempty"`
+	// Errors counts 5xx responses, and requests without a response.
+	Errors uint64 `json:"e,omitempty"`
+	// Causes splits the errors by the proxy's names for their causes.
+	Causes map[string]uint64 `json:"c,omitempty"`
+	// Waiting is the number of requests in a queue at the end of the step.
+	Waiting uint64 `json:"w,omitempty"`
+	// FailingSince and WaitingSince are the End of the sample in which that began, which may have left the [Window].
+	FailingSince int64 `json:"fs,omitempty"`
+	WaitingSince int64 `json:"ws,omitempty"`
+}
+
+// AppendSample returns a proxy's samples of the last [Window], ending with a new one, in which it sets
+// since when requests have failed or waited. It does not change the earlier samples.
+func AppendSample(samples []Sample, next Sample) []Sample {
+	samples = slices.DeleteFunc(slices.Clone(samples), func(s Sample) bool {
+		return s.End >= next.End || secondsBetween(s.End, next.End) > Window
+	})
+
+	for name, f := range next.Groups {
+		var failing, waiting int64
+		for _, s := range samples {
+			if secondsBetween(s.End, next.End) <= recentWindow {
+				failing = max(failing, s.Groups[name].FailingSince)
+				waiting = max(waiting, s.Groups[name].WaitingSince)
+			}
+		}
+
+		if f.fails(groupShare) {
+			f.FailingSince = firstSet(failing, next.End)
+		}
+		if f.hasQueue() {
+			f.WaitingSince = firstSet(waiting, next.End)
+		}
+		next.Groups[name] = f
+	}
+	return append(samples, next)
+}
+
+func secondsBetween(from, to int64) time.Duration { return time.Duration(to-from) * time.Second }
+
+// firstSet returns the earlier of two Unix times, ignoring zero.
+func firstSet(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// collectReports adds the reported conditions to the nodes, and lists the proxies without a recent report.
+func (d *diagnosis) collectReports() {
+	if d.Reports == nil {
+		return
+	}
+
+	for name, row := range d.State.Nodes.All() {
+		r, has := d.Reports[name]
+		isRecent := has && d.Now.Sub(r.At) <= reportMaxAge
+
+		if isRecent && name != d.Node {
+			d.nodeNamed[name].addConditions(r.Conditions)
+		}
+		if !isRecent && row.State != fsm.NodeStateDown && row.Traffic != "" {
+			d.result.Unreported = append(d.result.Unreported, name)
+		}
+	}
+}

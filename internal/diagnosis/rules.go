@@ -1,0 +1,70 @@
+package diagnosis
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Rule finds one kind of fault.
+type Rule struct {
+	// Code is public, and never changes.
+	Code     string
+	Severity string
+	Kind     string
+	check    func(*diagnosis)
+}
+
+const (
+	problem = client.SeverityProblem
+	warning = client.SeverityWarning
+)
+
+// rules lists all rules. Findings of one kind are reported in this order.
+var rules = []Rule{
+	{"no_leader", problem, client.ProblemNoLeader, noLeader},
+	{"quorum_at_risk", problem, client.ProblemQuorum, quorumAtRisk},
+	{"single_voter", warning, client.ProblemQuorum, singleVoter},
+	{"frequent_elections", warning, client.ProblemQuorum, frequentElections},
+	{"node_state", problem, client.ProblemState, nodeState},
+	{"command_quarantined", problem, client.ProblemQuarantined, commandQuarantined},
+	{"stale_state", problem, client.ProblemOldAnswer, staleState},
+
+	{"node_down", problem, client.ProblemNode, nodeDown},
+	{"node_unreachable", problem, client.ProblemNode, nodeUnreachable},
+	{"node_not_member", warning, client.ProblemNode, nodeNotMember},
+	{"all_nodes_drained", problem, client.ProblemNode, allNodesDrained},
+	{string(fsm.ConditionDiskFull), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionDiskStalled), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionDiskLow), warning, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionLogNotApplied), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionStoreDamaged), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionStoreClosed), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
+
+	{"last_copy_damaged", problem, client.ProblemKeyspace, lastCopyDamaged},
+	{"shards_unavailable", problem, client.ProblemKeyspace, shardsUnavailable},
+	{"writes_refused", problem, client.ProblemKeyspace, writesRefused},
+	{"replicas_missing", problem, client.ProblemKeyspace, replicasMissing},
+	{"replicas_catching_up", warning, client.ProblemKeyspace, replicasCatchingUp},
+	{"too_few_nodes", warning, client.ProblemKeyspace, tooFewNodes},
+
+	{"artifact_lost", problem, client.ProblemGroup, artifactLost},
+	{"rollout_stuck", problem, client.ProblemGroup, rolloutStuck},
+	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
+	{"metric_missing", problem, client.ProblemGroup, metricMissing},
+	{"no_capacity", problem, client.ProblemGroup, noCapacity},
+	{"too_few_healthy", problem, client.ProblemGroup, tooFewHealthy},
+	{"requests_failing", problem, client.ProblemGroup, requestsFailing},
+	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},
+	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
+	{"crash_loop", problem, client.ProblemGroup, crashLoop},
+	{"out_of_memory", warning, client.ProblemGroup, outOfMemory},
+	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
+	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
+}
+
+// Rules returns all rules.
+func Rules() []Rule { return slices.Clone(rules) }

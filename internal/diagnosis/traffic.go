@@ -1,0 +1,240 @@
+package diagnosis
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// causeTexts describes the causes that a proxy counts.
+var causeTexts = map[string]string{
+	"instance_5xx":     "its instances respond with 5xx",
+	"timeout":          "they time out",
+	"no_instance":      "no instance is available",
+	"no_connection":    "its instances do not accept connections",
+	"broken":           "its instances break off their responses",
+	"connection_limit": "the proxy has reached its connection limit",
+	"no_quorum":        "sessions cannot be assigned without a quorum",
+	causeUnanswered:    "they end without a response",
+}
+
+const causeUnanswered = "unanswered"
+
+// failed returns the errors that count. Some clients always disconnect early, so requests without a
+// response count only when they are common.
+func (f Flow) failed() uint64 {
+	unanswered := min(f.Causes[causeUnanswered], f.Errors)
+	if float64(unanswered) < partShare*float64(f.Requests) {
+		return f.Errors - unanswered
+	}
+	return f.Errors
+}
+
+func (f Flow) fails(share float64) bool {
+	return f.failed() > 0 && float64(f.failed()) >= share*float64(f.Requests)
+}
+
+// hasQueue reports whether requests wait for a second or more, by Little's law.
+func (f Flow) hasQueue() bool {
+	return f.Waiting >= minWaiting && float64(f.Waiting) >= float64(f.Requests)/Step.Seconds()
+}
+
+func (f *Flow) add(o Flow) {
+	f.Requests += o.Requests
+	f.Errors += o.Errors
+	f.Waiting += o.Waiting
+	f.FailingSince = firstSet(f.FailingSince, o.FailingSince)
+	f.WaitingSince = firstSet(f.WaitingSince, o.WaitingSince)
+
+	for cause, n := range o.Causes {
+		if f.Causes == nil {
+			f.Causes = map[string]uint64{}
+		}
+		f.Causes[cause] += n
+	}
+}
+
+// series has flows by the end of their step.
+type series map[int64]Flow
+
+func (s series) add(end int64, f Flow) {
+	sum := s[end]
+	sum.add(f)
+	s[end] = sum
+}
+
+// newestFirst returns the ends of the steps.
+func (s series) newestFirst() []int64 {
+	return slices.SortedFunc(maps.Keys(s), func(a, b int64) int { return cmp.Compare(b, a) })
+}
+
+// failing returns the sum of the longest run of steps, up to a recent one with errors, in which enough
+// steps and a share of the requests have failed.
+func (s series) failing(now time.Time, share float64) (run Flow, is bool) {
+	var sum Flow
+	badSteps := 0
+
+	for _, end := range s.newestFirst() {
+		isBad := s[end].fails(share)
+		if badSteps == 0 && (!isBad || now.Sub(time.Unix(end, 0)) > recentWindow) {
+			continue
+		}
+
+		sum.add(s[end])
+		if !isBad {
+			continue
+		}
+
+		badSteps++
+		sum.FailingSince = firstSet(sum.FailingSince, end)
+		isOutage := badSteps > 1 && sum.failed() >= outageErrors && sum.fails(outageShare)
+		if isOutage || (badSteps >= failingSteps && sum.fails(share)) {
+			run, is = sum, true
+			run.Causes = maps.Clone(sum.Causes)
+		}
+	}
+	return run, is
+}
+
+// flows sums what some nodes have counted within the window, and reports whether any of it is an error or a queue.
+func (d *diagnosis) flows(nodes []*node, pick func(Sample) Flow) (s series, isTroubled bool) {
+	s = series{}
+	oldest := d.Now.Add(-Window).Unix()
+
+	for _, n := range nodes {
+		for _, sample := range d.Reports[n.name].Samples {
+			f := pick(sample)
+			if sample.End >= oldest && f.Requests+f.Waiting > 0 {
+				s.add(sample.End, f)
+				isTroubled = isTroubled || f.Errors+f.Waiting > 0
+			}
+		}
+	}
+	return s, isTroubled
+}
+
+// troubledTraffic returns the traffic of a group at all nodes, or nil if it has neither errors nor a queue.
+func (d *diagnosis) troubledTraffic(g *group) series {
+	if g.Service == nil || g.Deleting {
+		return nil
+	}
+	if d.Reports == nil || len(d.result.Unreported) > 0 {
+		d.markUnknown(g.Name)
+	}
+
+	total, isTroubled := d.flows(d.nodes, g.flowIn)
+	if !isTroubled {
+		return nil
+	}
+	return total
+}
+
+func (g *group) flowIn(s Sample) Flow { return s.Groups[g.Name] }
+
+func requestsFailing(d *diagnosis) {
+	for _, g := range d.groups {
+		total := d.troubledTraffic(g)
+		if total == nil {
+			continue
+		}
+
+		run, where, isFailing := d.findFailing(g, total)
+		if !isFailing {
+			continue
+		}
+
+		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
+		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(),
+			fmt.Sprintf("check its logs: paceline logs %s; for each instance's share: paceline top", g.Name),
+			"%.0f%% of requests to group %s%s are failing (%d of %d)%s", share, g.Name, where, run.failed(), run.Requests, because(mainCause(run)))
+	}
+}
+
+// findFailing looks for errors in all of a group's traffic, and then in parts that the rest would dilute.
+func (d *diagnosis) findFailing(g *group, total series) (run Flow, where string, is bool) {
+	run, is = total.failing(d.Now, groupShare)
+	if is {
+		return run, "", true
+	}
+
+	for k, n := range d.nodes {
+		part, _ := d.flows(d.nodes[k:k+1], g.flowIn)
+		run, is = part.failing(d.Now, partShare)
+		if is {
+			return run, " through node " + n.name, true
+		}
+	}
+
+	for _, i := range g.instances {
+		if !i.State.Active() {
+			continue
+		}
+
+		part, _ := d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
+		for end, f := range part {
+			// Only proxies with errors report an instance, so assume at least an even share of the requests.
+			// Errors beyond the group's were hidden from clients by retries.
+			part[end] = Flow{Requests: max(f.Requests, total[end].Requests/uint64(g.active)), Errors: min(f.Errors, total[end].failed())}
+		}
+
+		run, is = part.failing(d.Now, partShare)
+		if is {
+			return run, fmt.Sprintf(" at instance %s on node %s", i.ID, i.Node), true
+		}
+	}
+	return Flow{}, "", false
+}
+
+// mainCause describes the most frequent cause of errors; "" if the nodes are too old to count causes.
+func mainCause(f Flow) string {
+	if f.failed() < f.Errors {
+		f.Causes = maps.Clone(f.Causes)
+		delete(f.Causes, causeUnanswered)
+	}
+
+	most := ""
+	for _, cause := range slices.Sorted(maps.Keys(causeTexts)) {
+		if f.Causes[cause] > f.Causes[most] {
+			most = cause
+		}
+	}
+	return causeTexts[most]
+}
+
+// servingSince is when the group's longest-serving instance became healthy. Until then requests wait by
+// design, as when a group scales up from zero.
+func (g *group) servingSince() (since time.Time) {
+	for _, i := range g.instances {
+		if i.Serves() {
+			since = earliest(since, latest(i.Since, i.HealthSince))
+		}
+	}
+	return since
+}
+
+func requestsWaiting(d *diagnosis) {
+	for _, g := range d.groups {
+		total := d.troubledTraffic(g)
+		if total == nil || g.healthy == 0 {
+			continue
+		}
+
+		from := latest(d.Now.Add(-recentWindow), g.servingSince())
+		var queues []uint64
+		var since int64
+		for _, end := range total.newestFirst() {
+			f := total[end]
+			if f.hasQueue() && time.Unix(end, 0).After(from) {
+				queues = append(queues, f.Waiting)
+				since = firstSet(since, firstSet(f.WaitingSince, end))
+			}
+		}
+
+		if len(queues) >= waitingSteps {
+			d.report(g.Name, time.Unix(since, 0).UTC(), "add instances, or see what limits the size: paceline group why "+g.Name,
+				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], count(g.healthy, "healthy instance"))
+		}
+	}
+}

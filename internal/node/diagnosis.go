@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/node/remote"
+)
+
+// diagnostics is what a node keeps for its diagnosis.
+type diagnostics struct {
+	reports *remote.Reports
+	history atomic.Pointer[diagnosis.History]
+	// users does not change: only instances that were adopted at the start can have another user.
+	users map[string]diagnosis.UserChange
+}
+
+// userReporter is a driver that knows which of its instances have another user than new ones get.
+type userReporter interface {
+	OtherUsers() (current map[string]int, next int)
+}
+
+func (n *Node) newDiagnostics() error {
+	n.diagnostics.history.Store(&diagnosis.History{})
+	n.diagnostics.users = map[string]diagnosis.UserChange{}
+
+	for _, d := range n.drivers {
+		reporter, ok := d.(userReporter)
+		if !ok {
+			continue
+		}
+
+		current, next := reporter.OtherUsers()
+		for id, uid := range current {
+			n.diagnostics.users[id] = diagnosis.UserChange{Current: uid, Next: next}
+		}
+	}
+
+	n.diagnostics.reports = remote.NewReports(n.cfg.Name, n.cluster, n.ownReport)
+	n.diagnostics.reports.Serve()
+	return nil
+}
+
+func (n *Node) startDiagnostics(ctx context.Context) {
+	n.wg.Go(func() { n.diagnostics.reports.Run(ctx) })
+	n.wg.Go(func() { n.recordDiagnosisHistory(ctx) })
+}
+
+// recordDiagnosisHistory runs on every node, so that the first request for a status already knows how
+// long a fault has lasted.
+func (n *Node) recordDiagnosisHistory(ctx context.Context) {
+	for async.Sleep(ctx, diagnosis.Step) {
+		next := n.diagnostics.history.Load().Observe(n.diagnosisInput())
+		n.diagnostics.history.Store(&next)
+	}
+}
+
+func (n *Node) ownReport() diagnosis.Report {
+	return diagnosis.Report{Samples: n.remote.traffic.Samples(), Users: n.diagnostics.users}
+}
+
+// evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.
+func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
+	return diagnosis.Evidence{
+		Reports: n.diagnostics.reports.Recent(ctx),
+		History: *n.diagnostics.history.Load(),
+		Explain: n.explainGroup,
+	}
+}
+
+func (n *Node) diagnosisInput() diagnosis.Input {
+	return diagnosis.Input{Node: n.cfg.Name, State: n.cluster.State(), Now: n.cluster.Now(), Age: n.cluster.Stale(), Cluster: n.status()}
+}
+
+// diagnose returns the cluster's problems and warnings as this node sees them.
+func (n *Node) diagnose(ctx context.Context) diagnosis.Result {
+	evidence := n.evidence(ctx) // first, because it may wait
+
+	in := n.diagnosisInput()
+	in.Evidence = evidence
+	return diagnosis.Diagnose(in)
+}
+
+// Diagnose returns what `paceline status` would report at this node; for tests and the simulation.
+func (n *Node) Diagnose(ctx context.Context) diagnosis.Result { return n.diagnose(ctx) }

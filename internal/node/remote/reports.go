@@ -1,0 +1,220 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/routing/history"
+)
+
+const (
+	// reportTimeout bounds the call to one node.
+	reportTimeout = 2 * time.Second
+	// reportPatience is how long after the start of a round a diagnosis still waits for it.
+	reportPatience = 500 * time.Millisecond
+	// reportSteps is how many samples a diagnosis looks at.
+	reportSteps = int64(diagnosis.Window / history.Length)
+)
+
+// ReportCluster is a [ClockCluster] that knows which nodes respond to gossip.
+type ReportCluster interface {
+	ClockCluster
+	Alive(node string) (alive, known bool)
+}
+
+// Reports collects the reports of all nodes for a diagnosis.
+//
+// It asks only on demand, at most once per step however many callers there are, and only for the
+// samples that it lacks. Callers do not wait for a node that is suspect or failed the last round.
+type Reports struct {
+	node    string
+	cluster ReportCluster
+	own     func() diagnosis.Report
+	rounds  chan *reportRound
+
+	mu      sync.Mutex
+	round   *reportRound // the newest
+	reports map[string]diagnosis.Report
+	failed  map[string]bool
+}
+
+// reportRound is one call to every node.
+type reportRound struct {
+	last     int64 // the newest step that all nodes have recorded
+	deadline time.Time
+	ready    chan struct{} // closed when all nodes that are worth waiting for have responded
+}
+
+type reportRequest struct {
+	// After and Last delimit the steps, as (After, Last].
+	After int64 `json:"after"`
+	Last  int64 `json:"last"`
+}
+
+// NewReports returns the client of a node. own returns that node's report, and must not block.
+func NewReports(node string, c ReportCluster, own func() diagnosis.Report) *Reports {
+	return &Reports{
+		node: node, cluster: c, own: own, rounds: make(chan *reportRound, 1),
+		reports: map[string]diagnosis.Report{}, failed: map[string]bool{},
+	}
+}
+
+// Serve responds with this node's report.
+func (r *Reports) Serve() {
+	handleJSON(r.cluster, callReport, func(_ context.Context, q reportRequest) (any, error) {
+		return q.trim(r.own()), nil
+	})
+}
+
+// trim keeps the samples that were asked for.
+func (q reportRequest) trim(report diagnosis.Report) diagnosis.Report {
+	report.Samples = slices.DeleteFunc(slices.Clone(report.Samples), func(s diagnosis.Sample) bool {
+		return stepOf(s) <= q.After || stepOf(s) > q.Last
+	})
+	return report
+}
+
+func stepOf(s diagnosis.Sample) int64 { return history.StepAt(time.Unix(s.End, 0)) }
+
+// Run calls the nodes whenever [Reports.Recent] needs it, until ctx ends.
+func (r *Reports) Run(ctx context.Context) {
+	for {
+		select {
+		case round := <-r.rounds:
+			r.collect(ctx, round)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Recent returns the latest report of each node that has responded. The caller must not change them.
+func (r *Reports) Recent(ctx context.Context) map[string]diagnosis.Report {
+	round := r.currentRound()
+
+	ctx, cancel := context.WithDeadline(ctx, round.deadline)
+	defer cancel()
+	select {
+	case <-round.ready:
+	case <-ctx.Done():
+	}
+
+	own := reportRequest{Last: round.last}.trim(r.own())
+	own.At = r.cluster.Now()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	reports := maps.Clone(r.reports)
+	reports[r.node] = own
+	return reports
+}
+
+// currentRound returns the round of this step, which it starts if there is none.
+func (r *Reports) currentRound() *reportRound {
+	last := history.StepAt(r.cluster.Now().Add(-trafficSettled))
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.round != nil && r.round.last == last {
+		return r.round
+	}
+
+	r.round = &reportRound{last: last, deadline: time.Now().Add(reportPatience), ready: make(chan struct{})}
+	select {
+	case r.rounds <- r.round:
+	default: // an earlier round has yet to start, and will do
+	}
+	return r.round
+}
+
+func (r *Reports) collect(ctx context.Context, round *reportRound) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+
+	state := r.cluster.State()
+	isAsked := func(name string) bool {
+		row, has := state.Nodes.Get(name)
+		return has && name != r.node && row.State != fsm.NodeStateDown
+	}
+
+	r.mu.Lock()
+	maps.DeleteFunc(r.reports, func(name string, _ diagnosis.Report) bool { return !isAsked(name) })
+	known, failed := maps.Clone(r.reports), r.failed
+	r.failed = map[string]bool{}
+	r.mu.Unlock()
+
+	var awaited, others sync.WaitGroup
+	for name := range state.Nodes.All() {
+		if !isAsked(name) {
+			continue
+		}
+
+		calls := &awaited
+		alive, isKnown := r.cluster.Alive(name)
+		if failed[name] || (isKnown && !alive) {
+			calls = &others
+		}
+		calls.Go(func() { r.update(ctx, name, known[name], round.last) })
+	}
+
+	awaited.Wait()
+	close(round.ready)
+	others.Wait()
+}
+
+// update adds a node's new samples to those that it has reported before.
+func (r *Reports) update(ctx context.Context, node string, before diagnosis.Report, last int64) {
+	q := reportRequest{After: last - reportSteps, Last: last}
+	kept := q.trim(before).Samples
+	if len(kept) > 0 {
+		q.After = stepOf(kept[len(kept)-1])
+	}
+
+	report, err := r.ask(ctx, node, q)
+	report.At = r.cluster.Now()
+	report.Samples = append(kept, q.trim(report).Samples...)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil {
+		r.failed[node] = true
+		return
+	}
+	r.reports[node] = report
+}
+
+// ask falls back on the traffic history for nodes of earlier releases, which have no report.
+func (r *Reports) ask(ctx context.Context, node string, q reportRequest) (report diagnosis.Report, err error) {
+	err = r.call(ctx, node, callReport, q, &report)
+	if err == nil || ctx.Err() != nil {
+		return report, err
+	}
+
+	var steps []history.Step
+	err = r.call(ctx, node, callTraffic, q.After, &steps)
+
+	report = diagnosis.Report{}
+	for _, step := range steps {
+		report.Samples = append(report.Samples, sampleOf(step))
+	}
+	return report, err
+}
+
+func (r *Reports) call(ctx context.Context, node, method string, request, response any) error {
+	raw, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+
+	raw, err = r.cluster.Call(ctx, node, method, raw)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(raw, response)
+}

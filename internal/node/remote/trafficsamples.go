@@ -1,0 +1,61 @@
+package remote
+
+import (
+	"math"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/routing/history"
+)
+
+// demandSource is a [TrafficCounter] that also knows how many requests wait.
+type demandSource interface {
+	Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool
+}
+
+// Samples returns this node's recent traffic for a diagnosis. The caller must not change it.
+func (t *Traffic) Samples() []diagnosis.Sample {
+	samples := t.samples.Load()
+	if samples == nil {
+		return nil
+	}
+	return *samples
+}
+
+// recordSample adds the step that has just been recorded to the samples.
+func (t *Traffic) recordSample(number int64) {
+	steps := t.own.Since(number - 1)
+	if t.proxy == nil || len(steps) == 0 {
+		return
+	}
+
+	sample := sampleOf(steps[0])
+	source, hasDemand := t.proxy.(demandSource)
+	if hasDemand {
+		source.Demand(history.Length, func(group string, _, waiting float64) {
+			f := sample.Groups[group]
+			f.Waiting = uint64(math.Round(waiting))
+			if f.Waiting > 0 {
+				sample.Groups[group] = f
+			}
+		})
+	}
+
+	samples := diagnosis.AppendSample(t.Samples(), sample)
+	t.samples.Store(&samples)
+}
+
+// sampleOf leaves out what a diagnosis does not need: latencies, and instances without errors.
+func sampleOf(step history.Step) diagnosis.Sample {
+	sample := diagnosis.Sample{End: history.EndOf(step.Number).Unix(), Groups: map[string]diagnosis.Flow{}, Instances: map[string]diagnosis.Flow{}}
+	for name, f := range step.Groups {
+		sample.Groups[name] = diagnosis.Flow{Requests: f.Requests, Errors: f.Errors, Causes: f.Failures}
+	}
+
+	for id, f := range step.Instances {
+		if f.Errors > 0 {
+			sample.Instances[id] = diagnosis.Flow{Requests: f.Requests, Errors: f.Errors}
+		}
+	}
+	return sample
+}
