@@ -105,7 +105,7 @@ func troubledFirst[T any](v *overview, kind string, rows []T, name func(T) strin
 		}
 	}
 	for _, p := range v.diagnosis.Problems {
-		if p.Kind == kind {
+		if p.Kind == kind || (kind == client.ProblemNode && p.Kind == client.ProblemState) {
 			rank[p.Name] = -2
 		}
 	}

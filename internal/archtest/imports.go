@@ -20,7 +20,7 @@ var everywhere = []string{"internal/async", "internal/secureport", "internal/sig
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
-	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/conditions", "internal/sample",
+	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/conditions", "internal/diagnosis", "internal/sample",
 }
 
 // layers is the import matrix. The longest directory that fits a package
@@ -37,7 +37,7 @@ var layers = []layer{
 	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/fsmtest", "scaling/agent"}},
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},
 	{dir: "client", may: []string{"fsm"}, testsMay: []string{"httpapi"}},
-	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/errtext", "internal/whatif"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/diagnosis", "internal/errtext", "internal/whatif"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "httpapi/ui"},
 	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "scaling/history", "internal/fsmtest"}},
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
@@ -57,13 +57,14 @@ var layers = []layer{
 	{dir: "internal/top", may: []string{"fsm", "client"}},
 	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/errtext", "internal/top", "internal/whatif"}, testsMay: []string{"httpapi", "internal/fsmtest"}},
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
+	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/errtext"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/errtext", may: []string{"fsm"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}},
 	{dir: "internal/node", may: append(slices.Clone(everything), "internal/drain")},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
-	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/conditions", "internal/node/config"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/conditions", "internal/diagnosis", "internal/node/config"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/node", "internal/sample"}},
 	{dir: "internal/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},

@@ -26,13 +26,13 @@ const (
 func statusCommand(a *app) *cobra.Command {
 	var again *bool
 	var check bool
-	cmd := a.verb("status", "Show an overview of the cluster and any problems",
+	cmd := a.verb("status", "Show an overview of the cluster, its problems and warnings",
 		"paceline status\npaceline status --watch\npaceline status --check || echo 'something is wrong'", exactly(0),
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			return a.clusterStatus(ctx, c, *again, check)
 		})
 	cmd.GroupID = groupResources
-	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are problems")
+	cmd.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are problems; warnings do not count")
 	again = watchFlag(cmd)
 	return cmd
 }
@@ -79,20 +79,7 @@ func (a *app) statusOrHelp(cmd *cobra.Command, args []string) error {
 // showStatus writes the verdict, the problems, and then what there is.
 func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	var b strings.Builder
-	if n := len(st.Problems); n > 0 {
-		fmt.Fprintf(&b, "%s\n\n", amount(n, "problem"))
-	} else if g := starting(st.Groups); g != nil {
-		fmt.Fprintf(&b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
-	} else {
-		b.WriteString("all is well\n")
-	}
-	for _, p := range st.Problems {
-		since := ""
-		if !p.Since.IsZero() {
-			since = " (for " + span(st.At.Sub(p.Since)) + ")"
-		}
-		fmt.Fprintf(&b, "! %s%s\n  hint: %s\n", clean(p.Message), since, clean(p.Hint))
-	}
+	writeFindings(&b, st)
 	for _, door := range st.Cluster.Insecure {
 		fmt.Fprintf(&b, "INSECURE: %s\n", clean(door))
 	}
@@ -120,6 +107,12 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 			return err
 		}
 	}
+	if len(st.Keyspaces) > 0 {
+		_, _ = fmt.Fprintln(w)
+		if err := showTable(a, w, keyspaceSummaryView(), st.Keyspaces); err != nil {
+			return err
+		}
+	}
 	if len(st.Changes) > 0 {
 		_, _ = fmt.Fprintln(w)
 		if err := showTable(a, w, changeView(a), st.Changes); err != nil {
@@ -130,6 +123,74 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 		_, _ = fmt.Fprintf(a.Err, "output truncated: the cluster has %s and %s\n", amount(st.Totals.Nodes, "node"), amount(st.Totals.Groups, "group"))
 	}
 	return nil
+}
+
+// writeFindings writes the verdict, and each problem and warning with its remedy.
+func writeFindings(b *strings.Builder, st *client.Status) {
+	problems, warnings := len(st.Problems), len(st.Warnings)
+	g := starting(st.Groups)
+
+	switch {
+	case problems > 0 && warnings > 0:
+		fmt.Fprintf(b, "%s, %s\n\n", amount(problems, "problem"), amount(warnings, "warning"))
+	case problems > 0:
+		fmt.Fprintf(b, "%s\n\n", amount(problems, "problem"))
+	case warnings > 0:
+		fmt.Fprintf(b, "no problems, %s\n\n", amount(warnings, "warning"))
+	case g != nil:
+		fmt.Fprintf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
+	case len(st.Unreported) > 0:
+		b.WriteString("no problems found\n")
+	default:
+		b.WriteString("all is well\n")
+	}
+
+	write := func(mark string, p client.StatusProblem) {
+		since, code := "", ""
+		if !p.Since.IsZero() {
+			since = " (for " + span(st.At.Sub(p.Since)) + ")"
+		}
+		if p.Code != "" { // nodes of earlier releases send none
+			code = "  code: " + clean(p.Code) + "\n"
+		}
+		fmt.Fprintf(b, "%s %s%s\n  hint: %s\n%s", mark, clean(p.Message), since, clean(p.Hint), code)
+	}
+	for _, p := range st.Problems {
+		write("!", p)
+	}
+	for _, p := range st.Warnings {
+		write("warning:", p)
+	}
+
+	if len(st.Unreported) > 0 {
+		fmt.Fprintf(b, "note: traffic through %s is unknown\n", clean(strings.Join(st.Unreported, ", ")))
+	}
+}
+
+func keyspaceSummaryView() view[client.KeyspaceSummary] {
+	number := func(title string, of func(*client.KeyspaceSummary) int) column[client.KeyspaceSummary] {
+		return column[client.KeyspaceSummary]{title: title, cell: func(k *client.KeyspaceSummary) string { return strconv.Itoa(of(k)) }}
+	}
+
+	replicas := func(k *client.KeyspaceSummary) string {
+		if k.Owners != "" {
+			return "-"
+		}
+		return strconv.Itoa(k.Replicas)
+	}
+
+	return view[client.KeyspaceSummary]{
+		name: func(k *client.KeyspaceSummary) string { return k.Name },
+		columns: []column[client.KeyspaceSummary]{
+			{title: "KEYSPACE", cell: func(k *client.KeyspaceSummary) string { return k.Name }},
+			number("SHARDS", func(k *client.KeyspaceSummary) int { return k.Shards }),
+			{title: "REPLICAS", cell: replicas},
+			number("SETTLED", func(k *client.KeyspaceSummary) int { return k.Settled }),
+			number("MOVING", func(k *client.KeyspaceSummary) int { return k.Moving }),
+			number("SHORT", func(k *client.KeyspaceSummary) int { return k.Short }),
+			number("UNAVAILABLE", func(k *client.KeyspaceSummary) int { return k.Unavailable }),
+		},
+	}
 }
 
 func amount(n int, noun string) string {

@@ -52,10 +52,6 @@ func quorumAtRisk(d *diagnosis) {
 		hint = "add a node, because three voters tolerate one failure: paceline node invite --help"
 	}
 
-	if q.CanLose < 0 {
-		d.report("", since, hint, "too few voters can accept changes: %d of %d are healthy", q.Healthy, q.Voters)
-		return
-	}
 	d.report("", since, hint, "losing one more voter would block all changes: %d of %d are healthy", q.Healthy, q.Voters)
 }
 
@@ -81,7 +77,7 @@ func frequentElections(d *diagnosis) {
 }
 
 func nodeState(d *diagnosis) {
-	if d.Cluster.Leader != "" && d.Cluster.Problem != "" {
+	if d.Cluster.Leader != "" && d.Cluster.Problem != "" && d.problemCondition() == "" {
 		d.report(d.Node, time.Time{}, "check the log of node "+d.Node, "node %s: %s", d.Node, d.Cluster.Problem)
 	}
 }

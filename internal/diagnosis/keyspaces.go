@@ -38,13 +38,8 @@ type replicaHost struct {
 }
 
 func newReplicaHost(n *node, k *fsm.Keyspace) replicaHost {
-	faults := []fsm.ConditionType{fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionLogNotApplied}
-	if !k.InMemory {
-		faults = append(faults, fsm.ConditionDiskFull, fsm.ConditionDiskStalled)
-	}
-
-	fault, hasFault := n.condition(faults...)
-	_, isClosed := n.condition(fsm.ConditionStoreClosed)
+	fault, hasFault := n.row().ReplicaObstacle(k)
+	_, isClosed := n.condition(fsm.ConditionStoreClosed, fsm.ConditionLogNotApplied)
 	_, isDamaged := n.condition(fsm.ConditionStoreDamaged)
 	if n.isDown() {
 		return replicaHost{node: n, faultAt: n.since}

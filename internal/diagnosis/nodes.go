@@ -27,14 +27,12 @@ func (n *node) isDown() bool { return n.state == string(fsm.NodeStateDown) }
 
 func (n *node) isUnreachable() bool { return n.state == client.NodeUnreachable }
 
+// row returns a row with all of the node's conditions, for the methods of fsm that judge them.
+func (n *node) row() *fsm.Node { return &fsm.Node{Conditions: n.conditions} }
+
 // condition returns the first of the node's conditions that has one of the types.
 func (n *node) condition(types ...fsm.ConditionType) (fsm.NodeCondition, bool) {
-	for _, c := range n.conditions {
-		if slices.Contains(types, c.Type) {
-			return c, true
-		}
-	}
-	return fsm.NodeCondition{}, false
+	return n.row().Condition(types...)
 }
 
 // failedAt is when the node stopped appending to the log; zero if it has not, or nobody knows.
@@ -50,8 +48,7 @@ func (n *node) failedAt() time.Time {
 // addConditions adds those that the node does not have yet.
 func (n *node) addConditions(list []fsm.NodeCondition) {
 	for _, c := range list {
-		isSame := func(o fsm.NodeCondition) bool { return o.Type == c.Type && o.Subject == c.Subject }
-		if !slices.ContainsFunc(n.conditions, isSame) {
+		if !slices.ContainsFunc(n.conditions, c.Same) {
 			n.conditions = append(n.conditions, c)
 		}
 	}
@@ -158,6 +155,16 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionPortNotOpen: {"a service port is not open", "stop the program that uses the port on node NODE, or give the service another port"},
 }
 
+// problemCondition returns the type of this node's condition that Cluster.Problem repeats, or "".
+func (d *diagnosis) problemCondition() fsm.ConditionType {
+	for _, c := range d.Conditions {
+		if d.Cluster.Problem != "" && c.Message == d.Cluster.Problem {
+			return c.Type
+		}
+	}
+	return ""
+}
+
 // nodeCondition reports the conditions whose type is the rule's code. The last conditions of a node
 // that is down say nothing about the present.
 func nodeCondition(d *diagnosis) {
@@ -165,6 +172,12 @@ func nodeCondition(d *diagnosis) {
 	texts := conditionTexts[kind]
 
 	for _, n := range d.nodes {
+		// What the responding node says about itself has always had the kind "state".
+		d.rule.Kind = client.ProblemNode
+		if n.name == d.Node && d.problemCondition() == kind {
+			d.rule.Kind = client.ProblemState
+		}
+
 		var since time.Time
 		var messages []string
 		for _, c := range n.conditions {

@@ -98,7 +98,7 @@ func (d *diagnosis) collectReports() {
 		isRecent := has && d.Now.Sub(r.At) <= reportMaxAge
 
 		if isRecent && name != d.Node {
-			d.nodeNamed[name].addConditions(r.Conditions)
+			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))
 		}
 		if !isRecent && row.State != fsm.NodeStateDown && row.Traffic != "" {
 			d.result.Unreported = append(d.result.Unreported, name)

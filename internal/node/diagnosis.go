@@ -52,21 +52,25 @@ func (n *Node) startDiagnostics(ctx context.Context) {
 // long a fault has lasted.
 func (n *Node) recordDiagnosisHistory(ctx context.Context) {
 	for async.Sleep(ctx, diagnosis.Step) {
-		next := n.diagnostics.history.Load().Observe(n.diagnosisInput())
+		in := n.diagnosisInput()
+		in.Conditions = n.conditions()
+
+		next := n.diagnostics.history.Load().Observe(in)
 		n.diagnostics.history.Store(&next)
 	}
 }
 
 func (n *Node) ownReport() diagnosis.Report {
-	return diagnosis.Report{Samples: n.remote.traffic.Samples(), Users: n.diagnostics.users}
+	return diagnosis.Report{Samples: n.remote.traffic.Samples(), Conditions: n.conditions(), Users: n.diagnostics.users}
 }
 
 // evidence gathers what the diagnosis needs besides the state. It waits briefly for the other nodes.
 func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 	return diagnosis.Evidence{
-		Reports: n.diagnostics.reports.Recent(ctx),
-		History: *n.diagnostics.history.Load(),
-		Explain: n.explainGroup,
+		Conditions: n.conditions(),
+		Reports:    n.diagnostics.reports.Recent(ctx),
+		History:    *n.diagnostics.history.Load(),
+		Explain:    n.explainGroup,
 	}
 }
 
