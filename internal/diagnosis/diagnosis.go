@@ -127,7 +127,7 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 
 	p := client.StatusProblem{
 		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: hint,
-		Message: withoutOutput(fmt.Sprintf(format, args...)),
+		Message: oneLine(withoutOutput(fmt.Sprintf(format, args...))),
 	}
 	if p.Severity == client.SeverityWarning {
 		d.result.Warnings = append(d.result.Warnings, p)

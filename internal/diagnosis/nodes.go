@@ -142,7 +142,7 @@ func allNodesDrained(d *diagnosis) {
 	}
 }
 
-// conditionTexts has the fallback message and the hint for each type of condition. NODE stands for the node's name.
+// conditionTexts has the message and the hint for each type of condition. NODE and SUBJECT are placeholders.
 var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionDiskLow:       {"the disk is almost full", "free space in the data directory of node NODE, or enlarge its disk"},
 	fsm.ConditionDiskFull:      {"the disk is full", "free space in the data directory of node NODE, or enlarge its disk; it resumes by itself"},
@@ -151,14 +151,17 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
 	fsm.ConditionStoreDamaged: {"its store is damaged",
 		"unless status reports a damaged last copy, stop node NODE, move store/ out of its data directory, and start it: it copies its shards again"},
-	fsm.ConditionDriverDown:  {"a driver is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
-	fsm.ConditionPortNotOpen: {"a service port is not open", "stop the program that uses the port on node NODE, or give the service another port"},
+	fsm.ConditionDriverDown:  {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
+	fsm.ConditionPortNotOpen: {"service port SUBJECT is not open", "stop the program that uses the port on node NODE, or give the service another port"},
 }
+
+// diskFaults are the conditions that a node also states in Cluster.Problem.
+var diskFaults = []fsm.ConditionType{fsm.ConditionDiskFull, fsm.ConditionDiskStalled}
 
 // problemCondition returns the type of this node's condition that Cluster.Problem repeats, or "".
 func (d *diagnosis) problemCondition() fsm.ConditionType {
 	for _, c := range d.Conditions {
-		if d.Cluster.Problem != "" && c.Message == d.Cluster.Problem {
+		if slices.Contains(diskFaults, c.Type) && strings.HasPrefix(d.Cluster.Problem, conditionTexts[c.Type].message) {
 			return c.Type
 		}
 	}
@@ -183,7 +186,7 @@ func nodeCondition(d *diagnosis) {
 		for _, c := range n.conditions {
 			if c.Type == kind {
 				since = earliest(since, c.Since)
-				messages = append(messages, cmp.Or(c.Message, texts.message+because(c.Subject)))
+				messages = append(messages, strings.ReplaceAll(texts.message, "SUBJECT", c.Subject)+because(c.Message))
 			}
 		}
 

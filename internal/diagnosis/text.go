@@ -5,12 +5,23 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // withoutOutput removes the instance output that earlier releases appended to reasons.
 func withoutOutput(text string) string {
 	before, _, _ := strings.Cut(text, "; last output: ")
 	return before
+}
+
+// oneLine keeps a reason from starting a line of its own, or from controlling a terminal.
+func oneLine(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text)
 }
 
 func count(n int, noun string) string {
