@@ -133,7 +133,7 @@ type HeartbeatTaken struct {
 
 // Quorum describes the cluster's failure tolerance.
 type Quorum struct {
-	// Voters is the number of voting nodes, and Healthy the number of them that respond.
+	// Voters is the number of voting nodes, and Healthy the number of them that respond and can append to the log.
 	Voters  int `json:"voters"`
 	Healthy int `json:"healthy"`
 	// CanLose is how many more voters may fail.

@@ -180,7 +180,7 @@ func nodeEvent(c fsm.Change, n *fsm.Node) (client.Event, bool) {
 		e.Type = "node." + string(n.State)
 		e.Message = fmt.Sprintf("node %s is %s%s", n.Name, n.State, because(n.Reason))
 	default:
-		return e, false
+		return conditionEvent(old, n)
 	}
 	return e, true
 }

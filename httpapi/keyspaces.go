@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -268,7 +269,12 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		st.Nodes = append(st.Nodes, *n)
 	}
 	slices.SortFunc(st.Nodes, func(a, b client.ShardNode) int { return cmp.Compare(a.Node, b.Node) })
+	faults := faultsOfReplicas(s, k)
 	switch {
+	case st.Leaderless > 0 && faults != "":
+		st.Explanation = fmt.Sprintf("%s cannot be read or written: no working node with a complete copy leads them; %s", count(st.Leaderless, "shard"), faults)
+	case st.Short > 0 && faults != "":
+		st.Explanation = fmt.Sprintf("%s short of %d replicas; %s", count(st.Short, "shard"), k.Replicas, faults)
 	case st.Leaderless > 0:
 		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
 	case st.Short > 0:
@@ -279,4 +285,20 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		st.Explanation = "all shards are in place"
 	}
 	return st
+}
+
+// faultsOfReplicas names the nodes whose conditions make their replicas of a keyspace unreliable; "" if there are none.
+func faultsOfReplicas(s *fsm.State, k *fsm.Keyspace) string {
+	const most = 3
+	var list []string
+	for name, n := range s.Nodes.All() {
+		c, has := n.ReplicaObstacle(k)
+		if has && n.State != fsm.NodeStateDown && len(list) < most {
+			list = append(list, fmt.Sprintf("node %s has %s", name, c.Type))
+		}
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	return strings.Join(list, ", ") + " (see paceline node list)"
 }

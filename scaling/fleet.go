@@ -39,6 +39,8 @@ type place struct {
 	counts map[string]int
 	// shunned is set while the release that is being placed fails here: other nodes go first.
 	shunned bool
+	// diskLow makes the node the last choice among those that spread a group equally well.
+	diskLow bool
 }
 
 // templates reads the template versions of a state. They are stored encoded, so each is
@@ -67,6 +69,7 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 			state: s, node: n, avoid: avoid[name], cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
 			ports: map[int]bool{}, counts: map[string]int{},
 		}
+		_, p.diskLow = n.Condition(fsm.ConditionDiskLow)
 		f.nodes = append(f.nodes, p)
 		f.named[name] = p
 	}
@@ -181,6 +184,17 @@ func (f templates) template(name string, version int) *fsm.Template {
 func (f *Fleet) ready(node string) bool {
 	p, ok := f.named[node]
 	return ok && p.node.State == fsm.NodeStateReady
+}
+
+// isStranded reports whether an instance was told to stop, but its node cannot learn of that. It gets no
+// traffic from other nodes, and stops when its node applies the log again.
+func (f *Fleet) isStranded(i *fsm.Instance) bool {
+	p, ok := f.named[i.Node]
+	if !ok || i.State.Active() {
+		return false
+	}
+	_, behind := p.node.Condition(fsm.ConditionLogNotApplied)
+	return behind
 }
 
 // milli counts cores in thousandths: sums of integers do not drift.

@@ -29,8 +29,8 @@ type Cause struct {
 
 // Place chooses nodes for new instances of a group, and reserves them in the
 // fleet. It spreads over zones first and then over nodes: fewest active
-// instances of the group, then most free resources, then fewest instances of
-// any group, then name. The same fleet always gives the same placement.
+// instances of the group, then a disk that is not low, then most free resources, then fewest
+// instances of any group, then name. The same fleet always gives the same placement.
 func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 	var out Placement
 	candidates := f.candidates(g, t)
@@ -84,7 +84,23 @@ func (p *place) barred(t *fsm.Template) string {
 	case !slices.Contains(p.node.Drivers, t.Driver):
 		return fmt.Sprintf("does not have the %s driver", t.Driver)
 	}
+	if c, has := p.node.LaunchObstacle(t.Driver); has {
+		return conditionText(c)
+	}
 	return p.state.ArtifactObstacle(p.node, t)
+}
+
+// conditionText describes a condition that prevents launches, as an obstacle of a [Cause].
+func conditionText(c fsm.NodeCondition) string {
+	switch c.Type {
+	case fsm.ConditionDiskFull:
+		return "is out of disk space"
+	case fsm.ConditionDiskStalled:
+		return "does not have a working disk"
+	case fsm.ConditionDriverDown:
+		return fmt.Sprintf("does not have a working %s driver", c.Subject)
+	}
+	return "does not apply the Raft log"
 }
 
 // full says what the node lacks at present for one instance, or "".
@@ -122,6 +138,9 @@ func (p *place) before(o *place, group string, zones map[string]int) int {
 		return c
 	}
 	if c := cmp.Compare(p.counts[group], o.counts[group]); c != 0 {
+		return c
+	}
+	if c := falseFirst(p.diskLow, o.diskLow); c != 0 {
 		return c
 	}
 	if c := cmp.Compare(o.freeShare(), p.freeShare()); c != 0 {

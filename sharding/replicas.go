@@ -16,9 +16,12 @@ const comeBack = 10 * time.Second
 // host is a node that can have replicas.
 type host struct {
 	name, zone string
-	// fit is false for a node that is down for a moment: it keeps what it has, and gets no more.
-	fit           bool
-	copies, leads int
+	// fit is false for a node that is down for a moment, or faulty: it keeps what it has, and gets no more.
+	fit bool
+	// faulty is set while a condition makes the node's replicas unreliable, and evicted once that has lasted
+	// for evictAfter: then each of its replicas moves if a fit node can take it.
+	faulty, evicted bool
+	copies, leads   int
 }
 
 // PlanReplicas returns where the shards of a keyspace should be, for those where that changes, and when to
@@ -26,6 +29,7 @@ type host struct {
 // there are enough; every node has as many as the others, and leads as many; no more move than must.
 func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.ReplicaPlan, wake time.Time) {
 	hosts, wake := hostsOf(s, now)
+	wake = markFaulty(hosts, s, k, now, wake)
 	if !slices.ContainsFunc(hosts, func(h *host) bool { return h.fit }) {
 		return nil, wake
 	}
@@ -39,12 +43,15 @@ func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.Rep
 		p.ring(k.Name)
 	default:
 		p.fill()
+		p.evict()
 		if !k.Frozen {
 			p.even()
 			p.evenLeads()
 		}
 	}
 	for n, row := range rows {
+		p.keepLength(n, len(row.Target))
+		p.preferFitLeader(n)
 		var target []string
 		for _, h := range p.shards[n] {
 			target = append(target, h.name)
@@ -117,16 +124,7 @@ func zones(on []*host) int {
 func (p *placement) fill() {
 	for n, on := range p.shards {
 		for len(on) < p.wanted {
-			var best *host
-			spread := 0
-			for _, h := range p.hosts {
-				if !h.fit || slices.Contains(on, h) {
-					continue
-				}
-				if z := zones(append(slices.Clip(on), h)); best == nil || z > spread || z == spread && h.copies < best.copies {
-					best, spread = h, z
-				}
-			}
+			best := p.bestAddition(on)
 			if best == nil {
 				break
 			}
@@ -138,6 +136,21 @@ func (p *placement) fill() {
 		}
 		p.shards[n] = on
 	}
+}
+
+// bestAddition returns the fit host that adds most zones to a shard's hosts and has the fewest replicas; nil for none.
+func (p *placement) bestAddition(on []*host) (best *host) {
+	spread := 0
+	for _, h := range p.hosts {
+		if !h.fit || slices.Contains(on, h) {
+			continue
+		}
+		z := zones(append(slices.Clip(on), h))
+		if best == nil || z > spread || (z == spread && h.copies < best.copies) {
+			best, spread = h, z
+		}
+	}
+	return best
 }
 
 // even moves replicas from the nodes that have most to those that have fewest, one by one.
@@ -233,9 +246,17 @@ func (p *placement) ring(keyspace string) {
 		for _, apart := range []bool{true, false} {
 			for i := range points {
 				h := points[(at+i)%len(points)].host
+				if h.faulty && (h.evicted || !slices.Contains(p.shards[n], h)) {
+					continue
+				}
 				if len(on) < p.wanted && !slices.Contains(on, h) && (!apart || zones(append(slices.Clip(on), h)) > len(on)) {
 					on = append(on, h)
 				}
+			}
+		}
+		for _, h := range p.shards[n] { // an evicted host stays where no other can take its place
+			if h.evicted && len(on) < p.wanted {
+				on = append(on, h)
 			}
 		}
 		p.shards[n] = on
@@ -250,10 +271,19 @@ func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached func(n
 	for _, row := range rows {
 		leads[row.Leader]++
 	}
-	lives := map[uint64]bool{}
+	lives, faulty := map[uint64]bool{}, map[uint64]bool{}
 	for _, st := range s.Stores.All() {
 		n, has := s.Nodes.Get(st.Node)
 		lives[st.Number] = has && n.State != fsm.NodeStateDown && reached(st.Node)
+		if has {
+			_, faulty[st.Number] = n.ReplicaObstacle(k)
+		}
+	}
+	better := func(a, b uint64) bool { // a faulty store still leads if no other can
+		if faulty[a] != faulty[b] {
+			return faulty[b]
+		}
+		return leads[a] < leads[b]
 	}
 	for n, row := range rows {
 		if row.Leader != 0 && lives[row.Leader] {
@@ -261,7 +291,7 @@ func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached func(n
 		}
 		best := uint64(0)
 		for _, st := range row.InSync {
-			if lives[st] && (best == 0 || leads[st] < leads[best]) {
+			if lives[st] && (best == 0 || better(st, best)) {
 				best = st
 			}
 		}

@@ -25,7 +25,7 @@ func nodeView(a *app) view[fsm.Node] {
 			{title: "DRIVERS", wide: true, cell: func(n *fsm.Node) string { return dash(strings.Join(n.Drivers, ",")) }},
 			{title: "VERSION", wide: true, cell: func(n *fsm.Node) string { return dash(n.Version) }},
 			{title: "SINCE", cell: func(n *fsm.Node) string { return a.age(n.Since) }},
-			{title: "REASON", cell: func(n *fsm.Node) string { return n.Reason }},
+			{title: "REASON", cell: nodeReason},
 		},
 	}
 }

@@ -11,6 +11,9 @@ func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 	return (&Node{cfg: c, cluster: n.cluster, drivers: []driver.Driver{d}}).insecure()
 }
 
+// QuorumOf is the quorum that a node reports.
+var QuorumOf = quorumOf
+
 // Witness is the node's client for health checks by other nodes.
 func (n *Node) Witness() *remote.Witness { return n.remote.witness }
 

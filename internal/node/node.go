@@ -254,6 +254,7 @@ func (n *Node) newLoops() error {
 	}, view, view)
 	n.cluster.WhileLeader("reconciler", n.reconciler.Run)
 	n.cluster.WhileLeader("node watcher", watcher.Run)
+	n.cluster.WhileLeader("launch watcher", scaling.NewLaunchWatcher(view, n.log).Run)
 	n.cluster.WhileLeader("autoscaler", autoscaler.Run)
 	shards := sharding.NewCoordinator(n.cluster, n.log)
 	n.cluster.WhileLeader("shard coordinator", shards.Run)

@@ -138,6 +138,16 @@ func checkLeadersRespond(st *fsm.State, keyspace string, found map[uint64][]held
 	}
 
 	slices.Sort(nodes)
+	for _, name := range nodes {
+		n, known := st.Nodes.Get(name)
+		if !known {
+			continue
+		}
+		if c, has := n.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed); has {
+			return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on node %s, whose store does not open: %s", name, c.Message).
+				WithHint("repair that disk; to give up its data instead, stop the node, rename its `store` directory, start it, and run this again")
+		}
+	}
 	return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on unreachable nodes that are not yet declared down: %s", strings.Join(nodes, ", ")).
 		WithHint("wait until `paceline node list` shows them as down, which takes about a minute, and run this again")
 }
