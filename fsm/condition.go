@@ -125,6 +125,18 @@ func (n *Node) servesShards() bool {
 	return n.State != NodeStateDown && !failed
 }
 
+// IsStranded reports whether an instance was told to stop, but its node cannot learn of that. It gets no
+// traffic from other nodes, and stops when its node applies the log again. A rollout does not wait for it.
+// Conditions exist only from [LevelOperations] on, so this changes no result of an earlier level.
+func (s *State) IsStranded(i *Instance) bool {
+	n, ok := s.Nodes.Get(i.Node)
+	if !ok || i.State.Active() || i.State.Terminal() {
+		return false
+	}
+	_, behind := n.Condition(ConditionLogNotApplied)
+	return behind
+}
+
 // RecordConditions replaces the conditions of a node. The leader proposes it, because a node with a full or
 // stalled disk cannot rely on the log.
 type RecordConditions struct {

@@ -245,7 +245,7 @@ func (tx *Tx) giveRelease(g *Group, r Release) {
 // runsOtherRelease reports whether a living instance of a group is not of the group's release.
 func (s *State) runsOtherRelease(g *Group) bool {
 	for _, i := range s.InstancesOf(g.Name) {
-		if !i.State.Terminal() && i.Release() != g.Release() {
+		if !i.State.Terminal() && i.Release() != g.Release() && !s.IsStranded(i) {
 			return true
 		}
 	}

@@ -39,7 +39,7 @@ func TestPlaceAvoidsFaultyNodes(t *testing.T) {
 
 	c := newFleet(t, group("web", 1, 0, 1),
 		condition("n1", fsm.ConditionDiskFull, ""), condition("n2", fsm.ConditionDiskFull, ""), condition("n3", fsm.ConditionLogNotApplied, ""))
-	want := "no node can run it: n1 and n2 are out of disk space; n3 does not apply the Raft log"
+	want := "no node can run it: n1, n2 are out of disk space; n3 does not apply the Raft log"
 	if got := placeIn(t, c, "web", 1, nil).Reason; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

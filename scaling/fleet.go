@@ -186,17 +186,6 @@ func (f *Fleet) ready(node string) bool {
 	return ok && p.node.State == fsm.NodeStateReady
 }
 
-// isStranded reports whether an instance was told to stop, but its node cannot learn of that. It gets no
-// traffic from other nodes, and stops when its node applies the log again.
-func (f *Fleet) isStranded(i *fsm.Instance) bool {
-	p, ok := f.named[i.Node]
-	if !ok || i.State.Active() {
-		return false
-	}
-	_, behind := p.node.Condition(fsm.ConditionLogNotApplied)
-	return behind
-}
-
 // milli counts cores in thousandths: sums of integers do not drift.
 func milli(cores float64) int64 { return int64(math.Round(cores * 1000)) }
 
