@@ -42,6 +42,10 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 			a.scaled[p.Policy.Group] = true
 		}
 	}
+	var ports []groupPorts
+	for _, p := range c.Groups {
+		ports = append(ports, tx.portsOf(p.Group.Name))
+	}
 	plan := &Plan{Items: make([]PlanItem, len(steps))}
 	for k, s := range steps {
 		plan.Items[k] = PlanItem{Ref: s.Ref, Result: PlanUnchanged}
@@ -51,6 +55,13 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 			return nil, &located
 		}
 		delete(tx.pending, s.Ref)
+	}
+	for _, before := range ports {
+		if err := tx.checkNewPorts(before); err != nil {
+			located := *asError(err)
+			located.Op = Ref{KindGroup, before.group}.String()
+			return nil, &located
+		}
 	}
 	for k, i := range plan.Items {
 		if i.Kind == KindTemplate && i.Result == PlanChanged {

@@ -162,7 +162,11 @@ func (PutGroup) Name() string { return "PutGroup" }
 
 // Apply implements [Command]; its value is the [*Group].
 func (c PutGroup) Apply(tx *Tx) (any, error) {
+	ports := tx.portsOf(c.Group.Name)
 	g, err := c.put(tx)
+	if err == nil && tx.pending == nil { // an apply checks ports after its last write
+		err = tx.checkNewPorts(ports)
+	}
 	if err == nil && len(c.Policies) > 0 {
 		err = tx.putPolicySet(g, c.Policies)
 	}

@@ -93,8 +93,12 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	ports := tx.portsOf(g.Name)
 	r := tx.beginRollout(g, Rollout{From: tx.LastGood(g), To: to, Rollback: true, Reason: cmp.Or(c.Reason, "a rollback")})
 	tx.giveRelease(g, to)
+	if err := tx.checkNewPorts(ports); err != nil { // another group may have taken the old version's port
+		return nil, err
+	}
 	return r, nil
 }
 
