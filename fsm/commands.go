@@ -110,6 +110,7 @@ var commands = []commandEntry{
 var afterEntry = []func(*Tx){
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,
+	(*Tx).removeOutput,
 	(*Tx).indexServices,
 	func(tx *Tx) { table.Withhold(tx.changes) }, // last: nobody reads the rows of private tables after it
 }

@@ -30,6 +30,7 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 	return func(yield func(Command) bool) {
 		content := s.fork()
 		content.keep(NewState())
+		(&Tx{State: content}).removeAllOutput() // or the log would have it
 		last := CommitRestore{ID: fmt.Sprintf("%016x", content.Digest())}
 		stage := func(data []byte) bool {
 			piece := StageRestore{ID: last.ID, Number: last.Pieces, Data: slices.Clone(data)}
