@@ -7,12 +7,19 @@ type Why struct {
 	Group string `json:"group"`
 	// Desired is the current desired size.
 	Desired int `json:"desired"`
+	// Healthy is the number of healthy instances.
+	Healthy *int `json:"healthy,omitempty"`
 	// At is the time of the newest evaluation; absent before the first.
 	At time.Time `json:"at,omitzero"`
 	// Summary is the outcome in a few words.
 	Summary string `json:"summary"`
 	// Policies lists each policy's result in the latest evaluation.
 	Policies []PolicyStatus `json:"policies"`
+	// Blocked lists what keeps the group below its desired size: instances that fit on no node, failing launches and
+	// failing health checks.
+	Blocked []string `json:"blocked,omitempty"`
+	// Learned lists what the policies remember from earlier load, and how it raises the size.
+	Learned []string `json:"learned,omitempty"`
 	// Held lists the scaling limits that keep the group from its required size.
 	Held []string `json:"held,omitempty"`
 	// Next lists what would change the size.

@@ -34,8 +34,14 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	line := func(label, text string) { _, _ = fmt.Fprintf(table, "%s\t%s\n", label, clean(text)) }
 	_, _ = fmt.Fprintln(table, why.Summary)
+	for _, text := range why.Blocked {
+		line("  blocked", text)
+	}
 	for _, p := range why.Policies {
 		line("  "+p.Policy, p.Reason)
+	}
+	for _, text := range why.Learned {
+		line("  learned", text)
 	}
 	for _, text := range why.Held {
 		line("  held", text)
@@ -43,7 +49,7 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
 	if len(why.Next) > 0 {
 		line("next", strings.Join(why.Next, "; "))
 	}
-	if len(why.Policies) == 0 {
+	if len(why.Policies) == 0 && len(why.Blocked) == 0 {
 		line("hint", fmt.Sprintf("paceline group update %s --max 10 --scale-on requests=100", why.Group))
 	}
 	return table.Flush()

@@ -56,8 +56,7 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	swing := &f.Carry[carrySwing]
 	*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
 
-	// The peak bounds the reserve, so that no load needs no instance.
-	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + min(*swing*swingShare, 2*peak)
+	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + swingHeadroom(*swing, peak)
 	// The margin of a forecast is rarely 0, and must not keep an idle group awake.
 	if expected, ok := d.Forecast(p.Name); ok && (peak > 0 || expected >= d.capacity(p)) {
 		load = max(load, expected)
@@ -70,6 +69,9 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	}
 	return load
 }
+
+// swingHeadroom is the headroom for a usual swing. The recent peak bounds it, so that no load needs no instance.
+func swingHeadroom(swing, peak float64) float64 { return min(swing*swingShare, 2*peak) }
 
 // allowForWaiting raises a load for the requests that wait, and for instances that carry less than
 // their target. It learns that shortfall from the number of answers while requests wait.

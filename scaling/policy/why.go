@@ -21,6 +21,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 	for _, p := range b.Policies {
 		why.Policies = append(why.Policies, d.statusOf(p, now))
 	}
+	why.Learned = d.learned()
 	if b.Suspension("", now) != nil {
 		d.At = now
 		why.Held = []string{d.suspensionText("")}

@@ -21,7 +21,7 @@ export function policies(g) {
       answer(on.length ? `${count(on.length, 'policy', 'policies')} enabled (min ${g.minSize}, max ${g.maxSize})`
         : `No policies are enabled, so the size stays at ${g.desired}`, addPolicy(g)),
       h('p', { class: 'none' }, items.length === 0 ? 'Policies scale the group based on load or on a schedule. Try one in shadow mode first.'
-        : on.length > 0 && why && `Status: ${[why.summary, ...why.held ?? []].join('; ')}.`),
+        : on.length > 0 && why && `Status: ${[why.summary, ...why.blocked ?? [], ...why.held ?? []].join('; ')}.`),
       entries(items.map(p => row(g, p, why?.policies?.find(s => s.policy === p.name && s.mode === modeOf(p)), on.length === 1 && on[0] === p))),
     ]
   })

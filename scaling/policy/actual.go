@@ -1,0 +1,82 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Actual is how far a group's instances follow its desired size. The reconciler knows it.
+type Actual struct {
+	Healthy   int
+	Unhealthy int
+	// Starting instances are placed, but not healthy yet.
+	Starting int
+	// Unplaced instances fit on no node, for UnplacedReason.
+	Unplaced       int
+	UnplacedReason string
+	// Failures is the number of failed launches in a row, and LastFailure the reason of the newest.
+	Failures    int
+	LastFailure string
+	// NextLaunchAt is when the back-off allows a launch; zero if it holds none back.
+	NextLaunchAt time.Time
+}
+
+// ExplainActual adds to an explanation what keeps a group below its desired size. Where that is
+// the nodes' capacity or failing launches, it replaces the advice about load and maxSize, because a
+// higher desired size would change nothing.
+func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
+	why.Healthy = &a.Healthy
+	if a.Healthy >= why.Desired {
+		return
+	}
+
+	var cause string
+	var remedies []string
+	if a.Unplaced > 0 {
+		cause = "no node can run more"
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot be placed: %s", counted(a.Unplaced, "instance"), a.UnplacedReason))
+		remedies = append(remedies, "add a node that fits, free capacity on one, or lower what the template requires")
+	}
+	if a.Failures > 0 {
+		cause = cmp.Or(cause, "instances are failing")
+		why.Blocked = append(why.Blocked, a.failureText(now))
+		remedies = append(remedies, "to see why instances fail: paceline group status "+why.Group)
+	}
+	if a.Unhealthy > 0 {
+		cause = cmp.Or(cause, "health checks are failing")
+		why.Blocked = append(why.Blocked, counted(a.Unhealthy, "instance")+" unhealthy")
+	}
+
+	if cause == "" {
+		why.Summary += fmt.Sprintf(" (%d healthy, %d starting)", a.Healthy, a.Starting)
+		return
+	}
+	why.Summary = fmt.Sprintf("%s has %d of %s healthy: %s", why.Group, a.Healthy, counted(why.Desired, "desired instance"), cause)
+	if len(remedies) == 0 {
+		return
+	}
+
+	why.Next = remedies
+	if k := slices.Index(why.Held, fmt.Sprintf("%s allows %d", limitMax, why.Desired)); k >= 0 {
+		why.Held[k] += ", but raising it would not help"
+	}
+}
+
+func (a Actual) failureText(now time.Time) string {
+	text := counted(a.Failures, "failure") + " in a row"
+	if a.NextLaunchAt.After(now) {
+		text += ", next launch in " + span(a.NextLaunchAt.Sub(now))
+	}
+	return text + ": " + cmp.Or(fsm.WithoutOutput(a.LastFailure), "reason unknown")
+}
+
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
