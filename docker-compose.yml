@@ -27,8 +27,10 @@ x-environment: &environment
   PACELINE_GOSSIP_ADDR: 0.0.0.0:7702
   PACELINE_TRAFFIC_ADDR: 0.0.0.0:7780
   PACELINE_CLUSTER_KEY_FILE: /keys/cluster.key
-  # Programs on this machine need no token, because the published ports below
-  # are bound to loopback. All other clients need one.
+  # For trying Paceline out. These clients are admins without a token: programs
+  # on this machine, every container on this file's network (also one that you
+  # add), and every instance. Keep the published ports below on loopback, and
+  # remove this line before you run anything that you do not trust.
   PACELINE_OPEN_API: container
 
 services:

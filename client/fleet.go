@@ -44,6 +44,9 @@ type CheckResult struct {
 	TookMs float64 `json:"tookMs,omitempty"`
 	// Problem says why the check failed; absent if it passed.
 	Problem string `json:"problem,omitempty"`
+	// Output is what a failed check or heartbeat has said, with secret values masked. It is returned only to callers who
+	// may read the group's logs.
+	Output string `json:"output,omitempty"`
 }
 
 // ListInstanceChecks reads the last health checks of an instance from its node.

@@ -46,7 +46,16 @@ func getWhy(c *call) error {
 			shadows = append(shadows, fsm.Forecast{Policy: p.Name, Load: load})
 		}
 	}
-	return c.json(http.StatusOK, policy.Explain(g.Name, b, shadows, now))
+
+	why := policy.Explain(g.Name, b, shadows, now)
+	if c.s.cfg.Actual != nil {
+		actual, err := c.s.cfg.Actual(s, g.Name)
+		if err != nil {
+			return err
+		}
+		policy.ExplainActual(&why, actual, now)
+	}
+	return c.json(http.StatusOK, why)
 }
 
 func suspensions(s *fsm.State) *fsm.Table[fsm.Suspension] { return &s.Suspensions }

@@ -211,7 +211,12 @@ func (c *call) render(status int, mediaType []string, v any) error {
 	if err := b.enc.Encode(v); err != nil {
 		return err
 	}
-	c.send(status, mediaType, b.Bytes())
+
+	body := b.Bytes()
+	if c.route.quotesReasons() {
+		body = withoutOutput(body)
+	}
+	c.send(status, mediaType, body)
 	return nil
 }
 

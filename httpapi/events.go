@@ -227,7 +227,7 @@ func (s *stream) event(e client.Event) error {
 		return err
 	}
 	_ = s.rc.SetWriteDeadline(time.Now().Add(streamTimeout))
-	_, err = fmt.Fprintf(s.c.gin.Writer, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Type, data)
+	_, err = fmt.Fprintf(s.c.gin.Writer, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Type, withoutOutput(data))
 	return err
 }
 

@@ -12,3 +12,6 @@ func (s *Server) Feeds() int {
 	defer s.directory.mu.Unlock()
 	return len(s.directory.feeds)
 }
+
+// WithoutOutput cuts the output of instances from a JSON document.
+func WithoutOutput(document []byte) []byte { return withoutOutput(document) }

@@ -47,5 +47,10 @@ func listInstanceChecks(c *call) error {
 	if out.Items, err = c.s.cfg.Fleet.Checks(c.ctx, i); err != nil {
 		return err
 	}
+	if !c.reveals(i.Group) {
+		for k := range out.Items {
+			out.Items[k].Output = ""
+		}
+	}
 	return c.json(http.StatusOK, out)
 }

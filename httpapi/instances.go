@@ -45,6 +45,8 @@ func instanceRoutes() []*route {
 			access: Operator, own: "instance", body: client.Heartbeat{}, answer: client.HeartbeatTaken{}, handle: sendHeartbeat},
 		{id: "list-instance-checks", method: http.MethodGet, path: one + "/checks", tag: tag, summary: "List an instance's recent health checks, as recorded by its node",
 			access: Viewer, read: true, answer: client.CheckHistory{}, handle: listInstanceChecks},
+		{id: "get-instance-output", method: http.MethodGet, path: one + "/output", tag: tag, summary: "Read an instance's last lines of output, with secret values masked",
+			access: Operator, read: true, answer: client.InstanceOutput{}, handle: instanceOutput},
 		{id: "get-instance-logs", method: http.MethodGet, path: one + "/logs", tag: tag, summary: "Read an instance's output",
 			access: Operator, stream: true, produces: "text/plain", headers: []string{client.HeaderLogOffset}, handle: instanceLogs,
 			query: []param{

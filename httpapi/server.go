@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/signin"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 // Config is what a [Server] is made of. Node, Cluster and Status are required.
@@ -45,6 +46,10 @@ type Config struct {
 	Metrics MetricsSink
 	// Logs reads instances' logs; nil refuses them as unavailable.
 	Logs LogSource
+	// Output reads the last lines of an instance, masked; nil refuses them as unavailable.
+	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
+	// Actual says what keeps a group below its desired size; nil explains only the desired size.
+	Actual func(s *fsm.State, group string) (policy.Actual, error)
 	// Fleet previews drains and reads health checks; nil refuses them as unavailable.
 	Fleet Fleet
 	// Images resolves the tags of images; nil stores them as they are.

@@ -89,7 +89,7 @@ func (c *call) followState(out *stream, at stateCursor, full bool) error {
 		if err != nil {
 			return err
 		}
-		if out.ctx.Err() != nil || out.write(fmt.Appendf(nil, "id: %d@%d\ndata: %s\n\n", at.index, at.milli, data)) != nil {
+		if out.ctx.Err() != nil || out.write(fmt.Appendf(nil, "id: %d@%d\ndata: %s\n\n", at.index, at.milli, withoutOutput(data))) != nil {
 			break
 		}
 		if len(sets) >= maxSetsAtOnce-1 { // more are waiting

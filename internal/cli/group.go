@@ -190,6 +190,7 @@ func groupWatch(a *app) *cobra.Command {
 type statusOf struct {
 	*client.GroupStatus
 	service *fsm.Service
+	failure *failedOutput
 }
 
 // versions says how many instances are of which version.
@@ -205,13 +206,13 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 	read := func(ctx context.Context, opts ...client.Option) (*statusOf, error) {
 		st, err := c.GroupStatus(ctx, name, opts...)
 		if err != nil || !a.human() {
-			return &statusOf{st, nil}, err
+			return &statusOf{GroupStatus: st}, err
 		}
 		g, err := c.GetGroup(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		return &statusOf{st, g.Service}, nil
+		return &statusOf{st, g.Service, a.readFailedOutput(ctx, c, currentFailure(st))}, nil
 	}
 	return watch(ctx, a, again, read, func(w io.Writer, st *statusOf) error {
 		switch a.output {
@@ -238,6 +239,8 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 			return err
 		}
 		_, _ = fmt.Fprintln(w)
-		return showTable(a, w, instanceView(a), st.Instances)
+		err = showTable(a, w, instanceView(a), st.Instances)
+		st.failure.section(w)
+		return err
 	})
 }

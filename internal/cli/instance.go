@@ -69,10 +69,17 @@ func instanceList(a *app) *cobra.Command {
 }
 
 func instanceGet(a *app) *cobra.Command {
-	return a.instanceVerb("get ID", "Show an instance", "paceline instance get 7QK3ZN -o yaml   # a unique prefix or suffix of the ID is enough",
-		showing(a, instanceView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Instance, error) {
-			return c.GetInstance(ctx, args[0])
-		}))
+	return a.instanceVerb("get ID", "Show an instance, and its last output if it has failed", "paceline instance get 7QK3ZN -o yaml   # a unique prefix or suffix of the ID is enough",
+		func(ctx context.Context, c *client.Client, args []string) error {
+			i, err := c.GetInstance(ctx, args[0])
+			if err != nil {
+				return err
+			}
+
+			err = showOne(a, a.Out, instanceView(a), i)
+			a.readFailedOutput(ctx, c, i).section(a.Out)
+			return err
+		})
 }
 
 func instanceStop(a *app) *cobra.Command {

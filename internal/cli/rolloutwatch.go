@@ -35,6 +35,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		if want == fsm.RolloutSucceeded {
 			a.tellRunFirst(ctx, c, n, *st)
 		}
+		a.noteFailure(ctx, c, n, st)
 		n.tell(st)
 		return r.State.Terminal() || r.NeedsPerson()
 	})
@@ -95,6 +96,10 @@ type narrator struct {
 	share int
 	// toldRun is the id of the run whose output was printed.
 	toldRun int
+	// output is that of a failed launch, and askedAbout the last instance whose output was requested.
+	output     *failedOutput
+	askedAbout string
+	toldOutput bool
 }
 
 func (n *narrator) say(format string, args ...any) {
@@ -126,6 +131,8 @@ func (n *narrator) tell(st *client.GroupStatus) {
 		n.tellProgress(st)
 	case fsm.RolloutPaused:
 		n.say("   %s; %s", r.Outcome, wayOn(r))
+	case fsm.RolloutStalled:
+		n.tellOutput()
 	case fsm.RolloutSucceeded:
 		n.tellSuccess(r)
 	case fsm.RolloutFailed, fsm.RolloutRollingBack, fsm.RolloutRolledBack:
@@ -184,8 +191,8 @@ func (n *narrator) tellSuccess(r *fsm.Rollout) {
 	}
 }
 
-// lastOutput stands before the last line of an instance's output, in the reason for its end.
-const lastOutput = "; last output: "
+// lastOutput stands before the last line of an instance's output, in the reasons from servers of earlier releases.
+const lastOutput = fsm.OutputMarker
 
 func (n *narrator) tellFailure(r *fsm.Rollout) {
 	why, output, printed := strings.Cut(errtext.Outcome(r.Outcome), lastOutput)
@@ -200,6 +207,7 @@ func (n *narrator) tellFailure(r *fsm.Rollout) {
 	if n.say("%s   %s", r.Title(), why); printed {
 		n.say("     %s", output)
 	}
+	n.tellOutput()
 	switch back := r.FromName(); {
 	case r.Waiting != "":
 		n.say("   waiting: %s", r.Waiting)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -237,7 +238,8 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"),
+		Artifacts:  n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
@@ -282,6 +284,7 @@ func (n *Node) newAPI() (err error) {
 	}
 	cfg := httpapi.Config{
 		Node: n.cfg.Name, Version: n.cfg.Version, Cluster: portGuard{n.cluster, n.remote.ports}, Status: n.status, Explain: n.explain, Evidence: n.evidence,
+		Output: n.remote.output.Of, Actual: n.actual,
 		Ready: n.ready, Metrics: n, Logs: n.remote.logs, Traffic: n.remote.traffic, Heartbeats: n.remote.heartbeats, Sessions: n.sessions,
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,

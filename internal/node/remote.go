@@ -17,6 +17,7 @@ type remotes struct {
 	heartbeats *remote.Heartbeats
 	images     *remote.Images
 	logs       *remote.Logs
+	output     *remote.Output
 	ports      *remote.Ports
 	redis      *remote.RedisAddresses
 	samples    *remote.Samples
@@ -53,12 +54,14 @@ func (n *Node) serveRemotes() error {
 	r := &n.remote
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
+	r.output = remote.NewOutput(n.cluster, r.logs)
 	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 
 	r.checks.Serve(n.agent)
 	r.heartbeats.Serve()
 	r.logs.Serve()
+	r.output.Serve(n.agent)
 	r.ports.Serve(&n.cfg, dataPlane)
 	r.redis.Serve()
 	r.samples.Serve(n.samplesSince)

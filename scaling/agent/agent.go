@@ -29,8 +29,6 @@ const (
 	maxBatch = 256
 	// maxReason is the most bytes of a reason that the state keeps.
 	maxReason = 256
-	// maxLogLine is how much of the last line of a log goes into a reason.
-	maxLogLine = 160
 	// proposeTimeout bounds one attempt to report.
 	proposeTimeout = 10 * time.Second
 	// retryFirst and retryLast bound the waits between attempts.
@@ -47,7 +45,7 @@ const (
 	// settleEvery is how often an end is reported again that the state does
 	// not show.
 	settleEvery = 5 * time.Second
-	// readTimeout bounds the reading of a log line for a reason.
+	// readTimeout bounds the decryption of an instance's secrets.
 	readTimeout = 2 * time.Second
 )
 
@@ -62,6 +60,9 @@ type Config struct {
 	Drivers     []driver.Driver
 	// Secrets opens those of templates; without it instances that have some are not started.
 	Secrets Secrets
+	// SecretsDir keeps the encrypted secrets of each launch, to mask its output. Without it,
+	// [Agent.Output] withholds the output of instances that have secrets.
+	SecretsDir string
 	// Artifacts fetches those of templates; without it instances that have one are not started.
 	Artifacts Artifacts
 	// Metrics takes what is measured of the running instances: "cpu" in
@@ -181,6 +182,7 @@ func (a *Agent) pass(ctx context.Context, s *fsm.State) {
 		return
 	}
 	a.checks.prune(s)
+	a.pruneSecrets(s)
 	for id, row := range s.Instances.All() {
 		if row.Node == a.cfg.Node && !row.State.Terminal() {
 			a.tell(ctx, s, id, row)
@@ -370,9 +372,6 @@ func (a *Agent) Logs(ctx context.Context, id string, q driver.LogQuery) (driver.
 		WithHint("it has not started yet, or it was removed along with its log")
 }
 
-// Checks returns the last health checks of an instance of this node, oldest first.
-func (a *Agent) Checks(id string) []CheckResult { return a.checks.of(id) }
-
 // Heartbeat takes what an instance of this node says about itself: nil that it
 // can serve, or an error that says why not. It returns how long that counts.
 func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.Duration, error) {
@@ -392,7 +391,7 @@ func (a *Agent) Heartbeat(ctx context.Context, id string, failure error) (time.D
 			WithHint("to use heartbeats, set the healthCheck of template %s to {\"type\": \"ttl\"}", t.Name)
 	}
 	if w := a.worker(id); w != nil {
-		if c := w.checks.Load(); c != nil && c.beat(ctx, failure) {
+		if c := w.checks.Load(); c != nil && c.beat(ctx, heartbeatError(failure)) {
 			a.met.heartbeats.Inc()
 			return c.spec.TTL.Std(), nil
 		}

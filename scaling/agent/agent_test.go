@@ -90,13 +90,13 @@ func TestAnInstanceThatIsNeverHealthyFails(t *testing.T) {
 	})
 }
 
-func TestAnExitIsReportedWithItsLastLine(t *testing.T) {
+func TestAnExitIsReportedWithoutItsOutput(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.launch("i1")
 		w.pass(3200 * time.Millisecond)
 		w.driver.End("i1", driver.Exit{Known: true, Code: 1}, "panic: no such table: users")
 		w.pass(time.Second)
-		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "exit status 1 after 3.2s; last output: panic: no such table: users")
+		wantReason(t, w.want(t, "i1", fsm.Failed, fsm.Unknown), "exit status 1 after 3.2s")
 		if acts := w.State().Activities.Len(); acts == 0 {
 			t.Error("no activity tells of it")
 		}

@@ -10,10 +10,11 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// The results that are kept of one instance, and the bytes of each one's problem.
+// The results that are kept of one instance, and the bytes of each one's problem and output.
 const (
 	checksKept      = 100
 	maxCheckProblem = 256
+	maxCheckOutput  = 1024
 )
 
 // CheckResult is the outcome of one health check or heartbeat.
@@ -23,6 +24,8 @@ type CheckResult struct {
 	Took time.Duration
 	// Problem is empty for a check that passed.
 	Problem string
+	// Output is what the instance has said about the problem.
+	Output string
 }
 
 // checkLog keeps the last results of each instance in memory. They outlive the
@@ -32,8 +35,8 @@ type checkLog struct {
 	results map[string][]CheckResult
 }
 
-func (l *checkLog) add(id string, took time.Duration, err error) {
-	r := CheckResult{At: time.Now(), Took: took}
+func (l *checkLog) add(id string, took time.Duration, err error, output string) {
+	r := CheckResult{At: time.Now(), Took: took, Output: strings.Clone(output[:min(len(output), maxCheckOutput)])}
 	if err != nil {
 		text := err.Error()
 		r.Problem = strings.Clone(text[:min(len(text), maxCheckProblem)])

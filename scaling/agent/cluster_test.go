@@ -155,6 +155,8 @@ type world struct {
 	agent   *agent.Agent
 	stop    func()
 	epoch   uint64
+	// secretsDir outlives the agent, as a data directory does.
+	secretsDir string
 
 	mu      sync.Mutex
 	sick    map[string]error
@@ -172,6 +174,7 @@ func inBubble(t *testing.T, change func(*fsm.Template), test func(*world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{cluster: newCluster(), t: t, sick: map[string]error{}, metrics: map[string]float64{}, started: map[string]driver.Spec{}, epoch: epoch}
+		w.secretsDir = t.TempDir()
 		w.driver = fake.New("fake", fake.Hooks{Start: w.onStart, Check: w.onCheck})
 		w.drivers = []driver.Driver{w.driver}
 		tpl := fsm.Template{
@@ -248,6 +251,7 @@ func (w *world) start() {
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
 		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
+		Secrets: plainSecrets{}, SecretsDir: w.secretsDir,
 		Metrics: func(_, id, metric string, v float64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -211,7 +211,10 @@ func TestHeartbeatsKeepAnInstanceHealthy(t *testing.T) {
 		w.want(t, "i1", fsm.Running, fsm.Healthy)
 		w.beat("i1", errQueue)
 		w.pass(time.Millisecond)
-		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "health check failed: the queue is stuck")
+		wantReason(t, w.want(t, "i1", fsm.Running, fsm.Unhealthy), "health check failed: the instance reported a failure")
+		if got := w.output("i1").Check; got != errQueue.Error() {
+			t.Errorf("the output of the heartbeat is %q", got)
+		}
 	})
 }
 

@@ -9,10 +9,13 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"syscall"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // A grpc check is the unary call grpc.health.v1.Health/Check over unencrypted
@@ -25,8 +28,6 @@ const (
 	grpcHeader = 5
 	// maxGRPCAnswer is how much of an answer is read; a good one has 7 bytes.
 	maxGRPCAnswer = 4 << 10
-	// maxGRPCMessage is how much of a server's own words is told.
-	maxGRPCMessage = 100
 	// healthField is the number of the only field of both messages.
 	healthField = 1
 	// servingStatus is the one answer that is healthy.
@@ -71,10 +72,10 @@ func (p *prober) grpc(ctx context.Context, addr, service string) error {
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("returned %s, which is not a gRPC response", resp.Status)
+		return fmt.Errorf("returned %s, which is not a gRPC response", statusText(resp.StatusCode))
 	}
 	if t := resp.Header.Get("Content-Type"); !strings.HasPrefix(t, "application/grpc") {
-		return fmt.Errorf("returned content type %q, which is not gRPC", clip(t, maxGRPCMessage))
+		return &driver.OutputError{Err: errors.New("returned a content type that is not gRPC"), Output: t}
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxGRPCAnswer+1))
 	if err != nil {
@@ -122,7 +123,11 @@ func callStatus(resp *http.Response, service string) error {
 		if plain, err := url.PathUnescape(text); err == nil {
 			text = plain
 		}
-		return fmt.Errorf("returned gRPC status %s: %s", clip(status, maxGRPCMessage), clip(strings.ToValidUTF8(text, "?"), maxGRPCMessage))
+		code, err := strconv.ParseUint(status, 10, 8)
+		if err != nil {
+			return &driver.OutputError{Err: errors.New("returned an invalid gRPC status"), Output: status}
+		}
+		return &driver.OutputError{Err: fmt.Errorf("returned gRPC status %d", code), Output: text}
 	}
 }
 

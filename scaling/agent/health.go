@@ -143,7 +143,8 @@ func (c *checker) beat(ctx context.Context, err error) bool {
 // take draws the conclusions from one answer, and reports whether ctx still
 // lives.
 func (c *checker) take(ctx context.Context, took time.Duration, err error) bool {
-	c.log.add(c.id, took, err)
+	output, err := splitOutput(err) // the error goes into replicated reasons
+	c.log.add(c.id, took, err, output)
 	if err != nil {
 		c.lastError.Store(&err)
 	}

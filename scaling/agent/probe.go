@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -113,7 +114,7 @@ func (p *prober) http(ctx context.Context, url string) error {
 	defer resp.Body.Close() //nolint:errcheck // only read
 	_, _ = io.CopyN(io.Discard, resp.Body, maxProbeBody)
 	if resp.StatusCode < 200 || resp.StatusCode > 399 {
-		return fmt.Errorf("returned %s", resp.Status)
+		return fmt.Errorf("returned %s", statusText(resp.StatusCode))
 	}
 	return nil
 }
@@ -133,13 +134,24 @@ func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error
 	return nil
 }
 
-// brief says what is wrong without the layers of a network error.
+// statusText names a status by its code. The words in the response are the instance's own.
+func statusText(code int) string {
+	return strings.TrimSpace(fmt.Sprintf("%d %s", code, http.StatusText(code)))
+}
+
+// brief says what is wrong without the layers of a network error. Errors of the protocol can
+// quote the response, so they count as output.
 func brief(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("timed out")
 	}
+
+	_, ofNetwork := errors.AsType[*net.OpError](err)
 	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
 		err = inner
 	}
-	return err
+	if ofNetwork || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return err
+	}
+	return &driver.OutputError{Err: errors.New("sent no valid response"), Output: err.Error()}
 }

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -36,11 +35,7 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 		}
 	}
 	w.exitCode = exitCode(st.Exit)
-	reason := cmp.Or(st.Reason(), "the process no longer exists")
-	if w.once.First && w.exitCode != nil && *w.exitCode != 0 { // viewers read reasons, and other runs may print data
-		reason = w.reasonOf(st)
-	}
-	w.settle(ctx, fsm.Stopped, reason)
+	w.settle(ctx, fsm.Stopped, reasonOf(st))
 	if r := w.agent.cfg.Cluster.State().RunByInstance(w.id); r != nil && r.State.Terminal() {
 		w.agent.met.runs.WithLabelValues(string(r.State)).Inc()
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/redact"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -22,45 +23,64 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	}
 	spec := w.withToken(driver.SpecOf(row, t))
 	spec.ArtifactDir = w.artifactDir
-	if err := w.addSecrets(ctx, &spec, t); err != nil {
+	values, err := w.addSecrets(ctx, &spec, t)
+	if err != nil {
 		return driver.Status{}, err
 	}
 	st, err := w.driver.Start(ctx, spec)
 	w.notBegun = provesNotBegun(t.Driver, err)
-	return st, err
+	return st, maskError(err, redact.New(values...))
 }
 
-// addSecrets gives the instance the secrets of its template. They are in its own process
-// and files only: no record and no log has them.
-func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
-	if len(t.Secrets) == 0 {
+// maskError masks secrets in the error of a launch: an engine or a provisioner may quote its request.
+func maskError(err error, m *redact.Masker) error {
+	if err == nil {
 		return nil
 	}
+
+	masked := m.Text(err.Error())
+	if masked == err.Error() {
+		return err
+	}
+	return fsm.Errorf(fsm.KindOf(err), "", "", "%s", masked)
+}
+
+// addSecrets gives the instance the secrets of its template, and returns their values. They are in
+// its own process and files only: no record and no log has them in plain text.
+func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template) (values [][]byte, err error) {
+	if len(t.Secrets) == 0 {
+		return nil, nil
+	}
 	if w.agent.cfg.Secrets == nil {
-		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses secrets, which this node cannot decrypt")
+		return nil, fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses secrets, which this node cannot decrypt")
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout) // others wait for their turn to start
 	defer cancel()
 	env := map[string]string{}
 	maps.Copy(env, s.Environment)
 	s.Environment, s.Files = env, map[string][]byte{}
+	var rows []*fsm.Secret
 	for as, use := range t.Secrets {
 		row, err := w.agent.cfg.Cluster.State().SecretFor(w.rowOrEmpty(), use.Secret)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		value, err := w.agent.cfg.Secrets.OpenSecret(ctx, row)
 		if err != nil {
-			return err
+			return nil, err
 		}
+		rows = append(rows, row)
+		values = append(values, value)
 		switch {
 		case use.InFile():
 			s.Files[as] = value
 		case bytes.IndexByte(value, 0) >= 0:
-			return fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
+			return nil, fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
 		default:
 			env[as] = strings.TrimSuffix(string(value), "\n") // a file of one line ends in one
 		}
 	}
-	return nil
+
+	w.agent.saveSecrets(w.id, rows)
+	return values, nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -242,7 +241,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 		return released, ""
 	}
 	if st.Phase == driver.Ended {
-		return exited, w.reasonOf(st)
+		return exited, reasonOf(st)
 	}
 	check := w.group().Check(w.template())
 	w.reportRunning(st, check)
@@ -282,7 +281,7 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			return cutShort, ""
 		case st := <-exit:
 			w.nodeFault = st.Exit != nil && st.Exit.NodeFault
-			return exited, w.reasonOf(st)
+			return exited, reasonOf(st)
 		case <-w.wake:
 			if !w.wanted() {
 				return released, ""
@@ -318,7 +317,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	}
 	if row.State == fsm.Draining {
 		if st, ended := w.drain(ctx, exit); ended {
-			w.settle(ctx, fsm.Stopped, why+"exited while draining: "+w.reasonOf(st))
+			w.settle(ctx, fsm.Stopped, why+"exited while draining: "+reasonOf(st))
 			return
 		}
 		if ctx.Err() != nil {
@@ -333,7 +332,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	case orphan:
 		w.agent.log.Info("stopped an instance that is no longer assigned to this node", "instance", w.id, "end", st.Reason())
 	default:
-		w.settle(ctx, fsm.Stopped, why+w.reasonOf(st))
+		w.settle(ctx, fsm.Stopped, why+reasonOf(st))
 	}
 }
 
@@ -418,18 +417,8 @@ func (w *worker) rowOrEmpty() *fsm.Instance {
 	return &fsm.Instance{Health: fsm.Unknown}
 }
 
-// reasonOf says how an instance ended, and the last line that it wrote.
-func (w *worker) reasonOf(st driver.Status) string {
-	reason := cmp.Or(st.Reason(), "the process no longer exists")
-	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
-	defer cancel()
-	c, err := w.driver.Logs(ctx, w.id, driver.LogQuery{Offset: -1, TailLines: 1, Limit: 4 << 10})
-	line := strings.TrimSpace(strings.ToValidUTF8(string(c.Data), "?"))
-	if err != nil || line == "" {
-		return reason
-	}
-	return reason + "; last output: " + clip(line, maxLogLine)
-}
+// reasonOf says how an instance ended. Reasons are replicated, so they never quote its output.
+func reasonOf(st driver.Status) string { return cmp.Or(st.Reason(), "the process no longer exists") }
 
 // sleepUpTo waits until a condition on the row holds or the time is over, and
 // reports whether ctx still lives.

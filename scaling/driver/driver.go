@@ -51,7 +51,8 @@ type Driver interface {
 	Logs(ctx context.Context, id string, q LogQuery) (LogChunk, error)
 
 	// Exec runs a command beside or inside a running instance, for a health
-	// check, and fails when its exit status is not 0.
+	// check, and fails when its exit status is not 0. What the command has
+	// printed belongs in an [OutputError], because other errors are replicated.
 	Exec(ctx context.Context, id string, argv []string) error
 
 	// Remove forgets an ended instance with its logs.

@@ -20,6 +20,8 @@ const (
 	callHistory        = "group-history"
 	callImage          = "image"
 	callLogs           = "logs"
+	callOutput         = "output"
+	callOwnPort        = "own-port"
 	callPorts          = "ports"
 	callRedis          = "redis-address"
 	callReport         = "diagnosis-report"

@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -65,7 +64,7 @@ func (h *Heartbeats) Heartbeat(ctx context.Context, instance string, beat client
 func (h *Heartbeats) localBeat(ctx context.Context, instance string, beat client.Heartbeat) (client.HeartbeatTaken, error) {
 	var failure error
 	if beat.Status != client.HeartbeatPass {
-		failure = errors.New(cmp.Or(beat.Output, "the instance reported a failure"))
+		failure = errors.New(beat.Output)
 	}
 	ttl, err := h.agent.Heartbeat(ctx, instance, failure)
 	return client.HeartbeatTaken{TTL: fsm.Duration(ttl)}, err

@@ -63,6 +63,7 @@ func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
 // Serve responds with what keeps this node from opening ports. The opener is nil on a node
 // without a proxy, where no service has a port.
 func (p *Ports) Serve(own Listeners, opener PortOpener) {
+	p.serveOwnPort(own)
 	handleJSON(p.cluster, callPorts, func(_ context.Context, ports []int) (any, error) {
 		uses := map[int]portUse{}
 		if opener == nil {
@@ -83,14 +84,12 @@ func (p *Ports) Serve(own Listeners, opener PortOpener) {
 func (p *Ports) Admit(ctx context.Context, c fsm.Command) (propose bool, err error) {
 	switch c := c.(type) {
 	case fsm.PutGroup:
-		if err := p.checkPorts(ctx, &c.Group); err != nil {
+		if err := p.checkGroups(ctx, []fsm.PutGroup{c}, nil); err != nil {
 			return false, err
 		}
 	case fsm.ApplyDescriptions:
-		for _, put := range c.Groups {
-			if err := p.checkPorts(ctx, &put.Group); err != nil {
-				return false, err
-			}
+		if err := p.checkGroups(ctx, c.Groups, c.Templates); err != nil {
+			return false, err
 		}
 	case fsm.ReportPort:
 		if c.Problem != "" && p.usesOfPorts(ctx, []int{c.Port}).problem(c.Node, c.Port) == "" {
@@ -98,6 +97,20 @@ func (p *Ports) Admit(ctx context.Context, c fsm.Command) (propose bool, err err
 		}
 	}
 	return true, nil
+}
+
+// checkGroups checks the service ports and the fixed ports of the groups that a command writes.
+func (p *Ports) checkGroups(ctx context.Context, groups []fsm.PutGroup, templates []fsm.PutTemplate) error {
+	s := p.stateFor(ctx, groups)
+	for _, put := range groups {
+		if err := p.checkPorts(ctx, &put.Group); err != nil {
+			return err
+		}
+		if err := p.checkFixedPort(ctx, s, &put.Group, templates); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // usesOfPorts asks all nodes about ports.
@@ -111,7 +124,7 @@ func (p *Ports) usesOfPorts(ctx context.Context, ports []int) portUses {
 	return gather[map[int]portUse](ctx, p.cluster, callPorts, raw)
 }
 
-// Problems says which nodes cannot open a port of a group's service, and why.
+// Problems says which nodes cannot open a port of a group, and why.
 func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 	g, ok := s.Groups.Get(group)
 	if !ok {
@@ -126,7 +139,7 @@ func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 			}
 		}
 	}
-	return problems
+	return append(problems, p.fixedPortProblems(s, g)...)
 }
 
 // checkPorts refuses a group that asks for a port which a node has for itself.

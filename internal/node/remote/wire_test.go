@@ -91,6 +91,7 @@ func newWire() *wire {
 	remote.NewHistory(w).Serve(echo)
 	remote.NewImages(w).Serve(local{})
 	remote.NewLogs("n2", w, local{}).Serve()
+	remote.NewOutput(w, nil).Serve(local{})
 	remote.NewPorts(w).Serve(local{}, local{})
 	remote.NewRedisAddresses("n2", w, func() string { return "192.0.2.2:7706" }).Serve()
 	remote.NewSamples(w).Serve(func(time.Time) []scaling.MetricSample {
@@ -120,6 +121,11 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewImages(w).ResolveImage(ctx, "shop:1")
 	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
 	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ReportPort{Node: "n2", Port: 7700, Problem: "in use"})
+	_, _ = remote.NewOutput(w, nil).Of(ctx, instance)
+	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ApplyDescriptions{
+		Templates: []fsm.PutTemplate{{Template: fsm.Template{Name: "pay", Networking: &fsm.Networking{Port: 7700}}}},
+		Groups:    []fsm.PutGroup{{Group: fsm.Group{Name: "pay", Template: "pay"}}},
+	})
 	remote.NewRedisAddresses("n1", w, nil).Of(ctx, "n2")
 	_, _ = remote.NewSamples(w).Collect(ctx, time.Second)
 	remote.NewSuspects("n1", w, nil).Of(w.state, "web")
@@ -136,6 +142,8 @@ func TestWireFormat(t *testing.T) {
 		`group-history opaque -> opaque`,
 		`image shop:1 -> shop:1@sha256:0`,
 		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":500000000}} -> {"Data":"aGk=","Next":2,"Ended":false}`,
+		`output web-1 -> {"lines":["masked"]}`,
+		`own-port 7700 -> "its API"`,
 		`ports [7700] -> {"7700":{"own":"its API","problem":"in use","host":"192.0.2.2"}}`,
 		`redis-address  -> 192.0.2.2:7706`,
 		`samples {"within":1000000000} -> [{"node":"n2","group":"web","metric":"cpu","value":1,"at":"2030-01-01T12:00:00Z"}]`,

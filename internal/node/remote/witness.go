@@ -3,10 +3,12 @@ package remote
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // maxWitnesses is how many nodes are tried until one can ask an instance.
@@ -122,6 +124,9 @@ func (w *Witness) askHere(ctx context.Context, i *fsm.Instance, c fsm.HealthChec
 	}
 	a := askAnswer{Asked: true}
 	if err := w.agent.Ask(ctx, i.Address, c); err != nil {
+		if quoting, ok := errors.AsType[*driver.OutputError](err); ok { // the leader logs the problem
+			err = quoting.Err
+		}
 		a.Problem = err.Error()
 	}
 	return a

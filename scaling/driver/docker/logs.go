@@ -82,7 +82,8 @@ func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
 		}
 	}
 	if err == nil && *exec.ExitCode != 0 {
-		err = fsm.Errorf(fsm.Unavailable, "check", "", "exit status %d: %s", *exec.ExitCode, bytes.TrimSpace(bytes.ToValidUTF8(said, nil)))
+		failure := fsm.Errorf(fsm.Unavailable, "check", "", "exit status %d", *exec.ExitCode)
+		err = &driver.OutputError{Err: failure, Output: string(bytes.TrimSpace(bytes.ToValidUTF8(said, nil)))}
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 // Exec implements [driver.Driver]: the command runs beside the instance, with
@@ -77,11 +78,8 @@ func execError(ctx context.Context, command string, err error, out *capped) erro
 	if ctx.Err() != nil {
 		return fsm.Errorf(fsm.Unavailable, "command", command, "timed out")
 	}
-	text := err.Error()
-	if line := strings.TrimSpace(out.String()); line != "" {
-		text += ": " + line
-	}
-	return fsm.Errorf(fsm.Unavailable, "command", command, "failed: %s", text)
+	failure := fsm.Errorf(fsm.Unavailable, "command", command, "failed: %v", err)
+	return &driver.OutputError{Err: failure, Output: strings.TrimSpace(out.String())}
 }
 
 // environ is the environment that the instance was started with. It is not on

@@ -27,11 +27,11 @@ const history = memo(({ type, items }, healthyAt) => {
   }
   return [h('p', null, text), h('svg', { class: 'checks', role: 'img', 'aria-label': text }, h('line', { x2: '100%', y1: 33, y2: 33 }), items.map(bar)),
     failed > 0 && h('ol', { class: 'story' }, runs(items).slice(0, 5).map(r => h('li', null, h('time', { datetime: r.at }, clock(r.at)),
-      h('span', null, r.problem ? `${r.length} failed: ${r.problem}` : `${r.length} passed`))))]
+      h('span', null, r.problem ? `${r.length} failed: ${r.problem}${r.output ? ': ' + r.output : ''}` : `${r.length} passed`))))]
 })
 
 function runs(items) {
   const list = []
-  for (const c of items) list.push({ ...c, length: list.length && list.at(-1).problem === c.problem ? list.pop().length + 1 : 1 })
+  for (const c of items) list.push({ ...c, length: list.length && list.at(-1).problem === c.problem && list.at(-1).output === c.output ? list.pop().length + 1 : 1 })
   return list
 }

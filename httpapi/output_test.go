@@ -1,0 +1,80 @@
+package httpapi_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+)
+
+func TestOutputOfEarlierReleasesIsNotShown(t *testing.T) {
+	for document, want := range map[string]string{
+		`{"reason":"exit status 1"}`:                                      `{"reason":"exit status 1"}`,
+		`{"reason":"exit status 1; last output: pw","term":1}`:            `{"reason":"exit status 1","term":1}`,
+		`["a; last output: \"pw\" \\","b; last output: ; last output: "]`: `["a","b"]`,
+	} {
+		if got := string(httpapi.WithoutOutput([]byte(document))); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// Below the feature level that cleans the rows, every route that quotes a reason has to cut it.
+func TestNoRouteQuotesOldOutput(t *testing.T) {
+	const reason = "exit status 1" + fsm.OutputMarker + "hunter2"
+	a := newAPI(t, func(c *httpapi.Config) { c.Explain = func(string) string { return reason } })
+	a.cluster.Replace(fsm.NewState())
+	a.cluster.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations - 1})
+	a.cluster.Must(
+		fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process"}}},
+		fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/bin/true"}},
+		fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 1, Desired: 1}},
+		fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}},
+		fsm.StopRun{Group: "web", Run: 1, Cause: reason},
+	)
+	s := a.cluster.State()
+	a.cluster.Must(
+		fsm.LaunchInstances{Group: "web", Term: s.Term(), Release: s.LastRollout("web").To, Launches: []fsm.Launch{{ID: "i1", Node: "n1"}}},
+		fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{{ID: "i1", State: fsm.Failed, Reason: reason}}},
+		fsm.AdvanceRollout{Group: "web", Term: s.Term(), Revision: s.LastRollout("web").Revision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutFailed, Outcome: reason}},
+	)
+
+	names := strings.NewReplacer("{group}", "web", "{service}", "web", "{instance}", "i1", "{node}", "n1", "{rollout}", "1", "{run}", "1")
+	quoting := 0
+	for _, r := range httpapi.Routes() {
+		if r.Method != http.MethodGet || r.Access != httpapi.Viewer {
+			continue
+		}
+
+		body := a.do(r.Method, names.Replace(r.Path), "").Body.String()
+		if strings.Contains(body, "hunter2") {
+			t.Errorf("%s has the output: %s", r.Path, body)
+		}
+		if strings.Contains(body, "exit status 1") {
+			quoting++
+		}
+	}
+	if quoting < 10 {
+		t.Errorf("only %d routes quote the reason", quoting)
+	}
+}
+
+func TestInstanceOutput(t *testing.T) {
+	line := "a" + fsm.OutputMarker + "b"
+	a := newAPI(t, func(c *httpapi.Config) {
+		c.Output = func(context.Context, *fsm.Instance) (client.InstanceOutput, error) {
+			return client.InstanceOutput{Lines: []string{line}}, nil
+		}
+	})
+
+	id := a.cluster.State().Instances.Keys("")[0]
+	out := want[client.InstanceOutput](t, a.do(http.MethodGet, "/v1/instances/"+id+"/output", ""), http.StatusOK)
+	if len(out.Lines) != 1 || out.Lines[0] != line {
+		t.Errorf("got %+v", out)
+	}
+	problem(t, a.do(http.MethodGet, "/v1/instances/none/output", ""), http.StatusNotFound, fsm.NotFound)
+}

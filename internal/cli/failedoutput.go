@@ -1,0 +1,147 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// outputTimeout bounds the request for an instance's output, which only adds to a report.
+const outputTimeout = 5 * time.Second
+
+// failedOutput is what a failed instance has printed last.
+type failedOutput struct {
+	instance fsm.Instance
+	client.InstanceOutput
+}
+
+// hasFailed reports whether an instance has crashed, or has failed its health check.
+func hasFailed(i *fsm.Instance) bool {
+	return i.State == fsm.Failed || i.Health == fsm.Unhealthy || i.UnhealthyReason != ""
+}
+
+// newestFailure returns the instance that has failed last, of a rollout if one is given; nil for none.
+func newestFailure(instances []fsm.Instance, r *fsm.Rollout) (newest *fsm.Instance) {
+	for k := range instances {
+		i := &instances[k]
+		if !hasFailed(i) || (r != nil && (i.Release() != r.To || i.LaunchedAt.Before(r.StartedAt))) {
+			continue
+		}
+		if newest == nil || i.Since.After(newest.Since) {
+			newest = i
+		}
+	}
+	return newest
+}
+
+// currentFailure returns the failed instance that explains a group's status, or nil. A group that has
+// recovered from a crash needs no explanation.
+func currentFailure(st *client.GroupStatus) *fsm.Instance {
+	if st.Healthy < st.Desired {
+		return newestFailure(st.Instances, nil)
+	}
+	if st.Rollout != nil && st.Rollout.State != fsm.RolloutSucceeded {
+		return newestFailure(st.Instances, st.Rollout)
+	}
+	return nil
+}
+
+// readFailedOutput fetches the output of a failed instance, which may be nil. It returns nil if there
+// is nothing to show: the caller may not read logs, the server is older, or the node is gone.
+func (a *app) readFailedOutput(ctx context.Context, c *client.Client, i *fsm.Instance) *failedOutput {
+	if i == nil || !hasFailed(i) || !a.human() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, outputTimeout)
+	defer cancel()
+	out, err := c.GetInstanceOutput(ctx, i.ID, client.Once())
+	if err != nil || (len(out.Lines) == 0 && out.Check == "" && out.Withheld == "") {
+		return nil
+	}
+	return &failedOutput{instance: *i, InstanceOutput: *out}
+}
+
+// write prints the output under a heading. It prints nothing for nil.
+func (o *failedOutput) write(w io.Writer, indent string) {
+	if o == nil {
+		return
+	}
+	say := func(format string, args ...any) {
+		_, _ = fmt.Fprintln(w, indent+plainLine(fmt.Sprintf(format, args...)))
+	}
+	id := shortID(o.instance.ID)
+
+	switch {
+	case o.Withheld != "":
+		say("the output of instance %s is not shown: %s; to read it unmasked: paceline logs %s", id, o.Withheld, id)
+	case o.Truncated:
+		say("last output of instance %s on %s (for more: paceline logs %s --tail 1000):", id, o.instance.Node, id)
+	case len(o.Lines) > 0:
+		say("output of instance %s on %s:", id, o.instance.Node)
+	}
+	for _, line := range o.Lines {
+		say("| %s", line)
+	}
+
+	if o.Check != "" {
+		say("output of the last health check of instance %s:", id)
+	}
+	for line := range strings.Lines(o.Check) {
+		say("| %s", strings.TrimRight(line, "\r\n"))
+	}
+}
+
+// section prints the output after an empty line.
+func (o *failedOutput) section(w io.Writer) {
+	if o != nil {
+		_, _ = fmt.Fprintln(w)
+		o.write(w, "")
+	}
+}
+
+var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*m")
+
+// plainLine keeps a program's line from controlling the terminal. Stack traces keep their indentation.
+func plainLine(line string) string {
+	line = colorCode.ReplaceAllString(line, "")
+	line = strings.ReplaceAll(line, "\t", "    ")
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return '·'
+		}
+		return r
+	}, line)
+}
+
+// noteFailure keeps the output of a rollout's first failed launch, and of the last one once the
+// rollout has gone wrong. The first is read at once, because logs are removed with their instances.
+func (a *app) noteFailure(ctx context.Context, c *client.Client, n *narrator, st *client.GroupStatus) {
+	i := newestFailure(st.Instances, st.Rollout)
+	if i == nil || i.ID == n.askedAbout || n.toldOutput {
+		return
+	}
+	if n.output != nil && st.Rollout.State == fsm.RolloutRunning {
+		return
+	}
+
+	n.askedAbout = i.ID
+	if out := a.readFailedOutput(ctx, c, i); out != nil {
+		n.output = out
+	}
+}
+
+// tellOutput prints the output of the failed launch, once.
+func (n *narrator) tellOutput() {
+	if n.output != nil && !n.toldOutput {
+		n.output.write(n.out, "   ")
+		n.toldOutput = true
+	}
+}

@@ -1,0 +1,115 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// strongReader is a cluster that can read a state with all that is committed.
+type strongReader interface {
+	StrongState(ctx context.Context) (*fsm.State, error)
+}
+
+// serveOwnPort responds with what this node itself uses a port for, or "". Unlike the ports of
+// services, fixed ports also concern nodes without a proxy.
+func (p *Ports) serveOwnPort(own Listeners) {
+	handleJSON(p.cluster, callOwnPort, func(_ context.Context, port int) (any, error) {
+		return own.PortUse(port), nil
+	})
+}
+
+// nodeUsing returns the first node that uses a port itself, and what for; "" if none responds so.
+func (p *Ports) nodeUsing(ctx context.Context, port int) (node, use string) {
+	request, _ := json.Marshal(port) // a number always encodes
+	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
+	defer cancel()
+
+	uses := gather[string](ctx, p.cluster, callOwnPort, request)
+	for _, node := range slices.Sorted(maps.Keys(uses)) {
+		if uses[node] != "" {
+			return node, uses[node]
+		}
+	}
+	return "", ""
+}
+
+// checkFixedPort refuses a group whose template has a fixed port that a node uses itself, unless the
+// group has that port already. written are the templates that the same command writes.
+func (p *Ports) checkFixedPort(ctx context.Context, s *fsm.State, g *fsm.Group, written []fsm.PutTemplate) error {
+	port := fixedPortOf(s, g, written)
+	old, exists := s.Groups.Get(g.Name)
+	if port == 0 || (exists && slices.Contains(s.FixedPorts(old), port)) {
+		return nil
+	}
+
+	node, use := p.nodeUsing(ctx, port)
+	if node == "" {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use fixed port %d of template %s: node %s uses it for %s", port, g.Template, node, use).
+		WithHint("choose another port, or omit networking.port and listen on $PORT")
+}
+
+// fixedPortOf returns the fixed port of the version that a group will get, or 0.
+func fixedPortOf(s *fsm.State, g *fsm.Group, written []fsm.PutTemplate) int {
+	if g.Version != 0 {
+		if t, err := s.TemplateAt(g.Template, g.Version); err == nil {
+			return t.NodePort()
+		}
+	}
+
+	for _, put := range written {
+		if put.Template.Name == g.Template {
+			return put.Template.NodePort()
+		}
+	}
+	if t, exists := s.Templates.Get(g.Template); exists && g.Version == 0 {
+		return t.NodePort()
+	}
+	return 0
+}
+
+// stateFor returns a state that has the template versions of some groups. This node may be behind
+// the write of a template. Without a leader its own state will do, because the command fails too.
+func (p *Ports) stateFor(ctx context.Context, groups []fsm.PutGroup) *fsm.State {
+	s := p.cluster.State()
+	isUncertain := func(put fsm.PutGroup) bool {
+		_, err := s.TemplateAt(put.Group.Template, put.Group.Version)
+		return put.Group.Version == 0 || err != nil
+	}
+	reader, canRead := p.cluster.(strongReader)
+	if !canRead || !slices.ContainsFunc(groups, isUncertain) {
+		return s
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
+	defer cancel()
+	if newest, err := reader.StrongState(ctx); err == nil {
+		return newest
+	}
+	return s
+}
+
+// fixedPortProblems names a node that has come to use a group's fixed port itself, as by joining
+// with other flags. The nodes are asked only after a launch has failed because of one of them.
+func (p *Ports) fixedPortProblems(s *fsm.State, g *fsm.Group) []string {
+	port := fixedPortOf(s, g, nil)
+	failed := false
+	for _, i := range s.InstancesOf(g.Name) {
+		failed = failed || i.NodeFault
+	}
+	if port == 0 || !failed {
+		return nil
+	}
+
+	node, use := p.nodeUsing(context.Background(), port)
+	if node == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("node %s uses the fixed port %d for %s", node, port, use)}
+}
