@@ -35,7 +35,8 @@ func (f *fleet) awaitConditions(n *node, want ...fsm.ConditionType) {
 		}
 		return nil
 	})
-	f.t.Logf("%v after %s\n%s", want, time.Since(began).Round(time.Second), f.cli("node", "list"))
+	out, _ := paceline(f.t.Context(), "-e", f.others(n)[0].api(), "node", "list")
+	f.t.Logf("%v after %s\n%s", want, time.Since(began).Round(time.Second), out)
 }
 
 // TestRolloutBesideFullDisk fills the leader's disk until it cannot append. The other nodes must know that, and
@@ -60,7 +61,7 @@ func TestRolloutBesideFullDisk(t *testing.T) {
 		t.Errorf("the quorum is %+v, want %+v", st.Quorum, want)
 	}
 
-	out, code := paceline(t.Context(), "-e", other.api(), "group", "restart", "web", "--wait=3m")
+	out, code := paceline(t.Context(), "-e", other.api(), "group", "restart", "web")
 	if code != 0 {
 		t.Fatalf("exit status %d: %s", code, out)
 	}
@@ -105,8 +106,8 @@ func TestDamagedStore(t *testing.T) {
 	damaged.kill()
 	segments, err := filepath.Glob(filepath.Join(damaged.dir, "store", "*.seg"))
 	must(t, err)
-	alter(t, slices.Max(segments), func(b []byte) []byte {
-		b[bytes.Index(b, []byte("canary"))] ^= 0x10
+	alter(t, slices.Min(segments), func(b []byte) []byte {
+		b[len(bytes.TrimRight(b, "\x00"))/2] ^= 0x10
 		return b
 	})
 	damaged.start()
