@@ -152,7 +152,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionStoreDamaged: {"its store is damaged",
 		"unless status reports a damaged last copy, stop node NODE, move store/ out of its data directory, and start it: it copies its shards again"},
 	fsm.ConditionDriverDown:  {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
-	fsm.ConditionPortNotOpen: {"service port SUBJECT is not open", "stop the program that uses the port on node NODE, or give the service another port"},
+	fsm.ConditionPortNotOpen: {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 }
 
 // diskFaults are the conditions that a node also states in Cluster.Problem.

@@ -352,6 +352,10 @@ func TestInstancesOfTheNodesUserAreAdopted(t *testing.T) {
 		t.Errorf("its check cannot run any more: %v", err)
 	}
 	n.serve(t, "new")
+	current, next := n.OtherUsers()
+	if uid, has := current["old"]; !has || uid != 0 || len(current) != 1 || next != n.cfg.UID {
+		t.Errorf("other users: %v, next %d", current, next)
+	}
 	n.stop(t, "old")
 	for _, pid := range family {
 		drivertest.Eventually(t, fmt.Sprintf("the end of child %d", pid), func() bool { return !lives(pid) })

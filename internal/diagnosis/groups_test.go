@@ -1,0 +1,101 @@
+package diagnosis_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
+
+// Each replacement is healthy, and even stable, before the next kill.
+func TestOutOfMemoryLoop(t *testing.T) {
+	for _, reason := range []string{"killed by signal KILL after 35s (exceeded its memory limit)", "exit status 137 after 35s (out of memory)"} {
+		c := newCluster(t)
+		id, want := "web-1", "out_of_memory web"
+
+		for range 6 {
+			c.fail(id, reason)
+			id = c.launch("n1")
+			for range 7 {
+				c.pass(diagnosis.Step)
+				c.expect(want)
+			}
+			want = "out_of_memory_loop web"
+		}
+
+		c.pass(time.Minute)
+		c.expect()
+	}
+}
+
+func TestCrashLoop(t *testing.T) {
+	const reason = "exit status 1 after 10s\x1b[2J; last output: password (out of memory)"
+	c := newCluster(t)
+
+	for _, id := range []string{"web-1", "web-2", "web-3"} { // together, they are one failure
+		c.fail(id, reason)
+		c.launch("n1")
+	}
+	c.expectQuiet(10 * time.Second)
+
+	c.fail("web-4", reason)
+	c.launch("n1")
+	c.expectQuiet(10 * time.Second)
+
+	c.fail("web-7", reason)
+	for _, p := range c.expect("too_few_healthy web", "crash_loop web") {
+		if !strings.HasSuffix(p.Message, "exit status 1 after 10s [2J") {
+			t.Errorf("message %q", p.Message)
+		}
+	}
+
+	c.launch("n1")
+	c.BeginRollout("web")
+	c.expect() // the failures were those of another version
+}
+
+func TestNoCapacityWhileTheSizeRises(t *testing.T) {
+	for unplaced, want := range [][]string{nil, {"no_capacity web"}} {
+		c := newCluster(t)
+		c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{Sentence: "full", Unplaced: unplaced} }
+
+		for size := 4; size < 8; size++ {
+			c.Must(fsm.SetDesired{Group: "web", To: size})
+			c.pass(diagnosis.Step)
+		}
+		c.expect(want...)
+
+		c.Must(fsm.SetDesired{Group: "web", To: 3})
+		c.expect()
+	}
+}
+
+func TestStoppingFirstIsNoShortage(t *testing.T) {
+	c := newCluster(t)
+	c.Drain("web-1", "")
+	c.expectQuiet(diagnosis.Step)
+
+	c.pass(time.Minute)
+	c.expect("too_few_healthy web")
+}
+
+func TestUnhealthyInstanceIsAWarningFirst(t *testing.T) {
+	c := newCluster(t)
+	c.Report("web-1", fsm.Running, fsm.Unhealthy)
+	contains(t, c.expect("group_degraded web")[0].Message, "2 of 3 instances healthy: 1 unhealthy")
+
+	c.pass(time.Minute)
+	c.expect("too_few_healthy web")
+}
+
+func TestInstanceUser(t *testing.T) {
+	c := newCluster(t)
+	c.in.Reports["n2"] = diagnosis.Report{At: c.in.Now, Users: map[string]diagnosis.UserChange{"web-2": {Current: 0, Next: 65534}}}
+	contains(t, c.expect("instance_user_differs web")[0].Message, "1 instance running as uid 0, but its next launch will run as uid 65534")
+
+	c.launch("n2")
+	c.Drain("web-2", "")
+	c.expect()
+}

@@ -1,0 +1,153 @@
+package diagnosis_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
+
+func TestDocsListEveryCode(t *testing.T) {
+	page, err := os.ReadFile("../../docs/monitoring.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var documented []string
+	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (problem|warning) \\|").FindAllStringSubmatch(string(page), -1) {
+		documented = append(documented, m[1]+" "+m[2])
+	}
+
+	codes := map[string]bool{}
+	for _, r := range diagnosis.Rules() {
+		if codes[r.Code] {
+			t.Errorf("two rules have the code %s", r.Code)
+		}
+		codes[r.Code] = true
+
+		at := slices.Index(documented, r.Code+" "+r.Severity)
+		if at < 0 {
+			t.Errorf("docs/monitoring.md lacks the row | `%s` | %s | … |", r.Code, r.Severity)
+			continue
+		}
+		documented = slices.Delete(documented, at, at+1)
+	}
+
+	if len(documented) > 0 {
+		t.Errorf("docs/monitoring.md has rows without a rule: %q", documented)
+	}
+}
+
+func TestEveryConditionIsNamed(t *testing.T) {
+	for _, kind := range []fsm.ConditionType{
+		fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
+		fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+	} {
+		c := newCluster(t)
+		start := c.in.Now
+		c.setConditions("n2", kind)
+		c.pass(time.Minute)
+
+		p := c.expect(string(kind) + " n2")[0]
+		if !p.Since.Equal(start) || (p.Severity == client.SeverityWarning) != (kind == fsm.ConditionDiskLow) {
+			t.Errorf("%+v", p)
+		}
+		contains(t, p.Hint, "n2")
+
+		c.setConditions("n2")
+		c.expect()
+	}
+}
+
+// With too many full disks, nothing reaches the log.
+func TestConditionsOutsideTheState(t *testing.T) {
+	c := newCluster(t)
+	full := []fsm.NodeCondition{{Type: fsm.ConditionDiskFull, Message: "0 MiB left"}}
+	c.in.Conditions, c.in.Cluster.Problem = full, "the disk is full: 0 MiB left"
+	c.in.Reports["n2"] = diagnosis.Report{At: c.in.Now, Conditions: full}
+
+	found := c.expect("disk_full n1", "disk_full n2")
+	if found[0].Kind != client.ProblemState || found[1].Kind != client.ProblemNode {
+		t.Errorf("kinds: %+v", found)
+	}
+
+	c.in.Now = c.in.Now.Add(time.Minute)
+	c.expect("disk_full n1") // the report of n2 is too old
+}
+
+func TestSubjectsShareOneFinding(t *testing.T) {
+	c := newCluster(t)
+	c.in.Conditions = []fsm.NodeCondition{{Type: fsm.ConditionDriverDown, Subject: "docker"}, {Type: fsm.ConditionDriverDown, Subject: "webhook"}}
+	contains(t, c.expect("driver_down n1")[0].Message, "driver docker is down; driver webhook is down")
+}
+
+func TestOnlyTheMinorityDoubtsItself(t *testing.T) {
+	const caveat = "node n1 may be the one that is cut off"
+	c := newCluster(t)
+
+	c.in.Cluster.Members[2].Status = "dead"
+	c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
+	for _, p := range c.expect("quorum_at_risk", "node_unreachable n3", "group_degraded web") {
+		if strings.Contains(p.Hint, caveat) {
+			t.Errorf("the majority says %q", p.Hint)
+		}
+	}
+
+	c.in.Cluster.Members[1].Status = "dead"
+	c.in.Cluster.Leader, c.in.Cluster.Quorum = "", client.Quorum{Voters: 3, Healthy: 1, CanLose: -1}
+	for _, p := range c.expect("no_leader", "node_unreachable n2", "node_unreachable n3", "group_degraded web")[:3] {
+		contains(t, p.Hint, caveat)
+	}
+}
+
+func TestTwoMachines(t *testing.T) {
+	c := newCluster(t)
+
+	c.in.Cluster.Quorum = client.Quorum{Voters: 1, Healthy: 1}
+	contains(t, c.expect("single_voter")[0].Message, "n1 is the only voter")
+
+	c.in.Cluster.Quorum = client.Quorum{Voters: 2, Healthy: 2}
+	contains(t, c.expect("quorum_at_risk")[0].Hint, "add a node")
+
+	c.in.Cluster.Quorum, c.in.Cluster.Members = client.Quorum{Voters: 1, Healthy: 1}, c.in.Cluster.Members[:1]
+	c.expect()
+}
+
+// After a recovery, the lost nodes are ready in the state for a while.
+func TestNodeThatRaftDoesNotKnow(t *testing.T) {
+	c := newCluster(t)
+	c.in.Cluster.Members = c.in.Cluster.Members[:2]
+	c.expectQuiet(diagnosis.Step)
+
+	c.pass(diagnosis.Step)
+	c.expect("node_not_member n3")
+}
+
+func TestFrequentElections(t *testing.T) {
+	c := newCluster(t)
+	for range 3 {
+		c.in.Cluster.Term++
+		c.expectQuiet(time.Minute)
+	}
+
+	c.in.Cluster.Term++
+	c.pass(diagnosis.Step)
+	c.expect("frequent_elections")
+
+	c.pass(2 * time.Minute)
+	c.expect()
+}
+
+func TestEmptyNode(t *testing.T) {
+	r := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: fsm.NewState()})
+	if got := fmt.Sprint(len(r.Problems), len(r.Warnings)); got != "1 0" || r.Problems[0].Code != "no_leader" {
+		t.Errorf("%+v", r)
+	}
+}

@@ -1,0 +1,104 @@
+package remote_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/node/remote"
+	"github.com/pacelinehq/paceline/routing/history"
+)
+
+// peers is the cluster of n1, with a current node, one of an earlier release, and a frozen one.
+type peers struct {
+	state *fsm.State
+	serve remote.Handler
+
+	mu    sync.Mutex
+	calls []string // to the current node
+}
+
+func (p *peers) State() *fsm.State                 { return p.state }
+func (p *peers) Now() time.Time                    { return time.Now() }
+func (p *peers) Alive(string) (alive, known bool)  { return true, true }
+func (p *peers) Handle(_ string, h remote.Handler) { p.serve = h }
+
+func (p *peers) Call(ctx context.Context, node, method string, request []byte) ([]byte, error) {
+	switch {
+	case node == "frozen":
+		<-ctx.Done()
+		return nil, ctx.Err()
+	case node == "old" && method == "traffic":
+		return fmt.Appendf(nil, `[{"n":%d,"g":{"web":{"r":9,"e":4}}}]`, history.StepAt(time.Now())), nil
+	case node == "old":
+		return nil, errors.New("unknown method")
+	}
+
+	response, err := p.serve(ctx, request)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.calls = append(p.calls, fmt.Sprintf("%s %s -> %s", method, request, response))
+	return response, err
+}
+
+func TestReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := fsmtest.New()
+		for _, name := range []string{"n1", "current", "old", "frozen"} {
+			c.Node(fsm.Node{Name: name})
+		}
+
+		start := time.Now().Unix()
+		own := func() diagnosis.Report {
+			flow := diagnosis.Flow{Requests: 5, Errors: 2, Causes: map[string]uint64{"timeout": 2}, Waiting: 7, FailingSince: 1, WaitingSince: 2}
+			return diagnosis.Report{
+				Samples: []diagnosis.Sample{{End: start, Groups: map[string]diagnosis.Flow{"web": flow}, Instances: map[string]diagnosis.Flow{"a": {Errors: 2}}}, {End: start + 5}},
+				Users:   map[string]diagnosis.UserChange{"a": {Next: 65534}},
+			}
+		}
+
+		p := &peers{state: c.State()}
+		reports := remote.NewReports("n1", p, own)
+		reports.Serve()
+		go reports.Run(t.Context())
+
+		recent := func(wantWait time.Duration) map[string]diagnosis.Report {
+			t.Helper()
+			begun := time.Now()
+			got := reports.Recent(t.Context())
+			if waited := time.Since(begun); waited != wantWait {
+				t.Errorf("waited %s, want %s", waited, wantWait)
+			}
+			return got
+		}
+
+		time.Sleep(2 * time.Second)
+		recent(500 * time.Millisecond) // for the frozen node, once
+		recent(0)
+
+		time.Sleep(diagnosis.Step)
+		got := recent(0)
+		if len(got) != 3 || len(got["current"].Samples) != 2 || len(got["old"].Samples) != 2 || got["old"].Samples[1].Groups["web"].Errors != 4 {
+			t.Errorf("got %+v", got)
+		}
+
+		// One call per step, for new samples only. Released nodes depend on this format.
+		want := []string{
+			`diagnosis-report {"after":189336948,"last":189336960} -> {"samples":[{"end":946684800,` +
+				`"g":{"web":{"r":5,"e":2,"c":{"timeout":2},"w":7,"fs":1,"ws":2}},"i":{"a":{"e":2}}}],"users":{"a":{"current":0,"next":65534}}}`,
+			`diagnosis-report {"after":189336960,"last":189336961} -> {"samples":[{"end":946684805}],"users":{"a":{"current":0,"next":65534}}}`,
+		}
+		if !slices.Equal(p.calls, want) {
+			t.Errorf("calls:\n%q\nwant:\n%q", p.calls, want)
+		}
+	})
+}
