@@ -73,7 +73,7 @@ func TestNodesFail(t *testing.T) {
 	  await until('no quorum', () => text('#notice').includes('no contact with a leader') && /updated .* ago/.test(text('.fresh')) && $('#sheet-failure'))
 	  same($('[name=reason]').value, 'typed')
 	  await visit('/ui/')
-	  same(text('h1'), 'Cluster has no leader')`)
+	  same(text('h1'), 'No leader')`)
 
 	c.kill("n2")
 	c.kill("n3")

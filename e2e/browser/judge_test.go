@@ -11,32 +11,33 @@ const healthy = `(() => {
   const running = (id, node, health = 'healthy') => ({ id, node, group: 'web', state: 'running', health, since })
   return {
     cluster: { leader: 'n1', quorum: { voters: 3, healthy: 3, canLose: 1 }, members: ['n1', 'n2', 'n3'].map(name => ({ name, status: 'alive', lastContactMs: 10 })) },
-    groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], elections: [], rollouts: [],
+    groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], warnings: [], rollouts: [],
     traffic: { now: { at: Date.now(), requests: 10, errors: 0, groups: { web: { requests: 10, errors: 0 } } } },
   }
 })()`
 
-// The judge says how bad it is, and names what is wrong.
+// The first line shows the worst finding of the nodes, and has no rules of its own.
 func TestJudge(t *testing.T) {
+	const (
+		quorum = `{ kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy' }`
+		down   = `{ kind: 'node', name: 'n3', message: 'node n3 is down: no contact' }`
+		low    = `{ kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left' }`
+		errors = `{ kind: 'group', name: 'web', message: '50% of requests to group web are failing (5 of 10): they time out' }`
+	)
+
 	ctx := open(t, "/ui/", "light", 1280)
 	for name, c := range map[string]struct{ change, level, title string }{
-		"all is well":           {``, "ok", "Cluster is healthy"},
-		"nothing runs yet":      {`s.groups = []; s.instances = []`, "ok", "Cluster is healthy"},
-		"no leader":             {`s.cluster.leader = ''`, "bad", "Cluster has no leader"},
-		"one voter from harm":   {`s.cluster.quorum = { voters: 3, healthy: 2, canLose: 0 }`, "watch", "Quorum is at risk. Requests are succeeding."},
-		"a node is silent":      {`s.cluster.members[2].status = 'suspect'`, "watch", "n3 is unreachable. The other nodes are serving all requests."},
-		"a node is down":        {`s.cluster.members[2].status = 'dead'; s.traffic.now = null`, "watch", "n3 is down"},
-		"requests fail":         {`s.traffic.now.groups.web.errors = 5`, "bad", "50% of requests to web are failing"},
-		"an instance is sick":   {`s.instances[1].health = 'unhealthy'`, "watch", "web has 1 of 2 instances healthy. Requests are succeeding."},
-		"none is healthy":       {`s.instances = []`, "bad", "web has no healthy instances"},
-		"a group grows":         {`s.groups[0].desired = 3`, "ok", "Cluster is healthy"},
-		"a group cannot grow":   {`s.groups[0].desired = 3; s.problems = [{ kind: 'group', name: 'web', message: 'group web has 2 of 3 instances healthy: no room' }]`, "watch", "web has 2 of 3 instances healthy. Requests are succeeding."},
-		"a group is deleted":    {`s.groups[0].deleting = true; s.instances = []`, "ok", "Cluster is healthy"},
-		"the state is damaged":  {`s.problems = [{ kind: 'state', name: 'n1', message: 'node n1: the disk is full' }]`, "watch", "Node n1: the disk is full. Requests are succeeding."},
-		"shards are not served": {`s.problems = [{ kind: 'keyspace', name: 'carts', message: 'carts has 3 lost shards' }]`, "bad", "Carts has 3 lost shards"},
-		"all nodes are drained": {`s.problems = [{ kind: 'node', name: 'n3', message: 'no node takes instances' }]`, "watch", "No node takes instances. Requests are succeeding."},
-		"elections do not end":  {`s.elections = Array(5).fill({ at: new Date().toISOString() })`, "watch", "5 leader elections in the last 10 minutes. Requests are succeeding."},
-		"the worst comes first": {`s.cluster.members[2].status = 'dead'; s.cluster.leader = ''`, "bad", "Cluster has no leader"},
+		"all is well":             {``, "ok", "Cluster is healthy"},
+		"nothing runs yet":        {`s.groups = []; s.instances = []`, "ok", "Cluster is healthy"},
+		"a group grows":           {`s.groups[0].desired = 3`, "ok", "Cluster is healthy"},
+		"a group is deleted":      {`s.groups[0].deleting = true; s.instances = []`, "ok", "Cluster is healthy"},
+		"one request failed":      {`s.traffic.now.groups.web.errors = 5`, "ok", "Cluster is healthy"},
+		"requests fail":           {`s.problems = [` + errors + `]`, "bad", "50% of requests to group web are failing (5 of 10)"},
+		"a node, then the quorum": {`s.problems = [` + quorum + `, ` + down + `]`, "bad", "Node n3 is down. Requests are succeeding."},
+		"traffic is unknown":      {`s.problems = [` + down + `]; s.traffic.now = null`, "bad", "Node n3 is down"},
+		"a warning":               {`s.warnings = [` + low + `]`, "watch", "Node n1: the disk is almost full. Requests are succeeding."},
+		"problems come first":     {`s.warnings = [` + low + `]; s.problems = [` + errors + `]`, "bad", "50% of requests to group web are failing (5 of 10)"},
+		"a kind of a newer node":  {`s.problems = [{ kind: 'constructor', name: 'x', message: 'something new' }]`, "bad", "Something new"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := eval[string](t, ctx, `(async () => {
@@ -51,6 +52,25 @@ func TestJudge(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Each page shows the findings about its subject, as text.
+func TestFindingsOnPages(t *testing.T) {
+	drive(t, open(t, "/ui/", "light", 1280), `
+	  const status = await (await fetch('/v1/status')).json(), node = status.nodes[0].name
+	  status.problems = [{ code: 'crash_loop', kind: 'group', name: 'web', message: 'group web is in a crash loop: <b>3</b> failed', hint: 'check its logs' }]
+	  status.warnings = [{ code: 'disk_low', kind: 'node', name: node, message: 'node ' + node + ': the disk is almost full', hint: 'free space' }]
+	  intercept('/v1/status', async () => Response.json(status))
+
+	  await until('the overview has both', () => /crash loop.*almost full/s.test(text('.verdict.bad')))
+
+	  await visit('/ui/groups/web', '.findings')
+	  same(text('.findings'), 'Group web is in a crash loop <b>3</b> failed. Check its logs')
+
+	  for (const path of ['/ui/nodes', '/ui/nodes/' + node]) {
+	    await visit(path, '.verdict.watch')
+	    same(text('.findings'), 'Node ' + node + ': the disk is almost full Free space')
+	  }`)
 }
 
 // Instances beyond the desired size are explained, and never shown as "3 of 2".

@@ -11,8 +11,8 @@ const empty = () => ({
   rollouts: [],   // the newest of each group
   ended: [],      // all rollouts that have ended
   problems: [],   // what the nodes say is wrong
+  warnings: [],   // and what needs attention
   lapse: null,    // { at, problem } while cluster and problems cannot be read again
-  elections: [],  // the last changes of leader, as events
   activities: [], // the last 100 of all groups, newest first
   traffic: { at: [], groups: Object.create(null), now: null, missing: [] }, // by group and step; now is the last step
 })
@@ -107,9 +107,8 @@ export function read(path, { every = 3000, load = get } = {}) {
 function poll() {
   const keep = (name, every, path, take) => read(name, { every, load: () => get(path).then(take) })
   keep('state.caller', 60_000, '/v1/whoami', caller => { state.caller = caller })
-  keep('state.elections', 20_000, '/v1/events?type=leader&limit=20', list => { state.elections = list.items })
-  const status = keep('state.cluster', 1500, '/v1/status', ({ cluster, problems }) => {
-    Object.assign(state, { cluster, problems })
+  const status = keep('state.cluster', 1500, '/v1/status', ({ cluster, problems, warnings = [] }) => {
+    Object.assign(state, { cluster, problems, warnings })
     learn(cluster.members)
   })
   state.lapse = status.problem && now() - status.at > 15_000 ? { at: status.at, problem: status.problem } : null

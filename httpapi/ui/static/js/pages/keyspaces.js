@@ -1,5 +1,6 @@
 // Are all shards served? Where is the load, what moves, and where is a key?
 import { h } from '../dom.js'
+import { findingList, findingsAbout } from '../findings.js'
 import { lookup } from '../keyspaces/lookup.js'
 import { holders, isMeasured, moves, shards, strip } from '../keyspaces/shards.js'
 import { TROUBLES, bytes, keptBy, sentence, worst } from '../keyspaces/words.js'
@@ -27,6 +28,7 @@ function one(name, draw) {
     const partOf = n => map.parts.find(p => p.first <= n && n <= p.last)
     return [
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
+      findingList(findingsAbout(state, ['keyspace'], name).slice(1)),
       strip(k, map, partOf(shard)),
       shards(k, map.shards, partOf(reading.shard)),
       h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Shard placement'), known(status, s => holders(k, s)))),
@@ -36,6 +38,9 @@ function one(name, draw) {
 }
 
 function judge(k, map, status) {
+  const [found] = findingsAbout(state, ['keyspace'], k.name)
+  if (found) return found
+
   const counts = {}
   for (const p of map.parts) for (const s in p.states) counts[s] = (counts[s] ?? 0) + p.states[s]
   const trouble = worst(counts), silent = map.silent && `No response from ${some(map.silent)}`
@@ -74,11 +79,14 @@ function list() {
   }
   return paged('keyspaces', state.keyspaces, 12, page => {
     const rows = page.map(k => ({ k, status: current(k, 'status') })).map(r => ({ ...r, trouble: r.status && worst(r.status) }))
-    return [verdict(judgeAll(rows)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Replication', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
+    return [verdict(judgeAll(rows)), findingList(findingsAbout(state, ['keyspace']).slice(1)), table('Keyspaces', ['Keyspace', 'State', 'Shards', 'Replication', '#Requests/s', '#Keys', '#Data'], rows.map(row))]
   })
 }
 
 function judgeAll(rows) {
+  const [found] = findingsAbout(state, ['keyspace'])
+  if (found) return found
+
   const all = state.keyspaces, detail = `${count(all.length, 'keyspace')} with ${count(sum(all, k => k.shards), 'shard')}.`
   const first = TROUBLES.map(t => rows.find(r => r.trouble?.level === t.level)).find(Boolean)
   if (first) return { level: first.trouble.level, title: sentence(first.trouble, first.k.name), detail }

@@ -27,7 +27,7 @@ const first = () => h('section', { class: 'first' }, h('p', null, 'Create your f
   'paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\npaceline group create web --template web --min 2 --max 6 --route --wait'))
 
 function verdict({ level, title, detail, href, more }) {
-  const list = problems => h('ul', null, problems.map(p => h('li', { key: p.title, class: p.level },
+  const list = problems => h('ul', null, problems.map(p => h('li', { key: p.key, class: p.level },
     h('b', null, p.href ? h('a', { href: p.href }, p.title) : p.title), ' ', h('span', null, p.detail))))
   return h('section', { class: 'verdict ' + level },
     h('h1', { 'aria-live': 'polite' }, href ? h('a', { href }, title) : title),

@@ -1,6 +1,7 @@
 // Are requests answered? If not: whose, where, and why. /ui/traffic/NAME is the same for one service.
 import { chart, room, timeAxis, timeScale } from '../chart.js'
 import { h } from '../dom.js'
+import { findingList, findingsAbout } from '../findings.js'
 import { memo } from '../memo.js'
 import { known, param, setParams, table } from '../parts.js'
 import { read, state } from '../store.js'
@@ -18,10 +19,12 @@ function body(name) {
       firstSteps('Create a group with a route from a terminal:', 'paceline group create web --template web --min 2 --max 6 --route')]
   }
   const reading = read('/v1/traffic/details' + (name && '?group=' + name))
+  const found = findingsAbout(state, ['group'], name).filter(f => f.code?.startsWith('requests_'))
   return known(reading, d => [
     name && h('p', { class: 'trail' }, back, ' · ', h('a', { href: '/ui/groups/' + name }, `Group ${name}`)),
     outdated(reading),
-    verdict(judgeTraffic(d, name), facts(d)),
+    verdict({ ...judgeTraffic(d, name), ...found.length > 0 && { level: found[0].level } }, facts(d)),
+    findingList(found),
     name ? ofService(d, name) : matrix(d, services),
     h('div', { key: 'trouble', class: 'halves' }, failures(d), ejections(d)),
     overTime(d),

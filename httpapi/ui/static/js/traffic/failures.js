@@ -47,7 +47,7 @@ export function judgeTraffic(d, name) {
   if (step.errors > 0) {
     const failing = Object.keys(d.groups).filter(g => d.groups[g].errors > 0)
     const share = 100 * step.errors / (sum(failing, g => d.groups[g].requests) || step.requests)
-    return say(`${share < 0.1 ? 'Under 0.1' : num(share)}% of requests ${failing.length ? `to ${some(failing)} ` : ''}are failing`, share < 1 ? 'watch' : 'bad')
+    return say(`${share < 0.1 ? 'Under 0.1' : num(share)}% of requests ${failing.length ? `to ${some(failing)} ` : ''}are failing`, 'watch')
   }
   if (d.missing.length) return say(`No requests${to} are failing on the reporting nodes`)
   return say(step.requests ? `All requests${to} are succeeding` : `No requests${to} right now`)
