@@ -140,3 +140,10 @@ groups:
         annotations:
           summary: "Shards of {{ $labels.keyspace }} are under-replicated"
           description: "Start the missing node, or add a new one."
+      - alert: PacelineStatusProblem
+        expr: max by (job, code, name) (paceline_status_finding{severity="problem"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Status reports {{ $labels.code }} {{ $labels.name }}"
+          description: "Run `paceline status` for the details and the remedy."

@@ -150,3 +150,12 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineShardsLackReplicas"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_status_finding{severity="warning",code="disk_low",name="n1"}', values: 1x61}
+      - {series: 'paceline_status_finding{severity="problem",code="crash_loop",name="web",instance="n1"}', values: _x31 1x30}
+      - {series: 'paceline_status_finding{severity="problem",code="crash_loop",name="web",instance="n2"}', values: _x31 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStatusProblem"})', eval_time: 1h, exp_samples: [{value: 1}]}

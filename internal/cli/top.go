@@ -180,6 +180,9 @@ func (a *app) showTop(w io.Writer, t *top.Table) error {
 	if t.Problem != "" {
 		_, _ = fmt.Fprintf(w, "problem    %s\n", clean(t.Problem))
 	}
+	if len(t.Findings) > 0 {
+		_, _ = fmt.Fprintf(w, "status     %s\n", clean(t.Headline()))
+	}
 	if err != nil || len(rows) == 0 {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -15,7 +16,9 @@ type Reading struct {
 	At     time.Time
 	Leader string
 	// Problem is why parts are missing or old; empty when nothing is.
-	Problem   string
+	Problem string
+	// Findings are the problems and then the warnings of `paceline status`.
+	Findings  []client.StatusProblem
 	Nodes     []NodeReading
 	Groups    []fsm.Group
 	Instances []fsm.Instance
@@ -35,6 +38,8 @@ type Table struct {
 	At      time.Time `json:"at"`
 	Leader  string    `json:"leader"`
 	Problem string    `json:"problem,omitempty"`
+	// Findings are the problems and then the warnings of `paceline status`.
+	Findings []client.StatusProblem `json:"findings,omitempty"`
 	// Requests and Errors are those of all services, a second; nil until
 	// some node has answered twice.
 	Requests *float64  `json:"requestsPerSecond"`
@@ -106,7 +111,7 @@ type Instance struct {
 // Compare makes the table of a reading, with rates since an earlier one; nil
 // means none.
 func Compare(before, after *Reading) *Table {
-	t := &Table{At: after.At, Leader: after.Leader, Problem: after.Problem, Nodes: []Node{}, Services: []Service{}}
+	t := &Table{At: after.At, Leader: after.Leader, Problem: after.Problem, Findings: after.Findings, Nodes: []Node{}, Services: []Service{}}
 	sum := newSums()
 	for _, n := range after.Nodes {
 		row := Node{Name: n.Name, State: n.State, Answers: n.Sample != nil, Problem: n.Problem}

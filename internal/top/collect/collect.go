@@ -49,6 +49,7 @@ type Collector struct {
 // cluster is what any node can tell.
 type cluster struct {
 	leader    string
+	findings  []client.StatusProblem
 	nodes     []fsm.Node
 	groups    []fsm.Group
 	instances []fsm.Instance
@@ -88,7 +89,7 @@ func (k *Collector) Read(ctx context.Context) (*top.Reading, error) {
 	if k.last.cut {
 		problem = fmt.Sprintf("only the first %d groups and instances are shown", maxRows)
 	}
-	r := &top.Reading{Leader: k.last.leader, Groups: k.last.groups, Instances: k.last.instances, Problem: problem}
+	r := &top.Reading{Leader: k.last.leader, Findings: k.last.findings, Groups: k.last.groups, Instances: k.last.instances, Problem: problem}
 	r.Nodes = k.scrapeAll(ctx, k.last.nodes)
 	r.At = k.cfg.Now()
 	return r, nil
@@ -122,11 +123,11 @@ func (k *Collector) ask(ctx context.Context) (*cluster, error) {
 func askOne(ctx context.Context, c *client.Client, within time.Duration) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	status, err := c.Cluster(ctx, client.Once())
+	status, err := c.Status(ctx, client.Once())
 	if err != nil {
 		return nil, err
 	}
-	now := &cluster{leader: status.Leader}
+	now := &cluster{leader: status.Cluster.Leader, findings: slices.Concat(status.Problems, status.Warnings)}
 	var cut [3]bool
 	if now.nodes, cut[0], err = all(ctx, c.ListNodes, maxNodes); err != nil {
 		return nil, err

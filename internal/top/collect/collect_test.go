@@ -63,8 +63,8 @@ func (f *fleet) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch r.URL.Path {
 	case "/metrics":
 		body = "paceline_proxy_requests_total{group=\"web\",code=\"2xx\"} 7\n"
-	case "/v1/cluster":
-		body = `{"leader":"n1"}`
+	case "/v1/status":
+		body = `{"cluster":{"leader":"n1"},"problems":[{"message":"web fails"}],"warnings":[{"severity":"warning","message":"disk low"}]}`
 	case "/v1/nodes":
 		raw, _ := json.Marshal(client.List[fsm.Node]{Items: f.nodes})
 		body = string(raw)
@@ -121,6 +121,9 @@ func TestReading(t *testing.T) {
 	r := read(t, k)
 	if got := show(r); got != "n1 7, n2 7, n3 7" {
 		t.Error(got)
+	}
+	if got := top.Compare(r, r).Headline(); got != "problem (1 of 2 in paceline status): web fails" {
+		t.Errorf("headline %q", got)
 	}
 	if r.Leader != "n1" || len(r.Groups) != 1 || len(r.Instances) != 2 || r.Problem != "" || r.Nodes[0].State != "ready" {
 		t.Errorf("reading %+v", r)

@@ -122,7 +122,7 @@ func (m *Model) problem() string {
 			return n.Name + ": " + n.Problem
 		}
 	}
-	return ""
+	return m.table.Headline()
 }
 
 // fit chooses the columns for a width, and gives each its own; 0 hides it.
