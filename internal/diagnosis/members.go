@@ -1,0 +1,67 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const rejoinHint = "stop it, empty its data directory, and start it with the command that paceline node invite prints on a member of the original cluster"
+
+// nodeRemoved names the nodes that the leader removed because they were down.
+func nodeRemoved(d *diagnosis) {
+	for name, r := range d.State.RemovedNodes.All() {
+		// Below feature level 11 the row does not say why, but only a removal by a user revokes the node's key.
+		if r.Missing() || slices.Contains(d.Cluster.Away, name) {
+			d.report(name, r.DownSince, restartHint(name), "node %s was removed because it was down for too long; it rejoins when it is restarted", name)
+		}
+	}
+}
+
+// addressTaken is what the original cluster sees of a second one.
+func addressTaken(d *diagnosis) {
+	for _, f := range d.Cluster.Foreign {
+		if f.Node != "" {
+			d.report(f.Node, f.Since, "if that node lost its data directory and founded a second cluster: "+rejoinHint,
+				"another cluster responds at the address of node %s, %s", f.Node, f.Address)
+		}
+	}
+}
+
+// foreignNode is what a second cluster sees of the original one.
+func foreignNode(d *diagnosis) {
+	var hosts []string
+	var since time.Time
+	for _, f := range d.Cluster.Foreign {
+		if f.Node == "" {
+			hosts = append(hosts, f.Address)
+			since = earliest(since, f.Since)
+		}
+	}
+	if len(hosts) == 0 {
+		return
+	}
+
+	// Emptying a node that has peers would be the wrong advice: an accidental cluster has one node.
+	hint := "check --join and the cluster key on those machines, or remove this address's former node from their cluster"
+	if len(d.Cluster.Members) == 1 {
+		hint = "if node " + d.Node + " lost its data directory and founded a second cluster: " + rejoinHint + ". Otherwise " + hint
+	}
+	d.report(d.Node, since, hint, "another cluster keeps connecting to node %s, from %s", d.Node, listNames(hosts))
+}
+
+// upgradeBlocked names the members that are down while the feature level waits for all of them.
+func upgradeBlocked(d *diagnosis) {
+	level := d.State.Level()
+	if level == 0 || level >= fsm.NewestLevel {
+		return
+	}
+
+	for _, m := range d.Cluster.Members {
+		if n := d.nodeNamed[m.Name]; n.isDown() {
+			d.report(n.name, n.since, "start it with the new version; if it is permanently gone: paceline node remove "+n.name,
+				"the features of this version stay off until every member has run it, and node %s is down", n.name)
+		}
+	}
+}
