@@ -143,6 +143,11 @@ func (v *overview) addNodes() {
 			n.State, n.Since = client.NodeUnreachable, since
 		}
 	}
+	for _, w := range v.diagnosis.Warnings {
+		if w.Code == "node_not_member" { // such as a node that was lost before a recovery
+			v.nodes[w.Name].State, v.nodes[w.Name].Since = client.NodeUnreachable, w.Since
+		}
+	}
 	for _, i := range v.state.Instances.All() {
 		v.addInstance(i)
 	}

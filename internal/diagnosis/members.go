@@ -44,7 +44,7 @@ func foreignNode(d *diagnosis) {
 	}
 
 	// Emptying a node that has peers would be the wrong advice: an accidental cluster has one node.
-	hint := "check --join and the cluster key on those machines, or remove this address's former node from their cluster"
+	hint := "check --join and the cluster key on those machines, or, if one of their nodes had this address, remove that node there"
 	if len(d.Cluster.Members) == 1 {
 		hint = "if node " + d.Node + " lost its data directory and founded a second cluster: " + rejoinHint + ". Otherwise " + hint
 	}
