@@ -18,6 +18,7 @@ var commands = []commandEntry{
 	entry[DrainNode]().audited(always),
 	entry[NodeDown](),
 	entry[RecordConditions](),
+	entry[NodeStopping](),
 	entry[RemoveNode]().audited(always),
 
 	entry[CloseCluster]().audited(always),

@@ -75,6 +75,9 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 
 // ceiling is the most active instances that the launches may leave.
 func (c LaunchInstances) ceiling(s *State, g *Group) int {
+	if s.surgesForDrain(g) {
+		return s.Ceiling(g, g.Update.Surge(g.MaxSize))
+	}
 	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) && s.TrafficSplit(g.Name).IsZero() {
 		return g.MaxSize
 	}

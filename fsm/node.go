@@ -6,7 +6,7 @@ import "time"
 //
 //	ready ◄──► draining     by a user (paceline node drain / undrain)
 //	  │            │
-//	  └──► down ◄──┘        confirmed by the leader; a restart makes it ready
+//	  └──► down ◄──┘        confirmed by the leader; a restart makes it ready, or draining if it is drained
 type NodeState string
 
 // The states of a node.
@@ -35,14 +35,18 @@ type Node struct {
 	// Traffic is the address of the node's shared proxy listener; empty if the node does not route traffic.
 	Traffic string `json:"traffic,omitempty"`
 	Version string `json:"version"`
-	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader; the node becomes
-	// ready when it restarts).
+	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader, until the node
+	// restarts).
 	State  NodeState `json:"state"`
 	Reason string    `json:"reason,omitempty"`
 	// Since is when the node entered its current state.
 	Since time.Time `json:"since"`
 	// JoinedAt is when it first registered.
 	JoinedAt time.Time `json:"joinedAt"`
+	// Drain is set from `paceline node drain` until `paceline node undrain`, also while the node is down.
+	Drain *NodeDrain `json:"drain,omitempty"`
+	// Stopping is set while the node's agent shuts down or restarts. Proxies then prefer instances on other nodes.
+	Stopping bool `json:"stopping,omitempty"`
 	// Conditions are the node's current faults, such as a full disk.
 	Conditions []NodeCondition `json:"conditions,omitempty"`
 	Revision   uint64          `json:"revision"`
@@ -86,6 +90,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "node", n.Name, "was removed from the cluster").
 			WithHint("start it with an empty --data-dir to join again")
 	}
+	drain := tx.drainOf(n.Name)
 	del(tx, &tx.State.RemovedNodes, n.Name)
 	n.State, n.Reason, n.Since, n.JoinedAt = NodeStateReady, "", tx.Meta.Time, tx.Meta.Time
 	old, exists := tx.Nodes.Get(n.Name)
@@ -100,6 +105,10 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		}
 	}
 	n.Conditions = tx.conditionsOf(n.Name, n.Incarnation)
+	if tx.Level() >= LevelOperations {
+		n.Stopping = false
+		n.resumeDrain(drain)
+	}
 	row := put(tx, &tx.State.Nodes, &n)
 	tx.handOverMachines("")
 	return row, nil
@@ -134,6 +143,9 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 		return 0, nil
 	}
 	edit(tx, &tx.State.Nodes, n, func(n *Node) {
+		if tx.Level() >= LevelOperations {
+			n.Drain, n.Stopping = n.drain(), false
+		}
 		n.State, n.Reason, n.Since = NodeStateDown, c.Reason, tx.Meta.Time
 	})
 	return tx.loseInstances(c.Node, false)
@@ -187,10 +199,10 @@ func (c DrainNode) Apply(tx *Tx) (any, error) {
 	if len(c.Reason) > maxReason {
 		return nil, Errorf(Invalid, "node", c.Node, "has a reason of %d bytes, at most %d are allowed", len(c.Reason), maxReason)
 	}
-	to := NodeStateReady
-	if c.Drain {
-		to = NodeStateDraining
+	if tx.Level() >= LevelOperations {
+		return tx.setDrain(n, c), nil
 	}
+	to := c.state()
 	switch n.State {
 	case to:
 		return n, nil

@@ -11,8 +11,10 @@ type RemovedNode struct {
 	// user removes the node.
 	DownSince time.Time `json:"downSince,omitzero"`
 	// Peer is the last peer address of such a node.
-	Peer     string `json:"peer,omitempty"`
-	Revision uint64 `json:"revision"`
+	Peer string `json:"peer,omitempty"`
+	// Drain is the drain of such a node. It resumes if the node returns.
+	Drain    *NodeDrain `json:"drain,omitempty"`
+	Revision uint64     `json:"revision"`
 }
 
 // Missing reports whether the node was removed because it was down, and is still expected back.
@@ -100,6 +102,9 @@ func (c RemoveNode) tombstone(tx *Tx, n *Node) RemovedNode {
 	row.DownSince, row.Peer = tx.Meta.Time, c.Peer
 	if n != nil && n.State == NodeStateDown {
 		row.DownSince = n.Since
+	}
+	if n != nil {
+		row.Drain = n.drain()
 	}
 	return row
 }

@@ -331,7 +331,7 @@ func (s *State) NeedsStoreOf(node string) (keyspace string, needed bool) {
 			if k.Multi() && ended && len(r.InSync) > 1 { // nobody waits for it
 				continue
 			}
-			if slices.Contains(r.InSync, st.Number) || r.unknown() {
+			if (slices.Contains(r.InSync, st.Number) && !s.IsSpareReplica(k, r, node)) || r.unknown() {
 				return row.Keyspace, true
 			}
 		}

@@ -7,8 +7,8 @@ import (
 
 // Update is a group's rollout strategy.
 type Update struct {
-	// MaxSurge is the number of instances that may run above the desired size, even beyond maxSize. The default is a
-	// quarter of the size, and at least 1.
+	// MaxSurge is the number of instances that may run above the desired size, even beyond maxSize, in a rollout
+	// or a node drain. The default is a quarter of the size, and at least 1.
 	MaxSurge *int `json:"maxSurge,omitempty"`
 	// MaxUnavailable is how many old instances may stop before their replacements serve.
 	MaxUnavailable int `json:"maxUnavailable,omitempty"`
