@@ -352,7 +352,7 @@ func TestDrainAndDeleteEndToEnd(t *testing.T) {
 		c.must(t, fsm.DrainNode{Node: "n1", Drain: true})
 		for range 100 {
 			elapse(100 * time.Millisecond)
-			if _, active, healthy := tally(c.State(), "web"); active > 9 || healthy < 7 {
+			if _, active, healthy := tally(c.State(), "web"); active > 9+2 || healthy < 9 { // the surge is a quarter
 				t.Fatalf("while the node is emptied: %d active, %d healthy", active, healthy)
 			}
 		}

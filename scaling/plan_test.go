@@ -227,20 +227,20 @@ func TestPlanGivesUpAnUnhealthyInstanceWhosePlaceIsNeeded(t *testing.T) {
 }
 
 func TestPlanMovesInstancesOffADrainingNode(t *testing.T) {
-	for _, k := range []struct{ max, early int }{{max: 8, early: 0}, {max: 6, early: 1}} {
+	for _, k := range []struct{ max, active int }{{max: 8, active: 8}, {max: 6, active: 7}} {
 		t.Run(fmt.Sprintf("max %d", k.max), func(t *testing.T) {
 			s := newScene(t, group("web", 6, 1, k.max))
 			s.step(0)
 			s.settle()
 			s.must(t, fsm.DrainNode{Node: "n1", Drain: true})
 			p := s.step(0)
-			s.want("drains at once", p.Groups[0].Drains, k.early)
+			s.want("drains at once", p.Groups[0].Drains, 0)
 			for round := 0; ; round++ {
 				if round == 10 {
 					t.Fatal("the node is not empty after 10 rounds")
 				}
 				_, active, healthy := tally(s.State(), "web")
-				if active > k.max || healthy < 5 {
+				if active > k.active || healthy < 6 {
 					t.Fatalf("%d active, %d healthy", active, healthy)
 				}
 				s.settle()

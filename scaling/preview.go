@@ -11,7 +11,7 @@ import (
 )
 
 // maxPreviewPasses bounds the work of a preview.
-const maxPreviewPasses = 32
+const maxPreviewPasses = 128
 
 // Move is what a drain does with the instances that one group has on the node.
 type Move struct {

@@ -58,8 +58,8 @@ func (v *view) fill(s *side) {
 	}
 	allowed, trial := v.heldBack(s.backoff, missing)
 	allowed = v.rateLimited(allowed)
-	room := v.ceiling(s) - v.active()
-	early := min(max(0, allowed-room), v.budget(true))
+	room, stopsFirst := v.room(s), v.drainStopsFirst()
+	early := min(max(0, allowed-room), v.earlyStops(room))
 	allowed = min(allowed, room+early)
 	if allowed <= 0 {
 		return
@@ -74,6 +74,9 @@ func (v *view) fill(s *side) {
 	if n := len(p.Nodes) - room; n > 0 {
 		why := fmt.Sprintf("%s; the group is at maxSize %d", v.leaveCause(), v.group.MaxSize)
 		v.stop(take(&v.leaving, n, leaverOrder), why)
+		if stopsFirst {
+			p.Nodes = p.Nodes[:max(room, 0)]
+		}
 	}
 	if p.Unplaced > 0 {
 		v.unblock(s.template)
@@ -82,12 +85,12 @@ func (v *view) fill(s *side) {
 }
 
 // ceiling is the most active instances that a launch may leave. The surge is for
-// instances that run beside those of another release.
+// instances that run beside those of another release, or of a draining node.
 func (v *view) ceiling(s *side) int {
 	if v.hasRollouts() && (s != &v.own || slices.ContainsFunc(slices.Concat(v.old.usable, v.leaving), v.outdated) || !v.traffic.IsZero()) {
 		return v.fleet.state.Ceiling(v.group, v.surge())
 	}
-	return v.group.MaxSize
+	return v.group.MaxSize + v.drainSurge()
 }
 
 // heldBack takes off one launch for each failed instance whose delay is not

@@ -56,6 +56,7 @@ func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.Rep
 		for _, h := range p.shards[n] {
 			target = append(target, h.name)
 		}
+		target = withSpares(s, k, target, row.Target, now)
 		if !slices.Equal(target, row.Target) {
 			plans = append(plans, fsm.ReplicaPlan{Shard: n, Version: row.Version, Target: target})
 		}
@@ -66,7 +67,7 @@ func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.Rep
 // hostsOf returns the nodes that have a store and are not leaving, in the order of their names.
 func hostsOf(s *fsm.State, now time.Time) (hosts []*host, wake time.Time) {
 	for name, n := range s.Nodes.All() {
-		if _, has := s.StoreOn(name); !has || n.State == fsm.NodeStateDraining {
+		if _, has := s.StoreOn(name); !has || n.Drained() {
 			continue
 		}
 		if n.State == fsm.NodeStateDown {

@@ -53,6 +53,9 @@ func TestPlanReplicas(t *testing.T) {
 			if leaves := len(nodes) > 1 && rapid.Bool().Draw(t, "leaves"); leaves {
 				n := rapid.IntRange(0, len(nodes)-1).Draw(t, "who")
 				s.Must(fsm.DrainNode{Node: nodes[n], Drain: true})
+				if len(nodes) <= 3 { // it would keep its replicas
+					s.Must(fsm.RemoveNode{Node: nodes[n]})
+				}
 				nodes = slices.Delete(nodes, n, n+1)
 			} else {
 				nodes = append(nodes, fmt.Sprintf("n%d", step+3))

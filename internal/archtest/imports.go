@@ -60,7 +60,7 @@ var layers = []layer{
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/errtext"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/errtext", may: []string{"fsm"}},
-	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}},
+	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/node", may: append(slices.Clone(everything), "internal/drain")},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},

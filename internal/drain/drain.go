@@ -4,6 +4,7 @@
 package drain
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -68,7 +69,7 @@ func previewCopies(s *fsm.State, k *fsm.Keyspace, node string, now time.Time) cl
 		target := planned[shard].Target
 		switch added := slices.IndexFunc(target, func(name string) bool { return !slices.Contains(holders, name) }); {
 		case slices.Contains(target, node):
-			m.Stay, m.Reason = m.Stay+1, "no other node can store data"
+			m.Stay, m.Reason = m.Stay+1, whyStays(k, target, node)
 		case added >= 0:
 			m.To[target[added]]++
 		case len(target) < k.Replicas:
@@ -78,4 +79,15 @@ func previewCopies(s *fsm.State, k *fsm.Keyspace, node string, now time.Time) cl
 		}
 	}
 	return m
+}
+
+// whyStays says why a draining node remains in a shard's target.
+func whyStays(k *fsm.Keyspace, target []string, node string) string {
+	switch {
+	case target[0] == node || len(target) == 1:
+		return "no other node can store data"
+	case len(target) <= k.MinInSync:
+		return fmt.Sprintf("writes need %d replicas in sync, and there are too few other nodes", k.MinInSync)
+	}
+	return "no other node can take these replicas; the node keeps them, and others lead the shards"
 }

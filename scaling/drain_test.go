@@ -1,0 +1,72 @@
+package scaling_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Each case runs a group at its maximum size on n1 alone, and drains that node.
+func TestDrainAtTheMaximum(t *testing.T) {
+	stopFirst := fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
+	for name, c := range map[string]struct {
+		level, size int
+		update      fsm.Update
+		// mostActive, mostLiving and leastHealthy are the extremes during the drain.
+		mostActive, mostLiving, leastHealthy int
+	}{
+		"one instance":             {fsm.LevelOperations, 1, fsm.Update{}, 2, 2, 1},
+		"a quarter at a time":      {fsm.LevelOperations, 8, fsm.Update{}, 10, 10, 8},
+		"no more than it replaces": {fsm.LevelOperations, 2, fsm.Update{MaxSurge: new(5)}, 4, 4, 2},
+		"a singleton":              {fsm.LevelOperations, 1, stopFirst, 1, 1, 0},
+		"without a surge":          {fsm.LevelOperations, 8, stopFirst, 8, 8, 6},
+		"an older cluster":         {fsm.LevelCanaries, 1, fsm.Update{}, 1, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &scene{cluster: newClusterAt(c.level), t: t, id: newIDs()}
+			g := group("web", c.size, c.size, c.size)
+			g.Group.Update = c.update
+			s.setUp(node("n1", "a", 16), template("app", 1), g)
+			s.step(0)
+			s.settle()
+			s.must(t, node("n2", "b", 16), fsm.DrainNode{Node: "n1", Drain: true})
+
+			mostActive, mostLiving, leastHealthy := 0, 0, c.size
+			for range 12 {
+				s.step(0)
+				s.step(0) // nothing has started or terminated since the first
+				active := len(s.in(fsm.Planned, fsm.Running))
+				mostActive = max(mostActive, active)
+				mostLiving = max(mostLiving, active+len(s.in(fsm.Draining)))
+				leastHealthy = min(leastHealthy, len(s.in(fsm.Running)))
+				s.settle()
+			}
+
+			s.want("most active", mostActive, c.mostActive)
+			s.want("least healthy", leastHealthy, c.leastHealthy)
+			if c.update.MaxSurge != nil {
+				s.want("most living", mostLiving, c.mostLiving)
+			}
+			s.want("running", len(s.in(fsm.Running)), c.size)
+			for _, i := range s.in(fsm.Running) {
+				if i.Node == "n1" {
+					t.Errorf("%s still runs on the drained node", i.ID)
+				}
+			}
+		})
+	}
+}
+
+// The surge of a drain is for instances that serve: an unhealthy one makes room for its replacement as always.
+func TestDrainSurgeIsNotForTheUnhealthy(t *testing.T) {
+	s := newScene(t, group("web", 1, 1, 1))
+	s.step(0)
+	s.settle()
+	only := s.in(fsm.Running)[0]
+	s.report("", fsm.Unhealthy, "", only)
+	s.must(t, fsm.DrainNode{Node: only.Node, Drain: true})
+
+	p := s.step(0)
+	s.want("drains", p.Groups[0].Drains, 1)
+	s.want("launches", p.Groups[0].Launches, 1)
+}
