@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,10 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 )
-
-// stopTimeout bounds an orderly end; after it the process just ends, which is
-// safe as well.
-const stopTimeout = 20 * time.Second
 
 // agentFlagGroups are the headings of the agent's help.
 var agentFlagGroups = []cli.FlagGroup{
@@ -33,7 +28,7 @@ var agentFlagGroups = []cli.FlagGroup{
 	{Title: "Instance", Flags: []string{"cpu", "memory", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-address", "instance-ports"}},
 	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
-	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log"}},
+	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log", "shutdown-delay"}},
 	{Title: "Service Discovery", Flags: []string{"dns-addr", "dns-domain", "dns-ttl", "xds-addr"}},
 	{Title: "Autoscaling", Flags: []string{"evaluation-interval", "prometheus-url", "prometheus-auth-file", "prometheus-ca-file"}},
 	{Title: "Logging and Debugging", Flags: []string{"log-level", "log-format", "debug-addr"}},
@@ -133,12 +128,11 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	}
 }
 
-// withStop ends the node in order and returns the first error.
+// withStop ends the node in order and returns the first error. Each step of the stop has its own deadline.
 func withStop(n *node.Node, err error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	if stopErr := n.Stop(ctx); err == nil {
-		err = stopErr
+	stopErr := n.Stop(context.Background())
+	if err != nil {
+		return err
 	}
-	return err
+	return stopErr
 }

@@ -256,3 +256,6 @@ func devHints(api, traffic string) string {
 	}
 	return strings.Join(lines, "\n")
 }
+
+// stopTimeout bounds the shutdown of all nodes with their instances.
+const stopTimeout = 20 * time.Second

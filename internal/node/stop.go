@@ -7,37 +7,114 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// handOverTimeout is how long a node that stops waits until others lead its shards.
-const handOverTimeout = 2 * time.Second
+// The deadlines of the steps of a stop, in their order. A step that runs out of time takes none from the next.
+const (
+	announceTimeout = time.Second
+	transferTimeout = 5 * time.Second
+	// handOverTimeout is how long a node that stops waits until others lead its shards.
+	handOverTimeout = 2 * time.Second
+	// requestsTimeout is how long it waits for the requests to its proxy, and then for those to its API.
+	requestsTimeout = 10 * time.Second
+	// lastRequestsTimeout is how long it waits for proxied requests once its service ports are closed.
+	lastRequestsTimeout = 5 * time.Second
+	// instancesTimeout is how long a node that has left the cluster waits for its instances to stop.
+	instancesTimeout = 20 * time.Second
+	clusterTimeout   = 5 * time.Second
+)
 
-// requestsTimeout is how long a node that stops waits for the requests to its API.
-const requestsTimeout = 10 * time.Second
+// rerouteTime is how long a node keeps serving after it has announced its stop. Other proxies
+// learn of the stop in that time, and their requests to the node's instances finish.
+const rerouteTime = time.Second
 
 // Stop ends the node as SIGTERM does: it hands leadership over, finishes the
 // requests that it has, and leaves its instances running and its membership
-// as it is.
+// as it is. When ctx ends, it stops waiting for requests and hand-overs.
 func (n *Node) Stop(ctx context.Context) error {
+	serveUntil := n.announceStop(ctx)
+	n.handOver(ctx)
+	if wait := time.Until(serveUntil); wait > 0 {
+		async.Sleep(ctx, wait)
+	}
+	n.endWork(ctx)
+
+	var instancesErr error
+	if n.left.Load() {
+		instancesErr = within(ctx, instancesTimeout, n.endInstances)
+	}
+	clusterErr := within(context.WithoutCancel(ctx), clusterTimeout, n.cluster.Stop)
+	return errors.Join(instancesErr, clusterErr, n.closeDrivers())
+}
+
+// within runs a step of the stop with a deadline of its own.
+func within(ctx context.Context, timeout time.Duration, step func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return step(ctx)
+}
+
+// announceStop makes load balancers and the other nodes' proxies send their requests elsewhere.
+// It returns until when the node has to serve for them to notice.
+func (n *Node) announceStop(ctx context.Context) time.Time {
 	if n.api != nil {
 		n.api.NotReady("the node is stopping")
 	}
-	if leader, _, ok := n.cluster.Leader(); ok && leader == n.cfg.Name && n.cluster.Status().Quorum.Voters > 1 {
-		if err := n.cluster.TransferLeadership(ctx, ""); err != nil {
+	if n.proxy != nil {
+		n.proxy.NotReady()
+	}
+	if n.cluster.Err() != nil && !n.left.Load() { // it has failed, and had better restart at once
+		return time.Time{}
+	}
+
+	delayed := time.Now().Add(n.cfg.ShutdownDelay)
+	if !n.needsRerouting() {
+		return delayed
+	}
+	err := within(fsm.WithActor(ctx, "node "+n.cfg.Name), announceTimeout, func(ctx context.Context) error {
+		_, err := n.cluster.Propose(ctx, fsm.NodeStopping{Node: n.cfg.Name, Incarnation: n.row.Incarnation})
+		return err
+	})
+	if err != nil {
+		n.log.Warn("cannot announce the stop; other nodes keep using this node's instances", "err", err)
+		return delayed
+	}
+	return time.Now().Add(max(rerouteTime, time.Until(delayed)))
+}
+
+// needsRerouting reports whether other nodes send requests to instances that may depend on this
+// node's proxy, and can be told of the stop.
+func (n *Node) needsRerouting() bool {
+	s := n.cluster.State()
+	_, _, led := n.cluster.Leader()
+	if n.proxy == nil || !led || n.left.Load() || s.Level() < fsm.LevelOperations || s.Nodes.Len() < 2 {
+		return false
+	}
+	for _, i := range s.Instances.All() {
+		g, ok := s.Groups.Get(i.Group)
+		if ok && g.Service != nil && i.Node == n.cfg.Name && i.Serves() {
+			return true
+		}
+	}
+	return false
+}
+
+// handOver has other nodes lead the cluster and this node's shards.
+func (n *Node) handOver(ctx context.Context) {
+	leader, _, ok := n.cluster.Leader()
+	if ok && leader == n.cfg.Name && n.cluster.Status().Quorum.Voters > 1 {
+		err := within(ctx, transferTimeout, func(ctx context.Context) error { return n.cluster.TransferLeadership(ctx, "") })
+		if err != nil {
 			n.log.Warn("cannot transfer leadership", "err", err)
 		}
 	}
+
 	if n.store != nil {
-		hand, cancel := context.WithTimeout(ctx, handOverTimeout)
-		n.store.HandOver(hand)
-		cancel()
+		ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+		defer cancel()
+		n.store.HandOver(ctx)
 	}
-	problems := []error{n.endWork(ctx)}
-	if n.left.Load() {
-		problems = append(problems, n.endInstances(ctx))
-	}
-	problems = append(problems, n.cluster.Stop(ctx), n.closeDrivers())
-	return errors.Join(problems...)
 }
 
 // StopAll ends all nodes of a cluster, with their instances. The cluster takes
@@ -58,7 +135,10 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 		}
 		wg.Wait()
 	}
-	each(func(n *Node) error { return n.endWork(ctx) }) // first everywhere, or one node replaces what another ends
+	each(func(n *Node) error { // first everywhere, or one node replaces what another ends
+		n.endWork(ctx)
+		return nil
+	})
 	each(func(n *Node) error { return n.endInstances(ctx) })
 	each(func(n *Node) error {
 		if leader, _, ok := n.cluster.Leader(); !ok || leader != n.cfg.Name {
@@ -74,26 +154,29 @@ func StopAll(ctx context.Context, nodes []*Node) error {
 }
 
 // endWork finishes the requests that the node has, and ends everything but its
-// part in the cluster.
-func (n *Node) endWork(ctx context.Context) error {
-	var problems []error
+// part in the cluster. The service ports, DNS and the Redis ports close last: requests
+// under way may need them. What does not finish in time is logged, and is no error.
+func (n *Node) endWork(ctx context.Context) {
 	if n.proxy != nil {
-		problems = append(problems, n.proxy.Shutdown(ctx))
-	}
-	problems = append(problems, n.stopDNS(ctx))
-	if n.api != nil {
 		limited, cancel := context.WithTimeout(ctx, requestsTimeout)
-		defer cancel()
-		if n.api.Shutdown(limited) != nil {
-			n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
-		}
+		n.proxy.Finish(limited)
+		cancel()
 	}
+	if n.api != nil && within(ctx, requestsTimeout, n.api.Shutdown) != nil {
+		n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
+	}
+	if n.proxy != nil && within(ctx, lastRequestsTimeout, n.proxy.Shutdown) != nil {
+		n.log.Warn("proxied requests did not finish in time; their connections were closed")
+	}
+	if err := n.stopDNS(context.WithoutCancel(ctx)); err != nil {
+		n.log.Warn("the DNS server did not shut down gracefully", "err", err)
+	}
+
 	n.stopRedis()
 	if n.stop != nil {
 		n.stop()
 	}
 	n.wg.Wait()
-	return errors.Join(problems...)
 }
 
 // reportEnded says that all instances of this node were told to end and have.

@@ -36,6 +36,13 @@ func (s *connSet[C]) remove(c C) {
 	}
 }
 
+func (s *connSet[C]) has(c C) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.conns[c]
+	return ok
+}
+
 func (s *connSet[C]) len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,6 +18,9 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
 	}
 	pl := p.plans.current.Load()
+	if string(req.Path) == ReadyPath {
+		return decline(to, w, nil, p.readiness(pl))
+	}
 	group, ok := pl.routes.HTTP(from.port, req.Host, req.Path)
 	if !ok && !pl.complete && p.cfg.Cluster.Confirmed() {
 		p.plans.replanNow()
@@ -48,7 +51,9 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	x := &w.x // empty, see work.forget
 	x.to, x.w, x.began = to, w, now
 	x.begin(from, t, req, client, now)
+	from.requests.begun.Add(1)
 	again := x.run()
+	x.finish()
 	t.stats.inflight.Add(-1)
 	x.report()
 	return again

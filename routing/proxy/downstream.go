@@ -14,6 +14,8 @@ type party struct {
 	peer    netip.Addr // the client
 	proto   string     // "http" or "https"
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
+
+	requests requestCount
 }
 
 func (c *party) now() time.Duration { return c.p.clock.now() }

@@ -29,6 +29,7 @@ type exchange struct {
 	latency  time.Duration // from the beginning to the head of the answer
 	received int64         // bytes of the answer's body
 	err      error
+	finished bool // see [requestCount]
 }
 
 // run sends the request until there is an answer, forwards it, and reports

@@ -21,6 +21,9 @@ func (x *exchange) forward(c *upConn) bool {
 	took := now - x.attemptAt // the instance is not to blame for what was before
 	c.inst.stats.count(x.status, took)
 	c.inst.backlog.answered(took, x.alone)
+	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
+		x.finish()
+	}
 	if x.status == http.StatusSwitchingProtocols {
 		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)

@@ -183,7 +183,7 @@ func (c *conn) sendProblem(a problem) bool {
 	a.close = a.close || c.w.req.Close || c.l.draining.Load()
 	body := a.body()
 	b := http1.AppendStatusLine(c.w.toClient[:0], a.status, nil)
-	b = http1.AppendField(b, "Content-Type", "application/problem+json")
+	b = http1.AppendField(b, "Content-Type", a.contentType())
 	b = http1.AppendField(b, "Content-Length", strconv.Itoa(len(body)))
 	if a.retryAfter > 0 {
 		b = http1.AppendField(b, "Retry-After", a.retryAfterSeconds())

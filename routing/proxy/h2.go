@@ -175,7 +175,7 @@ func (s *h2stream) upgrade(*exchange, *upConn) error {
 func (s *h2stream) sendProblem(a problem) bool {
 	s.answered = true
 	h := s.rw.Header()
-	h.Set("Content-Type", "application/problem+json")
+	h.Set("Content-Type", a.contentType())
 	if a.retryAfter > 0 {
 		h.Set("Retry-After", a.retryAfterSeconds())
 	}

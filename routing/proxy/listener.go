@@ -142,11 +142,15 @@ func addrOf(a net.Addr) netip.Addr {
 }
 
 // drain stops accepting connections and lets those that are open end after a request.
-// Idle ones may bring one more for a while: closing them at once would lose a request
-// that is on its way.
 func (l *listener) drain() {
-	l.draining.Store(true)
+	l.endKeepAlive()
 	_ = l.l.Close()
+}
+
+// endKeepAlive lets connections end after a request. Idle ones may bring one more
+// for a while: closing them at once would lose a request that is on its way.
+func (l *listener) endKeepAlive() {
+	l.draining.Store(true)
 	l.p.wg.Go(func() {
 		async.Sleep(l.p.life, l.p.timing.drain)
 		l.p.conns.each(func(c *conn) {

@@ -33,6 +33,8 @@ type nodeInfo struct {
 	zone   string
 	weight int
 	api    string // where the node itself can be asked
+
+	stopping bool
 }
 
 // planner makes the plans, and holds the newest.
@@ -120,9 +122,9 @@ func (n *plan) readNodes(s *fsm.State, zone string) {
 	h := fnv.New64a()
 	here := 0
 	for name, row := range s.Nodes.All() {
-		info := nodeInfo{zone: row.Zone, weight: row.Weight(), api: row.API}
+		info := nodeInfo{zone: row.Zone, weight: row.Weight(), api: row.API, stopping: row.Stopping}
 		n.nodes[name] = info
-		_, _ = io.WriteString(h, name+"\x00"+info.zone+"\x00"+strconv.Itoa(info.weight)+"\x00")
+		_, _ = io.WriteString(h, name+"\x00"+info.zone+"\x00"+strconv.Itoa(info.weight)+"\x00"+strconv.FormatBool(info.stopping))
 		if row.Zone == zone {
 			here++
 		}
@@ -158,6 +160,9 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
 	usable, steady := p.findUpstreams(s, t, before)
+	if t.spec.Stickiness.Strategy != fsm.StickyHash { // its sessions would move there and back
+		usable, steady = n.withoutStoppingNodes(usable, steady)
+	}
 	if err := t.fillPools(n, p.cfg.Zone, usable, steady); err != nil {
 		p.log.Warn("cannot apply a service's load balancing settings", "group", t.group, "err", err)
 	}

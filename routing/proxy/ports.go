@@ -87,6 +87,16 @@ func (s *ports) drain() {
 	}
 }
 
+// endKeepAlive ends keep-alive on all listeners, which stay open. No port is opened afterwards.
+func (s *ports) endKeepAlive() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.shared.endKeepAlive()
+	for _, l := range s.open {
+		l.endKeepAlive()
+	}
+}
+
 // problems says why ports are not open.
 func (s *ports) problems() map[int]string {
 	s.mu.Lock()

@@ -17,7 +17,18 @@ type problem struct {
 	cause      Cause // of a status of class 5xx
 }
 
+// contentType is that of body. The one response of the proxy that is no error, of the readiness check, is plain text.
+func (a *problem) contentType() string {
+	if a.status == http.StatusOK {
+		return "text/plain; charset=utf-8"
+	}
+	return "application/problem+json"
+}
+
 func (a *problem) body() []byte {
+	if a.status == http.StatusOK {
+		return []byte(a.message + "\n")
+	}
 	// A struct of strings and a number always encodes.
 	b, _ := json.Marshal(struct {
 		Title  string `json:"title"`

@@ -65,6 +65,11 @@ type Proxy struct {
 	tunnels atomic.Int64
 	stats   proxyCounters
 
+	notReady atomic.Bool
+	// stopping guards quiet, which only Finish and Shutdown use.
+	stopping sync.Mutex
+	quiet    map[*conn]quietness
+
 	// sampling guards what Sample and Demand keep. Requests never take it.
 	sampling sync.Mutex
 	sampled  time.Duration // when Sample was called last
@@ -128,7 +133,7 @@ func New(cfg Config) (*Proxy, error) {
 		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
 			WithHint("is another node running on this machine? Choose other ports with --port-base, or set --traffic-addr")
 	}
-	p := &Proxy{env: e}
+	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
 	shared := &listener{p: p, l: l, port: routing.Shared, protocol: fsm.ProtocolHTTP}
 	p.ports = &ports{p: p, shared: shared, open: map[int]*listener{}, reported: map[int]string{}}
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
@@ -162,12 +167,12 @@ func (p *Proxy) Run(ctx context.Context) {
 }
 
 // Shutdown accepts no more connections, lets the requests under way finish,
-// and ends the rest when ctx does. Connections between requests end at once.
+// and ends the rest when ctx does. Idle connections, tunnels and event streams get two seconds,
+// which [Proxy.Finish] may have given them already. It returns an error if it has cut requests off.
 func (p *Proxy) Shutdown(ctx context.Context) error {
-	p.ports.drain()
-	err := p.h2.shutdown(ctx)
-	if left := p.conns.wait(ctx); left > 0 {
-		p.log.Warn("closed connections that were still open at shutdown", "connections", left, "tunnels", p.tunnels.Load())
+	err := p.stopServing(ctx)
+	if left := p.conns.len(); left > 0 {
+		p.log.Info("closing the connections that are still open", "connections", left, "tunnels", p.tunnels.Load())
 	}
 	p.end()
 	p.wg.Wait() // nobody accepts any more

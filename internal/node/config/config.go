@@ -85,6 +85,7 @@ type Config struct {
 	Prometheus Prometheus
 
 	EvaluationInterval time.Duration
+	ShutdownDelay      time.Duration
 	DebugAddr          string
 	LogLevel           string
 	LogFormat          string

@@ -54,6 +54,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.ProxyProtocol, "proxy-protocol", c.ProxyProtocol, "expect a PROXY protocol v2 header on connections from trusted proxies")
 	f.StringVar(&c.TrafficCert, "traffic-cert", c.TrafficCert, "PEM certificate chain for --traffic-addr; enables TLS and HTTP/2")
 	f.StringVar(&c.TrafficKey, "traffic-key", c.TrafficKey, "PEM private key for --traffic-cert")
+	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", c.ShutdownDelay, "how long the node keeps serving after SIGTERM while its readiness checks fail, so that load balancers in front of it can notice; at most 5m")
 	f.Float64Var(&c.AccessLog, "access-log", c.AccessLog, "fraction of proxied requests to log, from 0 to 1; above 0, failed requests are always logged")
 
 	f.StringVar(&c.DNSAddr, "dns-addr", cmp.Or(c.DNSAddr, Off), "listen address of the DNS server for service discovery, UDP and TCP: host:port, \"on\" (--bind, at --port-base + 53) or \"off\"")

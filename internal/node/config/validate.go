@@ -43,6 +43,9 @@ func (c *Config) Normalise() error {
 	if c.Profile != "lan" && c.Profile != "wan" {
 		bad("profile", "must be lan or wan")
 	}
+	if c.ShutdownDelay < 0 || c.ShutdownDelay > 5*time.Minute {
+		bad("shutdown-delay", "must be between 0 and 5m")
+	}
 	if c.EvaluationInterval < 100*time.Millisecond {
 		bad("evaluation-interval", "must be at least 100ms")
 	}

@@ -1,0 +1,25 @@
+package proxy
+
+import "net/http"
+
+// ReadyPath is the readiness check for load balancers in front of the proxy. Every HTTP listener
+// responds to it itself, for any method and host.
+const ReadyPath = "/.well-known/paceline/ready"
+
+// NotReady makes the check at [ReadyPath] fail from now on. Requests are served as before.
+func (p *Proxy) NotReady() { p.notReady.Store(true) }
+
+// readiness is the response at [ReadyPath]. It depends on the plan alone, which needs no quorum.
+// Its clients are not authenticated, so it names nothing.
+func (p *Proxy) readiness(pl *plan) problem {
+	unready := problem{status: http.StatusServiceUnavailable, code: "unavailable"}
+	switch {
+	case p.notReady.Load():
+		unready.message = "the node is shutting down"
+	case len(pl.targets) == 0:
+		unready.message = "the node knows no service: its cluster has none, or it has not joined one yet"
+	default:
+		return problem{status: http.StatusOK, message: "ok"}
+	}
+	return unready
+}
