@@ -51,7 +51,7 @@ var access = map[string]httpapi.Access{
 	"get-instance-output": httpapi.Operator,
 	"preview-drain":       httpapi.Operator, "list-instance-checks": httpapi.Viewer,
 	"list-nodes": httpapi.Viewer, "get-node": httpapi.Viewer, "drain-node": httpapi.Operator, "undrain-node": httpapi.Operator,
-	"leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
+	"get-drain-status": httpapi.Operator, "leave-node": httpapi.Admin, "remove-node": httpapi.Admin,
 	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,
 	"list-audit": httpapi.Admin, "verify-audit": httpapi.Admin,
 	"list-invitations": httpapi.Viewer, "create-invitation": httpapi.Admin, "delete-invitation": httpapi.Admin,

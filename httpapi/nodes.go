@@ -24,6 +24,8 @@ func nodeRoutes() []*route {
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(true)},
 		{id: "preview-drain", method: http.MethodGet, path: one + "/drain", tag: tag, summary: "Preview a drain: what would move where, and what could not be placed",
 			access: Operator, read: true, answer: client.List[client.DrainMove]{}, handle: previewDrain},
+		{id: "get-drain-status", method: http.MethodGet, path: one + "/drain/status", tag: tag, summary: "Get what a drain still waits for: instances, their replacements, runs and shards",
+			access: Operator, read: true, answer: client.DrainStatus{}, handle: getDrainStatus},
 		{id: "undrain-node", method: http.MethodPost, path: one + "/undrain", tag: tag, summary: "Allow instances to be placed on a node again",
 			access: Operator, write: true, body: client.DrainRequest{}, bodyOptional: true, answer: fsm.Node{}, handle: drainNode(false)},
 		{id: "leave-node", noted: true, method: http.MethodPost, path: one + "/leave", tag: tag, summary: "Make a running node leave the cluster",

@@ -46,7 +46,7 @@ func livez(c *call) error {
 	return nil
 }
 
-// readyz says whether clients should be sent here, and why not.
+// readyz says whether clients of the API should be sent here, and why not.
 func readyz(c *call) error {
 	r := c.s.readiness()
 	if !r.Ready {

@@ -18,7 +18,7 @@ func nodeDrain(a *app) *cobra.Command {
 	var reason string
 	var dryRun bool
 	var wait *time.Duration
-	cmd := a.verb("drain NAME", "Move instances off a node and stop placing new ones on it",
+	cmd := a.verb("drain NAME", "Move instances and shards off a node and stop placing new ones on it",
 		"paceline node drain n1 --dry-run\npaceline node drain n1 --reason 'new kernel' --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if dryRun {
@@ -29,14 +29,14 @@ func nodeDrain(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.awaitEmpty(ctx, c, args[0], *wait, meta.Index); err != nil {
+			if err := a.awaitDrain(ctx, c, args[0], *wait, meta.Index); err != nil {
 				return err
 			}
 			return showOne(a, a.Out, nodeView(a), n)
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason for the drain")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
-	wait = waitFlag(cmd, "no instances or runs remain on the node")
+	wait = waitFlag(cmd, "the node's instances are replaced by healthy ones, its runs have ended and its shards have moved")
 	return a.live(cmd, nodeNames)
 }
 
@@ -69,11 +69,50 @@ func (a *app) previewDrain(ctx context.Context, c *client.Client, node string) e
 	}, moves.Items, "")
 }
 
-// awaitEmpty waits until nothing lives on a node.
-func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
+// awaitDrain waits until a drained node can stop without harm. It gives up at once where waiting does not help.
+func (a *app) awaitDrain(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
 	if span == 0 {
 		return nil
 	}
+
+	var last client.DrainStatus
+	isOver := func(st *client.DrainStatus) bool {
+		last = *st
+		return st.Done || !st.Drained || slices.ContainsFunc(st.Pending, isBlocked)
+	}
+	err := await(ctx, a, span, index, readerOf(c.DrainStatus, node), isOver, describeDrain)
+	if client.CodeOf(err) == fsm.NotFound && last.Node == "" { // a node of an earlier release lacks the route
+		return a.awaitEmpty(ctx, c, node, span, index)
+	}
+	if err != nil || last.Done {
+		return err
+	}
+	if !last.Drained {
+		return fsm.Errorf(fsm.Conflict, "node", node, "was undrained meanwhile")
+	}
+
+	blocked := last.Pending[slices.IndexFunc(last.Pending, isBlocked)]
+	return &client.Problem{
+		Title: "Drain", Code: client.CodeTimeout, Detail: "the drain cannot finish: " + blocked.Message,
+		Hint: fmt.Sprintf("%s; the node stays drained until `paceline node undrain %s`", blocked.Hint, node),
+	}
+}
+
+func isBlocked(p client.DrainPending) bool { return p.Blocked }
+
+// describeDrain names the first thing that a drain waits for, and counts the others.
+func describeDrain(st *client.DrainStatus) string {
+	switch len(st.Pending) {
+	case 0:
+		return ""
+	case 1:
+		return st.Pending[0].Message
+	}
+	return fmt.Sprintf("%s (and %d more to wait for)", st.Pending[0].Message, len(st.Pending)-1)
+}
+
+// awaitEmpty waits until nothing lives on a node.
+func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, span time.Duration, index uint64) error {
 	read := func(ctx context.Context, opts ...client.Option) (*client.List[fsm.Instance], error) {
 		return c.ListInstances(ctx, append(opts, client.WithFilter("node", node), client.WithLimit(maxPage))...)
 	}
@@ -128,4 +167,12 @@ func nodeUndrain(a *app) *cobra.Command {
 			return c.UndrainNode(ctx, args[0])
 		}))
 	return a.live(cmd, nodeNames)
+}
+
+// nodeState is a node's state for a table. It shows the drain of a node that is down.
+func nodeState(n *fsm.Node) string {
+	if n.State == fsm.NodeStateDown && n.Drained() {
+		return "down (drained)"
+	}
+	return string(n.State)
 }

@@ -1,0 +1,148 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func getDrainStatus(c *call) error {
+	s, n, err := stateWith(c, c.node)
+	if err != nil {
+		return err
+	}
+	d := drainProgress{state: s, node: n, explain: c.s.cfg.Explain}
+	return c.json(http.StatusOK, d.status())
+}
+
+// drainProgress finds what the drain of a node still waits for.
+type drainProgress struct {
+	state   *fsm.State
+	node    *fsm.Node
+	explain func(group string) string // may be nil
+}
+
+func (d drainProgress) status() client.DrainStatus {
+	out := client.DrainStatus{Node: d.node.Name, Drained: d.node.Drained(), Pending: []client.DrainPending{}}
+	if !out.Drained {
+		return out
+	}
+
+	for _, g := range d.state.Groups.All() {
+		out.Pending = append(out.Pending, d.ofGroup(g)...)
+	}
+	for _, r := range d.state.Runs.All() {
+		if r.Node == d.node.Name && !r.State.Terminal() {
+			message := fmt.Sprintf("%s of group %s is still active on node %s", r.Title(), r.Group, r.Node)
+			out.Pending = append(out.Pending, client.DrainPending{Kind: "run", Name: r.Group, Count: 1, Message: message})
+		}
+	}
+	for _, k := range d.state.Keyspaces.All() {
+		out.Pending = append(out.Pending, d.ofKeyspace(k)...)
+	}
+	out.Done = len(out.Pending) == 0
+	return out
+}
+
+// ofGroup returns what a group waits for, if anything: its instances on the node, and then their replacements.
+func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
+	since := d.node.Since // of a node that is down, when its instances were lost
+	if d.node.Drain != nil && d.node.Drain.Since.Before(since) {
+		since = d.node.Drain.Since
+	}
+
+	var living, active, ended, healthy int
+	for _, i := range d.state.InstancesOf(g.Name) {
+		switch {
+		case i.Node != d.node.Name:
+			if i.Serves() {
+				healthy++
+			}
+		case !i.State.Terminal():
+			living++
+			if i.State.Active() {
+				active++
+			}
+		case !i.Since.Before(since):
+			ended++
+		}
+	}
+
+	p := client.DrainPending{Kind: "group", Name: g.Name, Hint: "see: paceline group status " + g.Name}
+	switch {
+	case living > 0:
+		p.Count = living
+		p.Message = fmt.Sprintf("node %s still has %s of group %s", d.node.Name, count(living, "instance"), g.Name)
+	case ended > 0 && healthy < g.Desired && !g.Deleting:
+		p.Count = g.Desired - healthy
+		p.Message = fmt.Sprintf("group %s has %d of %d instances healthy", g.Name, healthy, g.Desired)
+	default:
+		return nil
+	}
+
+	if active > 0 && g.Desired > 0 && !g.Deleting && d.otherNodes(func(n *fsm.Node) bool { return g.InZone(n.Zone) }) == 0 {
+		p.Blocked = true
+		p.Message += ", and there is no other node for the group"
+		p.Hint = "add a node with `paceline node invite`, or undrain one"
+	} else if d.explain != nil {
+		p.Message += because(d.explain(g.Name))
+	}
+	return []client.DrainPending{p}
+}
+
+// ofKeyspace returns what a keyspace waits for, if anything: shards that need the node, and replicas that are being copied.
+func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
+	name := d.node.Name
+	var held, copying int
+	for _, r := range d.state.ReplicasOf(k.Name) {
+		var inSync []string
+		for _, store := range r.InSync {
+			inSync = append(inSync, d.state.NodeWith(store))
+		}
+		isMissing := func(node string) bool { return node != name && !slices.Contains(inSync, node) }
+
+		switch {
+		case d.state.IsSpareReplica(k, r, name):
+		case slices.Contains(inSync, name) || slices.Contains(r.Target, name):
+			held++
+		case slices.ContainsFunc(r.Target, isMissing):
+			copying++
+		}
+	}
+
+	p := client.DrainPending{Kind: "keyspace", Name: k.Name, Count: held + copying, Hint: "see: paceline keyspace status " + k.Name}
+	others := d.otherNodes(func(n *fsm.Node) bool {
+		_, hasStore := d.state.StoreOn(n.Name)
+		return hasStore
+	})
+	switch {
+	case p.Count == 0:
+		return nil
+	case held == 0:
+		p.Message = fmt.Sprintf("keyspace %s is copying %s", k.Name, count(copying, "shard"))
+	case others < k.MinInSync:
+		p.Blocked = true
+		p.Message = fmt.Sprintf("the shards of keyspace %s cannot leave node %s: writes need %s in sync, and the cluster has %s for them",
+			k.Name, name, count(k.MinInSync, "replica"), count(others, "other node"))
+		p.Hint = "add a node with `paceline node invite`, or undrain one"
+		if others > 0 {
+			p.Hint += fmt.Sprintf(", or keep fewer replicas: paceline keyspace update %s --replicas %d --min-in-sync %d", k.Name, others, max(1, others-1))
+		}
+	default:
+		p.Message = fmt.Sprintf("keyspace %s still needs node %s for %s", k.Name, name, count(held, "shard"))
+	}
+	return []client.DrainPending{p}
+}
+
+// otherNodes counts the nodes that are not drained and meet a condition. Those that are down count: they may be restarting.
+func (d drainProgress) otherNodes(meets func(*fsm.Node) bool) (n int) {
+	for _, other := range d.state.Nodes.All() {
+		if !other.Drained() && meets(other) {
+			n++
+		}
+	}
+	return n
+}
