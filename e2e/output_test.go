@@ -20,6 +20,7 @@ import (
 const printsItsPassword = `#!/bin/sh
 echo "first line of the trace"
 i=0; while [ $i -lt 40 ]; do printf '\tat frame %d\n' $i; i=$((i+1)); done
+printf '\033]0;a new title\007\n'
 echo "fatal: cannot connect to postgres://billing:$PW@db/billing" >&2
 exit 1
 `
@@ -45,6 +46,9 @@ func TestOutputStaysPrivate(t *testing.T) {
 		t.Helper()
 		if !strings.Contains(out, "| first line of the trace") || !strings.Contains(out, "billing:[secret]@db") || strings.Contains(out, password) {
 			t.Errorf("%s does not show the masked trace:\n%s", command, out)
+		}
+		if strings.ContainsAny(out, "\x1b\a") {
+			t.Errorf("%s passes control characters to the terminal: %q", command, out)
 		}
 	}
 
@@ -123,7 +127,7 @@ func tokenIn(t *testing.T, out string) string {
 // getAs returns the body of a response, whatever its status.
 func getAs(t testing.TB, n *node, token, path string) string {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.api()+path, nil)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api()+path, nil)
 	must(t, err)
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)

@@ -1,14 +1,17 @@
 package httpapi_test
 
 import (
+	"bufio"
 	"context"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 )
 
 func TestOutputOfEarlierReleasesIsNotShown(t *testing.T) {
@@ -60,6 +63,52 @@ func TestNoRouteQuotesOldOutput(t *testing.T) {
 	}
 	if quoting < 10 {
 		t.Errorf("only %d routes quote the reason", quoting)
+	}
+}
+
+// Streams send a row as it was written, before the state has cleaned it.
+func TestNoStreamQuotesOldOutput(t *testing.T) {
+	for _, path := range []string{"/v1/events", "/v1/state"} {
+		a := newAPI(t)
+		_, url := live(t, a)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, url+path, nil) // the URL is valid
+		r.Header.Set("Accept", "text/event-stream")
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		report := fsm.InstanceReport{ID: httpapitest.InstanceID(1), State: fsm.Failed, Reason: "exit status 1" + fsm.OutputMarker + "hunter2"}
+		a.cluster.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{report}})
+
+		line := ""
+		for lines := bufio.NewScanner(resp.Body); !strings.Contains(line, "exit status 1") && lines.Scan(); {
+			line = lines.Text()
+		}
+		if !strings.Contains(line, "exit status 1") || strings.Contains(line, "hunter2") {
+			t.Errorf("%s: %s", path, line)
+		}
+		cancel()
+		_ = resp.Body.Close()
+	}
+}
+
+// failingChecks is a fleet whose instances have failed one check.
+type failingChecks struct{ httpapi.Fleet }
+
+func (failingChecks) Checks(context.Context, *fsm.Instance) ([]client.CheckResult, error) {
+	return []client.CheckResult{{Problem: "exit status 2", Output: "no such customer"}}, nil
+}
+
+func TestOutputOfChecksNeedsTheRightToLogs(t *testing.T) {
+	a := newAPI(t, func(c *httpapi.Config) { c.Fleet, c.TokenFile = failingChecks{}, tokenFile(t, goodTokens) })
+	path := "/v1/instances/" + a.cluster.State().Instances.Keys("")[0] + "/checks"
+
+	for token, output := range map[string]string{viewerToken: "", operatorToken: "no such customer"} {
+		got := want[client.CheckHistory](t, a.do(http.MethodGet, path, "", "Authorization: Bearer "+token), http.StatusOK).Items[0]
+		if got.Problem != "exit status 2" || got.Output != output {
+			t.Errorf("got %+v, want the output %q", got, output)
+		}
 	}
 }
 

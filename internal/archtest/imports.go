@@ -45,7 +45,7 @@ var layers = []layer{
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
 	{dir: "internal/conditions", may: []string{"fsm", "cluster/wal"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/async"},
-	{dir: "internal/redact"},
+	{dir: "internal/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/secureport"},
 	{dir: "internal/socket"},
 	{dir: "internal/signin"},

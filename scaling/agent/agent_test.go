@@ -106,7 +106,7 @@ func TestAnExitIsReportedWithoutItsOutput(t *testing.T) {
 func TestReasonsAreCutBetweenCharacters(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.launchAndWait("i1")
-		w.driver.End("i1", driver.Exit{Known: true, Code: 1}, strings.Repeat("ä", 500)+"\xff")
+		w.driver.End("i1", driver.Exit{Known: true, Code: 1, Note: strings.Repeat("ä", 500)}, "")
 		w.pass(time.Second)
 		row := w.want(t, "i1", fsm.Failed, fsm.Unknown)
 		if len(row.Reason) > 256 || !utf8.ValidString(row.Reason) || !strings.HasSuffix(row.Reason, "ä…") {

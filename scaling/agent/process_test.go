@@ -217,7 +217,7 @@ func TestACrashAtTheStartIsReported(t *testing.T) {
 	startReal(t, c, node)
 	c.Must(fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 	row := c.becomes(t, "i1", fsm.Failed, fsm.Unknown)
-	if !strings.HasPrefix(row.Reason, "exit status 4 after ") || !strings.HasSuffix(row.Reason, ": no configuration") {
+	if !strings.HasPrefix(row.Reason, "exit status 4 after ") || strings.Contains(row.Reason, "no configuration") {
 		t.Errorf("got the reason %q", row.Reason)
 	}
 }
