@@ -66,12 +66,12 @@ func TestPlannedInstanceIsPlacedElsewhere(t *testing.T) {
 		withDeafNode(t, c)()
 		c.must(t, group("web", 3, 3, 3))
 
-		time.Sleep(25 * time.Second)
+		elapse(25 * time.Second)
 		if states, _, _ := tally(c.State(), "web"); states[fsm.Planned] != 1 || states[fsm.Lost] != 0 {
 			t.Fatalf("before the timeout: %v", states)
 		}
 
-		time.Sleep(15 * time.Second)
+		elapse(15 * time.Second)
 		if states, _, healthy := tally(c.State(), "web"); healthy != 3 || states[fsm.Lost] != 1 {
 			t.Errorf("after the timeout: %v", states)
 		}
@@ -84,7 +84,7 @@ func TestPlannedRunIsPlacedElsewhere(t *testing.T) {
 			fsm.PlaceRun{Group: "web", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r1", Node: "n1"}}, condition("n1", fsm.ConditionDiskFull, ""))
 		withDeafNode(t, c)()
 
-		time.Sleep(5 * time.Second) // with a condition, it does not wait for the timeout
+		elapse(5 * time.Second) // with a condition, it does not wait for the timeout
 		r, err := c.State().LookupRun("web", 1)
 		must(t, err)
 		if r.State != fsm.RunPlanned || r.Node == "n1" {
@@ -97,17 +97,17 @@ func TestRolloutEndsBesideANodeThatDoesNotApplyTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFleet(t, group("web", 3, 3, 3))
 		deafen := withDeafNode(t, c)
-		time.Sleep(time.Minute)
+		elapse(time.Minute)
 
 		deafen()
 		c.must(t, condition("n1", fsm.ConditionLogNotApplied, ""))
-		time.Sleep(time.Minute)
+		elapse(time.Minute)
 		if states, _, _ := tally(c.State(), "web"); len(states) != 1 || states[fsm.Running] != 3 {
 			t.Fatalf("a condition has moved running instances: %v", states)
 		}
 
 		c.must(t, fsm.RestartGroup{Group: "web"})
-		time.Sleep(90 * time.Second)
+		elapse(90 * time.Second)
 		states, _, healthy := tally(c.State(), "web")
 		if r := c.State().ActiveRollout("web"); r != nil || healthy != 3 || states[fsm.Draining] != 1 {
 			t.Errorf("the instances are %v, and the rollout is %+v", states, r)

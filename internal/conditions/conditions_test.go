@@ -23,6 +23,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// elapse lets virtual time pass inside a synctest bubble.
+func elapse(d time.Duration) {
+	//archtest:ok virtual time of testing/synctest: nothing waits
+	time.Sleep(d)
+	synctest.Wait()
+}
+
 // world is a leader, and one node n1 with a monitor.
 type world struct {
 	*fsmtest.Cluster
@@ -75,7 +82,7 @@ func start(t *testing.T, level int, checks ...conditions.Check) *world {
 // expect waits, and compares the types of the recorded conditions.
 func (w *world) expect(t *testing.T, after time.Duration, want ...fsm.ConditionType) {
 	t.Helper()
-	time.Sleep(after)
+	elapse(after)
 	n, _ := w.State().Nodes.Get("n1")
 	var got []fsm.ConditionType
 	for _, c := range n.Conditions {
@@ -163,7 +170,7 @@ func TestWritesAreBounded(t *testing.T) {
 				}
 				return nil
 			}))
-			time.Sleep(10 * time.Minute)
+			elapse(10 * time.Minute)
 			if got := w.writes.Load(); got != c.writes {
 				t.Errorf("%s: %d writes, want %d", name, got, c.writes)
 			}
