@@ -61,7 +61,7 @@ var layers = []layer{
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/errtext"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/errtext", may: []string{"fsm"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
-	{dir: "internal/node", may: append(slices.Clone(everything), "internal/drain")},
+	{dir: "internal/node", may: append(slices.Clone(everything), "internal/drain"), testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
