@@ -1,0 +1,106 @@
+package notify
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// maxSlackBytes bounds the lines of a message. Longer posts are split, which would cut the code block in two.
+const maxSlackBytes = 3500
+
+// slackEscaper keeps text inside its code block, and keeps it from mentioning anybody. Slack and Mattermost both
+// expand <!channel> and <url|label> before they parse markup. Mattermost ignores "mrkdwn", "parse" and
+// "link_names", and only a code block stops its Markdown. The zero-width space is for receivers that find
+// @channel even there.
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "`", "'", "@", "@\u200b")
+
+// encodeSlack returns one post for all events: it counts them all, and lists as many as fit. Only names, which
+// cannot hold markup, stand outside the code block.
+func encodeSlack(m client.NotifierMessage) (body []byte, events int, err error) {
+	var lines strings.Builder
+	listed := 0
+	for _, e := range m.Events {
+		line := slackLine(e)
+		if lines.Len()+len(line) > maxSlackBytes {
+			break
+		}
+		lines.WriteString(line)
+		listed++
+	}
+
+	cluster := m.ClusterID
+	if m.ClusterName != "" {
+		cluster = fmt.Sprintf("%s (%s)", m.ClusterName, m.ClusterID)
+	}
+	text := fmt.Sprintf("Paceline cluster %s: %s\n```\n%s```", cluster, countEvents(m.Events), &lines)
+	if listed < len(m.Events) {
+		text += fmt.Sprintf("\n%d more not shown; see `paceline status`", len(m.Events)-listed)
+	}
+	if m.Dropped > 0 {
+		text += fmt.Sprintf("\n%d older events were dropped because too many were waiting", m.Dropped)
+	}
+
+	body, err = json.Marshal(map[string]any{"text": text, "unfurl_links": false, "unfurl_media": false})
+	return body, len(m.Events), err
+}
+
+func slackLine(e client.NotifierEvent) string {
+	line := fmt.Sprintf("%s %s: %s [%s]\n", e.At.Format("Jan 2 15:04 UTC"), strings.ToUpper(labelOf(e)), slackText(e.Message), e.ID)
+	if e.Hint == "" || e.Type == fsm.NotifyResolved {
+		return line
+	}
+
+	withHint := line + "  " + slackText(e.Hint) + "\n"
+	if len(withHint) > maxSlackBytes { // escaping has made it too long to be listed at all
+		return line
+	}
+	return withHint
+}
+
+// slackText makes one line of literal text. It also blanks the invisible characters that reorder text.
+func slackText(text string) string {
+	printable := strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, text)
+	return slackEscaper.Replace(printable)
+}
+
+func labelOf(e client.NotifierEvent) string {
+	if e.Type == fsm.NotifyFiring {
+		return e.Severity
+	}
+	return e.Type
+}
+
+// countEvents summarizes events, as in "2 problems, 1 resolved".
+func countEvents(events []client.NotifierEvent) string {
+	counts := map[string]int{}
+	for _, e := range events {
+		counts[labelOf(e)]++
+	}
+
+	var parts []string
+	for _, kind := range []struct{ label, one, many string }{
+		{fsm.SeverityProblem, "problem", "problems"},
+		{fsm.NotifyFailed, "failure", "failures"},
+		{fsm.SeverityWarning, "warning", "warnings"},
+		{fsm.NotifyResolved, "resolved", "resolved"},
+	} {
+		switch n := counts[kind.label]; {
+		case n == 1:
+			parts = append(parts, "1 "+kind.one)
+		case n > 1:
+			parts = append(parts, fmt.Sprintf("%d %s", n, kind.many))
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "test message")
+}
