@@ -22,7 +22,7 @@ func applyRoutes() []*route {
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies and keyspaces that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, keyspaces and notifiers that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -102,12 +102,16 @@ func (b *batch) read(c *call) (err error) {
 		return err
 	}
 	described := map[fsm.Ref]bool{}
+	hasNotifiers := false
 	for _, d := range req.Items {
 		described[d.Ref()] = true
+		hasNotifiers = hasNotifiers || d.Kind == fsm.KindNotifier
 	}
 	b.command = fsm.ApplyDescriptions{Plan: req.Plan, Delete: req.Delete}
 	if req.Prune {
-		b.command.Delete = slices.DeleteFunc(b.state.Describable(c.caller), func(r fsm.Ref) bool { return described[r] })
+		// Files without notifiers do not manage them: pruning them would silence the cluster unnoticed.
+		stays := func(r fsm.Ref) bool { return described[r] || (r.Kind == fsm.KindNotifier && !hasNotifiers) }
+		b.command.Delete = slices.DeleteFunc(b.state.Describable(c.caller), stays)
 	}
 	if err := fsm.CheckApplied(len(req.Items) + len(b.command.Delete)); err != nil {
 		return err
@@ -143,6 +147,8 @@ func (b *batch) add(c *call, d client.Description) error {
 		return appendPut(&b.command.Policies, policyResource, &put, body)
 	case fsm.KindKeyspace:
 		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
+	case fsm.KindNotifier:
+		return appendPut(&b.command.Notifiers, notifierResource, &put, body)
 	}
 	return fsm.ErrUnknownKind(d.Kind)
 }
@@ -179,9 +185,13 @@ func inSource(d client.Description, err error) error {
 	return &fsm.Error{Kind: e.Kind, Noun: cmp.Or(d.Source, d.Ref().String()), Message: plain.Error(), Hint: e.Hint, Fields: e.Fields}
 }
 
-// admitItem asks for the rights that a resource's own route asks for. A plan needs only the reach.
+// admitItem asks for the rights that a resource's own route asks for. A plan needs only the reach,
+// except for notifiers.
 func (c *call) admitItem(r fsm.Ref, method string) (err error) {
 	switch {
+	case r.Kind == fsm.KindNotifier && !Access(c.caller.Role).allows(Admin):
+		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", Admin, c.caller.Role).
+			WithHint("keep notifiers in files of their own, and apply those with an admin's token")
 	case !c.caller.Covers(r.Scope()):
 		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
 	case !c.route.write:

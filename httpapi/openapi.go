@@ -257,6 +257,8 @@ var notes = map[string]note{
 	"MetricsRequest":  {required: []string{"samples"}},
 	"ScaleRequest":    {required: []string{"desired"}},
 	"Node":            {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
+	"Notifier": {readOnly: []string{"clusterId", "createdAt", "updatedAt", "revision"}, required: []string{"urlSecret"},
+		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
 	"Instance": {enums: map[string][]any{
 		"health": {"unknown", "healthy", "unhealthy"},
 		"state":  {"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"},

@@ -25,7 +25,7 @@ func secretRoutes() []*route {
 			access: Admin, write: true, media: octets, answer: fsm.Secret{}, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
-		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template uses",
+		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template or notifier uses",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteSecret},
 		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			access: Admin, write: true, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,

@@ -64,6 +64,8 @@ type Config struct {
 	Keys Keys
 	// Secrets seals and opens secrets; nil refuses them as unavailable.
 	Secrets Secrets
+	// Notifiers checks and tests notifiers; nil refuses them as unavailable.
+	Notifiers Notifiers
 	// Artifacts takes uploads; nil refuses them as unavailable.
 	Artifacts Artifacts
 	// Audit tells who has changed what; nil refuses it as unavailable.

@@ -191,6 +191,8 @@ func pathOf(kind string, names ...string) string {
 		return "/v1/templates/" + url.PathEscape(names[0])
 	case "keyspace":
 		return "/v1/keyspaces/" + url.PathEscape(names[0])
+	case "notifier":
+		return "/v1/notifiers/" + url.PathEscape(names[0])
 	case "policy":
 		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
 	}

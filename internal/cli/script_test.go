@@ -22,6 +22,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/internal/notify"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -57,6 +58,7 @@ func TestScripts(t *testing.T) {
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
+			"webhooks": webhooks, "undelivered": undelivered,
 		},
 	})
 }
@@ -79,7 +81,7 @@ func setup(e *testscript.Env) error {
 			open = httpapitest.Open
 		}
 		s, err := httpapi.New(httpapi.Config{
-			Open: open, History: past,
+			Open: open, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
 			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{},
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,

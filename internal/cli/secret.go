@@ -28,7 +28,7 @@ func secretView(a *app) view[fsm.Secret] {
 }
 
 func secretCommand(a *app) *cobra.Command {
-	return noun("secret", "Manage secrets for instances", secretSet(a), secretList(a), secretDelete(a))
+	return noun("secret", "Manage secrets for instances and notifiers", secretSet(a), secretList(a), secretDelete(a))
 }
 
 func secretSet(a *app) *cobra.Command {
@@ -69,7 +69,7 @@ func secretList(a *app) *cobra.Command {
 }
 
 func secretDelete(a *app) *cobra.Command {
-	return a.verb("delete SECRET", "Delete a secret that no template uses", "paceline secret delete shop-db", exactly(1),
+	return a.verb("delete SECRET", "Delete a secret that no template or notifier uses", "paceline secret delete shop-db", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteSecret(ctx, args[0]); err != nil {
 				return err
