@@ -45,6 +45,7 @@ const (
 	ProblemGroup       = "group"
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"
+	ProblemNotifier    = "notifier"
 )
 
 // Severities of a [StatusProblem].
@@ -60,9 +61,9 @@ type StatusProblem struct {
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
-	// "quarantined" or "old_answer".
+	// "quarantined", "old_answer" or "notifier".
 	Kind string `json:"kind"`
-	// Name is the name of the affected node, group or keyspace. With Code, it identifies the problem.
+	// Name is the name of the affected node, group, keyspace or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`
 	// Since is when the problem began; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`

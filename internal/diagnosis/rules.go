@@ -68,6 +68,10 @@ var rules = []Rule{
 	{"out_of_memory", warning, client.ProblemGroup, outOfMemory},
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
+
+	{fsm.CodeNotifierFailing, warning, client.ProblemNotifier, notifierFailing},
+	{"heartbeat_failing", warning, client.ProblemNotifier, heartbeatFailing},
+	{"notifier_paused", warning, client.ProblemNotifier, notifierPaused},
 }
 
 // Rules returns all rules.

@@ -144,7 +144,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis,
-		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newAPI,
+		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -289,6 +289,7 @@ func (n *Node) newAPI() (err error) {
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
+		Notifiers:  n.newSender(),
 		AskToLeave: n.cluster.AskToLeave,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}

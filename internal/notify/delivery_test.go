@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/notify"
 )
 
@@ -220,7 +221,9 @@ func TestMessageThatIsTooLargeIsSplit(t *testing.T) {
 
 func TestNotifierRecreatedDuringARequestGetsItsOwnEvents(t *testing.T) {
 	simulate(t, func(w *world) {
-		w.set(func() { w.respond = func(http.ResponseWriter, *http.Request) { time.Sleep(8 * time.Second) } })
+		w.set(func() {
+			w.respond = func(_ http.ResponseWriter, r *http.Request) { async.Sleep(r.Context(), 8*time.Second) }
+		})
 		w.add(fsm.Notifier{Name: "ops"})
 		w.add(fsm.Notifier{Name: "other"})
 		w.problems("web")

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/notify"
 )
@@ -171,7 +172,7 @@ func (w *world) diagnose(context.Context) notify.Diagnosis {
 		if !frozen {
 			return d
 		}
-		time.Sleep(time.Second)
+		async.Sleep(context.Background(), time.Second) // it ignores its deadline
 	}
 }
 
@@ -201,7 +202,7 @@ func (w *world) set(change func()) {
 }
 
 func (w *world) pass(d time.Duration) {
-	time.Sleep(d)
+	async.Sleep(w.t.Context(), d)
 	synctest.Wait()
 }
 

@@ -90,7 +90,7 @@ func (s *Sender) Test(ctx context.Context, state *fsm.State, n *fsm.Notifier) cl
 	}
 
 	event := &fsm.Notification{ID: strings.ToLower(rand.Text()[:16]), Type: fsm.NotifyTest, At: time.Now(), Alert: fsm.Alert{
-		Code: "test", Kind: fsm.KindNotifier, Name: n.Name, Severity: n.MinSeverity,
+		Code: "test", Kind: client.ProblemNotifier, Name: n.Name, Severity: n.MinSeverity,
 		Message: fmt.Sprintf("this is a test of notifier %s, sent by node %s", n.Name, s.node),
 	}}
 	_, err := s.post(ctx, state, n, []*fsm.Notification{event}, 0)
