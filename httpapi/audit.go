@@ -70,7 +70,7 @@ func errNoAudit(node string) error {
 func (c *call) client() fsm.Client {
 	remote, _ := addresses(c.gin.Request)
 	from := fsm.Client{Address: remote.String(), Route: c.route.id, Request: c.requestID}
-	for _, noun := range []string{"group", "service", "template", "keyspace", "secret", "node", "token", "instance", "invitation"} {
+	for _, noun := range []string{"group", "service", "template", "keyspace", "secret", "node", "token", "instance", "invitation", "notifier"} {
 		if name := c.param(noun); fsm.ValidName(name) { // a stranger may write anything there
 			from.Name = name
 			break
