@@ -49,8 +49,7 @@ func (a *Alert) Key() string { return a.Code + "/" + a.Name }
 // Clipped returns the alert as it is stored: with valid UTF-8 of bounded length, and without output of instances.
 func (a *Alert) Clipped() Alert {
 	clip := func(text string, runes int) string {
-		text, _, _ = strings.Cut(text, "; last output: ")
-		return fmt.Sprintf("%.*s", runes, strings.ToValidUTF8(text, "?"))
+		return fmt.Sprintf("%.*s", runes, strings.ToValidUTF8(WithoutOutput(text), "?"))
 	}
 
 	c := *a
