@@ -110,11 +110,13 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
 	httpapitest.Orders(a.cluster)
 	a.cluster.Must(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/bin/true"}}})
+	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
+		fsm.PutNotifier{Notifier: fsm.Notifier{Name: "ops", URLSecret: "hook"}})
 	c := readContract(t, a)
 	real := strings.NewReplacer("{run}", "1", "{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
-		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice")
+		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice", "{notifier}", "ops")
 	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
-		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none")
+		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none", "{notifier}", "none")
 	for _, r := range httpapi.Routes() {
 		t.Run(r.ID, func(t *testing.T) {
 			if r.ID == "get-session" { // shared ones have no place to tell
