@@ -18,8 +18,9 @@ import (
 )
 
 // found starts the first node of a secured cluster, as the installation guide does.
-func (n *node) found() {
+func (n *node) found(flags ...string) {
 	n.argv = []string{"agent", "--name", n.name, "--data-dir", n.dir, "--advertise", "auto", "--allow-artifacts"}
+	n.argv = append(n.argv, flags...)
 	n.start()
 }
 
@@ -89,6 +90,31 @@ func TestFirstNodeOnAnEmptyDisk(t *testing.T) {
 	first.kill()
 	must(t, os.RemoveAll(first.dir))
 	first.refuses("paceline node invite")
+}
+
+// TestDeadNodeStaysInStatus has the leader remove a dead node twice: once it comes back, once a user removes it.
+func TestDeadNodeStaysInStatus(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f := newFleet(t, 4)
+	wire(t, f)
+	first, last := f.nodes[0], f.nodes[3]
+	first.found("--dead-node-grace", "2s")
+	for _, n := range f.nodes[1:] {
+		n.joinByInvitation(first)
+	}
+
+	last.kill()
+	first.awaitOutput("node n4 was removed because it was down", "status", "--check")
+	last.start()
+	first.awaitOutput("all is well", "status")
+
+	last.kill()
+	first.awaitOutput("node n4 was removed because it was down", "status", "--check")
+	if out, err := first.here("node", "remove", "n4", "--wait"); err != nil {
+		t.Fatal(out)
+	}
+	first.awaitOutput("all is well", "status")
 }
 
 // TestLeaveAndLogin grows a secured cluster to four nodes and shrinks it to one, while a laptop

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -121,7 +122,7 @@ func (a *app) explainLogin(err error) error {
 	}
 
 	if in, used := a.usedLogin(); used {
-		p.Hint = "create a new token with `paceline token create` on a node, and log in again: paceline login " + in.Endpoints[0]
+		p.Hint = fmt.Sprintf("create a new token with `paceline token create NAME` on a node, and log in again: paceline login %s", in.Endpoints[0])
 	}
 	return err
 }

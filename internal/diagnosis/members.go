@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -60,7 +61,7 @@ func upgradeBlocked(d *diagnosis) {
 
 	for _, m := range d.Cluster.Members {
 		if n := d.nodeNamed[m.Name]; n.isDown() {
-			d.report(n.name, n.since, "start it with the new version; if it is permanently gone: paceline node remove "+n.name,
+			d.report(n.name, n.since, fmt.Sprintf("start it with the new version; if it is permanently gone: paceline node remove %s", n.name),
 				"the features of this version stay off until every member has run it, and node %s is down", n.name)
 		}
 	}
