@@ -20,7 +20,7 @@ type failures struct {
 
 // isOutOfMemory recognizes the notes of the process driver and the Docker driver.
 func isOutOfMemory(i *fsm.Instance) bool {
-	reason := withoutOutput(i.Reason)
+	reason := fsm.WithoutOutput(i.Reason)
 	return strings.Contains(reason, "(exceeded its memory limit)") || strings.Contains(reason, "(out of memory)")
 }
 

@@ -106,6 +106,9 @@ type diagnosis struct {
 	groups    []*group
 	keyspaces []*keyspace
 	explained int // calls of Explain
+	// troubledGroups and troubledInstances have those with errors or waiting requests in any sample. The
+	// traffic of all others need not be added up.
+	troubledGroups, troubledInstances map[string]bool
 
 	rule   Rule // the one that is being checked
 	found  map[identity]bool
@@ -121,19 +124,26 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 	}
 	d.found[id] = true
 
-	if d.mayBeCutOff() && (strings.Contains(hint, " recover") || strings.Contains(hint, "node remove")) {
+	if d.mayBeCutOff() && isDestructive(hint) {
 		hint = fmt.Sprintf("node %s may be the one that is cut off, so first run paceline status on the other nodes. If they agree: %s", d.Node, hint)
 	}
 
 	p := client.StatusProblem{
 		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: hint,
-		Message: oneLine(withoutOutput(fmt.Sprintf(format, args...))),
+		Message: oneLine(fsm.WithoutOutput(fmt.Sprintf(format, args...))),
 	}
 	if p.Severity == client.SeverityWarning {
 		d.result.Warnings = append(d.result.Warnings, p)
 	} else {
 		d.result.Problems = append(d.result.Problems, p)
 	}
+}
+
+// isDestructive reports whether a hint advises a command that gives up on other nodes.
+func isDestructive(hint string) bool {
+	return slices.ContainsFunc([]string{"paceline recover", "keyspace recover", "node remove"}, func(command string) bool {
+		return strings.Contains(hint, command)
+	})
 }
 
 // markUnknown records that the current rule lacks the evidence to judge a name.

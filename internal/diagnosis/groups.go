@@ -72,7 +72,7 @@ func (d *diagnosis) explain(g *group) Explanation {
 	}
 
 	e := d.Explain(g.Name)
-	e.Sentence = withoutOutput(e.Sentence)
+	e.Sentence = fsm.WithoutOutput(e.Sentence)
 	d.explained++
 	g.explanation = &e
 	d.result.Explanations[g.Name] = e.Sentence

@@ -181,7 +181,7 @@ func lastCopyDamaged(d *diagnosis) {
 		}
 
 		cause, since := k.faults()
-		d.report(k.Name, since, "keep the damaged store/ directory, and bring back any other node that had a copy; otherwise the keys must be imported again",
+		d.report(k.Name, since, "bring back any other node that has a copy; otherwise rename the damaged store/ directory, restart its node, and see: paceline keyspace recover --help",
 			"keyspace %s has %s whose last available copy is damaged%s", k.Name, count(k.damaged, "shard"), cause)
 	}
 }

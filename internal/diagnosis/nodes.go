@@ -150,7 +150,7 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and restart it"},
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
 	fsm.ConditionStoreDamaged: {"its store is damaged",
-		"unless status reports a damaged last copy, stop node NODE, move store/ out of its data directory, and start it: it copies its shards again"},
+		"unless status reports a damaged last copy, stop node NODE, rename store/ in its data directory, and start it: it copies its shards again"},
 	fsm.ConditionDriverDown:  {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
 	fsm.ConditionPortNotOpen: {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 }

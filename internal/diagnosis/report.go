@@ -45,6 +45,9 @@ type Flow struct {
 	Causes map[string]uint64 `json:"c,omitempty"`
 	// Waiting is the number of requests in a queue at the end of the step.
 	Waiting uint64 `json:"w,omitempty"`
+	// Pending is the number of requests that instances hold without responding. It is set only in a
+	// step in which no request has ended.
+	Pending uint64 `json:"p,omitempty"`
 	// FailingSince and WaitingSince are the End of the sample in which that began, which may have left the [Window].
 	FailingSince int64 `json:"fs,omitempty"`
 	WaitingSince int64 `json:"ws,omitempty"`
@@ -93,8 +96,11 @@ func (d *diagnosis) collectReports() {
 		return
 	}
 
+	d.troubledGroups, d.troubledInstances = map[string]bool{}, map[string]bool{}
 	for name, row := range d.State.Nodes.All() {
 		r, has := d.Reports[name]
+		d.noteTrouble(r.Samples)
+
 		isRecent := has && d.Now.Sub(r.At) <= reportMaxAge
 
 		if isRecent && name != d.Node {
@@ -102,6 +108,19 @@ func (d *diagnosis) collectReports() {
 		}
 		if !isRecent && row.State != fsm.NodeStateDown && row.Traffic != "" {
 			d.result.Unreported = append(d.result.Unreported, name)
+		}
+	}
+}
+
+func (d *diagnosis) noteTrouble(samples []Sample) {
+	for _, s := range samples {
+		for name, f := range s.Groups {
+			if f.Errors+f.Waiting+f.Pending > 0 {
+				d.troubledGroups[name] = true
+			}
+		}
+		for id := range s.Instances {
+			d.troubledInstances[id] = true
 		}
 	}
 }

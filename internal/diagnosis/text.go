@@ -8,12 +8,6 @@ import (
 	"unicode"
 )
 
-// withoutOutput removes the instance output that earlier releases appended to reasons.
-func withoutOutput(text string) string {
-	before, _, _ := strings.Cut(text, "; last output: ")
-	return before
-}
-
 // oneLine keeps a reason from starting a line of its own, or from controlling a terminal.
 func oneLine(text string) string {
 	return strings.Map(func(r rune) rune {

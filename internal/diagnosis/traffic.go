@@ -45,6 +45,7 @@ func (f *Flow) add(o Flow) {
 	f.Requests += o.Requests
 	f.Errors += o.Errors
 	f.Waiting += o.Waiting
+	f.Pending += o.Pending
 	f.FailingSince = firstSet(f.FailingSince, o.FailingSince)
 	f.WaitingSince = firstSet(f.WaitingSince, o.WaitingSince)
 
@@ -98,24 +99,23 @@ func (s series) failing(now time.Time, share float64) (run Flow, is bool) {
 	return run, is
 }
 
-// flows sums what some nodes have counted within the window, and reports whether any of it is an error or a queue.
-func (d *diagnosis) flows(nodes []*node, pick func(Sample) Flow) (s series, isTroubled bool) {
-	s = series{}
+// flows sums what some nodes have counted within the window.
+func (d *diagnosis) flows(nodes []*node, pick func(Sample) Flow) series {
+	s := series{}
 	oldest := d.Now.Add(-Window).Unix()
 
 	for _, n := range nodes {
 		for _, sample := range d.Reports[n.name].Samples {
 			f := pick(sample)
-			if sample.End >= oldest && f.Requests+f.Waiting > 0 {
+			if sample.End >= oldest && f.Requests+f.Waiting+f.Pending > 0 {
 				s.add(sample.End, f)
-				isTroubled = isTroubled || f.Errors+f.Waiting > 0
 			}
 		}
 	}
-	return s, isTroubled
+	return s
 }
 
-// troubledTraffic returns the traffic of a group at all nodes, or nil if it has neither errors nor a queue.
+// troubledTraffic returns the traffic of a group at all nodes, or nil if it has neither errors nor waiting requests.
 func (d *diagnosis) troubledTraffic(g *group) series {
 	if g.Service == nil || g.Deleting {
 		return nil
@@ -124,11 +124,10 @@ func (d *diagnosis) troubledTraffic(g *group) series {
 		d.markUnknown(g.Name)
 	}
 
-	total, isTroubled := d.flows(d.nodes, g.flowIn)
-	if !isTroubled {
+	if !d.troubledGroups[g.Name] {
 		return nil
 	}
-	return total
+	return d.flows(d.nodes, g.flowIn)
 }
 
 func (g *group) flowIn(s Sample) Flow { return s.Groups[g.Name] }
@@ -160,7 +159,7 @@ func (d *diagnosis) findFailing(g *group, total series) (run Flow, where string,
 	}
 
 	for k, n := range d.nodes {
-		part, _ := d.flows(d.nodes[k:k+1], g.flowIn)
+		part := d.flows(d.nodes[k:k+1], g.flowIn)
 		run, is = part.failing(d.Now, partShare)
 		if is {
 			return run, " through node " + n.name, true
@@ -168,11 +167,11 @@ func (d *diagnosis) findFailing(g *group, total series) (run Flow, where string,
 	}
 
 	for _, i := range g.instances {
-		if !i.State.Active() {
+		if !i.State.Active() || !d.troubledInstances[i.ID] {
 			continue
 		}
 
-		part, _ := d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
+		part := d.flows(d.nodes, func(s Sample) Flow { return s.Instances[i.ID] })
 		for end, f := range part {
 			// Only proxies with errors report an instance, so assume at least an even share of the requests.
 			// Errors beyond the group's were hidden from clients by retries.
@@ -235,6 +234,32 @@ func requestsWaiting(d *diagnosis) {
 		if len(queues) >= waitingSteps {
 			d.report(g.Name, time.Unix(since, 0).UTC(), "add instances, or see what limits the size: paceline group why "+g.Name,
 				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], count(g.healthy, "healthy instance"))
+		}
+	}
+}
+
+// requestsHanging reports a group that has stopped responding, before its requests time out. Long polls
+// differ: their number is steady, and some always end.
+func requestsHanging(d *diagnosis) {
+	for _, g := range d.groups {
+		total := d.troubledTraffic(g)
+		ends := total.newestFirst()
+		if len(ends) < waitingSteps || d.Now.Sub(time.Unix(ends[0], 0)) > reportMaxAge {
+			continue
+		}
+
+		steps := 0
+		for steps < len(ends) && total[ends[steps]].Requests == 0 && total[ends[steps]].Pending > 0 {
+			steps++
+		}
+		if steps < waitingSteps {
+			continue
+		}
+
+		first, pending := ends[steps-1], total[ends[0]].Pending
+		if pending >= total[first].Pending+minWaiting {
+			d.report(g.Name, time.Unix(first, 0).UTC(), "look for a deadlock or a dependency that hangs: paceline logs "+g.Name,
+				"group %s has stopped responding: %d requests are pending, and more keep arriving", g.Name, pending)
 		}
 	}
 }

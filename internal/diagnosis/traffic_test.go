@@ -100,6 +100,21 @@ func TestTrafficFaults(t *testing.T) {
 	}
 }
 
+func TestRequestsHang(t *testing.T) {
+	c := newCluster(t)
+	c.send(func(node string, step int) diagnosis.Sample {
+		return onlyIf(node == "n1", web(diagnosis.Flow{Pending: uint64(5 + 5*step)}), 0)
+	})
+	c.expectQuiet(15 * time.Second)
+
+	c.pass(diagnosis.Step)
+	contains(t, c.expect("requests_hanging web")[0].Message, "20 requests are pending")
+
+	c.traffic = nil
+	c.pass(20 * time.Second)
+	c.expect()
+}
+
 func TestOneOfManyInstancesFails(t *testing.T) {
 	c := newCluster(t)
 	c.Must(fsm.SetDesired{Group: "web", To: 200})
@@ -122,6 +137,10 @@ func TestHarmlessTraffic(t *testing.T) {
 		"some clients disconnect":  func(string, int) diagnosis.Sample { return failing(100, 5, "unanswered") },
 		"retries hide an instance": func(string, int) diagnosis.Sample { return withFailingInstance(failing(90, 1, "unanswered"), 30) },
 		"a short queue":            func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5000, Waiting: 20}) },
+		"steady long polls":        func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Pending: 100}) },
+		"more long polls while others end": func(node string, step int) diagnosis.Sample {
+			return onlyIf(node == "n1", web(diagnosis.Flow{Pending: uint64(10 * step)}), 1)
+		},
 		"a brief queue": func(_ string, step int) diagnosis.Sample {
 			return onlyIf(step < 3, web(diagnosis.Flow{Requests: 30, Waiting: 200}), 30)
 		},

@@ -32,6 +32,19 @@ func (p *Proxy) Counts(visit func(group, instance string, c Count)) {
 	}
 }
 
+// Pending calls visit for each service with the number of requests to which its instances have not
+// begun to respond.
+func (p *Proxy) Pending(visit func(group string, requests int)) {
+	pending := p.pending()
+	for _, t := range p.plans.targets() {
+		requests := 0
+		for _, u := range t.all {
+			requests += pending[u.instance]
+		}
+		visit(t.group, requests)
+	}
+}
+
 // Ejections calls visit for each instance that this node has ejected.
 func (p *Proxy) Ejections(visit func(group, instance, why string, age time.Duration)) {
 	for _, t := range p.plans.targets() {

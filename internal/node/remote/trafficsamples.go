@@ -6,12 +6,16 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/routing/history"
+	"github.com/pacelinehq/paceline/routing/proxy"
 )
 
 // demandSource is a [TrafficCounter] that also knows how many requests wait.
 type demandSource interface {
 	Demand(window time.Duration, visit func(group string, arriving, waiting float64)) bool
+	Pending(visit func(group string, requests int))
 }
+
+var _ demandSource = (*proxy.Proxy)(nil)
 
 // Samples returns this node's recent traffic for a diagnosis. The caller must not change it.
 func (t *Traffic) Samples() []diagnosis.Sample {
@@ -32,17 +36,30 @@ func (t *Traffic) recordSample(number int64) {
 	sample := sampleOf(steps[0])
 	source, hasDemand := t.proxy.(demandSource)
 	if hasDemand {
-		source.Demand(history.Length, func(group string, _, waiting float64) {
-			f := sample.Groups[group]
-			f.Waiting = uint64(math.Round(waiting))
-			if f.Waiting > 0 {
-				sample.Groups[group] = f
-			}
-		})
+		addDemand(sample, source)
 	}
 
 	samples := diagnosis.AppendSample(t.Samples(), sample)
 	t.samples.Store(&samples)
+}
+
+// addDemand adds the requests that have not ended to a sample.
+func addDemand(sample diagnosis.Sample, source demandSource) {
+	source.Demand(history.Length, func(group string, _, waiting float64) {
+		f := sample.Groups[group]
+		f.Waiting = uint64(math.Round(waiting))
+		if f.Waiting > 0 {
+			sample.Groups[group] = f
+		}
+	})
+
+	source.Pending(func(group string, requests int) {
+		f := sample.Groups[group]
+		if f.Requests == 0 && requests > 0 {
+			f.Pending = uint64(requests)
+			sample.Groups[group] = f
+		}
+	})
 }
 
 // sampleOf leaves out what a diagnosis does not need: latencies, and instances without errors.
