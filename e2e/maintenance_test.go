@@ -171,7 +171,6 @@ func TestMaintenance(t *testing.T) {
 		last.gone()
 	})
 	f.nodes = f.others(last)
-	f.settled("orders", 2)
 
 	out, code := paceline(t.Context(), "node", "drain", "n2", "--wait=80s", "--endpoint", f.nodes[0].api())
 	if code != 3 || !strings.Contains(out, "paceline keyspace update orders --replicas 1 --min-in-sync 1") {

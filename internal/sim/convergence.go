@@ -42,6 +42,7 @@ func (w *World) converge(ctx context.Context) {
 	w.plant(limit)
 	var why []string
 	for pause(limit, convergeEvery) == nil {
+		w.undrainReturned(limit)
 		if why = w.notConverged(); len(why) == 0 {
 			w.stats.Converged = time.Since(began)
 			w.finalReads()
@@ -208,6 +209,19 @@ func (w *World) finalReads() {
 		c := &loadClient{w: w, num: 100 + k, rng: w.newRand(uint64(2000 + k))}
 		for range 3 {
 			c.read(m)
+		}
+	}
+}
+
+// undrainReturned undrains the nodes that had been removed as dead when their drain was to end, and have brought it back.
+func (w *World) undrainReturned(ctx context.Context) {
+	for _, m := range w.remaining() {
+		c, _ := m.process()
+		if c == nil {
+			continue
+		}
+		if n, ok := c.State().Nodes.Get(m.name); ok && n.Drained() {
+			_ = w.proposeUntilApplied(ctx, fmt.Sprintf("undrain-%s-%d", m.name, n.Revision), fsm.DrainNode{Node: m.name})
 		}
 	}
 }

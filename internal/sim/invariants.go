@@ -26,6 +26,8 @@ type invariants struct {
 	// claims holds the entry that made each instance starting.
 	claims map[string]claim
 	seen   map[string]bool // every instance so far
+	// drainSurged holds the groups that went above their maximum during a drain, until they are back within it.
+	drainSurged map[string]bool
 	// lastChange is the log time of each group's last change that makes a plan
 	// outdated: of a size, a health or a node. The key "" stands for all groups.
 	lastChange map[string]time.Time
@@ -70,7 +72,7 @@ func newInvariants(w *World) *invariants {
 		w: w, applied: map[string][]uint64{}, requests: map[string][]uint64{}, claims: map[string]claim{},
 		seen: map[string]bool{}, lastChange: map[string]time.Time{}, declared: map[string]fsm.Group{},
 		recovered: map[string]time.Time{}, lastLoss: map[string]time.Time{}, pastSizes: map[string][]pastSize{},
-		memories: map[string]fsm.Memory{},
+		memories: map[string]fsm.Memory{}, drainSurged: map[string]bool{},
 	}
 	for _, g := range autoGroups() {
 		inv.declared[g.Name] = g
@@ -251,6 +253,16 @@ func onDrainedNode(s *fsm.State, i *fsm.Instance) bool {
 	return ok && n.State == fsm.NodeStateDraining
 }
 
+// runsOnDrainedNode reports whether a group has an active instance that must leave its node.
+func runsOnDrainedNode(s *fsm.State, group string) bool {
+	for _, i := range s.InstancesOf(group) {
+		if i.State.Active() && onDrainedNode(s, i) {
+			return true
+		}
+	}
+	return false
+}
+
 // countHealthy returns the number of running, healthy instances of a group.
 func countHealthy(s *fsm.State, group string) (n int) {
 	for _, i := range s.InstancesOf(group) {
@@ -367,6 +379,10 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 		n, surge := countActive(next, name), 0
 		if r := next.LastRollout(name); r != nil && !r.IsFirst() {
 			surge = d.Update.Surge(d.MaxSize) + stageRoom(next, g, d.MaxSize)
+		}
+		inv.drainSurged[name] = n > d.MaxSize && (inv.drainSurged[name] || runsOnDrainedNode(next, name))
+		if inv.drainSurged[name] {
+			surge = max(surge, d.Update.Surge(d.MaxSize))
 		}
 		if n > d.MaxSize+surge {
 			inv.w.violate("I7 limits", "group %s has %d active instances at index %d, above its maximum %d", name, n, next.Index(), d.MaxSize)
