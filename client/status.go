@@ -86,6 +86,8 @@ type NodeSummary struct {
 	Name string `json:"name"`
 	// State is "ready", "draining", "down", "unreachable" or "joining".
 	State string `json:"state"`
+	// Drained is set from `paceline node drain` until `paceline node undrain`, also while the node is down.
+	Drained bool `json:"drained,omitempty"`
 	// Since is when the node entered its current state; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
 	// Role is "leader", "voter" or "nonvoter"; empty if the node is not a member.

@@ -125,7 +125,7 @@ func (v *overview) addKeyspaces() {
 func (v *overview) addNodes() {
 	for name, n := range v.state.Nodes.All() {
 		v.nodes[name] = &client.NodeSummary{
-			Name: name, State: string(n.State), Since: n.Since, Zone: n.Zone, Version: n.Version, API: n.API, Resources: n.Resources,
+			Name: name, State: string(n.State), Drained: n.Drained(), Since: n.Since, Zone: n.Zone, Version: n.Version, API: n.API, Resources: n.Resources,
 		}
 	}
 	for _, m := range v.out.Cluster.Members {

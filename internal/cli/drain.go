@@ -169,10 +169,10 @@ func nodeUndrain(a *app) *cobra.Command {
 	return a.live(cmd, nodeNames)
 }
 
-// nodeState is a node's state for a table. It shows the drain of a node that is down.
-func nodeState(n *fsm.Node) string {
-	if n.State == fsm.NodeStateDown && n.Drained() {
-		return "down (drained)"
+// stateWithDrain is a node's state for a table. It shows the drain of a node that is down or unreachable.
+func stateWithDrain(state string, drained bool) string {
+	if drained && state != string(fsm.NodeStateDraining) {
+		return state + " (drained)"
 	}
-	return string(n.State)
+	return state
 }

@@ -18,7 +18,7 @@ func nodeView(a *app) view[fsm.Node] {
 		columns: []column[fsm.Node]{
 			{title: "NODE", cell: func(n *fsm.Node) string { return n.Name }},
 			{title: "ZONE", cell: func(n *fsm.Node) string { return dash(n.Zone) }},
-			{title: "STATE", cell: nodeState},
+			{title: "STATE", cell: func(n *fsm.Node) string { return stateWithDrain(string(n.State), n.Drained()) }},
 			{title: "API", cell: func(n *fsm.Node) string { return dash(n.API) }},
 			{title: "CPU", cell: func(n *fsm.Node) string { return limit(n.Resources.CPU, "") }},
 			{title: "MEMORY", cell: func(n *fsm.Node) string { return limit(float64(n.Resources.MemoryMiB), "MiB") }},

@@ -205,7 +205,7 @@ func nodeSummaryView(a *app) view[client.NodeSummary] {
 		name: func(n *client.NodeSummary) string { return n.Name },
 		columns: []column[client.NodeSummary]{
 			{title: "NODE", cell: func(n *client.NodeSummary) string { return n.Name }},
-			{title: "STATE", cell: func(n *client.NodeSummary) string { return n.State }},
+			{title: "STATE", cell: func(n *client.NodeSummary) string { return stateWithDrain(n.State, n.Drained) }},
 			{title: "SINCE", cell: func(n *client.NodeSummary) string { return a.age(n.Since) }},
 			{title: "ROLE", cell: func(n *client.NodeSummary) string { return dash(n.Role) }},
 			{title: "ZONE", cell: func(n *client.NodeSummary) string { return dash(n.Zone) }},

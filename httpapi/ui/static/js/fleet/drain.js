@@ -6,8 +6,8 @@ import { read } from '../store.js'
 import { count, names } from '../words.js'
 import { outdated } from './controls.js'
 
-export function drain({ name, state }) {
-  if (state === 'draining') {
+export function drain({ name, state, drained }) {
+  if (drained || state === 'draining') {
     return act({
       route: 'undrain-node', label: 'Undrain', title: `Undrain ${name}`,
       says: () => h('p', null, `${name} will accept new instances again. Instances still on it will stay; those already moved will not move back right away.`),
