@@ -235,11 +235,31 @@ func stringsOf(t *testing.T, file string) []string {
 	}
 	var list []string
 	ast.Inspect(f, func(n ast.Node) bool {
+		if sum, ok := n.(*ast.BinaryExpr); ok && sum.Op == token.ADD {
+			if text := textOf(sum); endsInArgument.MatchString(text) {
+				list = append(list, text)
+				return false
+			}
+		}
 		if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
-			text, _ := strconv.Unquote(lit.Value)
-			list = append(list, text)
+			list = append(list, textOf(lit))
 		}
 		return true
 	})
 	return list
+}
+
+// endsInArgument matches a hint whose command gets an argument by concatenation.
+var endsInArgument = regexp.MustCompile(`: paceline [a-z -]+ %s[^\n]*$`)
+
+// textOf is the text of a concatenation, with %s for each part that is not a literal.
+func textOf(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.BasicLit:
+		text, _ := strconv.Unquote(e.Value)
+		return text
+	case *ast.BinaryExpr:
+		return textOf(e.X) + textOf(e.Y)
+	}
+	return "%s"
 }

@@ -83,7 +83,7 @@ func (o *failedOutput) write(w io.Writer, indent string) {
 	case o.Withheld != "":
 		say("the output of instance %s is not shown: %s; to read it unmasked: paceline logs %s", id, o.Withheld, id)
 	case o.Truncated:
-		say("last output of instance %s on %s (for more: paceline logs %s --tail 1000):", id, o.instance.Node, id)
+		say("last output of instance %s on %s (`paceline logs %s --tail 1000` has more):", id, o.instance.Node, id)
 	case len(o.Lines) > 0:
 		say("output of instance %s on %s:", id, o.instance.Node)
 	}

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -245,7 +246,7 @@ func replicasCatchingUp(d *diagnosis) {
 func tooFewNodes(d *diagnosis) {
 	for _, k := range d.keyspaces {
 		if k.short > 0 && k.hosts < k.Replicas {
-			d.report(k.Name, time.Time{}, "add or undrain nodes, or lower the number: paceline keyspace update "+k.Name+" --replicas N",
+			d.report(k.Name, time.Time{}, fmt.Sprintf("add or undrain nodes, or lower the number: paceline keyspace update %s --replicas %d", k.Name, max(1, k.hosts)),
 				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, count(k.Replicas, "replica"), count(k.hosts, "node"))
 		}
 	}

@@ -146,7 +146,7 @@ func requestsFailing(d *diagnosis) {
 
 		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
 		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(),
-			fmt.Sprintf("check its logs: paceline logs %s; for each instance's share: paceline top", g.Name),
+			fmt.Sprintf("`paceline top` shows each instance's share; check the logs: paceline logs %s", g.Name),
 			"%.0f%% of requests to group %s%s are failing (%d of %d)%s", share, g.Name, where, run.failed(), run.Requests, because(mainCause(run)))
 	}
 }

@@ -56,7 +56,10 @@ func eventTypes(src *source) (*catalog, error) {
 	return types, nil
 }
 
-// eventLiterals returns the event types and nouns in all functions that turn an fsm.Change into a client.Event.
+// eventSources are the types that events are derived from: a change, or the rows of one.
+var eventSources = []string{"Change", "Node"}
+
+// eventLiterals returns the event types and nouns in all functions that turn one of eventSources into a client.Event.
 func eventLiterals(files []*ast.File) []string {
 	var list []string
 	collect := func(n ast.Node) bool {
@@ -79,7 +82,7 @@ func eventLiterals(files []*ast.File) []string {
 	for _, file := range files {
 		for _, decl := range file.Decls {
 			fn, ok := decl.(*ast.FuncDecl)
-			if ok && firstType(fn.Type.Params) == "Change" && firstType(fn.Type.Results) == "Event" {
+			if ok && slices.Contains(eventSources, firstType(fn.Type.Params)) && firstType(fn.Type.Results) == "Event" {
 				ast.Inspect(fn.Body, collect)
 			}
 		}
@@ -90,6 +93,9 @@ func eventLiterals(files []*ast.File) []string {
 func firstType(fields *ast.FieldList) string {
 	if fields.NumFields() == 0 {
 		return ""
+	}
+	if pointer, ok := fields.List[0].Type.(*ast.StarExpr); ok {
+		return lastName(pointer.X)
 	}
 	return lastName(fields.List[0].Type)
 }

@@ -106,7 +106,7 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 		}
 		break
 	}
-	if i := running(t, nodes[0], "beat", 1, fsm.Unhealthy)[0]; i.ID != away.ID || i.Reason != "health check failed: the queue is stuck" {
+	if i := running(t, nodes[0], "beat", 1, fsm.Unhealthy)[0]; i.ID != away.ID || i.Reason != "health check failed: the instance reported a failure" {
 		t.Errorf("got %s: %q", i.ID, i.Reason)
 	}
 	if _, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), waiting[1].ID, client.Heartbeat{Status: client.HeartbeatFail}); err != nil {
@@ -119,7 +119,7 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 	}
 	for _, n := range nodes { // every node tells the history, the newest first
 		h, err := clientOf(t, n).ListInstanceChecks(t.Context(), away.ID)
-		if err != nil || h.Type != fsm.CheckTTL || len(h.Items) != 4 || h.Items[0].Problem != "the queue is stuck" || h.Items[1].Problem != "" {
+		if err != nil || h.Type != fsm.CheckTTL || len(h.Items) != 4 || h.Items[0].Output != "the queue is stuck" || h.Items[1].Problem != "" {
 			t.Errorf("the checks, by %s: %+v, %v", n.API(), h, err)
 		}
 	}

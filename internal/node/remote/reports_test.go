@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
@@ -81,11 +82,11 @@ func TestReports(t *testing.T) {
 			return got
 		}
 
-		time.Sleep(2 * time.Second)
+		async.Sleep(t.Context(), 2*time.Second)
 		recent(500 * time.Millisecond) // for the frozen node, once
 		recent(0)
 
-		time.Sleep(diagnosis.Step)
+		async.Sleep(t.Context(), diagnosis.Step)
 		got := recent(0)
 		if len(got) != 3 || len(got["current"].Samples) != 2 || len(got["old"].Samples) != 2 || got["old"].Samples[1].Groups["web"].Errors != 4 {
 			t.Errorf("got %+v", got)
