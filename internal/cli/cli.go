@@ -245,7 +245,7 @@ func (a *app) verb(use, short, example string, args cobra.PositionalArgs, run fu
 			defer stop()
 
 			err = run(ctx, c, args)
-			a.refreshLogin(ctx, c)
+			a.refreshLogin(ctx, cmd, c)
 			return a.explainLogin(err)
 		},
 	}

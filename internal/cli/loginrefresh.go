@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,6 +21,8 @@ import (
 const (
 	// refreshTime is how long a command may take to update the nodes of a login.
 	refreshTime = time.Second
+	// refreshEvery is how often most commands do so.
+	refreshEvery = time.Minute
 	// maxLoginEndpoints is as many as a client accepts.
 	maxLoginEndpoints = 64
 )
@@ -32,13 +38,45 @@ func (a *app) usedLogin() (in client.Credentials, used bool) {
 	return in, err == nil && len(in.Endpoints) > 0
 }
 
-// refreshLogin saves the cluster's current nodes in the login. If that fails, the next command tries again.
-func (a *app) refreshLogin(ctx context.Context, c *client.Client) {
+// refreshLogin saves the cluster's current nodes in the login, at most once per [refreshEvery]. Commands
+// about nodes always do, because members change around them. The file's modification time is the last attempt.
+func (a *app) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Client) {
 	in, used := a.usedLogin()
 	if !used || !a.reached.Load() || !isPinned(in) || !slices.Equal(c.Endpoints(), in.Endpoints) {
 		return
 	}
 
+	path, modified, err := a.statLogin()
+	isRecent := a.Now().Sub(modified).Abs() < refreshEvery
+	isAboutNodes := cmd.HasParent() && cmd.Parent().Name() == "node"
+	if err != nil || (isRecent && !isAboutNodes) {
+		return
+	}
+
+	a.saveEndpoints(ctx, c, in, path)
+	_ = os.Chtimes(path, time.Time{}, a.Now()) // the file may be read-only, and still works
+}
+
+// statLogin returns the file of the login, behind any symbolic link, and its modification time.
+func (a *app) statLogin() (path string, modified time.Time, err error) {
+	link, err := a.loginFile()
+	if err != nil {
+		return "", modified, err
+	}
+	path, err = filepath.EvalSymlinks(link)
+	if err != nil {
+		return "", modified, err
+	}
+
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", modified, err
+	}
+	return path, info.ModTime(), nil
+}
+
+// saveEndpoints asks for the cluster's members, and writes the login to path if they have changed.
+func (a *app) saveEndpoints(ctx context.Context, c *client.Client, in client.Credentials, path string) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	st, err := c.Cluster(ctx, client.Once())
@@ -57,9 +95,7 @@ func (a *app) refreshLogin(ctx context.Context, c *client.Client) {
 	if err != nil || !reflect.DeepEqual(now, in) {
 		return
 	}
-	if path, err := a.loginFile(); err == nil {
-		_ = writePrivate(path, next) // the file may be read-only, and still works
-	}
+	_ = writePrivate(path, next) // a later command tries again
 }
 
 // isPinned reports whether only servers with a certificate from the cluster's CA can respond to a
