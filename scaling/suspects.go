@@ -145,7 +145,7 @@ func (d *suspects) heard(q *suspect, i *fsm.Instance, by string, err error) {
 	case q.since.IsZero():
 		q.since = q.asked
 		d.log.Warn("instance is unhealthy on its own node but passes checks from another; not replacing it yet",
-			"group", i.Group, "instance", i.ID, "runs_on", i.Node, "asked_by", by, "reason", i.Reason)
+			"group", i.Group, "instance", i.ID, "runs_on", i.Node, "asked_by", by, "reason", fsm.WithoutOutput(i.Reason))
 	}
 	d.met.asked(by, err)
 }
