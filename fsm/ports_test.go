@@ -96,6 +96,18 @@ func TestPortsOfEarlierVersions(t *testing.T) {
 	h.wantKind("", "admin", fsm.RollBackGroup{Group: "pay"})
 }
 
+// Even a conflict from before the checks does not keep a failing rollout from going back.
+func TestPortsNeverBlockTheWayBack(t *testing.T) {
+	h := withPorts(t, fsm.LevelOperations-1)
+	h.must(portTemplate("pay", 9001), portGroup("pay", 0), portTemplate("shop", 0), portGroup("shop", 9000))
+	h.must(fsm.RaiseLevel{To: fsm.LevelOperations})
+
+	h.advance("pay", fsm.RolloutProgress{State: fsm.RolloutRollingBack})
+	if g, _ := h.m.State().Groups.Get("pay"); g.Version != 1 {
+		t.Errorf("the group has version %d", g.Version)
+	}
+}
+
 func TestPortsWithinOneApply(t *testing.T) {
 	h := withPorts(t, fsm.LevelOperations)
 	apply := func(groups ...fsm.PutGroup) fsm.Command {
