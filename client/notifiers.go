@@ -49,6 +49,7 @@ type NotifierEvent struct {
 	// At is when the event was recorded.
 	At time.Time `json:"at"`
 	// StatusProblem is the problem as it was when it began to fire. Its code and name tie "resolved" to "firing".
+	// The message of a "resolved" event begins with "no longer the case: ", and it has no hint.
 	StatusProblem
 }
 

@@ -76,7 +76,7 @@ func (s *State) CountAlerts() map[string]int {
 // Repeating it queues nothing more. Without alerts it only proves that the leader can commit.
 type RecordAlerts struct {
 	Term uint64 `json:"term"`
-	// Put has alerts that are new, begin to fire, or have become more severe.
+	// Put has alerts that are new or begin to fire.
 	Put []Alert `json:"put,omitempty"`
 	// Resolve has the keys of alerts that have ended.
 	Resolve []string `json:"resolve,omitempty"`
@@ -111,18 +111,14 @@ func (c RecordAlerts) Apply(tx *Tx) (any, error) {
 	return nil, nil
 }
 
-// putAlert stores an alert unless its severity has too many. An alert that fires stays so, and its severity only rises.
+// putAlert stores an alert unless its severity has too many. An alert that fires stays as it is.
 func (tx *Tx) putAlert(a Alert, counts map[string]int) {
 	old, exists := tx.Alerts.Get(a.Key())
 	if !exists {
 		old = &Alert{SeenAt: tx.Meta.Time}
 	}
 
-	escalates := old.Severity == SeverityWarning && a.Severity == SeverityProblem
-	if old.Firing && (!a.Firing || !escalates) {
-		return
-	}
-	if a.Severity != old.Severity && counts[a.Severity] >= MaxAlerts {
+	if old.Firing || (a.Severity != old.Severity && counts[a.Severity] >= MaxAlerts) {
 		return
 	}
 
@@ -158,17 +154,27 @@ func (tx *Tx) notifyFailedRollout(r *Rollout, next RolloutProgress) {
 }
 
 // notifyFailedRun queues an event if a run ends badly, unless a user has stopped it or a restore has given it up.
-// The message leaves out the command, whose arguments may be confidential.
 func (tx *Tx) notifyFailedRun(r *Run, to RunState, reason string) {
-	stoppedByUser := r.State == RunStopping && strings.HasPrefix(r.Reason, "stopped by ")
-	if (to != RunFailed && to != RunUnknown) || stoppedByUser || tx.reset {
-		return
+	switch {
+	case tx.reset || tx.isStoppedByUser(r):
+	case to == RunFailed:
+		tx.notifyOfRun(r, "failed", reason)
+	case to == RunUnknown:
+		tx.notifyOfRun(r, "may not have finished", reason)
 	}
+}
 
-	result := "failed"
-	if to == RunUnknown {
-		result = "may not have finished"
+// isStoppedByUser reports whether a run is ending because a user has stopped it, or has deleted its group.
+func (tx *Tx) isStoppedByUser(r *Run) bool {
+	if r.State != RunStopping {
+		return false
 	}
+	g, exists := tx.Groups.Get(r.Group)
+	return !exists || g.Deleting || strings.HasPrefix(r.Reason, "stopped by ")
+}
+
+// notifyOfRun queues the failure of a run. The message leaves out the command, whose arguments may be confidential.
+func (tx *Tx) notifyOfRun(r *Run, result, reason string) {
 	tx.notifyFailure(Alert{
 		Code: "run_failed", Name: r.Group, Since: r.CreatedAt,
 		Message: fmt.Sprintf("run %d of group %s %s: %s", r.ID, r.Group, result, reason),

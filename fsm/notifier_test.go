@@ -200,6 +200,10 @@ func TestFailedRunIsQueued(t *testing.T) {
 			fsm.PlaceRun{Group: "web", Run: 1, Term: 1, Launch: fsm.Launch{ID: "01RUN", Node: "n1"}}, report(fsm.Starting, nil))
 		return c
 	}
+	stop := func(run int, cause string) fsm.Command {
+		return fsm.StopRun{Group: "web", Run: run, Term: 1, Cause: cause}
+	}
+	second := fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{"/web"}}}
 	const prefix = "ops failed: run 1 of group web "
 
 	for _, tc := range []struct {
@@ -209,9 +213,12 @@ func TestFailedRunIsQueued(t *testing.T) {
 	}{
 		{"succeeds", []fsm.Command{report(fsm.Stopped, new(0))}, nil},
 		{"stopped by a user", []fsm.Command{fsm.StopRun{Group: "web", Run: 1}, report(fsm.Stopped, new(143))}, nil},
+		{"its group is deleted", []fsm.Command{fsm.DeleteGroup{Group: "web"}, stop(1, "the group was deleted"), report(fsm.Stopped, new(143))}, nil},
+		{"canceled by a user", []fsm.Command{second, fsm.StopRun{Group: "web", Run: 2}}, nil},
+		{"fits on no node", []fsm.Command{second, stop(2, "no node has room")}, []string{"ops failed: run 2 of group web did not start: no node has room"}},
 		{"restored", restoreCommands(running(t).State(), 1), nil},
 		{"fails", []fsm.Command{report(fsm.Failed, new(1))}, []string{prefix + "failed: ended"}},
-		{"times out", []fsm.Command{fsm.StopRun{Group: "web", Run: 1, Term: 1, Cause: "timed out"}, report(fsm.Stopped, new(143))}, []string{prefix + "failed: timed out; ended"}},
+		{"times out", []fsm.Command{stop(1, "timed out"), report(fsm.Stopped, new(143))}, []string{prefix + "failed: timed out; ended"}},
 		{"lost", []fsm.Command{fsm.NodeDown{Node: "n1", Incarnation: 1, Term: 1}}, []string{prefix + "may not have finished: node n1 was lost"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

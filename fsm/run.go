@@ -389,6 +389,9 @@ func (c StopRun) Apply(tx *Tx) (any, error) {
 	case err != nil:
 		return nil, err
 	case r.State.Unclaimed():
+		if c.Term != 0 {
+			tx.notifyOfRun(r, "did not start", cause)
+		}
 		return tx.moveRun(r, RunCanceled, cause), nil
 	case r.State == RunStarting, r.State == RunRunning:
 		return tx.moveRun(r, RunStopping, cause), nil

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -47,44 +48,29 @@ func (d Diagnosis) alerts() (list []fsm.Alert, keys map[string]bool) {
 // delay it. Its absence is not, so a new leader resolves only what it has itself missed for [resolveAfter].
 type tracker struct {
 	absentSince map[string]time.Time
-	// severeSince has the firing warnings that have become problems.
-	severeSince map[string]time.Time
 }
 
 // observe returns the alerts to store and the keys of those that have ended.
 func (t *tracker) observe(s *fsm.State, d Diagnosis, now time.Time) (put []fsm.Alert, resolve []string) {
 	found, present := d.alerts()
-	return t.changed(s, found, now), t.ended(s, d, present, now)
+	return changed(s, found, now), t.ended(s, d, present, now)
 }
 
-func (t *tracker) changed(s *fsm.State, found []fsm.Alert, now time.Time) (put []fsm.Alert) {
+// changed returns the alerts that are new or begin to fire. A code has one severity, so nothing else changes.
+func changed(s *fsm.State, found []fsm.Alert, now time.Time) (put []fsm.Alert) {
 	counts := s.CountAlerts()
-	severeSince := map[string]time.Time{}
 
 	for _, a := range found {
 		old, tracked := s.Alerts.Get(a.Key())
 		switch {
-		case !tracked:
-		case !old.Firing && now.Sub(old.SeenAt) >= fireAfter:
-			a.Firing = true
-		case old.Firing && old.Severity == fsm.SeverityWarning && a.Severity == fsm.SeverityProblem:
-			severeSince[a.Key()] = sinceOr(t.severeSince, a.Key(), now)
-			a.Firing = now.Sub(severeSince[a.Key()]) >= fireAfter
-		}
-		if tracked && !a.Firing {
-			continue
-		}
-
-		if !tracked || old.Severity != a.Severity {
-			if counts[a.Severity] >= fsm.MaxAlerts {
-				continue
-			}
+		case !tracked && counts[a.Severity] < fsm.MaxAlerts:
 			counts[a.Severity]++
+			put = append(put, a)
+		case tracked && !old.Firing && now.Sub(old.SeenAt) >= fireAfter:
+			a.Firing = true
+			put = append(put, a)
 		}
-		put = append(put, a)
 	}
-
-	t.severeSince = severeSince
 	return put
 }
 
@@ -92,12 +78,13 @@ func (t *tracker) ended(s *fsm.State, d Diagnosis, present map[string]bool, now 
 	absentSince := map[string]time.Time{}
 
 	for key, a := range s.Alerts.All() {
-		unknown := d.Unknown != nil && d.Unknown(a.Code, a.Name) && subjectExists(s, a)
+		// Missing data keeps only an alert that fires. It would join two brief problems that are hours apart.
+		unknown := a.Firing && d.Unknown != nil && d.Unknown(a.Code, a.Name) && subjectExists(s, a)
 		if present[key] || unknown {
 			continue
 		}
 
-		absentSince[key] = sinceOr(t.absentSince, key, now)
+		absentSince[key] = cmp.Or(t.absentSince[key], now)
 		if now.Sub(absentSince[key]) >= resolveAfter {
 			resolve = append(resolve, key)
 		}
@@ -105,13 +92,6 @@ func (t *tracker) ended(s *fsm.State, d Diagnosis, present map[string]bool, now 
 
 	t.absentSince = absentSince
 	return resolve
-}
-
-func sinceOr(times map[string]time.Time, key string, now time.Time) time.Time {
-	if since, known := times[key]; known {
-		return since
-	}
-	return now
 }
 
 // subjectExists reports whether the resource of an alert is still there. One that is gone will never have data again.

@@ -118,25 +118,48 @@ func TestElectionsNeitherDelayNorRepeatNorResolve(t *testing.T) {
 	})
 }
 
-func TestWarningThatBecomesAProblem(t *testing.T) {
+func TestMissingSamplesDoNotJoinBriefProblems(t *testing.T) {
 	simulate(t, func(w *world) {
-		warn := func() { w.set(func() { w.diagnosis = notify.Diagnosis{Warnings: failing("web")} }) }
+		w.Group("web", nil)
+		w.add(fsm.Notifier{Name: "ops"})
+		for range 3 {
+			w.problems("web")
+			w.pass(10 * time.Second)
+			w.set(func() { w.diagnosis = notify.Diagnosis{Unknown: func(string, string) bool { return true }} })
+			w.pass(10 * time.Minute)
+		}
+		w.expect("ops")
+	})
+}
+
+func TestMinSeverity(t *testing.T) {
+	simulate(t, func(w *world) {
 		w.add(fsm.Notifier{Name: "chat"})
 		w.add(fsm.Notifier{Name: "pager", MinSeverity: client.SeverityProblem})
-		warn()
-		w.pass(2 * time.Minute)
-		w.problems("web")
-		w.pass(30 * time.Second)
-		warn()
-		w.pass(2 * time.Minute)
-		w.expect("pager")
-
-		w.problems("web")
+		w.set(func() { w.diagnosis = notify.Diagnosis{Problems: failing("web"), Warnings: failing("db")} })
 		w.pass(2 * time.Minute)
 		w.problems()
 		w.pass(2 * time.Minute)
-		w.expect("chat", "firing web", "firing web", "resolved web")
+
+		w.expect("chat", "firing web, firing db", "resolved db, resolved web")
 		w.expect("pager", "firing web", "resolved web")
+	})
+}
+
+// Many receivers show only the message and the hint.
+func TestResolvedEventReadsAsResolved(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.add(fsm.Notifier{Name: "ops"})
+		w.set(func() {
+			w.diagnosis.Problems = []client.StatusProblem{{Code: "node_down", Name: "n2", Message: "node n2 is down", Hint: "start it"}}
+		})
+		w.pass(2 * time.Minute)
+		w.problems()
+		w.pass(2 * time.Minute)
+
+		if e := w.messages("ops")[1].Events[0]; e.Message != "no longer the case: node n2 is down" || e.Hint != "" {
+			t.Errorf("%+v", e)
+		}
 	})
 }
 

@@ -18,6 +18,10 @@ func newMessage(clusterID string, n *fsm.Notifier, events []*fsm.Notification, d
 	for _, e := range events {
 		a := e.Alert
 		problem := client.StatusProblem{Code: a.Code, Severity: a.Severity, Kind: a.Kind, Name: a.Name, Since: a.Since.UTC(), Message: a.Message, Hint: a.Hint}
+		if e.Type == fsm.NotifyResolved { // many receivers show only these texts
+			problem.Message = "no longer the case: " + a.Message
+			problem.Hint = ""
+		}
 		m.Events = append(m.Events, client.NotifierEvent{ID: e.ID, Type: e.Type, At: e.At.UTC(), StatusProblem: problem})
 	}
 	return m

@@ -52,7 +52,7 @@ func encodeSlack(m client.NotifierMessage) (body []byte, events int, err error) 
 
 func slackLine(e client.NotifierEvent) string {
 	line := fmt.Sprintf("%s %s: %s [%s]\n", e.At.Format("Jan 2 15:04 UTC"), strings.ToUpper(labelOf(e)), slackText(e.Message), e.ID)
-	if e.Hint == "" || e.Type == fsm.NotifyResolved {
+	if e.Hint == "" {
 		return line
 	}
 
