@@ -71,7 +71,7 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 		}
 	}
 
-	p := client.DrainPending{Kind: "group", Name: g.Name, Hint: "see: paceline group status " + g.Name}
+	p := client.DrainPending{Kind: "group", Name: g.Name, Hint: fmt.Sprintf("see: paceline group status %s", g.Name)}
 	switch {
 	case living > 0:
 		p.Count = living
@@ -113,7 +113,7 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 		}
 	}
 
-	p := client.DrainPending{Kind: "keyspace", Name: k.Name, Count: held + copying, Hint: "see: paceline keyspace status " + k.Name}
+	p := client.DrainPending{Kind: "keyspace", Name: k.Name, Count: held + copying, Hint: fmt.Sprintf("see: paceline keyspace status %s", k.Name)}
 	others := d.otherNodes(func(n *fsm.Node) bool {
 		_, hasStore := d.state.StoreOn(n.Name)
 		return hasStore

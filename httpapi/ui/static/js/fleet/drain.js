@@ -6,7 +6,7 @@ import { read } from '../store.js'
 import { count, names } from '../words.js'
 import { outdated } from './controls.js'
 
-export function drain({ name, state, drained }) {
+export function drain({ name, state, drain: drained }) {
   if (drained || state === 'draining') {
     return act({
       route: 'undrain-node', label: 'Undrain', title: `Undrain ${name}`,
