@@ -88,7 +88,7 @@ func (d *diagnosis) countReplicas(k *keyspace) {
 
 		h := newReplicaHost(d.nodeNamed[store.Node], k.Keyspace)
 		hosts[store.Number] = h
-		if row.State == fsm.NodeStateDraining {
+		if row.Drained() {
 			continue
 		}
 
