@@ -132,7 +132,9 @@ func (v *view) conclude() bool {
 		return false
 	}
 	p, baked := v.rollout.RolloutProgress, count(v.own.usable, v.baked)
-	alone := !slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return !i.State.Terminal() && v.outdated(i) && !v.fleet.state.IsStranded(i) })
+	alone := !slices.ContainsFunc(v.all, func(i *fsm.Instance) bool {
+		return !i.State.Terminal() && v.outdated(i) && !v.fleet.state.IsStranded(i)
+	})
 	// A smaller size must not end a rollout that waits for a person.
 	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
 	staging := v.stage() > 0 || len(v.baseline.usable) > count(v.baseline.usable, v.isProtected)
