@@ -14,7 +14,9 @@ import (
 func (n *Node) newMonitor() error {
 	progress := conditions.NewLogProgress(n.cluster)
 	checks := []conditions.Check{progress.Check}
-	if n.env.Storage == nil { // or the data is not on this machine's disk
+	if n.env.ProbeDisk != nil {
+		checks = append(checks, conditions.Disk(n.cfg.DataDir, n.env.ProbeDisk))
+	} else if n.env.Storage == nil { // or the data is not on this machine's disk
 		checks = append(checks, conditions.Disk(n.cfg.DataDir, conditions.ProbeDir))
 	}
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime))

@@ -137,6 +137,13 @@ func (a *checker) audited() int {
 	return a.invariants.audited
 }
 
+// state returns the newest committed state that has been checked.
+func (a *checker) state() *fsm.State {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.machine.State()
+}
+
 // applyLog applies the committed log up to an index.
 func (a *checker) applyLog(top uint64) {
 	list, missing := a.journal.commit(a.pos, top)

@@ -16,8 +16,8 @@ import (
 const convergeEvery = 250 * time.Millisecond
 
 // converge ends every fault and waits until the cluster has reached its desired
-// state (liveness, I8).
-func (w *World) converge(ctx context.Context) {
+// state (liveness, I8). It reports whether that happened in time.
+func (w *World) converge(ctx context.Context) bool {
 	began := time.Now()
 	w.log.add("fault", "every fault has ended; waiting for convergence")
 	w.netFaults.clear()
@@ -52,13 +52,14 @@ func (w *World) converge(ctx context.Context) {
 			}
 			w.checker.verifyAll()
 			w.checkTrails(limit)
-			return
+			return true
 		}
 	}
 	if len(why) == 0 {
 		why = w.notConverged()
 	}
 	w.violate("liveness", "the cluster has not converged %s after the last fault: %s", w.opt.ConvergeWithin, strings.Join(why, "; "))
+	return false
 }
 
 // finishRemoval repeats a removal until its outcome is known. When it is refused,
@@ -148,7 +149,7 @@ func (w *World) notConvergedMembers(st *cluster.Status, remaining []*machine, sa
 // notConvergedGroups reports groups without their desired instances, and nodes
 // that are not ready.
 func (w *World) notConvergedGroups(s *fsm.State, say func(string, ...any)) {
-	for _, g := range autoGroups() {
+	for _, g := range w.groups() {
 		row, ok := s.Groups.Get(g.Name)
 		if !ok {
 			say("group %s is gone", g.Name)

@@ -2,11 +2,13 @@ package sim
 
 import (
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/internal/conditions"
 )
 
 // slowAftermath is how long a disk still counts as slow after it has recovered.
@@ -22,6 +24,7 @@ type Disk struct {
 	epoch     int // counts crashes: a write of an earlier epoch is dropped
 	latency   time.Duration
 	stalled   chan struct{} // not nil while the disk hangs; closed when it goes on
+	full      bool          // appends fail; votes and snapshots still fit
 
 	// losesWrites plants a bug: the disk keeps appends in memory and loses them
 	// in a crash, as a disk without fsync does.
@@ -70,12 +73,44 @@ func (d *Disk) Resume() {
 	}
 }
 
-// recentlySlow reports whether the disk is slow or stalled, or was until a moment
+// SetFull makes every further append fail, or work again.
+func (d *Disk) SetFull(full bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.full, d.healthySince = full, time.Now()
+}
+
+// faults reports whether the disk is full, and whether it is stalled.
+func (d *Disk) faults() (isFull, isStalled bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.full, d.stalled != nil
+}
+
+// diskSize is the size that a disk reports.
+const diskSize = 100 << 30
+
+// Probe takes the place of [conditions.ProbeDir]. It hangs while the disk is stalled.
+func (d *Disk) Probe(string) (conditions.Space, error) {
+	d.mu.Lock()
+	full, stalled := d.full, d.stalled
+	d.mu.Unlock()
+
+	if stalled != nil {
+		<-stalled
+	}
+	if full {
+		return conditions.Space{Total: diskSize}, syscall.ENOSPC
+	}
+	return conditions.Space{Total: diskSize, Free: diskSize / 2}, nil
+}
+
+// recentlySlow reports whether the disk is slow, stalled or full, or was until a moment
 // ago. Its node may then acknowledge a write before its own state has it.
 func (d *Disk) recentlySlow() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.stalled != nil || d.latency > 0 || time.Since(d.healthySince) < slowAftermath
+	return d.stalled != nil || d.full || d.latency > 0 || time.Since(d.healthySince) < slowAftermath
 }
 
 // Crash drops all writes that are not durable. It also ends a Stall.
@@ -170,6 +205,9 @@ func (v *processDisk) StoreLog(l *raft.Log) error { return v.StoreLogs([]*raft.L
 // StoreLogs implements [raft.LogStore].
 func (v *processDisk) StoreLogs(logs []*raft.Log) error {
 	return v.write(func() error {
+		if v.disk.full {
+			return syscall.ENOSPC
+		}
 		if v.disk.observer != nil {
 			for _, l := range logs {
 				v.disk.observer(l)

@@ -82,8 +82,10 @@ func (i *injection) inject() {
 		i.rollingRestart()
 	case Isolate, IsolateLeader, Split, OneWay, Ring, GossipCut, RaftCut, SlowNet, LossyNet:
 		i.degradeNetwork()
-	case SlowDisk, StallDisk, Freeze:
+	case SlowDisk, StallDisk, FullDisk, Freeze:
 		i.degradeDisk()
+	case FailLaunches:
+		i.failLaunches()
 	case AddNode, RemoveNode:
 		i.changeMembership()
 	default:
@@ -205,7 +207,7 @@ func (i *injection) pathsOfOneOrAll() func(from, to *machine) bool {
 	return func(from, to *machine) bool { return from == m || to == m }
 }
 
-// degradeDisk makes the disk of one node slow, or stalls it.
+// degradeDisk makes the disk of one node slow, stalls it, or fills it.
 func (i *injection) degradeDisk() {
 	m := i.target(false)
 	if m == nil {
@@ -220,6 +222,10 @@ func (i *injection) degradeDisk() {
 		m.disk.Stall()
 		i.hold()
 		m.disk.Resume()
+	case FullDisk:
+		m.disk.SetFull(true)
+		i.hold()
+		m.disk.SetFull(false)
 	case Freeze:
 		m.disk.Stall()
 		end := i.w.netFaults.add(func(from, to *machine) Path {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -95,15 +96,18 @@ func (l *launches) healAll() {
 func (w *World) runningInstances() map[string]string {
 	out := map[string]string{}
 	for _, m := range w.allMachines() {
-		list, err := m.driver.List(context.Background())
-		if err != nil {
-			continue
-		}
-		for _, st := range list {
-			if st.Phase == driver.Running {
-				out[st.ID] = m.name
-			}
+		for _, st := range m.runningInstances() {
+			out[st.ID] = m.name
 		}
 	}
 	return out
+}
+
+// runningInstances lists the instances that really run on the machine.
+func (m *machine) runningInstances() []driver.Status {
+	list, err := m.driver.List(context.Background())
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(list, func(st driver.Status) bool { return st.Phase != driver.Running })
 }

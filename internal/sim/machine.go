@@ -56,6 +56,7 @@ type machine struct {
 	retired        bool // removed from the cluster: it stays down
 
 	keyCache sync.Map // for a planted bug
+	problems sync.Map // for a planted bug: all that the node has reported
 }
 
 // addMachine adds a machine whose node process does not run yet.
@@ -142,6 +143,7 @@ func (m *machine) start(ctx context.Context) {
 	n, err := node.New(m.config(ip), node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, Keys: m.secrets,
+		ProbeDisk: m.disk.Probe,
 	})
 	if err == nil {
 		err = n.Start(ctx)

@@ -47,6 +47,18 @@ func (f *netFaults) clear() {
 	f.apply()
 }
 
+// isolates reports whether a fault cuts all streams from a machine to the others.
+func (f *netFaults) isolates(m *machine) bool {
+	f.mu.Lock()
+	active := slices.Clone(f.active)
+	f.mu.Unlock()
+
+	return slices.ContainsFunc(active, func(e *netFault) bool {
+		reaches := func(to *machine) bool { return to != m && !e.path(m, to).CutStreams }
+		return !slices.ContainsFunc(f.w.allMachines(), reaches)
+	})
+}
+
 // apply sets every path to the combination of all faults. Call it also after a
 // machine was added or has changed its address.
 func (f *netFaults) apply() {

@@ -3,12 +3,15 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
 	"github.com/pacelinehq/paceline/internal/node"
 )
 
@@ -63,6 +66,10 @@ const (
 	BugRepeatedWrites Bug = "a written key is written again"
 	// BugForgedTrail: a line of one node's audit trail is changed.
 	BugForgedTrail Bug = "an audit trail is forged"
+	// BugSilentFollower: only the leader's diagnosis has findings about nodes.
+	BugSilentFollower Bug = "followers are silent about nodes"
+	// BugStuckProblem: a node goes on reporting every problem of a node that it has reported once.
+	BugStuckProblem Bug = "a problem never clears"
 )
 
 // Bugs lists every bug that can be planted.
@@ -71,6 +78,7 @@ func Bugs() []Bug {
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
+		BugSilentFollower, BugStuckProblem,
 	}
 }
 
@@ -272,6 +280,26 @@ func (b *earlyClaims) State() *fsm.State {
 		return s
 	}
 	return stateAfter(s, list...)
+}
+
+// plantInDiagnosis returns the diagnosis of the machine's node, with the planted bug if there is one.
+func (m *machine) plantInDiagnosis(r diagnosis.Result) diagnosis.Result {
+	switch m.w.opt.Bug {
+	case BugSilentFollower:
+		if m != m.w.leader() {
+			r.Problems = slices.DeleteFunc(r.Problems, func(p client.StatusProblem) bool { return p.Kind == client.ProblemNode })
+		}
+	case BugStuckProblem:
+		for _, p := range r.Problems {
+			if p.Kind == client.ProblemNode {
+				m.problems.Store(p.Code+" "+p.Name, p)
+			}
+		}
+		for _, p := range m.problems.Range {
+			r.Problems = append(r.Problems, p.(client.StatusProblem))
+		}
+	}
+	return r
 }
 
 // plant plants the bugs that happen once, after the load.

@@ -45,6 +45,8 @@ var planted = []plantedBug{
 	{sim.BugAgeless, []sim.FaultKind{sim.Isolate, sim.RaftCut}, []string{"weak read of a key"}},
 	{sim.BugForgedTrail, []sim.FaultKind{}, []string{"audit trail"}},
 	{sim.BugRepeatedWrites, []sim.FaultKind{}, []string{"linearizability: register key"}},
+	{sim.BugSilentFollower, []sim.FaultKind{}, []string{"status names trouble"}},
+	{sim.BugStuckProblem, []sim.FaultKind{}, []string{"status clears"}},
 }
 
 func TestPlantedBugs(t *testing.T) {
@@ -53,7 +55,12 @@ func TestPlantedBugs(t *testing.T) {
 		t.Run(strings.ReplaceAll(string(p.bug), " ", "-")+"/"+strings.ReplaceAll(p.seenBy[0], " ", "-"), func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(tries) {
-				r := simulate(t, sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Migrations: p.bug == sim.BugRepeatedRun, Keyspace: strings.Contains(p.seenBy[0], "key")})
+				o := sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Migrations: p.bug == sim.BugRepeatedRun, Keyspace: strings.Contains(p.seenBy[0], "key")}
+				if strings.HasPrefix(p.seenBy[0], "status") {
+					o.Outage, o.Load, o.ConvergeWithin = sim.PowerNode, 5*time.Second, time.Minute
+				}
+
+				r := simulate(t, o)
 				if by := seen(r.Violations, p.seenBy); by != "" {
 					t.Logf("seen with seed %d of %d: %s", seed+1, tries, by)
 					return

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"syscall"
 
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -42,6 +43,11 @@ type processRecords struct{ *processDisk }
 func (p processRecords) Append(list [][]byte) error {
 	err := error(errCrashed)
 	_ = p.write(func() error {
+		if p.disk.full {
+			err = syscall.ENOSPC
+			return nil
+		}
+
 		err = nil
 		r := &p.disk.records
 		for _, b := range list {

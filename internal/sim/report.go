@@ -26,6 +26,16 @@ type Stats struct {
 	Migrations, Questions int
 	// Shares counts the shares of traffic that were checked when they were set.
 	Shares int
+	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
+	Named   map[TroubleKind]int
+	Cleared int
+}
+
+func (s *Stats) countNamed(kind TroubleKind, n int) {
+	if s.Named == nil {
+		s.Named = map[TroubleKind]int{}
+	}
+	s.Named[kind] += n
 }
 
 // Add adds the figures of another run.
@@ -34,6 +44,10 @@ func (s *Stats) Add(o Stats) {
 	s.LossesInRollouts += o.LossesInRollouts
 	s.Migrations += o.Migrations
 	s.Shares += o.Shares
+	s.Cleared += o.Cleared
+	for kind, n := range o.Named {
+		s.countNamed(kind, n)
+	}
 	s.Questions += o.Questions
 	s.Converged = max(s.Converged, o.Converged)
 	s.Ops, s.Acked, s.Refused = s.Ops+o.Ops, s.Acked+o.Acked, s.Refused+o.Refused
@@ -46,8 +60,8 @@ func (s *Stats) Add(o Stats) {
 
 // String returns the figures in one line.
 func (s Stats) String() string {
-	return fmt.Sprintf("%d ops (%d acked, %d refused, %d unknown, %d strong reads), %d faults, %d node starts, %d terms, %d snapshots, %d entries, %d decisions (%d scaled), %d launches, %d registers, slowest convergence %s",
-		s.Ops, s.Acked, s.Refused, s.Unknown, s.Reads, s.Faults, s.Starts, s.Terms, s.Snapshots, s.Entries, s.Decisions, s.Scalings, s.Launches, s.Registers, s.Converged.Round(time.Millisecond))
+	return fmt.Sprintf("%d ops (%d acked, %d refused, %d unknown, %d strong reads), %d faults, %d node starts, %d terms, %d snapshots, %d entries, %d decisions (%d scaled), %d launches, %d registers, slowest convergence %s, status named %v and cleared at %d nodes",
+		s.Ops, s.Acked, s.Refused, s.Unknown, s.Reads, s.Faults, s.Starts, s.Terms, s.Snapshots, s.Entries, s.Decisions, s.Scalings, s.Launches, s.Registers, s.Converged.Round(time.Millisecond), s.Named, s.Cleared)
 }
 
 // Report is the outcome of one run.

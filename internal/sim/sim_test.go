@@ -59,6 +59,9 @@ func onlyInSim(t *testing.T) {
 	}
 }
 
+// outageEvery says which seeds end with an outage, which more than doubles the cost of a run.
+const outageEvery = 3
+
 func TestSeeds(t *testing.T) {
 	first, count := 1, envInt("PACELINE_SIM_SEEDS", 2)
 	if s := envInt("PACELINE_SIM_SEED", 0); s > 0 {
@@ -72,7 +75,12 @@ func TestSeeds(t *testing.T) {
 		for seed := first; seed < first+count; seed++ {
 			t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 				t.Parallel()
-				r := simulate(t, sim.Options{Seed: uint64(seed), Faults: faults(), Load: load, Keyspace: seed%2 == 0})
+				o := sim.Options{Seed: uint64(seed), Faults: faults(), Load: load, Keyspace: seed%2 == 0}
+				if seed%outageEvery == 0 {
+					o.Outage = sim.Outages()[(seed/outageEvery-1)%len(sim.Outages())]
+				}
+
+				r := simulate(t, o)
 				mu.Lock()
 				sum.Add(r.Stats)
 				mu.Unlock()
@@ -83,6 +91,11 @@ func TestSeeds(t *testing.T) {
 			})
 		}
 	})
+	// With a spare node, a single run may have no trouble that lasts.
+	if count >= 2*outageEvery && (len(sum.Named) == 0 || sum.Cleared == 0) {
+		t.Errorf("status was not checked: %s", sum)
+	}
+
 	wall := time.Since(began)
 	t.Logf("%d seeds, %s of virtual time in %s (%.0f virtual s per wall s): %s", count, sum.Virtual.Round(time.Second), wall.Round(time.Millisecond), sum.Virtual.Seconds()/wall.Seconds(), sum)
 }

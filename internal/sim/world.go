@@ -50,6 +50,9 @@ type Options struct {
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
+	// Outage is one of [Outages], or empty. It is a long fault after the load, during and after
+	// which status is checked.
+	Outage FaultKind
 	// Bug is the planted bug, to prove that the checks find it.
 	Bug Bug
 	// Verbose is called with each line of the run's log, if it is not nil.
@@ -77,6 +80,7 @@ func (o Options) withDefaults() Options {
 // World is one simulated cluster with its network, machines, clients and checks.
 type World struct {
 	removalPending atomic.Bool // a removal has begun whose outcome is not known
+	launchesFail   atomic.Bool // instances of steadyGroup cannot start
 	opt            Options
 	net            *Network
 	machines       []*machine
@@ -132,7 +136,15 @@ func Run(o Options) *Report {
 			wg.Go(func() { w.promoteCanaries(ctx) })
 		}
 		w.runLoad(ctx, schedule)
-		w.converge(ctx)
+		if o.Outage != "" {
+			w.runOutage(ctx)
+		}
+
+		healedAt := time.Now()
+		hasConverged := w.converge(ctx)
+		if hasConverged && o.Outage != "" {
+			w.checkStatusClears(ctx, healedAt)
+		}
 	}
 	cancel()
 	wg.Wait()
@@ -156,6 +168,12 @@ func (w *World) startCluster(ctx context.Context) bool {
 	if err := w.createGroups(ctx); err != nil {
 		w.violate("liveness", "the cluster could not be set up: %v", err)
 		return false
+	}
+	if w.opt.Outage != "" {
+		if err := w.createSteadyGroup(ctx); err != nil {
+			w.violate("liveness", "the steady group could not be created: %v", err)
+			return false
+		}
 	}
 	if w.opt.Keyspace {
 		if err := w.createKeyspace(ctx); err != nil {

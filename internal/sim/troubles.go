@@ -1,0 +1,190 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
+
+// TroubleKind is a kind of client error or lost redundancy that status has to name.
+type TroubleKind string
+
+// The kinds of trouble. They are read from the machines and from probes, never from a node's view.
+const (
+	NodeMissing      TroubleKind = "the process does not run"
+	DiskIsFull       TroubleKind = "the disk is full"
+	DiskIsStalled    TroubleKind = "the disk is stalled"
+	NoSpareVoter     TroubleKind = "only two nodes can vote"
+	InstancesMissing TroubleKind = "fewer instances run than the minimum"
+	ReplicasMissing  TroubleKind = "fewer machines work than a shard has replicas"
+	WritesFail       TroubleKind = "writes fail"
+	KeysFail         TroubleKind = "writes of a key fail"
+)
+
+// trouble is something that is really wrong with a node, a group, a keyspace, or the cluster ("").
+type trouble struct {
+	kind    TroubleKind
+	subject string
+}
+
+// isNamedIn reports whether the diagnosis of a node points a reader to the trouble.
+func (t trouble) isNamedIn(r diagnosis.Result, at string) bool {
+	// A drained node holds no replicas, so their loss is only a warning.
+	isDrained := func(p client.StatusProblem) bool { return p.Code == "too_few_nodes" && p.Name == t.subject }
+	if t.kind == ReplicasMissing && slices.ContainsFunc(r.Warnings, isDrained) {
+		return true
+	}
+	return slices.ContainsFunc(r.Problems, func(p client.StatusProblem) bool { return t.isNamedBy(p, at) })
+}
+
+func (t trouble) isNamedBy(p client.StatusProblem, at string) bool {
+	isSubject := p.Name == t.subject
+
+	switch t.kind {
+	case NodeMissing:
+		return isSubject && (p.Code == "node_down" || p.Code == "node_unreachable")
+	case DiskIsFull:
+		return isSubject && p.Code == "disk_full"
+	case DiskIsStalled:
+		return isSubject && p.Code == "disk_stalled"
+	case NoSpareVoter:
+		return p.Code == "quorum_at_risk"
+	case InstancesMissing:
+		return isSubject && p.Kind == client.ProblemGroup
+	case ReplicasMissing:
+		return isSubject && p.Kind == client.ProblemKeyspace
+	case WritesFail:
+		return isSubject || (at == t.subject && p.Code == "no_leader")
+	case KeysFail:
+		return isSubject || p.Name == keyspace || (at == t.subject && p.Code == "no_leader")
+	}
+	return false
+}
+
+// probeTimeout is how long a probe waits for its write.
+const probeTimeout = 2 * time.Second
+
+// probe is the outcome of one client's writes at one node.
+type probe struct {
+	m               *machine
+	wrote, wroteKey bool
+}
+
+// probeNodes writes to the log, and to a key, at each machine whose process runs.
+func (w *World) probeNodes(machines []*machine) []*probe {
+	ctx, cancel := context.WithTimeout(fsm.WithActor(context.Background(), "probe"), probeTimeout)
+	defer cancel()
+
+	var probes []*probe
+	var wg sync.WaitGroup
+	for _, m := range machines {
+		c, _ := m.process()
+		keys, _ := m.keys()
+		if c == nil || keys == nil {
+			continue
+		}
+
+		p := &probe{m: m}
+		probes = append(probes, p)
+		wg.Go(func() {
+			_, err := c.Propose(ctx, putLabel("probe-"+m.name, int(time.Since(w.began).Seconds())))
+			p.wrote = err == nil
+		})
+		if w.opt.Keyspace {
+			wg.Go(func() {
+				_, err := keys.Put(ctx, keyspace, "probe-"+m.name, []byte("probe"), 0, nil)
+				p.wroteKey = err == nil
+			})
+		}
+	}
+
+	wg.Wait()
+	return probes
+}
+
+// clientTroubles returns the errors that the probes have met.
+func (w *World) clientTroubles(probes []*probe) (list []trouble) {
+	for _, p := range probes {
+		if !p.wrote {
+			list = append(list, trouble{WritesFail, p.m.name})
+		}
+		if w.opt.Keyspace && !p.wroteKey {
+			list = append(list, trouble{KeysFail, p.m.name})
+		}
+	}
+	return list
+}
+
+// members lists the machines that have joined and were not removed.
+func (w *World) members() []*machine {
+	s := w.checker.state()
+	return slices.DeleteFunc(w.remaining(), func(m *machine) bool {
+		_, hasJoined := s.Nodes.Get(m.name)
+		return !hasJoined
+	})
+}
+
+// machineTroubles returns the faulty machines among the members, and the redundancy that they cost.
+func (w *World) machineTroubles(members []*machine) (list []trouble) {
+	working, voting := 0, 0
+	for _, m := range members {
+		c, _ := m.process()
+		isFull, isStalled := m.disk.faults()
+
+		switch {
+		case c == nil:
+			list = append(list, trouble{NodeMissing, m.name})
+		case isFull:
+			list = append(list, trouble{DiskIsFull, m.name})
+		case isStalled:
+			list = append(list, trouble{DiskIsStalled, m.name})
+		case w.netFaults.isolates(m): // its clients' errors are the trouble
+		case m.nonVoter:
+			working++
+		default:
+			working++
+			voting++
+		}
+	}
+
+	if voting == 2 {
+		list = append(list, trouble{NoSpareVoter, ""})
+	}
+	for name, k := range w.checker.state().Keyspaces.All() {
+		if working < k.Replicas {
+			list = append(list, trouble{ReplicasMissing, name})
+		}
+	}
+	return list
+}
+
+// groupTroubles returns the groups with too few instances on the machines.
+func (w *World) groupTroubles() (list []trouble) {
+	running := map[string]int{}
+	for _, m := range w.allMachines() {
+		for _, instance := range m.runningInstances() {
+			running[instance.Group]++
+		}
+	}
+
+	for _, g := range w.groups() {
+		if running[g.Name] < g.MinSize {
+			list = append(list, trouble{InstancesMissing, g.Name})
+		}
+	}
+	return list
+}
+
+// String describes the trouble.
+func (t trouble) String() string {
+	if t.subject == "" {
+		return string(t.kind)
+	}
+	return fmt.Sprintf("%s: %s", t.subject, t.kind)
+}
