@@ -54,15 +54,15 @@ func (p *placement) evict() {
 	}
 }
 
-// keepLength plans a shard on faulty hosts if it would otherwise get fewer than it had. That happens when a
+// keepLength adds faulty hosts to a shard's target if it would otherwise be shorter than it was. That happens when a
 // node leaves and only faulty ones could take its place. The leaving node then keeps its copy until they have caught up.
-func (p *placement) keepLength(shard, had int) {
+func (p *placement) keepLength(target []string, had int) []string {
 	for _, h := range p.hosts {
-		on := p.shards[shard]
-		if h.faulty && len(on) < min(had, p.wanted) && !slices.Contains(on, h) {
-			p.shards[shard] = append(slices.Clip(on), h)
+		if h.faulty && len(target) < min(had, p.wanted) && !slices.Contains(target, h.name) {
+			target = append(target, h.name)
 		}
 	}
+	return target
 }
 
 // preferFitLeader puts a fit host first if a faulty one is.

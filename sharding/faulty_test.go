@@ -114,15 +114,29 @@ func TestWhichConditionsMoveReplicas(t *testing.T) {
 	}
 }
 
+// A faulty node cannot catch up, so a drain must not wait for it where the drained node can keep its replicas.
 func TestDrainKeepsItsCopyWhileOnlyFaultyNodesAreLeft(t *testing.T) {
-	for _, placement := range []string{fsm.Balanced, fsm.Ring} {
-		s := newStores(4, fsm.Keyspace{Placement: placement})
-		s.fault("n1", fsm.ConditionDiskFull, time.Hour)
+	for name, c := range map[string]struct {
+		keyspace fsm.Keyspace
+		last     string // in every target
+	}{
+		"balanced":  {fsm.Keyspace{Placement: fsm.Balanced}, "n2"},
+		"ring":      {fsm.Keyspace{Placement: fsm.Ring}, "n2"},
+		"in memory": {fsm.Keyspace{InMemory: true}, "n1"}, // it has no spare replicas
+	} {
+		s := newStores(4, c.keyspace)
+		s.fault("n1", fsm.ConditionStoreDamaged, time.Hour)
 		s.plan()
 		s.Must(fsm.DrainNode{Node: "n2", Drain: true})
 		s.plan()
-		if got := s.planned("n1"); got != shards || s.plan() != 0 {
-			t.Errorf("%s: %d of %d shards wait for the faulty node, or the plan is not stable", placement, got, shards)
+
+		for n, r := range s.State().ReplicasOf("orders") {
+			if slices.Index(r.Target, c.last) != 2 {
+				t.Fatalf("%s: shard %d has the target %v", name, n, r.Target)
+			}
+		}
+		if s.plan() != 0 {
+			t.Errorf("%s: the plan is not stable", name)
 		}
 	}
 }

@@ -50,13 +50,13 @@ func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.Rep
 		}
 	}
 	for n, row := range rows {
-		p.keepLength(n, len(row.Target))
 		p.preferFitLeader(n)
 		var target []string
 		for _, h := range p.shards[n] {
 			target = append(target, h.name)
 		}
 		target = withSpares(s, k, target, row.Target, now)
+		target = p.keepLength(target, len(row.Target))
 		if !slices.Equal(target, row.Target) {
 			plans = append(plans, fsm.ReplicaPlan{Shard: n, Version: row.Version, Target: target})
 		}
