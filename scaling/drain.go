@@ -1,6 +1,10 @@
 package scaling
 
-import "github.com/pacelinehq/paceline/fsm"
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
 
 // isOnDrainingNode reports whether an instance's node is being drained.
 func (v *view) isOnDrainingNode(i *fsm.Instance) bool {
@@ -28,19 +32,24 @@ func (v *view) drainStopsFirst() bool {
 func (v *view) room(s *side) int {
 	room := v.ceiling(s) - v.active()
 	if v.drainStopsFirst() {
-		ending := those(v.ending, v.isOnDrainingNode)
-		room -= len(ending) - count(ending, v.isOverdue)
+		room -= count(those(v.ending, v.isOnDrainingNode), v.mayStillRun)
 	}
 	return room
 }
 
+// mayStillRun reports whether a drain waits for an ending instance. A stranded one is running, however overdue it is.
+func (v *view) mayStillRun(i *fsm.Instance) bool {
+	return !v.isOverdue(i) || v.fleet.state.IsStranded(i)
+}
+
 // earlyStops is how many leaving instances may stop before their replacements are healthy, to make room for them.
 func (v *view) earlyStops(room int) int {
+	isStuck := v.drainStopsFirst() && slices.ContainsFunc(those(v.ending, v.isOnDrainingNode), v.fleet.state.IsStranded)
 	switch {
-	case v.drainSurge() > 0: // those that serve wait until the surge is free again
-		return min(v.budget(true), len(v.leaving)-count(v.leaving, serves))
 	case v.drainStopsFirst() && room > 0: // replace those that have terminated before stopping more
 		return 0
+	case v.drainSurge() > 0, isStuck: // those that serve wait until the surge is free again, or their node can stop them
+		return min(v.budget(true), len(v.leaving)-count(v.leaving, serves))
 	}
 	return v.budget(true)
 }

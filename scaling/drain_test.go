@@ -2,8 +2,10 @@ package scaling_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // Each case runs a group at its maximum size on n1 alone, and drains that node.
@@ -69,4 +71,28 @@ func TestDrainSurgeIsNotForTheUnhealthy(t *testing.T) {
 	p := s.step(0)
 	s.want("drains", p.Groups[0].Drains, 1)
 	s.want("launches", p.Groups[0].Launches, 1)
+}
+
+// An instance whose node cannot learn that it should stop is still running, however overdue it is.
+func TestDrainWithoutASurgeWaitsForStrandedInstances(t *testing.T) {
+	for _, size := range []int{1, 6} {
+		g := group("web", size, size, size)
+		g.Group.Update = fsm.Update{MaxSurge: new(0), MaxUnavailable: 1}
+		s := newScene(t, g)
+		s.step(0)
+		s.settle()
+
+		stuck := s.in(fsm.Running)[0].Node
+		s.must(t, condition(stuck, fsm.ConditionLogNotApplied, ""), fsm.DrainNode{Node: stuck, Drain: true})
+		s.want("first drains", s.step(0).Groups[0].Drains, 1)
+
+		later := s.plan(time.Hour).Groups[0]
+		s.want("launches beside the stranded instance", later.Launches, 0)
+		s.want("further drains", later.Drains, 0)
+
+		s.must(t, fsm.NodeDown{Node: stuck, Incarnation: 1, Term: fsmtest.Term})
+		s.step(0)
+		s.settle()
+		s.want("running once the node is down", len(s.in(fsm.Running)), size)
+	}
 }
