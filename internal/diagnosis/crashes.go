@@ -25,12 +25,13 @@ func isOutOfMemory(i *fsm.Instance) bool {
 }
 
 // recentFailures returns the group's kills for memory, or its other failures. Those of another
-// version do not count: a deploy or a rollback may have fixed them.
+// version do not count: a deploy or a rollback may have fixed them. Nor do those that a node caused, as by a reboot.
 func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 	var list []*fsm.Instance
 	for _, i := range g.instances {
 		isCurrent := i.Template == g.Template && i.Version == g.Version
-		if i.State == fsm.Failed && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
+		hasCrashed := i.State == fsm.Failed && !i.NodeFault
+		if hasCrashed && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
 			list = append(list, i)
 		}
 	}

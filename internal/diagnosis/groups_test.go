@@ -56,6 +56,16 @@ func TestCrashLoop(t *testing.T) {
 	c.expect() // the failures were those of another version
 }
 
+func TestRebootsAreNoCrashLoop(t *testing.T) {
+	c := newCluster(t)
+	for _, number := range []string{"1", "2", "3"} {
+		gone := fsm.InstanceReport{ID: "web-" + number, State: fsm.Failed, NodeFault: true, Reason: "the process was gone when the node restarted"}
+		c.Must(fsm.ReportInstances{Node: "n" + number, NodeIncarnation: 1, Reports: []fsm.InstanceReport{gone}})
+		c.launch("n" + number)
+		c.expectQuiet(time.Minute)
+	}
+}
+
 func TestNoCapacityWhileTheSizeRises(t *testing.T) {
 	for unplaced, want := range [][]string{nil, {"no_capacity web"}} {
 		c := newCluster(t)
