@@ -74,11 +74,25 @@ func TestBadInstances(t *testing.T) {
 		})
 	}
 	t.Run("each backs off", func(t *testing.T) { f.backsOff(t, "exits") })
+	statusNames(t, f.nodes, about("exits", "crash_loop"))
+	if isFull() { // a lack of capacity is reported after 10 s
+		for _, k := range cases {
+			statusNames(t, f.nodes, about(k.name, "crash_loop", "too_few_healthy", "no_capacity"))
+		}
+	}
 	f.whole()
 	if after := f.pids("healthy"); fmt.Sprint(before) != fmt.Sprint(after) {
 		t.Errorf("the healthy group was disturbed: %v, before %v", after, before)
 	}
 	f.twins()
+
+	if isFull() {
+		for _, k := range cases {
+			_, err := f.any().DeleteGroup(t.Context(), k.name)
+			must(t, err)
+		}
+		statusClears(t, f.nodes)
+	}
 }
 
 // backsOff waits for launches of a crashing group and looks at the pauses

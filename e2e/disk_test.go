@@ -83,7 +83,7 @@ func TestFullDisk(t *testing.T) {
 	f.whole()
 	l := begin(t, f)
 	l.goesOn(50)
-	for range rounds(1, 5) {
+	for round := range rounds(1, 5) {
 		leader := f.leader()
 		l.hit(leader)
 		free := fill(t, leader.dir)
@@ -100,6 +100,9 @@ func TestFullDisk(t *testing.T) {
 		if !leader.runs() {
 			t.Fatalf("%s has ended", leader.name)
 		}
+		if holdsFault(round) {
+			statusNames(t, f.others(leader), about(leader.name, "disk_full"))
+		}
 		free()
 		f.whole()
 		l.heal(leader)
@@ -107,6 +110,9 @@ func TestFullDisk(t *testing.T) {
 	}
 	l.finish(true)
 	f.equalStates()
+	if isFull() { // a condition outlasts its cause by 10 s
+		statusClears(t, f.nodes)
+	}
 }
 
 // complains reports nil when the node is not ready, or says in its status that

@@ -27,17 +27,21 @@ func TestKillLeader(t *testing.T) {
 	quick(t)
 	f := running(t, 3)
 	l := begin(t, f)
-	for range rounds(3, 30) {
+	for round := range rounds(3, 30) {
 		l.goesOn(20)
 		leader := f.leader()
 		l.hit(leader)
 		leader.kill()
 		l.goesOn(40)
+		if holdsFault(round) {
+			statusNames(t, f.others(leader), absent(leader))
+		}
 		leader.start()
 		f.whole()
 		l.heal(leader)
 	}
 	l.finish(true)
+	statusClears(t, f.nodes)
 }
 
 // TestTermLeader stops the leader in order: it hands over, answers what it has
@@ -80,6 +84,9 @@ func TestPausedLeader(t *testing.T) {
 		l.goesOn(20)
 		f.leaderAmong(f.others(old)...)
 		mustPut(t, f.client(f.others(old)...), key, "after")
+		if holdsFault(round) {
+			statusNames(t, f.others(old), absent(old))
+		}
 		answered += l.noStaleReads(old, key)
 		f.whole()
 		l.heal(old)
@@ -88,6 +95,7 @@ func TestPausedLeader(t *testing.T) {
 		t.Error("no strong read was answered by a node that woke up: the test has shown nothing")
 	}
 	l.finish(true)
+	statusClears(t, f.nodes)
 }
 
 // noStaleReads sends strong reads to a frozen node, wakes it up, and counts
@@ -147,6 +155,7 @@ func TestKillAll(t *testing.T) {
 	l.goesOn(20)
 	l.finish(false)
 	f.equalStates()
+	statusClears(t, f.nodes)
 }
 
 // TestRollingRestart restarts one node after the other, as an upgrade does.

@@ -175,11 +175,13 @@ func TestNodeLost(t *testing.T) {
 	}
 	f.vacated("web", lost)
 	f.converged("web")
+	statusNames(t, f.others(lost), absent(lost))
 	lost.start()
 	f.whole()
 	lost.endsInstances(orphans)
 	f.converged("web")
 	f.twins()
+	statusClears(t, f.nodes)
 }
 
 // TestDrainNode moves instances away from a node, and never has fewer than

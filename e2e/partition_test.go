@@ -48,6 +48,7 @@ func TestPartitions(t *testing.T) {
 				now := f.leaderAmong(others...)
 				mustPut(t, f.client(now), key, "after")
 				l.coldReads(t, leader, key)
+				statusNames(t, others, absent(leader))
 			}
 			w.join(f.nodes...)
 			f.whole()
@@ -56,6 +57,7 @@ func TestPartitions(t *testing.T) {
 	}
 	l.finish(true)
 	f.equalStates()
+	statusClears(t, f.nodes)
 }
 
 // coldReads asks a node that is cut off: a strong read must not be answered

@@ -76,7 +76,7 @@ func TestStalledDisk(t *testing.T) {
 	quick(t)
 	f := loopFleet(t, 3)
 	l := begin(t, f)
-	for range rounds(2, 10) {
+	for round := range rounds(2, 10) {
 		l.goesOn(20)
 		leader := f.leader()
 		l.hit(leader)
@@ -84,10 +84,16 @@ func TestStalledDisk(t *testing.T) {
 		l.goesOn(60)
 		f.leaderAmong(f.others(leader)...)
 		eventually(t, settleDeadline, "the node saying that its disk has stalled", func() error { return leader.complains("disk") })
+		if holdsFault(round) {
+			statusNames(t, f.others(leader), about(leader.name, "disk_stalled"))
+		}
 		thawDisk(t, leader)
 		f.whole()
 		l.heal(leader)
 	}
 	l.finish(true)
 	f.equalStates()
+	if isFull() { // a condition outlasts its cause by 10 s
+		statusClears(t, f.nodes)
+	}
 }

@@ -36,48 +36,58 @@ func TestStoreFaults(t *testing.T) {
 	defer finish()
 	victim := f.nodes[2]
 	store := filepath.Join(victim.dir, "store")
+	short := about("orders", "replicas_missing")
+	var free func()
 	for _, fault := range []struct {
 		name        string
 		begin, heal func()
+		named       []expected // none if the fault does not last
 	}{
-		{"its disk hangs", func() { must(t, frozen(victim, fiFreeze)) }, func() { must(t, frozen(victim, fiThaw)) }},
+		{"its disk hangs", func() { must(t, frozen(victim, fiFreeze)) }, func() { must(t, frozen(victim, fiThaw)) },
+			[]expected{about(victim.name, "disk_stalled"), short}},
 		{"its disk is full", func() {
-			free := fill(t, victim.dir)
+			free = fill(t, victim.dir)
 			t.Cleanup(func() { _ = os.Remove(filepath.Join(victim.dir, "filler")) })
-			f.written(writers)
-			free()
-		}, func() {}},
+		}, func() { free() }, []expected{about(victim.name, "disk_full"), short}},
 		{"it starts again and again", func() {
 			for range 8 {
 				victim.kill()
 				victim.start()
 			}
-		}, func() {}},
+		}, func() {}, nil},
 		{"its part of the data is deleted", func() {
 			victim.kill()
 			must(t, os.RemoveAll(store))
-		}, victim.start},
+		}, victim.start, []expected{absent(victim), short}},
 		{"a keyspace is deleted and made again while it is down", func() {
 			victim.kill()
 			must(t, f.client(f.nodes[:2]...).DeleteKeyspace(t.Context(), "drafts"))
 			create("drafts")
-		}, victim.start},
+		}, victim.start, []expected{absent(victim), short}},
 		{"thousands of clients of Redis are idle", func() {
 			for range 4000 {
 				c, err := net.DialTimeout("tcp", victim.ip+":7705", settleDeadline)
 				must(t, err)
 				t.Cleanup(func() { _ = c.Close() })
 			}
-		}, func() {}},
+		}, func() {}, nil},
 	} {
 		t.Log(fault.name)
 		fault.begin()
 		f.written(writers)
+		if isFull() {
+			for _, want := range fault.named {
+				statusNames(t, f.others(victim), want)
+			}
+		}
 		fault.heal()
 		f.whole()
 		f.settled("orders", 3)
 		f.settled("drafts", 3)
 		f.written(writers)
+		if isFull() {
+			statusClears(t, f.nodes)
+		}
 	}
 	for _, n := range f.nodes {
 		if list, err := n.cli().ListKeys(t.Context(), "drafts", ""); err != nil || len(list.Items) != 0 {

@@ -401,7 +401,13 @@ func TestVanishedNode(t *testing.T) {
 					t.Error("a request failed:", v.err)
 				}
 			}
+			if isFull() {
+				statusNames(t, others, absent(victim))
+			}
 			k.heal(f, w, victim)
+			if isFull() {
+				statusClears(t, f.nodes)
+			}
 		})
 	}
 }
