@@ -89,6 +89,17 @@ func TestStalledFollower(t *testing.T) {
 	f.awaitConditions(faulty)
 }
 
+// damageStore flips a bit in the middle of what a stopped node's store has written.
+func damageStore(t testing.TB, n *node) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(n.dir, "store", "*.seg"))
+	must(t, err)
+	alter(t, slices.Min(segments), func(b []byte) []byte {
+		b[len(bytes.TrimRight(b, "\x00"))/2] ^= 0x10
+		return b
+	})
+}
+
 // TestDamagedStore flips a bit in a node's store. Its replicas must count as missing until a fourth node has
 // taken them over, and the remedy in docs/troubleshooting.md must bring the node back.
 func TestDamagedStore(t *testing.T) {
@@ -104,12 +115,7 @@ func TestDamagedStore(t *testing.T) {
 
 	damaged := f.nodes[2]
 	damaged.kill()
-	segments, err := filepath.Glob(filepath.Join(damaged.dir, "store", "*.seg"))
-	must(t, err)
-	alter(t, slices.Min(segments), func(b []byte) []byte {
-		b[len(bytes.TrimRight(b, "\x00"))/2] ^= 0x10
-		return b
-	})
+	damageStore(t, damaged)
 	damaged.start()
 	f.awaitConditions(damaged, fsm.ConditionStoreDamaged)
 
