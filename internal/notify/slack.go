@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -23,22 +24,16 @@ var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "
 // encodeSlack returns one post for all events: it counts them all, and lists as many as fit. Only names, which
 // cannot hold markup, stand outside the code block.
 func encodeSlack(m client.NotifierMessage) (body []byte, events int, err error) {
-	var lines strings.Builder
-	listed := 0
-	for _, e := range m.Events {
-		line := slackLine(e)
-		if lines.Len()+len(line) > maxSlackBytes {
-			break
-		}
-		lines.WriteString(line)
-		listed++
+	lines, listed := slackLines(m.Events)
+	if listed < len(m.Events) {
+		lines, listed = slackLines(byUrgency(m.Events))
 	}
 
 	cluster := m.ClusterID
 	if m.ClusterName != "" {
 		cluster = fmt.Sprintf("%s (%s)", m.ClusterName, m.ClusterID)
 	}
-	text := fmt.Sprintf("Paceline cluster %s: %s\n```\n%s```", cluster, countEvents(m.Events), &lines)
+	text := fmt.Sprintf("Paceline cluster %s: %s\n```\n%s```", cluster, countEvents(m.Events), lines)
 	if listed < len(m.Events) {
 		text += fmt.Sprintf("\n%d more not shown; see `paceline status`", len(m.Events)-listed)
 	}
@@ -48,6 +43,41 @@ func encodeSlack(m client.NotifierMessage) (body []byte, events int, err error) 
 
 	body, err = json.Marshal(map[string]any{"text": text, "unfurl_links": false, "unfurl_media": false})
 	return body, len(m.Events), err
+}
+
+// slackLines lists the first events that fit into a post.
+func slackLines(events []client.NotifierEvent) (text string, listed int) {
+	var lines strings.Builder
+	for _, e := range events {
+		line := slackLine(e)
+		if lines.Len()+len(line) > maxSlackBytes {
+			break
+		}
+		lines.WriteString(line)
+		listed++
+	}
+	return lines.String(), listed
+}
+
+// byUrgency returns events with the open problems first. It keeps only the last event of each problem:
+// out of order, an earlier one would read as the present state.
+func byUrgency(events []client.NotifierEvent) []client.NotifierEvent {
+	var list []client.NotifierEvent
+	seen := map[[2]string]bool{}
+	for _, e := range slices.Backward(events) {
+		key := [2]string{e.Code, e.Name}
+		if e.Type == fsm.NotifyFailed || !seen[key] {
+			list = append(list, e)
+		}
+		seen[key] = true
+	}
+	slices.Reverse(list)
+
+	order := []string{fsm.SeverityProblem, fsm.NotifyFailed, fsm.SeverityWarning, fsm.NotifyResolved}
+	slices.SortStableFunc(list, func(a, b client.NotifierEvent) int {
+		return cmp.Compare(slices.Index(order, labelOf(a)), slices.Index(order, labelOf(b)))
+	})
+	return list
 }
 
 func slackLine(e client.NotifierEvent) string {

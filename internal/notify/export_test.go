@@ -1,0 +1,4 @@
+package notify
+
+// EncodeSlack returns the post for a message.
+var EncodeSlack = encodeSlack
