@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,7 +58,8 @@ func (a *app) refreshLogin(ctx context.Context, cmd *cobra.Command, c *client.Cl
 	_ = os.Chtimes(path, time.Time{}, a.Now()) // the file may be read-only, and still works
 }
 
-// statLogin returns the file of the login, behind any symbolic link, and its modification time.
+// statLogin returns the file of the login, behind any symbolic link, and its modification time. It refuses
+// the file of another user, as under sudo: after a refresh, that user could no longer read it.
 func (a *app) statLogin() (path string, modified time.Time, err error) {
 	link, err := a.loginFile()
 	if err != nil {
@@ -71,6 +73,11 @@ func (a *app) statLogin() (path string, modified time.Time, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return "", modified, err
+	}
+
+	st, hasOwner := info.Sys().(*syscall.Stat_t)
+	if hasOwner && int(st.Uid) != os.Geteuid() {
+		return "", modified, errors.New("the login belongs to another user")
 	}
 	return path, info.ModTime(), nil
 }

@@ -139,3 +139,18 @@ func TestFewCommandsRefreshTheLogin(t *testing.T) {
 		l.run("template list", 0)
 	}
 }
+
+func TestLoginOfAnotherUserIsNotRefreshed(t *testing.T) {
+	l := newLoggedIn(t)
+	err := os.Chown(l.file, os.Geteuid()+1, -1)
+	if err != nil {
+		t.Skipf("only root can give a file away: %v", err)
+	}
+
+	l.run("node list", 0)
+
+	in, err := client.ReadCredentials(l.file)
+	if err != nil || len(in.Endpoints) != 1 {
+		t.Errorf("the file has the endpoints %v: %v", in.Endpoints, err)
+	}
+}
