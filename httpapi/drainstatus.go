@@ -37,6 +37,7 @@ func (d drainProgress) status() client.DrainStatus {
 	for _, r := range d.state.Runs.All() {
 		if r.Node == d.node.Name && !r.State.Terminal() {
 			message := fmt.Sprintf("%s of group %s is still active on node %s", r.Title(), r.Group, r.Node)
+			message += d.ownObstacle()
 			out.Pending = append(out.Pending, client.DrainPending{Kind: "run", Name: r.Group, Count: 1, Message: message})
 		}
 	}
@@ -90,6 +91,10 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 	} else if d.explain != nil {
 		p.Message += because(d.explain(g.Name))
 	}
+
+	if living > 0 {
+		p.Message += d.ownObstacle()
+	}
 	return []client.DrainPending{p}
 }
 
@@ -97,6 +102,8 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 	name := d.node.Name
 	var held, copying int
+	var isStuck bool
+	involved := map[string]bool{name: true}
 	for _, r := range d.state.ReplicasOf(k.Name) {
 		var inSync []string
 		for _, store := range r.InSync {
@@ -106,18 +113,23 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 
 		switch {
 		case d.state.IsSpareReplica(k, r, name):
+			continue
 		case slices.Contains(inSync, name) || slices.Contains(r.Target, name):
 			held++
+			isStuck = isStuck || d.waitsForDamagedStore(k, r, inSync)
 		case slices.ContainsFunc(r.Target, isMissing):
 			copying++
+		default:
+			continue
+		}
+
+		for _, node := range r.Target {
+			involved[node] = true
 		}
 	}
 
 	p := client.DrainPending{Kind: "keyspace", Name: k.Name, Count: held + copying, Hint: fmt.Sprintf("see: paceline keyspace status %s", k.Name)}
-	others := d.otherNodes(func(n *fsm.Node) bool {
-		_, hasStore := d.state.StoreOn(n.Name)
-		return hasStore
-	})
+	others := d.otherNodes(d.hasStore)
 	switch {
 	case p.Count == 0:
 		return nil
@@ -131,9 +143,15 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 		if others > 0 {
 			p.Hint += fmt.Sprintf(", or keep fewer replicas: paceline keyspace update %s --replicas %d --min-in-sync %d", k.Name, others, max(1, others-1))
 		}
+	case isStuck:
+		p.Blocked = true
+		p.Message = fmt.Sprintf("the shards of keyspace %s cannot leave node %s: only a node with a damaged store can take them", k.Name, name)
+		p.Hint = "repair that node as `paceline status` describes, add one with `paceline node invite`, or undrain one"
 	default:
 		p.Message = fmt.Sprintf("keyspace %s still needs node %s for %s", k.Name, name, count(held, "shard"))
 	}
+
+	p.Message += d.replicaObstacles(k, involved)
 	return []client.DrainPending{p}
 }
 

@@ -12,6 +12,10 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
+func condition(node string, kind fsm.ConditionType) fsm.RecordConditions {
+	return fsm.RecordConditions{Node: node, Incarnation: 1, Term: fsmtest.Term, Conditions: []fsm.NodeCondition{{Type: kind, Message: "details"}}}
+}
+
 // wantDrain checks what the drain of a node waits for about one group or keyspace; "" for nothing.
 func wantDrain(t *testing.T, st client.DrainStatus, name, text string, blocked bool) {
 	t.Helper()
@@ -44,6 +48,8 @@ func TestDrainStatusWaitsForReplacements(t *testing.T) {
 	}
 	c.Must(fsm.DrainNode{Node: "old", Drain: true})
 	wantDrain(t, status(), "one", "node old still has 1 instance of group one", false)
+	c.Must(condition("old", fsm.ConditionLogNotApplied))
+	wantDrain(t, status(), "one", "; node old has log_not_applied: details", false)
 	c.Must(fsm.NodeDown{Node: "old", Incarnation: 1, Term: fsmtest.Term})
 	wantDrain(t, status(), "one", "group one has 0 of 1 instances healthy", false)
 	c.Run("one", "i2", "new", "127.0.0.1:2", fsm.Healthy)
@@ -86,5 +92,68 @@ func TestDrainStatusWaitsForShards(t *testing.T) {
 			c.Must(fsm.ChangeReplicas{Keyspace: "kept", Term: fsmtest.Term, Changes: []fsm.ReplicaChange{{Shard: n, Version: r.Version, Lead: next.Number}}})
 		}
 		wantDrain(t, status(), "kept", k.afterHandOver, k.blocked)
+	}
+}
+
+// addStore adds a node with a store.
+func addStore(c *fsmtest.Cluster, name string) {
+	c.Node(fsm.Node{Name: name})
+	c.Must(fsm.AttachStore{Node: name, Incarnation: 1, Store: name, Process: 1})
+}
+
+// planKept plans the replicas of the keyspace "kept".
+func planKept(c *fsmtest.Cluster) {
+	kept, _ := c.State().Keyspaces.Get("kept")
+	plans, _ := sharding.PlanReplicas(c.State(), kept, c.Now())
+	c.Must(fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: "kept", Plans: plans})
+}
+
+// keepOnThreeNodes puts the keyspace "kept" on s1, s2 and s3.
+func keepOnThreeNodes(c *fsmtest.Cluster, k fsm.Keyspace) {
+	for _, name := range []string{"s1", "s2", "s3"} {
+		addStore(c, name)
+	}
+
+	k.Name, k.Shards, k.Replicas = "kept", 16, 3
+	c.Must(fsm.PutKeyspace{Keyspace: k})
+	planKept(c)
+}
+
+func TestDrainStatusNamesTheNodeThatShardsWaitFor(t *testing.T) {
+	damaged := condition("s4", fsm.ConditionStoreDamaged)
+	const stuck = "only a node with a damaged store can take them; node s4 has store_damaged"
+
+	for name, tt := range map[string]struct {
+		keyspace fsm.Keyspace
+		fault    fsm.Command
+		text     string
+		blocked  bool
+	}{
+		"own condition": {fsm.Keyspace{}, condition("s1", fsm.ConditionLogNotApplied), "; node s1 has log_not_applied", false},
+		"target down":   {fsm.Keyspace{}, fsm.NodeDown{Node: "s4", Incarnation: 1, Term: fsmtest.Term}, "; node s4 is down", false},
+		"target full":   {fsm.Keyspace{}, condition("s4", fsm.ConditionDiskFull), "; node s4 has disk_full", false},
+		"with spares":   {fsm.Keyspace{}, damaged, "; node s4 has store_damaged", false},
+		"may reopen":    {fsm.Keyspace{InMemory: true}, condition("s4", fsm.ConditionStoreClosed), "; node s4 has store_closed", false},
+		"in memory":     {fsm.Keyspace{InMemory: true}, damaged, stuck, true},
+		"multi-writer":  {fsm.Keyspace{Replication: fsm.Multi}, damaged, stuck, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newAPI(t)
+			c := a.cluster.Cluster
+			status := func() client.DrainStatus {
+				return want[client.DrainStatus](t, a.do("GET", "/v1/nodes/s1/drain/status", ""), 200)
+			}
+
+			keepOnThreeNodes(c, tt.keyspace)
+			addStore(c, "s4")
+			c.Must(fsm.DrainNode{Node: "s1", Drain: true})
+			planKept(c)
+
+			c.Must(tt.fault)
+			wantDrain(t, status(), "kept", tt.text, tt.blocked)
+
+			addStore(c, "s5")
+			wantDrain(t, status(), "kept", "still needs node s1", false)
+		})
 	}
 }

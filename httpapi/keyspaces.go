@@ -265,7 +265,11 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 			node(name).Coming++
 		}
 	}
-	for _, n := range byName {
+	for name, n := range byName {
+		row, has := s.Nodes.Get(name)
+		if has && hasDamagedStore(row) {
+			n.Leads, n.Replicas = 0, 0
+		}
 		st.Nodes = append(st.Nodes, *n)
 	}
 	slices.SortFunc(st.Nodes, func(a, b client.ShardNode) int { return cmp.Compare(a.Node, b.Node) })
@@ -279,6 +283,8 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
 	case st.Short > 0:
 		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available", count(st.Short, "shard"), k.Replicas)
+	case st.Moving > 0 && faults != "":
+		st.Explanation = count(st.Moving, "shard") + " moving; " + faults
 	case st.Moving > 0:
 		st.Explanation = count(st.Moving, "shard") + " moving; reads and writes continue"
 	default:

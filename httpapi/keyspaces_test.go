@@ -89,3 +89,17 @@ func TestKeyspacesWaitForTheLastUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestCopiesInADamagedStoreAreNotCounted(t *testing.T) {
+	for kind, replicas := range map[fsm.ConditionType]int{fsm.ConditionStoreDamaged: 0, fsm.ConditionDiskFull: 16} {
+		a := newAPI(t)
+		keepOnThreeNodes(a.cluster.Cluster, fsm.Keyspace{})
+		a.cluster.Must(condition("s1", kind))
+
+		st := want[client.KeyspaceStatus](t, a.do("GET", "/v1/keyspaces/kept/status", ""), http.StatusOK)
+		faulty, sound := st.Nodes[0], st.Nodes[1]
+		if faulty.Replicas != replicas || faulty.Leads > replicas || sound.Replicas != 16 {
+			t.Errorf("with %s: %+v", kind, st)
+		}
+	}
+}
