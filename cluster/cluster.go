@@ -78,6 +78,7 @@ func Open(cfg Config) (*Cluster, error) {
 		methodStatus: c.peers.serveStatus, methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
 		methodPrepare: founding.servePrepare, methodBootstrap: founding.serveBootstrap, methodBye: c.presence.serveBye,
 		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,
+		methodTransferred: c.leadership.serveTransferred,
 	} {
 		c.Handle(method, h)
 	}

@@ -43,6 +43,8 @@ type leadership struct {
 	raft  raftLeader
 	peers caller
 	jobs  []leaderJob
+
+	transferred transferredTerms
 }
 
 func newLeadership(p *process, r raftLeader, peers caller) *leadership {
@@ -295,5 +297,10 @@ func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 }
 
 func (l *leadership) serveTransfer(ctx context.Context, to []byte) ([]byte, error) {
-	return nil, l.raft.transfer(ctx, string(to))
+	term := l.raft.status().term
+	err := l.raft.transfer(ctx, string(to))
+	if err == nil && string(to) != l.cfg.Name {
+		l.announceTransfer(ctx, term)
+	}
+	return nil, err
 }

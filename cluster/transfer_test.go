@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,5 +68,25 @@ func TestLeaderThatRefusesEntriesRestarts(t *testing.T) {
 			return nil
 		}
 		return errors.Join(errors.New("it has not"), err)
+	})
+}
+
+func TestMembersLearnOfRequestedTransfers(t *testing.T) {
+	f := running(t, 3)
+	leader := f.leader()
+	must(t, leader.TransferLeadership(within(t), leader.name))
+	if terms := leader.TransferredTerms(); len(terms) > 0 {
+		t.Fatalf("the leader has stayed, but the terms %v have ended", terms)
+	}
+
+	f.eventually("every node knows the term that was ended", func() error {
+		term := f.leader().Status().Term
+		err := f.leader().TransferLeadership(within(t), "")
+		for _, n := range f.nodes {
+			if err == nil && !slices.Contains(n.TransferredTerms(), term) {
+				err = fsm.Errorf(fsm.Unavailable, "node", n.name, "does not know of term %d", term)
+			}
+		}
+		return err
 	})
 }

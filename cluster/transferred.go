@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+)
+
+const (
+	// methodTransferred tells a member that a term has ended with a requested transfer.
+	methodTransferred = "raft.transferred"
+	// maxTransferred is how many such terms a node keeps.
+	maxTransferred = 128
+)
+
+// transferredTerms has the newest terms that ended with a requested transfer. Only their leaders know
+// that: the election after a crash uses the same messages.
+type transferredTerms struct {
+	mu    sync.Mutex
+	terms []uint64
+}
+
+func (t *transferredTerms) add(term uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.terms = append(t.terms, term)
+	t.terms = t.terms[max(0, len(t.terms)-maxTransferred):]
+}
+
+// TransferredTerms returns the recent terms that ended with [Cluster.TransferLeadership], as far as this
+// process has been told.
+func (l *leadership) TransferredTerms() []uint64 {
+	l.transferred.mu.Lock()
+	defer l.transferred.mu.Unlock()
+	return slices.Clone(l.transferred.terms)
+}
+
+// announceTransfer tells all members that this node has ended its term on request. It waits for them
+// briefly, because the node may be about to stop.
+func (l *leadership) announceTransfer(ctx context.Context, term uint64) {
+	l.transferred.add(term)
+
+	body := strconv.AppendUint(nil, term, 10)
+	for range askAll(ctx, &l.wg, without(l.raft.servers().names(), l.cfg.Name), func(node string) bool {
+		_, err := l.peers.call(ctx, l.cfg.Timing.Heartbeat, node, methodTransferred, body)
+		return err == nil // a silent or older member takes the transfer for an election
+	}) {
+	}
+}
+
+func (l *leadership) serveTransferred(_ context.Context, body []byte) ([]byte, error) {
+	term, err := strconv.ParseUint(string(body), 10, 64)
+	if err != nil {
+		return nil, err
+	}
+
+	l.transferred.add(term)
+	return nil, nil
+}
