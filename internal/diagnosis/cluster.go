@@ -67,13 +67,19 @@ func singleVoter(d *diagnosis) {
 }
 
 func frequentElections(d *diagnosis) {
-	recent := slices.DeleteFunc(slices.Clone(d.History.elections), func(at time.Time) bool { return d.Now.Sub(at) > electionWindow })
+	var recent []time.Time
+	for _, e := range d.History.elections {
+		if d.Now.Sub(e.at) <= electionWindow && !slices.Contains(d.TransferredTerms, e.endedTerm) {
+			recent = append(recent, e.at)
+		}
+	}
+
 	if len(recent) <= usualElections || d.Now.Sub(recent[len(recent)-1]) > loopEndsAfter {
 		return
 	}
 
 	d.report("", recent[0], "look for an overloaded machine, disk or network: paceline events --type leader",
-		"%d leader elections in the last 10 minutes: writes pause during each", len(recent))
+		"%d unplanned leader elections in the last 10 minutes: writes pause during each", len(recent))
 }
 
 func nodeState(d *diagnosis) {

@@ -24,14 +24,22 @@ func isOutOfMemory(i *fsm.Instance) bool {
 	return strings.Contains(reason, "(exceeded its memory limit)") || strings.Contains(reason, "(out of memory)")
 }
 
+// failureReason says why an instance exited, or why it was stopped as unhealthy.
+func failureReason(i *fsm.Instance) string {
+	if i.UnhealthyReason != "" {
+		return "stopped as unhealthy: " + i.UnhealthyReason
+	}
+	return i.Reason
+}
+
 // recentFailures returns the group's kills for memory, or its other failures. Those of another
 // version do not count: a deploy or a rollback may have fixed them. Nor do those that a node caused, as by a reboot.
 func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 	var list []*fsm.Instance
 	for _, i := range g.instances {
 		isCurrent := i.Template == g.Template && i.Version == g.Version
-		hasCrashed := i.State == fsm.Failed && !i.NodeFault
-		if hasCrashed && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
+		hasFailed := i.State == fsm.Failed || i.UnhealthyReason != ""
+		if hasFailed && !i.NodeFault && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
 			list = append(list, i)
 		}
 	}
@@ -41,7 +49,7 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 		return failures{}
 	}
 
-	f := failures{instances: len(list), since: list[0].Since, reason: list[len(list)-1].Reason}
+	f := failures{instances: len(list), since: list[0].Since, reason: failureReason(list[len(list)-1])}
 	var wave time.Time
 	for _, i := range list {
 		if i.LaunchedAt.After(wave) || i.Since.Sub(wave) > sameFailure {

@@ -33,6 +33,8 @@ type Evidence struct {
 	Reports map[string]Report
 	// History is what this node has observed over time.
 	History History
+	// TransferredTerms are the recent terms that ended with a requested transfer of leadership.
+	TransferredTerms []uint64
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }

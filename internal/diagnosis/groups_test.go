@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // Each replacement is healthy, and even stable, before the next kill.
@@ -54,6 +55,33 @@ func TestCrashLoop(t *testing.T) {
 	c.launch("n1")
 	c.BeginRollout("web")
 	c.expect() // the failures were those of another version
+}
+
+func TestUnhealthyReplacementsAreACrashLoop(t *testing.T) {
+	for health, want := range map[fsm.Health][]string{fsm.Healthy: nil, fsm.Unhealthy: {"crash_loop web"}} {
+		c := newCluster(t)
+		id := "web-1"
+		report := func(r fsm.InstanceReport) {
+			c.Must(fsm.ReportInstances{Node: "n1", NodeIncarnation: 1, Reports: []fsm.InstanceReport{r}})
+		}
+
+		for range 3 {
+			c.expectQuiet(time.Minute)
+			report(fsm.InstanceReport{ID: id, State: fsm.Running, Health: health, Reason: "the check timed out"})
+			c.Must(fsm.StopInstances{Instances: []string{id}, Cause: "replaced", Term: fsmtest.Term})
+			report(fsm.InstanceReport{ID: id, State: fsm.Stopping})
+			report(fsm.InstanceReport{ID: id, State: fsm.Stopped})
+			id = c.launch("n1")
+		}
+
+		c.pass(time.Minute)
+		for _, p := range c.expect(want...) {
+			contains(t, p.Message, "3 instances failed in the last 5 minutes: stopped as unhealthy: the check timed out")
+		}
+
+		c.pass(time.Minute)
+		c.expect()
+	}
 }
 
 func TestRebootsAreNoCrashLoop(t *testing.T) {

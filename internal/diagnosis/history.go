@@ -9,8 +9,14 @@ import (
 // It is immutable, and its zero value is empty.
 type History struct {
 	since     map[observation]time.Time
-	term      uint64      // of the last leader
-	elections []time.Time // oldest first
+	term      uint64     // of the last leader
+	elections []election // oldest first
+}
+
+// election is a change of the leader's term.
+type election struct {
+	at        time.Time
+	endedTerm uint64
 }
 
 type observation struct {
@@ -58,11 +64,11 @@ func (h History) Observe(in Input) History {
 		note(notMember, name)
 	}
 
-	next.elections = slices.DeleteFunc(slices.Clone(h.elections), func(at time.Time) bool { return in.Now.Sub(at) > electionWindow })
+	next.elections = slices.DeleteFunc(slices.Clone(h.elections), func(e election) bool { return in.Now.Sub(e.at) > electionWindow })
 	if in.Cluster.Leader != "" && in.Cluster.Term != h.term {
 		next.term = in.Cluster.Term
 		if h.term != 0 {
-			next.elections = append(next.elections, in.Now)
+			next.elections = append(next.elections, election{at: in.Now, endedTerm: h.term})
 		}
 	}
 	return next

@@ -145,6 +145,21 @@ func TestFrequentElections(t *testing.T) {
 	c.expect()
 }
 
+func TestTransfersAreNoElections(t *testing.T) {
+	c := newCluster(t)
+	for range 5 {
+		c.in.TransferredTerms = append(c.in.TransferredTerms, c.in.Cluster.Term)
+		c.in.Cluster.Term++
+		c.expectQuiet(10 * time.Second)
+	}
+
+	for range 4 {
+		c.in.Cluster.Term++
+		c.pass(diagnosis.Step)
+	}
+	contains(t, c.expect("frequent_elections")[0].Message, "4 unplanned")
+}
+
 func TestEmptyNode(t *testing.T) {
 	r := diagnosis.Diagnose(diagnosis.Input{Node: "n1", State: fsm.NewState()})
 	if got := fmt.Sprint(len(r.Problems), len(r.Warnings)); got != "1 0" || r.Problems[0].Code != "no_leader" {

@@ -238,8 +238,8 @@ func requestsWaiting(d *diagnosis) {
 	}
 }
 
-// requestsHanging reports a group that has stopped responding, before its requests time out. Long polls
-// differ: their number is steady, and some always end.
+// requestsHanging reports a group that may have stopped responding, before its requests time out. It is
+// only a warning, because a growing number of long polls looks the same until one of them ends.
 func requestsHanging(d *diagnosis) {
 	for _, g := range d.groups {
 		total := d.troubledTraffic(g)
@@ -258,8 +258,8 @@ func requestsHanging(d *diagnosis) {
 
 		first, pending := ends[steps-1], total[ends[0]].Pending
 		if pending >= total[first].Pending+minWaiting {
-			d.report(g.Name, time.Unix(first, 0).UTC(), "look for a deadlock or a dependency that hangs: paceline logs "+g.Name,
-				"group %s has stopped responding: %d requests are pending, and more keep arriving", g.Name, pending)
+			d.report(g.Name, time.Unix(first, 0).UTC(), "unless they are long polls, look for a deadlock or a dependency that hangs: paceline logs "+g.Name,
+				"group %s may have stopped responding: %d requests are pending, and more keep arriving", g.Name, pending)
 		}
 	}
 }

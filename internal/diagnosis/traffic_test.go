@@ -109,6 +109,9 @@ func TestRequestsHang(t *testing.T) {
 
 	c.pass(diagnosis.Step)
 	contains(t, c.expect("requests_hanging web")[0].Message, "20 requests are pending")
+	if problems := c.diagnose().Problems; len(problems) > 0 {
+		t.Errorf("the first long polls of a healthy service look the same, and would fail the check: %+v", problems)
+	}
 
 	c.traffic = nil
 	c.pass(20 * time.Second)

@@ -71,6 +71,8 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		Reports:    n.diagnostics.reports.Recent(ctx),
 		History:    *n.diagnostics.history.Load(),
 		Explain:    n.explainGroup,
+
+		TransferredTerms: n.cluster.TransferredTerms(),
 	}
 }
 
