@@ -47,12 +47,7 @@ func quorumAtRisk(d *diagnosis) {
 		}
 	}
 
-	hint := "bring the missing voters back, or add nodes: three voters tolerate one failure, five tolerate two"
-	if q.Healthy == q.Voters {
-		hint = "add a node, because three voters tolerate one failure: paceline node invite --help"
-	}
-
-	d.report("", since, hint, "losing one more voter would block all changes: %d of %d are healthy", q.Healthy, q.Voters)
+	d.report("", since, d.quorumHint(), "losing one more voter would block all changes: %d of %d are healthy", q.Healthy, q.Voters)
 }
 
 // singleVoter describes a cluster of two machines, which looks redundant but is not.

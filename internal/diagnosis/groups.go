@@ -132,7 +132,7 @@ func tooFewHealthy(d *diagnosis) {
 
 		failure = cmp.Or(failure, g.unhealthyReason())
 		hint := "see what it is waiting for: paceline group status " + g.Name
-		if failure != "" {
+		if failure != "" && !g.isNodeFault(failure) {
 			hint = "check its logs: paceline logs " + g.Name
 		}
 
@@ -203,6 +203,13 @@ func (g *group) shortage(now time.Time) (since time.Time, failure string) {
 		since = latest(sized, lastStop)
 	}
 	return since, failure
+}
+
+// isNodeFault reports whether a failure is that of a node, about which the group's logs say nothing.
+func (g *group) isNodeFault(failure string) bool {
+	return slices.ContainsFunc(g.instances, func(i *fsm.Instance) bool {
+		return i.Reason == failure && (i.State == fsm.Lost || i.NodeFault)
+	})
 }
 
 // unhealthyReason is why the newest running instance that is not healthy fails its check.

@@ -246,8 +246,20 @@ func replicasCatchingUp(d *diagnosis) {
 func tooFewNodes(d *diagnosis) {
 	for _, k := range d.keyspaces {
 		if k.short > 0 && k.hosts < k.Replicas {
-			d.report(k.Name, time.Time{}, fmt.Sprintf("add or undrain nodes, or lower the number: paceline keyspace update %s --replicas %d", k.Name, max(1, k.hosts)),
+			d.report(k.Name, time.Time{}, k.fewerReplicasHint(),
 				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, count(k.Replicas, "replica"), count(k.hosts, "node"))
 		}
 	}
+}
+
+// fewerReplicasHint warns that minInSync follows the number of replicas.
+func (k *keyspace) fewerReplicasHint() string {
+	replicas := max(1, k.hosts)
+	minInSync := max(1, replicas-1)
+
+	consequence := ""
+	if minInSync < k.MinInSync {
+		consequence = fmt.Sprintf(", after which a write is acknowledged from %s instead of %d", count(minInSync, "replica"), k.MinInSync)
+	}
+	return fmt.Sprintf("add or undrain nodes, or lower the number%s: paceline keyspace update %s --replicas %d", consequence, k.Name, replicas)
 }

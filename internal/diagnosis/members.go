@@ -8,7 +8,16 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-const rejoinHint = "stop it, empty its data directory, and start it with the command that paceline node invite prints on a member of the original cluster"
+// rejoinHint is the remedy for a node that has founded a second cluster. Under another name, it would
+// join as an additional voter.
+func (d *diagnosis) rejoinHint(name string) string {
+	flags := "--name " + name
+	row, has := d.State.Nodes.Get(name)
+	if has && row.Zone != "" {
+		flags += " --zone " + row.Zone
+	}
+	return "stop it, empty its data directory, and start it with the command that paceline node invite prints on a member of the original cluster, adding " + flags
+}
 
 // nodeRemoved names the nodes that the leader removed because they were down.
 func nodeRemoved(d *diagnosis) {
@@ -24,7 +33,7 @@ func nodeRemoved(d *diagnosis) {
 func addressTaken(d *diagnosis) {
 	for _, f := range d.Cluster.Foreign {
 		if f.Node != "" {
-			d.report(f.Node, f.Since, "if that node lost its data directory and founded a second cluster: "+rejoinHint,
+			d.report(f.Node, f.Since, "if that node lost its data directory and founded a second cluster: "+d.rejoinHint(f.Node),
 				"another cluster responds at the address of node %s, %s", f.Node, f.Address)
 		}
 	}
@@ -47,7 +56,7 @@ func foreignNode(d *diagnosis) {
 	// Emptying a node that has peers would be the wrong advice: an accidental cluster has one node.
 	hint := "check --join and the cluster key on those machines, or, if one of their nodes had this address, remove that node there"
 	if len(d.Cluster.Members) == 1 {
-		hint = "if node " + d.Node + " lost its data directory and founded a second cluster: " + rejoinHint + ". Otherwise " + hint
+		hint = "if node " + d.Node + " lost its data directory and founded a second cluster: " + d.rejoinHint(d.Node) + ". Otherwise " + hint
 	}
 	d.report(d.Node, since, hint, "another cluster keeps connecting to node %s, from %s", d.Node, listNames(hosts))
 }

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -94,10 +95,70 @@ func restartHint(name string) string {
 	return "restart it; if it is permanently gone: paceline node remove " + name
 }
 
+// absentHint is the remedy for a node that is down or unreachable. A restart alone does not always bring it back.
+func (d *diagnosis) absentHint(n *node) string {
+	successor := d.successorOf(n)
+	if successor != "" {
+		return "node " + successor + " now has its address; if that is the same machine under a new name: paceline node remove " + n.name
+	}
+
+	_, wasFull := n.condition(fsm.ConditionDiskFull)
+	if wasFull {
+		return "its disk was full: free space in its data directory, then " + restartHint(n.name)
+	}
+	return restartHint(n.name)
+}
+
+// successorOf returns the live node that has an absent node's proxy address, or "". Unlike a public API
+// address, that is not shared, unless it is a loopback address.
+func (d *diagnosis) successorOf(n *node) string {
+	own, has := d.State.Nodes.Get(n.name)
+	if !has {
+		return ""
+	}
+
+	address, err := netip.ParseAddrPort(own.Traffic)
+	if err != nil || !address.Addr().IsGlobalUnicast() {
+		return ""
+	}
+
+	for name, row := range d.State.Nodes.All() {
+		other := d.nodeNamed[name]
+		if row.Traffic == own.Traffic && !other.isDown() && !other.isUnreachable() {
+			return name
+		}
+	}
+	return ""
+}
+
+// quorumHint is the remedy for voters that are not healthy.
+func (d *diagnosis) quorumHint() string {
+	const orAdd = ", or add nodes: three voters tolerate one failure, five tolerate two"
+
+	var unable []string
+	for _, n := range d.nodes {
+		if n.isVoter && !n.isDown() && !n.isUnreachable() && n.row().CannotAppend() {
+			unable = append(unable, n.name)
+		}
+	}
+
+	q := d.Cluster.Quorum
+	repair := "repair the voters that cannot append to the log (" + listNames(unable) + ")"
+	switch {
+	case q.Healthy == q.Voters:
+		return "add a node, because three voters tolerate one failure: paceline node invite --help"
+	case len(unable) == 0:
+		return "bring the missing voters back" + orAdd
+	case len(unable) < q.Voters-q.Healthy:
+		return "bring the missing voters back, " + repair + orAdd
+	}
+	return repair + orAdd
+}
+
 func nodeDown(d *diagnosis) {
 	for _, n := range d.nodes {
 		if n.isDown() {
-			d.report(n.name, n.since, restartHint(n.name), "node %s is down%s", n.name, because(n.reason))
+			d.report(n.name, n.since, d.absentHint(n), "node %s is down%s", n.name, because(n.reason))
 		}
 	}
 }
@@ -112,7 +173,7 @@ func nodeUnreachable(d *diagnosis) {
 		if n.instances == 1 {
 			verb = "is"
 		}
-		d.report(n.name, n.since, restartHint(n.name), "node %s is unreachable; %s %s on it", n.name, count(n.instances, "instance"), verb)
+		d.report(n.name, n.since, d.absentHint(n), "node %s is unreachable; %s %s on it", n.name, count(n.instances, "instance"), verb)
 	}
 }
 

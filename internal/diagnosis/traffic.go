@@ -71,10 +71,27 @@ func (s series) newestFirst() []int64 {
 	return slices.SortedFunc(maps.Keys(s), func(a, b int64) int { return cmp.Compare(b, a) })
 }
 
+// failingRun is the sum of a run of steps, and the time that they cover.
+type failingRun struct {
+	Flow
+	from, until time.Time
+}
+
+// period says how long the run was, and when it ended if that was not just now.
+func (r failingRun) period(now time.Time) string {
+	text := "in " + r.until.Sub(r.from).String()
+	ago := now.Sub(r.until).Truncate(Step)
+	if ago > Step {
+		text += ", until " + ago.String() + " ago"
+	}
+	return text
+}
+
 // failing returns the sum of the longest run of steps, up to a recent one with errors, in which enough
 // steps and a share of the requests have failed.
-func (s series) failing(now time.Time, share float64) (run Flow, is bool) {
+func (s series) failing(now time.Time, share float64) (run failingRun, is bool) {
 	var sum Flow
+	var until time.Time
 	badSteps := 0
 
 	for _, end := range s.newestFirst() {
@@ -89,10 +106,11 @@ func (s series) failing(now time.Time, share float64) (run Flow, is bool) {
 		}
 
 		badSteps++
+		until = latest(until, time.Unix(end, 0))
 		sum.FailingSince = firstSet(sum.FailingSince, end)
 		isOutage := badSteps > 1 && sum.failed() >= outageErrors && sum.fails(outageShare)
 		if isOutage || (badSteps >= failingSteps && sum.fails(share)) {
-			run, is = sum, true
+			run, is = failingRun{Flow: sum, from: time.Unix(end, 0).Add(-Step), until: until}, true
 			run.Causes = maps.Clone(sum.Causes)
 		}
 	}
@@ -147,12 +165,13 @@ func requestsFailing(d *diagnosis) {
 		share := 100 * float64(run.failed()) / float64(max(run.Requests, run.failed()))
 		d.report(g.Name, time.Unix(run.FailingSince, 0).Add(-Step).UTC(),
 			fmt.Sprintf("`paceline top` shows each instance's share; check the logs: paceline logs %s", g.Name),
-			"%.0f%% of requests to group %s%s are failing (%d of %d)%s", share, g.Name, where, run.failed(), run.Requests, because(mainCause(run)))
+			"%.0f%% of requests to group %s%s are failing (%d of %d %s)%s",
+			share, g.Name, where, run.failed(), run.Requests, run.period(d.Now), because(mainCause(run.Flow)))
 	}
 }
 
 // findFailing looks for errors in all of a group's traffic, and then in parts that the rest would dilute.
-func (d *diagnosis) findFailing(g *group, total series) (run Flow, where string, is bool) {
+func (d *diagnosis) findFailing(g *group, total series) (run failingRun, where string, is bool) {
 	run, is = total.failing(d.Now, groupShare)
 	if is {
 		return run, "", true
@@ -183,7 +202,7 @@ func (d *diagnosis) findFailing(g *group, total series) (run Flow, where string,
 			return run, fmt.Sprintf(" at instance %s on node %s", i.ID, i.Node), true
 		}
 	}
-	return Flow{}, "", false
+	return failingRun{}, "", false
 }
 
 // mainCause describes the most frequent cause of errors; "" if the nodes are too old to count causes.

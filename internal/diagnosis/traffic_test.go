@@ -45,7 +45,7 @@ func TestTrafficFaults(t *testing.T) {
 	}{
 		"all fail": {
 			func(string, int) diagnosis.Sample { return failing(50, 50, "instance_5xx") },
-			"requests_failing", "100% of requests to group web are failing (750 of 750): its instances respond with 5xx",
+			"requests_failing", "100% of requests to group web are failing (750 of 750 in 25s): its instances respond with 5xx",
 		},
 		"two thirds time out": {
 			func(string, int) diagnosis.Sample { return failing(30, 20, "timeout") }, "requests_failing", "they time out",
@@ -60,7 +60,7 @@ func TestTrafficFaults(t *testing.T) {
 			func(node string, step int) diagnosis.Sample {
 				return onlyIf(node == "n1", failing(5, uint64(1-step%2), "instance_5xx"), 0)
 			},
-			"requests_failing", "(3 of 25)",
+			"requests_failing", "(3 of 25 in 25s)",
 		},
 		"one quiet proxy fails": {
 			func(node string, _ int) diagnosis.Sample {
@@ -69,7 +69,7 @@ func TestTrafficFaults(t *testing.T) {
 			"requests_failing", "through node n3",
 		},
 		"an older node knows no causes": {
-			func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5, Errors: 5}) }, "requests_failing", "(75 of 75)",
+			func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 5, Errors: 5}) }, "requests_failing", "(75 of 75 in 25s)",
 		},
 		"requests wait": {
 			func(string, int) diagnosis.Sample { return web(diagnosis.Flow{Requests: 30, Waiting: 200}) },

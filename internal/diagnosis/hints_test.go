@@ -1,0 +1,92 @@
+package diagnosis_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+)
+
+// expectHint checks how the hint of the problem or warning with a code begins.
+func (c *cluster) expectHint(code, want string) {
+	c.t.Helper()
+	r := c.diagnose()
+	for _, p := range append(r.Problems, r.Warnings...) {
+		if p.Code == code && strings.HasPrefix(p.Hint, want) {
+			return
+		}
+	}
+	c.t.Errorf("no %s with the hint %q in %+v and %+v", code, want, r.Problems, r.Warnings)
+}
+
+func (c *cluster) markDown(node string) {
+	c.Must(fsm.NodeDown{Node: node, Incarnation: 1, Term: fsmtest.Term})
+}
+
+func TestRejoinHintKeepsNameAndZone(t *testing.T) {
+	c := newCluster(t)
+	c.Node(fsm.Node{Name: "w1", Zone: "a"})
+	c.in.Cluster.Foreign = []client.ForeignPeer{{Node: "w1", Address: "192.0.2.3:7701"}}
+	contains(t, c.expect("address_taken w1")[0].Hint, "adding --name w1 --zone a")
+
+	c.in.Cluster.Foreign = []client.ForeignPeer{{Address: "192.0.2.2"}}
+	c.in.Cluster.Quorum, c.in.Cluster.Members = client.Quorum{Voters: 1, Healthy: 1}, c.in.Cluster.Members[:1]
+	contains(t, c.expect("foreign_node n1")[0].Hint, "adding --name n1")
+}
+
+func TestDownNodeWhoseAddressIsTaken(t *testing.T) {
+	for address, want := range map[string]string{"192.0.2.1:7780": "node host1 now has its address", "127.0.0.1:7780": "restart it", "": "restart it"} {
+		c := newCluster(t)
+		c.Node(fsm.Node{Name: "w1", Traffic: address})
+		c.markDown("w1")
+		c.expectHint("node_down", "restart it")
+
+		c.Node(fsm.Node{Name: "host1", Traffic: address})
+		c.expectHint("node_down", want)
+	}
+}
+
+func TestHintsForAFullDisk(t *testing.T) {
+	c := newCluster(t)
+	c.setConditions("n3", fsm.ConditionDiskFull)
+	c.in.Cluster.Quorum = client.Quorum{Voters: 3, Healthy: 2}
+	c.expectHint("quorum_at_risk", "repair the voters that cannot append to the log (n3)")
+
+	c.in.Cluster.Quorum = client.Quorum{Voters: 5, Healthy: 3}
+	c.expectHint("quorum_at_risk", "bring the missing voters back, repair")
+
+	c.markDown("n3")
+	c.expectHint("quorum_at_risk", "bring the missing voters back, or add")
+	c.expectHint("node_down", "its disk was full: free space")
+}
+
+func TestLogsAreNoHintForALostNode(t *testing.T) {
+	c := newCluster(t)
+	c.markDown("n3")
+	c.pass(time.Minute)
+	c.expectHint("too_few_healthy", "see what it is waiting for")
+
+	c.fail("web-1", "exit status 1")
+	c.expectHint("too_few_healthy", "check its logs")
+}
+
+func TestFewerReplicasHintNamesTheConsequence(t *testing.T) {
+	for minInSync, want := range map[int]string{3: ", after which a write is acknowledged from 2 replicas instead of 3", 2: ""} {
+		c := newCluster(t)
+		c.addKeyspaceWithout(fsm.Keyspace{Replicas: 4, MinInSync: minInSync}, "n4")
+		c.expectHint("too_few_nodes", "add or undrain nodes, or lower the number"+want+": paceline keyspace update carts --replicas 3")
+	}
+}
+
+func TestFailingRequestsSayWhenTheyEnded(t *testing.T) {
+	c := newCluster(t)
+	c.send(func(_ string, step int) diagnosis.Sample {
+		return onlyIf(step < 5, failing(50, 50, "instance_5xx"), 50)
+	})
+	c.pass(45 * time.Second)
+	contains(t, c.expect("requests_failing web")[0].Message, "(750 of 750 in 25s, until 20s ago)")
+}
