@@ -11,7 +11,7 @@ func (e *GroupExplanation) Actual() policy.Actual {
 
 	return policy.Actual{
 		Healthy: e.Healthy, Unhealthy: e.Unhealthy, Starting: e.Active - e.Healthy - e.Unhealthy,
-		Unplaced: e.Unplaced, UnplacedReason: e.UnplacedReason,
+		Unplaced: e.Unplaced, UnplacedReason: e.UnplacedReason, Stalled: e.Stalled,
 		Failures: e.Failures, LastFailure: e.LastFailure, NextLaunchAt: next,
 	}
 }

@@ -41,6 +41,8 @@ type GroupExplanation struct {
 	// Unplaced instances find no node, for the reason given.
 	Unplaced       int    `json:"unplaced,omitempty"`
 	UnplacedReason string `json:"unplacedReason,omitempty"`
+	// Stalled is set while the group's rollout is stalled.
+	Stalled bool `json:"stalled,omitempty"`
 	// Sentence is all of it for a human.
 	Sentence string `json:"sentence"`
 }
@@ -63,6 +65,10 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
 	}
 	e.count(before)
+	if e.Unplaced > 0 { // a plan tries only as many as the surge and the launch rate allow
+		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
+	}
+	e.Stalled = before.rolloutIs(fsm.RolloutStalled)
 	if len(before.own.usable) < before.own.want {
 		e.NextLaunchAt, e.NextTrialAt = plan.Backoff.Until, plan.Backoff.Trial
 	}

@@ -96,22 +96,41 @@ func (v *view) split() {
 
 // fitsSomewhere reports whether stopping old instances can help: whether a node that has not
 // been at fault lately could run the new release without them.
-func (v *view) fitsSomewhere() bool {
-	return v.own.template != nil && slices.ContainsFunc(v.fleet.candidates(v.group, v.own.template), func(p *place) bool {
-		taken := place{ports: map[int]bool{}}
-		for _, i := range v.all {
-			switch {
-			case i.Node != p.node.Name:
-			case i.NodeFault && v.isJudged(i) && v.wakeAt(i.Since.Add(failurePenalty)):
-				return false
-			case !i.State.Terminal():
-				taken.reserve(v.fleet.template(i.Template, i.Version))
-			}
+func (v *view) fitsSomewhere() bool { return v.capacity(1) > 0 }
+
+// capacity is how many instances of the new release, up to a limit, would fit once the group's present ones are gone.
+func (v *view) capacity(limit int) (fits int) {
+	if v.own.template == nil {
+		return 0
+	}
+
+	for _, p := range v.fleet.candidates(v.group, v.own.template) {
+		emptied := v.emptied(p)
+		for emptied != nil && fits < limit && emptied.full(v.own.template) == "" {
+			emptied.reserve(v.own.template)
+			fits++
 		}
-		port := fixedPort(v.own.template)
-		emptied := place{cpu: p.cpu - taken.cpu, memory: p.memory - taken.memory, ports: map[int]bool{port: p.ports[port] && !taken.ports[port]}}
-		return emptied.full(v.own.template) == ""
-	})
+		if fits == limit {
+			break
+		}
+	}
+	return fits
+}
+
+// emptied returns a node's resources without the group's instances, or nil if the node has been at fault lately.
+func (v *view) emptied(p *place) *place {
+	taken := place{ports: map[int]bool{}}
+	for _, i := range v.all {
+		switch {
+		case i.Node != p.node.Name:
+		case i.NodeFault && v.isJudged(i) && v.wakeAt(i.Since.Add(failurePenalty)):
+			return nil
+		case !i.State.Terminal():
+			taken.reserve(v.fleet.template(i.Template, i.Version))
+		}
+	}
+	port := fixedPort(v.own.template)
+	return &place{cpu: p.cpu - taken.cpu, memory: p.memory - taken.memory, ports: map[int]bool{port: p.ports[port] && !taken.ports[port]}}
 }
 
 // floor is how many instances must be ready: the desired size, less those that a rollout may
@@ -234,7 +253,7 @@ func (v *view) obstacle(progressAt time.Time) string {
 		}
 		return ""
 	case idle && v.out.Placement.Unplaced > 0 && len(v.Avoid) == 0: // a silent node answers soon, or is down
-		return v.out.Placement.Reason + v.stopFirst(v.fitsSomewhere())
+		return v.out.Placement.Reason + v.capacityAdvice()
 	case verdict != "":
 		return verdict
 	case len(faults) >= badLaunches && !v.canRunElsewhere(faults):
@@ -246,6 +265,24 @@ func (v *view) obstacle(progressAt time.Time) string {
 		return fmt.Sprintf("no progress for %s: %s", deadline, illAsWell)
 	}
 	return fmt.Sprintf("no progress for %s: %s", deadline, cmp.Or(v.own.backoff.Reason, "new instances are not healthy yet"))
+}
+
+// capacityAdvice is the remedy for a rollout that finds no node. Instances that are missing count as
+// unavailable, so a group that is larger than what fits stops no old instance until it is smaller.
+func (v *view) capacityAdvice() string {
+	size := min(v.capacity(v.group.Desired), len(v.old.usable)+len(v.own.usable))
+	if size == 0 || size >= v.group.Desired {
+		return v.stopFirst(size > 0)
+	}
+
+	flags := fmt.Sprintf("--max %d", size)
+	if v.group.MinSize > size {
+		flags = fmt.Sprintf("--min %d %s", size, flags)
+	}
+	if v.group.Update.MaxUnavailable == 0 {
+		flags += " --max-unavailable 1"
+	}
+	return fmt.Sprintf("; add nodes, or shrink the group from %d to what fits: paceline group update %s %s", v.group.Desired, v.group.Name, flags)
 }
 
 // stopFirst is the advice to stop old instances before new ones start, if that helps and is not done yet.

@@ -2,11 +2,14 @@ package scaling_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
 // In these tests the first version of the group is 2, and the first one deployed is 3.
@@ -128,6 +131,34 @@ func TestRolloutWithFixedPort(t *testing.T) {
 	w.run(5 * time.Second)
 	w.serving(map[int]int{3: 3})
 	w.want("fewest healthy", w.fewest, 2)
+}
+
+// Three instances fit, one on each node.
+func TestRolloutOfAGroupThatDoesNotFit(t *testing.T) {
+	const advice = "shrink the group from 8 to what fits: paceline group update web --min 3 --max 3"
+	w := newWorld(t, 3, fsm.Update{}, func(w *world) { w.port = 8080 })
+	w.change(func(g *fsm.Group) { g.MinSize, g.MaxSize, g.Desired = 8, 8, 8 })
+	w.deploy(good)
+	w.until(fsm.RolloutStalled)
+	w.says(advice + " --max-unavailable 1")
+
+	e, err := scaling.Explain(w.State(), "web", w.now, scaling.Limits{}, nil)
+	must(t, err)
+	why := fsm.Why{Group: "web", Desired: 8}
+	policy.ExplainActual(&why, e.Actual(), w.now)
+	blocked := strings.Join(why.Blocked, "\n")
+	if !strings.HasPrefix(blocked, "5 instances cannot be placed") || !strings.Contains(blocked, "rollout is stalled") {
+		t.Errorf("the group is blocked by:\n%s", blocked)
+	}
+
+	w.change(func(g *fsm.Group) { g.Update.MaxUnavailable = 1 }) // not enough by itself
+	w.run(time.Minute)
+	w.serving(map[int]int{2: 3})
+	w.says(advice)
+
+	w.change(func(g *fsm.Group) { g.MinSize, g.MaxSize, g.Desired = 3, 3, 3 })
+	w.until(fsm.RolloutSucceeded)
+	w.serving(map[int]int{3: 3})
 }
 
 func TestPausedRolloutScalesWithTheOldVersion(t *testing.T) {

@@ -18,6 +18,8 @@ type Actual struct {
 	// Unplaced instances fit on no node, for UnplacedReason.
 	Unplaced       int
 	UnplacedReason string
+	// Stalled is set while the group's rollout is stalled.
+	Stalled bool
 	// Failures is the number of failed launches in a row, and LastFailure the reason of the newest.
 	Failures    int
 	LastFailure string
@@ -49,6 +51,9 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	if a.Unhealthy > 0 {
 		cause = cmp.Or(cause, "health checks are failing")
 		why.Blocked = append(why.Blocked, counted(a.Unhealthy, "instance")+" unhealthy")
+	}
+	if a.Stalled {
+		why.Blocked = append(why.Blocked, "its rollout is stalled; see: paceline rollout status "+why.Group)
 	}
 
 	if cause == "" {
