@@ -69,7 +69,8 @@ func deployCommand(a *app) *cobra.Command {
 PATH is an executable, a directory, a tar or tar.gz archive, or the output of "docker save". The program must
 listen on $PORT. The template and group are created if they do not exist, with one instance unless --min is set.
 Settings that you do not specify keep their current values. Ctrl-C stops watching; the rollout continues.
-If launches fail, the last output of a failed instance is printed, with the values of its secrets masked.
+If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
+in their common encodings.
 
 Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
 interrupted, 5 a newer deploy superseded it.`

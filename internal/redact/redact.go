@@ -66,6 +66,7 @@ func encodings(value string) []string {
 		query, percent, strings.ReplaceAll(percent, "%2F", "/"), url.PathEscape(value), url.User(value).String(),
 		unquote(string(inJSON)), unquote(strconv.Quote(value)), unquote(strconv.QuoteToASCII(value)),
 	}
+	forms = append(forms, pythonReprs(value)...)
 	for offset := range 3 {
 		forms = append(forms, base64Within(base64.RawStdEncoding, value, offset), base64Within(base64.RawURLEncoding, value, offset))
 	}
