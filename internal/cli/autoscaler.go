@@ -21,13 +21,40 @@ func groupWhy(a *app) *cobra.Command {
 	var again *bool
 	cmd := a.verb("why NAME", "Explain a group's size and what would change it", "paceline group why web\npaceline group why web --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return watch(ctx, a, *again, readerOf(c.Why, args[0]), a.showWhy)
+			return watch(ctx, a, *again, readerOf(c.Why, args[0]), func(w io.Writer, why *fsm.Why) error {
+				if !a.human() || len(why.Policies) > 0 || len(why.Blocked) > 0 {
+					return a.showWhy(w, why, "")
+				}
+
+				g, err := c.GetGroup(ctx, why.Group)
+				if err != nil {
+					return err
+				}
+				return a.showWhy(w, why, autoscaleHint(g))
+			})
 		})
 	again = watchFlag(cmd)
 	return a.live(cmd, groupNames)
 }
 
-func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
+// autoscaleHint is a command that gives a group its first policies. It changes a limit only if they need that.
+func autoscaleHint(g *fsm.Group) string {
+	words := []string{"paceline group update", g.Name}
+	metric, minSize := "requests=100", g.MinSize
+	if g.Service == nil {
+		metric, minSize = "cpu=60", max(1, g.MinSize) // without an instance, there is no CPU load to measure
+	}
+
+	if minSize != g.MinSize {
+		words = append(words, "--min", strconv.Itoa(minSize))
+	}
+	if g.MaxSize <= minSize {
+		words = append(words, "--max", strconv.Itoa(max(10, 2*minSize)))
+	}
+	return strings.Join(append(words, "--scale-on", metric), " ")
+}
+
+func (a *app) showWhy(w io.Writer, why *fsm.Why, hint string) error {
 	if !a.human() {
 		return a.encodeLine(w, why)
 	}
@@ -49,8 +76,8 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why) error {
 	if len(why.Next) > 0 {
 		line("next", strings.Join(why.Next, "; "))
 	}
-	if len(why.Policies) == 0 && len(why.Blocked) == 0 {
-		line("hint", fmt.Sprintf("paceline group update %s --max 10 --scale-on requests=100", why.Group))
+	if hint != "" {
+		line("hint", hint)
 	}
 	return table.Flush()
 }

@@ -10,3 +10,6 @@ var (
 	CurrentEndpoints = currentEndpoints
 	IsPinned         = isPinned
 )
+
+// StateWithConditions is the STATE column of the node table.
+var StateWithConditions = stateWithConditions

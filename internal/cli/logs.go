@@ -87,6 +87,7 @@ type groupLogs struct {
 	group   string
 	options client.LogOptions
 	seen    map[string]bool // instances whose output is shown, or was before
+	cancel  context.CancelCauseFunc
 
 	mu sync.Mutex // of the two outputs
 	wg sync.WaitGroup
@@ -94,8 +95,8 @@ type groupLogs struct {
 
 func (g *groupLogs) run(ctx context.Context) error {
 	defer g.wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, g.cancel = context.WithCancelCause(ctx)
+	defer g.cancel(nil)
 	var meta client.Meta
 	all, err := g.instances(ctx, client.Capture(&meta))
 	if err != nil {
@@ -122,6 +123,11 @@ func (g *groupLogs) run(ctx context.Context) error {
 				g.wg.Go(func() { g.follow(ctx, i, client.LogOptions{Tail: newLogLines, Follow: true}) })
 			}
 		}
+	}
+
+	cause := context.Cause(ctx)
+	if cause != nil && codeOf(cause) == ExitDenied {
+		return cause
 	}
 	return nil
 }
@@ -178,6 +184,9 @@ func (g *groupLogs) follow(ctx context.Context, i fsm.Instance, o client.LogOpti
 func (g *groupLogs) read(ctx context.Context, i fsm.Instance, o client.LogOptions) int64 {
 	r, err := g.c.InstanceLogs(ctx, i.ID, o, client.Once())
 	if err != nil {
+		if codeOf(err) == ExitDenied { // the same holds for all instances of the group
+			g.cancel(err)
+		}
 		if ctx.Err() == nil && client.CodeOf(err) != fsm.NotFound { // which has not begun yet
 			g.say("cannot read the logs of %s on %s: %v", shortID(i.ID), i.Node, err)
 		}

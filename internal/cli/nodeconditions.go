@@ -2,8 +2,10 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -21,4 +23,26 @@ func nodeReason(n *fsm.Node) string {
 		parts = append(parts, fmt.Sprintf("%s: %s", c.Type, c.Message))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// conditionTypes are also the codes of the problems and warnings that report them.
+var conditionTypes = []fsm.ConditionType{
+	fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
+	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+}
+
+// stateWithConditions is a node's state for the table of a status, such as "ready (disk_full)".
+func stateWithConditions(n *client.NodeSummary, st *client.Status) string {
+	var codes []string
+	for _, p := range slices.Concat(st.Problems, st.Warnings) {
+		if p.Name == n.Name && slices.Contains(conditionTypes, fsm.ConditionType(p.Code)) {
+			codes = append(codes, p.Code)
+		}
+	}
+
+	state := stateWithDrain(n.State, n.Drained)
+	if len(codes) == 0 {
+		return state
+	}
+	return state + " (" + strings.Join(codes, ", ") + ")"
 }

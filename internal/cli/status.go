@@ -49,7 +49,7 @@ func (a *app) clusterStatus(ctx context.Context, c *client.Client, again, check 
 		case "json", "yaml", "jsonl":
 			return a.encodeLine(w, st)
 		case "name":
-			return showRows(a, w, nodeSummaryView(a), st.Nodes)
+			return showRows(a, w, nodeSummaryView(a, st), st.Nodes)
 		}
 		return a.showStatus(w, st)
 	})
@@ -98,7 +98,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return err
 	}
-	if err := showTable(a, w, nodeSummaryView(a), st.Nodes); err != nil {
+	if err := showTable(a, w, nodeSummaryView(a, st), st.Nodes); err != nil {
 		return err
 	}
 	if len(st.Groups) > 0 {
@@ -200,12 +200,12 @@ func amount(n int, noun string) string {
 	return strconv.Itoa(n) + " " + noun + "s"
 }
 
-func nodeSummaryView(a *app) view[client.NodeSummary] {
+func nodeSummaryView(a *app, st *client.Status) view[client.NodeSummary] {
 	return view[client.NodeSummary]{
 		name: func(n *client.NodeSummary) string { return n.Name },
 		columns: []column[client.NodeSummary]{
 			{title: "NODE", cell: func(n *client.NodeSummary) string { return n.Name }},
-			{title: "STATE", cell: func(n *client.NodeSummary) string { return stateWithDrain(n.State, n.Drained) }},
+			{title: "STATE", cell: func(n *client.NodeSummary) string { return stateWithConditions(n, st) }},
 			{title: "SINCE", cell: func(n *client.NodeSummary) string { return a.age(n.Since) }},
 			{title: "ROLE", cell: func(n *client.NodeSummary) string { return dash(n.Role) }},
 			{title: "ZONE", cell: func(n *client.NodeSummary) string { return dash(n.Zone) }},
