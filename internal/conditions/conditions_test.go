@@ -70,7 +70,7 @@ func start(t *testing.T, level int, checks ...conditions.Check) *world {
 	w := &world{Cluster: fsmtest.New()}
 	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1}})
 	w.progress = conditions.NewLogProgress(replica{w})
-	w.monitor = conditions.NewMonitor(w.Now, append(checks, w.progress.Check)...)
+	w.monitor = conditions.NewMonitor(w.Now, slog.New(slog.DiscardHandler), append(checks, w.progress.Check)...)
 
 	var wg sync.WaitGroup
 	wg.Go(func() { w.monitor.Run(t.Context()) })

@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ func fault(t fsm.ConditionType, subject, message string) []fsm.NodeCondition {
 // Monitor measures the conditions of one node.
 type Monitor struct {
 	clusterTime func() time.Time
+	log         *slog.Logger
 	checks      []Check
 
 	mu       sync.Mutex
@@ -44,8 +46,8 @@ type episode struct {
 }
 
 // NewMonitor returns a monitor. The start times of conditions are read from clusterTime.
-func NewMonitor(clusterTime func() time.Time, checks ...Check) *Monitor {
-	return &Monitor{clusterTime: clusterTime, checks: checks, episodes: make([][]episode, len(checks))}
+func NewMonitor(clusterTime func() time.Time, log *slog.Logger, checks ...Check) *Monitor {
+	return &Monitor{clusterTime: clusterTime, log: log, checks: checks, episodes: make([][]episode, len(checks))}
 }
 
 // Run repeats the checks until ctx ends.
@@ -54,21 +56,23 @@ func (m *Monitor) Run(ctx context.Context) {
 	for k, check := range m.checks {
 		wg.Go(func() {
 			for async.Sleep(ctx, checkEvery) {
-				m.observe(k, check(ctx))
+				before, after := m.observe(k, check(ctx))
+				m.logChanges(before, after)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// observe takes the result of one run of a check.
-func (m *Monitor) observe(check int, faults []fsm.NodeCondition) {
+// observe takes the result of one run of a check. It returns the check's conditions before and after.
+func (m *Monitor) observe(check int, faults []fsm.NodeCondition) (before, after []fsm.NodeCondition) {
 	now, began := time.Now(), m.clusterTime()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	list := m.episodes[check]
+	before = confirmed(list)
 	for _, found := range faults {
 		at := slices.IndexFunc(list, func(e episode) bool { return e.condition.Same(found) })
 		if at < 0 {
@@ -80,6 +84,21 @@ func (m *Monitor) observe(check int, faults []fsm.NodeCondition) {
 		list[at] = episode{condition: found, lastSeen: now, confirmed: true}
 	}
 	m.episodes[check] = slices.DeleteFunc(list, func(e episode) bool { return now.Sub(e.lastSeen) >= clearAfter })
+	return before, confirmed(m.episodes[check])
+}
+
+// logChanges must not be called with the lock held: the log may be on the disk that has stalled.
+func (m *Monitor) logChanges(before, after []fsm.NodeCondition) {
+	for _, c := range after {
+		if !slices.ContainsFunc(before, c.Same) {
+			m.log.Warn("this node has a condition", "condition", c.Type, "subject", c.Subject, "reason", c.Message)
+		}
+	}
+	for _, c := range before {
+		if !slices.ContainsFunc(after, c.Same) {
+			m.log.Info("a condition of this node has ended", "condition", c.Type, "subject", c.Subject)
+		}
+	}
 }
 
 // Current returns the node's conditions. It reads only memory.
@@ -87,11 +106,14 @@ func (m *Monitor) Current() []fsm.NodeCondition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	var list []fsm.NodeCondition
-	for _, e := range slices.Concat(m.episodes...) {
+	return fsm.NormalizeConditions(confirmed(slices.Concat(m.episodes...)))
+}
+
+func confirmed(episodes []episode) (list []fsm.NodeCondition) {
+	for _, e := range episodes {
 		if e.confirmed {
 			list = append(list, e.condition)
 		}
 	}
-	return fsm.NormalizeConditions(list)
+	return list
 }

@@ -32,7 +32,7 @@ func (n *Node) newMonitor() error {
 		unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.proxy) }
 		checks = append(checks, conditions.Ports(unopened))
 	}
-	n.monitor = conditions.NewMonitor(n.cluster.Now, checks...)
+	n.monitor = conditions.NewMonitor(n.cluster.Now, n.log, checks...)
 
 	nodes := remote.NewConditions(n.cluster)
 	nodes.Serve(func(leaderIndex uint64) conditions.Report {
