@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
@@ -11,6 +12,7 @@ func TestJoinCommand(t *testing.T) {
 		"--data-dir /var/lib/paceline --advertise auto --allow-artifacts": {
 			Name: "n1", Zone: "a", DataDir: "/var/lib/paceline", AllowArtifacts: true, TokenFile: "/etc/tokens", OpenAPI: config.OpenMachine,
 		},
+		"--data-dir /data --advertise auto --shutdown-delay 3s": {DataDir: "/data", ShutdownDelay: 3 * time.Second},
 		`--data-dir '/srv/anna'\''s $data' --advertise auto --port-base 8800 --profile wan --allow /opt/ --allow '"/a,b"'`: {
 			DataDir: "/srv/anna's $data", PortBase: 8800, Profile: "wan", Allow: []string{"/opt/", "/a,b"},
 		},
