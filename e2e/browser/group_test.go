@@ -149,7 +149,8 @@ func (p groupPage) canary() {
 	  await see('.version-diff', /SAMPLE_FAULT redacted.*memoryMiB 32 48/)`)
 	p.sweep()
 	p.do(`const { judge } = await import('/ui/js/judge.js'), { state } = await import('/ui/js/store.js')
-	  const alone = { groups: [], problems: [], warnings: [], traffic: {}, rollouts: state.rollouts.filter(r => r.share) }
+	  const rollouts = state.rollouts.filter(r => r.share), groups = state.groups.filter(g => rollouts.some(r => r.group === g.name))
+	  const alone = { groups, rollouts, problems: [], warnings: [], traffic: {} }
 	  await wait('word on the overview', () => /sending 5% of its traffic to v2/.test(judge({ ...state, ...alone }).detail))`)
 	pause := p.copied(`await press('Pause')`)
 	resume := p.copied(`await act('Pause'); await see('.rollout h2', /is paused/); await press('Resume')`)
