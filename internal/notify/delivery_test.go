@@ -43,7 +43,9 @@ func TestFaultyReceivers(t *testing.T) {
 		"slow":         {respond: hang, want: "no response within 10s"},
 		"endless 500":  {respond: endless(500), want: "the receiver responded 500 Internal Server Error"},
 		"redirect": {want: "the receiver responded 307 Temporary Redirect; redirects are not followed",
-			respond: func(rw http.ResponseWriter, r *http.Request) { http.Redirect(rw, r, "/elsewhere/"+canary, http.StatusTemporaryRedirect) }},
+			respond: func(rw http.ResponseWriter, r *http.Request) {
+				http.Redirect(rw, r, "/elsewhere/"+canary, http.StatusTemporaryRedirect)
+			}},
 		"huge header": {want: invalid,
 			respond: func(rw http.ResponseWriter, _ *http.Request) {
 				rw.Header().Set("X-Echo", strings.Repeat(canary, 20_000))
