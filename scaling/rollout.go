@@ -282,7 +282,9 @@ func (v *view) capacityAdvice() string {
 	if v.group.Update.MaxUnavailable == 0 {
 		flags += " --max-unavailable 1"
 	}
-	return fmt.Sprintf("; add nodes, or shrink the group from %d to what fits: paceline group update %s %s", v.group.Desired, v.group.Name, flags)
+
+	command := fmt.Sprintf("paceline group update %s %s", v.group.Name, flags)
+	return fmt.Sprintf("; add nodes, or shrink the group from %d to what fits: %s", v.group.Desired, command)
 }
 
 // stopFirst is the advice to stop old instances before new ones start, if that helps and is not done yet.
