@@ -222,11 +222,22 @@ func TestACrashAtTheStartIsReported(t *testing.T) {
 	}
 }
 
-func TestHealthChecksAsTheyAre(t *testing.T) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
+// refusingPort returns a port that refuses connections until the test ends. It is the local port of an
+// open connection, because another test could listen on a port that is merely closed.
+func refusingPort(t *testing.T) int {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	port := closed.Addr().(*net.TCPAddr).Port
-	_ = closed.Close()
+	t.Cleanup(func() { _ = l.Close() })
+
+	conn, err := net.DialTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, l.Addr().(*net.TCPAddr))
+	must(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn.LocalAddr().(*net.TCPAddr).Port
+}
+
+func TestHealthChecksAsTheyAre(t *testing.T) {
+	port := refusingPort(t)
 	for _, k := range []struct {
 		name   string
 		check  fsm.HealthCheck
