@@ -33,7 +33,19 @@ type Service struct {
 	// Limits are the per-node limits on clients of the service. 0 means no limit.
 	Limits   ServiceLimits `json:"limits,omitzero"`
 	Timeouts Timeouts      `json:"timeouts,omitzero"`
+	// BufferRequests makes the proxy receive each request body in full before it contacts an instance, so that a slow
+	// upload does not occupy a worker of a server such as gunicorn.
+	BufferRequests bool `json:"bufferRequests,omitempty"`
+	// InstanceProtocol is the protocol from the proxy to the instances: "http1" (the default) or "h2c", HTTP/2 without
+	// TLS, which gRPC servers need.
+	InstanceProtocol string `json:"instanceProtocol,omitempty"`
 }
+
+// Values of [Service].InstanceProtocol.
+const (
+	InstanceHTTP1 = "http1"
+	InstanceH2C   = "h2c"
+)
 
 // Listener is a port on which every node accepts traffic for a service.
 type Listener struct {

@@ -36,6 +36,9 @@ type Template struct {
 	// Image is the container or machine image. Setting it makes docker the default driver; for that driver, the API
 	// pins the tag to its digest.
 	Image string `json:"image,omitempty"`
+	// RegistrySecret is the name of the secret with the login for the image's registry, as USER:PASSWORD. Instances
+	// do not receive it.
+	RegistrySecret string `json:"registrySecret,omitempty"`
 	// InstanceType is the machine type, for drivers that offer several.
 	InstanceType string `json:"instanceType,omitempty"`
 	// Resources are the resource limits of each instance.
@@ -77,8 +80,17 @@ type Resources struct {
 type HealthCheck struct {
 	// Type is "http", "tcp", "grpc", "exec", "ttl" or "none".
 	Type string `json:"type"`
-	// Path is the path that an http check requests; "/" by default. 2xx and 3xx responses are healthy.
+	// Path is the path that an http check requests; "/" by default.
 	Path string `json:"path,omitempty"`
+	// Host is the Host header of an http check; the instance's address by default.
+	Host string `json:"host,omitempty"`
+	// Headers are further request headers of an http check.
+	Headers map[string]string `json:"headers,omitempty"`
+	// Statuses are the healthy responses to an http check, each a status such as "204" or a range such as "200-299";
+	// "200-399" by default.
+	Statuses []string `json:"statuses,omitempty"`
+	// HTTPS makes an http check use TLS. The instance's certificate is not verified.
+	HTTPS bool `json:"https,omitempty"`
 	// Service is the service name that a grpc check queries (grpc.health.v1); the whole server by default. SERVING is
 	// healthy.
 	Service string `json:"service,omitempty"`
@@ -113,6 +125,11 @@ type Stop struct {
 	Grace Duration `json:"grace,omitzero"`
 	// Timeout is the time between the stop signal and KILL; 10s by default.
 	Timeout Duration `json:"timeout,omitzero"`
+	// Drain is the longest wait for requests in flight before the stop signal; 30s by default.
+	Drain Duration `json:"drain,omitzero"`
+	// SignalAll sends the stop signal to all processes of the instance at once. By default the first process gets it,
+	// and the others when that one has exited or after half the timeout.
+	SignalAll bool `json:"signalAll,omitempty"`
 }
 
 // Networking configures the address that an instance listens on.
@@ -120,6 +137,9 @@ type Networking struct {
 	// Port is a fixed port. 0 lets the node allocate one, which is required to run more than one instance of the
 	// template per node.
 	Port int `json:"port,omitempty"`
+	// ContainerPort is the port on which the program listens inside its container, if the image does not expose
+	// exactly that one.
+	ContainerPort int `json:"containerPort,omitempty"`
 }
 
 // Health check types.
@@ -178,6 +198,7 @@ func (t *Template) StopOrDefault() Stop {
 	s := valueOr(t.Stop, Stop{})
 	s.Signal = cmp.Or(s.Signal, "TERM")
 	s.Timeout = s.Timeout.Or(10 * time.Second)
+	s.Drain = s.Drain.Or(30 * time.Second)
 	return s
 }
 

@@ -91,6 +91,10 @@ type Spec struct {
 	// InstanceType and SecurityGroups are those of the template.
 	InstanceType   string
 	SecurityGroups []string
+	// ContainerPort is the port inside a container; 0 lets the driver choose.
+	ContainerPort int
+	// RegistryLogin is USER:PASSWORD for the image's registry, or empty. It is kept off the disk.
+	RegistryLogin string
 }
 
 // SpecOf returns what is needed to run an instance of a template.
@@ -102,6 +106,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 	}
 	if t.Networking != nil {
 		s.Port = t.Networking.Port
+		s.ContainerPort = t.Networking.ContainerPort
 	}
 	return s
 }
@@ -114,6 +119,11 @@ type StopSpec struct {
 	Signal string
 	// Timeout is the time between Signal and KILL.
 	Timeout time.Duration
+	// SignalIsDefault reports that the template names no signal, so the driver
+	// may prefer one that the program declares, such as an image's STOPSIGNAL.
+	SignalIsDefault bool
+	// SignalAll sends Signal to all processes at once, not to the first one first.
+	SignalAll bool
 }
 
 // Phase is whether an instance runs.
