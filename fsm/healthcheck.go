@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// HealthCheck determines whether an instance can serve traffic.
+type HealthCheck struct {
+	// Type is "http", "tcp", "grpc", "exec", "ttl" or "none".
+	Type string `json:"type"`
+	// Path is the path that an http check requests; "/" by default.
+	Path string `json:"path,omitempty"`
+	// Host is the Host header of an http check; the instance's address by default.
+	Host string `json:"host,omitempty"`
+	// Headers are further request headers of an http check.
+	Headers map[string]string `json:"headers,omitempty"`
+	// Statuses are the healthy responses to an http check, each a status such as "204" or a range such as "200-299";
+	// "200-399" by default.
+	Statuses []string `json:"statuses,omitempty"`
+	// HTTPS makes an http check use TLS. The instance's certificate is not verified.
+	HTTPS bool `json:"https,omitempty"`
+	// Service is the service name that a grpc check queries (grpc.health.v1); the whole server by default. SERVING is
+	// healthy.
+	Service string `json:"service,omitempty"`
+	// Port is the port to check; the instance's port by default.
+	Port int `json:"port,omitempty"`
+	// Command is the executable and arguments of an exec check. It runs without a shell and must be on the node's
+	// allowlist. Exit status 0 is healthy.
+	Command []string `json:"command,omitempty"`
+	// TTL is how long a heartbeat of a ttl check stays valid; by default Interval if set, otherwise 10s. The instance
+	// sends heartbeats to PUT /v1/instances/{id}/health on any node.
+	TTL Duration `json:"ttl,omitzero"`
+	// Interval is the time between checks; 2s by default.
+	Interval Duration `json:"interval,omitzero"`
+	// Timeout is how long a check may take before it fails; 1s by default.
+	Timeout Duration `json:"timeout,omitzero"`
+	// Rise is the number of consecutive successes after which an instance is healthy; 1 by default.
+	Rise int `json:"rise,omitempty"`
+	// Fall is the number of consecutive failures after which an instance is unhealthy; 3 by default, 1 for a ttl
+	// check.
+	Fall int `json:"fall,omitempty"`
+	// Grace is how long an instance may take to become healthy after it starts; 30s by default, or the heartbeat TTL
+	// if that is longer.
+	Grace Duration `json:"grace,omitzero"`
+}
+
+// Health check types.
+const (
+	CheckNone = "none"
+	CheckHTTP = "http"
+	CheckTCP  = "tcp"
+	CheckGRPC = "grpc"
+	CheckExec = "exec"
+	CheckTTL  = "ttl"
+)
+
+// CheckOrDefault returns the template's health check with every default
+// filled in.
+func (t *Template) CheckOrDefault() HealthCheck {
+	if t.HealthCheck == nil {
+		return HealthCheck{Type: CheckNone}
+	}
+	c := *t.HealthCheck
+	if c.Type == CheckTTL {
+		// One missed heartbeat tells as much as several failed checks, and the
+		// first may take as long as any other.
+		c.TTL = c.TTL.Or(c.Interval.Or(10 * time.Second).Std())
+		c.Interval = c.TTL
+		c.Grace = c.Grace.Or(max(30*time.Second, c.TTL.Std()))
+		c.Fall = max(c.Fall, 1)
+	}
+	c.Interval = c.Interval.Or(2 * time.Second)
+	c.Timeout = c.Timeout.Or(time.Second)
+	c.Grace = c.Grace.Or(30 * time.Second)
+	c.Rise = max(c.Rise, 1)
+	c.Fall = cmp.Or(c.Fall, 3)
+	if c.Type == CheckHTTP && c.Path == "" {
+		c.Path = "/"
+	}
+	return c
+}
+
+// AcceptsStatus reports whether an HTTP response with this status code passes the check.
+func (c *HealthCheck) AcceptsStatus(code int) bool {
+	if len(c.Statuses) == 0 {
+		return code >= 200 && code <= 399
+	}
+
+	return slices.ContainsFunc(c.Statuses, func(text string) bool {
+		low, high, ok := parseStatusRange(text)
+		return ok && code >= low && code <= high
+	})
+}
+
+// parseStatusRange parses "204" or "200-299". Only final statuses, 200 to 599, are valid.
+func parseStatusRange(text string) (low, high int, ok bool) {
+	first, last, isRange := strings.Cut(text, "-")
+	if !isRange {
+		last = first
+	}
+	if len(first) != 3 || len(last) != 3 {
+		return 0, 0, false
+	}
+
+	low, errLow := strconv.Atoi(first)
+	high, errHigh := strconv.Atoi(last)
+	return low, high, errLow == nil && errHigh == nil && low >= 200 && low <= high && high <= 599
+}
+
+func (c *HealthCheck) validate(f *fieldErrors) {
+	types := []string{CheckNone, CheckHTTP, CheckTCP, CheckGRPC, CheckExec, CheckTTL}
+	f.check(slices.Contains(types, c.Type), "healthCheck.type", "must be one of %s", strings.Join(types, ", "))
+	f.check(c.Type != CheckExec || len(c.Command) > 0, "healthCheck.command", "is required for an exec check")
+	f.check(c.Service == "" || c.Type == CheckGRPC, "healthCheck.service", "is for grpc checks only")
+	f.check(len(c.Service) <= maxGRPCService && utf8.ValidString(c.Service), "healthCheck.service", "must be at most %d bytes of UTF-8", maxGRPCService)
+	f.check(c.Path == "" || strings.HasPrefix(c.Path, "/"), "healthCheck.path", "must begin with /")
+	f.port("healthCheck.port", c.Port)
+	f.check(c.TTL == 0 || c.Type == CheckTTL, "healthCheck.ttl", "is for ttl checks only")
+	f.span("healthCheck.ttl", c.TTL, time.Hour)
+	f.check(c.TTL == 0 || c.TTL.Std() >= 100*time.Millisecond, "healthCheck.ttl", "must be at least 100ms")
+	f.span("healthCheck.interval", c.Interval, time.Hour)
+	f.span("healthCheck.timeout", c.Timeout, time.Minute)
+	f.span("healthCheck.grace", c.Grace, time.Hour)
+	f.check(c.Interval == 0 || c.Interval.Std() >= 100*time.Millisecond, "healthCheck.interval", "must be at least 100ms")
+	f.check(c.Rise >= 0 && c.Rise <= 100, "healthCheck.rise", "must be between 0 and 100")
+	f.check(c.Fall >= 0 && c.Fall <= 100, "healthCheck.fall", "must be between 0 and 100")
+}
