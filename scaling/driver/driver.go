@@ -12,6 +12,7 @@ package driver
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"time"
 
@@ -28,7 +29,7 @@ type Driver interface {
 	// returns its status, one of an ended instance is a Conflict. When it
 	// returns an error, nothing of the instance is left running. The kinds
 	// Unavailable and Exhausted blame the node, such as its disk, its ports or its
-	// engine; all others blame the template.
+	// engine; all others blame the template. See also [ErrUnknownLaunch].
 	Start(ctx context.Context, s Spec) (Status, error)
 
 	// Stop ends an instance and all that it started, and returns when it has
@@ -62,6 +63,19 @@ type Driver interface {
 	// goroutines and files.
 	Close() error
 }
+
+// ErrUnknownLaunch matches, by [errors.Is], an error of Start whose cause the
+// driver cannot assign. Its kind is Unavailable, so it blames the node; if it
+// recurs on nodes that start other templates, the template is at fault.
+var ErrUnknownLaunch = errors.New("the launch failed for an unknown reason")
+
+// UnknownLaunch returns err with the same text and kind, marked as [ErrUnknownLaunch].
+func UnknownLaunch(err error) error { return unknownLaunch{err} }
+
+type unknownLaunch struct{ error }
+
+// Unwrap returns the error that is marked, and the mark.
+func (e unknownLaunch) Unwrap() []error { return []error{e.error, ErrUnknownLaunch} }
 
 // Spec is one instance to run.
 type Spec struct {
@@ -183,6 +197,11 @@ type LogQuery struct {
 	TailLines int
 	// Limit is the most bytes to return; 0 means the driver's own limit.
 	Limit int
+	// Since leaves out what was written before a time, whatever Offset and
+	// TailLines select. Output whose time is not known counts as older.
+	Since time.Time
+	// Timestamps asks for [LogChunk.Times].
+	Timestamps bool
 }
 
 // LogChunk is a part of an instance's log.
@@ -193,6 +212,17 @@ type LogChunk struct {
 	Offset int64
 	// Next is the offset to go on from.
 	Next int64
+	// Times says when the bytes of Data were written, in the order of their
+	// offsets. The first entry may begin before Offset; bytes before it have no
+	// known time. It is nil unless the query asks for it.
+	Times []LogTime
+}
+
+// LogTime is when the bytes of a log were written, from an offset up to that
+// of the next LogTime.
+type LogTime struct {
+	Offset int64
+	At     time.Time
 }
 
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,63}$`)

@@ -1,6 +1,10 @@
 package driver
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+	"sort"
+)
 
 // MaxLogChunk is the most bytes that one call of Logs returns.
 const MaxLogChunk = 1 << 20
@@ -33,6 +37,27 @@ func CutTail(tail []byte, offset int64, q LogQuery) LogChunk {
 	}
 	c := Cut(tail, q)
 	c.Offset, c.Next = c.Offset+offset, c.Next+offset
+	return c
+}
+
+// CutTimed is [CutTail] for a log whose times are known, in the order of their
+// offsets: it also answers Since and Timestamps.
+func CutTimed(tail []byte, offset int64, times []LogTime, q LogQuery) LogChunk {
+	if !q.Since.IsZero() {
+		skip := int64(len(tail))
+		first := slices.IndexFunc(times, func(t LogTime) bool { return !t.At.Before(q.Since) })
+		if first >= 0 {
+			skip = min(skip, max(0, times[first].Offset-offset))
+		}
+		tail, offset = tail[skip:], offset+skip
+	}
+
+	c := CutTail(tail, offset, q)
+	if q.Timestamps && len(c.Data) > 0 {
+		from := sort.Search(len(times), func(k int) bool { return times[k].Offset > c.Offset })
+		to := sort.Search(len(times), func(k int) bool { return times[k].Offset >= c.Next })
+		c.Times = slices.Clone(times[max(0, from-1):to])
+	}
 	return c
 }
 

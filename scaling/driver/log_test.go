@@ -1,7 +1,9 @@
 package driver_test
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -46,5 +48,26 @@ func TestCut(t *testing.T) {
 	}
 	if q := (driver.LogQuery{Limit: 1 << 30}); q.Bound() != driver.MaxLogChunk {
 		t.Errorf("a limit of 1 GiB becomes %d", q.Bound())
+	}
+}
+
+func TestCutTimed(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	times := []driver.LogTime{{Offset: 102, At: at(10)}, {Offset: 106, At: at(20)}}
+	for name, c := range map[string]struct {
+		query driver.LogQuery
+		text  string
+		times []driver.LogTime
+	}{
+		"all":            {driver.LogQuery{}, "a\nb\nc\nd\n", nil},
+		"since":          {driver.LogQuery{Since: at(10)}, "b\nc\nd\n", nil},
+		"since and tail": {driver.LogQuery{Offset: -1, TailLines: 3, Since: at(11), Timestamps: true}, "d\n", times[1:]},
+		"since the end":  {driver.LogQuery{Since: at(21), Timestamps: true}, "", nil},
+		"inside a write": {driver.LogQuery{Offset: 104, Timestamps: true}, "c\nd\n", times},
+	} {
+		got := driver.CutTimed([]byte("a\nb\nc\nd\n"), 100, times, c.query)
+		if string(got.Data) != c.text || got.Next != 108 || !slices.Equal(got.Times, c.times) {
+			t.Errorf("%s: got %q up to %d at %v", name, got.Data, got.Next, got.Times)
+		}
 	}
 }
