@@ -216,8 +216,7 @@ func (m *machines) discard(ctx context.Context, st driver.Status) {
 		err = m.Remove(ctx, st.ID)
 	} else {
 		m.agent.log.Info("terminating a machine that belongs to no group", "instance", st.ID)
-		rule := new(fsm.Template).StopOrDefault()
-		_, err = m.Driver.Stop(ctx, st.ID, driver.StopSpec{Term: st.Term, Signal: rule.Signal, Timeout: rule.Timeout.Std()})
+		_, err = m.Driver.Stop(ctx, st.ID, stopSpec(&fsm.Template{}, st.Term))
 	}
 	if err != nil && fsm.KindOf(err) != fsm.NotFound {
 		m.agent.log.Warn("cannot stop instance", "instance", st.ID, "error", err)

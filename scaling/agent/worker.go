@@ -339,14 +339,14 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 // stop ends the instance, however long it takes; it returns false when ctx
 // ends first.
 func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
-	rule := w.template().StopOrDefault()
+	t := w.template()
 	for wait := retryFirst; ; wait = min(2*wait, retryLast) {
 		v := w.view.Load()
 		term := v.term
 		if v.row != nil {
 			term = max(term, v.row.Term)
 		}
-		st, err := w.driver.Stop(ctx, w.id, driver.StopSpec{Term: term, Signal: rule.Signal, Timeout: rule.Timeout.Std()})
+		st, err := w.driver.Stop(ctx, w.id, stopSpec(t, term))
 		if err == nil || fsm.KindOf(err) == fsm.NotFound {
 			return st, true
 		}
@@ -357,6 +357,15 @@ func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 		if !async.Sleep(ctx, wait) {
 			return st, false
 		}
+	}
+}
+
+// stopSpec is how a template wants its instances to be stopped.
+func stopSpec(t *fsm.Template, term uint64) driver.StopSpec {
+	rule := t.StopOrDefault()
+	return driver.StopSpec{
+		Term: term, Signal: rule.Signal, Timeout: rule.Timeout.Std(),
+		SignalIsDefault: t.Stop == nil || t.Stop.Signal == "", SignalAll: rule.SignalAll,
 	}
 }
 
