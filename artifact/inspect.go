@@ -62,6 +62,8 @@ func inspect(ctx context.Context, dir string, a *fsm.Artifact) (err error) {
 	var programs []string
 	err = walk(ctx, dir, func(name string, _ fs.FileInfo, link string) error {
 		switch info, err := root.Stat(name); {
+		case err != nil && isInterpreterName(name) && len(name) <= maxName: // it leads to the machine's Python
+			programs = append(programs, name)
 		case err != nil: // a link to nothing
 		case info.IsDir() && link != "", len(name) > maxName: // programs have names that are not listed
 			a.MorePrograms = true

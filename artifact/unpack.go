@@ -170,8 +170,11 @@ func errSpecial(name string) error {
 }
 
 // linkTarget returns the cleaned target of a link. It climbs only at its beginning, through real
-// directories, so no chain of links leads outside.
+// directories, so no chain of links leads outside, except to the interpreter of a virtualenv.
 func linkTarget(name, target string) (string, error) {
+	if isInterpreterLink(name, target) && len(target) <= maxPath {
+		return path.Clean(target), nil
+	}
 	if path.IsAbs(target) || len(target) > maxPath || !fs.ValidPath(path.Join(path.Dir(name), target)) {
 		return "", invalid("contains a link from %q to %.200q, which is outside the archive root", name, target).WithHint("replace the link with the file it points to, or remove it")
 	}

@@ -18,6 +18,9 @@ func (d *Driver) resolve(artifact, command string) (string, error) {
 	if artifact == "" || !fsm.InArtifact(command) {
 		return d.allow.resolve(command)
 	}
+	if interpreter := linkedInterpreter(artifact, command); interpreter != "" {
+		return d.allow.resolve(interpreter)
+	}
 	f, err := os.OpenInRoot(artifact, filepath.Clean(command))
 	if err != nil {
 		return "", fsm.Errorf(fsm.Invalid, "command", command, "is not in the artifact: %v", err)

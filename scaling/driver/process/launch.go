@@ -136,10 +136,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 		return cannotLaunch(i.id, err)
 	}
 	if i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
-		if errors.Is(err, os.ErrNotExist) && fsm.InArtifact(s.Command) {
-			return fsm.Errorf(fsm.Invalid, "command", s.Command, "needs an interpreter or C library that this node lacks; for a script, check the #! line and its line ending; for a binary, link it statically")
-		}
-		return unusable(argv[0], err)
+		return launchError(argv[0], file, err)
 	}
 	d.started(i)
 	return nil
