@@ -30,6 +30,7 @@ type exchange struct {
 	received int64         // bytes of the answer's body
 	err      error
 	finished bool // see [requestCount]
+	isStream bool // it counts in the streams of its instance
 }
 
 // run sends the request until there is an answer, forwards it, and reports
@@ -144,6 +145,10 @@ func (x *exchange) drop(c *upConn, latency time.Duration) {
 
 // release stops counting the request as in flight at an instance.
 func (x *exchange) release(c *upConn, latency time.Duration) {
+	if x.isStream {
+		x.isStream = false
+		c.inst.streams.Add(-1)
+	}
 	x.t.release(c.inst, x.now(), latency)
 }
 

@@ -22,7 +22,7 @@ func (x *exchange) forward(c *upConn) bool {
 	c.inst.stats.count(x.status, took)
 	c.inst.backlog.answered(took, x.alone)
 	if x.status == http.StatusSwitchingProtocols || isEventStream(&c.resp) {
-		x.finish()
+		x.becomeStream()
 	}
 	if x.status == http.StatusSwitchingProtocols {
 		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {

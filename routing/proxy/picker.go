@@ -74,6 +74,10 @@ func (k *picker) find() bool {
 				o = pauseOver
 			}
 		}
+		if u != nil && k.isOutdated(u) {
+			k.pickAgain(u)
+			continue
+		}
 		if u != nil {
 			k.up = u
 			return true

@@ -47,6 +47,7 @@ type planner struct {
 
 	mu       sync.Mutex // held while a plan is made
 	services map[string]*service
+	departed []*instance // in no plan any more, but with something in flight
 }
 
 // targets returns the targets of the newest plan, by group.
@@ -109,12 +110,13 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 	maps.DeleteFunc(p.services, func(name string, _ *service) bool { return next.targets[name] == nil })
 	for name, before := range old {
 		now := next.targets[name]
-		before.retireMissing(now)
+		p.departed = append(p.departed, before.retireMissing(now)...)
 		if now != before { // whoever waits for an instance looks again
 			before.queue.signal(math.MaxInt)
 			before.paused.signal(math.MaxInt)
 		}
 	}
+	p.forgetDeparted()
 }
 
 func (n *plan) readNodes(s *fsm.State, zone string) {
@@ -209,14 +211,16 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 }
 
 // retireMissing closes the idle connections of instances that the next target
-// does not have.
-func (t *target) retireMissing(next *target) {
+// does not have, and returns those instances.
+func (t *target) retireMissing(next *target) (retired []*instance) {
 	if t == next {
-		return
+		return nil
 	}
 	for id, u := range t.all {
 		if next == nil || next.all[id] == nil || next.all[id].instance != u.instance {
 			u.retire()
+			retired = append(retired, u.instance)
 		}
 	}
+	return retired
 }

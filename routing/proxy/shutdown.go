@@ -34,6 +34,14 @@ func (x *exchange) finish() {
 	}
 }
 
+// becomeStream notes that the exchange is a tunnel or an event stream from now on: neither a shutdown
+// nor the drain of its instance waits for it.
+func (x *exchange) becomeStream() {
+	x.finish()
+	x.isStream = true
+	x.up.streams.Add(1)
+}
+
 // isEventStream reports whether a response consists of server-sent events.
 func isEventStream(resp *http1.Response) bool {
 	if resp.Body == http1.BodyLength || resp.Body == http1.BodyNone {

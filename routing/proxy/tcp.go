@@ -38,7 +38,9 @@ func (c *conn) passThrough() {
 		return
 	}
 	c.p.tunnels.Add(1)
+	uc.inst.streams.Add(1)
 	received := relay(&c.timedConn, &uc.timedConn, t.spec.Timeouts.Tunnel.Std())
+	uc.inst.streams.Add(-1)
 	c.p.tunnels.Add(-1)
 	_ = uc.Close()
 	t.release(uc.inst, c.now(), head)

@@ -36,6 +36,7 @@ type instance struct {
 	since           time.Duration // when it became usable; the planner's own
 	load            balance.Load
 	stats           counters
+	streams         atomic.Int64 // the tunnels, TCP connections and event streams among stats.inflight
 	ejection        ejection
 	backlog         backlog
 	lastSample      reading  // Sample's own
