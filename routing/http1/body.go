@@ -19,12 +19,16 @@ type CopyOptions struct {
 	// body that were written so far, so that deadlines can be moved. An error
 	// ends the copy and is returned as it is.
 	Progress func(n int64) error
+	// Trailer, where given, is called for each trailer field; its arguments are valid during the
+	// call. With Rechunk, the fields that it accepts are written behind the last chunk.
+	Trailer func(name, value []byte) bool
 }
 
 // CopyBody writes the body behind the head just read to w and returns how many
 // of its bytes were written. Errors are a *ReadError, a *WriteError, or that of
 // Progress. After an error the connection is in the middle of a message and
-// can only be closed. Trailers and chunk extensions are checked and dropped.
+// can only be closed. Chunk extensions are checked and dropped, as are
+// trailers unless [CopyOptions.Trailer] accepts them.
 //
 // The head stays valid, but for BodyUntilClose, after which no other follows.
 // That kind also serves for a tunnel, on which it holds no buffer while waiting.

@@ -81,6 +81,9 @@ func (r *Reader) chunkLine(s *sink) (size int64, extension int, err error) {
 		line := b[:have+end+1]
 		r.r += len(line)
 		size, extension, reason := parseChunkLine(line)
+		if reason != "" && r.tolerate() {
+			size, extension, reason = parseTolerantChunkLine(line)
+		}
 		if reason != "" {
 			return 0, 0, r.refuseBody(statusBadRequest, reason)
 		}
@@ -94,8 +97,12 @@ func parseChunkLine(line []byte) (size int64, extension int, reason string) {
 	if n < 0 || line[n] != '\r' {
 		return 0, 0, "chunk size line ends with a bare LF"
 	}
-	line = line[:n]
-	i := 0
+	return parseChunkSize(line[:n])
+}
+
+// parseChunkSize parses a line without its line break.
+func parseChunkSize(line []byte) (size int64, extension int, reason string) {
+	i, n := 0, len(line)
 	for i < n && classes[line[i]]&classHex != 0 {
 		if size > 1<<59-1 {
 			return 0, 0, "chunk size exceeds 63 bits"
@@ -128,14 +135,17 @@ func (r *Reader) chunkEnd(s *sink) error {
 	if err := r.gather(s, 1, 2); err != nil {
 		return err
 	}
+	if r.Peek(1)[0] == '\n' && r.tolerate() {
+		r.r++
+		return nil
+	}
 	if b := r.next(2); b[0] != '\r' || b[1] != '\n' {
 		return r.refuseBody(statusBadRequest, "a chunk is longer than its declared size")
 	}
 	return nil
 }
 
-// trailers reads the fields behind the last chunk, which are dropped: a proxy
-// cannot know which of them are safe to merge into a head.
+// trailers reads the fields behind the last chunk, and offers them to the sink.
 func (r *Reader) trailers(s *sink) error {
 	left := r.limits.MaxTrailer
 	fields := 0
@@ -144,7 +154,10 @@ func (r *Reader) trailers(s *sink) error {
 			return err
 		}
 		b := r.Peek(left)
-		n, last, err := trailer(b)
+		f, n, last, err := trailer(b)
+		if err != nil && err != ErrShort && r.tolerate() {
+			f, n, last, err = tolerantTrailer(b)
+		}
 		switch {
 		case err == ErrShort && len(b) < left:
 			have = len(b)
@@ -161,23 +174,24 @@ func (r *Reader) trailers(s *sink) error {
 		if fields++; fields > r.limits.MaxFields {
 			return r.refuseBody(statusHeadTooLarge, "the trailer section has too many fields")
 		}
+		s.addTrailer(f)
 		left -= n
 		have = 0
 	}
 }
 
 // trailer parses one line of the trailer section.
-func trailer(b []byte) (n int, last bool, err error) {
+func trailer(b []byte) (f Field, n int, last bool, err error) {
 	if len(b) == 0 {
-		return 0, false, ErrShort
+		return f, 0, false, ErrShort
 	}
 	if b[0] == '\r' || b[0] == '\n' {
 		n, err = lineBreak(b, 0)
-		return n, true, err
+		return f, n, true, err
 	}
-	name, _, n, err := field(b)
-	if err == nil && forbiddenTrailer(name) {
+	f.Name, f.Value, n, err = field(b)
+	if err == nil && forbiddenTrailer(f.Name) {
 		err = refuse(statusBadRequest, "the trailer section contains a forbidden field")
 	}
-	return n, false, err
+	return f, n, false, err
 }

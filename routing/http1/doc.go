@@ -4,8 +4,8 @@
 //
 // It is strict. Whatever two parsers could read differently is refused with a
 // status and a reason, because a proxy that repairs a message lets a client
-// smuggle a second one past it. A bad answer of an upstream is an error as well
-// and is never guessed at.
+// smuggle a second one past it. A malformed response is an error as well, unless
+// [Limits.TolerantResponses] is set and it has only one reading.
 //
 // Nothing is allocated for a message: fields are slices of the reader's buffer,
 // and the buffer goes back to a pool while a connection is idle.

@@ -14,9 +14,13 @@ type Limits struct {
 	MaxChunkLine int
 	// MaxTrailer bounds the fields behind the last chunk.
 	MaxTrailer int
-	// RawTarget allows bytes above ASCII in a target, as curl sends them in a query. It is not
-	// for a proxy: the next parser may read them otherwise.
+	// RawTarget allows bytes above ASCII in a target, as curl sends them in a query. A proxy
+	// should percent-encode them: the next parser may read them otherwise.
 	RawTarget bool
+	// TolerantResponses accepts malformed responses that have only one reading, such as a 204 with a
+	// length, and normalizes their fields. [Response.Close] is set for them, and where a stray body may
+	// follow the head. For a malformed body it is set by [Reader.CopyBody]. Requests are not affected.
+	TolerantResponses bool
 }
 
 const (

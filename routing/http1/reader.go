@@ -19,6 +19,9 @@ type Reader struct {
 	err  error   // what the source said together with the last bytes
 	bad  int     // the status of what is refused: 400, or 502 in a response
 
+	tolerated *Response // the present message, if it is a response that may be malformed
+	irregular bool      // the connection has had a malformed response, be it an interim one
+
 	idle  waiter
 	first [64]byte // takes what ends an idle time, where a waiter does not
 }
@@ -34,6 +37,7 @@ func NewReader(src io.Reader, limits Limits) *Reader {
 func (r *Reader) Reset(src io.Reader) {
 	r.drop()
 	r.src, r.err = src, nil
+	r.tolerated, r.irregular = nil, false
 	r.idle.reset()
 }
 
@@ -95,12 +99,22 @@ func (r *Reader) ReadRequest(q *Request) error {
 // the given method. Its errors are those of ReadRequest.
 func (r *Reader) ReadResponse(method []byte, p *Response) error {
 	r.begin(statusBadGateway)
-	return r.readHead(nil, p, method)
+	if !r.limits.TolerantResponses {
+		return r.readHead(nil, p, method)
+	}
+
+	r.tolerated = p
+	err := r.readHead(nil, p, method)
+	if err == nil && (r.irregular || p.mayPrecedeStrayBody(method)) {
+		p.Close = true
+	}
+	return err
 }
 
 // begin forgets the last head.
 func (r *Reader) begin(bad int) {
 	r.bad = bad
+	r.tolerated = nil
 	putBuffer(r.held)
 	r.held = nil
 	if r.r == r.w {
@@ -170,7 +184,12 @@ func (r *Reader) parse(b []byte, q *Request, p *Response, method []byte) (int, e
 	if q != nil {
 		return parseRequest(b, q, &r.limits)
 	}
-	return parseResponse(b, method, p, &r.limits)
+
+	n, err := parseResponse(b, method, p, &r.limits)
+	if err != nil && err != ErrShort && r.tolerate() {
+		n, err = p.parseTolerant(b, method, &r.limits)
+	}
+	return n, asBadGateway(err)
 }
 
 // fillHead reads more of a head. It may move what is buffered.

@@ -28,10 +28,18 @@ func ParseResponse(b, requestMethod []byte, r *Response) (n int, err error) {
 
 func parseResponse(b, method []byte, r *Response, l *Limits) (int, error) {
 	n, err := r.parse(b, method, l)
+	return n, asBadGateway(err)
+}
+
+func asBadGateway(err error) error {
 	if e, ok := err.(*Error); ok {
 		e.Status = statusBadGateway
 	}
-	return n, err
+	return err
+}
+
+func errStatusLine() error {
+	return refuse(statusBadGateway, "the status line does not begin with HTTP/1.0 or HTTP/1.1")
 }
 
 func (r *Response) parse(b, method []byte, l *Limits) (int, error) {
@@ -62,7 +70,7 @@ func (r *Response) parseLine(b []byte) (int, error) {
 	const version = "HTTP/1."
 	for i := range min(len(b), len(version)) {
 		if b[i] != version[i] {
-			return 0, refuse(statusBadGateway, "the status line does not begin with HTTP/1.0 or HTTP/1.1")
+			return 0, errStatusLine()
 		}
 	}
 	const code = len("HTTP/1.1 ")
@@ -70,7 +78,7 @@ func (r *Response) parseLine(b []byte) (int, error) {
 		return 0, ErrShort
 	}
 	if b[7] != '0' && b[7] != '1' || b[8] != ' ' {
-		return 0, refuse(statusBadGateway, "the status line does not begin with HTTP/1.0 or HTTP/1.1")
+		return 0, errStatusLine()
 	}
 	r.Minor = int(b[7] - '0')
 	status, ok := decimal(b[code : code+3])
@@ -104,6 +112,11 @@ func (r *Response) settle(h *head, method []byte) error {
 	r.Close = h.closes(r.Minor)
 	r.Upgrade = h.protocol(r.Minor)
 	h.markNamed(r.Fields)
+	return r.settleBody(h, method)
+}
+
+// settleBody sets the kind and length of the body, given framing fields that do not conflict.
+func (r *Response) settleBody(h *head, method []byte) error {
 	switch {
 	case r.Status < 200 || r.Status == 204:
 		return r.settleEmpty(h)

@@ -15,6 +15,8 @@ type sink struct {
 	head int     // bytes of o.Head that were not written yet
 	data int     // bytes of data behind it
 
+	trailer []byte // the last chunk and the fields behind it, if there are any
+
 	taken   int64 // bytes of the body that were let through
 	n       int64 // bytes of the body that were written
 	started bool
@@ -111,7 +113,33 @@ func chunkSize(b []byte, size int) int {
 }
 
 // end writes the rest of a body that has ended well.
-func (s *sink) end(body bool) error { return s.flush(body && s.o.Rechunk) }
+func (s *sink) end(body bool) error {
+	if s.trailer == nil {
+		return s.flush(body && s.o.Rechunk)
+	}
+
+	err := s.flush(false)
+	if err != nil {
+		return err
+	}
+	return s.write(append(s.trailer, "\r\n"...), 0)
+}
+
+// addTrailer keeps a trailer field for the end of the body, if the caller wants it there.
+func (s *sink) addTrailer(f Field) {
+	if f.Name == nil || s.o.Trailer == nil {
+		return
+	}
+	isWanted := s.o.Trailer(f.Name, f.Value)
+	if !isWanted || !s.o.Rechunk {
+		return
+	}
+
+	if s.trailer == nil {
+		s.trailer = []byte("0\r\n")
+	}
+	s.trailer = AppendField(s.trailer, f.Name, f.Value)
+}
 
 // write writes b, of which data bytes are of the body.
 func (s *sink) write(b []byte, data int) error {

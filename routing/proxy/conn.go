@@ -57,7 +57,7 @@ type work struct {
 	x          exchange
 }
 
-var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, readerLimits())} }}
+var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, requestLimits())} }}
 
 func (c *conn) getWork() {
 	c.w = workPool.Get().(*work)

@@ -42,7 +42,7 @@ func (c *conn) readSmall(n int64) ([]byte, error) {
 func (c *conn) sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (int64, bool, error) {
 	c.phase = phaseBody
 	n, err := c.w.reader.CopyBody(to.Conn, req.Body, req.Length, http1.CopyOptions{
-		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit,
+		Rechunk: req.Body == http1.BodyChunked, MaxBytes: limit, Trailer: requestTrailerFilter(req),
 		Progress: func(int64) error {
 			to.moves(stall)
 			return nil
@@ -116,7 +116,7 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	}
 	uc.readIn(now, stall)
 	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
-		Head: out, Rechunk: framing == framingChunked,
+		Head: out, Rechunk: framing == framingChunked, Trailer: keepResponseTrailer,
 		Progress: func(int64) error {
 			now := c.now()
 			uc.readIn(now, stall)
@@ -143,6 +143,7 @@ func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response,
 	}
 	if framing == framingChunked {
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+		b = appendTrailerNames(b, resp.Fields, keepResponseTrailer)
 	}
 	b = s.appendCookie(b)
 	switch {

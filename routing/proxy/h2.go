@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net/http"
@@ -49,6 +50,9 @@ func fillRequest(q *http1.Request, r *http.Request) bool {
 		for _, v := range values {
 			q.Fields = append(q.Fields, http1.Field{Name: []byte(name), Value: []byte(v), Hop: hopByHop(name)})
 		}
+	}
+	for name := range r.Trailer { // net/http has taken the Trailer field apart
+		q.Fields = append(q.Fields, http1.Field{Name: []byte("Trailer"), Value: []byte(name), Hop: true})
 	}
 	return true
 }
@@ -103,7 +107,7 @@ func (s *h2stream) sendBody(to *upConn, req *http1.Request, stall time.Duration,
 		if err := c.Close(); err != nil { // writes the last chunk
 			return n, false, err
 		}
-		_, err := io.WriteString(to.Conn, "\r\n")
+		_, err := to.Conn.Write(appendTrailers(nil, s.r.Trailer, requestTrailerFilter(req)))
 		return n, false, err
 	}
 	return n, false, nil
@@ -152,18 +156,47 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	if c.resp.Body == http1.BodyNone {
 		return true, nil
 	}
-	n, err := c.reader.CopyBody(s.rw, c.resp.Body, c.resp.Length, http1.CopyOptions{
+	if !hasBodyBytes(c) { // else the head goes out with them
+		err := s.ctl.Flush()
+		if err != nil {
+			return false, asClientGone(err)
+		}
+	}
+
+	options := http1.CopyOptions{
 		Progress: func(int64) error {
 			move()
-			return s.ctl.Flush()
+			return asClientGone(s.ctl.Flush())
 		},
-	})
+	}
+	if c.resp.Body == http1.BodyChunked {
+		options.Trailer = s.addTrailer
+	}
+	n, err := c.reader.CopyBody(s.rw, c.resp.Body, c.resp.Length, options)
 	x.received = n
 	if _, is := errors.AsType[*http1.WriteError](err); is {
 		return false, asClientGone(err)
 	}
 	s.broken = err != nil
 	return err == nil, err
+}
+
+// hasBodyBytes reports whether data of the response's body has arrived. The size of a chunk is no data.
+func hasBodyBytes(c *upConn) bool {
+	b := c.reader.Peek(c.reader.Buffered())
+	if c.resp.Body == http1.BodyChunked {
+		_, b, _ = bytes.Cut(b, []byte("\n"))
+	}
+	return len(b) > 0
+}
+
+// addTrailer sends a field at the end of the response, and reports whether it may be a trailer.
+func (s *h2stream) addTrailer(name, value []byte) bool {
+	if !keepResponseTrailer(name, value) {
+		return false
+	}
+	s.rw.Header().Add(http.TrailerPrefix+http.CanonicalHeaderKey(string(name)), string(value))
+	return true
 }
 
 // upgrade implements [downstream].

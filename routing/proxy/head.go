@@ -114,6 +114,7 @@ func appendFraming(b []byte, req *http1.Request) []byte {
 		b = append(b, "\r\n"...)
 	case http1.BodyChunked:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+		b = appendTrailerNames(b, req.Fields, requestTrailerFilter(req))
 	}
 	return b
 }

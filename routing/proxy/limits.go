@@ -1,12 +1,19 @@
 package proxy
 
-import "time"
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
 
 // The limits of the data plane that no service can change.
 const (
 	// maxHead bounds the head of a request or an answer, maxFields its fields.
 	maxHead   = 64 << 10
 	maxFields = 128
+	// maxResponseChunkLine and maxResponseTrailer bound the framing of a response's body.
+	maxResponseChunkLine = 1 << 10
+	maxResponseTrailer   = 16 << 10
 	// replayLimit is the largest body that is kept to be sent again.
 	replayLimit = 16 << 10
 	// scratchLimit is the largest scratch buffer that is kept for reuse.
@@ -82,6 +89,17 @@ const (
 	// its request's body.
 	uploadGrace = 100 * time.Millisecond
 )
+
+// requestLimits is how clients are read: strictly.
+func requestLimits() http1.Limits { return http1.Limits{MaxHead: maxHead, MaxFields: maxFields} }
+
+// responseLimits is how instances are read: tolerantly.
+func responseLimits() http1.Limits {
+	return http1.Limits{
+		MaxHead: maxHead, MaxFields: maxFields, MaxChunkLine: maxResponseChunkLine, MaxTrailer: maxResponseTrailer,
+		TolerantResponses: true,
+	}
+}
 
 // timing has the times that no service chooses. They are fields, and not constants,
 // so that a test need not last as long as they do.

@@ -132,7 +132,7 @@ func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration
 		return nil, err
 	}
 	c := &upConn{timedConn: timedConn{Conn: nc, clk: clk}, inst: i}
-	c.reader = http1.NewReader(nc, readerLimits())
+	c.reader = http1.NewReader(nc, responseLimits())
 	if s, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = s.SyscallConn() // without it, alive cannot tell
 		c.peek = func(fd uintptr) { c.unread = readable(fd) }
@@ -218,8 +218,6 @@ func (c *upConn) Close() error {
 	c.inst.dialled.remove(c)
 	return c.Conn.Close()
 }
-
-func readerLimits() http1.Limits { return http1.Limits{MaxHead: maxHead, MaxFields: maxFields} }
 
 func (i *instance) takeIdle() *upConn {
 	i.mu.Lock()
@@ -322,10 +320,7 @@ func (c *counters) count(status int, latency time.Duration) {
 }
 
 func codeClass(status int) int {
-	if status < 100 || status > 599 {
-		return 0
-	}
-	return status / 100
+	return min(status/100, 5) // clients treat a status above 599 as 5xx (RFC 9110, 15)
 }
 
 // alive reports whether an idle connection is still open, and no unexpected bytes have

@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// trailerFilter reports whether a trailer field is passed on.
+type trailerFilter func(name, value []byte) bool
+
+// headerOnly are the fields that frame, route, authenticate or control a message (RFC 9110, 6.5.1).
+// A recipient that merges trailers into the head must not get them as trailers.
+var headerOnly = []string{
+	"Content-Length", "Transfer-Encoding", "Trailer", "TE", "Connection", "Proxy-Connection", "Keep-Alive", "Upgrade",
+	"Host", "Forwarded", "Via", "Location", "Max-Forwards",
+	"Authorization", "Proxy-Authorization", "WWW-Authenticate", "Proxy-Authenticate", "Cookie", "Set-Cookie",
+	"Content-Type", "Content-Encoding", "Content-Range", "Cache-Control", "Pragma", "Expect", "Range",
+	"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since", "If-Range",
+}
+
+// keepResponseTrailer is the [trailerFilter] of responses.
+func keepResponseTrailer(name, _ []byte) bool { return !isHeaderOnly(name) }
+
+func isHeaderOnly(name []byte) bool {
+	return slices.ContainsFunc(headerOnly, func(other string) bool { return http1.EqualName(name, other) })
+}
+
+// requestTrailerFilter returns the [trailerFilter] of a request, or nil if it can have no trailers.
+// It drops all that appendHead would drop or replace, also for a trusted proxy: that may have
+// checked only the head.
+func requestTrailerFilter(req *http1.Request) trailerFilter {
+	if req.Body != http1.BodyChunked {
+		return nil
+	}
+	return func(name, _ []byte) bool {
+		if isHeaderOnly(name) || forgeable(name) || isSession(name) || misreadByCGI(name) {
+			return false
+		}
+		return !slices.ContainsFunc(listElements(req.Fields, "Connection"), func(option []byte) bool {
+			return bytes.EqualFold(option, name)
+		})
+	}
+}
+
+// listElements returns the elements of all comma-separated fields of a name.
+func listElements(fields []http1.Field, name string) (elements [][]byte) {
+	for k := range fields {
+		if !http1.EqualName(fields[k].Name, name) {
+			continue
+		}
+		for element := range bytes.SplitSeq(fields[k].Value, []byte(",")) {
+			element = bytes.TrimSpace(element)
+			if len(element) > 0 {
+				elements = append(elements, element)
+			}
+		}
+	}
+	return elements
+}
+
+// appendTrailerNames appends a Trailer field with the announced trailers that are passed on, if there are any.
+func appendTrailerNames(b []byte, fields []http1.Field, keep trailerFilter) []byte {
+	names := slices.DeleteFunc(listElements(fields, "Trailer"), func(name []byte) bool { return !keep(name, nil) })
+	if len(names) == 0 {
+		return b
+	}
+	return http1.AppendField(b, "Trailer", bytes.Join(names, []byte(", ")))
+}
+
+// appendTrailers appends a trailer section that net/http has received and validated, with its empty line.
+func appendTrailers(b []byte, trailers http.Header, keep trailerFilter) []byte {
+	for name, values := range trailers {
+		if !keep([]byte(name), nil) {
+			continue
+		}
+		for _, value := range values {
+			b = http1.AppendField(b, name, value)
+		}
+	}
+	return append(b, "\r\n"...)
+}
