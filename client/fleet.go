@@ -42,6 +42,8 @@ type CheckResult struct {
 	At time.Time `json:"at"`
 	// TookMs is how long the check took; absent for a heartbeat.
 	TookMs float64 `json:"tookMs,omitempty"`
+	// Status is the status code of the response to an http check; absent if there was none.
+	Status int `json:"status,omitempty"`
 	// Problem says why the check failed; absent if it passed.
 	Problem string `json:"problem,omitempty"`
 	// Output is what a failed check or heartbeat has said, with secret values masked. It is returned only to callers who

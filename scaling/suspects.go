@@ -41,15 +41,28 @@ type suspects struct {
 
 // suspect is what is known of one instance.
 type suspect struct {
-	// revision is that of the row that was asked about: another one is another
-	// story.
+	// episode is the one that was asked about. Answers do not count for another.
+	episode episode
+	asking  bool
+	asked   time.Time // when the newest question began
+	judged  bool      // somebody has answered for this episode
+	answers bool
+	by      string
+	since   time.Time // of the first good answer in a row
+}
+
+// episode identifies one unbroken time of ill health, during which the row's reason may change.
+type episode struct {
+	since int64 // Unix nanoseconds
+	// revision stands in at feature levels that do not record when health changed.
 	revision uint64
-	asking   bool
-	asked    time.Time // when the newest question began
-	judged   bool      // somebody has answered for this revision
-	answers  bool
-	by       string
-	since    time.Time // of the first good answer in a row
+}
+
+func episodeOf(i *fsm.Instance) episode {
+	if i.HealthSince.IsZero() {
+		return episode{revision: i.Revision}
+	}
+	return episode{since: i.HealthSince.UnixNano()}
 }
 
 func newSuspects(cfg ReconcilerConfig, news func()) *suspects {
@@ -104,7 +117,7 @@ func (d *suspects) consider(ctx context.Context, i *fsm.Instance, c fsm.HealthCh
 		q = &suspect{}
 		d.known[i.ID] = q
 	}
-	open := q.answers || q.revision != i.Revision
+	open := q.answers || q.episode != episodeOf(i)
 	if !q.asking && d.asking < parallelQuestions && (q.asked.IsZero() || (open && now.Sub(q.asked) >= d.every)) {
 		d.ask(ctx, q, i, c, now)
 	}
@@ -118,8 +131,8 @@ func (d *suspects) consider(ctx context.Context, i *fsm.Instance, c fsm.HealthCh
 }
 
 func (d *suspects) ask(ctx context.Context, q *suspect, i *fsm.Instance, c fsm.HealthCheck, now time.Time) {
-	if q.revision != i.Revision {
-		*q = suspect{revision: i.Revision}
+	if q.episode != episodeOf(i) {
+		*q = suspect{episode: episodeOf(i)}
 	}
 	q.asking, q.asked = true, now
 	d.asking++

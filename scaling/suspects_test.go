@@ -402,3 +402,21 @@ func TestALongQuestionIsTheOnlyOne(t *testing.T) {
 		}
 	})
 }
+
+// A node keeps the reason of an unhealthy instance current. That must not restart the time for which it is spared.
+func TestANewReasonDoesNotProlongASuspicion(t *testing.T) {
+	inCourt(t, httpCheck, &witness{by: "n3"}, func(c *court) {
+		i := c.first()
+		launched := c.proposed("LaunchInstances")
+		c.setSick(i.ID, true)
+		elapse(suspectFor / 2)
+
+		report := fsm.InstanceReport{ID: i.ID, State: fsm.Running, Reason: "another failure"}
+		c.must(t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: 1, Reports: []fsm.InstanceReport{report}})
+		elapse(suspectFor/2 + time.Minute)
+
+		if n := c.proposed("LaunchInstances") - launched; n != 1 {
+			t.Errorf("%d launches after the patience, want 1", n)
+		}
+	})
+}

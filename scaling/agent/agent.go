@@ -406,7 +406,8 @@ func (a *Agent) Ask(ctx context.Context, address string, c fsm.HealthCheck) erro
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout.Std())
 	defer cancel()
 	proxied := c.Type == fsm.CheckTCP && isContainerAt(a.cfg.Cluster.State(), address)
-	return inTurn(ctx, a.prober.questions, func(ctx context.Context) error { return a.prober.ask(ctx, address, c, proxied) })
+	_, err := inTurn(ctx, a.prober.questions, func(ctx context.Context) (int, error) { return a.prober.ask(ctx, address, c, proxied) })
+	return err
 }
 
 // isContainerAt reports whether the running instance at an address is a container.

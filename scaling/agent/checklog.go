@@ -26,6 +26,8 @@ type CheckResult struct {
 	Problem string
 	// Output is what the instance has said about the problem.
 	Output string
+	// Status is that of the response to an http check; 0 if there was none.
+	Status int
 }
 
 // checkLog keeps the last results of each instance in memory. They outlive the
@@ -35,8 +37,8 @@ type checkLog struct {
 	results map[string][]CheckResult
 }
 
-func (l *checkLog) add(id string, took time.Duration, err error, output string) {
-	r := CheckResult{At: time.Now(), Took: took, Output: strings.Clone(output[:min(len(output), maxCheckOutput)])}
+func (l *checkLog) add(id string, took time.Duration, status int, err error, output string) {
+	r := CheckResult{At: time.Now(), Took: took, Status: status, Output: strings.Clone(output[:min(len(output), maxCheckOutput)])}
 	if err != nil {
 		text := err.Error()
 		r.Problem = strings.Clone(text[:min(len(text), maxCheckProblem)])

@@ -176,7 +176,7 @@ func notGRPC(err error) error {
 	seen := func(what string) bool { return strings.Contains(text, what) }
 	closed := errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.ErrUnexpectedEOF)
 	if closed || seen("frame too large") || seen("HTTP/1") || seen("client conn could not be established") {
-		return errors.New("does not support HTTP/2, which gRPC requires, or closed the connection")
+		return noResponse{error: errors.New("does not support HTTP/2, which gRPC requires, or closed the connection")}
 	}
 	return err
 }

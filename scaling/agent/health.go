@@ -16,9 +16,9 @@ import (
 // instance that starts fast is known to be healthy soon.
 const firstCheck = 50 * time.Millisecond
 
-// lateHealth is how long after its start an instance says why it is not healthy
-// yet: most are by then, and cost no write.
-const lateHealth = 5 * time.Second
+// overtimeInterval is the longest wait between the checks of an instance that passes them when its grace ends, but
+// has not passed rise of them yet.
+const overtimeInterval = time.Second
 
 // tracker turns the answers of checks into a health.
 //
@@ -67,44 +67,85 @@ type checker struct {
 	track tracker
 	damp  damper
 	// probe asks the instance once; nil for one that sends heartbeats.
-	probe func(context.Context) error
+	probe probeFunc
 	// beats takes heartbeats: nil for a good one. done ends with the checker.
 	beats chan error
 	done  chan struct{}
 	edges chan edge
 	// lastError is that of the newest failed check; nil for none.
 	lastError atomic.Pointer[error]
+	// failed holds a token once lastError has been set anew.
+	failed chan struct{}
+	// expired is closed when the instance has not become healthy within its grace.
+	expired chan struct{}
 }
 
 // newChecker goes on from what the row says.
-func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe func(context.Context) error) *checker {
+func newChecker(spec fsm.HealthCheck, row *fsm.Instance, log *checkLog, probe probeFunc) *checker {
 	return &checker{
 		id: row.ID, log: log, spec: spec, probe: probe, edges: make(chan edge),
 		beats: make(chan error), done: make(chan struct{}),
+		failed: make(chan struct{}, 1), expired: make(chan struct{}),
 		track: tracker{health: row.Health, rise: spec.Rise, fall: spec.Fall},
 		damp:  newDamper(row.Health, row.HealthReason == fsm.HealthFlapping, spec.Interval.Std()),
 	}
 }
 
-// run checks until ctx ends.
+// run checks until ctx ends or the grace expires.
 func (c *checker) run(ctx context.Context) {
 	defer close(c.done)
 	if c.spec.Type == fsm.CheckTTL {
 		c.listen(ctx)
 		return
 	}
-	wait := min(firstCheck, c.spec.Interval.Std())
-	for async.Sleep(ctx, jitter(wait)) {
-		begun := time.Now()
-		err := c.ask(ctx)
-		if ctx.Err() != nil || !c.take(ctx, time.Since(begun), err) {
-			return
+
+	if c.track.health == fsm.Unknown && !c.awaitHealth(ctx) {
+		return
+	}
+	for async.Sleep(ctx, jitter(c.spec.Interval.Std())) {
+		c.checkOnce(ctx)
+	}
+}
+
+// awaitHealth checks a new instance until it is healthy, and reports whether it became so. Only a failed check
+// that began at the end of the grace, or later, expires it: the instance gets the whole grace, whatever the interval.
+func (c *checker) awaitHealth(ctx context.Context) bool {
+	interval := c.spec.Interval.Std()
+	deadline := time.Now().Add(c.spec.Grace.Std())
+	isOvertime := false
+
+	for wait := min(firstCheck, interval); c.track.health == fsm.Unknown; wait = min(2*wait, interval) {
+		pause := min(jitter(wait), time.Until(deadline))
+		if isOvertime {
+			pause = min(interval, overtimeInterval)
 		}
-		wait = min(2*wait, c.spec.Interval.Std())
-		if c.track.health != fsm.Unknown {
-			wait = c.spec.Interval.Std()
+		if !async.Sleep(ctx, max(pause, 0)) {
+			return false
+		}
+
+		isOvertime = !time.Now().Before(deadline)
+		passed := c.checkOnce(ctx)
+		if ctx.Err() != nil {
+			return false
+		}
+		if isOvertime && !passed {
+			close(c.expired)
+			return false
 		}
 	}
+	return true
+}
+
+// checkOnce runs a check, records its result, and reports whether it passed.
+func (c *checker) checkOnce(ctx context.Context) bool {
+	begun := time.Now()
+	status, err := c.ask(ctx)
+	if ctx.Err() != nil {
+		return false
+	}
+
+	c.take(ctx, time.Since(begun), status, err)
+	return err == nil
 }
 
 // listen takes heartbeats, and each ttl without one as a failed check. The
@@ -113,19 +154,26 @@ func (c *checker) listen(ctx context.Context) {
 	ttl := c.spec.TTL.Std()
 	timer := time.NewTimer(ttl)
 	defer timer.Stop()
+
+	grace := after(c.spec.Grace.Std())
 	for {
+		if c.track.health != fsm.Unknown {
+			grace = nil
+		}
+
 		var err error
 		select {
 		case err = <-c.beats:
 		case <-timer.C:
 			err = fmt.Errorf("no heartbeat for %s", c.spec.TTL)
+		case <-grace:
+			close(c.expired)
+			return
 		case <-ctx.Done():
 			return
 		}
 		timer.Reset(ttl)
-		if !c.take(ctx, 0, err) {
-			return
-		}
+		c.take(ctx, 0, 0, err)
 	}
 }
 
@@ -140,17 +188,17 @@ func (c *checker) beat(ctx context.Context, err error) bool {
 	return false
 }
 
-// take draws the conclusions from one answer, and reports whether ctx still
-// lives.
-func (c *checker) take(ctx context.Context, took time.Duration, err error) bool {
+// take draws the conclusions from one answer.
+func (c *checker) take(ctx context.Context, took time.Duration, status int, err error) {
 	output, err := splitOutput(err) // the error goes into replicated reasons
-	c.log.add(c.id, took, err, output)
+	c.log.add(c.id, took, status, err, output)
 	if err != nil {
 		c.lastError.Store(&err)
+		notify(c.failed)
 	}
 	c.track.observe(err == nil)
 	if !c.damp.see(time.Now(), c.track.health) {
-		return true
+		return
 	}
 	e := edge{health: c.damp.shown, err: err}
 	if c.damp.held {
@@ -158,13 +206,11 @@ func (c *checker) take(ctx context.Context, took time.Duration, err error) bool 
 	}
 	select {
 	case c.edges <- e:
-		return true
 	case <-ctx.Done():
-		return false
 	}
 }
 
-func (c *checker) ask(ctx context.Context) error {
+func (c *checker) ask(ctx context.Context) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.spec.Timeout.Std())
 	defer cancel()
 	return c.probe(ctx)
@@ -178,16 +224,9 @@ func jitter(d time.Duration) time.Duration {
 // reportHealth carries the state running as well: a change of health that
 // comes late must not touch an instance that drains already.
 func (w *worker) reportHealth(c *checker, e edge) {
-	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: "health check passed"}
-	if e.err != nil {
-		r.Reason = fmt.Sprintf("%d consecutive health checks failed: %s", c.spec.Fall, e.err.Error())
-	}
-	if c.spec.Fall == 1 && e.err != nil {
-		r.Reason = "health check failed: " + e.err.Error()
-	}
+	r := fsm.InstanceReport{State: fsm.Running, Health: e.health, Reason: healthReason(c.spec, e)}
 	if e.held > 0 {
 		r.HealthReason = fsm.HealthFlapping
-		r.Reason = fmt.Sprintf("flapping: considered healthy again after %s without a failure; %s", fsm.Duration(e.held), r.Reason)
 	}
 	w.flapping(e.held > 0)
 	w.agent.met.edge(e)

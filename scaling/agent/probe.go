@@ -16,9 +16,6 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// maxProbeBody is how much of an answer is read.
-const maxProbeBody = 64 << 10
-
 // maxProbeHeader is how much of an answer's headers is read.
 const maxProbeHeader = 16 << 10
 
@@ -35,7 +32,6 @@ type prober struct {
 	// questions are the slots of checks that the leader asks for: instances
 	// that hang elsewhere must not hold up the checks of this node's own.
 	questions chan struct{}
-	client    *http.Client
 	h2c       *http.Client
 	dialer    net.Dialer
 }
@@ -44,79 +40,103 @@ func newProber() *prober {
 	return &prober{
 		slots: make(chan struct{}, maxChecks),
 		h2c:   newGRPCClient(), questions: make(chan struct{}, maxQuestions),
-		client: &http.Client{
-			Transport: &http.Transport{
-				Proxy: nil, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxProbeHeader,
-			},
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
 	}
 }
 
-func (p *prober) close() {
-	p.client.CloseIdleConnections()
-	p.h2c.CloseIdleConnections()
-}
+func (p *prober) close() { p.h2c.CloseIdleConnections() }
+
+// probeFunc runs one check. status is that of the response to an http check, and otherwise 0.
+type probeFunc func(context.Context) (status int, err error)
 
 // probe returns the check of an instance as a function.
-func (p *prober) probe(d driver.Driver, st driver.Status, c fsm.HealthCheck) func(context.Context) error {
+func (p *prober) probe(d driver.Driver, st driver.Status, c fsm.HealthCheck) probeFunc {
 	ask := p.check(d, st, c)
-	return func(ctx context.Context) error { return inTurn(ctx, p.slots, ask) }
+	return func(ctx context.Context) (int, error) { return inTurn(ctx, p.slots, ask) }
 }
 
 // inTurn makes a check when it is one of the few that run at once.
-func inTurn(ctx context.Context, slots chan struct{}, ask func(context.Context) error) error {
+func inTurn(ctx context.Context, slots chan struct{}, ask probeFunc) (status int, err error) {
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		return errors.New("too many health checks are queued on this node")
+		return 0, errors.New("too many health checks are queued on this node")
 	}
 	return ask(ctx)
 }
 
-func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) func(context.Context) error {
+func (p *prober) check(d driver.Driver, st driver.Status, c fsm.HealthCheck) probeFunc {
 	if c.Type == fsm.CheckExec {
-		return func(ctx context.Context) error { return d.Exec(ctx, st.ID, c.Command) }
+		return func(ctx context.Context) (int, error) { return 0, d.Exec(ctx, st.ID, c.Command) }
 	}
-	return func(ctx context.Context) error { return p.ask(ctx, st.Address, c, d.Name() == fsm.DriverDocker) }
+
+	return func(ctx context.Context) (int, error) {
+		status, err := p.ask(ctx, st.Address, c, d.Name() == fsm.DriverDocker)
+		return status, withPort(err, portName(st, c))
+	}
 }
 
 // ask makes one check that goes over the network. If proxied, a container engine may accept in the instance's place.
-func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxied bool) error {
+func (p *prober) ask(ctx context.Context, addr string, c fsm.HealthCheck, proxied bool) (status int, err error) {
 	if host, _, err := net.SplitHostPort(addr); err == nil && c.Port != 0 {
 		addr = net.JoinHostPort(host, strconv.Itoa(c.Port))
 	}
 	switch c.Type {
 	case fsm.CheckHTTP:
-		return p.http(ctx, "http://"+addr+c.Path)
+		return checkHTTP(ctx, addr, c)
 	case fsm.CheckTCP:
 		if proxied {
-			return p.tcp(ctx, addr, min(proxyPatience, c.Timeout.Std()/2))
+			return 0, p.tcp(ctx, addr, min(proxyPatience, c.Timeout.Std()/2))
 		}
-		return p.tcp(ctx, addr, 0)
+		return 0, p.tcp(ctx, addr, 0)
 	case fsm.CheckGRPC:
-		return p.grpc(ctx, addr, c.Service)
+		return 0, p.grpc(ctx, addr, c.Service)
 	}
-	return fmt.Errorf("check type %q is not a network check", c.Type)
+	return 0, fmt.Errorf("check type %q is not a network check", c.Type)
 }
 
-func (p *prober) http(ctx context.Context, url string) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
+// noResponse is the error of a check that got no response in its protocol, perhaps because it tried the wrong port.
+type noResponse struct {
+	error
+	// advice is the likely remedy, or empty.
+	advice string
+}
+
+// Error implements error.
+func (e noResponse) Error() string { return e.sentence("") }
+
+// Unwrap returns the cause.
+func (e noResponse) Unwrap() error { return e.error }
+
+func (e noResponse) sentence(where string) string {
+	if e.advice == "" {
+		return e.error.Error() + where
+	}
+	return e.error.Error() + where + "; " + e.advice
+}
+
+// withPort adds the port to the error of a check that got no response, and returns other errors as they are.
+func withPort(err error, port string) error {
+	failure, ok := errors.AsType[noResponse](err)
+	if !ok {
 		return err
 	}
-	r.Header.Set("User-Agent", userAgent)
-	resp, err := p.client.Do(r)
+
+	output, _ := splitOutput(err)
+	return &driver.OutputError{Err: errors.New(failure.sentence(" on " + port)), Output: output}
+}
+
+// portName names the port that a check tries.
+func portName(st driver.Status, c fsm.HealthCheck) string {
+	if c.Port != 0 {
+		return fmt.Sprintf("port %d", c.Port)
+	}
+
+	_, port, err := net.SplitHostPort(st.Address)
 	if err != nil {
-		return brief(ctx, err)
+		return fmt.Sprintf("address %q", st.Address)
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read
-	_, _ = io.CopyN(io.Discard, resp.Body, maxProbeBody)
-	if resp.StatusCode < 200 || resp.StatusCode > 399 {
-		return fmt.Errorf("returned %s", statusText(resp.StatusCode))
-	}
-	return nil
+	return "port " + port
 }
 
 // tcp connects. The other side must then send something, or keep the connection for the time of hold.
@@ -128,7 +148,7 @@ func (p *prober) tcp(ctx context.Context, addr string, hold time.Duration) error
 	defer c.Close() //nolint:errcheck // only read
 	if hold > 0 && c.SetReadDeadline(time.Now().Add(hold)) == nil {
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return errors.New("the connection was closed immediately; the container must listen on 0.0.0.0:$PORT")
+			return noResponse{errors.New("the connection was closed immediately"), "the container must listen on 0.0.0.0:$PORT"}
 		}
 	}
 	return nil
@@ -143,7 +163,7 @@ func statusText(code int) string {
 // quote the response, so they count as output.
 func brief(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return errors.New("timed out")
+		return noResponse{error: errors.New("timed out")}
 	}
 
 	_, ofNetwork := errors.AsType[*net.OpError](err)
@@ -151,7 +171,7 @@ func brief(ctx context.Context, err error) error {
 		err = inner
 	}
 	if ofNetwork || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return err
+		return noResponse{error: err}
 	}
-	return &driver.OutputError{Err: errors.New("sent no valid response"), Output: err.Error()}
+	return &driver.OutputError{Err: noResponse{error: errors.New("sent no valid response")}, Output: err.Error()}
 }

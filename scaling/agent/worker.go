@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -248,7 +247,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)
 	if check.Type == fsm.CheckNone {
-		return w.watchOver(ctx, nil, exit, nil)
+		return w.watchOver(ctx, &checker{}, exit)
 	}
 	checks, stop := context.WithCancel(ctx)
 	row := w.rowOrEmpty()
@@ -257,24 +256,13 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	w.flapping(c.damp.held)
 	go c.run(checks)
 	defer func() { w.checks.Store(nil); stop(); <-c.done; w.flapping(false) }()
-	grace := check.Grace.Std()
-	if row.Health != fsm.Unknown {
-		grace = -1 // an earlier process of this node saw it healthy
-	}
-	return w.watchOver(ctx, c, exit, after(grace))
+	return w.watchOver(ctx, c, exit)
 }
 
-// watchOver is the loop of a running instance. c is nil when nothing is
-// checked.
-func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.Status, grace <-chan time.Time) (ending, string) {
-	var edges <-chan edge
-	var late <-chan time.Time // to say why it is not healthy yet
-	if c != nil {
-		edges = c.edges
-	}
-	if grace != nil {
-		late = after(lateHealth)
-	}
+// watchOver is the loop of a running instance. c is the zero checker when
+// nothing is checked.
+func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.Status) (ending, string) {
+	reason := newReasonUpdates(c, w.rowOrEmpty())
 	for {
 		select {
 		case <-ctx.Done():
@@ -286,25 +274,17 @@ func (w *worker) watchOver(ctx context.Context, c *checker, exit <-chan driver.S
 			if !w.wanted() {
 				return released, ""
 			}
-		case e := <-edges:
-			grace, late = nil, nil
+		case e := <-c.edges:
+			reason.changed(e)
 			w.reportHealth(c, e)
-		case <-late:
-			if err := c.lastError.Load(); err != nil {
-				w.report(fsm.InstanceReport{State: fsm.Running, Reason: "not healthy since it started: " + (*err).Error()})
-			}
-		case <-grace:
+		case <-reason.failures():
+			w.updateReason(reason)
+		case <-reason.paused:
+			reason.paused = nil
+		case <-c.expired:
 			return sick, neverHealthy(c)
 		}
 	}
-}
-
-func neverHealthy(c *checker) string {
-	text := fmt.Sprintf("did not become healthy within %s", c.spec.Grace)
-	if err := c.lastError.Load(); err != nil {
-		text += ": " + (*err).Error()
-	}
-	return text
 }
 
 // release ends an instance that is not wanted: with notice when it drains, at

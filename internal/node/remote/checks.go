@@ -31,7 +31,9 @@ func (c *Checks) Serve(log CheckLog) {
 	c.cluster.Handle(callChecks, func(_ context.Context, id []byte) ([]byte, error) {
 		list := []client.CheckResult{}
 		for _, r := range slices.Backward(log.Checks(string(id))) {
-			list = append(list, client.CheckResult{At: r.At.UTC(), TookMs: float64(r.Took.Microseconds()) / 1000, Problem: r.Problem, Output: r.Output})
+			list = append(list, client.CheckResult{
+				At: r.At.UTC(), TookMs: float64(r.Took.Microseconds()) / 1000, Status: r.Status, Problem: r.Problem, Output: r.Output,
+			})
 		}
 		return json.Marshal(list)
 	})
