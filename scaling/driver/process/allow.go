@@ -97,11 +97,19 @@ func notAllowed(command string) *fsm.Error {
 		WithHint("start the nodes with --allow %s (paceline agent, paceline dev), then: paceline group retry GROUP", command)
 }
 
+// isAny reports whether an error is one of some others.
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+// isNodeFault reports whether an error is about the node's disk, memory or limits.
+func isNodeFault(err error) bool {
+	return isAny(err, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ENOMEM, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE)
+}
+
 func unusable(command string, err error) *fsm.Error {
-	for _, ofNode := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.ENOMEM, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE} {
-		if errors.Is(err, ofNode) {
-			return fsm.Errorf(fsm.Unavailable, "command", command, "cannot be launched on this node: %v", err)
-		}
+	if isNodeFault(err) {
+		return fsm.Errorf(fsm.Unavailable, "command", command, "cannot be launched on this node: %v", err)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fsm.Errorf(fsm.NotFound, "command", command, "does not exist on this node").

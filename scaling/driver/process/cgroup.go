@@ -3,7 +3,6 @@
 package process
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -279,9 +278,9 @@ func isUnified(dir string) bool {
 }
 
 // joinAtClone makes a process begin its life in its group, where the kernel
-// can do that: in version 2.
-func joinAtClone(attr *syscall.SysProcAttr, dirs []string) (leave func(), err error) {
-	if len(dirs) != 1 || !isUnified(dirs[0]) {
+// can do that: in version 2, with the system call clone3.
+func (c *cgroups) joinAtClone(attr *syscall.SysProcAttr, dirs []string) (leave func(), err error) {
+	if c.unified == "" || len(dirs) != 1 {
 		return func() {}, nil
 	}
 	fd, err := unix.Open(dirs[0], unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
@@ -292,14 +291,50 @@ func joinAtClone(attr *syscall.SysProcAttr, dirs []string) (leave func(), err er
 	return func() { _ = unix.Close(fd) }, nil
 }
 
-// joinAfter moves a process into its groups of version 1. What it has forked
-// in the moment since its start stays outside, and is found by its session.
-func joinAfter(dirs []string, pid int) {
+// refusesClone3 reports whether a launch may have failed only because of clone3. Seccomp
+// filters return ENOSYS (systemd's RestrictNamespaces) or EPERM (older container runtimes);
+// kernels before 5.7 return ENOSYS, E2BIG or EINVAL.
+func refusesClone3(err error) bool {
+	return isAny(err, unix.ENOSYS, unix.EPERM, unix.E2BIG, unix.EINVAL)
+}
+
+// joinAfter moves a process that has just started into its groups, with the
+// processes that it has forked meanwhile.
+func joinAfter(dirs []string, first int) {
+	if len(dirs) == 0 {
+		return
+	}
+
+	moved := map[int]bool{}
+	pending := []int{first}
+	for round := 0; round < sweepRounds && len(pending) > 0; round++ {
+		for _, pid := range pending {
+			moved[pid] = true
+			for _, dir := range dirs {
+				join(dir, pid)
+			}
+		}
+
+		pending = slices.DeleteFunc(pids(), func(pid int) bool {
+			session, err := unix.Getsid(pid)
+			return err != nil || session != first || moved[pid]
+		})
+	}
+}
+
+// cgroupMembers lists the processes in some groups.
+func cgroupMembers(dirs []string) []int {
+	var members []int
 	for _, dir := range dirs {
-		if !isUnified(dir) {
-			join(dir, pid)
+		b, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+		for field := range strings.FieldsSeq(string(b)) {
+			pid, err := strconv.Atoi(field)
+			if err == nil && pid > 1 {
+				members = append(members, pid)
+			}
 		}
 	}
+	return members
 }
 
 // join moves a process into a group.
@@ -312,15 +347,12 @@ func killCgroups(dirs []string) {
 			continue
 		}
 		for range sweepRounds {
-			b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-			list := bytes.Fields(b)
-			if err != nil || len(list) == 0 {
+			members := cgroupMembers([]string{dir})
+			if len(members) == 0 {
 				break
 			}
-			for _, f := range list {
-				if pid, err := strconv.Atoi(string(f)); err == nil && pid > 1 {
-					_ = unix.Kill(pid, unix.SIGKILL)
-				}
+			for _, pid := range members {
+				_ = unix.Kill(pid, unix.SIGKILL)
 			}
 		}
 	}

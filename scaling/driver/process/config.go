@@ -29,6 +29,9 @@ const (
 	// exitPoll is how often an exit is looked for where the kernel has no
 	// pidfd.
 	exitPoll = 200 * time.Millisecond
+	// shutdownPoll is how often a stopping instance's other processes are looked
+	// at once its first has exited.
+	shutdownPoll = 20 * time.Millisecond
 	// reapEvery is how often orphans are reaped where this process is the
 	// first of its PID namespace.
 	reapEvery = 5 * time.Second

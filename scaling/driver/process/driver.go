@@ -248,6 +248,8 @@ type instance struct {
 	err     error
 	usage   usageSample
 
+	shutdown shutdown
+
 	// logMu orders rotation and reading of the log.
 	logMu sync.Mutex
 }

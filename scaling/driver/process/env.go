@@ -35,12 +35,13 @@ func homeOf(dir string) string {
 // template's own, and what only the node knows: api is the base URL of its API.
 // Nothing of the node's own
 // environment is in it, so that no credential leaks into what users run.
-func environment(s driver.Spec, address, dir, home, api string) []string {
+func environment(s driver.Spec, address, dir, home, temp, api string) []string {
 	env := map[string]string{
-		"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"HOME": home,
-		"LANG": "C.UTF-8",
-		"TZ":   "UTC",
+		"PATH":   "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"HOME":   home,
+		"TMPDIR": temp,
+		"LANG":   "C.UTF-8",
+		"TZ":     "UTC",
 	}
 	if tz := os.Getenv("TZ"); tz != "" {
 		env["TZ"] = tz

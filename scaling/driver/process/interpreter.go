@@ -3,13 +3,13 @@
 package process
 
 import (
-	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -72,37 +72,75 @@ func sameProgram(command, target string) string {
 	return target
 }
 
-// launchError explains why the file of a command could not be executed. The kernel reports a missing
-// interpreter as if the file itself were missing.
-func launchError(command, file string, err error) error {
-	if !errors.Is(err, fs.ErrNotExist) {
-		return unusable(command, err)
-	}
-
-	f, openErr := os.Open(file)
-	if openErr != nil {
-		return unusable(command, err)
-	}
-	defer f.Close() //nolint:errcheck // only read
-
-	head, _ := io.ReadAll(io.LimitReader(f, programHead)) // without it, the message is less exact
-
+// missingInterpreter names the interpreter or dynamic loader that keeps a program from starting in a
+// directory, or returns nil. The kernel reports such an error as if it were about the program itself.
+func (d *Driver) missingInterpreter(command, file, dir string) error {
 	// The author of a template knows the contents of its artifact. A preinstalled program may work on other nodes.
 	kind := fsm.NotFound
 	if fsm.InArtifact(command) {
 		kind = fsm.Invalid
 	}
 
+	for range maxLinks { // an interpreter may need one itself
+		name, isScript := interpreterOf(file)
+		if name == "" {
+			return nil
+		}
+
+		file = name
+		if !filepath.IsAbs(name) {
+			file = filepath.Join(dir, name)
+		}
+
+		obstacle := d.cfg.user().obstacle(file)
+		if obstacle == "" {
+			continue
+		}
+
+		remedy := "install that C library, or link the program statically"
+		if isScript {
+			remedy = interpreterRemedy(command, name)
+		}
+		return fsm.Errorf(kind, "command", command, "needs the interpreter %.200q, which %s; %s", name, obstacle, remedy)
+	}
+
+	return nil
+}
+
+// interpreterOf returns the path in a script's #! line, or a binary's dynamic loader; "" if there is none.
+func interpreterOf(file string) (name string, isScript bool) {
+	f, err := os.OpenFile(file, os.O_RDONLY|unix.O_NONBLOCK, 0) // a script may name a FIFO
+	if err != nil {
+		return "", false
+	}
+	defer f.Close() //nolint:errcheck // only read
+
+	head, _ := io.ReadAll(io.NewSectionReader(f, 0, programHead)) // without it, the message is less exact
+
 	if script := scriptInterpreter.FindSubmatch(head); script != nil {
-		path := string(script[1])
-		return fsm.Errorf(kind, "command", command, "needs the interpreter %.200q, which this node lacks; %s", path, interpreterRemedy(command, path))
+		return string(script[1]), true
 	}
 
 	if loader := dynamicLoader.FindSubmatch(head); loader != nil {
-		return fsm.Errorf(kind, "command", command, "needs the interpreter %.200q, which this node lacks; install that C library, or link the program statically", loader[1])
+		return string(loader[1]), false
 	}
 
-	return fsm.Errorf(kind, "command", command, "needs an interpreter or C library that this node lacks; install it, or link the program statically")
+	return "", false
+}
+
+// obstacle says what keeps a user from executing a file; "" if nothing does. A virtualenv
+// that was built in a home directory is denied, not missing, under systemd's ProtectHome.
+func (u user) obstacle(file string) string {
+	err := unix.Access(file, unix.X_OK)
+
+	switch {
+	case isAny(err, unix.ENOENT, unix.ENOTDIR):
+		return "this node lacks"
+	case err != nil || u.barrier(file, unix.X_OK) != "":
+		return "the instance's user may not run"
+	}
+
+	return ""
 }
 
 // interpreterRemedy says what to do about a script whose interpreter is missing.

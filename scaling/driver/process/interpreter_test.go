@@ -55,6 +55,8 @@ func TestMissingInterpreterIsNamed(t *testing.T) {
 	type program struct{ command, content, path, remedy string }
 	programs := []program{
 		{"run", "#! /no/ruby -w\n", `"/no/ruby"`, "install it"},
+		{"nested", "#!./run\n", `"/no/ruby"`, "install it"},
+		{"denied", "#!/etc/passwd\n", `"/etc/passwd"`, "may not run"},
 		{"dos", "#!/bin/sh\r\n", `"/bin/sh\r"`, "line endings"},
 		{"venv/bin/gunicorn", "#!/no/shop/venv/bin/python3\n", `"/no/shop/venv/bin/python3"`, "--command venv/bin/python3 --arg venv/bin/gunicorn"},
 		{artifact + "/preinstalled", "#!/no/perl\n", `"/no/perl"`, "install it"},

@@ -41,6 +41,7 @@ try head -c1 $PACELINE_SECRETS/password
 try head -c1 /etc/passwd
 try head -c1 /proc/self/environ
 echo x > $HOME/file; try head -c1 $HOME/file
+echo x > $TMPDIR/file; try head -c1 $TMPDIR/file
 try head -c1 %[1]s
 try head -c1 %[2]s/password
 try head -c1 /proc/%[3]d/environ

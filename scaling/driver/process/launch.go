@@ -103,7 +103,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 			undo.run()
 		}
 	}()
-	undo.add(func() { removeHome(i); removeSecrets(i); _ = os.RemoveAll(i.dir) })
+	undo.add(func() { removeTemp(i); removeHome(i); removeSecrets(i); _ = os.RemoveAll(i.dir) })
 	home, err := d.makeDirs(i)
 	if err != nil {
 		return cannotLaunch(i.id, err)
@@ -120,9 +120,13 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err != nil {
 		return cannotLaunch(i.id, err)
 	}
+	temp, err := d.makeTemp(i, home)
+	if err != nil {
+		return cannotLaunch(i.id, err)
+	}
 	group, limits := d.cgroups.create(s.ID, s.Resources)
 	undo.add(func() { removeCgroups(group) })
-	i.env = environment(s, hostPort(d.cfg.Host, port), i.dir, home, d.cfg.API)
+	i.env = environment(s, hostPort(d.cfg.Host, port), i.dir, home, temp, d.cfg.API)
 	if secrets != "" {
 		i.env = append(i.env, secretsVariable+"="+secrets)
 	}
@@ -135,8 +139,9 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := i.rec.save(i.dir, true); err != nil {
 		return cannotLaunch(i.id, err)
 	}
-	if i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group); err != nil {
-		return launchError(argv[0], file, err)
+	i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group)
+	if err != nil {
+		return d.launchError(i, s.Command, file, err)
 	}
 	d.started(i)
 	return nil
@@ -267,7 +272,7 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 	if port := i.rec.Port; port > 0 && port < 1024 {
 		attr.AmbientCaps = []uintptr{unix.CAP_NET_BIND_SERVICE}
 	}
-	leave, err := joinAtClone(attr, group)
+	leave, err := d.cgroups.joinAtClone(attr, group)
 	if err != nil {
 		return 0, err
 	}
@@ -279,13 +284,8 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 	defer confined.close()
 	var p *os.Process
 	err = d.cfg.user().start(attr, confined, func() (err error) {
-		// A program that was just unpacked is busy until each child that was forked meanwhile runs its own.
-		for pause := time.Millisecond; ; pause *= 2 {
-			p, err = os.StartProcess(file, argv, &os.ProcAttr{Dir: dir, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr})
-			if !errors.Is(err, unix.ETXTBSY) || pause > time.Second || !async.Sleep(d.ctx, pause) {
-				return err
-			}
-		}
+		p, err = d.startProcess(file, argv, &os.ProcAttr{Dir: dir, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr})
+		return err
 	})
 	if err != nil {
 		return 0, err
@@ -295,13 +295,32 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 	// The driver waits for processes by itself, in one way for children and
 	// for adopted ones.
 	_ = p.Release()
-	joinAfter(group, pid)
+	if !attr.UseCgroupFD {
+		joinAfter(group, pid)
+	}
 	if n := d.cfg.OpenFiles; n != 0 {
 		if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, nil); err != nil {
 			d.log.Warn("cannot set the open file limit", "instance", i.id, "error", err)
 		}
 	}
 	return pid, nil
+}
+
+// startProcess is [os.StartProcess], repeated where that can help; after an error the program
+// has not run. It clears UseCgroupFD if the process has to be moved into its cgroup afterwards.
+func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr) (*os.Process, error) {
+	for pause := time.Millisecond; ; pause *= 2 {
+		p, err := os.StartProcess(file, argv, attr)
+		if attr.Sys.UseCgroupFD && refusesClone3(err) {
+			attr.Sys.UseCgroupFD = false
+			continue
+		}
+
+		// A program that was just unpacked is busy until each child that was forked meanwhile runs its own.
+		if !errors.Is(err, unix.ETXTBSY) || pause > time.Second || !async.Sleep(d.ctx, pause) {
+			return p, err
+		}
+	}
 }
 
 func cannotLaunch(id string, err error) error {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -233,16 +234,21 @@ func TestTwoDriversDoNotShareADirectory(t *testing.T) {
 }
 
 func TestAllThatAnInstanceStartedEndsWithIt(t *testing.T) {
+	// The children ignore SIGTERM, so a stop takes its whole timeout.
+	stop := func(t *testing.T, n *node) {
+		_, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Timeout: 100 * time.Millisecond})
+		must(t, err)
+	}
 	for _, c := range []struct {
 		name string
 		args []string
 		end  func(t *testing.T, n *node)
 	}{
-		{"when it is stopped", nil, func(t *testing.T, n *node) { n.stop(t, "a") }},
+		{"when it is stopped", nil, stop},
 		{"when it ends by itself", []string{"leave"}, func(*testing.T, *node) {}},
 		{"when it is stopped after an adoption", nil, func(t *testing.T, n *node) {
 			n.reopen(t)
-			n.stop(t, "a")
+			stop(t, n)
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

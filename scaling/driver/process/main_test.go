@@ -78,6 +78,8 @@ func beInstance(mode string, args []string) int {
 		eat()
 	case "burn":
 		go burn()
+	case "seccomp":
+		return launchUnderFilter(args)
 	case "node":
 		fmt.Println("first:", process.Prioritise(), threadNices(os.Getpid()))
 		return 0

@@ -6,6 +6,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,14 +33,15 @@ func (d *Driver) Stop(ctx context.Context, id string, s driver.StopSpec) (driver
 	if err := i.fence(s.Term); err != nil {
 		return driver.Status{}, err
 	}
-	d.signal(i, sig)
+
 	if sig != unix.SIGKILL {
-		done, err := d.within(ctx, i, s.Timeout)
+		done, err := d.stopGracefully(ctx, i, sig, s)
 		if done || err != nil {
 			return i.status(), err
 		}
-		d.signal(i, unix.SIGKILL)
 	}
+
+	i.kill()
 	done, err := d.within(ctx, i, killWait)
 	if !done && err == nil {
 		err = fsm.Errorf(fsm.Unavailable, "instance", id, "did not exit within %s of SIGKILL", killWait).
@@ -64,17 +66,17 @@ func (d *Driver) within(ctx context.Context, i *instance, limit time.Duration) (
 	}
 }
 
-// signal sends a signal to the process group, if its leader is still the
-// process that was started.
-func (d *Driver) signal(i *instance, sig syscall.Signal) {
+// kill sends SIGKILL to the process group, if its leader is still the process
+// that was started. The watcher then kills what is left.
+func (i *instance) kill() {
+	i.shutdown.begin(unix.SIGKILL, 0)
+
 	r := i.record()
 	if !runs(r.PID, r.Start) {
 		return
 	}
-	_ = unix.Kill(-r.PID, sig)
-	if sig == unix.SIGKILL {
-		killCgroups(r.Cgroup)
-	}
+	_ = unix.Kill(-r.PID, unix.SIGKILL)
+	killCgroups(r.Cgroup)
 }
 
 // killLeftovers kills what an ended instance has started and left running,
@@ -96,7 +98,7 @@ func (d *Driver) killLeftovers(dir string, r *record) {
 	d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
 }
 
-// leftovers lists the living processes of an instance whose first has ended.
+// leftovers lists the living processes of an instance.
 func leftovers(dir string, r *record) []procStat {
 	// Nobody gets the number of a session that still has members. A process
 	// with this number and another start means that the session is gone.
@@ -105,12 +107,13 @@ func leftovers(dir string, r *record) []procStat {
 		bySession = false
 	}
 	marked := marks(dir, r.ID)
+	grouped := cgroupMembers(r.Cgroup)
 	var left []procStat
 	for _, p := range processes() {
 		if !p.alive() || p.pid == os.Getpid() {
 			continue
 		}
-		if bySession && p.session == r.PID || hasEnv(p.pid, marked) {
+		if (bySession && p.session == r.PID) || slices.Contains(grouped, p.pid) || hasEnv(p.pid, marked) {
 			left = append(left, p)
 		}
 	}
@@ -118,17 +121,20 @@ func leftovers(dir string, r *record) []procStat {
 }
 
 // killExactly kills a process and not another one that got its number since.
-func killExactly(p procStat) {
+func killExactly(p procStat) { signalExactly(p, unix.SIGKILL) }
+
+// signalExactly signals a process and not another one that got its number since.
+func signalExactly(p procStat, sig syscall.Signal) {
 	fd, err := unix.PidfdOpen(p.pid, 0)
 	if err != nil {
 		if runs(p.pid, p.start) {
-			_ = unix.Kill(p.pid, unix.SIGKILL)
+			_ = unix.Kill(p.pid, sig)
 		}
 		return
 	}
 	defer unix.Close(fd) //nolint:errcheck // nothing is written
 	if runs(p.pid, p.start) {
-		_ = unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
+		_ = unix.PidfdSendSignal(fd, sig, nil, 0)
 	}
 }
 

@@ -19,6 +19,9 @@ func (d *Driver) watch(i *instance) {
 	if awaitExit(d.ctx, r.PID, r.Start) != nil {
 		return // the driver is closing; the next one adopts the process
 	}
+	if !d.awaitOthers(i) {
+		return
+	}
 	d.conclude(i, reap(r.PID))
 }
 
@@ -116,6 +119,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	}
 	d.killLeftovers(i.dir, &r)
 	removeCgroups(r.Cgroup)
+	removeTemp(i)
 	removeHome(i)
 	removeSecrets(i)
 	d.ports.Release(r.Port)

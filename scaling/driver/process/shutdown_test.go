@@ -1,0 +1,125 @@
+//go:build linux
+
+package process_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/process"
+)
+
+func allowShell(c *process.Config) { c.Allow = []string{"/bin/sh"} }
+
+// shell is an instance that runs a script; $1 is the script of its child, if it has one.
+func shell(id, script string, child ...string) driver.Spec {
+	s := sample(id, append([]string{"-c", script, "sh"}, child...)...)
+	s.Command = "/bin/sh"
+	return s
+}
+
+// The scripts wait for files in their working directory, for two minutes at most.
+const awaitFile = `await() { n=0; until [ -e "$1" ] || [ $((n+=1)) -gt 2400 ]; do sleep 0.05; done; }; `
+
+// touch makes a file in an instance's working directory.
+func (n *node) touch(t *testing.T, id, name string) {
+	t.Helper()
+	must(t, os.WriteFile(filepath.Join(n.cfg.Dir, id, "work", name), nil, 0o644))
+}
+
+// beginStop stops an instance in the background, and returns a function that waits for the end.
+func (n *node) beginStop(t *testing.T, id string, s driver.StopSpec) func() driver.Status {
+	t.Helper()
+	s.Term = 1
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_, _ = n.Stop(ctx, id, s)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
+	return func() driver.Status { return n.wait(t, id) }
+}
+
+func TestAChildFinishesItsWorkDuringAStop(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a",
+		`trap 'echo draining' TERM; sh -c "$1" & wait; wait`,
+		awaitFile+`echo working; await finish; echo finished`))
+	n.output(t, "a", "working")
+
+	wait := n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour})
+	n.output(t, "a", "draining")
+	n.touch(t, "a", "finish")
+	wait()
+	n.output(t, "a", "finished")
+}
+
+func TestChildrenShutDownAfterTheFirstProcess(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a",
+		`sh -c "$1" & wait`,
+		awaitFile+`trap 'echo draining; await finish; echo finished; exit' TERM; echo serving; await never`))
+	n.output(t, "a", "serving")
+
+	wait := n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour})
+	n.output(t, "a", "draining")
+	n.touch(t, "a", "finish")
+	if end := wait(); end.Exit.Signal != "TERM" {
+		t.Errorf("the first process: %s", end.Reason())
+	}
+	if out := n.output(t, "a", "finished"); strings.Count(out, "draining") != 1 {
+		t.Errorf("the child was signalled more than once:\n%s", out)
+	}
+}
+
+// wrapper traps the signal and waits for a child, which it does not tell.
+func wrapper(id string) driver.Spec {
+	return shell(id, `trap : TERM; sh -c "$1" & wait; wait`, awaitFile+`trap 'echo signalled; exit' TERM; echo serving; await never`)
+}
+
+func TestSignalAllReachesChildrenAtOnce(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, wrapper("a"))
+	n.output(t, "a", "serving")
+
+	n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour, SignalAll: true})
+	n.output(t, "a", "signalled")
+}
+
+// A busy machine may not run the child between half the timeout and its end, so the timeout grows until it does.
+func TestChildrenAreSignalledAfterHalfTheTimeout(t *testing.T) {
+	n := open(t, allowShell)
+	for timeout := 400 * time.Millisecond; timeout < 2*time.Minute; timeout *= 4 {
+		n.run(t, wrapper("a"))
+		n.output(t, "a", "serving")
+
+		n.beginStop(t, "a", driver.StopSpec{Timeout: timeout})()
+		if strings.Contains(n.output(t, "a", "serving"), "signalled") {
+			return
+		}
+		must(t, n.Remove(t.Context(), "a"))
+	}
+	t.Error("the child was killed without having had the signal")
+}
+
+func TestKillCutsAGracefulStopShort(t *testing.T) {
+	n := open(t, allowShell)
+	n.run(t, shell("a", `sh -c "$1" & wait`, awaitFile+`trap 'echo refused' TERM; echo child $$; await never`))
+	child := children(n.output(t, "a", "child"))[0]
+
+	n.beginStop(t, "a", driver.StopSpec{Timeout: time.Hour})
+	n.output(t, "a", "refused")
+	_, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Signal: "KILL"})
+	if err != nil || lives(child) {
+		t.Errorf("the child runs on: %v", err)
+	}
+}
