@@ -14,9 +14,10 @@ import (
 //	  ▲  │                        │ one is found, and tried
 //	  │  ▼                        ▼
 //	  │ an attempt, which ends as
-//	  │  ├─ answered, clientGone, noQuorum ───────────────────────────────────────► answer
-//	  │  ├─ stale ──────────────────────── isRepeatable ─────────────► trySame, else answer
-//	  │  ├─ badStatus, unanswered, hung ── isRepeatable, mayRetry ──► tryOther, else answer
+//	  │  ├─ answered, invalid, cutOff, timedOut, clientGone, noQuorum ────────────► answer
+//	  │  ├─ stale ──────────────────────── wouldRepeat, in time ─────► trySame, else answer
+//	  │  ├─ badStatus, unanswered, hung,
+//	  │  │  tryTimedOut ────── wouldRepeat, in time, mayRetry ───────► tryOther, else answer
 //	  │  ├─ starved ────────────────────── mayRetry ────────────────► tryOther, else answer
 //	  │  └─ refused, unreachable ───────── mayRetry ────────────────► tryOther
 //	  │                                       │ else                     │ noInstance
@@ -26,6 +27,8 @@ type attempts struct {
 	isRepeatable bool // sending it again can do no harm
 	isTCP        bool // it neither adds to the budget nor spends from it
 	isDelivered  bool // an instance has had it, and may have acted on it
+	hasResponse  bool // a part of a response has come, so the instance has acted on it
+	wasStale     bool // an attempt has ended as stale
 
 	retries int     // in all
 	inRound int     // retries since the last tryFirst
@@ -48,12 +51,16 @@ const (
 type outcome uint8
 
 const (
-	answered   outcome = iota // the head of an answer has come
-	badStatus                 // the same, with a status that the service retries
-	unanswered                // the instance broke off, took too long, or does not speak HTTP
-	stale                     // a reused connection ended without a byte: the instance closed it while it was idle
-	hung                      // a probe ended the wait for the answer
-	clientGone                // the client has left, or its body has failed
+	answered    outcome = iota // the head of an answer has come
+	badStatus                  // the same, with a status that the service retries
+	unanswered                 // the connection ended without a byte of a response
+	invalid                    // the response cannot be parsed, or breaks the protocol
+	cutOff                     // the connection ended after the response had begun
+	timedOut                   // timeouts.request is over
+	tryTimedOut                // retry.perTryTimeout is over
+	stale                      // a reused connection ended without a byte: the instance closed it while it was idle
+	hung                       // a probe ended the wait for the answer
+	clientGone                 // the client has left, or its body has failed
 
 	// After these three there was no connection, so the instance has not seen the request.
 	refused     // the instance did not take it, or not in time
@@ -71,6 +78,7 @@ type allowance struct {
 	attempts   int  // in one round
 	hasUntried bool // an instance is left that was not tried
 	budget     *budget
+	isTooLate  bool // timeouts.request is used up, or the client has left
 }
 
 // newAttempts begins the attempts of a request, or with nil those of a TCP connection. A request
@@ -98,12 +106,15 @@ func (a *attempts) next(o outcome, left allowance) step {
 	}
 	switch o {
 	case stale:
-		if a.isRepeatable {
+		// Once is a race with the server's idle timeout. Twice suggests that the request crashes instances.
+		a.isDelivered = a.isDelivered || a.wasStale
+		a.wasStale = true
+		if a.wouldRepeat(o) && !left.isTooLate {
 			return trySame
 		}
-	case badStatus, unanswered, hung:
+	case badStatus, unanswered, hung, tryTimedOut:
 		a.isDelivered = true
-		if a.isRepeatable && a.mayRetry(left, o == hung) {
+		if a.wouldRepeat(o) && !left.isTooLate && a.mayRetry(left, o == hung) {
 			return tryOther
 		}
 	case refused, unreachable, starved:
@@ -125,6 +136,18 @@ func (a *attempts) next(o outcome, left allowance) step {
 		return tryFirst
 	}
 	return answer
+}
+
+// responseBegan notes that an attempt has got a part of a response, and no complete head.
+func (a *attempts) responseBegan() { a.hasResponse = true }
+
+// wouldRepeat reports whether an outcome lets the request be sent again, although the instance may have received it.
+func (a *attempts) wouldRepeat(o outcome) bool {
+	switch o {
+	case stale, badStatus, unanswered, hung, tryTimedOut:
+		return a.isRepeatable && !a.hasResponse
+	}
+	return false
 }
 
 // mayRetry reports whether another instance may be tried, and if so counts the retry.

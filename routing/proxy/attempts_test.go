@@ -58,6 +58,12 @@ func TestAttempts(t *testing.T) {
 		{"a status is retried", "GET", service{}, "badStatus>tryOther answered>answer", costs{1}},
 		{"the status of a POST is passed on", "POST", service{}, "badStatus>answer", costs{}},
 
+		{"an invalid response is not repeated", "DELETE", service{}, "invalid>answer", costs{}},
+		{"nor one that is cut off", "GET", service{}, "cutOff>answer", costs{}},
+		{"a timeout is not repeated", "GET", service{}, "timedOut>answer", costs{}},
+		{"that of one try is", "GET", service{}, "tryTimedOut>tryOther timedOut>answer", costs{1}},
+		{"but not for a POST", "POST", service{}, "tryTimedOut>answer", costs{}},
+
 		{"attempts are bounded", "GET", service{}, "unanswered>tryOther badStatus>tryOther badStatus>answer", costs{2}},
 		{"one attempt is no retries", "GET", service{attempts: 1}, "unanswered>answer", costs{}},
 		{"ten attempts at most", "GET", service{attempts: 50}, strings.Repeat("badStatus>tryOther ", 9) + "badStatus>answer", costs{9}},
@@ -68,6 +74,7 @@ func TestAttempts(t *testing.T) {
 		{"a stale connection is no retry", "GET", service{1, 1, true}, "stale>trySame answered>answer", costs{}},
 		{"it uses up no attempt", "GET", service{attempts: 2}, "stale>trySame unanswered>tryOther stale>trySame unanswered>answer", costs{1}},
 		{"it has delivered nothing", "GET", service{instances: 1}, "stale>trySame refused>waitForCapacity", costs{}},
+		{"unless it happens twice", "GET", service{instances: 2}, "stale>trySame refused>tryOther stale>trySame refused>answer", costs{1}},
 		{"a POST may have caused its end", "POST", service{}, "stale>answer", costs{}},
 
 		{"leaving a hung instance is free", "GET", service{noBudget: true}, "hung>tryOther answered>answer", costs{0, 1}},
@@ -134,8 +141,8 @@ func TestDeliveriesAreBounded(t *testing.T) {
 		most       int
 		deliveries []string
 	}{
-		"POST": {1, []string{"answered", "badStatus", "unanswered", "hung", "clientGone", "stale"}},
-		"GET":  {3, []string{"answered", "badStatus", "unanswered", "hung", "clientGone"}},
+		"POST": {1, []string{"answered", "badStatus", "unanswered", "hung", "clientGone", "stale", "invalid", "cutOff", "timedOut", "tryTimedOut"}},
+		"GET":  {3, []string{"answered", "badStatus", "unanswered", "hung", "clientGone", "invalid", "cutOff", "timedOut", "tryTimedOut"}},
 	} {
 		req := requestOf(t, method)
 		for range 5000 {

@@ -31,6 +31,8 @@ type downstream interface {
 	sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error)
 	// interruptBody ends a sendBody that waits for the client.
 	interruptBody()
+	// hasLeft reports whether the client has closed its connection or cancelled its stream.
+	hasLeft() bool
 	// interim passes a 1xx answer on.
 	interim(x *exchange, c *upConn) error
 	// reply passes the answer on; early says that the request's body has not

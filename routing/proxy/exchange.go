@@ -3,9 +3,7 @@ package proxy
 import (
 	"errors"
 	"io"
-	"net"
 	"net/http"
-	"os"
 	"slices"
 	"time"
 
@@ -37,6 +35,7 @@ type exchange struct {
 // whether the client's connection may go on.
 func (x *exchange) run() bool {
 	var err error
+	x.watched = x.to
 	if x.req.Body != http1.BodyNone && isBodyKept(x.req) {
 		if x.w.body, err = x.to.readSmall(x.req.Length); err != nil {
 			return x.replyBodyError(err)
@@ -64,11 +63,14 @@ func (x *exchange) run() bool {
 func (x *exchange) attempt() (*upConn, outcome, error) {
 	x.w.toInstance = append(x.appendHead(x.w.toInstance[:0], x.req, &x.session), x.w.body...)
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
-	c, err := x.t.connect(x.p.env, x.up, x.step == trySame)
+	c, err := x.t.connect(x.p.env, x.up, x.attemptAt, x.reuse())
 	if err != nil {
 		return nil, dialOutcome(err), err
 	}
 	o, err := x.exchangeHeads(c)
+	if o != answered {
+		x.spent += x.now() - x.attemptAt
+	}
 	switch {
 	case err == nil:
 		return c, o, nil
@@ -83,22 +85,37 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	return nil, o, err
 }
 
+// reuse says which idle connections the next attempt may use.
+func (x *exchange) reuse() reuse {
+	switch {
+	case x.step == trySame:
+		return reuseNone
+	case x.attempts.isRepeatable:
+		return reuseAny
+	}
+	return reuseRecent
+}
+
 // exchangeHeads sends the request, or its head while the body follows, and
 // reads the head of the answer.
 func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	now := x.now()
-	c.writeIn(now, x.t.spec.Timeouts.Stall.Std())
-	if _, err := c.Conn.Write(x.w.toInstance); err != nil {
-		return brokenOff(c.used), err
+	wait, onTimeout := x.answerWait()
+	c.writeIn(now, min(wait, x.t.spec.Timeouts.Stall.Std()))
+	// After any other error the connection has ended, and reading shows whether the instance has responded first.
+	_, err := c.Conn.Write(x.w.toInstance)
+	if isTimeout(err) {
+		return onTimeout, err
 	}
-	wait := x.t.answerWait()
+	c.mustClose = err != nil
+
 	c.readIn(now, wait)
 	if !isBodyKept(x.req) {
 		c.moved.Store(int64(now))
 		x.upload = startUpload(x.to, c, x.req, &x.t.spec)
 	}
 	c.startWait(now, x.attempts.isRepeatable)
-	o, err := x.readHead(c, wait)
+	o, err := x.readHead(c, wait, onTimeout)
 	if !c.endWait() {
 		return hung, errUnresponsive
 	}
@@ -106,15 +123,20 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 }
 
 // readHead reads the head of the final answer and passes interim ones on.
-func (x *exchange) readHead(c *upConn, wait time.Duration) (outcome, error) {
+func (x *exchange) readHead(c *upConn, wait time.Duration, onTimeout outcome) (outcome, error) {
 	for n := 0; n < maxInterim; {
-		switch err := c.reader.ReadResponse(x.req.Method, &c.resp); {
+		err := c.reader.ReadResponse(x.req.Method, &c.resp)
+		if err != nil && (n > 0 || c.reader.Buffered() > 0) {
+			x.attempts.responseBegan()
+		}
+
+		switch {
 		case isTimeout(err):
 			if !x.upload.extendWait(wait) {
-				return unanswered, err
+				return onTimeout, err
 			}
 		case err != nil:
-			return brokenOff(n == 0 && c.used && c.reader.Buffered() == 0), err
+			return x.readOutcome(c, err), err
 		case slices.Contains(x.t.spec.Retry.Statuses, c.resp.Status):
 			return badStatus, nil
 		case c.resp.Status >= 200 || c.resp.Status == http.StatusSwitchingProtocols:
@@ -122,15 +144,22 @@ func (x *exchange) readHead(c *upConn, wait time.Duration) (outcome, error) {
 		case x.to.interim(x, c) != nil:
 			return clientGone, errClientGone
 		default:
+			c.mustClose = c.mustClose || c.resp.Close
 			n++
 		}
 	}
-	return unanswered, errTooManyInterim
+	return invalid, errTooManyInterim
 }
 
-// brokenOff returns the outcome of an attempt whose connection has ended.
-func brokenOff(isStale bool) outcome {
-	if isStale {
+// readOutcome returns the outcome of an attempt whose response could not be read.
+func (x *exchange) readOutcome(c *upConn, err error) outcome {
+	_, isInvalid := errors.AsType[*http1.Error](err)
+	switch {
+	case isInvalid:
+		return invalid
+	case x.attempts.hasResponse:
+		return cutOff
+	case c.used:
 		return stale
 	}
 	return unanswered
@@ -157,7 +186,7 @@ func (x *exchange) release(c *upConn, latency time.Duration) {
 func (x *exchange) discard(c *upConn) {
 	c.inst.stats.count(c.resp.Status, x.now()-x.attemptAt)
 	small := c.resp.Body == http1.BodyNone || c.resp.Body == http1.BodyLength && c.resp.Length <= drainLimit
-	if small && !c.resp.Close {
+	if small && !c.resp.Close && !c.mustClose {
 		_, err := c.reader.CopyBody(io.Discard, c.resp.Body, c.resp.Length, http1.CopyOptions{})
 		if err == nil && c.reader.Buffered() == 0 {
 			x.release(c, unknownLatency) // an error may come fast
@@ -166,64 +195,4 @@ func (x *exchange) discard(c *upConn) {
 		}
 	}
 	x.drop(c, unknownLatency)
-}
-
-// replyError sends an answer of the proxy itself, and reports whether the client may
-// send another request.
-func (x *exchange) replyError(a problem) bool {
-	x.t.events.failed[a.cause].Add(1)
-	x.status = a.status
-	x.latency = x.now() - x.began
-	a.close = a.close || !isBodyKept(x.req)
-	return x.to.sendProblem(a)
-}
-
-// replyBodyError answers a request whose body did not arrive.
-func (x *exchange) replyBodyError(err error) bool {
-	x.err = asClientGone(err)
-	var bad *http1.Error
-	switch {
-	case errors.As(err, &bad):
-		if bad.Status == http.StatusRequestEntityTooLarge {
-			x.t.events.tooLarge.Add(1)
-		}
-		return x.replyError(problem{status: bad.Status, code: "invalid", message: bad.Reason, close: true})
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return x.replyError(problem{status: http.StatusRequestTimeout, code: "timeout", message: "timed out reading the request body", close: true})
-	}
-	x.t.events.clientGone.Add(1)
-	return false
-}
-
-// replyFailure answers a request that no instance has answered; err is that of the last attempt.
-func (x *exchange) replyFailure(o outcome, err error) bool {
-	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
-	isUnconnected := o == refused || o == unreachable || o == starved
-	if o != noInstance {
-		x.err = err
-	}
-	var timeout net.Error
-	switch {
-	case o == clientGone && x.upload != nil && x.upload.gone:
-		return x.replyBodyError(x.upload.err)
-	case o == clientGone:
-		x.t.events.clientGone.Add(1)
-		return false
-	case o == noQuorum:
-		x.err = errNoQuorum
-		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}
-	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
-		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "the service has no instances: its group has maxSize 0 or is being deleted"
-	case o == noInstance:
-		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
-		a.message = "no instance of the service is available"
-	case isUnconnected:
-		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
-	case isTimeout(err), errors.As(err, &timeout) && timeout.Timeout():
-		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not respond in time"
-	case o == hung:
-		a.cause, a.message = causeTimeout, "the instance stopped responding; it may have processed the request"
-	}
-	return x.replyError(a)
 }

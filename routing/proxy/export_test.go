@@ -30,6 +30,18 @@ func (p *Proxy) WakeEvery(d time.Duration) { p.timing.wake = d }
 // called before Run.
 func (p *Proxy) RefusedPause(d time.Duration) { p.timing.firstPause = d }
 
+// RecentFor sets how long a connection may be idle and still carry a POST. It is called before Run.
+func (p *Proxy) RecentFor(d time.Duration) { p.timing.recent = d }
+
+// KeepAliveLimit is keepAliveLimit.
+func KeepAliveLimit(resp *http1.Response) time.Duration { return keepAliveLimit(resp) }
+
+// HasClientLeft reports whether any client has closed its connection.
+func (p *Proxy) HasClientLeft() (left bool) {
+	p.conns.each(func(c *conn) { left = left || c.hasLeft() })
+	return left
+}
+
 // HasPlace reports whether a request that finds no instance may wait.
 func (p *Proxy) HasPlace(group string) bool {
 	t := p.plans.targets()[group]
@@ -281,6 +293,7 @@ var (
 	// Outcomes names the outcomes.
 	Outcomes = []string{
 		answered: "answered", badStatus: "badStatus", unanswered: "unanswered", stale: "stale", hung: "hung", clientGone: "clientGone",
+		invalid: "invalid", cutOff: "cutOff", timedOut: "timedOut", tryTimedOut: "tryTimedOut",
 		refused: "refused", unreachable: "unreachable", starved: "starved",
 		noInstance: "noInstance", noQuorum: "noQuorum", pauseOver: "pauseOver", waitFailed: "waitFailed",
 	}
@@ -303,7 +316,7 @@ func (a *Attempts) Next(name string, attempts, instances int) string {
 	if o < 0 {
 		panic("no such outcome: " + name)
 	}
-	return steps[a.a.next(outcome(o), allowance{attempts, a.a.inRound+1 < instances, &a.b})]
+	return steps[a.a.next(outcome(o), allowance{attempts: attempts, hasUntried: a.a.inRound+1 < instances, budget: &a.b})]
 }
 
 // Last names the outcome that the answer is about.

@@ -9,8 +9,8 @@ import (
 
 var (
 	errClientGone     = errors.New("the client disconnected")
-	errUpgrade        = errors.New("the instance switched protocols without an upgrade request")
-	errTooManyInterim = errors.New("the instance sent too many 1xx responses")
+	errUpgrade        = errors.New("it switches protocols without an upgrade request")
+	errTooManyInterim = errors.New("too many 1xx responses precede it")
 )
 
 // forward passes the instance's answer on to the client, and reports whether
@@ -27,7 +27,7 @@ func (x *exchange) forward(c *upConn) bool {
 	if x.status == http.StatusSwitchingProtocols {
 		if len(upgradeOf(x.req)) == 0 || !x.upload.finish() {
 			x.drop(c, unknownLatency)
-			return x.replyFailure(unanswered, errUpgrade)
+			return x.replyFailure(invalid, errUpgrade)
 		}
 		x.t.events.upgrades.Add(1)
 		stop := x.session.keepAlive()
@@ -49,7 +49,7 @@ func (x *exchange) forward(c *upConn) bool {
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and
 	// the client's with it, so that nobody takes a part for the whole.
-	if err != nil || early || c.resp.Close || c.resp.Body == http1.BodyUntilClose || c.reader.Buffered() > 0 {
+	if err != nil || early || c.resp.Close || c.mustClose || c.resp.Body == http1.BodyUntilClose || c.reader.Buffered() > 0 {
 		_ = c.Close()
 		return again && err == nil
 	}

@@ -115,6 +115,7 @@ func newFleetOf(t testing.TB, c *cluster, opts ...option) *fleet {
 	p, err := proxy.New(s.Config)
 	must(t, err)
 	p.Waits(0, 0, 20*time.Millisecond, 0)
+	p.RecentFor(time.Hour) // tests count connections, however slow the machine is
 	for _, change := range s.timings {
 		change(p)
 	}

@@ -109,6 +109,9 @@ type timing struct {
 	head time.Duration
 	// warm is how long an idle connection keeps its buffers.
 	warm time.Duration
+	// recent is how long a connection to an instance may be idle and still carry a request that
+	// cannot be repeated, unless the instance announces its timeout. gunicorn closes it after 2 s.
+	recent time.Duration
 	// drain is how long an idle connection of a listener that closes may bring
 	// one more request.
 	drain time.Duration
@@ -133,6 +136,6 @@ type timing struct {
 func standardTiming() timing {
 	return timing{
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
-		suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
+		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 	}
 }

@@ -25,6 +25,7 @@ type picker struct {
 	t       *target
 	req     *http1.Request // nil for a TCP connection
 	client  netip.Addr     // the user's address, if a trusted proxy names it
+	watched downstream     // nil for a TCP connection, whose client may well send its end first
 	session sessionState
 	point   uint64 // see splitPoint; 0 until it is drawn
 
@@ -34,6 +35,7 @@ type picker struct {
 	ask      balance.Request
 	tried    [maxAttempts]int32 // the room for ask.Tried
 
+	spent     time.Duration // of timeouts.request, by the attempts so far
 	waitUntil time.Duration // the end of all waits; 0 before the first
 	pause     time.Duration // of the last waitForCapacity
 }
@@ -74,6 +76,10 @@ func (k *picker) find() bool {
 				o = pauseOver
 			}
 		}
+		if (k.step == waitForInstance || k.step == waitForCapacity) && (u != nil || o == pauseOver) && k.hasClientLeft() {
+			k.giveUp(u)
+			return false
+		}
 		if u != nil && k.isOutdated(u) {
 			k.pickAgain(u)
 			continue
@@ -88,6 +94,26 @@ func (k *picker) find() bool {
 		k.step = k.attempts.next(o, allowance{})
 	}
 	return false
+}
+
+// hasClientLeft reports whether nobody waits for the response any more.
+func (k *picker) hasClientLeft() bool { return k.watched != nil && k.watched.hasLeft() }
+
+// giveUp ends a request whose client has left during a wait. u is the instance that it has found, or nil.
+func (k *picker) giveUp(u *upstream) {
+	if u != nil {
+		k.t.release(u.instance, k.now(), unknownLatency) // which passes the turn on
+	}
+	k.step = k.attempts.next(clientGone, allowance{})
+}
+
+// answerWait returns how long the next attempt may wait for the head of its response, and its outcome after that.
+func (k *picker) answerWait() (time.Duration, outcome) {
+	left := k.t.spec.Timeouts.Request.Std() - k.spent
+	if try := k.t.spec.Retry.PerTryTimeout.Std(); try > 0 && try < left {
+		return try, tryTimedOut
+	}
+	return left, timedOut
 }
 
 // choose returns the session's instance, if bySession is set, or else the balancer's; nil if there is none.
@@ -141,6 +167,9 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	if o != answered && o != stale { // no other instance is asked after these
 		left = k.exclude(u)
 	}
+	if k.attempts.wouldRepeat(o) {
+		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
+	}
 	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == starved {
 		return // the instance is not at fault
 	}
@@ -152,6 +181,8 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	case answered:
 		u.ejection.succeeded()
 	case hung, unreachable: // the probe has judged it
+	case invalid: // it works, and its peers would respond alike: one bad route must not eject them all
+		u.stats.failures.Add(1)
 	default:
 		k.p.ejector.noteFailure(t, u.instance, o == refused)
 	}
@@ -167,7 +198,7 @@ func (k *picker) exclude(u *upstream) allowance {
 	if n >= 0 && !slices.Contains(k.ask.Tried, int32(n)) {
 		k.ask.Tried = append(k.ask.Tried, int32(n))
 	}
-	return allowance{k.t.spec.Retry.Attempts, k.t.hasUntried(&k.ask), &k.t.budget}
+	return allowance{attempts: k.t.spec.Retry.Attempts, hasUntried: k.t.hasUntried(&k.ask), budget: &k.t.budget}
 }
 
 // waitForInstance waits until choose finds an instance by the newest plan, or returns nil.

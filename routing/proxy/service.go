@@ -98,15 +98,6 @@ func (t *target) release(i *instance, now, latency time.Duration) {
 	t.queue.signal(1)
 }
 
-// answerWait is how long one attempt may wait for the head of its answer.
-func (t *target) answerWait() time.Duration {
-	wait := t.spec.Timeouts.Request.Std()
-	if try := t.spec.Retry.PerTryTimeout.Std(); try > 0 {
-		return min(wait, try)
-	}
-	return wait
-}
-
 // unknownLatency is for a request that says nothing about the speed of its instance.
 const unknownLatency = -1
 

@@ -54,7 +54,7 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 	var k picker
 	for k.begin(&c.party, t, nil, c.peer, now); k.find(); {
 		began := c.now()
-		uc, err := k.t.connect(c.p.env, k.up, true)
+		uc, err := k.t.connect(c.p.env, k.up, began, reuseNone)
 		if err == nil {
 			k.settle(answered, http.StatusOK, c.now()-began)
 			return uc

@@ -52,15 +52,17 @@ type instance struct {
 // upConn is one connection to an instance.
 type upConn struct {
 	timedConn
-	inst   *instance
-	reader *http1.Reader
-	resp   http1.Response
-	used   bool // it has answered a request before
-	parked time.Duration
-	raw    syscall.RawConn
-	peek   func(fd uintptr) // sets unread; kept because making it anew allocates
-	unread bool             // bytes or an end have come
-	moved  atomic.Int64     // when a part of a request's body was written last
+	inst      *instance
+	reader    *http1.Reader
+	resp      http1.Response
+	used      bool // it has answered a request before
+	parked    time.Duration
+	idleLimit time.Duration // see keepAliveLimit
+	mustClose bool          // something before the final response rules out another request
+	raw       syscall.RawConn
+	peek      func(fd uintptr) // sets unread; kept because making it anew allocates
+	unread    bool             // bytes or an end have come
+	moved     atomic.Int64     // when a part of a request's body was written last
 	// waitsSince is since when a request waits for the head of its answer: 0 for none,
 	// negative if it must not be sent again, waitCancelled once cancelWaits ended it.
 	waitsSince atomic.Int64
@@ -89,13 +91,26 @@ func (c *upConn) moves(stall time.Duration) {
 	c.writeIn(now, stall)
 }
 
-// connect returns a connection for an attempt, as [instance.connect] does, or else releases the instance.
+// reuse says which idle connections an attempt may use, besides what their servers have announced.
+type reuse uint8
+
+const (
+	reuseAny    reuse = iota // the request can be sent again if the server closes the connection
+	reuseRecent              // it cannot, so only those that no server would close yet
+	reuseNone
+)
+
+// connect returns a connection for an attempt, idle or new, or else releases the instance.
 // A new connection shows that instances accept them again, so it ends all pauses.
-func (t *target) connect(e *env, u *upstream, fresh bool) (*upConn, error) {
-	c, err := u.connect(e.life, e.clock, t.spec.Timeouts.Connect.Std(), fresh)
+func (t *target) connect(e *env, u *upstream, now time.Duration, which reuse) (*upConn, error) {
+	if c := u.idleConn(e, now, which); c != nil {
+		return c, nil
+	}
+
+	c, err := u.connect(e.life, e.clock, t.spec.Timeouts.Connect.Std())
 	if err != nil {
 		t.release(u.instance, e.clock.now(), unknownLatency)
-	} else if !c.used {
+	} else {
 		t.paused.signal(math.MaxInt)
 	}
 	return c, err
@@ -114,19 +129,33 @@ func dialOutcome(err error) outcome {
 	return refused
 }
 
-// connect returns an idle connection, or a new one if there is none or fresh is set. It
-// skips idle ones that the instance has closed, or on which unexpected bytes have come.
-func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration, fresh bool) (*upConn, error) {
-	for !fresh {
+// idleConn returns an idle connection, or nil. It skips those that the instance has closed or
+// may be about to close, and those on which unexpected bytes have come.
+func (i *instance) idleConn(e *env, now time.Duration, which reuse) *upConn {
+	unannounced := idleUpstream
+	if which == reuseRecent {
+		unannounced = e.timing.recent
+	}
+
+	for which != reuseNone {
 		c := i.takeIdle()
 		if c == nil {
 			break
 		}
+		if c.isTooOld(now, unannounced) {
+			_ = c.Close()
+			break // the others are older still
+		}
 		if c.alive() {
-			return c, nil
+			return c
 		}
 		_ = c.Close()
 	}
+	return nil
+}
+
+// connect returns a new connection.
+func (i *instance) connect(ctx context.Context, clk clock, timeout time.Duration) (*upConn, error) {
 	nc, err := i.dial(ctx, clk, timeout)
 	if err != nil {
 		return nil, err
@@ -234,7 +263,7 @@ func (i *instance) takeIdle() *upConn {
 
 // park keeps a connection for the next request, or closes it.
 func (i *instance) park(c *upConn, now time.Duration) {
-	c.used, c.parked = true, now
+	c.used, c.parked, c.idleLimit = true, now, keepAliveLimit(&c.resp)
 	c.reader.Release()
 	i.mu.Lock()
 	keep := !i.gone && len(i.idle) < maxIdlePerInstance

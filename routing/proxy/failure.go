@@ -1,0 +1,81 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// replyError sends an answer of the proxy itself, and reports whether the client may
+// send another request.
+func (x *exchange) replyError(a problem) bool {
+	x.t.events.failed[a.cause].Add(1)
+	x.status = a.status
+	x.latency = x.now() - x.began
+	a.close = a.close || !isBodyKept(x.req)
+	return x.to.sendProblem(a)
+}
+
+// replyBodyError answers a request whose body did not arrive.
+func (x *exchange) replyBodyError(err error) bool {
+	x.err = asClientGone(err)
+	var bad *http1.Error
+	switch {
+	case errors.As(err, &bad):
+		if bad.Status == http.StatusRequestEntityTooLarge {
+			x.t.events.tooLarge.Add(1)
+		}
+		return x.replyError(problem{status: bad.Status, code: "invalid", message: bad.Reason, close: true})
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return x.replyError(problem{status: http.StatusRequestTimeout, code: "timeout", message: "timed out reading the request body", close: true})
+	}
+	x.t.events.clientGone.Add(1)
+	return false
+}
+
+// replyFailure answers a request that no instance has answered; err is that of the last attempt.
+func (x *exchange) replyFailure(o outcome, err error) bool {
+	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
+	isUnconnected := o == refused || o == unreachable || o == starved
+	if o != noInstance {
+		x.err = err
+	}
+	switch {
+	case o == clientGone && x.upload != nil && x.upload.gone:
+		return x.replyBodyError(x.upload.err)
+	case o == clientGone:
+		x.t.events.clientGone.Add(1)
+		return false
+	case o == noQuorum:
+		x.err = errNoQuorum
+		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}
+	case (o == noInstance || isUnconnected) && x.p.waker.isClosed(x.t):
+		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
+		a.message = "the service has no instances: its group has maxSize 0 or is being deleted"
+	case o == noInstance:
+		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
+		a.message = "no instance of the service is available"
+	case isUnconnected:
+		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
+	case o == timedOut || o == tryTimedOut:
+		a.cause, a.status, a.message = causeTimeout, http.StatusGatewayTimeout, "the instance did not respond in time"
+	case o == hung:
+		a.cause, a.message = causeTimeout, "the instance stopped responding; it may have processed the request"
+	case o == invalid:
+		a.message = "the instance's response is not valid: " + reasonOf(err)
+	case o == cutOff:
+		a.message = "the instance closed the connection in the middle of its response"
+	}
+	return x.replyError(a)
+}
+
+// reasonOf returns what is wrong with a response, in words that may be shown to the client.
+func reasonOf(err error) string {
+	if bad, ok := errors.AsType[*http1.Error](err); ok {
+		return bad.Reason
+	}
+	return err.Error()
+}

@@ -1,0 +1,23 @@
+package proxy
+
+import "syscall"
+
+// hasLeft implements [downstream]. It costs a system call, so it is asked only before a retry and after a wait.
+// A client that has only closed its sending side cannot be told from one that has left.
+func (c *conn) hasLeft() bool {
+	socket, ok := c.nc.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return true
+	}
+
+	isClosed := false
+	err = raw.Control(func(fd uintptr) { isClosed = peerHasClosed(fd) })
+	return err != nil || isClosed
+}
+
+// hasLeft implements [downstream].
+func (s *h2stream) hasLeft() bool { return s.r.Context().Err() != nil }
