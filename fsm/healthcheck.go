@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +18,8 @@ type HealthCheck struct {
 	Path string `json:"path,omitempty"`
 	// Host is the Host header of an http check; the instance's address by default.
 	Host string `json:"host,omitempty"`
-	// Headers are further request headers of an http check.
+	// Headers are further request headers of an http check. Roles below operator read the values as null; null is
+	// rejected in writes.
 	Headers map[string]string `json:"headers,omitempty"`
 	// Statuses are the healthy responses to an http check, each a status such as "204" or a range such as "200-299";
 	// "200-399" by default.
@@ -129,4 +131,63 @@ func (c *HealthCheck) validate(f *fieldErrors) {
 	f.check(c.Interval == 0 || c.Interval.Std() >= 100*time.Millisecond, "healthCheck.interval", "must be at least 100ms")
 	f.check(c.Rise >= 0 && c.Rise <= 100, "healthCheck.rise", "must be between 0 and 100")
 	f.check(c.Fall >= 0 && c.Fall <= 100, "healthCheck.fall", "must be between 0 and 100")
+	c.validateHTTP(f)
 }
+
+// validateHTTP checks the settings that only http checks have.
+func (c *HealthCheck) validateHTTP(f *fieldErrors) {
+	if c.Type != CheckHTTP {
+		const message = "is for http checks only"
+		f.check(c.Host == "", "healthCheck.host", message)
+		f.check(len(c.Headers) == 0, "healthCheck.headers", message)
+		f.check(len(c.Statuses) == 0, "healthCheck.statuses", message)
+		f.check(!c.HTTPS, "healthCheck.https", message)
+		return
+	}
+
+	f.check(c.Host == "" || checkHostPattern.MatchString(c.Host), "healthCheck.host", "must be a host name or address with an optional port, such as example.org")
+	f.checkHeaders("healthCheck.headers", c.Headers)
+
+	f.check(len(c.Statuses) <= maxCheckStatuses, "healthCheck.statuses", "has %d entries, at most %d are allowed", len(c.Statuses), maxCheckStatuses)
+	for _, text := range c.Statuses[:min(len(c.Statuses), maxCheckStatuses)] {
+		_, _, ok := parseStatusRange(text)
+		f.check(ok, "healthCheck.statuses", "has %.16q; use a status from 200 to 599, or a range such as 200-299", text)
+	}
+}
+
+var (
+	checkHostPattern  = regexp.MustCompile(`^([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?$`)
+	headerNamePattern = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]+$")
+)
+
+// connectionHeaders describe a connection or the framing of a body, so only the HTTP client may set them.
+var connectionHeaders = []string{"connection", "content-length", "expect", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"}
+
+// checkHeaders validates the headers of a health check. Values are often credentials, so no message quotes
+// one, nor an invalid name, which may be a whole header line.
+func (f *fieldErrors) checkHeaders(field string, headers map[string]string) {
+	if len(headers) > maxCheckHeaders {
+		f.add(field, "has %d entries, at most %d are allowed", len(headers), maxCheckHeaders)
+		return
+	}
+
+	spellings := map[string]string{}
+	for _, name := range sortedKeys(headers) {
+		if len(name) > maxCheckHeaderName || !headerNamePattern.MatchString(name) {
+			f.add(field, "has an invalid name; use one such as X-Token, of at most %d bytes", maxCheckHeaderName)
+			continue
+		}
+
+		entry, lower := field+"."+name, strings.ToLower(name)
+		f.check(lower != "host", entry, "cannot be set here; use healthCheck.host (--check-host)")
+		f.check(!slices.Contains(connectionHeaders, lower), entry, "cannot be set, because it controls the connection")
+		f.check(spellings[lower] == "", entry, "is the same header as %s; use one spelling", spellings[lower])
+		spellings[lower] = name
+
+		value := headers[name]
+		f.check(len(value) <= maxArg && !strings.ContainsFunc(value, isHeaderControl), entry, "must be at most %d bytes, without line breaks or other control characters", maxArg)
+	}
+}
+
+// isHeaderControl reports whether a character is forbidden in the value of an HTTP header.
+func isHeaderControl(r rune) bool { return (r < ' ' && r != '\t') || r == 0x7f }

@@ -9,26 +9,29 @@ import (
 // Limits of names, labels and text that users give. They bound what one row
 // may cost on every node.
 const (
-	maxName         = 63
-	maxLabels       = 64
-	maxLabelKey     = 64
-	maxLabelValue   = 256
-	maxReason       = 256
-	maxArgs         = 128
-	maxArg          = 4096
-	maxEnvironment  = 128
-	maxUserData     = 16 << 10
-	maxGRPCService  = 256
-	maxZones        = 64
-	maxGroupSize    = 10_000
-	maxPolicies     = 32
-	maxRequestID    = 128
-	maxNodeCPU      = 4096
-	maxNodeMemory   = 1 << 34 // MiB
-	maxPeriods      = 60
-	maxMetricName   = 64
-	maxMetricsGroup = 32
-	keptVersions    = 5 // of each template, besides those in use
+	maxName            = 63
+	maxLabels          = 64
+	maxLabelKey        = 64
+	maxLabelValue      = 256
+	maxReason          = 256
+	maxArgs            = 128
+	maxArg             = 4096
+	maxEnvironment     = 128
+	maxUserData        = 16 << 10
+	maxGRPCService     = 256
+	maxCheckHeaders    = 16
+	maxCheckHeaderName = 128
+	maxCheckStatuses   = 16
+	maxZones           = 64
+	maxGroupSize       = 10_000
+	maxPolicies        = 32
+	maxRequestID       = 128
+	maxNodeCPU         = 4096
+	maxNodeMemory      = 1 << 34 // MiB
+	maxPeriods         = 60
+	maxMetricName      = 64
+	maxMetricsGroup    = 32
+	keptVersions       = 5 // of each template, besides those in use
 )
 
 // MaxCommandBytes bounds the encoded body of one command; a batch of commands

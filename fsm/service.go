@@ -270,11 +270,24 @@ func (s *Service) validate(f *fieldErrors) {
 	s.Retry.validate(f)
 	s.Limits.validate(f)
 	s.Timeouts.validate(f)
+	s.validateForwarding(f)
 	if s.hasTCP() {
 		f.check(len(s.Hosts) == 0 && s.PathPrefix == "", "service.hosts", "and pathPrefix need HTTP; a tcp listener passes bytes through")
 		ok := s.Stickiness.Strategy == "" || s.Stickiness.Strategy == StickyStateless
 		f.check(ok, "service.stickiness.strategy", "must be stateless with a tcp listener; the ip_hash balancer keeps clients to an instance")
 		f.check(s.Balancer.Policy != BalanceHash, "service.balancer.policy", "hash needs HTTP; use ip_hash with a tcp listener")
+	}
+}
+
+// validateForwarding checks how requests are passed to instances.
+func (s *Service) validateForwarding(f *fieldErrors) {
+	isH2C := s.InstanceProtocol == InstanceH2C
+	f.check(slices.Contains([]string{"", InstanceHTTP1, InstanceH2C}, s.InstanceProtocol), "service.instanceProtocol", "must be http1 or h2c")
+	f.check(!isH2C || !s.BufferRequests, "service.bufferRequests", "cannot be combined with h2c, whose requests may be streams that never end")
+
+	if s.hasTCP() {
+		f.check(!isH2C, "service.instanceProtocol", "h2c needs HTTP; a tcp listener passes bytes through")
+		f.check(!s.BufferRequests, "service.bufferRequests", "needs HTTP; a tcp listener passes bytes through")
 	}
 }
 

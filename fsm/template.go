@@ -148,7 +148,7 @@ func (t *Template) Validate() error {
 		t.Stop.validate(&f)
 	}
 	if t.Networking != nil {
-		f.port("networking.port", t.Networking.Port)
+		t.Networking.validate(&f, t.Driver)
 	}
 	return f.err("template", t.Name)
 }
@@ -205,6 +205,15 @@ func (s *Stop) validate(f *fieldErrors) {
 	f.check(slices.Contains(signals, s.Signal), "stop.signal", "must be one of TERM, INT, QUIT, HUP, KILL")
 	f.span("stop.grace", s.Grace, time.Hour)
 	f.span("stop.timeout", s.Timeout, time.Hour)
+	f.span("stop.drain", s.Drain, time.Hour)
+}
+
+func (n *Networking) validate(f *fieldErrors, driver string) {
+	f.port("networking.port", n.Port)
+	f.port("networking.containerPort", n.ContainerPort)
+
+	hasNoContainer := driver == "process" || driver == DriverWebhook
+	f.check(n.ContainerPort == 0 || !hasNoContainer, "networking.containerPort", "is for containers only; other programs listen on $PORT")
 }
 
 func finite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
