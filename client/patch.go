@@ -26,7 +26,7 @@ func DropCheckFields(row, patch map[string]any) {
 	old, _ := row["healthCheck"].(map[string]any)
 	check, _ := patch["healthCheck"].(map[string]any)
 	if kind, named := check["type"]; named && kind != old["type"] {
-		for _, field := range []string{"path", "service", "command", "ttl"} {
+		for _, field := range []string{"path", "service", "command", "ttl", "host", "headers", "statuses", "https"} {
 			delete(old, field)
 		}
 	}

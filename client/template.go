@@ -1,14 +1,20 @@
 package client
 
-import "github.com/pacelinehq/paceline/fsm"
+import (
+	"bytes"
+	"encoding/json"
 
-// Masked is the value in [fsm.Template.Environment] of a variable that the
-// client's token may not see. The API refuses it, so that a template which was
-// read with such a token cannot blank the variables of the real one.
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Masked is the value in [fsm.Template.Environment] or [fsm.HealthCheck.Headers]
+// of an entry that the client's token may not see. The API refuses it, so that a
+// template which was read with such a token cannot blank the values of the real one.
 const Masked = "\x00"
 
 // TemplateView is a template in the API's JSON: a variable whose value the reader
-// may not see is null there, which a map of strings would take for "".
+// may not see is null there, which a map of strings would take for "". So is
+// a header of the health check, which is [Masked] in the view itself.
 type TemplateView struct {
 	fsm.Template
 	// Environment takes the place of the template's own; nil stands for [Masked].
@@ -17,26 +23,82 @@ type TemplateView struct {
 
 // ViewTemplate returns a template as the API's JSON has it.
 func ViewTemplate(t *fsm.Template) *TemplateView {
-	v := &TemplateView{Template: *t, Environment: make(map[string]*string, len(t.Environment))}
-	for name, value := range t.Environment {
-		v.Environment[name] = nil
-		if value != Masked {
-			v.Environment[name] = &value
-		}
-	}
-	return v
+	return &TemplateView{Template: *t, Environment: maskedToNull(t.Environment)}
 }
 
 func (v *TemplateView) template() *fsm.Template {
 	t := v.Template
 	if v.Environment != nil {
-		t.Environment = make(map[string]string, len(v.Environment))
-	}
-	for name, value := range v.Environment {
-		t.Environment[name] = Masked
-		if value != nil {
-			t.Environment[name] = *value
-		}
+		t.Environment = nullToMasked(v.Environment)
 	}
 	return &t
+}
+
+// plainView is a [TemplateView] without its JSON methods.
+type plainView TemplateView
+
+// viewWithHeaders is the JSON form of a [TemplateView] whose health check may have null for a header.
+type viewWithHeaders struct {
+	plainView
+	HealthCheck *checkView `json:"healthCheck,omitempty"`
+}
+
+type checkView struct {
+	fsm.HealthCheck
+	Headers map[string]*string `json:"headers,omitempty"`
+}
+
+// MarshalJSON implements [json.Marshaler].
+func (v TemplateView) MarshalJSON() ([]byte, error) {
+	var form any = plainView(v)
+	if c := v.HealthCheck; c != nil && len(c.Headers) > 0 {
+		form = viewWithHeaders{plainView(v), &checkView{*c, maskedToNull(c.Headers)}}
+	}
+
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false) // the caller's encoder decides
+	err := encoder.Encode(form)
+	return out.Bytes(), err
+}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (v *TemplateView) UnmarshalJSON(data []byte) error {
+	form := viewWithHeaders{plainView: plainView(*v)}
+	if err := json.Unmarshal(data, &form); err != nil {
+		return err
+	}
+
+	*v = TemplateView(form.plainView)
+	if c := form.HealthCheck; c != nil {
+		c.HealthCheck.Headers = nullToMasked(c.Headers)
+		v.HealthCheck = &c.HealthCheck
+	}
+	return nil
+}
+
+func maskedToNull(values map[string]string) map[string]*string {
+	out := make(map[string]*string, len(values))
+	for name, value := range values {
+		out[name] = nil
+		if value != Masked {
+			out[name] = &value
+		}
+	}
+	return out
+}
+
+func nullToMasked(values map[string]*string) map[string]string {
+	if values == nil {
+		return nil
+	}
+
+	out := make(map[string]string, len(values))
+	for name, value := range values {
+		out[name] = Masked
+		if value != nil {
+			out[name] = *value
+		}
+	}
+	return out
 }

@@ -66,10 +66,8 @@ func exportDescriptions(c *call) error {
 	out := client.ApplyRequest{Items: []client.Description{}}
 	for _, r := range s.Describable(c.caller) {
 		fields := s.Export(r)
-		if environment, has := fields["environment"].(map[string]any); has && !c.reveals(r.Name) {
-			for name := range environment {
-				environment[name] = nil
-			}
+		if !c.reveals(r.Name) {
+			hideValues(fields)
 		}
 		raw, err := json.Marshal(fields)
 		if err != nil {

@@ -251,6 +251,7 @@ var notes = map[string]note{
 	"Step":            {required: []string{"threshold", "adjustment"}},
 	"HealthCheck":     {enums: map[string][]any{"type": {"none", "http", "tcp", "grpc", "exec", "ttl"}}},
 	"Stop":            {enums: map[string][]any{"signal": {"TERM", "INT", "QUIT", "HUP", "KILL"}}},
+	"Service":         {enums: map[string][]any{"instanceProtocol": {fsm.InstanceHTTP1, fsm.InstanceH2C}}},
 	"ServiceEndpoint": {enums: map[string][]any{"health": {"unknown", "healthy", "unhealthy"}}},
 	"Job":             {required: []string{"reduce"}, enums: map[string][]any{"reduce": {"count", "sum", "min", "max", "avg", "top", "collect"}}},
 	"MetricSample":    {required: []string{"metric", "value"}},
@@ -334,8 +335,9 @@ func document(routes []*route) ([]byte, error) {
 			s.Properties[field].Enum = words
 		}
 	}
-	variables := doc.Components.Schemas.Map()["Template"].Properties["environment"]
-	variables.AdditionalProperties = &huma.Schema{Type: huma.TypeString, Nullable: true}
+	for name, field := range map[string]string{"Template": "environment", "HealthCheck": "headers"} { // null is a hidden value
+		doc.Components.Schemas.Map()[name].Properties[field].AdditionalProperties = &huma.Schema{Type: huma.TypeString, Nullable: true}
+	}
 	raw, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		return nil, err

@@ -44,7 +44,8 @@ func getTemplate(c *call) error {
 	name := c.param("template")
 	find := func(s *fsm.State) (*fsm.EncodedRow, error) { return s.Templates.LookupEncoded(name) }
 	return showAs(c, find, func(row *fsm.EncodedRow) error {
-		hides := strings.Contains(row.JSON, `"environment":`) && !c.reveals(name)
+		hasValues := strings.Contains(row.JSON, `"environment":`) || strings.Contains(row.JSON, `"headers":`)
+		hides := hasValues && !c.reveals(name)
 		if !hides && !strings.Contains(row.JSON, `\u`) {
 			c.send(http.StatusOK, typeJSON, []byte(row.JSON+"\n"))
 			return nil
@@ -57,16 +58,37 @@ func getTemplate(c *call) error {
 	})
 }
 
-// viewTemplate hides the values of the environment, which may be passwords, from those
-// who may not change the template's groups.
+// viewTemplate hides the values of the environment and of the health check's headers, which
+// may be passwords, from those who may not change the template's groups.
 func (c *call) viewTemplate(t *fsm.Template) *client.TemplateView {
 	v := client.ViewTemplate(t)
-	if !c.reveals(t.Name) {
-		for name := range v.Environment {
-			v.Environment[name] = nil
+	if c.reveals(t.Name) {
+		return v
+	}
+
+	for name := range v.Environment {
+		v.Environment[name] = nil
+	}
+	if t.HealthCheck != nil {
+		check := *t.HealthCheck // the row is shared
+		check.Headers = map[string]string{}
+		for name := range t.HealthCheck.Headers {
+			check.Headers[name] = client.Masked
 		}
+		v.HealthCheck = &check
 	}
 	return v
+}
+
+// hideValues does to the exported fields of a resource what viewTemplate does to a template.
+func hideValues(fields map[string]any) {
+	check, _ := fields["healthCheck"].(map[string]any)
+	for _, field := range []any{fields["environment"], check["headers"]} {
+		values, _ := field.(map[string]any)
+		for name := range values {
+			values[name] = nil
+		}
+	}
 }
 
 // templateResource is how templates are written. It is never changed.
