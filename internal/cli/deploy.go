@@ -44,7 +44,8 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy web ./build/web                  # new version, same settings\n"+
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
 			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
-			"paceline deploy web --env COLOR=blue             # same program, new setting",
+			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
+			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
 			if err := cmp.Or(ofTemplate.fill(cmd, d.template), ofGroup.fill(cmd, d.group)); err != nil {
@@ -172,7 +173,23 @@ func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
 		names := slices.Sorted(maps.Keys(up.Programs))
 		return nil, &usageError{text: "--command is required: the upload contains several executables", hint: clean("choose one of: " + strings.Join(names[:min(len(names), 8)], ", "))}
 	}
-	return next, convert(row, next)
+	if err := convert(row, next); err != nil {
+		return nil, err
+	}
+
+	// A flag that is set to its default, such as --stop-signal-all=false, is no reason for a new version.
+	next.Stop = nilIfStillUnset(base.Stop, next.Stop)
+	next.Networking = nilIfStillUnset(base.Networking, next.Networking)
+	return next, nil
+}
+
+// nilIfStillUnset returns after, or nil if it is empty and there was nothing before.
+func nilIfStillUnset[T comparable](before, after *T) *T {
+	var zero T
+	if before == nil && after != nil && *after == zero {
+		return nil
+	}
+	return after
 }
 
 // dropProgram removes from a template what belongs to a program that the deploy replaces. The
@@ -183,10 +200,15 @@ func (d *deployment) dropProgram(row document) {
 	}
 	delete(row, "artifact")
 	delete(row, "image")
+	if d.upload.Artifact != nil {
+		delete(row, "registrySecret")
+	}
 	if isProcess := d.upload.Artifact != nil && d.upload.Image == nil; isProcess != (row["driver"] == "process") {
 		delete(row, "driver")
 		delete(row, "command")
 		delete(row, "args")
+		networking, _ := row["networking"].(map[string]any)
+		delete(networking, "containerPort")
 	}
 }
 

@@ -49,8 +49,8 @@ func exportCommand(a *app) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 The output goes to standard output, or to a directory that contains no YAML or JSON files yet.
-Running "paceline plan" on it shows no changes. It includes the values of environment variables,
-but not secrets, artifacts or data. Notifiers are exported only for admins.`
+Running "paceline plan" on it shows no changes. It includes the values of environment variables and
+health check headers, but not secrets, artifacts or data. Notifiers are exported only for admins.`
 	cmd.GroupID = groupTools
 	return cmd
 }
@@ -66,7 +66,8 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 		fmt.Fprintf(out, "# %s %s %s\n", d.Kind, d.Name, text)
 		_, _ = fmt.Fprintf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
 	}
-	if environment, _ := fields["environment"].(map[string]any); slices.Contains(slices.Collect(maps.Values(environment)), nil) {
+	check, _ := fields["healthCheck"].(map[string]any)
+	if hasNull(fields["environment"]) || hasNull(check["headers"]) {
 		warn("has null in place of values that this token may not read; fill them in before running plan or apply")
 	}
 	if d.Kind == fsm.KindGroup && fields["version"] != nil {
@@ -85,6 +86,12 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 		out.Write(raw)
 	}
 	return out.Bytes(), nil
+}
+
+// hasNull reports whether a field is an object with a null value.
+func hasNull(field any) bool {
+	object, _ := field.(map[string]any)
+	return slices.Contains(slices.Collect(maps.Values(object)), nil)
 }
 
 // writeExport never overwrites descriptions, and never mixes new ones with old ones. Only the

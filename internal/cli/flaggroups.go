@@ -72,12 +72,16 @@ var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "det
 // deployFlagGroups are those of deploy, and of the commands that write a template or a group.
 var deployFlagGroups = []FlagGroup{
 	{"Template", []string{"template", "version"}},
-	{"Program", []string{"artifact", "command", "arg", "image", "driver", "port", "stop-grace", "run-first", "run-first-timeout"}},
-	{"Environment", []string{"env", "secret", "secret-file", "user-data"}},
+	{"Program", []string{"artifact", "command", "arg", "image", "registry-secret", "driver", "port", "container-port", "run-first", "run-first-timeout"}},
+	{"Environment", []string{"env", "env-file", "secret", "secret-file", "user-data"}},
 	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
-	{"Health Check", []string{"check", "check-http", "check-service", "check-command", "check-port", "check-ttl", "check-interval", "check-grace"}},
+	{"Health Check", []string{
+		"check", "check-http", "check-host", "check-header", "check-status", "check-https",
+		"check-service", "check-command", "check-port", "check-ttl", "check-interval", "check-grace",
+	}},
+	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "zone"}},
-	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "no-service"}},
+	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "buffer-requests", "instance-protocol", "no-service"}},
 	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "canary", "canary-time", "blue-green", "keep"}},
 	{"Autoscaling", []string{
 		"scale-on", "max-hourly-cost",

@@ -42,7 +42,11 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
 	f.span(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
-	for flag, values := range map[string][]string{"balancer": fsm.BalancerPolicies(), "sessions": fsm.StickyStrategies()} {
+	f.boolean(cmd, "buffer-requests", "service.bufferRequests", "receive each request body in full before contacting an instance, for servers such as gunicorn")
+	f.text(cmd, "instance-protocol", "service.instanceProtocol", "protocol to the instances: http1 (the default), or h2c for gRPC servers")
+	for flag, values := range map[string][]string{
+		"balancer": fsm.BalancerPolicies(), "sessions": fsm.StickyStrategies(), "instance-protocol": {fsm.InstanceHTTP1, fsm.InstanceH2C},
+	} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	}
 	for _, flag := range []string{"listen", "host", "path-prefix", "hash-on", "session-ttl"} {
@@ -52,7 +56,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 
 // alone checks that --no-service is not given with what makes a service.
 func alone(c *cobra.Command) error {
-	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl"} {
+	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "buffer-requests", "instance-protocol"} {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
@@ -165,7 +169,7 @@ func routes(s *fsm.Service) string {
 	return text
 }
 
-// manner tells how a service chooses an instance.
+// manner tells how a service chooses an instance and passes requests to it.
 func manner(s *fsm.Service) string {
 	if s == nil {
 		return ""
@@ -177,6 +181,12 @@ func manner(s *fsm.Service) string {
 	}
 	if full.Stickiness.Strategy != fsm.StickyStateless {
 		text += ", sessions " + full.Stickiness.Strategy
+	}
+	if full.BufferRequests {
+		text += ", buffered requests"
+	}
+	if full.InstanceProtocol == fsm.InstanceH2C {
+		text += ", h2c"
 	}
 	return text
 }

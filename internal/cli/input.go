@@ -58,7 +58,7 @@ func (a *app) readDocuments(path string) ([]document, error) {
 			return docs, nil
 		}
 		if err == nil {
-			keepText(&node, false)
+			keepText(&node, "", false)
 			err = node.Decode(&doc)
 		}
 		if err != nil {
@@ -81,12 +81,16 @@ func errYAML(path string, err error) error {
 var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defined`)
 
 // textFields are those whose values, and all within them, are text whatever they
-// look like: a version 1.10 is not the number 1.1.
-var textFields = []string{"name", "group", "template", "command", "args", "environment", "labels", "zones", "hosts"}
+// look like: a version 1.10 is not the number 1.1. A name that is not text
+// everywhere has its parent's before it.
+var textFields = []string{
+	"name", "group", "template", "command", "args", "environment", "labels", "zones", "hosts",
+	"registrySecret", "healthCheck.host", "healthCheck.headers", "healthCheck.statuses",
+}
 
 // keepText makes the scalars of text fields the text that was written, and dates
-// everywhere: no field has YAML's own form of them.
-func keepText(n *yaml.Node, text bool) {
+// everywhere: no field has YAML's own form of them. name is the key of n.
+func keepText(n *yaml.Node, name string, text bool) {
 	if text && n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode {
 		*n = yaml.Node{Kind: yaml.ScalarNode, Tag: n.Alias.Tag, Value: n.Alias.Value} // its anchor may be a number
 	}
@@ -95,7 +99,11 @@ func keepText(n *yaml.Node, text bool) {
 		n.Tag = "!!str"
 	}
 	for i, x := range n.Content {
-		keepText(x, text || n.Kind == yaml.MappingNode && i%2 == 1 && slices.Contains(textFields, n.Content[i-1].Value))
+		key := ""
+		if n.Kind == yaml.MappingNode && i%2 == 1 {
+			key = n.Content[i-1].Value
+		}
+		keepText(x, key, text || slices.Contains(textFields, key) || slices.Contains(textFields, name+"."+key))
 	}
 }
 
@@ -229,20 +237,26 @@ func (f *fields) list(c *cobra.Command, flag, path, help string) {
 func (f *fields) pairs(c *cobra.Command, flag, path, help string) {
 	c.Flags().StringArray(flag, nil, help+" (key=value, repeatable)")
 	f.tie(c, flag, path, func(c *cobra.Command) (any, error) {
-		list, err := c.Flags().GetStringArray(flag)
-		if err != nil {
-			return nil, err
-		}
 		out := map[string]any{}
-		for _, kv := range list {
-			k, v, ok := strings.Cut(kv, "=")
-			if !ok {
-				return nil, fmt.Errorf("--%s must be key=value, not %q", flag, kv)
-			}
-			out[k] = v
-		}
-		return out, nil
+		return out, addPairs(c, flag, out)
 	})
+}
+
+// addPairs adds the key=value arguments of a flag to a map.
+func addPairs(c *cobra.Command, flag string, out map[string]any) error {
+	list, err := c.Flags().GetStringArray(flag)
+	if err != nil {
+		return err
+	}
+
+	for _, kv := range list {
+		k, v, ok := strings.Cut(kv, "=")
+		if !ok {
+			return fmt.Errorf("--%s must be key=value, not %q", flag, kv)
+		}
+		out[k] = v
+	}
+	return nil
 }
 
 // fill sets what the user gave as flags.

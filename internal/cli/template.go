@@ -28,14 +28,32 @@ func templateView(a *app) view[fsm.Template] {
 			}},
 			{title: "CPU", cell: func(t *fsm.Template) string { return limit(t.Resources.CPU, "") }},
 			{title: "MEMORY", cell: func(t *fsm.Template) string { return limit(float64(t.Resources.MemoryMiB), "MiB") }},
-			{title: "CHECK", wide: true, cell: func(t *fsm.Template) string {
-				check := t.CheckOrDefault()
-				return strings.TrimSpace(check.Type + " " + check.Path + check.Service)
-			}},
+			{title: "CHECK", wide: true, cell: checkSummary},
 			{title: "AGE", cell: func(t *fsm.Template) string { return a.age(t.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(t *fsm.Template) string { return strconv.FormatUint(t.Revision, 10) }},
+			{title: "STOP", wide: true, cell: stopSummary},
 		},
 	}
+}
+
+// stopSummary lists the stop settings that a template sets.
+func stopSummary(t *fsm.Template) string {
+	if t.Stop == nil {
+		return "-"
+	}
+
+	var parts []string
+	add := func(isSet bool, text string) {
+		if isSet {
+			parts = append(parts, text)
+		}
+	}
+	add(t.Stop.Signal != "", t.Stop.Signal)
+	add(t.Stop.SignalAll, "all processes")
+	add(t.Stop.Grace != 0, "grace "+t.Stop.Grace.Std().String())
+	add(t.Stop.Drain != 0, "drain "+t.Stop.Drain.Std().String())
+	add(t.Stop.Timeout != 0, "timeout "+t.Stop.Timeout.Std().String())
+	return dash(strings.Join(parts, ", "))
 }
 
 // limit shows an amount of which 0 means unlimited.
@@ -59,9 +77,12 @@ func templateCommand(a *app) *cobra.Command {
 		"paceline template create shop --artifact ./dist --command bin/shop\n" +
 		"paceline template create cart --command /usr/bin/cart --check grpc --check-service shop.Cart\n" +
 		"paceline template create worker --command /usr/bin/worker --check ttl --check-ttl 15s\n" +
+		"paceline template create api --image team/api:3 --container-port 8000 --registry-secret team-login\n" +
 		"paceline template create -f web.yaml")
 	update := r.update("paceline template update web --memory 128\n" +
-		"paceline template update web --env COLOR=blue")
+		"paceline template update web --env COLOR=blue\n" +
+		"paceline template update web --check-host example.org --check-status 200-299,401\n" +
+		"paceline template update web --stop-signal QUIT --stop-timeout 1m")
 	return noun("template", "Manage instance templates", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
 }
 
@@ -82,10 +103,12 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.list(cmd, "arg", "args", "argument for the command; '$PORT' expands to the instance's port (repeatable; replaces all existing arguments)")
 	runFirstFields(cmd, f)
 	f.text(cmd, "image", "image", "container or machine image; makes docker the default driver")
+	f.text(cmd, "registry-secret", "registrySecret", "secret that holds the login for the image's registry, as USER:PASSWORD; '' removes it")
 	f.text(cmd, "instance-type", "instanceType", "machine type, for the webhook driver")
 	f.text(cmd, "user-data", "userData", "user data passed to a machine at boot; other instances get it as $PACELINE_USER_DATA")
 	f.list(cmd, "security-group", "securityGroups", "container network or machine security group (repeatable)")
 	f.pairs(cmd, "env", "environment", "environment variable")
+	envFileField(cmd, f)
 	cmd.Flags().StringArray("secret", nil, "expose a secret as an environment variable (VARIABLE=SECRET, repeatable)")
 	cmd.Flags().StringArray("secret-file", nil, "expose a secret as a file in $PACELINE_SECRETS (FILE=SECRET, repeatable)")
 	f.tie(cmd, "secret", "secrets", secretUses)
@@ -95,18 +118,26 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")
 	f.integer(cmd, "storage", "resources.storageGiB", "disk space per container or machine, in GiB")
 	f.integer(cmd, "port", "networking.port", "fixed port to listen on (default: a free port)")
-	f.text(cmd, "check", "healthCheck.type", "health check type: http, tcp, grpc, exec, ttl or none")
-	f.text(cmd, "check-http", "healthCheck.path", "path for an HTTP health check; implies --check http")
-	*f = append(*f, field{"check-http", "healthCheck.type", func(*cobra.Command) (any, error) { return fsm.CheckHTTP, nil }})
-	f.text(cmd, "check-service", "healthCheck.service", "service name for a grpc check (default: the whole server)")
-	f.list(cmd, "check-command", "healthCheck.command", "command for an exec check; repeat the flag for each argument")
-	f.integer(cmd, "check-port", "healthCheck.port", "port to check (default: the instance's port)")
-	f.span(cmd, "check-ttl", "healthCheck.ttl", "how long a heartbeat stays valid in a ttl check (default 10s)")
-	f.span(cmd, "check-interval", "healthCheck.interval", "time between health checks")
-	f.span(cmd, "check-grace", "healthCheck.grace", "time allowed for a new instance to become healthy")
-	f.span(cmd, "stop-grace", "stop.grace", "delay between draining an instance and sending the stop signal")
+	f.integer(cmd, "container-port", "networking.containerPort", "port on which the program listens inside its container, if the image does not expose exactly that one")
+	checkFields(cmd, f)
+	stopFields(cmd, f)
 	f.number(cmd, "price", "pricePerHour", "hourly price per instance")
 	return f
+}
+
+// stopFields are the flags of a template's graceful shutdown.
+func stopFields(cmd *cobra.Command, f *fields) {
+	f.span(cmd, "stop-grace", "stop.grace", "delay between draining an instance and sending the stop signal")
+	f.span(cmd, "stop-drain", "stop.drain", "longest wait for requests in flight before the stop signal (default 30s)")
+	f.span(cmd, "stop-timeout", "stop.timeout", "time between the stop signal and KILL (default 10s)")
+	f.boolean(cmd, "stop-signal-all", "stop.signalAll", "send the stop signal to all processes at once, not to the main process first")
+
+	signals := []string{"TERM", "INT", "QUIT", "HUP", "KILL"}
+	signal := cmd.Flags().String("stop-signal", "", "signal that stops an instance: "+strings.Join(signals, ", ")+" (default: an image's STOPSIGNAL, or TERM)")
+	f.tie(cmd, "stop-signal", "stop.signal", func(*cobra.Command) (any, error) {
+		return strings.TrimPrefix(strings.ToUpper(*signal), "SIG"), nil
+	})
+	_ = cmd.RegisterFlagCompletionFunc("stop-signal", cobra.FixedCompletions(signals, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // executable reads --command, and refuses a whole command line with the flags

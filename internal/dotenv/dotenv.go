@@ -1,0 +1,186 @@
+// Package dotenv reads files of environment variables, as editors and shells save them.
+//
+// A line is blank, a comment (#), or NAME=VALUE with an optional "export" before it. Spaces around
+// the name and the value are ignored, and the last definition of a name wins.
+//
+//   - An unquoted value ends at the end of the line, or at a # that follows a space.
+//   - A value in single quotes is literal.
+//   - A value in double quotes knows the escapes \n, \r, \t, \", \\ and \$; other backslashes stay.
+//   - Quoted values may span lines.
+//
+// Nothing is expanded, so a password with a $ in it arrives as written, and no error quotes the
+// file, whose values are often credentials. The common libraries do both, hence this package.
+package dotenv
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// MaxSize is the size of the largest file, in bytes.
+const MaxSize = 1 << 20
+
+// SyntaxError is a mistake in a file. It contains no part of the file.
+type SyntaxError struct {
+	// Line is the line on which the faulty definition begins, from 1.
+	Line int
+	// Problem and Remedy say what is wrong and how to fix it.
+	Problem, Remedy string
+}
+
+// Error implements error.
+func (e *SyntaxError) Error() string {
+	return fmt.Sprintf("line %d: %s; %s", e.Line, e.Problem, e.Remedy)
+}
+
+// Read returns the variables of a file in UTF-8, or in UTF-16 with a byte order mark.
+func Read(r io.Reader) (map[string]string, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, MaxSize+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(raw) > MaxSize {
+		return nil, fmt.Errorf("it is larger than %d bytes", MaxSize)
+	}
+
+	p := &parser{lines: strings.Split(lineEnds.Replace(decode(raw)), "\n")}
+	for k, line := range p.lines {
+		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
+			return nil, &SyntaxError{k + 1, "the text is not UTF-8", "save the file as UTF-8"}
+		}
+	}
+	return p.variables()
+}
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+// decode converts UTF-16, which Windows PowerShell writes, to UTF-8. It leaves other bytes as they are.
+func decode(raw []byte) string {
+	var order binary.ByteOrder
+	switch {
+	case len(raw)%2 != 0:
+		return string(raw)
+	case bytes.HasPrefix(raw, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(raw, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return string(raw)
+	}
+
+	units := make([]uint16, len(raw)/2)
+	for k := range units {
+		units[k] = order.Uint16(raw[2*k:])
+	}
+	return string(utf16.Decode(units))
+}
+
+const (
+	blanks        = " \t"
+	byteOrderMark = "\ufeff"
+)
+
+var (
+	assignment    = regexp.MustCompile(`^(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_]*)[ \t]*=`)
+	inlineComment = regexp.MustCompile(`[ \t]#.*`)
+	escapes       = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '"': '"', '\\': '\\', '$': '$'}
+)
+
+type parser struct {
+	lines []string
+	next  int // the index of the first unread line
+	start int // the number of the line on which the current definition begins
+}
+
+func (p *parser) readLine() string {
+	p.next++
+	return p.lines[p.next-1]
+}
+
+func (p *parser) fail(problem, remedy string) error {
+	return &SyntaxError{p.start, problem, remedy}
+}
+
+func (p *parser) variables() (map[string]string, error) {
+	variables := map[string]string{}
+	for p.next < len(p.lines) {
+		// Concatenated files have a byte order mark in the middle.
+		line := strings.TrimLeft(p.readLine(), blanks+byteOrderMark)
+		p.start = p.next
+		if isBlankOrComment(line) {
+			continue
+		}
+
+		match := assignment.FindStringSubmatch(line)
+		if match == nil {
+			return nil, p.fail("expected NAME=VALUE", "a name has only letters, digits and underscores, and no digit first; quote a value that spans lines")
+		}
+
+		value, err := p.value(line[len(match[0]):])
+		if err != nil {
+			return nil, err
+		}
+		variables[match[1]] = value
+	}
+	return variables, nil
+}
+
+func isBlankOrComment(text string) bool {
+	text = strings.TrimSpace(text)
+	return text == "" || text[0] == '#'
+}
+
+// value reads the value that begins with the text after an equals sign.
+func (p *parser) value(text string) (string, error) {
+	trimmed := strings.TrimLeft(text, blanks)
+	first, _ := utf8.DecodeRuneInString(trimmed)
+	switch first {
+	case '"', '\'':
+		return p.quoted(trimmed[0], trimmed[1:])
+	case '“', '„', '‘':
+		return "", p.fail("the value begins with a typographic quote", "use straight quotes; put them around it if it is part of the value")
+	}
+	return strings.Trim(inlineComment.ReplaceAllString(text, ""), blanks), nil
+}
+
+// quoted reads up to the closing quote, from the text after the opening one and from further lines.
+func (p *parser) quoted(quote byte, text string) (string, error) {
+	var value strings.Builder
+	for {
+		rest, isClosed := copyUntil(&value, text, quote)
+		switch {
+		case isClosed && isBlankOrComment(rest):
+			return value.String(), nil
+		case isClosed:
+			return "", p.fail("text follows the value's closing quote", `check that the quote is closed; within double quotes, write a quote as \"`)
+		case p.next == len(p.lines):
+			return "", p.fail("the value's quote is never closed", `add the closing quote; within double quotes, write a final backslash as \\`)
+		}
+
+		value.WriteByte('\n')
+		text = p.readLine()
+	}
+}
+
+// copyUntil copies one line of a quoted value, and returns what follows the closing quote.
+func copyUntil(value *strings.Builder, text string, quote byte) (rest string, isClosed bool) {
+	for k := 0; k < len(text); k++ {
+		c := text[k]
+		if c == quote {
+			return text[k+1:], true
+		}
+
+		if c == '\\' && quote == '"' && k+1 < len(text) && escapes[text[k+1]] != 0 {
+			k++
+			c = escapes[text[k]]
+		}
+		value.WriteByte(c)
+	}
+	return "", false
+}
