@@ -14,7 +14,8 @@ import (
 //	  ▲  │                        │ one is found, and tried
 //	  │  ▼                        ▼
 //	  │ an attempt, which ends as
-//	  │  ├─ answered, invalid, cutOff, timedOut, clientGone, noQuorum ────────────► answer
+//	  │  ├─ answered, invalid, cutOff, streamReset,
+//	  │  │  timedOut, clientGone, noQuorum ───────────────────────────────────────► answer
 //	  │  ├─ stale ──────────────────────── wouldRepeat, in time ─────► trySame, else answer
 //	  │  ├─ badStatus, unanswered, hung,
 //	  │  │  tryTimedOut ────── wouldRepeat, in time, mayRetry ───────► tryOther, else answer
@@ -56,6 +57,7 @@ const (
 	unanswered                 // the connection ended without a byte of a response
 	invalid                    // the response cannot be parsed, or breaks the protocol
 	cutOff                     // the connection ended after the response had begun
+	streamReset                // the instance has reset the stream of HTTP/2 after it had accepted it
 	timedOut                   // timeouts.request is over
 	tryTimedOut                // retry.perTryTimeout is over
 	stale                      // a reused connection ended without a byte: the instance closed it while it was idle

@@ -63,11 +63,14 @@ func (x *exchange) run() bool {
 func (x *exchange) attempt() (*upConn, outcome, error) {
 	x.w.toInstance = append(x.appendHead(x.w.toInstance[:0], x.req, &x.session), x.w.body...)
 	x.attemptAt, x.alone = x.now(), x.up.stats.inflight.Load() == 1
-	c, err := x.t.connect(x.p.env, x.up, x.attemptAt, x.reuse())
+	c, err := x.connect()
 	if err != nil {
 		return nil, dialOutcome(err), err
 	}
 	o, err := x.exchangeHeads(c)
+	if err != nil && c.call != nil {
+		o, err = x.h2cOutcome(c.call, o, err)
+	}
 	if o != answered {
 		x.spent += x.now() - x.attemptAt
 	}
@@ -83,6 +86,22 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 		o = clientGone
 	}
 	return nil, o, err
+}
+
+// connect returns a connection to x.up, or else releases the instance.
+func (x *exchange) connect() (*upConn, error) {
+	if x.t.speaksH2C() {
+		return x.connectH2C()
+	}
+	return x.t.connect(x.p.env, x.up, x.attemptAt, x.reuse())
+}
+
+// stall is how long a body may make no progress.
+func (x *exchange) stall() time.Duration {
+	if x.isGRPCCall() {
+		return x.t.spec.Timeouts.Tunnel.Std()
+	}
+	return x.t.spec.Timeouts.Stall.Std()
 }
 
 // reuse says which idle connections the next attempt may use.
@@ -101,18 +120,18 @@ func (x *exchange) reuse() reuse {
 func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	now := x.now()
 	wait, onTimeout := x.answerWait()
-	c.writeIn(now, min(wait, x.t.spec.Timeouts.Stall.Std()))
+	c.writeIn(now, min(wait, x.stall()))
 	// After any other error the connection has ended, and reading shows whether the instance has responded first.
 	_, err := c.Conn.Write(x.w.toInstance)
 	if isTimeout(err) {
 		return onTimeout, err
 	}
-	c.mustClose = err != nil
+	c.mustClose = c.mustClose || err != nil
 
 	c.readIn(now, wait)
 	if !isBodyKept(x.req) {
-		c.moved.Store(int64(now))
-		x.upload = startUpload(x.to, c, x.req, &x.t.spec)
+		c.moves(x.stall())
+		x.upload = startUpload(x.to, c, x.req, x.stall(), int64(x.t.spec.Limits.MaxBodyMiB)<<20)
 	}
 	c.startWait(now, x.attempts.isRepeatable)
 	o, err := x.readHead(c, wait, onTimeout)

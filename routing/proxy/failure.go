@@ -68,6 +68,10 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 		a.message = "the instance's response is not valid: " + reasonOf(err)
 	case o == cutOff:
 		a.message = "the instance closed the connection in the middle of its response"
+	case o == streamReset:
+		a.message = "the instance reset the stream"
+	case x.t.speaksH2C():
+		a.message += ", or does not speak h2c, which the service's instanceProtocol asks for"
 	}
 	return x.replyError(a)
 }

@@ -42,8 +42,12 @@ func (x *exchange) forward(c *upConn) bool {
 	early := !x.upload.finish()
 	again, err := x.to.reply(x, c, early)
 	x.upload.stop()
+	isCancelled := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
 	x.err = err
-	if _, ok := errors.AsType[*http1.ReadError](err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
+	if isCancelled {
+		x.err = errClientGone
+	}
+	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
 		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
 	}
 	x.release(c, took)

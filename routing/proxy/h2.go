@@ -142,7 +142,7 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	if v := x.session.appendSetCookie(nil); v != nil {
 		s.rw.Header().Add("Set-Cookie", string(v))
 	}
-	stall := x.t.spec.Timeouts.Stall.Std()
+	stall := x.stall()
 	move := func() {
 		c.readIn(c.clk.now(), stall)
 		_ = s.ctl.SetWriteDeadline(time.Now().Add(stall))

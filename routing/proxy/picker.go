@@ -181,7 +181,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	case answered:
 		u.ejection.succeeded()
 	case hung, unreachable: // the probe has judged it
-	case invalid: // it works, and its peers would respond alike: one bad route must not eject them all
+	case invalid, streamReset: // it works, and its peers would respond alike: one bad route must not eject them all
 		u.stats.failures.Add(1)
 	default:
 		k.p.ejector.noteFailure(t, u.instance, o == refused)

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
@@ -24,11 +23,11 @@ type upload struct {
 
 // startUpload begins to send the body to the instance. The reader of the
 // client's connection belongs to the upload until stop has returned.
-func startUpload(from downstream, to *upConn, req *http1.Request, spec *fsm.Service) *upload {
+func startUpload(from downstream, to *upConn, req *http1.Request, stall time.Duration, limit int64) *upload {
 	u := &upload{from: from, to: to, done: make(chan struct{})}
 	go func() {
 		defer close(u.done)
-		n, gone, err := from.sendBody(to, req, spec.Timeouts.Stall.Std(), int64(spec.Limits.MaxBodyMiB)<<20)
+		n, gone, err := from.sendBody(to, req, stall, limit)
 		u.n, u.gone, u.err = n, gone && !u.interrupted.Load(), err
 		if u.gone {
 			// The instance must not take a part of the body for the whole,
@@ -81,7 +80,9 @@ func (u *upload) finish() bool {
 	if u == nil {
 		return true
 	}
-	if resp := &u.to.resp; resp.Status < 300 && !resp.Close && !u.ended() {
+	_, isStream := u.from.(*h2stream)
+	hasNothingToReuse := isStream && u.to.call != nil
+	if resp := &u.to.resp; resp.Status < 300 && !resp.Close && !hasNothingToReuse && !u.ended() {
 		select {
 		case <-u.done:
 		case <-time.After(uploadGrace):

@@ -42,6 +42,7 @@ type instance struct {
 	lastSample      reading  // Sample's own
 	progress        progress // the janitor's own
 	dialled         *connSet[*upConn]
+	h2c             h2cPool
 
 	mu    sync.Mutex
 	idle  []*upConn // the one used last is the last
@@ -54,6 +55,7 @@ type upConn struct {
 	timedConn
 	inst      *instance
 	reader    *http1.Reader
+	call      *h2cCall // the same as Conn for an instance that speaks h2c, else nil
 	resp      http1.Response
 	used      bool // it has answered a request before
 	parked    time.Duration
@@ -279,6 +281,8 @@ func (i *instance) park(c *upConn, now time.Duration) {
 // expire closes the connections that have been idle since before a time, and returns how
 // many are left.
 func (i *instance) expire(before time.Duration) int {
+	i.h2c.expire(before)
+
 	i.mu.Lock()
 	old := 0
 	for old < len(i.idle) && i.idle[old].parked < before {
@@ -306,6 +310,7 @@ func (i *instance) retire() {
 	for _, c := range idle {
 		_ = c.Close()
 	}
+	i.h2c.retire()
 	if i.ejection.unresponsive.Load() { // the cluster confirms that it has ended
 		i.cancelWaits(true)
 	}

@@ -1,0 +1,212 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// An exchange speaks HTTP/1.1 to every instance. For an instance that speaks h2c, its connection is a
+// pipe in memory, and a call translates between that pipe and one stream of HTTP/2. So header filters,
+// timeouts, retries, probes and counters are the same for both protocols.
+//
+//	client ◄──► exchange ◄── pipe, HTTP/1.1 ──► h2cCall ◄── stream, HTTP/2 ──► instance
+
+// maxResends bounds how often a call is sent again after an instance has declined its stream.
+const maxResends = 2
+
+// h2cCall is one request to an instance that speaks h2c. As a [net.Conn] it is the exchange's end of the pipe.
+type h2cCall struct {
+	net.Conn
+	far    net.Conn // the call's own end
+	cancel context.CancelFunc
+
+	env     *env
+	inst    *instance
+	timeout time.Duration // for a connection
+
+	failure atomic.Pointer[h2cFailure] // set before the pipe ends without a response
+}
+
+// h2cFailure is why a call has got no response.
+type h2cFailure struct {
+	err         error
+	unprocessed bool // the instance certainly has not acted on the request
+}
+
+// connectH2C returns a connection for one attempt, or else releases the instance, as [target.connect] does.
+func (x *exchange) connectH2C() (*upConn, error) {
+	e, i, timeout := x.p.env, x.up.instance, x.t.spec.Timeouts.Connect.Std()
+	hc, isNew, err := i.reserveStream(e, timeout)
+	if err != nil {
+		x.t.release(i, x.now(), unknownLatency)
+		return nil, err
+	}
+	if isNew {
+		x.t.paused.signal(math.MaxInt)
+	}
+
+	call := &h2cCall{env: e, inst: i, timeout: timeout}
+	call.Conn, call.far = net.Pipe()
+	ctx, cancel := context.WithCancel(e.life)
+	call.cancel = cancel
+	c := &upConn{timedConn: timedConn{Conn: call, clk: e.clock}, inst: i, call: call, mustClose: true}
+	c.reader = http1.NewReader(call, responseLimits())
+	i.dialled.add(c, math.MaxInt)
+
+	stopWatching := func() bool { return false }
+	if s, ok := x.to.(*h2stream); ok { // a cancelled call is cancelled at the instance, too
+		stopWatching = context.AfterFunc(s.r.Context(), cancel)
+	}
+	go func() {
+		defer stopWatching()
+		call.run(ctx, hc)
+	}()
+	return c, nil
+}
+
+// speaksH2C reports whether the service's instances get HTTP/2.
+func (t *target) speaksH2C() bool { return t.spec.InstanceProtocol == fsm.InstanceH2C }
+
+// Close implements [net.Conn]. It resets the stream, unless that has ended.
+func (c *h2cCall) Close() error {
+	c.cancel()
+	return c.Conn.Close()
+}
+
+// run reads the request from the pipe and writes the response to it. The pipe ends in any case, so
+// that a response that has broken off lacks its end there, too.
+func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
+	var receiving sync.WaitGroup
+	defer func() {
+		c.cancel()
+		_ = c.far.Close()
+		receiving.Wait()
+		if hc != nil {
+			c.inst.h2c.release(hc, c.env.clock.now())
+		}
+	}()
+
+	limits := requestLimits()
+	limits.MaxHead, limits.MaxFields = 2*limits.MaxHead, 2*limits.MaxFields // with the proxy's own fields
+	reader := http1.NewReader(c.far, limits)
+	var head http1.Request
+	req, err := readH2CRequest(reader, &head, c.inst.addr)
+	if err != nil {
+		hc.Release()
+		c.failure.Store(&h2cFailure{err: err})
+		return
+	}
+
+	var body *resendableBody
+	if req.ContentLength != 0 {
+		body = newResendableBody(ctx)
+		receiving.Go(func() { body.receive(reader, &head) })
+	}
+	if head.ExpectContinue {
+		_, _ = io.WriteString(c.far, "HTTP/1.1 100 Continue\r\n\r\n") // an ended pipe also cancels ctx
+	}
+
+	var resp *http.Response
+	resp, hc = c.roundTrip(ctx, hc, req, body)
+	if resp != nil {
+		_ = writeH2CResponse(c.far, resp) // the exchange sees the error as an early end of the pipe
+		c.cancel()
+		_ = resp.Body.Close()
+	}
+}
+
+// roundTrip sends the request until the instance accepts its stream. It returns the response, or nil after
+// storing the failure, and the connection that the call holds now, if any.
+func (c *h2cCall) roundTrip(ctx context.Context, hc *h2cConn, req *http.Request, body *resendableBody) (*http.Response, *h2cConn) {
+	for resends := 0; ; resends++ {
+		var isSent atomic.Bool
+		trace := &httptrace.ClientTrace{WroteHeaders: func() { isSent.Store(true) }}
+		try := req.WithContext(httptrace.WithClientTrace(ctx, trace))
+		if body != nil {
+			try.Body = body.open()
+		}
+
+		resp, err := hc.RoundTrip(try)
+		if err == nil {
+			return resp, hc
+		}
+		unprocessed := ctx.Err() == nil && (!isSent.Load() || isDeclined(err))
+		if !unprocessed || resends == maxResends || !body.rewind() {
+			c.failure.Store(&h2cFailure{err, unprocessed})
+			return nil, hc
+		}
+
+		c.inst.h2c.release(hc, c.env.clock.now())
+		hc, _, err = c.inst.reserveStream(c.env, c.timeout)
+		if err != nil {
+			c.failure.Store(&h2cFailure{err, true})
+			return nil, nil
+		}
+	}
+}
+
+// streamError has the fields of net/http's error for a reset stream, which [errors.As] converts to it.
+type streamError struct {
+	StreamID uint32
+	Code     uint32
+	Cause    error
+}
+
+// Error implements error.
+func (streamError) Error() string { return "the stream was reset" }
+
+const (
+	codeRefusedStream = 7
+	// aboveLastStream is net/http's error for a stream above the last one that a GOAWAY names. The value is not
+	// exported. If a later Go rewords it, such calls fail instead of being sent again, and a test says so.
+	aboveLastStream = "http2: Transport received Server's graceful shutdown GOAWAY"
+)
+
+// isDeclined reports whether an instance has guaranteed that it did not process a stream (RFC 9113, 8.7).
+func isDeclined(err error) bool {
+	if reset, ok := errors.AsType[streamError](err); ok {
+		return reset.Code == codeRefusedStream
+	}
+	return err.Error() == aboveLastStream
+}
+
+// h2cOutcome returns the outcome of an attempt whose pipe has ended without a response, and its true error.
+func (x *exchange) h2cOutcome(call *h2cCall, o outcome, err error) (outcome, error) {
+	f := call.failure.Load()
+	switch {
+	case x.to.hasLeft():
+		return clientGone, errClientGone
+	case f == nil || (o != unanswered && o != cutOff):
+		return o, err
+	case f.unprocessed && isBodyKept(x.req):
+		return dialOutcome(f.err), f.err
+	}
+
+	if _, isReset := errors.AsType[streamError](f.err); isReset {
+		return streamReset, f.err
+	}
+	return unanswered, f.err
+}
+
+// isGRPC reports whether a Content-Type is that of gRPC, with any encoding.
+func isGRPC[S string | []byte](contentType S) bool {
+	const grpc = "application/grpc"
+	return len(contentType) >= len(grpc) && string(contentType[:len(grpc)]) == grpc
+}
+
+// isGRPCCall reports whether the request is a call of gRPC to an instance that speaks h2c. Its
+// streams may be quiet for as long as a tunnel.
+func (x *exchange) isGRPCCall() bool {
+	return x.t.speaksH2C() && isGRPC(http1.Lookup(x.req.Fields, "Content-Type"))
+}

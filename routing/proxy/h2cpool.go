@@ -1,0 +1,141 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+// h2cPool holds the HTTP/2 connections to one instance: one, and more only when its streams are used up.
+// It is not an [http.Transport], which would repeat requests by rules of its own.
+type h2cPool struct {
+	mu      sync.Mutex
+	conns   []*h2cConn
+	opening *h2cDial // nil while no connection is being made
+	gone    bool     // the instance has left the plan; connections are closed after their last call
+}
+
+// h2cConn is one connection of a pool, whose lock guards the fields.
+type h2cConn struct {
+	*http.ClientConn
+	calls     int
+	idleSince time.Duration
+}
+
+// h2cDial is a connection that is being made. All who need one wait for it and share its error.
+type h2cDial struct {
+	done chan struct{}
+	err  error
+}
+
+// reserveStream returns a connection with a stream reserved for one call, and whether it has made that
+// connection. The caller gives it back with [h2cPool.release].
+func (i *instance) reserveStream(e *env, timeout time.Duration) (c *h2cConn, isNew bool, err error) {
+	for {
+		c, dial, isOwn := i.h2c.reserve()
+		switch {
+		case c != nil:
+			return c, false, nil
+		case isOwn:
+			cc, err := i.dialH2C(e, timeout)
+			return i.h2c.add(cc, err), true, err
+		}
+
+		<-dial.done
+		if dial.err != nil {
+			return nil, false, dial.err
+		}
+	}
+}
+
+// dialH2C opens a connection that speaks HTTP/2 without TLS.
+func (i *instance) dialH2C(e *env, timeout time.Duration) (*http.ClientConn, error) {
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(true)
+	transport := &http.Transport{
+		Protocols: &protocols, DisableCompression: true, MaxResponseHeaderBytes: maxHead,
+		HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: streamWindow, WriteByteTimeout: e.timing.stuck},
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return i.dial(ctx, e.clock, timeout)
+		},
+	}
+	return transport.NewClientConn(e.life, "http", i.addr)
+}
+
+// reserve returns a connection with a reserved stream, or else the dial to wait for. With isOwn, the
+// caller has to make that connection and report it to add.
+func (p *h2cPool) reserve() (c *h2cConn, dial *h2cDial, isOwn bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, c := range p.conns {
+		if c.Reserve() == nil {
+			c.calls++
+			return c, nil, false
+		}
+	}
+
+	if p.opening == nil {
+		p.opening = &h2cDial{done: make(chan struct{})}
+		isOwn = true
+	}
+	return nil, p.opening, isOwn
+}
+
+// add ends the dial under way. It returns the new connection with one call counted, or nil after an error.
+func (p *h2cPool) add(cc *http.ClientConn, err error) *h2cConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.opening.err = err
+	close(p.opening.done)
+	p.opening = nil
+	if err != nil {
+		return nil
+	}
+
+	_ = cc.Reserve() // if the instance has closed it already, the call fails and says so
+	c := &h2cConn{ClientConn: cc, calls: 1}
+	p.conns = append(p.conns, c)
+	return c
+}
+
+// release ends a call.
+func (p *h2cPool) release(c *h2cConn, now time.Duration) {
+	p.mu.Lock()
+	c.calls--
+	c.idleSince = now
+	p.mu.Unlock()
+
+	p.expire(0)
+}
+
+// expire closes the connections without calls that have ended, or have been idle since before a time.
+func (p *h2cPool) expire(before time.Duration) {
+	var closing []*h2cConn
+	p.mu.Lock()
+	p.conns = slices.DeleteFunc(p.conns, func(c *h2cConn) bool {
+		isOver := c.calls == 0 && (p.gone || c.idleSince < before || c.Err() != nil)
+		if isOver {
+			closing = append(closing, c)
+		}
+		return isOver
+	})
+	p.mu.Unlock()
+
+	for _, c := range closing {
+		_ = c.Close()
+	}
+}
+
+// retire closes each connection as soon as it has no calls.
+func (p *h2cPool) retire() {
+	p.mu.Lock()
+	p.gone = true
+	p.mu.Unlock()
+
+	p.expire(0)
+}
