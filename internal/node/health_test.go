@@ -48,11 +48,18 @@ func clientOf(t *testing.T, n *node.Node) *client.Client {
 	return c
 }
 
-// propose has the first node apply commands.
+// propose has the first node apply commands. It outwaits an election, which is slow on a busy machine.
 func propose(t testing.TB, nodes []*node.Node, list ...fsm.Command) {
 	t.Helper()
 	for _, cmd := range list {
-		if _, err := nodes[0].Cluster().Propose(t.Context(), cmd); err != nil {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		_, err := nodes[0].Cluster().Propose(ctx, cmd)
+		for fsm.KindOf(err) == fsm.NoLeader && ctx.Err() == nil {
+			_, err = nodes[0].Cluster().Propose(ctx, cmd)
+		}
+		cancel()
+
+		if err != nil {
 			t.Fatalf("%s: %v", cmd.Name(), err)
 		}
 	}
@@ -134,11 +141,18 @@ func heartbeats(t *testing.T, nodes []*node.Node) {
 
 // endedBeats: that an instance has ended is told though its node is gone.
 func endedBeats(t *testing.T, nodes []*node.Node) {
-	term := nodes[0].Cluster().Status().Term
-	propose(t, nodes, template("gone", fsm.HealthCheck{Type: fsm.CheckTTL}), group("gone", 0),
-		fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1, Drivers: []string{"process"}}},
-		fsm.LaunchInstances{Group: "gone", Term: term, Launches: []fsm.Launch{{ID: "gone-1", Node: "n9"}}},
-		fsm.RemoveNode{Node: "n9"})
+	// The group wants one instance and no living node has its driver, so the reconciler neither cancels nor adds one.
+	elsewhere := template("gone", fsm.HealthCheck{Type: fsm.CheckTTL})
+	elsewhere.Template.Driver = "elsewhere"
+	propose(t, nodes, elsewhere, group("gone", 1),
+		fsm.RegisterNode{Node: fsm.Node{Name: "n9", Incarnation: 1, Drivers: []string{"elsewhere"}}})
+	eventually(t, "the instance is placed in the current term", func() bool {
+		launch := fsm.LaunchInstances{Group: "gone", Term: nodes[0].Cluster().Status().Term, Launches: []fsm.Launch{{ID: "gone-1", Node: "n9"}}}
+		_, err := nodes[0].Cluster().Propose(t.Context(), launch)
+		return err == nil
+	})
+	propose(t, nodes, fsm.RemoveNode{Node: "n9"})
+
 	_, err := clientOf(t, nodes[0]).SendHeartbeat(t.Context(), "gone-1", client.Heartbeat{Status: client.HeartbeatPass})
 	if client.CodeOf(err) != fsm.Conflict || !strings.Contains(err.Error(), "is lost and does not accept heartbeats") {
 		t.Errorf("an instance that is lost with its node: %v", err)
