@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 const (
@@ -52,13 +51,7 @@ func TestLeaderWithAWrongClock(t *testing.T) {
 	f.start(f.nodes...)
 	f.settled()
 	for range 2 { // once after a handover, once after the death of the leader
-		must(t, f.leader().TransferLeadership(within(t), "n1"))
-		f.eventually("n1 leads", func() error {
-			if l := f.leader(); l.name != "n1" {
-				return fsm.Errorf(fsm.Unavailable, "node", l.name, "leads")
-			}
-			return nil
-		})
+		f.transferTo("n1", f.leader)
 		mustPut(t, f.nodes[0].Cluster, "t")
 		f.kill(f.nodes[0])
 		mustPut(t, f.nodes[1].Cluster, "u")

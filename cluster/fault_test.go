@@ -193,12 +193,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 	f.start(n)
 	sees(t, n, "victim")
 	f.awaitSnapshot(n)
-	f.eventually("it leads", func() error {
-		if f.leader() == n {
-			return nil
-		}
-		return errors.Join(errors.New("another does"), f.leader().TransferLeadership(within(t), n.name))
-	})
+	f.transferTo(n.name, f.leader)
 	extra := f.add(3)
 	f.start(extra)
 	sees(t, extra, "victim")

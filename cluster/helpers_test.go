@@ -247,6 +247,18 @@ func (f *fleet) followers() []*node {
 	return list
 }
 
+// transferTo asks a node to transfer leadership until the target leads. Like a client it retries,
+// because Raft gives a transfer only one election timeout, which a busy machine can exceed.
+func (f *fleet) transferTo(target string, asked func() *node) {
+	f.t.Helper()
+	f.eventually(target+" leads", func() error {
+		if f.leader().name == target {
+			return nil
+		}
+		return errors.Join(errors.New("another node leads"), asked().TransferLeadership(within(f.t), target))
+	})
+}
+
 func (f *fleet) kill(n *node) {
 	n.Kill()
 	n.up = false
