@@ -178,8 +178,17 @@ func TestNewsThatComeWhileAReaderLooks(t *testing.T) {
 		a.do("GET", path, "")
 		close(done)
 	}
+	// A reader counts as a watcher before its first look, and that look must not fire the hook below.
+	var looked atomic.Bool
+	noteLook := func() {
+		if a.server.Watchers() == 1 {
+			looked.Store(true)
+		}
+	}
+	h.hook.Store(&noteLook)
 	go read(first)
-	awaitWatchers(t, a, 1)
+	await(t, "the first reader's look", looked.Load)
+
 	var fired atomic.Bool
 	hook := func() {
 		if a.server.Watchers() == 2 && fired.CompareAndSwap(false, true) { // the second reader's first look
