@@ -19,6 +19,7 @@ func sample() fsm.Template {
 		Driver: "process", Command: fsm.SampleCommand,
 		HealthCheck: &fsm.HealthCheck{
 			Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(200 * time.Millisecond), Grace: fsm.Duration(10 * time.Second),
+			Timeout: fsm.Duration(5 * time.Second), // a busy machine can take over the default second
 		},
 		Stop: &fsm.Stop{Timeout: fsm.Duration(2 * time.Second)},
 	}

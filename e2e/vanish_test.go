@@ -35,7 +35,7 @@ const (
 func services(t testing.TB, f *fleet) {
 	t.Helper()
 	for name, strategy := range map[string]string{"web": fsm.StickyStateless, "shop": fsm.StickyTable} {
-		tmpl := sample()
+		tmpl := steady()
 		tmpl.Name = name
 		define(t, f, tmpl, fsm.Group{
 			Name: name, Template: name, MinSize: 6, MaxSize: 9, Desired: 6,
