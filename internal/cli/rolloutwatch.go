@@ -20,6 +20,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 	if !a.human() {
 		n.out = io.Discard
 	}
+	redirect := &redirectWarning{client: c, out: a.Err}
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := c.GroupStatus(ctx, r.Group, opts...)
 		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
@@ -34,6 +35,7 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		r = st.Rollout
 		if want == fsm.RolloutSucceeded {
 			a.tellRunFirst(ctx, c, n, *st)
+			redirect.warn(ctx, st)
 		}
 		a.noteFailure(ctx, c, n, st)
 		n.tell(st)
