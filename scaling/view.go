@@ -153,7 +153,7 @@ func (v *view) isOverdue(i *fsm.Instance) bool {
 		return false
 	}
 	rule := cmp.Or(v.fleet.template(i.Template, i.Version), &fsm.Template{}).StopOrDefault()
-	return v.fleet.now.Sub(i.Since) > rule.Grace.Std()+rule.Timeout.Std()+stopMargin
+	return v.fleet.now.Sub(i.Since) > rule.Grace.Std()+rule.Drain.Std()+rule.Timeout.Std()+stopMargin
 }
 
 // victimOrder is who of a side goes first: what does not serve yet, what is not known to be

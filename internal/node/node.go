@@ -240,8 +240,8 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"),
-		Artifacts:  n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight,
+		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
 	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)

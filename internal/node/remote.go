@@ -16,6 +16,7 @@ type remotes struct {
 	checks     *remote.Checks
 	heartbeats *remote.Heartbeats
 	images     *remote.Images
+	inFlight   *remote.InFlight
 	logs       *remote.Logs
 	output     *remote.Output
 	ports      *remote.Ports
@@ -33,6 +34,7 @@ func (n *Node) newRemotes() error {
 	r := &n.remote
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)
+	r.inFlight = remote.NewInFlight(n.cluster)
 	r.ports = remote.NewPorts(n.cluster)
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
@@ -44,6 +46,7 @@ func (n *Node) newRemotes() error {
 func (n *Node) serveRemotes() error {
 	var dataPlane interface {
 		remote.PortOpener
+		remote.RequestCounter
 		remote.TallySource
 		remote.TrafficCounter
 	}
@@ -60,6 +63,7 @@ func (n *Node) serveRemotes() error {
 
 	r.checks.Serve(n.agent)
 	r.heartbeats.Serve()
+	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()
 	r.output.Serve(n.agent)
 	r.ports.Serve(&n.cfg, dataPlane)

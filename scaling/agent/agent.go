@@ -40,7 +40,7 @@ const (
 	// instance of a service and its signal: the time in which the proxies of
 	// all nodes hear of it, and requests under way end.
 	drainAtLeast = time.Second
-	// drainLook is how often a draining instance's sessions are looked at.
+	// drainLook is how often a draining instance's sessions and requests are looked at.
 	drainLook = 250 * time.Millisecond
 	// settleEvery is how often an end is reported again that the state does
 	// not show.
@@ -65,6 +65,8 @@ type Config struct {
 	SecretsDir string
 	// Artifacts fetches those of templates; without it instances that have one are not started.
 	Artifacts Artifacts
+	// Proxies reports the requests in flight; without it a drain waits only for its grace.
+	Proxies Proxies
 	// Metrics takes what is measured of the running instances: "cpu" in
 	// percent of the template's cores (of one core when it names none), and
 	// "memory" in percent of its memory (of the node's when it names none).
@@ -93,6 +95,8 @@ type Agent struct {
 	starts  map[string]chan struct{} // by driver, so that a slow one holds up no other
 	met     *metrics
 	checks  checkLog
+	// requests serves the workers that wait for requests in flight.
+	requests *requestWatcher
 	// machines is the driver webhook, or nil.
 	machines *machines
 
@@ -136,6 +140,7 @@ func New(cfg Config) *Agent {
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a)
 	}
+	a.requests = newRequestWatcher(cfg.Cluster, cfg.Proxies)
 	a.reports = newReporter(cfg.Cluster, cfg.Node, cfg.Incarnation, a.log)
 	return a
 }
@@ -147,6 +152,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.wg.Wait()
 	a.wg.Go(func() { a.reports.run(ctx) })
 	a.wg.Go(func() { a.measure(ctx) })
+	a.wg.Go(func() { a.requests.run(ctx) })
 	if a.machines != nil {
 		a.machines.begin(ctx)
 	}

@@ -157,6 +157,8 @@ type world struct {
 	epoch   uint64
 	// secretsDir outlives the agent, as a data directory does.
 	secretsDir string
+	// proxies is given to the next agent that starts.
+	proxies agent.Proxies
 
 	mu      sync.Mutex
 	sick    map[string]error
@@ -251,7 +253,7 @@ func (w *world) start() {
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
 		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
-		Secrets: plainSecrets{}, SecretsDir: w.secretsDir,
+		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies,
 		Metrics: func(_, id, metric string, v float64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -29,7 +29,7 @@ type view struct {
 //	planned    report starting, and wait until the state shows it: the claim
 //	starting   Start; report running
 //	running    check; report changes of health
-//	draining   wait stop.grace; report stopping
+//	draining   wait stop.grace, then for requests in flight; report stopping
 //	stopping   Stop; report stopped
 //	ended or gone, and it still runs: Stop, report nothing
 //	it ends by itself: report failed
@@ -295,15 +295,16 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 	if row.Reason != "" && (row.State == fsm.Draining || row.State == fsm.Stopping) {
 		why = row.Reason + "; "
 	}
-	if row.State == fsm.Draining {
-		if st, ended := w.drain(ctx, exit); ended {
-			w.settle(ctx, fsm.Stopped, why+"exited while draining: "+reasonOf(st))
+	if row.State == fsm.Draining || row.State == fsm.Stopping {
+		end := w.drain(ctx, exit)
+		if end.exit != nil {
+			w.settle(ctx, fsm.Stopped, why+"exited while draining: "+reasonOf(*end.exit))
 			return
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		w.announceStop(ctx, row.Reason)
+		why += end.note
 	}
 	orphan := w.over()
 	st, ok := w.stop(ctx)

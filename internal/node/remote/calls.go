@@ -19,6 +19,7 @@ const (
 	callConditions     = "conditions"
 	callHistory        = "group-history"
 	callImage          = "image"
+	callInFlight       = "in-flight"
 	callLogs           = "logs"
 	callOutput         = "output"
 	callOwnPort        = "own-port"

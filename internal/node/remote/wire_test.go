@@ -90,6 +90,7 @@ func newWire() *wire {
 	})
 	remote.NewHistory(w).Serve(echo)
 	remote.NewImages(w).Serve(local{})
+	remote.NewInFlight(w).Serve(nil)
 	remote.NewLogs("n2", w, local{}).Serve()
 	remote.NewOutput(w, nil).Serve(local{})
 	remote.NewPorts(w).Serve(local{}, local{})
@@ -119,6 +120,7 @@ func TestWireFormat(t *testing.T) {
 	remote.NewConditions(w).Collect(ctx, 7)
 	_, _ = remote.NewHistory(w).AskHistory(ctx, "n2", []byte("opaque"))
 	_, _ = remote.NewImages(w).ResolveImage(ctx, "shop:1")
+	remote.NewInFlight(w).Busy(ctx, []string{"web-1"})
 	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
 	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ReportPort{Node: "n2", Port: 7700, Problem: "in use"})
 	_, _ = remote.NewOutput(w, nil).Of(ctx, instance)
@@ -141,6 +143,7 @@ func TestWireFormat(t *testing.T) {
 		`conditions 7 -> {"incarnation":1,"conditions":[{"type":"disk_full","message":"full","since":"2030-01-01T12:00:00Z"}]}`,
 		`group-history opaque -> opaque`,
 		`image shop:1 -> shop:1@sha256:0`,
+		`in-flight ["web-1"] -> []`,
 		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":500000000}} -> {"Data":"aGk=","Next":2,"Ended":false}`,
 		`output web-1 -> {"lines":["masked"]}`,
 		`own-port 7700 -> "its API"`,

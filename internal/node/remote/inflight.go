@@ -1,0 +1,69 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// RequestCounter is a proxy that reports its requests in flight to an instance, and whether it may send it more.
+type RequestCounter interface {
+	InFlight(instance string) (requests int, routed bool)
+}
+
+// InFlight asks all proxies which draining instances they still use. Request and response are lists of instance IDs.
+type InFlight struct{ cluster Cluster }
+
+// NewInFlight returns the client.
+func NewInFlight(c Cluster) *InFlight { return &InFlight{cluster: c} }
+
+// Serve responds for this node's proxy, which is nil if it has none.
+func (f *InFlight) Serve(proxy RequestCounter) {
+	handleJSON(f.cluster, callInFlight, func(_ context.Context, instances []string) (any, error) {
+		busy := []string{}
+		for _, id := range instances {
+			if proxy != nil && f.uses(proxy, id) {
+				busy = append(busy, id)
+			}
+		}
+		return busy, nil
+	})
+}
+
+// uses reports whether the proxy has requests in flight to an instance, or may get some. A node that has not heard of
+// the drain is behind, and may begin to route to the instance while it catches up.
+func (f *InFlight) uses(proxy RequestCounter, id string) bool {
+	row, known := f.cluster.State().Instances.Get(id)
+	if !known || row.State.Active() {
+		return true
+	}
+
+	requests, routed := proxy.InFlight(id)
+	return requests > 0 || routed
+}
+
+// Busy implements the agent's Proxies.
+func (f *InFlight) Busy(ctx context.Context, instances []string) map[string][]string {
+	request, err := json.Marshal(instances)
+	if err != nil {
+		return nil
+	}
+	return gather[[]string](ctx, idleIfOlder{f.cluster}, callInFlight, request)
+}
+
+// idleIfOlder responds with an empty list for nodes of a release without the call. They can never tell, so
+// waiting for them would only slow down every stop during an upgrade.
+type idleIfOlder struct{ Cluster }
+
+// Call implements [Cluster].
+func (c idleIfOlder) Call(ctx context.Context, node, method string, request []byte) ([]byte, error) {
+	response, err := c.Cluster.Call(ctx, node, method, request)
+
+	refusal, refused := errors.AsType[*fsm.Error](err)
+	if refused && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable {
+		return []byte("[]"), nil
+	}
+	return response, err
+}
