@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"strings"
 
@@ -42,7 +43,12 @@ func maskError(err error, m *redact.Masker) error {
 	if masked == err.Error() {
 		return err
 	}
-	return fsm.Errorf(fsm.KindOf(err), "", "", "%s", masked)
+
+	safe := fsm.Errorf(fsm.KindOf(err), "", "", "%s", masked)
+	if errors.Is(err, driver.ErrUnknownLaunch) {
+		return driver.UnknownLaunch(safe)
+	}
+	return safe
 }
 
 // addSecrets gives the instance the secrets of its template, and returns their values. They are in

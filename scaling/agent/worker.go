@@ -129,8 +129,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 	case errors.Is(err, errNotWanted):
 		w.settle(ctx, fsm.Stopped, err.Error())
 	default:
-		w.nodeFault = fsm.KindOf(err) == fsm.Unavailable || fsm.KindOf(err) == fsm.Exhausted
-		w.settle(ctx, fsm.Failed, err.Error())
+		w.failLaunch(ctx, err)
 	}
 	return driver.Status{}, false
 }
