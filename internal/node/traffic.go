@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -26,6 +27,7 @@ func (n *Node) newProxy() error {
 	cfg := proxy.Config{
 		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n.remote.ports}, Sessions: n.sessions, Addr: n.cfg.TrafficAddr, Trusted: trusted,
 		ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
+		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
 	}
 	if n.cfg.TrafficCert != "" {
 		pair, err := tls.LoadX509KeyPair(n.cfg.TrafficCert, n.cfg.TrafficKey)

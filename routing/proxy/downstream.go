@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"io"
 	"net/netip"
 	"time"
 
@@ -31,6 +32,8 @@ type downstream interface {
 	sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error)
 	// interruptBody ends a sendBody that waits for the client.
 	interruptBody()
+	// receiveBody writes the whole body to w, without framing. It invites a client that expects 100 Continue.
+	receiveBody(w io.Writer, req *http1.Request, stall time.Duration, limit int64) error
 	// hasLeft reports whether the client has closed its connection or cancelled its stream.
 	hasLeft() bool
 	// interim passes a 1xx answer on.

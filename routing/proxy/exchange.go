@@ -19,9 +19,11 @@ type exchange struct {
 	w     *work
 	began time.Duration
 
-	attemptAt time.Duration // when the present attempt began
-	alone     bool          // it found no other request of this proxy at its instance
-	upload    *upload       // nil for a body that is kept
+	attemptAt  time.Duration // when the present attempt began
+	alone      bool          // it found no other request of this proxy at its instance
+	upload     *upload       // nil for a body that is kept
+	spool      *spool        // nil unless the body is buffered
+	isBuffered bool          // the whole body is in the spool
 
 	status   int
 	latency  time.Duration // from the beginning to the head of the answer
@@ -36,11 +38,18 @@ type exchange struct {
 func (x *exchange) run() bool {
 	var err error
 	x.watched = x.to
-	if x.req.Body != http1.BodyNone && isBodyKept(x.req) {
-		if x.w.body, err = x.to.readSmall(x.req.Length); err != nil {
-			return x.replyBodyError(err)
-		}
+	switch {
+	case x.req.Body == http1.BodyNone:
+	case x.mustBuffer():
+		err = x.bufferBody()
+		defer x.spool.close()
+	case isBodyKept(x.req):
+		x.w.body, err = x.to.readSmall(x.req.Length)
 	}
+	if err != nil {
+		return x.replyBodyError(err)
+	}
+
 	if x.t.spec.Stickiness.Strategy != fsm.StickyStateless {
 		x.session.open()
 	}
@@ -131,7 +140,7 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	c.readIn(now, wait)
 	if !isBodyKept(x.req) {
 		c.moves(x.stall())
-		x.upload = startUpload(x.to, c, x.req, x.stall(), int64(x.t.spec.Limits.MaxBodyMiB)<<20)
+		x.upload = startUpload(x.bodySource(), c, x.req, x.stall(), int64(x.t.spec.Limits.MaxBodyMiB)<<20)
 	}
 	c.startWait(now, x.attempts.isRepeatable)
 	o, err := x.readHead(c, wait, onTimeout)

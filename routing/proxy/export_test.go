@@ -42,6 +42,13 @@ func (p *Proxy) HasClientLeft() (left bool) {
 	return left
 }
 
+// BufferedMiB is the space that buffered bodies are charged with.
+func (p *Proxy) BufferedMiB() int {
+	p.spools.mu.Lock()
+	defer p.spools.mu.Unlock()
+	return p.spools.total
+}
+
 // HasPlace reports whether a request that finds no instance may wait.
 func (p *Proxy) HasPlace(group string) bool {
 	t := p.plans.targets()[group]

@@ -15,12 +15,16 @@ func (x *exchange) replyError(a problem) bool {
 	x.t.events.failed[a.cause].Add(1)
 	x.status = a.status
 	x.latency = x.now() - x.began
-	a.close = a.close || !isBodyKept(x.req)
+	a.close = a.close || (!isBodyKept(x.req) && !x.isBuffered)
 	return x.to.sendProblem(a)
 }
 
 // replyBodyError answers a request whose body did not arrive.
 func (x *exchange) replyBodyError(err error) bool {
+	if failure, ok := errors.AsType[*spoolError](err); ok {
+		return x.replySpoolError(failure)
+	}
+
 	x.err = asClientGone(err)
 	var bad *http1.Error
 	switch {

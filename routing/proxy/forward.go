@@ -40,7 +40,7 @@ func (x *exchange) forward(c *upConn) bool {
 	// An answer that comes before the body was sent as a whole is the last on
 	// its connections: what is left of the body is not read.
 	early := !x.upload.finish()
-	again, err := x.to.reply(x, c, early)
+	again, err := x.to.reply(x, c, early && !x.isBuffered)
 	x.upload.stop()
 	isCancelled := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
 	x.err = err

@@ -44,6 +44,8 @@ type Config struct {
 	// Connections bounds the clients' connections; 0 for as many as the limit of
 	// open files of the process has room for.
 	Connections int
+	// Buffers holds the request bodies of services with bufferRequests.
+	Buffers BufferConfig
 	// Registerer takes the metrics; nil for none.
 	Registerer prometheus.Registerer
 	Logger     *slog.Logger
@@ -58,6 +60,7 @@ type Proxy struct {
 	prober  *prober
 	waker   *waker
 	h2      *h2server
+	spools  *spoolSpace
 
 	conns   connSet[*conn]
 	clients clientLimits     // connections of each client, trusted proxies apart
@@ -133,7 +136,7 @@ func New(cfg Config) (*Proxy, error) {
 		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
 			WithHint("is another node running on this machine? Choose other ports with --port-base, or set --traffic-addr")
 	}
-	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
+	p := &Proxy{env: e, spools: newSpoolSpace(cfg.Buffers), quiet: map[*conn]quietness{}}
 	shared := &listener{p: p, l: l, port: routing.Shared, protocol: fsm.ProtocolHTTP}
 	p.ports = &ports{p: p, shared: shared, open: map[int]*listener{}, reported: map[int]string{}}
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}

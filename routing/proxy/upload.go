@@ -7,10 +7,16 @@ import (
 	"github.com/pacelinehq/paceline/routing/http1"
 )
 
+// bodySource is where an upload gets its body: a [downstream], whose methods these are, or a [spool].
+type bodySource interface {
+	sendBody(to *upConn, req *http1.Request, stall time.Duration, limit int64) (n int64, gone bool, err error)
+	interruptBody()
+}
+
 // upload sends a large body while the proxy already waits for the answer: an instance may
 // refuse the body before it has read all of it. A nil upload has nothing to send.
 type upload struct {
-	from downstream
+	from bodySource
 	to   *upConn
 	done chan struct{}
 	n    int64
@@ -23,7 +29,7 @@ type upload struct {
 
 // startUpload begins to send the body to the instance. The reader of the
 // client's connection belongs to the upload until stop has returned.
-func startUpload(from downstream, to *upConn, req *http1.Request, stall time.Duration, limit int64) *upload {
+func startUpload(from bodySource, to *upConn, req *http1.Request, stall time.Duration, limit int64) *upload {
 	u := &upload{from: from, to: to, done: make(chan struct{})}
 	go func() {
 		defer close(u.done)

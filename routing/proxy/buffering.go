@@ -1,0 +1,109 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// defaultBufferedBodyMiB bounds a buffered body if the service has no limits.maxBodyMiB.
+const defaultBufferedBodyMiB = 100
+
+// mustBuffer reports whether the body is to be spooled before an instance is chosen. A small one of
+// a known length is kept in any case.
+func (x *exchange) mustBuffer() bool {
+	return x.t.spec.BufferRequests && !isBodyKept(x.req)
+}
+
+// bufferBody receives the whole body into x.spool, and turns the request into one with a Content-Length.
+func (x *exchange) bufferBody() error {
+	x.spool = &spool{space: x.p.spools, group: x.t.group}
+	limit := int64(min(cmp.Or(x.t.spec.Limits.MaxBodyMiB, defaultBufferedBodyMiB), x.p.spools.shareMiB())) << 20
+	if x.req.Length > limit {
+		return errBodyTooLarge()
+	}
+
+	err := x.to.receiveBody(x.spool, x.req, x.t.spec.Timeouts.Stall.Std(), limit)
+	if err != nil {
+		x.spool.close() // now, because the response may wait for the client
+		return err
+	}
+
+	x.req.Body, x.req.Length, x.req.ExpectContinue = http1.BodyLength, x.spool.size, false
+	for k := range x.req.Fields {
+		f := &x.req.Fields[k]
+		f.Hop = f.Hop || http1.EqualName(f.Name, "Expect")
+	}
+	x.w.body = x.spool.memory
+	x.isBuffered = true
+
+	x.attempts = newAttempts(x.req)
+	x.ask.Now = x.now()
+	x.use(x.newest()) // instances have come and gone meanwhile
+	return nil
+}
+
+func errBodyTooLarge() error {
+	return &http1.Error{Status: http.StatusRequestEntityTooLarge, Reason: "the request body is too large to be buffered; see the service's limits.maxBodyMiB"}
+}
+
+// bodySource returns where a body that is not kept comes from.
+func (x *exchange) bodySource() bodySource {
+	if x.isBuffered {
+		return x.spool
+	}
+	return x.to
+}
+
+// replySpoolError answers a request whose body this node cannot keep.
+func (x *exchange) replySpoolError(failure *spoolError) bool {
+	x.err = failure
+	message := failure.Error()
+	if !errors.Is(failure.err, errBuffersFull) && !errors.Is(failure.err, errDiskLow) { // it may name a path
+		x.p.log.Warn("cannot buffer a request body", "group", x.t.group, "err", failure.err)
+		message = "cannot buffer the request body: see the node's log"
+	}
+	return x.replyError(problem{
+		status: http.StatusServiceUnavailable, code: "exhausted", cause: causeConnectionLimit, message: message, retryAfter: time.Second, close: true,
+	})
+}
+
+// receiveBody implements [downstream]. Trailers are dropped: a body with a length has none.
+func (c *conn) receiveBody(w io.Writer, req *http1.Request, stall time.Duration, limit int64) error {
+	if req.ExpectContinue {
+		c.writeIn(c.now(), stall)
+		_, err := io.WriteString(c.Conn, "HTTP/1.1 100 Continue\r\n\r\n")
+		if err != nil {
+			return err
+		}
+	}
+
+	c.phase = phaseBody
+	_, err := c.w.reader.CopyBody(w, req.Body, req.Length, http1.CopyOptions{MaxBytes: limit})
+	return err
+}
+
+// receiveBody implements [downstream].
+func (s *h2stream) receiveBody(w io.Writer, _ *http1.Request, stall time.Duration, limit int64) error {
+	buf := make([]byte, 16<<10)
+	for {
+		_ = s.ctl.SetReadDeadline(time.Now().Add(stall))
+		n, readErr := s.r.Body.Read(buf)
+		limit -= int64(n)
+		if limit < 0 {
+			return errBodyTooLarge()
+		}
+
+		_, err := w.Write(buf[:n])
+		if err != nil || readErr == io.EOF {
+			return err
+		}
+		if readErr != nil {
+			return readErr
+		}
+	}
+}

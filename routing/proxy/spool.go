@@ -1,0 +1,191 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// BufferConfig says where the proxy keeps request bodies for services with bufferRequests. The zero value is valid.
+type BufferConfig struct {
+	// Dir holds the files, which have no names; the system's temporary directory by default.
+	Dir string
+	// MaxMiB bounds the files of all services together, and half of it those of one; 2048 by default.
+	MaxMiB int
+	// FreeBytes returns the free space in Dir. If given, the proxy leaves 512 MiB of it to others.
+	FreeBytes func() (int64, error)
+}
+
+const (
+	defaultBufferMiB = 2048
+	// minFreeBytes is left on the disk, which may also hold the Raft log.
+	minFreeBytes = 512 << 20
+)
+
+var (
+	errBuffersFull = errors.New("too many uploads are being buffered")
+	errDiskLow     = errors.New("the disk is almost full")
+)
+
+// spoolError is a failure of this node to keep a body. Neither the client nor an instance is at fault.
+type spoolError struct{ err error }
+
+// Error implements error.
+func (e *spoolError) Error() string { return "cannot buffer the request body: " + e.err.Error() }
+
+// spoolSpace accounts for the files of buffered bodies. A file is charged as it grows, not by the length that its
+// client announces, and in whole MiB, which also bounds the number of descriptors.
+type spoolSpace struct {
+	cfg BufferConfig
+
+	mu      sync.Mutex
+	total   int
+	byGroup map[string]int
+}
+
+func newSpoolSpace(cfg BufferConfig) *spoolSpace {
+	cfg.Dir = cmp.Or(cfg.Dir, os.TempDir())
+	cfg.MaxMiB = cmp.Or(cfg.MaxMiB, defaultBufferMiB)
+	return &spoolSpace{cfg: cfg, byGroup: map[string]int{}}
+}
+
+// shareMiB is what one service may hold.
+func (s *spoolSpace) shareMiB() int { return max(s.cfg.MaxMiB/2, 1) }
+
+// take charges one MiB to a group.
+func (s *spoolSpace) take(group string) error {
+	if s.cfg.FreeBytes != nil {
+		free, err := s.cfg.FreeBytes()
+		if err == nil && free < minFreeBytes { // without an answer, the write itself will tell
+			return errDiskLow
+		}
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total >= s.cfg.MaxMiB || s.byGroup[group] >= s.shareMiB() {
+		return errBuffersFull
+	}
+	s.total++
+	s.byGroup[group]++
+	return nil
+}
+
+// give returns what a group has taken.
+func (s *spoolSpace) give(group string, mib int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total -= mib
+	s.byGroup[group] -= mib
+	if s.byGroup[group] == 0 {
+		delete(s.byGroup, group)
+	}
+}
+
+// spool holds one request body: in memory up to replayLimit, and beyond that in a file.
+type spool struct {
+	space *spoolSpace
+	group string
+
+	memory     []byte
+	file       *os.File
+	size       int64
+	chargedMiB int
+}
+
+// Write implements [io.Writer]. Its errors are of type *spoolError.
+func (s *spool) Write(p []byte) (int, error) {
+	s.size += int64(len(p))
+	if s.size <= replayLimit {
+		s.memory = append(s.memory, p...)
+		return len(p), nil
+	}
+
+	err := s.spill(p)
+	if err != nil {
+		return 0, &spoolError{err}
+	}
+	return len(p), nil
+}
+
+// spill appends to the file, which it first creates from what is in memory.
+func (s *spool) spill(p []byte) error {
+	for s.size > int64(s.chargedMiB)<<20 {
+		err := s.space.take(s.group)
+		if err != nil {
+			return err
+		}
+		s.chargedMiB++
+	}
+
+	if s.file == nil {
+		file, err := createUnlinked(s.space.cfg.Dir)
+		if err != nil {
+			return err
+		}
+		s.file = file
+		p = append(s.memory, p...)
+		s.memory = nil
+	}
+
+	_, err := s.file.Write(p)
+	return err
+}
+
+// createUnlinked creates a file without a name, which disappears when it is closed or the process dies.
+func createUnlinked(dir string) (*os.File, error) {
+	err := os.MkdirAll(dir, 0o700)
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.CreateTemp(dir, "body-")
+	if err != nil {
+		return nil, err
+	}
+
+	err = os.Remove(file.Name())
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// close frees the file and its share of the space. It may be called again.
+func (s *spool) close() {
+	if s.file != nil {
+		_ = s.file.Close()
+	}
+	if s.chargedMiB > 0 {
+		s.space.give(s.group, s.chargedMiB)
+	}
+	s.chargedMiB = 0
+}
+
+// sendBody implements [bodySource]. The body is sent once, so its space is free before the response has ended.
+func (s *spool) sendBody(to *upConn, _ *http1.Request, stall time.Duration, _ int64) (n int64, gone bool, err error) {
+	defer s.close()
+	buf := make([]byte, 32<<10)
+	for n < s.size {
+		piece := buf[:min(int64(len(buf)), s.size-n)]
+		_, err = s.file.ReadAt(piece, n)
+		if err != nil {
+			return n, true, &spoolError{fmt.Errorf("reading it back: %w", err)}
+		}
+
+		to.moves(stall)
+		_, err = to.Conn.Write(piece)
+		if err != nil {
+			return n, false, err
+		}
+		n += int64(len(piece))
+	}
+	return n, false, nil
+}
+
+// interruptBody implements [bodySource]. A file never keeps its reader waiting.
+func (*spool) interruptBody() {}
