@@ -69,7 +69,7 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case o == hung:
 		a.cause, a.message = causeTimeout, "the instance stopped responding; it may have processed the request"
 	case o == invalid:
-		a.message = "the instance's response is not valid: " + reasonOf(err)
+		a.message = invalidResponse(err)
 	case o == cutOff:
 		a.message = "the instance closed the connection in the middle of its response"
 	case o == streamReset:
@@ -80,10 +80,11 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	return x.replyError(a)
 }
 
-// reasonOf returns what is wrong with a response, in words that may be shown to the client.
-func reasonOf(err error) string {
+// invalidResponse says what is wrong with a response, in words that may be shown to the client.
+func invalidResponse(err error) string {
+	reason := err.Error()
 	if bad, ok := errors.AsType[*http1.Error](err); ok {
-		return bad.Reason
+		reason = bad.Reason
 	}
-	return err.Error()
+	return "the instance's response is not valid: " + reason
 }

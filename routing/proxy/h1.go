@@ -81,7 +81,7 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 	if err := c.replyBody(x, uc, framing, closing); err != nil {
 		if read, is := errors.AsType[*http1.ReadError](err); is && !read.Started { // not even the head has been written
 			x.upload.stop()
-			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: "the instance's response is not valid HTTP/1.1", close: true}), err
+			return x.replyError(problem{status: 502, code: "unavailable", cause: causeBroken, message: invalidResponse(err), close: true}), err
 		}
 		if tcp, ok := c.nc.(*net.TCPConn); ok && framing == framingClose {
 			_ = tcp.SetLinger(0) // a plain end would make a part look like the whole

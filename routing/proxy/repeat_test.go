@@ -39,6 +39,7 @@ func TestAnsweredRequestIsNotRepeated(t *testing.T) {
 	for name, tt := range map[string]struct{ response, detail string }{
 		"not HTTP":        {"hello\r\n\r\n", "response is not valid: the status line"},
 		"two lengths":     {"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\na", "Content-Length"},
+		"bad chunk":       {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", "response is not valid: "},
 		"head cut":        {"HTTP/1.1 200 OK\r\nContent-", "in the middle of its response"},
 		"one byte":        {"H", "in the middle of its response"},
 		"only an interim": {"HTTP/1.1 103 Early Hints\r\n\r\n", "in the middle of its response"},
