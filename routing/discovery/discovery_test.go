@@ -164,7 +164,7 @@ func TestSizes(t *testing.T) {
 		typ   uint16
 		edns  uint16
 		limit int
-	}{{dns.TypeA, 0, 512}, {dns.TypeSRV, 0, 512}, {dns.TypeSRV, 100, 512}, {dns.TypeSRV, 700, 700}, {dns.TypeSRV, 1232, 1232}, {dns.TypeSRV, 65535, 1232}} {
+	}{{dns.TypeA, 0, 512}, {dns.TypeSRV, 0, 512}, {dns.TypeSRV, 100, 512}, {dns.TypeSRV, 700, 700}, {dns.TypeSRV, 1232, 1232}, {dns.TypeSRV, 65535, 8192}} {
 		var change []func(*dns.Msg)
 		if x.edns > 0 {
 			change = append(change, edns(x.edns))
@@ -423,9 +423,9 @@ func TestStrangersGetShortAnswers(t *testing.T) {
 		c.Run("web", id(1000+n), "n1", fmt.Sprintf("10.3.0.%d:80", n+1), fsm.Healthy)
 	}
 	s := serve(t, c)
-	for from, most := range map[string]int{"10.0.0.9": discovery.MaxUDPSize, "127.0.0.1": discovery.MaxUDPSize, "fd00::1": discovery.MaxUDPSize, "203.0.113.5": dns.MinMsgSize, "2001:db8::1": dns.MinMsgSize} {
+	for from, most := range map[string]int{"10.0.0.9": 3000, "127.0.0.1": 3000, "fd00::1": 3000, "100.64.0.9": 3000, "100.128.0.9": dns.MinMsgSize, "203.0.113.5": dns.MinMsgSize, "2001:db8::1": dns.MinMsgSize} {
 		w := &writer{remote: &net.UDPAddr{IP: net.ParseIP(from)}}
-		s.ServeDNS(w, new(dns.Msg).SetQuestion("web.paceline.", dns.TypeA).SetEdns0(4096, false))
+		s.ServeDNS(w, new(dns.Msg).SetQuestion("web.paceline.", dns.TypeA).SetEdns0(3000, false))
 		answer := new(dns.Msg)
 		must(t, answer.Unpack(w.sent))
 		if len(w.sent) > most || len(w.sent) < most/2 || !answer.Truncated {

@@ -37,9 +37,9 @@ func FuzzMessage(f *testing.F) {
 		}
 		limit, w := dns.MaxMsgSize, &writer{remote: &net.TCPAddr{}}
 		if udp {
-			limit, w.remote = dns.MinMsgSize, &net.UDPAddr{}
+			limit, w.remote = dns.MinMsgSize, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}
 			if opt := req.IsEdns0(); opt != nil {
-				limit = min(max(int(opt.UDPSize()), limit), discovery.MaxUDPSize)
+				limit = min(max(int(opt.UDPSize()), limit), discovery.MaxPrivateUDPSize)
 			}
 		}
 		s.ServeDNS(w, req)

@@ -10,12 +10,15 @@ const (
 	// MaxConnections is how many TCP connections are open at one time; more
 	// wait to be accepted.
 	MaxConnections = 256
-	// MaxRecords is how many endpoints one answer has: as many as chance picks
-	// of a larger group.
+	// MaxRecords is how many endpoints one answer has. Of a larger group, each
+	// client gets a stable subset.
 	MaxRecords = 256
-	// MaxUDPSize is the largest answer by UDP, whatever the client offers: what
-	// passes every common network in one piece.
+	// MaxUDPSize is the largest query by UDP, and the size that the server
+	// advertises: what passes every common network in one piece.
 	MaxUDPSize = 1232
+	// MaxPrivateUDPSize is the largest answer by UDP to a client with a private
+	// address that offers as much. Some, such as HAProxy, never retry by TCP.
+	MaxPrivateUDPSize = 8192
 	// MaxTTL is the longest time that answers may be kept.
 	MaxTTL = time.Hour
 

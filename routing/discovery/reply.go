@@ -1,13 +1,15 @@
 package discovery
 
 import (
+	"math/rand/v2"
+
 	"github.com/miekg/dns"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// reply makes the answer to a query, cut to size.
-func (s *Server) reply(req *dns.Msg, size int) *dns.Msg {
+// reply makes the answer to a query, cut to the size that its client accepts.
+func (s *Server) reply(req *dns.Msg, from client) *dns.Msg {
 	m := new(dns.Msg).SetReply(req)
 	m.Compress = true
 	opts := 0
@@ -22,35 +24,33 @@ func (s *Server) reply(req *dns.Msg, size int) *dns.Msg {
 		return m
 	}
 	if opt != nil {
-		m.SetEdns0(MaxUDPSize, false)
+		m.SetEdns0(MaxUDPSize, opt.Do()) // RFC 3225: the DO bit is copied
 		if opt.Version() != 0 {
 			m.Rcode = dns.RcodeBadVers
 			return m
 		}
 	}
-	if limit := size; limit != dns.MaxMsgSize {
-		size = dns.MinMsgSize
-		if opt != nil {
-			size = min(max(int(opt.UDPSize()), dns.MinMsgSize), limit)
-		}
-	}
-	s.resolve(req, m)
-	cut(m, size)
+	s.resolve(req, m, from)
+	cutAndShuffle(m, from.maxSize(opt))
 	return m
 }
 
-// cut makes a message fit. Only missing answers make the client ask again by
-// TCP: the additional addresses can be asked for by their names.
-func cut(m *dns.Msg, size int) {
+// cutAndShuffle makes a message fit. It keeps the first answers, so that the subset is stable, and
+// then shuffles them, because many clients use only one. Only missing answers make the client ask
+// again by TCP: the additional addresses can be asked for by their names.
+func cutAndShuffle(m *dns.Msg, size int) {
 	answers := len(m.Answer)
 	m.Truncate(size)
-	if len(m.Answer) == answers {
-		m.Truncated = false
+
+	rand.Shuffle(len(m.Answer), func(i, j int) { m.Answer[i], m.Answer[j] = m.Answer[j], m.Answer[i] })
+	if len(m.Extra) > 0 {
+		m.Truncate(size) // the order decides which additional names can be compressed
 	}
+	m.Truncated = len(m.Answer) < answers
 }
 
 // resolve fills in the answer.
-func (s *Server) resolve(req, m *dns.Msg) {
+func (s *Server) resolve(req, m *dns.Msg, from client) {
 	if req.Opcode != dns.OpcodeQuery {
 		m.Rcode = dns.RcodeNotImplemented
 		return
@@ -75,6 +75,7 @@ func (s *Server) resolve(req, m *dns.Msg) {
 		return
 	}
 	m.Authoritative = true
+	found.endpoints = pick(found.endpoints, from)
 	found.answer(m, &q)
 	switch {
 	case !found.exists:

@@ -186,6 +186,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // accept looks at a packet's header before the rest is parsed.
 func (s *Server) accept(h dns.Header) dns.MsgAcceptAction {
 	action := dns.DefaultMsgAcceptFunc(h)
+	if action == dns.MsgRejectNotImplemented {
+		return dns.MsgAccept // the library's NOTIMP would lack the OPT record (RFC 6891, 6.1.1)
+	}
 	if action != dns.MsgAccept {
 		s.metrics.malformed.Inc()
 	}
@@ -202,32 +205,18 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, req *dns.Msg) {
 		_ = w.Close() // nothing by UDP
 		return
 	}
-	size := dns.MaxMsgSize
-	if from, udp := w.RemoteAddr().(*net.UDPAddr); udp {
-		size = sizeFor(from.IP)
-	}
-	resp := s.answer(req, size)
+	resp := s.answer(req, clientAt(w.RemoteAddr()))
 	s.metrics.count(req, resp)
 	_ = w.WriteMsg(resp) // a client that is gone asks nobody again
 }
 
-// sizeFor is how long an answer by UDP may be. The sender's address may be a
-// victim's, so that a stranger gets little more than he has sent, and has to come
-// back by TCP for the rest.
-func sizeFor(ip net.IP) int {
-	if ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() {
-		return MaxUDPSize
-	}
-	return dns.MinMsgSize
-}
-
-// answer makes the answer to a query, of at most size bytes.
-func (s *Server) answer(req *dns.Msg, size int) (resp *dns.Msg) {
+// answer makes the answer to a client's query.
+func (s *Server) answer(req *dns.Msg, from client) (resp *dns.Msg) {
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.Error("panic while handling a DNS query", "panic", p, "stack", string(debug.Stack()))
 			resp = new(dns.Msg).SetRcode(req, dns.RcodeServerFailure)
 		}
 	}()
-	return s.reply(req, size)
+	return s.reply(req, from)
 }

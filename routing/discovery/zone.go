@@ -1,7 +1,7 @@
 package discovery
 
 import (
-	"math/rand/v2"
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -101,7 +101,7 @@ func (z *zone) find(s *fsm.State, name []string) records {
 func (z *zone) findGroup(r *records, group string) {
 	if r.state.Groups.Has(group) {
 		r.exists, r.srv, r.group = true, true, group
-		r.endpoints = pick(z.services.of(r.state, group))
+		r.endpoints = z.services.of(r.state, group)
 	}
 }
 
@@ -142,6 +142,7 @@ func (r *records) answer(m *dns.Msg, q *dns.Question) {
 		m.Answer = []dns.RR{&dns.HINFO{Hdr: z.header(q.Name, dns.TypeHINFO), Cpu: "RFC8482"}}
 		return
 	}
+	listed := map[netip.Addr]bool{} // instances may share an address, but records must differ (RFC 2181, 5)
 	for i := range r.endpoints {
 		t := &r.endpoints[i]
 		switch {
@@ -156,7 +157,8 @@ func (r *records) answer(m *dns.Msg, q *dns.Question) {
 			// An instance or node that is known by a name only. Its name is an alias,
 			// whatever is asked for (RFC 1034, 3.6.2).
 			m.Answer = append(m.Answer, &dns.CNAME{Hdr: z.header(q.Name, dns.TypeCNAME), Target: t.host})
-		case !r.srvOnly && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA):
+		case !r.srvOnly && (q.Qtype == dns.TypeA || q.Qtype == dns.TypeAAAA) && !listed[t.ip]:
+			listed[t.ip] = true
 			m.Answer = appendAddress(z, m.Answer, q.Name, t, q.Qtype)
 		}
 	}
@@ -193,6 +195,7 @@ type target struct {
 	host     string // instead of ip, a name with its dot at the end
 	port     uint16
 	weight   uint16
+	position uint64 // on the ring
 }
 
 func targetOf(address string) (t target, ok bool) {
@@ -225,7 +228,7 @@ type service struct {
 	targets []target
 }
 
-// of returns the passing endpoints of a group. They are shared.
+// of returns the passing endpoints of a group, sorted by their position. They are shared.
 func (c *services) of(s *fsm.State, group string) []target {
 	row, indexed := s.ServiceIndexes.Get(group)
 	if indexed {
@@ -245,9 +248,12 @@ func (c *services) of(s *fsm.State, group string) []target {
 		if t, ok := targetOf(e.Address); ok {
 			node, _ := s.Nodes.Get(e.Node)
 			t.instance, t.weight = strings.ToLower(e.Instance), uint16(node.Weight())
+			t.position = ringPosition([]byte(t.instance))
 			v.targets = append(v.targets, t)
 		}
 	}
+	slices.SortFunc(v.targets, func(a, b target) int { return cmp.Compare(a.position, b.position) })
+
 	if indexed {
 		v.index = row.Index
 		c.mu.Lock()
@@ -260,14 +266,17 @@ func (c *services) of(s *fsm.State, group string) []target {
 	return v.targets
 }
 
-// pick returns at most [MaxRecords] of the targets, in an order of chance:
-// many clients take the first.
-func pick(all []target) []target {
-	list := slices.Clone(all)
-	n := min(len(list), MaxRecords)
-	for i := range n {
-		j := i + rand.IntN(len(list)-i)
-		list[i], list[j] = list[j], list[i]
+// pick returns at most [MaxRecords] of the sorted targets: those that follow the client on the ring.
+// So a client gets the same ones from every node, an instance that comes or goes changes at most
+// one of them, and many clients together use the whole group.
+func pick(ring []target, from client) []target {
+	start, _ := slices.BinarySearchFunc(ring, ringPosition(from.ip.AsSlice()), func(t target, position uint64) int {
+		return cmp.Compare(t.position, position)
+	})
+
+	list := make([]target, min(len(ring), MaxRecords))
+	for i := range list {
+		list[i] = ring[(start+i)%len(ring)]
 	}
-	return list[:n]
+	return list
 }
