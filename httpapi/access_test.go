@@ -58,6 +58,7 @@ var access = map[string]httpapi.Access{
 	"get-status": httpapi.Viewer, "get-cluster": httpapi.Viewer, "transfer-leadership": httpapi.Admin, "save-snapshot": httpapi.Admin, "restore-snapshot": httpapi.Admin,
 	"list-services": httpapi.Viewer, "get-service": httpapi.Viewer, "discover-prometheus": httpapi.Viewer,
 	"consul-health-service": httpapi.Viewer, "consul-catalog-service": httpapi.Viewer, "consul-catalog-services": httpapi.Viewer, "consul-agent-self": httpapi.Viewer,
+	"consul-status-leader": httpapi.Viewer, "consul-status-peers": httpapi.Viewer, "consul-catalog-datacenters": httpapi.Viewer,
 	"list-events": httpapi.Viewer, "get-traffic": httpapi.Viewer, "list-all-activities": httpapi.Viewer,
 	"get-session-stats": httpapi.Viewer, "get-session": httpapi.Viewer, "route-session": httpapi.Operator, "delete-session": httpapi.Operator,
 	"list-keyspaces": httpapi.Viewer, "get-keyspace": httpapi.Viewer, "get-keyspace-status": httpapi.Viewer, "list-shards": httpapi.Viewer, "lookup-key": httpapi.Viewer,

@@ -47,6 +47,12 @@ func consulRoutes() []*route {
 			access: Viewer, consul: true, answer: map[string][]string{}, handle: consulServices},
 		{id: "consul-agent-self", method: http.MethodGet, path: "/v1/agent/self", tag: tag, summary: "Describe this node in Consul's format",
 			access: Viewer, answer: consulAgent{}, consul: true, handle: consulSelf},
+		{id: "consul-status-leader", method: http.MethodGet, path: "/v1/status/leader", tag: tag, summary: "Read the leader's API address in Consul's format; empty without a leader",
+			access: Viewer, consul: true, answer: "", handle: consulLeader},
+		{id: "consul-status-peers", method: http.MethodGet, path: "/v1/status/peers", tag: tag, summary: "List the voters' API addresses in Consul's format",
+			access: Viewer, consul: true, answer: []string{}, handle: consulPeers},
+		{id: "consul-catalog-datacenters", method: http.MethodGet, path: "/v1/catalog/datacenters", tag: tag, summary: "List the one datacenter in Consul's format",
+			access: Viewer, consul: true, answer: []string{}, handle: consulDatacenters},
 	}
 }
 
@@ -137,6 +143,29 @@ func consulSelf(c *call) error {
 	}
 	return c.json(http.StatusOK, self)
 }
+
+// consulLeader is what many of Consul's clients ask first, to learn whether the cluster works.
+func consulLeader(c *call) error {
+	status := c.s.cfg.Status()
+	for _, m := range status.Members {
+		if m.Name == status.Leader {
+			return c.json(http.StatusOK, m.API)
+		}
+	}
+	return c.json(http.StatusOK, "")
+}
+
+func consulPeers(c *call) error {
+	peers := []string{}
+	for _, m := range c.s.cfg.Status().Members {
+		if m.Role == "voter" && m.API != "" {
+			peers = append(peers, m.API)
+		}
+	}
+	return c.json(http.StatusOK, peers)
+}
+
+func consulDatacenters(c *call) error { return c.json(http.StatusOK, []string{consulDatacenter}) }
 
 // consulWait blocks as Consul does: not at all with index 0, and never longer
 // than ten minutes, whatever is asked.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -172,4 +173,24 @@ func TestConsulToken(t *testing.T) {
 		problem(t, a.do("GET", path, "", "X-Consul-Token: wrong"), 401, fsm.Unauthorized)
 	}
 	problem(t, a.do("GET", "/v1/groups", "", "X-Consul-Token: "+adminToken), 401, fsm.Unauthorized)
+}
+
+func TestConsulStatus(t *testing.T) {
+	members := []client.Member{{Name: "n1", Role: "voter", API: "10.0.0.1:7700"}, {Name: "n2", Role: "voter", API: "10.0.0.2:7700"}, {Name: "n3", Role: "nonvoter", API: "10.0.0.3:7700"}}
+	for leader, address := range map[string]string{"n2": `"10.0.0.2:7700"`, "": `""`} {
+		a := newAPI(t, func(cfg *httpapi.Config) {
+			cfg.Status = func() client.ClusterStatus { return client.ClusterStatus{Leader: leader, Members: members} }
+		})
+
+		for path, body := range map[string]string{
+			"/v1/status/leader?dc=paceline": address,
+			"/v1/status/peers":              `["10.0.0.1:7700","10.0.0.2:7700"]`,
+			"/v1/catalog/datacenters":       `["paceline"]`,
+		} {
+			w := a.do("GET", path, "")
+			if w.Code != 200 || strings.TrimSpace(w.Body.String()) != body {
+				t.Errorf("leader %q, %s: %d %s", leader, path, w.Code, w.Body)
+			}
+		}
+	}
 }
