@@ -148,7 +148,7 @@ func parseCalendar(s *fsm.Schedule) (c calendar, err error) {
 	if c.zone, err = loadZone(s.TimeZone); err != nil || parserErr != nil {
 		return c, cmp.Or(err, parserErr)
 	}
-	if c.cron, err = parser.Parse(s.Cron); err != nil {
+	if c.cron, err = parser.Parse(withSundayAsZero(s.Cron)); err != nil {
 		return c, errors.New(form + ": " + err.Error())
 	}
 	c.cron = c.cron.WithLocation(time.UTC)
