@@ -58,6 +58,10 @@ func patternOf(format string) *regexp.Regexp {
 // Reword returns an error with its message, hint and field errors in the present wording. Texts
 // that the catalog lacks stay as they are.
 func Reword(e fsm.Error) fsm.Error {
+	if e.Hint == "" {
+		e.Hint = missingHint(&e)
+	}
+
 	e.Message = reword(e.Message)
 	e.Hint = reword(e.Hint)
 
@@ -66,6 +70,14 @@ func Reword(e fsm.Error) fsm.Error {
 		e.Fields[i].Message = reword(e.Fields[i].Message)
 	}
 	return e
+}
+
+// missingHint returns the remedy for an error that is stored without one, or "".
+func missingHint(e *fsm.Error) string {
+	if e.Noun == "secret" && strings.HasPrefix(e.Message, "is out of reach for token ") {
+		return "a token's --groups also limit its secrets by name: create a token whose --groups include " + e.Key + ", or use a secret whose name they match"
+	}
+	return ""
 }
 
 func reword(text string) string {

@@ -78,3 +78,18 @@ func TestOutcome(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretOutOfReachHasAHint(t *testing.T) {
+	token := &fsm.Token{Name: "ci", Groups: []string{"web"}}
+
+	shown := errtext.Reword(*fsm.ErrNotCovered(token, "secret", "db-password"))
+	if !strings.Contains(shown.Hint, "--groups include db-password") {
+		t.Errorf("the hint is %q", shown.Hint)
+	}
+	if again := errtext.Reword(shown); again.Hint != shown.Hint {
+		t.Errorf("the hint has become %q", again.Hint)
+	}
+	if group := errtext.Reword(*fsm.ErrNotCovered(token, "group", "db")); group.Hint != "" {
+		t.Errorf("a group has the hint %q", group.Hint)
+	}
+}
