@@ -68,6 +68,10 @@ func runCommand(a *app) *cobra.Command {
 	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a one-off command with a group's program, settings and secrets",
 		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all", groupAndCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
+			if isRedirected(a.In) {
+				_, _ = fmt.Fprintln(a.Err, "warning: standard input is not passed to the command; use arguments or a file in the artifact (</dev/null silences this)")
+			}
+
 			req.Command = args[1:]
 			r, err := c.StartRun(context.WithoutCancel(ctx), args[0], req) // an interrupt needs the run's id to stop it
 			if err != nil {
@@ -88,6 +92,21 @@ The exit code is 125 if the command could not start or its outcome is unknown. S
 	cmd.Flags().IntVar(&req.Version, "version", 0, "template version to run (default: the group's current version)")
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of waiting for the command to finish")
 	return a.live(cmd, groupNames)
+}
+
+// isRedirected reports whether the input is a pipe or a file with content. It reads nothing: that could
+// block, or take the lines of a shell loop around the command.
+func isRedirected(in io.Reader) bool {
+	file, isFile := in.(*os.File)
+	if !isFile {
+		return false
+	}
+
+	info, err := file.Stat()
+	if err != nil {
+		return false
+	}
+	return info.Mode()&os.ModeNamedPipe != 0 || (info.Mode().IsRegular() && info.Size() > 0)
 }
 
 func groupAndCommand(c *cobra.Command, args []string) error {
