@@ -15,8 +15,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -41,9 +39,8 @@ func hashTree(ctx context.Context, dir string) (string, error) {
 func stampTree(ctx context.Context, dir string) (string, error) {
 	sum := sha256.New()
 	err := walk(ctx, dir, func(name string, _ fs.FileInfo, _ string) error {
-		var st unix.Stat_t
-		err := unix.Lstat(filepath.Join(dir, name), &st)
-		_, _ = fmt.Fprintln(sum, name, st.Ino, st.Mode, st.Size, st.Ctim) // an owner can set the other times
+		stamp, err := stampFile(filepath.Join(dir, name))
+		_, _ = fmt.Fprintln(sum, name, stamp)
 		return err
 	})
 	return digestOf(sum), err

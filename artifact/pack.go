@@ -58,7 +58,7 @@ func packDir(ctx context.Context, w io.Writer, dir, skipDir string) (string, err
 				return err
 			}
 		case info.Mode().IsRegular():
-			h.Typeflag, h.Size, h.Mode = tar.TypeReg, info.Size(), int64(readOnly(info.Mode()))
+			h.Typeflag, h.Size, h.Mode = tar.TypeReg, info.Size(), int64(packedMode(filepath.Join(dir, name), info))
 		default:
 			return errSpecial(name)
 		}
@@ -101,7 +101,7 @@ func walk(ctx context.Context, dir string, visit func(name string, info fs.FileI
 		if err != nil {
 			return err
 		}
-		return visit(name, info, link)
+		return visit(name, info, filepath.ToSlash(link))
 	})
 }
 

@@ -6,6 +6,7 @@ package app
 import (
 	"context"
 	"os"
+	"runtime"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,7 @@ func Main(version string, added ...*config.AddedServer) int {
 	if len(args) > 0 && args[0] == "sample" && os.Getenv("PACELINE_INSTANCE") != "" {
 		return sample.Main(ctx, args[1:], os.Getenv, os.Stdout)
 	}
-	return cli.Run(ctx, newRoot(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: version}, added...), args)
+	return cli.Run(ctx, newRoot(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version)}, added...), args)
 }
 
 // newRoot makes the whole command tree: what needs only the API, and what runs
@@ -30,9 +31,13 @@ func Main(version string, added ...*config.AddedServer) int {
 func newRoot(o cli.Options, added ...*config.AddedServer) *cobra.Command {
 	root := cli.New(o)
 	root.AddGroup(&cobra.Group{ID: groupRun, Title: "Running nodes:"})
-	for _, c := range []*cobra.Command{
-		agentCommand(o.Version, added), keygenCommand(), devCommand(o.Version), demoCommand(), recoverCommand(), sampleCommand(),
-	} {
+
+	agent, dev, demo, recovery := agentCommand(o.Version, added), devCommand(o.Version), demoCommand(), recoverCommand()
+	if runtime.GOOS == "windows" {
+		refuseOnWindows(agent, dev, demo, recovery)
+	}
+
+	for _, c := range []*cobra.Command{agent, keygenCommand(), dev, demo, recovery, sampleCommand()} {
 		c.GroupID = groupRun
 		root.AddCommand(c)
 	}

@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: tools that know nothing of ours.
-var everywhere = []string{"internal/async", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
+var everywhere = []string{"internal/async", "internal/fileowner", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
@@ -45,6 +45,7 @@ var layers = []layer{
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
 	{dir: "internal/conditions", may: []string{"fsm", "cluster/wal"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/async"},
+	{dir: "internal/fileowner"},
 	{dir: "internal/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/secureport"},
 	{dir: "internal/socket"},

@@ -10,13 +10,13 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fileowner"
 )
 
 const (
@@ -75,8 +75,8 @@ func (a *app) statLogin() (path string, modified time.Time, err error) {
 		return "", modified, err
 	}
 
-	st, hasOwner := info.Sys().(*syscall.Stat_t)
-	if hasOwner && int(st.Uid) != os.Geteuid() {
+	uid, _, hasOwner := fileowner.Of(info)
+	if hasOwner && uid != os.Geteuid() {
 		return "", modified, errors.New("the login belongs to another user")
 	}
 	return path, info.ModTime(), nil

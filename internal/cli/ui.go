@@ -85,11 +85,14 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 }
 
 func openBrowser(link string) {
-	name := "xdg-open"
-	if runtime.GOOS == "darwin" {
-		name = "open"
+	cmd := exec.Command("xdg-open", link)
+	switch runtime.GOOS {
+	case "darwin":
+		cmd = exec.Command("open", link)
+	case "windows":
+		cmd = exec.Command("rundll32", "url.dll,FileProtocolHandler", link)
 	}
-	cmd := exec.Command(name, link)
+
 	if cmd.Start() == nil { // without a desktop the link is enough
 		go func() { _ = cmd.Wait() }()
 	}

@@ -24,7 +24,7 @@ func (p *process) run(binary string, args ...string) error {
 	defer log.Close() //nolint:errcheck // the child has its own copy
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for the demo, which stops its processes itself
+	cmd.SysProcAttr = ownGroup() // Ctrl-C is for the demo, which stops its processes itself
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("cannot start %s: %w", p.name, err)
 	}

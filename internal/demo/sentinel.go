@@ -94,7 +94,7 @@ func (r *sentinels) has(ctx context.Context, p *server, section, text string) er
 // loseLock kills the master before the lock has reached the replica.
 func (r *sentinels) loseLock(ctx context.Context) error {
 	a, b := locker{&r.master.redisClient, "token-a"}, locker{&r.replica.redisClient, "token-b"}
-	if err := r.replica.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := r.replica.freeze(); err != nil {
 		return err
 	}
 	if _, err := r.master.do(ctx, "CLIENT", "KILL", "TYPE", "replica"); err != nil {
@@ -107,7 +107,7 @@ func (r *sentinels) loseLock(ctx context.Context) error {
 	}
 	taken := time.Now()
 	r.say("A: SET %s %s NX PX %d  → OK", lockName, a.token, lockTTL.Milliseconds())
-	if err := errors.Join(r.master.kill(), r.replica.cmd.Process.Signal(syscall.SIGCONT)); err != nil {
+	if err := errors.Join(r.master.kill(), r.replica.resume()); err != nil {
 		return err
 	}
 	r.say("the master is killed with SIGKILL and the replica resumes. This mimics a machine that dies before sending its last writes:")
@@ -129,7 +129,7 @@ func (r *sentinels) stop() {
 	for _, p := range []*server{&r.sentinel, &r.replica, &r.master} {
 		p.close()
 		if p.running() {
-			_ = p.cmd.Process.Signal(syscall.SIGCONT)
+			_ = p.resume()
 			_ = p.end(syscall.SIGTERM, 5*time.Second)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -87,15 +86,6 @@ func (p *Proxy) takeIn(c *conn) (leave func(), ok bool) {
 // files, each with one to an instance.
 func connectionLimit(files uint64) int {
 	return int(min(maxConnections, (files-min(reservedDescriptors, files/4))/2))
-}
-
-// openFileLimit is how many files this process may have open.
-func openFileLimit() uint64 {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return 1024 // what most systems give at least
-	}
-	return l.Cur
 }
 
 func newConn(l *listener, nc net.Conn) *conn {

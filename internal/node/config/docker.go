@@ -2,13 +2,14 @@ package config
 
 import (
 	"cmp"
+	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fileowner"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
@@ -61,6 +62,12 @@ func (c *Config) ExposesDockerSocket() bool {
 	if c.isOwnUser(uid) {
 		return true
 	}
-	var st syscall.Stat_t
-	return syscall.Stat(c.Docker.Socket, &st) == nil && (int(st.Uid) == uid || int(st.Gid) == gid || st.Mode&0o002 != 0)
+
+	info, err := os.Stat(c.Docker.Socket)
+	if err != nil {
+		return false
+	}
+
+	owner, group, known := fileowner.Of(info)
+	return known && (owner == uid || group == gid || info.Mode()&0o002 != 0)
 }

@@ -5,10 +5,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fileowner"
 )
 
 // userKey returns the key of all nodes that this user runs on this machine.
@@ -71,8 +71,9 @@ func readKeyFile(path string) (*peer.Secret, error) {
 		return nil, refuse("is accessible by other users (mode %04o)", info.Mode().Perm()).
 			WithHint("run `chmod 600 %s`; mounted secrets need mode 0440", path)
 	}
-	if st, is := info.Sys().(*syscall.Stat_t); is && st.Uid != 0 && int(st.Uid) != os.Getuid() {
-		return nil, refuse("is owned by another user (uid %d)", st.Uid).WithHint("run `chown %d %s`", os.Getuid(), path)
+	uid, _, hasOwner := fileowner.Of(info)
+	if hasOwner && uid != 0 && uid != os.Getuid() {
+		return nil, refuse("is owned by another user (uid %d)", uid).WithHint("run `chown %d %s`", os.Getuid(), path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
