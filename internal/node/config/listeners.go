@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"io/fs"
 	"net"
 	"slices"
 	"strconv"
@@ -33,8 +35,12 @@ const (
 // ListenError names the address that could not be listened on, and the flags
 // that choose another. Both `agent` and `dev` have --port-base.
 func ListenError(what, flag, addr string, err error) error {
-	return fsm.Errorf(fsm.Unavailable, what, addr, "cannot listen: %v", err).
-		WithHint("another node may be running on this machine; change --port-base, or choose another --%s", flag)
+	failure := fsm.Errorf(fsm.Unavailable, what, addr, "cannot listen: %v", err)
+	if errors.Is(err, fs.ErrPermission) {
+		return failure.WithHint("ports below 1024 need CAP_NET_BIND_SERVICE, which the systemd unit grants; or choose another --%s", flag)
+	}
+
+	return failure.WithHint("another node may be running on this machine; change --port-base, or choose another --%s", flag)
 }
 
 // listener is one address that a node listens on.
