@@ -5,7 +5,8 @@
 # Without "make image" the image is compiled inside a golang image. The API and
 # the web UI (/ui/) are then at http://127.0.0.1:7700, :7710 and :7720, or at the ports that
 # PACELINE_PORT_1 to PACELINE_PORT_3 name, the proxies at :7780, :7781 and :7782
-# (PACELINE_TRAFFIC_1 to 3).
+# (PACELINE_TRAFFIC_1 to 3). n1 also publishes its Redis port, :7705 (PACELINE_REDIS_PORT),
+# and :7790 (PACELINE_SERVICE_PORT) for a group that is deployed with --listen 7790.
 
 x-node: &node
   image: ${PACELINE_IMAGE:-paceline:local}
@@ -27,6 +28,8 @@ x-environment: &environment
   PACELINE_GOSSIP_ADDR: 0.0.0.0:7702
   PACELINE_TRAFFIC_ADDR: 0.0.0.0:7780
   PACELINE_CLUSTER_KEY_FILE: /keys/cluster.key
+  # The image has no C library and no shell, so uploaded programs must be static Linux binaries.
+  PACELINE_ALLOW_ARTIFACTS: "true"
   # For trying Paceline out. These clients are admins without a token: programs
   # on this machine, every container on this file's network (also one that you
   # add), and every instance. Keep the published ports below on loopback, and
@@ -51,7 +54,11 @@ services:
       PACELINE_ZONE: a
     volumes: ["n1:/data", "keys:/keys:ro"]
     depends_on: &key {key: {condition: service_completed_successfully}}
-    ports: ["127.0.0.1:${PACELINE_PORT_1:-7700}:7700", "127.0.0.1:${PACELINE_TRAFFIC_1:-7780}:7780"]
+    ports:
+      - "127.0.0.1:${PACELINE_PORT_1:-7700}:7700"
+      - "127.0.0.1:${PACELINE_TRAFFIC_1:-7780}:7780"
+      - "127.0.0.1:${PACELINE_REDIS_PORT:-7705}:7705"
+      - "127.0.0.1:${PACELINE_SERVICE_PORT:-7790}:7790"
   n2:
     <<: *node
     hostname: n2

@@ -3,12 +3,15 @@
 package e2e_test
 
 import (
+	"bufio"
 	"fmt"
 	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +22,8 @@ type composed struct {
 	*fleet
 	argv []string // of compose
 	env  []string
+	// redis and service are the further addresses that n1 publishes.
+	redis, service string
 }
 
 // compose starts the cluster as containers on free ports.
@@ -40,11 +45,10 @@ func compose(t *testing.T) *composed {
 	project, image := fmt.Sprintf("paceline-e2e-%d", os.Getpid()), fmt.Sprintf("paceline:e2e-%d", os.Getpid())
 	c.argv = append(c.argv, "-p", project, "-f", "../docker-compose.yml")
 	c.env = append(environment(), "PACELINE_IMAGE="+image)
+	c.redis, c.service = c.publish("PACELINE_REDIS_PORT"), c.publish("PACELINE_SERVICE_PORT")
 	for i := range 3 {
-		addr := freePort(t)
-		_, port, _ := net.SplitHostPort(addr)
-		_, traffic, _ := net.SplitHostPort(freePort(t))
-		c.env = append(c.env, fmt.Sprintf("PACELINE_PORT_%d=%s", i+1, port), fmt.Sprintf("PACELINE_TRAFFIC_%d=%s", i+1, traffic))
+		addr := c.publish(fmt.Sprintf("PACELINE_PORT_%d", i+1))
+		c.publish(fmt.Sprintf("PACELINE_TRAFFIC_%d", i+1))
 		n := &node{f: c.fleet, name: fmt.Sprintf("n%d", i+1), public: addr, dir: filepath.Join(c.dir, "none")}
 		must(t, n.connect())
 		c.nodes = append(c.nodes, n)
@@ -65,6 +69,24 @@ func compose(t *testing.T) *composed {
 	c.image(image)
 	c.up()
 	return c
+}
+
+// publish sets a variable of the compose file to a free port that no other has, and returns its address.
+func (c *composed) publish(variable string) string {
+	c.t.Helper()
+	for range addressTries {
+		addr := freePort(c.t)
+		_, port, _ := net.SplitHostPort(addr)
+
+		taken := slices.ContainsFunc(c.env, func(v string) bool { return strings.HasSuffix(v, "="+port) })
+		if !taken {
+			c.env = append(c.env, variable+"="+port)
+			return addr
+		}
+	}
+
+	c.t.Fatal("no free port")
+	return ""
 }
 
 func freePort(t testing.TB) string {
@@ -163,6 +185,8 @@ func TestCompose(t *testing.T) {
 			t.Errorf("the open doors of %s are %q, want --open-api alone", n.name, st.Insecure)
 		}
 	}
+	c.deployAsInReadme()
+	c.useRedis()
 	s := &series{kind: "docker kill"}
 	for i := range rounds(1, 30) {
 		leader := c.leaderAmong(c.nodes...)
@@ -192,6 +216,53 @@ func TestCompose(t *testing.T) {
 	l.goesOn(20)
 	l.finish(false)
 	c.runs("web")
+}
+
+// deployAsInReadme runs the commands of the README's section "Deploy a program", and deletes the group.
+func (c *composed) deployAsInReadme() {
+	c.t.Helper()
+	readme, err := os.ReadFile("../README.md")
+	must(c.t, err)
+
+	session := regexp.MustCompile("(?s)```sh\n(bin/paceline deploy .*?)```").FindSubmatch(readme)
+	if session == nil {
+		c.t.Fatal("the README deploys no program")
+	}
+
+	script := strings.NewReplacer("bin/paceline", "build/paceline", "localhost:7790", c.service).Replace(string(session[1]))
+	cmd := exec.CommandContext(c.t.Context(), "bash", "-ec", script+"build/paceline group delete shop --wait")
+	cmd.Dir = c.dir
+	cmd.Env = append(environment(), "PACELINE_ENDPOINTS="+c.nodes[0].public)
+
+	out, err := cmd.CombinedOutput()
+	if err != nil || !strings.Contains(string(out), `"instance"`) || !strings.Contains(string(out), "v1 → v2") {
+		c.t.Fatalf("the README's session: %v:\n%s", err, out)
+	}
+}
+
+// useRedis writes a key through the published Redis port.
+func (c *composed) useRedis() {
+	c.t.Helper()
+	eventually(c.t, time.Minute, "a write through the Redis port", func() error {
+		conn, err := net.Dial("tcp", c.redis)
+		if err != nil {
+			return err
+		}
+		defer conn.Close() //nolint:errcheck // the reply counts
+
+		must(c.t, conn.SetDeadline(time.Now().Add(time.Minute)))
+		_, err = conn.Write([]byte("*3\r\n$3\r\nSET\r\n$5\r\nalice\r\n$2\r\n42\r\n"))
+		if err != nil {
+			return err
+		}
+
+		reply, err := bufio.NewReader(conn).ReadString('\n')
+		if reply != "+OK\r\n" {
+			return fmt.Errorf("the reply is %q: %w", reply, err)
+		}
+
+		return nil
+	})
 }
 
 // runs waits until a group has what it wants, and the containers run as many
