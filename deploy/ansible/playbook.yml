@@ -30,6 +30,25 @@
         mode: "0755"
       when: paceline_url is defined
 
+    - name: Create the directory for tmpfiles rules
+      ansible.builtin.file:
+        path: /etc/tmpfiles.d
+        state: directory
+        mode: "0755"
+
+    - name: Install the rules for the unit's temporary directories
+      ansible.builtin.copy:
+        src: "{{ playbook_dir }}/../systemd/paceline.tmpfiles"
+        dest: /etc/tmpfiles.d/paceline.conf
+        mode: "0644"
+
+    # Those rules take effect at the next boot.
+    - name: Hide the temporary directories from other users
+      ansible.builtin.file:
+        path: /var/cache/paceline
+        state: directory
+        mode: "0700"
+
     - name: Install the systemd unit with the node settings
       ansible.builtin.copy:
         dest: /etc/systemd/system/paceline.service

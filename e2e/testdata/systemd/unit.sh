@@ -1,0 +1,108 @@
+# Checks the shipped unit. With the argument "limits", CPU and memory limits must work, too.
+. /check/lib.sh
+
+step "install under $(systemctl --version | head -n 1), controllers: $(cat /sys/fs/cgroup/cgroup.controllers)"
+useradd --system --home-dir /var/lib/paceline --shell /usr/sbin/nologin paceline
+install /check/paceline /usr/local/bin/
+install -m 644 /check/systemd/paceline.service /etc/systemd/system/
+install -D -m 644 /check/systemd/paceline.tmpfiles /etc/tmpfiles.d/paceline.conf
+systemd-tmpfiles --create paceline.conf
+install -D /dev/stdin /etc/paceline/paceline.env <<END
+PACELINE_NAME=n1
+PACELINE_ALLOW_ARTIFACTS=true
+END
+touch /tmp/of-the-machine
+systemctl daemon-reload
+systemctl start paceline
+eventually paceline health --ready
+
+step "instances start"
+install /check/writer.sh /root/writer
+paceline deploy writer /root/writer --check none --no-service --cpu 0.5 --memory 64 --min 1 --max 1 --timeout 5m
+
+output() { paceline logs writer --tail 1000 | grep -o 'pid [0-9]* round [0-9]*'; }
+has_rounds() { [ "$(output | wc -l)" -ge "$1" ]; }
+eventually has_rounds 1
+pid=$(output | awk 'NR == 1 {print $2}')
+
+step "an instance has no capabilities, and a private /tmp"
+equal "$(grep -E '^Cap(Inh|Prm|Eff|Amb)' "/proc/$pid/status" | cut -f2 | sort -u)" 0000000000000000
+test ! -e "/proc/$pid/root/tmp/of-the-machine"
+equal "$(find /tmp /var/tmp -name 'writer.*')" ""
+equal "$(setpriv --reuid 65534 --regid 65534 --clear-groups find /var/cache -name 'writer.*' 2>/dev/null || true)" ""
+
+limited() {
+	local group=/sys/fs/cgroup$(sed -n 's/^0:://p' "/proc/$1/cgroup")
+	equal "$(cat "$group/memory.max") $(cat "$group/cpu.max")" "$((64 << 20)) 50000 100000"
+}
+if [ "${1:-}" = limits ]; then
+	step "its limits are set"
+	limited "$pid"
+fi
+
+# keeps_running checks that the one instance is still the same process, and has lost no file and no line.
+keeps_running() {
+	eventually paceline health --ready
+	eventually has_rounds 1
+	eventually has_rounds $(($(output | wc -l) + 2))
+	equal "$(output | awk -v pid="$pid" '$2 != pid || $4 != NR')" ""
+	equal "$(cat "/proc/$pid/root/tmp/kept" "/proc/$pid/root/var/tmp/kept" | xargs)" "kept kept"
+}
+echo kept | tee "/proc/$pid/root/tmp/kept" >"/proc/$pid/root/var/tmp/kept"
+
+step "it keeps its pid, /tmp and output through a restart"
+systemctl restart paceline
+keeps_running
+
+step "and through a crash of the node"
+node=$(property MainPID)
+kill -KILL "$node"
+restarted() { [ "$(property SubState)" = running ] && [ "$(property MainPID)" != "$node" ]; }
+eventually restarted
+keeps_running
+
+step "a reload keeps the node running"
+node=$(property MainPID)
+systemctl reload paceline
+equal "$(property MainPID)" "$node"
+
+step "the node opens ports 80 and 443"
+echo PACELINE_TRAFFIC_ADDR=127.0.0.1:80 >>/etc/paceline/paceline.env
+systemctl restart paceline
+eventually paceline health --ready
+paceline deploy web --command @sample --check-http /healthz --check-grace 5m --route --listen 443 --min 1 --max 1 --timeout 5m
+eventually serves 80
+eventually serves 443
+
+step "an instance opens a fixed port below 1024"
+paceline deploy low --command @sample --check-http /healthz --check-grace 5m --port 81 --no-service --min 1 --max 1 --timeout 5m
+eventually serves 81
+
+step "the unit starts after Docker, and never gives up"
+property After | grep -qw docker.service
+equal "$(property StartLimitIntervalUSec)" 0
+
+step "a node that runs as root starts instances as another user"
+paceline group delete writer --wait=5m
+install -D -m 644 /dev/stdin /etc/systemd/system/paceline.service.d/root.conf <<END
+[Service]
+User=root
+Group=root
+StateDirectoryMode=0711
+CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_CHOWN CAP_KILL CAP_DAC_OVERRIDE
+AmbientCapabilities=CAP_SETUID
+Environment=PACELINE_INSTANCE_USER=paceline
+END
+systemctl daemon-reload
+systemctl restart paceline
+eventually paceline health --ready
+paceline deploy other /root/writer --check none --no-service --cpu 0.5 --memory 64 --min 1 --max 1 --timeout 5m
+
+output() { paceline logs other | grep -o 'pid [0-9]* round [0-9]*'; }
+eventually has_rounds 1
+pid=$(output | awk 'NR == 1 {print $2}')
+equal "$(stat -c %U "/proc/$pid")" paceline
+equal "$(grep -E '^Cap(Inh|Prm|Eff|Amb)' "/proc/$pid/status" | cut -f2 | sort -u)" 0000000000000000
+if [ "${1:-}" = limits ]; then limited "$pid"; fi
+
+finish
