@@ -21,6 +21,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN make build && mkdir -p /rootfs/data/tmp /rootfs/keys /rootfs/etc/ssl/certs && cp /etc/ssl/certs/ca-certificates.crt /rootfs/etc/ssl/certs/
+RUN cp LICENSE /rootfs/ && tools/licenses.sh >/rootfs/THIRD_PARTY_LICENSES
 
 FROM scratch AS release
 COPY --from=build --chown=65532:65532 /rootfs/ /

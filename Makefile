@@ -6,6 +6,8 @@ TAGS    := nomsgpack
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 IMAGE   ?= paceline:local
+DIST    ?= dist
+PLATFORMS ?= linux/amd64 linux/arm64 linux/arm darwin/amd64 darwin/arm64 windows/amd64
 # The race detector needs cgo, and cgo needs a compiler.
 RACE    ?= $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo -race)
 COMPOSE ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
@@ -43,6 +45,9 @@ help: ## Show this list
 
 build: ## Build the static binary into bin/paceline
 	$(BUILD) -o bin/paceline ./cmd/paceline
+
+build-windows: ## Build bin/paceline.exe, which has the client commands for Windows
+	GOOS=windows GOARCH=amd64 $(BUILD) -o bin/paceline.exe ./cmd/paceline
 
 build-xds: ## Build bin/paceline-xds, which adds the xDS server for gRPC clients (about 18 MB larger)
 	cd routing/xds && $(BUILD) -o ../../bin/paceline-xds ./cmd/paceline-xds
@@ -160,6 +165,12 @@ measure-vanish: ## Measure how long an unreachable or frozen node stalls clients
 test-ansible: ## Test deploy/ansible with three machines; needs ansible-playbook and root
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -run TestAnsible ./e2e
 
+test-systemd: ## Test the unit under the systemd of Debian 12 and 13; needs root, debootstrap and systemd-nspawn; VM=1 adds cgroup v2 in QEMU
+	PACELINE_E2E_SYSTEMD=1 PACELINE_E2E_VM=$(VM) $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 40m -run '^TestSystemd' -v ./e2e
+
+test-install: ## Run the demo from the .deb, from the archive and from go install; needs root, debootstrap and systemd-nspawn
+	PACELINE_E2E_INSTALL=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run '^TestInstall$$' -v ./e2e
+
 test-upgrade: ## Upgrade clusters of each release under traffic; builds the releases from git history
 	PACELINE_E2E_UPGRADE=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -run 'TestRollingUpgrade|TestStopAllUpgrade' -v ./e2e
 
@@ -187,6 +198,7 @@ image: ## Build the container image from scratch; needs no registry
 	@for f in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/cert.pem; do \
 		if [ -r $$f ]; then cp $$f build/rootfs/etc/ssl/certs/ca-certificates.crt; break; fi; done
 	GOOS=linux $(BUILD) -o build/paceline ./cmd/paceline
+	@cp LICENSE build/rootfs/ && GOOS=linux GO='$(GO)' tools/licenses.sh >build/rootfs/THIRD_PARTY_LICENSES
 	docker build --target local -t $(IMAGE) .
 
 compose-up: image ## Start three nodes as containers
@@ -195,15 +207,10 @@ compose-up: image ## Start three nodes as containers
 compose-down: ## Stop the containers; their data stays in the volumes
 	$(COMPOSE) down
 
-dist: ## Build archives and checksums for all platforms into dist/
-	@rm -rf dist && mkdir -p dist
-	@set -e; for p in linux/amd64 linux/arm64 linux/arm darwin/amd64 darwin/arm64; do \
-		dir=paceline_$(VERSION)_$${p%/*}_$${p#*/}; mkdir -p dist/$$dir; echo "dist/$$dir.tar.gz"; \
-		GOOS=$${p%/*} GOARCH=$${p#*/} $(BUILD) -o dist/$$dir/paceline ./cmd/paceline; \
-		cp LICENSE $(wildcard README.md CHANGELOG.md) dist/$$dir/; \
-		cp -r deploy/systemd dist/$$dir/; \
-		tar -C dist -czf dist/$$dir.tar.gz $$dir; rm -r dist/$$dir; done
-	@cd dist && sha256sum *.tar.gz > SHA256SUMS
+dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux/amd64 builds only that
+	@GO='$(GO)' TAGS='$(TAGS)' LDFLAGS='$(LDFLAGS)' VERSION='$(VERSION)' DIST='$(DIST)' tools/dist.sh $(PLATFORMS)
+
+.PHONY: build-windows test-systemd test-install
 
 clean: ## Remove everything that was built
 	rm -rf bin build dist
