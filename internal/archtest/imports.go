@@ -93,6 +93,7 @@ var owners = []struct {
 	{"github.com/hashicorp/memberlist", []string{"cluster", "internal/sim"}},
 	{"github.com/gin-gonic/gin", []string{"httpapi"}},
 	{"github.com/danielgtaylor/huma", []string{"httpapi"}},
+	{"github.com/moby", []string{"scaling/driver/docker"}},
 	{"charm.land/bubbletea", []string{"internal/top"}},
 	{"charm.land/lipgloss", []string{"internal/top"}},
 	// These two are modules of their own: the main one has no gRPC.

@@ -168,6 +168,9 @@ type Status struct {
 	// Limits says how CPU and memory are limited: "cgroup v2", "none asked
 	// for", or "none: " and why not.
 	Limits string
+	// PortName describes the port that Address leads to, if the driver maps it to another one. The
+	// reason of a check that gets no response quotes it.
+	PortName string
 	// Exit is set when Phase is Ended.
 	Exit *Exit
 }

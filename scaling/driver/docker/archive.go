@@ -11,12 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -45,7 +46,7 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 		return image{}, err
 	}
 	defer d.unlock(a.tag)
-	if img, err := d.inspectImage(ctx, a.tag); !hasStatus(err, http.StatusNotFound) {
+	if img, err := d.inspectImage(ctx, a.tag); !isNotFound(err) {
 		return img, err
 	}
 	for k := range a.layers {
@@ -59,7 +60,13 @@ func (d *Driver) load(ctx context.Context, dir, name string) (image, error) {
 	r, w := io.Pipe()
 	var writer sync.WaitGroup
 	writer.Go(func() { w.CloseWithError(a.write(w)) })
-	err = d.engine.await(ctx, "/images/load?quiet=1", r)
+	err = d.engine.stream(ctx, func(ctx context.Context, api *client.Client) error {
+		progress, err := api.ImageLoad(ctx, r, client.ImageLoadWithQuiet(true))
+		if err != nil {
+			return err
+		}
+		return awaitProgress(progress)
+	})
 	_ = r.Close()
 	writer.Wait()
 	if mentions(err, "invalid", "unexpected eof", "cannot load", "cannot unmarshal") {
@@ -97,8 +104,12 @@ func (a *archive) choose(name string) (err error) {
 		return err
 	}
 	count := len(list)
-	if ref, _ := fsm.ParseImage(name); name != "" {
-		list = slices.DeleteFunc(list, func(m manifest) bool { return !slices.Contains(m.RepoTags, ref.String()) })
+	if name != "" {
+		ref, err := parseRef(name)
+		if err != nil {
+			return err
+		}
+		list = slices.DeleteFunc(list, func(m manifest) bool { return ref.Digest != "" || !slices.ContainsFunc(m.RepoTags, ref.sameTag) })
 		if len(list) == 0 {
 			return fmt.Errorf("it contains no image %s; use one of its tags, or omit the template's image or artifact", name)
 		}

@@ -6,14 +6,16 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/containerd/errdefs"
+	containertypes "github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -27,6 +29,7 @@ const (
 	labelTerm     = "paceline.term"
 	labelAddress  = "paceline.address"
 	labelLimits   = "paceline.limits"
+	labelPortName = "paceline.port-name"
 )
 
 const (
@@ -38,17 +41,22 @@ const (
 
 // inspection is what the engine says about a container.
 type inspection struct {
-	Config struct {
-		Image  string
-		Labels map[string]string
+	Config     containertypes.Config
+	HostConfig containertypes.HostConfig
+	State      containertypes.State
+}
+
+// parseTime reads one of the engine's times; it is zero for an event that has not happened.
+func parseTime(text string) time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, text)
+	return at
+}
+
+func valueOf[T any](p *T) (value T) {
+	if p != nil {
+		value = *p
 	}
-	HostConfig struct{ NanoCpus int64 }
-	State      struct {
-		Status                string
-		Running, OOMKilled    bool
-		Pid, ExitCode         int
-		StartedAt, FinishedAt time.Time
-	}
+	return value
 }
 
 // signals names the exit statuses by which a container's init reports a signal.
@@ -59,7 +67,7 @@ func (i inspection) exit() *driver.Exit {
 	if i.State.Running {
 		return nil
 	}
-	e := &driver.Exit{Known: true, Code: i.State.ExitCode, Signal: signals[i.State.ExitCode], At: i.State.FinishedAt}
+	e := &driver.Exit{Known: true, Code: i.State.ExitCode, Signal: signals[i.State.ExitCode], At: parseTime(i.State.FinishedAt)}
 	if i.State.OOMKilled {
 		e.Note = "out of memory"
 	}
@@ -89,10 +97,13 @@ type container struct {
 	rec record
 }
 
-func (c *container) path(rest string) string { return "/containers/" + c.name + rest }
-
 func (c *container) inspect(ctx context.Context) (found inspection, err error) {
-	err = c.engine.call(ctx, http.MethodGet, c.path("/json"), nil, &found)
+	err = c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		result, err := api.ContainerInspect(ctx, c.name, client.ContainerInspectOptions{})
+		all := result.Container
+		found = inspection{Config: valueOf(all.Config), HostConfig: valueOf(all.HostConfig), State: valueOf(all.State)}
+		return err
+	})
 	return found, err
 }
 
@@ -131,10 +142,11 @@ func (c *container) begin(found inspection, adopted bool) {
 	labels := found.Config.Labels
 	term, _ := strconv.ParseUint(labels[labelTerm], 10, 64) // 0 refuses no order
 	c.edit(func(r *record) {
-		r.Image, r.Cores = found.Config.Image, float64(found.HostConfig.NanoCpus)/1e9
+		r.Image, r.Cores = found.Config.Image, float64(found.HostConfig.NanoCPUs)/1e9
 		r.Status = driver.Status{
 			ID: c.id, Group: labels[labelGroup], Term: term, Phase: driver.Running, PID: found.State.Pid,
-			Address: labels[labelAddress], StartedAt: found.State.StartedAt, Adopted: adopted, Limits: labels[labelLimits],
+			Address: labels[labelAddress], StartedAt: parseTime(found.State.StartedAt), Adopted: adopted, Limits: labels[labelLimits],
+			PortName: labels[labelPortName],
 		}
 	})
 }
@@ -155,12 +167,28 @@ func (c *container) fence(term uint64) (err error) {
 	return err
 }
 
+// stopSignal returns the signal that begins a stop: the template's, or else the image's STOPSIGNAL.
+func (c *container) stopSignal(ctx context.Context, s driver.StopSpec) (string, error) {
+	if !s.SignalIsDefault || c.hasEnded() {
+		return cmp.Or(s.Signal, "TERM"), nil
+	}
+
+	found, err := c.inspect(ctx)
+	if err != nil && !isNotFound(err) {
+		return "", err
+	}
+	return cmp.Or(found.Config.StopSignal, s.Signal, "TERM"), nil
+}
+
 func (c *container) signal(ctx context.Context, name string) error {
 	if c.hasEnded() {
 		return nil
 	}
-	err := c.engine.call(ctx, http.MethodPost, c.path("/kill?signal="+url.QueryEscape(name)), nil, nil)
-	if hasStatus(err, http.StatusNotFound, http.StatusConflict) { // it has just ended
+	err := c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerKill(ctx, c.name, client.ContainerKillOptions{Signal: name})
+		return err
+	})
+	if refusedAs(err, errdefs.ErrNotFound, errdefs.ErrConflict) { // it has just ended
 		return nil
 	}
 	return err
@@ -172,10 +200,10 @@ func (c *container) wait(ctx context.Context) (driver.Status, error) {
 		found, err := c.inspect(ctx)
 		if err == nil && found.State.Running {
 			c.outOfReach.Store(false)
-			err = c.engine.await(ctx, c.path("/wait"), nil)
+			err = c.engine.stream(ctx, c.awaitExit)
 		}
 		switch {
-		case hasStatus(err, http.StatusNotFound):
+		case isNotFound(err):
 			c.end(&driver.Exit{Note: "its container was removed", At: time.Now()})
 		case err != nil:
 			if ctx.Err() == nil {
@@ -191,13 +219,29 @@ func (c *container) wait(ctx context.Context) (driver.Status, error) {
 	return c.current().Status, nil
 }
 
+// awaitExit is the request that returns when the container no longer runs.
+func (c *container) awaitExit(ctx context.Context, api *client.Client) error {
+	// The client sends on one of the channels, also when ctx ends, and leaks a goroutine if nobody receives.
+	waiting := api.ContainerWait(ctx, c.name, client.ContainerWaitOptions{})
+	select {
+	case <-waiting.Result:
+		return nil
+	case err := <-waiting.Error:
+		return err
+	}
+}
+
 // remove deletes the container with its volumes and secrets.
 func (c *container) remove(ctx context.Context) error {
 	defer c.removeSecrets()
-	if err := c.engine.call(ctx, http.MethodDelete, c.path("?force=1&v=1"), nil, nil); !hasStatus(err, http.StatusNotFound) {
+	err := c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerRemove(ctx, c.name, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
 		return err
+	})
+	if isNotFound(err) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // writeSecrets returns a directory to mount. Any user in the container can read it; on the host, its parent keeps others out.

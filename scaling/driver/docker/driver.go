@@ -9,13 +9,13 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
@@ -75,7 +75,7 @@ type Driver struct {
 func New(cfg Config) (*Driver, error) {
 	cfg.Host, cfg.Logger = cmp.Or(cfg.Host, "127.0.0.1"), cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	d := &Driver{
-		cfg: cfg, engine: newEngine(cfg.Socket),
+		cfg: cfg, engine: engine{socket: cfg.Socket},
 		ports:      driver.NewPorts(cfg.Host, cfg.PortMin, cfg.PortMax, rand.Int()),
 		containers: map[string]*container{}, busy: map[string]bool{},
 	}
@@ -115,7 +115,7 @@ func (d *Driver) recordEnds(ctx context.Context) {
 		}
 		if found, err := c.inspect(ctx); err == nil {
 			c.end(found.exit())
-		} else if !hasStatus(err, http.StatusNotFound) {
+		} else if !isNotFound(err) {
 			c.outOfReach.Store(true)
 		}
 	}
@@ -148,10 +148,12 @@ func (d *Driver) newContainer(id string) *container {
 
 // sweep finds containers by their labels that have no record: the node died during a launch, or the engine obeyed late.
 func (d *Driver) sweep(ctx context.Context) error {
-	var list []struct{ Labels map[string]string }
-	filter := fmt.Sprintf(`{"label":["%s=%s"]}`, labelOwner, d.owner)
-	err := d.engine.call(ctx, http.MethodGet, "/containers/json?all=1&filters="+url.QueryEscape(filter), nil, &list)
-	for _, found := range list {
+	var list client.ContainerListResult
+	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) (err error) {
+		list, err = api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", labelOwner+"="+d.owner)})
+		return err
+	})
+	for _, found := range list.Items {
 		id := found.Labels[labelInstance]
 		if driver.CheckID(id) == nil && d.tryLock(id) {
 			_, failed := d.adopt(ctx, id)
@@ -170,7 +172,7 @@ func (d *Driver) adopt(ctx context.Context, id string) (*container, error) {
 	c := d.newContainer(id)
 	found, err := c.inspect(ctx)
 	switch {
-	case hasStatus(err, http.StatusNotFound):
+	case isNotFound(err):
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -264,12 +266,18 @@ func (d *Driver) Stop(ctx context.Context, id string, s driver.StopSpec) (driver
 	if err == nil {
 		err = c.fence(s.Term)
 	}
+	if err != nil {
+		return driver.Status{}, err
+	}
+
+	signal, err := c.stopSignal(ctx, s)
 	if err == nil {
-		err = c.signal(ctx, cmp.Or(s.Signal, "TERM"))
+		err = c.signal(ctx, signal)
 	}
 	if err != nil {
 		return driver.Status{}, err
 	}
+
 	grace, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	if st, err := c.wait(grace); err == nil || grace.Err() == nil {
@@ -299,7 +307,10 @@ func (d *Driver) Remove(ctx context.Context, id string) error {
 	err = c.remove(ctx)
 	if image, _ := fsm.ParseImage(c.current().Image); image.Name == artifactImages && d.starting.TryLock() {
 		defer d.starting.Unlock()
-		_ = d.engine.call(ctx, http.MethodDelete, "/images/"+image.String(), nil, nil) // refused while it is in use
+		_ = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+			_, err := api.ImageRemove(ctx, image.String(), client.ImageRemoveOptions{PruneChildren: true}) // refused while it is in use
+			return err
+		})
 	}
 	return err
 }

@@ -169,7 +169,7 @@ func TestArchiveIsLoadedOnceAndWithoutItsTags(t *testing.T) {
 }
 
 func TestBadArchives(t *testing.T) {
-	n := openAt(t, listen(t, "unix", "@"+own, func(w http.ResponseWriter, r *http.Request) {
+	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/images/load" {
 			w.WriteHeader(http.StatusNotFound)
 		}
@@ -208,7 +208,7 @@ func TestBadArchives(t *testing.T) {
 // The agent blames the node for an instance that it finds ended, and the version for one that ends later.
 func TestContainerThatEndedWithItsNodeIsListedAsEnded(t *testing.T) {
 	var rebooted atomic.Bool
-	n := openAt(t, listen(t, "unix", "@"+own+"-reboot", func(w http.ResponseWriter, r *http.Request) {
+	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/containers/json" {
 			_, _ = io.WriteString(w, `[{"Labels":{"paceline.instance":"a"}}]`)
 			return
@@ -226,7 +226,7 @@ func TestContainerThatEndedWithItsNodeIsListedAsEnded(t *testing.T) {
 
 func TestArchiveCannotBorrowALoadedImage(t *testing.T) {
 	var asked sync.Map // the engine has an image when it is asked again, after the load
-	n := openAt(t, listen(t, "unix", "@"+own+"-borrow", func(w http.ResponseWriter, r *http.Request) {
+	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, again := asked.LoadOrStore(r.URL.Path, true)
 		if r.Method == http.MethodGet && (!again || strings.HasPrefix(r.URL.Path, "/containers")) {

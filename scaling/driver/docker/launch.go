@@ -1,39 +1,28 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net"
-	"net/http"
-	"net/url"
+	"net/netip"
 	"slices"
 	"strconv"
+
+	"github.com/containerd/errdefs"
+	containertypes "github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
 const (
-	// defaultPort is $PORT in a container if neither its template nor its image names one.
-	defaultPort = 8080
 	// secretsMount is $PACELINE_SECRETS in a container.
 	secretsMount = "/run/paceline-secrets"
 	maxProcesses = 4096
 )
-
-// object is a JSON object for the engine.
-type object = map[string]any
-
-// creation is the request for a new container.
-type creation struct {
-	Image, User          string
-	Entrypoint, Cmd, Env []string
-	Labels               map[string]string
-	ExposedPorts         object
-	Healthcheck          object
-	HostConfig           object
-}
 
 // Start implements [driver.Driver].
 func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
@@ -78,7 +67,11 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	}
 	defer d.ports.Release(port) // the engine listens on it by then
 	c := d.newContainer(s.ID)
-	if err = d.run(ctx, c, s, d.describe(s, img, port)); err == nil {
+	req, err := d.describe(s, img, port)
+	if err != nil {
+		return nil, err
+	}
+	if err = d.run(ctx, c, s, req); err == nil {
 		d.add(c)
 		return c, nil
 	}
@@ -89,34 +82,48 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	case mentions(err, "address already in use", "port is already allocated"):
 		err = fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(port), "is in use on %s", d.cfg.Host)
 	case mentions(err, "no space left", "bind source path"):
-	case hasStatus(err, http.StatusBadRequest), mentions(err, "no command specified", "unable to find user"):
+	case refusedAs(err, errdefs.ErrInvalidArgument), mentions(err, "no command specified", "unable to find user"):
 		err = fsm.Errorf(fsm.Invalid, "container", "", "cannot start: %v", err)
+	case refusedAs(err, errdefs.ErrInternal):
+		err = driver.UnknownLaunch(err)
 	}
 	return nil, err
 }
 
 // run creates the container, connects it to its networks, and starts it.
-func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req creation) error {
+func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req client.ContainerCreateOptions) error {
 	if len(s.Files) > 0 {
 		dir, err := c.writeSecrets(s.Files)
 		if err != nil {
 			return fsm.Errorf(fsm.Unavailable, "instance", s.ID, "cannot get its secrets: %v", err)
 		}
-		req.HostConfig["Mounts"] = []object{{"Type": "bind", "Source": dir, "Target": secretsMount, "ReadOnly": true}}
+		req.HostConfig.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: secretsMount, ReadOnly: true}}
 	}
-	post := func(path string, in any) error { return d.engine.call(ctx, http.MethodPost, path, in, nil) }
-	err := post("/containers/create?name="+c.name, req)
+
+	req.Name = c.name
+	create := func(ctx context.Context, api *client.Client) error {
+		_, err := api.ContainerCreate(ctx, req)
+		return err
+	}
+	err := d.engine.call(ctx, create)
 	if mentions(err, "storage-opt", "storage opt", "quota") {
 		d.cfg.Logger.Warn("the docker engine cannot limit the disk of an instance", "instance", s.ID, "error", err)
-		delete(req.HostConfig, "StorageOpt")
-		req.Labels[labelLimits] += ", except disk"
-		err = post("/containers/create?name="+c.name, req)
+		req.HostConfig.StorageOpt = nil
+		req.Config.Labels[labelLimits] += ", except disk"
+		err = d.engine.call(ctx, create)
 	}
+
 	for k := 1; k < len(s.SecurityGroups) && err == nil; k++ {
-		err = post("/networks/"+url.PathEscape(s.SecurityGroups[k])+"/connect", object{"Container": c.name})
+		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+			_, err := api.NetworkConnect(ctx, s.SecurityGroups[k], client.NetworkConnectOptions{Container: c.name})
+			return err
+		})
 	}
 	if err == nil {
-		err = post(c.path("/start"), nil)
+		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+			_, err := api.ContainerStart(ctx, c.name, client.ContainerStartOptions{})
+			return err
+		})
 	}
 	if err != nil {
 		return err
@@ -134,8 +141,13 @@ func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
 		if !slices.Contains(d.cfg.Networks, name) {
 			return fsm.Errorf(fsm.Forbidden, "network", name, "is not allowed on this node; start the node with --docker-allow-network %s", name)
 		}
-		var found struct{ Driver string }
-		if err := d.engine.call(ctx, http.MethodGet, "/networks/"+url.PathEscape(name), nil, &found); err != nil {
+		var found network.Inspect
+		err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+			result, err := api.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
+			found = result.Network
+			return err
+		})
+		if err != nil {
 			return err
 		}
 		if found.Driver == "host" || found.Driver == "null" {
@@ -147,38 +159,57 @@ func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
 
 // describe returns the container of an instance. Of all that concerns the host, a template
 // decides only its limits, its port and its checked networks.
-func (d *Driver) describe(s driver.Spec, img image, published int) creation {
-	inner := cmp.Or(s.Port, img.port(), defaultPort)
-	port := strconv.Itoa(inner) + "/tcp"
-	req := creation{
+func (d *Driver) describe(s driver.Spec, img image, published int) (client.ContainerCreateOptions, error) {
+	inner, portName := innerPort(s, img)
+	port, err := network.ParsePort(strconv.Itoa(inner))
+	if err != nil {
+		return client.ContainerCreateOptions{}, fsm.Errorf(fsm.Invalid, "container", "", "cannot publish port %d; set another with --container-port", inner)
+	}
+	address, err := net.ResolveIPAddr("ip", d.cfg.Host)
+	if err != nil { // without an address, the engine would publish on all of them
+		return client.ContainerCreateOptions{}, unavailable("cannot publish ports: %v", err)
+	}
+	ip, _ := netip.AddrFromSlice(address.IP)
+
+	config := &containertypes.Config{
 		Image: img.reference, User: d.cfg.User, Cmd: slices.Clone(s.Args), Env: environment(s, inner),
-		ExposedPorts: object{port: object{}}, Healthcheck: object{"Test": []string{"NONE"}},
+		ExposedPorts: network.PortSet{port: {}}, Healthcheck: &containertypes.HealthConfig{Test: []string{"NONE"}},
 		Labels: map[string]string{
 			labelOwner: d.owner, labelInstance: s.ID, labelGroup: s.Group, labelTerm: strconv.FormatUint(s.Term, 10),
-			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(published)), labelLimits: "docker engine",
-		},
-		HostConfig: object{
-			"Init": true, "NetworkMode": "bridge", "SecurityOpt": []string{"no-new-privileges"}, "CapDrop": []string{"ALL"},
-			"NanoCpus": int64(s.Resources.CPU * 1e9), "Memory": s.Resources.MemoryMiB << 20, "MemorySwap": s.Resources.MemoryMiB << 20,
-			"PidsLimit":    maxProcesses,
-			"PortBindings": object{port: []object{{"HostIp": d.cfg.Host, "HostPort": strconv.Itoa(published)}}},
-			"LogConfig":    object{"Type": "json-file", "Config": object{"max-size": "2m", "max-file": "2"}},
+			labelAddress: net.JoinHostPort(d.cfg.Host, strconv.Itoa(published)), labelLimits: "docker engine", labelPortName: portName,
 		},
 	}
-	driver.ExpandPort(req.Cmd, inner)
+	driver.ExpandPort(config.Cmd, inner)
 	if s.Command != "" {
-		req.Entrypoint = []string{s.Command}
+		config.Entrypoint = []string{s.Command}
 	}
+
+	host := d.confine(s)
+	host.PortBindings = network.PortMap{port: {{HostIP: ip.Unmap(), HostPort: strconv.Itoa(published)}}}
+	return client.ContainerCreateOptions{Config: config, HostConfig: host}, nil
+}
+
+// confine returns the privileges and limits of an instance's container.
+func (d *Driver) confine(s driver.Spec) *containertypes.HostConfig {
+	host := &containertypes.HostConfig{
+		Init: new(true), NetworkMode: "bridge", SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"},
+		Resources: containertypes.Resources{
+			NanoCPUs: int64(s.Resources.CPU * 1e9), Memory: s.Resources.MemoryMiB << 20, MemorySwap: s.Resources.MemoryMiB << 20,
+			PidsLimit: new(int64(maxProcesses)),
+		},
+		LogConfig: containertypes.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "2m", "max-file": "2"}},
+	}
+
 	if d.cfg.User == "" { // what an image needs that begins as root and then changes its user
-		req.HostConfig["CapAdd"] = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
+		host.CapAdd = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
 	}
 	if len(s.SecurityGroups) > 0 {
-		req.HostConfig["NetworkMode"] = s.SecurityGroups[0]
+		host.NetworkMode = containertypes.NetworkMode(s.SecurityGroups[0])
 	}
 	if size := s.Resources.StorageGiB; size > 0 {
-		req.HostConfig["StorageOpt"] = object{"size": strconv.FormatInt(size, 10) + "G"}
+		host.StorageOpt = map[string]string{"size": strconv.FormatInt(size, 10) + "G"}
 	}
-	return req
+	return host
 }
 
 func environment(s driver.Spec, port int) (list []string) {

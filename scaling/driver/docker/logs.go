@@ -1,40 +1,57 @@
 package docker
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"time"
 
-	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/moby/moby/api/pkg/stdcopy"
+	"github.com/moby/moby/client"
+
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// maxExecOutput is how much of a failed check's output is quoted.
-const maxExecOutput = 200
+// maxTimes bounds the memory for the times of a log with very short lines.
+const maxTimes = 32 << 10
 
 // output is the end of a container's log. The engine counts in time and readers in bytes, so what was fetched is kept.
 type output struct {
 	tail    []byte
-	dropped int64     // bytes before tail
+	dropped int64 // bytes before tail
+	times   []driver.LogTime
 	next    time.Time // just after the newest line
 }
 
 // add takes one line that begins with the engine's timestamp.
 func (o *output) add(frame []byte) {
 	stamp, line, _ := bytes.Cut(frame, []byte(" "))
-	if at, err := time.Parse(time.RFC3339Nano, string(stamp)); err == nil && !at.Before(o.next) {
+	at, err := time.Parse(time.RFC3339Nano, string(stamp))
+	if err == nil && !at.Before(o.next) {
 		o.next = at.Add(time.Nanosecond)
+		o.stamp(at)
 	}
+
 	o.tail = append(o.tail, line...)
 	extra := max(0, len(o.tail)-driver.MaxLogChunk)
 	o.tail, o.dropped = o.tail[extra:], o.dropped+int64(extra)
+
+	for len(o.times) > maxTimes || (len(o.times) > 1 && o.times[1].Offset <= o.dropped) {
+		o.times = o.times[1:]
+	}
+	if len(o.times) == maxTimes { // lines without a time are not kept
+		extra := max(0, o.times[0].Offset-o.dropped)
+		o.tail, o.dropped = o.tail[extra:], o.dropped+extra
+	}
+}
+
+// stamp records the time of the next line. Lines within one millisecond share an entry.
+func (o *output) stamp(at time.Time) {
+	at = at.Truncate(time.Millisecond)
+	if len(o.times) == 0 || at.After(o.times[len(o.times)-1].At) {
+		o.times = append(o.times, driver.LogTime{Offset: o.dropped + int64(len(o.tail)), At: at})
+	}
 }
 
 // Logs implements [driver.Driver].
@@ -49,69 +66,36 @@ func (d *Driver) Logs(ctx context.Context, id string, q driver.LogQuery) (driver
 		return driver.LogChunk{}, err
 	}
 	defer d.unlock(id)
-	path := c.path("/logs?stdout=1&stderr=1&timestamps=1")
+
+	options := client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true}
 	if since := c.output.next; !since.IsZero() {
-		path += fmt.Sprintf("&since=%d.%09d", since.Unix(), since.Nanosecond())
+		options.Since = fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond())
 	}
-	if err := d.readFrames(ctx, http.MethodGet, path, nil, c.output.add); err != nil && !hasStatus(err, http.StatusNotFound) {
+	err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
+		body, err := api.ContainerLogs(ctx, c.name, options)
+		if err != nil {
+			return err
+		}
+		defer body.Close() //nolint:errcheck // only read
+		return readFrames(body, c.output.add)
+	})
+	if err != nil && !isNotFound(err) {
 		return driver.LogChunk{}, err
 	}
-	return driver.CutTail(c.output.tail, c.output.dropped, q), nil
+	return driver.CutTimed(c.output.tail, c.output.dropped, c.output.times, q), nil
 }
 
-// Exec implements [driver.Driver]: the command runs in the container, as its user.
-func (d *Driver) Exec(ctx context.Context, id string, argv []string) error {
-	c, err := d.getRunning(id)
-	if err != nil {
-		return err
-	}
-	var exec struct {
-		ID       string
-		ExitCode *int
-	}
-	if err := d.engine.call(ctx, http.MethodPost, c.path("/exec"), object{"Cmd": argv, "AttachStdout": true, "AttachStderr": true}, &exec); err != nil {
-		return err
-	}
-	var said []byte
-	err = d.readFrames(ctx, http.MethodPost, "/exec/"+exec.ID+"/start", object{}, func(frame []byte) {
-		said = append(said, frame[:min(len(frame), maxExecOutput-len(said))]...)
-	})
-	for err == nil && exec.ExitCode == nil { // the output may end before the command does
-		if err = d.engine.call(ctx, http.MethodGet, "/exec/"+exec.ID+"/json", nil, &exec); exec.ExitCode == nil {
-			async.Sleep(ctx, waitPause)
-		}
-	}
-	if err == nil && *exec.ExitCode != 0 {
-		failure := fsm.Errorf(fsm.Unavailable, "check", "", "exit status %d", *exec.ExitCode)
-		err = &driver.OutputError{Err: failure, Output: string(bytes.TrimSpace(bytes.ToValidUTF8(said, nil)))}
-	}
-	return err
+// frameWriter is called once for each frame, whose bytes it must not keep.
+type frameWriter func(frame []byte)
+
+// Write implements [io.Writer].
+func (w frameWriter) Write(frame []byte) (int, error) {
+	w(frame)
+	return len(frame), nil
 }
 
 // readFrames calls take for each piece of a stream in which the engine mixes standard output and standard error.
-func (d *Driver) readFrames(ctx context.Context, method, path string, in any, take func([]byte)) error {
-	body, err := d.engine.open(ctx, method, path, in)
-	if err != nil {
-		return err
-	}
-	defer body.Close() //nolint:errcheck // only read
-	for r := bufio.NewReader(body); ; {
-		var header [8]byte
-		_, err := io.ReadFull(r, header[:])
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		size := binary.BigEndian.Uint32(header[4:])
-		if size > driver.MaxLogChunk {
-			return unavailable("sent an oversized log frame of %d bytes", size)
-		}
-		frame := make([]byte, size)
-		if err == nil {
-			_, err = io.ReadFull(r, frame)
-		}
-		if err != nil {
-			return unavailable("returned an incomplete response: %v", err)
-		}
-		take(frame)
-	}
+func readFrames(r io.Reader, take frameWriter) error {
+	_, err := stdcopy.StdCopy(take, take, r)
+	return err
 }

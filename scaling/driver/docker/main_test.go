@@ -17,6 +17,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -43,7 +44,7 @@ func TestMain(m *testing.M) {
 }
 
 // ask calls the real engine.
-func ask(method, path string, body []byte) (string, error) {
+func ask(method, path string, body []byte, auth ...string) (string, error) {
 	c := http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("unix", docker.DefaultSocket)
 	}}}
@@ -52,6 +53,7 @@ func ask(method, path string, body []byte) (string, error) {
 		return "", err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	req.Header["X-Registry-Auth"] = auth
 	resp, err := c.Do(req)
 	if err != nil {
 		return "", err
@@ -172,6 +174,23 @@ func listen(t *testing.T, network, address string, h http.HandlerFunc) string {
 	t.Cleanup(func() { _ = s.Close() })
 	return l.Addr().String()
 }
+
+// standIn serves a handler as an engine of one API version, and returns its socket. The handler sees paths without the version.
+func standIn(t *testing.T, version func() string, h http.HandlerFunc) string {
+	return listen(t, "unix", fmt.Sprintf("@%s-%d", own, sockets.Add(1)), func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Api-Version", version())
+		w.Header().Set("Content-Type", "application/json")
+
+		r.URL.Path = strings.TrimPrefix(r.URL.Path, "/v"+version())
+		if r.URL.Path != "/_ping" {
+			h(w, r)
+		}
+	})
+}
+
+var sockets atomic.Int64
+
+func oldestAPI() string { return "1.41" }
 
 // withRegistry allows the images of a registry that has none, and returns their prefix.
 func (n *node) withRegistry(t *testing.T) string {

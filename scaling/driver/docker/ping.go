@@ -2,8 +2,9 @@ package docker
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/moby/moby/client"
 )
 
 // pingTimeout is how long the engine may take to respond to a ping.
@@ -15,9 +16,5 @@ func (d *Driver) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 
-	err := d.engine.call(ctx, http.MethodGet, "/_ping", nil, nil)
-	if hasStatus(err, http.StatusForbidden) || hasStatus(err, http.StatusNotFound) {
-		return nil
-	}
-	return err
+	return d.engine.call(ctx, func(context.Context, *client.Client) error { return nil }) // connecting pings
 }

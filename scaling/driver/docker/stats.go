@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"net/http"
 	"time"
+
+	containertypes "github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
@@ -14,26 +16,19 @@ import (
 const staleAfter = 15 * time.Second
 
 // sample is one of the statistics that the engine sends each second.
-type sample struct {
-	Read time.Time
-	CPU  struct {
-		Usage struct {
-			Total time.Duration `json:"total_usage"`
-		} `json:"cpu_usage"`
-	} `json:"cpu_stats"`
-	Memory struct {
-		Usage, Limit float64
-		Stats        map[string]float64
-	} `json:"memory_stats"`
-	Pids struct{ Current int } `json:"pids_stats"`
-}
+type sample containertypes.StatsResponse
 
 // since returns the usage since an earlier sample. Cached files that the kernel can drop do not count.
 func (s sample) since(before sample, cores float64) *driver.Usage {
-	used := max(0, s.Memory.Usage-cmp.Or(s.Memory.Stats["total_inactive_file"], s.Memory.Stats["inactive_file"]))
-	u := &driver.Usage{RSSBytes: int64(used), MemoryPercent: 100 * used / max(1, s.Memory.Limit), Processes: s.Pids.Current}
-	if u.HasCPU = !before.Read.IsZero() && s.Read.After(before.Read); u.HasCPU {
-		u.CPUPercent = 100 * max(0, s.CPU.Usage.Total-before.CPU.Usage.Total).Seconds() / s.Read.Sub(before.Read).Seconds() / cmp.Or(cores, 1)
+	memory := s.MemoryStats
+	cached := cmp.Or(memory.Stats["total_inactive_file"], memory.Stats["inactive_file"])
+	used := max(0, float64(memory.Usage)-float64(cached))
+	u := &driver.Usage{RSSBytes: int64(used), MemoryPercent: 100 * used / max(1, float64(memory.Limit)), Processes: int(s.PidsStats.Current)}
+
+	u.HasCPU = !before.Read.IsZero() && s.Read.After(before.Read)
+	if u.HasCPU {
+		busy := time.Duration(s.CPUStats.CPUUsage.TotalUsage) - time.Duration(before.CPUStats.CPUUsage.TotalUsage)
+		u.CPUPercent = 100 * max(0, busy).Seconds() / s.Read.Sub(before.Read).Seconds() / cmp.Or(cores, 1)
 	}
 	return u
 }
@@ -61,18 +56,24 @@ func (d *Driver) measure(c *container) {
 	defer cancel()
 	silence := time.AfterFunc(staleAfter, cancel)
 	defer silence.Stop()
-	body, err := d.engine.open(ctx, http.MethodGet, c.path("/stats"), nil)
-	if err != nil {
-		return
-	}
-	defer body.Close() //nolint:errcheck // only read
-	var before sample
-	for stream := json.NewDecoder(body); !c.hasEnded(); silence.Reset(staleAfter) {
-		var s sample
-		if stream.Decode(&s) != nil || s.Read.IsZero() {
-			return
+
+	// The next call of Stats opens a new stream, whatever has ended this one.
+	_ = d.engine.stream(ctx, func(ctx context.Context, api *client.Client) error {
+		stats, err := api.ContainerStats(ctx, c.name, client.ContainerStatsOptions{Stream: true})
+		if err != nil {
+			return err
 		}
-		c.usage.Store(s.since(before, c.current().Cores))
-		before = s
-	}
+		defer stats.Body.Close() //nolint:errcheck // only read
+
+		var before sample
+		for stream := json.NewDecoder(stats.Body); !c.hasEnded(); silence.Reset(staleAfter) {
+			var s sample
+			if err := stream.Decode(&s); err != nil || s.Read.IsZero() {
+				return err
+			}
+			c.usage.Store(s.since(before, c.current().Cores))
+			before = s
+		}
+		return nil
+	})
 }
