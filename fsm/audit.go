@@ -104,8 +104,6 @@ func (a *AuditRecord) add(c Change, value any) {
 		a.Rows = append(a.Rows, changed)
 	}
 	if t, is := after.(*Template); is {
-		for _, as := range sortedKeys(t.Secrets) {
-			a.Uses = append(a.Uses, t.Secrets[as].Secret)
-		}
+		a.Uses = append(a.Uses, t.secretNames()...)
 	}
 }

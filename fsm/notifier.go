@@ -112,7 +112,7 @@ func (s *State) checkURLSecret(secret string) error {
 	}
 
 	for _, templates := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
-		for row := range table.Of(templates).Containing(`"secret":"` + secret + `"`) {
+		for row := range table.Of(templates).Containing(`:"` + secret + `"`) {
 			if t := row.(*Template); t.usesSecret(secret) {
 				return Errorf(Conflict, "secret", secret, "is used by version %d of template %s, whose instances could read the URL", t.Version, t.Name).
 					WithHint("store the URL in a secret of its own")

@@ -373,8 +373,8 @@ func (s *State) checkLaunchable(r Release) error {
 	if err != nil {
 		return errVersionGone(r)
 	}
-	for _, as := range sortedKeys(t.Secrets) {
-		if name := t.Secrets[as].Secret; !s.Secrets.Has(name) {
+	for _, name := range t.secretNames() {
+		if !s.Secrets.Has(name) {
 			return errNoSecret(name, t)
 		}
 	}

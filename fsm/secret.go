@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -83,8 +84,7 @@ func fileName(s string) bool {
 // secretsExist refuses a template whose secrets are missing, or are out of reach for who
 // writes it.
 func (tx *Tx) secretsExist(t *Template) error {
-	for _, as := range sortedKeys(t.Secrets) {
-		name := t.Secrets[as].Secret
+	for _, name := range t.secretNames() {
 		if err := tx.mayTouch("secret", name); err != nil {
 			return err
 		}
@@ -103,12 +103,21 @@ func errNoSecret(name string, t *Template) error {
 		WithHint("set it first: paceline secret set %s < FILE", name)
 }
 
-func (s *State) releaseUses(r Release, secret string) bool {
-	t, err := s.TemplateAt(r.Template, r.Version)
-	return err == nil && t.usesSecret(secret)
+// secretNames lists the secrets that a template needs: those of its instances, then its registry's.
+func (t *Template) secretNames() (names []string) {
+	for _, as := range sortedKeys(t.Secrets) {
+		names = append(names, t.Secrets[as].Secret)
+	}
+	if t.RegistrySecret != "" {
+		names = append(names, t.RegistrySecret)
+	}
+	return names
 }
 
-func (t *Template) usesSecret(name string) bool {
+func (t *Template) usesSecret(name string) bool { return slices.Contains(t.secretNames(), name) }
+
+// givesSecret reports whether the template's instances get a secret. They do not get the registry's.
+func (t *Template) givesSecret(name string) bool {
 	for _, as := range sortedKeys(t.Secrets) {
 		if t.Secrets[as].Secret == name {
 			return true
@@ -117,10 +126,26 @@ func (t *Template) usesSecret(name string) bool {
 	return false
 }
 
+func (s *State) releaseGives(r Release, secret string) bool {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	return err == nil && t.givesSecret(secret)
+}
+
 // UsersOfSecret lists the groups whose instances get a secret, or would after a rollback.
 func (s *State) UsersOfSecret(name string) (groups []string) {
+	return s.groupsLaunching(func(t *Template) bool { return t.givesSecret(name) })
+}
+
+// groupsLaunching lists the groups that launch a matching template, or would after a rollback.
+func (s *State) groupsLaunching(matches func(*Template) bool) (groups []string) {
+	launches := func(r Release) bool {
+		t, err := s.TemplateAt(r.Template, r.Version)
+		return err == nil && matches(t)
+	}
+
 	for group, g := range s.Groups.All() {
-		if r := s.ActiveRollout(group); s.releaseUses(g.Release(), name) || r != nil && s.releaseUses(r.From, name) {
+		r := s.ActiveRollout(group)
+		if launches(g.Release()) || (r != nil && launches(r.From)) {
 			groups = append(groups, group)
 		}
 	}
@@ -198,12 +223,12 @@ func (h *heldSecret) key() string { return RolloutKey(h.Group, h.Rollout) + "/" 
 // rollOutSecret brings a secret's new value to a group, and holds the old one, which may be
 // nil, for the way back.
 func (tx *Tx) rollOutSecret(g *Group, name string, old *Secret) {
-	if back := tx.LastGood(g); old != nil && tx.releaseUses(back, name) {
+	if back := tx.LastGood(g); old != nil && tx.releaseGives(back, name) {
 		if h := (&heldSecret{g.Name, back.Rollout, *old}); !tx.heldSecrets.Has(h.key()) {
 			put(tx, &tx.State.heldSecrets, h)
 		}
 	}
-	if tx.releaseUses(g.Release(), name) {
+	if tx.releaseGives(g.Release(), name) {
 		tx.restart(g, "secret "+name+" has a new value")
 	}
 }
@@ -243,7 +268,7 @@ func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 			WithHint("delete the notifier, or give it another secret, first")
 	}
 	var users []string
-	for _, group := range tx.UsersOfSecret(c.Secret) {
+	for _, group := range tx.groupsLaunching(func(t *Template) bool { return t.usesSecret(c.Secret) }) {
 		users = append(users, "group "+group)
 	}
 	for name, t := range tx.Templates.All() {

@@ -141,6 +141,7 @@ func (t *Template) Validate() error {
 	f.resources("resources", t.Resources)
 	f.environment("environment", t.Environment)
 	f.secrets("secrets", t.Secrets, t.Environment)
+	f.registrySecret(t)
 	if t.HealthCheck != nil {
 		t.HealthCheck.validate(&f)
 	}

@@ -24,13 +24,38 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	}
 	spec := w.withToken(driver.SpecOf(row, t))
 	spec.ArtifactDir = w.artifactDir
+	if err := w.addRegistryLogin(ctx, &spec, t); err != nil {
+		return driver.Status{}, err
+	}
 	values, err := w.addSecrets(ctx, &spec, t)
 	if err != nil {
 		return driver.Status{}, err
 	}
 	st, err := w.driver.Start(ctx, spec)
 	w.notBegun = provesNotBegun(t.Driver, err)
-	return st, maskError(err, redact.New(values...))
+	return st, maskError(err, redact.New(append(values, []byte(spec.RegistryLogin))...))
+}
+
+// addRegistryLogin gives the driver the login for the template's image. It is always the secret's
+// newest value, also after a rollback: the registry may have revoked the earlier ones.
+func (w *worker) addRegistryLogin(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
+	if t.RegistrySecret == "" || t.Artifact != "" {
+		return nil
+	}
+	if w.agent.cfg.Secrets == nil {
+		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses a registry secret, which this node cannot decrypt")
+	}
+
+	row, err := w.agent.cfg.Cluster.State().Secrets.Lookup(t.RegistrySecret)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	login, err := w.agent.cfg.Secrets.OpenSecret(ctx, row)
+	s.RegistryLogin = string(login)
+	return err
 }
 
 // maskError masks secrets in the error of a launch: an engine or a provisioner may quote its request.
