@@ -3,6 +3,8 @@ package httpapi
 import (
 	"context"
 
+	"github.com/distribution/reference"
+
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -10,6 +12,12 @@ import (
 type Images interface {
 	// ResolveImage returns an image's reference with its digest.
 	ResolveImage(ctx context.Context, image string) (string, error)
+}
+
+// PrivateImages is an [Images] that can log in to registries.
+type PrivateImages interface {
+	// ResolvePrivateImage is ResolveImage with a secret that holds USER:PASSWORD for the image's registry.
+	ResolvePrivateImage(ctx context.Context, image string, login *fsm.Secret) (string, error)
 }
 
 // prepareForDriver refuses a template that its driver cannot run, and adds the digest to its image's
@@ -34,14 +42,56 @@ func (c *call) prepareForDriver(t *fsm.Template) error {
 	if err := s.CheckLevel(fsm.PutTemplate{Template: *t}); err != nil { // before a registry is asked in vain
 		return err
 	}
-	t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
+
+	if t.RegistrySecret != "" {
+		t.Image, err = c.resolvePrivateImage(s, t)
+	} else {
+		t.Image, err = c.s.cfg.Images.ResolveImage(c.ctx, t.Image)
+	}
 	return err
 }
 
+// resolvePrivateImage pins an image with the template's registry secret. The caller chooses the
+// registry, which gets the secret now, so everything that guards the secret is checked before the write.
+func (c *call) resolvePrivateImage(s *fsm.State, t *fsm.Template) (string, error) {
+	login, err := s.RegistrySecretFor(c.caller.Actor(), t)
+	if err != nil {
+		return "", err
+	}
+
+	// An operator may plan, but not use secrets: the login goes only where a deployer has sent it.
+	stored, exists := s.Templates.Get(t.Name)
+	sameUse := exists && stored.RegistrySecret == t.RegistrySecret && sameRegistry(stored.Image, t.Image)
+	if !sameUse && !Access(c.caller.Role).allows(Deployer) {
+		return "", fsm.Errorf(fsm.Forbidden, "secret", t.RegistrySecret, "can be sent to a new registry only with role %s, but the token has role %s", Deployer, c.caller.Role).
+			WithHint("use a token with role %s, or specify the image by digest", Deployer)
+	}
+
+	images, ok := c.s.cfg.Images.(PrivateImages)
+	if !ok {
+		return "", unavailable(c.s.cfg.Node + " cannot log in to registries; specify the image by digest")
+	}
+	return images.ResolvePrivateImage(c.ctx, t.Image, login)
+}
+
+// sameRegistry reports whether two images are valid references to one registry.
+func sameRegistry(a, b string) bool {
+	first, errFirst := reference.ParseNormalizedNamed(a)
+	second, errSecond := reference.ParseNormalizedNamed(b)
+	return errFirst == nil && errSecond == nil && reference.Domain(first) == reference.Domain(second)
+}
+
 // dropProgram prepares a container's template for a patch: a new image or artifact replaces both old ones.
+// The login stays only for an image of the same registry, so that no other one gets it by accident.
 func dropProgram(row, patch map[string]any) {
 	names := func(field string) bool { return patch[field] != nil && patch[field] != "" }
 	if (row["driver"] == fsm.DriverDocker || patch["driver"] == fsm.DriverDocker) && (names("image") || names("artifact")) {
+		before, _ := row["image"].(string)
+		after, _ := patch["image"].(string)
+		if !sameRegistry(before, after) {
+			delete(row, "registrySecret")
+		}
+
 		delete(row, "image")
 		delete(row, "artifact")
 	}

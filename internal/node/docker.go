@@ -36,6 +36,6 @@ func (n *Node) addDockerDriver() error {
 		return err
 	}
 	n.drivers = append(n.drivers, d)
-	n.remote.images.Serve(d)
+	n.remote.images.Serve(d, n.cluster)
 	return nil
 }

@@ -2,11 +2,14 @@ package remote
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/agent"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
 const (
@@ -16,9 +19,18 @@ const (
 	resolveStagger = 1500 * time.Millisecond
 )
 
-// ImageResolver looks up the digest of an image in this node's Docker engine.
+// ImageResolver is this node's Docker engine; see [docker.Driver].
 type ImageResolver interface {
-	Resolve(ctx context.Context, image string) (string, error)
+	Lookup(ctx context.Context, image string) (docker.Stored, error)
+	Keep(ctx context.Context, local docker.Stored) error
+	ResolveWithLogin(ctx context.Context, image, login string) (string, error)
+}
+
+// loginRequest carries the secret that the API has checked, still encrypted. The node that
+// responds may be behind, so it does not look the secret up.
+type loginRequest struct {
+	Image string     `json:"image"`
+	Login fsm.Secret `json:"login"`
 }
 
 // Images resolves the tag of an image on a node that has a Docker engine.
@@ -28,18 +40,48 @@ type Images struct{ cluster Cluster }
 func NewImages(c Cluster) *Images { return &Images{cluster: c} }
 
 // Serve resolves images for other nodes. A node without an engine does not call it.
-func (i *Images) Serve(engine ImageResolver) {
+func (i *Images) Serve(engine ImageResolver, secrets agent.Secrets) {
 	i.cluster.Handle(callImage, func(ctx context.Context, image []byte) ([]byte, error) {
-		resolved, err := engine.Resolve(ctx, string(image))
+		resolved, err := engine.ResolveWithLogin(ctx, string(image), "")
 		return []byte(resolved), err
+	})
+
+	i.cluster.Handle(callImageLogin, func(ctx context.Context, raw []byte) ([]byte, error) {
+		var req loginRequest
+		if err := json.Unmarshal(raw, &req); err != nil {
+			return nil, err
+		}
+
+		login, err := secrets.OpenSecret(ctx, &req.Login)
+		if err != nil {
+			return nil, err
+		}
+		resolved, err := engine.ResolveWithLogin(ctx, req.Image, string(login))
+		return []byte(resolved), err
+	})
+
+	handleJSON(i.cluster, callImageLookup, func(ctx context.Context, image string) (any, error) {
+		return engine.Lookup(ctx, image)
+	})
+	handleJSON(i.cluster, callImageKeep, func(ctx context.Context, local docker.Stored) (any, error) {
+		return nil, engine.Keep(ctx, local)
 	})
 }
 
-// ResolveImage implements [httpapi.Images]. It asks the nodes with an engine in the order of their names, until one knows the image.
+// ResolveImage implements [httpapi.Images].
 func (i *Images) ResolveImage(ctx context.Context, image string) (string, error) {
-	var nodes []string
+	return i.ResolvePrivateImage(ctx, image, nil)
+}
+
+// ResolvePrivateImage implements [httpapi.PrivateImages]. A local image on any node comes before the registry's.
+func (i *Images) ResolvePrivateImage(ctx context.Context, image string, login *fsm.Secret) (string, error) {
+	var nodes, down []string
 	for name, row := range i.cluster.State().Nodes.All() {
-		if row.State != fsm.NodeStateDown && slices.Contains(row.Drivers, fsm.DriverDocker) {
+		switch {
+		case !slices.Contains(row.Drivers, fsm.DriverDocker):
+		case row.State == fsm.NodeStateDown:
+			down = append(down, name)
+		default:
 			nodes = append(nodes, name)
 		}
 	}
@@ -47,13 +89,42 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 		return "", fsm.Errorf(fsm.Conflict, "image", image, "cannot be resolved: no node has the docker driver").
 			WithHint("start a node with --docker and --docker-allow-image, or specify the image by digest")
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+
+	needsAll := login == nil && docker.AnyoneCanPublish(image)
+	stored, silent := i.lookUp(ctx, nodes, image, needsAll)
+	for _, node := range nodes {
+		if stored[node].Pin != "" {
+			return i.keepEverywhere(ctx, node, stored)
+		}
+	}
+
+	silent = append(silent, down...)
+	if needsAll && len(silent) > 0 {
+		return "", errMayBeLocal(image, silent[0])
+	}
+
+	if login == nil {
+		return i.askInTurn(ctx, nodes, image, callImage, []byte(image))
+	}
+	request, err := json.Marshal(loginRequest{Image: image, Login: *login})
+	if err != nil {
+		return "", err
+	}
+	return i.askInTurn(ctx, nodes, image, callImageLogin, request)
+}
+
+// askInTurn asks nodes in the order of their names, until one knows the image.
+func (i *Images) askInTurn(ctx context.Context, nodes []string, image, method string, request []byte) (string, error) {
 	type answer struct {
 		image []byte
 		err   error
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan answer, len(nodes))
 	var failure error
@@ -62,7 +133,7 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 			node := nodes[0]
 			nodes = nodes[1:]
 			wg.Go(func() {
-				resolved, err := i.cluster.Call(ctx, node, callImage, []byte(image))
+				resolved, err := i.cluster.Call(ctx, node, method, request)
 				answers <- answer{resolved, err}
 			})
 		}
@@ -78,7 +149,7 @@ func (i *Images) ResolveImage(ctx context.Context, image string) (string, error)
 			}
 		}
 	}
-	if kind := fsm.KindOf(failure); kind == fsm.NotFound || kind == fsm.Forbidden { // which clients would take to be about the template, or their token
+	if kind := fsm.KindOf(failure); kind == fsm.NotFound || kind == fsm.Forbidden || kind == fsm.Invalid { // which clients would take to be about the template, or their token
 		return "", fsm.Errorf(fsm.Invalid, "", "", "%v", failure)
 	}
 	return "", fsm.Errorf(fsm.Unavailable, "image", image, "cannot be resolved: %v", failure).WithHint("try again, or specify the image by digest")

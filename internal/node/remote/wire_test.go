@@ -19,6 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/agent"
 	"github.com/pacelinehq/paceline/scaling/canary"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
 // noon is the cluster time of these tests.
@@ -57,9 +58,20 @@ func (local) InstanceHost() string                               { return "192.0
 func (local) PortErrors() map[int]string                         { return map[int]string{7700: "in use"} }
 func (local) Tallies() map[string]*canary.Tally                  { return map[string]*canary.Tally{"web": nil} }
 
-func (local) Resolve(_ context.Context, image string) (string, error) {
+func (local) ResolveWithLogin(_ context.Context, image, _ string) (string, error) {
 	return image + "@sha256:0", nil
 }
+
+func (local) Lookup(_ context.Context, image string) (docker.Stored, error) {
+	if image != "built:1" {
+		return docker.Stored{}, nil
+	}
+	return docker.Stored{Content: "c", Pin: image + "@sha256:1"}, nil
+}
+
+func (local) Keep(context.Context, docker.Stored) error { return nil }
+
+func (local) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }
 
 func (local) Checks(string) []agent.CheckResult {
 	return []agent.CheckResult{{At: noon, Took: time.Millisecond, Problem: "refused"}}
@@ -89,8 +101,8 @@ func newWire() *wire {
 		return conditions.Report{Incarnation: 1, Conditions: []fsm.NodeCondition{{Type: fsm.ConditionDiskFull, Message: "full", Since: noon}}}
 	})
 	remote.NewHistory(w).Serve(echo)
-	remote.NewImages(w).Serve(local{})
 	remote.NewInFlight(w).Serve(nil)
+	remote.NewImages(w).Serve(local{}, local{})
 	remote.NewLogs("n2", w, local{}).Serve()
 	remote.NewOutput(w, nil).Serve(local{})
 	remote.NewPorts(w).Serve(local{}, local{})
@@ -121,6 +133,8 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewHistory(w).AskHistory(ctx, "n2", []byte("opaque"))
 	_, _ = remote.NewImages(w).ResolveImage(ctx, "shop:1")
 	remote.NewInFlight(w).Busy(ctx, []string{"web-1"})
+	_, _ = remote.NewImages(w).ResolveImage(ctx, "built:1")
+	_, _ = remote.NewImages(w).ResolvePrivateImage(ctx, "shop:1", &fsm.Secret{Name: "login", Key: "k", Sealed: []byte("x")})
 	_, _ = remote.NewLogs("n1", w, nil).Logs(ctx, "web-1", httpapi.LogQuery{Tail: 3, Wait: time.Hour})
 	_, _ = remote.NewPorts(w).Admit(ctx, fsm.ReportPort{Node: "n2", Port: 7700, Problem: "in use"})
 	_, _ = remote.NewOutput(w, nil).Of(ctx, instance)
@@ -144,6 +158,9 @@ func TestWireFormat(t *testing.T) {
 		`group-history opaque -> opaque`,
 		`image shop:1 -> shop:1@sha256:0`,
 		`in-flight ["web-1"] -> []`,
+		`image-keep {"content":"c","pin":"built:1@sha256:1"} -> null`,
+		`image-login {"image":"shop:1","login":{"name":"login","version":0,"key":"k","sealed":"eA==","updatedAt":"0001-01-01T00:00:00Z","revision":0}} -> shop:1@sha256:0`,
+		`image-lookup "built:1" -> {"content":"c","pin":"built:1@sha256:1"}`,
 		`logs {"instance":"web-1","query":{"Tail":3,"Offset":0,"Wait":500000000}} -> {"Data":"aGk=","Next":2,"Ended":false}`,
 		`output web-1 -> {"lines":["masked"]}`,
 		`own-port 7700 -> "its API"`,
@@ -157,7 +174,7 @@ func TestWireFormat(t *testing.T) {
 		`ask {"instance":"web-1"} -> {"asked":true,"problem":"refused"}`,
 	}
 	for _, call := range w.calls {
-		if !slices.Contains(want, call) {
+		if !slices.Contains(want, call) && call != `image-lookup "shop:1" -> {}` {
 			t.Errorf("unexpected call: %s", call)
 		}
 	}
