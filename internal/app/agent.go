@@ -50,7 +50,7 @@ restarts. To remove a node permanently, use "paceline node leave".
 Every flag can also be set with an environment variable (--data-dir becomes
 PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
 Flags override the environment, which overrides the file.
-SIGHUP reloads the token file and the files of --api-cert and --api-key.`,
+SIGHUP reloads the token file and the files of --api-cert, --api-key, --traffic-cert and --traffic-key.`,
 		Example: `  # three nodes on one machine; the CLI connects to the first by default
   for i in 7700 7800 7900; do
     paceline agent --name n$i --data-dir data/n$i --port-base $i \
@@ -111,7 +111,7 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 		select {
 		case <-hup:
 			if err := n.Reload(); err != nil {
-				fmt.Fprintln(os.Stderr, "paceline: cannot reload the token file, keeping the previous tokens:", err)
+				fmt.Fprintln(os.Stderr, "paceline: cannot reload a file, keeping its previous content:", err)
 			}
 		case err := <-n.Failed():
 			if !errors.Is(err, node.ErrRestart) {

@@ -464,12 +464,12 @@ func (n *Node) close() {
 	}
 }
 
-// Reload reads the token file and the API's certificate again.
+// Reload reads the token file and the certificates of the API and the traffic port again.
 func (n *Node) Reload() error {
 	if n.api == nil {
 		return nil
 	}
-	return errors.Join(n.api.Reload(), n.certs.Load())
+	return errors.Join(n.api.Reload(), n.certs.Load(), n.certs.LoadTraffic())
 }
 
 // Cluster is the node's view of the cluster, for tests and the simulation.

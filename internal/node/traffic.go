@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"path/filepath"
 
-	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
@@ -30,12 +28,11 @@ func (n *Node) newProxy() error {
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
 	}
 	if n.cfg.TrafficCert != "" {
-		pair, err := tls.LoadX509KeyPair(n.cfg.TrafficCert, n.cfg.TrafficKey)
+		err = n.certs.LoadTraffic()
 		if err != nil {
-			return fsm.Errorf(fsm.Invalid, "traffic certificate", n.cfg.TrafficCert, "cannot be used: %v", err).
-				WithHint("--traffic-cert and --traffic-key must be PEM files of a certificate and its matching private key")
+			return err
 		}
-		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
+		cfg.TLS = n.certs.TrafficTLS()
 	}
 	if n.proxy, err = proxy.New(cfg); err != nil {
 		return err

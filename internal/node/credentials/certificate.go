@@ -30,15 +30,16 @@ const fileCertificate = "keys/api.pem"
 // certificateWait is how long a client may wait for a node that has just started.
 const certificateWait = 3 * time.Second
 
-// Certificates are what a node presents to its clients: the certificate of --api-cert, and
-// one that the cluster's CA has signed.
+// Certificates are what a node presents to its clients: the certificates of --api-cert and --traffic-cert,
+// and one that the cluster's CA has signed.
 type Certificates struct {
 	cfg     *config.Config
 	cluster *cluster.Cluster
 	log     *slog.Logger
 
-	given atomic.Pointer[tls.Certificate] // of --api-cert
-	own   atomic.Pointer[ownCertificate]
+	given   atomic.Pointer[tls.Certificate] // of --api-cert
+	own     atomic.Pointer[ownCertificate]
+	traffic atomic.Pointer[tls.Certificate] // of --traffic-cert
 	// issuing is held by the one that makes a new one.
 	issuing chan struct{}
 }
@@ -181,6 +182,30 @@ func (c *Certificates) Load() error {
 	}
 	c.given.Store(&pair)
 	return nil
+}
+
+// LoadTraffic reads the files of --traffic-cert again. On an error the certificate in force stays.
+func (c *Certificates) LoadTraffic() error {
+	if c.cfg.TrafficCert == "" || c.cfg.TrafficAddr == config.Off {
+		return nil
+	}
+
+	pair, err := tls.LoadX509KeyPair(c.cfg.TrafficCert, c.cfg.TrafficKey)
+	if err != nil {
+		return fsm.Errorf(fsm.Invalid, "traffic certificate", c.cfg.TrafficCert, "cannot be used: %v", err).
+			WithHint("--traffic-cert and --traffic-key must be PEM files of a certificate and its matching private key")
+	}
+	c.traffic.Store(&pair)
+	return nil
+}
+
+// TrafficTLS returns the TLS settings of the traffic port. Each handshake gets the certificate that
+// [Certificates.LoadTraffic] has read last.
+func (c *Certificates) TrafficTLS() *tls.Config {
+	return &tls.Config{
+		MinVersion:     tls.VersionTLS12,
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.traffic.Load(), nil },
+	}
 }
 
 // Authority returns the certificate of the cluster's CA.
