@@ -104,7 +104,10 @@ var groupInstanceTable = tableSpec[GroupInstance]{
 
 // Validate returns every problem of the group as one error. It does not know
 // the other nouns; Apply checks that the template exists.
-func (g *Group) Validate() error {
+func (g *Group) Validate() error { return g.validate(NewestLevel) }
+
+// validate is Validate by the rules of a feature level.
+func (g *Group) validate(level int) error {
 	var f fieldErrors
 	f.name("name", g.Name)
 	f.name("template", g.Template)
@@ -123,7 +126,7 @@ func (g *Group) Validate() error {
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
 	g.Scaling.validate(&f)
 	if g.Service != nil {
-		g.Service.validate(&f)
+		g.Service.validate(&f, level)
 	}
 	return f.err("group", g.Name)
 }
@@ -185,7 +188,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 			g.Desired = min(max(old.Desired, g.MinSize), max(g.MaxSize, g.MinSize))
 		}
 	}
-	if err := g.Validate(); err != nil {
+	if err := g.validate(tx.Level()); err != nil {
 		return nil, err
 	}
 	if exists && old.Deleting {

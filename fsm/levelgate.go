@@ -73,6 +73,9 @@ func (r *requirement) walkField(owner reflect.Type, field reflect.StructField, v
 	if value.Kind() == reflect.String {
 		r.include(fmt.Sprintf("value %s=%s", name, value.String()))
 	}
+	if name == "Service.pathPrefix" && isExtendedPathPrefix(value.String()) {
+		r.include("value Service.pathPrefix=non-ASCII")
+	}
 	r.walk(value)
 }
 

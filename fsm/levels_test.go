@@ -240,6 +240,8 @@ func TestCheckLevel(t *testing.T) {
 		{template(fsm.Template{Artifact: "a", RunFirst: &fsm.RunSpec{}}), fsm.LevelCanaries, "field Template.runFirst"},
 		{group(fsm.Group{Name: "web", MaxSize: 3}), fsm.LevelFirst, ""},
 		{group(fsm.Group{Update: fsm.Update{BlueGreen: true}}), fsm.LevelCanaries, "field Update.blueGreen"},
+		{group(fsm.Group{Service: &fsm.Service{PathPrefix: "/cafe"}}), fsm.LevelFirst, ""},
+		{group(fsm.Group{Service: &fsm.Service{PathPrefix: "/café"}}), fsm.LevelOperations, "Service.pathPrefix"},
 		{policy(fsm.Policy{Type: fsm.PolicyStep}), fsm.LevelFirst, ""},
 		{policy(fsm.Policy{Type: fsm.PolicyTarget}), fsm.LevelAutoscaling, "value Policy.type=target"},
 		{fsm.PutKeyspace{Keyspace: fsm.Keyspace{InMemory: true}}, fsm.LevelKinds, "field Keyspace.inMemory"},

@@ -21,7 +21,7 @@ type Service struct {
 	// Hosts are the host names to match, in lowercase. A leading "*." matches one label. If empty, all hosts match.
 	Hosts []string `json:"hosts,omitempty"`
 	// PathPrefix is the path prefix to match, on whole path segments. The longest prefix wins. If empty, all paths
-	// match.
+	// match. It may contain non-ASCII characters, raw or percent-encoded, and %20; requests match in either form.
 	PathPrefix string `json:"pathPrefix,omitempty"`
 
 	Balancer   Balancer   `json:"balancer,omitzero"`
@@ -203,7 +203,7 @@ type Timeouts struct {
 	Idle Duration `json:"idle,omitzero"`
 	// Stall is how long the transfer of a body may make no progress; 30s by default.
 	Stall Duration `json:"stall,omitzero"`
-	// Tunnel is the idle timeout of upgraded and TCP connections; 1h by default.
+	// Tunnel is the idle timeout of upgraded connections, TCP connections and server-sent event streams; 1h by default.
 	Tunnel Duration `json:"tunnel,omitzero"`
 	// Queue is how long a request waits while no instance is available; 10s by default.
 	Queue Duration `json:"queue,omitzero"`
@@ -260,8 +260,8 @@ func (s Service) WithDefaults() Service {
 }
 
 // validate checks every field and how they fit together.
-func (s *Service) validate(f *fieldErrors) {
-	s.validateRoute(f)
+func (s *Service) validate(f *fieldErrors, level int) {
+	s.validateRoute(f, level)
 	s.Balancer.validate(f)
 	s.Stickiness.validate(f)
 	f.check(s.Health.ConsecutiveFailures >= 0 && s.Health.ConsecutiveFailures <= 1000, "service.health.consecutiveFailures", "must be between 0 (the default, 5) and 1000")
@@ -295,7 +295,7 @@ func (s *Service) hasTCP() bool {
 	return slices.ContainsFunc(s.Listeners, func(l Listener) bool { return l.Protocol == ProtocolTCP })
 }
 
-func (s *Service) validateRoute(f *fieldErrors) {
+func (s *Service) validateRoute(f *fieldErrors, level int) {
 	f.check(len(s.Listeners) <= maxListeners, "service.listeners", "has %d entries, at most %d are allowed", len(s.Listeners), maxListeners)
 	ports := map[int]bool{}
 	for _, l := range s.Listeners {
@@ -310,11 +310,7 @@ func (s *Service) validateRoute(f *fieldErrors) {
 		f.check(len(h) <= 253 && hostPattern.MatchString(h), "service.hosts", "has %.64q, which is not a host name in lower case", h)
 		f.check(!slices.Contains(s.Hosts[:k], h), "service.hosts", "names %.64q twice", h)
 	}
-	if p := s.PathPrefix; p != "" {
-		ok := len(p) <= maxPathPrefix && pathPattern.MatchString(p) && !strings.Contains(p, "//") &&
-			!strings.Contains(p+"/", "/./") && !strings.Contains(p+"/", "/../")
-		f.check(ok, "service.pathPrefix", "must be a path such as /shop, without //, . or .. segments, at most %d bytes", maxPathPrefix)
-	}
+	s.validatePathPrefix(f, level)
 }
 
 func (b *Balancer) validate(f *fieldErrors) {
@@ -461,7 +457,7 @@ func (s *Service) clash(o *Service) string {
 			case x.Port != y.Port:
 			case x.Protocol == ProtocolTCP || y.Protocol == ProtocolTCP:
 				return fmt.Sprintf("a tcp listener has port %d for itself", x.Port)
-			case strings.TrimSuffix(s.PathPrefix, "/") != strings.TrimSuffix(o.PathPrefix, "/"):
+			case strings.TrimSuffix(s.DecodedPathPrefix(), "/") != strings.TrimSuffix(o.DecodedPathPrefix(), "/"):
 			case len(s.Hosts) == 0 && len(o.Hosts) == 0:
 				return fmt.Sprintf("both take any host with the path prefix %q", cmp.Or(s.PathPrefix, "/"))
 			default:

@@ -2,9 +2,11 @@ package routing
 
 import (
 	"cmp"
+	"encoding/hex"
 	"iter"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -31,10 +33,12 @@ type portRoutes struct {
 }
 
 // prefixRoute leads from a path prefix to a group. The prefix has no slash at
-// its end.
+// its end, and is decoded.
 type prefixRoute struct {
 	prefix string
 	group  string
+	// hasEscapable says that requests may have some bytes of the prefix percent-encoded.
+	hasEscapable bool
 }
 
 // NewRoutes indexes the services of all groups. The state refuses services
@@ -66,7 +70,8 @@ func (r *Routes) add(l fsm.Listener, s *fsm.Service, group string) {
 		p.tcp = cmp.Or(p.tcp, group)
 		return
 	}
-	route := prefixRoute{strings.TrimRight(s.PathPrefix, "/"), group}
+	prefix := strings.TrimRight(s.DecodedPathPrefix(), "/")
+	route := prefixRoute{prefix, group, slices.ContainsFunc([]byte(prefix), isEscapable)}
 	if len(s.Hosts) == 0 {
 		p.any = append(p.any, route)
 	}
@@ -170,10 +175,44 @@ func hostName(dst, host []byte) []byte {
 // the path's end.
 func match(list []prefixRoute, path []byte) (string, bool) {
 	for k := range list {
-		n := len(list[k].prefix)
-		if len(path) >= n && string(path[:n]) == list[k].prefix && (len(path) == n || path[n] == '/' || n == 0) {
+		n, ok := list[k].begins(path)
+		if ok && (len(path) == n || path[n] == '/' || n == 0) {
 			return list[k].group, true
 		}
 	}
 	return "", false
+}
+
+// begins reports whether a path begins with the prefix, and how many of its bytes that takes.
+func (r *prefixRoute) begins(path []byte) (n int, ok bool) {
+	if !r.hasEscapable {
+		n = len(r.prefix)
+		return n, len(path) >= n && string(path[:n]) == r.prefix
+	}
+
+	for i := range len(r.prefix) {
+		c := r.prefix[i]
+		switch {
+		case n < len(path) && path[n] == c:
+			n++
+		case isEscapable(c) && beginsWithEscape(path[n:], c):
+			n += len("%00")
+		default:
+			return 0, false
+		}
+	}
+	return n, true
+}
+
+// isEscapable reports whether a byte of a prefix also matches its percent-encoded form.
+func isEscapable(c byte) bool { return c == ' ' || c >= utf8.RuneSelf }
+
+// beginsWithEscape reports whether a path begins with the percent-encoded form of a byte, in either case.
+func beginsWithEscape(path []byte, c byte) bool {
+	if len(path) < len("%00") || path[0] != '%' {
+		return false
+	}
+	var decoded [1]byte
+	_, err := hex.Decode(decoded[:], path[1:3])
+	return err == nil && decoded[0] == c
 }

@@ -118,13 +118,14 @@ func reference(services map[string]*fsm.Service, port int, host, path string) st
 		host, _, _ = strings.Cut(host, ":")
 	}
 	host = lower(strings.TrimSuffix(host, "."))
+	path = (&fsm.Service{PathPrefix: path}).DecodedPathPrefix()
 	best, rank := "", -1
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		s := services[name]
 		if !slices.ContainsFunc(s.Listeners, func(l fsm.Listener) bool { return l.Port == port }) && (port != 0 || len(s.Listeners) > 0) {
 			continue
 		}
-		prefix := strings.TrimRight(s.PathPrefix, "/")
+		prefix := strings.TrimRight(s.DecodedPathPrefix(), "/")
 		if path != prefix && !strings.HasPrefix(path, prefix+"/") && prefix != "" {
 			continue
 		}
@@ -201,6 +202,7 @@ func FuzzRoutes(f *testing.F) {
 	f.Add("a /\na /a\n* /", "A.", "/a/")
 	f.Add("[::1] /\n", "[::1]:80", "")
 	f.Add("", "\xff..", "//a")
+	f.Add(" /caf%C3%a9\n /café/a%20b", "a", "/caf%c3\xa9/a%20b/%")
 	f.Fuzz(func(t *testing.T, text, host, path string) {
 		services := map[string]*fsm.Service{}
 		for line := range strings.Lines(text) {
