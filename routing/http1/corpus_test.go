@@ -22,6 +22,7 @@ func TestCorpus(t *testing.T) {
 			if single := corpusCase(t, d, in, true); single != got {
 				d.Fatalf(t, "byte by byte it becomes\n%s\nand in one piece\n%s", single, got)
 			}
+			checkTolerance(t, d.Cmd, in)
 			return got
 		})
 	})

@@ -52,6 +52,8 @@ func FuzzRequest(f *testing.F) {
 // FuzzResponse checks the same of responses.
 func FuzzResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method string, b []byte) {
+		checkTolerantResponse(t, method, string(b))
+
 		var q, p http1.Response
 		n, err := http1.ParseResponse(tight(b), []byte(method), &q)
 		known(t, err)
@@ -84,6 +86,8 @@ func FuzzResponse(f *testing.F) {
 func FuzzChunked(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		in := string(b)
+		checkTolerantResponse(t, "GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"+in)
+
 		r := reading(in, false, http1.Limits{InitialBuffer: 64})
 		body, err := copied(r, http1.BodyChunked, 0, http1.CopyOptions{})
 		s := reading(in, true, http1.Limits{})

@@ -15,7 +15,7 @@ type Limits struct {
 	// MaxTrailer bounds the fields behind the last chunk.
 	MaxTrailer int
 	// RawTarget allows bytes above ASCII in a target, as curl sends them in a query. A proxy
-	// should percent-encode them: the next parser may read them otherwise.
+	// should check that they are UTF-8: the next parser may read an overlong form as ASCII.
 	RawTarget bool
 	// TolerantResponses accepts malformed responses that have only one reading, such as a 204 with a
 	// length, and normalizes their fields. [Response.Close] is set for them, and where a stray body may

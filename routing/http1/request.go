@@ -33,6 +33,12 @@ func ParseRequest(b []byte, r *Request) (n int, err error) {
 	return parseRequest(b, r, &standard)
 }
 
+// ParseRequestWithin is [ParseRequest] within other limits.
+func ParseRequestWithin(b []byte, r *Request, limits Limits) (n int, err error) {
+	limits = limits.withDefaults()
+	return parseRequest(b, r, &limits)
+}
+
 func parseRequest(b []byte, r *Request, l *Limits) (int, error) {
 	full := len(b) >= l.MaxHead
 	b = b[:min(len(b), l.MaxHead)]

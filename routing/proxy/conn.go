@@ -3,7 +3,6 @@ package proxy
 import (
 	"bytes"
 	"errors"
-	"io"
 	"net"
 	"os"
 	"sync"
@@ -34,6 +33,8 @@ type conn struct {
 	cold  atomic.Bool // and has no buffer
 	quota connQuota   // what it counts for
 	cut   atomic.Bool // the body that is being read is of no use any more
+
+	mustLinger bool // the last response was sent while its request may still be arriving
 }
 
 // phase says which timeout the reads of a connection have.
@@ -103,6 +104,9 @@ func (c *conn) end() {
 	c.quota.give(c.peer)
 	if c.w != nil {
 		c.putWork()
+	}
+	if c.mustLinger {
+		c.linger()
 	}
 	_ = c.Close()
 }
@@ -218,16 +222,4 @@ func (c *conn) refuseHead(err error) {
 		c.p.stats.slowHeads.Add(1)
 		c.sendProblem(problem{status: 408, code: "timeout", message: "timed out reading the request headers", close: true})
 	}
-}
-
-// linger reads the rest of what a refused client sends, within bounds. Closing a
-// connection with unread bytes resets it, and the client might not see its answer.
-func (c *conn) linger() {
-	if half, ok := c.Conn.(closeWriter); ok {
-		_ = half.CloseWrite()
-	}
-	c.phase = phaseReady
-	c.readBy = 0
-	c.readIn(c.now(), lingerTimeout)
-	_, _ = io.CopyN(io.Discard, c.Conn, lingerBytes)
 }

@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"bytes"
+	"net"
 	"net/http"
 	"net/netip"
 	"time"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/routing"
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -16,6 +18,11 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	req, now := &w.req, p.clock.now()
 	if m := string(req.Method); m == http.MethodConnect || m == http.MethodTrace {
 		return decline(to, w, nil, problem{status: http.StatusMethodNotAllowed, code: "invalid", message: "the proxy does not support this method"})
+	}
+	if !utf8.Valid(req.Target) { // an instance might decode an overlong form to "." or "/"
+		p.stats.malformed.Add(1)
+		return decline(to, w, nil, problem{status: http.StatusBadRequest, code: "invalid", close: true,
+			message: "the request target is not valid UTF-8; percent-encode its non-ASCII bytes"})
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
@@ -37,6 +44,7 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
 	}
+	from.completeRequest(req)
 	client := from.clientOf(req)
 	if !quota.take(t, from.peer, now) {
 		t.events.connLimited.Add(1)
@@ -59,6 +67,25 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	return again
 }
 
+// completeRequest adds what a routed request leaves implied.
+func (c *party) completeRequest(req *http1.Request) {
+	if req.Host == nil { // HTTP/1.0 needs none, but the instance gets HTTP/1.1 (RFC 9112, 3.3)
+		req.Host = hostOf(c.local)
+	}
+	if c.trusted {
+		req.Fields = withXForwarded(req.Fields)
+	}
+}
+
+// hostOf returns an address as the value of a Host field.
+func hostOf(a net.Addr) []byte {
+	port := 0
+	if tcp, ok := a.(*net.TCPAddr); ok {
+		port = tcp.Port
+	}
+	return netip.AddrPortFrom(addrOf(a).WithZone(""), uint16(port)).AppendTo(nil)
+}
+
 // clientOf returns the address of the user who sent a request. Behind trusted proxies it
 // is the last address in X-Forwarded-For that is not one of them.
 func (c *party) clientOf(req *http1.Request) netip.Addr {
@@ -74,7 +101,7 @@ func (c *party) clientOf(req *http1.Request) netip.Addr {
 		list := f.Value
 		for len(list) > 0 {
 			comma := bytes.LastIndexByte(list, ',')
-			a, err := netip.ParseAddr(string(bytes.TrimSpace(list[comma+1:])))
+			a, err := netip.ParseAddr(string(withoutPort(bytes.TrimSpace(list[comma+1:]))))
 			if err != nil {
 				return client // nothing before it can be trusted
 			}

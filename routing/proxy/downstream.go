@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"io"
+	"net"
 	"net/netip"
 	"time"
 
@@ -13,6 +14,7 @@ type party struct {
 	p       *Proxy
 	port    int
 	peer    netip.Addr // the client
+	local   net.Addr   // where the client has connected to
 	proto   string     // "http" or "https"
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
 

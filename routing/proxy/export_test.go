@@ -59,6 +59,11 @@ func (p *Proxy) HasPlace(group string) bool {
 	return turn != nil
 }
 
+// LingerFor sets how long a refused request is discarded, and how long it may pause. It is called before Run.
+func (p *Proxy) LingerFor(total, pause time.Duration) {
+	p.timing.linger, p.timing.lingerPause, p.timing.lingerStream = total, pause, total
+}
+
 // StuckAfter shortens the time that a client of HTTP/2 may take nothing.
 func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 

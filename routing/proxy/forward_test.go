@@ -94,6 +94,7 @@ func TestBodies(t *testing.T) {
 			}
 		}
 	}
+	eventually(t, "the last connection is idle", func() bool { return f.p.UnderWay().Idle > 0 })
 	if n := f.p.UnderWay().Idle; n != 1 {
 		t.Errorf("one client one after the other used %d connections to the instance", n)
 	}

@@ -91,7 +91,7 @@ func (c *conn) reply(x *exchange, uc *upConn, early bool) (again bool, err error
 	}
 	if early {
 		x.upload.stop()
-		c.linger()
+		c.mustLinger = true
 	}
 	return !closing, nil
 }
@@ -113,6 +113,9 @@ func (c *conn) replyBody(x *exchange, uc *upConn, framing bodyFraming, closing b
 	if small || resp.Body == http1.BodyNone {
 		_, err := c.Conn.Write(out)
 		return asClientGone(err)
+	}
+	if isEventStream(resp) {
+		return c.replyEvents(x, uc, out, framing)
 	}
 	uc.readIn(now, stall)
 	n, err := uc.reader.CopyBody(c.Conn, resp.Body, resp.Length, http1.CopyOptions{
@@ -203,8 +206,6 @@ func (c *conn) sendProblem(a problem) bool {
 	if _, err := c.Conn.Write(b); err != nil {
 		return false
 	}
-	if a.close {
-		c.linger()
-	}
+	c.mustLinger = a.close
 	return !a.close
 }

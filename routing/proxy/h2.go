@@ -21,19 +21,31 @@ type h2stream struct {
 	broken bool
 	// answered says that the head of an answer has been sent.
 	answered bool
+	// refused says that its status tells the client to stop sending the request's body.
+	refused bool
+	// interrupted says that the request's body can no longer be read.
+	interrupted bool
+	// bodyEnded says that all of the request's body has been read.
+	bodyEnded bool
 }
 
-// fillRequest turns a request of net/http into one of HTTP/1, and reports false if that
+// fillRequest turns a request of net/http into one of HTTP/1, or returns why that
 // is not possible. net/http accepts a :method or :path that an instance would read as
 // more than one request.
-func fillRequest(q *http1.Request, r *http.Request) bool {
+func fillRequest(q *http1.Request, r *http.Request) *http1.Error {
 	head := make([]byte, 0, len(r.Method)+len(r.RequestURI)+len(r.Host)+32)
 	head = append(append(head, r.Method...), ' ')
 	head = append(append(head, r.RequestURI...), " HTTP/1.1\r\nHost: "...)
 	head = append(append(head, r.Host...), "\r\n\r\n"...)
-	if n, err := http1.ParseRequest(head, q); err != nil || n != len(head) || len(q.Fields) != 1 || len(q.Host) == 0 {
-		return false
+	n, err := http1.ParseRequestWithin(head, q, requestLimits())
+	bad, isBad := errors.AsType[*http1.Error](err)
+	switch {
+	case isBad && (bad.Status == http.StatusRequestURITooLong || bad.Status == http.StatusRequestHeaderFieldsTooLarge):
+		return bad
+	case err != nil || n != len(head) || len(q.Fields) != 1 || len(q.Host) == 0:
+		return &http1.Error{Status: http.StatusBadRequest, Reason: "the request's method, path or host is not valid"}
 	}
+
 	q.Fields, q.Length = q.Fields[:0], max(r.ContentLength, 0)
 	switch {
 	case r.ContentLength > 0:
@@ -44,7 +56,7 @@ func fillRequest(q *http1.Request, r *http.Request) bool {
 	// What a client says of a body that it does not send must not reach an
 	// instance, which would take the next request for the body.
 	if v := r.Header["Content-Length"]; v != nil && (len(v) != 1 || v[0] != strconv.FormatInt(r.ContentLength, 10)) {
-		return false
+		return &http1.Error{Status: http.StatusBadRequest, Reason: "the request's Content-Length is not valid"}
 	}
 	for name, values := range r.Header {
 		for _, v := range values {
@@ -54,7 +66,7 @@ func fillRequest(q *http1.Request, r *http.Request) bool {
 	for name := range r.Trailer { // net/http has taken the Trailer field apart
 		q.Fields = append(q.Fields, http1.Field{Name: []byte("Trailer"), Value: []byte(name), Hop: true})
 	}
-	return true
+	return nil
 }
 
 // hopByHop reports whether a field, in canonical form, is for one connection
@@ -73,6 +85,7 @@ func (s *h2stream) readSmall(n int64) ([]byte, error) {
 	_ = s.ctl.SetReadDeadline(time.Now().Add(defaultStall))
 	b := make([]byte, n)
 	_, err := io.ReadFull(s.r.Body, b)
+	s.bodyEnded = err == nil
 	return b, err
 }
 
@@ -97,6 +110,7 @@ func (s *h2stream) sendBody(to *upConn, req *http1.Request, stall time.Duration,
 			n += int64(k)
 		}
 		if errors.Is(err, io.EOF) {
+			s.bodyEnded = true
 			break
 		}
 		if err != nil {
@@ -114,7 +128,10 @@ func (s *h2stream) sendBody(to *upConn, req *http1.Request, stall time.Duration,
 }
 
 // interruptBody implements [downstream].
-func (s *h2stream) interruptBody() { _ = s.r.Body.Close() }
+func (s *h2stream) interruptBody() {
+	s.interrupted = true
+	_ = s.r.Body.Close()
+}
 
 // interim implements [downstream].
 func (s *h2stream) interim(_ *exchange, c *upConn) error {
@@ -152,9 +169,15 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 		h["Content-Type"] = nil // net/http must not guess one
 	}
 	s.answered = true
+	s.refused = c.resp.Status >= http.StatusMultipleChoices
 	s.rw.WriteHeader(c.resp.Status)
 	if c.resp.Body == http1.BodyNone {
 		return true, nil
+	}
+	if isEventStream(&c.resp) {
+		err := s.replyEvents(x, c)
+		s.broken = err != nil
+		return err == nil, err
 	}
 	if !hasBodyBytes(c) { // else the head goes out with them
 		err := s.ctl.Flush()
@@ -207,13 +230,16 @@ func (s *h2stream) upgrade(*exchange, *upConn) error {
 // sendProblem implements [downstream].
 func (s *h2stream) sendProblem(a problem) bool {
 	s.answered = true
+	s.refused = a.status >= http.StatusMultipleChoices
+	body := a.body()
 	h := s.rw.Header()
 	h.Set("Content-Type", a.contentType())
+	h.Set("Content-Length", strconv.Itoa(len(body)))
 	if a.retryAfter > 0 {
 		h.Set("Retry-After", a.retryAfterSeconds())
 	}
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
 	s.rw.WriteHeader(a.status)
-	_, err := s.rw.Write(a.body())
+	_, err := s.rw.Write(body)
 	return err == nil
 }

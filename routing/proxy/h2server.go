@@ -173,8 +173,10 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	w := workPool.Get().(*work)
 	s := &h2stream{rw: rw, ctl: http.NewResponseController(rw), r: r}
 	defer w.put()
-	if !fillRequest(&w.req, r) {
-		s.sendProblem(problem{status: http.StatusBadRequest, code: "invalid", message: "the request's path, host or Content-Length is not valid"})
+	bad := fillRequest(&w.req, r)
+	if bad != nil {
+		s.sendProblem(problem{status: bad.Status, code: "invalid", message: bad.Reason})
+		s.linger(c.p.timing.lingerStream)
 		return
 	}
 	var quota connQuota
@@ -183,4 +185,5 @@ func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	if s.broken || !s.answered { // the client must not take a part for the whole, or nothing for an answer
 		panic(http.ErrAbortHandler)
 	}
+	s.linger(c.p.timing.lingerStream)
 }

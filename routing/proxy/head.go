@@ -2,8 +2,8 @@ package proxy
 
 import (
 	"bytes"
-	"net/netip"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -106,6 +106,19 @@ func appendTarget(b []byte, req *http1.Request) []byte {
 	return b
 }
 
+// appendEscaped appends a path with its non-ASCII bytes percent-encoded, as browsers send it.
+func appendEscaped(b []byte, path string) []byte {
+	const digits = "0123456789ABCDEF"
+	for _, c := range []byte(path) {
+		if c < utf8.RuneSelf {
+			b = append(b, c)
+		} else {
+			b = append(b, '%', digits[c>>4], digits[c&15])
+		}
+	}
+	return b
+}
+
 func appendFraming(b []byte, req *http1.Request) []byte {
 	switch req.Body {
 	case http1.BodyLength:
@@ -117,79 +130,6 @@ func appendFraming(b []byte, req *http1.Request) []byte {
 		b = appendTrailerNames(b, req.Fields, requestTrailerFilter(req))
 	}
 	return b
-}
-
-// forwarding holds what earlier proxies said about the client.
-type forwarding struct {
-	xFor, xHost, xProto, forwarded []byte
-}
-
-// take keeps the value of a forwarding field, and reports whether the field is one.
-func (k *forwarding) take(f *http1.Field) bool {
-	n := f.Name
-	if len(n) < 9 || n[0]|0x20 != 'x' && n[0]|0x20 != 'f' {
-		return false
-	}
-	var to *[]byte
-	switch {
-	case http1.EqualName(n, "X-Forwarded-For"):
-		to = &k.xFor
-	case http1.EqualName(n, "X-Forwarded-Host"):
-		to = &k.xHost
-	case http1.EqualName(n, "X-Forwarded-Proto"):
-		to = &k.xProto
-	case http1.EqualName(n, "Forwarded"):
-		to = &k.forwarded
-	default:
-		return false
-	}
-	if len(*to) > 0 { // a list may stand in several fields
-		*to = append(append((*to)[:len(*to):len(*to)], ", "...), f.Value...)
-	} else {
-		*to = f.Value
-	}
-	return true
-}
-
-// appendForwarded appends the fields that tell the instance about the client. They
-// continue those of a trusted proxy, and replace those of anyone else.
-func (c *party) appendForwarded(b []byte, k *forwarding, host []byte) []byte {
-	if !c.trusted {
-		*k = forwarding{}
-	}
-	b = append(b, "X-Forwarded-For: "...)
-	if len(k.xFor) > 0 {
-		b = append(append(b, k.xFor...), ", "...)
-	}
-	b = c.peer.AppendTo(b)
-	b = append(b, "\r\nX-Forwarded-Host: "...)
-	if len(k.xHost) > 0 {
-		host = k.xHost
-	}
-	b = append(b, host...)
-	b = append(b, "\r\nX-Forwarded-Proto: "...)
-	if len(k.xProto) > 0 {
-		b = append(b, k.xProto...)
-	} else {
-		b = append(b, c.proto...)
-	}
-	b = append(b, "\r\nForwarded: "...)
-	if len(k.forwarded) > 0 {
-		b = append(append(b, k.forwarded...), ", "...)
-	}
-	b = appendForwardedNode(append(b, "for="...), c.peer)
-	b = append(append(b, ";proto="...), c.proto...)
-	return append(b, "\r\n"...)
-}
-
-// appendForwardedNode appends an address in the form of RFC 7239: IPv6 in brackets and
-// quotes.
-func appendForwardedNode(b []byte, a netip.Addr) []byte {
-	if a.Is4() {
-		return a.AppendTo(b)
-	}
-	b = append(b, "\"["...)
-	return append(a.AppendTo(b), "]\""...)
 }
 
 func isHost(name []byte) bool { return len(name) == len("Host") && http1.EqualName(name, "Host") }

@@ -34,7 +34,8 @@ func TestHeadsOfRequests(t *testing.T) {
 		{"forged", "GET / HTTP/1.1\r\nHost: a.test\r\nX-Forwarded-For: 6.6.6.6\r\nx-forwarded-host: evil\r\nX-Forwarded-Proto: https\r\nForwarded: for=6.6.6.6\r\n\r\n", false,
 			"GET / HTTP/1.1\r\nHost: a.test\r\n" + plain + ours},
 		{"continued", "GET / HTTP/1.1\r\nHost: in.test\r\nX-Forwarded-For: 6.6.6.6\r\nX-Forwarded-For: 7.7.7.7\r\nX-Forwarded-Host: out.test\r\nX-Forwarded-Proto: https\r\nForwarded: for=6.6.6.6\r\n\r\n", true,
-			"GET / HTTP/1.1\r\nHost: in.test\r\nX-Forwarded-For: 6.6.6.6, 7.7.7.7, 127.0.0.1\r\nX-Forwarded-Host: out.test\r\nX-Forwarded-Proto: https\r\nForwarded: for=6.6.6.6, for=127.0.0.1;proto=http\r\n" + ours},
+			"GET / HTTP/1.1\r\nHost: in.test\r\nX-Forwarded-For: 6.6.6.6, 7.7.7.7, 127.0.0.1\r\nX-Forwarded-Host: out.test\r\nX-Forwarded-Proto: https\r\n" +
+				"Forwarded: for=6.6.6.6;proto=https;host=\"out.test\", for=7.7.7.7, for=127.0.0.1;proto=https;host=\"out.test\"\r\n" + ours},
 		{"what instances take for a proxy's word", "GET / HTTP/1.1\r\nHost: a.test\r\n" + forgeable + "X-Other: 1\r\n\r\n", false,
 			"GET / HTTP/1.1\r\nHost: a.test\r\nX-Other: 1\r\n" + plain + ours},
 		{"the same from a trusted proxy", "GET / HTTP/1.1\r\nHost: a.test\r\n" + forgeable + "X-Other: 1\r\n\r\n", true,
@@ -126,6 +127,13 @@ func TestClientBehindProxy(t *testing.T) {
 		"the client's own claims": {"127.0.0.0/8", "X-Forwarded-For: 8.8.8.%d, 7.7.7.7\r\n", 429},
 		"another network of IPv6": {"127.0.0.0/8", "X-Forwarded-For: 2001:db8:0:%d::1\r\n", 200},
 		"the same one":            {"127.0.0.0/8", "X-Forwarded-For: 2001:db8::%d\r\n", 429},
+		"with a port":             {"127.0.0.0/8", "X-Forwarded-For: 8.8.8.%d:51234\r\n", 200},
+		"only another port":       {"127.0.0.0/8", "X-Forwarded-For: 8.8.8.8:%d\r\n", 429},
+		"in brackets":             {"127.0.0.0/8", "X-Forwarded-For: [2001:db8:0:%d::1]\r\n", 200},
+		"in brackets with a port": {"127.0.0.0/8", "X-Forwarded-For: [2001:db8:0:%d::1]:443\r\n", 200},
+		"only Forwarded":          {"127.0.0.0/8", "Forwarded: for=\"8.8.8.%d:1\"\r\n", 200},
+		"the client's Forwarded":  {"127.0.0.0/8", "Forwarded: for=8.8.8.%d\r\nX-Forwarded-For: 7.7.7.7\r\n", 429},
+		"an untrusted Forwarded":  {"10.0.0.0/8", "Forwarded: for=8.8.8.%d\r\n", 429},
 		"not an address":          {"127.0.0.0/8", "X-Forwarded-For: 8.8.8.%d, unknown\r\n", 429},
 		"not trusted":             {"10.0.0.0/8", "X-Forwarded-For: 8.8.8.%d\r\n", 429},
 	} {

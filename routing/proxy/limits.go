@@ -75,10 +75,8 @@ const (
 	streamWindow = 256 << 10
 	// answerTimeout bounds the writing of an answer of the proxy itself.
 	answerTimeout = 5 * time.Second
-	// lingerTimeout and lingerBytes bound what is read of a client that was
-	// refused, so that it gets the answer and not a reset.
-	lingerTimeout = time.Second
-	lingerBytes   = 256 << 10
+	// lingerBytes bounds what is discarded of a refused request; see timing.linger.
+	lingerBytes = 1 << 30
 )
 
 const (
@@ -91,7 +89,9 @@ const (
 )
 
 // requestLimits is how clients are read: strictly.
-func requestLimits() http1.Limits { return http1.Limits{MaxHead: maxHead, MaxFields: maxFields} }
+func requestLimits() http1.Limits {
+	return http1.Limits{MaxHead: maxHead, MaxTarget: maxHead, MaxFields: maxFields, RawTarget: true}
+}
 
 // responseLimits is how instances are read: tolerantly.
 func responseLimits() http1.Limits {
@@ -124,6 +124,10 @@ type timing struct {
 	firstPause time.Duration
 	// stuck is how long a client of HTTP/2 may take nothing of what it is sent.
 	stuck time.Duration
+	// linger bounds how long the rest of a refused request is discarded, so that the client gets the
+	// response and not a reset. lingerPause bounds each pause in it. lingerStream is linger for HTTP/2,
+	// whose clients read while they write.
+	linger, lingerPause, lingerStream time.Duration
 	// suspect is how long an instance may answer nobody, while a request waits,
 	// before it is probed.
 	suspect time.Duration
@@ -137,5 +141,6 @@ func standardTiming() timing {
 	return timing{
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
+		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
 	}
 }

@@ -92,7 +92,7 @@ func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
 	return &conn{
 		timedConn: timedConn{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
-		party: party{p: l.p, port: l.port, peer: peer, proto: "http", trusted: l.p.trusts(peer)},
+		party: party{p: l.p, port: l.port, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: l.p.trusts(peer)},
 	}
 }
 

@@ -312,7 +312,7 @@ func (s *sessionState) appendSetCookie(b []byte) []byte {
 		b = append(b, s.id...)
 	}
 	b = append(b, "; Path="...)
-	b = append(b, cmp.Or(s.k.t.spec.PathPrefix, "/")...)
+	b = appendEscaped(b, cmp.Or(s.k.t.spec.PathPrefix, "/"))
 	b = append(b, "; Max-Age="...)
 	b = strconv.AppendInt(b, int64(st.TTL.Std()/time.Second), 10)
 	b = append(b, "; HttpOnly; SameSite=Lax"...)
