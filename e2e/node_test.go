@@ -285,7 +285,8 @@ func isInstance(pid int, id string) bool {
 // endInstances kills what the node left running, each by its own pid.
 func (n *node) endInstances() {
 	links, _ := filepath.Glob(filepath.Join(n.dir, "instances", "*", "secrets"))
-	for _, link := range links {
+	aliases, _ := filepath.Glob(filepath.Join(n.dir, "instances", "*", "tmp.alias"))
+	for _, link := range append(links, aliases...) {
 		if dir, err := os.Readlink(link); err == nil {
 			defer os.RemoveAll(dir) //nolint:errcheck // it is in memory
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/instancelog"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/sample"
 )
@@ -18,6 +19,8 @@ import (
 // Main runs the program with the arguments of the process and returns its exit
 // code. `paceline agent` runs the added servers, too.
 func Main(version string, added ...*config.AddedServer) int {
+	instancelog.InitWriter()
+
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.
 	if len(args) > 0 && args[0] == "sample" && os.Getenv("PACELINE_INSTANCE") != "" {

@@ -201,7 +201,7 @@ type LogQuery struct {
 	// Limit is the most bytes to return; 0 means the driver's own limit.
 	Limit int
 	// Since leaves out what was written before a time, whatever Offset and
-	// TailLines select. Output whose time is not known counts as older.
+	// TailLines select. Output whose time is not known is kept.
 	Since time.Time
 	// Timestamps asks for [LogChunk.Times].
 	Timestamps bool

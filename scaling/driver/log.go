@@ -43,7 +43,7 @@ func CutTail(tail []byte, offset int64, q LogQuery) LogChunk {
 // CutTimed is [CutTail] for a log whose times are known, in the order of their
 // offsets: it also answers Since and Timestamps.
 func CutTimed(tail []byte, offset int64, times []LogTime, q LogQuery) LogChunk {
-	if !q.Since.IsZero() {
+	if !q.Since.IsZero() && len(times) > 0 && times[0].At.Before(q.Since) {
 		skip := int64(len(tail))
 		first := slices.IndexFunc(times, func(t LogTime) bool { return !t.At.Before(q.Since) })
 		if first >= 0 {

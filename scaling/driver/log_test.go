@@ -60,7 +60,8 @@ func TestCutTimed(t *testing.T) {
 		times []driver.LogTime
 	}{
 		"all":            {driver.LogQuery{}, "a\nb\nc\nd\n", nil},
-		"since":          {driver.LogQuery{Since: at(10)}, "b\nc\nd\n", nil},
+		"since":          {driver.LogQuery{Since: at(11)}, "d\n", nil},
+		"unknown time":   {driver.LogQuery{Since: at(10)}, "a\nb\nc\nd\n", nil},
 		"since and tail": {driver.LogQuery{Offset: -1, TailLines: 3, Since: at(11), Timestamps: true}, "d\n", times[1:]},
 		"since the end":  {driver.LogQuery{Since: at(21), Timestamps: true}, "", nil},
 		"inside a write": {driver.LogQuery{Offset: 104, Timestamps: true}, "c\nd\n", times},

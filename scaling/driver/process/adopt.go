@@ -33,6 +33,7 @@ func (d *Driver) adoptAll() error {
 		i.rec, i.adopted = *r, true
 		d.instances[r.ID] = i
 		close(i.ready)
+		d.logs.Adopt(i.id)
 		d.adopt(i, boot)
 	}
 	for range sweepRounds { // a process may have started another one meanwhile
@@ -87,6 +88,7 @@ func (d *Driver) adopt(i *instance, boot string) {
 	r := &i.rec
 	switch {
 	case r.Step == ended:
+		d.logs.Finish(i.id) // an earlier release leaves the FIFO
 		close(i.ended)
 		return
 	case r.Step == started && r.Boot == boot && exists(r.PID, r.Start):

@@ -87,12 +87,16 @@ type Config struct {
 	Node fsm.Resources
 
 	// LogBytes is the size at which a log is rotated, LogFiles how many
-	// rotated files are kept, LogEvery how often the sizes are looked at.
+	// rotated files are kept, LogEvery how often the sizes of logs are looked at
+	// that instances write by themselves.
 	LogBytes int64
 	LogFiles int
 	LogEvery time.Duration
 
 	Logger *slog.Logger
+
+	// plainLogs does without the log writer although the binary has one.
+	plainLogs bool
 }
 
 // withDefaults fills in what is not set.

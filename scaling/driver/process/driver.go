@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -32,6 +33,7 @@ type Driver struct {
 	secrets string   // and their secrets
 	private []string // directories of which they read their own part only
 	table   procTable
+	logs    *instancelog.Supervisor
 	log     *slog.Logger
 	lock    *os.File
 
@@ -69,6 +71,7 @@ func New(cfg Config) (*Driver, error) {
 		ctx:     ctx, cancel: cancel,
 		instances: map[string]*instance{},
 	}
+	d.logs = instancelog.NewSupervisor(instancelog.Log{Dir: cfg.Dir, Bytes: cfg.LogBytes, Files: cfg.LogFiles}, d.log, d.lower)
 	if d.memory == 0 {
 		d.memory = machineMemory()
 	}
@@ -89,6 +92,7 @@ func New(cfg Config) (*Driver, error) {
 		_ = d.Close()
 		return nil, err
 	}
+	d.wg.Go(func() { d.logs.Run(d.ctx) })
 	d.wg.Go(d.rotateLogs)
 	if os.Getpid() == 1 {
 		d.wg.Go(d.reapOrphans)
@@ -147,6 +151,7 @@ func (d *Driver) Close() error {
 	}
 	d.cancel()
 	d.wg.Wait()
+	d.logs.Close()
 	d.ports.Close()
 	return d.lock.Close()
 }
@@ -250,7 +255,7 @@ type instance struct {
 
 	shutdown shutdown
 
-	// logMu orders rotation and reading of the log.
+	// logMu orders rotation and reading of a plain log.
 	logMu sync.Mutex
 }
 

@@ -37,3 +37,6 @@ var Unusable = unusable
 func ExposesBeside(private, file string, uid int) bool {
 	return (&Driver{cfg: Config{UID: uid}, private: []string{private}}).Exposes(file)
 }
+
+// PlainLogs makes instances write their logs by themselves, as in a binary without a log writer.
+func PlainLogs(c *Config) { c.plainLogs = true }

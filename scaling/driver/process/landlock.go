@@ -139,7 +139,7 @@ func (d *Driver) confine(artifact string, own ...string) (*confinement, error) {
 
 // ownPaths are what an instance has below the private directories.
 func (i *instance) ownPaths() []string {
-	return []string{filepath.Join(i.dir, workDir), filepath.Join(i.dir, tempDir), filepath.Join(i.dir, logFile), filepath.Join(i.dir, secretsLink)}
+	return []string{filepath.Join(i.dir, workDir), filepath.Join(i.dir, tempDir), outputPath(i.dir), filepath.Join(i.dir, secretsLink)}
 }
 
 // permitAllBut permits everything below a directory except some directories.

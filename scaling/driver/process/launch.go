@@ -139,6 +139,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := i.rec.save(i.dir, true); err != nil {
 		return cannotLaunch(i.id, err)
 	}
+	undo.add(func() { d.logs.Finish(i.id) })
 	i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group)
 	if err != nil {
 		return d.launchError(i, s.Command, file, err)
@@ -249,25 +250,18 @@ func removeHome(i *instance) {
 	}
 }
 
-// spawn executes the process, in a session of its own and with the log as its
-// output, opened for appending so that the log can be cut while it writes.
+// spawn executes the process, in a session of its own and with the log as its output.
 func (d *Driver) spawn(i *instance, file string, argv []string, dir string, group []string) (int, error) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		return 0, err
 	}
 	defer null.Close() //nolint:errcheck // only read
-	out, err := os.OpenFile(filepath.Join(i.dir, logFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	out, err := d.openOutput(i)
 	if err != nil {
 		return 0, err
 	}
 	defer out.Close() //nolint:errcheck // the process writes it
-	if !d.cfg.user().own() {
-		// It is opened once more by programs that log to /dev/stdout.
-		if err := out.Chown(d.cfg.UID, d.cfg.GID); err != nil {
-			return 0, err
-		}
-	}
 	attr := &syscall.SysProcAttr{Setsid: true}
 	if port := i.rec.Port; port > 0 && port < 1024 {
 		attr.AmbientCaps = []uintptr{unix.CAP_NET_BIND_SERVICE}

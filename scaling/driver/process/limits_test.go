@@ -173,7 +173,7 @@ func (n *node) pid(t *testing.T, id string) int {
 }
 
 func TestLogsRotate(t *testing.T) {
-	n := open(t, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 1000, 2, 20*time.Millisecond })
+	n := open(t, process.PlainLogs, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 1000, 2, 20*time.Millisecond })
 	n.run(t, sample("a", "spam", "300")) // 12 bytes a line
 	n.output(t, "a", "hello")
 	log := filepath.Join(n.cfg.Dir, "a", "log")
@@ -200,7 +200,7 @@ func TestLogsRotate(t *testing.T) {
 }
 
 func TestRotatedLogsAreBounded(t *testing.T) {
-	n := open(t, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 500, 2, 5*time.Millisecond })
+	n := open(t, process.PlainLogs, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 500, 2, 5*time.Millisecond })
 	n.run(t, sample("a", "spam", "20000"))
 	drivertest.Eventually(t, "little is left of 240 kB", func() bool {
 		var size int64
@@ -218,7 +218,7 @@ func TestRotatedLogsAreBounded(t *testing.T) {
 // TestALogGoesOnAfterItsRotation writes on after the file was cut: a process
 // that did not append would leave a hole of zeros.
 func TestALogGoesOnAfterItsRotation(t *testing.T) {
-	n := open(t, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 200, 1, 5*time.Millisecond })
+	n := open(t, process.PlainLogs, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 200, 1, 5*time.Millisecond })
 	n.run(t, sample("a", "drip"))
 	drivertest.Eventually(t, "the log was cut twice and written on", func() bool {
 		c, err := n.Logs(t.Context(), "a", driver.LogQuery{})

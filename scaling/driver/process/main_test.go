@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/pacelinehq/paceline/internal/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -31,6 +32,7 @@ const helperArg = "paceline-test-instance"
 const helperLife = 2 * time.Minute
 
 func TestMain(m *testing.M) {
+	instancelog.InitWriter()
 	if len(os.Args) > 2 && os.Args[1] == helperArg {
 		os.Exit(beInstance(os.Args[2], os.Args[3:]))
 	}

@@ -53,10 +53,7 @@ type record struct {
 	Exit      *driver.Exit `json:"exit,omitempty"`
 }
 
-const (
-	recordFile = "state.json"
-	logFile    = "log"
-)
+const recordFile = "state.json"
 
 // save replaces the record on disk. A reader sees the old one or the new one.
 // With sync the new one also survives a power cut.

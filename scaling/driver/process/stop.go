@@ -5,7 +5,6 @@ package process
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -142,7 +141,7 @@ func signalExactly(p procStat, sig syscall.Signal) {
 // more: the first process of a session, with the instance's environment or
 // log.
 func findOrphan(dir, id string) (procStat, bool) {
-	log, marked := filepath.Join(dir, logFile), marks(dir, id)
+	log, marked := outputPath(dir), marks(dir, id)
 	for _, p := range processes() {
 		if p.session != p.pid || !p.alive() {
 			continue

@@ -356,7 +356,8 @@ func TestInstancesOfTheNodesUserAreAdopted(t *testing.T) {
 	if uid, has := current["old"]; !has || uid != 0 || len(current) != 1 || next != n.cfg.UID {
 		t.Errorf("other users: %v, next %d", current, next)
 	}
-	n.stop(t, "old")
+	_, err := n.Stop(t.Context(), "old", driver.StopSpec{Term: 1}) // the children ignore SIGTERM
+	must(t, err)
 	for _, pid := range family {
 		drivertest.Eventually(t, fmt.Sprintf("the end of child %d", pid), func() bool { return !lives(pid) })
 	}

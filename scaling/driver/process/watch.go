@@ -118,6 +118,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 		e.Note = "exceeded its memory limit"
 	}
 	d.killLeftovers(i.dir, &r)
+	d.logs.Finish(i.id)
 	removeCgroups(r.Cgroup)
 	removeTemp(i)
 	removeHome(i)
