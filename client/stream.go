@@ -84,20 +84,47 @@ type LogOptions struct {
 	Offset int64
 	// Follow goes on while the instance lives.
 	Follow bool
+	// Since leaves out lines that are known to be older. Without Tail, all newer lines are read.
+	Since time.Time
+	// Timestamps begins each line with its time (RFC 3339, UTC), or with "-" if that is unknown, and a space.
+	Timestamps bool
 }
 
 // Log is the output of an instance.
 type Log struct {
 	io.ReadCloser
-	// Offset is the place in the log after what was read: reading may go on there.
+	// Offset is the place in the log after what was read: reading may go on there. With
+	// Since or Timestamps and without Follow, it is always the place after the whole response.
 	Offset int64
+
+	// isFixed is set if Offset does not move. With isStamped, lines begin with timestamps,
+	// which it does not count; inText is set between a timestamp and the end of its line.
+	isFixed, isStamped, inText bool
 }
 
 // Read implements [io.Reader].
 func (l *Log) Read(p []byte) (int, error) {
 	n, err := l.ReadCloser.Read(p)
-	l.Offset += int64(n)
+	switch {
+	case l.isFixed:
+	case l.isStamped:
+		l.countText(p[:n])
+	default:
+		l.Offset += int64(n)
+	}
 	return n, err
+}
+
+// countText moves Offset by the bytes that are not timestamps.
+func (l *Log) countText(read []byte) {
+	for _, c := range read {
+		if !l.inText {
+			l.inText = c == ' '
+			continue
+		}
+		l.Offset++
+		l.inText = c != '\n'
+	}
 }
 
 // InstanceLogs reads an instance's output. The caller closes it.
@@ -112,15 +139,22 @@ func (c *Client) InstanceLogs(ctx context.Context, id string, o LogOptions, opts
 	if o.Follow {
 		r.query.Set("follow", "true")
 	}
+	if !o.Since.IsZero() {
+		r.query.Set("since", strconv.FormatInt(max(1, o.Since.UnixMilli()), 10))
+	}
+	if o.Timestamps {
+		r.query.Set("timestamps", "true")
+	}
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	begin, _ := strconv.ParseInt(resp.Header.Get(HeaderLogOffset), 10, 64)
-	if !o.Follow { // it is the place after the answer
+	isFixed := !o.Follow && (o.Timestamps || !o.Since.IsZero())
+	if !o.Follow && !isFixed { // it is the place after the answer
 		begin -= max(resp.ContentLength, 0)
 	}
-	return &Log{ReadCloser: resp.Body, Offset: begin}, nil
+	return &Log{ReadCloser: resp.Body, Offset: begin, isFixed: isFixed, isStamped: o.Timestamps}, nil
 }
 
 // SaveSnapshot reads a snapshot of the whole state. The caller closes it.

@@ -57,6 +57,10 @@ type LogQuery struct {
 	Offset int64
 	// Wait is how long to wait for output when there is none at Offset yet.
 	Wait time.Duration
+	// Since leaves out what is known to be older.
+	Since time.Time `json:",omitzero"`
+	// Timestamps asks for [LogChunk.Times].
+	Timestamps bool `json:",omitempty"`
 }
 
 // LogChunk is a part of an instance's log.
@@ -66,6 +70,14 @@ type LogChunk struct {
 	Next int64
 	// Ended says that no more output will come.
 	Ended bool
+	// Times says when the lines of Data were written, as far as that is known, in the order of their offsets.
+	Times []LogTime `json:",omitempty"`
+}
+
+// LogTime is when the lines were written that begin from an offset up to that of the next LogTime.
+type LogTime struct {
+	Offset int64
+	At     time.Time
 }
 
 // Heartbeats takes what instances say about their own health, on whatever node

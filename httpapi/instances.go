@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"cmp"
-	"io"
 	"math"
 	"net/http"
 	"strconv"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 )
 
 var instanceFilters = []param{
@@ -53,6 +51,8 @@ func instanceRoutes() []*route {
 				{name: "tail", kind: "integer", doc: "Number of lines from the end: 100 by default, at most 10000."},
 				{name: "offset", kind: "integer", doc: "Resume at this byte offset, as returned in Paceline-Log-Offset."},
 				{name: "follow", kind: "boolean", doc: "Keep streaming until the instance stops."},
+				{name: "since", kind: "integer", doc: "Only lines written after this time, in Unix milliseconds: all of them, unless tail is given. Lines of unknown time are included."},
+				{name: "timestamps", kind: "boolean", doc: "Begin each line with its time (RFC 3339, UTC) and a space; the time is - if it is unknown. Offsets do not count these."},
 			}},
 	}
 }
@@ -160,64 +160,6 @@ func sendHeartbeat(c *call) error {
 		return err
 	}
 	return c.json(http.StatusOK, taken)
-}
-
-// instanceLogs sends the log in chunks: once, or for as long as the instance
-// and the client live.
-func instanceLogs(c *call) error {
-	i, err := c.s.cfg.Cluster.State().InstanceOrRun(c.param("instance"))
-	if err != nil {
-		return err
-	}
-	if c.s.cfg.Logs == nil {
-		return unavailable("does not serve logs")
-	}
-	q := LogQuery{Tail: c.number("tail", defaultTail), Offset: -1}
-	if q.Tail > maxTail {
-		return invalidField("query", "", "tail", "must be at most "+strconv.Itoa(maxTail))
-	}
-	if c.query.Get("offset") != "" {
-		q.Offset = int64(c.number("offset", math.MaxInt32))
-	}
-	if !c.flag("follow") {
-		return c.logOnce(i.ID, q)
-	}
-	return c.stream(func(out *stream) error { return c.followLog(out, i.ID, q) })
-}
-
-func (c *call) logOnce(id string, q LogQuery) error {
-	chunk, err := c.s.cfg.Logs.Logs(c.ctx, id, q)
-	if err != nil {
-		return err
-	}
-	c.gin.Writer.Header().Set(client.HeaderLogOffset, strconv.FormatInt(chunk.Next, 10))
-	c.send(http.StatusOK, typeText, chunk.Data)
-	return nil
-}
-
-func (c *call) followLog(out *stream, id string, q LogQuery) error {
-	for {
-		chunk, err := c.s.cfg.Logs.Logs(out.ctx, id, q)
-		if err != nil {
-			return err
-		}
-		if !out.begun {
-			c.gin.Writer.Header().Set(client.HeaderLogOffset, strconv.FormatInt(chunk.Next-int64(len(chunk.Data)), 10))
-		}
-		out.open(typeText[0])
-		if len(chunk.Data) > 0 {
-			if err := out.write(chunk.Data); err != nil {
-				return io.EOF
-			}
-		}
-		if chunk.Ended && len(chunk.Data) == 0 {
-			return io.EOF
-		}
-		q.Offset, q.Wait = chunk.Next, logWait
-		if len(chunk.Data) == 0 && !async.Sleep(out.ctx, logPoll) {
-			return io.EOF
-		}
-	}
 }
 
 // metricsRoutes are how samples come in.

@@ -151,6 +151,6 @@ func instanceLogs(a *app) *cobra.Command {
 		func(ctx context.Context, c *client.Client, args []string) error {
 			return a.instanceLog(ctx, c, args[0], o)
 		})
-	logFlags(cmd, &o)
+	a.logFlags(cmd, &o)
 	return cmd
 }

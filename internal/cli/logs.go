@@ -26,7 +26,7 @@ const (
 func logsCommand(a *app) *cobra.Command {
 	var o client.LogOptions
 	cmd := a.verb("logs GROUP|INSTANCE", "Show the logs of a group's instances, including the last one that failed",
-		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs 7QK3ZN", exactly(1),
+		"paceline logs web\npaceline logs web -f --tail 5\npaceline logs web --since 10m --timestamps\npaceline logs 7QK3ZN", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			_, err := c.GetGroup(ctx, args[0])
 			if err == nil {
@@ -45,14 +45,22 @@ func logsCommand(a *app) *cobra.Command {
 			}
 			return err
 		})
-	logFlags(cmd, &o)
+	a.logFlags(cmd, &o)
 	cmd.GroupID = groupTools
 	return a.live(cmd, groupNames)
 }
 
-func logFlags(cmd *cobra.Command, o *client.LogOptions) {
-	cmd.Flags().IntVar(&o.Tail, "tail", 0, "number of recent lines to show per instance (default 100)")
+// logFlags adds the flags that select a part of a log. They are in o when the command runs.
+func (a *app) logFlags(cmd *cobra.Command, o *client.LogOptions) {
+	cmd.Flags().IntVar(&o.Tail, "tail", 0, "number of recent lines to show per instance (default 100, or all with --since)")
 	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "stream logs until interrupted; for a single instance, until it exits")
+	cmd.Flags().BoolVar(&o.Timestamps, "timestamps", false, "begin each line with the time at which it was written, in UTC")
+
+	since := cmd.Flags().String("since", "", "only show lines written after this time, such as 10m, 7d or 2026-05-01T12:00:00Z")
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		o.Since, err = a.ago("since", *since)
+		return err
+	}
 }
 
 // instanceLog copies the output of one instance.
@@ -112,6 +120,8 @@ func (g *groupLogs) run(ctx context.Context) error {
 	for _, i := range all {
 		g.seen[i.ID] = true
 	}
+	ofNew := g.options
+	ofNew.Tail = newLogLines
 	for g.options.Follow && async.Sleep(ctx, logsEach) {
 		all, err = g.instances(ctx, client.Capture(&meta), client.WithIndex(meta.Index, watchEach))
 		if client.CodeOf(err) == fsm.NotFound {
@@ -120,7 +130,7 @@ func (g *groupLogs) run(ctx context.Context) error {
 		for _, i := range all {
 			if !g.seen[i.ID] {
 				g.seen[i.ID] = true
-				g.wg.Go(func() { g.follow(ctx, i, client.LogOptions{Tail: newLogLines, Follow: true}) })
+				g.wg.Go(func() { g.follow(ctx, i, ofNew) })
 			}
 		}
 	}

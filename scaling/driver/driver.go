@@ -215,8 +215,8 @@ type LogChunk struct {
 	Offset int64
 	// Next is the offset to go on from.
 	Next int64
-	// Times says when the bytes of Data were written, in the order of their
-	// offsets. The first entry may begin before Offset; bytes before it have no
+	// Times says when the lines of Data began to be written, in the order of their
+	// offsets. The first entry may begin before Offset; lines before it have no
 	// known time. It is nil unless the query asks for it.
 	Times []LogTime
 }

@@ -79,11 +79,14 @@ func (l *Logs) localLogs(ctx context.Context, instance string, q httpapi.LogQuer
 	for {
 		// The end is looked up first: what is written before it is then read.
 		i, _ := l.cluster.State().InstanceOrRun(instance)
-		c, err := l.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail})
+		c, err := l.agent.Logs(ctx, instance, driver.LogQuery{Offset: q.Offset, TailLines: q.Tail, Since: q.Since, Timestamps: q.Timestamps})
 		if err != nil {
 			return httpapi.LogChunk{}, err
 		}
 		chunk := httpapi.LogChunk{Data: c.Data, Next: c.Next}
+		for _, t := range c.Times {
+			chunk.Times = append(chunk.Times, httpapi.LogTime(t))
+		}
 		chunk.Ended = len(c.Data) == 0 && (i == nil || i.State.Terminal())
 		if len(chunk.Data) > 0 || chunk.Ended || ctx.Err() != nil || !time.Now().Before(deadline) {
 			return chunk, nil

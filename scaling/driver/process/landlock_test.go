@@ -46,7 +46,10 @@ try head -c1 %[1]s
 try head -c1 %[2]s/password
 try head -c1 /proc/%[3]d/environ
 try kill -0 %[3]d
-echo done; exec sleep 60`, key, secrets, bank.PID)))
+try sh -c ": > %[4]s/bank/output"
+try head -c1 %[4]s/bank/log
+echo can reopen /proc/self/fd/2 > /dev/stderr
+echo done; exec sleep 60`, key, secrets, bank.PID, n.cfg.Dir)))
 	out := n.output(t, "shop", "done")
 	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
 		own := strings.Contains(line, "paceline-shop") || strings.Contains(line, "/etc/") || strings.Contains(line, "/self/") || strings.Contains(line, "/file")
@@ -54,7 +57,7 @@ echo done; exec sleep 60`, key, secrets, bank.PID)))
 			t.Errorf("the instance says: %s", line)
 		}
 	}
-	if t.Failed() || strings.Count(out, "cannot") != 4 {
+	if t.Failed() || strings.Count(out, "cannot") != 6 || !strings.Contains(out, "can reopen") {
 		t.Errorf("all it says:\n%s", out)
 	}
 }

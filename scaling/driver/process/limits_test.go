@@ -302,7 +302,9 @@ func TestCgroups(t *testing.T) {
 	n.run(t, s)
 	groups := n.groupsOf(t, "b")
 	pids := children(n.output(t, "b", "hello"))
-	n.stop(t, "b")
+	if _, err := n.Stop(t.Context(), "b", driver.StopSpec{Term: 1}); err != nil { // the children ignore SIGTERM
+		t.Fatal(err)
+	}
 	for _, pid := range pids {
 		if lives(pid) {
 			t.Errorf("child %d still lives", pid)

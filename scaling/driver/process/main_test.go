@@ -71,6 +71,12 @@ func beInstance(mode string, args []string) int {
 		haveChildren(args)
 	case "spam":
 		spam(args)
+	case "burst":
+		lines, _ := strconv.Atoi(args[0])
+		if _, err := os.Stdout.Write(numbered(lines)); err != nil {
+			return 1
+		}
+		return 0
 	case "drip":
 		for range 200 {
 			fmt.Println("a drop")
