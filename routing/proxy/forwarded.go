@@ -15,7 +15,7 @@ type forwarding struct {
 // take keeps the value of a forwarding field, and reports whether the field is one.
 func (k *forwarding) take(f *http1.Field) bool {
 	n := f.Name
-	if len(n) < 9 || n[0]|0x20 != 'x' && n[0]|0x20 != 'f' {
+	if len(n) < 9 || (n[0]|0x20 != 'x' && n[0]|0x20 != 'f') {
 		return false
 	}
 	var to *[]byte
