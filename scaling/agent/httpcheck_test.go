@@ -76,17 +76,23 @@ func TestHTTPCheckSettings(t *testing.T) {
 // listensAt is a driver whose instances all have one address.
 type listensAt struct {
 	driver.Driver
-	address string
+	address, portName string
 }
 
 func (d listensAt) Start(ctx context.Context, s driver.Spec) (driver.Status, error) {
 	st, err := d.Driver.Start(ctx, s)
-	st.Address = d.address
+	st.Address, st.PortName = d.address, d.portName
 	return st, err
 }
 
 // firstCheck returns the first result of an http check of an instance that a handler stands in for, and its port.
 func firstCheck(t *testing.T, handler http.HandlerFunc) (result agent.CheckResult, port string) {
+	t.Helper()
+	return firstCheckOn(t, "", handler)
+}
+
+// firstCheckOn is firstCheck for a driver that names the port.
+func firstCheckOn(t *testing.T, portName string, handler http.HandlerFunc) (result agent.CheckResult, port string) {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	defer server.Close()
@@ -99,7 +105,7 @@ func firstCheck(t *testing.T, handler http.HandlerFunc) (result agent.CheckResul
 		fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "app", MaxSize: 1}},
 		fsm.LaunchInstances{Group: "web", Term: 1, Launches: []fsm.Launch{{ID: "i1", Node: node}}})
 
-	d := listensAt{fake.New("fake", fake.Hooks{}), address}
+	d := listensAt{fake.New("fake", fake.Hooks{}), address, portName}
 	a := agent.New(agent.Config{Node: node, Incarnation: epoch, Cluster: c, Drivers: []driver.Driver{d}})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
@@ -117,6 +123,13 @@ func TestACheckWithoutAResponseNamesItsPort(t *testing.T) {
 	got, port := firstCheck(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	if want := "EOF on port " + port; got.Problem != want {
 		t.Errorf("got %q, want %q", got.Problem, want)
+	}
+}
+
+func TestACheckNamesThePortInsideAContainer(t *testing.T) {
+	got, _ := firstCheckOn(t, "container port 8080", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	if got.Problem != "EOF on container port 8080" {
+		t.Errorf("got %q", got.Problem)
 	}
 }
 

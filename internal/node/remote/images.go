@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -150,7 +151,11 @@ func (i *Images) askInTurn(ctx context.Context, nodes []string, image, method st
 		}
 	}
 	if kind := fsm.KindOf(failure); kind == fsm.NotFound || kind == fsm.Forbidden || kind == fsm.Invalid { // which clients would take to be about the template, or their token
-		return "", fsm.Errorf(fsm.Invalid, "", "", "%v", failure)
+		invalid := fsm.Errorf(fsm.Invalid, "", "", "%v", failure)
+		if cause, ok := errors.AsType[*fsm.Error](failure); ok {
+			invalid.Hint = cause.Hint
+		}
+		return "", invalid
 	}
 	return "", fsm.Errorf(fsm.Unavailable, "image", image, "cannot be resolved: %v", failure).WithHint("try again, or specify the image by digest")
 }

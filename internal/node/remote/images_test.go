@@ -2,6 +2,7 @@ package remote_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ func (e *engines) Call(ctx context.Context, node, method string, _ []byte) ([]by
 		<-ctx.Done()
 		return nil, ctx.Err()
 	case node == "disallowing":
-		return nil, fsm.Errorf(fsm.Forbidden, "image", "", "is not allowed")
+		return nil, fsm.Errorf(fsm.Forbidden, "image", "", "is not allowed").WithHint("allow it")
 	case method == "image":
 		return []byte("public-pin"), nil
 	case node == "old":
@@ -48,6 +49,16 @@ func (e *engines) Call(ctx context.Context, node, method string, _ []byte) ([]by
 		return []byte(`{"content":"other","pin":"other"}`), nil
 	}
 	return []byte("{}"), nil
+}
+
+func TestImageErrorKeepsItsHint(t *testing.T) {
+	cluster := fsmtest.New()
+	cluster.Must(fsm.RegisterNode{Node: fsm.Node{Name: "disallowing", Incarnation: 1, Drivers: []string{fsm.DriverDocker}}})
+
+	_, err := remote.NewImages(&engines{state: cluster.State()}).ResolveImage(t.Context(), "a.test/web:1")
+	if e, ok := errors.AsType[*fsm.Error](err); !ok || e.Kind != fsm.Invalid || e.Hint != "allow it" {
+		t.Errorf("%#v", err)
+	}
 }
 
 func TestLocalImageOnAnyNodeComesFirst(t *testing.T) {
