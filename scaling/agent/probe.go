@@ -128,11 +128,11 @@ func withPort(err error, port string) error {
 
 // portName names the port that a check tries.
 func portName(st driver.Status, c fsm.HealthCheck) string {
-	if st.PortName != "" {
-		return st.PortName
-	}
 	if c.Port != 0 {
 		return fmt.Sprintf("port %d", c.Port)
+	}
+	if st.PortName != "" {
+		return st.PortName
 	}
 
 	_, port, err := net.SplitHostPort(st.Address)
