@@ -237,6 +237,7 @@ func TestCheckLevel(t *testing.T) {
 		{template(fsm.Template{Name: "web", Driver: "process", Secrets: map[string]fsm.SecretUse{}}), fsm.LevelFirst, ""},
 		{template(fsm.Template{Secrets: map[string]fsm.SecretUse{"a": {}}}), fsm.LevelTokens, "field Template.secrets"},
 		{template(fsm.Template{Driver: fsm.DriverDocker}), fsm.LevelDeployments, "value Template.driver=docker"},
+		{template(fsm.Template{Stop: &fsm.Stop{Signal: "WINCH"}}), fsm.LevelOperations, "value Stop.signal=WINCH"},
 		{template(fsm.Template{Artifact: "a", RunFirst: &fsm.RunSpec{}}), fsm.LevelCanaries, "field Template.runFirst"},
 		{group(fsm.Group{Name: "web", MaxSize: 3}), fsm.LevelFirst, ""},
 		{group(fsm.Group{Update: fsm.Update{BlueGreen: true}}), fsm.LevelCanaries, "field Update.blueGreen"},

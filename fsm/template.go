@@ -78,7 +78,7 @@ type Resources struct {
 // Stop configures graceful shutdown: the instance gets no new traffic during the grace period, then the stop
 // signal, then KILL after the timeout.
 type Stop struct {
-	// Signal is "TERM" (the default), "INT", "QUIT", "HUP" or "KILL".
+	// Signal is "TERM" (the default), "INT", "QUIT", "HUP", "USR1", "USR2", "WINCH" or "KILL".
 	Signal string `json:"signal,omitempty"`
 	// Grace is the delay between the start of draining and the stop signal.
 	Grace Duration `json:"grace,omitzero"`
@@ -126,7 +126,10 @@ func (t *Template) StopOrDefault() Stop {
 }
 
 // Validate returns every problem of the template as one error.
-func (t *Template) Validate() error {
+func (t *Template) Validate() error { return t.validateAt(NewestLevel) }
+
+// validateAt validates the template by the rules of a feature level, on which all members agree.
+func (t *Template) validateAt(level int) error {
 	var f fieldErrors
 	f.name("name", t.Name)
 	f.check(t.Driver != "", "driver", "is required; \"process\" is built in")
@@ -146,7 +149,7 @@ func (t *Template) Validate() error {
 		t.HealthCheck.validate(&f)
 	}
 	if t.Stop != nil {
-		t.Stop.validate(&f)
+		t.Stop.validate(&f, level)
 	}
 	if t.Networking != nil {
 		t.Networking.validate(&f, t.Driver)
@@ -201,9 +204,19 @@ func (f *fieldErrors) span(field string, d Duration, limit time.Duration) {
 	f.check(d >= 0 && d.Std() <= limit, field, "must be between 0s and %s", limit)
 }
 
-func (s *Stop) validate(f *fieldErrors) {
-	signals := []string{"", "TERM", "INT", "QUIT", "HUP", "KILL"}
-	f.check(slices.Contains(signals, s.Signal), "stop.signal", "must be one of TERM, INT, QUIT, HUP, KILL")
+// StopSignals lists the values of [Stop].Signal.
+func StopSignals() []string {
+	return []string{"TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "WINCH", "KILL"}
+}
+
+func (s *Stop) validate(f *fieldErrors, level int) {
+	if level < LevelOperations {
+		signals := []string{"", "TERM", "INT", "QUIT", "HUP", "KILL"}
+		f.check(slices.Contains(signals, s.Signal), "stop.signal", "must be one of TERM, INT, QUIT, HUP, KILL")
+	} else {
+		f.check(s.Signal == "" || slices.Contains(StopSignals(), s.Signal), "stop.signal", "must be one of %s", strings.Join(StopSignals(), ", "))
+	}
+
 	f.span("stop.grace", s.Grace, time.Hour)
 	f.span("stop.timeout", s.Timeout, time.Hour)
 	f.span("stop.drain", s.Drain, time.Hour)
@@ -251,7 +264,7 @@ func (PutTemplate) Name() string { return "PutTemplate" }
 // Apply implements [Command]; its value is the current [*Template].
 func (c PutTemplate) Apply(tx *Tx) (any, error) {
 	t := c.Template
-	if err := cmp.Or(t.Validate(), tx.mayJoin(t.SecurityGroups)); err != nil {
+	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups)); err != nil {
 		return nil, err
 	}
 	if err := tx.secretsExist(&t); err != nil {

@@ -250,7 +250,7 @@ var notes = map[string]note{
 	"Fallback":        {required: []string{"size"}},
 	"Step":            {required: []string{"threshold", "adjustment"}},
 	"HealthCheck":     {enums: map[string][]any{"type": {"none", "http", "tcp", "grpc", "exec", "ttl"}}},
-	"Stop":            {enums: map[string][]any{"signal": {"TERM", "INT", "QUIT", "HUP", "KILL"}}},
+	"Stop":            {enums: map[string][]any{"signal": {"TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "WINCH", "KILL"}}},
 	"Service":         {enums: map[string][]any{"instanceProtocol": {fsm.InstanceHTTP1, fsm.InstanceH2C}}},
 	"ServiceEndpoint": {enums: map[string][]any{"health": {"unknown", "healthy", "unhealthy"}}},
 	"Job":             {required: []string{"reduce"}, enums: map[string][]any{"reduce": {"count", "sum", "min", "max", "avg", "top", "collect"}}},

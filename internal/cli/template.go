@@ -132,7 +132,7 @@ func stopFields(cmd *cobra.Command, f *fields) {
 	f.span(cmd, "stop-timeout", "stop.timeout", "time between the stop signal and KILL (default 10s)")
 	f.boolean(cmd, "stop-signal-all", "stop.signalAll", "send the stop signal to all processes at once, not to the main process first")
 
-	signals := []string{"TERM", "INT", "QUIT", "HUP", "KILL"}
+	signals := fsm.StopSignals()
 	signal := cmd.Flags().String("stop-signal", "", "signal that stops an instance: "+strings.Join(signals, ", ")+" (default: an image's STOPSIGNAL, or TERM)")
 	f.tie(cmd, "stop-signal", "stop.signal", func(*cobra.Command) (any, error) {
 		return strings.TrimPrefix(strings.ToUpper(*signal), "SIG"), nil

@@ -129,7 +129,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 type StopSpec struct {
 	// Term is the leader's term in the state that asks for the end.
 	Term uint64
-	// Signal is sent first: "TERM", "INT", "QUIT", "HUP" or "KILL".
+	// Signal is sent first: one of [fsm.StopSignals].
 	Signal string
 	// Timeout is the time between Signal and KILL.
 	Timeout time.Duration

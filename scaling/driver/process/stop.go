@@ -164,11 +164,13 @@ func signalOf(id, name string) (syscall.Signal, error) {
 		return unix.SIGQUIT, nil
 	case "HUP":
 		return unix.SIGHUP, nil
+	case "USR1", "USR2", "WINCH":
+		return unix.SignalNum("SIG" + name), nil
 	case "KILL":
 		return unix.SIGKILL, nil
 	}
 	return 0, fsm.Errorf(fsm.Invalid, "instance", id, "cannot be stopped with signal %q", name).
-		WithHint("use TERM, INT, QUIT, HUP or KILL")
+		WithHint("use TERM, INT, QUIT, HUP, USR1, USR2, WINCH or KILL")
 }
 
 func signalName(s syscall.Signal) string {
