@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/distribution/reference"
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
@@ -198,11 +199,9 @@ func (d *deployment) dropProgram(row document) {
 	if d.upload.Artifact == nil && d.template["image"] == nil {
 		return
 	}
+	d.dropRegistrySecret(row)
 	delete(row, "artifact")
 	delete(row, "image")
-	if d.upload.Artifact != nil {
-		delete(row, "registrySecret")
-	}
 	if isProcess := d.upload.Artifact != nil && d.upload.Image == nil; isProcess != (row["driver"] == "process") {
 		delete(row, "driver")
 		delete(row, "command")
@@ -210,6 +209,29 @@ func (d *deployment) dropProgram(row document) {
 		networking, _ := row["networking"].(map[string]any)
 		delete(networking, "containerPort")
 	}
+}
+
+// dropRegistrySecret removes the login from a template unless its new image comes from the same
+// registry: no other registry may get the password by accident.
+func (d *deployment) dropRegistrySecret(row document) {
+	before, _ := row["image"].(string)
+	after, _ := d.template["image"].(string)
+	isSameRegistry := d.upload.Artifact == nil && registryOf(before) == registryOf(after)
+	if row["registrySecret"] == nil || d.template["registrySecret"] != nil || isSameRegistry {
+		return
+	}
+
+	delete(row, "registrySecret")
+	_, _ = fmt.Fprintln(d.Err, "note: the new program does not come from the old image's registry, so its login is removed; to set one: --registry-secret SECRET")
+}
+
+// registryOf returns the registry of an image, or "" if it is not a valid reference.
+func registryOf(image string) string {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return ""
+	}
+	return reference.Domain(named)
 }
 
 // convert fills one value from another through JSON.
