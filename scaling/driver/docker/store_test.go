@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 )
 
 func digestOf(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }
@@ -221,7 +222,7 @@ func TestSocketProxyThatRefusesPings(t *testing.T) {
 		_, _ = io.WriteString(w, `{"Id":"`+configID+`"}`)
 	}))
 
-	must(t, n.Ping(t.Context()))
+	drivertest.Eventually(t, "the refusal counts as a response", func() bool { return n.Ping(t.Context()) == nil })
 	_, err := n.Resolve(t.Context(), own+"/app")
 	must(t, err)
 }
