@@ -77,7 +77,7 @@ var deployFlagGroups = []FlagGroup{
 	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
 	{"Health Check", []string{
 		"check", "check-http", "check-host", "check-header", "check-status", "check-https",
-		"check-service", "check-command", "check-port", "check-ttl", "check-interval", "check-grace",
+		"check-service", "check-command", "check-port", "check-ttl", "check-interval", "check-timeout", "check-grace",
 	}},
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "zone"}},

@@ -21,6 +21,7 @@ func checkFields(cmd *cobra.Command, f *fields) {
 	f.integer(cmd, "check-port", "healthCheck.port", "port to check (default: the instance's port)")
 	f.span(cmd, "check-ttl", "healthCheck.ttl", "how long a heartbeat stays valid in a ttl check (default 10s)")
 	f.span(cmd, "check-interval", "healthCheck.interval", "time between health checks")
+	f.span(cmd, "check-timeout", "healthCheck.timeout", "time after which a health check fails (default 1s)")
 	f.span(cmd, "check-grace", "healthCheck.grace", "time allowed for a new instance to become healthy")
 
 	f.text(cmd, "check-host", "healthCheck.host", "Host header of an http check, for programs that accept only their own names (default: the instance's address)")
