@@ -68,13 +68,13 @@ check_types() {
   (($# > 0)) || return 0
 
   local file
-  list_files | xargs -d '\n' cp --parents -t "$scratch" "$HERE/es2024.d.ts" || return
+  list_files | xargs -d '\n' cp --parents -t "$scratch" "$HERE"/*.d.ts || return
   list_exempt | while IFS= read -r file; do
     if [[ -f $file ]]; then sed -i '1i // @ts-nocheck' "$scratch/$file"; fi
   done
 
   (cd "$scratch" && "$NODE" "$TSC" --allowJs --checkJs --strict --noEmit --skipLibCheck --pretty false \
-    --target es2022 --module es2022 --moduleResolution node --typeRoots none "$HERE/es2024.d.ts" "$@")
+    --target es2022 --module es2022 --moduleResolution node --typeRoots none "$HERE"/*.d.ts "$@")
 }
 
 if [[ ${1:-} == --installed ]]; then

@@ -1,0 +1,8 @@
+"""Settings for gunicorn, which reads this file from its working directory."""
+
+import os
+
+wsgi_app = "shop.wsgi"
+bind = f"{os.environ['PACELINE_ADDRESS']}:{os.environ['PORT']}"
+workers = int(os.environ.get("WEB_CONCURRENCY", "4"))
+preload_app = True
