@@ -109,6 +109,9 @@ lint: ## Check formatting, run vet, staticcheck and errcheck, and list dead code
 lint-js: ## Lint and type-check new JavaScript files; needs Debian's eslint and node-typescript
 	tools/jscheck/check.sh
 
+lint-py: ## Lint and type-check Python files; needs Debian's flake8 and mypy
+	tools/pycheck/check.sh
+
 fmt: ## Format the code and its imports
 	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -v /testdata/); \
 		$(TOOL) goimports -local github.com/pacelinehq/paceline -w $$files && gofmt -s -w $$files
@@ -171,6 +174,10 @@ test-systemd: ## Test the unit under the systemd of Debian 12 and 13; needs root
 test-install: ## Run the demo from the .deb, from the archive and from go install; needs root, debootstrap and systemd-nspawn
 	PACELINE_E2E_INSTALL=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run '^TestInstall$$' -v ./e2e
 
+test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load; APPS=django,grpc selects; as root, installs Debian's packages
+	e2e/apps/install.sh
+	PACELINE_E2E_APPS='$(or $(APPS),all)' $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -v ./e2e/apps
+
 test-upgrade: ## Upgrade clusters of each release under traffic; builds the releases from git history
 	PACELINE_E2E_UPGRADE=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -run 'TestRollingUpgrade|TestStopAllUpgrade' -v ./e2e
 
@@ -215,4 +222,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

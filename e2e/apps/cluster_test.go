@@ -1,0 +1,274 @@
+//go:build linux
+
+package apps_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// binEnv names the binary under test. When it is not set, the suite builds one.
+const binEnv = "PACELINE_BIN"
+
+// cleanupTime bounds the graceful part of the cleanup.
+const cleanupTime = 45 * time.Second
+
+// prelude starts every script. It fits deploys to a busy machine, and to a test's patience.
+const prelude = `set -eu -o pipefail
+paceline() {
+  if [[ $1 == deploy ]]; then set -- "$@" --check-timeout 30s --check-grace 3m --bake 1s; fi
+  "$BINARY" "$@"
+}
+`
+
+// cluster is three real nodes, and a directory with a copy of the examples.
+type cluster struct {
+	t      *testing.T
+	ctx    context.Context
+	dir    string
+	binary string
+	nodes  []*node
+	api    *client.Client
+}
+
+type node struct {
+	name    string
+	ip      string
+	process *process
+}
+
+func (n *node) api() string     { return n.ip + ":7700" }
+func (n *node) gossip() string  { return n.ip + ":7702" }
+func (n *node) traffic() string { return n.ip + ":7780" }
+
+func startCluster(ctx context.Context, t *testing.T) *cluster {
+	// Nodes isolate their instances only if the data directory is outside /tmp, which takes root.
+	dir, err := os.MkdirTemp("/var/lib", "paceline-apps-")
+	if err != nil {
+		dir, err = os.MkdirTemp("", "paceline-apps-")
+	}
+	must(t, err)
+	c := &cluster{t: t, ctx: ctx, dir: dir}
+	t.Cleanup(c.removeFiles)
+
+	must(t, os.Chmod(dir, 0o711)) // the instances' user passes through it
+	must(t, os.CopyFS(filepath.Join(dir, "examples"), os.DirFS("../../examples")))
+	c.findBinary()
+	adoptOrphans(t)
+
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.nodes = append(c.nodes, &node{name: name, ip: freeIP(t)})
+	}
+	c.api, err = client.New(client.Config{Endpoints: c.addresses((*node).api)})
+	must(t, err)
+
+	for _, n := range c.nodes {
+		c.startNode(n)
+	}
+	t.Cleanup(c.deleteGroups)
+
+	for _, n := range c.nodes {
+		c.awaitNode(n, 0)
+	}
+	return c
+}
+
+func (c *cluster) findBinary() {
+	var err error
+	c.binary, err = filepath.Abs(cmp.Or(os.Getenv(binEnv), filepath.Join(c.dir, "paceline")))
+	must(c.t, err)
+	if os.Getenv(binEnv) != "" {
+		return
+	}
+
+	build := exec.CommandContext(c.ctx, "go", "build", "-trimpath", "-tags", "nomsgpack", "-ldflags", "-s -w", "-o", c.binary, "../../cmd/paceline")
+	out, err := build.CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("cannot build the binary: %v\n%s", err, out)
+	}
+}
+
+// freeIP returns a loopback address on which no node listens. With one each, nodes need no free ports.
+func freeIP(t *testing.T) string {
+	for range 100 {
+		ip := fmt.Sprintf("127.%d.%d.%d", 192+rand.N(63), rand.N(256), 1+rand.N(254))
+		l, err := net.Listen("tcp", ip+":7700")
+		if err == nil {
+			must(t, l.Close())
+			return ip
+		}
+	}
+	t.Fatal("port 7700 is taken on every loopback address; stop the program that listens on 0.0.0.0:7700")
+	return ""
+}
+
+func (c *cluster) addresses(of func(*node) string) []string {
+	var list []string
+	for _, n := range c.nodes {
+		list = append(list, of(n))
+	}
+	return list
+}
+
+// environment has nothing of the user's, such as a login, an HTTP proxy or another Python.
+func (c *cluster) environment() []string {
+	return []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=" + filepath.Join(c.dir, "home")}
+}
+
+func (c *cluster) startNode(n *node) {
+	n.process = c.start(n.name, exec.Command(c.binary, "agent",
+		"--name", n.name, "--data-dir", filepath.Join(c.dir, n.name), "--bind", n.ip,
+		"--bootstrap-expect", "3", "--join", strings.Join(c.addresses((*node).gossip), ","),
+		"--open-api", "--profile", "wan", "--shutdown-delay", "3s", "--log-format", "text", "--access-log", "0.0001",
+		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node"))
+}
+
+// awaitNode waits until a node has registered with a new incarnation, and has caught up.
+func (c *cluster) awaitNode(n *node, previous uint64) {
+	own, err := client.New(client.Config{Endpoints: []string{n.api()}})
+	must(c.t, err)
+
+	c.eventually(n.name+" to be ready", func() error {
+		if n.process.hasExited() {
+			c.t.Fatalf("%s has exited", n.name)
+		}
+
+		row, err := own.GetNode(c.ctx, n.name, client.Once(), client.WithConsistency(client.Strong))
+		if err == nil && (row.Incarnation == previous || row.State != fsm.NodeStateReady) {
+			return fmt.Errorf("it is %s, in incarnation %d", row.State, row.Incarnation)
+		}
+		return err
+	})
+}
+
+// restartNode restarts a node as a service manager does. Its instances keep running.
+func (c *cluster) restartNode(n *node) {
+	var before *fsm.Node
+	c.eventually("the state of "+n.name, func() (err error) {
+		before, err = c.api.GetNode(c.ctx, n.name, client.WithConsistency(client.Strong))
+		return err
+	})
+
+	must(c.t, n.process.cmd.Process.Signal(syscall.SIGTERM))
+	select {
+	case <-n.process.exited:
+	case <-c.ctx.Done():
+		c.t.Fatal(context.Cause(c.ctx))
+	case <-time.After(patience):
+		c.t.Fatalf("%s does not stop", n.name)
+	}
+	if !n.process.cmd.ProcessState.Success() {
+		c.t.Errorf("%s stopped with %s", n.name, n.process.cmd.ProcessState)
+	}
+
+	c.startNode(n)
+	c.awaitNode(n, before.Incarnation)
+}
+
+// shell runs commands as a user would in the root of the repository, and returns their standard output.
+func (c *cluster) shell(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, 2*patience)
+	defer cancel()
+
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+script)
+	cmd.Dir = c.dir
+	cmd.Env = append(c.environment(), "BINARY="+c.binary, "PACELINE_ENDPOINTS="+strings.Join(c.addresses((*node).api), ","))
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = cleanupTime / 2
+
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s\n%w\n%s%s", script, err, out, &stderr)
+	}
+	return string(out), nil
+}
+
+func (c *cluster) paceline(args string) {
+	c.t.Helper()
+	_, err := c.shell("paceline " + args)
+	must(c.t, err)
+}
+
+// deleteGroups lets the nodes remove what killing them would leave: cgroups and temporary files.
+func (c *cluster) deleteGroups() {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
+	defer cancel()
+
+	err := poll(ctx, cleanupTime, func() error {
+		groups, err := c.api.ListGroups(ctx)
+		if err != nil || len(groups.Items) == 0 {
+			return err
+		}
+
+		for _, g := range groups.Items {
+			_, _ = c.api.DeleteGroup(ctx, g.Name) // the next round tries again
+		}
+		return errors.New("groups remain")
+	})
+	if err != nil {
+		c.t.Logf("cannot delete the groups, so their processes are killed: %v", err)
+	}
+}
+
+// removeFiles removes the cluster's directory. After a failure it prints the logs first.
+func (c *cluster) removeFiles() {
+	logs, _ := filepath.Glob(filepath.Join(c.dir, "*.log"))
+	for _, name := range logs {
+		text, err := os.ReadFile(name)
+		if err == nil && c.t.Failed() {
+			c.t.Logf("the end of %s:\n%s", filepath.Base(name), lastLines(string(text), 150))
+		}
+	}
+
+	_ = exec.Command("chmod", "-R", "u+w", c.dir).Run() // unpacked artifacts are read-only
+	must(c.t, os.RemoveAll(c.dir))
+}
+
+func (c *cluster) eventually(what string, try func() error) {
+	c.t.Helper()
+	err := poll(c.ctx, patience, try)
+	if err != nil {
+		c.t.Fatalf("waiting for %s: %v", what, err)
+	}
+}
+
+// poll calls try until it succeeds or the time is up, and returns its last result.
+func poll(ctx context.Context, limit time.Duration, try func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	for {
+		err := try()
+		if err == nil || !async.Sleep(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+func lastLines(text string, count int) string {
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	return strings.Join(lines[max(0, len(lines)-count):], "\n")
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

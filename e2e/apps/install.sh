@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# Installs the Debian packages that the suite needs and that are missing. Without root or
+# apt-get, it names them and fails. It never removes a package, such as a Node.js from
+# another source.
+set -euo pipefail
+
+missing=()
+
+# need PACKAGE FILE notes a package unless its file exists.
+need() { [[ -e $2 ]] || missing+=("$1"); }
+
+# need_module PACKAGE MODULE notes a package unless Debian's Python has its module.
+need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); }
+
+need curl /usr/bin/curl
+need haproxy /usr/sbin/haproxy
+need nginx /usr/sbin/nginx
+need nodejs /usr/bin/node
+need node-ws /usr/share/nodejs/ws
+need_module gunicorn gunicorn
+need_module python3-django django
+need_module python3-grpc-tools grpc_tools.protoc
+need_module python3-grpcio grpc
+need_module python3-protobuf google.protobuf
+need_module python3-venv ensurepip
+
+if ((${#missing[@]} == 0)); then
+  exit 0
+fi
+
+if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
+  echo "the applications need Debian's packages; as root, run: apt-get install ${missing[*]}" >&2
+  exit 1
+fi
+
+echo "installing ${missing[*]}"
+timeout 120 apt-get update -qq || true # the lists on disk may do
+DEBIAN_FRONTEND=noninteractive timeout 600 apt-get install -qq --no-remove --no-install-recommends "${missing[@]}"
