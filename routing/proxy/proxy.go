@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -132,6 +134,10 @@ func New(cfg Config) (*Proxy, error) {
 	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}}
 	e.life, e.end = context.WithCancel(context.Background())
 	l, err := net.Listen("tcp", cfg.Addr)
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
+			WithHint("ports below 1024 need CAP_NET_BIND_SERVICE, which the systemd unit grants; or set another --traffic-addr")
+	}
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
 			WithHint("is another node running on this machine? Choose other ports with --port-base, or set --traffic-addr")

@@ -66,6 +66,10 @@ node=$(property MainPID)
 systemctl reload paceline
 equal "$(property MainPID)" "$node"
 
+step "outside the unit, the same user is told why it cannot open port 80"
+setpriv --reuid paceline --regid paceline --clear-groups env HOME=/tmp timeout 300 \
+	paceline agent --name other --data-dir /tmp/other --port-base 7800 --traffic-addr 127.0.0.1:80 2>&1 | grep CAP_NET_BIND_SERVICE
+
 step "the node opens ports 80 and 443"
 echo PACELINE_TRAFFIC_ADDR=127.0.0.1:80 >>/etc/paceline/paceline.env
 systemctl restart paceline
