@@ -34,10 +34,14 @@ func TestInstall(t *testing.T) {
 	runIn(t, "..", nil, "make", "dist", "DIST="+dist, "PLATFORMS=linux/"+runtime.GOARCH, "VERSION="+installVersion)
 	runIn(t, dist, nil, "sha256sum", "--check", "SHA256SUMS")
 	name := "paceline_" + installVersion + "_linux_" + runtime.GOARCH
+	installed := goInstall(t)
 
+	// The demos mostly wait, so they run together, but only after everything is built.
 	t.Run("package", func(t *testing.T) {
 		d := newDebian(t, "bookworm")
 		d.add(filepath.Join(dist, name+".deb"), "paceline.deb")
+
+		t.Parallel()
 		d.inContainer("package.sh", installVersion, demo)
 	})
 
@@ -45,10 +49,15 @@ func TestInstall(t *testing.T) {
 		dir := t.TempDir()
 		runIn(t, dir, nil, "tar", "--strip-components=1", "-xzf", filepath.Join(dist, name+".tar.gz"))
 		checkArchive(t, dir)
+
+		t.Parallel()
 		runInstalled(t, dir, demo)
 	})
 
-	t.Run("go install", func(t *testing.T) { runInstalled(t, goInstall(t), demo) })
+	t.Run("go install", func(t *testing.T) {
+		t.Parallel()
+		runInstalled(t, installed, demo)
+	})
 }
 
 // checkArchive looks for what an unpacked archive has besides the binary.
