@@ -67,6 +67,12 @@ func handleJSON[R any](c Cluster, method string, serve func(context.Context, R) 
 	})
 }
 
+// isUnknownCall reports whether a node has refused a call that it does not serve. The wording differs between releases.
+func isUnknownCall(err error) bool {
+	refusal, ok := errors.AsType[*fsm.Error](err)
+	return ok && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable
+}
+
 // askAll asks every node that is not down, this one included, all at once, so
 // that a slow one delays nobody. take gets one answer at a time.
 func askAll(ctx context.Context, c Cluster, method string, raw []byte, take func(node string, answer []byte) error) error {

@@ -36,7 +36,7 @@ func (e *engines) Call(ctx context.Context, node, method string, _ []byte) ([]by
 	case method == "image":
 		return []byte("public-pin"), nil
 	case node == "old":
-		return nil, fsm.Errorf(fsm.Unavailable, "method", method, "is not supported by this node")
+		return nil, fsm.Errorf(fsm.Unavailable, "method", method, "is not known to this node") // as the releases word it
 	case method == "image-login":
 		return []byte("private-pin"), nil
 	case method == "image-keep":
@@ -75,7 +75,7 @@ func TestLocalImageOnAnyNodeComesFirst(t *testing.T) {
 		{"bare down", "shop/web:1", nil, "node down or its Docker engine is not responding", ""},
 		{"bare down frozen", "shop/web:1", login, "private-pin", ""},
 		{"bare down frozen", "a.test/web:1", nil, "public-pin", ""},
-		{"old", "a.test/web:1", login, "is not supported", ""},
+		{"old", "a.test/web:1", login, "is not known", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := fsmtest.New()

@@ -3,9 +3,6 @@ package remote
 import (
 	"context"
 	"encoding/json"
-	"errors"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // RequestCounter is a proxy that reports its requests in flight to an instance, and whether it may send it more.
@@ -60,9 +57,7 @@ type idleIfOlder struct{ Cluster }
 // Call implements [Cluster].
 func (c idleIfOlder) Call(ctx context.Context, node, method string, request []byte) ([]byte, error) {
 	response, err := c.Cluster.Call(ctx, node, method, request)
-
-	refusal, refused := errors.AsType[*fsm.Error](err)
-	if refused && refusal.Noun == "method" && refusal.Kind == fsm.Unavailable {
+	if isUnknownCall(err) {
 		return []byte("[]"), nil
 	}
 	return response, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -66,7 +65,7 @@ func (i *Images) lookUpAt(ctx context.Context, node, image string) (found docker
 	case err == nil:
 		err = json.Unmarshal(raw, &found)
 		return found, err
-	case fsm.KindOf(err) == fsm.Forbidden, strings.Contains(err.Error(), "is not supported by this node"):
+	case fsm.KindOf(err) == fsm.Forbidden, isUnknownCall(err):
 		return found, nil
 	}
 	return found, err
