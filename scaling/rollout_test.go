@@ -264,6 +264,25 @@ func TestInstanceThatDoesNotEnd(t *testing.T) {
 	w.until(fsm.RolloutSucceeded)
 }
 
+// An old instance may wait for its requests for as long as its template says.
+func TestALongDrainDoesNotStallARollout(t *testing.T) {
+	w := newWorld(t, 1, fsm.Update{})
+	patient := w.version(good)
+	patient.Template.Stop = &fsm.Stop{Drain: fsm.Duration(10 * time.Minute)}
+	w.must(t, patient)
+	w.change(func(g *fsm.Group) { g.Version = 0 })
+	w.until(fsm.RolloutSucceeded)
+
+	w.hanging = w.in(fsm.Running)[0].Node
+	w.deploy(good)
+	took := w.until(fsm.RolloutStalled)
+
+	w.says("is not stopping")
+	if took < 10*time.Minute {
+		t.Errorf("the rollout stalled after %s, within the drain", took)
+	}
+}
+
 func TestBackMeansTheLastGoodVersion(t *testing.T) {
 	w := newWorld(t, 6, fsm.Update{})
 	w.deploy(good)

@@ -108,6 +108,25 @@ func TestBrokenNodesDoNotCondemnAVersion(t *testing.T) {
 	})
 }
 
+// A version that has run is not rolled back for such errors, so the rollout has to say why it does not go on.
+func TestAVersionThatStartedOnceStallsWithTheError(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		var launches atomic.Int64
+		onlyOnce := func(_, version string) bool { return version == "v2" && launches.Add(1) > 1 }
+
+		inFleet(t, nodes, onlyOnce, func(c *fsmtest.Cluster) {
+			deploy(c, "v1", 3)
+			r := deploy(c, "v2", 3)
+
+			wantRollout(t, r, fsm.RolloutStalled)
+			wantNodesBlamed(t, c)
+			if want := `no node can start it: unknown launch error: command "v2": function not implemented`; r.Outcome != want {
+				t.Errorf("%d nodes: got %q, want %q", nodes, r.Outcome, want)
+			}
+		})
+	}
+}
+
 func TestNodesThatStartNothingAreBlamed(t *testing.T) {
 	var repaired atomic.Bool
 	inFleet(t, 2, func(_, _ string) bool { return !repaired.Load() }, func(c *fsmtest.Cluster) {
