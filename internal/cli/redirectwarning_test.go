@@ -23,10 +23,15 @@ type checkedFleet struct {
 }
 
 func (f checkedFleet) Checks(ctx context.Context, _ *fsm.Instance) ([]client.CheckResult, error) {
+	passed := []client.CheckResult{{Status: f.status}}
 	r := f.cluster.State().LastRollout("web")
+	if r.State.Terminal() { // an earlier lookup has timed out
+		return passed, nil
+	}
+
 	done := fsm.RolloutProgress{State: fsm.RolloutSucceeded, Step: 2}
 	_, err := f.cluster.Propose(ctx, fsm.AdvanceRollout{Group: "web", Revision: r.Revision, Term: fsmtest.Term, RolloutProgress: done})
-	return []client.CheckResult{{Status: f.status}}, err
+	return passed, err
 }
 
 func TestDeployWarnsOfACheckThatPassesByARedirect(t *testing.T) {
