@@ -90,7 +90,10 @@ func TestOutputStaysPrivate(t *testing.T) {
 			t.Errorf("the snapshot of %s lacks the exit status, or has the output", n.name)
 		}
 	}
-	must(t, filepath.WalkDir(f.dir, func(path string, _ os.DirEntry, _ error) error {
+	must(t, filepath.WalkDir(f.dir, func(path string, d os.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return nil // reading an instance's FIFO would take its output, and never end
+		}
 		content, _ := os.ReadFile(path) // files come and go
 		if bytes.Contains(content, []byte(password)) && !strings.Contains(path, "/instances/") {
 			t.Errorf("%s has the password", path)

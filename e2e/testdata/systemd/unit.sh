@@ -54,6 +54,17 @@ step "it keeps its pid, /tmp and output through a restart"
 systemctl restart paceline
 keeps_running
 
+step "its output is stored while the node is stopped"
+systemctl stop paceline
+log=$(dirname "$(readlink "/proc/$pid/fd/1")")/log
+has_lines() { [ "$(wc -l <"$log")" -ge "$1" ]; }
+eventually has_lines $(($(wc -l <"$log") + 2))
+systemctl start paceline
+keeps_running
+
+has_one_writer() { [ "$(cat /proc/[0-9]*/comm | grep -cx paceline-logs)" = 1 ]; }
+eventually has_one_writer
+
 step "and through a crash of the node"
 node=$(property MainPID)
 kill -KILL "$node"
