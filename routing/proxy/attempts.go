@@ -14,7 +14,7 @@ import (
 //	  ▲  │                        │ one is found, and tried
 //	  │  ▼                        ▼
 //	  │ an attempt, which ends as
-//	  │  ├─ answered, invalid, cutOff, streamReset,
+//	  │  ├─ answered, invalid, cutOff, streamReset, unsendable,
 //	  │  │  timedOut, clientGone, noQuorum ───────────────────────────────────────► answer
 //	  │  ├─ stale ──────────────────────── wouldRepeat, in time ─────► trySame, else answer
 //	  │  ├─ badStatus, unanswered, hung,
@@ -63,6 +63,7 @@ const (
 	stale                      // a reused connection ended without a byte: the instance closed it while it was idle
 	hung                       // a probe ended the wait for the answer
 	clientGone                 // the client has left, or its body has failed
+	unsendable                 // the request cannot be put into HTTP/2, or exceeds what the instance has announced
 
 	// After these three there was no connection, so the instance has not seen the request.
 	refused     // the instance did not take it, or not in time
@@ -140,7 +141,7 @@ func (a *attempts) next(o outcome, left allowance) step {
 	return answer
 }
 
-// responseBegan notes that an attempt has got a part of a response, and no complete head.
+// responseBegan notes that an attempt has got a part of a response, which cannot be passed on.
 func (a *attempts) responseBegan() { a.hasResponse = true }
 
 // wouldRepeat reports whether an outcome lets the request be sent again, although the instance may have received it.

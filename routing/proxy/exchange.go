@@ -145,6 +145,9 @@ func (x *exchange) exchangeHeads(c *upConn) (outcome, error) {
 	c.startWait(now, x.attempts.isRepeatable)
 	o, err := x.readHead(c, wait, onTimeout)
 	if !c.endWait() {
+		if err == nil { // the head came just as a probe closed the connection
+			x.attempts.responseBegan()
+		}
 		return hung, errUnresponsive
 	}
 	return o, err

@@ -305,7 +305,7 @@ var (
 	// Outcomes names the outcomes.
 	Outcomes = []string{
 		answered: "answered", badStatus: "badStatus", unanswered: "unanswered", stale: "stale", hung: "hung", clientGone: "clientGone",
-		invalid: "invalid", cutOff: "cutOff", streamReset: "streamReset", timedOut: "timedOut", tryTimedOut: "tryTimedOut",
+		invalid: "invalid", cutOff: "cutOff", streamReset: "streamReset", unsendable: "unsendable", timedOut: "timedOut", tryTimedOut: "tryTimedOut",
 		refused: "refused", unreachable: "unreachable", starved: "starved",
 		noInstance: "noInstance", noQuorum: "noQuorum", pauseOver: "pauseOver", waitFailed: "waitFailed",
 	}

@@ -53,6 +53,9 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case o == clientGone:
 		x.t.events.clientGone.Add(1)
 		return false
+	case o == unsendable:
+		a = problem{status: http.StatusBadRequest, code: "invalid",
+			message: "the request cannot be sent to the instance by HTTP/2: its headers are too large or too many, or its URL is not valid"}
 	case o == noQuorum:
 		x.err = errNoQuorum
 		a = problem{status: http.StatusServiceUnavailable, code: "no_leader", cause: causeNoQuorum, message: errNoQuorum.Error(), retryAfter: time.Second}

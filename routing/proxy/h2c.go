@@ -42,6 +42,7 @@ type h2cCall struct {
 type h2cFailure struct {
 	err         error
 	unprocessed bool // the instance certainly has not acted on the request
+	unsendable  bool // the request itself is at fault
 }
 
 // connectH2C returns a connection for one attempt, or else releases the instance, as [target.connect] does.
@@ -104,7 +105,8 @@ func (c *h2cCall) run(ctx context.Context, hc *h2cConn) {
 	req, err := readH2CRequest(reader, &head, c.inst.addr)
 	if err != nil {
 		hc.Release()
-		c.failure.Store(&h2cFailure{err: err})
+		isMalformed := ctx.Err() == nil // else the exchange has closed the pipe
+		c.failure.Store(&h2cFailure{err: err, unsendable: isMalformed})
 		return
 	}
 
@@ -143,14 +145,15 @@ func (c *h2cCall) roundTrip(ctx context.Context, hc *h2cConn, req *http.Request,
 		}
 		unprocessed := ctx.Err() == nil && (!isSent.Load() || isDeclined(err))
 		if !unprocessed || resends == maxResends || !body.rewind() {
-			c.failure.Store(&h2cFailure{err, unprocessed})
+			unsendable := unprocessed && !isSent.Load() && hc.Available() > 0 // the connection would take another request
+			c.failure.Store(&h2cFailure{err: err, unprocessed: unprocessed, unsendable: unsendable})
 			return nil, hc
 		}
 
 		c.inst.h2c.release(hc, c.env.clock.now())
 		hc, _, err = c.inst.reserveStream(c.env, c.timeout)
 		if err != nil {
-			c.failure.Store(&h2cFailure{err, true})
+			c.failure.Store(&h2cFailure{err: err, unprocessed: true})
 			return nil, nil
 		}
 	}
@@ -189,6 +192,8 @@ func (x *exchange) h2cOutcome(call *h2cCall, o outcome, err error) (outcome, err
 		return clientGone, errClientGone
 	case f == nil || (o != unanswered && o != cutOff):
 		return o, err
+	case f.unsendable:
+		return unsendable, f.err
 	case f.unprocessed && isBodyKept(x.req):
 		return dialOutcome(f.err), f.err
 	}

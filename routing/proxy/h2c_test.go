@@ -270,3 +270,37 @@ func TestH2CToAnInstanceOfHTTP1(t *testing.T) {
 	f.script("a", answersOnce("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"))
 	f.ask(post(strings.Repeat("x", 20_000))).wantProblem(t, 502, "does not speak h2c")
 }
+
+// One client's request must not get healthy instances ejected.
+func TestH2CUnsendableRequestBlamesNoInstance(t *testing.T) {
+	s := h2cService()
+	s.Health.ConsecutiveFailures = 1
+	f := newFleet(t, s, withoutProbes())
+	for _, id := range []string{"a", "b"} {
+		f.script(id, func(c *rawConn) {
+			_ = http2.NewFramer(c, nil).WriteSettings(http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: 8 << 10})
+			var streams atomic.Int64
+			streams.Store(1)
+			echoesAfter(&streams, nil)(c)
+		})
+	}
+	for range 2 { // after a response, the proxy knows the instance's limit
+		f.ask(post("hi")).want(t, 200, "hi")
+	}
+
+	f.ask("GET / HTTP/1.1\r\nHost: a.test\r\nCookie: "+strings.Repeat("x", 9<<10)+"\r\n\r\n").wantProblem(t, 400, "cannot be sent")
+
+	fr, send := h2frames(t, f)
+	fields := []string{":method", "GET", ":scheme", "http", ":authority", "a.test", ":path", "/"}
+	for range 300 {
+		fields = append(fields, "a", "b")
+	}
+	send(true, fields...)
+	got := outcome(t, fr)
+	if got != "400" {
+		t.Errorf("too many fields: got %s", got)
+	}
+
+	f.wantFailures("a", 0)
+	f.wantFailures("b", 0)
+}

@@ -76,6 +76,11 @@ func withWaits(head, warm, drain, relisten time.Duration) option {
 	return withTiming(func(p *proxy.Proxy) { p.Waits(head, warm, drain, relisten) })
 }
 
+// withoutProbes keeps a busy machine from making an instance suspect, and so from adding a connection to it.
+func withoutProbes() option {
+	return withTiming(func(p *proxy.Proxy) { p.ProbeWaits(time.Hour, patience, patience) })
+}
+
 // withTrust makes the test's clients trusted proxies, or leaves them strangers.
 func withTrust(isTrusted bool) option {
 	return func(s *setup) {

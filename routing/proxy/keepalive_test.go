@@ -48,7 +48,7 @@ func TestOldConnectionsAreNotUsed(t *testing.T) {
 		"a GET can be sent again":     {ok, get, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{}, withTiming(func(p *proxy.Proxy) { p.RecentFor(0) }))
+			f := newFleet(t, fsm.Service{}, withoutProbes(), withTiming(func(p *proxy.Proxy) { p.RecentFor(0) }))
 			o := f.script("i1", answers(tt.response))
 
 			c := dial(t, f.addr)

@@ -170,7 +170,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	if k.attempts.wouldRepeat(o) {
 		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
 	}
-	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == starved {
+	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == unsendable || o == starved {
 		return // the instance is not at fault
 	}
 	if k.step == answer && status != 0 {

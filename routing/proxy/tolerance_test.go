@@ -225,7 +225,7 @@ func TestStrayBodyIsNotTheNextResponse(t *testing.T) {
 		{"204 with length 0", "GET", "204 No\r\nContent-Type: text/plain\r\nContent-Length: 0", 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(t, fsm.Service{})
+			f := newFleet(t, fsm.Service{}, withoutProbes())
 			instance := f.script("i1", func(c *rawConn) {
 				if c.n == 1 && c.head() != "" {
 					c.say("HTTP/1.1 " + tt.head + "\r\n\r\n")
