@@ -265,6 +265,9 @@ func (s *suite) check(app *application) {
 		if i.State == fsm.Failed {
 			s.t.Errorf("%s: an instance failed: %+v\n%s", app.name, i, lastLines(s.logs[i.ID], 20))
 		}
+		if i.State == fsm.Lost {
+			s.t.Logf("%s: %s was marked down, so %s was replaced", app.name, i.Node, i.ID)
+		}
 	}
 }
 
