@@ -42,7 +42,7 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 }
 
 // signalNumbers are those that are the same on all systems.
-var signalNumbers = map[string]int{"HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "ABRT": 6, "FPE": 8, "KILL": 9, "SEGV": 11, "PIPE": 13, "ALRM": 14, "TERM": 15}
+var signalNumbers = map[string]int{"HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "ABRT": 6, "FPE": 8, "KILL": 9, "USR1": 10, "SEGV": 11, "USR2": 12, "PIPE": 13, "ALRM": 14, "TERM": 15}
 
 // exitCode is the status that a shell would show; nil if the end says nothing about the command.
 func exitCode(e *driver.Exit) *int {

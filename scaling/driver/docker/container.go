@@ -60,7 +60,7 @@ func valueOf[T any](p *T) (value T) {
 }
 
 // signals names the exit statuses by which a container's init reports a signal.
-var signals = map[int]string{129: "HUP", 130: "INT", 131: "QUIT", 134: "ABRT", 137: "KILL", 139: "SEGV", 143: "TERM"}
+var signals = map[int]string{129: "HUP", 130: "INT", 131: "QUIT", 134: "ABRT", 137: "KILL", 138: "USR1", 139: "SEGV", 140: "USR2", 143: "TERM"}
 
 // exit says how the container ended; nil if it runs.
 func (i inspection) exit() *driver.Exit {
