@@ -217,9 +217,7 @@ compose-down: ## Stop the containers; their data stays in the volumes
 dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux/amd64 builds only that
 	@GO='$(GO)' TAGS='$(TAGS)' LDFLAGS='$(LDFLAGS)' VERSION='$(VERSION)' DIST='$(DIST)' tools/dist.sh $(PLATFORMS)
 
-.PHONY: build-windows test-systemd test-install
-
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
