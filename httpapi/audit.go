@@ -48,8 +48,8 @@ func listAudit(c *call) error {
 	q := client.AuditQuery{
 		Since: c.since(), Actor: c.query.Get("actor"), Via: c.query.Get("via"), Name: c.query.Get("name"), Refused: c.flag("refused"), Limit: p.limit,
 	}
-	if until := c.number("until", 0); until != 0 {
-		q.Until = time.UnixMilli(int64(until))
+	if until := c.number64("until"); until != 0 {
+		q.Until = time.UnixMilli(until)
 	}
 	return c.result(c.s.cfg.Audit.List(c.ctx, q))
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"bytes"
 	"io"
-	"math"
 	"net/http"
 	"strconv"
 
@@ -32,7 +31,7 @@ func instanceLogs(c *call) error {
 
 	allSince := !q.Since.IsZero() && c.query.Get("tail") == ""
 	if c.query.Get("offset") != "" {
-		q.Offset = int64(c.number("offset", math.MaxInt32))
+		q.Offset = c.number64("offset")
 	} else if allSince {
 		q.Offset = 0
 	}

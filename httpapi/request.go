@@ -170,6 +170,12 @@ func (c *call) number(name string, def int) int {
 	return def
 }
 
+// number64 returns an integer parameter that may not fit the int of a 32-bit machine; 0 if it is absent.
+func (c *call) number64(name string) int64 {
+	n, _ := strconv.ParseInt(c.query.Get(name), 10, 64) // the route has checked it
+	return n
+}
+
 // span returns a duration parameter.
 func (c *call) span(name string, def, limit time.Duration) (time.Duration, error) {
 	v := c.query.Get(name)

@@ -36,7 +36,7 @@ func (c *call) since() time.Time {
 	if c.query.Get(sinceParam.name) == "" {
 		return time.Time{}
 	}
-	return time.UnixMilli(int64(c.number(sinceParam.name, 0)))
+	return time.UnixMilli(c.number64(sinceParam.name))
 }
 
 func getTraffic(c *call) error {
