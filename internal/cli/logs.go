@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -110,7 +111,11 @@ func (g *groupLogs) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, i := range worthReading(all) {
+	shown := worthReading(all)
+	if !g.options.Since.IsZero() {
+		shown = aliveSince(all, g.options.Since)
+	}
+	for _, i := range shown {
 		if g.options.Follow {
 			g.wg.Go(func() { g.follow(ctx, i, g.options) })
 		} else {
@@ -173,6 +178,22 @@ func worthReading(all []fsm.Instance) []fsm.Instance {
 		return living
 	}
 	return append([]fsm.Instance{*dead}, living...)
+}
+
+// aliveSince returns the instances that may have written after a time: those that have ended since
+// then, oldest first, and the living ones.
+func aliveSince(all []fsm.Instance, since time.Time) []fsm.Instance {
+	var ended, living []fsm.Instance
+	for _, i := range all {
+		if !i.State.Terminal() {
+			living = append(living, i)
+		} else if !i.Since.Before(since) {
+			ended = append(ended, i)
+		}
+	}
+
+	slices.SortStableFunc(ended, func(a, b fsm.Instance) int { return a.Since.Compare(b.Since) })
+	return append(ended, living...)
 }
 
 // follow reads an instance's output until it has ended, over as many connections

@@ -5,7 +5,9 @@ import (
 	"context"
 	"io"
 	"net/http/httptest"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
@@ -13,6 +15,34 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
+
+// After a rollout, the lines of the last minutes are mostly those of replaced instances.
+func TestLogsSinceIncludeStoppedInstances(t *testing.T) {
+	cluster := httpapitest.New("n1")
+	httpapitest.Web(cluster)
+	cluster.Report(httpapitest.InstanceID(1), fsm.Stopping, "")
+	cluster.Report(httpapitest.InstanceID(1), fsm.Stopped, "")
+	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open, Logs: httpapitest.Logs{Text: "one\n"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start()
+	server := httptest.NewServer(s)
+	defer server.Close()
+	defer func() { _ = s.Shutdown(context.Background()) }()
+
+	stopped, _ := cluster.State().Instances.Get(httpapitest.InstanceID(1))
+	for offset, want := range map[time.Duration]bool{-time.Minute: true, time.Minute: false} {
+		var notes strings.Builder
+		since := stopped.Since.Add(offset).Format(time.RFC3339)
+		root := cli.New(cli.Options{Out: io.Discard, Err: &notes, Env: func(string) string { return "" }})
+		code := cli.Run(t.Context(), root, []string{"logs", "web", "--since", since, "--endpoint", server.URL})
+
+		if code != cli.ExitOK || strings.Contains(notes.String(), "000001 on n1 stopped") != want {
+			t.Errorf("since %s after the stop: exit code %d, notes %q", offset, code, notes.String())
+		}
+	}
+}
 
 // Who follows a group sees the instance that died last, the living ones, and
 // those that are launched meanwhile, also when they die at once.
