@@ -34,7 +34,9 @@ func TestShardedApplication(t *testing.T) {
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Environment = "store", filepath.Join(dir, "shardstore"), map[string]string{"DATA": data}
-	tmpl.Stop = nil
+	// An instance that is frozen while it holds a shard's file lock blocks that shard until it is killed.
+	tmpl.HealthCheck.Timeout = fsm.Duration(time.Second)
+	tmpl.Stop = &fsm.Stop{Drain: fsm.Duration(time.Second), Timeout: fsm.Duration(5 * time.Second)}
 	define(t, f, tmpl, fsm.Group{Name: "store", Template: "store", MinSize: 2, MaxSize: 6, Service: &fsm.Service{}})
 	_, err = f.any().PutKeyspace(t.Context(), fsm.Keyspace{Name: "orders", Owners: "store", Shards: 64, ReleaseTimeout: fsm.Duration(3 * time.Second)})
 	must(t, err)
