@@ -16,20 +16,30 @@ import (
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
+// serveLogs starts an API at which every instance has written the same text.
+func serveLogs(t *testing.T, cluster *httpapitest.Cluster, text string) *httptest.Server {
+	t.Helper()
+	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open, Logs: httpapitest.Logs{Text: text}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s.Start()
+	server := httptest.NewServer(s)
+	t.Cleanup(func() {
+		_ = s.Shutdown(context.Background())
+		server.Close()
+	})
+	return server
+}
+
 // After a rollout, the lines of the last minutes are mostly those of replaced instances.
 func TestLogsSinceIncludeStoppedInstances(t *testing.T) {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
 	cluster.Report(httpapitest.InstanceID(1), fsm.Stopping, "")
 	cluster.Report(httpapitest.InstanceID(1), fsm.Stopped, "")
-	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open, Logs: httpapitest.Logs{Text: "one\n"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Start()
-	server := httptest.NewServer(s)
-	defer server.Close()
-	defer func() { _ = s.Shutdown(context.Background()) }()
+	server := serveLogs(t, cluster, "one\n")
 
 	stopped, _ := cluster.State().Instances.Get(httpapitest.InstanceID(1))
 	for offset, want := range map[time.Duration]bool{-time.Minute: true, time.Minute: false} {
@@ -50,14 +60,7 @@ func TestFollowGroup(t *testing.T) {
 	cluster := httpapitest.New("n1")
 	httpapitest.Web(cluster)
 	cluster.Report(httpapitest.InstanceID(1), fsm.Failed, "")
-	s, err := httpapi.New(httpapi.Config{Node: "n1", Cluster: cluster, Status: cluster.Status, Open: httpapitest.Open, Logs: httpapitest.Logs{Text: "one\ntwo\n"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Start()
-	server := httptest.NewServer(s)
-	defer server.Close()
-	defer func() { _ = s.Shutdown(context.Background()) }()
+	server := serveLogs(t, cluster, "one\ntwo\n")
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

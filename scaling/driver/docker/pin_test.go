@@ -46,7 +46,7 @@ func TestErrorsDoNotQuoteTheLogin(t *testing.T) {
 		`{"auths":"hunter22"}`: "is not USER:PASSWORD",
 	} {
 		_, resolving := n.ResolveWithLogin(t.Context(), "shop/web:2", login)
-		_, pulling := n.Start(t.Context(), driver.Spec{ID: "a", Image: "shop/web@" + strangers, RegistryLogin: login})
+		_, pulling := n.Start(t.Context(), driver.Spec{ID: "a", Image: "shop/web@" + publicID, RegistryLogin: login})
 		for _, err := range []error{resolving, pulling} {
 			if err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "hunter22") {
 				t.Errorf("%q: %v", login, err)

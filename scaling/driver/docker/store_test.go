@@ -26,7 +26,7 @@ func digestOf(digit string) string { return "sha256:" + strings.Repeat(digit, 64
 var (
 	configID   = digestOf("c") // an image's ID in the classic store
 	manifestID = digestOf("a") // its ID in the containerd store, and its digest in a registry
-	strangers  = digestOf("e") // what the registry has under the same tag
+	publicID   = digestOf("e") // what the registry has under the same tag
 )
 
 // storedImage is an image as an engine describes it.
@@ -81,7 +81,7 @@ func (s *store) serve(w http.ResponseWriter, r *http.Request) {
 	case fromRegistry && s.registry != 0:
 		refuse(s.registry, "the registry got "+r.Header.Get("X-Registry-Auth")+" with the password hunter22")
 	case fromRegistry:
-		_, _ = fmt.Fprintf(w, `{"Descriptor":{"digest":%q}}`, strangers)
+		_, _ = fmt.Fprintf(w, `{"Descriptor":{"digest":%q}}`, publicID)
 	case r.URL.Path == "/containers/create":
 		var config struct{ Image string }
 		_ = json.NewDecoder(r.Body).Decode(&config)
@@ -127,7 +127,7 @@ func TestLocalImageIsNeverReplaced(t *testing.T) {
 			}
 			n.wouldRun(t, pin)
 
-			n.refuses(t, driver.Spec{ID: "a", Image: "shop/web:1.4@" + strangers}, fsm.Unavailable, "is a local image on node n1")
+			n.refuses(t, driver.Spec{ID: "a", Image: "shop/web:1.4@" + publicID}, fsm.Unavailable, "is a local image on node n1")
 			if contacts := s.contacts.Load(); contacts > 0 {
 				t.Errorf("the registry was asked %d times", contacts)
 			}
@@ -142,7 +142,7 @@ func TestPulledImageFollowsItsRegistry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			pin, err := newStore().open(t, "shop/").Resolve(t.Context(), "shop/web:1.4")
-			if err != nil || pin != "shop/web:1.4@"+strangers {
+			if err != nil || pin != "shop/web:1.4@"+publicID {
 				t.Errorf("a public image is pinned to %s, %v", pin, err)
 			}
 
