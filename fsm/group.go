@@ -27,6 +27,12 @@ type Group struct {
 	// Zones restricts placement to these zones; all zones if empty.
 	Zones  []string          `json:"zones,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"`
+	// NodeLabels restricts placement to nodes that have all of these labels.
+	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
+	// EveryNode runs one instance on each eligible node. The cluster sets the size.
+	EveryNode bool `json:"everyNode,omitempty"`
+	// Priority decides which group gets scarce capacity: the higher one first. The default is 0.
+	Priority int `json:"priority,omitempty"`
 	// Service configures routing to the group's instances. If omitted, no traffic is routed.
 	Service *Service `json:"service,omitempty"`
 	// Update is the rollout strategy.

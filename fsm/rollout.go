@@ -103,6 +103,8 @@ type Rollout struct {
 	// ShareSince is when the current share was set or its measurement was restarted.
 	ShareSince time.Time `json:"shareSince,omitzero"`
 	RolloutProgress
+	// Watch is the judgement of the version's traffic after the rollout has succeeded; omitted if there is none.
+	Watch RolloutWatch `json:"watch,omitzero"`
 	// StartedAt is when it began.
 	StartedAt time.Time `json:"startedAt"`
 	// ProgressAt is when the rollout started, was resumed or last replaced an instance.

@@ -28,6 +28,9 @@ type Update struct {
 	BlueGreen bool `json:"blueGreen,omitempty"`
 	// Keep is how long the old instances keep running after a blue/green switch; 5m by default.
 	Keep *Duration `json:"keep,omitempty"`
+	// Watch is how long a new version's traffic is watched after its rollout has succeeded; 5m by default, 0 for no
+	// watch.
+	Watch *Duration `json:"watch,omitempty"`
 }
 
 // UsesStages reports whether a field is set that needs [LevelCanaries].
@@ -68,6 +71,11 @@ func (u Update) BakeOrDefault() time.Duration { return valueOr(u.Bake, Duration(
 // DeadlineOrDefault is how long a rollout may make no progress.
 func (u Update) DeadlineOrDefault() time.Duration { return u.Deadline.Or(10 * time.Minute).Std() }
 
+// WatchOrDefault is how long a version is watched after its rollout has succeeded.
+func (u Update) WatchOrDefault() time.Duration {
+	return valueOr(u.Watch, Duration(5*time.Minute)).Std()
+}
+
 // RollsBack reports whether a failed version is taken back automatically.
 func (u Update) RollsBack() bool { return valueOr(u.AutoRollback, true) }
 
@@ -79,6 +87,7 @@ func (u Update) validate(f *fieldErrors) {
 	f.span("update.bake", Duration(u.BakeOrDefault()), time.Hour)
 	f.span("update.deadline", u.Deadline, 24*time.Hour)
 	f.span("update.canaryTime", u.CanaryTime, 24*time.Hour)
+	f.span("update.watch", valueOr(u.Watch, 0), 24*time.Hour)
 	f.span("update.keep", valueOr(u.Keep, 0), 7*24*time.Hour)
 	if steps := u.canarySteps(); len(steps) > 0 {
 		f.check(len(steps) <= maxCanarySteps, "update.canary", "has %d steps, at most %d are allowed", len(steps), maxCanarySteps)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
 // Planner makes reconcile passes. It holds no state: two planners with the
@@ -25,6 +26,8 @@ type Planner struct {
 	Spared map[string]string
 	// Evidence is what the proxies have measured of canaries, by group.
 	Evidence map[string]*Evidence
+	// Findings are what the proxies' counts say of the other rollouts and of watches, by group.
+	Findings map[string]canary.Finding
 }
 
 // Plan is what one reconcile pass wants done.

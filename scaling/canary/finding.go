@@ -1,0 +1,36 @@
+package canary
+
+import "github.com/pacelinehq/paceline/fsm"
+
+// Harm is what concurrent traffic shows of a new version beside the old one, by the thresholds of a plain deploy.
+type Harm int
+
+// The results of a comparison.
+const (
+	// HarmUnknown means that there is too little concurrent traffic, or none.
+	HarmUnknown Harm = iota
+	// HarmNone means that enough recent concurrent traffic rules out gross harm, and both versions are well.
+	HarmNone
+	// HarmLikely means that the new version does worse, but that is not proven yet.
+	HarmLikely
+	// HarmProven means that the new version fails more, times out more, or is over three times as slow.
+	HarmProven
+	// HarmShared means that both versions do badly, as in an outage of their database.
+	HarmShared
+	// HarmOld means that the old version does worse than the new one.
+	HarmOld
+)
+
+// Finding is what the proxies' counts say of a [fsm.Comparison].
+type Finding struct {
+	// Comparison is what was measured. A finding about another one than the state's says nothing.
+	Comparison fsm.Comparison
+	// Harm rests on concurrent traffic alone; Reason explains it to users.
+	Harm   Harm
+	Reason string
+	// Suspicion says how the new version's recent traffic is worse than the old version's past, or "". The past is
+	// no control, so this only justifies a comparison.
+	Suspicion string
+	// New and Old are the measurements behind Reason, or else behind Suspicion.
+	New, Old fsm.Measurement
+}
