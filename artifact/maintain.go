@@ -71,7 +71,7 @@ func (s *Store) expected(state *fsm.State) map[string]bool {
 		present, _ := state.TemplateAt(g.Template, g.Version)
 		newest, _ := state.Templates.Get(g.Template)
 		for _, t := range []*fsm.Template{present, newest} {
-			if t != nil && t.Artifact != "" && g.InZone(n.Zone) && slices.Contains(n.Drivers, t.Driver) && state.ArtifactObstacle(n, t) == "" {
+			if t != nil && t.Artifact != "" && g.Allows(n) && slices.Contains(n.Drivers, t.Driver) && state.ArtifactObstacle(n, t) == "" {
 				digests[t.Artifact] = true
 			}
 		}

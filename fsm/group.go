@@ -128,6 +128,7 @@ func (g *Group) validate(level int) error {
 		f.name("zones", z)
 	}
 	f.labels("labels", g.Labels)
+	g.validatePlacement(&f)
 	g.Update.validate(&f)
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
 	g.Scaling.validate(&f)

@@ -84,7 +84,7 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 		return nil
 	}
 
-	if active > 0 && g.Desired > 0 && !g.Deleting && d.otherNodes(func(n *fsm.Node) bool { return g.InZone(n.Zone) }) == 0 {
+	if active > 0 && g.Desired > 0 && !g.Deleting && d.otherNodes(g.Allows) == 0 {
 		p.Blocked = true
 		p.Message += ", and there is no other node for the group"
 		p.Hint = "add a node with `paceline node invite`, or undrain one"

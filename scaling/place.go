@@ -56,7 +56,7 @@ func Place(f *Fleet, g *fsm.Group, t *fsm.Template, count int) Placement {
 func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
 	zones := map[string]int{}
 	for _, p := range f.nodes {
-		if g.InZone(p.node.Zone) {
+		if g.Allows(p.node) {
 			zones[p.node.Zone] = f.zones[groupZone{g.Name, p.node.Zone}]
 		}
 	}
@@ -67,7 +67,7 @@ func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
 func (f *Fleet) candidates(g *fsm.Group, t *fsm.Template) []*place {
 	var list []*place
 	for _, p := range f.nodes {
-		if g.InZone(p.node.Zone) && p.barred(t) == "" {
+		if g.Allows(p.node) && p.barred(t) == "" {
 			list = append(list, p)
 		}
 	}
@@ -158,7 +158,7 @@ func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 	var causes []Cause
 	nodes := 0
 	for _, p := range f.nodes {
-		if !g.InZone(p.node.Zone) {
+		if !g.Allows(p.node) {
 			continue
 		}
 		nodes++
