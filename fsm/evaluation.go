@@ -42,6 +42,12 @@ type Observation struct {
 	Forecasts []Forecast `json:"forecasts,omitempty"`
 	// CatchingUp is true while a new leader is still collecting the history that forecasts need.
 	CatchingUp bool `json:"catchingUp,omitempty"`
+	// Completed is the requests per second that got a response other than 5xx from an instance.
+	Completed float64 `json:"completed,omitempty"`
+	// TimedOut is the requests per second that timed out, found the proxy's queue full, or were abandoned by many clients.
+	TimedOut float64 `json:"timedOut,omitempty"`
+	// RollingOut is true while a rollout replaces the group's instances.
+	RollingOut bool `json:"rollingOut,omitempty"`
 }
 
 // Horizon is how far a forecast must look: until an instance serves that the next evaluation launches.
@@ -103,6 +109,12 @@ type Evaluation struct {
 	Clamps []Clamp `json:"clamps,omitempty"`
 	// Winner is the policy that determined the size.
 	Winner string `json:"winner,omitempty"`
+	// Rules is the version of the rules that decided; absent for those from before feature level 11.
+	Rules int `json:"rules,omitempty"`
+	// Overload is present while requests keep waiting or timing out.
+	Overload Overload `json:"overload,omitzero"`
+	// Capacity is what an earlier overload has shown one instance to handle.
+	Capacity LearnedCapacity `json:"capacity,omitzero"`
 }
 
 // Finding returns that of a policy; its verdict is empty if there is none.
@@ -117,7 +129,7 @@ func (e *Evaluation) Finding(policy string) Finding {
 
 // Repeats reports whether e and an earlier evaluation keep the same size with the same verdicts.
 func (e *Evaluation) Repeats(last *Evaluation) bool {
-	return !last.At.IsZero() && e.From == e.To && last.From == e.From && last.To == e.To &&
+	return !last.At.IsZero() && e.From == e.To && last.From == e.From && last.To == e.To && last.Overload.State == e.Overload.State &&
 		slices.EqualFunc(e.Clamps, last.Clamps, func(a, b Clamp) bool { return a.Limit == b.Limit }) &&
 		slices.EqualFunc(e.Findings, last.Findings, func(a, b Finding) bool {
 			return a.Policy == b.Policy && (a.Since == b.Since || !last.isOfRound()) && (a.Verdict == b.Verdict || a.Proposes() && b.Proposes())
@@ -154,11 +166,14 @@ type Basis struct {
 	// Suspensions are the suspensions that apply to the group, including expired ones.
 	Suspensions []*Suspension `json:"suspensions,omitempty"`
 	Memory      Memory        `json:"memory,omitzero"`
+	// Legacy selects the rules from before [LevelOperations]. A record has [Evaluation.Rules] in its place.
+	Legacy bool `json:"-"`
 }
 
 // BasisOf returns the basis of a group's next evaluation.
 func (s *State) BasisOf(g *Group) Basis {
 	b := Basis{MinSize: g.MinSize, MaxSize: g.MaxSize, Desired: g.Desired, Scaling: g.Scaling, ScaledAt: g.LastScaledAt, WokenAt: g.WokenAt}
+	b.Legacy = s.Level() < LevelOperations
 	if b.ScaledAt.IsZero() {
 		b.ScaledAt = g.CreatedAt
 	}

@@ -107,7 +107,7 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 			loads = append(loads, RecentLoad{p.Metric, m.AppendTotals(make([]float64, 0, RecentSamples), p.Metric, &e.Observation)})
 		}
 	}
-	m.Loads = loads
+	m.Loads = m.withRequests(loads, e)
 	m.Highs, m.Lows = m.needsAfter(false, e.ShrinkWindow.Std(), e), m.needsAfter(true, valueOr(b.Scaling.Grow.Window, 0).Std(), e)
 	now := e.At.Unix()
 	m.Changes = slices.DeleteFunc(slices.Clone(m.Changes), func(c Mark) bool { return c.At <= now-60 || c.At > now })
@@ -123,6 +123,9 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 func (m *Memory) needsAfter(grow bool, window time.Duration, e *Evaluation) []Mark {
 	if window == 0 {
 		return nil
+	}
+	if !grow && e.UndoesTrial() { // the window must not hold what the trial has asked for
+		return []Mark{{At: e.At.Unix(), Size: e.To}}
 	}
 	marks := m.Needs(grow, window, e)
 	if e.Blind && e.Need <= e.From { // a single missing sample must not begin a window anew

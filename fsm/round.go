@@ -15,6 +15,8 @@ type RecordRound struct {
 	// At and Interval are those of every observation.
 	At       time.Time `json:"at"`
 	Interval Duration  `json:"interval"`
+	// Rules is that of every evaluation.
+	Rules int `json:"rules,omitempty"`
 	// Words and Numbers are the evaluations as [RecordRound.Add] packs them.
 	Words   []string  `json:"words"`
 	Numbers []float64 `json:"numbers"`
@@ -30,7 +32,7 @@ func (c *RecordRound) Add(group string, e *Evaluation, cause string) {
 	if c.index == nil {
 		c.Words, c.index = []string{""}, map[string]int{"": 0}
 	}
-	c.At, c.Interval = e.At, e.Interval
+	c.At, c.Interval, c.Rules = e.At, e.Interval, e.Rules
 	p := packer{round: c}
 	p.evaluation(&group, e, &cause)
 }
@@ -43,7 +45,7 @@ func (c RecordRound) Apply(tx *Tx) (any, error) {
 	var skipped []string
 	for p := (packer{round: &c, unpacks: true}); len(c.Numbers) > 0; {
 		var group, cause string
-		e := Evaluation{Observation: Observation{At: c.At, Interval: c.Interval}}
+		e := Evaluation{Observation: Observation{At: c.At, Interval: c.Interval}, Rules: c.Rules}
 		if p.evaluation(&group, &e, &cause); p.broken {
 			return nil, Errorf(Invalid, "command", c.Name(), "does not decode")
 		}
@@ -121,11 +123,26 @@ type packer struct {
 	broken  bool
 }
 
+// legacyFields is the length of an evaluation's record below [LevelOperations].
+const legacyFields = 16
+
 // evaluation defines the format for both directions. A new field goes to the end of its record.
 func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 	readings, findings, clamps, forecasts := len(e.Readings), len(e.Findings), len(e.Clamps), len(e.Forecasts)
-	p.record(group, &readings, &findings, &e.From, &e.Need, &e.To, &e.Serving, &e.Startup, &e.ShrinkWindow, &e.Winner,
-		&clamps, &forecasts, &e.Weight, cause, &e.Blind, &e.CatchingUp)
+	hasOverload := e.Overload != Overload{} || e.Capacity != LearnedCapacity{}
+	fields := []any{
+		group, &readings, &findings, &e.From, &e.Need, &e.To, &e.Serving, &e.Startup, &e.ShrinkWindow, &e.Winner,
+		&clamps, &forecasts, &e.Weight, cause, &e.Blind, &e.CatchingUp,
+		&e.Completed, &e.TimedOut, &e.RollingOut, &hasOverload,
+	}
+	if e.Rules == 0 {
+		fields = fields[:legacyFields]
+	}
+
+	p.record(fields...)
+	if hasOverload && e.Rules != 0 {
+		p.overload(e)
+	}
 	packEach(p, &e.Readings, readings, func(r *Reading) {
 		if !finite(r.Value) || !finite(r.Total) {
 			r = &Reading{Metric: r.Metric, Problem: "it is not a finite number"}

@@ -34,6 +34,9 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 	d := decider{basis: b, Evaluation: fsm.Evaluation{
 		Observation: *o, From: b.Desired, Need: b.Desired, To: b.Desired, Findings: make([]fsm.Finding, 0, len(b.Policies)),
 	}}
+	if !b.Legacy {
+		d.Rules = fsm.CurrentRules
+	}
 	d.grow, d.shrink = restraintsOf(b)
 	d.ShrinkWindow = fsm.Duration(d.shrink.window)
 	return d
@@ -130,9 +133,16 @@ func (d *decider) choose() {
 	}
 }
 
-// Replay decides again on what a record has, and reports whether the answer is the same.
+// basisOf returns the basis of a record, with the rules that decided it.
+func basisOf(r *fsm.Record) *fsm.Basis {
+	b := r.Basis
+	b.Legacy = r.Evaluation.Rules == 0
+	return &b
+}
+
+// Replay decides again on what a record has, by the rules of its time, and reports whether the answer is the same.
 func Replay(r *fsm.Record) (fsm.Evaluation, bool) {
-	was, e := &r.Evaluation, Decide(&r.Basis, &r.Evaluation.Observation)
+	was, e := &r.Evaluation, Decide(basisOf(r), &r.Evaluation.Observation)
 	return e, e.To == was.To && e.Need == was.Need && e.Winner == was.Winner && slices.Equal(e.Clamps, was.Clamps) &&
 		slices.EqualFunc(e.Findings, was.Findings, func(a, b fsm.Finding) bool { return a.Verdict == b.Verdict && a.Size == b.Size })
 }

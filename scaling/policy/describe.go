@@ -49,7 +49,7 @@ func Reason(r *fsm.Record) string { return deciderOf(r).reason() }
 
 // deciderOf returns the decider as it was at the end of a recorded evaluation.
 func deciderOf(r *fsm.Record) *decider {
-	d := newDecider(&r.Basis, &r.Evaluation.Observation)
+	d := newDecider(basisOf(r), &r.Evaluation.Observation)
 	d.Evaluation = r.Evaluation
 	return &d
 }
