@@ -146,6 +146,9 @@ bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
+bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each, side by side (Linux)
+	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestPlainDeployFigures -v ./e2e -deploy-runs $(or $(RUNS),10)
+
 bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then bad versions and traffic splits on real proxies (Linux)
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/canary
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 4 -timeout 30m -run TestCanary -v ./e2e
@@ -220,4 +223,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-deploy bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

@@ -22,6 +22,7 @@ func (groupCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- groupSizes.desired
 	out <- groupSizes.running
 	out <- groupSizes.healthy
+	out <- groupWatch
 }
 
 // Collect implements [prometheus.Collector].
@@ -38,6 +39,7 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(groupSizes.desired, g.Desired)
 		gauge(groupSizes.running, n.Running)
 		gauge(groupSizes.healthy, n.Healthy)
+		collectWatch(out, s, name)
 	}
 }
 

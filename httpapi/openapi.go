@@ -260,6 +260,7 @@ var notes = map[string]note{
 	"Node":            {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
 	"Notifier": {readOnly: []string{"clusterId", "createdAt", "updatedAt", "revision"}, required: []string{"urlSecret"},
 		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
+	"RolloutWatch": {enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
 	"Instance": {enums: map[string][]any{
 		"health": {"unknown", "healthy", "unhealthy"},
 		"state":  {"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"},

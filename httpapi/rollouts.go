@@ -130,6 +130,9 @@ func rolloutEvent(c fsm.Change, r *fsm.Rollout) (client.Event, bool) {
 		e.Message = fmt.Sprintf("rollout %d of group %s (%s) started: %s", r.ID, r.Group, r.Title(), r.Reason)
 		return e, !r.IsFirst() // the group's activity tells
 	}
+	if old.State == r.State && old.Watch.State != r.Watch.State {
+		return watchEvent(c, r)
+	}
 	if old.State == r.State && r.Share > old.Share {
 		e.Type, e.Message = "rollout.shifted", fmt.Sprintf("%s gets %d%% of the traffic of group %s", r.To, r.Share, r.Group)
 		return e, true

@@ -229,6 +229,7 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	} else if r := v.state.LastRollout(g.Name); r != nil && !r.From.IsZero() && !r.State.Terminal() {
 		text += ", rollout in progress"
 	}
+	text += watchNote(v.state, g.Name)
 	if t.outOfReach > 0 {
 		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
 	}

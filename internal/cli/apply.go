@@ -154,6 +154,9 @@ func applyCommand(a *app) *cobra.Command {
 				return err
 			}
 			req.Plan = hash
+			if a.waitsForWatch && *wait == 0 {
+				*wait = noTimeLimit
+			}
 			return a.apply(ctx, c, req, *wait)
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
@@ -179,6 +182,7 @@ if the files define at least one. For example:
 	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
 	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
 	cmd.Flags().Lookup("wait").NoOptDefVal = waitToEnd
+	a.waitWatchFlag(cmd)
 	return cmd
 }
 
@@ -245,7 +249,13 @@ func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem
 	if i.Result == fsm.PlanDeleted {
 		return awaitGone(ctx, a, left(), "group "+i.Name, index, readerOf(c.GetGroup, i.Name))
 	}
-	if i.Rollout != 0 {
+	if i.Rollout == 0 {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		if err := a.awaitCurrentWatch(ctx, c, i.Name); err != nil {
+			return err
+		}
+	} else {
 		r, err := c.GetRollout(ctx, i.Name, i.Rollout, strong)
 		if err != nil {
 			return err

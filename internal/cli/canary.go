@@ -64,7 +64,11 @@ func groupPromote(a *app) *cobra.Command {
 
 // comparison puts the canaries' measurement beside that of their baseline; "" if there is none.
 func comparison(r *fsm.Rollout) string {
-	c, b := r.Canary, r.Baseline
+	return compareMeasurements(r.Canary, r.Baseline, r.FromName())
+}
+
+// compareMeasurements puts a new version's measurement c beside b, that of the old one; "" if c is empty.
+func compareMeasurements(c, b fsm.Measurement, oldName string) string {
 	if c.Requests == 0 {
 		return ""
 	}
@@ -74,7 +78,7 @@ func comparison(r *fsm.Rollout) string {
 		}
 		return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(of))
 	}
-	text := fmt.Sprintf("errors %s (%s: %s)", rate(c.Errors, c.Requests), r.FromName(), rate(b.Errors, b.Requests))
+	text := fmt.Sprintf("errors %s (%s: %s)", rate(c.Errors, c.Requests), oldName, rate(b.Errors, b.Requests))
 	if c.ClientErrors+b.ClientErrors > 0 {
 		text += fmt.Sprintf("   4xx %s (%s)", rate(c.ClientErrors, c.Requests), rate(b.ClientErrors, b.Requests))
 	}

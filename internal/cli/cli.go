@@ -52,6 +52,8 @@ type app struct {
 	noColor   bool
 	warned    *atomic.Bool // of the age of an answer
 	reached   *atomic.Bool // a node has accepted a request
+
+	waitsForWatch bool // --wait-watch of the commands that follow a rollout
 }
 
 // New returns the root command with every verb that needs only the API. The

@@ -74,6 +74,9 @@ Settings that you do not specify keep their current values. Ctrl-C stops watchin
 If launches fail, the last output of a failed instance is printed, with the values of its secrets masked
 in their common encodings.
 
+The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
+cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
+
 Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
 interrupted, 5 a newer deploy superseded it.`
 	cmd.GroupID = groupTools
@@ -81,6 +84,7 @@ interrupted, 5 a newer deploy superseded it.`
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
+	a.waitWatchFlag(cmd)
 	GroupFlags(cmd, deployFlagGroups)
 	return cmd
 }
@@ -336,6 +340,9 @@ func (d *deployment) confirm(ctx context.Context, g *fsm.Group, index uint64, de
 		if err := d.awaitGroup(ctx, d.c, g.Name, g.Release(), time.Minute, index); err != nil {
 			return err
 		}
+	}
+	if err := d.awaitCurrentWatch(ctx, d.c, g.Name); err != nil {
+		return err
 	}
 	if d.human() || g.Rollout == 0 {
 		return d.said("%s is already running", g.Release())

@@ -67,7 +67,7 @@ func groupedUsage(c *cobra.Command, groups []FlagGroup) string {
 	return b.String()
 }
 
-var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "detach", "wait", "if-revision", "create-only", "idempotency-key"}}
+var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "detach", "wait", "wait-watch", "if-revision", "create-only", "idempotency-key"}}
 
 // deployFlagGroups are those of deploy, and of the commands that write a template or a group.
 var deployFlagGroups = []FlagGroup{
@@ -82,7 +82,7 @@ var deployFlagGroups = []FlagGroup{
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "zone"}},
 	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "buffer-requests", "instance-protocol", "no-service"}},
-	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "canary", "canary-time", "blue-green", "keep"}},
+	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},
 	{"Autoscaling", []string{
 		"scale-on", "max-hourly-cost",
 		"grow-window", "grow-cooldown", "grow-tolerance", "grow-rate",

@@ -191,6 +191,8 @@ type statusOf struct {
 	*client.GroupStatus
 	service *fsm.Service
 	failure *failedOutput
+	// watched is the rollout whose watch explains what the group runs; see watchedRollout.
+	watched *fsm.Rollout
 }
 
 // versions says how many instances are of which version.
@@ -212,7 +214,11 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		if err != nil {
 			return nil, err
 		}
-		return &statusOf{st, g.Service, a.readFailedOutput(ctx, c, currentFailure(st))}, nil
+		watched, err := watchedRollout(ctx, c, st.Rollout)
+		if err != nil {
+			return nil, err
+		}
+		return &statusOf{st, g.Service, a.readFailedOutput(ctx, c, currentFailure(st)), watched}, nil
 	}
 	return watch(ctx, a, again, read, func(w io.Writer, st *statusOf) error {
 		switch a.output {
@@ -227,6 +233,9 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		_, _ = fmt.Fprintf(w, "versions   %s\n", dash(versions(st.Versions)))
 		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
 			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(errtext.Outcome(r.Outcome)), ": "))
+		}
+		if r := st.watched; r != nil && r.Watch.State != "" && r.Watch.State != fsm.WatchPassed {
+			_, _ = fmt.Fprintf(w, "watch      %s\n", clean(describeWatch(r)))
 		}
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,6 +23,7 @@ func rolloutView(a *app) view[fsm.Rollout] {
 			{title: "ID", cell: func(r *fsm.Rollout) string { return strconv.Itoa(r.ID) }},
 			{title: "VERSION", cell: (*fsm.Rollout).Title},
 			{title: "STATE", cell: func(r *fsm.Rollout) string { return string(r.State) }},
+			{title: "WATCH", cell: watchCell},
 			{title: "AGE", cell: func(r *fsm.Rollout) string { return a.age(r.StartedAt) }},
 			{title: "BY", cell: func(r *fsm.Rollout) string { return dash(r.Actor) }},
 			{title: "REASON", cell: func(r *fsm.Rollout) string { return r.Reason }},
@@ -56,31 +58,41 @@ func rolloutList(a *app) *cobra.Command {
 
 func rolloutStatus(a *app) *cobra.Command {
 	var follow bool
-	cmd := a.verb("status GROUP", "Show the progress of a group's latest rollout", "paceline rollout status web\npaceline rollout status web --watch", exactly(1),
+	cmd := a.verb("status GROUP", "Show the progress of a group's latest rollout",
+		"paceline rollout status web\npaceline rollout status web --watch\npaceline rollout status web --wait-watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			opts := []client.Option{client.Capture(&meta)}
-			if follow { // a node that is behind would report the success of the rollout before
+			if follow || a.waitsForWatch { // a node that is behind would report the success of the rollout before
 				opts = append(opts, strong)
 			}
 			st, err := c.GroupStatus(ctx, args[0], opts...)
+			if err != nil {
+				return err
+			}
+
+			watched, err := watchedRollout(ctx, c, st.Rollout, opts...)
 			switch {
 			case err != nil:
 				return err
 			case st.Rollout == nil:
 				return fsm.Errorf(fsm.NotFound, "group", args[0], "has no rollouts yet")
+			case a.waitsForWatch:
+				return a.followRollout(ctx, c, watched, meta.Index, fsm.RolloutSucceeded)
 			case follow:
 				return a.followRollout(ctx, c, st.Rollout, meta.Index, fsm.RolloutSucceeded)
 			case !a.human():
 				return showOne(a, a.Out, rolloutView(a), st.Rollout)
 			}
-			return a.showRollout(st)
+			return a.showRollout(st, watched)
 		})
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "watch until the rollout finishes; exit with code 1 if it fails, 3 if it stalls")
+	a.waitWatchFlag(cmd)
 	return a.live(cmd, groupNames)
 }
 
-func (a *app) showRollout(st *client.GroupStatus) error {
+// showRollout prints a group's latest rollout, with the watch of watched; see watchedRollout.
+func (a *app) showRollout(st *client.GroupStatus, watched *fsm.Rollout) error {
 	r := st.Rollout
 	var b strings.Builder
 	line := func(title, text string) {
@@ -106,7 +118,9 @@ func (a *app) showRollout(st *client.GroupStatus) error {
 		line("replaced", fmt.Sprintf("%d of %d", min(r.Replaced, st.Desired), st.Desired))
 		line("now", st.Explanation)
 	}
-	line("next", wayOn(r))
+	line("watch", describeWatch(watched))
+	line("compared", watchFigures(watched))
+	line("next", cmp.Or(wayOn(r), afterWatch(r)))
 	_, err := fmt.Fprint(a.Out, b.String())
 	return err
 }
@@ -156,6 +170,9 @@ func (a *app) rolloutVerb(verb, short, example string, steer steering) *cobra.Co
 		return a.followRollout(ctx, c, r, meta.Index, fsm.RolloutSucceeded)
 	})
 	detach = detachFlag(cmd)
+	if verb != "rollback" { // a rollback is never watched
+		a.waitWatchFlag(cmd)
+	}
 	return a.live(cmd, groupNames)
 }
 
@@ -221,5 +238,6 @@ func updateFields(cmd *cobra.Command, f *fields) {
 	f.span(cmd, "bake", "update.bake", "how long a new instance must be healthy before an old one is stopped (default 10s)")
 	f.span(cmd, "deadline", "update.deadline", "time without progress after which a rollout is marked as stalled (default 10m)")
 	f.boolean(cmd, "auto-rollback", "update.autoRollback", "roll back automatically when a rollout fails; on unless --auto-rollback=false is set")
+	f.span(cmd, "watch", "update.watch", "how long to keep judging a version by its traffic after its rollout; 0 disables the watch (default 5m)")
 	stageFields(cmd, f)
 }

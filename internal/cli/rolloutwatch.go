@@ -16,10 +16,7 @@ import (
 // followRollout tells how a rollout goes until it has ended or needs a person. It fails
 // unless the rollout reaches the wanted state. index is that of a state which has the rollout.
 func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
-	n := &narrator{out: a.Out, told: map[string]bool{}, toldAt: map[string]time.Time{}, served: !r.State.Terminal()}
-	if !a.human() {
-		n.out = io.Discard
-	}
+	n := a.newNarrator(r)
 	redirect := &redirectWarning{client: c, out: a.Err}
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := c.GroupStatus(ctx, r.Group, opts...)
@@ -50,15 +47,32 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 			p.Hint = again
 		}
 		return &p
-	case !a.human():
-		if err := showOne(a, a.Out, rolloutView(a), r); err != nil {
-			return err
-		}
 	}
-	if r.State == want {
-		return nil
+	return a.concludeRollout(ctx, c, n, r, want)
+}
+
+// concludeRollout waits for the watch if --wait-watch is set, prints the rollout for programs, and returns its outcome.
+func (a *app) concludeRollout(ctx context.Context, c *client.Client, n *narrator, r *fsm.Rollout, want fsm.RolloutState) (err error) {
+	switch {
+	case r.State != fsm.RolloutSucceeded:
+	case a.waitsForWatch:
+		r, err = a.followWatch(ctx, c, n, r)
+	default:
+		n.tellWatchContinues(r)
 	}
-	return errRollout(r)
+	if err == nil && !a.human() {
+		err = showOne(a, a.Out, rolloutView(a), r)
+	}
+
+	switch {
+	case err != nil:
+		return err
+	case r.State != want:
+		return errRollout(r)
+	case a.waitsForWatch:
+		return a.concludeWatch(ctx, c, n, r)
+	}
+	return nil
 }
 
 // errRollout is the error for a rollout that has not led where it should.
@@ -104,6 +118,14 @@ type narrator struct {
 	toldOutput bool
 }
 
+func (a *app) newNarrator(r *fsm.Rollout) *narrator {
+	n := &narrator{out: a.Out, told: map[string]bool{}, toldAt: map[string]time.Time{}, served: !r.State.Terminal()}
+	if !a.human() {
+		n.out = io.Discard
+	}
+	return n
+}
+
 func (n *narrator) say(format string, args ...any) {
 	if line := clean(fmt.Sprintf(format, args...)); !n.told[line] {
 		n.told[line] = true
@@ -130,6 +152,9 @@ func (n *narrator) tell(st *client.GroupStatus) {
 	switch r.State {
 	case fsm.RolloutRunning:
 		n.tellStage(r)
+		if r.Watch.State == fsm.WatchComparing { // after a blue/green switch
+			n.say("   %s", describeWatch(r))
+		}
 		n.tellProgress(st)
 	case fsm.RolloutPaused:
 		n.say("   %s; %s", r.Outcome, wayOn(r))
@@ -186,7 +211,7 @@ func (n *narrator) tellSuccess(r *fsm.Rollout) {
 		n.say("   done; %s", r.Outcome)
 	case r.From.IsZero():
 		n.say("   %d of %[1]d healthy", r.Step)
-	case r.Rollback || r.From.SameVersion(r.To):
+	case r.Rollback || r.From.SameVersion(r.To) || r.Watch.State == fsm.WatchRolledBack:
 		n.say("   %d of %[1]d replaced", r.Step)
 	default:
 		n.say("   %d of %[1]d replaced              to undo: paceline group rollback %s", r.Step, r.Group)

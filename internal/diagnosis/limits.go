@@ -12,6 +12,7 @@ const (
 	usualRemoval   = 5 * time.Second  // a node that leaves is in the state for so long after Raft has dropped it
 	blindFor       = 2 * time.Minute  // a policy may lack its metric for so long
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
+	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 
 	loopWindow    = 5 * time.Minute  // failures within this time count towards a loop
 	loopEndsAfter = 90 * time.Second // crashes and elections are reported for so long after the last one

@@ -67,6 +67,8 @@ var rules = []Rule{
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
 	{"crash_loop", problem, client.ProblemGroup, crashLoop},
 	{"out_of_memory", warning, client.ProblemGroup, outOfMemory},
+	{"watch_rolled_back", warning, client.ProblemGroup, watchRolledBack},
+	{"watch_reported", warning, client.ProblemGroup, watchReported},
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 

@@ -7,7 +7,7 @@ import { num } from './words.js'
  * @typedef {{ name: string, desired: number }} Group
  * @typedef {{ template: string, version: number, rollout?: number, secretsAt?: number }} Release
  * @typedef {Release & { node: string, state: string, health: string, baselineOf?: number }} Instance
- * @typedef {{ id: number, group: string, to: Release, endedAt?: string, shares?: number[], passed?: number }} Rollout
+ * @typedef {{ id: number, group: string, to: Release, endedAt?: string, shares?: number[], passed?: number, watch?: { state: string } }} Rollout
  * @typedef {{ rollouts: Rollout[] }} State the store's state, with the newest rollout of each group
  */
 
@@ -50,7 +50,7 @@ export function health(groups, state) {
     const surplus = healthy - group.desired
     if (surplus <= 0) continue
 
-    const rollout = state.rollouts.find(r => r.group === group.name && !r.endedAt)
+    const rollout = state.rollouts.find(r => r.group === group.name && (!r.endedAt || r.watch?.state === 'comparing'))
     if (!rollout) continue
 
     const canaries = Math.min(surplus, countCanaries(rollout, state))

@@ -40,7 +40,7 @@ function progress(state) {
   if (state.groups.length === 0) return 'No groups yet.'
 
   const growing = state.groups.filter(g => !g.deleting && tally(g, state).healthy < g.desired)
-  const rollouts = state.rollouts.filter(r => r.from && !r.endedAt)
+  const rollouts = state.rollouts.filter(r => r.from && (!r.endedAt || r.watch?.state === 'comparing'))
   const changes = [...growing.map(g => `${g.name} is scaling out to ${g.desired}`), ...rollouts.map(describeRollout)]
 
   if (changes.length > 3) return `${new Set([...growing.map(g => g.name), ...rollouts.map(r => r.group)]).size} groups are scaling or rolling out.`
@@ -49,6 +49,7 @@ function progress(state) {
 }
 
 function describeRollout(r) {
+  if (r.endedAt) return `${r.group} is comparing v${r.to.version} with v${r.from.version}`
   if (r.state === 'rolling_back') return `${r.group} is rolling back to v${r.from.version}`
   if (r.state === 'paused') return `${r.group} has a paused rollout of v${r.to.version}`
   if (r.share) return `${r.group} is sending ${r.share}% of its traffic to v${r.to.version}`

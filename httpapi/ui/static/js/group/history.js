@@ -3,8 +3,9 @@ import { h } from '../dom.js'
 import { instancesOf } from '../judge.js'
 import { known, param, setParams, table } from '../parts.js'
 import { may, read, state } from '../store.js'
+import { hasFailedWatch } from '../watch.js'
 import { count, num } from '../words.js'
-import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, needsPerson, origin, p99, rate } from './rollout.js'
+import { changesLink, finding, goBack, goesBack, hasEnded, headline, isRestart, measured, needsPerson, origin, watchFigures } from './rollout.js'
 import { advice, answer, entries, entry, hrefOf, itemsOf, living, pagedTable, pathOf, versionName, when } from './shared.js'
 
 export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
@@ -12,18 +13,20 @@ export const rollouts = g => known(read(pathOf(g, 'rollouts')), ({ items }) => [
   advice('Deploying a new version starts a rollout:', `paceline deploy ${g.name} PATH`),
   entries(items.map(r => entry(r.id,
     [h('b', null, r.from && !isRestart(r) && versionName(r.from, g) + ' → ', versionName(r.to, g)), h('small', null, `Rollout ${r.id}`)],
-    [h('p', null, h('span', { class: (goesBack(r) || needsPerson(r)) && 'short' }, headline(r, g), '. '), finding(r)),
+    [h('p', null, h('span', { class: (goesBack(r) || needsPerson(r) || hasFailedWatch(r)) && 'short' }, headline(r, g), '. '), finding(r)),
       r.canary && h('small', null, `Canary: ${measured(r.canary)}. Baseline: ${measured(r.baseline)}.`),
+      r.watch?.old && watchFigures(r, g),
       r.changes && h('small', null, h('code', null, r.changes.join(', '))),
       h('p', null, h('small', null, origin(r), changesLink(g, r)))],
     wayBack(g, items, r.to.version) === r && goBack(g, items[0], r.to)))),
 ])
 
-const measured = m => `${rate(m, 'errors')} errors in ${count(m?.requests, 'request')}, p99 ${p99(m)}`
+/** The state of a rollout, or "rolled_back" if its watch has undone it. */
+const lastState = r => r?.watch?.state === 'rolled_back' ? 'rolled_back' : r?.state
 
 /** The newest rollout that shows that another version of the group's template has worked. */
 const wayBack = (g, rollouts, version) => version !== g.version &&
-  rollouts.find(r => r.state === 'succeeded' && r.to.template === g.template && r.to.version === version)
+  rollouts.find(r => lastState(r) === 'succeeded' && r.to.template === g.template && r.to.version === version)
 
 // The versions of a group's template, and what differs between two of them.
 
@@ -31,7 +34,7 @@ export function versions(g) {
   if (!may('list-template-versions', g.template)) return answer(`Your token does not have permission to read template ${g.template}`)
   const rollouts = itemsOf(g, 'rollouts') ?? []
   const running = Map.groupBy(living(instancesOf(state, g.name)).filter(i => i.template === g.template), i => i.version)
-  const fate = t => rollouts.find(r => r.to.template === g.template && r.to.version === t.version)?.state.replace('_', ' ')
+  const fate = t => lastState(rollouts.find(r => r.to.template === g.template && r.to.version === t.version))?.replace('_', ' ')
   return known(read(`/v1/templates/${g.template}/versions?limit=1000`), ({ items }) => [
     answer(`The group ${rollouts[0] && !hasEnded(rollouts[0]) ? 'is rolling out' : 'is on'} v${g.version} of template ${g.template}`
       + (items[0].version > g.version ? `; the latest is v${items[0].version}` : '')),

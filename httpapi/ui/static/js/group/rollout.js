@@ -3,30 +3,39 @@ import { h } from '../dom.js'
 import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
 import { state } from '../store.js'
-import { ago, count, ms, now, num, outcomeOf, short } from '../words.js'
+import { hasFailedWatch, isWatched, watchClause, watchGate } from '../watch.js'
+import { ago, clock, count, ms, now, num, outcomeOf, short } from '../words.js'
 import { output, runAct } from './runs.js'
 import { capital, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
 const REMEMBER = 90_000 // a rollout stays in sight so long after its end
+const REMEMBER_HARM = 3600_000 // as long as the warning in the status
 const CROWD = 24        // more marks than that become counts
 const looks = { healthy: 'healthy', coming: 'starting', leaving: 'draining', sick: 'unhealthy', doubt: 'unreachable' }
 
 const newestRollout = g => state.rollouts.reduce((newest, r) => r.group === g.name && r.id > (newest?.id ?? 0) ? r : newest, null)
 
+/** A rollout stays in sight through its watch, and for longer if the watch has found signs of harm. */
+function isForgotten(r) {
+  if (!hasEnded(r) || isWatched(r)) return false
+  return now() - Date.parse(r.watch?.since ?? r.endedAt) > (hasFailedWatch(r) ? REMEMBER_HARM : REMEMBER)
+}
+
 export function rollout(g) {
   const r = newestRollout(g)
-  if (!r || g.deleting || hasEnded(r) && now() - Date.parse(r.endedAt) > REMEMBER) return null
+  if (!r || g.deleting || isForgotten(r)) return null
   if (!r.from && (hasEnded(r) || r.state === 'running' && !r.run)) return null // the group starts, which its first line says
   const run = (r.asksAbout || r.run) && itemsOf(g, 'runs')?.find(run => run.id === (r.asksAbout || r.run))
   const migrating = run && run.state !== 'succeeded' && run.answer !== 'accept'
   const steps = stages(r, migrating)
-  return h('section', { key: 'rollout', class: 'rollout' + (needsPerson(r) || goesBack(r) ? ' troubled' : ''), 'aria-label': 'Rollout' },
+  return h('section', { key: 'rollout', class: 'rollout' + (needsPerson(r) || goesBack(r) || hasFailedWatch(r) ? ' troubled' : ''), 'aria-label': 'Rollout' },
     h('div', { class: 'group-answer' }, h('h2', { 'aria-live': 'polite' }, headline(r, g)), h('div', { class: 'acts' }, steering(g, r))),
     h('p', { class: 'finding' }, finding(r), migrating && output(run)),
     h('p', { class: 'none' }, gate(r, g, migrating)),
     steps.length > 1 && h('ol', { class: 'stages', 'aria-label': 'Stages' }, steps.map(({ name, stands }) =>
       h('li', { class: stands, 'aria-current': stands === 'now' && 'step' }, name, ' ', h('small', null, stageNote(r, stands))))),
     sides(g, r),
+    r.watch?.old && h('p', null, watchFigures(r, g)),
     h('p', null, h('small', null, origin(r), changesLink(g, r))))
 }
 
@@ -40,6 +49,11 @@ export const origin = r => [capital(r.reason), r.actor && `, by ${r.actor}`, ', 
 
 export const changesLink = (g, r) => r.from?.template === g.template && r.to.template === g.template && !isRestart(r) &&
   h('a', { href: hrefOf(g, `versions?from=${r.from.version}&to=${r.to.version}`) }, `Compare v${r.from.version} and v${r.to.version}`)
+
+export const measured = m => `${rate(m, 'errors')} errors in ${count(m?.requests, 'request')}, p99 ${p99(m)}`
+
+/** The measurements behind the state of a rollout's watch. */
+export const watchFigures = (r, g) => h('small', null, `${versionName(r.to, g)}: ${measured(r.watch.new)}. ${versionName(r.from, g)}: ${measured(r.watch.old)}.`)
 
 export const p99 = m => ms(m?.requests && millis(m.p99) || null)
 
@@ -85,7 +99,7 @@ export function headline(r, g) {
   const to = versionName(r.to, g), it = `The ${isRestart(r) ? 'restart of' : r.rollback ? 'rollback to' : 'rollout of'} ${to}`
   if (r.asksAbout) return `${it} needs your decision`
   const stands = {
-    paused: 'is paused', stalled: 'has stalled', failed: 'failed', succeeded: 'succeeded', superseded: 'was superseded',
+    paused: 'is paused', stalled: 'has stalled', failed: 'failed', succeeded: 'succeeded' + watchClause(r), superseded: 'was superseded',
     rolling_back: r.stuck ? 'is stuck rolling back' : 'is being rolled back', rolled_back: 'was rolled back',
   }[r.state]
   if (stands) return `${it} ${stands}`
@@ -94,14 +108,14 @@ export function headline(r, g) {
 }
 
 /** What the leader says about the rollout. */
-export const finding = r => sentence(outcomeOf(r) || r.waiting) + sentence(r.stuck)
+export const finding = r => sentence(r.watch?.outcome || outcomeOf(r) || r.waiting) + sentence(r.stuck)
 
 /** What must happen for the rollout to go on. */
 export function gate(r, g, migrating) {
   const { canaryTime = '2m', bake = '10s', keep = '5m', autoRollback = true } = g.update ?? {}
   const share = nextShare(r), to = versionName(r.to, g), from = r.from && versionName(r.from, g)
   const otherwise = autoRollback ? 'it is rolled back' : 'the rollout stops until you intervene'
-  if (hasEnded(r)) return ''
+  if (hasEnded(r)) return watchGate(r, from, clock)
   if (r.asksAbout) return 'Check the node and the database first. Then retry the migration, or mark it as done.'
   if (goesBack(r)) return `The rollback completes when the new instances have stopped and ${from} is back at the desired size.`
   if (r.state === 'paused') return `The rollout stays at this step until you resume it.${from && !r.rollback ? ` If ${to} fails while paused, ${otherwise}.` : ''}`
@@ -138,6 +152,7 @@ const command = (verb, g, r) => ['group', verb, g.name, '--if-rollout', String(r
 
 /** The acts that the state of a rollout allows. */
 export function steering(g, r) {
+  if ((isWatched(r) || r.watch?.state === 'reported') && !isRestart(r)) return [goBack(g, r, r.from)]
   if (hasEnded(r) || goesBack(r)) return []
   const back = r.from && !r.rollback && goBack(g, r, r.from)
   if (r.asksAbout) {

@@ -1,0 +1,309 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+var deployRuns = flag.Int("deploy-runs", 10, "how many groups TestPlainDeployFigures deploys for each case")
+
+const (
+	deployRate     = 30               // requests per second and group
+	deployLeadIn   = 15 * time.Second // the old version serves so long before the first run's deploy
+	deployStagger  = 1700 * time.Millisecond
+	deployDeadline = 12 * time.Minute
+	outageLength   = 40 * time.Second
+	outageStagger  = 9 * time.Second // the first runs' outages begin during the rollout, the others' during the watch
+)
+
+// deployCase is a new version of testdata/faulty. The old one responds after 20 ms.
+type deployCase struct {
+	name string
+	env  []string
+	// isGood says that the version must stay.
+	isGood    bool
+	hasOutage bool
+	// maxFailed limits the median of failed requests, unless it is 0.
+	maxFailed int
+}
+
+var deployCases = []deployCase{
+	{name: "broken", env: []string{"FAIL_SHARE=1"}, maxFailed: 30},
+	{name: "flaky", env: []string{"FAIL_SHARE=0.2", "FAIL_AFTER=30s"}},
+	{name: "slow", env: []string{"LATENCY=200ms"}},
+	{name: "leaky", env: []string{"HOARD_AFTER=1m"}},
+	{name: "good", isGood: true},
+	{name: "outage", isGood: true, hasOutage: true},
+}
+
+// deployResult is what one deploy has cost.
+type deployResult struct {
+	isRolledBack bool
+	// isByWatch says that the rollback began after the rollout had succeeded.
+	isByWatch bool
+	// verdict is the time from the start of the rollout to the start of the rollback.
+	verdict time.Duration
+	failed  int
+}
+
+// TestPlainDeployFigures deploys bad and good versions with default settings, each to a group of its own under load.
+// All groups run side by side on three nodes.
+func TestPlainDeployFigures(t *testing.T) {
+	full(t)
+	if *deployRuns < 1 {
+		t.Fatal("-deploy-runs must be at least 1")
+	}
+
+	program := filepath.Join(t.TempDir(), "faulty")
+	must(t, goBuild(program, "./testdata/faulty"))
+	f := running(t, 3)
+
+	// Subtests are started from goroutines, because t.Parallel would run only -parallel of them at a time.
+	var cases sync.WaitGroup
+	var setup sync.Mutex
+	for _, c := range deployCases {
+		cases.Go(func() {
+			t.Run(c.name, func(t *testing.T) {
+				results := make([]*deployResult, *deployRuns)
+				var runs sync.WaitGroup
+				for run := range results {
+					runs.Go(func() {
+						t.Run(fmt.Sprint(run), func(t *testing.T) {
+							d := &plainDeploy{t: t, fleet: f, deployCase: c, run: run, group: fmt.Sprint(c.name, "-", run)}
+							d.create(program, &setup)
+							results[run] = d.measure()
+						})
+					})
+				}
+				runs.Wait()
+				c.report(t, results)
+			})
+		})
+	}
+	cases.Wait()
+}
+
+// report logs the figures of a case. A run that was skipped or could not finish has no result.
+func (c deployCase) report(t *testing.T, results []*deployResult) {
+	var failed []int
+	var verdicts []time.Duration
+	byWatch := 0
+	for _, r := range results {
+		if r == nil {
+			continue
+		}
+
+		failed = append(failed, r.failed)
+		if r.isRolledBack {
+			verdicts = append(verdicts, r.verdict.Round(time.Second))
+		}
+		if r.isByWatch {
+			byWatch++
+		}
+	}
+	if len(failed) == 0 {
+		return
+	}
+
+	slices.Sort(failed)
+	slices.Sort(verdicts)
+	median := failed[len(failed)/2]
+	t.Logf("%s: %d of %d rolled back, %d by the watch, after %v; failed requests: median %d of %v",
+		c.name, len(verdicts), len(failed), byWatch, verdicts, median, failed)
+	if c.maxFailed > 0 && median > c.maxFailed {
+		t.Errorf("a median of %d requests failed, at most %d may", median, c.maxFailed)
+	}
+}
+
+// plainDeploy is one run of a case.
+type plainDeploy struct {
+	deployCase
+	t     *testing.T
+	fleet *fleet
+	run   int
+	group string
+
+	isOutage atomic.Bool
+	failed   atomic.Int64
+}
+
+func (d *plainDeploy) host() string { return d.group + ".test" }
+
+// deploy runs the command for the group. Unlike [paceline], it may outlast a watch.
+func (d *plainDeploy) deploy(args ...string) (out string, code int) {
+	ctx, cancel := context.WithTimeout(d.t.Context(), deployDeadline)
+	defer cancel()
+
+	endpoint := d.fleet.nodes[d.run%len(d.fleet.nodes)].api()
+	cmd := exec.CommandContext(ctx, os.Getenv(binEnv), append([]string{"deploy", d.group, "--endpoint", endpoint}, args...)...)
+	cmd.Env = environment()
+	printed, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		d.t.Fatal(err)
+	}
+	return string(printed), cmd.ProcessState.ExitCode()
+}
+
+// create deploys the old version, and waits until it serves. Groups take turns at uploading the program.
+func (d *plainDeploy) create(program string, turn *sync.Mutex) {
+	upload := func() (string, int) {
+		turn.Lock()
+		defer turn.Unlock()
+		return d.deploy(program, "--check-http", "/healthz", "--host", d.host(), "--min", "3", "--memory", "64",
+			"--env", "VERSION=old", "--env", "LATENCY=20ms", "--detach")
+	}
+
+	out, code := upload()
+	if code == 0 {
+		out, code = d.deploy()
+	}
+	if code != 0 {
+		d.t.Fatalf("the first deploy has exit code %d:\n%s", code, out)
+	}
+	d.awaitVersion("old")
+}
+
+// measure deploys the new version under load, and checks which version stays.
+func (d *plainDeploy) measure() *deployResult {
+	ctx, stop := context.WithCancel(d.t.Context())
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer stop()
+
+	background.Go(func() { d.sendLoad(ctx) })
+	async.Sleep(ctx, deployLeadIn+time.Duration(d.run)*deployStagger)
+	if d.hasOutage {
+		background.Go(func() { d.causeOutage(ctx) })
+	}
+
+	args := []string{"--wait-watch", "--env", "VERSION=new"}
+	for _, variable := range d.env {
+		args = append(args, "--env", variable)
+	}
+	out, code := d.deploy(args...)
+	stop()
+	background.Wait()
+
+	result := d.result()
+	d.t.Logf("exit code %d, %d requests failed:\n%s", code, result.failed, out)
+
+	wantCode, wantVersion := 1, "old"
+	if d.isGood {
+		wantCode, wantVersion = 0, "new"
+	}
+	if code != wantCode || result.isRolledBack == d.isGood {
+		d.t.Errorf("exit code %d, want %d; rolled back: %t", code, wantCode, result.isRolledBack)
+		return result
+	}
+	if d.isGood && (result.failed > 0) != d.hasOutage {
+		d.t.Errorf("%d requests failed; there was an outage: %t", result.failed, d.hasOutage)
+	}
+
+	d.awaitVersion(wantVersion)
+	return result
+}
+
+func (d *plainDeploy) result() *deployResult {
+	r, err := d.fleet.nodes[0].cli().GetRollout(d.t.Context(), d.group, 2, client.WithConsistency(client.Strong))
+	must(d.t, err)
+
+	result := &deployResult{failed: int(d.failed.Load())}
+	switch {
+	case r.State == fsm.RolloutRolledBack:
+		result.isRolledBack = true
+		result.verdict = r.JudgedFrom.Sub(r.StartedAt)
+	case r.Watch.State == fsm.WatchRolledBack:
+		result.isRolledBack, result.isByWatch = true, true
+		result.verdict = r.Watch.Since.Sub(r.StartedAt)
+	}
+	return result
+}
+
+// sendLoad sends requests to the nodes in turn until ctx ends. It is an open loop: no request waits for another,
+// and those that a busy machine has delayed are made up for.
+func (d *plainDeploy) sendLoad(ctx context.Context) {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+
+	start := time.Now()
+	for k := 0; ctx.Err() == nil; k++ {
+		requests.Go(func() {
+			_, err := d.request(d.fleet.nodes[k%len(d.fleet.nodes)])
+			if err != nil {
+				d.failed.Add(1)
+			}
+		})
+
+		next := start.Add(time.Duration(k+1) * time.Second / deployRate)
+		async.Sleep(ctx, time.Until(next))
+	}
+}
+
+func (d *plainDeploy) causeOutage(ctx context.Context) {
+	async.Sleep(ctx, time.Duration(d.run)*outageStagger)
+	d.isOutage.Store(true)
+
+	async.Sleep(ctx, outageLength)
+	d.isOutage.Store(false)
+}
+
+// request sends one request through a node's proxy, and returns the version that has responded.
+func (d *plainDeploy) request(n *node) (version string, err error) {
+	ctx, cancel := n.ctx(settleDeadline)
+	defer cancel()
+
+	url := "http://" + n.traffic() + "/"
+	if d.isOutage.Load() {
+		url += "?outage"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	req.Host = d.host()
+
+	resp, err := n.http.Do(req)
+	if err != nil {
+		return "", err
+	}
+	body, err := readAll(resp.Body, nil)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(body)))
+	}
+	return string(body), err
+}
+
+// awaitVersion waits until a version responds to enough requests at every node to have met all instances.
+func (d *plainDeploy) awaitVersion(want string) {
+	const perNode = 6
+
+	eventually(d.t, settleDeadline, "responses of the "+want+" version", func() error {
+		for _, n := range slices.Repeat(d.fleet.nodes, perNode) {
+			version, err := d.request(n)
+			if err != nil {
+				return err
+			}
+			if version != want {
+				return fmt.Errorf("the %s version has responded at %s", version, n.name)
+			}
+		}
+		return nil
+	})
+}
