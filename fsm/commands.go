@@ -50,6 +50,7 @@ var commands = []commandEntry{
 	entry[ReportPort](),
 
 	entry[AdvanceRollout](),
+	entry[AdvanceWatch](),
 	entry[RollBackGroup]().audited(always),
 	entry[RestartGroup]().audited(always),
 	entry[PauseRollout]().audited(always),

@@ -108,7 +108,7 @@ func changedEndpoint(c Change) string {
 	old, was := before.Endpoint()
 	now, is := after.Endpoint()
 	switch {
-	case was == is && old == now:
+	case was == is && old == now && (!is || before.ControlOf == after.ControlOf):
 		return ""
 	case is:
 		return after.Group

@@ -94,7 +94,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
 	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30), goldenConditions(t, 31),
-		goldenNotifiers(t, 32), goldenStop(t, 33))
+		goldenNotifiers(t, 32), goldenStop(t, 33), goldenWatch(t, 34))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.
@@ -135,6 +135,20 @@ func goldenStages(t *testing.T, index uint64) fsm.LogEntry {
 	progress := fsm.RolloutProgress{State: fsm.RolloutRunning, Share: 5, Waiting: "too few requests", Canary: fsm.Measurement{Requests: 3, Errors: 1}}
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, version("a"), g, version("b"), g,
 		fsm.AdvanceRollout{Group: "staged", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: progress}, fsm.PromoteRollout{Group: "staged"})
+}
+
+// goldenWatch is an entry with a watch that rolls back.
+func goldenWatch(t *testing.T, index uint64) fsm.LogEntry {
+	const name = "watched"
+	g := fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 1}}
+	version := func(arg string) fsm.Command {
+		return fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: fsm.SampleCommand, Args: []string{arg}}}
+	}
+	step := func(to fsm.WatchState) fsm.Command {
+		return fsm.AdvanceWatch{Group: name, Term: 1, Revision: fsm.AnyRevision, State: to, Outcome: "it fails", New: fsm.Measurement{Requests: 9, Errors: 9}}
+	}
+	succeed := fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}}
+	return entryOf(t, index, version("a"), g, version("b"), g, succeed, step(fsm.WatchComparing), step(fsm.WatchRolledBack))
 }
 
 // goldenRuns is an entry with every command about runs.

@@ -311,6 +311,7 @@ func (c DeleteGroup) Apply(tx *Tx) (any, error) {
 			WithHint("delete that first: paceline keyspace delete %s", owned[0])
 	}
 	tx.record(g.Name, Activity{Type: ActivityDeleted, From: g.Desired, Cause: "the group was deleted"})
+	tx.endWatch(g.Name, "the group was deleted", Release{})
 	return edit(tx, &tx.State.Groups, g, func(g *Group) {
 		g.Deleting, g.MinSize, g.Desired, g.UpdatedAt = true, 0, 0, tx.Meta.Time
 	}), nil

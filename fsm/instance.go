@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -112,6 +113,9 @@ type Instance struct {
 	Moves string `json:"moves,omitempty"`
 	// BaselineOf is the ID of the rollout that uses this instance as the baseline for its canaries.
 	BaselineOf int `json:"baselineOf,omitempty"`
+	// ControlOf is the ID of the rollout whose watch runs this instance of the old version for a comparison. It does
+	// not count toward the group's size.
+	ControlOf int `json:"controlOf,omitempty"`
 	// NodeFault is true if the instance failed because of a node problem, such as a full disk.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing
@@ -146,6 +150,17 @@ func (i *Instance) Release() Release { return Release{i.Template, i.Version, i.R
 
 // Serves reports whether the instance runs and is healthy.
 func (i *Instance) Serves() bool { return i.State == Running && i.Health == Healthy }
+
+// RanOutOfMemory reports whether the instance was killed for its use of memory. It recognizes the notes of the
+// process driver and the Docker driver.
+func (i *Instance) RanOutOfMemory() bool {
+	if i.State != Failed || i.NodeFault {
+		return false
+	}
+
+	reason := WithoutOutput(i.Reason)
+	return strings.Contains(reason, "(exceeded its memory limit)") || strings.Contains(reason, "(out of memory)")
+}
 
 // CanStep reports whether an instance may go from one state to another.
 func CanStep(from, to InstanceState) bool { return slices.Contains(instanceSteps[from], to) }

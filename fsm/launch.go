@@ -25,6 +25,8 @@ type LaunchInstances struct {
 	Moves   string  `json:"moves,omitempty"`
 	// BaselineOf becomes [Instance.BaselineOf]. It is used from [LevelCanaries] on.
 	BaselineOf int `json:"baselineOf,omitempty"`
+	// ControlOf becomes [Instance.ControlOf]. It is used from [LevelOperations] on.
+	ControlOf int `json:"controlOf,omitempty"`
 	// Template and Version stand for Release at earlier levels.
 	Template string `json:"template,omitempty"`
 	Version  int    `json:"version,omitempty"`
@@ -44,7 +46,7 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 	}
 	active := 0
 	for _, i := range tx.InstancesOf(c.Group) {
-		if i.State.Active() {
+		if i.State.Active() && !i.IsControl() {
 			active++
 		}
 	}
@@ -87,6 +89,8 @@ func (c LaunchInstances) ceiling(s *State, g *Group) int {
 // release returns what is launched, and refuses what the group has given up since the plan was made.
 func (c LaunchInstances) release(s *State, g *Group) (Release, error) {
 	switch r := s.ActiveRollout(g.Name); {
+	case c.ControlOf != 0:
+		return c.Release, c.checkControl(s, g)
 	case c.Version != 0:
 		_, err := s.TemplateAt(c.Template, c.Version)
 		return Release{Template: c.Template, Version: c.Version, SecretsAt: g.SecretsAt}, err
@@ -109,7 +113,7 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
 	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
 	return put(tx, &tx.State.Instances, &Instance{
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
-		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf,
+		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
 		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown,
 		Trial: c.Trial, Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
 	}), nil

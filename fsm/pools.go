@@ -27,9 +27,11 @@ func hashNumber(n, seed uint64) uint64 {
 }
 
 // MainInstances yields the instances of a group for clients that bypass the proxies. Nobody measures
-// their requests, so they get only the main pool of a split, and its fallback while none of it serves.
+// their requests, so they get only the main pool of a split, and its fallback while none of it serves. They never get
+// the control of a watch.
 func (s *State) MainInstances(group string) iter.Seq2[string, *Instance] {
-	split, all := s.TrafficSplit(group), s.InstancesOf(group)
+	split, all := s.TrafficSplit(group), withoutControls(s.InstancesOf(group))
+	split.Control = ""
 	if split.IsZero() {
 		return all
 	}
@@ -43,6 +45,16 @@ func (s *State) MainInstances(group string) iter.Seq2[string, *Instance] {
 	return func(yield func(string, *Instance) bool) {
 		for id, i := range all {
 			if p := split.PoolOf(i); (p == split.Main() || p == fallback) && !yield(id, i) {
+				return
+			}
+		}
+	}
+}
+
+func withoutControls(instances iter.Seq2[string, *Instance]) iter.Seq2[string, *Instance] {
+	return func(yield func(string, *Instance) bool) {
+		for id, i := range instances {
+			if !i.IsControl() && !yield(id, i) {
 				return
 			}
 		}

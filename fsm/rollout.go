@@ -90,9 +90,11 @@ type Rollout struct {
 	To Release `json:"to"`
 	// Previous is the rollback target after this rollout has succeeded: the last good release of another version.
 	Previous Release `json:"previous,omitzero"`
-	// Rollback is true if a user requested a rollback to an earlier release. It skips the bake time and is never
-	// abandoned.
+	// Rollback is true if a user or a watch requested a rollback to an earlier release. It skips the bake time and is
+	// never abandoned.
 	Rollback bool `json:"rollback,omitempty"`
+	// Reverts is the ID of the rollout whose watch began this rollback.
+	Reverts int `json:"reverts,omitempty"`
 	// Supersedes is the ID of the rollout that this one superseded.
 	Supersedes int `json:"supersedes,omitempty"`
 	// Run is the ID of the version's runFirst run, which must complete before the first launch.
@@ -104,6 +106,7 @@ type Rollout struct {
 	ShareSince time.Time `json:"shareSince,omitzero"`
 	RolloutProgress
 	// Watch is the judgement of the version's traffic after the rollout has succeeded; omitted if there is none.
+	// After a blue/green switch it begins with the first suspicion.
 	Watch RolloutWatch `json:"watch,omitzero"`
 	// StartedAt is when it began.
 	StartedAt time.Time `json:"startedAt"`
@@ -223,7 +226,7 @@ func (s *State) LastGood(g *Group) Release {
 			}
 		}
 		return g.Release()
-	case r == nil, r.HasSwitched(), r.Rollback && (r.State != RolloutStalled || r.Replaced > 0):
+	case r == nil, r.HasSwitched(), r.Reverts != 0, r.Rollback && (r.State != RolloutStalled || r.Replaced > 0):
 		return g.Release()
 	case !r.From.IsZero():
 		return r.From
@@ -248,6 +251,7 @@ func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
 			tx.drainIdleSide(last, "its rollout was superseded")
 			tx.moveRollout(last, RolloutSuperseded, fmt.Sprintf("rollout %d to %s took its place", r.ID, r.To))
 		}
+		tx.endWatch(g.Name, fmt.Sprintf("rollout %d to %s has begun", r.ID, r.To), r.To)
 	}
 	if !r.Rollback {
 		r.To.Rollout, r.Previous = r.ID, r.From
@@ -322,7 +326,9 @@ func errNoWayBack(group string) error {
 
 // moveRollout stores a rollout in a state that checkStep allows.
 func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout {
+	watch := r.Watch
 	if to == RolloutSucceeded {
+		watch = tx.firstWatch(r, outcome)
 		delPrefix(tx, &tx.State.heldSecrets, r.Group+"/")
 	}
 	return edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
@@ -335,6 +341,10 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 		r.State, r.Outcome = to, outcome
 		if to == RolloutRollingBack || to == RolloutFailed || r.trafficSplit().IsZero() {
 			r.Share = 0
+		}
+		r.Watch = watch
+		if to != RolloutSucceeded && !r.HasSwitched() { // a comparison after the switch ends with the switch
+			r.Watch = RolloutWatch{}
 		}
 		if to != RolloutPaused && to != RolloutFailed {
 			r.AsksAbout = 0
@@ -355,7 +365,7 @@ func (tx *Tx) rollOutChange(g, old *Group, reason string) error {
 		}
 		return nil
 	}
-	if r := tx.ActiveRollout(g.Name); r != nil && r.From.SameVersion(g.Release()) {
+	if r := tx.ActiveRollout(g.Name); r != nil && r.Reverts == 0 && r.From.SameVersion(g.Release()) {
 		g.setRelease(tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", reason)).From)
 		return nil
 	}

@@ -109,7 +109,7 @@ func (s *State) earlierRelease(g *Group, version int) (Release, error) {
 		if want = s.previous(g.Name, g.Release()); want.IsZero() {
 			return Release{}, errNoWayBack(g.Name)
 		}
-		if last := s.LastRollout(g.Name); last.State == RolloutRolledBack { // whoever comes a moment late must not leave the good version
+		if last := s.LastRollout(g.Name); last.State == RolloutRolledBack || s.wasRolledBackByWatch(g) { // whoever comes a moment late must not leave the good version
 			return Release{}, Errorf(Conflict, "group", g.Name, "is back on %s already: its last rollout was taken back", g.Release()).
 				WithHint("to go further back: paceline group rollback %s --to %d", g.Name, want.Version)
 		}

@@ -74,6 +74,7 @@ func (s *State) Ceiling(g *Group, surge int) int {
 // full share once the split is gone.
 func (tx *Tx) drainIdleSide(r *Rollout, cause string) {
 	split := r.trafficSplit()
+	split.Control = "" // it belongs to the idle side
 	isMain := func(i *Instance) bool { return (split.PoolOf(i) == PoolCanary) == r.HasSwitched() }
 	if split.IsZero() || !slices.ContainsFunc(tx.serving(r.Group), func(i *Instance) bool { return i.Serves() && isMain(i) }) {
 		return

@@ -30,6 +30,8 @@ type TrafficSplit struct {
 	Share int
 	// Since identifies the measurement: proxies count anew whenever it changes.
 	Since time.Time
+	// Control is the ID of an old instance that shares the traffic of New after a switch, for a comparison.
+	Control string
 }
 
 // TrafficSplit returns the split of a group. It follows from the rollout that is under way, so
@@ -40,7 +42,7 @@ func (r *Rollout) trafficSplit() TrafficSplit {
 	if r == nil || r.State.Terminal() || r.NextShare() == 0 && !r.HasSwitched() {
 		return TrafficSplit{}
 	}
-	return TrafficSplit{New: r.To, Share: r.Share, Since: r.ShareSince.UTC()}
+	return TrafficSplit{New: r.To, Share: r.Share, Since: r.ShareSince.UTC(), Control: r.Watch.Instance}
 }
 
 // IsZero reports whether traffic is not divided.
@@ -62,7 +64,7 @@ func (t TrafficSplit) PoolOf(i *Instance) Pool {
 	switch {
 	case t.IsZero():
 		return PoolStable
-	case i.Release() == t.New:
+	case i.Release() == t.New, t.Control != "" && i.ID == t.Control:
 		return PoolCanary
 	case i.BaselineOf == t.New.Rollout:
 		return PoolBaseline

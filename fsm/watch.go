@@ -1,6 +1,10 @@
 package fsm
 
-import "time"
+import (
+	"fmt"
+	"slices"
+	"time"
+)
 
 // WatchState is a step of the watch that follows a successful rollout.
 //
@@ -24,6 +28,21 @@ const (
 	WatchEnded WatchState = "ended"
 )
 
+// watchSteps is the transition table after a rollout's success. Only a comparison leads to a rollback, so the old
+// version is known to start.
+var watchSteps = map[WatchState][]WatchState{
+	WatchWatching:  {WatchComparing, WatchPassed, WatchReported, WatchEnded},
+	WatchComparing: {WatchWatching, WatchRolledBack, WatchPassed, WatchReported, WatchEnded},
+}
+
+// switchedWatchSteps is the transition table between a blue/green switch and the rollout's end. The rollout itself
+// takes the verdict.
+var switchedWatchSteps = map[WatchState][]WatchState{
+	"":             {WatchComparing},
+	WatchWatching:  {WatchComparing},
+	WatchComparing: {WatchWatching},
+}
+
 // Active reports whether the watch goes on.
 func (s WatchState) Active() bool { return s == WatchWatching || s == WatchComparing }
 
@@ -33,14 +52,74 @@ type RolloutWatch struct {
 	State WatchState `json:"state"`
 	// Since is when the watch entered its state.
 	Since time.Time `json:"since"`
-	// Until is when the watch ends, unless a comparison is under way.
-	Until time.Time `json:"until"`
+	// Until is when the watch ends, unless a comparison is under way. It is omitted until the rollout has succeeded.
+	Until time.Time `json:"until,omitzero"`
 	// Outcome says why the watch is in its state.
 	Outcome string `json:"outcome,omitempty"`
 	// New is the measurement of the new version that led to the state.
 	New Measurement `json:"new,omitzero"`
 	// Old is the measurement of the old version that it was compared with.
 	Old Measurement `json:"old,omitzero"`
+	// ReportOnly is why the watch will not roll back, if that follows from the rollout: a restart or a changed secret.
+	ReportOnly string `json:"reportOnly,omitempty"`
+	// Comparisons is the number of comparisons that have begun.
+	Comparisons int `json:"comparisons,omitempty"`
+	// Instance is the ID of the old instance that gets traffic for a comparison after a blue/green switch.
+	Instance string `json:"instance,omitempty"`
+}
+
+func (w *RolloutWatch) enter(state WatchState, outcome string, now time.Time) {
+	w.State = state
+	w.Outcome = outcome
+	w.Since = now
+	w.Instance = ""
+	if state == WatchComparing {
+		w.Comparisons++
+	}
+}
+
+// IsControl reports whether the instance was launched only for a watch to compare with. It gets requests from the
+// proxies, and is otherwise no part of its group. A control is active only while its watch is comparing.
+func (i *Instance) IsControl() bool { return i.ControlOf != 0 }
+
+// WatchObstacle says why the watch of a successful rollout can only report, or "" if it may start the old version.
+func (s *State) WatchObstacle(g *Group, r *Rollout) string {
+	switch {
+	case r.Watch.ReportOnly != "":
+		return r.Watch.ReportOnly
+	case !g.Update.RollsBack():
+		return "autoRollback is false"
+	case g.EveryNode:
+		return "a group that runs on every node has no place for another instance"
+	case g.Update.Surge(g.Desired) == 0:
+		return "maxSurge 0 allows no further instance"
+	}
+
+	t, err := s.TemplateAt(r.From.Template, r.From.Version)
+	if err != nil || t.CreatedAt.After(r.StartedAt) { // another template may have taken the name
+		return fmt.Sprintf("%s has been deleted", r.From)
+	}
+	if s.checkLaunchable(r.From) != nil {
+		return fmt.Sprintf("a secret of %s has been deleted", r.FromName())
+	}
+	if port := t.NodePort(); port != s.nodePortOf(r.To) && s.isPortTaken(g, port) {
+		return fmt.Sprintf("port %d of %s is now in use", port, r.FromName())
+	}
+	return ""
+}
+
+// isPortTaken reports whether a service listens on a port, or another group has it as a fixed port.
+func (s *State) isPortTaken(g *Group, port int) bool {
+	if port == 0 {
+		return false
+	}
+
+	for name, other := range s.Groups.All() {
+		if slices.Contains(other.Service.OwnPorts(), port) || (name != g.Name && slices.Contains(s.FixedPorts(other), port)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Comparison names the two releases of a group whose traffic the proxies measure outside of canary steps. The zero

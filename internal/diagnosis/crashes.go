@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -16,12 +15,6 @@ type failures struct {
 	waves  int
 	since  time.Time
 	reason string // of the newest
-}
-
-// isOutOfMemory recognizes the notes of the process driver and the Docker driver.
-func isOutOfMemory(i *fsm.Instance) bool {
-	reason := fsm.WithoutOutput(i.Reason)
-	return strings.Contains(reason, "(exceeded its memory limit)") || strings.Contains(reason, "(out of memory)")
 }
 
 // failureReason says why an instance exited, or why it was stopped as unhealthy.
@@ -39,7 +32,7 @@ func (g *group) recentFailures(now time.Time, forMemory bool) failures {
 	for _, i := range g.instances {
 		isCurrent := i.Template == g.Template && i.Version == g.Version
 		hasFailed := i.State == fsm.Failed || i.UnhealthyReason != ""
-		if hasFailed && !i.NodeFault && isCurrent && now.Sub(i.Since) <= loopWindow && isOutOfMemory(i) == forMemory {
+		if hasFailed && !i.NodeFault && isCurrent && now.Sub(i.Since) <= loopWindow && i.RanOutOfMemory() == forMemory {
 			list = append(list, i)
 		}
 	}
