@@ -42,6 +42,8 @@ type census struct {
 	weights            float64
 	// split is set while a rollout runs instances beside the group's, which get a share of the traffic or none.
 	split fsm.TrafficSplit
+	// hasControl is set while a watch runs an old instance beside the group's.
+	hasControl bool
 	// startups are those of the group's template version, oldest first.
 	startups []time.Duration
 }
@@ -69,6 +71,7 @@ func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
 		if i.State.Terminal() {
 			continue
 		}
+		c.hasControl = c.hasControl || (i.IsControl() && serves(i))
 		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(later(i.HealthyAt, i.Since))}
 		if c.members = append(c.members, m); m.serves {
 			c.serving, c.weights = c.serving+1, c.weights+m.weight
@@ -82,6 +85,9 @@ func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
 // carrying is the number of instances that the load counts against. The pools of a split cannot
 // relieve each other, so together they carry no more than the group's size does.
 func (c *census) carrying() int {
+	if c.split.IsZero() && c.hasControl { // it is about to stop
+		return max(c.serving-1, 1)
+	}
 	if c.split.IsZero() {
 		return c.serving
 	}

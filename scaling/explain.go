@@ -123,6 +123,8 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	baking := slices.ContainsFunc(v.own.usable, func(i *fsm.Instance) bool { return serves(i) && !v.baked(i) })
 	say(v.stage() > 0, "the new version gets %d%% of the traffic", v.traffic.Share)
 	say(e.Outdated > 0 && baking && v.stage() == 0, "the next one stops once its replacement has been healthy for %s", v.bake())
+	say(v.holdsReplacement(), "replacement waits briefly, because the new version seems to do worse")
+	say(v.control != nil, "1 more instance of the old version runs for a comparison")
 	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 	moving := count(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.ready(i.Node) })

@@ -107,6 +107,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 		v.remove()
 	case v.awaitRun():
 	case v.conclude(): // the next pass plans for what follows
+	case v.watch():
 	default:
 		v.trim()
 		v.retireSpares()
@@ -116,6 +117,7 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 		v.retire()
 		v.advance()
 		v.spread()
+		v.runControl()
 		v.forget()
 	}
 	v.planRuns()

@@ -157,8 +157,9 @@ func (v *view) conclude() bool {
 	// A smaller size must not end a rollout that waits for a person.
 	waits := p.State == fsm.RolloutPaused || p.State == fsm.RolloutFailed && (baked == 0 || !v.back.IsZero()) || v.cannotTry()
 	staging := v.stage() > 0 || len(v.baseline.usable) > count(v.baseline.usable, v.isProtected)
-	complete := alone && baked >= v.own.keep && !waits && !staging
-	switch verdict := cmp.Or(v.condemnCanary(&p), v.verdict()); {
+	harm := v.harmVerdict(&p)
+	complete := alone && baked >= v.own.keep && !waits && !staging && harm == ""
+	switch verdict := cmp.Or(v.condemnCanary(&p), harm, v.verdict()); {
 	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack
 	case complete && baked > 0:

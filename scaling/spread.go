@@ -48,6 +48,6 @@ func (v *view) isQuiet() bool {
 		}
 		return !serves(i) || i.StableAt.After(v.fleet.now)
 	}
-	return v.hasRollouts() && v.own.template != nil && v.rollout == nil && len(v.out.Commands) == 0 &&
+	return v.hasRollouts() && v.own.template != nil && v.rollout == nil && v.control == nil && len(v.out.Commands) == 0 &&
 		len(v.own.usable) == v.group.Desired && v.active() == v.group.Desired && !slices.ContainsFunc(v.all, unsettled)
 }

@@ -256,7 +256,7 @@ func (v *view) forget() {
 		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
 			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
-		if old || (k >= v.Limits.KeepEnded && !needed) {
+		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) {
 			gone = append(gone, i)
 		}
 	}

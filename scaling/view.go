@@ -15,6 +15,8 @@ type view struct {
 	fleet *Fleet
 	group *fsm.Group
 	all   []*fsm.Instance
+	// control is the old instance that a watch compares with, or nil. It is in none of the lists while it is active.
+	control *fsm.Instance
 	// rollout is the one under way, or nil.
 	rollout *fsm.Rollout
 	// back is the release that the group would go back to; zero for none.
@@ -52,6 +54,7 @@ type side struct {
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
+	v.all, v.control = withoutControl(v.all)
 	v.traffic = f.state.TrafficSplit(g.Name)
 	v.sort()
 	v.back = v.wayBack()
@@ -62,6 +65,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	}
 	v.out.Backoff = v.own.backoff
 	v.split()
+	v.limitHarm()
 	v.sizeBaseline()
 	return v
 }
