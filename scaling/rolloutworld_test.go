@@ -37,6 +37,8 @@ type world struct {
 	silent                        string         // a node that does not answer
 	dbDown, noTraffic, coldStarts bool
 	evidence                      scaling.Evidence
+	// proxies judge plain deploys; nil for none.
+	proxies *proxies
 	// fewest and most are the numbers of healthy and of active instances since the last deploy.
 	fewest, most int
 }
@@ -91,13 +93,14 @@ func (w *world) tick() {
 			w.must(w.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: n.Incarnation, Reports: []fsm.InstanceReport{r}})
 		}
 	}
-	_, _, before := tally(w.State(), "web")
+	before := w.carrying()
 	main := len(w.pool(w.split().Main()))
-	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure()}.Plan(w.State(), w.now)
+	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()
 	_, active, healthy := tally(w.State(), "web")
-	if healthy < min(before, g.Desired-g.Update.MaxUnavailable) {
+	w.checkWatch()
+	if w.carrying() < min(before, g.Desired-g.Update.MaxUnavailable) && !w.mayDropBadVersion() {
 		w.t.Fatalf("a plan has left %d of %d healthy: %+v", healthy, g.Desired, p.Commands())
 	}
 	if now := w.split(); !now.IsZero() && len(w.pool(now.Main())) < min(main, g.Desired) && w.rollout().State != fsm.RolloutRollingBack {
@@ -121,6 +124,9 @@ func (w *world) next(i *fsm.Instance) fsm.InstanceReport {
 		failed.Reason, failed.NodeFault = "no space left", true
 		return failed
 	case is == exits, i.State == fsm.Starting && i.Node == w.crashing, is == diesLate && age > 5*time.Second:
+		return failed
+	case is == leaks && age > time.Minute:
+		failed.Reason = outOfMemory
 		return failed
 	case i.Health == fsm.Unknown && (is == neverHealthy || w.dbDown):
 		if r.Health = fsm.Unknown; age > 6*time.Second {
