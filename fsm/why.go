@@ -18,6 +18,8 @@ type Why struct {
 	// Blocked lists what keeps the group below its desired size: instances that fit on no node, failing launches and
 	// failing health checks.
 	Blocked []string `json:"blocked,omitempty"`
+	// Overload says what is being done about requests that keep waiting or timing out.
+	Overload string `json:"overload,omitempty"`
 	// Learned lists what the policies remember from earlier load, and how it raises the size.
 	Learned []string `json:"learned,omitempty"`
 	// Held lists the scaling limits that keep the group from its required size.

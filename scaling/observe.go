@@ -120,6 +120,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 		}
 	}
 	o := fsm.Observation{At: r.now, Interval: fsm.Duration(r.interval), Serving: r.carrying(), Startup: r.startup()}
+	r.observeOverload(s, &o)
 	o.Readings = append(o.Readings, r.readings...)
 	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
 	if r.weights > float64(r.serving) {

@@ -64,6 +64,14 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 	}
 	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
 		add("", "", 0)
+		n.proxy.Outcomes(n.cfg.EvaluationInterval, func(group string, completed, timedOut float64) {
+			if completed > 0 {
+				add(group, "proxy.completed", completed)
+			}
+			if timedOut > 0 {
+				add(group, "proxy.timedOut", timedOut)
+			}
+		})
 	}
 	return list
 }

@@ -169,6 +169,7 @@ func (p *Proxy) Sample(node string, push func(group, instance, metric string, va
 	pending, isUpgrading := p.pending(), p.cfg.Cluster.State().Level() < fsm.LevelAutoscaling
 	for _, t := range pl.targets {
 		t.arrivals.mark(now)
+		t.markOutcomes(now)
 		share := t.waitingShare()
 		for _, u := range t.all {
 			total, inFlight := u.stats.requests.Load(), float64(u.stats.inflight.Load())

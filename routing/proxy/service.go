@@ -12,6 +12,7 @@ import (
 type service struct {
 	group    string
 	arrivals arrivals
+	outcomes []outcomeMark // oldest first; [Proxy.sampling] guards them
 	stats    counters
 	events   eventCounters
 	budget   budget

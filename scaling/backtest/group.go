@@ -1,28 +1,36 @@
 package backtest
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // group is the state of the simulated group, which scalers observe.
 type group struct {
 	Model
-	load Load
+	load    Load
+	changes []Change // those still to come, the next first
 
 	now      int     // seconds played
 	size     int     // serving and starting instances
 	serving  int     // instances that take requests
-	starting []batch // oldest first
+	starting []batch // the first to serve first
 	draining []batch // oldest first
 	paid     int     // size and the draining instances
 	waiting  float64 // requests in the queue
 
-	arrivals, concurrency, cpu, ready meter
+	arrivals, concurrency, cpu, ready, completed, dropped meter
 }
 
 // batch is a number of instances that finish starting or draining in the same second.
 type batch struct{ count, until int }
 
-// advance ends the starts and drains that are due.
+// advance applies the changes, and ends the starts and drains, that are due.
 func (g *group) advance() {
+	for len(g.changes) > 0 && seconds(g.changes[0].At) <= g.now {
+		g.Model = g.changes[0].apply(g.Model)
+		g.changes = g.changes[1:]
+	}
 	for len(g.starting) > 0 && g.starting[0].until <= g.now {
 		g.serving += g.starting[0].count
 		g.starting = g.starting[1:]
@@ -37,6 +45,9 @@ func (g *group) advance() {
 func (g *group) serve(arrived float64) (violated float64) {
 	each := g.Capacity * g.TrueShare
 	capacity, before := float64(g.serving)*each, g.waiting
+	if g.MaxThroughput > 0 {
+		capacity = min(capacity, g.MaxThroughput)
+	}
 	served, dropped := before+arrived, 0.0
 	g.waiting = 0
 	if left := served - capacity; left > 0 {
@@ -49,6 +60,8 @@ func (g *group) serve(arrived float64) (violated float64) {
 	g.arrivals.add(g.now, arrived)
 	g.concurrency.add(g.now, served*float64(g.ServiceTime)*1e-9+queue)
 	g.cpu.add(g.now, served/(float64(max(g.serving, 1))*each))
+	g.completed.add(g.now, served)
+	g.dropped.add(g.now, dropped)
 	g.ready.add(g.now, float64(g.serving))
 	if g.serving == 0 || g.isLate(arrived/capacity, queue/capacity) {
 		return arrived
@@ -79,6 +92,7 @@ func (g *group) resize(size int) {
 	g.paid -= surplus
 	if surplus < 0 {
 		g.starting = append(g.starting, batch{-surplus, g.now + seconds(g.Startup)})
+		slices.SortStableFunc(g.starting, func(a, b batch) int { return a.until - b.until }) // the start-up time may have fallen
 	}
 	for surplus > 0 && len(g.starting) > 0 {
 		newest := &g.starting[len(g.starting)-1]

@@ -9,19 +9,20 @@ import (
 
 // Model holds the parameters of the simulated group. Start from [DefaultModel].
 type Model struct {
-	Capacity    float64       // the load that one instance is stated to carry
-	TrueShare   float64       // the share of Capacity that it really carries
-	ServiceTime time.Duration // how long a request takes when none waits
-	Objective   time.Duration // a slower answer is a violation
-	Timeout     time.Duration // requests that would wait longer are dropped
-	Startup     time.Duration // from launch to serving
-	Drain       time.Duration // how long a removed instance is still paid for
-	MinSize     int
-	MaxSize     int
-	Missing     float64       // the share of samples that the group's policies do not get
-	Seed        uint64        // chooses the missing samples
-	Warmup      time.Duration // the beginning of the load that is played but not scored
-	Points      int           // the maximum length of the timeline; 0 for none
+	Capacity      float64       // the load that one instance is stated to carry
+	TrueShare     float64       // the share of Capacity that it really carries
+	ServiceTime   time.Duration // how long a request takes when none waits
+	Objective     time.Duration // a slower answer is a violation
+	Timeout       time.Duration // requests that would wait longer are dropped
+	Startup       time.Duration // from launch to serving
+	Drain         time.Duration // how long a removed instance is still paid for
+	MaxThroughput float64       // the most that all instances serve together, as behind a slow database; 0 for no limit
+	MinSize       int
+	MaxSize       int
+	Missing       float64       // the share of samples that the group's policies do not get
+	Seed          uint64        // chooses the missing samples
+	Warmup        time.Duration // the beginning of the load that is played but not scored
+	Points        int           // the maximum length of the timeline; 0 for none
 }
 
 // DefaultModel returns the parameters of the benchmark.
@@ -41,6 +42,8 @@ func (m Model) Validate() error {
 		return fmt.Errorf("the capacity per instance is %v; it must be a number above 0", m.Capacity)
 	case !(m.TrueShare > 0 && m.TrueShare <= 100):
 		return fmt.Errorf("the actual fraction of the capacity is %v; it must be above 0 and at most 100, such as 0.8", m.TrueShare)
+	case !(m.MaxThroughput >= 0):
+		return fmt.Errorf("the maximum throughput is %v; it must be above 0, or 0 for none", m.MaxThroughput)
 	case m.ServiceTime <= 0 || m.Objective <= m.ServiceTime:
 		return fmt.Errorf("the service time is %s; it must be above 0 and below the objective of %s", m.ServiceTime, m.Objective)
 	case min(m.Timeout, m.Startup, m.Drain) < 0 || max(m.Timeout, m.Startup, m.Drain) > time.Hour:

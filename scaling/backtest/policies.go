@@ -96,6 +96,7 @@ func (l *leader) observe() *fsm.Observation {
 			}
 			o.Readings = append(o.Readings, fsm.Reading{Metric: metric, Total: total, Value: total / float64(max(g.serving, 1))})
 		}
+		l.observeOverload(o)
 	}
 	for _, f := range l.forecasters {
 		f.observe(o)

@@ -7,14 +7,21 @@ import (
 
 // Run plays the load against the model, one second at a time, while the scaler sets the size.
 func Run(ctx context.Context, m Model, load Load, scaler Scaler) (Result, error) {
-	if err := m.Validate(); err != nil {
+	return RunWithChanges(ctx, m, load, scaler, nil)
+}
+
+// RunWithChanges is [Run] with a model that changes while the load is played. The changes may be in any order.
+func RunWithChanges(ctx context.Context, m Model, load Load, scaler Scaler, changes []Change) (Result, error) {
+	changes, err := checkedChanges(m, changes)
+	if err != nil {
 		return Result{}, err
 	}
 	if seconds(m.Warmup) >= len(load.PerSecond) {
 		return Result{}, fmt.Errorf("the load lasts %ds, no longer than the warm-up of %s; shorten the warm-up", len(load.PerSecond), m.Warmup)
 	}
 	clamp := func(size int) int { return min(max(size, m.MinSize), m.MaxSize) }
-	g := &group{Model: m, load: load, size: ceil(float64(load.PerSecond[0]) / (0.7 * m.Capacity))}
+	g := &group{Model: m, load: load, changes: changes, size: ceil(float64(load.PerSecond[0]) / (0.7 * m.Capacity))}
+	g.advance()
 	decide := scaler.start(g)
 	g.size = clamp(g.size)
 	g.serving, g.paid = g.size, g.size

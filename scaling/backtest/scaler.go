@@ -31,9 +31,17 @@ func Recorded(step time.Duration, sizes []int) Scaler {
 func Foresight() Scaler {
 	return Scaler{1, func(g *group) func() int {
 		needs, next := window{length: seconds(g.Startup) + 1}, 0
+		future, changes := g.Model, g.changes
 		return func() int {
+			if length := seconds(g.Startup) + 1; length != needs.length {
+				needs, next = window{length: length}, min(g.now, len(g.load.PerSecond)-1)
+				future, changes = g.Model, g.changes
+			}
 			for ; next < min(g.now+needs.length, len(g.load.PerSecond)); next++ {
-				needs.add(next, g.Need(float64(g.load.PerSecond[next])))
+				for len(changes) > 0 && seconds(changes[0].At) <= next {
+					future, changes = changes[0].apply(future), changes[1:]
+				}
+				needs.add(next, future.Need(float64(g.load.PerSecond[next])))
 			}
 			return needs.largest()
 		}

@@ -12,13 +12,16 @@ import (
 // and limits. The evaluation shares the observation's slices.
 func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	d := newDecider(b, o)
+	d.trackOverload()
 	for _, p := range b.Policies {
 		if p.ModeInForce() != fsm.ModeShadow {
 			d.ask(p)
 		}
 	}
 	d.choose()
+	d.allowForOverload()
 	d.restrain()
+	d.undoTrial()
 	d.limit()
 	return d.Evaluation
 }
@@ -28,6 +31,7 @@ type decider struct {
 	fsm.Evaluation
 	basis        *fsm.Basis
 	grow, shrink restraint
+	traffic      traffic
 }
 
 func newDecider(b *fsm.Basis, o *fsm.Observation) decider {

@@ -250,6 +250,10 @@ func (d *decider) suspensionText(policy string) string {
 
 // clampText says what has held the size, and for how long.
 func (d *decider) clampText(c fsm.Clamp) string {
+	if text := d.overloadClampText(c); text != "" {
+		return text
+	}
+
 	waits := "scale-in delayed"
 	if d.grows() {
 		waits = "scale-out delayed"

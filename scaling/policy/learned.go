@@ -25,6 +25,10 @@ func (d *decider) learned() (list []string) {
 			}
 		}
 	}
+
+	if text := d.capacityText(); text != "" {
+		list = append(list, text)
+	}
 	return list
 }
 

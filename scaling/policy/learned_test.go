@@ -10,10 +10,11 @@ import (
 )
 
 // A steady load is sized for about twice as much, after one rise that the instances could not handle.
+// Only the legacy rules learn a shortfall without a trial.
 func TestWhyNamesWhatWasLearned(t *testing.T) {
 	set := policy.DefaultSet("web", "requests", 12)
 	s := newStory(t, &set[0], &set[1])
-	s.MaxSize, s.Desired = 4, 1
+	s.MaxSize, s.Desired, s.Legacy = 4, 1, true
 	learned := func() []string { return policy.Explain("web", s.Basis, nil, s.seen.At).Learned }
 
 	s.run(60, reading("requests", 9.9))

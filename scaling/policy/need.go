@@ -54,14 +54,21 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 	// A young group averages over its life so far.
 	weight := max(d.interval()/learnOver.Seconds(), 1/float64(d.basis.Memory.Evaluations+fsm.RecentSamples))
 	swing := &f.Carry[carrySwing]
-	*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
+	if !d.hasOutlier(p, &recent) {
+		*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
+	}
 
 	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + swingHeadroom(*swing, peak)
+	if d.isIdle(p, &recent) {
+		load, peak = 0, 0
+	}
 	// The margin of a forecast is rarely 0, and must not keep an idle group awake.
 	if expected, ok := d.Forecast(p.Name); ok && (peak > 0 || expected >= d.capacity(p)) {
 		load = max(load, expected)
 	}
-	if p.Metric == "requests" {
+	if !d.basis.Legacy {
+		load, f.Carry[carryShortfall] = d.allowForQueue(p, load, recent[0]), 0
+	} else if p.Metric == "requests" {
 		load = d.allowForWaiting(p, &f.Carry[carryShortfall], load, recent[0])
 	}
 	for k, v := range f.Carry {
@@ -75,6 +82,7 @@ func swingHeadroom(swing, peak float64) float64 { return min(swing*swingShare, 2
 
 // allowForWaiting raises a load for the requests that wait, and for instances that carry less than
 // their target. It learns that shortfall from the number of answers while requests wait.
+// These are the legacy rules; trials have replaced them.
 func (d *decider) allowForWaiting(p *fsm.Policy, shortfall *float64, load, arriving float64) float64 {
 	last, each := &d.basis.Memory.Last, d.capacity(p)
 	waiting, waited := waitingAt(&d.Observation), waitingAt(&last.Observation)

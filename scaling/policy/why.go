@@ -21,7 +21,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 	for _, p := range b.Policies {
 		why.Policies = append(why.Policies, d.statusOf(p, now))
 	}
-	why.Learned = d.learned()
+	why.Learned, why.Overload = d.learned(), d.overloadText()
 	if b.Suspension("", now) != nil {
 		d.At = now
 		why.Held = []string{d.suspensionText("")}
@@ -31,7 +31,9 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 		return why
 	}
 	for _, c := range e.Clamps {
-		why.Held = append(why.Held, d.clampText(c))
+		if c.Limit != limitUndo { // why.Overload says it
+			why.Held = append(why.Held, d.clampText(c))
+		}
 	}
 	why.Next = d.nextChanges()
 	if b.Scaling.MaxHourlyCost > 0 && b.Price == 0 {
@@ -100,6 +102,7 @@ func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 	// The memory has this observation already.
 	b.Memory.Loads, b.Memory.Last.At = []fsm.RecentLoad{{Metric: p.Metric, Totals: totals[:max(0, len(totals)-1)]}}, o.At.Add(-o.Interval.Std())
 	again := newDecider(&b, &o)
+	again.Overload, again.Capacity = d.Overload, d.Capacity
 	again.ask(&on)
 	return &again
 }

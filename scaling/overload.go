@@ -1,0 +1,33 @@
+package scaling
+
+import (
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/policy"
+)
+
+// What the proxies report of a group besides its metrics; see [fsm.Observation].
+const (
+	sampleCompleted = "proxy.completed"
+	sampleTimedOut  = "proxy.timedOut"
+)
+
+// observeOverload adds what a trial is judged by, whichever metrics the policies use.
+func (c *census) observeOverload(s *fsm.State, o *fsm.Observation) {
+	if s.Level() < fsm.LevelOperations {
+		return
+	}
+
+	var completed, timedOut float64
+	for _, m := range c.samples {
+		switch {
+		case m.Instance != FromProxy:
+		case m.Metric == sampleCompleted:
+			completed += m.Value
+		case m.Metric == sampleTimedOut:
+			timedOut += m.Value
+		}
+	}
+
+	o.Completed, o.TimedOut = policy.Round(completed), policy.Round(timedOut)
+	o.RollingOut = s.ActiveRollout(c.group.Name) != nil
+}

@@ -1,0 +1,197 @@
+package policy
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// What an overload does to a size, as [fsm.Clamp] names it.
+const (
+	limitCapacity = "learnedCapacity"
+	limitOverload = "overload"
+	limitTrial    = "trial"
+	limitUndo     = "trialUndone"
+)
+
+const (
+	// timeoutShare is the share of the requests that must time out in an overloaded group.
+	timeoutShare = 0.1
+	// overloadEndsAfter is how long a group must be free of overload before its floor and back-off end.
+	overloadEndsAfter = time.Minute
+)
+
+// traffic is what the proxies saw of a group in one evaluation. Rates are per second.
+type traffic struct {
+	arriving, waiting, completed, timedOut float64
+	// known is false if nothing was measured, or a proxy's part is missing.
+	known bool
+	// seconds is the time that no earlier evaluation has covered.
+	seconds float64
+	// overloaded is set if requests queue or time out at instances that serve.
+	overloaded bool
+	// lasts is set if the evaluation before found the group overloaded too.
+	lasts bool
+}
+
+func (d *decider) measureTraffic() traffic {
+	last := &d.basis.Memory.Last
+	requests, ok := d.Reading("requests")
+	if !ok || requests.Total < 0 {
+		return traffic{}
+	}
+
+	t := traffic{
+		arriving: min(requests.Total, maxTotal), waiting: min(waitingAt(&d.Observation), maxTotal),
+		completed: d.Completed, timedOut: d.TimedOut, known: !requests.Partial,
+		seconds: min(max(d.At.Sub(last.At).Seconds(), 0), d.interval()),
+	}
+	if t.completed == 0 && t.timedOut == 0 { // pushed metrics have no count of responses
+		t.completed = max(0, t.arriving-(t.waiting-min(waitingAt(&last.Observation), maxTotal))/d.interval())
+	}
+
+	timesOut := t.timedOut > 0 && t.timedOut >= timeoutShare*t.arriving
+	t.overloaded = d.Serving > 0 && (timesOut || d.isQueue(t.waiting, t.arriving))
+	return t
+}
+
+// isQueue reports whether there is a waiting request for each instance, and they delay requests by 2 ms.
+func (d *decider) isQueue(waiting, arriving float64) bool {
+	return waiting >= max(1, float64(d.Serving), 0.002*arriving)
+}
+
+// trackOverload advances the overload and the learned capacity of the last evaluation. It runs before the policies,
+// which depend on both.
+func (d *decider) trackOverload() {
+	b, last := d.basis, &d.basis.Memory.Last
+	if b.Legacy || !slices.ContainsFunc(b.Policies, d.measuresNow) {
+		return
+	}
+
+	d.traffic, d.Capacity = d.measureTraffic(), last.Capacity
+	d.reviseCapacity()
+	if b.Suspension("", d.At) != nil {
+		return
+	}
+
+	// A size that a user has set is the new base, and ends a trial.
+	age := d.At.Sub(time.Unix(last.Overload.LastAt, 0))
+	if last.Overload.State != "" && d.From == last.To && age >= 0 && age <= max(overloadEndsAfter, 3*d.Interval.Std()) {
+		d.Overload = last.Overload
+	}
+
+	switch {
+	case d.traffic.overloaded:
+		d.continueOverload()
+	case d.traffic.known && d.Overload.State != "":
+		d.pauseOverload()
+	}
+}
+
+// measuresNow reports whether a policy applies, and looks at a metric.
+func (d *decider) measuresNow(p *fsm.Policy) bool { return p.Schedule == nil && d.applies(p) }
+
+// tracksNow reports whether a policy applies, and tracks load.
+func (d *decider) tracksNow(p *fsm.Policy) bool { return p.TracksLoad() && d.applies(p) }
+
+func (d *decider) continueOverload() {
+	o, last, now := &d.Overload, &d.basis.Memory.Last, d.At.Unix()
+	if o.State == "" {
+		*o = fsm.Overload{State: fsm.OverloadObserved, Since: now, BaseSize: d.From, Floor: d.From}
+	}
+
+	d.traffic.lasts = o.LastAt != 0 && o.LastAt == last.At.Unix()
+	o.LastAt = now
+	if !d.traffic.known {
+		return
+	}
+
+	if o.State == fsm.OverloadTrial {
+		d.judgeTrial()
+	} else if d.traffic.lasts {
+		d.measureOverload()
+	}
+	if d.mayBeginTrial() {
+		d.beginTrial()
+	}
+}
+
+// pauseOverload handles an evaluation in which nothing waits, during or shortly after an overload.
+func (d *decider) pauseOverload() {
+	o := &d.Overload
+	hasJustEnded := o.LastAt == d.basis.Memory.Last.At.Unix()
+	switch {
+	case o.State != fsm.OverloadTrial || d.Serving <= o.Before.Serving:
+	case hasJustEnded:
+		d.keepTrial()
+	default: // it had ended before the new instances served
+		o.State = fsm.OverloadObserved
+	}
+
+	if o.State == fsm.OverloadHelped && hasJustEnded {
+		d.learnCapacity()
+	}
+}
+
+// allowForOverload raises the need for the learned capacity, an overload's floor and a trial.
+func (d *decider) allowForOverload() {
+	o := &d.Overload
+	if size, ok := d.sizeForCapacity(); ok {
+		d.raiseNeed(limitCapacity, size)
+	}
+
+	switch {
+	case o.State == "":
+	case o.State == fsm.OverloadUndone || !d.traffic.overloaded:
+		d.raiseNeed(limitOverload, min(o.Floor, d.From))
+	case o.State == fsm.OverloadTrial && o.TrialSize >= d.From:
+		d.raiseNeed(limitTrial, o.TrialSize)
+	default:
+		d.raiseNeed(limitOverload, d.From)
+	}
+}
+
+func (d *decider) raiseNeed(limit string, size int) {
+	if size > d.To {
+		d.clamp(limit, size)
+		d.Need = size
+	}
+}
+
+// undoTrial removes the instances of a useless trial at once, whatever the restraints say. The policies keep what they need.
+func (d *decider) undoTrial() {
+	if !d.UndoesTrial() {
+		return
+	}
+
+	size := d.Overload.Floor
+	for k := range d.Findings {
+		if f := &d.Findings[k]; f.Proposes() {
+			size = max(size, f.Size)
+		}
+	}
+	if needed, ok := d.sizeForCapacity(); ok {
+		size = max(size, needed)
+	}
+
+	if size < d.From {
+		d.Clamps = append(d.Clamps[:0], fsm.Clamp{Limit: limitUndo, From: d.From, To: size})
+		d.Need, d.To = size, size
+	}
+}
+
+// allowForQueue raises the load of a policy for the requests that wait, unless a trial has shown that instances do not help.
+func (d *decider) allowForQueue(p *fsm.Policy, load, arriving float64) float64 {
+	o, each := &d.Overload, d.capacity(p)
+	switch {
+	case p.Metric == "requests":
+		if o.Failures == 0 {
+			load = max(load, arriving+min(waitingAt(&d.Observation)/clearWithin.Seconds(), arriving))
+		}
+		return load * max(1, each/d.learnedCapacity())
+	case o.Failures > 0 && (p.Metric == "inflight" || p.Metric == "waiting"): // these count the queue itself
+		return min(load, float64(o.Floor)*each)
+	}
+	return load
+}

@@ -1,0 +1,182 @@
+package policy
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// A trial multiplies the serving instances by what the queue calls for, within these bounds.
+const (
+	// minTrialFactor makes the gain large enough to measure.
+	minTrialFactor = 1.5
+	maxTrialFactor = 2
+	// maxProvenFactor applies once a trial has raised throughput in proportion.
+	maxProvenFactor = 3
+)
+
+const (
+	// gainShare is the share of the proportional gain in throughput that a trial must achieve.
+	gainShare = 1.0 / 3
+	// noiseMargin is by how many standard errors a gain must stand out.
+	noiseMargin = 2.5
+	// similarWithin is the factor within which two capacities per instance count as the same.
+	similarWithin = 1.25
+	// A trial is undone after its instances have served, and warmed up, for minTrialTime. With fewer than
+	// minResponses it gets up to maxTrialTime.
+	minTrialTime, maxTrialTime = 30 * time.Second, 2 * time.Minute
+	minResponses               = 30
+	// throughputSpan is how far back a mean of the throughput mostly reaches.
+	throughputSpan = 20 * time.Second
+	// The back-off doubles with each trial that is undone.
+	firstBackoff, maxBackoff = 5 * time.Minute, time.Hour
+)
+
+// measureOverload measures the throughput between trials.
+func (d *decider) measureOverload() {
+	o := &d.Overload
+	if o.State != fsm.OverloadUndone {
+		d.addThroughput(&o.After)
+		return
+	}
+
+	// The measurements of an undone trial stay, for its explanation. If the group now handles much more than
+	// in either, the bottleneck has gone, and the back-off ends.
+	most := max(o.Before.Rate, o.After.Rate)
+	if d.traffic.completed > most*(1+gainShare)+noiseMargin*math.Sqrt(max(most, 1)/d.interval()) {
+		o.State, o.Failures, o.RetryAt = fsm.OverloadObserved, 0, 0
+	}
+	if d.At.Unix() >= o.RetryAt {
+		o.After = fsm.Throughput{}
+		d.addThroughput(&o.After)
+	}
+}
+
+// addThroughput adds the present throughput to a measurement. Another number of instances begins it anew.
+func (d *decider) addThroughput(m *fsm.Throughput) {
+	if m.Serving != d.Serving {
+		*m = fsm.Throughput{Serving: d.Serving}
+	}
+	d.average(m)
+}
+
+func (d *decider) average(m *fsm.Throughput) {
+	t := &d.traffic
+	if t.seconds == 0 {
+		return
+	}
+
+	m.Seconds = Round(m.Seconds + t.seconds)
+	weight := t.seconds / min(m.Seconds, max(throughputSpan.Seconds(), t.seconds, minResponses/max(m.Rate, 1e-3)))
+	m.Rate = Round(m.Rate + weight*(t.completed-m.Rate))
+}
+
+// mayBeginTrial reports whether the overload lasts, is not about to end, and the group may grow.
+func (d *decider) mayBeginTrial() bool {
+	o, t := &d.Overload, &d.traffic
+	switch {
+	case o.State == fsm.OverloadTrial || d.At.Unix() < o.RetryAt:
+		return false
+	case !t.lasts || o.After.Seconds == 0 || !slices.ContainsFunc(d.basis.Policies, d.tracksNow):
+		return false
+	case o.State != fsm.OverloadHelped && d.Serving != d.basis.Memory.Last.Serving: // the interval had two sizes
+		return false
+	}
+
+	_, most := d.bounds()
+	spare := t.completed - t.arriving
+	clearsSoon := spare > 0 && t.waiting <= spare*max(clearWithin, d.Startup.Std()).Seconds()
+	return d.Serving < most && !clearsSoon
+}
+
+func (d *decider) beginTrial() {
+	o, t := &d.Overload, &d.traffic
+	if o.TrialAt == 0 {
+		o.BaseThroughput = o.After.Rate
+	}
+
+	limit := float64(maxTrialFactor)
+	if o.Proportional {
+		limit = maxProvenFactor
+	}
+	wanted := (t.arriving*(1+headroom) + t.waiting/clearWithin.Seconds()) / max(o.After.Rate, 1e-9)
+	size := ceil(float64(d.Serving) * min(max(wanted, minTrialFactor), limit))
+
+	// Instances that handle their target need no help: the growth that the policies have begun is the trial.
+	if d.From > d.Serving && o.After.Rate >= 0.95*float64(d.Serving)*min(d.statedCapacity(), d.learnedCapacity()) {
+		size = d.From
+	}
+
+	_, most := d.bounds()
+	o.State, o.TrialSize, o.TrialAt = fsm.OverloadTrial, min(size, most), d.At.Unix()
+	o.Before, o.After = o.After, fsm.Throughput{}
+}
+
+// judgeTrial measures a trial in a group that is still overloaded, and ends it when the result is clear.
+func (d *decider) judgeTrial() {
+	o := &d.Overload
+	if d.Serving <= o.Before.Serving { // instances that never start prove nothing
+		o.After = fsm.Throughput{}
+		if d.traffic.lasts && d.Serving == o.Before.Serving {
+			d.average(&o.Before)
+		}
+		return
+	}
+
+	isOverdue := d.At.Sub(time.Unix(o.TrialAt, 0)) > 3*d.Startup.Std()+time.Minute
+	if o.After.Seconds == 0 && d.Serving < min(o.TrialSize, d.From) && !isOverdue {
+		return
+	}
+	o.After.Serving = d.Serving
+	d.average(&o.After)
+	if o.After.Seconds == 0 {
+		return
+	}
+
+	// A group that completes almost nothing must gain a noticeable part of what arrives.
+	added := float64(d.Serving)/float64(o.Before.Serving) - 1
+	expected := added * max(o.Before.Rate, 0.05*d.traffic.arriving)
+	noise := noiseMargin * math.Sqrt(max(o.Before.Rate, o.After.Rate)*(1/o.Before.Seconds+1/o.After.Seconds))
+	gain := o.After.Rate - o.Before.Rate
+	isComplete := o.After.Seconds >= maxTrialTime.Seconds() ||
+		(o.After.Seconds >= minTrialTime.Seconds() && (o.After.Rate == 0 || o.After.Rate*o.After.Seconds >= minResponses))
+
+	switch {
+	case gain > gainShare*expected && (gain > noise || isComplete):
+		before, after := perInstance(o.Before), perInstance(o.After)
+		o.Proportional = isSimilar(before, after)
+		d.keepTrial()
+	case !isComplete:
+	case added < (minTrialFactor-1)/2 && expected < noise: // too small a step to tell
+		o.State = fsm.OverloadObserved
+	default:
+		d.giveUpTrial()
+	}
+}
+
+// keepTrial ends a trial that has raised the throughput, or ended the overload.
+func (d *decider) keepTrial() {
+	o := &d.Overload
+	o.State, o.Failures, o.RetryAt = fsm.OverloadHelped, 0, 0
+	o.Floor = max(o.Floor, min(o.TrialSize, d.Serving))
+	o.PerInstance = Round(max(perInstance(o.Before), perInstance(o.After)))
+}
+
+// giveUpTrial ends a useless trial. If the group completes no more than at first, the earlier trials were luck.
+func (d *decider) giveUpTrial() {
+	o := &d.Overload
+	if o.After.Rate <= o.BaseThroughput*(1+gainShare/2) {
+		o.Floor = o.BaseSize
+	}
+
+	backoff := min(max(firstBackoff, 3*d.Startup.Std())<<min(o.Failures, 8), maxBackoff)
+	o.State, o.TrialAt, o.RetryAt = fsm.OverloadUndone, d.At.Unix(), d.At.Add(backoff).Unix()
+	o.Failures++
+	o.Proportional = false
+}
+
+func perInstance(m fsm.Throughput) float64 { return m.Rate / float64(max(m.Serving, 1)) }
+
+func isSimilar(a, b float64) bool { return min(a, b) > 0 && max(a, b) <= similarWithin*min(a, b) }
