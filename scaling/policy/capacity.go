@@ -85,7 +85,7 @@ func (d *decider) reviseCapacity() {
 	handled := d.traffic.completed / float64(max(d.Serving, d.basis.Memory.Last.Serving, 1))
 	tentative := fsm.LearnedCapacity{Requests: Round(max(assumed, handled)), At: d.At.Unix(), DoublesAfter: fsm.Duration(tentativeDoubling)}
 	switch {
-	case d.capacityAge() > forgetAfterDoublings || assumed >= d.statedCapacity():
+	case d.capacityAge() > forgetAfterDoublings:
 		d.Capacity = fsm.LearnedCapacity{}
 	case d.Serving > 0 && handled > similarWithin*assumed:
 		d.Capacity = tentative

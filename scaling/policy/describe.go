@@ -62,6 +62,9 @@ func (d *decider) reason() string {
 	case d.To < d.From:
 		text = fmt.Sprintf("scale in from %d to %d: ", d.From, d.To)
 	}
+	if d.UndoesTrial() {
+		return text + d.undoneText()
+	}
 	p := d.tellingPolicy()
 	if p == nil {
 		return text + "the group has no enabled policy"

@@ -191,7 +191,7 @@ func (d *decider) allowForQueue(p *fsm.Policy, load, arriving float64) float64 {
 		}
 		return load * max(1, each/d.learnedCapacity())
 	case o.Failures > 0 && (p.Metric == "inflight" || p.Metric == "waiting"): // these count the queue itself
-		return min(load, float64(o.Floor)*each)
+		return min(load, max(0, float64(o.Floor)-0.5)*each)
 	}
 	return load
 }

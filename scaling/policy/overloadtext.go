@@ -64,7 +64,7 @@ func throughputText(m fsm.Throughput) string {
 
 // capacityText says what an overload has taught; "" if nothing.
 func (d *decider) capacityText() string {
-	if d.Capacity.Requests == 0 {
+	if d.learnedCapacity() >= d.statedCapacity() {
 		return ""
 	}
 
