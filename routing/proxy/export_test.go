@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -337,4 +338,9 @@ func (a *Attempts) Last() string { return Outcomes[a.a.last] }
 // Costs returns how many retries were paid, free, and denied by the budget.
 func (a *Attempts) Costs() [3]uint64 {
 	return [3]uint64{a.b.granted.Load() - a.b.free.Load(), a.b.free.Load(), a.b.denied.Load()}
+}
+
+// BlamesRequest reports whether a request that could not be written to a connection is itself at fault.
+func BlamesRequest(cc *http.ClientConn) bool {
+	return unsentFailure(&h2cConn{ClientConn: cc}, net.ErrClosed).unsendable
 }

@@ -40,6 +40,8 @@ func (x *exchange) replyBodyError(err error) bool {
 	return false
 }
 
+const notH2C = ", or does not speak h2c, which the service's instanceProtocol asks for"
+
 // replyFailure answers a request that no instance has answered; err is that of the last attempt.
 func (x *exchange) replyFailure(o outcome, err error) bool {
 	a := problem{status: http.StatusBadGateway, code: "unavailable", cause: causeBroken, message: "the instance closed the connection unexpectedly"}
@@ -65,6 +67,8 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case o == noInstance:
 		a.status, a.cause, a.retryAfter = http.StatusServiceUnavailable, causeNoInstance, time.Second
 		a.message = "no instance of the service is available"
+	case isUnconnected && errors.Is(err, errClosedEarly):
+		a.message += notH2C
 	case isUnconnected:
 		a.cause, a.message, a.retryAfter = causeNoConnection, "cannot connect to an instance", time.Second
 	case o == timedOut || o == tryTimedOut:
@@ -78,7 +82,7 @@ func (x *exchange) replyFailure(o outcome, err error) bool {
 	case o == streamReset:
 		a.message = "the instance reset the stream"
 	case x.t.speaksH2C():
-		a.message += ", or does not speak h2c, which the service's instanceProtocol asks for"
+		a.message += notH2C
 	}
 	return x.replyError(a)
 }

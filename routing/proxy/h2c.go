@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -145,8 +146,11 @@ func (c *h2cCall) roundTrip(ctx context.Context, hc *h2cConn, req *http.Request,
 		}
 		unprocessed := ctx.Err() == nil && (!isSent.Load() || isDeclined(err))
 		if !unprocessed || resends == maxResends || !body.rewind() {
-			unsendable := unprocessed && !isSent.Load() && hc.Available() > 0 // the connection would take another request
-			c.failure.Store(&h2cFailure{err: err, unprocessed: unprocessed, unsendable: unsendable})
+			failure := &h2cFailure{err: err, unprocessed: unprocessed}
+			if unprocessed && !isSent.Load() {
+				failure = unsentFailure(hc, err)
+			}
+			c.failure.Store(failure)
 			return nil, hc
 		}
 
@@ -157,6 +161,19 @@ func (c *h2cCall) roundTrip(ctx context.Context, hc *h2cConn, req *http.Request,
 			return nil, nil
 		}
 	}
+}
+
+// errClosedEarly is what an instance that speaks only HTTP/1.1 causes, if it is quick to refuse the preface.
+var errClosedEarly = errors.New("the connection was closed before the request was sent")
+
+// unsentFailure says why the head of a request was not written. The request is at fault if the connection would
+// accept another one. Available alone does not show that: it is positive for a connection that closed unused.
+func unsentFailure(hc *h2cConn, err error) *h2cFailure {
+	isAvailable := hc.Available() > 0
+	if hc.Err() != nil {
+		return &h2cFailure{err: fmt.Errorf("%w: %w", errClosedEarly, err), unprocessed: true}
+	}
+	return &h2cFailure{err: err, unprocessed: true, unsendable: isAvailable}
 }
 
 // streamError has the fields of net/http's error for a reset stream, which [errors.As] converts to it.
