@@ -131,6 +131,8 @@ type GroupSummary struct {
 	MinSize int `json:"minSize"`
 	// MaxSize is the maximum desired size.
 	MaxSize int `json:"maxSize"`
+	// EveryNode is true if the group runs one instance on each eligible node, which determines its size.
+	EveryNode bool `json:"everyNode,omitempty"`
 	// Deleting is set while the instances of a deleted group are drained.
 	Deleting bool `json:"deleting,omitempty"`
 	GroupCounts

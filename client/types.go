@@ -189,6 +189,8 @@ type GroupStatus struct {
 	// MinSize and MaxSize limit the desired size.
 	MinSize int `json:"minSize"`
 	MaxSize int `json:"maxSize"`
+	// EveryNode is true if the group runs one instance on each eligible node, which determines its size.
+	EveryNode bool `json:"everyNode,omitempty"`
 	// Versions counts the current instances by template version, starting with the group's version.
 	Versions []VersionCount `json:"versions"`
 	// Rollout is the group's most recent rollout, which may have finished.

@@ -110,6 +110,7 @@ var commands = []commandEntry{
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs
 // once an entry, after its last command.
 var afterEntry = []func(*Tx){
+	(*Tx).followNodes,
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,
 	(*Tx).removeOutput,

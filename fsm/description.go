@@ -101,6 +101,8 @@ func (s *State) Export(r Ref) map[string]any {
 	case *Group:
 		t, ok := s.Templates.Get(row.Template)
 		omit("version", ok && t.Version == row.Version)
+		omit("minSize", row.EveryNode)
+		omit("maxSize", row.EveryNode)
 		omit("desired", row.Desired == row.MinSize || s.isAutoscaled(row.Name, nil))
 	case *Policy:
 		omit("threshold", !row.IsStep())

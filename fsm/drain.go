@@ -69,14 +69,15 @@ func (c DrainNode) state() NodeState {
 	return NodeStateReady
 }
 
-// surgesForDrain reports whether a group may exceed its maximum size to replace instances on draining nodes.
+// surgesForDrain reports whether a group may exceed its maximum size to replace instances on nodes that are
+// draining or lack its node labels.
 func (s *State) surgesForDrain(g *Group) bool {
 	if s.Level() < LevelOperations {
 		return false
 	}
 	for _, i := range s.InstancesOf(g.Name) {
 		n, ok := s.Nodes.Get(i.Node)
-		if ok && n.State == NodeStateDraining && i.State.Active() {
+		if ok && i.State.Active() && (n.State == NodeStateDraining || s.IsMisplaced(g, i)) {
 			return true
 		}
 	}

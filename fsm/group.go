@@ -27,9 +27,10 @@ type Group struct {
 	// Zones restricts placement to these zones; all zones if empty.
 	Zones  []string          `json:"zones,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"`
-	// NodeLabels restricts placement to nodes that have all of these labels.
+	// NodeLabels restricts instances and runs to nodes that have all of these labels. Instances on other nodes are moved.
 	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
-	// EveryNode runs one instance on each eligible node. The cluster sets the size.
+	// EveryNode runs one instance on each ready node that matches Zones and NodeLabels and has the template's driver.
+	// The cluster sets MinSize, MaxSize and Desired to the number of these nodes, and ignores them in a request.
 	EveryNode bool `json:"everyNode,omitempty"`
 	// Priority decides which group gets scarce capacity: the higher one first. The default is 0.
 	Priority int `json:"priority,omitempty"`
@@ -195,6 +196,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 			g.Desired = min(max(old.Desired, g.MinSize), max(g.MaxSize, g.MinSize))
 		}
 	}
+	if g.EveryNode { // the sizes of a description are ignored
+		g.fixSize(0)
+	}
 	if err := g.validate(tx.Level()); err != nil {
 		return nil, err
 	}
@@ -213,6 +217,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	if err := tx.resolveVersion(&g); err != nil {
+		return nil, err
+	}
+	if err := tx.sizeToNodes(&g); err != nil {
 		return nil, err
 	}
 	if err := tx.checkCost(&g); err != nil {
@@ -396,6 +403,8 @@ func (tx *Tx) setDesired(g *Group, from *int, to int, cause, policy string) (*Gr
 	switch {
 	case g.Deleting:
 		return nil, Errorf(Conflict, "group", g.Name, "is being deleted")
+	case g.EveryNode:
+		return nil, g.checkScalable()
 	case from != nil && *from != g.Desired:
 		return nil, Errorf(Conflict, "group", g.Name, "has moved on: desired is %d, not %d", g.Desired, *from)
 	case to < g.MinSize || to > g.MaxSize:

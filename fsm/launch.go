@@ -50,8 +50,8 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 			active++
 		}
 	}
-	if n := active + len(c.Launches); n > g.MaxSize && n > c.ceiling(tx.State, g) {
-		return nil, Errorf(Conflict, "group", c.Group, "would have %d instances, above maxSize %d", n, g.MaxSize)
+	if err := c.checkSize(tx.State, g, active); err != nil {
+		return nil, err
 	}
 	if c.Release, err = c.release(tx.State, g); err != nil {
 		return nil, err

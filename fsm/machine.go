@@ -278,6 +278,7 @@ func (s *State) Suppose(now time.Time, list ...Command) (*State, error) {
 			return nil, err
 		}
 	}
+	tx.followNodes()
 	return tx.State, nil
 }
 

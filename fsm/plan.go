@@ -126,6 +126,9 @@ func (i *PlanItem) explainWrite(old, row any) {
 		} else if g.Desired < old.Desired {
 			i.say("deletes %s", countInstances(old.Desired-g.Desired))
 		}
+		if !g.EveryNode && len(g.NodeLabels) > 0 && !slices.Equal(old.NodeSelector(), g.NodeSelector()) {
+			i.say("moves its instances off nodes that lack %s", strings.Join(g.NodeSelector(), ", "))
+		}
 		if old.Service != nil && g.Service == nil {
 			i.say("no longer gets requests")
 		}

@@ -119,6 +119,9 @@ func (tx *Tx) checkPolicy(p *Policy) error {
 	if err != nil || tx.Level() < LevelAutoscaling {
 		return err
 	}
+	if g.EveryNode {
+		return g.checkScalable()
+	}
 	var f fieldErrors
 	if s := p.Schedule; s != nil && p.On() {
 		f.check(s.Floor <= g.MaxSize, "schedule.floor", "is above the group's maxSize, %d", g.MaxSize)

@@ -83,6 +83,8 @@ func (tx *Tx) checkCost(g *Group) error {
 // putPolicySet gives a group policies on one metric, unless they could never scale it.
 func (tx *Tx) putPolicySet(g *Group, set []Policy) error {
 	switch metric := set[0].Metric; {
+	case g.EveryNode:
+		return g.checkScalable()
 	case g.MinSize == g.MaxSize:
 		return Errorf(Invalid, "group", g.Name, "cannot scale: minSize and maxSize are both %d", g.MinSize).WithHint("name a larger maximum with --max")
 	case g.Service != nil || !IsBuiltin(metric):

@@ -8,7 +8,8 @@ import (
 // Update is a group's rollout strategy.
 type Update struct {
 	// MaxSurge is the number of instances that may run above the desired size, even beyond maxSize, in a rollout
-	// or a node drain. The default is a quarter of the size, and at least 1.
+	// or a node drain. The default is a quarter of the size, and at least 1. With 0, an instance counts until it has
+	// terminated, so a group of one stops before it starts; that is the default for a group that runs on every node.
 	MaxSurge *int `json:"maxSurge,omitempty"`
 	// MaxUnavailable is how many old instances may stop before their replacements serve.
 	MaxUnavailable int `json:"maxUnavailable,omitempty"`

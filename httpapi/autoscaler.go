@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 
 	"github.com/pacelinehq/paceline/client"
@@ -48,6 +49,9 @@ func getWhy(c *call) error {
 	}
 
 	why := policy.Explain(g.Name, b, shadows, now)
+	if g.EveryNode {
+		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, count(g.Desired, "instance"))
+	}
 	if c.s.cfg.Actual != nil {
 		actual, err := c.s.cfg.Actual(s, g.Name)
 		if err != nil {

@@ -77,14 +77,14 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 	case living > 0:
 		p.Count = living
 		p.Message = fmt.Sprintf("node %s still has %s of group %s", d.node.Name, count(living, "instance"), g.Name)
-	case ended > 0 && healthy < g.Desired && !g.Deleting:
+	case ended > 0 && healthy < g.Desired && !g.Deleting && !g.EveryNode:
 		p.Count = g.Desired - healthy
 		p.Message = fmt.Sprintf("group %s has %d of %d instances healthy", g.Name, healthy, g.Desired)
 	default:
 		return nil
 	}
 
-	if active > 0 && g.Desired > 0 && !g.Deleting && d.otherNodes(g.Allows) == 0 {
+	if active > 0 && g.Desired > 0 && !g.Deleting && !g.EveryNode && d.otherNodes(g.Allows) == 0 {
 		p.Blocked = true
 		p.Message += ", and there is no other node for the group"
 		p.Hint = "add a node with `paceline node invite`, or undrain one"

@@ -135,7 +135,8 @@ func groupStatus(c *call) error {
 func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	st := client.GroupStatus{
 		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting,
-		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: g.Update, Rollout: s.LastRollout(g.Name),
+		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: g.Strategy(), Rollout: s.LastRollout(g.Name),
+		EveryNode: g.EveryNode,
 		States: map[fsm.InstanceState]int{}, Instances: []fsm.Instance{},
 		Versions: []client.VersionCount{{Template: g.Template, Version: g.Version}},
 	}

@@ -204,7 +204,7 @@ func (v *overview) addGroups() {
 		}
 		row := client.GroupSummary{
 			Name: name, Template: g.Template, Version: g.Version, Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize,
-			Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
+			EveryNode: g.EveryNode, Deleting: g.Deleting, GroupCounts: t.GroupCounts, Explanation: v.explainGroup(g, t),
 		}
 		v.out.Groups = append(v.out.Groups, row)
 	}

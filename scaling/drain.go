@@ -1,7 +1,7 @@
 package scaling
 
 import (
-	"slices"
+	"fmt"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -12,44 +12,66 @@ func (v *view) isOnDrainingNode(i *fsm.Instance) bool {
 	return ok && p.node.State == fsm.NodeStateDraining
 }
 
-// drainSurge is how far the group may exceed its maximum size for a drain: by one for each
-// instance that serves on a draining node, up to maxSurge.
+// isMisplaced reports whether an instance's node lacks one of the group's node labels.
+func (v *view) isMisplaced(i *fsm.Instance) bool { return v.fleet.state.IsMisplaced(v.group, i) }
+
+// mustMove reports whether an instance has to leave a node that still works.
+func (v *view) mustMove(i *fsm.Instance) bool { return v.isOnDrainingNode(i) || v.isMisplaced(i) }
+
+// drainSurge is how far the group may exceed its maximum size to move instances: by one for each
+// that serves on a node which it must leave, up to maxSurge.
 func (v *view) drainSurge() int {
 	if v.fleet.state.Level() < fsm.LevelOperations {
 		return 0
 	}
-	return min(v.surge(), count(those(v.leaving, v.isOnDrainingNode), serves))
+	return min(v.surge(), count(those(v.leaving, v.mustMove), serves))
 }
 
-// drainStopsFirst reports whether an instance on a draining node must have terminated before
-// its replacement starts at the maximum size. That is so with maxSurge 0.
-func (v *view) drainStopsFirst() bool {
-	return v.fleet.state.Level() >= fsm.LevelOperations && v.surge() == 0 && !v.updating &&
-		count(v.leaving, v.isOnDrainingNode)+count(v.ending, v.isOnDrainingNode) > 0
-}
+// stopsFirst reports whether an instance must have terminated before its replacement starts.
+func (v *view) stopsFirst() bool { return v.fleet.state.StopsFirst(v.group) }
 
 // room is how many instances a side may launch without stopping any. It is negative above the ceiling.
+// In a group that stops first, an ending instance counts however overdue it is: it may hold a lock.
 func (v *view) room(s *side) int {
-	room := v.ceiling(s) - v.active()
-	if v.drainStopsFirst() {
-		room -= count(those(v.ending, v.isOnDrainingNode), v.mayStillRun)
+	if v.stopsFirst() {
+		return min(v.ceiling(s), max(v.group.Desired, 1)) - v.active() - len(v.ending)
 	}
-	return room
-}
-
-// mayStillRun reports whether a drain waits for an ending instance. A stranded one is running, however overdue it is.
-func (v *view) mayStillRun(i *fsm.Instance) bool {
-	return !v.isOverdue(i) || v.fleet.state.IsStranded(i)
+	return v.ceiling(s) - v.active()
 }
 
 // earlyStops is how many leaving instances may stop before their replacements are healthy, to make room for them.
 func (v *view) earlyStops(room int) int {
-	isStuck := v.drainStopsFirst() && slices.ContainsFunc(those(v.ending, v.isOnDrainingNode), v.fleet.state.IsStranded)
+	isStuck := v.stopsFirst() && count(v.ending, v.isStuck) > 0
 	switch {
-	case v.drainStopsFirst() && room > 0: // replace those that have terminated before stopping more
+	case v.stopsFirst() && room > 0: // replace those that have terminated before stopping more
 		return 0
 	case v.drainSurge() > 0, isStuck: // those that serve wait until the surge is free again, or their node can stop them
 		return min(v.budget(true), len(v.leaving)-count(v.leaving, serves))
 	}
 	return v.budget(true)
+}
+
+// isStuck reports whether an ending instance will not terminate soon.
+func (v *view) isStuck(i *fsm.Instance) bool { return v.isOverdue(i) || v.fleet.state.IsStranded(i) }
+
+// earlyStopCause says why an instance stops before its replacement is healthy.
+func (v *view) earlyStopCause() string {
+	if v.stopsFirst() {
+		return v.leaveCause() + "; with maxSurge 0, the old instance stops first"
+	}
+	return fmt.Sprintf("%s; the group is at maxSize %d", v.leaveCause(), v.group.MaxSize)
+}
+
+// awaitsTermination reports whether a launch waits until an ending instance has terminated.
+func (v *view) awaitsTermination() bool {
+	return v.stopsFirst() && len(v.ending) > 0 && v.usable() < v.group.Desired
+}
+
+// terminationObstacle names an instance that keeps its replacement from starting because it does not terminate; "" for none.
+func (v *view) terminationObstacle() string {
+	late := those(v.ending, v.isOverdue)
+	if !v.awaitsTermination() || len(late) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("instance %s is not stopping, and with maxSurge 0 its replacement waits for it; check the log of node %s", late[0].ID, late[0].Node)
 }

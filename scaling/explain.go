@@ -65,7 +65,7 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
 	}
 	e.count(before)
-	if e.Unplaced > 0 { // a plan tries only as many as the surge and the launch rate allow
+	if e.Unplaced > 0 && !g.EveryNode { // a plan tries only as many as the surge and the launch rate allow
 		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
 	}
 	e.Stalled = before.rolloutIs(fsm.RolloutStalled)
@@ -127,9 +127,9 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(v.control != nil, "1 more instance of the old version runs for a comparison")
 	say(v.oldIsIll(), "%s", illAsWell)
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
-	moving := count(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.ready(i.Node) })
-	say(moving > 0 && !v.group.Deleting, "%d to be moved off their node", moving)
+	parts = append(parts, v.placementNotes()...)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
+	say(v.awaitsTermination(), "%s", cmp.Or(v.terminationObstacle(), "with maxSurge 0, a replacement starts once the old instance has terminated"))
 	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)
 	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
 	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
@@ -147,4 +147,28 @@ func (e *GroupExplanation) waits(now time.Time) string {
 			seconds(max(0, e.NextTrialAt.Sub(now))), seconds(e.NextLaunchAt.Sub(now)))
 	}
 	return fmt.Sprintf("%s after %s in a row: %s", next, plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
+}
+
+// placementNotes say which instances are on the wrong node.
+func (v *view) placementNotes() (notes []string) {
+	note := func(n int, text string) {
+		if n > 0 && !v.group.Deleting {
+			notes = append(notes, fmt.Sprintf("%d %s", n, text))
+		}
+	}
+
+	if v.perNode != nil {
+		drained := count(v.perNode.surplus, v.isOnDrainingNode)
+		note(drained, "to be stopped last on a drained node")
+		note(len(v.perNode.surplus)-drained, "to be stopped, to leave one on each eligible node")
+		if len(v.perNode.slots) == 0 && !v.group.Deleting {
+			notes = append(notes, noEligibleNode(v.group))
+		}
+		return notes
+	}
+
+	healthy := those(v.leaving, func(i *fsm.Instance) bool { return !sick(i) })
+	note(count(healthy, func(i *fsm.Instance) bool { return !v.fleet.ready(i.Node) }), "to be moved off their node")
+	note(count(healthy, func(i *fsm.Instance) bool { return v.fleet.ready(i.Node) && v.isMisplaced(i) }), "to be moved to a node that has the group's node labels")
+	return notes
 }

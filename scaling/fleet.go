@@ -90,7 +90,7 @@ func (f *Fleet) occupy(i *fsm.Instance) {
 	if !ok {
 		return
 	}
-	if g, grouped := f.state.Groups.Get(i.Group); !grouped || i.Release() == g.Release() {
+	if g, grouped := f.state.Groups.Get(i.Group); !grouped || (i.Release() == g.Release() && !f.state.IsMisplaced(g, i)) {
 		f.count(i)
 	}
 	if !i.State.Terminal() {

@@ -152,7 +152,7 @@ func (p *place) before(o *place, group string, zones map[string]int) int {
 	return cmp.Compare(p.node.Name, o.node.Name)
 }
 
-// why collects, over all nodes of the group's zones, what stands in the way of
+// why collects, over all nodes that the group allows, what stands in the way of
 // one more instance.
 func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 	var causes []Cause
@@ -162,26 +162,36 @@ func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 			continue
 		}
 		nodes++
-		obstacle := cmp.Or(p.barred(t), p.full(t))
-		k := slices.IndexFunc(causes, func(c Cause) bool { return c.Obstacle == obstacle })
-		if k < 0 {
-			causes = append(causes, Cause{Obstacle: obstacle})
-			k = len(causes) - 1
-		}
-		causes[k].Nodes = append(causes[k].Nodes, p.node.Name)
+		causes = withCause(causes, cmp.Or(p.barred(t), p.full(t)), p.node.Name)
 	}
-	return causes, placementReason(causes, g, nodes)
+	return causes, shorten(placementReason(causes, g, nodes))
+}
+
+// withCause adds a node to the cause that has an obstacle.
+func withCause(causes []Cause, obstacle, node string) []Cause {
+	k := slices.IndexFunc(causes, func(c Cause) bool { return c.Obstacle == obstacle })
+	if k < 0 {
+		return append(causes, Cause{Obstacle: obstacle, Nodes: []string{node}})
+	}
+
+	causes[k].Nodes = append(causes[k].Nodes, node)
+	return causes
 }
 
 // placementReason is one sentence: short when every node lacks the same.
 func placementReason(causes []Cause, g *fsm.Group, nodes int) string {
-	where := zonesText(g.Zones)
+	where := whereText(g)
 	if nodes == 0 {
 		return "there are no nodes" + where
 	}
 	if lacks, ok := strings.CutPrefix(causes[0].Obstacle, "does not have "); ok && len(causes) == 1 {
 		return fmt.Sprintf("no node%s has %s", where, lacks)
 	}
+	return fmt.Sprintf("no node%s can run it: %s", where, causesText(causes))
+}
+
+// causesText names the nodes of each obstacle.
+func causesText(causes []Cause) string {
 	parts := make([]string, len(causes))
 	for k, c := range causes {
 		parts[k] = listed(c.Nodes) + " " + c.Obstacle
@@ -189,7 +199,7 @@ func placementReason(causes []Cause, g *fsm.Group, nodes int) string {
 			parts[k] = listed(c.Nodes) + " " + pluralVerb(c.Obstacle)
 		}
 	}
-	return shorten(fmt.Sprintf("no node%s can run it: %s", where, strings.Join(parts, "; ")))
+	return strings.Join(parts, "; ")
 }
 
 // pluralVerb turns "is draining" into "are draining".
@@ -201,6 +211,18 @@ func pluralVerb(obstacle string) string {
 		return "do " + rest
 	}
 	return obstacle
+}
+
+// whereText describes the nodes that a group allows, as in " in zone a with label disk=ssd".
+func whereText(g *fsm.Group) string {
+	where := zonesText(g.Zones)
+	switch len(g.NodeLabels) {
+	case 0:
+		return where
+	case 1:
+		return where + " with label " + g.NodeSelector()[0]
+	}
+	return where + " with labels " + listed(g.NodeSelector())
 }
 
 func zonesText(zones []string) string {

@@ -108,6 +108,10 @@ func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
 	case v.awaitRun():
 	case v.conclude(): // the next pass plans for what follows
 	case v.watch():
+	case v.perNode != nil:
+		v.perNode.plan()
+		v.advance()
+		v.forget()
 	default:
 		v.trim()
 		v.retireSpares()

@@ -110,6 +110,11 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 			m.Reason = "machines keep running; another node supervises them"
 		}
 	}
+	row, exists := s.Groups.Get(group)
+	if exists && row.EveryNode {
+		m.Reason = "the group runs on every node; its instance stops after the node's other instances and runs"
+		return m
+	}
 	targets := slices.Concat(g.targets, g.starting)
 	for _, node := range targets[:min(m.End, len(targets))] {
 		m.To[node]++

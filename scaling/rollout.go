@@ -246,6 +246,10 @@ func (v *view) obstacle(progressAt time.Time) string {
 		}
 	}
 	switch verdict := v.verdict(); {
+	case v.cannotTry() && v.group.EveryNode:
+		return noEligibleNode(v.group)
+	case v.terminationObstacle() != "":
+		return v.terminationObstacle()
 	case v.cannotTry():
 		return "the version cannot be tested while maxSize is 0"
 	case baked >= v.own.keep: // old instances drain, for as long as their template says
@@ -271,6 +275,10 @@ func (v *view) obstacle(progressAt time.Time) string {
 // capacityAdvice is the remedy for a rollout that finds no node. Instances that are missing count as
 // unavailable, so a group that is larger than what fits stops no old instance until it is smaller.
 func (v *view) capacityAdvice() string {
+	if v.perNode != nil {
+		return v.perNode.advice()
+	}
+
 	size := min(v.capacity(v.group.Desired), len(v.old.usable)+len(v.own.usable))
 	if size == 0 || size >= v.group.Desired {
 		return v.stopFirst(size > 0)

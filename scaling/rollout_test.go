@@ -33,7 +33,11 @@ func TestRolloutKeepsItsBounds(t *testing.T) {
 				version := 2
 				if w.deploy(behaviour); behaviour == good {
 					version = 3
-					if took, least := w.until(fsm.RolloutSucceeded), time.Duration(k.batches)*12*time.Second; took < least || took > least+2*time.Second {
+					perBatch := 12 * time.Second
+					if k.update.Surge(k.size) == 0 {
+						perBatch += time.Second // the old instances terminate first
+					}
+					if took, least := w.until(fsm.RolloutSucceeded), time.Duration(k.batches)*perBatch; took < least || took > least+2*time.Second {
 						t.Errorf("it took %s of the cluster's time; starting and baking take %s", took, least)
 					}
 				} else {

@@ -94,13 +94,16 @@ func (w *world) tick() {
 		}
 	}
 	before := w.carrying()
-	main := len(w.pool(w.split().Main()))
+	main, served := len(w.pool(w.split().Main())), w.servedNodes()
 	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()
 	_, active, healthy := tally(w.State(), "web")
 	w.checkWatch()
-	if w.carrying() < min(before, g.Desired-g.Update.MaxUnavailable) && !w.mayDropBadVersion() {
+	if left := w.servedNodes(); left < served-g.Strategy().MaxUnavailable && !w.mayDropBadVersion() {
+		w.t.Fatalf("a plan has left %d of %d nodes with a healthy instance: %+v", left, served, p.Commands())
+	}
+	if !g.EveryNode && w.carrying() < min(before, g.Desired-g.Update.MaxUnavailable) && !w.mayDropBadVersion() {
 		w.t.Fatalf("a plan has left %d of %d healthy: %+v", healthy, g.Desired, p.Commands())
 	}
 	if now := w.split(); !now.IsZero() && len(w.pool(now.Main())) < min(main, g.Desired) && w.rollout().State != fsm.RolloutRollingBack {

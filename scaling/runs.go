@@ -72,9 +72,14 @@ func (v *view) awaitRun() bool {
 		return false
 	}
 	v.old.want, v.old.keep = v.group.Desired, v.group.Desired
-	v.trim()
-	v.fill(&v.old)
-	v.retire()
+	if v.perNode != nil {
+		v.own.want = 0
+		v.perNode.plan()
+	} else {
+		v.trim()
+		v.fill(&v.old)
+		v.retire()
+	}
 	v.forget()
 	obstacle := ""
 	if v.fleet.state.MayPlace(r) {

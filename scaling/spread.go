@@ -11,7 +11,7 @@ import (
 // whose row makes the other one leave. Only instances from before the node's return
 // move, so the moving ends. Machines do not run on their node, and stay.
 func (v *view) spread() {
-	if !v.isQuiet() || v.own.template.Driver == fsm.DriverWebhook || v.active() >= v.group.MaxSize+v.surge() {
+	if !v.isQuiet() || v.stopsFirst() || v.own.template.Driver == fsm.DriverWebhook || v.active() >= v.group.MaxSize+v.surge() {
 		return
 	}
 	name, zones := v.group.Name, v.fleet.zoneCounts(v.group)

@@ -58,7 +58,7 @@ func (v *view) fill(s *side) {
 	}
 	allowed, trial := v.heldBack(s.backoff, missing)
 	allowed = v.rateLimited(allowed)
-	room, stopsFirst := v.room(s), v.drainStopsFirst()
+	room, stopsFirst := v.room(s), v.stopsFirst()
 	early := min(max(0, allowed-room), v.earlyStops(room))
 	allowed = min(allowed, room+early)
 	if allowed <= 0 {
@@ -71,8 +71,8 @@ func (v *view) fill(s *side) {
 	p := Place(v.fleet, v.group, s.template, allowed)
 	c := fsm.LaunchInstances{Trial: trial}
 	c.Replaces, c.Cause = v.cause(s, len(p.Nodes), trial)
-	if n := len(p.Nodes) - room; n > 0 {
-		why := fmt.Sprintf("%s; the group is at maxSize %d", v.leaveCause(), v.group.MaxSize)
+	if n := len(p.Nodes) - room; n > 0 && len(p.Nodes) > 0 {
+		why := v.earlyStopCause()
 		v.stop(take(&v.leaving, n, leaverOrder), why)
 		if stopsFirst {
 			p.Nodes = p.Nodes[:max(room, 0)]

@@ -35,7 +35,9 @@ type view struct {
 	leaving, ending, ended []*fsm.Instance
 	// lingering counts the instances on trial that were taken off leaving, because their share still needs them.
 	lingering int
-	out       GroupPlan
+	// perNode is nil unless the group runs on every node.
+	perNode *everyNode
+	out     GroupPlan
 }
 
 // side is one of the parts that a group's size is split into.
@@ -53,10 +55,12 @@ type side struct {
 }
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
+	g = withStrategy(g)
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
 	v.all, v.control = withoutControl(v.all)
 	v.traffic = f.state.TrafficSplit(g.Name)
 	v.sort()
+	v.sortIntoSlots()
 	v.back = v.wayBack()
 	v.updating = !v.back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
 	v.assign(&v.own, g.Release())
@@ -84,7 +88,7 @@ func (v *view) sort() {
 			v.ended = append(v.ended, i)
 		case !i.State.Active():
 			v.ending = append(v.ending, i)
-		case !v.fleet.ready(i.Node) || sick(i) && !v.spared(i) || moved[i.ID]:
+		case !v.fleet.ready(i.Node) || v.isMisplaced(i) || (sick(i) && !v.spared(i)) || moved[i.ID]:
 			v.leaving = append(v.leaving, i)
 		case v.traffic.PoolOf(i) == fsm.PoolBaseline:
 			v.baseline.usable = append(v.baseline.usable, i)

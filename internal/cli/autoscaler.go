@@ -30,6 +30,9 @@ func groupWhy(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if g.EveryNode {
+					return a.showWhy(w, why, "")
+				}
 				return a.showWhy(w, why, autoscaleHint(g))
 			})
 		})

@@ -104,7 +104,7 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 	if d.before, err = d.c.GetGroup(ctx, d.name, strong); err != nil {
 		return ignoreNotFound(err)
 	}
-	return keepListeners(ctx, d.c, cmd, d.name, d.group)
+	return completeGroupPatch(ctx, d.c, cmd, d.name, d.group)
 }
 
 func ignoreNotFound(err error) error {

@@ -27,6 +27,7 @@ func groupView(a *app) view[fsm.Group] {
 			{title: "ROUTES", cell: func(g *fsm.Group) string { return dash(routes(g.Service)) }},
 			{title: "BALANCER", wide: true, cell: func(g *fsm.Group) string { return dash(manner(g.Service)) }},
 			{title: "ZONES", wide: true, cell: func(g *fsm.Group) string { return dash(strings.Join(g.Zones, ",")) }},
+			{title: "NODES", wide: true, cell: func(g *fsm.Group) string { return dash(nodesOf(g)) }},
 			{title: "SCALED", cell: func(g *fsm.Group) string { return a.age(g.LastScaledAt) }},
 			{title: "AGE", cell: func(g *fsm.Group) string { return a.age(g.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(g *fsm.Group) string { return strconv.FormatUint(g.Revision, 10) }},
@@ -35,7 +36,7 @@ func groupView(a *app) view[fsm.Group] {
 }
 
 func groupCommand(a *app) *cobra.Command {
-	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: keepListeners, waits: true, createReplaces: true}
+	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: completeGroupPatch, waits: true, createReplaces: true}
 	r.flagGroups = deployFlagGroups
 	return noun("group", "Manage groups of instances",
 		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
@@ -59,6 +60,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	f.integer(cmd, "min", "minSize", "minimum number of instances")
 	f.integer(cmd, "max", "maxSize", "maximum number of instances")
 	f.list(cmd, "zone", "zones", "zone to place instances in (repeatable)")
+	placementFields(cmd, f)
 	serviceFields(cmd, f)
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
@@ -69,6 +71,7 @@ const (
 	createGroup = "paceline group create web --template web --min 2 --max 6 --wait\n" +
 		"paceline group create web --template web --min 2 --max 6 --route --host shop.example.org --sessions sticky\n" +
 		"paceline group create web --template web --min 1 --max 20 --route --scale-on requests=100\n" +
+		"paceline group create logs --template shipper --every-node --node-label role=worker\n" +
 		"paceline group create -f web-group.yaml"
 	updateGroup = "paceline group update web --max 10\n" +
 		"paceline group update web --template web --wait   # roll out the template's latest version\n" +
@@ -190,6 +193,7 @@ func groupWatch(a *app) *cobra.Command {
 type statusOf struct {
 	*client.GroupStatus
 	service *fsm.Service
+	nodes   string
 	failure *failedOutput
 	// watched is the rollout whose watch explains what the group runs; see watchedRollout.
 	watched *fsm.Rollout
@@ -218,7 +222,7 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		if err != nil {
 			return nil, err
 		}
-		return &statusOf{st, g.Service, a.readFailedOutput(ctx, c, currentFailure(st)), watched}, nil
+		return &statusOf{st, g.Service, nodesOf(g), a.readFailedOutput(ctx, c, currentFailure(st)), watched}, nil
 	}
 	return watch(ctx, a, again, read, func(w io.Writer, st *statusOf) error {
 		switch a.output {
@@ -236,6 +240,9 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		}
 		if r := st.watched; r != nil && r.Watch.State != "" && r.Watch.State != fsm.WatchPassed {
 			_, _ = fmt.Fprintf(w, "watch      %s\n", clean(describeWatch(r)))
+		}
+		if st.nodes != "" {
+			_, _ = fmt.Fprintf(w, "nodes      %s\n", clean(st.nodes))
 		}
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))

@@ -84,7 +84,7 @@ var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defin
 // look like: a version 1.10 is not the number 1.1. A name that is not text
 // everywhere has its parent's before it.
 var textFields = []string{
-	"name", "group", "template", "command", "args", "environment", "labels", "zones", "hosts",
+	"name", "group", "template", "command", "args", "environment", "labels", "nodeLabels", "zones", "hosts",
 	"registrySecret", "healthCheck.host", "healthCheck.headers", "healthCheck.statuses",
 }
 

@@ -24,6 +24,7 @@ func nodeView(a *app) view[fsm.Node] {
 			{title: "MEMORY", cell: func(n *fsm.Node) string { return limit(float64(n.Resources.MemoryMiB), "MiB") }},
 			{title: "DRIVERS", wide: true, cell: func(n *fsm.Node) string { return dash(strings.Join(n.Drivers, ",")) }},
 			{title: "VERSION", wide: true, cell: func(n *fsm.Node) string { return dash(n.Version) }},
+			{title: "LABELS", wide: true, cell: labelsOf},
 			{title: "SINCE", cell: func(n *fsm.Node) string { return a.age(n.Since) }},
 			{title: "REASON", cell: nodeReason},
 		},

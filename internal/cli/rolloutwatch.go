@@ -177,6 +177,10 @@ func pace(st *client.GroupStatus) string {
 		return "the group has size 0, so one instance is started to test the version"
 	case st.Desired == 0 || st.Rollout.From.IsZero():
 		return text
+	case st.EveryNode && surge == 0:
+		return fmt.Sprintf("%s, %s at a time; the old instance stops first", text, amount(st.Update.MaxUnavailable, "node"))
+	case surge == 0:
+		return fmt.Sprintf("%s, %d at a time; the old instance stops first", text, st.Update.MaxUnavailable)
 	case st.Update.MaxUnavailable > 0:
 		return fmt.Sprintf("%s, up to %d extra and %d unavailable at a time", text, surge, st.Update.MaxUnavailable)
 	case surge == 1:

@@ -240,7 +240,7 @@ func groupSummaryView(a *app) view[client.GroupSummary] {
 			{title: "DESIRED", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Desired) }},
 			{title: "RUNNING", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Running) }},
 			{title: "HEALTHY", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Healthy) }},
-			{title: "LIMITS", cell: func(g *client.GroupSummary) string { return fmt.Sprintf("%d to %d", g.MinSize, g.MaxSize) }},
+			{title: "LIMITS", cell: limitsOf},
 			{title: "POLICIES", cell: policiesOf},
 			{title: "NOW", cell: func(g *client.GroupSummary) string {
 				if first, _, more := strings.Cut(g.Explanation, "; "); more && a.output != "wide" {

@@ -26,7 +26,7 @@ var scenario string
 var step = regexp.MustCompile(`(?m)^(?:until (\S+) )?([a-z][a-z -]*) \|(.*)$`)
 
 // dataKeys are the fields whose keys are data and not names of fields.
-var dataKeys = []string{"environment", "labels", "metrics"}
+var dataKeys = []string{"environment", "labels", "nodeLabels", "metrics"}
 
 // Observe runs the scenario against a new node, and returns what only a running program shows:
 // exit codes, the fields of -o json, the API, the labels of metrics, and the variables of instances.

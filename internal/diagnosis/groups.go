@@ -100,7 +100,7 @@ func noCapacity(d *diagnosis) {
 		}
 
 		g.lacksRoom = true
-		d.report(g.Name, since, "add or undrain nodes, or lower the group's size or its template's resources; see: paceline group status "+g.Name,
+		d.report(g.Name, since, capacityHint(g.Group)+"; see: paceline group status "+g.Name,
 			"group %s has %d of %d instances healthy: %s", g.Name, g.healthy, g.Desired, e.Sentence)
 	}
 }

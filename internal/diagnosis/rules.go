@@ -60,6 +60,8 @@ var rules = []Rule{
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
 	{"metric_missing", problem, client.ProblemGroup, metricMissing},
 	{"no_capacity", problem, client.ProblemGroup, noCapacity},
+	{"no_eligible_node", warning, client.ProblemGroup, noEligibleNode},
+	{"instances_misplaced", warning, client.ProblemGroup, instancesMisplaced},
 	{"too_few_healthy", problem, client.ProblemGroup, tooFewHealthy},
 	{"requests_failing", problem, client.ProblemGroup, requestsFailing},
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},

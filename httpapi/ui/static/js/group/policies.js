@@ -14,6 +14,7 @@ const MODES = {
 export const modeOf = p => p.enabled === false ? 'off' : p.mode ?? 'on'
 
 export function policies(g) {
+  if (g.everyNode) return answer('This group runs one instance on every eligible node, so it has no policies')
   const why = read(pathOf(g, 'why')).value
   return known(read(pathOf(g, 'policies')), ({ items }) => {
     const on = items.filter(p => modeOf(p) === 'on')

@@ -77,7 +77,7 @@ function charts(g, decisions, chosen, at, draw) {
   },
   chart({ ...all, title: 'Group size', height: 148, top: Math.max(g.maxSize, ...mine?.healthy.filter((_, k) => traffic.at[k] >= scale.from) ?? []),
     lines: [{ ...of('healthy', 'healthy', 'area'), step: true, fill: true }, size],
-    rules: g.minSize === g.maxSize ? [{ value: g.maxSize, label: `fixed ${g.maxSize}` }]
+    rules: g.minSize === g.maxSize ? [{ value: g.maxSize, label: `${g.everyNode ? 'nodes' : 'fixed'} ${g.maxSize}` }]
       : [{ value: g.maxSize, label: `max ${g.maxSize}` }, { value: g.minSize, label: `min ${g.minSize}` }],
     extra: y => changes.filter(d => Date.parse(d.at) > scale.from).map(d => marker(d, scale.x(Date.parse(d.at)), y(d.to), at && d === chosen)) }),
   [...new Set(policies.map(p => p.metric))].map(metric => chart({ ...all, title: metric,

@@ -1,0 +1,48 @@
+package diagnosis
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const labelHint = "compare the group's zones and node labels with: paceline node list -o wide"
+
+// capacityHint is the remedy for a group whose instances find no node.
+func capacityHint(g *fsm.Group) string {
+	switch {
+	case g.EveryNode:
+		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
+	case len(g.NodeLabels) > 0:
+		return "add or undrain nodes that have the group's node labels, or lower its size or its template's resources"
+	}
+	return "add or undrain nodes, or lower the group's size or its template's resources"
+}
+
+// noEligibleNode reports an every-node group that runs nowhere. Its size is 0, so no other rule does.
+func noEligibleNode(d *diagnosis) {
+	for _, g := range d.groups {
+		if g.EveryNode && g.Desired == 0 && !g.Deleting {
+			d.report(g.Name, time.Time{}, labelHint, "group %s runs on every node, but no ready node matches it", g.Name)
+		}
+	}
+}
+
+// instancesMisplaced reports instances that stay on a node without the group's node labels.
+func instancesMisplaced(d *diagnosis) {
+	for _, g := range d.groups {
+		isMisplaced := func(i *fsm.Instance) bool { return i.State.Active() && d.State.IsMisplaced(g.Group, i) }
+		if g.Deleting || g.EveryNode || g.lacksRoom || !slices.ContainsFunc(g.instances, isMisplaced) {
+			continue
+		}
+
+		e := d.explain(g)
+		if g.explanation == nil {
+			d.markUnknown(g.Name)
+		}
+		if e.Unplaced > 0 {
+			d.report(g.Name, time.Time{}, labelHint, "group %s still runs on nodes that lack its node labels: %s", g.Name, e.Sentence)
+		}
+	}
+}

@@ -1,0 +1,27 @@
+package diagnosis_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/diagnosis"
+)
+
+func TestNodeLabelsThatMatchNoNode(t *testing.T) {
+	c := newCluster(t)
+	unplaced := 0
+	c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{Unplaced: unplaced} }
+	stored, _ := c.State().Groups.Get("web")
+	g := *stored
+
+	g.NodeLabels = map[string]string{"disk": "ssd"}
+	c.Must(fsm.PutGroup{Group: g})
+	c.expect() // they are being moved
+
+	unplaced = 1
+	c.expect("instances_misplaced web")
+
+	g.EveryNode = true
+	c.Must(fsm.PutGroup{Group: g})
+	c.expect("no_eligible_node web")
+}
