@@ -58,7 +58,7 @@ func TestScripts(t *testing.T) {
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
-			"webhooks": webhooks, "undelivered": undelivered,
+			"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch,
 		},
 	})
 }
