@@ -71,10 +71,11 @@ func (c comparison) cohorts() int { return min(c.canary.cohorts, c.baseline.coho
 
 // provesHarm reports whether neither the luck of requests nor the luck of sessions explains the canary's higher rate.
 func (c comparison) provesHarm(margin, odds float64) bool {
-	// Close to Student's t at 99.9 %, with the cohorts of both sides as observations.
-	deviations := 3 + 6/float64(c.cohorts()-2)
-	return c.cohorts() >= minCohorts && c.exceeds(margin, deviations) && c.odds() >= odds
+	return c.cohorts() >= minCohorts && c.exceeds(margin, c.deviations()) && c.odds() >= odds
 }
+
+// deviations is close to Student's t at 99.9 %, with the cohorts of both sides as observations.
+func (c comparison) deviations() float64 { return 3 + 6/float64(c.cohorts()-2) }
 
 // leansToHarm reports whether the counts favour harm enough to wait for more of them.
 func (c comparison) leansToHarm(margin float64) bool { return c.exceeds(margin, 1.3) && c.odds() >= 2 }

@@ -1,0 +1,260 @@
+package canary
+
+import (
+	"fmt"
+	"time"
+)
+
+// The thresholds of a plain deploy. Unlike those of a canary, they look only for gross harm.
+const (
+	// The new version's error rate must be higher by grossErrorMargin and by grossErrorFactor. If it is higher by
+	// failingMargin, the harm need not last.
+	grossErrorMargin = 0.05
+	grossErrorFactor = 1.5
+	failingMargin    = 0.5
+
+	// The new version is slow if, for some latency, the share of its responses that take slowBuckets and
+	// grossLatencyMargin longer exceeds the old version's share above that latency by grossSlowMargin. Three buckets are
+	// a factor of 2.83.
+	slowBuckets        = 3
+	grossLatencyMargin = 5 * time.Millisecond
+	grossSlowMargin    = 0.2
+
+	// lasting is how long harm must be seen before it is more than a stall or a rough start.
+	lasting = 14 * time.Second
+
+	// The odds that prove harm, and those that make it likely.
+	provenOdds     = 2000
+	provenSlowOdds = 10 * provenOdds
+	likelyOdds     = 10
+
+	// minFailingCohorts replaces minCohorts for a version that fails most requests.
+	minFailingCohorts = 4
+	// clientErrorExcess is how much more 4xx than usual disqualify the old version: it no longer does the work.
+	clientErrorExcess = 0.25
+)
+
+// Assess judges a new version by the thresholds of a plain deploy. old names the old version in the texts, as in "v7".
+// It may be called as often as the caller likes.
+func Assess(r *Reading, old string) Finding {
+	e := &r.evidence
+	f := Finding{Comparison: r.Comparison}
+
+	var suspected, concurrent *pair
+	f.Suspicion, suspected = e.suspicion(old)
+	f.Harm, f.Reason, concurrent = e.harm(old, f.Suspicion != "")
+
+	switch {
+	case concurrent != nil:
+		f.New, f.Old = concurrent.New.measurement(), concurrent.Old.measurement()
+	case suspected != nil:
+		f.New, f.Old = suspected.New.measurement(), suspected.Old.measurement()
+	}
+	return f
+}
+
+// harm judges concurrent traffic. It returns the counts that its reason rests on, if any.
+func (e *evidence) harm(old string, isSuspected bool) (Harm, string, *pair) {
+	if reason, by := e.provenHarm(old); by != nil {
+		if e.hasOldStoppedWorking(by) {
+			return HarmShared, fmt.Sprintf("%s does no better: %s of its responses are 4xx", old, percent(by.Old.clientErrors())), by
+		}
+		return HarmProven, reason, by
+	}
+	if !e.hasBoth() {
+		return HarmUnknown, "", nil
+	}
+
+	for k := range long {
+		if s := &e.Concurrent[k]; s.leansToErrors() {
+			return HarmLikely, describeErrors("may fail more than "+old, &s.Raw), &s.Raw
+		}
+	}
+	if s := &e.Concurrent[short]; s.isSlow(likelyOdds) {
+		return HarmLikely, describeLatency("may be slower than "+old, &s.Raw), &s.Raw
+	}
+
+	now := &e.Present
+	switch reversed := now.swapped(); {
+	case now.Span >= lasting && reversed.provesErrors(grossErrorMargin, minCohorts):
+		return HarmOld, describeErrors("fails less than "+old, &now.Raw), &now.Raw
+	case now.Span < lasting || now.mayHideErrors():
+		return HarmUnknown, "", nil
+	case !isSuspected:
+		return HarmNone, describeErrors("does as well as "+old, &now.Raw), &now.Raw
+	case e.IsOldCold || e.looksWorseNow():
+		return HarmUnknown, "", nil
+	case now.Raw.New.errors().rate() >= grossErrorMargin:
+		return HarmShared, describeErrors("fails, but so does "+old, &now.Raw), &now.Raw
+	}
+	return HarmShared, describeLatency("does no worse than "+old, &now.Raw), &now.Raw
+}
+
+// provenHarm returns the reason for a verdict and its counts, or nil.
+func (e *evidence) provenHarm(old string) (string, *pair) {
+	for k := range numWindows {
+		s, established := &e.Concurrent[k], &e.Established[k]
+		switch {
+		case s.provesErrors(failingMargin, minFailingCohorts),
+			s.Span >= lasting && s.provesErrors(grossErrorMargin, minCohorts) && e.stillFails():
+			return describeErrors("fails more than "+old, &s.Raw), &s.Raw
+		case established.provesErrors(failingMargin, minFailingCohorts):
+			return describeErrors("fails more than "+old, &established.Raw), &established.Raw
+		case s.TimedSpan >= lasting && s.isSlow(provenSlowOdds) && e.isStillSlow() && e.isLoadEven():
+			return describeLatency("is slower than "+old, &s.Raw), &s.Raw
+		}
+	}
+	return "", nil
+}
+
+// stillFails reports whether the new version's errors go on, as far as the short window shows.
+func (e *evidence) stillFails() bool {
+	p := &e.Completed[short]
+	return p.New.Attempts == 0 || p.New.errors().rate()-p.Old.errors().rate() >= grossErrorMargin
+}
+
+// isStillSlow is stillFails for latency.
+func (e *evidence) isStillSlow() bool {
+	p := &e.Completed[short]
+	if p.New.Timed == 0 || p.Old.Timed == 0 {
+		return true
+	}
+
+	_, gap := p.widestLatencyGap()
+	return gap >= grossSlowMargin
+}
+
+// looksWorseNow compares the attempts that have just ended. They include the timeouts that concurrent traffic shows late.
+func (e *evidence) looksWorseNow() bool {
+	return e.stillFails() || (e.Completed[short].New.Timed > 0 && e.isStillSlow())
+}
+
+// isLoadEven reports whether an old instance gets at least half the requests of a new one. Sessions can leave it so
+// idle that it beats an equal version that is overloaded.
+func (e *evidence) isLoadEven() bool {
+	p := &e.Completed[short]
+	if len(p.New.Sessions) == 0 || !e.hasBoth() {
+		return true
+	}
+	return 2*p.Old.Attempts/float64(e.OldInstances) >= p.New.Attempts/float64(e.NewInstances)
+}
+
+// hasOldStoppedWorking reports whether the old version looks good only because it refuses requests, as after a migration.
+func (e *evidence) hasOldStoppedWorking(p *pair) bool {
+	usual, isKnown := e.usual((*counts).clientErrors)
+	return isKnown && p.Old.clientErrors().rate() > max(usual.rate(), p.New.clientErrors().rate())+clientErrorExcess
+}
+
+func errorsOf(c *counts) fraction { return c.errors() }
+
+// exceedsErrors reports whether one error rate is grossly higher than another.
+func exceedsErrors(rate, other fraction, margin float64) bool {
+	return rate.rate() >= other.rate()+margin && rate.rate() >= grossErrorFactor*other.rate()
+}
+
+// provesErrors reports whether the new version fails more, and no luck of requests, sessions or nodes explains that.
+func (s *strata) provesErrors(margin float64, cohorts int) bool {
+	w := &s.Weighted
+	return exceedsErrors(w.New.errors(), w.Old.errors(), margin) &&
+		s.odds(errorsOf, errorsOf) >= provenOdds &&
+		w.holdsAcrossNodes(part.errors, grossErrorMargin/2) &&
+		w.holdsAcrossSessions(part.errors, margin, cohorts)
+}
+
+func (s *strata) leansToErrors() bool {
+	w := &s.Weighted
+	return exceedsErrors(w.New.errors(), w.Old.errors(), grossErrorMargin) && s.odds(errorsOf, errorsOf) >= likelyOdds
+}
+
+// mayHideErrors reports whether the counts are still compatible with a grossly higher error rate.
+func (s *strata) mayHideErrors() bool {
+	atWeightedRate := func(raw, weighted *counts) sample {
+		return sample{fraction: fraction{weighted.errors().rate() * raw.Attempts, raw.Attempts}}
+	}
+	c := comparison{atWeightedRate(&s.Raw.New, &s.Weighted.New), atWeightedRate(&s.Raw.Old, &s.Weighted.Old)}
+	return c.mayHideHarm()
+}
+
+// isSlow reports whether the new version is about three times as slow or worse, at the given odds.
+func (s *strata) isSlow(odds float64) bool {
+	w := &s.Weighted
+	bucket, gap := w.widestLatencyGap()
+	if gap < grossSlowMargin {
+		return false
+	}
+
+	slowNew := func(c *counts) fraction { return c.slowerThan(grosslySlower(bucket)) }
+	slowOld := func(c *counts) fraction { return c.slowerThan(bucket) }
+	return s.odds(slowNew, slowOld) >= odds &&
+		w.holdsAcrossNodes(part.meanBucket, 1) &&
+		w.holdsAcrossSessions(part.meanBucket, 1, minCohorts)
+}
+
+// grosslySlower returns the bucket above which a response is grossly slower than one of a bucket.
+func grosslySlower(bucket int) int {
+	return max(bucket+slowBuckets, LatencyBucket(upperBound(bucket)+grossLatencyMargin))
+}
+
+// widestLatencyGap finds the bucket at which the new version's share of grossly slower responses exceeds the old
+// version's share of slower ones most. Requests that only the new version serves do not count: they may be the heavy ones.
+func (p *pair) widestLatencyGap() (bucket int, gap float64) {
+	for k, n := range p.Old.Latency {
+		if n == 0 {
+			continue
+		}
+		if here := p.New.slowerThan(grosslySlower(k)).rate() - p.Old.slowerThan(k).rate(); here > gap {
+			bucket, gap = k, here
+		}
+	}
+
+	refused := func(c *counts) float64 { return c.errors().rate() + c.clientErrors().rate() }
+	return bucket, gap - max(0, refused(&p.Old)-refused(&p.New))
+}
+
+// holdsAcrossNodes reports whether the new version is worse by a margin without its worst node, if it runs on several.
+func (p *pair) holdsAcrossNodes(rate func(part) fraction, margin float64) bool {
+	rest := sampleOf(p.New.Nodes, rate)
+	return rest.cohorts < 2 || rest.rate()-rate(p.Old.part).rate() >= margin
+}
+
+// holdsAcrossSessions reports whether the difference stands out from that between sessions, if requests are pinned.
+func (p *pair) holdsAcrossSessions(rate func(part) fraction, margin float64, cohorts int) bool {
+	if len(p.New.Sessions) == 0 {
+		return true
+	}
+
+	c := comparison{sampleOf(p.New.Sessions, rate), sampleOf(p.Old.Sessions, rate)}
+	return c.cohorts() >= cohorts && c.exceeds(margin, c.deviations())
+}
+
+func percent(f fraction) string { return fmt.Sprintf("%.0f%%", 100*min(f.rate(), 1)) }
+
+func describeErrors(claim string, p *pair) string {
+	return fmt.Sprintf("the new version %s: %.0f of %.0f requests failed, against %.0f of %.0f at the same time",
+		claim, p.New.Errors, p.New.Attempts, p.Old.Errors, p.Old.Attempts)
+}
+
+func describeLatency(claim string, p *pair) string {
+	return fmt.Sprintf("the new version %s: %s at the same time", claim, compareQuantiles(p))
+}
+
+// compareQuantiles names the medians, or the 90th percentiles if these differ more.
+func compareQuantiles(p *pair) string {
+	ratio := func(share float64) float64 {
+		return float64(p.New.quantile(share)) / float64(max(p.Old.quantile(share), 1))
+	}
+	name, share := "median", 0.5
+	if ratio(0.5) < 2 && ratio(0.9) > ratio(0.5) {
+		name, share = "p90", 0.9
+	}
+	return fmt.Sprintf("%s latency about %s, against %s", name, roughly(p.New.quantile(share)), roughly(p.Old.quantile(share)))
+}
+
+// roughly drops the digits that a bucket's bound only pretends to have.
+func roughly(d time.Duration) time.Duration {
+	unit := time.Microsecond
+	for d >= 100*unit {
+		unit *= 10
+	}
+	return d.Round(unit)
+}

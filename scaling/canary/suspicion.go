@@ -1,0 +1,108 @@
+package canary
+
+import (
+	"fmt"
+	"math"
+)
+
+const (
+	// minPast is the number of attempts from which the old version's past counts as known.
+	minPast = 20
+	// unknownPastErrors is the error rate that is assumed of an unknown past.
+	unknownPastErrors = 0.05
+	// suspiciousDeviations is how many standard deviations a difference from the past must have.
+	suspiciousDeviations = 3
+)
+
+// suspicion says how the new version's recent traffic is worse than the old version's past, or "". It also returns
+// the counts of both.
+func (e *evidence) suspicion(old string) (string, *pair) {
+	for k := range numWindows {
+		recent := &e.Completed[k].New
+		if text, past := e.suspectErrors(recent, k == short, old); text != "" {
+			return text, &pair{New: *recent, Old: *past}
+		}
+
+		p := &pair{New: *recent, Old: *e.pastLatency()}
+		if k != short && e.suspectsLatency(p) {
+			return fmt.Sprintf("the new version has a %s for %s before", compareQuantiles(p), old), p
+		}
+	}
+	return "", nil
+}
+
+// suspectErrors compares the errors of a window with the past. The short window counts only if most requests fail,
+// and a longer one only while the short one agrees.
+func (e *evidence) suspectErrors(recent *counts, isShort bool, old string) (text string, past *counts) {
+	usual, isKnown := e.usual(errorsOf)
+	if !isKnown {
+		usual = fraction{unknownPastErrors * minRequests, minRequests}
+	}
+
+	margin := grossErrorMargin
+	if isShort {
+		margin = failingMargin
+	}
+	errs, latest := withoutWorstSession(recent), e.Completed[short].New.errors()
+	hasEnded := latest.all >= minPast && !exceedsErrors(latest, usual, grossErrorMargin)
+	if hasEnded || !exceedsErrors(errs, usual, margin) || !standsOut(errs, usual) {
+		return "", nil
+	}
+
+	text = fmt.Sprintf("the new version failed %.0f of its last %.0f requests (%s)", recent.Errors, recent.Attempts, percent(recent.errors()))
+	if !isKnown {
+		return text, &counts{}
+	}
+
+	past = &e.Past
+	if usual != past.errors() {
+		past = &e.Lifetime
+	}
+	return fmt.Sprintf("%s, against %s for %s before", text, percent(usual), old), past
+}
+
+// withoutWorstSession returns the errors but for those of the worst cohort, so that one broken client raises no suspicion.
+func withoutWorstSession(c *counts) fraction {
+	rest := sampleOf(c.Sessions, part.errors)
+	if rest.cohorts < 2 {
+		return c.errors()
+	}
+	return c.errors().without(rest.worst)
+}
+
+// suspectsLatency compares the latency of a window with the past, while the short window agrees.
+func (e *evidence) suspectsLatency(p *pair) bool {
+	bucket, gap := p.widestLatencyGap()
+	if p.Old.Timed < minPast || gap < grossSlowMargin {
+		return false
+	}
+
+	usual := p.Old.slowerThan(bucket)
+	latest := e.Completed[short].New.slowerThan(grosslySlower(bucket))
+	hasEnded := latest.all >= minPast && latest.rate()-usual.rate() < grossSlowMargin
+	return !hasEnded && standsOut(p.New.slowerThan(grosslySlower(bucket)), usual)
+}
+
+// usual returns a rate of the old version's past. Of the time during the rollout and that before it, it takes the
+// better one: an outage in either must not excuse the new version.
+func (e *evidence) usual(rate func(*counts) fraction) (usual fraction, isKnown bool) {
+	for _, past := range []*counts{&e.Past, &e.Lifetime} {
+		if f := rate(past); f.all >= minPast && (!isKnown || f.rate() < usual.rate()) {
+			usual, isKnown = f, true
+		}
+	}
+	return usual, isKnown
+}
+
+// pastLatency returns the counts with the old version's latency, the more recent ones if they are enough.
+func (e *evidence) pastLatency() *counts {
+	if e.Past.Timed >= minPast {
+		return &e.Past
+	}
+	return &e.Lifetime
+}
+
+// standsOut reports whether a rate is higher than another by more than the luck of requests.
+func standsOut(rate, other fraction) bool {
+	return rate.rate()-other.rate() > suspiciousDeviations*math.Sqrt(rate.noise()+other.noise())
+}
