@@ -147,6 +147,8 @@ bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
 bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each, side by side (Linux)
+	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestDeployFigures -v ./scaling/canary
+	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Comparison ./routing/proxy
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestPlainDeployFigures -v ./e2e -deploy-runs $(or $(RUNS),10)
 
 bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then bad versions and traffic splits on real proxies (Linux)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/canary"
 )
 
 // ReconcilerConfig configures a [Reconciler]. Zero fields mean the defaults.
@@ -38,7 +39,7 @@ type ReconcilerConfig struct {
 	//
 	// Deprecated: Use SuspectFor.
 	DoubtFor time.Duration
-	// Proxies measure canaries; without them no canary is judged.
+	// Proxies measure canaries; without them no canary is judged. If they are also [Meters], so is every other rollout.
 	Proxies Proxies
 	Log     *slog.Logger
 	Metrics *Metrics
@@ -60,6 +61,7 @@ type Reconciler struct {
 	nodes    Liveness
 	suspects atomic.Pointer[suspects] // of the term that runs
 	evidence atomic.Pointer[map[string]*Evidence]
+	findings atomic.Pointer[map[string]canary.Finding]
 }
 
 // NewReconciler returns a reconciler. nodes may be nil when nothing is known
@@ -85,6 +87,7 @@ func (r *Reconciler) Run(ctx context.Context, term uint64) error {
 	var watcher sync.WaitGroup
 	watcher.Go(func() { r.watch(ctx, events) })
 	watcher.Go(func() { r.gatherEvidence(ctx, events) })
+	watcher.Go(func() { r.gatherFindings(ctx, events) })
 	d := newSuspects(r.cfg, func() { notify(events) })
 	r.suspects.Store(d)
 	defer r.suspects.CompareAndSwap(d, nil)
@@ -133,6 +136,7 @@ func (r *Reconciler) pass(ctx context.Context, term uint64, d *suspects, seen *u
 	if e := r.evidence.Load(); e != nil {
 		planner.Evidence = *e
 	}
+	planner.Findings = r.currentFindings(s)
 	plan := r.plan(planner, s)
 	r.cfg.Metrics.planned(&plan, time.Since(began))
 	index, err := r.carryOut(ctx, &plan)

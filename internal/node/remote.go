@@ -46,6 +46,7 @@ func (n *Node) newRemotes() error {
 func (n *Node) serveRemotes() error {
 	var dataPlane interface {
 		remote.PortOpener
+		remote.ReadingSource
 		remote.RequestCounter
 		remote.TallySource
 		remote.TrafficCounter
@@ -71,6 +72,7 @@ func (n *Node) serveRemotes() error {
 	r.samples.Serve(n.samplesSince)
 	r.suspects.Serve()
 	r.tallies.Serve(dataPlane)
+	r.tallies.ServeReadings(dataPlane)
 	r.traffic.Serve()
 	r.witness.Serve()
 	if n.trail != nil {

@@ -57,7 +57,7 @@ func (x *exchange) run() bool {
 		var c *upConn
 		var o outcome
 		if c, o, err = x.attempt(); err != nil {
-			x.settle(o, 0, 0)
+			x.settle(o, 0, x.now()-x.attemptAt)
 			continue
 		}
 		if x.settle(o, c.resp.Status, x.now()-x.attemptAt); x.step == answer {

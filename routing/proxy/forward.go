@@ -49,6 +49,7 @@ func (x *exchange) forward(c *upConn) bool {
 	}
 	if _, ok := errors.AsType[*http1.ReadError](x.err); ok && c.resp.Status < http.StatusBadRequest && (x.upload == nil || x.upload.err == nil) {
 		x.t.tally.recordBrokenBody(x.up, x.splitPoint())
+		x.t.compared.recordBrokenBody(&x.picker, x.attemptAt)
 	}
 	x.release(c, took)
 	// The connection of an answer that was not passed on as a whole ends, and

@@ -135,6 +135,9 @@ type timing struct {
 	// node's answer. With suspect and two ticks of the janitor, they are less than
 	// two seconds.
 	probeConnect, probeAnswer time.Duration
+	// crashNotice is how long a proxy waits to hear that an instance has crashed, before its lost
+	// connections count against its version.
+	crashNotice time.Duration
 }
 
 func standardTiming() timing {
@@ -142,5 +145,6 @@ func standardTiming() timing {
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
+		crashNotice: 3 * time.Second,
 	}
 }

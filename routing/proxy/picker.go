@@ -91,6 +91,9 @@ func (k *picker) find() bool {
 		if k.session.noQuorum {
 			o = noQuorum
 		}
+		if o == waitFailed {
+			k.t.compared.recordUnserved(k)
+		}
 		k.step = k.attempts.next(o, allowance{})
 	}
 	return false
@@ -160,7 +163,7 @@ func (k *picker) splitPoint() uint64 {
 }
 
 // settle takes the outcome of the attempt at k.up: it gets the next step, and notes what the outcome
-// says of the instance. status is that of the answer, or 0, and took the time until its head.
+// says of the instance. status is that of the answer, or 0, and took the time until its head or the failure.
 func (k *picker) settle(o outcome, status int, took time.Duration) {
 	t, u, point := k.t, k.up, k.splitPoint()
 	var left allowance
@@ -170,7 +173,11 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 	if k.attempts.wouldRepeat(o) {
 		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
 	}
-	if k.step = k.attempts.next(o, left); k.step == trySame || o == clientGone || o == unsendable || o == starved {
+	k.step = k.attempts.next(o, left)
+	if t.compared != nil && k.step != trySame {
+		t.compared.record(k, o, status, took)
+	}
+	if k.step == trySame || o == clientGone || o == unsendable || o == starved {
 		return // the instance is not at fault
 	}
 	if k.step == answer && status != 0 {

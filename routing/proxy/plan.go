@@ -150,7 +150,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 		svc.arrivals.mark(p.clock.now())
 		p.services[g.Name] = svc
 	}
-	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load()}
+	stamp := targetStamp{nodes: n.nodesSum, ejected: svc.ejected.Load(), comparison: s.Comparison(g.Name)}
 	if row, ok := s.ServiceIndexes.Get(g.Name); ok {
 		stamp.index = row.Index
 	}
@@ -168,6 +168,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	if err := t.fillPools(n, p.cfg.Zone, usable, steady); err != nil {
 		p.log.Warn("cannot apply a service's load balancing settings", "group", t.group, "err", err)
 	}
+	t.compared = p.compareVersions(s, n, t, before)
 	return t
 }
 

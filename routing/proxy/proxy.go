@@ -226,6 +226,7 @@ func (p *Proxy) tidy() {
 	for _, t := range pl.targets {
 		p.waker.wake(t.service)
 		t.tally.confirmEjections(p.prober, pl)
+		t.compared.confirmLostConnections(now - p.timing.crashNotice)
 		for _, u := range t.all {
 			u.expire(now - idleUpstream)
 			if u.ejection.due(now) {

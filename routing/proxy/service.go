@@ -60,6 +60,9 @@ type target struct {
 	spec  fsm.Service // with its defaults
 	split fsm.TrafficSplit
 	tally *tally // nil unless the split is judged
+	// compared is nil unless the group has a [fsm.Comparison].
+	compared *comparedVersions
+
 	pools [fsm.NumPools]pool
 	order [fsm.NumPools][]*pool  // where the requests meant for a pool go, best first
 	ups   []*upstream            // those of all pools
@@ -76,6 +79,8 @@ type targetStamp struct {
 	index   uint64 // of the service; see fsm.ServiceIndex
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
 	ejected uint64 // counts the changes of ejections
+
+	comparison fsm.Comparison
 }
 
 // join adds a waiter to one of the service's queues; nil when both together are full.

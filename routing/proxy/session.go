@@ -52,6 +52,8 @@ type sessionState struct {
 	placed   bool   // the ticket names an instance
 	seal     bool   // the answer carries a new cookie
 	noQuorum bool   // it cannot be placed, and the service wants none without
+
+	proposed *upstream // for a new session that is compared; nil leaves the choice to the cluster
 }
 
 // open finds out which session the request belongs to.
@@ -182,6 +184,7 @@ func (s *sessionState) assign() *upstream {
 	if !s.known {
 		_, _ = rand.Read(s.ticket.Session[:]) // never fails: it ends the process instead
 		s.known = true
+		s.proposed = s.k.t.enrollSession(&s.ticket.Session)
 	}
 	a, err := s.askCluster()
 	if err != nil {
@@ -194,7 +197,7 @@ func (s *sessionState) assign() *upstream {
 // client may have data there, whether the cluster knows of it or not.
 func (s *sessionState) askCluster() (affinity.Assignment, error) {
 	var at session.Place
-	if u := s.instanceOfCookie(); u != nil {
+	if u := cmp.Or(s.instanceOfCookie(), s.proposed); u != nil {
 		at = session.Place{Instance: u.Instance, Incarnation: u.Incarnation}
 	}
 	ctx, cancel := context.WithTimeout(s.k.p.life, assignTimeout)

@@ -59,7 +59,7 @@ func (c *conn) connect(t *target, now time.Duration) *upConn {
 			k.settle(answered, http.StatusOK, c.now()-began)
 			return uc
 		}
-		k.settle(dialOutcome(err), 0, 0)
+		k.settle(dialOutcome(err), 0, c.now()-began)
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ const (
 	callOutput         = "output"
 	callOwnPort        = "own-port"
 	callPorts          = "ports"
+	callReadings       = "readings"
 	callRedis          = "redis-address"
 	callReport         = "diagnosis-report"
 	callSamples        = "samples"

@@ -58,6 +58,10 @@ func (local) InstanceHost() string                               { return "192.0
 func (local) PortErrors() map[int]string                         { return map[int]string{7700: "in use"} }
 func (local) Tallies() map[string]*canary.Tally                  { return map[string]*canary.Tally{"web": nil} }
 
+func (local) Readings() map[string]*canary.Reading {
+	return map[string]*canary.Reading{"web": nil}
+}
+
 func (local) ResolveWithLogin(_ context.Context, image, _ string) (string, error) {
 	return image + "@sha256:0", nil
 }
@@ -112,6 +116,7 @@ func newWire() *wire {
 	})
 	remote.NewSuspects("n2", w, local{}).Serve()
 	remote.NewTallies(w).Serve(local{})
+	remote.NewTallies(w).ServeReadings(local{})
 	remote.NewTraffic("n2", w, nil).Serve()
 	remote.NewWitness("n2", w, local{}, local{}.InstanceHost).Serve()
 	return w
@@ -146,6 +151,7 @@ func TestWireFormat(t *testing.T) {
 	_, _ = remote.NewSamples(w).Collect(ctx, time.Second)
 	remote.NewSuspects("n1", w, nil).Of(w.state, "web")
 	remote.NewTallies(w).Tallies(ctx, func(string, map[string]*canary.Tally) {})
+	remote.NewTallies(w).Readings(ctx, func(map[string]*canary.Reading) {})
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficSince(ctx, noon)
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficDetails(ctx, "web")
 	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
@@ -168,6 +174,7 @@ func TestWireFormat(t *testing.T) {
 		`redis-address  -> 192.0.2.2:7706`,
 		`samples {"within":1000000000} -> [{"node":"n2","group":"web","metric":"cpu","value":1,"at":"2030-01-01T12:00:00Z"}]`,
 		`doubts  -> {"web-1":"n3"}`,
+		`readings  -> {"web":null}`,
 		`tallies  -> {"web":null}`,
 		fmt.Sprintf(`traffic %d -> null`, step),
 		fmt.Sprintf(`traffic-details {"group":"web","last":%d} -> {"steps":{},"groups":null,"ejections":null}`, step),

@@ -1,0 +1,21 @@
+package proxy
+
+import (
+	"net/http"
+	"time"
+)
+
+// HoldLostConnections keeps a slow machine from confirming lost connections.
+func (p *Proxy) HoldLostConnections() { p.timing.crashNotice = time.Hour }
+
+// ConfirmLostConnections does now what the janitor does after its wait.
+func (p *Proxy) ConfirmLostConnections(group string) {
+	p.plans.targets()[group].compared.confirmLostConnections(p.clock.now())
+}
+
+// Counter returns a function that does what a comparison adds to a request.
+func (p *Proxy) Counter(group string) func() {
+	t := p.plans.targets()[group]
+	k := &picker{party: &party{p: p}, t: t, up: t.ups[0]}
+	return func() { t.compared.record(k, answered, http.StatusOK, 20*time.Millisecond) }
+}

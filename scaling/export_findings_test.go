@@ -1,0 +1,16 @@
+package scaling
+
+import (
+	"context"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+// GatherFindings runs only the loop that asks the proxies.
+func (r *Reconciler) GatherFindings(ctx context.Context) { r.gatherFindings(ctx, nil) }
+
+// CurrentFindings returns what a pass over a state would get.
+func (r *Reconciler) CurrentFindings(s *fsm.State) map[string]canary.Finding {
+	return r.currentFindings(s)
+}

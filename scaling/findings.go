@@ -1,0 +1,80 @@
+package scaling
+
+import (
+	"context"
+	"maps"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/canary"
+)
+
+// Meters is an optional interface of [Proxies]: what they have measured of each group's [fsm.Comparison].
+type Meters interface {
+	// Readings calls take for each node that responds, one at a time, with its readings by group.
+	Readings(ctx context.Context, take func(readings map[string]*canary.Reading))
+}
+
+// gatherFindings asks the proxies regularly while versions are compared. They keep the counts, so a new leader
+// loses none. It runs beside the passes, so that a frozen node delays no repair.
+func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{}) {
+	meters, hasMeters := r.cfg.Proxies.(Meters)
+	if !hasMeters {
+		return
+	}
+	defer r.findings.Store(nil)
+
+	var last map[string]canary.Finding
+	for async.Sleep(ctx, judgeEvery) {
+		findings := assessAll(ctx, meters, r.cluster.State())
+		r.findings.Store(&findings)
+		if !maps.EqualFunc(findings, last, isSameResult) {
+			notify(events)
+		}
+		last = findings
+	}
+}
+
+// isSameResult reports whether two findings differ only in their figures.
+func isSameResult(a, b canary.Finding) bool {
+	return a.Comparison == b.Comparison && a.Harm == b.Harm && (a.Suspicion == "") == (b.Suspicion == "")
+}
+
+// assessAll returns a finding for each group that has a comparison.
+func assessAll(ctx context.Context, meters Meters, s *fsm.State) map[string]canary.Finding {
+	sums := map[string]*canary.Reading{}
+	for name := range s.Groups.All() {
+		if c := s.Comparison(name); !c.IsZero() {
+			sums[name] = &canary.Reading{Comparison: c}
+		}
+	}
+	if len(sums) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, tallyTimeout)
+	defer cancel()
+	meters.Readings(ctx, func(readings map[string]*canary.Reading) {
+		for name, sum := range sums {
+			sum.Add(readings[name])
+		}
+	})
+
+	findings := map[string]canary.Finding{}
+	for name, sum := range sums {
+		findings[name] = canary.Assess(sum, s.LastRollout(name).FromName())
+	}
+	return findings
+}
+
+// currentFindings returns the findings that are about a state's comparisons, and not about earlier ones.
+func (r *Reconciler) currentFindings(s *fsm.State) map[string]canary.Finding {
+	gathered := r.findings.Load()
+	if gathered == nil {
+		return nil
+	}
+
+	findings := maps.Clone(*gathered)
+	maps.DeleteFunc(findings, func(group string, f canary.Finding) bool { return f.Comparison != s.Comparison(group) })
+	return findings
+}
