@@ -143,6 +143,10 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	living, current := 0, 0
 	for _, i := range s.InstancesOf(g.Name) {
 		st.States[i.State]++
+		st.Instances = append(st.Instances, *i)
+		if i.IsControl() {
+			continue
+		}
 		if !i.State.Terminal() {
 			living++
 		}
@@ -161,7 +165,6 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 		if i.State == fsm.Running {
 			st.Running++
 		}
-		st.Instances = append(st.Instances, *i)
 	}
 	if n := len(st.Instances) - statusInstances; n > 0 { // the oldest go first
 		st.Instances, st.Truncated = slices.Clone(st.Instances[n:]), true

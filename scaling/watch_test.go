@@ -328,6 +328,23 @@ func TestWatchControlIsNoPartOfItsGroup(t *testing.T) {
 	}
 }
 
+// The control takes a quarter of the load for a moment. That must not look like a reason to shrink.
+func TestWatchControlDoesNotLowerTheLoad(t *testing.T) {
+	w := watched(t, quick)
+	w.untilControlServes()
+
+	var samples string
+	for _, i := range w.in(fsm.Running) {
+		samples += fmt.Sprintf(" %s/%s/cpu=60", i.Node, i.ID)
+	}
+	last := fsm.Observation{Readings: []fsm.Reading{{Metric: "cpu", Total: 240}}}
+	o := w.observe(t, nil, last, samples)
+
+	if cpu, _ := o.Reading("cpu"); o.Serving != 3 || cpu.Value != 80 {
+		t.Errorf("%d instances are said to serve, at %v %%", o.Serving, cpu.Value)
+	}
+}
+
 func TestWatchControlYieldsItsPlace(t *testing.T) {
 	w := watched(t, quick)
 	control := w.untilControlServes()

@@ -39,7 +39,7 @@ func (d *diagnosis) collectGroups() {
 		}
 
 		g := named[i.Group]
-		if g != nil {
+		if g != nil && !i.IsControl() {
 			g.add(i, n != nil && n.isUnreachable())
 		}
 	}

@@ -158,6 +158,9 @@ func (w *World) notConvergedGroups(s *fsm.State, say func(string, ...any)) {
 		if r := s.ActiveRollout(g.Name); r != nil {
 			say("the rollout of group %s is %s: %s", g.Name, r.State, r.Outcome)
 		}
+		if isLeaking(s, g.Name) {
+			say("a leaky version of group %s is still watched", g.Name)
+		}
 		for _, r := range s.LivingRuns(g.Name) {
 			say("%s of group %s is %s", r.Title(), g.Name, r.State)
 		}

@@ -332,9 +332,16 @@ func (i *injection) updateGroup() {
 	if i.w.opt.Stages {
 		addStages(&g, i.w.opt.Seed)
 	}
+	if i.w.opt.Leaks {
+		g.Update.Bake = new(fsm.Duration(time.Second))
+		g.Update.Watch = new(fsm.Duration(watchTime))
+	}
 	for _, t := range autoTemplates() {
 		if t.Name == g.Template {
 			t.Labels = map[string]string{"release": i.f.At.String()}
+			if i.w.opt.Leaks {
+				t.Args = []string{leakyVersion}
+			}
 			if i.w.opt.Migrations {
 				addMigration(&t, fmt.Sprint(g.Name, "-", i.f.At))
 			}

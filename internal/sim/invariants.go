@@ -44,6 +44,8 @@ type invariants struct {
 	declared map[string]fsm.Group
 	// memories are those of an autoscaler that is never lost, by group.
 	memories map[string]fsm.Memory
+	// rejected are the releases that watches have rolled back.
+	rejected []rejection
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
@@ -197,7 +199,7 @@ func (inv *invariants) checkLaunchWanted(s *fsm.State, group string) {
 		n, ok := s.Nodes.Get(i.Node)
 		unhealthy := i.State == fsm.Running && i.Health == fsm.Unhealthy
 		back := s.Time().Sub(inv.recovered[id]) < maxPlanAge || s.Time().Sub(inv.recovered[i.Node]) < maxPlanAge
-		if i.State.Active() && !unhealthy && !back && ok && n.State == fsm.NodeStateReady {
+		if i.State.Active() && !i.IsControl() && !unhealthy && !back && ok && n.State == fsm.NodeStateReady {
 			usable++
 			if i.Release() != g.Release() {
 				outdated++ // the launch may replace it
@@ -296,6 +298,7 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		old, _ := c.Old().(*fsm.Rollout)
 		now, _ := c.New().(*fsm.Rollout)
 		inv.checkNewShare(s, old, now)
+		inv.checkWatchStep(s, old, now)
 	case fsm.TableRuns:
 		if r, _ := c.New().(*fsm.Run); r != nil && r.State == fsm.RunStarting {
 			inv.claims[r.Instance] = claim{s.Index(), r.Node}
@@ -376,6 +379,7 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 			inv.w.violate("I7 limits", "group %s has limits [%d, %d] that no user gave, at index %d", name, g.MinSize, g.MaxSize, next.Index())
 		}
 		inv.checkSharesEnd(next, g)
+		inv.checkWatches(next, g)
 		n, surge := countActive(next, name), 0
 		if r := next.LastRollout(name); r != nil && !r.IsFirst() {
 			surge = d.Update.Surge(d.MaxSize) + stageRoom(next, g, d.MaxSize)

@@ -70,6 +70,8 @@ const (
 	BugSilentFollower Bug = "followers are silent about nodes"
 	// BugStuckProblem: a node goes on reporting every problem of a node that it has reported once.
 	BugStuckProblem Bug = "a problem never clears"
+	// BugUndoneWatch: the leader returns to a version that a watch has just rolled back.
+	BugUndoneWatch Bug = "a watch's rollback is undone"
 )
 
 // Bugs lists every bug that can be planted.
@@ -78,7 +80,7 @@ func Bugs() []Bug {
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
-		BugSilentFollower, BugStuckProblem,
+		BugSilentFollower, BugStuckProblem, BugUndoneWatch,
 	}
 }
 
@@ -134,6 +136,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 	switch m.w.opt.Bug {
 	case BugDoubleLaunch, BugAboveMax, BugEarlyEnd:
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
+	case BugUndoneWatch:
+		return &undoneWatch{Cluster: c}
 	case BugNoCooldown:
 		return &withoutCooldowns{Cluster: c}
 	case BugNoWindow:

@@ -47,6 +47,7 @@ var planted = []plantedBug{
 	{sim.BugRepeatedWrites, []sim.FaultKind{}, []string{"linearizability: register key"}},
 	{sim.BugSilentFollower, []sim.FaultKind{}, []string{"status names trouble"}},
 	{sim.BugStuckProblem, []sim.FaultKind{}, []string{"status clears"}},
+	{sim.BugUndoneWatch, []sim.FaultKind{sim.NewVersion}, []string{"rejected stays away"}},
 }
 
 func TestPlantedBugs(t *testing.T) {
@@ -58,6 +59,9 @@ func TestPlantedBugs(t *testing.T) {
 				o := sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Migrations: p.bug == sim.BugRepeatedRun, Keyspace: strings.Contains(p.seenBy[0], "key")}
 				if strings.HasPrefix(p.seenBy[0], "status") {
 					o.Outage, o.Load, o.ConvergeWithin = sim.PowerNode, 5*time.Second, time.Minute
+				}
+				if p.bug == sim.BugUndoneWatch {
+					o.Leaks, o.ConvergeWithin = true, time.Minute
 				}
 
 				r := simulate(t, o)

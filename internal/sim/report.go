@@ -26,6 +26,8 @@ type Stats struct {
 	Migrations, Questions int
 	// Shares counts the shares of traffic that were checked when they were set.
 	Shares int
+	// WatchRollbacks counts the rollbacks that watches began.
+	WatchRollbacks int
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
 	Named   map[TroubleKind]int
 	Cleared int
@@ -44,6 +46,7 @@ func (s *Stats) Add(o Stats) {
 	s.LossesInRollouts += o.LossesInRollouts
 	s.Migrations += o.Migrations
 	s.Shares += o.Shares
+	s.WatchRollbacks += o.WatchRollbacks
 	s.Cleared += o.Cleared
 	for kind, n := range o.Named {
 		s.countNamed(kind, n)
@@ -92,6 +95,7 @@ func (w *World) report(schedule []Fault) *Report {
 	s := &r.Stats
 	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
 	s.Shares = w.checker.invariants.shares
+	s.WatchRollbacks = len(w.checker.invariants.rejected)
 	s.Migrations, s.Questions = len(w.migrations.begun), len(w.migrations.answered)
 	s.Virtual, s.Terms, s.Entries = time.Since(w.began), w.checker.terms(), int(w.checker.pos)
 	s.Decisions, s.Scalings, s.Launches = w.checker.invariants.decisions, w.checker.invariants.scalings, len(w.launches.list())

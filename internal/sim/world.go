@@ -47,6 +47,8 @@ type Options struct {
 	Migrations bool
 	// Stages gives rollouts canary steps and blue/green switches.
 	Stages bool
+	// Leaks lets new versions run out of memory while they are watched.
+	Leaks bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -134,6 +136,9 @@ func Run(o Options) *Report {
 		}
 		if o.Stages {
 			wg.Go(func() { w.promoteCanaries(ctx) })
+		}
+		if o.Leaks {
+			wg.Go(func() { w.leakMemory(ctx) })
 		}
 		w.runLoad(ctx, schedule)
 		if o.Outage != "" {
