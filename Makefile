@@ -139,7 +139,7 @@ bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux);
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
 
 bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 generates different loads
-	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/backtest
+	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run TestFigures -v ./scaling/backtest
 	$(GO) test -count=1 -tags '$(TAGS)' -run 'TestLostLeaders|TestCostOfARound|TestStateOfAGroup' -v ./scaling -groups 1000
 
 bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)

@@ -48,6 +48,11 @@ type Observation struct {
 	TimedOut float64 `json:"timedOut,omitempty"`
 	// RollingOut is true while a rollout replaces the group's instances.
 	RollingOut bool `json:"rollingOut,omitempty"`
+	// SlowScaleIn is why the default shrink window does not follow the startup time: "sessions", "connections" or
+	// "unknownStartup".
+	SlowScaleIn string `json:"slowScaleIn,omitempty"`
+	// Burst is present if the group grew between two regular evaluations. The readings are those of the earlier one.
+	Burst Burst `json:"burst,omitzero"`
 }
 
 // Horizon is how far a forecast must look: until an instance serves that the next evaluation launches.
@@ -103,6 +108,9 @@ type Evaluation struct {
 	To   int `json:"to"`
 	// ShrinkWindow is the stabilization window for scaling in.
 	ShrinkWindow Duration `json:"shrinkWindow,omitzero"`
+	// RegretWindow is present while the default shrink window is lengthened, because the group ran short of capacity
+	// soon after scaling in.
+	RegretWindow Duration `json:"regretWindow,omitzero"`
 	// Blind is true if data is missing, so the required size may be underestimated.
 	Blind bool `json:"blind,omitempty"`
 	// Clamps are the limits that were applied to Need to arrive at To.

@@ -29,7 +29,9 @@ type Memory struct {
 	// Changes are the size changes of the last minute, as deltas, if a rate limit is set.
 	Changes []Mark `json:"changes,omitempty"`
 	// GrewAt is the time of the last evaluation that scaled out.
-	GrewAt   time.Time `json:"grewAt,omitzero"`
+	GrewAt time.Time `json:"grewAt,omitzero"`
+	// ShrankAt is the time of the last evaluation that scaled in. It is recorded at feature level 11 and later.
+	ShrankAt time.Time `json:"shrankAt,omitzero"`
 	Revision uint64    `json:"revision,omitempty"`
 }
 
@@ -101,6 +103,14 @@ func (m *Memory) Needs(grow bool, window time.Duration, e *Evaluation) []Mark {
 
 // remember adds an evaluation. It makes new slices: the old ones belong to a published row.
 func (m *Memory) remember(b *Basis, e *Evaluation) {
+	m.Highs = m.needsAfter(false, e.ShrinkWindow.Std(), e)
+	m.rememberChange(b, e)
+	m.Evaluations++
+	if e.IsBurst() {
+		m.Last = m.Last.amended(e)
+		return
+	}
+
 	var loads []RecentLoad
 	for _, p := range b.Policies {
 		if p.TracksLoad() && !slices.ContainsFunc(loads, func(l RecentLoad) bool { return l.Metric == p.Metric }) {
@@ -108,7 +118,12 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 		}
 	}
 	m.Loads = m.withRequests(loads, e)
-	m.Highs, m.Lows = m.needsAfter(false, e.ShrinkWindow.Std(), e), m.needsAfter(true, valueOr(b.Scaling.Grow.Window, 0).Std(), e)
+	m.Lows = m.needsAfter(true, valueOr(b.Scaling.Grow.Window, 0).Std(), e)
+	m.Last = *e
+}
+
+// rememberChange notes a change of size for cooldowns and rate limits.
+func (m *Memory) rememberChange(b *Basis, e *Evaluation) {
 	now := e.At.Unix()
 	m.Changes = slices.DeleteFunc(slices.Clone(m.Changes), func(c Mark) bool { return c.At <= now-60 || c.At > now })
 	if e.To != e.From && (b.Scaling.Grow.HasRate() || b.Scaling.Shrink.HasRate()) {
@@ -117,7 +132,9 @@ func (m *Memory) remember(b *Basis, e *Evaluation) {
 	if e.To > e.From {
 		m.GrewAt = e.At
 	}
-	m.Evaluations, m.Last = m.Evaluations+1, *e
+	if e.To < e.From && e.Rules != 0 && !e.UndoesTrial() {
+		m.ShrankAt = e.At
+	}
 }
 
 func (m *Memory) needsAfter(grow bool, window time.Duration, e *Evaluation) []Mark {

@@ -134,6 +134,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		group, &readings, &findings, &e.From, &e.Need, &e.To, &e.Serving, &e.Startup, &e.ShrinkWindow, &e.Winner,
 		&clamps, &forecasts, &e.Weight, cause, &e.Blind, &e.CatchingUp,
 		&e.Completed, &e.TimedOut, &e.RollingOut, &hasOverload,
+		&e.RegretWindow, &e.SlowScaleIn, &e.Burst.Requests, &e.Burst.Waiting,
 	}
 	if e.Rules == 0 {
 		fields = fields[:legacyFields]

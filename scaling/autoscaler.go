@@ -103,6 +103,7 @@ func (a *Autoscaler) Run(ctx context.Context, term uint64) error {
 		for next = next.Add(a.cfg.Interval); !next.After(time.Now()); {
 			next = next.Add(a.cfg.Interval)
 		}
+		r.watchBursts(ctx, next)
 	}
 	return nil
 }

@@ -123,6 +123,7 @@ func (r *reader) observe(s *fsm.State, g *fsm.Group, b *fsm.Basis) fsm.Observati
 	r.observeOverload(s, &o)
 	o.Readings = append(o.Readings, r.readings...)
 	slices.SortFunc(o.Readings, func(a, b fsm.Reading) int { return strings.Compare(a.Metric, b.Metric) })
+	o.SlowScaleIn = r.slowScaleIn(s)
 	if r.weights > float64(r.serving) {
 		o.Weight = policy.Round(r.weights / float64(r.serving))
 	}

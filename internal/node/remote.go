@@ -45,6 +45,7 @@ func (n *Node) newRemotes() error {
 // serveRemotes registers the handlers that every node has.
 func (n *Node) serveRemotes() error {
 	var dataPlane interface {
+		remote.DemandSource
 		remote.PortOpener
 		remote.ReadingSource
 		remote.RequestCounter
@@ -70,6 +71,7 @@ func (n *Node) serveRemotes() error {
 	r.ports.Serve(&n.cfg, dataPlane)
 	r.redis.Serve()
 	r.samples.Serve(n.samplesSince)
+	r.samples.ServeDemand(dataPlane)
 	r.suspects.Serve()
 	r.tallies.Serve(dataPlane)
 	r.tallies.ServeReadings(dataPlane)

@@ -62,6 +62,9 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 			add(group, "waiting", waiting)
 		}
 	}
+	if n.proxy != nil {
+		n.proxy.Streams(func(group string, open int) { add(group, scaling.MetricStreams, float64(open)) })
+	}
 	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
 		add("", "", 0)
 		n.proxy.Outcomes(n.cfg.EvaluationInterval, func(group string, completed, timedOut float64) {

@@ -11,6 +11,8 @@ type arrivals struct {
 	count atomic.Uint64
 	// marks are earlier counts, oldest first; never empty. [Proxy.sampling] guards them.
 	marks []arrivalMark
+	// polled is the count at the last look for a burst.
+	polled arrivalMark
 }
 
 type arrivalMark struct {

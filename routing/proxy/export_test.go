@@ -296,6 +296,19 @@ func ArrivalRate(window time.Duration, counts ...uint64) float64 {
 	return a.rate(time.Duration(len(counts))*time.Second, window)
 }
 
+// LatestRates returns the rate that a look for bursts finds after each second, with so many arrivals in each.
+func LatestRates(counts ...uint64) (rates []float64) {
+	var a arrivals
+	for k, n := range counts {
+		if k%2 == 0 {
+			a.mark(time.Duration(k) * time.Second)
+		}
+		a.count.Add(n)
+		rates = append(rates, a.latestRate(time.Duration(k+1)*time.Second))
+	}
+	return rates
+}
+
 // Attempts is the machine of retries with a budget of its own. It speaks in the names of outcomes and steps.
 type Attempts struct {
 	a attempts

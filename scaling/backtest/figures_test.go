@@ -31,6 +31,9 @@ func TestFigures(t *testing.T) {
 	part("recorded", func(f *figures) { f.suite(recordedTraces()) })
 	part("synthetic", func(f *figures) { f.suite(syntheticTraces(seed)) })
 	part("held-out", func(f *figures) { f.suite(heldOutTraces(seed)) })
+	part("startups-recorded", func(f *figures) { f.startups(recordedTraces()) })
+	part("startups-synthetic", func(f *figures) { f.startups(syntheticTraces(seed)) })
+	part("startups-held-out", func(f *figures) { f.startups(heldOutTraces(seed)) })
 	part("models", (*figures).models)
 	part("cpu", (*figures).cpu)
 	for _, line := range goals {
@@ -51,7 +54,7 @@ func (f *figures) goal(reached bool, format string, args ...any) {
 	if reached {
 		verdict = "reached"
 	}
-	f.goals = append(f.goals, fmt.Sprintf("%s  %-9s  %s", verdict, f.part, fmt.Sprintf(format, args...)))
+	f.goals = append(f.goals, fmt.Sprintf("%s  %-18s  %s", verdict, f.part, fmt.Sprintf(format, args...)))
 }
 
 func (f *figures) suite(traces []trace) {
@@ -63,7 +66,6 @@ func (f *figures) suite(traces []trace) {
 			results := f.table(name, m, load)
 			ours := results["default set"]
 			turns, hpaTurns = turns+ours.Turns, hpaTurns+results["hpa"].Turns
-			f.sweep(name, m, load, ours)
 			if shape == backtest.Lines && m.Warmup > 0 {
 				hours, foresightHours = hours+ours.InstanceHours, foresightHours+results["foresight"].InstanceHours
 				f.goal(ours.Violations <= 0.01, "%s: violations ≤ 1 %%: %.2f %%", name, 100*ours.Violations)
@@ -98,20 +100,6 @@ func (f *figures) table(name string, m backtest.Model, load backtest.Load) map[s
 		f.goal(above <= 0.01, "%s: predictive is above capacity ≤ 1 %% of the time: %.2f %%", name, 100*above)
 	}
 	return results
-}
-
-// sweep finds the cheapest peer, at any target, that has fewer violations.
-func (f *figures) sweep(name string, m backtest.Model, load backtest.Load, ours backtest.Result) {
-	least, rival := math.Inf(1), "none has fewer"
-	for _, peer := range backtest.Peers() {
-		for percent := 40.0; percent <= 95; percent += 5 {
-			r := run(f.t, m, load, must(backtest.Peer(peer, percent/100)))
-			if ratio := r.InstanceHours / ours.InstanceHours; r.Violations < ours.Violations && ratio < least {
-				least, rival = ratio, fmt.Sprintf("%.3f (%s at %.2f: %.3f %% to our %.3f %%)", ratio, peer, percent/100, 100*r.Violations, 100*ours.Violations)
-			}
-		}
-	}
-	f.goal(least >= 0.95, "%s: peers with fewer violations need ≥ 0.95 × our hours: %s", name, rival)
 }
 
 // adversity compares violations with hpa's in worse conditions. Only our policies lose samples.

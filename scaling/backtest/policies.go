@@ -22,8 +22,8 @@ var derived = map[string]func(*group) float64{
 }
 
 // Policies returns a scaler that evaluates a group's policies with [policy.Decide].
-// It takes the policies that are on, the restraints and the price from the
-// basis; the limits of the size are the model's. The load is the total of the
+// It takes the policies that are on, the restraints, the price and any reason for
+// a slow scale-in from the basis; the limits of the size are the model's. The load is the total of the
 // metric. If the metric is "requests", policies may also use cpu, inflight and waiting.
 func Policies(b fsm.Basis, metric string) (Scaler, error) {
 	fresh := fsm.Basis{Scaling: b.Scaling, Price: b.Price}
@@ -45,7 +45,16 @@ func Policies(b fsm.Basis, metric string) (Scaler, error) {
 		p.LastTriggeredAt = time.Time{}
 		fresh.Policies = append(fresh.Policies, p)
 	}
-	return Scaler{interval, func(g *group) func() int { return newLeader(g, fresh, metrics).evaluate }}, nil
+
+	every := interval
+	if metric == "requests" {
+		every = seconds(policy.BurstInterval)
+	}
+	return Scaler{every, func(g *group) func() int {
+		l := newLeader(g, fresh, metrics)
+		l.slowScaleIn = b.Memory.Last.SlowScaleIn
+		return l.evaluate
+	}}, nil
 }
 
 // leader does for the simulated group what the leader of a cluster does for a real one.
@@ -55,6 +64,7 @@ type leader struct {
 	metrics     []string // the load's first
 	forecasters []*forecaster
 	random      *rand.Rand
+	slowScaleIn string
 	// observations are reused in turn: the memory refers to the last one.
 	observations [2]fsm.Observation
 }
@@ -71,21 +81,44 @@ func newLeader(g *group, b fsm.Basis, metrics []string) *leader {
 }
 
 func (l *leader) evaluate() int {
-	o := l.observe()
-	if l.basis.Desired == 0 && l.g.size > 0 {
-		l.basis.WokenAt, l.basis.ScaledAt = o.At, o.At
+	g := l.g
+	if l.basis.Desired == 0 && g.size > 0 {
+		now := g.load.timeOf(g.now)
+		l.basis.WokenAt, l.basis.ScaledAt = now, now
 	}
-	l.basis.Desired = l.g.size
-	e := policy.Decide(&l.basis, o)
-	l.basis.Advance(&e)
-	return e.To
+	l.basis.Desired = g.size
+
+	if g.now%interval == 0 {
+		e := policy.Decide(&l.basis, l.observe())
+		l.basis.Advance(&e)
+	}
+	if l.metrics[0] == "requests" {
+		l.evaluateBurst()
+	}
+	return l.basis.Desired
+}
+
+// evaluateBurst grows the group if the last second calls for it.
+func (l *leader) evaluateBurst() {
+	g := l.g
+	demand := fsm.Burst{Requests: g.arrivals.mean(g.now, 1), Waiting: g.waiting}
+	if !policy.IsBurst(&l.basis, demand) || l.random.Float64() < g.Missing {
+		return
+	}
+
+	o := policy.ObserveBurst(&l.basis, g.load.timeOf(g.now), min(g.serving, l.basis.Desired), demand)
+	e := policy.Decide(&l.basis, &o)
+	if e.To > e.From {
+		l.basis.Advance(&e)
+	}
 }
 
 func (l *leader) observe() *fsm.Observation {
 	g := l.g
 	o := &l.observations[g.now/interval%2]
 	*o = fsm.Observation{
-		At: g.load.timeOf(g.now), Interval: fsm.Duration(interval * time.Second), Startup: fsm.Duration(g.Startup),
+		At: g.load.timeOf(g.now), Interval: fsm.Duration(interval * time.Second), SlowScaleIn: l.slowScaleIn,
+		Startup: fsm.Duration(max(g.Startup, time.Millisecond)), // 0 would mean unknown
 		Serving: g.serving, Readings: o.Readings[:0], Forecasts: o.Forecasts[:0],
 	}
 	if l.random.Float64() >= g.Missing {

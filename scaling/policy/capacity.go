@@ -105,6 +105,6 @@ func (d *decider) sizeForCapacity() (size int, ok bool) {
 
 	var buffer [fsm.RecentSamples]float64
 	recent := recentOf(d.basis.Memory.AppendTotals(buffer[:0], "requests", &d.Observation))
-	load := max(recent.level(0)*(1+headroom)+recent.rise(d.Startup.Std().Seconds()/d.interval()), slices.Max(recent[:]))
+	load := max(recent.level(0)*(1+headroom)+d.rise(&recent), slices.Max(recent[:]))
 	return d.sizeFor(load / d.learnedCapacity()), true
 }

@@ -12,6 +12,11 @@ import (
 // and limits. The evaluation shares the observation's slices.
 func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	d := newDecider(b, o)
+	if o.IsBurst() {
+		d.decideBurst()
+		return d.Evaluation
+	}
+
 	d.trackOverload()
 	for _, p := range b.Policies {
 		if p.ModeInForce() != fsm.ModeShadow {
@@ -23,6 +28,7 @@ func Decide(b *fsm.Basis, o *fsm.Observation) fsm.Evaluation {
 	d.restrain()
 	d.undoTrial()
 	d.limit()
+	d.regretShrinking()
 	return d.Evaluation
 }
 
@@ -42,6 +48,7 @@ func newDecider(b *fsm.Basis, o *fsm.Observation) decider {
 		d.Rules = fsm.CurrentRules
 	}
 	d.grow, d.shrink = restraintsOf(b)
+	d.adaptWindow()
 	d.ShrinkWindow = fsm.Duration(d.shrink.window)
 	return d
 }

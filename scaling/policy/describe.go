@@ -51,6 +51,9 @@ func Reason(r *fsm.Record) string { return deciderOf(r).reason() }
 func deciderOf(r *fsm.Record) *decider {
 	d := newDecider(basisOf(r), &r.Evaluation.Observation)
 	d.Evaluation = r.Evaluation
+	if d.adaptsWindow() && d.ShrinkWindow > 0 {
+		d.shrink.window = d.ShrinkWindow.Std()
+	}
 	return &d
 }
 
@@ -109,6 +112,8 @@ func (d *decider) findingText(p *fsm.Policy) string {
 		return d.suspensionText(p.Name)
 	case p.Schedule != nil:
 		return d.scheduleText(p.Schedule, f)
+	case d.IsBurst() && f.Proposes() && (p.Name == d.Winner || d.At.After(d.basis.Memory.Last.At)):
+		return d.burstText(f)
 	case !ok:
 		return d.missingText(p, f, r)
 	case p.IsStep():

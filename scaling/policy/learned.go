@@ -13,6 +13,10 @@ const noticeable = 0.02
 // learned says what the policies remember from earlier load, and how it changes the size.
 // Policies that track the same metric usually have learned the same; it is said once.
 func (d *decider) learned() (list []string) {
+	if text := d.windowText(); text != "" {
+		list = append(list, text)
+	}
+
 	for _, p := range d.basis.Policies {
 		f := d.Finding(p.Name)
 		if !p.TracksLoad() || !f.Proposes() || f.Load <= 0 {

@@ -11,7 +11,7 @@ import (
 // rate by default: the state remembers what those need only for groups that name them.
 var (
 	defaultGrow   = restraint{}
-	defaultShrink = restraint{window: 10*time.Minute + 30*time.Second, tolerance: 0.04}
+	defaultShrink = restraint{window: longestWindow, tolerance: 0.04}
 )
 
 // Run `make bench-scaling` after changing one of these.
@@ -22,6 +22,8 @@ const (
 	swingShare = 0.75
 	// noiseShare is how much of the noise a gain must exceed to count as a rise.
 	noiseShare = 1.15
+	// riseOverGain bounds the expected rise, as a multiple of what the load has gained within the recent totals.
+	riseOverGain = 1.5
 	// learnOver is how long a policy remembers swings of the load and shortfalls of the instances.
 	learnOver = 3 * time.Hour
 	// clearWithin is the time in which added instances should work off the waiting requests.
@@ -58,7 +60,7 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 		*swing += min(weight, 1) * (recent.swing(d.capacity(p)) - *swing)
 	}
 
-	load := recent.level(0)*(1+headroom) + recent.rise(d.Startup.Std().Seconds()/d.interval()) + swingHeadroom(*swing, peak)
+	load := recent.level(0)*(1+headroom) + d.rise(&recent) + swingHeadroom(*swing, peak)
 	if d.isIdle(p, &recent) {
 		load, peak = 0, 0
 	}
@@ -75,6 +77,16 @@ func (d *decider) loadToCarry(p *fsm.Policy, f *fsm.Finding, totals []float64) f
 		f.Carry[k] = roundTo(v, 10_000) // short in the log; with a digit less, it would stop fading
 	}
 	return load
+}
+
+// rise returns how much the load will gain until a new instance serves. The longer the start-up time, the more
+// a short climb would be magnified, so it is bounded by what the load has gained so far.
+func (d *decider) rise(r *recent) float64 {
+	rise := r.rise(d.Startup.Std().Seconds() / d.interval())
+	if rise == 0 || d.basis.Legacy {
+		return rise
+	}
+	return min(rise, riseOverGain*r.gained())
 }
 
 // swingHeadroom is the headroom for a usual swing. The recent peak bounds it, so that no load needs no instance.

@@ -64,6 +64,15 @@ func (r *recent) rise(ahead float64) float64 {
 	return max(0, gain-noiseShare*r.noise()) / levelSpan * min(ahead+riseLag, maxAhead)
 }
 
+// gained returns by how much the load exceeds its lowest recent level.
+func (r *recent) gained() float64 {
+	lowest := r.level(0)
+	for age := range len(r) - levelSpan + 1 {
+		lowest = min(lowest, r.level(age))
+	}
+	return r.level(0) - lowest
+}
+
 // noise returns the mean second difference of the totals, which is 0 for a straight line.
 func (r *recent) noise() (mean float64) {
 	for age := range len(r) - 2 {

@@ -17,6 +17,7 @@ const (
 	callBeat           = "heartbeat"
 	callChecks         = "checks"
 	callConditions     = "conditions"
+	callDemand         = "demand"
 	callHistory        = "group-history"
 	callImage          = "image"
 	callInFlight       = "in-flight"

@@ -1,0 +1,35 @@
+package backtest_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/backtest"
+)
+
+// The load of `paceline demo`, ten times as high: it doubles at once, in a group whose instances start within a second.
+func TestFastStartsAbsorbAJump(t *testing.T) {
+	m := backtest.DefaultModel()
+	m.Startup, m.MinSize, m.MaxSize = 200*time.Millisecond, 2, 7
+	load := must(backtest.NewLoad(monday, 10*time.Second, []float64{0, 300, 300, 600, 600, 0, 0}, backtest.Steps))
+	if r := run(t, m, load, defaultSet()); r.Violations > 0 {
+		t.Errorf("%.1f %% violations", 100*r.Violations)
+	}
+}
+
+func TestFastStartsBeatKnativeOnRoughLoad(t *testing.T) {
+	m, load := backtest.DefaultModel(), readTrace("aws_elb_nab").load(backtest.Steps)
+	m.Startup, load.PerSecond = 2*time.Second, load.PerSecond[:43200]
+	load = load.Scattered(1)
+	ours, knative := run(t, m, load, defaultSet()), run(t, m, load, must(backtest.Peer("knative", backtest.PeerTarget)))
+	if ours.InstanceHours > knative.InstanceHours || ours.Violations > knative.Violations {
+		t.Errorf("%.0f hours and %.2f %% violations, knative %.0f and %.2f %%", ours.InstanceHours, 100*ours.Violations, knative.InstanceHours, 100*knative.Violations)
+	}
+
+	sticky := fsm.Basis{Policies: []*fsm.Policy{&target}}
+	sticky.Memory.Last.SlowScaleIn = fsm.SlowForSessions
+	if r := run(t, m, load, must(backtest.Policies(sticky, "requests"))); r.InstanceHours < 1.05*ours.InstanceHours {
+		t.Errorf("with sessions %.0f hours, without %.0f", r.InstanceHours, ours.InstanceHours)
+	}
+}
