@@ -30,7 +30,7 @@ type Group struct {
 	// NodeLabels restricts instances and runs to nodes that have all of these labels. Instances on other nodes are moved.
 	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
 	// EveryNode runs one instance on each ready node that matches Zones and NodeLabels and has the template's driver.
-	// The cluster sets MinSize, MaxSize and Desired to the number of these nodes, and ignores them in a request.
+	// The cluster sets MinSize, MaxSize and Desired to the number of these nodes, so a request may omit them.
 	EveryNode bool `json:"everyNode,omitempty"`
 	// Priority decides which group gets scarce capacity: the higher one first. The default is 0.
 	Priority int `json:"priority,omitempty"`

@@ -157,3 +157,25 @@ func TestDrainStatusNamesTheNodeThatShardsWaitFor(t *testing.T) {
 		})
 	}
 }
+
+// A drain waits for the instance of an every-node group, but not for those on other nodes.
+func TestDrainStatusOfAnEveryNodeGroup(t *testing.T) {
+	a := newAPI(t)
+	c := a.cluster
+	role := map[string]string{"role": "edge"}
+	c.Node(fsm.Node{Name: "e1", Labels: role, Drivers: []string{"process"}})
+	c.Node(fsm.Node{Name: "e2", Labels: role, Drivers: []string{"process"}})
+	c.Must(
+		fsm.PutTemplate{Template: fsm.Template{Name: "logs", Driver: "process", Command: fsm.SampleCommand}},
+		fsm.PutGroup{Group: fsm.Group{Name: "logs", Template: "logs", EveryNode: true, NodeLabels: role}},
+	)
+	c.Run("logs", "i1", "e1", "127.0.0.1:1", fsm.Healthy)
+	status := func() client.DrainStatus {
+		return want[client.DrainStatus](t, a.do("GET", "/v1/nodes/e1/drain/status", ""), 200)
+	}
+
+	c.Must(fsm.DrainNode{Node: "e1", Drain: true})
+	wantDrain(t, status(), "logs", "node e1 still has 1 instance of group logs", false)
+	c.Must(fsm.NodeDown{Node: "e1", Incarnation: 1, Term: fsmtest.Term})
+	wantDrain(t, status(), "logs", "", false) // although e2 has no instance yet
+}

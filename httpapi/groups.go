@@ -92,6 +92,14 @@ var groupResource = resource[fsm.Group]{
 	},
 }
 
+// waivedOfGroup names the required fields that the cluster sets for a group.
+func waivedOfGroup(noun any) []string {
+	if noun.(*fsm.Group).EveryNode {
+		return []string{"minSize", "maxSize"}
+	}
+	return nil
+}
+
 func deleteGroup(c *call) error {
 	revision, err := c.condition(nil)
 	if err != nil {

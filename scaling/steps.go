@@ -208,7 +208,8 @@ func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 	sized := later(v.group.CreatedAt, v.group.LastScaledAt)
 	var newest *fsm.Instance
 	for _, i := range v.ended {
-		if i.State != fsm.Stopped && i.Since.After(sized) && (newest == nil || i.Since.After(newest.Since)) {
+		isReplaced := i.State != fsm.Stopped || v.stopsFirst()
+		if isReplaced && i.Since.After(sized) && (newest == nil || i.Since.After(newest.Since)) {
 			newest = i
 		}
 	}
