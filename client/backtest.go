@@ -26,6 +26,8 @@ type BacktestModel struct {
 	Capacity *float64 `json:"capacity,omitempty"`
 	// Carries is the actual capacity per instance, as a percentage of Capacity; 100 by default.
 	Carries *float64 `json:"carries,omitempty"`
+	// MaxThroughput is the most load that all instances serve together, as behind a slow database; no limit by default.
+	MaxThroughput *float64 `json:"maxThroughput,omitempty"`
 	// Price is the price per instance-hour; the template's price by default.
 	Price *float64 `json:"price,omitempty"`
 	// Startup is the time from launch to serving; by default the measured startup time, or 1m.
@@ -51,11 +53,25 @@ type BacktestModel struct {
 	Scatter bool `json:"scatter,omitempty"`
 }
 
+// BacktestChange changes the model from some time on. Omitted settings keep their values.
+type BacktestChange struct {
+	// At is the time from the start of the load, including the warm-up.
+	At fsm.Duration `json:"at"`
+	// Startup is the time from launch to serving, for instances launched from then on.
+	Startup *fsm.Duration `json:"startup,omitempty"`
+	// Carries is the actual capacity per instance, as a percentage of the nominal one.
+	Carries *float64 `json:"carries,omitempty"`
+	// MaxThroughput is the most load that all instances serve together; 0 for no limit.
+	MaxThroughput *float64 `json:"maxThroughput,omitempty"`
+}
+
 // BacktestRequest requests a simulation of a group on its recorded load.
 type BacktestRequest struct {
 	Input BacktestInput `json:"input,omitzero"`
 	// With lists overrides to apply together, such as "ahead=on", "load.target=80" or "shrink.window=10m".
 	With []string `json:"with,omitempty"`
+	// Changes lists up to 32 changes of the model in mid-trace. They apply to every run.
+	Changes []BacktestChange `json:"changes,omitempty"`
 	// Compare names models of other autoscalers, such as "hpa", or "foresight".
 	Compare []string `json:"compare,omitempty"`
 	// Points is the approximate number of points per timeline, up to 2000; 0 omits the timelines.
@@ -73,6 +89,8 @@ type Backtest struct {
 	// Scored is the length of the scored period, excluding long gaps.
 	Scored fsm.Duration  `json:"scored"`
 	Model  BacktestModel `json:"model"`
+	// Changes are the changes of the model in mid-trace, in chronological order.
+	Changes []BacktestChange `json:"changes,omitempty"`
 	// Runs are the results, one per configuration.
 	Runs []BacktestRun `json:"runs"`
 	// Notes lists caveats, such as gaps in the data and omitted policies.

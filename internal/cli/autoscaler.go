@@ -67,6 +67,9 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why, hint string) error {
 	for _, text := range why.Blocked {
 		line("  blocked", text)
 	}
+	if why.Overload != "" {
+		line("  overload", why.Overload)
+	}
 	for _, p := range why.Policies {
 		line("  "+p.Policy, p.Reason)
 	}

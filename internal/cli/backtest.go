@@ -26,13 +26,18 @@ Each --with overrides one setting, and all overrides are simulated together:
                          adjustment-type, cooldown; cron, time-zone, duration, floor, ceiling
   NEW.type=TYPE          adds a policy, such as ahead.type=predictive
   grow.SETTING=VALUE     window, cooldown, rate, tolerance; the same for shrink
-  min=N, max=N, max-hourly-cost=AMOUNT`
+  min=N, max=N, max-hourly-cost=AMOUNT
+
+Each --change alters the simulated instances from a time on, counted from the start of the load:
+
+  TIME:SETTING=VALUE,... startup, carries, max-throughput; the values are those of the flags`
 
 // backtestRun is one use of the backtest command.
 type backtestRun struct {
 	*app
 	source           loadSource
 	req              client.BacktestRequest
+	changes          []string
 	html, svg, title string
 }
 
@@ -41,10 +46,12 @@ func backtestCommand(a *app) *cobra.Command {
 	cmd := a.verb("backtest [GROUP]", "Simulate scaling settings against recorded load",
 		"paceline backtest web --days 14 --with ahead=on --compare hpa,knative,aws --html week.html\n"+
 			"paceline backtest web --with load.target=80 --with pattern.target=80 --with shrink.window=10m\n"+
+			"paceline backtest web --change 24h:carries=30%,startup=3m --change 48h:max-throughput=200\n"+
 			"paceline backtest -f load.csv --scale-on requests=100", checked(cobra.MaximumNArgs(1)), r.run)
 	cmd.Long, cmd.GroupID = backtestHelp, groupTools
 	f := cmd.Flags()
 	f.StringArrayVar(&r.req.With, "with", nil, "setting to override, such as ahead=on (repeatable)")
+	f.StringArrayVar(&r.changes, "change", nil, "change of the model in mid-trace, such as 24h:carries=30% (repeatable)")
 	f.StringSliceVar(&r.req.Compare, "compare", nil, "also simulate models of other autoscalers: "+strings.Join(whatif.Models(), ", "))
 	f.StringVar(&r.html, "html", "", "write an HTML report with charts to this file")
 	f.StringVar(&r.svg, "svg", "", "write a single SVG chart to this file")
@@ -62,6 +69,14 @@ func (r *backtestRun) run(ctx context.Context, c *client.Client, args []string) 
 	} else if r.svg != "" {
 		r.req.Points = page.SVGPoints
 	}
+	for _, text := range r.changes {
+		change, err := whatif.ParseChange(text)
+		if err != nil {
+			return usagef("invalid --change %.80q: %v", text, err)
+		}
+		r.req.Changes = append(r.req.Changes, change)
+	}
+
 	subject, err := r.source.read(r.app, args, &r.req)
 	if err != nil {
 		return err

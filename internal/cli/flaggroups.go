@@ -102,10 +102,10 @@ var policyFlagGroups = []FlagGroup{
 
 // backtestFlagGroups are those of backtest and of group advise.
 var backtestFlagGroups = []FlagGroup{
-	{"Scenario", []string{"with", "compare", "peer-target", "above"}},
+	{"Scenario", []string{"with", "change", "compare", "peer-target", "above"}},
 	{"Load", []string{"file", "scale-on", "policies", "days", "metric"}},
 	{"Model", []string{
-		"capacity", "carries", "price", "startup", "drain", "service-time", "objective", "queue-timeout",
+		"capacity", "carries", "max-throughput", "price", "startup", "drain", "service-time", "objective", "queue-timeout",
 		"min", "max", "warmup", "shape", "scatter",
 	}},
 	{"Report", []string{"html", "svg", "title"}},

@@ -30,6 +30,7 @@ func (s *loadSource) add(cmd *cobra.Command) {
 	f.text(cmd, "metric", "input.metric", "metric whose sum is the load (default: the policies' metric)")
 	f.number(cmd, "capacity", "input.model.capacity", "nominal capacity per instance (default: the policies' target)")
 	f.percent(cmd, "carries", "input.model.carries", "actual capacity per instance, as a percentage of the nominal one (default 100%)")
+	f.number(cmd, "max-throughput", "input.model.maxThroughput", "most load that all instances serve together, as behind a slow database (default: no limit)")
 	f.number(cmd, "price", "input.model.price", "hourly price per instance (default: the template's price)")
 	f.span(cmd, "startup", "input.model.startup", "time from launch until an instance serves (default: as measured, or 1m)")
 	f.span(cmd, "drain", "input.model.drain", "how long a removed instance is still billed (default 30s)")

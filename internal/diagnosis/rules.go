@@ -65,6 +65,7 @@ var rules = []Rule{
 	{"too_few_healthy", problem, client.ProblemGroup, tooFewHealthy},
 	{"requests_failing", problem, client.ProblemGroup, requestsFailing},
 	{"requests_waiting", problem, client.ProblemGroup, requestsWaiting},
+	{"trial_undone", warning, client.ProblemGroup, trialUndone},
 	{"requests_hanging", warning, client.ProblemGroup, requestsHanging},
 	{"out_of_memory_loop", problem, client.ProblemGroup, outOfMemoryLoop},
 	{"crash_loop", problem, client.ProblemGroup, crashLoop},

@@ -251,7 +251,7 @@ func requestsWaiting(d *diagnosis) {
 		}
 
 		if len(queues) >= waitingSteps {
-			d.report(g.Name, time.Unix(since, 0).UTC(), "add instances, or see what limits the size: paceline group why "+g.Name,
+			d.report(g.Name, time.Unix(since, 0).UTC(), d.overloadHint(g),
 				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], count(g.healthy, "healthy instance"))
 		}
 	}

@@ -38,6 +38,9 @@ func Backtest(ctx context.Context, subject Subject, req client.BacktestRequest) 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.setChanges(req.Changes); err != nil {
+		return nil, err
+	}
 	all, err := s.contenders(req)
 	if err != nil {
 		return nil, err
@@ -160,7 +163,7 @@ func (s *study) play(ctx context.Context, c contender) (client.BacktestRun, erro
 		scored := t.PerSecond[int(m.Warmup.Seconds()):]
 		share := float64(len(scored)) / s.report.Scored.Std().Seconds()
 		m.Points = int(math.Ceil(share * float64(s.model.Points)))
-		r, err := backtest.Run(ctx, m, t.Load, c.scaler)
+		r, err := backtest.RunWithChanges(ctx, m, t.Load, c.scaler, s.changesFor(&t))
 		if err != nil {
 			return run, err
 		}

@@ -11,8 +11,16 @@ import (
 
 // Heading says which load a backtest has played.
 func Heading(b *client.Backtest) string {
-	return fmt.Sprintf("%s of %s from %s; capacity per instance %v, startup time %s",
+	text := fmt.Sprintf("%s of %s from %s; capacity per instance %v, startup time %s",
 		Span(b.Scored.Std()), b.Metric, Stamp(b.From), *b.Model.Capacity, Span(b.Model.Startup.Std()))
+	if limit := b.Model.MaxThroughput; limit != nil && *limit > 0 {
+		text += fmt.Sprintf(", maximum throughput %v", *limit)
+	}
+
+	for _, c := range b.Changes {
+		text += fmt.Sprintf("; after %s, %s", Span(c.At.Std()), strings.Join(changedSettings(c), " "))
+	}
+	return text
 }
 
 // Table returns the cells of a backtest's table, the titles first.

@@ -88,6 +88,7 @@ func (s *study) cutLoad(span time.Duration) error {
 // setPeriod works out the time that is scored, and drops the stretches before it.
 func (s *study) setPeriod() error {
 	r, start := &s.report, s.stretches[0].Start
+	s.start = start
 	r.From, r.To = start.Add(r.Model.Warmup.Std().Truncate(time.Second)), s.stretches[len(s.stretches)-1].end()
 	if r.Model.Warmup < 0 || !r.From.Before(r.To) {
 		return invalid("the warm-up is %s; it must be at least 0s and shorter than the load (%s)", r.Model.Warmup, Span(r.To.Sub(start)))

@@ -43,6 +43,7 @@ type study struct {
 	Metric    string
 	model     backtest.Model
 	stretches []stretch
+	start     time.Time // of the load, before any warm-up
 	peak      float64
 	report    client.Backtest
 }
@@ -127,9 +128,13 @@ func (s *study) setModel(points int) error {
 		b.Price = fill(&p.Price, b.Price)
 	}
 	m.Capacity, m.TrueShare, m.Points = *p.Capacity, fill(&p.Carries, 100)/100, points
+	if p.MaxThroughput != nil {
+		m.MaxThroughput = *p.MaxThroughput
+	}
 	fill(&p.PeerTarget, 100*backtest.PeerTarget)
 	if err := cmp.Or(within("capacity", p.Capacity, minAmount, maxAmount), within("price", p.Price, minAmount, maxAmount),
-		within("actual capacity percentage", p.Carries, 1, 1000), within("peer target percentage", p.PeerTarget, 1, 100)); err != nil {
+		within("actual capacity percentage", p.Carries, 1, 1000), within("peer target percentage", p.PeerTarget, 1, 100),
+		within("maximum throughput", p.MaxThroughput, 0, maxAmount)); err != nil {
 		return err
 	}
 	m.Startup = fill(&p.Startup, cmp.Or(min(b.Memory.Last.Startup, fsm.Duration(time.Hour)), fsm.Duration(m.Startup))).Std()

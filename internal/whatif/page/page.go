@@ -114,6 +114,12 @@ that was late or dropped. A turn is a size change that reverses one from the pre
 		flag("price", *p.Price, "hourly price per instance")
 	}
 	flag("startup", *p.Startup, "time from launch until an instance serves")
+	if p.MaxThroughput != nil {
+		flag("max-throughput", *p.MaxThroughput, "most load that all instances serve together")
+	}
+	for _, c := range b.Changes {
+		flag("change", whatif.FormatChange(c), "a change of the model, at that time from the start of the load")
+	}
 	flag("drain", *p.Drain, "how long a removed instance is still billed")
 	flag("service-time", *p.ServiceTime, "time to serve a request, without queueing")
 	flag("objective", *p.Objective, "latency objective; slower responses count as violations")
