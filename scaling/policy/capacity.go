@@ -31,6 +31,14 @@ func (d *decider) capacityAge() float64 {
 	return d.At.Sub(time.Unix(d.Capacity.At, 0)).Abs().Seconds() / max(d.Capacity.DoublesAfter.Std().Seconds(), 1)
 }
 
+// capacityFactor returns by how much a policy multiplies its load because instances handle less than its target.
+func (d *decider) capacityFactor(p *fsm.Policy) float64 {
+	if p.Metric != "requests" {
+		return 1
+	}
+	return max(1, d.capacity(p)/d.learnedCapacity())
+}
+
 // statedCapacity returns the lowest target of the policies on requests; infinity if there is none.
 func (d *decider) statedCapacity() float64 {
 	least := math.Inf(1)

@@ -134,7 +134,10 @@ func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
 	} else if p.Type == fsm.PolicyPredictive {
 		notes = append(notes, "no useful forecast yet")
 	}
-	if load := number(rounded(f.Load)); load != number(rounded(total)) {
+	factor := d.capacityFactor(p)
+	if load := number(rounded(f.Load / factor)); factor > 1 {
+		notes = append(notes, fmt.Sprintf("sized for %s at %s per instance", load, number(rounded(d.learnedCapacity()))))
+	} else if load != number(rounded(total)) {
 		notes = append(notes, "sized for "+load)
 	}
 	if total == 0 && f.Load > 0 && !hasForecast {

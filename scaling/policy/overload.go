@@ -189,7 +189,7 @@ func (d *decider) allowForQueue(p *fsm.Policy, load, arriving float64) float64 {
 		if o.Failures == 0 {
 			load = max(load, arriving+min(waitingAt(&d.Observation)/clearWithin.Seconds(), arriving))
 		}
-		return load * max(1, each/d.learnedCapacity())
+		return load * d.capacityFactor(p)
 	case o.Failures > 0 && (p.Metric == "inflight" || p.Metric == "waiting"): // these count the queue itself
 		return min(load, max(0, float64(o.Floor)-0.5)*each)
 	}

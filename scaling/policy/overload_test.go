@@ -102,6 +102,18 @@ func TestUselessTrialIsUndoneAndBacksOff(t *testing.T) {
 	}
 }
 
+// New instances with empty queues can raise the throughput for a moment.
+func TestLuckyTrialsAreUndoneAtTheLimit(t *testing.T) {
+	b := newBusy(t, target("load", "requests"))
+	b.MaxSize, b.each, b.database = 4, 100, 8
+	b.run(10).want(4, "a trial")
+	b.database = 17
+	b.run(5).wantWhy("at its limit of 4")
+	b.database = 8
+	b.run(90).want(2, "no scale-in below 2")
+	b.wantWhy("trial undone")
+}
+
 func TestOverloadNeverShrinksBelowItsBase(t *testing.T) {
 	for name, p := range map[string]*fsm.Policy{"target": target("load", "cpu"), "step": down(1, 1)} {
 		b := newBusy(t, p)

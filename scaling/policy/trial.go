@@ -39,12 +39,13 @@ func (d *decider) measureOverload() {
 	o := &d.Overload
 	if o.State != fsm.OverloadUndone {
 		d.addThroughput(&o.After)
+		d.reviewTrials()
 		return
 	}
 
 	// The measurements of an undone trial stay, for its explanation. If the group now handles much more than
 	// in either, the bottleneck has gone, and the back-off ends.
-	most := max(o.Before.Rate, o.After.Rate)
+	most := max(o.Before.Rate, o.After.Rate, o.BaseThroughput)
 	if d.traffic.completed > most*(1+gainShare)+noiseMargin*math.Sqrt(max(most, 1)/d.interval()) {
 		o.State, o.Failures, o.RetryAt = fsm.OverloadObserved, 0, 0
 	}
@@ -52,6 +53,29 @@ func (d *decider) measureOverload() {
 		o.After = fsm.Throughput{}
 		d.addThroughput(&o.After)
 	}
+}
+
+// reviewTrials undoes the trials that have taken a group to its limit, if it completes no more than before the first.
+// Below the limit, the next trial finds that out.
+func (d *decider) reviewTrials() {
+	o := &d.Overload
+	_, most := d.bounds()
+	hasGrown := o.TrialAt != 0 && d.Serving >= most && float64(d.Serving) >= minTrialFactor*float64(o.BaseSize)
+	if hasGrown && isComplete(o.After) && d.gainsNothing() {
+		o.Before = fsm.Throughput{Serving: o.BaseSize, Rate: o.BaseThroughput}
+		d.giveUpTrial()
+	}
+}
+
+// gainsNothing reports whether the group completes hardly more than before its first trial.
+func (d *decider) gainsNothing() bool {
+	return d.Overload.After.Rate <= d.Overload.BaseThroughput*(1+gainShare/2)
+}
+
+// isComplete reports whether a measurement is long enough to undo a trial.
+func isComplete(m fsm.Throughput) bool {
+	hasEnough := m.Rate == 0 || m.Rate*m.Seconds >= minResponses
+	return m.Seconds >= maxTrialTime.Seconds() || (m.Seconds >= minTrialTime.Seconds() && hasEnough)
 }
 
 // addThroughput adds the present throughput to a measurement. Another number of instances begins it anew.
@@ -140,15 +164,13 @@ func (d *decider) judgeTrial() {
 	expected := added * max(o.Before.Rate, 0.05*d.traffic.arriving)
 	noise := noiseMargin * math.Sqrt(max(o.Before.Rate, o.After.Rate)*(1/o.Before.Seconds+1/o.After.Seconds))
 	gain := o.After.Rate - o.Before.Rate
-	isComplete := o.After.Seconds >= maxTrialTime.Seconds() ||
-		(o.After.Seconds >= minTrialTime.Seconds() && (o.After.Rate == 0 || o.After.Rate*o.After.Seconds >= minResponses))
 
 	switch {
-	case gain > gainShare*expected && (gain > noise || isComplete):
+	case gain > gainShare*expected && (gain > noise || isComplete(o.After)):
 		before, after := perInstance(o.Before), perInstance(o.After)
 		o.Proportional = isSimilar(before, after)
 		d.keepTrial()
-	case !isComplete:
+	case !isComplete(o.After):
 	case added < (minTrialFactor-1)/2 && expected < noise: // too small a step to tell
 		o.State = fsm.OverloadObserved
 	default:
@@ -167,7 +189,7 @@ func (d *decider) keepTrial() {
 // giveUpTrial ends a useless trial. If the group completes no more than at first, the earlier trials were luck.
 func (d *decider) giveUpTrial() {
 	o := &d.Overload
-	if o.After.Rate <= o.BaseThroughput*(1+gainShare/2) {
+	if d.gainsNothing() {
 		o.Floor = o.BaseSize
 	}
 

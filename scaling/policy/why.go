@@ -116,6 +116,9 @@ func (d *decider) nextChanges() (list []string) {
 	if loads := d.loadsFor(d.To - 1); d.To > least && !d.Blind && d.breachedPolicy() == "" && len(loads) > 0 {
 		list = append(list, fmt.Sprintf("scales in after %s at or below about %s", span(d.shrink.window), strings.Join(loads, " and ")))
 	}
+	if _, follows := d.sizeForCapacity(); follows {
+		list = append(list, fmt.Sprintf("also follows the requests, at %s per instance", amount("requests", rounded(d.learnedCapacity()))))
+	}
 	return list
 }
 
