@@ -12,10 +12,14 @@ type Reading struct {
 	// Value is the mean across instances, and Total the sum. They are equal for a group-level metric.
 	Value float64 `json:"value"`
 	Total float64 `json:"total"`
-	// Partial is true if data from a live node is missing.
+	// Partial is true if data from a live node is missing, or Prometheus has returned a warning.
 	Partial bool `json:"partial,omitempty"`
 	// Problem is why there is no value, such as a failed query.
 	Problem string `json:"problem,omitempty"`
+	// Warning is the warning of Prometheus that has made the reading partial.
+	Warning string `json:"warning,omitempty"`
+	// Repeated is true if most instances have pushed no sample since the last reading that step policies counted.
+	Repeated bool `json:"repeated,omitempty"`
 }
 
 // Forecast is the peak load that a predictive policy expects before an instance launched now can serve.
@@ -84,7 +88,7 @@ type Finding struct {
 	Verdict Verdict `json:"verdict"`
 	// Size is the proposed size.
 	Size int `json:"size,omitempty"`
-	// Breaches is the number of consecutive evaluations that breached a step policy's threshold.
+	// Breaches is the number of consecutive periods that breached a step policy's threshold.
 	Breaches int `json:"breaches,omitempty"`
 	// Load is the load that the size was computed for, including headroom.
 	Load float64 `json:"load,omitempty"`

@@ -114,8 +114,8 @@ type Policy struct {
 	Operator Operator `json:"operator,omitempty"`
 	// Threshold is the value that the metric is compared with.
 	Threshold float64 `json:"threshold"`
-	// EvaluationPeriods is the number of consecutive evaluations that must breach the threshold. If omitted, a new
-	// policy gets 2 and an existing one keeps its value.
+	// EvaluationPeriods is the number of consecutive evaluations that must breach the threshold, or of samples if
+	// a custom metric arrives less often. If omitted, a new policy gets 2 and an existing one keeps its value.
 	EvaluationPeriods int `json:"evaluationPeriods,omitempty"`
 	// Direction is "up" or "down".
 	Direction string `json:"direction,omitempty"`

@@ -148,7 +148,7 @@ func (p *packer) evaluation(group *string, e *Evaluation, cause *string) {
 		if !finite(r.Value) || !finite(r.Total) {
 			r = &Reading{Metric: r.Metric, Problem: "it is not a finite number"}
 		}
-		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem)
+		p.record(&r.Metric, &r.Value, &r.Total, &r.Partial, &r.Problem, &r.Warning, &r.Repeated)
 	})
 	packEach(p, &e.Findings, findings, func(f *Finding) {
 		p.record(&f.Policy, (*string)(&f.Verdict), &f.Size, &f.Load, &f.Carry[0], &f.Carry[1], &f.Breaches, &f.Since)

@@ -73,8 +73,9 @@ func NewAutoscaler(cfg AutoscalerConfig, cluster Cluster, collect Collector) *Au
 // run is one term of the autoscaler.
 type run struct {
 	*Autoscaler
-	term uint64
-	seen cursor
+	term   uint64
+	seen   cursor
+	pushed pushedSamples
 	// formulas are those of the last round, parsed.
 	formulas map[string]*policy.Formula
 	// timedOut is when a query last began, if it then ran out of time.

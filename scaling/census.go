@@ -119,6 +119,7 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 		return r, true
 	}
 	r, found := c.ofInstances(metric)
+	r.Repeated = c.repeated[groupMetric{c.group.Name, metric}]
 	switch {
 	case isShare(metric):
 		r.Total = c.totalLoad(metric, r.Value)

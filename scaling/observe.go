@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -19,6 +20,13 @@ type Querier interface {
 	Query(ctx context.Context, query string) (float64, error)
 }
 
+// WarningQuerier is a [Querier] that can tell when a result may lack data.
+type WarningQuerier interface {
+	// QueryWithWarning is Query that also returns a warning, or "". A result with a warning is partial.
+	// The warning is replicated and shown like an error.
+	QueryWithWarning(ctx context.Context, query string) (value float64, warning string, err error)
+}
+
 // inputs is all that a round has gathered.
 type inputs struct {
 	*collection
@@ -28,6 +36,8 @@ type inputs struct {
 	answers     map[string]fsm.Reading
 	formulas    map[string]*policy.Formula
 	nodeWeights map[string]float64
+	// repeated are the custom metrics of which most instances have pushed nothing new.
+	repeated map[groupMetric]bool
 }
 
 // gather collects the samples and runs the queries, both at once and for a bounded time.
@@ -51,6 +61,12 @@ func (r *run) gather(ctx context.Context) observer {
 
 	s := r.cluster.State()
 	in.collection, in.now = newCollection(s, samples, allAnswered, r.seen), r.cluster.Now().Truncate(time.Millisecond)
+	if s.Level() >= fsm.LevelOperations { // earlier levels cannot record that a reading is repeated
+		if r.pushed == nil {
+			r.pushed = pushedSamples{}
+		}
+		in.repeated = r.pushed.complete(s, in.collection, in.now)
+	}
 	for name, n := range s.Nodes.All() {
 		in.nodeWeights[name] = float64(n.Weight())
 	}
@@ -69,10 +85,10 @@ func (r *run) query(ctx context.Context, answers map[string]fsm.Reading) {
 	timedOut := map[string]time.Time{}
 	inParallel(len(queries), func(k int) {
 		began, hasTurn := time.Now(), ctx.Err() == nil
-		v, err := r.cfg.Querier.Query(ctx, queries[k])
+		reading := r.ask(ctx, queries[k])
 		mu.Lock()
 		defer mu.Unlock()
-		answers[queries[k]] = resultOf("the query", v, err)
+		answers[queries[k]] = reading
 		if !hasTurn {
 			timedOut[queries[k]] = r.timedOut[queries[k]]
 		} else if ctx.Err() != nil {
@@ -80,6 +96,23 @@ func (r *run) query(ctx context.Context, answers map[string]fsm.Reading) {
 		}
 	})
 	r.timedOut = timedOut
+}
+
+// ask runs one query.
+func (r *run) ask(ctx context.Context, query string) fsm.Reading {
+	querier, warns := r.cfg.Querier.(WarningQuerier)
+	if !warns {
+		v, err := r.cfg.Querier.Query(ctx, query)
+		return resultOf("the query", v, err)
+	}
+
+	v, warning, err := querier.QueryWithWarning(ctx, query)
+	reading := resultOf("the query", v, err)
+	reading.Partial = warning != ""
+	if r.cluster.State().Level() >= fsm.LevelOperations {
+		reading.Warning = shorten(strings.ToValidUTF8(warning, "?"))
+	}
+	return reading
 }
 
 // resultOf makes a reading of what a query or a formula gave.
@@ -171,6 +204,7 @@ func (r *reader) compute(text string) fsm.Reading {
 		r.formulas[text] = f
 	}
 	totals, partial := make([]float64, len(f.Metrics)), false
+	warning, repeated := "", len(f.Metrics) > 0
 	for k, metric := range f.Metrics {
 		switch in, found := r.read(metric); {
 		case !found:
@@ -181,9 +215,10 @@ func (r *reader) compute(text string) fsm.Reading {
 			return fsm.Reading{Problem: "its input " + metric + " is negative"}
 		default:
 			totals[k], partial = in.Total, partial || in.Partial
+			warning, repeated = cmp.Or(warning, in.Warning), repeated && in.Repeated
 		}
 	}
 	out := resultOf("the formula", f.Evaluate(r.group.Desired, totals), nil)
-	out.Partial = partial
+	out.Partial, out.Warning, out.Repeated = partial, warning, repeated
 	return out
 }

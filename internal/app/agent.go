@@ -30,7 +30,7 @@ var agentFlagGroups = []cli.FlagGroup{
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
 	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log", "shutdown-delay"}},
 	{Title: "Service Discovery", Flags: []string{"dns-addr", "dns-domain", "dns-ttl", "xds-addr"}},
-	{Title: "Autoscaling", Flags: []string{"evaluation-interval", "prometheus-url", "prometheus-auth-file", "prometheus-ca-file"}},
+	{Title: "Autoscaling", Flags: []string{"evaluation-interval", "prometheus-url", "prometheus-auth-file", "prometheus-ca-file", "prometheus-tenant", "prometheus-tenant-header"}},
 	{Title: "Logging and Debugging", Flags: []string{"log-level", "log-format", "debug-addr"}},
 }
 

@@ -95,7 +95,7 @@ func policyFields(cmd *cobra.Command) *fields {
 		return cmp.Or(signs[o], fsm.Operator(o)), err
 	})
 	f.number(cmd, "threshold", "threshold", "value to compare the metric with")
-	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("consecutive evaluations (one every 5s) that must breach the threshold (default %d for a new policy)", fsm.UsualPeriods))
+	f.integer(cmd, "periods", "evaluationPeriods", fmt.Sprintf("consecutive evaluations (one every 5s), or samples of a rarer metric, that must breach the threshold (default %d for a new policy)", fsm.UsualPeriods))
 	f.text(cmd, "direction", "direction", "scaling direction: up or down")
 	f.integer(cmd, "adjustment", "adjustment", "amount to change the size by")
 	f.text(cmd, "adjustment-type", "adjustmentType", "unit of --adjustment: absolute or percentage")

@@ -12,5 +12,5 @@ func newQuerier(c config.Prometheus) (scaling.Querier, error) {
 	if err != nil || c.URL == "" {
 		return nil, err
 	}
-	return promquery.New(promquery.Config{URL: c.URL, AuthFile: c.AuthFile, Roots: roots}), nil
+	return promquery.New(promquery.Config{URL: c.URL, AuthFile: c.AuthFile, Roots: roots, Tenant: c.Tenant, TenantHeader: c.TenantHeader}), nil
 }

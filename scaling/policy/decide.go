@@ -81,9 +81,10 @@ func (d *decider) measure(p *fsm.Policy, f *fsm.Finding) {
 	switch {
 	case !ok:
 		d.fallBack(p, f, last.Since)
+		d.awaitSample(p, f)
 		d.Blind = d.Blind || p.TracksLoad() && !f.Proposes()
 	case p.IsStep():
-		d.step(p, f, r.Value, last.Breaches)
+		d.step(p, f, r)
 		d.Blind = d.Blind || r.Partial
 	default:
 		var room [fsm.RecentSamples]float64

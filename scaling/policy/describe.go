@@ -117,9 +117,17 @@ func (d *decider) findingText(p *fsm.Policy) string {
 	case !ok:
 		return d.missingText(p, f, r)
 	case p.IsStep():
-		return d.stepText(p, f, r.Value)
+		return d.stepText(p, f, r.Value) + warningText(r)
 	}
-	return d.needText(p, f, r.Total)
+	return d.needText(p, f, r.Total) + warningText(r)
+}
+
+// warningText is what to append to a finding whose reading came with a warning.
+func warningText(r fsm.Reading) string {
+	if r.Warning == "" {
+		return ""
+	}
+	return "; the value may be incomplete, because Prometheus warns: " + r.Warning
 }
 
 // needText says how many instances a load needs, with the details in parentheses.
@@ -174,9 +182,14 @@ func rounded(load float64) float64 {
 
 func (d *decider) missingText(p *fsm.Policy, f fsm.Finding, r fsm.Reading) string {
 	text := fmt.Sprintf("no %s sample in this evaluation; one is needed every %s", p.Metric, d.Interval)
+	if d.countsSamples(p) {
+		text = fmt.Sprintf("no %s sample in this evaluation; one is needed at least every minute", p.Metric)
+	}
 	switch {
 	case r.Metric != "":
 		text = fmt.Sprintf("no value for %s: %s", p.Metric, cmp.Or(r.Problem, "it is "+number(min(r.Value, r.Total))))
+	case f.Breaches > 0:
+		text = fmt.Sprintf("%s was %s for %s; waiting for the next sample", p.Metric, thresholdText(p), d.periodsText(p, f))
 	case d.From == 0 && fsm.IsBuiltin(p.Metric):
 		return fmt.Sprintf("no %s sample because the group has no instances", p.Metric)
 	case p.Metric == "requests":
@@ -201,7 +214,7 @@ func (d *decider) stepText(p *fsm.Policy, f fsm.Finding, value float64) string {
 	if f.Verdict == fsm.VerdictNotBreached {
 		return fmt.Sprintf("%s is %s, not %s", p.Metric, number(value), thresholdText(p))
 	}
-	text := fmt.Sprintf("%s is %s, %s for %d of %d evaluations", p.Metric, number(value), thresholdText(p), f.Breaches, max(p.EvaluationPeriods, 1))
+	text := fmt.Sprintf("%s is %s, %s for %s", p.Metric, number(value), thresholdText(p), d.periodsText(p, f))
 	switch {
 	case f.Proposes():
 		return fmt.Sprintf("%s; proposes %d", text, f.Size)
@@ -213,6 +226,15 @@ func (d *decider) stepText(p *fsm.Policy, f fsm.Finding, value float64) string {
 		return text + " after the group's last resize"
 	}
 	return text + " after the policy's last change"
+}
+
+// periodsText counts the breaches of a step policy. The periods of a pushed metric are its samples.
+func (d *decider) periodsText(p *fsm.Policy, f fsm.Finding) string {
+	unit := "samples"
+	if !d.countsSamples(p) || p.DefinesMetric() {
+		unit = "evaluations"
+	}
+	return fmt.Sprintf("%d of %d %s", f.Breaches, max(p.EvaluationPeriods, 1), unit)
 }
 
 func thresholdText(p *fsm.Policy) string {

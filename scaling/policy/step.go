@@ -6,24 +6,66 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// step evaluates a step policy. breaches are those up to the last evaluation; a missed one ends their run.
-func (d *decider) step(p *fsm.Policy, f *fsm.Finding, value float64, breaches int) {
-	if !p.Operator.Holds(value, p.Threshold) {
+// MaxSampleGap is the longest time between two samples of a custom metric that still count as consecutive.
+const MaxSampleGap = 90 * time.Second
+
+// step evaluates a step policy. It acts only on a reading that counts as a period, so never twice on one sample.
+func (d *decider) step(p *fsm.Policy, f *fsm.Finding, r fsm.Reading) {
+	if !p.Operator.Holds(r.Value, p.Threshold) {
 		f.Verdict = fsm.VerdictNotBreached
 		return
 	}
-	if d.At.Sub(d.basis.Memory.Last.At) > d.Interval.Std()*3/2 {
-		breaches = 0
+
+	isPeriod := countsAsPeriod(p, r)
+	f.Breaches = d.earlierBreaches(p)
+	if isPeriod {
+		f.Breaches = min(f.Breaches+1, max(p.EvaluationPeriods, 1))
 	}
-	f.Breaches = min(breaches+1, max(p.EvaluationPeriods, 1))
+
 	switch {
 	case f.Breaches < p.EvaluationPeriods:
 		f.Verdict = fsm.VerdictPending
 	case d.At.Before(stepCooldownEnd(d.basis, p)):
 		f.Verdict = fsm.VerdictCooldown
+	case !isPeriod:
+		f.Verdict = fsm.VerdictPending
 	default:
-		f.Verdict, f.Size = fsm.VerdictProposed, adjusted(d.From, p, value)
+		f.Verdict, f.Size = fsm.VerdictProposed, adjusted(d.From, p, r.Value)
 	}
+}
+
+// countsAsPeriod is false for samples that were counted before, and for an incomplete result that argues for shrinking.
+func countsAsPeriod(p *fsm.Policy, r fsm.Reading) bool {
+	return !r.Repeated && (r.Warning == "" || p.Direction != fsm.Down)
+}
+
+// earlierBreaches returns the run of breaches up to the last evaluation. A missed evaluation ends
+// the run, and so does a wait for the next sample of more than MaxSampleGap.
+func (d *decider) earlierBreaches(p *fsm.Policy) int {
+	last := d.basis.Memory.Last.Finding(p.Name)
+	if last.Verdict == fsm.VerdictNoData { // evaluations without any sample may go unrecorded
+		if d.At.Sub(time.Unix(last.Since, 0)) >= MaxSampleGap {
+			return 0
+		}
+		return last.Breaches
+	}
+
+	if d.At.Sub(d.basis.Memory.Last.At) > d.Interval.Std()*3/2 {
+		return 0
+	}
+	return last.Breaches
+}
+
+// awaitSample keeps a step policy's breaches through an evaluation without a value. Built-in metrics are measured
+// for every evaluation, so their absence ends the run.
+func (d *decider) awaitSample(p *fsm.Policy, f *fsm.Finding) {
+	if d.countsSamples(p) && f.Verdict == fsm.VerdictNoData {
+		f.Breaches = d.earlierBreaches(p)
+	}
+}
+
+func (d *decider) countsSamples(p *fsm.Policy) bool {
+	return p.IsStep() && !fsm.IsBuiltin(p.Metric) && !d.basis.Legacy
 }
 
 // stepCooldownEnd is when a step policy may act again. To grow it waits from its own last change

@@ -1,6 +1,7 @@
 package promquery
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -31,6 +32,8 @@ type Config struct {
 	AuthFile string
 	// Roots verify the server's certificate; nil for those of the system.
 	Roots *x509.CertPool
+	// Tenant, if set, is sent in the header TenantHeader, which is X-Scope-OrgID by default.
+	Tenant, TenantHeader string
 }
 
 // Client runs instant queries. It is safe for concurrent use.
@@ -48,11 +51,18 @@ func New(cfg Config) *Client {
 	}}
 }
 
-// Query returns the present value of a query that gives a scalar or a single series.
+// Query returns the present value of a query that gives a scalar or a single series. It ignores warnings.
 func (c *Client) Query(ctx context.Context, query string) (float64, error) {
+	v, _, err := c.QueryWithWarning(ctx, query)
+	return v, err
+}
+
+// QueryWithWarning is [Client.Query] that also returns the server's warning, if it has one. The value
+// may then lack data, as when a remote store is down.
+func (c *Client) QueryWithWarning(ctx context.Context, query string) (v float64, warning string, err error) {
 	req, err := c.request(ctx, query)
 	if err != nil {
-		return 0, err
+		return 0, "", err
 	}
 	var body []byte
 	resp, err := c.transport.RoundTrip(req)
@@ -65,17 +75,20 @@ func (c *Client) Query(ctx context.Context, query string) (float64, error) {
 	case err == nil:
 		return number(resp.StatusCode, body)
 	case ctx.Err() != nil:
-		return 0, errors.New("the Prometheus server did not respond in time")
+		return 0, "", errors.New("the Prometheus server did not respond in time")
 	case errors.As(err, &untrusted):
-		return 0, errors.New("the Prometheus server's certificate is not trusted; see --prometheus-ca-file")
+		return 0, "", errors.New("the Prometheus server's certificate is not trusted; see --prometheus-ca-file")
 	}
-	return 0, errors.New("the leader cannot reach Prometheus")
+	return 0, "", errors.New("the leader cannot reach Prometheus")
 }
 
 func (c *Client) request(ctx context.Context, query string) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(c.cfg.URL, "/")+"/api/v1/query?query="+url.QueryEscape(query), nil)
 	if err != nil {
 		return nil, errors.New("the leader's --prometheus-url is not a valid URL")
+	}
+	if c.cfg.Tenant != "" {
+		req.Header.Set(cmp.Or(c.cfg.TenantHeader, "X-Scope-OrgID"), c.cfg.Tenant)
 	}
 	if c.cfg.AuthFile == "" {
 		return req, nil
@@ -93,12 +106,16 @@ func (c *Client) request(ctx context.Context, query string) (*http.Request, erro
 	return req, nil
 }
 
-var errNotPrometheus = errors.New("the response is not from Prometheus; check --prometheus-url")
+var (
+	errNotPrometheus = errors.New("the response is not from Prometheus; check --prometheus-url")
+	errNoSeries      = errors.New(`the query matches no series; if that means 0, add "or vector(0)"`)
+)
 
 // number reads an answer of the query API.
-func number(status int, body []byte) (float64, error) {
+func number(status int, body []byte) (float64, string, error) {
 	var answer struct {
 		Status, ErrorType, Error string
+		Warnings                 []string
 		Data                     struct {
 			ResultType string
 			Result     json.RawMessage
@@ -106,17 +123,23 @@ func number(status int, body []byte) (float64, error) {
 	}
 	switch err := json.Unmarshal(body, &answer); {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return 0, errors.New("the Prometheus server denied access; check --prometheus-auth-file")
+		return 0, "", errors.New("the Prometheus server denied access; check --prometheus-auth-file and --prometheus-tenant")
 	case answer.ErrorType == "bad_data": // other errors may name the servers behind it
-		return 0, fmt.Errorf("the query is not valid: %.160s", strings.TrimPrefix(answer.Error, `invalid parameter "query": `))
+		return 0, "", fmt.Errorf("the query is not valid: %.160s", strings.TrimPrefix(answer.Error, `invalid parameter "query": `))
 	case status != http.StatusOK:
-		return 0, fmt.Errorf("the Prometheus server returned %d %s", status, http.StatusText(status))
+		return 0, "", fmt.Errorf("the Prometheus server returned %d %s", status, http.StatusText(status))
 	case len(body) == maxAnswer:
-		return 0, errors.New("the query result is too large; wrap the query in sum() to get a single number")
+		return 0, "", errors.New("the query result is too large; wrap the query in sum() to get a single number")
 	case err != nil || answer.Status != "success":
-		return 0, errNotPrometheus
+		return 0, "", errNotPrometheus
 	}
-	return single(answer.Data.ResultType, answer.Data.Result)
+
+	warning := summarize(answer.Warnings)
+	v, err := single(answer.Data.ResultType, answer.Data.Result)
+	if errors.Is(err, errNoSeries) && warning != "" { // "or vector(0)" would be bad advice
+		err = errors.New("the query matches no series, and Prometheus warns: " + warning)
+	}
+	return v, warning, err
 }
 
 // single returns the only value of a result.
@@ -134,7 +157,7 @@ func single(resultType string, result []byte) (v float64, err error) {
 	case err != nil:
 		return 0, errNotPrometheus
 	case len(series) == 0:
-		return 0, errors.New(`the query matches no series; if that means 0, add "or vector(0)"`)
+		return 0, errNoSeries
 	case len(series) > 1:
 		return 0, fmt.Errorf("the query returned %d series instead of one; wrap it in sum()", len(series))
 	}

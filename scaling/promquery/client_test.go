@@ -72,6 +72,45 @@ func TestFailures(t *testing.T) {
 	expect(t.Context(), t, promquery.Config{URL: "http://127.0.0.1:1"}, "down", "cannot reach")
 }
 
+func TestWarnings(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"status":"success",%s}`, r.FormValue("query"))
+	}))
+	defer s.Close()
+
+	const seven, none = `"data":{"resultType":"scalar","result":[1,"7"]}`, `"data":{"resultType":"vector","result":[]}`
+	const storeDown = `"remote_read: Post \"http://me:secret@store/read?key=secret\": dial tcp 127.0.0.1:9: refused"`
+	for response, want := range map[string]string{
+		seven:                      "7 <nil> ",
+		seven + `,"warnings":[]`:   "7 <nil> ",
+		seven + `,"infos":["a"]`:   "7 <nil> ",
+		seven + `,"warnings":[""]`: "7 <nil> no details",
+		seven + `,"warnings":["PromQL info: metric might not be a counter"]`: "7 <nil> ",
+		seven + `,"warnings":[` + storeDown + `,"b"]`:                        `7 <nil> remote_read: Post "URL": dial tcp ADDRESS: refused (and 1 more)`,
+		none + `,"warnings":["down"]`:                                        "0 the query matches no series, and Prometheus warns: down down",
+	} {
+		v, warning, err := promquery.New(promquery.Config{URL: s.URL}).QueryWithWarning(t.Context(), response)
+		if got := fmt.Sprintf("%v %v %s", v, err, warning); got != want {
+			t.Errorf("%s: %q, want %q", response, got, want)
+		}
+	}
+}
+
+func TestTenant(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		tenant := r.Header.Get(r.FormValue("query"))
+		if tenant == "" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+		_, _ = fmt.Fprintf(w, `{"status":"success","data":{"resultType":"scalar","result":[1,%q]}}`, tenant)
+	}))
+	defer s.Close()
+
+	expect(t.Context(), t, promquery.Config{URL: s.URL}, "X-Scope-OrgID", "--prometheus-tenant")
+	expect(t.Context(), t, promquery.Config{URL: s.URL, Tenant: "7"}, "X-Scope-OrgID", "= 7")
+	expect(t.Context(), t, promquery.Config{URL: s.URL, Tenant: "8", TenantHeader: "THANOS-TENANT"}, "THANOS-TENANT", "= 8")
+}
+
 func TestARealPrometheus(t *testing.T) {
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Skip("prometheus is not installed")

@@ -1,0 +1,163 @@
+package scaling_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling"
+	"github.com/pacelinehq/paceline/scaling/policy"
+)
+
+// pushers are senders of the metric jobs: instances, or "" for the whole group.
+type pushers struct {
+	names []string
+	// Each sends every so many seconds, stagger seconds after the one before it.
+	every, stagger int
+	// values are the successive samples of each; -1 skips one.
+	values []float64
+}
+
+// collectorOf reads a node's store as the leader does.
+type collectorOf struct{ *scaling.Store }
+
+func (c collectorOf) Collect(_ context.Context, within time.Duration) ([]scaling.MetricSample, error) {
+	return c.Since(time.Now().Add(-within)), nil
+}
+
+// threeInstances is a cluster at a level whose group web has i1, i2 and i3, all warm.
+func threeInstances(t *testing.T, level int) *cluster {
+	c := newClusterAt(level)
+	c.must(t, node("n1", "", 16), template("app", 0), group("web", 3, 1, 9))
+	for _, id := range []string{"i1", "i2", "i3"} {
+		c.Run("web", id, "n1", fsmtest.Address, fsm.Healthy)
+	}
+	elapse(2 * time.Minute)
+	return c
+}
+
+// push runs the autoscaler while samples arrive, and for 100 s more. It returns the final size.
+func (p pushers) push(t *testing.T, c *cluster) int {
+	store := scaling.NewStore("n1", scaling.StoreLimits{})
+	loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, collectorOf{store}, 1))
+	elapse(time.Second / 2)
+
+	for second := range p.every*len(p.values) + 100 {
+		for k, name := range p.names {
+			since := second - k*p.stagger
+			if since < 0 || since%p.every != 0 || since/p.every >= len(p.values) || p.values[since/p.every] < 0 {
+				continue
+			}
+			if err := store.Push("web", "jobs", name, p.values[since/p.every], time.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		elapse(time.Second)
+	}
+	g, _ := c.State().Groups.Get("web")
+	return g.Desired
+}
+
+func onJobs(p *fsm.Policy) fsm.PutPolicy {
+	p.Metric = "jobs"
+	return fsm.PutPolicy{Policy: *p}
+}
+
+func TestStepPeriodsCountRareSamples(t *testing.T) {
+	for _, every := range []int{10, 15, 60} {
+		for _, names := range [][]string{{""}, {"i1", "i2", "i3"}} {
+			for _, k := range []struct {
+				policy *fsm.Policy
+				values []float64
+				want   int
+			}{
+				{up(2, 1), []float64{90}, 3},
+				{up(2, 1), []float64{90, 90}, 4},
+				{up(1, 1), []float64{90, 90, 90}, 6}, // without a cooldown, one step for each sample
+				{up(3, 1), []float64{90, 90, 50, 90, 90}, 3},
+				{down(3, 1), []float64{5, 5, 5}, 2},
+			} {
+				synctest.Test(t, func(t *testing.T) {
+					c := threeInstances(t, fsm.NewestLevel)
+					c.must(t, onJobs(k.policy))
+					got := pushers{names: names, every: every, values: k.values}.push(t, c)
+					if got != k.want {
+						t.Errorf("%q push %v every %ds, %d periods: size %d, want %d", names, k.values, every, k.policy.EvaluationPeriods, got, k.want)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestRareSamplesOutOfStep(t *testing.T) {
+	all := []string{"i1", "i2", "i3"}
+	for name, k := range map[string]struct {
+		level  int
+		policy *fsm.Policy
+		pushers
+		want int
+	}{
+		"instances that take turns can shrink": {fsm.NewestLevel, down(6, 2), pushers{all, 60, 20, []float64{5, 5, 5, 5, 5}}, 1},
+		"a silent instance prevents that":      {fsm.NewestLevel, down(2, 2), pushers{all[:2], 60, 20, []float64{5, 5, 5, 5, 5}}, 3},
+		"a long gap ends the run":              {fsm.NewestLevel, up(2, 1), pushers{[]string{""}, 60, 0, []float64{90, -1, 90}}, 3},
+		"the old rules hold during an upgrade": {fsm.LevelOperations - 1, up(2, 1), pushers{[]string{""}, 30, 0, []float64{90, 90}}, 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := threeInstances(t, k.level)
+			c.must(t, onJobs(k.policy))
+			if got := k.push(t, c); got != k.want {
+				t.Errorf("%s: size %d, want %d", name, got, k.want)
+			}
+		})
+	}
+}
+
+// warner answers every query with 0, and with itself as the warning.
+type warner string
+
+func (warner) Query(context.Context, string) (float64, error) { return 0, nil }
+
+func (w warner) QueryWithWarning(context.Context, string) (float64, string, error) {
+	return 0, string(w), nil
+}
+
+func TestAWarningOfPrometheusPreventsScaleIn(t *testing.T) {
+	stepDown := onJobs(down(2, 2))
+	stepDown.Policy.Query = "sum(jobs) or vector(0)"
+	for name, policies := range map[string][]fsm.Command{
+		"target":  {policyOn("jobs", "sum(jobs) or vector(0)", "")},
+		"formula": {policyOn("a", "", "jobs * 2"), policyOn("jobs", "sum(jobs) or vector(0)", "")},
+		"step":    {stepDown},
+	} {
+		for _, k := range []struct {
+			level   int
+			warning warner
+			want    string
+		}{
+			{fsm.NewestLevel, "", "size 1, shown false"},
+			{fsm.NewestLevel, "store is down", "size 3, shown true"},
+			{fsm.LevelOperations - 1, "store is down", "size 3, shown false"}, // older nodes could not decode it
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				c := threeInstances(t, k.level)
+				c.must(t, policies...)
+				none := fixed(func() ([]scaling.MetricSample, error) { return nil, nil })
+				loops(t, c.autoscaler(t, scaling.AutoscalerConfig{Querier: k.warning, Interval: 30 * time.Second}, none, 1))
+				elapse(20 * time.Minute)
+
+				g, _ := c.State().Groups.Get("web")
+				reason := policy.Explain("web", c.State().BasisOf(g), nil, c.Now()).Policies[0].Reason
+				got := fmt.Sprintf("size %d, shown %t", g.Desired, strings.Contains(reason, "Prometheus warns: store is down"))
+				if got != k.want {
+					t.Errorf("%s at level %d: %s, want %s; %s", name, k.level, got, k.want, reason)
+				}
+			})
+		}
+	}
+}
