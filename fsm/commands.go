@@ -49,6 +49,8 @@ var commands = []commandEntry{
 	entry[RetryGroup]().audited(always),
 	entry[ReportPort](),
 
+	entry[Deploy]().audited(always),
+
 	entry[AdvanceRollout](),
 	entry[AdvanceWatch](),
 	entry[RollBackGroup]().audited(always),

@@ -40,6 +40,7 @@ var access = map[string]httpapi.Access{
 	"suspend-scaling": httpapi.Operator, "resume-scaling": httpapi.Operator, "suspend-policy": httpapi.Operator, "resume-policy": httpapi.Operator,
 	"put-group": httpapi.Deployer, "patch-group": httpapi.Deployer, "delete-group": httpapi.Deployer, "scale-group": httpapi.Operator, "retry-group": httpapi.Operator,
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
+	"deploy-group":   httpapi.Deployer,
 	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
 	"list-template-versions": httpapi.Viewer, "get-template-version": httpapi.Viewer, "diff-template-versions": httpapi.Viewer,
 	"list-runs": httpapi.Viewer, "get-run": httpapi.Viewer, "stop-run": httpapi.Operator, "start-run": httpapi.Deployer, "retry-run": httpapi.Deployer, "accept-run": httpapi.Deployer,

@@ -206,7 +206,7 @@ func (r *bodyReader) scalar(v reflect.Value) bool {
 		r.err = err
 		return false
 	}
-	if err = jsonv2.Unmarshal(raw, v.Addr().Interface(), jsontext.AllowInvalidUTF8(true)); err == nil {
+	if err = jsonv2.Unmarshal(raw, v.Addr().Interface(), jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true)); err == nil {
 		return true
 	}
 	v.SetZero()

@@ -3,20 +3,15 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
-	"net/http"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/distribution/reference"
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 // deployment is one run of `paceline deploy`.
@@ -30,8 +25,6 @@ type deployment struct {
 	template, group document
 	// upload is the new program; its Artifact is nil if the program stays.
 	upload uploaded
-	// newTemplate says that this deploy creates the template.
-	newTemplate bool
 }
 
 func deployCommand(a *app) *cobra.Command {
@@ -55,12 +48,8 @@ func deployCommand(a *app) *cobra.Command {
 			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
 				return err
 			}
-			t, err := d.writeTemplate(ctx)
-			if err != nil {
-				return err
-			}
 			a.tellPushedMetric(cmd, d.name)
-			g, err := d.writeGroup(ctx, t, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "deploy"))))
+			g, err := d.write(ctx, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "deploy"))))
 			if err != nil {
 				return err
 			}
@@ -100,11 +89,65 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
 			return err
 		}
+		d.template["artifact"] = d.upload.Digest
 	}
-	if d.before, err = d.c.GetGroup(ctx, d.name, strong); err != nil {
-		return ignoreNotFound(err)
+
+	d.before, err = d.c.GetGroup(ctx, d.name, strong)
+	if client.CodeOf(err) == fsm.NotFound {
+		return d.checkProgram(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	return completeGroupPatch(ctx, d.c, cmd, d.name, d.group)
+}
+
+// checkProgram refuses a first deploy that has nothing to run, in the words of the command line.
+func (d *deployment) checkProgram(ctx context.Context) error {
+	if deploy.NamesProgram(d.template) {
+		return nil
+	}
+
+	_, err := d.c.GetTemplate(ctx, d.name, strong)
+	if client.CodeOf(err) == fsm.NotFound {
+		return &usageError{text: "PATH is required: template " + d.name + " does not exist yet", hint: "paceline deploy " + d.name + " ./build/" + d.name}
+	}
+	return err
+}
+
+// write sends the deploy, and returns the group with the release to follow.
+func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Group, error) {
+	done, err := d.c.Deploy(ctx, d.name, client.DeployRequest{Template: d.template, Group: d.group}, opts...)
+	if client.CodeOf(err) == fsm.NotOffered { // the only error after which other writes are safe and may succeed
+		return d.writeSeparately(ctx, opts)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	d.printNotes(done.Notes)
+	d.printChanges(done.Changes)
+
+	g := &done.Group
+	if done.Started { // the response to a retry has the group as it is now, perhaps after another deploy
+		g.Template, g.Version, g.Rollout = done.Rollout.To.Template, done.Rollout.To.Version, done.Rollout.ID
+	}
+	return g, nil
+}
+
+func (d *deployment) printNotes(notes []string) {
+	for _, note := range notes {
+		_, _ = fmt.Fprintln(d.Err, "note:", clean(note))
+	}
+}
+
+// printChanges prints the group's changed settings. The rollout shows the version.
+func (d *deployment) printChanges(changes []fsm.Difference) {
+	for _, x := range changes {
+		if x.Field != "version" {
+			_, _ = fmt.Fprintln(d.Err, clean(x.String()))
+		}
+	}
 }
 
 func ignoreNotFound(err error) error {
@@ -112,185 +155,6 @@ func ignoreNotFound(err error) error {
 		return nil
 	}
 	return err
-}
-
-// writeTemplate returns the version to run. It makes a new one unless the group has an equal one.
-func (d *deployment) writeTemplate(ctx context.Context) (*fsm.Template, error) {
-	name := d.name
-	if d.before != nil {
-		name = d.before.Template
-	}
-	current, err := d.c.GetTemplate(ctx, name, strong)
-	if ignoreNotFound(err) != nil {
-		return nil, err
-	}
-	base := current
-	if d.before != nil { // a newer version was taken back, or is another group's
-		if base, err = d.c.GetTemplateVersion(ctx, name, d.before.Version, strong); err != nil {
-			return nil, err
-		}
-	}
-	next, err := d.describe(base)
-	if err != nil {
-		return nil, err
-	}
-	if current != nil && current.Version != base.Version {
-		_, _ = fmt.Fprintf(d.Err, "note: using the settings of v%d, the group's current version, not those of v%d\n", base.Version, current.Version)
-	}
-	if next.Name = name; base != nil && len(fsm.CompareTemplates(base, next)) == 0 {
-		return base, nil
-	}
-	unchanged := client.IfAbsent()
-	if d.newTemplate = current == nil; !d.newTemplate {
-		unchanged = client.IfRevision(current.Revision)
-	}
-	next, err = d.c.PutTemplate(ctx, *next, unchanged)
-	if err == nil && base != nil && len(fsm.CompareTemplates(base, next)) == 0 { // the tag of an image has not moved
-		return base, nil
-	}
-	return next, d.overtaken(err, fsm.StaleRevision)
-}
-
-// describe returns a template version, nil for none, with the flags and the program of the deploy.
-func (d *deployment) describe(base *fsm.Template) (*fsm.Template, error) {
-	if base == nil {
-		if base = (&fsm.Template{}); d.upload.Artifact == nil && d.template["command"] == nil && d.template["image"] == nil {
-			return nil, &usageError{text: "PATH is required: template " + d.name + " does not exist yet", hint: "paceline deploy " + d.name + " ./build/" + d.name}
-		}
-	}
-	if up := d.upload; up.Artifact != nil {
-		_, has := up.Programs[path.Clean(base.Command)]
-		up.describe(d.template, has || base.Artifact != "" && path.IsAbs(base.Command)) // an interpreter stays
-	}
-	var row document
-	next := &fsm.Template{}
-	if err := convert(base, &row); err != nil {
-		return nil, err
-	}
-	d.dropProgram(row)
-	client.DropCheckFields(row, d.template)
-	row = client.MergePatch(row, d.template)
-	if row["driver"] == "" {
-		delete(row, "driver")
-	}
-	runProcess(row)
-	if up := d.upload; up.Artifact != nil && len(up.Programs) > 1 && row["driver"] == "process" && (row["command"] == nil || row["command"] == "") {
-		names := slices.Sorted(maps.Keys(up.Programs))
-		return nil, &usageError{text: "--command is required: the upload contains several executables", hint: clean("choose one of: " + strings.Join(names[:min(len(names), 8)], ", "))}
-	}
-	if err := convert(row, next); err != nil {
-		return nil, err
-	}
-
-	// A flag that is set to its default, such as --stop-signal-all=false, is no reason for a new version.
-	next.Stop = nilIfStillUnset(base.Stop, next.Stop)
-	next.Networking = nilIfStillUnset(base.Networking, next.Networking)
-	return next, nil
-}
-
-// nilIfStillUnset returns after, or nil if it is empty and there was nothing before.
-func nilIfStillUnset[T comparable](before, after *T) *T {
-	var zero T
-	if before == nil && after != nil && *after == zero {
-		return nil
-	}
-	return after
-}
-
-// dropProgram removes from a template what belongs to a program that the deploy replaces. The
-// command and arguments of a process mean nothing in a container, and the other way round.
-func (d *deployment) dropProgram(row document) {
-	if d.upload.Artifact == nil && d.template["image"] == nil {
-		return
-	}
-	d.dropRegistrySecret(row)
-	delete(row, "artifact")
-	delete(row, "image")
-	if isProcess := d.upload.Artifact != nil && d.upload.Image == nil; isProcess != (row["driver"] == "process") {
-		delete(row, "driver")
-		delete(row, "command")
-		delete(row, "args")
-		networking, _ := row["networking"].(map[string]any)
-		delete(networking, "containerPort")
-	}
-}
-
-// dropRegistrySecret removes the login from a template unless its new image comes from the same
-// registry: no other registry may get the password by accident.
-func (d *deployment) dropRegistrySecret(row document) {
-	before, _ := row["image"].(string)
-	after, _ := d.template["image"].(string)
-	isSameRegistry := d.upload.Artifact == nil && registryOf(before) == registryOf(after)
-	if row["registrySecret"] == nil || d.template["registrySecret"] != nil || isSameRegistry {
-		return
-	}
-
-	delete(row, "registrySecret")
-	_, _ = fmt.Fprintln(d.Err, "note: the new program does not come from the old image's registry, so its login is removed; to set one: --registry-secret SECRET")
-}
-
-// registryOf returns the registry of an image, or "" if it is not a valid reference.
-func registryOf(image string) string {
-	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil {
-		return ""
-	}
-	return reference.Domain(named)
-}
-
-// convert fills one value from another through JSON.
-func convert(from, to any) error {
-	raw, err := json.Marshal(from)
-	if err != nil {
-		return usagef("cannot encode the input as JSON: %v", err)
-	}
-	return json.Unmarshal(raw, to)
-}
-
-// writeGroup creates the group, or moves it to a version. --min raises a lower maximum that is not named.
-func (d *deployment) writeGroup(ctx context.Context, t *fsm.Template, opts []client.Option) (*fsm.Group, error) {
-	if d.before == nil || d.before.Version != t.Version { // naming the old one would undo a deploy that has come between
-		d.group["template"], d.group["version"] = t.Name, t.Version
-	}
-	method, most := http.MethodPatch, 0
-	if d.before != nil {
-		most = d.before.MaxSize
-	} else {
-		method, opts = http.MethodPut, append(opts, client.IfAbsent())
-		d.group["minSize"] = cmp.Or(d.group["minSize"], any(1))
-	}
-	if least, named := d.group["minSize"].(int); named && d.group["maxSize"] == nil && max(least, 1) > most {
-		d.group["maxSize"] = max(least, 1)
-	}
-	done, err := submit(ctx, d.c, method, pathOf("group", d.name), d.group, opts...)
-	if err != nil {
-		if d.newTemplate { // or the next deploy would inherit its settings; one that a group uses stays
-			_ = d.c.DeleteTemplate(ctx, t.Name, client.IfRevision(t.Revision))
-		}
-		return nil, d.overtaken(err, fsm.StaleRevision, fsm.NotFound)
-	}
-	for _, x := range done.changes {
-		if x.Field != "version" {
-			_, _ = fmt.Fprintln(d.Err, clean(x.String()))
-		}
-	}
-	g := &fsm.Group{}
-	if err := json.Unmarshal(done.answer.Body, g); err != nil {
-		return nil, err
-	}
-	if g.Template != t.Name || g.Version != t.Version {
-		return nil, errMovedOn(g.Name, g.Template, g.Version)
-	}
-	return g, nil
-}
-
-// overtaken explains the errors of some kinds by a write that came between two of the deploy's own.
-func (d *deployment) overtaken(err error, kinds ...fsm.Kind) error {
-	if err == nil || !slices.Contains(kinds, client.CodeOf(err)) {
-		return err
-	}
-	return fsm.Errorf(fsm.Conflict, "group", d.name, "was modified by another client during this deploy: %s", problemOf(err).Detail).
-		WithHint("check what is running, then deploy again: paceline rollout list %s", d.name)
 }
 
 // follow finds the rollout that leads to the version which g has, and follows it.

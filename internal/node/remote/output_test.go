@@ -58,6 +58,7 @@ func TestFixedPortsOfNodes(t *testing.T) {
 	}
 
 	wantRefusal("in the same apply", w, fsm.ApplyDescriptions{Templates: []fsm.PutTemplate{template}, Groups: []fsm.PutGroup{group}}, true)
+	wantRefusal("in a deploy", w, fsm.Deploy{Template: &template, Group: group}, true)
 
 	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n2", Incarnation: 1, Drivers: []string{"process"}}}, template)

@@ -91,6 +91,14 @@ func (p *Ports) Admit(ctx context.Context, c fsm.Command) (propose bool, err err
 		if err := p.checkGroups(ctx, c.Groups, c.Templates); err != nil {
 			return false, err
 		}
+	case fsm.Deploy:
+		var templates []fsm.PutTemplate
+		if c.Template != nil {
+			templates = append(templates, *c.Template)
+		}
+		if err := p.checkGroups(ctx, []fsm.PutGroup{c.Group}, templates); err != nil {
+			return false, err
+		}
 	case fsm.ReportPort:
 		if c.Problem != "" && p.usesOfPorts(ctx, []int{c.Port}).problem(c.Node, c.Port) == "" {
 			return false, nil

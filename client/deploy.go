@@ -1,0 +1,56 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// DeployRequest is what a deploy changes. Fields that it omits keep their values, and null removes one.
+type DeployRequest struct {
+	// Template is a JSON merge patch of the template version that the group runs. A new artifact or image replaces
+	// the old program.
+	Template map[string]any `json:"template,omitempty"`
+	// Group is a JSON merge patch of the group, without template and version. A new group has one instance by
+	// default, and minSize raises a lower maxSize that is omitted.
+	Group map[string]any `json:"group,omitempty"`
+}
+
+// Deployment is the result of a deploy.
+type Deployment struct {
+	// Group is the group after the deploy.
+	Group fsm.Group `json:"group"`
+	// Rollout is the rollout to follow: the one that the deploy has started, or else the one in progress. It is
+	// omitted if the group already runs the version.
+	Rollout *fsm.Rollout `json:"rollout,omitempty"`
+	// Started is true if the deploy has started the rollout.
+	Started bool `json:"started,omitempty"`
+	// BaseVersion is the template version that the patch was merged into. It is omitted for a new template and,
+	// like changes and notes, in the response to a retried request.
+	BaseVersion int `json:"baseVersion,omitempty"`
+	// Changes are the changed settings of an existing group. The rollout lists those of the template.
+	Changes []fsm.Difference `json:"changes,omitempty"`
+	// Notes are remarks for the user, such as on a setting that was removed.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// Deploy writes a group and the next version of its template atomically, creating both if needed, and returns
+// without waiting for the rollout. It accepts [WithReason], [ScaleOn], and [IfRevision] or [IfAbsent] for the group.
+//
+// A cluster that has nodes of a release without this call returns [fsm.NotOffered], and has written nothing.
+func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {
+	done, err := send[Deployment](ctx, c, http.MethodPost, path("groups", group, "deploy"), req, opts)
+
+	p, isProblem := errors.AsType[*Problem](err)
+	if isProblem && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "`) { // every release words it so
+		return nil, &Problem{
+			Title: "Not supported", Code: fsm.NotOffered, Status: p.Status, RequestID: p.RequestID, cause: p,
+			Detail: "the node's release cannot deploy in one call",
+			Hint:   "upgrade every node, or write the template and then the group",
+		}
+	}
+	return done, err
+}

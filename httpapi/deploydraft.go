@@ -1,0 +1,216 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy"
+)
+
+// deployPatches reads the body of a deploy. Its fields are checked after the merge, as those of a PUT are.
+func (c *call) deployPatches() (patches client.DeployRequest, err error) {
+	var body struct {
+		Template json.RawMessage `json:"template"`
+		Group    json.RawMessage `json:"group"`
+	}
+	if err := c.body(&body, nil); err != nil {
+		return patches, err
+	}
+
+	patches.Template, err = readPatch[fsm.Template]("template", body.Template)
+	if err != nil {
+		return patches, err
+	}
+	patches.Group, err = readPatch[fsm.Group]("group", body.Group)
+	if err != nil {
+		return patches, err
+	}
+
+	for _, field := range []string{"template", "version"} {
+		if _, isNamed := patches.Group[field]; isNamed {
+			return patches, invalidField("body", "", "group."+field, "is set by the deploy").
+				WithHint("to move a group to another template or version, use PATCH /v1/groups/{group}")
+		}
+	}
+
+	// A whole template with null values was read by a token that may not see them. Merging it would delete them.
+	environment, _ := patches.Template["environment"].(map[string]any)
+	if patches.Template["driver"] != nil && slices.Contains(slices.Collect(maps.Values(environment)), nil) {
+		return patches, invalidField("body", "", "template.environment", "has null, which marks values hidden from the token that read them").
+			WithHint("to delete a variable with null, omit template.driver")
+	}
+	return patches, nil
+}
+
+// readPatch reads the merge patch of a T. One that is absent is empty.
+func readPatch[T any](field string, raw json.RawMessage) (map[string]any, error) {
+	patch := map[string]any{}
+	if len(raw) == 0 {
+		return patch, nil
+	}
+
+	f := &faults{}
+	if err := f.read(raw, new(T)); err != nil {
+		return nil, err
+	}
+	if len(f.twice) > 0 {
+		return nil, &fsm.Error{Kind: fsm.Invalid, Noun: field, Message: "is not valid", Fields: f.twice}
+	}
+
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.UseNumber()
+	if err := d.Decode(&patch); err != nil {
+		return nil, invalidField("body", "", field, "must be an object with the fields to change")
+	}
+	return patch, nil
+}
+
+// deployDraft is the command that a deploy has made of one state.
+type deployDraft struct {
+	command fsm.Deploy
+	// before is the group in that state; nil for a new one.
+	before      *fsm.Group
+	baseVersion int
+	notes       []string
+}
+
+// draftDeploy merges the patches into a state's rows, and reads the results as the PUTs of a template and a group do.
+func (c *call) draftDeploy(s *fsm.State, patches client.DeployRequest, want *uint64) (*deployDraft, error) {
+	name := c.param("group")
+	d := &deployDraft{}
+	old := &fsm.Group{Name: name, Template: name}
+	if g, exists := s.Groups.Get(name); exists {
+		d.before, old = g, g
+	}
+	if err := fsm.CheckRevision("group", name, want, old.Revision); err != nil {
+		return nil, err
+	}
+
+	change, err := c.templateChange(s, old, patches.Template)
+	if err != nil {
+		return nil, err
+	}
+	if change.Base != nil {
+		d.baseVersion = change.Base.Version
+	}
+	if err := d.addTemplate(c, change); err != nil {
+		return nil, inNoun("template", old.Template, err)
+	}
+	if err := d.addGroup(c, old, maps.Clone(patches.Group)); err != nil {
+		return nil, inNoun("group", name, err)
+	}
+	return d, nil
+}
+
+// templateChange looks up what the patch of a group's template refers to. The token's reach is checked
+// first: a merge shows whether a guessed value is right, and an error lists an artifact's files.
+func (c *call) templateChange(s *fsm.State, g *fsm.Group, patch map[string]any) (change deploy.Template, err error) {
+	if len(patch) > 0 && !c.caller.Covers(g.Template) {
+		err = fsm.ErrNotCovered(c.caller, "template", g.Template)
+		c.note(err)
+		return change, err
+	}
+
+	change = deploy.Template{Name: g.Template, Patch: patch}
+	change.Current, _ = s.Templates.Get(g.Template)
+	change.Base = change.Current
+	if g.Version != 0 {
+		change.Base, err = s.TemplateAt(g.Template, g.Version)
+		if err != nil {
+			return change, err
+		}
+	}
+
+	digest, _ := patch["artifact"].(string)
+	if !fsm.ValidDigest(digest) { // the template's validation reports a malformed one
+		return change, nil
+	}
+	artifact, exists := s.Artifacts.Get(digest)
+	if !exists || !s.MayUseArtifact(c.caller, artifact) {
+		return change, fsm.ErrNoArtifact(digest)
+	}
+	change.Artifact = artifact
+	return change, nil
+}
+
+// addTemplate adds the write of a new version, unless the base is what the deploy asks for.
+func (d *deployDraft) addTemplate(c *call, change deploy.Template) error {
+	raw, notes, err := change.Merge()
+	if err != nil {
+		return err
+	}
+	d.notes = notes
+
+	// An unchanged version is not validated again: the rules may be stricter than when it was stored.
+	var next fsm.Template
+	f := &faults{}
+	if err := f.read(raw, &next); err != nil {
+		return err
+	}
+	change.DropDefaults(&next)
+	if f.err() == nil && change.IsBase(&next) {
+		return nil
+	}
+
+	asPut := *c
+	asPut.params = map[string]string{"template": change.Name}
+	command, err := templateResource.read(&asPut, func(v any, prepare func()) error {
+		return decode(raw, v, func() {
+			prepare()
+			change.DropDefaults(v.(*fsm.Template))
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	var revision uint64
+	if change.Current != nil {
+		revision = change.Current.Revision
+	}
+	put := command(&revision).(fsm.PutTemplate)
+	if !change.IsBase(&put.Template) { // the image's tag may have the same digest as before
+		d.command.Template = &put
+	}
+	return nil
+}
+
+// addGroup adds the write of the group.
+func (d *deployDraft) addGroup(c *call, old *fsm.Group, patch map[string]any) error {
+	deploy.CompleteSizes(d.before, patch)
+	patch["version"] = d.baseVersion
+	if d.command.Template != nil {
+		patch["version"] = 0
+	}
+
+	raw, err := groupResource.merged(old, patch)
+	if err != nil {
+		return err
+	}
+	command, err := groupResource.read(c, func(v any, prepare func()) error { return decode(raw, v, prepare) })
+	if err != nil {
+		return err
+	}
+
+	d.command.Group = command(new(old.Revision)).(fsm.PutGroup)
+	d.command.Group.Reason = cmp.Or(d.command.Group.Reason, "deploy")
+	return nil
+}
+
+// inNoun says which of a deploy's two resources an error about "the body" concerns.
+func inNoun(noun, name string, err error) error {
+	e, ok := errors.AsType[*fsm.Error](err)
+	if !ok || e.Noun != "body" {
+		return err
+	}
+
+	named := *e
+	named.Noun, named.Key = noun, name
+	return &named
+}
