@@ -94,7 +94,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
 	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30), goldenConditions(t, 31),
-		goldenNotifiers(t, 32), goldenStop(t, 33), goldenWatch(t, 34))
+		goldenNotifiers(t, 32), goldenStop(t, 33), goldenWatch(t, 34), goldenDeploy(t, 35))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.
@@ -112,6 +112,14 @@ func goldenApply(t *testing.T, index uint64) fsm.LogEntry {
 	return entryOf(t, index, fsm.RaiseLevel{To: fsm.LevelCanaries}, fsm.ApplyDescriptions{
 		Groups: []fsm.PutGroup{{Group: fsm.Group{Name: "described", Template: "secretive", MaxSize: 1}}},
 		Delete: []fsm.Ref{{Kind: fsm.KindGroup, Name: "rolling"}},
+	})
+}
+
+// goldenDeploy is an entry that writes a template and its group.
+func goldenDeploy(t *testing.T, index uint64) fsm.LogEntry {
+	return entryOf(t, index, fsm.Deploy{
+		Template: &fsm.PutTemplate{Template: fsm.Template{Name: "deployed", Driver: "process", Command: fsm.SampleCommand}},
+		Group:    fsm.PutGroup{Group: fsm.Group{Name: "deployed", Template: "deployed", MaxSize: 1}},
 	})
 }
 
