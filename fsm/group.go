@@ -32,7 +32,8 @@ type Group struct {
 	// EveryNode runs one instance on each ready node that matches Zones and NodeLabels and has the template's driver.
 	// The cluster sets MinSize, MaxSize and Desired to the number of these nodes, so a request may omit them.
 	EveryNode bool `json:"everyNode,omitempty"`
-	// Priority decides which group gets scarce capacity: the higher one first. The default is 0.
+	// Priority, from 0 (the default) to 1000, decides which group gets scarce capacity: the higher one first. A group
+	// below its minSize may displace instances of lower-priority groups that are above theirs.
 	Priority int `json:"priority,omitempty"`
 	// Service configures routing to the group's instances. If omitted, no traffic is routed.
 	Service *Service `json:"service,omitempty"`
@@ -130,6 +131,7 @@ func (g *Group) validate(level int) error {
 	}
 	f.labels("labels", g.Labels)
 	g.validatePlacement(&f)
+	f.check(g.Priority >= 0 && g.Priority <= maxPriority, "priority", "must be between 0 and %d", maxPriority)
 	g.Update.validate(&f)
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
 	g.Scaling.validate(&f)

@@ -159,6 +159,9 @@ const (
 	ActivityPortOpened = "port_opened"
 	// From [LevelTokens] on:
 	ActivitySecretChanged = "secret_changed"
+	// From [LevelOperations] on:
+	ActivityDisplaced  = "displaced"
+	ActivityDisplacing = "displacing"
 )
 
 // Activity records an action on a group, and its cause.

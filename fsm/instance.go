@@ -116,6 +116,8 @@ type Instance struct {
 	// ControlOf is the ID of the rollout whose watch runs this instance of the old version for a comparison. It does
 	// not count toward the group's size.
 	ControlOf int `json:"controlOf,omitempty"`
+	// DisplacedBy is the group for whose minimum the instance was stopped.
+	DisplacedBy string `json:"displacedBy,omitempty"`
 	// NodeFault is true if the instance failed because of a node problem, such as a full disk.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing
@@ -228,6 +230,8 @@ type StopInstances struct {
 	// SpareProtected skips instances that were protected after the plan was made.
 	// It is used from [LevelAutoscaling] on.
 	SpareProtected bool `json:"spareProtected,omitempty"`
+	// DisplacedBy becomes [Instance.DisplacedBy]. It is used from [LevelOperations] on.
+	DisplacedBy string `json:"displacedBy,omitempty"`
 	// Term fences a control loop's proposal; 0 for a user's.
 	Term uint64 `json:"term,omitempty"`
 }
@@ -260,11 +264,15 @@ func (c StopInstances) Apply(tx *Tx) (any, error) {
 		if i.Health == Unhealthy && tx.Level() >= LevelFingerprint {
 			sick = cmp.Or(i.Reason, "it was unhealthy")
 		}
-		i, err = tx.step(i, to, c.Cause, func(i *Instance) { i.UnhealthyReason = sick })
+		i, err = tx.step(i, to, c.Cause, func(i *Instance) { i.UnhealthyReason, i.DisplacedBy = sick, c.DisplacedBy })
 		if err != nil {
 			return nil, err
 		}
 		drained = append(drained, i)
+		if c.DisplacedBy != "" {
+			tx.recordDisplacement(i, c.Cause)
+			continue
+		}
 		tx.record(i.Group, Activity{Type: ActivityDrained, Count: 1, Instances: []string{id}, Cause: c.Cause})
 	}
 	return drained, nil

@@ -187,7 +187,11 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 	}
 	mark, revision := len(tx.changes), tx.State.revision
 	tx.created = false
-	if res.Value, err = cmd.Apply(tx); err != nil {
+	res.Value, err = cmd.Apply(tx)
+	if err == nil {
+		err = tx.checkScopedPriorities(mark)
+	}
+	if err != nil {
 		tx.rollback(mark, revision)
 		res.Value = nil
 	} else {

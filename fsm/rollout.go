@@ -97,6 +97,9 @@ type Rollout struct {
 	Reverts int `json:"reverts,omitempty"`
 	// Supersedes is the ID of the rollout that this one superseded.
 	Supersedes int `json:"supersedes,omitempty"`
+	// BaseSize is the number of instances that the group had when the rollout, or its rollback, began; at least 1.
+	// If the desired size does not fit, maxUnavailable counts from it. It is omitted for a group's first rollout.
+	BaseSize int `json:"baseSize,omitempty"`
 	// Run is the ID of the version's runFirst run, which must complete before the first launch.
 	Run int `json:"run,omitempty"`
 	// Shares are the percentages of traffic that the new release must serve, stage by stage, before old instances
@@ -244,6 +247,9 @@ func (s *State) LastGood(g *Group) Release {
 func (tx *Tx) beginRollout(g *Group, r Rollout) *Rollout {
 	r.Group, r.ID, r.Actor, r.State = g.Name, 1, tx.Meta.Actor, cmp.Or(r.State, RolloutRunning)
 	r.StartedAt, r.ProgressAt, r.JudgedFrom = tx.Meta.Time, tx.Meta.Time, tx.Meta.Time
+	if tx.Groups.Has(g.Name) {
+		r.BaseSize = tx.baseSize(g.Name, tx.ActiveRollout(g.Name))
+	}
 	if last := tx.LastRollout(r.Group); last != nil {
 		r.ID = last.ID + 1
 		if !last.State.Terminal() {
@@ -334,6 +340,7 @@ func (tx *Tx) moveRollout(r *Rollout, to RolloutState, outcome string) *Rollout 
 	return edit(tx, &tx.State.Rollouts, r, func(r *Rollout) {
 		if to == RolloutRollingBack && r.State != to {
 			r.Step, r.ProgressAt, r.JudgedFrom = 0, tx.Meta.Time, tx.Meta.Time
+			r.BaseSize = tx.baseSize(r.Group, r)
 		}
 		if to != r.State && to != RolloutRunning && to != RolloutStalled {
 			r.Waiting = ""

@@ -41,6 +41,9 @@ type GroupExplanation struct {
 	// Unplaced instances find no node, for the reason given.
 	Unplaced       int    `json:"unplaced,omitempty"`
 	UnplacedReason string `json:"unplacedReason,omitempty"`
+	// Displaced is how many missing instances were stopped for other groups, and DisplacedBy names those.
+	Displaced   int    `json:"displaced,omitempty"`
+	DisplacedBy string `json:"displacedBy,omitempty"`
 	// Stalled is set while the group's rollout is stalled.
 	Stalled bool `json:"stalled,omitempty"`
 	// Sentence is all of it for a human.
@@ -58,13 +61,14 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 	p := Planner{Limits: lim.withDefaults(), NewID: func() string { return "" }, Spared: spared}
 	f := NewFleet(s, now, nil)
 	before := newView(f, g, p)
-	plan := p.planGroup(f, g)
+	plan := p.planOf(f, g)
 	e := GroupExplanation{
 		Group: group, Desired: g.Desired, Active: before.active(), Draining: len(before.ending),
 		Protected: count(before.all, before.isProtected), Failures: plan.Backoff.Failures, LastFailure: plan.Backoff.Reason,
 		Unplaced: plan.Placement.Unplaced, UnplacedReason: plan.Placement.Reason,
 	}
 	e.count(before)
+	e.countDisplaced(before)
 	if e.Unplaced > 0 && !g.EveryNode { // a plan tries only as many as the surge and the launch rate allow
 		e.Unplaced = max(e.Unplaced, e.Desired-e.Active-len(plan.Placement.Nodes))
 	}
@@ -74,6 +78,30 @@ func Explain(s *fsm.State, group string, now time.Time, lim Limits, spared map[s
 	}
 	e.Sentence = e.sentence(before, now)
 	return e, nil
+}
+
+// planOf makes the plan of one group. Only one that lacks instances depends on the claims of the others.
+func (p Planner) planOf(f *Fleet, g *fsm.Group) GroupPlan {
+	v := newView(f, g, p)
+	v.planStops()
+	if v.awaitedRun != nil || max(v.missing(&v.own), v.missing(&v.old), v.missing(&v.baseline)) > 0 {
+		views := p.prepare(f)
+		v = views[slices.IndexFunc(views, func(o *view) bool { return o.group.Name == g.Name })]
+	}
+
+	v.planLaunches()
+	return v.out
+}
+
+func (e *GroupExplanation) countDisplaced(v *view) {
+	var groups []string
+	for _, i := range those(v.gaps(), isDisplaced) {
+		e.Displaced++
+		groups = append(groups, i.DisplacedBy)
+	}
+
+	slices.Sort(groups)
+	e.DisplacedBy = listed(slices.Compact(groups))
 }
 
 func (e *GroupExplanation) count(v *view) {
@@ -131,6 +159,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
 	say(v.awaitsTermination(), "%s", cmp.Or(v.terminationObstacle(), "with maxSurge 0, a replacement starts once the old instance has terminated"))
 	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)
+	say(e.Displaced > 0, "%d displaced by %s", e.Displaced, e.DisplacedBy)
 	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
 	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
 	if !e.NextLaunchAt.IsZero() {

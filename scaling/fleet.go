@@ -20,6 +20,10 @@ type Fleet struct {
 	// zones are the counts of the nodes by zone. What a node that is not ready still runs is about to
 	// leave it, and is left out. A machine stays in its own zone, whichever node supervises it.
 	zones map[groupZone]int
+	// displacedBy lists the displaced instances by the group that gets their capacity.
+	displacedBy map[string][]*fsm.Instance
+	// claimants are the groups that may have reservations.
+	claimants []*view
 }
 
 type groupZone struct{ group, zone string }
@@ -34,6 +38,7 @@ type place struct {
 	cpu, memory int64
 	living      int
 	ports       map[int]bool
+	freeing     freeing
 	// counts are the active instances of each group, and those that failed
 	// here a short while ago.
 	counts map[string]int
@@ -62,7 +67,7 @@ type templateKey struct {
 func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	f := &Fleet{
 		templates: newTemplates(s), now: now, named: map[string]*place{},
-		groups: map[string][]*fsm.Instance{}, zones: map[groupZone]int{},
+		groups: map[string][]*fsm.Instance{}, zones: map[groupZone]int{}, displacedBy: map[string][]*fsm.Instance{},
 	}
 	for name, n := range s.Nodes.All() {
 		p := &place{
@@ -76,6 +81,9 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	for _, i := range s.Instances.All() {
 		f.groups[i.Group] = append(f.groups[i.Group], i)
 		f.occupy(i)
+		if isDisplaced(i) {
+			f.displacedBy[i.DisplacedBy] = append(f.displacedBy[i.DisplacedBy], i)
+		}
 	}
 	f.reserveRuns()
 	return f

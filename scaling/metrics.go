@@ -17,6 +17,7 @@ type Metrics struct {
 	launches     prometheus.Counter
 	replacements prometheus.Counter
 	drains       prometheus.Counter
+	displaced    prometheus.Counter
 	nodesDown    prometheus.Counter
 	failures     *prometheus.CounterVec
 	questions    *prometheus.CounterVec
@@ -71,6 +72,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		launches:     counter("launches_total", "Instances placed."),
 		replacements: counter("replacements_total", "Instances placed to replace failed, lost, unhealthy or moved instances."),
 		drains:       counter("drains_total", "Instance drains started."),
+		displaced:    counter("displacements_total", "Instances stopped to give their capacity to a group below its minimum."),
 		nodesDown:    counter("nodes_down_total", "Nodes declared down."),
 		failures:     vec("loop_failures_total", "Failed Raft proposals from the leader's control loops, by loop.", "loop", loopReconciler, loopAutoscaler, loopNodeWatcher),
 		questions: vec("confirmations_total", "Unhealthy instances rechecked from another node before replacement, by result.",
@@ -92,7 +94,7 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	}
 	for _, c := range []prometheus.Collector{
 		m.evaluations, m.decisions, m.proposals, m.late, m.launches, m.replacements,
-		m.drains, m.nodesDown, m.failures, m.questions, m.suspected, m.doubted, m.passes, m.backoffs, m.rollouts,
+		m.drains, m.displaced, m.nodesDown, m.failures, m.questions, m.suspected, m.doubted, m.passes, m.backoffs, m.rollouts,
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
@@ -145,6 +147,9 @@ func (m *Metrics) carriedOut(c fsm.Command) {
 		}
 	case fsm.StopInstances:
 		m.drains.Add(float64(len(c.Instances)))
+		if c.DisplacedBy != "" {
+			m.displaced.Add(float64(len(c.Instances)))
+		}
 	}
 }
 

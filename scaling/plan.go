@@ -56,6 +56,9 @@ type GroupPlan struct {
 	Wake      time.Time
 	// RunNodes are the nodes that get runs.
 	RunNodes []string
+
+	// displacesOn are the nodes on which instances of other groups stop for this one.
+	displacesOn []string
 }
 
 // Commands are all commands of the plan, in order.
@@ -73,6 +76,7 @@ func (p Plan) targets() []string {
 	for _, g := range p.Groups {
 		list = append(list, g.Placement.Nodes...)
 		list = append(list, g.RunNodes...)
+		list = append(list, g.displacesOn...)
 	}
 	slices.Sort(list)
 	return slices.Compact(list)
@@ -83,49 +87,88 @@ func (p Plan) targets() []string {
 func (p Planner) Plan(s *fsm.State, now time.Time) Plan {
 	p.Limits = p.Limits.withDefaults()
 	var out Plan
-	f := NewFleet(s, now, p.Avoid)
+	views := p.prepare(NewFleet(s, now, p.Avoid))
 	commands := 0
-	for _, g := range s.Groups.All() {
+	for k, v := range views {
 		if commands >= p.Limits.MaxCommands {
 			out.More = true
+			views = views[:k]
 			break
 		}
-		gp := p.planGroup(f, g)
-		commands += len(gp.Commands)
-		out.Wake = sooner(out.Wake, gp.Wake)
-		out.Groups = append(out.Groups, gp)
+		v.planLaunches()
+		commands += len(v.out.Commands)
+	}
+
+	for _, v := range views {
+		if !v.isSettled { // a watch's old instance has the lowest claim on capacity
+			v.runControl()
+		}
+		out.Wake = sooner(out.Wake, v.out.Wake)
+		out.Groups = append(out.Groups, v.out)
 	}
 	return out
 }
 
-// planGroup makes the plan of one group. Stops come before launches: at the
-// maximum size they make the room.
-func (p Planner) planGroup(f *Fleet, g *fsm.Group) GroupPlan {
-	v := newView(f, g, p)
+// prepare plans the stops of all groups, and reserves capacity for their launches. It returns the groups in
+// the order in which they get what is left: by priority, then by name.
+func (p Planner) prepare(f *Fleet) []*view {
+	views := make([]*view, 0, f.state.Groups.Len())
+	for _, g := range f.state.Groups.All() {
+		v := newView(f, g, p)
+		v.planStops()
+		views = append(views, v)
+	}
+
+	slices.SortStableFunc(views, func(a, b *view) int { return b.group.Priority - a.group.Priority })
+	reserveCapacity(f, views)
+	return views
+}
+
+// planStops is the first half of a group's plan. Stops come before launches: at the maximum size, and on
+// a full fleet, they make the capacity.
+func (v *view) planStops() {
 	switch {
-	case g.Deleting:
+	case v.group.Deleting:
 		v.remove()
-	case v.awaitRun():
+		v.isSettled = true
+	case v.awaitedRun != nil: // the old release holds the whole size meanwhile
+		v.old.want, v.old.keep = v.group.Desired, v.group.Desired
+		v.own.want = 0
+		if v.perNode == nil {
+			v.trim()
+		}
 	case v.conclude(): // the next pass plans for what follows
+		v.isSettled = true
 	case v.watch():
-	case v.perNode != nil:
-		v.perNode.plan()
-		v.advance()
-		v.forget()
+		v.isSettled = true
+	case v.perNode != nil: // it chooses stops and launches together
 	default:
 		v.trim()
 		v.retireSpares()
+	}
+}
+
+// planLaunches is the second half of a group's plan.
+func (v *view) planLaunches() {
+	switch {
+	case v.isSettled:
+	case v.awaitedRun != nil:
+		v.awaitRun()
+	case v.perNode != nil:
+		v.perNode.planWithReserved()
+		v.advance()
+		v.forget()
+	default:
 		v.fill(&v.own)
+		v.makeCapacity()
 		v.fill(&v.old)
 		v.fill(&v.baseline)
 		v.retire()
 		v.advance()
 		v.spread()
-		v.runControl()
 		v.forget()
 	}
 	v.planRuns()
-	return v.out
 }
 
 // sooner is the earlier of two times, where zero means never.

@@ -182,7 +182,7 @@ func (v *view) cannotTry() bool { return v.group.Closed() && v.isTrying() && !v.
 
 // advance records the progress of a rollout that goes on, and whether it has stalled.
 func (v *view) advance() {
-	if v.rollout == nil || v.rolloutIs(fsm.RolloutFailed) {
+	if v.rollout == nil || v.rolloutIs(fsm.RolloutFailed) || v.concludeShort() {
 		return
 	}
 	c := fsm.AdvanceRollout{RolloutProgress: v.rollout.RolloutProgress, Excuse: v.oldIsIll() && len(v.badLaunches()) > 0}
@@ -236,7 +236,7 @@ func (v *view) record(c fsm.AdvanceRollout) {
 // obstacle says why a rollout has stalled, or "". progressAt is when it last made progress.
 func (v *view) obstacle(progressAt time.Time) string {
 	baked, deadline := count(v.own.usable, v.baked), v.group.Update.DeadlineOrDefault()
-	idle := baked == len(v.own.usable) && len(v.ending)+v.out.Launches == 0
+	idle := baked == len(v.own.usable) && len(v.ending)+v.out.Launches == 0 && !v.awaitsCapacity()
 	var faults []*fsm.Instance // since the last launch that has worked
 	for _, i := range v.own.launched {
 		if serves(i) {
@@ -272,11 +272,16 @@ func (v *view) obstacle(progressAt time.Time) string {
 	return fmt.Sprintf("no progress for %s: %s", deadline, cmp.Or(v.own.backoff.Reason, "new instances are not healthy yet"))
 }
 
-// capacityAdvice is the remedy for a rollout that finds no node. Instances that are missing count as
-// unavailable, so a group that is larger than what fits stops no old instance until it is smaller.
+// capacityAdvice is the remedy for a rollout that finds no node. Without a base size, instances that are missing
+// count as unavailable, so a group that is larger than what fits stops no old instance until it is smaller.
 func (v *view) capacityAdvice() string {
 	if v.perNode != nil {
 		return v.perNode.advice()
+	}
+
+	advice := v.budgetAdvice()
+	if advice != "" {
+		return advice
 	}
 
 	size := min(v.capacity(v.group.Desired), len(v.old.usable)+len(v.own.usable))

@@ -137,10 +137,15 @@ func TestRolloutWithFixedPort(t *testing.T) {
 	w.want("fewest healthy", w.fewest, 2)
 }
 
-// Three instances fit, one on each node.
+// Three instances fit, one on each node. Before the cluster is upgraded, a rollout has no base size.
 func TestRolloutOfAGroupThatDoesNotFit(t *testing.T) {
 	const advice = "shrink the group from 8 to what fits: paceline group update web --min 3 --max 3"
-	w := newWorld(t, 3, fsm.Update{}, func(w *world) { w.port = 8080 })
+	w := newWorld(t, 3, fsm.Update{}, func(w *world) {
+		w.cluster = newClusterAt(fsm.LevelCanaries)
+		w.Clock = func() time.Time { return w.now }
+		w.fleet(t)
+		w.port = 8080
+	})
 	w.change(func(g *fsm.Group) { g.MinSize, g.MaxSize, g.Desired = 8, 8, 8 })
 	w.deploy(good)
 	w.until(fsm.RolloutStalled)

@@ -64,32 +64,36 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	return obstacle
 }
 
-// awaitRun plans for a group whose rollout waits for a run, and reports whether it does. The old
-// release holds the whole size meanwhile.
-func (v *view) awaitRun() bool {
-	r := v.fleet.state.AwaitedRun(v.group.Name)
-	if r == nil {
-		return false
-	}
-	v.old.want, v.old.keep = v.group.Desired, v.group.Desired
+// awaitRun plans the launches of a group whose rollout waits for a run.
+func (v *view) awaitRun() {
+	r := v.awaitedRun
 	if v.perNode != nil {
-		v.own.want = 0
-		v.perNode.plan()
+		v.perNode.planWithReserved()
 	} else {
-		v.trim()
 		v.fill(&v.old)
 		v.retire()
 	}
 	v.forget()
 	obstacle := ""
 	if v.fleet.state.MayPlace(r) {
-		obstacle = v.placeRun(r)
+		obstacle = v.placeAwaitedRun()
 	}
 	if p := v.progressAt(r, obstacle); p != v.rollout.RolloutProgress {
 		c := fsm.AdvanceRollout{Group: r.Group, Revision: v.rollout.Revision, Term: v.Term, RolloutProgress: p}
 		v.out.Commands = append(v.out.Commands, c)
 	}
-	return true
+}
+
+// placeAwaitedRun is placeRun with the run's reservation. Waiting for instances to end is no obstacle.
+func (v *view) placeAwaitedRun() (obstacle string) {
+	v.withReserved(&v.run, func() Placement {
+		obstacle = v.placeRun(v.awaitedRun)
+		return Placement{Nodes: v.out.RunNodes}
+	})
+	if v.run.pending() > 0 {
+		return ""
+	}
+	return obstacle
 }
 
 // progressAt is the state of a rollout that waits for a run. obstacle says why the run finds no node.

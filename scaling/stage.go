@@ -227,7 +227,7 @@ func (v *view) stageObstacle(waiting string) string {
 	switch {
 	case waiting == "":
 		return ""
-	case v.lacking() != "" && v.out.Placement.Unplaced > 0 && len(v.ending)+v.out.Launches+len(v.Avoid) == 0:
+	case v.lacking() != "" && v.out.Placement.Unplaced > 0 && len(v.ending)+v.out.Launches+len(v.Avoid) == 0 && !v.awaitsCapacity():
 		return v.out.Placement.Reason + "; canary and blue/green rollouts need spare capacity alongside the old instances"
 	case v.wakeAt(v.rollout.ProgressAt.Add(allowed)):
 		return ""

@@ -40,19 +40,25 @@ func (v *view) shrink(s *side, level int, cause string, args ...any) {
 	if s == &v.own || v.group.Closed() {
 		keep = max(s.keep, min(keep, v.group.MaxSize))
 	}
-	v.stopWith(take(&s.usable, len(s.usable)-keep, v.victimOrder(s)), fsm.StopInstances{
+	v.stopWith(take(&s.usable, len(s.usable)-keep, v.neededFirst(s, v.victimOrder(s))), fsm.StopInstances{
 		Cause:          fmt.Sprintf(cause, args...),
 		SpareProtected: len(protected) <= keep && protects,
 	})
 }
 
-// fill launches what a side lacks, as far as its back-off, the launch rate, the
-// surge, the maximum size and the nodes allow.
-func (v *view) fill(s *side) {
+// missing is how many instances a side lacks, as far as the surge allows.
+func (v *view) missing(s *side) int {
 	missing := s.want - len(s.usable)
 	if v.traffic.IsZero() { // with a split, no side can stand in for another
 		missing = min(missing, max(v.own.keep, v.group.Desired+v.surge())-v.usable())
 	}
+	return missing
+}
+
+// fill launches what a side lacks, as far as its back-off, the launch rate, the
+// surge, the maximum size and the nodes allow.
+func (v *view) fill(s *side) {
+	missing := v.missing(s)
 	if missing <= 0 || s.template == nil {
 		return
 	}
@@ -68,7 +74,7 @@ func (v *view) fill(s *side) {
 		v.fleet.spreadAmong(v.group.Name, s.usable)
 	}
 	v.fleet.shun(s.launched)
-	p := Place(v.fleet, v.group, s.template, allowed)
+	p := v.withReserved(s, func() Placement { return Place(v.fleet, v.group, s.template, allowed) })
 	c := fsm.LaunchInstances{Trial: trial}
 	c.Replaces, c.Cause = v.cause(s, len(p.Nodes), trial)
 	if n := len(p.Nodes) - room; n > 0 && len(p.Nodes) > 0 {
@@ -247,17 +253,18 @@ func (v *view) retire() {
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that
-// are old. Rows that a back-off, a rollout or the launch rate still count stay.
+// are old. Rows that a back-off, a rollout, the launch rate or a claim on capacity still count stay.
 func (v *view) forget() {
 	newest := slices.SortedFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int {
 		return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID))
 	})
+	gaps := v.gaps()
 	var gone []*fsm.Instance
 	for k, i := range newest {
 		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
 			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
-		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) {
+		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) && !slices.Contains(gaps, i) {
 			gone = append(gone, i)
 		}
 	}

@@ -19,6 +19,11 @@ type view struct {
 	control *fsm.Instance
 	// rollout is the one under way, or nil.
 	rollout *fsm.Rollout
+	// awaitedRun is the run that the rollout waits for, or nil. run has its reservation, and no instances.
+	awaitedRun *fsm.Run
+	run        side
+	// isSettled is set once the pass has nothing more to plan for the group's instances.
+	isSettled bool
 	// back is the release that the group would go back to; zero for none.
 	back fsm.Release
 	// updating is set while instances of the group's release have to prove themselves: there
@@ -52,6 +57,9 @@ type side struct {
 	usable []*fsm.Instance
 	// The side launches up to want usable instances, and stops those beyond keep.
 	want, keep int
+	// reserved is the capacity that is kept for missing instances, and unplaced how many this pass has found no node for.
+	reserved []reservation
+	unplaced int
 }
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
@@ -59,6 +67,7 @@ func newView(f *Fleet, g *fsm.Group, p Planner) *view {
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
 	v.all, v.control = withoutControl(v.all)
 	v.traffic = f.state.TrafficSplit(g.Name)
+	v.awaitedRun = f.state.AwaitedRun(g.Name)
 	v.sort()
 	v.sortIntoSlots()
 	v.back = v.wayBack()

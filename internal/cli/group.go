@@ -28,6 +28,7 @@ func groupView(a *app) view[fsm.Group] {
 			{title: "BALANCER", wide: true, cell: func(g *fsm.Group) string { return dash(manner(g.Service)) }},
 			{title: "ZONES", wide: true, cell: func(g *fsm.Group) string { return dash(strings.Join(g.Zones, ",")) }},
 			{title: "NODES", wide: true, cell: func(g *fsm.Group) string { return dash(nodesOf(g)) }},
+			{title: "PRIORITY", wide: true, cell: func(g *fsm.Group) string { return strconv.Itoa(g.Priority) }},
 			{title: "SCALED", cell: func(g *fsm.Group) string { return a.age(g.LastScaledAt) }},
 			{title: "AGE", cell: func(g *fsm.Group) string { return a.age(g.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(g *fsm.Group) string { return strconv.FormatUint(g.Revision, 10) }},
@@ -61,6 +62,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	f.integer(cmd, "max", "maxSize", "maximum number of instances")
 	f.list(cmd, "zone", "zones", "zone to place instances in (repeatable)")
 	placementFields(cmd, f)
+	f.integer(cmd, "priority", "priority", "priority for scarce capacity, from 0 to 1000; below --min, the group may displace instances of lower ones")
 	serviceFields(cmd, f)
 	updateFields(cmd, f)
 	scalingFields(cmd, f)

@@ -18,6 +18,9 @@ type Actual struct {
 	// Unplaced instances fit on no node, for UnplacedReason.
 	Unplaced       int
 	UnplacedReason string
+	// Displaced instances were stopped for the groups in DisplacedBy, and are not replaced yet.
+	Displaced   int
+	DisplacedBy string
 	// Stalled is set while the group's rollout is stalled.
 	Stalled bool
 	// Failures is the number of failed launches in a row, and LastFailure the reason of the newest.
@@ -42,6 +45,10 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 		cause = "no node can run more"
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot be placed: %s", counted(a.Unplaced, "instance"), a.UnplacedReason))
 		remedies = append(remedies, "add a node that fits, free capacity on one, or lower what the template requires")
+	}
+	if a.Displaced > 0 {
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s displaced to restore the minimum of %s; see: paceline group activities %s",
+			counted(a.Displaced, "instance"), a.DisplacedBy, why.Group))
 	}
 	if a.Failures > 0 {
 		cause = cmp.Or(cause, "instances are failing")

@@ -1,0 +1,95 @@
+package scaling
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// isLoss reports whether an instance has ended without being told to.
+func isLoss(i *fsm.Instance) bool {
+	return (i.State == fsm.Failed || i.State == fsm.Lost) && !isDisplaced(i)
+}
+
+func isDisplaced(i *fsm.Instance) bool { return i.DisplacedBy != "" }
+
+// unreplaced returns the instances of a kind that are ending or have ended, and for which the group has launched none since.
+func (v *view) unreplaced(isOfKind func(*fsm.Instance) bool) []*fsm.Instance {
+	counts := func(i *fsm.Instance) bool { return isOfKind(i) && !v.wasControl(i) }
+	return withoutSuccessor(those(slices.Concat(v.ended, v.ending), counts), v.all)
+}
+
+// wasControl reports whether an instance only ran for a watch's comparison.
+func (v *view) wasControl(i *fsm.Instance) bool { return i.ControlOf != 0 && v.outdated(i) }
+
+// withoutSuccessor pairs each ended instance with another that was launched after its end, and returns those
+// that find none, oldest first. An instance that is still ending has none.
+func withoutSuccessor(gone, launched []*fsm.Instance) (left []*fsm.Instance) {
+	if len(gone) == 0 {
+		return nil
+	}
+
+	gone = slices.SortedStableFunc(slices.Values(gone), func(a, b *fsm.Instance) int { return a.Since.Compare(b.Since) })
+	launched = slices.SortedStableFunc(slices.Values(launched), func(a, b *fsm.Instance) int { return a.LaunchedAt.Compare(b.LaunchedAt) })
+	for _, i := range gone {
+		if !i.State.Terminal() {
+			left = append(left, i)
+			continue
+		}
+
+		k := slices.IndexFunc(launched, func(next *fsm.Instance) bool {
+			return next.LaunchedAt.After(i.LaunchedAt) && !next.LaunchedAt.Before(i.Since)
+		})
+		if k < 0 {
+			left = append(left, i)
+		}
+		launched = launched[k+1:]
+	}
+	return left
+}
+
+// vacancies are the instances whose capacity is the group's to reuse: its own that have left a node, and those
+// of other groups that it has displaced, unless it has launched another on that node since.
+func (v *view) vacancies() (list []*fsm.Instance) {
+	byNode := map[string][]*fsm.Instance{}
+	for _, i := range slices.Concat(those(slices.Concat(v.ended, v.ending), v.hasVacated), v.fleet.displacedBy[v.group.Name]) {
+		byNode[i.Node] = append(byNode[i.Node], i)
+	}
+	if len(byNode) == 0 {
+		return nil
+	}
+
+	for _, p := range v.fleet.nodes {
+		gone := byNode[p.node.Name]
+		if len(gone) > 0 && v.fleet.ready(p.node.Name) {
+			launched := those(v.all, func(i *fsm.Instance) bool { return i.Node == p.node.Name })
+			list = append(list, withoutSuccessor(gone, launched)...)
+		}
+	}
+	return list
+}
+
+// hasVacated reports whether an instance that is ending or has ended leaves a gap in its group. After a scale-in
+// or a finished rollout, taking its capacity again is growth.
+func (v *view) hasVacated(i *fsm.Instance) bool {
+	switch {
+	case isDisplaced(i), v.wasControl(i):
+		return false
+	case i.State != fsm.Stopped:
+		return true
+	case v.outdated(i):
+		return v.rollout != nil && !i.Since.Before(v.rollout.StartedAt)
+	}
+	return !i.Since.Before(v.group.LastScaledAt)
+}
+
+// gaps are the rows that say why a group is below its desired size. They are kept while it is: its claims rest on them.
+func (v *view) gaps() []*fsm.Instance {
+	missing := v.group.Desired - v.usable()
+	if missing <= 0 {
+		return nil
+	}
+
+	newest := func(list []*fsm.Instance) []*fsm.Instance { return list[max(0, len(list)-missing):] }
+	return slices.Concat(newest(v.unreplaced(isLoss)), newest(v.unreplaced(isDisplaced)))
+}
