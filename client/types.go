@@ -191,6 +191,8 @@ type GroupStatus struct {
 	MaxSize int `json:"maxSize"`
 	// EveryNode is true if the group runs one instance on each eligible node, which determines its size.
 	EveryNode bool `json:"everyNode,omitempty"`
+	// Priority decides which group gets scarce capacity: the higher one first.
+	Priority int `json:"priority,omitempty"`
 	// Versions counts the current instances by template version, starting with the group's version.
 	Versions []VersionCount `json:"versions"`
 	// Rollout is the group's most recent rollout, which may have finished.

@@ -55,6 +55,7 @@ func BenchmarkPlan(b *testing.B) {
 		{name: "settled/nodes=3/instances=1000", nodes: 3, groups: 10, size: 100, healthy: true},
 		{name: "launch/nodes=3/instances=1000", nodes: 3, groups: 10, size: 100, empty: true},
 		{name: "launch/nodes=50/instances=1000", nodes: 50, groups: 10, size: 100, empty: true},
+		{name: "settled/nodes=50/instances=3000/groups=1000", nodes: 50, groups: 1000, size: 3, healthy: true},
 		{name: "settled/nodes=3/instances=1000/groups=500", nodes: 3, groups: 500, size: 2, healthy: true},
 	} {
 		b.Run(k.name, func(b *testing.B) {

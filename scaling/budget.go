@@ -33,6 +33,16 @@ func (v *view) spareServing() int {
 	return available - (size - v.group.Update.MaxUnavailable)
 }
 
+// oldExpected is how many old instances should serve. It leaves out those that the group did not have when the rollout began.
+func (v *view) oldExpected() int {
+	if v.rollout == nil || v.rollout.BaseSize == 0 {
+		return v.old.want
+	}
+
+	neverRan := v.group.Desired - v.baseSize()
+	return min(v.old.want, max(v.old.want-neverRan, len(v.remaining())))
+}
+
 // remaining are the active instances that the rollout has yet to replace.
 func (v *view) remaining() []*fsm.Instance {
 	return slices.Concat(v.old.usable, v.baseline.usable, those(v.leaving, v.outdated))

@@ -133,8 +133,9 @@ func (s *side) pending() (n int) {
 	return n
 }
 
-// awaitsCapacity reports whether the group's unplaced instances include some that will fit once others have ended.
-func (v *view) awaitsCapacity() bool { return v.own.pending()+v.old.pending()+v.baseline.pending() > 0 }
+// awaitsCapacity reports whether a launch of the group's release has its capacity, and only waits for
+// instances to end or for a back-off.
+func (v *view) awaitsCapacity() bool { return len(v.own.reserved)+len(v.baseline.reserved) > 0 }
 
 // withReserved lets choose place instances of a side in the free capacity and in what is reserved for the side.
 // Reservations that they have not made unnecessary stay.

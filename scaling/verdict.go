@@ -48,7 +48,7 @@ func (v *view) canRunElsewhere(failed []*fsm.Instance) bool {
 
 // oldIsWell reports whether at least half of the old instances that are wanted serve.
 func (v *view) oldIsWell() bool {
-	return 2*count(v.all, func(i *fsm.Instance) bool { return v.outdated(i) && serves(i) }) >= v.old.want
+	return 2*count(v.all, func(i *fsm.Instance) bool { return v.outdated(i) && serves(i) }) >= v.oldExpected()
 }
 
 // oldIsIll reports whether the old version fails too, as when a database is down. Old

@@ -77,6 +77,7 @@ const (
 		"paceline group create -f web-group.yaml"
 	updateGroup = "paceline group update web --max 10\n" +
 		"paceline group update web --template web --wait   # roll out the template's latest version\n" +
+		"paceline group update web --priority 10           # get capacity first on a full fleet\n" +
 		"paceline group update web --balancer least_requests"
 )
 
@@ -236,6 +237,9 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		}
 		_, err := fmt.Fprintf(w, "group      %s (template %s v%d)\nsize       desired %d, between %d and %d\nnow        %d current, %d running, %d healthy\n",
 			st.Group, st.Template, st.Version, st.Desired, st.MinSize, st.MaxSize, st.Current, st.Running, st.Healthy)
+		if st.Priority > 0 {
+			_, _ = fmt.Fprintf(w, "priority   %d\n", st.Priority)
+		}
 		_, _ = fmt.Fprintf(w, "versions   %s\n", dash(versions(st.Versions)))
 		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
 			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(errtext.Outcome(r.Outcome)), ": "))

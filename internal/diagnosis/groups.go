@@ -100,9 +100,18 @@ func noCapacity(d *diagnosis) {
 		}
 
 		g.lacksRoom = true
-		d.report(g.Name, since, capacityHint(g.Group)+"; see: paceline group status "+g.Name,
+		d.report(g.Name, since, capacityHint(g.Group)+d.priorityHint(g)+"; see: paceline group status "+g.Name,
 			"group %s has %d of %d instances healthy: %s", g.Name, g.healthy, g.Desired, e.Sentence)
 	}
+}
+
+// priorityHint says how a group below its minimum can get the capacity that others have above theirs, or "".
+func (d *diagnosis) priorityHint(g *group) string {
+	outranks := func(other *group) bool { return other.active > other.MinSize && other.Priority >= g.Priority }
+	if g.active >= g.MinSize || !slices.ContainsFunc(d.groups, outranks) {
+		return ""
+	}
+	return "; with a higher --priority, it may displace instances of other groups"
 }
 
 // tooFewHealthy reports a group that has been short for longer than a launch takes, or that has never worked.
