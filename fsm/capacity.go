@@ -1,6 +1,9 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // baseSize returns the [Rollout.BaseSize] of a rollout or rollback that begins now, in the place of
 // unfinished, which may be nil. It is 0 below [LevelOperations].
@@ -19,11 +22,28 @@ func (tx *Tx) baseSize(group string, unfinished *Rollout) int {
 		}
 	}
 
-	// The earlier rollout's surge does not count, and the instances that it is stopping do.
+	// The earlier rollout's surge does not count. The places that it is using do, also between two instances.
 	if unfinished != nil && unfinished.BaseSize > 0 {
-		return max(1, min(unfinished.BaseSize, living))
+		return max(1, min(unfinished.BaseSize, living+tx.failedInPlace(unfinished)))
 	}
 	return max(1, active)
+}
+
+// failedInPlace counts the instances that have failed during a rollout, on a ready node where the group has launched nothing since.
+func (s *State) failedInPlace(r *Rollout) (n int) {
+	launchedAt := map[string]time.Time{}
+	for _, i := range s.InstancesOf(r.Group) {
+		launchedAt[i.Node] = later(launchedAt[i.Node], i.LaunchedAt)
+	}
+
+	for _, i := range s.InstancesOf(r.Group) {
+		node, exists := s.Nodes.Get(i.Node)
+		isRecent := i.Since.After(launchedAt[i.Node]) && i.Since.After(r.StartedAt)
+		if i.State == Failed && isRecent && exists && node.State == NodeStateReady {
+			n++
+		}
+	}
+	return n
 }
 
 // recordDisplacement adds an activity to the group of a displaced instance, and one to the group that gets its capacity.

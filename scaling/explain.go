@@ -95,7 +95,9 @@ func (p Planner) planOf(f *Fleet, g *fsm.Group) GroupPlan {
 
 func (e *GroupExplanation) countDisplaced(v *view) {
 	var groups []string
-	for _, i := range those(v.gaps(), isDisplaced) {
+	displaced := v.unreplaced(isDisplaced)
+	missing := max(0, e.Desired-e.Active)
+	for _, i := range displaced[max(0, len(displaced)-missing):] {
 		e.Displaced++
 		groups = append(groups, i.DisplacedBy)
 	}

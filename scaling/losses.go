@@ -6,6 +6,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// gapRowsPerInstance bounds the ended rows that a group keeps as evidence of its losses, by its desired size.
+const gapRowsPerInstance = 3
+
 // isLoss reports whether an instance has ended without being told to.
 func isLoss(i *fsm.Instance) bool {
 	return (i.State == fsm.Failed || i.State == fsm.Lost) && !isDisplaced(i)
@@ -83,13 +86,22 @@ func (v *view) hasVacated(i *fsm.Instance) bool {
 	return !i.Since.Before(v.group.LastScaledAt)
 }
 
-// gaps are the rows that say why a group is below its desired size. They are kept while it is: its claims rest on them.
-func (v *view) gaps() []*fsm.Instance {
-	missing := v.group.Desired - v.usable()
-	if missing <= 0 {
+// gapEvidence are the ended rows that prove what a group below its desired size has lost and not replaced.
+// That takes the rows after a loss too, or a replacement would be counted for another loss.
+func (v *view) gapEvidence() map[string]bool {
+	isGap := func(i *fsm.Instance) bool { return isLoss(i) || isDisplaced(i) }
+	if v.usable() >= v.group.Desired || len(v.unreplaced(isLoss))+len(v.unreplaced(isDisplaced)) == 0 {
 		return nil
 	}
 
-	newest := func(list []*fsm.Instance) []*fsm.Instance { return list[max(0, len(list)-missing):] }
-	return slices.Concat(newest(v.unreplaced(isLoss)), newest(v.unreplaced(isDisplaced)))
+	rows := slices.SortedStableFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int { return a.Since.Compare(b.Since) })
+	rows = rows[max(0, len(rows)-gapRowsPerInstance*v.group.Desired):]
+
+	evidence := map[string]bool{}
+	for _, i := range rows {
+		if isGap(i) || len(evidence) > 0 {
+			evidence[i.ID] = true
+		}
+	}
+	return evidence
 }

@@ -258,13 +258,13 @@ func (v *view) forget() {
 	newest := slices.SortedFunc(slices.Values(v.ended), func(a, b *fsm.Instance) int {
 		return cmp.Or(b.Since.Compare(a.Since), cmp.Compare(b.ID, a.ID))
 	})
-	gaps := v.gaps()
+	gaps := v.gapEvidence()
 	var gone []*fsm.Instance
 	for k, i := range newest {
 		needed := v.own.backoff.evidence[i.ID] || v.old.backoff.evidence[i.ID] || v.isJudged(i) && hasFailed(i) ||
 			v.fleet.now.Sub(i.LaunchedAt) < v.Limits.LaunchWindow
 		old := v.fleet.now.Sub(i.Since) > v.Limits.KeepEndedFor
-		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) && !slices.Contains(gaps, i) {
+		if (old || (k >= v.Limits.KeepEnded && !needed)) && !v.isHarmEvidence(i) && !gaps[i.ID] {
 			gone = append(gone, i)
 		}
 	}
