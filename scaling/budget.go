@@ -77,7 +77,7 @@ func (v *view) makeCapacity() {
 		}
 
 		v.stopForCapacity(s.stops, stop)
-		v.reserveOn(&v.own, s.node)
+		v.reserveCapacityOn(&v.own, s.node)
 		underWay++
 	}
 

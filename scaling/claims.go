@@ -100,8 +100,13 @@ func newClaimant(v *view) *claimant {
 
 	// An unhealthy instance counts while its own capacity can take its replacement: a broken check displaces nothing.
 	isGone := func(i *fsm.Instance) bool { return sick(i) && !v.fleet.ready(i.Node) }
+	size := v.usable() + len(v.leaving) + v.lingering - count(v.leaving, isGone)
+	if v.perNode != nil {
+		size = v.minimum() - len(v.perNode.emptyNodes())
+	}
+
 	return &claimant{
-		view: v, sides: sides, size: v.usable() + len(v.leaving) + v.lingering - count(v.leaving, isGone),
+		view: v, sides: sides, size: size,
 		losses: v.unreplaced(isLoss), vacancies: v.vacancies(),
 		reused: map[*fsm.Instance]bool{}, nodes: map[*side][]*place{},
 	}
@@ -165,7 +170,15 @@ func (c *claimant) nodesFor(s *side) []*place {
 		list = c.fleet.candidates(c.group, s.template)
 		c.nodes[s] = list
 	}
-	return list
+	if c.perNode == nil || s == &c.run {
+		return list
+	}
+
+	empty := c.perNode.emptyNodes()
+	for _, r := range slices.Concat(c.own.reserved, c.old.reserved) {
+		delete(empty, r.place)
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(p *place) bool { return !empty[p] })
 }
 
 // reserveVacancies gives groups the nodes that they have vacated, as long as they want more. The newest vacancy
@@ -196,7 +209,7 @@ func reserveVacancies(claimants []*claimant, wanted func(*claimant) int) {
 func (c *claimant) reserveVacancy(left *fsm.Instance) bool {
 	p := c.fleet.named[left.Node]
 	for _, s := range c.sides {
-		if c.unreserved(s) > 0 && slices.Contains(c.nodesFor(s), p) && c.reserveOn(s, p) {
+		if c.unreserved(s) > 0 && slices.Contains(c.nodesFor(s), p) && c.reserveCapacityOn(s, p) {
 			return true
 		}
 	}
@@ -212,7 +225,7 @@ func (c *claimant) reserveAnywhere(sides []*side, n int) {
 				break
 			}
 
-			c.reserveOn(s, p)
+			c.reserveCapacityOn(s, p)
 			n--
 		}
 	}
@@ -257,6 +270,6 @@ func (c *claimant) reserveForRun() {
 
 	p := c.bestNode(&c.run)
 	if p != nil {
-		c.reserveOn(&c.run, p)
+		c.reserveCapacityOn(&c.run, p)
 	}
 }

@@ -152,6 +152,20 @@ func TestCapacityIsTakenFromALowerPriority(t *testing.T) {
 	}
 }
 
+func TestCapacityForEveryNode(t *testing.T) {
+	f := threePlaces(t, fsm.Group{Name: "batch", MinSize: 1, Desired: 7})
+	f.deploy(fsm.Group{Name: "logs", EveryNode: true, Priority: 10}, fsm.Resources{MemoryMiB: 2000}, 0)
+	f.expect(map[string]int{"logs": 2, "batch": 1})
+
+	f.change("batch", func(g *fsm.Group) { g.Priority = 20 })
+	f.addNode("n4", 8, 4096)
+	f.expect(map[string]int{"logs": 3, "batch": 1})
+
+	f.must(t, fsm.RestartGroup{Group: "logs"})
+	f.expect(map[string]int{"logs": 3, "batch": 1})
+	f.expectDisplacements(2)
+}
+
 func TestCapacityOfEqualsOnlyRestoresLosses(t *testing.T) {
 	f := threePlaces(t, fsm.Group{Name: "batch", MinSize: 1}, fsm.Group{Name: "web", Desired: 2})
 	f.change("batch", func(g *fsm.Group) { g.MinSize, g.Desired = 9, 9 })

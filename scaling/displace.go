@@ -82,7 +82,7 @@ func (vs *victims) collect() {
 		}
 
 		active := slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving)
-		if v.group.Deleting || len(active) <= v.minimum() {
+		if v.group.Deleting || v.group.EveryNode || len(active) <= v.minimum() {
 			continue
 		}
 
@@ -173,18 +173,24 @@ func (c *claimant) displace(vs *victims) {
 		}
 
 		for range min(c.unreserved(s), c.Limits.LaunchBurst) {
-			if c.belowMinimum() <= 0 || c.reservations() >= c.room(s)+c.earlyStops(c.room(s)) || !c.displaceFor(s, vs) {
+			if c.belowMinimum() <= 0 || !c.mayLaunchAnother(s) || !c.displaceFor(s, vs) {
 				break
 			}
 		}
 	}
 }
 
+// mayLaunchAnother reports whether the group's own limits allow a launch beyond those that have a reservation.
+func (c *claimant) mayLaunchAnother(s *side) bool {
+	room := c.room(s)
+	return c.perNode != nil || c.reservations() < room+c.earlyStops(room)
+}
+
 // displaceFor reserves capacity for one instance of a side, and reports whether it could.
 func (c *claimant) displaceFor(s *side, vs *victims) bool {
 	leftOver := c.bestNode(s) // by an earlier displacement
 	if leftOver != nil {
-		return c.reserveOn(s, leftOver)
+		return c.reserveCapacityOn(s, leftOver)
 	}
 
 	n, maxPriority := needOf(s.template), c.group.Priority-1
@@ -210,7 +216,7 @@ func (c *claimant) displaceFor(s *side, vs *victims) bool {
 		vs.stop(v, c.group, c.minimum())
 	}
 	c.out.displacesOn = append(c.out.displacesOn, best.node.Name)
-	return c.reserveOn(s, best)
+	return c.reserveCapacityOn(s, best)
 }
 
 // presence is how many instances and reservations a side has on a node.

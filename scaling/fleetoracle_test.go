@@ -202,7 +202,7 @@ func (o *fleetOracle) checkDisplacement(before, after *fsm.State, victim *fsm.In
 		o.violate(stopsAreAllowed, "%s is protected", victim.ID)
 	case victim.Serves() && left < owner.MinSize:
 		o.violate(stopsAreAllowed, "%s was displaced below its minimum", owner.Name)
-	case len(kept) >= claimant.MinSize:
+	case len(kept) >= claimant.MinSize && !claimant.EveryNode:
 		o.violate(stopsAreAllowed, "%s displaces although it has its minimum", by)
 	case owner.Priority > claimant.Priority, owner.Priority == claimant.Priority && len(o.lost[by]) == 0:
 		o.violate(stopsAreAllowed, "%s has no right to displace %s", by, owner.Name)

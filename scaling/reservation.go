@@ -102,8 +102,8 @@ func (r reservation) cancel() {
 	r.place.freeing.add(r.awaited)
 }
 
-// reserveOn reserves capacity for one instance of a side on a node, and reports whether the node has it.
-func (v *view) reserveOn(s *side, p *place) bool {
+// reserveCapacityOn reserves capacity for one instance of a side on a node, and reports whether the node has it.
+func (v *view) reserveCapacityOn(s *side, p *place) bool {
 	n := needOf(s.template)
 	if !p.fitsLater(n) {
 		return false
@@ -152,7 +152,7 @@ func (v *view) withReserved(s *side, choose func() Placement) Placement {
 	}
 	for _, r := range unused {
 		if len(s.reserved)+len(p.Nodes) < wanted {
-			v.reserveOn(s, r.place)
+			v.reserveCapacityOn(s, r.place)
 		}
 	}
 
