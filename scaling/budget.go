@@ -50,7 +50,7 @@ func (v *view) remaining() []*fsm.Instance {
 
 // isEnoughReplaced reports whether the new instances alone keep the budget, and the minimum as far as the group had it.
 func (v *view) isEnoughReplaced() bool {
-	enough := max(1, v.baseSize()-v.group.Update.MaxUnavailable, min(v.baseSize(), v.minimum()))
+	enough := max(1, v.baseSize()-v.group.Update.MaxUnavailable, min(v.baseSize(), v.group.MinSize))
 	return count(v.own.usable, v.baked) >= enough
 }
 

@@ -102,7 +102,7 @@ func newClaimant(v *view) *claimant {
 	isGone := func(i *fsm.Instance) bool { return sick(i) && !v.fleet.ready(i.Node) }
 	size := v.usable() + len(v.leaving) + v.lingering - count(v.leaving, isGone)
 	if v.perNode != nil {
-		size = v.minimum() - len(v.perNode.emptyNodes())
+		size = v.group.MinSize - len(v.perNode.emptyNodes())
 	}
 
 	return &claimant{
@@ -122,14 +122,6 @@ func (v *view) expectFreeing(list []*fsm.Instance) {
 	}
 }
 
-// minimum is the size below which a group has the strongest claim, and loses no instance to another.
-func (v *view) minimum() int {
-	if v.group.EveryNode {
-		return v.group.Desired
-	}
-	return v.group.MinSize
-}
-
 func (c *claimant) reservations() int {
 	return len(c.own.reserved) + len(c.old.reserved) + len(c.baseline.reserved)
 }
@@ -143,7 +135,7 @@ func (c *claimant) belowBase() int {
 }
 
 // belowMinimum is how many more reservations bring the group to its minimum.
-func (c *claimant) belowMinimum() int { return c.minimum() - c.size - c.reservations() }
+func (c *claimant) belowMinimum() int { return c.group.MinSize - c.size - c.reservations() }
 
 // toReplace is how many more reservations make up for instances that have ended or are leaving. The first
 // instance of a group that wakes up counts as one.

@@ -82,11 +82,11 @@ func (vs *victims) collect() {
 		}
 
 		active := slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving)
-		if v.group.Deleting || v.group.EveryNode || len(active) <= v.minimum() {
+		if v.group.Deleting || v.group.EveryNode || len(active) <= v.group.MinSize {
 			continue
 		}
 
-		spare := surplus{-v.minimum(), -v.minimum(), -v.minimum()}
+		spare := surplus{-v.group.MinSize, -v.group.MinSize, -v.group.MinSize}
 		for _, i := range active {
 			u := v.usefulnessOf(i)
 			for k := range u + 1 {
@@ -213,7 +213,7 @@ func (c *claimant) displaceFor(s *side, vs *victims) bool {
 	}
 
 	for _, v := range chosen {
-		vs.stop(v, c.group, c.minimum())
+		vs.stop(v, c.group)
 	}
 	c.out.displacesOn = append(c.out.displacesOn, best.node.Name)
 	return c.reserveCapacityOn(s, best)
@@ -245,11 +245,11 @@ func compareHarm(a, b []victim) int {
 }
 
 // stop displaces an instance. It does not wait for a replacement: on a full fleet there would never be one.
-func (vs *victims) stop(v victim, by *fsm.Group, minimum int) {
+func (vs *victims) stop(v victim, by *fsm.Group) {
 	vs.spare[v.owner], _ = vs.spare[v.owner].without(v.usefulness)
 	vs.byNode[v.Node] = slices.DeleteFunc(vs.byNode[v.Node], func(o victim) bool { return o.Instance == v.Instance })
 
-	cause := fmt.Sprintf("displaced by group %s (priority %d), which is below its minimum of %d", by.Name, by.Priority, minimum)
+	cause := fmt.Sprintf("displaced by group %s (priority %d), which is below its minimum of %d", by.Name, by.Priority, by.MinSize)
 	v.owner.stopForCapacity([]*fsm.Instance{v.Instance}, fsm.StopInstances{Cause: cause, DisplacedBy: by.Name})
 }
 

@@ -94,10 +94,12 @@ func fitsOn(s *fsm.State, n *fsm.Node, size instanceSize, without []*fsm.Instanc
 	return size.cpu <= n.Resources.CPU && size.memory <= n.Resources.MemoryMiB
 }
 
-// findStops returns a node on which an instance fits after an allowed set of stops, which may be empty; "" for none.
-func findStops(s *fsm.State, size instanceSize, mayStop func(*fsm.Instance) bool, areAllowed func([]*fsm.Instance) bool) string {
+// findStops returns a node on which an instance of a group fits after an allowed set of stops, which may be empty; "" for none.
+func findStops(s *fsm.State, g *fsm.Group, mayStop func(*fsm.Instance) bool, areAllowed func([]*fsm.Instance) bool) string {
+	size := sizeOf(s, g.Release())
 	for name, n := range s.Nodes.All() {
-		if n.State != fsm.NodeStateReady {
+		here := instancesWhere(s, func(i *fsm.Instance) bool { return i.Node == name && i.Group == g.Name && i.State.Active() })
+		if n.State != fsm.NodeStateReady || (g.EveryNode && len(here) > 0) {
 			continue
 		}
 
@@ -202,7 +204,7 @@ func (o *fleetOracle) checkDisplacement(before, after *fsm.State, victim *fsm.In
 		o.violate(stopsAreAllowed, "%s is protected", victim.ID)
 	case victim.Serves() && left < owner.MinSize:
 		o.violate(stopsAreAllowed, "%s was displaced below its minimum", owner.Name)
-	case len(kept) >= claimant.MinSize && !claimant.EveryNode:
+	case len(kept) >= claimant.MinSize:
 		o.violate(stopsAreAllowed, "%s displaces although it has its minimum", by)
 	case owner.Priority > claimant.Priority, owner.Priority == claimant.Priority && len(o.lost[by]) == 0:
 		o.violate(stopsAreAllowed, "%s has no right to displace %s", by, owner.Name)
@@ -213,7 +215,7 @@ func (o *fleetOracle) checkDisplacement(before, after *fsm.State, victim *fsm.In
 func (o *fleetOracle) checkBudget(before, after *fsm.State, group string) {
 	g, _ := before.Groups.Get(group)
 	r := before.ActiveRollout(group)
-	if r == nil || r.BaseSize == 0 || g.Update.Surge(g.Desired) == 0 { // without a surge, a drain stops first
+	if r == nil || r.BaseSize == 0 || g.Strategy().Surge(g.Desired) == 0 { // without a surge, a drain stops first
 		return
 	}
 
@@ -260,7 +262,7 @@ func (o *fleetOracle) checkMinimum(s *fsm.State, g *fsm.Group) {
 		return true
 	}
 
-	node := findStops(s, size, mayStop, keepMinimums)
+	node := findStops(s, g, mayStop, keepMinimums)
 	if node != "" {
 		o.violate(minimumsAreMet, "%s has %d of %d, and would fit on %s", g.Name, active, g.MinSize, node)
 	}
@@ -268,7 +270,7 @@ func (o *fleetOracle) checkMinimum(s *fsm.State, g *fsm.Group) {
 
 func (o *fleetOracle) checkRollout(s *fsm.State, g *fsm.Group, now time.Time) {
 	r := s.ActiveRollout(g.Name)
-	if r == nil || r.IsFirst() || r.State == fsm.RolloutFailed {
+	if r == nil || r.IsFirst() || r.State == fsm.RolloutFailed || g.EveryNode { // that one waits for its last node
 		return
 	}
 
@@ -294,7 +296,7 @@ func (o *fleetOracle) checkRollout(s *fsm.State, g *fsm.Group, now time.Time) {
 	withinBudget := func(stops []*fsm.Instance) bool {
 		return len(stops) == 0 || serving-len(stops) >= base-g.Update.MaxUnavailable
 	}
-	node := findStops(s, sizeOf(s, g.Release()), isOld, withinBudget)
+	node := findStops(s, g, isOld, withinBudget)
 	if node != "" {
 		o.violate(rolloutsProceed, "%s is %s, and could go on on %s", g.Name, r.State, node)
 	}
