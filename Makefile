@@ -74,7 +74,7 @@ sim: bin/testsum ## Simulate 12 clusters under faults (SEEDS=1000 for more), plu
 	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestOutages|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
 	PACELINE_SIM_SEEDS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestMajorityElects ./internal/sim
 	$(if $(RACE),PACELINE_SIM_SEED=8 PACELINE_SIM_SECONDS=25 bin/testsum -- -tags '$(TAGS)' -vet=off -race -timeout $(TIMEOUT) ./internal/sim)
-	PACELINE_FLEETS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestFullFleets ./scaling
+	PACELINE_FLEETS=$$(($(SEEDS) * 40)) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestFullFleets ./scaling
 	bin/testsum -- -tags '$(TAGS)' -run TestAddressesChangeHands ./cluster
 	bin/testsum -- -tags '$(TAGS)' -run TestLives ./cluster/wal -args -lives 400
 

@@ -197,6 +197,7 @@ func simulateFullFleet(f *fullFleet, seed int) {
 }
 
 func (f *fullFleet) disturb(rng *rand.Rand, name, node string) {
+	f.now = f.now.Add(time.Millisecond) // the planner orders losses and launches by their log time
 	g := f.group(name)
 	t, _ := f.State().TemplateAt(g.Template, g.Version)
 	serving := instancesWhere(f.State(), func(i *fsm.Instance) bool { return i.Group == name && i.Serves() })
