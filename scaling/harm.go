@@ -34,7 +34,7 @@ func (v *view) harmVerdict(p *fsm.RolloutProgress) string {
 	}
 
 	f, _ := v.finding()
-	if f.Harm == canary.HarmProven && (v.stage() == 0 || v.rollout.HasSwitched()) && !servesNothingUseful(f) {
+	if f.Harm == canary.HarmProven && (v.stage() == 0 || v.rollout.HasSwitched()) {
 		p.Canary = f.New
 		p.Baseline = f.Old
 		return storable(f.Reason)
@@ -44,17 +44,6 @@ func (v *view) harmVerdict(p *fsm.RolloutProgress) string {
 		return ""
 	}
 	return v.memoryVerdict(v.rollout)
-}
-
-// servesNothingUseful reports whether the old version only looks better because it responds with 4xx, as after a
-// migration that it does not know.
-func servesNothingUseful(f canary.Finding) bool {
-	const margin = 0.25
-	return f.Old.Requests > 0 && f.New.Requests > 0 && successRate(f.Old)+margin < successRate(f.New)
-}
-
-func successRate(m fsm.Measurement) float64 {
-	return 1 - float64(m.Errors+m.ClientErrors)/float64(m.Requests)
 }
 
 // failsMostRequests reports whether a version failed at least half of its requests, while another one did not.

@@ -12,11 +12,9 @@ import (
 
 const (
 	// A control serves for at least minComparison before a finding can clear the new version, because the finding
-	// may still rest on earlier traffic. While the suspicion lasts it serves for doubtfulComparison, and never for
-	// more than maxComparison.
-	minComparison      = 10 * time.Second
-	doubtfulComparison = time.Minute
-	maxComparison      = 3 * time.Minute
+	// may still rest on earlier traffic. It serves for at most maxComparison.
+	minComparison = 10 * time.Second
+	maxComparison = 3 * time.Minute
 	// Between two comparisons a watch pauses for a tenth of its duration, and at least minWatchPause. That bounds
 	// their number, and a long outage cannot use them up.
 	watchPauses   = 10
@@ -172,9 +170,6 @@ func (w *watcher) awaitControl() fsm.AdvanceWatch {
 // judge acts on what a comparison with a healthy control has shown.
 func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 	watch, old := w.rollout.Watch, w.rollout.FromName()
-	if w.finding.Harm == canary.HarmProven && servesNothingUseful(w.finding) {
-		return w.report(w.finding.Reason, fmt.Sprintf("%s succeeds even less often: it responds with 4xx", old))
-	}
 	if w.finding.Harm == canary.HarmProven {
 		return w.rollBack(w.finding.Reason)
 	}
@@ -200,7 +195,7 @@ func (w *watcher) judge(control *fsm.Instance) fsm.AdvanceWatch {
 // acquittal says why a comparison that began at a time is over without a verdict, or "".
 func (w *watcher) acquittal(began time.Time) string {
 	old := w.rollout.FromName()
-	text, lasts := "", minComparison
+	var text string
 	switch w.finding.Harm {
 	case canary.HarmOld:
 		text = fmt.Sprintf("%s does worse", old)
@@ -208,15 +203,12 @@ func (w *watcher) acquittal(began time.Time) string {
 		text = fmt.Sprintf("no verdict: %s does badly too, so the cause may be a dependency", old)
 	case canary.HarmNone:
 		text = fmt.Sprintf("%s does no better", old)
-		if w.finding.Suspicion != "" {
-			lasts = doubtfulComparison
-		}
 	}
 
-	if text == "" || w.v.wakeAt(began.Add(lasts)) {
+	if text == "" || w.v.wakeAt(began.Add(minComparison)) {
 		return ""
 	}
-	return text
+	return cmp.Or(w.finding.Reason, text)
 }
 
 // afterSwitch compares between a blue/green switch and the rollout's end. The old instances still run, so one of them

@@ -177,7 +177,7 @@ func TestWatchKeepsAVersionUnlessTheOldOneDoesBetter(t *testing.T) {
 		seconds int
 	}{
 		"v3 does worse":     {suspect(canary.HarmOld), 9},
-		"v3 does no better": {suspect(canary.HarmNone), 59},
+		"v3 does no better": {suspect(canary.HarmNone), 9},
 		"became unhealthy":  {func(w *world) { w.behaves[3] = fallsIll }, 5},
 		"has ended":         {func(w *world) { w.behaves[3] = diesLate }, 5},
 		"scaled to 0":       {func(w *world) { w.must(t, fsm.SetDesired{Group: "web", To: 0}) }, 1},
@@ -205,7 +205,6 @@ func TestWatchOnlyReports(t *testing.T) {
 		"maxSurge 0":            {update(func(u *fsm.Update) { u.MaxSurge, u.MaxUnavailable = new(0), 1 }), 0},
 		"failed to start":       {func(w *world) { w.behaves[3] = exits }, 1},
 		"was inconclusive":      {override(func(f *canary.Finding) { f.Harm = canary.HarmLikely }), 1},
-		"responds with 4xx":     {override(func(f *canary.Finding) { f.Old.ClientErrors = f.Old.Requests }), 1},
 		"was a restart": {func(w *world) {
 			w.must(t, fsm.RestartGroup{Group: "web"})
 			w.until(fsm.RolloutSucceeded)
