@@ -118,7 +118,7 @@ func TestWatchEndsWithANewerRollout(t *testing.T) {
 	w := watched(t, quick)
 	control := w.untilControlServes()
 	stale := w.planWith(canary.Finding{Harm: canary.HarmProven, Reason: "it fails"})
-	proof := canary.Finding{Comparison: w.State().Comparison("web"), Harm: canary.HarmProven}
+	proof := canary.Finding{Comparison: w.State().Comparison("web"), Harm: canary.HarmProven, Reason: "it fails"}
 
 	w.deploy(good)
 	w.untilWatch(fsm.WatchEnded, "rollout 4 to app v5 has begun")
