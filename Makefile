@@ -89,6 +89,7 @@ nightly: ## Run the extended test suite (takes hours)
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling ./scaling/history
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run RunFirstInEveryOrder ./scaling
+	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run 'WeakInstances|SlowDatabase|IsForgotten' ./scaling/backtest
 	$(MAKE) --no-print-directory sim SEEDS=2000
 	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x

@@ -2,6 +2,7 @@ package backtest_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,16 @@ import (
 	"github.com/pacelinehq/paceline/scaling/backtest"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
+
+func isLong() bool { return os.Getenv("PACELINE_LONG") != "" }
+
+// cases returns the first of some cases, or all of them in a long run.
+func cases[T any](all ...T) []T {
+	if isLong() {
+		return all
+	}
+	return all[:1]
+}
 
 // steady returns a load of one rate, and a model with a point for every five seconds.
 func steady(rate float64, length time.Duration) (backtest.Model, backtest.Load) {
@@ -52,7 +63,7 @@ func wrongTargets() map[string]backtest.Scaler {
 
 func TestWeakInstancesCatchUpWithinFiveStartups(t *testing.T) {
 	for metric, scaler := range wrongTargets() {
-		for _, startup := range []time.Duration{10 * time.Second, time.Minute, 3 * time.Minute} {
+		for _, startup := range cases(10*time.Second, time.Minute, 3*time.Minute) {
 			m, load := steady(700, 90*time.Minute)
 			m.TrueShare, m.Startup = 0.3, startup
 			r := run(t, m, load.Scattered(1), scaler)
@@ -69,11 +80,24 @@ func TestWeakInstancesCatchUpWithinFiveStartups(t *testing.T) {
 	}
 }
 
+// TestWeakInstancesOnRecordedLoad compares a target that is too high with the right one.
 func TestWeakInstancesOnRecordedLoad(t *testing.T) {
-	m, load := backtest.DefaultModel(), readTrace("worldcup98").load(backtest.Lines)
-	m.TrueShare, m.MaxSize, load.PerSecond = 0.3, 200, load.PerSecond[:86400]
-	if r := run(t, m, load.Scattered(1), defaultSet()); r.Violations > 0.01 {
-		t.Errorf("%.2f %% violations", 100*r.Violations)
+	if !isLong() {
+		t.Skip("takes seconds; set PACELINE_LONG=1")
+	}
+
+	for _, name := range []string{"worldcup98", "aws_elb_nab"} {
+		for _, shape := range shapes {
+			m, load := backtest.DefaultModel(), readTrace(name).load(shape).Scattered(1)
+			m.TrueShare, m.MaxSize = 0.3, 250
+			wrong, right := run(t, m, load, defaultSet()), run(t, m, load, scalerOf(policy.DefaultSet("web", "requests", 30)...))
+
+			t.Logf("%s, %s: %.2f %% violations and %.0f hours; with the right target, %.2f %% and %.0f",
+				name, shape, 100*wrong.Violations, wrong.InstanceHours, 100*right.Violations, right.InstanceHours)
+			if wrong.Violations > max(0.01, 1.25*right.Violations) {
+				t.Errorf("%s, %s: too many violations", name, shape)
+			}
+		}
 	}
 }
 
@@ -81,7 +105,7 @@ func TestSlowDatabaseDoesNotGrowTheGroup(t *testing.T) {
 	scalers := wrongTargets()
 	scalers["cpu"] = scalerOf(policy.DefaultSet("web", "cpu", 100)...)
 	for metric, scaler := range scalers {
-		for _, ceiling := range []float64{5, 300, 650} {
+		for _, ceiling := range cases[float64](300, 5, 650) {
 			name := fmt.Sprintf("%s, %v requests/s", metric, ceiling)
 			m, load := steady(700, 3*time.Hour)
 			r := runWith(t, m, load.Scattered(1), scaler,
@@ -106,7 +130,8 @@ func TestSlowDatabaseDoesNotGrowTheGroup(t *testing.T) {
 
 // A stall that ends just as the instances of a trial arrive looks like a success.
 func TestShortStallIsForgotten(t *testing.T) {
-	for stall := 10 * time.Second; stall <= 50*time.Second; stall += 5 * time.Second {
+	for _, seconds := range cases(25, 10, 15, 20, 30, 35, 40, 45, 50) {
+		stall := time.Duration(seconds) * time.Second
 		m, load := steady(700, 90*time.Minute)
 		m.Startup = 10 * time.Second
 		r := runWith(t, m, load, defaultSet(),
@@ -129,11 +154,12 @@ func TestLearnedCapacityFades(t *testing.T) {
 }
 
 func TestAbsurdSampleIsForgotten(t *testing.T) {
-	for _, c := range []struct {
+	type outlier struct {
 		at, length time.Duration
 		value      float32
-	}{{5 * time.Hour, time.Minute, 1e9}, {5 * time.Minute, time.Minute, 1e9}, {time.Hour, 5 * time.Minute, 1e6}} {
-		m, load := steady(900, 8*time.Hour)
+	}
+	for _, c := range cases(outlier{5 * time.Minute, time.Minute, 1e9}, outlier{5 * time.Hour, time.Minute, 1e9}, outlier{time.Hour, 5 * time.Minute, 1e6}) {
+		m, load := steady(900, 2*c.at+time.Hour)
 		for second := range int(c.length.Seconds()) {
 			load.PerSecond[int(c.at.Seconds())+second] = c.value
 		}

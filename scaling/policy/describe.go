@@ -143,7 +143,8 @@ func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
 		notes = append(notes, "no useful forecast yet")
 	}
 	factor := d.capacityFactor(p)
-	if load := number(rounded(f.Load / factor)); factor > 1 {
+	load := number(rounded(f.Load / factor))
+	if factor > 1 {
 		notes = append(notes, fmt.Sprintf("sized for %s at %s per instance", load, number(rounded(d.learnedCapacity()))))
 	} else if load != number(rounded(total)) {
 		notes = append(notes, "sized for "+load)
