@@ -51,7 +51,7 @@ func (d *decider) measureTraffic() traffic {
 		t.completed = max(0, t.arriving-(t.waiting-min(waitingAt(&last.Observation), maxTotal))/d.interval())
 	}
 
-	timesOut := t.timedOut > 0 && t.timedOut >= timeoutShare*t.arriving
+	timesOut := t.arriving > 0 && t.timedOut >= timeoutShare*t.arriving
 	t.overloaded = d.Serving > 0 && (timesOut || d.isQueue(t.waiting, t.arriving))
 	return t
 }
