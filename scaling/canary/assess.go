@@ -77,15 +77,15 @@ func (e *evidence) harm(old string, isSuspected bool) (Harm, string, *pair) {
 	now := &e.Present
 	switch reversed := now.swapped(); {
 	case now.Span >= lasting && reversed.provesErrors(grossErrorMargin, minCohorts):
-		return HarmOld, describeErrors("fails less than "+old, &now.Raw), &now.Raw
+		return HarmOld, describeRates("fails less than "+old, now), &now.Raw
 	case now.Span < lasting || now.mayHideErrors():
 		return HarmUnknown, "", nil
 	case !isSuspected:
-		return HarmNone, describeErrors("does as well as "+old, &now.Raw), &now.Raw
+		return HarmNone, describeRates("does as well as "+old, now), &now.Raw
 	case e.IsOldCold || e.looksWorseNow():
 		return HarmUnknown, "", nil
 	case now.Raw.New.errors().rate() >= grossErrorMargin:
-		return HarmShared, describeErrors("fails, but so does "+old, &now.Raw), &now.Raw
+		return HarmShared, describeRates("fails, but so does "+old, now), &now.Raw
 	}
 	return HarmShared, describeLatency("does no worse than "+old, &now.Raw), &now.Raw
 }
@@ -232,6 +232,12 @@ func percent(f fraction) string { return fmt.Sprintf("%.0f%%", 100*min(f.rate(),
 func describeErrors(claim string, p *pair) string {
 	return fmt.Sprintf("the new version %s: %.0f of %.0f requests failed, against %.0f of %.0f at the same time",
 		claim, p.New.Errors, p.New.Attempts, p.Old.Errors, p.Old.Attempts)
+}
+
+// describeRates names the weighted error rates. Plain counts can make equal versions look different.
+func describeRates(claim string, s *strata) string {
+	return fmt.Sprintf("the new version %s: %s of its requests failed, against %s at the same time",
+		claim, percent(s.Weighted.New.errors()), percent(s.Weighted.Old.errors()))
 }
 
 func describeLatency(claim string, p *pair) string {

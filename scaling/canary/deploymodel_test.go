@@ -76,6 +76,7 @@ type deployModel struct {
 	launches  int
 	meters    [3]*canary.Meter
 	flights   []flight // the one that ends first is last
+	hanging   []flight // those that will time out, the oldest first
 	usable    []*modelInstance
 
 	succeededAt, comparingSince, pausedUntil time.Duration
@@ -234,16 +235,25 @@ func (m *deployModel) serve(d time.Duration) {
 	until := m.now + d
 	for m.now < until {
 		next := min(until, m.now+time.Duration(m.r.ExpFloat64()/m.rate*float64(time.Second)))
-		for n := len(m.flights); n > 0 && m.flights[n-1].Ended <= next; n-- {
-			m.now = m.flights[n-1].Ended
-			m.end(m.flights[n-1])
-			m.flights = m.flights[:n-1]
+		for len(m.hanging) > 0 && m.hanging[0].Ended <= next {
+			m.endUntil(m.hanging[0].Ended)
+			m.end(m.hanging[0])
+			m.hanging = m.hanging[1:]
 		}
+		m.endUntil(next)
 
 		m.now = next
 		if next < until {
 			m.begin()
 		}
+	}
+}
+
+// endUntil ends the attempts that get a response by a time.
+func (m *deployModel) endUntil(t time.Duration) {
+	for n := len(m.flights); n > 0 && m.flights[n-1].Ended <= t; n-- {
+		m.end(m.flights[n-1])
+		m.flights = m.flights[:n-1]
 	}
 }
 
@@ -311,7 +321,9 @@ func (m *deployModel) begin() {
 	took := time.Duration(m.latency * o.slower * math.Exp(m.sigma*m.r.NormFloat64()))
 	switch {
 	case m.r.Float64() < o.hangs || took > requestTimeout:
-		f.Status, took = 0, requestTimeout
+		f.Status, f.Ended = 0, m.now+requestTimeout
+		m.hanging = append(m.hanging, f)
+		return
 	case m.r.Float64() < o.fails:
 		f.Status, took = 500, time.Millisecond
 	}
@@ -323,6 +335,7 @@ func (m *deployModel) begin() {
 
 // end counts an attempt, and ejects its instance after five failures in a row unless half of all would be out.
 func (m *deployModel) end(f flight) {
+	m.now = f.Ended
 	m.meters[f.proxy].Record(f.Attempt)
 	seen := &f.at.byProxy[f.proxy]
 	seen.inFlight--

@@ -33,8 +33,8 @@ func (t *timeline) cut(at time.Duration) {
 	*t = slices.Delete(list, 0, expired)
 }
 
-// at returns the interval of a moment, or the oldest one if that is forgotten. One that ends early does so after
-// minInterval, whichever versions had attempts.
+// at returns the interval of a moment, or the oldest one if that is forgotten. With endsEarly, an interval ends after
+// minInterval even if only one version had attempts.
 func (t *timeline) at(moment time.Duration, endsEarly bool) *interval {
 	if len(*t) == 0 || (*t)[len(*t)-1].isOver(moment, endsEarly) {
 		t.cut(moment)
