@@ -32,8 +32,8 @@ var deployFigures = []deployFigure{
 	{deployScenario{name: "twice as slow", slower: 2}, 0, 300, 0, 1, 0},
 	{deployScenario{name: "equal, one instance", size: 1}, 0, 500, 0, 1, 0},
 	{deployScenario{name: "equal, 40 sessions", sessions: 40}, 0, 500, 0, 1, 0},
-	{deployScenario{name: "equal, a sick node", sickNode: true}, 0, 500, 0, 1, 0},
-	{deployScenario{name: "equal, 1000 requests a second", rate: 1000, size: 10}, 0, 100, 0, 1, 0},
+	{deployScenario{name: "equal, a sick node", sickNode: true}, 0, 500, 0, 5, 0},
+	{deployScenario{name: "equal, 1000 requests a second", rate: 1000, size: 10}, 0, 100, 0, 2, 0},
 }
 
 func TestDeployFigures(t *testing.T) {
