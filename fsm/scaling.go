@@ -18,7 +18,8 @@ type Scaling struct {
 
 // Restraint limits scaling in one direction. Omitted fields use their defaults.
 type Restraint struct {
-	// Window is the stabilization window: how long a change must be needed continuously before it is made.
+	// Window is the stabilization window: how long a change must be needed continuously before it is made. For
+	// scaling in, the default follows the instances' startup time, from 1m to 10m30s.
 	Window *Duration `json:"window,omitempty"`
 	// Cooldown is the minimum time before the next change. For scaling out, it starts at the last scale-out by a
 	// policy; for scaling in, at the last size change of any kind.
