@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"encoding/json"
+	"errors"
 	"reflect"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ func (s *script) packRound(t *testing.T, body string) string {
 	return string(marshal(t, round))
 }
 
-// fullEvaluation has a value in every field.
+// fullEvaluation has a value in every field of level 9.
 func fullEvaluation() *fsm.Evaluation {
 	return &fsm.Evaluation{
 		Observation: fsm.Observation{
@@ -39,26 +40,52 @@ func fullEvaluation() *fsm.Evaluation {
 	}
 }
 
+// newestEvaluation has a value in every field.
+func newestEvaluation() *fsm.Evaluation {
+	e := fullEvaluation()
+	e.Completed, e.TimedOut, e.RollingOut, e.Rules = 480, 12.5, true, fsm.CurrentRules
+	e.SlowScaleIn, e.Burst, e.RegretWindow = fsm.SlowForSessions, fsm.Burst{Requests: 900, Waiting: 40}, fsm.Duration(2*time.Minute)
+	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
+	e.Overload = fsm.Overload{
+		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,
+		Before: fsm.Throughput{Serving: 9, Rate: 10, Seconds: 11}, After: fsm.Throughput{Serving: 12, Rate: 13, Seconds: 14},
+		Failures: 15, RetryAt: 16, PerInstance: 17, Proportional: true,
+	}
+	return e
+}
+
 func TestRoundKeepsEveryField(t *testing.T) {
-	want := fullEvaluation()
-	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0]} {
+	want := newestEvaluation()
+	for _, part := range []any{*want, want.Observation, want.Readings[0], want.Forecasts[0], want.Findings[0], want.Clamps[0], want.Burst} {
 		for field, v := range reflect.ValueOf(part).Fields() {
 			if v.IsZero() {
-				t.Errorf("fullEvaluation leaves %T.%s out", part, field.Name)
+				t.Errorf("newestEvaluation leaves %T.%s out", part, field.Name)
 			}
 		}
 	}
 	m := fsm.NewMachine()
 	apply(t, m, goldenLog(t))
-	if got, _ := m.State().Memories.Get("idle"); !reflect.DeepEqual(&got.Last, want) {
-		t.Errorf("got  %+v\nwant %+v", got.Last, want)
+	if got, _ := m.State().Memories.Get("idle"); !reflect.DeepEqual(&got.Last, fullEvaluation()) {
+		t.Errorf("got  %+v\nwant %+v", got.Last, fullEvaluation())
+	}
+
+	round := fsm.RecordRound{Term: 1, Revision: 1 << 20}
+	round.Add("idle", want, "a burst")
+	must(t, errors.Join(applyNext(t, m, fsm.SetDesired{Group: "idle", To: want.From}, round).Errs...))
+
+	var got *fsm.Record
+	for _, d := range m.State().Decisions.Prefix("idle/") {
+		got = d.Record
+	}
+	if got == nil || !reflect.DeepEqual(&got.Evaluation, want) {
+		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 }
 
 func TestDamagedRoundDoesNotPanic(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		round := fsm.RecordRound{Term: 1}
-		round.Add("web", fullEvaluation(), "")
+		round.Add("web", newestEvaluation(), "")
 		round.Numbers[rapid.IntRange(0, len(round.Numbers)-1).Draw(r, "place")] = rapid.SampledFrom([]float64{-1, 0, 3, 40, 1e18}).Draw(r, "value")
 		round.Numbers = round.Numbers[:rapid.IntRange(0, len(round.Numbers)).Draw(r, "length")]
 		m := fsm.NewMachine()
