@@ -148,7 +148,7 @@ bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
 
-bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each, side by side (Linux)
+bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each (Linux, root for the memory case)
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestDeployFigures -v ./scaling/canary
 	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Comparison ./routing/proxy
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestPlainDeployFigures -v ./e2e -deploy-runs $(or $(RUNS),10)

@@ -67,7 +67,12 @@ func TestStatusFollowsTraffic(t *testing.T) {
 	run("keyspace create carts --shards 16 --replicas 2")
 	everyNodeReports()
 
+	var isPaused atomic.Bool
 	repeatUntilEnd(t, 200*time.Millisecond, func(ctx context.Context) {
+		if isPaused.Load() {
+			return
+		}
+
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+entry.traffic()+"/whoami", nil)
 		if err != nil {
 			t.Error(err)
@@ -104,7 +109,10 @@ func TestStatusFollowsTraffic(t *testing.T) {
 	everyNodeReports()
 	isRoutine.Store(false)
 
-	run("deploy web --env SAMPLE_FAULT=flaky")
+	// Only a version that is not judged stays: it gets no requests during its rollout, and is not watched.
+	isPaused.Store(true)
+	run("deploy web --env SAMPLE_FAULT=flaky --watch 0")
+	isPaused.Store(false)
 	everyNodeReports("requests_failing")
 
 	run("deploy web --env SAMPLE_FAULT=")

@@ -22,12 +22,15 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-var deployRuns = flag.Int("deploy-runs", 10, "how many groups TestPlainDeployFigures deploys for each case")
+var (
+	deployRuns     = flag.Int("deploy-runs", 10, "how many groups TestPlainDeployFigures deploys for each case")
+	deployParallel = flag.Int("deploy-parallel", 20, "how many of them run side by side")
+)
 
 const (
 	deployRate     = 30               // requests per second and group
-	deployLeadIn   = 15 * time.Second // the old version serves so long before the first run's deploy
-	deployStagger  = 1700 * time.Millisecond
+	deployLeadIn   = 10 * time.Second // the old version serves so long before the first run's deploy
+	deployStagger  = 370 * time.Millisecond
 	deployDeadline = 12 * time.Minute
 	outageLength   = 40 * time.Second
 	outageStagger  = 9 * time.Second // the first runs' outages begin during the rollout, the others' during the watch
@@ -40,6 +43,8 @@ type deployCase struct {
 	// isGood says that the version must stay.
 	isGood    bool
 	hasOutage bool
+	// needsCgroups says that the memory limit must be enforced.
+	needsCgroups bool
 	// maxFailed limits the median of failed requests, unless it is 0.
 	maxFailed int
 }
@@ -48,7 +53,7 @@ var deployCases = []deployCase{
 	{name: "broken", env: []string{"FAIL_SHARE=1"}, maxFailed: 30},
 	{name: "flaky", env: []string{"FAIL_SHARE=0.2", "FAIL_AFTER=30s"}},
 	{name: "slow", env: []string{"LATENCY=200ms"}},
-	{name: "leaky", env: []string{"HOARD_AFTER=1m"}},
+	{name: "leaky", env: []string{"HOARD_AFTER=1m"}, needsCgroups: true},
 	{name: "good", isGood: true},
 	{name: "outage", isGood: true, hasOutage: true},
 }
@@ -64,40 +69,59 @@ type deployResult struct {
 }
 
 // TestPlainDeployFigures deploys bad and good versions with default settings, each to a group of its own under load.
-// All groups run side by side on three nodes.
+// It needs an otherwise idle machine: all instances together have half the CPU weight of one other process.
 func TestPlainDeployFigures(t *testing.T) {
 	full(t)
-	if *deployRuns < 1 {
-		t.Fatal("-deploy-runs must be at least 1")
+	if *deployRuns < 1 || *deployParallel < 1 {
+		t.Fatal("-deploy-runs and -deploy-parallel must be at least 1")
 	}
 
-	program := filepath.Join(t.TempDir(), "faulty")
-	must(t, goBuild(program, "./testdata/faulty"))
-	f := running(t, 3)
+	b := &deployBench{program: filepath.Join(t.TempDir(), "faulty"), slots: make(chan struct{}, *deployParallel)}
+	must(t, goBuild(b.program, "./testdata/faulty"))
+	b.fleet = running(t, 3, "--allow-artifacts")
 
-	// Subtests are started from goroutines, because t.Parallel would run only -parallel of them at a time.
+	// Subtests are started from goroutines, because t.Parallel would run only one per core.
 	var cases sync.WaitGroup
-	var setup sync.Mutex
 	for _, c := range deployCases {
 		cases.Go(func() {
-			t.Run(c.name, func(t *testing.T) {
-				results := make([]*deployResult, *deployRuns)
-				var runs sync.WaitGroup
-				for run := range results {
-					runs.Go(func() {
-						t.Run(fmt.Sprint(run), func(t *testing.T) {
-							d := &plainDeploy{t: t, fleet: f, deployCase: c, run: run, group: fmt.Sprint(c.name, "-", run)}
-							d.create(program, &setup)
-							results[run] = d.measure()
-						})
-					})
-				}
-				runs.Wait()
-				c.report(t, results)
-			})
+			t.Run(c.name, func(t *testing.T) { b.runCase(t, c) })
 		})
 	}
 	cases.Wait()
+}
+
+// deployBench is what all runs share.
+type deployBench struct {
+	program string
+	fleet   *fleet
+	slots   chan struct{}
+	uploads sync.Mutex
+}
+
+func (b *deployBench) runCase(t *testing.T, c deployCase) {
+	if c.needsCgroups {
+		needs(t)
+	}
+
+	results := make([]*deployResult, *deployRuns)
+	var runs sync.WaitGroup
+	for run := range results {
+		runs.Go(func() {
+			t.Run(fmt.Sprint(run), func(t *testing.T) {
+				b.slots <- struct{}{}
+				defer func() { <-b.slots }()
+
+				d := &plainDeploy{t: t, fleet: b.fleet, deployCase: c, run: run, group: fmt.Sprint(c.name, "-", run)}
+				d.create(b.program, &b.uploads)
+				results[run] = d.measure()
+
+				_, err := b.fleet.nodes[0].cli().DeleteGroup(t.Context(), d.group)
+				must(t, err)
+			})
+		})
+	}
+	runs.Wait()
+	c.report(t, results)
 }
 
 // report logs the figures of a case. A run that was skipped or could not finish has no result.
