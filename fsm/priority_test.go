@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 func sizedTemplate(name string, cpu float64, memory int64, port int) fsm.PutTemplate {
@@ -25,6 +26,8 @@ func prioritizedShop(t *testing.T) *holder {
 	h := &holder{t: t, m: fsm.NewMachine()}
 	h.must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: public(100)},
 		token("shop", 1, "shop-*"), token("all", 2), sizedTemplate("shop-big", 1, 900, 0))
+	h.must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})) // plans need a key
+
 	for _, memory := range []int64{800, 500} {
 		h.must(sizedTemplate("shop-pay", 1, memory, 0), payGroup(func(*fsm.Group) {}),
 			fsm.AdvanceRollout{Group: "shop-pay", Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
@@ -64,6 +67,7 @@ func TestScopedTokensClaimNoCapacity(t *testing.T) {
 		"a rollback":           {fsm.RollBackGroup{Group: "shop-pay"}, "raise its memory"},
 		"the template alone":   {sizedTemplate("shop-pay", 1, 501, 0), "raise its memory"},
 		"more cpu by apply":    {apply(sizedTemplate("shop-pay", 2, 500, 0)), "raise its cpu"},
+		"more cpu by deploy":   {fsm.Deploy{Template: new(sizedTemplate("shop-pay", 2, 500, 0)), Group: same}, "raise its cpu"},
 		"no memory limit":      {apply(sizedTemplate("shop-pay", 1, 0, 0)), "raise its memory"},
 		"a fixed port, as new": {apply(sizedTemplate("shop-pay", 1, 500, 8080)), "fixed port"},
 	} {

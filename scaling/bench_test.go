@@ -40,6 +40,7 @@ func (s *scene) fillUp(tb testing.TB, healthy bool) {
 			s.must(tb, r)
 		}
 	}
+	s.must(tb, s.planner().Plan(s.State(), s.State().Time().Add(time.Minute)).Commands()...) // ends the first rollouts
 }
 
 func (s *scene) planner() scaling.Planner {

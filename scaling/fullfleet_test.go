@@ -109,7 +109,7 @@ func (f *fullFleet) tick() (isBusy bool) {
 
 // settle runs until nothing moves, also not once back-offs have expired and instances have spread. Then it asks the oracle.
 func (f *fullFleet) settle() {
-	const maxPasses = 600
+	const maxPasses = 300
 	for pass, still := 0, 0; still < 2; pass++ {
 		if pass == maxPasses {
 			f.oracle.violate(nothingMoves, "instances still move after %d passes", pass)
