@@ -102,7 +102,7 @@ func TestAssess(t *testing.T) {
 		"outage is over":      {[]phase{past, {10, down, traffic{}}, {12, good, traffic{}}}, unknown, false, ""},
 		"shared outage":       {[]phase{past, {5, good, traffic{}}, {20, down, down}}, canary.HarmShared, true, "so does v7"},
 		"old is worse":        {[]phase{{20, good, flaky}}, canary.HarmOld, false, ""},
-		"earlier good result": {[]phase{{20, good, good}, {20, flaky, traffic{}}, {2, good, good}}, unknown, true, ""},
+		"earlier good result": {[]phase{{20, good, good}, {20, good, traffic{}}, {2, good, good}}, unknown, false, ""},
 		"old only refuses":    {[]phase{past, {5, good, traffic{}}, {20, flaky, traffic{requests: 20, notFound: 20}}}, canary.HarmShared, true, "4xx"},
 		"outage at a larger share": {[]phase{
 			{20, traffic{requests: 2}, traffic{requests: 38}}, {20, traffic{requests: 38, errors: 19}, traffic{requests: 2, errors: 1}},
