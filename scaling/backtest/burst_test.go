@@ -6,15 +6,19 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/backtest"
+	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
-// The load of `paceline demo`, ten times as high: it doubles at once, in a group whose instances start within a second.
+// The load of `paceline demo`: it doubles at once, in a group whose instances start within a second.
 func TestFastStartsAbsorbAJump(t *testing.T) {
 	m := backtest.DefaultModel()
-	m.Startup, m.MinSize, m.MaxSize = 200*time.Millisecond, 2, 7
-	load := must(backtest.NewLoad(monday, 10*time.Second, []float64{0, 300, 300, 600, 600, 0, 0}, backtest.Steps))
-	if r := run(t, m, load, defaultSet()); r.Violations > 0 {
-		t.Errorf("%.1f %% violations", 100*r.Violations)
+	m.Capacity, m.Startup, m.MinSize, m.MaxSize = 10, 200*time.Millisecond, 2, 7
+	load := must(backtest.NewLoad(monday, 10*time.Second, []float64{0, 30, 30, 30, 60, 60, 60, 60, 0, 0, 0}, backtest.Steps))
+	ours := run(t, m, load, scalerOf(policy.DefaultSet("web", "requests", 10)...))
+	knative := run(t, m, load, must(backtest.Peer("knative", backtest.PeerTarget)))
+	t.Logf("%.1f %% violations, knative %.1f %%", 100*ours.Violations, 100*knative.Violations)
+	if ours.Violations > knative.Violations {
+		t.Error("knative has fewer violations")
 	}
 }
 

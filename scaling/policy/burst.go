@@ -56,7 +56,16 @@ func isBurstFor(p *fsm.Policy, b *fsm.Basis, o *fsm.Observation, demand fsm.Burs
 	}
 
 	capacity := float64(b.Desired) * burstCapacity(p, b, o)
-	return demand.Requests > capacity && demand.Requests-burstMargin*math.Sqrt(demand.Requests) > capacity
+	if demand.Requests <= capacity {
+		return false
+	}
+
+	// A queue is the excess of earlier seconds. Without it, the scatter would hide most bursts in a small group.
+	excess := demand.Requests - capacity
+	if b.Memory.Last.Overload.Failures == 0 {
+		excess += demand.Waiting
+	}
+	return excess > burstMargin*math.Sqrt(demand.Requests)
 }
 
 // burstCapacity returns the requests per second that an instance handles, by a policy's target or by what an overload has shown.

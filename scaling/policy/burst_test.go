@@ -50,7 +50,7 @@ func TestBurstSizes(t *testing.T) {
 		requests float64
 		want     int
 	}{
-		"the scatter of arrivals":  {func(*story) {}, 540, 5},
+		"only a queue":             {func(*story) {}, 500, 5},
 		"headroom and the queue":   {func(*story) {}, 1000, 17},
 		"the maximum":              {func(s *story) { s.MaxSize = 8 }, 1000, 8},
 		"a rate":                   {func(s *story) { s.Scaling.Grow.Rate = 2 }, 1000, 7},
@@ -70,6 +70,12 @@ func TestBurstSizes(t *testing.T) {
 			t.Errorf("%s: the size is %d, want %d", name, s.Desired, c.want)
 		}
 	}
+}
+
+func TestQueueTellsABurstFromScatter(t *testing.T) {
+	s := newFastStory(t, target("load", "requests")).run(30, steady)
+	s.burst(540, 0).want(5, "no change")
+	s.burst(540, 40).want(7, "a burst")
 }
 
 func TestBurstOnCPUNeedsAQueue(t *testing.T) {
