@@ -166,6 +166,22 @@ func TestCapacityForEveryNode(t *testing.T) {
 	f.expectDisplacements(2)
 }
 
+// An instance of an every-node group belongs to its node, so its loss gives no claim on another one.
+func TestCapacityOfEqualsIsNotTakenForAnotherNode(t *testing.T) {
+	f := threePlaces(t, fsm.Group{Name: "batch", Desired: 1})
+	f.deploy(fsm.Group{Name: "logs", EveryNode: true}, fsm.Resources{MemoryMiB: 2000}, 0)
+	f.expect(map[string]int{"logs": 2, "batch": 1})
+
+	lostNode := f.serving("logs")[0].Node
+	f.setNode(lostNode, false)
+	f.expect(map[string]int{"logs": 1, "batch": 1})
+
+	f.change("batch", func(g *fsm.Group) { g.Desired = 2 })
+	f.setNode(lostNode, true)
+	f.expect(map[string]int{"logs": 2, "batch": 1}) // its minimum goes before growth
+	f.expectDisplacements(0)
+}
+
 func TestCapacityOfEqualsOnlyRestoresLosses(t *testing.T) {
 	f := threePlaces(t, fsm.Group{Name: "batch", MinSize: 1}, fsm.Group{Name: "web", Desired: 2})
 	f.change("batch", func(g *fsm.Group) { g.MinSize, g.Desired = 9, 9 })

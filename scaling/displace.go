@@ -193,17 +193,14 @@ func (c *claimant) displaceFor(s *side, vs *victims) bool {
 		return c.reserveCapacityOn(s, leftOver)
 	}
 
-	n, maxPriority := needOf(s.template), c.group.Priority-1
-	lost := count(c.losses, func(i *fsm.Instance) bool { return c.fleet.needOf(i).covers(n) })
-	if lost > c.reservations() {
-		maxPriority = c.group.Priority
-	}
+	n := needOf(s.template)
+	lost := those(c.losses, func(i *fsm.Instance) bool { return c.fleet.needOf(i).covers(n) })
 
 	vs.collect()
 	var best *place
 	var chosen []victim
 	for _, p := range c.nodesFor(s) {
-		list := vs.on(p, n, maxPriority)
+		list := vs.on(p, n, c.maxVictimPriority(p, lost))
 		if list != nil && (best == nil || cmp.Or(compareHarm(list, chosen), c.presence(s, p)-c.presence(s, best)) < 0) {
 			best, chosen = p, list
 		}
@@ -217,6 +214,16 @@ func (c *claimant) displaceFor(s *side, vs *victims) bool {
 	}
 	c.out.displacesOn = append(c.out.displacesOn, best.node.Name)
 	return c.reserveCapacityOn(s, best)
+}
+
+// maxVictimPriority is the highest priority that the claimant may displace on a node: its own, if that replaces
+// a lost instance. An every-node group's instance can only be replaced on the node where it was lost.
+func (c *claimant) maxVictimPriority(p *place, lost []*fsm.Instance) int {
+	wasHere := func(i *fsm.Instance) bool { return i.Node == p.node.Name }
+	if len(lost) > c.reservations() && (c.perNode == nil || slices.ContainsFunc(lost, wasHere)) {
+		return c.group.Priority
+	}
+	return c.group.Priority - 1
 }
 
 // presence is how many instances and reservations a side has on a node.

@@ -245,6 +245,7 @@ func (o *fleetOracle) checkMinimum(s *fsm.State, g *fsm.Group) {
 	o.belowMinimum++
 	size := sizeOf(s, g.Release())
 	isOwed := slices.ContainsFunc(o.owed[g.Name], func(lost instanceSize) bool { return lost.holds(size) })
+	isOwed = isOwed && !g.EveryNode // its loss gives no claim on other nodes
 	mayStop := func(i *fsm.Instance) bool {
 		owner, _ := s.Groups.Get(i.Group)
 		return owner.Priority < g.Priority || (owner.Priority == g.Priority && isOwed)
