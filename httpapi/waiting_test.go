@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"net/http"
 	"strings"
@@ -149,6 +150,20 @@ func TestWaitsAreNotTimed(t *testing.T) {
 type hooked struct {
 	*httpapitest.Cluster
 	hook atomic.Pointer[func()]
+	// noted is the index of the last change set that the server has processed.
+	noted atomic.Uint64
+}
+
+// Watch implements httpapi.Cluster.
+func (h *hooked) Watch(ctx context.Context, from uint64) iter.Seq2[fsm.ChangeSet, error] {
+	return func(yield func(fsm.ChangeSet, error) bool) {
+		for set, err := range h.Cluster.Watch(ctx, from) {
+			if !yield(set, err) {
+				return
+			}
+			h.noted.Store(set.Index)
+		}
+	}
 }
 
 // State implements httpapi.Cluster.
@@ -160,13 +175,19 @@ func (h *hooked) State() *fsm.State {
 	return s
 }
 
+// newHooked returns once the server has caught up. Until then it looks at the state in the
+// background, and would fire a hook that is meant for a request.
 func newHooked(t *testing.T) (*api, *hooked) {
 	t.Helper()
 	h := &hooked{}
-	return newAPI(t, func(c *httpapi.Config) {
+	a := newAPI(t, func(c *httpapi.Config) {
 		h.Cluster = c.Cluster.(*httpapitest.Cluster)
 		c.Cluster = h
-	}), h
+	})
+
+	sets := h.Changes()
+	await(t, "the server to catch up", func() bool { return h.noted.Load() == sets[len(sets)-1].Index })
+	return a, h
 }
 
 // News that come while a reader looks are not lost.
