@@ -145,11 +145,6 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 			needs |= 1 << s.byName[name]
 		}
 	}
-	if waives := notes[v.Type().Name()].waives; waives != nil {
-		for _, name := range waives(v.Addr().Interface()) {
-			needs &^= 1 << s.byName[name]
-		}
-	}
 	for missing := needs &^ given; missing != 0; missing &= missing - 1 {
 		field := strings.TrimPrefix(r.path()+"."+s.names[bits.TrailingZeros64(missing)], ".")
 		if !slices.Contains(r.meant, field) {

@@ -92,12 +92,12 @@ var groupResource = resource[fsm.Group]{
 	},
 }
 
-// waivedOfGroup names the required fields that the cluster sets for a group.
-func waivedOfGroup(noun any) []string {
+// requiredOfGroup names the sizes that a group must have, unless the cluster sets them.
+func requiredOfGroup(noun any) []string {
 	if noun.(*fsm.Group).EveryNode {
-		return []string{"minSize", "maxSize"}
+		return nil
 	}
-	return nil
+	return []string{"minSize", "maxSize"}
 }
 
 func deleteGroup(c *call) error {

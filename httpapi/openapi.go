@@ -231,14 +231,12 @@ type note struct {
 	defaulted []string
 	// requires names the fields that are required because of what the others say.
 	requires func(noun any) []string
-	// waives names the required fields that a request may omit because of what the others say.
-	waives func(noun any) []string
 }
 
 var notes = map[string]note{
 	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{}, defaulted: []string{"driver"}},
 	"Group": {readOnly: []string{"rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
-		required: []string{"template", "minSize", "maxSize"}, defaulted: []string{"minSize", "maxSize"}, waives: waivedOfGroup},
+		required: []string{"template"}, defaulted: []string{"minSize", "maxSize"}, requires: requiredOfGroup},
 	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{}, requires: requiredOfPolicy,
 		enums: map[string][]any{
 			"operator":       {"greater", "less", "greater_equal", "less_equal"},
