@@ -17,9 +17,9 @@ type Group struct {
 	Template string `json:"template"`
 	// Version is the template version of new instances. In a request, 0 selects the template's current version.
 	Version int `json:"version,omitempty"`
-	// MinSize is the minimum desired size.
+	// MinSize is the minimum desired size. A request must have it unless EveryNode is set; a response always has it.
 	MinSize int `json:"minSize"`
-	// MaxSize is the maximum desired size. A rollout's surge instances may exceed it.
+	// MaxSize is the maximum desired size. A rollout's surge instances may exceed it. It is required like MinSize.
 	MaxSize int `json:"maxSize"`
 	// Desired is the desired number of instances, always between MinSize and MaxSize. A PUT that omits it keeps the
 	// current size.
@@ -225,6 +225,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	if err := tx.checkCost(&g); err != nil {
+		return nil, err
+	}
+	if err := checkKeepsANode(&g, old); err != nil {
 		return nil, err
 	}
 	if exists {

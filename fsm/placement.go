@@ -178,6 +178,16 @@ func (tx *Tx) sizeToNodes(g *Group) error {
 	return nil
 }
 
+// checkKeepsANode refuses a write that leaves an every-node group without a node, as a mistyped label
+// does: all its instances would stop. A group that is new (old is nil) or empty may wait for its nodes.
+func checkKeepsANode(g, old *Group) error {
+	if !g.EveryNode || g.Desired > 0 || old == nil || old.Desired == 0 {
+		return nil
+	}
+	return Errorf(Conflict, "group", g.Name, "would stop all its instances: no ready node has its zones, node labels and driver").
+		WithHint("compare them with: paceline node list -o wide")
+}
+
 // checkScalable refuses a size or a policy for an every-node group.
 func (g *Group) checkScalable() error {
 	if !g.EveryNode {

@@ -83,6 +83,8 @@ func TestEveryNodeRefusals(t *testing.T) {
 		{changed(func(g *fsm.Group) { g.Update.BlueGreen = true }), "update.blueGreen cannot be used with everyNode"},
 		{changed(func(g *fsm.Group) { g.Update.Canary = []int{10} }), "update.canary cannot be used with everyNode"},
 		{changed(func(g *fsm.Group) { g.NodeLabels = map[string]string{"": "x"} }), "nodeLabels has a key of 0 bytes"},
+		{changed(func(g *fsm.Group) { g.NodeLabels = map[string]string{"role": "wroker"} }), "would stop all its instances"},
+		{changed(func(g *fsm.Group) { g.Zones = []string{"nowhere"} }), "would stop all its instances"},
 		{launch("second"), "already has an instance on node n1"},
 	} {
 		_, err := c.Propose(t.Context(), refusal.command)

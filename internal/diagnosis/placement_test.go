@@ -21,6 +21,8 @@ func TestNodeLabelsThatMatchNoNode(t *testing.T) {
 	unplaced = 1
 	c.expect("instances_misplaced web")
 
+	g.MinSize, g.Desired = 0, 0 // or the next write would be refused
+	c.Must(fsm.PutGroup{Group: g})
 	g.EveryNode = true
 	c.Must(fsm.PutGroup{Group: g})
 	c.expect("no_eligible_node web")
