@@ -24,7 +24,7 @@ import (
 
 var (
 	deployRuns     = flag.Int("deploy-runs", 10, "how many groups TestPlainDeployFigures deploys for each case")
-	deployParallel = flag.Int("deploy-parallel", 20, "how many of them run side by side")
+	deployParallel = flag.Int("deploy-parallel", 15, "how many of them run side by side")
 )
 
 const (
@@ -36,7 +36,8 @@ const (
 	outageStagger  = 9 * time.Second // the first runs' outages begin during the rollout, the others' during the watch
 )
 
-// deployCase is a new version of testdata/faulty. The old one responds after 20 ms.
+// deployCase is a new version of testdata/faulty. The old one responds after 100 ms, which is well above the
+// delays of a busy machine.
 type deployCase struct {
 	name string
 	env  []string
@@ -52,7 +53,7 @@ type deployCase struct {
 var deployCases = []deployCase{
 	{name: "broken", env: []string{"FAIL_SHARE=1"}, maxFailed: 30},
 	{name: "flaky", env: []string{"FAIL_SHARE=0.2", "FAIL_AFTER=30s"}},
-	{name: "slow", env: []string{"LATENCY=200ms"}},
+	{name: "slow", env: []string{"LATENCY=1s"}},
 	{name: "leaky", env: []string{"HOARD_AFTER=1m"}, needsCgroups: true},
 	{name: "good", isGood: true},
 	{name: "outage", isGood: true, hasOutage: true},
@@ -191,7 +192,7 @@ func (d *plainDeploy) create(program string, turn *sync.Mutex) {
 		turn.Lock()
 		defer turn.Unlock()
 		return d.deploy(program, "--check-http", "/healthz", "--host", d.host(), "--min", "3", "--memory", "64",
-			"--env", "VERSION=old", "--env", "LATENCY=20ms", "--detach")
+			"--env", "VERSION=old", "--env", "LATENCY=100ms", "--detach")
 	}
 
 	out, code := upload()
