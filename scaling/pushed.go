@@ -19,6 +19,8 @@ type pushedSeries struct {
 	arrivedAt, collectedAt time.Time
 	// gap is the time between the last two arrivals; 0 after the first.
 	gap time.Duration
+	// serving is the number of the group's instances that shared the load when the newest sample arrived.
+	serving int
 	// counted says that the newest sample was part of a period of step policies.
 	counted bool
 }
@@ -27,12 +29,14 @@ type pushedSeries struct {
 type groupMetric struct{ group, metric string }
 
 // complete adds to a round the samples that nodes no longer return, but whose successors are not
-// overdue. It returns the metrics that have nothing new.
+// overdue. Once another number of instances shares the load, they are left out: their sum would count
+// load twice, or miss some. It returns the metrics that have nothing new.
 func (p pushedSamples) complete(s *fsm.State, c *collection, now time.Time) map[groupMetric]bool {
+	serving := servingCounts{}
 	for _, samples := range c.byGroup {
 		for _, m := range samples {
 			if m.Instance != "" && !isShare(m.Metric) && !isProxied(m.Metric) {
-				p.note(m, now)
+				p.note(m, serving.of(s, m.Group), now)
 			}
 		}
 	}
@@ -49,7 +53,7 @@ func (p pushedSamples) complete(s *fsm.State, c *collection, now time.Time) map[
 			continue
 		}
 
-		if !isCollected {
+		if !isCollected && series.serving == serving.of(s, key.group) {
 			c.byGroup[key.group] = append(c.byGroup[key.group], &series.newest)
 		}
 		metric := groupMetric{key.group, key.metric}
@@ -63,19 +67,38 @@ func (p pushedSamples) complete(s *fsm.State, c *collection, now time.Time) map[
 	return repeated
 }
 
+// servingCounts holds the number of serving instances by group, for one round.
+type servingCounts map[string]int
+
+func (counts servingCounts) of(s *fsm.State, group string) int {
+	n, isCounted := counts[group]
+	if isCounted {
+		return n
+	}
+
+	for _, i := range s.InstancesOf(group) {
+		if serves(i) {
+			n++
+		}
+	}
+	counts[group] = n
+	return n
+}
+
 // note records a collected sample.
-func (p pushedSamples) note(m *MetricSample, now time.Time) {
+func (p pushedSamples) note(m *MetricSample, serving int, now time.Time) {
 	key := seriesKey{m.Group, m.Metric, m.Instance}
 	series, known := p[key]
 	switch {
 	case !known:
-		series = &pushedSeries{newest: *m, arrivedAt: now}
+		series = &pushedSeries{newest: *m, arrivedAt: now, serving: serving}
 		p[key] = series
 	case m.At.After(series.newest.At):
 		if now.After(series.arrivedAt) { // several nodes may each return a sample in one round
 			series.gap = now.Sub(series.arrivedAt)
 		}
 		series.newest, series.arrivedAt, series.counted = *m, now, false
+		series.serving = serving
 	}
 	series.collectedAt = now
 }

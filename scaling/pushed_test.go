@@ -161,3 +161,44 @@ func TestAWarningOfPrometheusPreventsScaleIn(t *testing.T) {
 		}
 	}
 }
+
+// Added to the samples of new instances, the old ones would count the same load twice.
+func TestRareSamplesExpireWhenTheLoadIsSharedAnew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeInstances(t, fsm.NewestLevel)
+		c.must(t, policyOn("jobs", "", ""))
+		store := scaling.NewStore("n1", scaling.StoreLimits{})
+		loops(t, c.autoscaler(t, scaling.AutoscalerConfig{}, collectorOf{store}, 1))
+		elapse(time.Second / 2)
+
+		push := func(value float64, ids ...string) {
+			for _, id := range ids {
+				if err := store.Push("web", "jobs", id, value, time.Now()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		expect := func(after time.Duration, total float64, isPartial bool) {
+			t.Helper()
+			elapse(after)
+			g, _ := c.State().Groups.Get("web")
+			last := c.State().BasisOf(g).Memory.Last
+			r, _ := last.Reading("jobs")
+			if r.Total != total || r.Partial != isPartial {
+				t.Errorf("%+v, want total %v, partial %t", r, total, isPartial)
+			}
+		}
+
+		push(40, "i1", "i2", "i3")
+		elapse(time.Minute)
+		push(40, "i1", "i2", "i3")
+		expect(30*time.Second, 120, false)
+
+		c.Run("web", "i4", "n1", fsmtest.Address, fsm.Healthy)
+		push(30, "i4")
+		expect(5*time.Second, 30, true)
+
+		push(30, "i1", "i2", "i3", "i4")
+		expect(5*time.Second, 120, false)
+	})
+}
