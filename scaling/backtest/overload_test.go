@@ -205,3 +205,16 @@ func TestChanges(t *testing.T) {
 		}
 	}
 }
+
+// The queue adds an instance or two in each evaluation, which must not put off the trial.
+func TestFastStartsDoNotDelayATrial(t *testing.T) {
+	m, load := steady(700, 15*time.Minute)
+	m.Startup = 2 * time.Second
+	r := runWith(t, m, load.Scattered(1), defaultSet(), backtest.Change{At: 10 * time.Minute, TrueShare: new(0.3)})
+
+	for _, p := range between(r, 10*time.Minute+25*time.Second, day) {
+		if p.Violations > 0 {
+			t.Fatalf("requests are late after %s", p.At.Sub(monday))
+		}
+	}
+}

@@ -105,14 +105,18 @@ func (d *decider) reviseCapacity() {
 }
 
 // sizeForCapacity returns the size that the requests need at the learned capacity, in a group that scales on
-// other metrics. Policies on requests allow for that capacity themselves.
+// other metrics. Policies on requests allow for that capacity themselves. With only step policies it holds the size, but does not raise it.
 func (d *decider) sizeForCapacity() (size int, ok bool) {
-	if d.Capacity.Requests == 0 || !math.IsInf(d.statedCapacity(), 1) || !slices.ContainsFunc(d.basis.Policies, d.tracksNow) {
+	if d.Capacity.Requests == 0 || !math.IsInf(d.statedCapacity(), 1) || !slices.ContainsFunc(d.basis.Policies, d.growsOnMetric) {
 		return 0, false
 	}
 
 	var buffer [fsm.RecentSamples]float64
 	recent := recentOf(d.basis.Memory.AppendTotals(buffer[:0], "requests", &d.Observation))
 	load := max(recent.level(0)*(1+headroom)+d.rise(&recent), slices.Max(recent[:]))
-	return d.sizeFor(load / d.learnedCapacity()), true
+	size = d.sizeFor(load / d.learnedCapacity())
+	if !slices.ContainsFunc(d.basis.Policies, d.tracksNow) { // step policies have no window that would even out the requests
+		size = min(size, d.From)
+	}
+	return size, true
 }

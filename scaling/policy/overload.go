@@ -15,12 +15,8 @@ const (
 	limitUndo     = "trialUndone"
 )
 
-const (
-	// timeoutShare is the share of the requests that must time out in an overloaded group.
-	timeoutShare = 0.1
-	// overloadEndsAfter is how long a group must be free of overload before its floor and back-off end.
-	overloadEndsAfter = time.Minute
-)
+// overloadEndsAfter is how long a group must be free of overload before its floor and back-off end.
+const overloadEndsAfter = time.Minute
 
 // traffic is what the proxies saw of a group in one evaluation. Rates are per second.
 type traffic struct {
@@ -51,14 +47,13 @@ func (d *decider) measureTraffic() traffic {
 		t.completed = max(0, t.arriving-(t.waiting-min(waitingAt(&last.Observation), maxTotal))/d.interval())
 	}
 
-	timesOut := t.arriving > 0 && t.timedOut >= timeoutShare*t.arriving
-	t.overloaded = d.Serving > 0 && (timesOut || d.isQueue(t.waiting, t.arriving))
+	t.overloaded = d.Serving > 0 && (d.timesOut(&t) || isQueue(t.waiting, t.arriving, d.Serving))
 	return t
 }
 
 // isQueue reports whether there is a waiting request for each instance, and they delay requests by 2 ms.
-func (d *decider) isQueue(waiting, arriving float64) bool {
-	return waiting >= max(1, float64(d.Serving), 0.002*arriving)
+func isQueue(waiting, arriving float64, serving int) bool {
+	return waiting >= max(1, float64(serving), 0.002*arriving)
 }
 
 // trackOverload advances the overload and the learned capacity of the last evaluation. It runs before the policies,
@@ -79,6 +74,7 @@ func (d *decider) trackOverload() {
 	age := d.At.Sub(time.Unix(last.Overload.LastAt, 0))
 	if last.Overload.State != "" && d.From == last.To && age >= 0 && age <= max(overloadEndsAfter, 3*d.Interval.Std()) {
 		d.Overload = last.Overload
+		d.keepSteps()
 	}
 
 	switch {
@@ -89,11 +85,29 @@ func (d *decider) trackOverload() {
 	}
 }
 
+// keepSteps adds to the floor what a step policy has just added, so that undoing a trial leaves it.
+func (d *decider) keepSteps() {
+	last, added := &d.basis.Memory.Last, 0
+	for _, p := range d.basis.Policies {
+		if f := last.Finding(p.Name); p.IsStep() && f.Proposes() {
+			added = max(added, min(f.Size, last.To)-last.From)
+		}
+	}
+
+	d.Overload.BaseSize += added
+	d.Overload.Floor += added
+}
+
 // measuresNow reports whether a policy applies, and looks at a metric.
 func (d *decider) measuresNow(p *fsm.Policy) bool { return p.Schedule == nil && d.applies(p) }
 
 // tracksNow reports whether a policy applies, and tracks load.
 func (d *decider) tracksNow(p *fsm.Policy) bool { return p.TracksLoad() && d.applies(p) }
+
+// growsOnMetric reports whether a policy applies, and can grow the group for a metric.
+func (d *decider) growsOnMetric(p *fsm.Policy) bool {
+	return d.measuresNow(p) && (p.TracksLoad() || p.Direction == fsm.Up)
+}
 
 func (d *decider) continueOverload() {
 	o, last, now := &d.Overload, &d.basis.Memory.Last, d.At.Unix()
@@ -123,8 +137,13 @@ func (d *decider) pauseOverload() {
 	hasJustEnded := o.LastAt == d.basis.Memory.Last.At.Unix()
 	switch {
 	case o.State != fsm.OverloadTrial || d.Serving <= o.Before.Serving:
-	case hasJustEnded:
+	case !d.hasClearlyEnded():
+		if hasJustEnded {
+			o.After.Serving = d.Serving
+		}
+	case hasJustEnded || o.After.Serving > 0:
 		d.keepTrial()
+		hasJustEnded = true
 	default: // it had ended before the new instances served
 		o.State = fsm.OverloadObserved
 	}
@@ -143,8 +162,10 @@ func (d *decider) allowForOverload() {
 
 	switch {
 	case o.State == "":
+	case o.State == fsm.OverloadTrial && !d.traffic.overloaded && !d.hasClearlyEnded():
+		d.raiseNeed(limitOverload, d.From)
 	case o.State == fsm.OverloadUndone || !d.traffic.overloaded:
-		d.raiseNeed(limitOverload, min(o.Floor, d.From))
+		d.raiseNeed(limitOverload, min(d.floor(), d.From))
 	case o.State == fsm.OverloadTrial && o.TrialSize >= d.From:
 		d.raiseNeed(limitTrial, o.TrialSize)
 	default:
@@ -165,7 +186,7 @@ func (d *decider) undoTrial() {
 		return
 	}
 
-	size := d.Overload.Floor
+	size := d.floor()
 	for k := range d.Findings {
 		if f := &d.Findings[k]; f.Proposes() {
 			size = max(size, f.Size)

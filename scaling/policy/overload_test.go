@@ -2,6 +2,7 @@ package policy_test
 
 import (
 	"encoding/json"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +14,7 @@ import (
 // busy is a group of 2 in [2, 10] that gets 20 requests a second. What it cannot complete times out.
 type busy struct {
 	*story
-	each, database float64
+	each, database, cpu float64
 	// fits is the number of instances that can run.
 	fits int
 }
@@ -21,7 +22,7 @@ type busy struct {
 func newBusy(t *testing.T, policies ...*fsm.Policy) *busy {
 	s := newStory(t, policies...)
 	s.MinSize, s.Desired, s.Scaling, s.seen.Startup = 2, 2, fsm.Scaling{}, fsm.Duration(2*time.Second)
-	return &busy{story: s, each: 6, database: 1e9, fits: 100}
+	return &busy{story: s, each: 6, database: 1e9, cpu: 5, fits: 100}
 }
 
 // run evaluates for so many seconds, and replays each record from its JSON.
@@ -32,7 +33,7 @@ func (b *busy) run(seconds int) *busy {
 		o.At, o.Serving = o.At.Add(interval), min(b.Desired, b.fits)
 		o.Completed = min(20, b.each*float64(o.Serving), b.database)
 		o.TimedOut = 20 - o.Completed
-		o.Readings = []fsm.Reading{reading("requests", 20), reading("cpu", 5), reading("inflight", 2+100*o.TimedOut)}
+		o.Readings = []fsm.Reading{reading("requests", 20), reading("cpu", b.cpu), reading("inflight", 2+100*o.TimedOut)}
 		b.last = fsm.Record{Basis: b.Basis, Evaluation: policy.Decide(&b.Basis, o)}
 		b.Advance(&b.last.Evaluation)
 
@@ -189,4 +190,84 @@ func TestIdleCPUReachesZero(t *testing.T) {
 			t.Errorf("%s: want %d instances: %s", name, c.size, policy.Reason(&s.last))
 		}
 	}
+}
+
+func TestStepPoliciesGetTrials(t *testing.T) {
+	b := newBusy(t, down(1, 1), up(1, 1))
+	b.run(10).want(4, "a trial with 4 instances")
+	for range 120 {
+		if b.run(5).Desired != 4 {
+			t.Fatalf("has not kept 4 instances: %s", policy.Reason(&b.last))
+		}
+	}
+	b.each = 100
+	b.run(3*3600).want(2, "")
+
+	b = newBusy(t, down(1, 1), up(1, 1))
+	b.each, b.database = 100, 16
+	b.run(10).want(3, "a trial with 3 instances")
+	b.run(30).want(2, "trial undone")
+}
+
+func TestUndoKeepsWhatAStepPolicyAdded(t *testing.T) {
+	grow := up(1, 3)
+	grow.Cooldown = fsm.Duration(time.Hour)
+	b := newBusy(t, target("load", "requests"), grow)
+	b.each, b.database = 100, 16
+	b.run(10).want(3, "a trial with 3 instances")
+
+	b.cpu = 1000
+	b.run(5).want(6, "")
+	b.cpu = 5
+	b.run(25).want(5, "trial undone")
+}
+
+// longPolls evaluates for some minutes a group in which each request times out with the same chance, at any size.
+func (b *busy) longPolls(random *rand.Rand, minutes, rate int, chance float64) (largest int) {
+	for range minutes * 12 {
+		o := &b.seen
+		o.At, o.Serving, o.TimedOut = o.At.Add(interval), b.Desired, 0
+		for range 5 * rate {
+			if random.Float64() < chance {
+				o.TimedOut += 0.2
+			}
+		}
+
+		o.Completed = float64(rate) - o.TimedOut
+		o.Readings = []fsm.Reading{reading("requests", float64(rate))}
+		b.last = fsm.Record{Basis: b.Basis, Evaluation: policy.Decide(&b.Basis, o)}
+		b.Advance(&b.last.Evaluation)
+		largest = max(largest, b.Desired)
+	}
+	return largest
+}
+
+func TestSteadyTimeoutsNeitherGrowNorHoldAGroup(t *testing.T) {
+	for _, rate := range []int{3, 30, 90} {
+		for _, chance := range []float64{0.02, 0.08, 0.1, 0.12, 0.2} {
+			load := target("load", "requests")
+			load.Target = float64(rate) / 10
+			b, random := newBusy(t, load), rand.New(rand.NewPCG(1, 1))
+			b.Desired, b.MaxSize = 12, 100
+			if largest := b.longPolls(random, 60, rate, chance); largest > 24 {
+				t.Errorf("%v of %d time out: from 12 to %d instances", chance, rate, largest)
+			}
+
+			b.longPolls(random, 30, rate/3, chance)
+			if rate > 3 && b.Desired > 8 {
+				t.Errorf("%v of %d time out: %d instances for a load that needs 4: %s", chance, rate, b.Desired, policy.Reason(&b.last))
+			}
+		}
+	}
+}
+
+// Clients that wait for their responses send less when the database is slow.
+func TestFloorHoldsWhileManyRequestsTimeOut(t *testing.T) {
+	b, random := newBusy(t, target("load", "requests")), rand.New(rand.NewPCG(1, 1))
+	b.Desired, b.MaxSize = 12, 100
+	b.longPolls(random, 1, 100, 0.2)
+	b.longPolls(random, 20, 30, 0.2)
+	b.want(12, "")
+	b.longPolls(random, 40, 30, 0.6)
+	b.want(12, "")
 }

@@ -103,9 +103,10 @@ func (d *decider) mayBeginTrial() bool {
 	switch {
 	case o.State == fsm.OverloadTrial || d.At.Unix() < o.RetryAt:
 		return false
-	case !t.lasts || o.After.Seconds == 0 || !slices.ContainsFunc(d.basis.Policies, d.tracksNow):
+	case !t.lasts || o.After.Seconds == 0 || !slices.ContainsFunc(d.basis.Policies, d.growsOnMetric):
 		return false
-	case o.State != fsm.OverloadHelped && d.Serving != d.basis.Memory.Last.Serving: // the interval had two sizes
+	case o.State != fsm.OverloadHelped && !isSimilar(float64(d.Serving), float64(d.basis.Memory.Last.Serving)):
+		// The throughput of the interval belongs to neither of its sizes.
 		return false
 	}
 
@@ -165,8 +166,11 @@ func (d *decider) judgeTrial() {
 	noise := noiseMargin * math.Sqrt(max(o.Before.Rate, o.After.Rate)*(1/o.Before.Seconds+1/o.After.Seconds))
 	gain := o.After.Rate - o.Before.Rate
 
+	// Few responses cannot prove a gain. It is believed if the trial was too small to end the overload.
+	wasTooSmall := d.hadQueue() || o.Before.Rate*(1+added) < d.traffic.arriving*(1-headroom)
+
 	switch {
-	case gain > gainShare*expected && (gain > noise || isComplete(o.After)):
+	case gain > gainShare*expected && (gain > noise || (wasTooSmall && isComplete(o.After))):
 		before, after := perInstance(o.Before), perInstance(o.After)
 		o.Proportional = isSimilar(before, after)
 		d.keepTrial()
