@@ -66,6 +66,7 @@ type Meter struct {
 	isPastClosed   bool // the old version has left once
 
 	newInstances, oldInstances int
+	hasNewServed               bool          // the new version has had an instance
 	bothSince                  time.Duration // since when both versions have instances
 	oldColdUntil               time.Duration // until when the short window has attempts at cold old instances
 }
@@ -99,6 +100,7 @@ func (m *Meter) Reroute(now time.Duration, newInstances, oldInstances int) {
 		m.isPastClosed = true
 	}
 	m.newInstances, m.oldInstances = newInstances, oldInstances
+	m.hasNewServed = m.hasNewServed || newInstances > 0
 
 	m.comparable.cut(now)
 	m.established.cut(now)
@@ -131,9 +133,10 @@ func (m *Meter) RecordBrokenBody(a Attempt) {
 	}
 }
 
-// RecordUnserved counts a request that found no instance. It can raise a suspicion, but proves nothing.
+// RecordUnserved counts a request that found no instance. It can raise a suspicion, but proves nothing. The gap
+// before the first new instance, as in a group that stops before it starts, is not the version's fault.
 func (m *Meter) RecordUnserved(now time.Duration) {
-	if m.oldInstances == 0 {
+	if m.oldInstances == 0 && m.hasNewServed {
 		m.completed.at(now, true).New.part.add(part{Attempts: 1, Errors: 1}, unweighted())
 	}
 }

@@ -58,7 +58,13 @@ func (e *evidence) suspectErrors(recent *counts, isShort bool, old string) (text
 	if usual != past.errors() {
 		past = &e.Lifetime
 	}
-	return fmt.Sprintf("%s, against %s for %s before", text, percent(usual), old), past
+	text = fmt.Sprintf("%s, against %s for %s before", text, percent(usual), old)
+
+	during := e.Past.errors()
+	if during.all >= minPast && !exceedsErrors(errs, during, grossErrorMargin) {
+		text += fmt.Sprintf(", but %s during the rollout: the cause may be a dependency", percent(during))
+	}
+	return text, past
 }
 
 // withoutWorstSession returns the errors but for those of the worst cohort, so that one broken client raises no suspicion.
