@@ -40,7 +40,7 @@ func watchedRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, opts 
 }
 
 // awaitCurrentWatch is --wait-watch for a command that has begun no rollout, such as a deploy that is run again.
-// It returns the outcome of the watch of the version that the group runs.
+// It returns the outcome of the watch of the version that the group runs, unless that has been turned off.
 func (a *app) awaitCurrentWatch(ctx context.Context, c *client.Client, group string) error {
 	if !a.waitsForWatch {
 		return nil
@@ -51,7 +51,7 @@ func (a *app) awaitCurrentWatch(ctx context.Context, c *client.Client, group str
 		return err
 	}
 	r := st.Rollout
-	if r == nil || r.State != fsm.RolloutSucceeded {
+	if r == nil || r.State != fsm.RolloutSucceeded || r.Watch.State == fsm.WatchEnded {
 		return nil
 	}
 
