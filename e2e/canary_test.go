@@ -95,7 +95,9 @@ func TestCanaryShares(t *testing.T) {
 	requests := rounds(900, 10_000)
 	for _, sessions := range []string{"sticky", "stateless"}[:rounds(1, 2)] {
 		f := deployed(t, 3, 200*time.Millisecond)
-		f.cli("deploy", "web", "--label", "a=b", "--sessions", sessions, "--canary", "5%,25%", "--canary-time", "1h", "--blue-green", "--detach")
+		// On a busy machine, a watch would suspect the latency after the switch, and send sessions to an old instance.
+		f.cli("deploy", "web", "--label", "a=b", "--sessions", sessions, "--canary", "5%,25%", "--canary-time", "1h", "--blue-green",
+			"--watch", "0", "--detach")
 		var users []*browser
 		for _, share := range []int{5, 25, 100} {
 			version := f.awaitShare(share)

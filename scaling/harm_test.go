@@ -157,6 +157,18 @@ func TestHarmAfterABlueGreenSwitch(t *testing.T) {
 	w.serving(map[int]int{3: 3})
 }
 
+func TestNoComparisonAfterASwitchWithoutWatch(t *testing.T) {
+	unwatched := blueGreen
+	unwatched.Watch = new(fsm.Duration)
+	w := newWorld(t, 3, unwatched, judged)
+	w.deploy(good)
+	w.reaches(fsm.AllTraffic, 3, 3, 0)
+
+	w.behaves[3] = wrong
+	w.until(fsm.RolloutSucceeded)
+	w.want("steps of the watch", w.proposed("AdvanceWatch"), 0)
+}
+
 func TestMemoryKillsRollBack(t *testing.T) {
 	for size, watch := range map[int]fsm.WatchState{1: fsm.WatchRolledBack, 3: fsm.WatchRolledBack, 7: ""} {
 		w := newWorld(t, size, fsm.Update{}) // nobody measures its traffic

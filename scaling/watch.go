@@ -218,7 +218,8 @@ func (w *watcher) afterSwitch() fsm.AdvanceWatch {
 	kept := those(w.v.old.usable, func(i *fsm.Instance) bool { return serves(i) && i.Release() == w.rollout.From })
 
 	if watch.State != fsm.WatchComparing {
-		if w.finding.Suspicion == "" || len(kept) == 0 || w.v.stage() == 0 || w.pauses() {
+		isWatched := w.v.group.Update.WatchOrDefault() > 0
+		if !isWatched || w.finding.Suspicion == "" || len(kept) == 0 || w.v.stage() == 0 || w.pauses() {
 			return fsm.AdvanceWatch{}
 		}
 		step := w.step(fsm.WatchComparing, w.finding.Suspicion)
