@@ -55,6 +55,11 @@ func isBurstFor(p *fsm.Policy, b *fsm.Basis, o *fsm.Observation, demand fsm.Burs
 		return false
 	}
 
+	// Requests in flight include the queue, which a trial has shown that instances do not shorten.
+	if p.Metric == "inflight" && b.Memory.Last.Overload.Failures > 0 {
+		return false
+	}
+
 	capacity := float64(b.Desired) * burstCapacity(p, b, o)
 	if demand.Requests <= capacity {
 		return false

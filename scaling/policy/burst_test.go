@@ -84,6 +84,16 @@ func TestBurstOnCPUNeedsAQueue(t *testing.T) {
 	s.burst(500, 30).want(10, "a burst of 500 requests/s (30 queued) needs 10 instances")
 }
 
+// Behind a slow database, requests pile up in flight however many instances there are.
+func TestBurstOnInFlightObeysAnUndoneTrial(t *testing.T) {
+	b := newBusy(t, target("load", "inflight"))
+	b.each, b.database = 100, 16
+	b.run(120).want(2, "no change")
+	b.wantWhy("trial undone")
+
+	b.burst(20, 400).want(2, "no change")
+}
+
 func TestBurstAdvancesNothing(t *testing.T) {
 	s := newFastStory(t, target("load", "requests"), up(3, 1)).run(10, steady, reading("cpu", 99))
 	before := s.Memory
