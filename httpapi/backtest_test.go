@@ -84,3 +84,15 @@ func TestCostStaysWithinTheTokensGroups(t *testing.T) {
 	problem(t, a.do("GET", "/v1/groups/web/cost", "", token), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("POST", backtestOfWeb, "", token), http.StatusForbidden, fsm.Forbidden)
 }
+
+func TestBacktestChanges(t *testing.T) {
+	a := newAPI(t, func(c *httpapi.Config) { c.History = &halfMinute{start: time.Now().Add(-48 * time.Hour)} })
+	b := want[client.Backtest](t, a.do("POST", backtestOfWeb, `{"changes":[{"at":"15s","startup":"3m","maxThroughput":0.1}]}`), http.StatusOK)
+	if len(b.Changes) != 1 || b.Runs[0].Violations < 40 || b.Runs[0].Violations > 60 {
+		t.Errorf("half of the load should be late: %+v", b)
+	}
+
+	for _, change := range []string{`null`, `{"at":"1s"}`, `{"at":"1h","carries":30}`, `{"at":"1s","carries":0}`} {
+		problem(t, a.do("POST", backtestOfWeb, `{"changes":[`+change+`]}`), http.StatusUnprocessableEntity, fsm.Invalid)
+	}
+}
