@@ -261,6 +261,16 @@ func TestSteadyTimeoutsNeitherGrowNorHoldAGroup(t *testing.T) {
 	}
 }
 
+func TestSteadyTimeoutsDoNotInflateAQuietGroup(t *testing.T) {
+	for _, chance := range []float64{0.15, 0.4} {
+		b, random := newBusy(t, target("load", "requests")), rand.New(rand.NewPCG(0, 1))
+		b.MaxSize = 100
+		if largest := b.longPolls(random, 180, 1, chance); largest > 15 {
+			t.Errorf("%v of one request a second time out: from 2 to %d instances", chance, largest)
+		}
+	}
+}
+
 // Clients that wait for their responses send less when the database is slow.
 func TestFloorHoldsWhileManyRequestsTimeOut(t *testing.T) {
 	b, random := newBusy(t, target("load", "requests")), rand.New(rand.NewPCG(1, 1))

@@ -18,6 +18,8 @@ const (
 	calmRequests, calmTime = 100, 45 * time.Second
 	// Timeouts are usual for a service if they last this long and stay below this share.
 	usualAfter, usualTimeoutShare = 30 * time.Minute, 1.0 / 3
+	// Timeouts alone begin a trial only if each instance gets a request in this time.
+	quietSpan = 5 * time.Second
 )
 
 // timesOut reports whether enough requests time out to begin an overload, or to continue the last one.
@@ -49,6 +51,13 @@ func (d *decider) hadQueue() bool {
 func (d *decider) hasClearlyEnded() bool {
 	calm := time.Duration(d.At.Unix()-d.Overload.LastAt) * time.Second
 	return d.hadQueue() || calm >= calmTime || calm.Seconds()*d.traffic.arriving >= calmRequests
+}
+
+// isTooQuietForTrial reports whether nothing queues, and an instance gets less than one request in quietSpan. Its
+// timeouts are then hardly for lack of instances, and so few responses would let chance pass for a gain.
+func (d *decider) isTooQuietForTrial() bool {
+	t := &d.traffic
+	return !isQueue(t.waiting, t.arriving, d.Serving) && t.arriving*quietSpan.Seconds() < float64(d.Serving)
 }
 
 // floor returns the size below which the overload lets no policy shrink the group. If its timeouts

@@ -108,6 +108,8 @@ func (d *decider) mayBeginTrial() bool {
 	case o.State != fsm.OverloadHelped && !isSimilar(float64(d.Serving), float64(d.basis.Memory.Last.Serving)):
 		// The throughput of the interval belongs to neither of its sizes.
 		return false
+	case d.isTooQuietForTrial():
+		return false
 	}
 
 	_, most := d.bounds()
