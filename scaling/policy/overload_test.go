@@ -263,10 +263,12 @@ func TestSteadyTimeoutsNeitherGrowNorHoldAGroup(t *testing.T) {
 
 func TestSteadyTimeoutsDoNotInflateAQuietGroup(t *testing.T) {
 	for _, chance := range []float64{0.15, 0.4} {
-		b, random := newBusy(t, target("load", "requests")), rand.New(rand.NewPCG(0, 1))
-		b.MaxSize = 100
-		if largest := b.longPolls(random, 180, 1, chance); largest > 15 {
-			t.Errorf("%v of one request a second time out: from 2 to %d instances", chance, largest)
+		load := target("load", "requests")
+		load.Target = 0.1
+		b, random := newBusy(t, load), rand.New(rand.NewPCG(0, 1))
+		b.Desired, b.MaxSize = 12, 100
+		if largest := b.longPolls(random, 180, 1, chance); largest > 12 {
+			t.Errorf("%v of one request a second time out: from 12 to %d instances", chance, largest)
 		}
 	}
 }
