@@ -68,7 +68,12 @@ func (tx *Tx) checkScopedGroup(c Change) error {
 	if err != nil {
 		return err
 	}
-	return tx.checkScopedResources(g, tx.templateBefore(old.Release()), next)
+
+	running := tx.templateBefore(old.Release())
+	if g.EveryNode && next.Driver != running.Driver { // the driver decides on which nodes it runs, and so its minimum
+		return tx.errPrioritized(g, "change its driver")
+	}
+	return tx.checkScopedResources(g, running, next)
 }
 
 // checkScopedTemplate covers the next rollout of a prioritized group, which an admin may begin without a look at the template.

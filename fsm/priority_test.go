@@ -98,6 +98,21 @@ func TestScopedTokenRollsBackItsUnfinishedRollout(t *testing.T) {
 	}
 }
 
+func TestScopedTokenKeepsTheNodesOfAnEveryNodeGroup(t *testing.T) {
+	h := prioritizedShop(t)
+	everyNode := payGroup(func(g *fsm.Group) { g.EveryNode = true })
+	h.must(everyNode)
+
+	next := sizedTemplate("shop-pay", 1, 400, 0)
+	must(t, h.ask(h.actor("shop"), fsm.Deploy{Template: &next, Group: everyNode}))
+
+	next.Template.Driver, next.Template.Image, next.Template.Command = fsm.DriverDocker, "pay", ""
+	err := h.ask(h.actor("shop"), fsm.Deploy{Template: &next, Group: everyNode})
+	if fsm.KindOf(err) != fsm.Forbidden || !strings.Contains(err.Error(), "change its driver") {
+		t.Errorf("got %v, want a refusal of the driver", err)
+	}
+}
+
 func TestPriorityHasBounds(t *testing.T) {
 	h := prioritizedShop(t)
 	for priority, want := range map[int]fsm.Kind{-1: fsm.Invalid, 1000: "", 1001: fsm.Invalid} {
