@@ -44,7 +44,7 @@ func (s *scene) fillUp(tb testing.TB, healthy bool) {
 }
 
 func (s *scene) planner() scaling.Planner {
-	return scaling.Planner{Term: 1, NewID: s.id, Limits: scaling.Limits{LaunchBurst: 10_000}}
+	return scaling.Planner{Term: 1, NewID: s.id, Limits: scaling.Limits{LaunchBurst: 10_000, MaxCommands: 10_000}}
 }
 
 func BenchmarkPlan(b *testing.B) {
@@ -76,6 +76,28 @@ func BenchmarkPlan(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// BenchmarkPlanFullFleet has 1,000 groups that all lack instances. Half of them may displace, which never helps.
+func BenchmarkPlanFullFleet(b *testing.B) {
+	s := crowd(b, 50, 0, 0)
+	s.must(b, template("small", 25), template("huge", 1001))
+	for k := range 500 {
+		g := fsm.Group{Name: fmt.Sprint("low", k), Template: "small", Desired: 6, MaxSize: 6}
+		s.must(b, fsm.PutGroup{Group: g})
+	}
+	s.fillUp(b, true)
+
+	for k := range 500 {
+		g := fsm.Group{Name: fmt.Sprint("high", k), Template: "huge", MinSize: 1, Desired: 1, MaxSize: 1, Priority: 1}
+		s.must(b, fsm.PutGroup{Group: g})
+	}
+
+	st := s.State()
+	b.ReportAllocs()
+	for b.Loop() {
+		s.planner().Plan(st, st.Time().Add(time.Minute))
 	}
 }
 

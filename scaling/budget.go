@@ -200,7 +200,7 @@ func (v *view) fitsAlready(n int) bool {
 // concludeShort ends a rollout that has replaced every instance, although the desired size does not fit. It
 // reports whether it did.
 func (v *view) concludeShort() bool {
-	if v.own.unplaced == 0 || !v.isReplacing() || !v.isEnoughReplaced() || len(v.Avoid) > 0 {
+	if v.own.unplaced == 0 || !v.isReplacing() || len(v.Avoid) > 0 {
 		return false
 	}
 
@@ -208,6 +208,10 @@ func (v *view) concludeShort() bool {
 	isAwaited := func(i *fsm.Instance) bool { return v.outdated(i) && !v.fleet.state.IsStranded(i) }
 	isBusy := baked < len(v.own.usable) || v.out.Launches > 0 || v.awaitsCapacity()
 	if isBusy || len(v.remaining()) > 0 || slices.ContainsFunc(v.ending, isAwaited) {
+		return false
+	}
+
+	if !v.isEnoughReplaced() && (baked == 0 || v.isShortByVersion()) {
 		return false
 	}
 
@@ -220,6 +224,19 @@ func (v *view) concludeShort() bool {
 	}
 	v.record(fsm.AdvanceRollout{RolloutProgress: p})
 	return true
+}
+
+// isShortByVersion reports whether the old version could run more instances than the new one. If not, the
+// capacity itself has gone, as with a node.
+func (v *view) isShortByVersion() bool {
+	old := v.fleet.template(v.back.Template, v.back.Version)
+	if old == nil {
+		return false
+	}
+
+	n := needOf(old)
+	fits := func(p *place) bool { return p.fitsLater(n) }
+	return !n.covers(needOf(v.own.template)) || slices.ContainsFunc(v.fleet.candidates(v.group, old), fits)
 }
 
 // budgetAdvice names the maxUnavailable with which a rollout that finds no node would proceed, or "".

@@ -36,7 +36,6 @@ func reserveCapacity(f *Fleet, views []*view) {
 		c := newClaimant(v)
 		if c != nil {
 			claimants = append(claimants, c)
-			f.claimants = append(f.claimants, v)
 		}
 	}
 	if len(claimants) == 0 {
@@ -63,6 +62,9 @@ func reserveCapacity(f *Fleet, views []*view) {
 		c.reserveAnywhere(c.sides, c.toReplace())
 		c.reserveAnywhere(slices.DeleteFunc(slices.Clone(c.sides), func(s *side) bool { return s == &c.old }), c.toRollOut())
 		c.reserveForRun()
+		if c.reservations() > 0 {
+			f.claimants = append(f.claimants, c.view)
+		}
 	}
 }
 

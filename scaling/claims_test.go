@@ -207,6 +207,7 @@ func TestCapacityIsNotTakenInVain(t *testing.T) {
 		}
 		f.create(pay)
 		f.expect(map[string]int{"batch": 3})
+		f.expectRollout("pay", fsm.RolloutStalled, "of group batch is protected from displacement")
 	})
 
 	t.Run("crash loop", func(t *testing.T) {
@@ -274,6 +275,30 @@ func TestCapacityBudgetDoesNotRatchet(t *testing.T) {
 	f.must(t, fsm.RestartGroup{Group: "web"}) // begins with what runs now
 	f.expect(map[string]int{"web": 2})
 	f.expectRollout("web", fsm.RolloutSucceeded, "")
+}
+
+func TestCapacityLostWithANodeLetsARolloutEnd(t *testing.T) {
+	f := threePlaces(t, fsm.Group{Name: "web", MinSize: 3})
+	f.deploy(f.group("web"), large, 0)
+	f.setNode("n1", false)
+	f.change("web", func(g *fsm.Group) { g.Update.MaxUnavailable = 1 })
+	f.expect(map[string]int{"web": 2})
+	f.expectRollout("web", fsm.RolloutStalled, "--max-unavailable 2")
+
+	f.change("web", func(g *fsm.Group) { g.Update.MaxUnavailable = 2 })
+	f.expect(map[string]int{"web": 2})
+	f.expectRollout("web", fsm.RolloutSucceeded, "only 2 of 3 desired instances fit")
+}
+
+func TestCapacityLostToALargerVersionStallsARollout(t *testing.T) {
+	f := newFullFleet(t)
+	f.addNode("n1", 8, 6000)
+	f.create(fsm.Group{Name: "web", MinSize: 2, Update: fsm.Update{MaxUnavailable: 2}})
+	f.settle()
+
+	f.deploy(f.group("web"), fsm.Resources{MemoryMiB: 5000}, 0)
+	f.expect(map[string]int{"web": 1})
+	f.expectRollout("web", fsm.RolloutStalled, "memory")
 }
 
 func TestCapacityRules(t *testing.T) {

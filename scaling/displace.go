@@ -39,6 +39,18 @@ type victims struct {
 	byNode map[string][]victim
 	// spare is how far each group is above its minimum, counting the instances that are at least as useful as the index.
 	spare map[*view]surplus
+	// futile are the searches that have found nothing. They are not repeated: a pass only takes victims away.
+	futile map[search]bool
+	// withProtected is a second set that ignores protection, and only serves to name it as the obstacle.
+	withProtected     *victims
+	ignoresProtection bool
+}
+
+// search asks for victims on one node.
+type search struct {
+	node        *place
+	need        need
+	maxPriority int
 }
 
 // priority is that of the instance's group. A watch's old instance is below all groups.
@@ -75,7 +87,7 @@ func (vs *victims) collect() {
 		return
 	}
 
-	vs.byNode, vs.spare = map[string][]victim{}, map[*view]surplus{}
+	vs.byNode, vs.spare, vs.futile = map[string][]victim{}, map[*view]surplus{}, map[search]bool{}
 	for _, v := range vs.views {
 		if v.control != nil && v.control.State.Active() && !v.isSettled && !v.isProtected(v.control) {
 			vs.byNode[v.control.Node] = append(vs.byNode[v.control.Node], victim{v.control, v, uncounted, v.fleet.needOf(v.control)})
@@ -92,7 +104,7 @@ func (vs *victims) collect() {
 			for k := range u + 1 {
 				spare[k]++
 			}
-			if !v.isProtected(i) {
+			if vs.ignoresProtection || !v.isProtected(i) {
 				vs.byNode[i.Node] = append(vs.byNode[i.Node], victim{i, v, u, v.fleet.needOf(i)})
 			}
 		}
@@ -109,6 +121,10 @@ func (vs *victims) collect() {
 // on returns instances of a node, up to a priority, whose stop makes capacity for a need; nil if there are none.
 // None of them could be spared.
 func (vs *victims) on(p *place, n need, maxPriority int) []victim {
+	if vs.futile[search{p, n, maxPriority}] {
+		return nil
+	}
+
 	spare := map[*view]surplus{}
 	var chosen []victim
 	for _, v := range vs.byNode[p.node.Name] {
@@ -137,6 +153,23 @@ func (vs *victims) on(p *place, n need, maxPriority int) []victim {
 		chosen = append(chosen, v)
 		if fitsWithout(p, n, chosen) {
 			return fewestOf(p, n, chosen)
+		}
+	}
+
+	vs.futile[search{p, n, maxPriority}] = true
+	return nil
+}
+
+// protectedOn returns an instance of a node whose protection prevents a displacement, or nil.
+func (vs *victims) protectedOn(p *place, n need, maxPriority int) *fsm.Instance {
+	if vs.withProtected == nil {
+		vs.withProtected = &victims{views: vs.views, ignoresProtection: true}
+		vs.withProtected.collect()
+	}
+
+	for _, v := range vs.withProtected.on(p, n, maxPriority) {
+		if v.owner.isProtected(v.Instance) {
+			return v.Instance
 		}
 	}
 	return nil
@@ -206,6 +239,9 @@ func (c *claimant) displaceFor(s *side, vs *victims) bool {
 		}
 	}
 	if best == nil {
+		for _, p := range c.nodesFor(s) {
+			s.protectedVictim = cmp.Or(s.protectedVictim, vs.protectedOn(p, n, c.maxVictimPriority(p, lost)))
+		}
 		return false
 	}
 

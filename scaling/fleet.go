@@ -22,7 +22,7 @@ type Fleet struct {
 	zones map[groupZone]int
 	// displacedBy lists the displaced instances by the group that gets their capacity.
 	displacedBy map[string][]*fsm.Instance
-	// claimants are the groups that may have reservations.
+	// claimants are the groups that have reservations.
 	claimants []*view
 }
 

@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -167,6 +168,10 @@ func (v *view) withReserved(s *side, choose func() Placement) Placement {
 func (v *view) reservationText(s *side) string {
 	if s.pending() > 0 {
 		return "; capacity is reserved for it, and is free once other instances have stopped"
+	}
+
+	if s.protectedVictim != nil {
+		return fmt.Sprintf("; instance %s of group %s is protected from displacement", s.protectedVictim.ID, s.protectedVictim.Group)
 	}
 
 	var groups []string

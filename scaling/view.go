@@ -60,6 +60,8 @@ type side struct {
 	// reserved is the capacity that is kept for missing instances, and unplaced how many this pass has found no node for.
 	reserved []reservation
 	unplaced int
+	// protectedVictim is an instance that the side would displace if it were not protected, or nil.
+	protectedVictim *fsm.Instance
 }
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
