@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 // DemandSource is a proxy that reports the requests of the last second.
@@ -11,27 +12,40 @@ type DemandSource interface {
 	LatestDemand(visit func(group string, arriving, waiting float64))
 }
 
-// ServeDemand responds for this node's proxy, which is nil if it has none.
+// ServeDemand responds for this node's proxy, which is nil if it has none. The response is packed,
+// because the leader decodes that of every node every second.
 func (s *Samples) ServeDemand(proxy DemandSource) {
-	handleJSON(s.cluster, callDemand, func(context.Context, struct{}) (any, error) {
-		groups := map[string]fsm.Burst{}
+	s.cluster.Handle(callDemand, func(context.Context, []byte) ([]byte, error) {
+		var list []scaling.MetricSample
 		if proxy != nil {
 			proxy.LatestDemand(func(group string, arriving, waiting float64) {
-				groups[group] = fsm.Burst{Requests: arriving, Waiting: waiting}
+				list = append(list, scaling.MetricSample{Group: group, Metric: "requests", Value: arriving})
+				if waiting > 0 {
+					list = append(list, scaling.MetricSample{Group: group, Metric: "waiting", Value: waiting})
+				}
 			})
 		}
-		return groups, nil
+		return scaling.PackSamples(list), nil
 	})
 }
 
 // CollectDemand implements [scaling.DemandCollector]. A node that does not respond only lowers the sums.
 func (s *Samples) CollectDemand(ctx context.Context) map[string]fsm.Burst {
 	sums := map[string]fsm.Burst{}
-	for _, groups := range gather[map[string]fsm.Burst](ctx, s.cluster, callDemand, []byte("{}")) {
-		for group, part := range groups {
-			sum := sums[group]
-			sums[group] = fsm.Burst{Requests: sum.Requests + part.Requests, Waiting: sum.Waiting + part.Waiting}
+	var list []scaling.MetricSample
+	_ = askAll(ctx, s.cluster, callDemand, []byte("{}"), func(_ string, answer []byte) (err error) {
+		list, err = scaling.UnpackSamples(list[:0], answer)
+		for _, part := range list {
+			sum := sums[part.Group]
+			switch part.Metric {
+			case "requests":
+				sum.Requests += part.Value
+			case "waiting":
+				sum.Waiting += part.Value
+			}
+			sums[part.Group] = sum
 		}
-	}
+		return err
+	})
 	return sums
 }
