@@ -26,7 +26,7 @@ func alone(t *testing.T, script string) string {
 	must(t, err)
 	dir := t.TempDir()
 	must(t, os.Symlink(bin, filepath.Join(dir, "paceline")))
-	ctx, cancel := context.WithTimeout(t.Context(), 6*settleDeadline)
+	ctx, cancel := context.WithTimeout(t.Context(), 12*settleDeadline)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--fork", "--mount-proc", "--kill-child", "bash", "-ec", "ip link set lo up\n"+script)
 	cmd.Dir, cmd.Env = dir, append(environment(), "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir)

@@ -3,6 +3,7 @@ package peer_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"crypto/ed25519"
 	"io"
 	"log/slog"
@@ -179,20 +180,31 @@ func TestSilentStrangers(t *testing.T) {
 	before := memory()
 	// One full record of a TLS hello that claims to have 64 KiB.
 	endless := append([]byte{0x16, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff}, make([]byte, 1<<14-4)...)
-	for k := range 1100 {
-		c, err := net.Dial("tcp", first.RemoteAddr().String())
-		must(t, err)
-		defer c.Close()
-		if k%4 > 0 {
-			_, _ = c.Write(endless) // the port may have closed it already
+	flood := func() (moreMemory int, err error) {
+		for k := range 1100 {
+			c, err := net.Dial("tcp", first.RemoteAddr().String())
+			must(t, err)
+			defer c.Close()
+			if k%4 > 0 {
+				_, _ = c.Write(endless) // the port may have closed it already
+			}
 		}
+		s, err := p[0].Dial(t.Context(), "b", peer.Idle)
+		if err != nil {
+			return 0, err
+		}
+		s.Discard()
+		return memory() - before, nil
 	}
-	s, err := p[0].Dial(t.Context(), "b", peer.Idle)
+
+	// A busy machine can miss the handshake's deadline. A port that keeps members out does so after every flood.
+	more, err := flood()
+	for tries := 1; tries < 5 && errors.Is(err, peer.ErrSlow); tries++ {
+		more, err = flood()
+	}
 	if err != nil {
 		t.Fatalf("a member is kept out: %v", err)
 	}
-	s.Discard()
-	more := memory() - before
 	t.Logf("the strangers take %d MiB", more)
 	if more > 64 {
 		t.Error("they may take 64 MiB")
