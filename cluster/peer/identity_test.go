@@ -3,8 +3,8 @@ package peer_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"crypto/ed25519"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
