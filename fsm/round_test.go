@@ -45,6 +45,7 @@ func newestEvaluation() *fsm.Evaluation {
 	e := fullEvaluation()
 	e.Completed, e.TimedOut, e.RollingOut, e.Rules = 480, 12.5, true, fsm.CurrentRules
 	e.SlowScaleIn, e.Burst, e.RegretWindow = fsm.SlowForSessions, fsm.Burst{Requests: 900, Waiting: 40}, fsm.Duration(2*time.Minute)
+	e.Readings[0].Warning, e.Readings[0].Repeated = "a store is down", true
 	e.Capacity = fsm.LearnedCapacity{Requests: 30, At: 1, DoublesAfter: fsm.Duration(time.Hour)}
 	e.Overload = fsm.Overload{
 		State: fsm.OverloadTrial, Since: 2, LastAt: 3, BaseSize: 4, BaseThroughput: 5, Floor: 6, TrialSize: 7, TrialAt: 8,

@@ -49,20 +49,20 @@ func DescribeWatch(r *fsm.Rollout) string {
 
 // watchRolledBack reports a rollback that nobody may have seen, because the deploy had already succeeded.
 func watchRolledBack(d *diagnosis) {
-	d.reportWatches(fsm.WatchRolledBack, "fix the version and deploy again; see: paceline rollout list ")
+	d.reportWatches(fsm.WatchRolledBack, "fix the version and deploy again; see: paceline rollout list %s")
 }
 
 func watchReported(d *diagnosis) {
-	d.reportWatches(fsm.WatchReported, "check whether it works; see: paceline rollout status ")
+	d.reportWatches(fsm.WatchReported, "check whether it works; see: paceline rollout status %s")
 }
 
-// reportWatches reports the groups whose watch has recently ended in a state. The group's name completes the hint.
+// reportWatches reports the groups whose watch has recently ended in a state. hint is a format for the group's name.
 func (d *diagnosis) reportWatches(state fsm.WatchState, hint string) {
 	for _, g := range d.groups {
 		r := WatchedRollout(d.State, g.Name)
 		if r == nil || g.Deleting || r.Watch.State != state || d.Now.Sub(r.Watch.Since) > watchTold {
 			continue
 		}
-		d.report(g.Name, r.Watch.Since, hint+g.Name, "%s", DescribeWatch(r))
+		d.report(g.Name, r.Watch.Since, fmt.Sprintf(hint, g.Name), "%s", DescribeWatch(r))
 	}
 }
