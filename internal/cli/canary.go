@@ -82,6 +82,13 @@ func compareMeasurements(c, b fsm.Measurement, oldName string) string {
 	if c.ClientErrors+b.ClientErrors > 0 {
 		text += fmt.Sprintf("   4xx %s (%s)", rate(c.ClientErrors, c.Requests), rate(b.ClientErrors, b.Requests))
 	}
+
+	switch { // a p99 of 0 was not measured, as during the warm-up
+	case c.P99 == 0:
+		return text
+	case b.P99 == 0:
+		return text + "   p99 " + millis(c.P99)
+	}
 	return text + fmt.Sprintf("   p99 %s (%s)", millis(c.P99), millis(b.P99))
 }
 

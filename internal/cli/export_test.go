@@ -11,5 +11,8 @@ var (
 	IsPinned         = isPinned
 )
 
+// CompareMeasurements is the line of figures of a canary or a watch.
+var CompareMeasurements = compareMeasurements
+
 // StateWithConditions is the STATE column of the node table.
 var StateWithConditions = stateWithConditions
