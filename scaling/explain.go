@@ -41,6 +41,8 @@ type GroupExplanation struct {
 	// Unplaced instances find no node, for the reason given.
 	Unplaced       int    `json:"unplaced,omitempty"`
 	UnplacedReason string `json:"unplacedReason,omitempty"`
+	// Misplaced instances are active ones on nodes that lack the group's node labels.
+	Misplaced int `json:"misplaced,omitempty"`
 	// Displaced is how many missing instances were stopped for other groups, and DisplacedBy names those.
 	Displaced   int    `json:"displaced,omitempty"`
 	DisplacedBy string `json:"displacedBy,omitempty"`
@@ -116,6 +118,9 @@ func (e *GroupExplanation) count(v *view) {
 		}
 		if i.State.Active() && v.outdated(i) {
 			e.Outdated++
+		}
+		if i.State.Active() && v.isMisplaced(i) && !v.group.EveryNode {
+			e.Misplaced++
 		}
 		if sick(i) {
 			e.Unhealthy++

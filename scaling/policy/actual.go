@@ -18,6 +18,8 @@ type Actual struct {
 	// Unplaced instances fit on no node, for UnplacedReason.
 	Unplaced       int
 	UnplacedReason string
+	// Misplaced instances are on nodes that lack the group's node labels.
+	Misplaced int
 	// Displaced instances were stopped for the groups in DisplacedBy, and are not replaced yet.
 	Displaced   int
 	DisplacedBy string
@@ -35,6 +37,10 @@ type Actual struct {
 // higher desired size would change nothing.
 func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	why.Healthy = &a.Healthy
+	if a.Misplaced > 0 && a.Unplaced > 0 {
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot leave nodes that lack the group's node labels: %s; see: paceline node list -o wide",
+			counted(a.Misplaced, "instance"), a.UnplacedReason))
+	}
 	if a.Healthy >= why.Desired {
 		return
 	}
