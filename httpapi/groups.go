@@ -158,7 +158,7 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 		if !i.State.Terminal() {
 			living++
 		}
-		if i.Serves() && i.Release() == g.Release() {
+		if i.Serves() && i.Release() == g.Release() && !s.IsMisplaced(g, i) {
 			current++
 		}
 		if i.State.Active() {

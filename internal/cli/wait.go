@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -104,6 +105,12 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 	if span == 0 {
 		return nil
 	}
+
+	err := checkNodeLabels(ctx, c, name)
+	if err != nil {
+		return err
+	}
+
 	var lost error
 	unproven := time.Duration(0)
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
@@ -113,7 +120,7 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 		return c.GroupStatus(ctx, name, opts...)
 	}
 	watched := false
-	err := await(ctx, a, span, index, read,
+	err = await(ctx, a, span, index, read,
 		func(st *client.GroupStatus) bool {
 			unproven = time.Duration(st.UnprovenMs) * time.Millisecond
 			watched = watched || unproven > 0
@@ -133,6 +140,24 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 		_, _ = fmt.Fprintf(a.Err, "group %s has no health check; its instances have stayed up for a few seconds\n", clean(name))
 	}
 	return err
+}
+
+// checkNodeLabels fails if a group wants instances, but no node has its node labels. A read that fails
+// proves nothing, so it leaves the outcome to the wait.
+func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
+	g, err := c.GetGroup(ctx, name, strong)
+	if err != nil || len(g.NodeLabels) == 0 || g.Desired == 0 {
+		return nil
+	}
+
+	inAnyZone := fsm.Group{NodeLabels: g.NodeLabels}
+	for n, err := range client.Pages(ctx, c.ListNodes, strong) {
+		if err != nil || inAnyZone.Allows(&n) {
+			return nil
+		}
+	}
+	return fsm.Errorf(fsm.Conflict, "group", name, "cannot be placed: no node has the labels %s", strings.Join(g.NodeSelector(), ",")).
+		WithHint("the group keeps these labels, and running instances stay where they are; compare with: paceline node list -o wide")
 }
 
 // givenUp says why a group will not run a release; nil if it does or may.
