@@ -71,6 +71,28 @@ func (d *decider) learnCapacity() {
 	}
 }
 
+// learnTentatively keeps a capacity when no trial can claim the end of an overload, as when instances failed
+// in the middle of it. It only lowers what is assumed: once, and again when more instances serve.
+func (d *decider) learnTentatively() {
+	o := &d.Overload
+	if d.Capacity.At > o.LastAt && d.Serving <= d.basis.Memory.Last.Serving {
+		return
+	}
+
+	// On so little evidence, the capacity may hold the present size, but not raise it.
+	least := d.traffic.arriving * (1 + headroom) / float64(d.Serving)
+	measured := max(o.PerInstance, perInstance(o.Before), perInstance(o.After), least)
+	if measured == 0 || measured >= (1-noticeable)*min(d.statedCapacity(), d.learnedCapacity()) {
+		return
+	}
+
+	doubling := fsm.Duration(tentativeDoubling)
+	if isSimilar(d.Capacity.Requests, measured) {
+		doubling = d.Capacity.DoublesAfter
+	}
+	d.Capacity = fsm.LearnedCapacity{Requests: Round(measured), At: d.At.Unix(), DoublesAfter: doubling}
+}
+
 func confirmedDoubling(c fsm.LearnedCapacity) time.Duration {
 	return min(max(2*c.DoublesAfter.Std(), provenDoubling), maxDoubling)
 }

@@ -163,6 +163,9 @@ func (d *decider) needText(p *fsm.Policy, f fsm.Finding, total float64) string {
 	}
 
 	text := fmt.Sprintf("%s with headroom %s %d %s", amount(p.Metric, rounded(total)), verb, need, unit)
+	if d.isOverloaded() && need <= d.Serving && factor == 1 {
+		text += fmt.Sprintf(" by the target of %s each, but the group is overloaded", number(rounded(d.capacity(p))))
+	}
 	if len(notes) > 0 {
 		text += " (" + strings.Join(notes, "; ") + ")"
 	}

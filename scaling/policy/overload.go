@@ -46,6 +46,9 @@ func (d *decider) measureTraffic() traffic {
 	if t.completed == 0 && t.timedOut == 0 { // pushed metrics have no count of responses
 		t.completed = max(0, t.arriving-(t.waiting-min(waitingAt(&last.Observation), maxTotal))/d.interval())
 	}
+	if d.Serving < last.Serving { // the responses came from more instances than are left
+		t.seconds = 0
+	}
 
 	t.overloaded = d.Serving > 0 && (d.timesOut(&t) || isQueue(t.waiting, t.arriving, d.Serving))
 	return t
@@ -78,6 +81,8 @@ func (d *decider) trackOverload() {
 	}
 
 	switch {
+	case d.Overload.State != "" && d.Serving == 0 && d.traffic.arriving > 0: // losing every instance ends no overload
+		d.traffic.overloaded, d.Overload.LastAt = true, d.At.Unix()
 	case d.traffic.overloaded:
 		d.continueOverload()
 	case d.traffic.known && d.Overload.State != "":
@@ -121,6 +126,10 @@ func (d *decider) continueOverload() {
 		return
 	}
 
+	if o.TrialAt == 0 && d.Serving <= o.BaseSize { // the policies may reach the limit before any trial
+		o.BaseThroughput = Round(d.traffic.completed)
+	}
+
 	if o.State == fsm.OverloadTrial {
 		d.judgeTrial()
 	} else if d.traffic.lasts {
@@ -150,7 +159,22 @@ func (d *decider) pauseOverload() {
 
 	if o.State == fsm.OverloadHelped && hasJustEnded {
 		d.learnCapacity()
+	} else if d.hasOutgrownOverload() {
+		d.learnTentatively()
 	}
+}
+
+// hasOutgrownOverload reports whether an overload has ended with more instances than it began with, and
+// no trial has shown them to be useless.
+func (d *decider) hasOutgrownOverload() bool {
+	o := &d.Overload
+	isMeasured := o.TrialAt != 0 || o.After.Seconds > 0
+	return isMeasured && o.Failures == 0 && d.Serving > o.BaseSize && d.hasClearlyEnded()
+}
+
+// isOverloaded reports whether this evaluation has found the group overloaded.
+func (d *decider) isOverloaded() bool {
+	return d.Overload.State != "" && d.Overload.LastAt == d.At.Unix()
 }
 
 // allowForOverload raises the need for the learned capacity, an overload's floor and a trial.

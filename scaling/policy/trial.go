@@ -49,18 +49,30 @@ func (d *decider) measureOverload() {
 	if d.traffic.completed > most*(1+gainShare)+noiseMargin*math.Sqrt(max(most, 1)/d.interval()) {
 		o.State, o.Failures, o.RetryAt = fsm.OverloadObserved, 0, 0
 	}
+	if d.missesUndoneInstances() {
+		o.BaseThroughput = Round(d.traffic.completed)
+		o.RetryAt = min(o.RetryAt, d.At.Unix())
+	}
 	if d.At.Unix() >= o.RetryAt {
 		o.After = fsm.Throughput{}
 		d.addThroughput(&o.After)
 	}
 }
 
-// reviewTrials undoes the trials that have taken a group to its limit, if it completes no more than before the first.
+// missesUndoneInstances reports whether throughput has fallen since reviewTrials took a group back from its limit.
+// What it compared with may have included responses from before the overload.
+func (d *decider) missesUndoneInstances() bool {
+	o := &d.Overload
+	noise := noiseMargin * math.Sqrt(max(o.After.Rate, 1)/d.interval())
+	return o.Before.Seconds == 0 && d.traffic.completed*(1+gainShare)+noise < o.After.Rate
+}
+
+// reviewTrials undoes the growth, by trials or policies, that has taken a group to its limit, if it completes no more than before.
 // Below the limit, the next trial finds that out.
 func (d *decider) reviewTrials() {
 	o := &d.Overload
 	_, most := d.bounds()
-	hasGrown := o.TrialAt != 0 && d.Serving >= most && float64(d.Serving) >= minTrialFactor*float64(o.BaseSize)
+	hasGrown := d.Serving >= most && float64(d.Serving) >= minTrialFactor*float64(o.BaseSize)
 	if hasGrown && isComplete(o.After) && d.gainsNothing() {
 		o.Before = fsm.Throughput{Serving: o.BaseSize, Rate: o.BaseThroughput}
 		d.giveUpTrial()
@@ -156,7 +168,7 @@ func (d *decider) judgeTrial() {
 	if o.After.Seconds == 0 && d.Serving < min(o.TrialSize, d.From) && !isOverdue {
 		return
 	}
-	o.After.Serving = d.Serving
+	o.After.Serving = max(o.After.Serving, d.Serving)
 	d.average(&o.After)
 	if o.After.Seconds == 0 {
 		return

@@ -109,6 +109,10 @@ func (d *decider) whatIf(p *fsm.Policy, totals []float64) *decider {
 
 // nextChanges says at which loads the policies that track them would change the size.
 func (d *decider) nextChanges() (list []string) {
+	if d.isOverloaded() { // the targets say little about a group that fails to keep up
+		return []string{"until the overload ends, the size also depends on whether more instances raise throughput"}
+	}
+
 	least, most := d.bounds()
 	if loads := d.loadsFor(d.To); d.To < most && len(loads) > 0 {
 		list = append(list, "scales out above about "+strings.Join(loads, " or "))
