@@ -4,7 +4,7 @@
 #	defer f.Close() //nolint:errcheck // only read
 set -eu
 out=$(go tool -modfile=tools/go.mod errcheck -tags nomsgpack -ignoretests -exclude tools/errcheck.txt ./... 2>&1) && exit 0
-left=$(printf '%s\n' "$out" | grep -v '//nolint:errcheck // [a-z]' || true)
+left=$(printf '%s\n' "$out" | grep -v -e '//nolint:errcheck // [a-z]' -e '^go: downloading ' || true)
 [ -z "$left" ] && exit 0
 printf '%s\n' "$left"
 exit 1
