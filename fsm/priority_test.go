@@ -24,7 +24,8 @@ func payGroup(edit func(*fsm.Group)) fsm.PutGroup {
 // prioritizedShop has group shop-pay, whose version 1 was larger than its present version 2.
 func prioritizedShop(t *testing.T) *holder {
 	h := &holder{t: t, m: fsm.NewMachine()}
-	h.must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: public(100)},
+	node := fsm.RegisterNode{Node: fsm.Node{Name: "n1", Incarnation: 1, Drivers: []string{"process", fsm.DriverDocker}}}
+	h.must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, node, fsm.CloseCluster{Key: public(100)},
 		token("shop", 1, "shop-*"), token("all", 2), sizedTemplate("shop-big", 1, 900, 0))
 	h.must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: make([]byte, 16)})) // plans need a key
 
