@@ -34,7 +34,14 @@ type Node struct {
 	API string `json:"api"`
 	// Traffic is the address of the node's shared proxy listener; empty if the node does not route traffic.
 	Traffic string `json:"traffic,omitempty"`
-	Version string `json:"version"`
+	// HTTP is the address of the listener that redirects to HTTPS and answers ACME challenges; empty if there is none.
+	HTTP string `json:"http,omitempty"`
+	// HTTPS is the address of the listener for services with HTTPS; empty if there is none.
+	HTTPS string `json:"https,omitempty"`
+	// PrivateInstances is true if the node may run instances of internal services: its instances listen on a private
+	// address, or it has --allow-public-instances.
+	PrivateInstances bool   `json:"privateInstances,omitempty"`
+	Version          string `json:"version"`
 	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader, until the node
 	// restarts).
 	State  NodeState `json:"state"`

@@ -23,6 +23,12 @@ type Service struct {
 	// PathPrefix is the path prefix to match, on whole path segments. The longest prefix wins. If empty, all paths
 	// match. It may contain non-ASCII characters, raw or percent-encoded, and %20; requests match in either form.
 	PathPrefix string `json:"pathPrefix,omitempty"`
+	// HTTPS also serves the hosts on the nodes' HTTPS listeners.
+	HTTPS *HTTPS `json:"https,omitempty"`
+	// Internal makes the service private. It excludes Listeners, Hosts, PathPrefix and HTTPS.
+	Internal *InternalListener `json:"internal,omitempty"`
+	// ErrorPage is the HTML that browsers get instead of the built-in page when the proxy itself responds with an error.
+	ErrorPage string `json:"errorPage,omitempty"`
 
 	Balancer   Balancer   `json:"balancer,omitzero"`
 	Stickiness Stickiness `json:"stickiness,omitzero"`

@@ -62,6 +62,11 @@ type State struct {
 	Alerts         Table[Alert]
 	Outbox         Table[Notification]
 
+	Certificates Table[Certificate]
+	ACMESettings Table[ACMESettings] // see ACME
+	ACMEAccounts Table[ACMEAccount]
+	Maintenances Table[Maintenance]
+
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
 	unknown []section
@@ -109,6 +114,10 @@ func NewState() *State {
 		NotifierStates:   newTable(&notifierStateTable),
 		Alerts:           newTable(&alertTable),
 		Outbox:           newTable(&outboxTable),
+		Certificates:     newTable(&certificateTable),
+		ACMESettings:     newTable(&acmeSettingsTable),
+		ACMEAccounts:     newTable(&acmeAccountTable),
+		Maintenances:     newTable(&maintenanceTable),
 	}
 }
 
@@ -172,6 +181,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Members), table.Of(&s.KeyChains), table.Of(&s.Invitations), table.Of(&s.Tokens), table.Of(&s.Secrets),
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
+		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
 	})
 }
 

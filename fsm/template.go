@@ -50,6 +50,8 @@ type Template struct {
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
 	Stop        *Stop                `json:"stop,omitempty"`
 	Networking  *Networking          `json:"networking,omitempty"`
+	// Links give instances the addresses of internal services.
+	Links []Link `json:"links,omitempty"`
 	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
 	SecurityGroups []string `json:"securityGroups,omitempty"`
 	// UserData is opaque data passed to drivers that support it.
