@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: tools that know nothing of ours.
-var everywhere = []string{"internal/async", "internal/fileowner", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
+var everywhere = []string{"internal/async", "internal/fileowner", "internal/pemcert", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
@@ -54,6 +54,7 @@ var layers = []layer{
 	{dir: "internal/signin"},
 	{dir: "internal/spell"},
 	{dir: "internal/dotenv"},
+	{dir: "internal/pemcert"},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
 	{dir: "internal/sample"},
 	{dir: "internal/release"},
