@@ -102,6 +102,15 @@ var commands = []commandEntry{
 	entry[RecordAlerts](),
 	entry[RecordDelivery](),
 
+	entry[ConfigureACME]().audited(always),
+	entry[RenewCertificate]().audited(always),
+	entry[RecordACMEAccount](),
+	entry[RecordOrder](),
+	entry[RecordCertificate](),
+	entry[RecordCertificateFailure](),
+	entry[ScheduleRenewal](),
+	entry[PruneCertificates](),
+
 	entry[ApplyDescriptions]().audited(always),
 
 	entry[StageRestore](),
@@ -116,6 +125,7 @@ var afterEntry = []func(*Tx){
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,
 	(*Tx).removeOutput,
+	(*Tx).followTLSHosts,
 	(*Tx).indexServices,
 	func(tx *Tx) { table.Withhold(tx.changes) }, // last: nobody reads the rows of private tables after it
 }

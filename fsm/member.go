@@ -71,7 +71,7 @@ func (s *State) NewestKey() (*KeyChain, bool) { return s.KeyChains.Get(clusterKe
 
 // LetsIn reports whether a row lets a node or a client in, or keeps a secret.
 func (s *State) LetsIn() bool {
-	return s.KeyChains.Len()+s.Members.Len()+s.Invitations.Len()+s.Tokens.Len()+s.Secrets.Len() > 0
+	return s.KeyChains.Len()+s.Members.Len()+s.Invitations.Len()+s.Tokens.Len()+s.Secrets.Len()+s.Certificates.Len()+s.ACMESettings.Len() > 0
 }
 
 // CloseCluster gives a cluster its first key. It changes nothing when there is one that it
@@ -110,6 +110,7 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		delPrefix(tx, &tx.State.Secrets, "")
 		delPrefix(tx, &tx.State.heldSecrets, "")
 		tx.purgeNotifiers()
+		tx.purgeCertificates()
 	}
 	if c.KeyFile {
 		put(tx, &tx.State.Invitations, &Invitation{ID: KeyFileInvitation, Key: c.Key, CreatedAt: tx.Meta.Time})

@@ -74,6 +74,7 @@ func (s *State) keep(of *State) {
 		s.Sessions.SlotNumbers = of.Sessions.SlotNumbers
 	}
 	s.NotifierStates, s.Alerts, s.Outbox = of.NotifierStates, of.Alerts, of.Outbox // old events must not be sent again
+	s.ACMEAccounts = of.ACMEAccounts
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
@@ -85,6 +86,7 @@ func (s *State) keep(of *State) {
 func (s *State) ForBackup(recovery *KeyChain) *State {
 	b, none := s.fork(), NewState()
 	b.Members, b.KeyChains, b.Invitations, b.Tokens = none.Members, none.KeyChains, none.Invitations, none.Tokens
+	b.ACMEAccounts = none.ACMEAccounts
 	if recovery != nil {
 		put(&Tx{State: b}, &b.KeyChains, recovery)
 	}
@@ -226,6 +228,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
 	tx.adoptRestoredNotifiers(&old)
+	tx.mergeRestoredCertificates(&old)
 	tx.loseRestoredRuns()
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)
