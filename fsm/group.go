@@ -218,6 +218,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	if err := tx.checkRoutes(&g); err != nil {
 		return nil, err
 	}
+	if err := tx.checkHTTPS(&g); err != nil {
+		return nil, err
+	}
 	if err := tx.resolveVersion(&g); err != nil {
 		return nil, err
 	}

@@ -110,6 +110,9 @@ func (s *State) checkURLSecret(secret string) error {
 	if !s.Secrets.Has(secret) {
 		return Errorf(NotFound, "secret", secret, "does not exist").WithHint("store the URL in it first: paceline secret set %s", secret)
 	}
+	if err := s.checkNotCertificateSecret(secret, "notifier"); err != nil {
+		return err
+	}
 
 	for _, templates := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
 		for row := range table.Of(templates).Containing(`:"` + secret + `"`) {

@@ -94,6 +94,9 @@ func (tx *Tx) secretsExist(t *Template) error {
 		if err := tx.checkNotNotifierSecret(name); err != nil {
 			return err
 		}
+		if err := tx.checkNotCertificateSecret(name, "template"); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -250,7 +253,7 @@ func (s *State) HeldSecrets(g *Group) (names []string) {
 	return names
 }
 
-// DeleteSecret removes a secret that no template or notifier uses.
+// DeleteSecret removes a secret that no template, service or notifier uses.
 type DeleteSecret struct {
 	Secret string `json:"secret"`
 }
@@ -266,6 +269,10 @@ func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 	if notifiers := tx.NotifiersOfSecret(c.Secret); len(notifiers) > 0 {
 		return nil, Errorf(Conflict, "secret", c.Secret, "is used by notifier %s", strings.Join(notifiers, ", ")).
 			WithHint("delete the notifier, or give it another secret, first")
+	}
+	if groups := tx.CertificateUsers(c.Secret); len(groups) > 0 {
+		return nil, Errorf(Conflict, "secret", c.Secret, "holds the certificate of group %s", strings.Join(groups, ", ")).
+			WithHint("give the service another certificate first: paceline group update %s --https-secret NAME", groups[0])
 	}
 	var users []string
 	for _, group := range tx.groupsLaunching(func(t *Template) bool { return t.usesSecret(c.Secret) }) {

@@ -277,6 +277,7 @@ func (s *Service) validate(f *fieldErrors, level int) {
 	s.Limits.validate(f)
 	s.Timeouts.validate(f)
 	s.validateForwarding(f)
+	s.validateHTTPS(f)
 	if s.hasTCP() {
 		f.check(len(s.Hosts) == 0 && s.PathPrefix == "", "service.hosts", "and pathPrefix need HTTP; a tcp listener passes bytes through")
 		ok := s.Stickiness.Strategy == "" || s.Stickiness.Strategy == StickyStateless

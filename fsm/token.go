@@ -147,9 +147,11 @@ func (s *Service) sharesHost(o *Service) bool {
 	if !slices.ContainsFunc(s.listenersOrShared(), common) {
 		return false
 	}
-	if len(s.Hosts) == 0 || len(o.Hosts) == 0 {
-		return true
-	}
+	return len(s.Hosts) == 0 || len(o.Hosts) == 0 || s.overlapsHosts(o)
+}
+
+// overlapsHosts reports whether two services name the same host, also by a wildcard.
+func (s *Service) overlapsHosts(o *Service) bool {
 	for _, a := range s.Hosts {
 		for _, b := range o.Hosts {
 			if a == b || matchesHost(a, b) || matchesHost(b, a) {
