@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -19,9 +20,19 @@ const Shared = 0
 //
 // A request belongs to the service that names its host, then to one that names
 // a wildcard for it, then to one for any host; among those, to the one with
-// the longest path prefix.
+// the longest path prefix. The HTTP and HTTPS listeners ([Routes.TLSHost]) and
+// internal services ([Routes.Internal]) have tables of their own.
 type Routes struct {
-	ports map[int]*portRoutes
+	ports    map[int]*portRoutes
+	tls      tlsHosts
+	internal map[int]InternalPort
+}
+
+// InternalPort is the port of an internal service.
+type InternalPort struct {
+	Port     int
+	Protocol string
+	Group    string
 }
 
 // portRoutes are the routes of one listener.
@@ -44,20 +55,48 @@ type prefixRoute struct {
 // NewRoutes indexes the services of all groups. The state refuses services
 // that overlap; should two do so none the less, the first group by name wins.
 func NewRoutes(groups iter.Seq2[string, *fsm.Group]) *Routes {
-	r := &Routes{ports: map[int]*portRoutes{}}
+	r := &Routes{
+		ports:    map[int]*portRoutes{},
+		tls:      tlsHosts{exact: map[string]*TLSHost{}, wildcard: map[string]*TLSHost{}},
+		internal: map[int]InternalPort{},
+	}
 	for name, g := range groups {
 		if g.Service == nil {
 			continue
 		}
+		if g.Service.Internal != nil { // whatever else it says, it gets no public route
+			r.addInternal(g.Service.Internal, name)
+			continue
+		}
+
 		s := g.Service.WithDefaults()
 		for _, l := range s.Listeners {
 			r.add(l, &s, name)
 		}
+		if s.HTTPS != nil {
+			for _, host := range s.Hosts {
+				r.tls.add(host, newPrefixRoute(&s, name))
+			}
+		}
 	}
+
 	for _, p := range r.ports {
 		p.sort()
 	}
+	r.tls.sort()
 	return r
+}
+
+func (r *Routes) addInternal(l *fsm.InternalListener, group string) {
+	_, isTaken := r.internal[l.Port]
+	if l.Port != 0 && !isTaken {
+		r.internal[l.Port] = InternalPort{Port: l.Port, Protocol: cmp.Or(l.Protocol, fsm.ProtocolHTTP), Group: group}
+	}
+}
+
+func newPrefixRoute(s *fsm.Service, group string) prefixRoute {
+	prefix := strings.TrimRight(s.DecodedPathPrefix(), "/")
+	return prefixRoute{prefix, group, slices.ContainsFunc([]byte(prefix), isEscapable)}
 }
 
 func (r *Routes) add(l fsm.Listener, s *fsm.Service, group string) {
@@ -70,8 +109,7 @@ func (r *Routes) add(l fsm.Listener, s *fsm.Service, group string) {
 		p.tcp = cmp.Or(p.tcp, group)
 		return
 	}
-	prefix := strings.TrimRight(s.DecodedPathPrefix(), "/")
-	route := prefixRoute{prefix, group, slices.ContainsFunc([]byte(prefix), isEscapable)}
+	route := newPrefixRoute(s, group)
 	if len(s.Hosts) == 0 {
 		p.any = append(p.any, route)
 	}
@@ -84,15 +122,18 @@ func (r *Routes) add(l fsm.Listener, s *fsm.Service, group string) {
 	}
 }
 
-// sort puts the longest prefixes first; the order of equal ones stays.
 func (p *portRoutes) sort() {
-	longest := func(a, b prefixRoute) int { return cmp.Compare(len(b.prefix), len(a.prefix)) }
-	slices.SortStableFunc(p.any, longest)
+	sortByPrefix(p.any)
 	for _, m := range []map[string][]prefixRoute{p.exact, p.wildcard} {
 		for _, list := range m {
-			slices.SortStableFunc(list, longest)
+			sortByPrefix(list)
 		}
 	}
+}
+
+// sortByPrefix puts the longest prefixes first; the order of equal ones stays.
+func sortByPrefix(list []prefixRoute) {
+	slices.SortStableFunc(list, func(a, b prefixRoute) int { return cmp.Compare(len(b.prefix), len(a.prefix)) })
 }
 
 // Ports lists the ports of listeners of their own, in order, each with its
@@ -111,6 +152,17 @@ func (r *Routes) Ports() []fsm.Listener {
 	}
 	slices.SortFunc(list, func(a, b fsm.Listener) int { return cmp.Compare(a.Port, b.Port) })
 	return list
+}
+
+// InternalPorts lists the ports of internal services, in order.
+func (r *Routes) InternalPorts() []InternalPort {
+	return slices.SortedFunc(maps.Values(r.internal), func(a, b InternalPort) int { return cmp.Compare(a.Port, b.Port) })
+}
+
+// Internal returns the internal service that has a port. It takes every request there, whatever its host and path.
+func (r *Routes) Internal(port int) (service InternalPort, ok bool) {
+	service, ok = r.internal[port]
+	return service, ok
 }
 
 // TCP returns the group of a tcp listener.

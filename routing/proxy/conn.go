@@ -55,6 +55,7 @@ type work struct {
 	toClient   []byte
 	toInstance []byte
 	body       []byte // a small body, in the reader's buffer
+	hsts       string // the Strict-Transport-Security of the response, if any
 	x          exchange
 }
 
@@ -69,6 +70,7 @@ func (c *conn) getWork() {
 // reused.
 func (w *work) forget() {
 	w.req, w.body, w.x = http1.Request{Fields: w.req.Fields[:0]}, nil, exchange{}
+	w.hsts = ""
 }
 
 func (c *conn) putWork() {
@@ -214,7 +216,7 @@ func (c *conn) refuseHead(err error) {
 	var bad *http1.Error
 	switch {
 	case errors.As(err, &bad) && bytes.HasPrefix(c.w.reader.Peek(len(http2Preface)), http2Preface):
-		c.p.h2.serveCleartext(c, c.w.reader.Peek(c.w.reader.Buffered()))
+		c.p.h2.serve(c, c.w.reader.Peek(c.w.reader.Buffered()))
 	case errors.As(err, &bad):
 		c.p.stats.malformed.Add(1)
 		c.sendProblem(problem{status: bad.Status, code: "invalid", message: "the request is not valid HTTP/1.1: " + bad.Reason, close: true})

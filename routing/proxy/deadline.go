@@ -38,6 +38,12 @@ func (s *timedConn) writeIn(now, wait time.Duration) {
 	}
 }
 
+// limit bounds the next reads and writes to a wait from now on.
+func (s *timedConn) limit(now, wait time.Duration) {
+	s.readBy, s.writeBy = now+wait, now+wait
+	_ = s.SetDeadline(s.clk.at(now + wait))
+}
+
 // near reports whether the present deadline is close enough to the wanted one.
 func near(armed, wanted, wait time.Duration) bool {
 	slack := wait >> 3

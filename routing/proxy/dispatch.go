@@ -26,19 +26,27 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
-		return decline(to, w, nil, p.readiness(pl))
+		return decline(to, w, nil, p.readiness(pl, from.at.kind))
 	}
-	group, ok := pl.routes.HTTP(from.port, req.Host, req.Path)
-	if !ok && !pl.complete && p.cfg.Cluster.Confirmed() {
+	var own problem
+	group, ok := from.route(pl, req, &own)
+	if !ok && own.status == 0 && !pl.complete && p.cfg.Cluster.Confirmed() {
 		p.plans.replanNow()
 		pl = p.plans.current.Load()
-		group, ok = pl.routes.HTTP(from.port, req.Host, req.Path)
+		group, ok = from.route(pl, req, &own)
+	}
+	if own.status != 0 {
+		return decline(to, w, nil, own)
 	}
 	if !ok {
 		p.stats.unrouted.Add(1)
 		return decline(to, w, nil, pl.unrouted())
 	}
+
 	t := pl.targets[group]
+	if from.proto == "https" {
+		w.hsts = t.hsts
+	}
 	t.arrivals.count.Add(1)
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",

@@ -12,10 +12,11 @@ import (
 // party is the client side of a request, in any protocol.
 type party struct {
 	p       *Proxy
-	port    int
+	at      *endpoint  // of the listener
 	peer    netip.Addr // the client
 	local   net.Addr   // where the client has connected to
 	proto   string     // "http" or "https"
+	tlsHost string     // on the HTTPS listener, whose certificate the client has got
 	trusted bool       // the peer is a proxy whose forwarding fields are believed
 
 	requests requestCount

@@ -31,7 +31,9 @@ func (x *exchange) forward(c *upConn) bool {
 		}
 		x.t.events.upgrades.Add(1)
 		stop := x.session.keepAlive()
+		unwatch := x.closeWhenInternal(x.t, c)
 		x.err = x.to.upgrade(x, c)
+		unwatch()
 		stop()
 		_ = c.Close()
 		x.release(c, took)
@@ -40,9 +42,16 @@ func (x *exchange) forward(c *upConn) bool {
 	// An answer that comes before the body was sent as a whole is the last on
 	// its connections: what is left of the body is not read.
 	early := !x.upload.finish()
+	unwatch := neverClosed
+	if x.isStream || c.call != nil { // it may never end
+		unwatch = x.closeWhenInternal(x.t, c)
+	}
 	again, err := x.to.reply(x, c, early && !x.isBuffered)
 	x.upload.stop()
-	isCancelled := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
+	isClosed := !unwatch()
+	c.mustClose = c.mustClose || isClosed
+	hasLeft := err != nil && c.call != nil && x.to.hasLeft() // which has ended the instance's stream
+	isCancelled := hasLeft || (err != nil && isClosed)
 	x.err = err
 	if isCancelled {
 		x.err = errClientGone

@@ -149,6 +149,7 @@ func (c *conn) appendAnswerHead(b []byte, s *sessionState, resp *http1.Response,
 		b = appendTrailerNames(b, resp.Fields, keepResponseTrailer)
 	}
 	b = s.appendCookie(b)
+	b = c.w.appendHSTS(b, resp.Fields)
 	switch {
 	case resp.Status == 101:
 		b = append(b, "Connection: Upgrade\r\n"...)
@@ -192,6 +193,10 @@ func (c *conn) sendProblem(a problem) bool {
 	if a.retryAfter > 0 {
 		b = http1.AppendField(b, "Retry-After", a.retryAfterSeconds())
 	}
+	if a.location != "" {
+		b = http1.AppendField(b, "Location", a.location)
+	}
+	b = c.w.appendHSTS(b, nil)
 	switch {
 	case a.close:
 		b = append(b, "Connection: close\r\n"...)

@@ -17,6 +17,7 @@ type h2stream struct {
 	rw  http.ResponseWriter
 	ctl *http.ResponseController
 	r   *http.Request
+	w   *work
 	// broken says that the answer has ended in its middle.
 	broken bool
 	// answered says that the head of an answer has been sent.
@@ -159,6 +160,7 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	if v := x.session.appendSetCookie(nil); v != nil {
 		s.rw.Header().Add("Set-Cookie", string(v))
 	}
+	s.w.setHSTS(s.rw.Header())
 	stall := x.stall()
 	move := func() {
 		c.readIn(c.clk.now(), stall)
@@ -238,6 +240,10 @@ func (s *h2stream) sendProblem(a problem) bool {
 	if a.retryAfter > 0 {
 		h.Set("Retry-After", a.retryAfterSeconds())
 	}
+	if a.location != "" {
+		h.Set("Location", a.location)
+	}
+	s.w.setHSTS(h)
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
 	s.rw.WriteHeader(a.status)
 	_, err := s.rw.Write(body)

@@ -3,7 +3,6 @@ package proxy
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"net"
 	"net/http"
@@ -11,11 +10,10 @@ import (
 	"time"
 )
 
-// h2server lets net/http speak TLS and HTTP/2 with clients. Each stream becomes an
-// exchange, as a request of HTTP/1 does.
+// h2server lets net/http speak HTTP/2 with clients. It gets connections without their TLS. Each
+// stream becomes an exchange, as a request of HTTP/1 does.
 type h2server struct {
 	p      *Proxy
-	tls    *tls.Config
 	server http.Server
 	conns  chan net.Conn
 	done   chan struct{}
@@ -30,10 +28,6 @@ type connKey struct{}
 
 func newH2Server(p *Proxy) *h2server {
 	s := &h2server{p: p, conns: make(chan net.Conn), done: make(chan struct{})}
-	if p.cfg.TLS != nil {
-		s.tls = p.cfg.TLS.Clone()
-		s.tls.NextProtos = []string{"h2", "http/1.1"}
-	}
 	var protocols http.Protocols
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
@@ -43,18 +37,18 @@ func newH2Server(p *Proxy) *h2server {
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamWindow},
 		ConnContext: func(ctx context.Context, nc net.Conn) context.Context {
-			return context.WithValue(ctx, connKey{}, connOf(nc))
+			return context.WithValue(ctx, connKey{}, nc.(*h2conn).c)
 		},
 	}
 	return s
 }
 
-// start serves the connections of handOver until shutdown.
+// start serves the connections of serve until shutdown.
 func (s *h2server) start() {
 	s.p.wg.Go(func() { _ = s.server.Serve(s) })
 }
 
-// h2conn is a client's connection below TLS or net/http. Its first bytes are early,
+// h2conn is a client's connection between its TLS, if any, and net/http. Its first bytes are early,
 // which were read before.
 type h2conn struct {
 	net.Conn
@@ -81,6 +75,7 @@ func (h *h2conn) Write(b []byte) (int, error) {
 	_ = h.SetWriteDeadline(time.Now().Add(h.c.p.timing.stuck))
 	n, err := h.Conn.Write(b)
 	if err != nil {
+		_ = h.c.nc.Close() // first, or TLS would wait to send its own end
 		_ = h.Close()
 	}
 	return n, err
@@ -88,55 +83,19 @@ func (h *h2conn) Write(b []byte) (int, error) {
 
 // Close implements [net.Conn].
 func (h *h2conn) Close() error {
-	h.once.Do(func() { close(h.ended) })
+	defer h.once.Do(func() { close(h.ended) })
 	return h.Conn.Close()
 }
 
-// connOf returns the conn that a connection of net/http belongs to.
-func connOf(nc net.Conn) *conn {
-	if t, ok := nc.(*tls.Conn); ok {
-		nc = t.NetConn()
-	}
-	return nc.(*h2conn).c
-}
-
-// serveTLS makes the TLS handshake on a connection and serves it in the protocol
-// that the client has chosen.
-func (s *h2server) serveTLS(c *conn) {
-	h := &h2conn{Conn: c.Conn, c: c, ended: make(chan struct{})}
-	t := tls.Server(h, s.tls)
-	ctx, cancel := context.WithTimeout(s.p.life, s.p.timing.head)
-	err := t.HandshakeContext(ctx)
-	cancel()
-	if err != nil {
-		s.p.log.Debug("TLS handshake failed", "peer", c.peer, "err", err)
-		_ = t.Close()
-		return
-	}
-	c.proto = "https"
-	if t.ConnectionState().NegotiatedProtocol == "h2" {
-		s.handOver(t, h)
-		return
-	}
-	c.Conn = t
-	c.serve()
-}
-
-// serveCleartext serves a connection on which a client speaks HTTP/2 without TLS;
-// early is what was read of it.
-func (s *h2server) serveCleartext(c *conn, early []byte) {
+// serve gives a connection to net/http and waits for its end; early is what was read of it.
+func (s *h2server) serve(c *conn, early []byte) {
 	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
 	_ = c.SetDeadline(time.Time{}) // net/http sets its own
-	s.handOver(h, h)
-}
-
-// handOver gives a connection to net/http and waits for its end.
-func (s *h2server) handOver(nc net.Conn, h *h2conn) {
 	select {
-	case s.conns <- nc:
+	case s.conns <- h:
 		<-h.ended
 	case <-s.done:
-		_ = nc.Close()
+		_ = h.Close()
 	}
 }
 
@@ -156,8 +115,8 @@ func (s *h2server) Close() error {
 	return nil
 }
 
-// Addr implements [net.Listener].
-func (s *h2server) Addr() net.Addr { return s.p.ports.shared.l.Addr() }
+// Addr implements [net.Listener]. The connections come from all listeners, so it is empty.
+func (s *h2server) Addr() net.Addr { return &net.TCPAddr{} }
 
 func (s *h2server) shutdown(ctx context.Context) error {
 	err := s.server.Shutdown(ctx)
@@ -171,7 +130,7 @@ func (s *h2server) shutdown(ctx context.Context) error {
 func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	c := r.Context().Value(connKey{}).(*conn)
 	w := workPool.Get().(*work)
-	s := &h2stream{rw: rw, ctl: http.NewResponseController(rw), r: r}
+	s := &h2stream{rw: rw, ctl: http.NewResponseController(rw), r: r, w: w}
 	defer w.put()
 	bad := fillRequest(&w.req, r)
 	if bad != nil {

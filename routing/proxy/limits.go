@@ -64,6 +64,8 @@ const (
 	// acceptPause is the pause after a failed accept, so that a machine out of
 	// descriptors does not spin.
 	acceptPause = 20 * time.Millisecond
+	// maxBridges bounds the bridges at which internal ports listen.
+	maxBridges = 64
 	// maxClients bounds the clients that a service's limits remember.
 	maxClients = 65536
 	// assignTimeout is how long a new session waits for the cluster: longer

@@ -10,14 +10,38 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/routing"
 )
+
+// listenerKind says which services a listener routes to.
+type listenerKind uint8
+
+const (
+	kindPublic   listenerKind = iota // the shared listener, or a service's own port
+	kindHTTP                         // [Config].HTTPAddr
+	kindHTTPS                        // [Config].HTTPSAddr
+	kindInternal                     // the port of one internal service
+)
+
+// endpoint is where a listener listens, and for what. If any of it changes, the listener is replaced.
+type endpoint struct {
+	kind     listenerKind
+	port     int // a service's, or routing.Shared
+	protocol string
+
+	// The rest is for internal listeners.
+	group  string
+	addr   netip.Addr
+	device string // of a bridge
+	// deviceIndex changes when a bridge is created anew: a socket stays bound to the old one.
+	deviceIndex int
+}
 
 // listener accepts connections on one port.
 type listener struct {
+	endpoint
 	p        *Proxy
 	l        net.Listener
-	port     int
-	protocol string
 	draining atomic.Bool
 	idle     atomic.Int64 // the idle timeout, of the newest plan
 }
@@ -39,7 +63,7 @@ func (l *listener) accept() {
 			return
 		}
 		if err != nil { // out of descriptors, mostly: those come back
-			l.p.log.Warn("cannot accept connection", "port", l.port, "err", err)
+			l.p.log.Warn("cannot accept connection", "addr", l.l.Addr(), "err", err)
 			if !async.Sleep(l.p.life, acceptPause) {
 				return
 			}
@@ -63,7 +87,8 @@ func (l *listener) accept() {
 // takeIn counts a new connection, and returns what ends that. It reports false when the
 // node has no room for one more connection, or for one more of this client.
 func (p *Proxy) takeIn(c *conn) (leave func(), ok bool) {
-	peer, limited := c.peer, !c.trusted
+	// All processes of a node reach an internal port from one address.
+	peer, limited := c.peer, !c.trusted && c.at.kind != kindInternal
 	if limited && !p.clients.open(peer, p.clock.now(), max(1, p.cfg.Connections/clientShare)) {
 		return nil, false
 	}
@@ -90,9 +115,10 @@ func connectionLimit(files uint64) int {
 
 func newConn(l *listener, nc net.Conn) *conn {
 	peer := addrOf(nc.RemoteAddr())
+	trusted := l.kind != kindInternal && l.p.trusts(peer)
 	return &conn{
 		timedConn: timedConn{Conn: nc, clk: l.p.clock}, l: l, nc: nc,
-		party: party{p: l.p, port: l.port, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: l.p.trusts(peer)},
+		party: party{p: l.p, at: &l.endpoint, peer: peer, local: nc.LocalAddr(), proto: "http", trusted: trusted},
 	}
 }
 
@@ -106,15 +132,20 @@ func (l *listener) serve(c *conn) {
 			return
 		}
 	}
-	switch {
-	case l.protocol == fsm.ProtocolTCP:
+	if l.protocol == fsm.ProtocolTCP {
 		c.passThrough()
-	case l.port == 0 && l.p.cfg.TLS != nil:
-		l.p.h2.serveTLS(c)
+		return
+	}
+
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
+	}
+	switch {
+	case l.kind == kindHTTPS:
+		c.serveTLS(l.p.tls.https)
+	case l.kind == kindPublic && l.port == routing.Shared && l.p.tls.shared != nil:
+		c.serveTLS(l.p.tls.shared)
 	default:
-		if tcp, ok := c.Conn.(*net.TCPConn); ok {
-			c.raw, _ = tcp.SyscallConn() // without it the connection keeps its buffer while idle
-		}
 		c.serve()
 	}
 }

@@ -27,6 +27,12 @@ var (
 	descProbes      = desc("node_probes_total", "Probes of nodes with suspect instances, by result.", "result")
 	descPlanIndex   = desc("plan_index", "Index of the replicated state used to route requests.")
 
+	descHandshakes       = desc("tls_handshakes_total", "Completed TLS handshakes, by type: full or resumed.", "type")
+	descFailedHandshakes = desc("tls_handshake_failures_total", "Failed TLS handshakes, by reason.", "reason")
+	descChallenges       = desc("acme_challenges_total", "Responses to ACME challenges, by type.", "type")
+	descRedirects        = desc("https_redirects_total", "Requests redirected from HTTP to HTTPS.")
+	descMisdirected      = desc("misdirected_requests_total", "Requests refused with 421 because their host has another certificate than their connection.")
+
 	descRequests  = desc("requests_total", "Requests handled, by status class; \"none\" if no response was sent.", "group", "code")
 	descDuration  = desc("request_seconds", "Time until the response headers.", groupLabel...)
 	descInFlight  = desc("requests_in_flight", "Requests in flight.", groupLabel...)
@@ -67,6 +73,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(descMalformed, p.stats.malformed.Load())
 	count(descSlowHeads, p.stats.slowHeads.Load())
 	count(descUnrouted, p.stats.unrouted.Load())
+	collectHTTPS(&p.stats, count)
 	for result, name := range probeResults {
 		probes := p.prober.results[result].Load()
 		count(descProbes, probes, name)
@@ -104,6 +111,19 @@ type (
 	counterFunc func(d *prometheus.Desc, v uint64, labels ...string)
 	gaugeFunc   func(d *prometheus.Desc, v int64, labels ...string)
 )
+
+func collectHTTPS(stats *proxyCounters, count counterFunc) {
+	count(descHandshakes, stats.handshakes.full.Load(), "full")
+	count(descHandshakes, stats.handshakes.resumed.Load(), "resumed")
+	for why := failureNoServerName; why < numHandshakeFailures; why++ {
+		count(descFailedHandshakes, stats.handshakes.failed[why].Load(), why.String())
+	}
+
+	count(descChallenges, stats.challenges.Load(), fsm.ChallengeHTTP)
+	count(descChallenges, stats.handshakes.challenges.Load(), fsm.ChallengeTLSALPN)
+	count(descRedirects, stats.redirects.Load())
+	count(descMisdirected, stats.misdirected.Load())
+}
 
 func collectService(t *target, count counterFunc, gauge gaugeFunc, ch chan<- prometheus.Metric) {
 	for class, name := range classNames {

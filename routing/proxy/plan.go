@@ -26,6 +26,18 @@ type plan struct {
 	nodesSum  uint64
 	zoneShare float64               // the share of all nodes that stand in our zone
 	idle      map[int]time.Duration // the longest idle timeout of a port's services
+	idleHTTPS time.Duration         // and of the services with HTTPS
+}
+
+// idleTimeout is the longest idle timeout of a listener's services, or 0 if it has none.
+func (n *plan) idleTimeout(e *endpoint) time.Duration {
+	switch e.kind {
+	case kindInternal:
+		return n.targets[e.group].spec.Timeouts.Idle.Std()
+	case kindHTTP, kindHTTPS:
+		return n.idleHTTPS
+	}
+	return n.idle[e.port]
 }
 
 // nodeInfo is what a node's row says of its instances.
@@ -105,6 +117,9 @@ func (p *planner) replan(s *fsm.State, complete bool) {
 		for _, l := range t.spec.Listeners {
 			next.idle[l.Port] = max(next.idle[l.Port], t.spec.Timeouts.Idle.Std())
 		}
+		if t.spec.HTTPS != nil {
+			next.idleHTTPS = max(next.idleHTTPS, t.spec.Timeouts.Idle.Std())
+		}
 	}
 	p.current.Store(next)
 	maps.DeleteFunc(p.services, func(name string, _ *service) bool { return next.targets[name] == nil })
@@ -161,6 +176,8 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.split = s.TrafficSplit(g.Name)
 	t.tally = tallyFor(p, t.split, before)
 	t.hash = newHashSource(&t.spec)
+	t.hsts = hstsValue(t.spec.HTTPS)
+	t.exposure = exposureOf(&t.spec, before)
 	usable, steady := p.findUpstreams(s, t, before)
 	if t.spec.Stickiness.Strategy != fsm.StickyHash { // its sessions would move there and back
 		usable, steady = n.withoutStoppingNodes(usable, steady)

@@ -2,8 +2,10 @@ package proxy
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
@@ -11,90 +13,136 @@ import (
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/routing"
 )
 
 // ports keeps the listeners open that the newest plan wants, and tells the cluster of those that it cannot open.
 type ports struct {
-	p      *Proxy
-	shared *listener
+	p        *Proxy
+	fixed    map[listenerKind]*listener // those that the configuration names; constant after New
+	loopback netip.Addr                 // [Config].InternalAddr
 
-	mu     sync.Mutex
-	open   map[int]*listener // the services' own
-	failed map[int]string    // why a port is not open
+	mu       sync.Mutex
+	open     map[endpoint]*listener // the services' own and internal ports
+	failed   map[int]string         // why a port is not open, at one of its addresses at least
+	bridges  map[netip.Addr]string  // their devices
+	stopping bool                   // no port is opened any more
 
 	reporting atomic.Bool
 	reported  map[int]string // failed, as the cluster knows it; of whoever has set reporting
+}
+
+func newPorts(p *Proxy, loopback netip.Addr) *ports {
+	return &ports{
+		p: p, loopback: loopback, fixed: map[listenerKind]*listener{},
+		open: map[endpoint]*listener{}, bridges: map[netip.Addr]string{}, reported: map[int]string{},
+	}
 }
 
 // adjust opens the ports that services want and closes the others.
 func (s *ports) adjust() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shared.draining.Load() {
+	pl := s.p.plans.current.Load()
+	if s.stopping || pl == nil {
 		return
 	}
-	pl, wanted := s.p.plans.current.Load(), map[int]string{}
-	for _, w := range pl.routes.Ports() {
-		wanted[w.Port] = w.Protocol
-	}
-	for port, l := range s.open {
-		if wanted[port] != l.protocol {
+
+	// Closing comes first, because a port may move between a public and an internal address.
+	wanted := s.wanted(pl)
+	for e, l := range s.open {
+		if !wanted[e] {
 			l.drain()
-			delete(s.open, port)
+			delete(s.open, e)
 		}
 	}
+
 	failed := map[int]string{}
-	for port, protocol := range wanted {
-		if err := s.listen(port, protocol); err != nil {
-			failed[port] = err.Error()
-			continue
+	for e := range wanted {
+		if err := s.listen(e); err != nil {
+			failed[e.port] = max(failed[e.port], err.Error()) // the same one of several on each pass
 		}
-		s.open[port].idle.Store(int64(pl.idle[port]))
 	}
 	s.failed = failed
-	s.shared.idle.Store(int64(pl.idle[routing.Shared]))
+
+	s.each(func(l *listener) { l.idle.Store(int64(pl.idleTimeout(&l.endpoint))) })
+}
+
+// wanted returns where the services of a plan listen.
+func (s *ports) wanted(pl *plan) map[endpoint]bool {
+	wanted := map[endpoint]bool{}
+	if s.p.cfg.Addr != "" {
+		for _, own := range pl.routes.Ports() {
+			wanted[endpoint{kind: kindPublic, port: own.Port, protocol: own.Protocol}] = true
+		}
+	}
+	for _, e := range s.internalEndpoints(pl) {
+		wanted[e] = true
+	}
+	return wanted
 }
 
 // listen opens a port unless it is open. It logs only the first of a row of failures.
-func (s *ports) listen(port int, protocol string) error {
-	if s.open[port] != nil {
+func (s *ports) listen(e endpoint) error {
+	if s.open[e] != nil {
 		return nil
 	}
-	host, _, _ := net.SplitHostPort(s.p.cfg.Addr)
-	nl, err := new(net.ListenConfig).Listen(s.p.life, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+	nl, err := s.bind(e)
 	if err == nil {
-		s.open[port] = &listener{p: s.p, l: nl, port: port, protocol: protocol}
-		s.p.wg.Go(s.open[port].accept)
+		s.open[e] = &listener{p: s.p, l: nl, endpoint: e}
+		s.p.wg.Go(s.open[e].accept)
 		return nil
 	}
-	if s.failed[port] == "" {
-		s.p.log.Info("cannot listen on a service's port; will retry", "port", port, "err", err)
+
+	if s.failed[e.port] == "" {
+		s.p.log.Info("cannot listen on a service's port; will retry", "port", e.port, "err", err)
 	}
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno // the rest says again which port it is
+	errno, isErrno := errors.AsType[syscall.Errno](err) // the rest says again which port it is
+	switch {
+	case !isErrno:
+		return err
+	case e.device != "":
+		return fmt.Errorf("%w (at %s on %s)", errno, e.addr, e.device)
 	}
-	return err
+	return errno
+}
+
+func (s *ports) bind(e endpoint) (net.Listener, error) {
+	if e.device != "" {
+		return listenOnDevice(s.p.life, netip.AddrPortFrom(e.addr, uint16(e.port)), e.device)
+	}
+
+	host, _, _ := net.SplitHostPort(s.p.cfg.Addr)
+	if e.kind == kindInternal {
+		host = e.addr.String()
+	}
+	return new(net.ListenConfig).Listen(s.p.life, "tcp", net.JoinHostPort(host, strconv.Itoa(e.port)))
+}
+
+// each calls do for every listener. s.mu is held.
+func (s *ports) each(do func(*listener)) {
+	for _, l := range s.fixed {
+		do(l)
+	}
+	for _, l := range s.open {
+		do(l)
+	}
 }
 
 // drain drains all listeners. No port is opened afterwards.
 func (s *ports) drain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.shared.drain()
-	for _, l := range s.open {
-		l.drain()
-	}
+	s.stopping = true
+	s.each((*listener).drain)
+	clear(s.open)
 }
 
 // endKeepAlive ends keep-alive on all listeners, which stay open. No port is opened afterwards.
 func (s *ports) endKeepAlive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.shared.endKeepAlive()
-	for _, l := range s.open {
-		l.endKeepAlive()
-	}
+	s.stopping = true
+	s.each((*listener).endKeepAlive)
 }
 
 // problems says why ports are not open.

@@ -15,19 +15,23 @@ type problem struct {
 	retryAfter time.Duration // 0 for none
 	close      bool
 	cause      Cause // of a status of class 5xx
+
+	// text, if any, is the whole body, in plain text.
+	text     string
+	location string // of a redirect
 }
 
-// contentType is that of body. The one response of the proxy that is no error, of the readiness check, is plain text.
+// contentType is that of body.
 func (a *problem) contentType() string {
-	if a.status == http.StatusOK {
+	if a.text != "" {
 		return "text/plain; charset=utf-8"
 	}
 	return "application/problem+json"
 }
 
 func (a *problem) body() []byte {
-	if a.status == http.StatusOK {
-		return []byte(a.message + "\n")
+	if a.text != "" {
+		return []byte(a.text)
 	}
 	// A struct of strings and a number always encodes.
 	b, _ := json.Marshal(struct {

@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -19,7 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/routing"
 )
 
-// Config is what a [Proxy] is made of. Cluster and Addr are required.
+// Config is what a [Proxy] is made of. It needs a Cluster and at least one address.
 type Config struct {
 	// Node is this node's name, and Zone its zone, for services that prefer it.
 	Node, Zone string
@@ -28,8 +25,16 @@ type Config struct {
 	// ports that cannot be opened; nil for neither.
 	Proposer Proposer
 	// Addr is the address of the shared listener; services with ports of
-	// their own listen on its host.
+	// their own listen on its host. If it is empty, there are neither.
 	Addr string
+	// HTTPAddr and HTTPSAddr are the addresses of the listeners for services with
+	// HTTPS; empty for none. The former redirects to the latter.
+	HTTPAddr, HTTPSAddr string
+	// Certificates are served on those two listeners; nil for none.
+	Certificates Certificates
+	// InternalAddr is the loopback IP address, without a port, at which internal
+	// services listen; empty for none. See also [Proxy.OpenBridge].
+	InternalAddr string
 	// Trusted are the proxies in front of us whose word on the client is
 	// believed: their X-Forwarded-* and Forwarded fields are continued.
 	Trusted []netip.Prefix
@@ -62,6 +67,7 @@ type Proxy struct {
 	prober  *prober
 	waker   *waker
 	h2      *h2server
+	tls     tlsConfigs
 	spools  *spoolSpace
 
 	conns   connSet[*conn]
@@ -120,49 +126,66 @@ type proxyCounters struct {
 	malformed  atomic.Uint64
 	slowHeads  atomic.Uint64
 	unrouted   atomic.Uint64
+
+	handshakes  handshakeCounters
+	redirects   atomic.Uint64
+	misdirected atomic.Uint64
+	challenges  atomic.Uint64 // of HTTP-01
 }
 
-// New makes a proxy and listens on its address. Run begins to serve.
+// New makes a proxy and listens on its addresses. Run begins to serve. If the HTTP or
+// the HTTPS listener cannot be opened, the error is a [*ListenError].
 func New(cfg Config) (*Proxy, error) {
-	if cfg.Cluster == nil || cfg.Addr == "" {
+	if cfg.Cluster == nil || cmp.Or(cfg.Addr, cfg.HTTPAddr, cfg.HTTPSAddr, cfg.InternalAddr) == "" {
 		return nil, fsm.Errorf(fsm.Invalid, "proxy", "", "needs a cluster and an address")
+	}
+	loopback, err := parseInternalAddr(cfg.InternalAddr)
+	if err != nil {
+		return nil, err
 	}
 	if cfg.Connections == 0 {
 		cfg.Connections = connectionLimit(openFileLimit())
 	}
+	if cfg.Certificates == nil {
+		cfg.Certificates = noCertificates{}
+	}
+
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("part", "proxy")
 	e := &env{cfg: cfg, timing: standardTiming(), log: log, clock: clock{time.Now()}}
 	e.life, e.end = context.WithCancel(context.Background())
-	l, err := net.Listen("tcp", cfg.Addr)
-	if errors.Is(err, fs.ErrPermission) {
-		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
-			WithHint("ports below 1024 need CAP_NET_BIND_SERVICE, which the systemd unit grants; or set another --traffic-addr")
-	}
+	p := &Proxy{env: e, quiet: map[*conn]quietness{}}
+	p.ports = newPorts(p, loopback)
+	err = p.ports.openFixed()
 	if err != nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "traffic address", cfg.Addr, "cannot listen: %v", err).
-			WithHint("is another node running on this machine? Choose other ports with --port-base, or set --traffic-addr")
+		return nil, err
 	}
-	p := &Proxy{env: e, spools: newSpoolSpace(cfg.Buffers), quiet: map[*conn]quietness{}}
-	shared := &listener{p: p, l: l, port: routing.Shared, protocol: fsm.ProtocolHTTP}
-	p.ports = &ports{p: p, shared: shared, open: map[int]*listener{}, reported: map[int]string{}}
+
+	p.spools = newSpoolSpace(cfg.Buffers)
 	p.plans = &planner{env: e, ports: p.ports, dialled: &p.dialled, outdated: make(chan struct{}, 1), services: map[string]*service{}}
 	p.ejector = &ejector{env: e, plans: p.plans}
 	p.prober = &prober{env: e, plans: p.plans, ejector: p.ejector, slots: make(chan struct{}, maxProbes)}
 	p.waker = &waker{env: e, wanted: make(chan *service, maxWakings), slots: make(chan struct{}, maxWakings)}
 	p.h2 = newH2Server(p)
+	p.tls = newTLSConfigs(p)
 	if cfg.Registerer != nil {
 		if err := cfg.Registerer.Register(collector{p}); err != nil {
-			_ = l.Close()
+			p.ports.closeFixed()
 			return nil, err
 		}
 	}
 	return p, nil
 }
 
-// Addr is the address of the shared listener.
-func (p *Proxy) Addr() string { return p.ports.shared.l.Addr().String() }
+// Addr is the address of the shared listener, or "".
+func (p *Proxy) Addr() string { return p.ports.fixedAddr(kindPublic) }
 
-// PortErrors says why ports of services are not open.
+// HTTPAddr is the address of the HTTP listener, or "".
+func (p *Proxy) HTTPAddr() string { return p.ports.fixedAddr(kindHTTP) }
+
+// HTTPSAddr is the address of the HTTPS listener, or "".
+func (p *Proxy) HTTPSAddr() string { return p.ports.fixedAddr(kindHTTPS) }
+
+// PortErrors says why ports of services, their own or internal ones, are not open.
 func (p *Proxy) PortErrors() map[int]string { return p.ports.problems() }
 
 // Run routes until ctx ends, then until Shutdown has ended the connections.
@@ -170,7 +193,9 @@ func (p *Proxy) PortErrors() map[int]string { return p.ports.problems() }
 func (p *Proxy) Run(ctx context.Context) {
 	p.plans.replanNow()
 	p.h2.start()
-	p.wg.Go(p.ports.shared.accept)
+	for _, l := range p.ports.fixed {
+		p.wg.Go(l.accept)
+	}
 	p.wg.Go(p.janitor)
 	routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.plans.replanNow() })
 }

@@ -71,6 +71,9 @@ type target struct {
 	hash  hashSource
 	panic bool // so few instances are usable that all are used
 	stamp targetStamp
+
+	hsts     string // see hstsValue
+	exposure exposure
 }
 
 // targetStamp identifies what a target was made from. An equal stamp means that the target

@@ -18,7 +18,7 @@ import (
 func (c *conn) passThrough() {
 	defer c.end()
 	pl := c.p.plans.current.Load()
-	group, ok := pl.routes.TCP(c.l.port)
+	group, ok := c.routeTCP(pl)
 	if !ok {
 		return
 	}
@@ -39,7 +39,9 @@ func (c *conn) passThrough() {
 	}
 	c.p.tunnels.Add(1)
 	uc.inst.streams.Add(1)
+	stop := c.closeWhenInternal(t, uc)
 	received := relay(&c.timedConn, &uc.timedConn, t.spec.Timeouts.Tunnel.Std())
+	stop()
 	uc.inst.streams.Add(-1)
 	c.p.tunnels.Add(-1)
 	_ = uc.Close()

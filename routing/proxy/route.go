@@ -1,0 +1,86 @@
+package proxy
+
+import (
+	"net/http"
+
+	"github.com/pacelinehq/paceline/routing/http1"
+)
+
+// route returns the group that a request is for, by the routes of its listener. It
+// reports false if there is none; own is then the proxy's response, unless its status is 0.
+func (c *party) route(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+	switch c.at.kind {
+	case kindInternal:
+		return c.routeInternal(pl)
+	case kindHTTP:
+		return c.routeHTTP(pl, req, own)
+	case kindHTTPS:
+		return c.routeHTTPS(pl, req, own)
+	}
+	return pl.routes.HTTP(c.at.port, req.Host, req.Path)
+}
+
+// routeTCP returns the group that a connection of a tcp listener is for.
+func (c *party) routeTCP(pl *plan) (group string, ok bool) {
+	if c.at.kind == kindInternal {
+		return c.routeInternal(pl)
+	}
+	return pl.routes.TCP(c.at.port)
+}
+
+// routeInternal returns the group of an internal listener, unless that has given up the port. A
+// connection can outlive its listener, and must not reach the port's next service.
+func (c *party) routeInternal(pl *plan) (group string, ok bool) {
+	service, _ := pl.routes.Internal(c.at.port)
+	return c.at.group, service.Group == c.at.group
+}
+
+// routeHTTPS is route for the HTTPS listener.
+func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+	host := pl.routes.TLSHost(req.Host)
+	if host == nil {
+		return "", false
+	}
+	if host.Name() != c.tlsHost {
+		c.p.stats.misdirected.Add(1)
+		*own = problem{status: http.StatusMisdirectedRequest, code: "invalid", close: true,
+			message: "the request's host has another certificate than the connection's TLS server name; open a new connection for it"}
+		return "", false
+	}
+	return host.Group(req.Path)
+}
+
+// routeHTTP is route for the HTTP listener.
+func (c *party) routeHTTP(pl *plan, req *http1.Request, own *problem) (group string, ok bool) {
+	token, isChallenge := challengeToken(req)
+	if isChallenge && c.p.answerChallenge(req, token, own) {
+		return "", false
+	}
+
+	host := pl.routes.TLSHost(req.Host)
+	if host == nil {
+		return "", false
+	}
+	group, ok = host.Group(req.Path)
+	if !ok {
+		return "", false
+	}
+
+	// An unknown token may be that of the service's own ACME client. A redirect of
+	// what a trusted proxy has received over TLS would be a loop.
+	if isChallenge || pl.targets[group].spec.HTTPS.AllowHTTP || c.isForwardedTLS(req) {
+		return group, true
+	}
+	c.p.stats.redirects.Add(1)
+	*own = c.p.redirect(req)
+	return "", false
+}
+
+// isForwardedTLS reports whether a trusted proxy says, in either form, that its client speaks TLS.
+func (c *party) isForwardedTLS(req *http1.Request) bool {
+	if !c.trusted {
+		return false
+	}
+	req.Fields = withXForwarded(req.Fields)
+	return c.isSecure(req)
+}
