@@ -31,9 +31,12 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkKeepsAddresses(tx.State); err != nil {
+		return nil, err
+	}
 	a := applier{tx: tx, scaled: map[string]bool{}, resized: map[string]bool{}}
-	tx.pending = map[Ref]bool{}
-	defer func() { tx.pending, tx.created = nil, false }()
+	tx.pending, tx.declaredPorts = map[Ref]bool{}, c.declaredPorts()
+	defer func() { tx.pending, tx.declaredPorts, tx.created = nil, nil, false }()
 	for _, s := range steps {
 		tx.pending[s.Ref] = s.put != nil && !a.isStored(s)
 	}
@@ -50,18 +53,17 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 	for k, s := range steps {
 		plan.Items[k] = PlanItem{Ref: s.Ref, Result: PlanUnchanged}
 		if err := a.take(s, &plan.Items[k]); err != nil {
-			located := *asError(err)
-			located.Op = s.String()
-			return nil, &located
+			return nil, locate(err, s.Ref)
 		}
 		delete(tx.pending, s.Ref)
 	}
 	for _, before := range ports {
 		if err := tx.checkNewPorts(before); err != nil {
-			located := *asError(err)
-			located.Op = Ref{KindGroup, before.group}.String()
-			return nil, &located
+			return nil, locate(err, Ref{KindGroup, before.group})
 		}
+	}
+	if err := plan.checkLinks(tx.State); err != nil {
+		return nil, err
 	}
 	for k, i := range plan.Items {
 		if i.Kind == KindTemplate && i.Result == PlanChanged {
@@ -69,6 +71,13 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 		}
 	}
 	return plan, plan.seal(tx.State, c.Plan)
+}
+
+// locate returns an error with the resource that caused it as its Op.
+func locate(err error, cause Ref) error {
+	located := *asError(err)
+	located.Op = cause.String()
+	return &located
 }
 
 // Preview returns what the command would do to a state if an actor proposed it.
@@ -226,6 +235,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	}
 	g, _ := a.tx.Groups.Get(i.Name)
 	a.resized[i.Name] = exists && (g.MinSize != old.MinSize || g.MaxSize != old.MaxSize)
+	i.explainInternal(old, g, put.Group.Service)
 	i.explainRollout(a.tx.State, g, last)
 	return nil
 }

@@ -18,6 +18,8 @@ type ClusterInfo struct {
 	// Recovered is the revision at which the cluster was recovered after it had lost its quorum,
 	// and with it the last entries of its log.
 	Recovered uint64 `json:"recovered,omitempty"`
+	// LastInternalPort is the port that was last allocated to an internal service.
+	LastInternalPort int `json:"lastInternalPort,omitempty"`
 }
 
 var clusterTable = tableSpec[ClusterInfo]{

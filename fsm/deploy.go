@@ -31,7 +31,7 @@ func (c Deploy) Apply(tx *Tx) (any, error) {
 	}
 
 	if c.Template != nil {
-		if _, err := c.Template.Apply(tx); err != nil {
+		if _, err := c.Template.put(tx); err != nil { // the group checks its links, which may name the group itself
 			return nil, err
 		}
 	}

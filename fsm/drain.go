@@ -70,7 +70,7 @@ func (c DrainNode) state() NodeState {
 }
 
 // surgesForDrain reports whether a group may exceed its maximum size to replace instances on nodes that are
-// draining or lack its node labels.
+// draining, or on which they are misplaced.
 func (s *State) surgesForDrain(g *Group) bool {
 	if s.Level() < LevelOperations {
 		return false

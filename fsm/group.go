@@ -177,8 +177,8 @@ func (PutGroup) Name() string { return "PutGroup" }
 func (c PutGroup) Apply(tx *Tx) (any, error) {
 	ports := tx.portsOf(c.Group.Name)
 	g, err := c.put(tx)
-	if err == nil && tx.pending == nil { // an apply checks ports after its last write
-		err = tx.checkNewPorts(ports)
+	if err == nil && tx.pending == nil { // an apply checks ports and links after its last write
+		err = cmp.Or(tx.checkNewPorts(ports), tx.checkReleases(g))
 	}
 	if err == nil && len(c.Policies) > 0 {
 		err = tx.putPolicySet(g, c.Policies)
@@ -215,7 +215,7 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 	if err := tx.checkRevision("group", g.Name, c.IfRevision, have); err != nil {
 		return nil, err
 	}
-	if err := tx.checkRoutes(&g); err != nil {
+	if err := tx.checkService(&g, old); err != nil {
 		return nil, err
 	}
 	if err := tx.checkHTTPS(&g); err != nil {
@@ -251,6 +251,22 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	return tx.storeGroup(&g, old), nil
+}
+
+// checkService checks the service of a group that is being written, and gives an internal one its port.
+func (tx *Tx) checkService(g, old *Group) error {
+	if err := checkStaysPrivate(g, old); err != nil {
+		return err
+	}
+	if tx.pending == nil { // an apply checks this before its first write
+		if err := tx.checkKeepsAddress(g.Name, g.Service, nil); err != nil {
+			return err
+		}
+	}
+	if err := tx.assignInternalPort(g, old); err != nil {
+		return err
+	}
+	return tx.checkRoutes(g)
 }
 
 // storeGroup writes a checked group over the old one, which may be nil. The
@@ -324,6 +340,11 @@ func (c DeleteGroup) Apply(tx *Tx) (any, error) {
 	if owned := tx.keyspacesOf(g.Name); len(owned) > 0 {
 		return nil, Errorf(Conflict, "group", g.Name, "owns the shards of keyspace %s", strings.Join(owned, ", ")).
 			WithHint("delete that first: paceline keyspace delete %s", owned[0])
+	}
+	if tx.pending == nil { // an apply checks this before its first write
+		if err := tx.checkKeepsAddress(g.Name, nil, []string{g.Name}); err != nil {
+			return nil, err
+		}
 	}
 	tx.record(g.Name, Activity{Type: ActivityDeleted, From: g.Desired, Cause: "the group was deleted"})
 	tx.endWatch(g.Name, "the group was deleted", Release{})

@@ -160,8 +160,9 @@ const (
 	// From [LevelTokens] on:
 	ActivitySecretChanged = "secret_changed"
 	// From [LevelOperations] on:
-	ActivityDisplaced  = "displaced"
-	ActivityDisplacing = "displacing"
+	ActivityDisplaced    = "displaced"
+	ActivityDisplacing   = "displacing"
+	ActivityKeptInternal = "kept_internal"
 )
 
 // Activity records an action on a group, and its cause.

@@ -39,8 +39,9 @@ type Node struct {
 	// HTTPS is the address of the listener for services with HTTPS; empty if there is none.
 	HTTPS string `json:"https,omitempty"`
 	// PrivateInstances is true if the node may run instances of internal services: its instances listen on a private
-	// address, or it has --allow-public-instances.
-	PrivateInstances bool   `json:"privateInstances,omitempty"`
+	// address, or it has --allow-public-instances. If false, such instances are moved off it. It is omitted until the
+	// node has reported it, at feature level 11; until then the node gets no such instances, and keeps those it has.
+	PrivateInstances *bool  `json:"privateInstances,omitempty"`
 	Version          string `json:"version"`
 	// State is "ready", "draining" (set by `paceline node drain`) or "down" (confirmed by the leader, until the node
 	// restarts).

@@ -2,9 +2,18 @@ package fsm
 
 import "slices"
 
-// Allows reports whether a node is in one of the group's zones and has all of its node labels.
-// It does not look at the node's state, drivers or free capacity.
-func (g *Group) Allows(n *Node) bool { return g.InZone(n.Zone) && g.matchesLabels(n) }
+// Allows reports whether a node is in one of the group's zones, has all of its node labels, and would not expose its
+// instances. It does not look at the node's state, drivers or free capacity.
+func (g *Group) Allows(n *Node) bool { return g.Selects(n) && !g.IsExposedOn(n) }
+
+// Selects reports whether a node is in one of the group's zones and has all of its node labels.
+func (g *Group) Selects(n *Node) bool { return g.InZone(n.Zone) && g.matchesLabels(n) }
+
+// IsExposedOn reports whether the group has an internal service and the node has reported that its instances listen on
+// a public address.
+func (g *Group) IsExposedOn(n *Node) bool {
+	return g.Service.IsInternal() && n.PrivateInstances != nil && !*n.PrivateInstances
+}
 
 func (g *Group) matchesLabels(n *Node) bool {
 	if len(g.NodeLabels) == 0 {
@@ -36,15 +45,15 @@ func (g *Group) validatePlacement(f *fieldErrors) {
 	}
 }
 
-// IsMisplaced reports whether an instance is on a node that lacks one of its group's node labels.
+// IsMisplaced reports whether an instance is on a node that lacks one of its group's node labels, or that exposes it.
 // A machine does not run on its node, so it never is.
 func (s *State) IsMisplaced(g *Group, i *Instance) bool {
-	if len(g.NodeLabels) == 0 {
+	if len(g.NodeLabels) == 0 && !g.Service.IsInternal() {
 		return false
 	}
 
 	n, ok := s.Nodes.Get(i.Node)
-	return ok && !g.matchesLabels(n) && !s.IsMachine(i)
+	return ok && (!g.matchesLabels(n) || g.IsExposedOn(n)) && !s.IsMachine(i)
 }
 
 // Strategy returns the group's rollout strategy with the defaults of its placement. An every-node
@@ -183,6 +192,10 @@ func (tx *Tx) sizeToNodes(g *Group) error {
 func checkKeepsANode(g, old *Group) error {
 	if !g.EveryNode || g.Desired > 0 || old == nil || old.Desired == 0 {
 		return nil
+	}
+	if g.Service.IsInternal() {
+		return Errorf(Conflict, "group", g.Name, "would stop all its instances: no ready node has its zones, node labels and driver, and a private instance address").
+			WithHint("an internal service needs nodes with a private address or --allow-public-instances; see: paceline node list -o wide")
 	}
 	return Errorf(Conflict, "group", g.Name, "would stop all its instances: no ready node has its zones, node labels and driver").
 		WithHint("compare them with: paceline node list -o wide")

@@ -135,6 +135,30 @@ func (i *PlanItem) explainWrite(old, row any) {
 	}
 }
 
+// explainInternal says who can reach a service that has become internal or public. described is the service in the file.
+func (i *PlanItem) explainInternal(old, g *Group, described *Service) {
+	wasInternal := old != nil && old.Service.IsInternal()
+	if wasInternal && g.Service != nil && !g.Service.IsInternal() {
+		i.say("ITS INTERNAL SERVICE BECOMES PUBLIC")
+	}
+	if wasInternal || !g.Service.IsInternal() {
+		return
+	}
+
+	if old != nil && old.Service != nil {
+		i.say("leaves the public listeners")
+	}
+	if described.Internal.Port != 0 {
+		return
+	}
+
+	// Which port is free depends on other groups, whose changes must not outdate a reviewed plan.
+	before, after := i.facts[0].(map[string]any), i.facts[1].(map[string]any)
+	delete(after["service"].(map[string]any)["internal"].(map[string]any), "port")
+	i.Changes = Compare(before, after)
+	i.say("gets a free internal port")
+}
+
 // explainRollout says what a write has done to a group's rollouts; last was the newest one before it.
 func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 	r := s.LastRollout(g.Name)

@@ -15,7 +15,8 @@ import (
 //	a fixed port    a fixed port           tokens that do not cover the other group
 //	a service port  a service port         the same; checkRoutes has the rules for everybody
 //
-// Ports that a group has already always pass, so an old conflict blocks no deploy.
+// The port of an internal service is a service port. Ports that a group has already always pass, so an
+// old conflict blocks no deploy.
 
 // NodePort returns the fixed port that the template's instances bind on their node, or 0. The
 // machines of a provisioner have addresses of their own.
@@ -70,7 +71,7 @@ func (s *State) portsOf(group string) groupPorts {
 	if !exists {
 		return groupPorts{group: group}
 	}
-	return groupPorts{group: group, fixed: s.FixedPorts(g), service: g.Service.OwnPorts(), current: s.nodePortOf(g.Release())}
+	return groupPorts{group: group, fixed: s.FixedPorts(g), service: g.Service.NodePorts(), current: s.nodePortOf(g.Release())}
 }
 
 // checkNewPorts refuses the ports that a group has gained, if they are taken. It runs after
@@ -83,7 +84,7 @@ func (tx *Tx) checkNewPorts(before groupPorts) error {
 
 	fixed := tx.nodePortOf(g.Release())
 	hadBoth := fixed == before.current && slices.Contains(before.service, fixed)
-	if slices.Contains(g.Service.OwnPorts(), fixed) && !hadBoth {
+	if slices.Contains(g.Service.NodePorts(), fixed) && !hadBoth {
 		return Errorf(Conflict, "group", g.Name, "cannot use port %d both for its service and as the fixed port of %s", fixed, g.Release()).
 			WithHint("the proxy listens on the service's port; omit networking.port and listen on $PORT")
 	}
@@ -93,7 +94,7 @@ func (tx *Tx) checkNewPorts(before groupPorts) error {
 			return err
 		}
 	}
-	for _, port := range g.Service.OwnPorts() {
+	for _, port := range g.Service.NodePorts() {
 		if slices.Contains(before.service, port) {
 			continue
 		}
@@ -108,7 +109,7 @@ func (tx *Tx) checkFixedPort(g *Group, port int) error {
 	for name, other := range tx.Groups.All() {
 		switch {
 		case name == g.Name || other.Deleting:
-		case slices.Contains(other.Service.OwnPorts(), port):
+		case slices.Contains(other.Service.NodePorts(), port):
 			return Errorf(Conflict, "group", g.Name, "cannot use fixed port %d of %s: every node listens on it for the service of group %q", port, g.Release(), name).
 				WithHint("choose another port, or omit networking.port and listen on $PORT")
 		case tx.mayTouch("group", name) != nil && slices.Contains(tx.FixedPorts(other), port):
@@ -125,7 +126,7 @@ func (tx *Tx) checkServicePort(g *Group, port int) error {
 		case slices.Contains(tx.FixedPorts(other), port):
 			return Errorf(Conflict, "group", g.Name, "cannot listen on port %d: it is a fixed port of group %q", port, name).
 				WithHint("choose another port, or move group %s off it and wait for the end of that rollout", name)
-		case tx.mayTouch("group", name) != nil && slices.Contains(other.Service.OwnPorts(), port):
+		case tx.mayTouch("group", name) != nil && slices.Contains(other.Service.NodePorts(), port):
 			return tx.errPortOfOtherTeam(port, name)
 		}
 	}

@@ -122,7 +122,7 @@ func (s *State) earlierRelease(g *Group, version int) (Release, error) {
 			if t, err := s.TemplateAt(to.Template, to.Version); err == nil && t.CreatedAt.After(r.StartedAt) {
 				return Release{}, errVersionGone(to) // the template was deleted, and another one has its name
 			}
-			return to, s.checkLaunchable(to)
+			return to, cmp.Or(s.checkLaunchable(to), s.checkRelease(g, to))
 		}
 	}
 	return Release{}, Errorf(NotFound, "group", g.Name, "has no version %d among the last %d that have worked", want.Version, keptRollouts).

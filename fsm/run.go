@@ -324,7 +324,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	}
 	var f fieldErrors
 	c.validate(&f, "", t)
-	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t)); err != nil {
+	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t)); err != nil {
 		return nil, err
 	}
 	if err := tx.useArtifact(c.Template(t)); err != nil {

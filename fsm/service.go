@@ -235,8 +235,11 @@ var (
 	cookiePattern = regexp.MustCompile(`^[A-Za-z0-9!#$%&'*+.^_|~-]{1,64}$`)
 )
 
-// WithDefaults returns the service with every default filled in.
+// WithDefaults returns the service with every default filled in. An internal service has no Listeners.
 func (s Service) WithDefaults() Service {
+	if s.Internal != nil {
+		s.Internal = &InternalListener{Port: s.Internal.Port, Protocol: s.Internal.protocol()}
+	}
 	s.Listeners = slices.Clone(s.listenersOrShared())
 	for k := range s.Listeners {
 		s.Listeners[k].Protocol = cmp.Or(s.Listeners[k].Protocol, ProtocolHTTP)
@@ -268,6 +271,7 @@ func (s Service) WithDefaults() Service {
 // validate checks every field and how they fit together.
 func (s *Service) validate(f *fieldErrors, level int) {
 	s.validateRoute(f, level)
+	s.validateInternal(f)
 	s.Balancer.validate(f)
 	s.Stickiness.validate(f)
 	f.check(s.Health.ConsecutiveFailures >= 0 && s.Health.ConsecutiveFailures <= 1000, "service.health.consecutiveFailures", "must be between 0 (the default, 5) and 1000")
@@ -299,6 +303,9 @@ func (s *Service) validateForwarding(f *fieldErrors) {
 }
 
 func (s *Service) hasTCP() bool {
+	if s.Internal != nil {
+		return s.Internal.Protocol == ProtocolTCP
+	}
 	return slices.ContainsFunc(s.Listeners, func(l Listener) bool { return l.Protocol == ProtocolTCP })
 }
 
@@ -395,6 +402,9 @@ func (tx *Tx) checkRoutes(g *Group) error {
 		if services++; tx.pending[Ref{KindGroup, name}] {
 			continue
 		}
+		if err := checkInternalPort(g, other); err != nil {
+			return err
+		}
 		if why := g.Service.clash(other.Service); why != "" {
 			return Errorf(Conflict, "group", g.Name, "has a service that overlaps with that of group %q: %s", name, why).
 				WithHint("give one of them another host, path prefix or port")
@@ -435,15 +445,15 @@ func (c ReportPort) Apply(tx *Tx) (any, error) {
 		a = Activity{Type: ActivityPortClosed, Cause: fmt.Sprintf("node %s cannot listen on port %d: %s", c.Node, c.Port, c.Problem)}
 	}
 	for name, g := range tx.Groups.All() {
-		if slices.Contains(g.Service.OwnPorts(), c.Port) {
+		if slices.Contains(g.Service.NodePorts(), c.Port) {
 			tx.record(name, a)
 		}
 	}
 	return nil, nil
 }
 
-// OwnPorts lists the ports that every node opens for the service alone; none
-// for a group without a service.
+// OwnPorts lists the public ports that every node opens for the service alone; none
+// for an internal service or a group without a service.
 func (s *Service) OwnPorts() (ports []int) {
 	if s == nil {
 		return nil
@@ -479,7 +489,11 @@ func (s *Service) clash(o *Service) string {
 	return ""
 }
 
+// listenersOrShared returns the public listeners of the service.
 func (s *Service) listenersOrShared() []Listener {
+	if s.Internal != nil {
+		return nil
+	}
 	if len(s.Listeners) == 0 {
 		return []Listener{{}}
 	}

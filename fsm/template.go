@@ -50,7 +50,7 @@ type Template struct {
 	HealthCheck *HealthCheck         `json:"healthCheck,omitempty"`
 	Stop        *Stop                `json:"stop,omitempty"`
 	Networking  *Networking          `json:"networking,omitempty"`
-	// Links give instances the addresses of internal services.
+	// Links give instances and runs the addresses of internal services, as environment variables.
 	Links []Link `json:"links,omitempty"`
 	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
 	SecurityGroups []string `json:"securityGroups,omitempty"`
@@ -147,6 +147,7 @@ func (t *Template) validateAt(level int) error {
 	f.environment("environment", t.Environment)
 	f.secrets("secrets", t.Secrets, t.Environment)
 	f.registrySecret(t)
+	t.validateLinks(&f)
 	if t.HealthCheck != nil {
 		t.HealthCheck.validate(&f)
 	}
@@ -265,8 +266,20 @@ func (PutTemplate) Name() string { return "PutTemplate" }
 
 // Apply implements [Command]; its value is the current [*Template].
 func (c PutTemplate) Apply(tx *Tx) (any, error) {
+	t, err := c.put(tx)
+	if err == nil && tx.pending == nil { // an apply checks links after its last write
+		err = tx.checkLinks(t)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// put writes the template without checking that the services which it links exist.
+func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	t := c.Template
-	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups)); err != nil {
+	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups), tx.mayLink(&t)); err != nil {
 		return nil, err
 	}
 	if err := tx.secretsExist(&t); err != nil {

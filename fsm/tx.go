@@ -78,6 +78,8 @@ type Tx struct {
 	// pending are the rows that the command will still write. A conflict with one of them is
 	// checked when it is written, so that two groups can swap their routes.
 	pending map[Ref]bool
+	// declaredPorts are the ports that the command names. None of them is allocated.
+	declaredPorts []int
 }
 
 // journal returns where the writes of the transaction are counted and recorded.

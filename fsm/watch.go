@@ -102,6 +102,12 @@ func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 	if s.checkLaunchable(r.From) != nil {
 		return fmt.Sprintf("a secret of %s has been deleted", r.FromName())
 	}
+	if checkPrivateDriver(g, t) != nil {
+		return fmt.Sprintf("the machines of %s cannot have an internal service", r.FromName())
+	}
+	if s.checkLinks(t) != nil {
+		return fmt.Sprintf("a service that %s links has been deleted or changed", r.FromName())
+	}
 	if port := t.NodePort(); port != s.nodePortOf(r.To) && s.isPortTaken(g, port) {
 		return fmt.Sprintf("port %d of %s is now in use", port, r.FromName())
 	}
@@ -115,7 +121,7 @@ func (s *State) isPortTaken(g *Group, port int) bool {
 	}
 
 	for name, other := range s.Groups.All() {
-		if slices.Contains(other.Service.OwnPorts(), port) || (name != g.Name && slices.Contains(s.FixedPorts(other), port)) {
+		if slices.Contains(other.Service.NodePorts(), port) || (name != g.Name && slices.Contains(s.FixedPorts(other), port)) {
 			return true
 		}
 	}
