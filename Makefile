@@ -15,7 +15,7 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
 # process, or there is only one goroutine. The simulation meets the detector in "make sim".
-PLAIN   := /(e2e|archtest|internal/compat|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
+PLAIN   := /(e2e|e2e/apps|archtest|internal/compat|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 NODES   ?= 3
@@ -136,9 +136,12 @@ bench-sharding: build ## Compare with Redis Cluster on a million keys while node
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)
 
-bench-routing: build ## Compare the proxy with haproxy, nginx and caddy (Linux); tools/install-bench-peers.sh installs them
+bench-routing: build ## Compare the proxy with haproxy, nginx and caddy, with and without TLS (Linux); tools/install-bench-peers.sh installs them
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench routing -paceline bin/paceline -out bench/results/routing.json $(ARGS)
+
+bench-tls: ## Run the TLS sections of bench-routing in a short form; ARGS="-profile bin/profiles" saves the node's CPU profiles
+	@$(MAKE) --no-print-directory bench-routing ARGS='-run tls,handshake,http2,certificates -reps 3 -dur 1s -warm 300ms -out bench/results/tls.json $(ARGS)'
 
 bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and others; SEED=2 generates different loads
 	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run TestFigures -v ./scaling/backtest
@@ -181,7 +184,7 @@ test-systemd: ## Test the unit under the systemd of Debian 12 and 13; needs root
 test-install: ## Run the demo from the .deb, from the archive and from go install; needs root, debootstrap and systemd-nspawn
 	PACELINE_E2E_INSTALL=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run '^TestInstall$$' -v ./e2e
 
-test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load; APPS=django,grpc selects; as root, installs Debian's packages
+test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load, HTTPS and private services; APPS=django,https selects; as root, installs Debian's packages
 	e2e/apps/install.sh
 	PACELINE_E2E_APPS='$(or $(APPS),all)' $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -v ./e2e/apps
 
@@ -227,4 +230,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-scaling bench-rollout bench-deploy bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

@@ -43,7 +43,7 @@ func compose(t *testing.T) *composed {
 		t.Skip("there is neither docker compose nor docker-compose")
 	}
 	project, image := fmt.Sprintf("paceline-e2e-%d", os.Getpid()), fmt.Sprintf("paceline:e2e-%d", os.Getpid())
-	c.argv = append(c.argv, "-p", project, "-f", "../docker-compose.yml")
+	c.argv = append(c.argv, "-p", project, "-f", "../docker-compose.yml", "-f", "testdata/compose-egress.yml")
 	c.env = append(environment(), "PACELINE_IMAGE="+image)
 	c.redis, c.service = c.publish("PACELINE_REDIS_PORT"), c.publish("PACELINE_SERVICE_PORT")
 	for i := range 3 {

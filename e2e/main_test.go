@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/pacelinehq/paceline/e2e/internal/egress"
 )
 
 // binEnv names the binary under test. When it is not set, TestMain builds one.
@@ -22,6 +24,9 @@ const binEnv = "PACELINE_BIN"
 
 // fullEnv runs what is too long for every run.
 const fullEnv = "PACELINE_E2E_FULL"
+
+// outside is the HTTPS proxy of all nodes, which keeps them from reaching a real CA.
+var outside *egress.Proxy
 
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "systemctl" { // in a machine
@@ -43,10 +48,19 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "the binary cannot be built:", err)
 		os.Exit(1)
 	}
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
+	goleak.VerifyTestMain(guarded{m}, goleak.Cleanup(func(code int) {
 		_ = os.RemoveAll(dir)
 		os.Exit(code)
 	}))
+}
+
+// guarded runs the tests while the proxy runs.
+type guarded struct{ *testing.M }
+
+func (g guarded) Run() int {
+	outside = egress.Start()
+	defer outside.Close()
+	return g.M.Run()
 }
 
 // build makes the binary as it is released, and names it in the environment.

@@ -111,7 +111,7 @@ func (n *node) launch() error {
 	return n.connect()
 }
 
-// environment is that of the tests without settings of Paceline.
+// environment is that of the tests without settings of Paceline, and with a proxy that refuses HTTPS to the internet.
 func environment() []string {
 	var env []string
 	for _, e := range os.Environ() {
@@ -119,7 +119,7 @@ func environment() []string {
 			env = append(env, e)
 		}
 	}
-	return env
+	return append(env, outside.Environment()...)
 }
 
 // connect makes a client for this node alone.

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/e2e/internal/egress"
 )
 
 // The files of a machine's service.
@@ -135,6 +137,7 @@ func (s service) command() (*exec.Cmd, error) {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
 	cmd.Env = []string{"PATH=/usr/local/bin:/usr/bin:/bin", "HOME=" + u.HomeDir, "NOTIFY_SOCKET=" + notifySocket}
+	cmd.Env = append(cmd.Env, egress.Environment(egress.ClosedProxy)...)
 	for _, variable := range s["Environment"] {
 		cmd.Env = append(cmd.Env, strings.Trim(variable, `"`))
 	}

@@ -19,8 +19,11 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// appsEnv selects the applications: "all", or names separated by commas.
+// appsEnv selects the applications and features: "all", or names separated by commas.
 const appsEnv = "PACELINE_E2E_APPS"
+
+// features have a test and a cluster of their own.
+var features = []string{"https", "private"}
 
 // patience bounds every wait; nothing depends on its length.
 const patience = 3 * time.Minute
@@ -70,13 +73,29 @@ func selected(t *testing.T) []*application {
 
 	var apps []*application
 	for name := range strings.SplitSeq(names, ",") {
+		if slices.Contains(features, name) {
+			continue
+		}
+
 		i := slices.IndexFunc(applications, func(app *application) bool { return app.name == name })
 		if i < 0 {
-			t.Fatalf("%s: there is no application %q; use the name of a recipe's directory in examples/", appsEnv, name)
+			t.Fatalf("%s: there is no application %q; use the name of a recipe's directory in examples/, or one of %q", appsEnv, name, features)
 		}
 		apps = append(apps, applications[i])
 	}
+
+	if len(apps) == 0 {
+		t.Skip("no application is selected")
+	}
 	return apps
+}
+
+// skipUnlessSelected skips the test of one of the features.
+func skipUnlessSelected(t *testing.T, feature string) {
+	names := os.Getenv(appsEnv)
+	if names != "all" && !slices.Contains(strings.Split(names, ","), feature) {
+		t.Skipf("runs with `make test-apps APPS=%s`", feature)
+	}
 }
 
 // interruptible returns a context that ends on a signal, and before the test's timeout.

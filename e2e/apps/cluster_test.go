@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/e2e/internal/egress"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -44,11 +45,14 @@ type cluster struct {
 	binary string
 	nodes  []*node
 	api    *client.Client
+	// outside is the HTTPS proxy of all processes, which keeps them from reaching a real CA.
+	outside *egress.Proxy
 }
 
 type node struct {
 	name    string
 	ip      string
+	flags   []string // in addition to those of all nodes
 	process *process
 }
 
@@ -57,13 +61,21 @@ func (n *node) gossip() string  { return n.ip + ":7702" }
 func (n *node) traffic() string { return n.ip + ":7780" }
 
 func startCluster(ctx context.Context, t *testing.T) *cluster {
+	c := newCluster(ctx, t)
+	c.startNodes()
+	return c
+}
+
+// newCluster prepares a cluster whose nodes do not run yet.
+func newCluster(ctx context.Context, t *testing.T) *cluster {
 	// Nodes isolate their instances only if the data directory is outside /tmp, which takes root.
 	dir, err := os.MkdirTemp("/var/lib", "paceline-apps-")
 	if err != nil {
 		dir, err = os.MkdirTemp("", "paceline-apps-")
 	}
 	must(t, err)
-	c := &cluster{t: t, ctx: ctx, dir: dir}
+	c := &cluster{t: t, ctx: ctx, dir: dir, outside: egress.Start()}
+	t.Cleanup(c.outside.Close)
 	t.Cleanup(c.removeFiles)
 
 	must(t, os.Chmod(dir, 0o711)) // the instances' user passes through it
@@ -76,16 +88,18 @@ func startCluster(ctx context.Context, t *testing.T) *cluster {
 	}
 	c.api, err = client.New(client.Config{Endpoints: c.addresses((*node).api)})
 	must(t, err)
+	return c
+}
 
+func (c *cluster) startNodes() {
 	for _, n := range c.nodes {
 		c.startNode(n)
 	}
-	t.Cleanup(c.deleteGroups)
+	c.t.Cleanup(c.deleteGroups)
 
 	for _, n := range c.nodes {
 		c.awaitNode(n, 0)
 	}
-	return c
 }
 
 func (c *cluster) findBinary() {
@@ -127,15 +141,18 @@ func (c *cluster) addresses(of func(*node) string) []string {
 
 // environment has nothing of the user's, such as a login, an HTTP proxy or another Python.
 func (c *cluster) environment() []string {
-	return []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=" + filepath.Join(c.dir, "home")}
+	return append(c.outside.Environment(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME="+filepath.Join(c.dir, "home"))
 }
 
 func (c *cluster) startNode(n *node) {
-	n.process = c.start(n.name, exec.Command(c.binary, "agent",
+	args := []string{
+		"agent",
 		"--name", n.name, "--data-dir", filepath.Join(c.dir, n.name), "--bind", n.ip,
 		"--bootstrap-expect", "3", "--join", strings.Join(c.addresses((*node).gossip), ","),
 		"--open-api", "--profile", "wan", "--shutdown-delay", "3s", "--log-format", "text", "--access-log", "0.0001",
-		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node"))
+		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node",
+	}
+	n.process = c.start(n.name, exec.Command(c.binary, append(args, n.flags...)...))
 }
 
 // awaitNode waits until a node has registered with a new incarnation, and has caught up.
