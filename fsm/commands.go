@@ -48,6 +48,8 @@ var commands = []commandEntry{
 	entry[WakeGroup](),
 	entry[RetryGroup]().audited(always),
 	entry[ReportPort](),
+	entry[StartMaintenance]().audited(always),
+	entry[EndMaintenance]().audited(always),
 
 	entry[Deploy]().audited(always),
 

@@ -200,6 +200,9 @@ func (s *State) BasisOf(g *Group) Basis {
 	for _, own := range s.Suspensions.Prefix(prefix) {
 		b.Suspensions = append(b.Suspensions, own)
 	}
+	if m, ok := s.Maintenances.Get(g.Name); ok {
+		b.Suspensions = append(b.Suspensions, m.suspensions(b.Policies)...)
+	}
 	if m, ok := s.Memories.Get(g.Name); ok {
 		b.Memory = *m
 	} else {

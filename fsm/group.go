@@ -293,6 +293,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 	}
 	row := put(tx, &tx.State.Groups, g)
 	tx.dropUnusedVersions(old.Template)
+	tx.dropMaintenance(row)
 	return row
 }
 
@@ -388,6 +389,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Policies, prefix)
 	delPrefix(tx, &tx.State.Suspensions, prefix)
 	del(tx, &tx.State.Memories, c.Group)
+	del(tx, &tx.State.Maintenances, c.Group)
 	delPrefix(tx, &tx.State.Windows, prefix)
 	delPrefix(tx, &tx.State.Decisions, prefix)
 	delPrefix(tx, &tx.State.Activities, prefix)

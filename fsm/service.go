@@ -282,6 +282,7 @@ func (s *Service) validate(f *fieldErrors, level int) {
 	s.Timeouts.validate(f)
 	s.validateForwarding(f)
 	s.validateHTTPS(f)
+	s.validateErrorPage(f)
 	if s.hasTCP() {
 		f.check(len(s.Hosts) == 0 && s.PathPrefix == "", "service.hosts", "and pathPrefix need HTTP; a tcp listener passes bytes through")
 		ok := s.Stickiness.Strategy == "" || s.Stickiness.Strategy == StickyStateless

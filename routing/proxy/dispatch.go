@@ -48,6 +48,9 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 		w.hsts = t.hsts
 	}
 	t.arrivals.count.Add(1)
+	if t.stamp.maintenance != nil {
+		return t.declineForMaintenance(to, w)
+	}
 	if len(t.spec.PathPrefix) > len("/") && routing.HasDotSegment(req.Path) {
 		return decline(to, w, t, problem{status: http.StatusBadRequest, code: "invalid",
 			message: "the path contains a . or .. segment, which could escape the service's path prefix"})
@@ -136,6 +139,7 @@ func (pl *plan) unrouted() problem {
 func decline(to downstream, w *work, t *target, a problem) bool {
 	a.close = a.close || w.req.Body != http1.BodyNone
 	if t != nil {
+		a.page = t.spec.ErrorPage
 		t.events.failed[a.cause].Add(1)
 		t.stats.count(a.status, 0)
 	}

@@ -13,6 +13,7 @@ import (
 // send another request.
 func (x *exchange) replyError(a problem) bool {
 	x.t.events.failed[a.cause].Add(1)
+	a.page = x.t.spec.ErrorPage
 	x.status = a.status
 	x.latency = x.now() - x.began
 	a.close = a.close || (!isBodyKept(x.req) && !x.isBuffered)

@@ -3,7 +3,6 @@ package proxy
 import (
 	"errors"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -186,16 +185,8 @@ func (c *conn) upgrade(x *exchange, uc *upConn) error {
 // sendProblem implements [downstream].
 func (c *conn) sendProblem(a problem) bool {
 	a.close = a.close || c.w.req.Close || c.l.draining.Load()
-	body := a.body()
 	b := http1.AppendStatusLine(c.w.toClient[:0], a.status, nil)
-	b = http1.AppendField(b, "Content-Type", a.contentType())
-	b = http1.AppendField(b, "Content-Length", strconv.Itoa(len(body)))
-	if a.retryAfter > 0 {
-		b = http1.AppendField(b, "Retry-After", a.retryAfterSeconds())
-	}
-	if a.location != "" {
-		b = http1.AppendField(b, "Location", a.location)
-	}
+	body := a.render(wantsPage(c.w.req.Fields), func(name, value string) { b = http1.AppendField(b, name, value) })
 	b = c.w.appendHSTS(b, nil)
 	switch {
 	case a.close:

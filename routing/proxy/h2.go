@@ -233,17 +233,9 @@ func (s *h2stream) upgrade(*exchange, *upConn) error {
 func (s *h2stream) sendProblem(a problem) bool {
 	s.answered = true
 	s.refused = a.status >= http.StatusMultipleChoices
-	body := a.body()
-	h := s.rw.Header()
-	h.Set("Content-Type", a.contentType())
-	h.Set("Content-Length", strconv.Itoa(len(body)))
-	if a.retryAfter > 0 {
-		h.Set("Retry-After", a.retryAfterSeconds())
-	}
-	if a.location != "" {
-		h.Set("Location", a.location)
-	}
-	s.w.setHSTS(h)
+	isBrowser := prefersHTML(s.r.Header["Accept"]) && !isGRPC(s.r.Header.Get("Content-Type"))
+	body := a.render(isBrowser, s.rw.Header().Set)
+	s.w.setHSTS(s.rw.Header())
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
 	s.rw.WriteHeader(a.status)
 	_, err := s.rw.Write(body)

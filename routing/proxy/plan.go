@@ -169,6 +169,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	if row, ok := s.ServiceIndexes.Get(g.Name); ok {
 		stamp.index = row.Index
 	}
+	stamp.maintenance, _ = s.Maintenances.Get(g.Name)
 	if before != nil && before.stamp == stamp {
 		return before
 	}

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// problem is an answer of the proxy itself: a problem document, as those of the API are (RFC 9457).
+// problem is an answer of the proxy itself: a problem document, as those of the API are (RFC 9457),
+// or a page for a browser.
 type problem struct {
 	status     int
 	code       string
@@ -19,6 +20,38 @@ type problem struct {
 	// text, if any, is the whole body, in plain text.
 	text     string
 	location string // of a redirect
+
+	page string // the service's own HTML; empty for the built-in page
+}
+
+// render returns the body, and passes the header fields to set. A browser gets an error as a page.
+func (a *problem) render(isBrowser bool, set func(name, value string)) []byte {
+	isError := a.status >= http.StatusBadRequest
+
+	var body []byte
+	if isError && isBrowser {
+		body = a.html()
+		set("Content-Type", "text/html; charset=utf-8")
+	} else {
+		body = a.body()
+		set("Content-Type", a.contentType())
+	}
+	set("Content-Length", strconv.Itoa(len(body)))
+
+	if a.retryAfter > 0 {
+		set("Retry-After", a.retryAfterSeconds())
+	}
+	if a.location != "" {
+		set("Location", a.location)
+	}
+	if isError {
+		set("Vary", "Accept")
+		set("Cache-Control", "no-store")
+	}
+	if isError && isBrowser && a.page == "" {
+		set("Content-Security-Policy", builtInPolicy)
+	}
+	return body
 }
 
 // contentType is that of body.

@@ -51,6 +51,7 @@ type eventCounters struct {
 	upgrades       atomic.Uint64
 	clientGone     atomic.Uint64
 	badCookies     atomic.Uint64
+	maintenance    atomic.Uint64            // requests that got the maintenance response
 	failed         [numCauses]atomic.Uint64 // see failuresByCause
 }
 
@@ -83,7 +84,8 @@ type targetStamp struct {
 	nodes   uint64 // the sum of what the nodes' rows say of zones and weights
 	ejected uint64 // counts the changes of ejections
 
-	comparison fsm.Comparison
+	comparison  fsm.Comparison
+	maintenance *fsm.Maintenance // nil for none; a change makes a new row
 }
 
 // join adds a waiter to one of the service's queues; nil when both together are full.
