@@ -103,6 +103,7 @@ func (c *Certificate) withSource(secret string, now time.Time) Certificate {
 	case c.Secret == "":
 		row.Standby = &CertificateStandby{Failure: c.Failure}
 		row.RenewRequested = false
+		row.Order = nil
 	case secret == "" && c.Standby != nil:
 		row.Standby = nil
 		row.Failure = c.Standby.Failure
