@@ -27,6 +27,8 @@ type StateUpdate struct {
 	Keyspaces map[string]*fsm.Keyspace `json:"keyspaces,omitempty"`
 	// Rollouts are the rollouts. Their keys sort by group, then from old to new.
 	Rollouts map[string]*fsm.Rollout `json:"rollouts,omitempty"`
+	// Maintenances are those in progress, by group.
+	Maintenances map[string]*fsm.Maintenance `json:"maintenances,omitempty"`
 	// Activities are the new activities, newest first; in a full update the last 100.
 	Activities []*fsm.Activity `json:"activities,omitempty"`
 	// Events are the events since the previous update, oldest first. A full update has none.

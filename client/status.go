@@ -43,6 +43,7 @@ const (
 	ProblemNode        = "node"
 	ProblemKeyspace    = "keyspace"
 	ProblemGroup       = "group"
+	ProblemCertificate = "certificate"
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"
 	ProblemNotifier    = "notifier"
@@ -61,9 +62,9 @@ type StatusProblem struct {
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
-	// "quarantined", "old_answer" or "notifier".
+	// "certificate", "quarantined", "old_answer" or "notifier".
 	Kind string `json:"kind"`
-	// Name is the name of the affected node, group, keyspace or notifier. With Code, it identifies the problem.
+	// Name is the name of the affected node, group, keyspace, host or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`
 	// Since is when the problem began; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
@@ -118,6 +119,8 @@ type GroupCounts struct {
 type GroupItem struct {
 	fsm.Group
 	Status GroupCounts `json:"status"`
+	// MaintenanceSince is when the group's maintenance began; omitted if it is not in maintenance.
+	MaintenanceSince time.Time `json:"maintenanceSince,omitzero"`
 }
 
 // GroupSummary is one group of a [Status].

@@ -207,6 +207,8 @@ type GroupStatus struct {
 	UnprovenMs int64 `json:"unprovenMs,omitempty"`
 	// Deleting is true while the instances of a deleted group are draining.
 	Deleting bool `json:"deleting,omitempty"`
+	// MaintenanceSince is when the group's maintenance began; omitted if it is not in maintenance.
+	MaintenanceSince time.Time `json:"maintenanceSince,omitzero"`
 	// States counts the instances by state, including terminated ones that are still retained.
 	States map[fsm.InstanceState]int `json:"states"`
 	// Instances are the most recent instances, including terminated ones that are still retained.

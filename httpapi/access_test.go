@@ -39,6 +39,7 @@ var access = map[string]httpapi.Access{
 	"get-why": httpapi.Viewer, "list-suspensions": httpapi.Viewer, "suspend-autoscaler": httpapi.Operator, "resume-autoscaler": httpapi.Operator,
 	"suspend-scaling": httpapi.Operator, "resume-scaling": httpapi.Operator, "suspend-policy": httpapi.Operator, "resume-policy": httpapi.Operator,
 	"put-group": httpapi.Deployer, "patch-group": httpapi.Deployer, "delete-group": httpapi.Deployer, "scale-group": httpapi.Operator, "retry-group": httpapi.Operator,
+	"get-maintenance": httpapi.Viewer, "start-maintenance": httpapi.Operator, "end-maintenance": httpapi.Operator,
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
 	"deploy-group":   httpapi.Deployer,
 	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,

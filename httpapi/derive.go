@@ -68,6 +68,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return leaderEvent(c, row)
 	case *fsm.Group:
 		return groupEvent(c, row)
+	case *fsm.Maintenance:
+		return maintenanceEvent(c, row), true
 	case *fsm.Rollout:
 		return rolloutEvent(c, row)
 	case *fsm.Run:
@@ -96,6 +98,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
+	fsm.TableMaintenances,
 	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
 }
 

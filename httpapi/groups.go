@@ -144,7 +144,7 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	st := client.GroupStatus{
 		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting,
 		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: g.Strategy(), Rollout: s.LastRollout(g.Name),
-		EveryNode: g.EveryNode, Priority: g.Priority,
+		EveryNode: g.EveryNode, Priority: g.Priority, MaintenanceSince: maintenanceSince(s, g.Name),
 		States: map[fsm.InstanceState]int{}, Instances: []fsm.Instance{},
 		Versions: []client.VersionCount{{Template: g.Template, Version: g.Version}},
 	}

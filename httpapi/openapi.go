@@ -149,7 +149,7 @@ func requestBody(reg huma.Registry, r *route) *huma.RequestBody {
 func describeAnswers(reg huma.Registry, r *route, op *huma.Operation) {
 	status := cmp.Or(r.status, http.StatusOK)
 	op.Responses[strconv.Itoa(status)] = success(reg, r, status)
-	if r.write && r.conditional && (r.method == http.MethodPut || r.id == "deploy-group") {
+	if r.id == "start-maintenance" || (r.write && r.conditional && (r.method == http.MethodPut || r.id == "deploy-group")) {
 		op.Responses["201"] = success(reg, r, http.StatusCreated)
 	}
 	if (r.read || r.service) && r.answer != nil && !r.paged {

@@ -123,6 +123,10 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				routeSession(t, a, "sticky")
 				defer routeSession(t, a, "shared")
 			}
+			if r.ID == "get-maintenance" {
+				routeSession(t, a, "shared")
+				c.check(t, http.MethodPut, r.Path, a.do(http.MethodPut, real.Replace(r.Path), ""))
+			}
 			if r.Method == http.MethodGet {
 				path := real.Replace(r.Path)
 				if r.ID == "lookup-key" || r.ID == "get-key-copies" {

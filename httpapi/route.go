@@ -79,7 +79,7 @@ type param struct {
 // routes is the whole API.
 func routes() []*route {
 	return slices.Concat(
-		templateRoutes(), groupRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
+		templateRoutes(), groupRoutes(), maintenanceRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
 		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), notifierRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),

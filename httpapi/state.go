@@ -19,7 +19,7 @@ import (
 func stateRoutes() []*route {
 	return []*route{{
 		id: "get-state", method: http.MethodGet, path: "/v1/state", tag: "events", access: Viewer, stream: true,
-		summary: "Get all nodes, groups, instances, keyspaces and rollouts; with Accept: text/event-stream, also stream their changes",
+		summary: "Get all nodes, groups, instances, keyspaces, rollouts and maintenances; with Accept: text/event-stream, also stream their changes",
 		answer:  client.StateUpdate{}, handle: getState,
 	}}
 }
@@ -116,7 +116,7 @@ func allRows(s *fsm.State) (*client.StateUpdate, stateCursor) {
 	return &client.StateUpdate{
 		Index: s.Index(), Full: true,
 		Nodes: maps.Collect(s.Nodes.All()), Groups: maps.Collect(s.Groups.All()), Instances: maps.Collect(s.Instances.All()),
-		Keyspaces: maps.Collect(s.Keyspaces.All()), Rollouts: maps.Collect(s.Rollouts.All()),
+		Keyspaces: maps.Collect(s.Keyspaces.All()), Rollouts: maps.Collect(s.Rollouts.All()), Maintenances: maps.Collect(s.Maintenances.All()),
 		Activities: newestActivities(s, time.Time{}, DefaultPage),
 	}, stateCursor{s.Index(), s.Time().UnixMilli()}
 }
@@ -139,6 +139,8 @@ func changedRows(sets []fsm.ChangeSet, at stateCursor) (*client.StateUpdate, sta
 				putRow(&u.Keyspaces, change)
 			case fsm.TableRollouts:
 				putRow(&u.Rollouts, change)
+			case fsm.TableMaintenances:
+				putRow(&u.Maintenances, change)
 			case fsm.TableActivities:
 				if a, ok := change.New().(*fsm.Activity); ok {
 					u.Activities = append(u.Activities, a)

@@ -234,6 +234,10 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
 	}
 
+	if v.state.Maintenances.Has(g.Name) {
+		text += ", in maintenance"
+	}
+
 	b := v.state.BasisOf(g)
 	if len(b.Policies) > 0 && b.Suspension("", v.now) != nil {
 		text += ", autoscaling is suspended"
@@ -348,7 +352,7 @@ func (s *Server) explainStatus(st *client.GroupStatus) {
 // withCounts adds the counts of their instances to groups.
 func withCounts(s *fsm.State, groups iter.Seq2[string, *fsm.Group]) iter.Seq2[string, *client.GroupItem] {
 	return each(groups, func(g *fsm.Group) *client.GroupItem {
-		item := &client.GroupItem{Group: *g}
+		item := &client.GroupItem{Group: *g, MaintenanceSince: maintenanceSince(s, g.Name)}
 		for _, i := range s.InstancesOf(g.Name) {
 			countInstance(&item.Status, i)
 		}

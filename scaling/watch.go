@@ -101,6 +101,9 @@ func (w *watcher) whileWatching() fsm.AdvanceWatch {
 }
 
 func (w *watcher) passedOutcome() string {
+	if w.v.fleet.state.Maintenances.Has(w.v.group.Name) {
+		return "the group is in maintenance, so its requests could not be watched"
+	}
 	if w.rollout.Watch.Comparisons > 0 {
 		return "no harm was proven; the last comparison: " + w.rollout.Watch.Outcome
 	}

@@ -164,6 +164,8 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	if err != nil {
 		return err
 	}
+	d.noteMaintenance(st)
+
 	r, want := st.Rollout, fsm.RolloutSucceeded
 	switch {
 	case g.Rollout > 0 && (d.before == nil || g.Rollout > d.before.Rollout):

@@ -40,7 +40,7 @@ func groupCommand(a *app) *cobra.Command {
 	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: completeGroupPatch, waits: true, createReplaces: true}
 	r.flagGroups = deployFlagGroups
 	return noun("group", "Manage groups of instances",
-		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a),
+		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a), groupMaintenance(a),
 		groupRollback(a), groupRestart(a), groupPromote(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupAdvise(a), groupWatch(a))
 }
 
@@ -91,9 +91,7 @@ func (a *app) settled(ctx context.Context, c *client.Client, g *fsm.Group, wait 
 
 func groupGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a group", "paceline group get web -o yaml", exactly(1),
-		showing(a, groupView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Group, error) {
-			return c.GetGroup(ctx, args[0])
-		}))
+		func(ctx context.Context, c *client.Client, args []string) error { return a.showGroup(ctx, c, args[0]) })
 	return a.live(cmd, groupNames)
 }
 
@@ -253,6 +251,7 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))
 		}
+		a.printMaintenance(w, st.GroupStatus)
 		_, _ = fmt.Fprintf(w, "why        %s\n", clean(st.Explanation))
 		if st.LastChange != nil {
 			_, _ = fmt.Fprintf(w, "changed    %s\n", clean(a.lastChange(st.LastChange)))

@@ -42,6 +42,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
 	f.span(cmd, "session-ttl", "service.stickiness.ttl", "maximum idle time of a session; it may expire as early as half this time")
+	errorPageField(cmd, f)
 	f.boolean(cmd, "buffer-requests", "service.bufferRequests", "receive each request body in full before contacting an instance, for servers such as gunicorn")
 	f.text(cmd, "instance-protocol", "service.instanceProtocol", "protocol to the instances: http1 (the default), or h2c for gRPC servers")
 	for flag, values := range map[string][]string{
@@ -56,7 +57,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 
 // alone checks that --no-service is not given with what makes a service.
 func alone(c *cobra.Command) error {
-	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "buffer-requests", "instance-protocol"} {
+	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"} {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
