@@ -54,9 +54,11 @@ type work struct {
 	req        http1.Request
 	toClient   []byte
 	toInstance []byte
+	fromStream []byte // the head of a request of HTTP/2
 	body       []byte // a small body, in the reader's buffer
 	hsts       string // the Strict-Transport-Security of the response, if any
 	x          exchange
+	stream     h2stream
 }
 
 var workPool = sync.Pool{New: func() any { return &work{reader: http1.NewReader(nil, requestLimits())} }}
@@ -83,7 +85,8 @@ func (c *conn) putWork() {
 
 func (w *work) put() {
 	w.forget()
-	for _, b := range []*[]byte{&w.toClient, &w.toInstance} {
+	w.stream = h2stream{}
+	for _, b := range []*[]byte{&w.toClient, &w.toInstance, &w.fromStream} {
 		if cap(*b) > scratchLimit {
 			*b = nil
 		}

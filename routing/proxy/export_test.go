@@ -68,6 +68,12 @@ func (p *Proxy) LingerFor(total, pause time.Duration) {
 // StuckAfter shortens the time that a client of HTTP/2 may take nothing.
 func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 
+// StreamWaits sets how long the head of a small response of HTTP/2 waits for its body, and how
+// long a connection may be without a request. It is called before Run.
+func (p *Proxy) StreamWaits(holdHead, abandoned time.Duration) {
+	p.timing.holdHead, p.timing.abandoned = holdHead, abandoned
+}
+
 // ProbeWaits sets the times of a probe, as Waits does: until an instance is
 // suspect, for a connection, and for the answer of a node.
 func (p *Proxy) ProbeWaits(suspect, connect, answer time.Duration) {

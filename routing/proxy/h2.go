@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httputil"
+	"slices"
 	"strconv"
 	"time"
 
@@ -14,10 +15,11 @@ import (
 
 // h2stream is one request of a client that speaks HTTP/2.
 type h2stream struct {
-	rw  http.ResponseWriter
-	ctl *http.ResponseController
-	r   *http.Request
-	w   *work
+	rw   http.ResponseWriter
+	ctl  http.ResponseController
+	conn *h2conn
+	r    *http.Request
+	w    *work
 	// broken says that the answer has ended in its middle.
 	broken bool
 	// answered says that the head of an answer has been sent.
@@ -33,11 +35,12 @@ type h2stream struct {
 // fillRequest turns a request of net/http into one of HTTP/1, or returns why that
 // is not possible. net/http accepts a :method or :path that an instance would read as
 // more than one request.
-func fillRequest(q *http1.Request, r *http.Request) *http1.Error {
-	head := make([]byte, 0, len(r.Method)+len(r.RequestURI)+len(r.Host)+32)
-	head = append(append(head, r.Method...), ' ')
+func (w *work) fillRequest(r *http.Request) *http1.Error {
+	q := &w.req
+	head := append(append(w.fromStream[:0], r.Method...), ' ')
 	head = append(append(head, r.RequestURI...), " HTTP/1.1\r\nHost: "...)
 	head = append(append(head, r.Host...), "\r\n\r\n"...)
+	w.fromStream = head
 	n, err := http1.ParseRequestWithin(head, q, requestLimits())
 	bad, isBad := errors.AsType[*http1.Error](err)
 	switch {
@@ -61,13 +64,20 @@ func fillRequest(q *http1.Request, r *http.Request) *http1.Error {
 	}
 	for name, values := range r.Header {
 		for _, v := range values {
-			q.Fields = append(q.Fields, http1.Field{Name: []byte(name), Value: []byte(v), Hop: hopByHop(name)})
+			q.Fields = append(q.Fields, http1.Field{Name: w.keep(name), Value: w.keep(v), Hop: hopByHop(name)})
 		}
 	}
 	for name := range r.Trailer { // net/http has taken the Trailer field apart
 		q.Fields = append(q.Fields, http1.Field{Name: []byte("Trailer"), Value: []byte(name), Hop: true})
 	}
 	return nil
+}
+
+// keep returns a copy of a part of a head, which is valid until the work is given back.
+func (w *work) keep(s string) []byte {
+	from := len(w.fromStream)
+	w.fromStream = append(w.fromStream, s...)
+	return slices.Clip(w.fromStream[from:])
 }
 
 // hopByHop reports whether a field, in canonical form, is for one connection
@@ -145,11 +155,30 @@ func (s *h2stream) interim(_ *exchange, c *upConn) error {
 	return nil
 }
 
+// copyFields sets the fields of a response. All names and values share one string and
+// one slice, where [http.Header.Add] would allocate three times for each.
 func (s *h2stream) copyFields(resp *http1.Response) {
-	h := s.rw.Header()
+	b := s.w.toClient[:0]
 	for k := range resp.Fields {
-		if f := &resp.Fields[k]; !f.Hop {
-			h.Add(string(f.Name), string(f.Value))
+		b = append(append(b, resp.Fields[k].Name...), resp.Fields[k].Value...)
+	}
+	s.w.toClient = b[:0]
+
+	h, text, values := s.rw.Header(), string(b), make([]string, len(resp.Fields))
+	for k := range resp.Fields {
+		f := &resp.Fields[k]
+		name := text[:len(f.Name)]
+		values[k] = text[len(name):][:len(f.Value)]
+		text = text[len(name)+len(f.Value):]
+		if f.Hop {
+			continue
+		}
+
+		name = http.CanonicalHeaderKey(name)
+		if earlier := h[name]; earlier != nil {
+			h[name] = append(earlier, values[k])
+		} else {
+			h[name] = values[k : k+1 : k+1]
 		}
 	}
 }
@@ -161,18 +190,22 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 		s.rw.Header().Add("Set-Cookie", string(v))
 	}
 	s.w.setHSTS(s.rw.Header())
-	stall := x.stall()
-	move := func() {
-		c.readIn(c.clk.now(), stall)
-		_ = s.ctl.SetWriteDeadline(time.Now().Add(stall))
-	}
-	move()
 	if h := s.rw.Header(); h["Content-Type"] == nil {
 		h["Content-Type"] = nil // net/http must not guess one
 	}
 	s.answered = true
 	s.refused = c.resp.Status >= http.StatusMultipleChoices
 	s.rw.WriteHeader(c.resp.Status)
+	if isBodyKept(x.req) && isSmallResponse(c) {
+		return true, s.replySmall(x, c)
+	}
+
+	stall := x.stall()
+	move := func() {
+		c.readIn(c.clk.now(), stall)
+		_ = s.ctl.SetWriteDeadline(time.Now().Add(stall))
+	}
+	move()
 	if c.resp.Body == http1.BodyNone {
 		return true, nil
 	}
@@ -204,6 +237,25 @@ func (s *h2stream) reply(x *exchange, c *upConn, _ bool) (bool, error) {
 	}
 	s.broken = err != nil
 	return err == nil, err
+}
+
+// isSmallResponse reports whether the whole response has arrived, and fits in net/http's buffer.
+func isSmallResponse(c *upConn) bool {
+	hasArrived := c.resp.Body == http1.BodyLength && c.resp.Length <= int64(c.reader.Buffered())
+	return c.resp.Body == http1.BodyNone || (hasArrived && c.resp.Length <= smallStreamBody)
+}
+
+// replySmall leaves a small body in net/http's buffer, which sends it and ends the stream when the
+// handler returns. Nothing blocks here, so the stream needs no deadline; see [h2conn.wait].
+func (s *h2stream) replySmall(x *exchange, c *upConn) error {
+	if c.resp.Body == http1.BodyNone || c.resp.Length == 0 {
+		return nil
+	}
+
+	s.conn.bodyFollows.Store(true)
+	x.received = c.resp.Length
+	_, err := s.rw.Write(c.reader.Take(int(c.resp.Length)))
+	return asClientGone(err)
 }
 
 // hasBodyBytes reports whether data of the response's body has arrived. The size of a chunk is no data.

@@ -23,7 +23,7 @@ type h2server struct {
 // http2Preface is what a client of HTTP/2 sends first.
 var http2Preface = []byte("PRI * HTTP/2.0\r\n")
 
-// connKey is the key of the *conn in a request's context.
+// connKey is the key of the *h2conn in a request's context.
 type connKey struct{}
 
 func newH2Server(p *Proxy) *h2server {
@@ -37,7 +37,7 @@ func newH2Server(p *Proxy) *h2server {
 		DisableGeneralOptionsHandler: true,
 		HTTP2:                        &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerStream: streamWindow},
 		ConnContext: func(ctx context.Context, nc net.Conn) context.Context {
-			return context.WithValue(ctx, connKey{}, nc.(*h2conn).c)
+			return context.WithValue(ctx, connKey{}, nc.(*h2conn))
 		},
 	}
 	return s
@@ -48,52 +48,13 @@ func (s *h2server) start() {
 	s.p.wg.Go(func() { _ = s.server.Serve(s) })
 }
 
-// h2conn is a client's connection between its TLS, if any, and net/http. Its first bytes are early,
-// which were read before.
-type h2conn struct {
-	net.Conn
-	c     *conn
-	early []byte
-	ended chan struct{}
-	once  sync.Once
-}
-
-// Read implements [net.Conn].
-func (h *h2conn) Read(b []byte) (int, error) {
-	if len(h.early) > 0 {
-		n := copy(b, h.early)
-		h.early = h.early[n:]
-		return n, nil
-	}
-	return h.Conn.Read(b)
-}
-
-// Write implements [net.Conn]. It closes the connection of a client that has stopped
-// reading: the deadlines of its streams would only send resets, which it does not
-// read either.
-func (h *h2conn) Write(b []byte) (int, error) {
-	_ = h.SetWriteDeadline(time.Now().Add(h.c.p.timing.stuck))
-	n, err := h.Conn.Write(b)
-	if err != nil {
-		_ = h.c.nc.Close() // first, or TLS would wait to send its own end
-		_ = h.Close()
-	}
-	return n, err
-}
-
-// Close implements [net.Conn].
-func (h *h2conn) Close() error {
-	defer h.once.Do(func() { close(h.ended) })
-	return h.Conn.Close()
-}
-
 // serve gives a connection to net/http and waits for its end; early is what was read of it.
 func (s *h2server) serve(c *conn, early []byte) {
 	h := &h2conn{Conn: c.Conn, c: c, early: bytes.Clone(early), ended: make(chan struct{})}
 	_ = c.SetDeadline(time.Time{}) // net/http sets its own
 	select {
 	case s.conns <- h:
-		<-h.ended
+		h.wait()
 	case <-s.done:
 		_ = h.Close()
 	}
@@ -128,11 +89,15 @@ func (s *h2server) shutdown(ctx context.Context) error {
 
 // ServeHTTP implements [http.Handler] for one stream.
 func (*h2server) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
-	c := r.Context().Value(connKey{}).(*conn)
-	w := workPool.Get().(*work)
-	s := &h2stream{rw: rw, ctl: http.NewResponseController(rw), r: r, w: w}
+	h := r.Context().Value(connKey{}).(*h2conn)
+	h.handlers.begun.Add(1)
+	defer h.handlers.finished.Add(1)
+
+	c, w := h.c, workPool.Get().(*work)
 	defer w.put()
-	bad := fillRequest(&w.req, r)
+	s := &w.stream
+	*s = h2stream{rw: rw, ctl: *http.NewResponseController(rw), r: r, w: w, conn: h}
+	bad := w.fillRequest(r)
 	if bad != nil {
 		s.sendProblem(problem{status: bad.Status, code: "invalid", message: bad.Reason})
 		s.linger(c.p.timing.lingerStream)

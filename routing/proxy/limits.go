@@ -75,6 +75,8 @@ const (
 	// what each may have sent before it is read.
 	maxStreams   = 250
 	streamWindow = 256 << 10
+	// smallStreamBody is what net/http buffers of a response of HTTP/2, so that writing it cannot block.
+	smallStreamBody = 4 << 10
 	// answerTimeout bounds the writing of an answer of the proxy itself.
 	answerTimeout = 5 * time.Second
 	// lingerBytes bounds what is discarded of a refused request; see timing.linger.
@@ -126,6 +128,11 @@ type timing struct {
 	firstPause time.Duration
 	// stuck is how long a client of HTTP/2 may take nothing of what it is sent.
 	stuck time.Duration
+	// abandoned is how long a connection of HTTP/2 may be without a request; more than its idle timeout.
+	abandoned time.Duration
+	// holdHead bounds how long the head of a small response of HTTP/2 waits for its body. It
+	// is rarely reached, and a shorter timer would have to wake the runtime's poller.
+	holdHead time.Duration
 	// linger bounds how long the rest of a refused request is discarded, so that the client gets the
 	// response and not a reset. lingerPause bounds each pause in it. lingerStream is linger for HTTP/2,
 	// whose clients read while they write.
@@ -147,6 +154,6 @@ func standardTiming() timing {
 		head: 10 * time.Second, warm: time.Second, drain: 2 * time.Second, relisten: 2 * time.Second, wake: time.Second, firstPause: 20 * time.Millisecond, stuck: defaultStall,
 		recent: time.Second, suspect: 500 * time.Millisecond, probeConnect: 600 * time.Millisecond, probeAnswer: 600 * time.Millisecond,
 		linger: 30 * time.Second, lingerPause: 5 * time.Second, lingerStream: 500 * time.Millisecond,
-		crashNotice: 3 * time.Second,
+		crashNotice: 3 * time.Second, abandoned: defaultIdle + defaultStall, holdHead: janitorEvery,
 	}
 }

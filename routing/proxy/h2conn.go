@@ -1,0 +1,153 @@
+package proxy
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// h2conn is a client's connection between its TLS, if any, and net/http.
+//
+// net/http flushes the HEADERS frame of a response before it looks at the body. When the whole body is known
+// to follow, h2conn holds that frame back, so that a small response is one TLS record and one system call.
+type h2conn struct {
+	net.Conn
+	c     *conn
+	early []byte // read before net/http got the connection
+	ended chan struct{}
+	once  sync.Once
+
+	// handlers counts the streams whose handler has begun, and finished.
+	handlers requestCount
+	// bodyFollows is set by a stream that is about to send a small response, and cleared by the next write.
+	bodyFollows atomic.Bool
+
+	mu      sync.Mutex // held during a write
+	held    []byte
+	release *time.Timer   // sends held if flow control keeps the body back
+	writeBy time.Duration // the write deadline, as in [timedConn]
+}
+
+// Read implements [net.Conn].
+func (h *h2conn) Read(b []byte) (int, error) {
+	if len(h.early) > 0 {
+		n := copy(b, h.early)
+		h.early = h.early[n:]
+		return n, nil
+	}
+	return h.Conn.Read(b)
+}
+
+// Write implements [net.Conn].
+func (h *h2conn) Write(b []byte) (int, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	bodyFollows := h.bodyFollows.Swap(false)
+
+	out := b
+	switch {
+	case len(h.held) > 0:
+		h.release.Stop()
+		out = append(h.held, b...)
+		h.held = out[:0]
+	case bodyFollows && isHeadWithoutBody(b):
+		h.hold(b)
+		return len(b), nil
+	}
+
+	err := h.send(out)
+	if err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+// hold keeps a frame for the next write. h.mu is held.
+func (h *h2conn) hold(frame []byte) {
+	h.held = append(h.held, frame...)
+	if h.release == nil {
+		h.release = time.AfterFunc(h.c.p.timing.holdHead, h.sendHeld)
+		return
+	}
+	h.release.Reset(h.c.p.timing.holdHead)
+}
+
+func (h *h2conn) sendHeld() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.held) > 0 {
+		_ = h.send(h.held) // which closes the connection after an error
+		h.held = h.held[:0]
+	}
+}
+
+// send writes to the client. It closes the connection of one that has stopped reading: the
+// deadlines of its streams would only send resets, which it does not read either. h.mu is held.
+func (h *h2conn) send(b []byte) error {
+	wait := h.c.p.timing.stuck
+	if by := h.c.now() + wait; !near(h.writeBy, by, wait) {
+		h.writeBy = by
+		_ = h.Conn.SetWriteDeadline(h.c.clk.at(by))
+	}
+
+	_, err := h.Conn.Write(b)
+	if err != nil {
+		h.abort()
+	}
+	return err
+}
+
+// SetWriteDeadline implements [net.Conn]. Each write has its own deadline, so net/http's are ignored.
+func (h *h2conn) SetWriteDeadline(time.Time) error { return nil }
+
+// Close implements [net.Conn].
+func (h *h2conn) Close() error {
+	defer h.once.Do(func() { close(h.ended) })
+	return h.Conn.Close()
+}
+
+// abort closes the connection without waiting to send the end of TLS.
+func (h *h2conn) abort() {
+	_ = h.c.nc.Close()
+	_ = h.Close()
+}
+
+// wait returns when the connection has ended. It ends one that has run no handler for timing.abandoned: net/http
+// would have closed it as idle, unless the client gives no window for a small response, which has no deadline of its own.
+func (h *h2conn) wait() {
+	tick := time.NewTicker(h.c.p.timing.abandoned)
+	defer tick.Stop()
+
+	var finished uint64 // at the last tick
+	for {
+		select {
+		case <-h.ended:
+			return
+		case <-tick.C:
+		}
+
+		if h.handlers.begun.Load() == finished {
+			h.abort()
+			return
+		}
+		finished = h.handlers.finished.Load()
+	}
+}
+
+// The layout of a frame of HTTP/2 (RFC 9113, 4.1 and 6.2).
+const (
+	frameHeadSize = 9
+	frameHeaders  = 0x1
+	flagEndStream = 0x1
+)
+
+// isHeadWithoutBody reports whether b is exactly one HEADERS frame that does not end its stream. Other
+// frames are never held back: the client may need them before it opens its window.
+func isHeadWithoutBody(b []byte) bool {
+	if len(b) < frameHeadSize {
+		return false
+	}
+	length := int(b[0])<<16 | int(b[1])<<8 | int(b[2])
+	return len(b) == frameHeadSize+length && b[3] == frameHeaders && b[4]&flagEndStream == 0
+}
