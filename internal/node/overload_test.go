@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +16,13 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// slowServers is a driver whose instances answer one request after another, 100 a second.
+// Requests per second. They are few, so that a busy machine keeps up under the race detector.
+const (
+	instanceRate = 40
+	offeredRate  = 4 * instanceRate
+)
+
+// slowServers is a driver whose instances answer one request after another, at instanceRate.
 type slowServers struct {
 	driver.Driver
 	t *testing.T
@@ -28,7 +35,7 @@ func (d slowServers) Start(ctx context.Context, spec driver.Spec) (driver.Status
 	)
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		mu.Lock()
-		wait := max(0, time.Until(free)) + time.Second/100
+		wait := max(0, time.Until(free)) + time.Second/instanceRate
 		free = time.Now().Add(wait)
 		mu.Unlock()
 		async.Sleep(r.Context(), wait)
@@ -39,34 +46,47 @@ func (d slowServers) Start(ctx context.Context, spec driver.Spec) (driver.Status
 	return status, err
 }
 
-// offer sends 400 requests a second through all nodes, whether or not they are answered, until the test ends.
+// offer sends requests at offeredRate through all nodes, whether or not they are answered, until the test ends.
+// It skips those for which it is late, or that exceed maxPending: on a busy machine they would pile up and slow it further.
 func offer(t *testing.T, nodes []*node.Node) {
+	const maxPending = 150
+
 	var wg sync.WaitGroup
-	transport := &http.Transport{MaxIdleConnsPerHost: 200, MaxConnsPerHost: 200}
+	transport := &http.Transport{MaxIdleConnsPerHost: maxPending}
 	t.Cleanup(transport.CloseIdleConnections)
 	t.Cleanup(wg.Wait)
+
+	var pending atomic.Int64
+	send := func(to *node.Node) {
+		defer pending.Add(-1)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+to.Traffic(), nil)
+		if resp, err := transport.RoundTrip(req); err == nil {
+			_ = resp.Body.Close()
+		}
+	}
 	wg.Go(func() {
 		for k, began := 0, time.Now(); t.Context().Err() == nil; k++ {
-			async.Sleep(t.Context(), max(0, time.Duration(k)*time.Second/400-time.Since(began)))
-			wg.Go(func() {
-				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+nodes[k%len(nodes)].Traffic(), nil)
-				if resp, err := transport.RoundTrip(req); err == nil {
-					_ = resp.Body.Close()
-				}
-			})
+			untilDue := time.Duration(k)*time.Second/offeredRate - time.Since(began)
+			if untilDue < -time.Second/2 {
+				continue
+			}
+			async.Sleep(t.Context(), max(0, untilDue))
+			if pending.Load() < maxPending {
+				pending.Add(1)
+				wg.Go(func() { send(nodes[k%len(nodes)]) })
+			}
 		}
 	})
 }
 
 // Two instances get the requests of four, and carry 20 % less than the policy says. Sized by
-// their answers, they would stay two.
+// their answers, they would stay two. It is not parallel, because its load runs in real time.
 func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
-	t.Parallel()
 	nodes := startNodes(t, true, func(c *config.Config, env *node.Environment) {
 		c.EvaluationInterval, env.Drivers[0] = 150*time.Millisecond, slowServers{env.Drivers[0], t}
 	})
 	web := fsm.Group{Name: "web", Template: "web", MinSize: 1, Desired: 2, MaxSize: 12, Service: &fsm.Service{}}
-	load := fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 125, Mode: fsm.ModeShadow}
+	load := fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 1.25 * instanceRate, Mode: fsm.ModeShadow}
 	propose(t, nodes, template("web", fsm.HealthCheck{Type: fsm.CheckNone}), fsm.PutGroup{Group: web}, fsm.PutPolicy{Policy: load})
 	for _, n := range nodes {
 		running(t, n, "web", 2, fsm.Healthy)
