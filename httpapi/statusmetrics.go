@@ -12,7 +12,7 @@ type statusCollector struct{ server *Server }
 
 var (
 	statusFinding = prometheus.NewDesc("paceline_status_finding",
-		"1 for each problem or warning that this node's status reports; name is the affected node, group or keyspace.", []string{"code", "severity", "name"}, nil)
+		"1 for each problem or warning that this node's status reports; name is the affected node, group, keyspace or host.", []string{"code", "severity", "name"}, nil)
 	statusFindings = prometheus.NewDesc("paceline_status_findings",
 		"Number of problems or warnings that this node's status reports.", []string{"severity"}, nil)
 )

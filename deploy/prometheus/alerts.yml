@@ -140,6 +140,13 @@ groups:
         annotations:
           summary: "Shards of {{ $labels.keyspace }} are under-replicated"
           description: "Start the missing node, or add a new one."
+      - alert: PacelineCertificateExpiring
+        expr: max by (job, name) (paceline_status_finding{code="certificate_expiring"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate for {{ or $labels.name "further hosts" }} is in the last quarter of its lifetime'
+          description: "Run `paceline certificate list` to see why it was not renewed. Once it expires, PacelineStatusProblem fires."
       - alert: PacelineStatusProblem
         expr: max by (job, code, name) (paceline_status_finding{severity="problem"}) > 0
         for: 2m

@@ -159,3 +159,12 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineStatusProblem"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_status_finding{severity="warning",code="group_in_maintenance",name="web"}', values: 1x61}
+      - {series: 'paceline_status_finding{severity="warning",code="certificate_expiring",name="shop.example.com",instance="n1"}', values: _x31 1x30}
+      - {series: 'paceline_status_finding{severity="warning",code="certificate_expiring",name="shop.example.com",instance="n2"}', values: _x31 1x30}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineCertificateExpiring"})', eval_time: 1h, exp_samples: [{value: 1}]}

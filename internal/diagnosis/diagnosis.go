@@ -62,13 +62,13 @@ type Result struct {
 
 type identity struct{ code, name string }
 
-// Unknown reports whether a finding is absent only because samples are missing. It may not have ended.
+// Unknown reports whether a finding is absent only because samples are missing, or another one stands for it. It may not have ended.
 func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code, name}] }
 
 // kinds is the order of findings, the most severe first.
 var kinds = []string{
 	client.ProblemNoLeader, client.ProblemQuorum, client.ProblemState, client.ProblemNode, client.ProblemKeyspace, client.ProblemGroup,
-	client.ProblemQuarantined, client.ProblemOldAnswer,
+	client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
 }
 
 // Diagnose applies all rules.
@@ -82,6 +82,7 @@ func Diagnose(in Input) Result {
 	d.collectReports()
 	d.collectGroups()
 	d.collectKeyspaces()
+	d.collectTLSHosts()
 
 	for _, d.rule = range rules {
 		d.rule.check(d)
@@ -107,6 +108,7 @@ type diagnosis struct {
 	nodeNamed map[string]*node
 	groups    []*group
 	keyspaces []*keyspace
+	tlsHosts  []*tlsHost
 	explained int // calls of Explain
 	// troubledGroups and troubledInstances have those with errors or waiting requests in any sample. The
 	// traffic of all others need not be added up.
@@ -131,7 +133,7 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 	}
 
 	p := client.StatusProblem{
-		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: hint,
+		Code: d.rule.Code, Severity: d.rule.Severity, Kind: d.rule.Kind, Name: name, Since: since, Hint: oneLine(hint),
 		Message: oneLine(fsm.WithoutOutput(fmt.Sprintf(format, args...))),
 	}
 	if p.Severity == client.SeverityWarning {

@@ -21,7 +21,7 @@ type group struct {
 	// unreachable counts the healthy instances on nodes that do not respond.
 	unreachable int
 	explanation *Explanation // nil until it is needed
-	lacksRoom   bool         // reported as no_capacity
+	lacksRoom   bool         // reported as no_capacity or no_private_node
 	isShort     bool         // reported as too_few_healthy
 }
 
@@ -82,7 +82,7 @@ func (d *diagnosis) explain(g *group) Explanation {
 // noCapacity does not count from the last change of size, which an autoscaler may renew for ever.
 func noCapacity(d *diagnosis) {
 	for _, g := range d.groups {
-		if g.Deleting || g.active >= g.Desired {
+		if g.Deleting || g.lacksRoom || g.active >= g.Desired {
 			continue
 		}
 

@@ -24,6 +24,7 @@ const (
 	usualElections = 3
 
 	maxExplained = 10 // groups that a plan is made for
+	maxHosts     = 10 // findings of one rule that name a host
 	maxNames     = 3  // names in one message
 )
 

@@ -1,0 +1,70 @@
+package diagnosis
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const privateNodeHint = "give nodes a private --instance-address; if a firewall protects their instances, start them with --allow-public-instances"
+
+func groupInMaintenance(d *diagnosis) {
+	for name, m := range d.State.Maintenances.All() {
+		d.report(name, m.Since, "to end it: paceline group maintenance "+name+" --off", "group %s is in maintenance: its requests get 503", name)
+	}
+}
+
+// noPrivateNode reports an internal service whose group selects only nodes that would expose its instances. More
+// capacity would not help, so it takes the place of no_capacity.
+func noPrivateNode(d *diagnosis) {
+	for _, g := range d.groups {
+		if !g.Service.IsInternal() || g.Deleting || (g.MaxSize == 0 && !g.EveryNode) {
+			continue
+		}
+
+		exposing, hasOther := d.nodesFor(g.Group)
+		if len(exposing) == 0 || hasOther {
+			continue
+		}
+
+		detail := "instances listen on a public address on " + listNames(exposing)
+		if g.active > 0 {
+			detail += ", and the group still has " + count(g.active, "instance")
+		}
+
+		g.lacksRoom = true
+		d.report(g.Name, time.Time{}, privateNodeHint, "no node may run the internal service of group %s: %s", g.Name, detail)
+	}
+}
+
+// nodesFor lists the ready nodes that a group selects but that would expose it, and reports whether it selects others.
+func (d *diagnosis) nodesFor(g *fsm.Group) (exposing []string, hasOther bool) {
+	for name, n := range d.State.Nodes.All() {
+		switch {
+		case n.State != fsm.NodeStateReady || !g.Selects(n):
+		case g.IsExposedOn(n):
+			exposing = append(exposing, name)
+		default:
+			hasOther = true
+		}
+	}
+	return exposing, hasOther
+}
+
+// linkMissing reports a group that cannot launch, because a service that it links is gone or no longer internal.
+func linkMissing(d *diagnosis) {
+	for _, g := range d.groups {
+		t, err := d.State.TemplateAt(g.Template, g.Version)
+		if err != nil || g.Deleting {
+			continue
+		}
+
+		for _, link := range t.Links {
+			target, exists := d.State.Groups.Get(link.Group)
+			if !exists || !target.Service.IsInternal() {
+				d.report(g.Name, time.Time{}, "deploy "+link.Group+" with --internal, or remove the link: paceline deploy "+g.Name+" --unlink "+link.Group,
+					"group %s cannot launch instances: it links %s, which is no internal service", g.Name, link.Group)
+			}
+		}
+	}
+}
