@@ -138,7 +138,7 @@ func (p *Proxy) Event(group, name string) uint64 {
 	return map[string]uint64{
 		"retry": t.budget.granted.Load(), "moved": t.budget.free.Load(), "over_budget": t.budget.denied.Load(), "ejection": e.ejections.Load(), "capped": e.ejectionCapped.Load(),
 		"queued": e.queued.Load(), "queue_full": e.queueFull.Load(), "queue_timeout": e.queueTimeouts.Load(), "wake": e.wakes.Load(), "client_gone": e.clientGone.Load(),
-		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(),
+		"too_large": e.tooLarge.Load(), "upgrade": e.upgrades.Load(), "bad_cookie": e.badCookies.Load(), "maintenance": e.maintenance.Load(),
 	}[name]
 }
 
