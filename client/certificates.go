@@ -22,9 +22,9 @@ type Certificate struct {
 	// State is "pending" or "failed" while there is no certificate; then "valid", "expiring" (in the last quarter of
 	// its lifetime) or "expired". It is "unused" if no service names the host any more.
 	State string `json:"state"`
-	// Progress says what the next certificate is waiting for; omitted if none is due.
+	// Progress is the step that the cluster has reached on the way to the next certificate; omitted if none is due, or if it is blocked.
 	Progress string `json:"progress,omitempty"`
-	// Blocked is true if the next certificate is due, but needs a change by a user. Progress says which.
+	// Blocked is true if the next certificate is due, but waits for the end of a backoff or for a user. Failure says why.
 	Blocked bool `json:"blocked,omitempty"`
 	// Failure is why the last order or import failed. An earlier certificate keeps being served.
 	Failure *fsm.CertificateFailure `json:"failure,omitempty"`

@@ -24,7 +24,7 @@ func (c *Client) ListSecrets(ctx context.Context, opts ...Option) (*List[fsm.Sec
 	return get[List[fsm.Secret]](ctx, c, path("secrets"), opts)
 }
 
-// DeleteSecret removes a secret that no template or notifier uses.
+// DeleteSecret removes a secret that no template, service or notifier uses.
 func (c *Client) DeleteSecret(ctx context.Context, name string, opts ...Option) error {
 	return c.act(ctx, http.MethodDelete, path("secrets", name), nil, opts)
 }

@@ -61,6 +61,8 @@ type ServiceSummary struct {
 	Hosts      []string       `json:"hosts,omitempty"`
 	PathPrefix string         `json:"pathPrefix,omitempty"`
 	Listeners  []fsm.Listener `json:"listeners,omitempty"`
+	// HTTPS is true if the nodes' HTTPS listeners serve the hosts too.
+	HTTPS bool `json:"https,omitempty"`
 }
 
 // ServiceView lists a group's endpoints at one index.

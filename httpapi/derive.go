@@ -82,6 +82,12 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return suspensionEvent(c, row)
 	case *fsm.Keyspace:
 		return keyspaceEvent(c, row)
+	case *fsm.Certificate:
+		return certificateEvent(c, row)
+	case *fsm.ACMESettings:
+		return acmeSettingsEvent(c, row)
+	case *fsm.ACMEAccount:
+		return acmeAccountEvent(c, row)
 	case *fsm.Token:
 		return accessEvent(c, "token", row.Name, "changed", "revoked"), true
 	case *fsm.Secret:
@@ -100,6 +106,7 @@ var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
 	fsm.TableMaintenances,
 	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
+	fsm.TableCertificates, fsm.TableACMESettings, fsm.TableACMEAccounts,
 }
 
 // unheard reports whether a change never becomes an event: that of a session

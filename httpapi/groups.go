@@ -77,6 +77,9 @@ var groupResource = resource[fsm.Group]{
 			g.CreatedAt, g.UpdatedAt = time.Time{}, time.Time{}
 			g.LastScaledAt, g.WokenAt, g.RetriedAt, g.SecretsAt = time.Time{}, time.Time{}, time.Time{}, 0
 		})
+		if err == nil {
+			err = c.checkSuppliedCertificate(&g)
+		}
 		set, setErr := c.defaultSet()
 		return func(revision *uint64) fsm.Command {
 			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set}

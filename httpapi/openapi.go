@@ -27,6 +27,7 @@ var tags = []*huma.Tag{
 	{Name: "metrics", Description: "Metric samples used by scaling policies."},
 	{Name: "instances", Description: "Individual instances, their health and their output."},
 	{Name: "services", Description: "Where the instances of a group can be reached."},
+	{Name: "certificates", Description: "The certificates of HTTPS services, and the CA that issues them."},
 	{Name: "sessions", Description: "Session affinity and shared session data."},
 	{Name: "nodes", Description: "The nodes of the cluster."},
 	{Name: "cluster", Description: "Leader, members and snapshots."},
@@ -260,6 +261,7 @@ var notes = map[string]note{
 	"Node":            {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
 	"Notifier": {readOnly: []string{"clusterId", "createdAt", "updatedAt", "revision"}, required: []string{"urlSecret"},
 		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
+	"Certificate":  {enums: map[string][]any{"state": {"pending", "failed", "valid", "expiring", "expired", "unused"}}},
 	"RolloutWatch": {enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
 	"Instance": {enums: map[string][]any{
 		"health": {"unknown", "healthy", "unhealthy"},

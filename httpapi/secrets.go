@@ -25,7 +25,7 @@ func secretRoutes() []*route {
 			access: Admin, write: true, media: octets, answer: fsm.Secret{}, handle: putSecret},
 		{id: "list-secrets", method: http.MethodGet, path: "/v1/secrets", tag: tag, summary: "List the secrets, without their values",
 			access: Viewer, read: true, paged: true, answer: client.List[fsm.Secret]{}, handle: listSecrets},
-		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template or notifier uses",
+		{id: "delete-secret", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a secret that no template, service or notifier uses",
 			access: Admin, write: true, status: http.StatusNoContent, handle: deleteSecret},
 		{id: "create-recovery-key", method: http.MethodPost, path: "/v1/cluster/recovery-key", tag: tag, summary: "Create the key that decrypts a snapshot's secrets in another cluster",
 			access: Admin, write: true, answer: client.RecoveryKey{}, status: http.StatusCreated, handle: createRecoveryKey,
@@ -78,6 +78,9 @@ func putSecret(c *call) error {
 		if have, err := c.s.cfg.Secrets.OpenSecret(c.ctx, old); err == nil && bytes.Equal(have, value) {
 			return c.json(http.StatusOK, hideSecret(old))
 		}
+	}
+	if err := c.checkCertificateValue(s, name, value); err != nil {
+		return err
 	}
 	cmd, err := c.s.cfg.Secrets.SealSecret(c.ctx, name, value)
 	if err != nil {

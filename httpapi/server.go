@@ -64,6 +64,8 @@ type Config struct {
 	Keys Keys
 	// Secrets seals and opens secrets; nil refuses them as unavailable.
 	Secrets Secrets
+	// Served asks the nodes which certificates they serve; nil reports none.
+	Served ServedCertificates
 	// Notifiers checks and tests notifiers; nil refuses them as unavailable.
 	Notifiers Notifiers
 	// Artifacts takes uploads; nil refuses them as unavailable.

@@ -83,7 +83,7 @@ func listServices(c *call) error {
 }
 
 func summaryOf(s *fsm.State, g *fsm.Group) *client.ServiceSummary {
-	sum := &client.ServiceSummary{Group: g.Name, Index: serviceIndex(s, g.Name), Routed: g.Service != nil}
+	sum := &client.ServiceSummary{Group: g.Name, Index: serviceIndex(s, g.Name), HTTPS: g.Service.HasHTTPS(), Routed: g.Service != nil}
 	if g.Service != nil {
 		sum.Hosts, sum.PathPrefix, sum.Listeners = g.Service.Hosts, g.Service.PathPrefix, g.Service.WithDefaults().Listeners
 	}

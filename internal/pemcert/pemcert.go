@@ -63,10 +63,7 @@ func Parse(data []byte, now time.Time) (*Bundle, error) {
 		return nil, err
 	}
 
-	b := &Bundle{Leaf: chain[0]}
-	for _, c := range chain {
-		b.Chain = append(b.Chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
-	}
+	b := &Bundle{Chain: encode(chain), Leaf: chain[0]}
 	b.Key, err = x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, errDamagedKey
@@ -82,8 +79,15 @@ func (b *Bundle) Covers(host string) bool {
 	return b.Leaf.VerifyHostname(host) == nil
 }
 
-// readChain returns the certificates without repetitions: a leaf is often joined with a full chain that has it too.
-func readChain(blocks []pem.Block) (chain []*x509.Certificate, err error) {
+func encode(certificates []*x509.Certificate) (text []byte) {
+	for _, c := range certificates {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
+	}
+	return text
+}
+
+// readCertificates drops repetitions: a leaf is often joined with a full chain that has it too.
+func readCertificates(blocks []pem.Block) (chain []*x509.Certificate, err error) {
 	for k, block := range blocks {
 		if block.Type == "PKCS7" {
 			return nil, errors.New("the chain is in PKCS #7; convert it with: openssl pkcs7 -print_certs -in FILE")
@@ -100,8 +104,14 @@ func readChain(blocks []pem.Block) (chain []*x509.Certificate, err error) {
 			chain = append(chain, c)
 		}
 	}
+	return chain, nil
+}
 
+func readChain(blocks []pem.Block) ([]*x509.Certificate, error) {
+	chain, err := readCertificates(blocks)
 	switch {
+	case err != nil:
+		return nil, err
 	case len(chain) == 0:
 		return nil, errors.New("there is no certificate; join the chain and the key: cat fullchain.pem privkey.pem")
 	case len(chain) > MaxChain:

@@ -1,0 +1,138 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/base64"
+	"net/http"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/pemcert"
+)
+
+const acmeNoun = "ACME configuration"
+
+// acmeStatus copies the settings field by field, so that no key can follow.
+func acmeStatus(s *fsm.State) client.ACMEStatus {
+	settings, configured := s.ACME()
+	if !configured {
+		return client.ACMEStatus{}
+	}
+
+	status := client.ACMEStatus{
+		Configured: true, Paused: settings.Paused, Email: settings.Email, Directory: settings.Directory,
+		RootCAs: settings.RootCAs, EABKeyID: settings.EABKeyID, UpdatedAt: settings.UpdatedAt,
+	}
+	if account, exists := s.ACMEAccounts.Get(settings.Directory); exists {
+		status.Account = account.URL
+		status.Failure = account.Failure
+	}
+	return status
+}
+
+func getACME(c *call) error {
+	s, err := c.state()
+	if err != nil {
+		return err
+	}
+	if err := c.found(s.ACMESettings.Len()); err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, acmeStatus(s))
+}
+
+// configureACME merges the request into the settings of a strong state, and stores them if those are still the same.
+func configureACME(c *call) error {
+	var req client.ACMERequest
+	if err := c.body(&req, nil); err != nil {
+		return err
+	}
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return err
+	}
+
+	old, exists := s.ACME()
+	if !exists {
+		old = &fsm.ACMESettings{}
+	}
+	settings, err := mergeACME(old, req)
+	if err != nil {
+		return err
+	}
+	if err := c.setEABKey(&settings, req.EABKey); err != nil {
+		return err
+	}
+	if err := settings.Validate(); err != nil { // before the log gets a URL with a password
+		return err
+	}
+
+	s, err = c.writeAndRead(fsm.ConfigureACME{Settings: settings, Reissue: req.Reissue, IfRevision: new(old.Revision)})
+	if err != nil {
+		return err
+	}
+	return c.json(http.StatusOK, acmeStatus(s))
+}
+
+// mergeACME applies the request but its key. Root certificates and an external account belong to one CA.
+func mergeACME(old *fsm.ACMESettings, req client.ACMERequest) (fsm.ACMESettings, error) {
+	given := func(value *string, otherwise string) string { return strings.TrimSpace(*cmp.Or(value, &otherwise)) }
+
+	settings := fsm.ACMESettings{
+		Email:     given(req.Email, old.Email),
+		Directory: cmp.Or(given(req.Directory, old.Directory), client.LetsEncrypt),
+	}
+	if settings.Directory != old.Directory {
+		old = &fsm.ACMESettings{}
+	}
+
+	settings.EABKeyID = given(req.EABKeyID, old.EABKeyID)
+	if settings.EABKeyID == old.EABKeyID {
+		settings.EABKey = old.EABKey
+	}
+
+	if text := given(req.RootCAs, old.RootCAs); text != "" {
+		roots, err := pemcert.ParseRoots([]byte(text))
+		if err != nil {
+			return settings, invalidField(acmeNoun, "", "rootCas", "is not usable: "+err.Error())
+		}
+		settings.RootCAs = string(roots)
+	}
+	return settings, nil
+}
+
+// setEABKey seals a new key of the external account, or checks that this cluster can open the stored one.
+func (c *call) setEABKey(settings *fsm.ACMESettings, key *string) error {
+	if key != nil && *key == "" {
+		settings.EABKey = nil
+		return nil
+	}
+	if key == nil && settings.EABKey == nil {
+		return nil
+	}
+	if c.s.cfg.Secrets == nil {
+		return unavailable(c.s.cfg.Node + " does not store secrets")
+	}
+
+	if key == nil {
+		if _, err := c.s.cfg.Secrets.OpenSecret(c.ctx, settings.EABKey.AsSecret(fsm.EABKeyName)); err != nil {
+			return cmp.Or[error](c.ctx.Err(), invalidField(acmeNoun, "", "eabKey", "must be given again: this cluster cannot decrypt the stored one"))
+		}
+		return nil
+	}
+
+	// Some CAs hand the key out with padding, or in standard base64.
+	text := strings.NewReplacer("+", "-", "/", "_").Replace(strings.Trim(*key, "\ufeff \t\r\n="))
+	mac, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(mac) == 0 {
+		return invalidField(acmeNoun, "", "eabKey", "must be the HMAC key in base64url, as the CA hands it out")
+	}
+
+	sealed, err := c.s.cfg.Secrets.SealSecret(c.ctx, fsm.EABKeyName, []byte(base64.RawURLEncoding.EncodeToString(mac)))
+	if err != nil {
+		return err
+	}
+	settings.EABKey = &fsm.Sealed{Key: sealed.Key, Data: sealed.Sealed}
+	return nil
+}
