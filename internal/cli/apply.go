@@ -46,6 +46,9 @@ func itemOf(source string, d document) (item, error) {
 		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, keyspace or notifier"}
 	}
 	delete(d, "kind")
+	if err := asciiHosts(d); err != nil {
+		return i, usagef("%s: %v", source, err)
+	}
 	if i.kind == "template" {
 		runProcess(d)
 	}
@@ -191,7 +194,7 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	var meta client.Meta
 	plan, err := c.Plan(ctx, req, client.Capture(&meta))
 	if err != nil {
-		return hintAtUpgrade(err)
+		return err
 	}
 	if why := reasonToReview(plan, req.Prune); why != "" && req.Plan == "" {
 		if err := a.showPlan(plan); err != nil {
@@ -216,6 +219,7 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 			_, _ = fmt.Fprintf(a.Err, "%s %s: %s\n", i.Kind, i.Name, clean(text))
 		}
 	}
+	a.warnUntold(a.checkAppliedCertificates(ctx, c, plan))
 	deadline := time.Now().Add(wait)
 	for _, i := range plan.Items {
 		if wait > 0 && i.Kind == fsm.KindGroup {

@@ -38,6 +38,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy web ./build/web                  # new version, same settings\n"+
 			"paceline deploy web ./build/web --canary 5%,25%  # compare it with the old one first\n"+
 			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
+			"paceline deploy web ./build/web --host shop.example.com --https\n"+
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
@@ -53,7 +54,12 @@ func deployCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return d.follow(ctx, g, *detach)
+
+			hosts := d.hostsToAwait(ctx, cmd, g)
+			if err := d.follow(ctx, g, *detach); err != nil || *detach {
+				return err
+			}
+			return d.awaitCertificates(ctx, cmd, hosts)
 		})
 	cmd.Long = `Upload a program, make it the next version of the group's template, and follow the rollout.
 
@@ -66,14 +72,18 @@ in their common encodings.
 The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
 
+With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
+A failed order never rolls the version back.
+
 Exit codes: 0 the version is fully rolled out, 1 the rollout failed, 3 the rollout stalled or watching was
-interrupted, 5 a newer deploy superseded it.`
+interrupted, 5 a newer deploy superseded it, 8 the version is rolled out but a certificate is missing.`
 	cmd.GroupID = groupTools
 	ofTemplate = templateFields(cmd)
 	_ = cmd.Flags().MarkHidden("artifact") // PATH says it
 	settingFields(cmd, &ofGroup)
 	reason, detach = reasonFlag(cmd), detachFlag(cmd)
 	a.waitWatchFlag(cmd)
+	httpsWaitFlag(cmd)
 	GroupFlags(cmd, deployFlagGroups)
 	return cmd
 }
@@ -94,7 +104,7 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 
 	d.before, err = d.c.GetGroup(ctx, d.name, strong)
 	if client.CodeOf(err) == fsm.NotFound {
-		return d.checkProgram(ctx)
+		return cmp.Or(completeHTTPS(cmd, d.group, nil), d.checkProgram(ctx))
 	}
 	if err != nil {
 		return err
@@ -196,6 +206,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	}
 	if g.Service == nil {
 		return d.said("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)
+	}
+	if g.Service.HasHTTPS() {
+		return d.said("this group is routed at %s", clean(routes(g.Service)))
 	}
 	return d.said("every node routes to this group: %s (the shared port is 7780 by default)", clean(routes(g.Service)))
 }

@@ -34,11 +34,13 @@ const (
 	ExitNoLeader = 6
 	// ExitDenied is a missing token, or one without the role.
 	ExitDenied = 7
+	// ExitNoCertificate is a host that is not served over HTTPS yet, although the rest of the command succeeded.
+	ExitNoCertificate = 8
 	// ExitDiffers is a plan that has changes.
 	ExitDiffers = 10
 )
 
-const exitHelp = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 unavailable\n(no leader, no reachable node, or too few in-sync replicas), 7 permission denied, 10 plan has changes."
+const exitHelp = "Exit codes: 0 success, 1 error, 2 usage error, 3 timeout, 4 not found, 5 conflict, 6 unavailable\n(no leader, no reachable node, or too few in-sync replicas), 7 permission denied, 8 no certificate,\n10 plan has changes."
 
 // usageError is a mistake in the command line.
 type usageError struct{ text, hint string }
@@ -82,6 +84,8 @@ func codeOf(err error) int {
 		return ExitNoLeader
 	case fsm.Unauthorized, fsm.Forbidden:
 		return ExitDenied
+	case codeNoCertificate:
+		return ExitNoCertificate
 	}
 	return ExitError
 }

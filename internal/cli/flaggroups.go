@@ -82,6 +82,7 @@ var deployFlagGroups = []FlagGroup{
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
 	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
+	{"HTTPS", []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
 	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},
 	{"Autoscaling", []string{
 		"scale-on", "max-hourly-cost",

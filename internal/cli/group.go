@@ -39,6 +39,8 @@ func groupView(a *app) view[fsm.Group] {
 func groupCommand(a *app) *cobra.Command {
 	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: completeGroupPatch, waits: true, createReplaces: true}
 	r.flagGroups = deployFlagGroups
+	r.check = func(cmd *cobra.Command, d document) error { return completeHTTPS(cmd, d, nil) }
+	r.after = a.checkCertificates
 	return noun("group", "Manage groups of instances",
 		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a), groupMaintenance(a),
 		groupRollback(a), groupRestart(a), groupPromote(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupAdvise(a), groupWatch(a))
@@ -64,6 +66,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	placementFields(cmd, f)
 	f.integer(cmd, "priority", "priority", "priority for scarce capacity, from 0 to 1000; below --min, the group may displace instances of lower ones")
 	serviceFields(cmd, f)
+	httpsFields(cmd, f)
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
 }

@@ -139,6 +139,9 @@ func routes(s *fsm.Service) string {
 	if s == nil {
 		return ""
 	}
+	if s.HasHTTPS() {
+		return httpsRoutes(s)
+	}
 	full := s.WithDefaults()
 	tcp, http, shared := []string{}, []string{}, false
 	for _, l := range full.Listeners {

@@ -147,8 +147,15 @@ func (d document) set(path string, v any) {
 		}
 		at = inner
 	}
-	at[parts[len(parts)-1]] = v
+
+	last := parts[len(parts)-1]
+	if _, hasObject := at[last].(map[string]any); !hasObject || v != (anyObject{}) {
+		at[last] = v
+	}
 }
+
+// anyObject is set as an empty object, unless a file has given that object fields.
+type anyObject struct{}
 
 // json renders the document.
 func (d document) json() ([]byte, error) {

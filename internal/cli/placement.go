@@ -67,6 +67,9 @@ func sizeFlag(cmd *cobra.Command) string {
 
 // completeGroupPatch checks and completes the fields of an update, by the group as it is.
 func completeGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch document) error {
+	if err := completeHTTPSPatch(ctx, c, cmd, name, patch); err != nil {
+		return err
+	}
 	if sizeFlag(cmd) != "" {
 		g, err := c.GetGroup(ctx, name, strong)
 		if err != nil {

@@ -77,7 +77,7 @@ func planCommand(a *app) *cobra.Command {
 			}
 			plan, err := c.Plan(ctx, req)
 			if err != nil {
-				return hintAtUpgrade(err)
+				return err
 			}
 			if err := a.showPlan(plan); err != nil || plan.Hash == "" {
 				return err
@@ -91,14 +91,6 @@ hash: pass it to apply as --plan HASH to make exactly these changes and no other
 Use -o wide to also show the fields of new resources.`
 	f.add(cmd)
 	return cmd
-}
-
-// hintAtUpgrade explains the answer of a node that is too old to make plans.
-func hintAtUpgrade(err error) error {
-	if p, is := errors.AsType[*client.Problem](err); is && p.Code == fsm.NotFound && strings.HasPrefix(p.Detail, `path "/v1/plan"`) {
-		p.Hint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
-	}
-	return err
 }
 
 var planSigns = map[string]string{fsm.PlanCreated: "+", fsm.PlanChanged: "~", fsm.PlanDeleted: "-", fsm.PlanUnchanged: "=", fsm.PlanKept: "="}

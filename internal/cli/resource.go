@@ -35,6 +35,8 @@ type resource[T any] struct {
 	upload func(context.Context, *client.Client, *cobra.Command, document) error
 	// preset completes a whole description; nil for nothing.
 	preset func(document)
+	// check refuses or completes a whole description by its flags; nil for nothing.
+	check func(*cobra.Command, document) error
 	// waits says that its writes have --wait.
 	waits bool
 	// createReplaces says that create has --if-revision, with which it replaces that revision.
@@ -89,6 +91,11 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			}
 			if r.preset != nil && verb != "update" {
 				r.preset(d)
+			}
+			if r.check != nil && verb != "update" {
+				if err := r.check(cmd, d); err != nil {
+					return err
+				}
 			}
 			name, err := d.named(args, before, "name")
 			if err != nil {

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,7 +30,7 @@ func secretView(a *app) view[fsm.Secret] {
 }
 
 func secretCommand(a *app) *cobra.Command {
-	return noun("secret", "Manage secrets for instances and notifiers", secretSet(a), secretList(a), secretDelete(a))
+	return noun("secret", "Manage secrets for instances, certificates and notifiers", secretSet(a), secretList(a), secretDelete(a))
 }
 
 func secretSet(a *app) *cobra.Command {
@@ -43,11 +45,23 @@ func secretSet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if s.Version > 1 && holdsCertificate(ctx, c, s.Name, value) {
+				return a.said("secret %s saved as version %d; the nodes switch to its certificate without a restart: paceline certificate list", s.Name, s.Version)
+			}
 			if s.Version > 1 {
 				return a.said("secret %s saved as version %d; groups that use it are updated by a rollout: paceline rollout list", s.Name, s.Version)
 			}
 			return a.said("secret %s saved as version %d", s.Name, s.Version)
 		})
+}
+
+// holdsCertificate reports whether a service has its certificate in a secret. It only chooses a message, so errors count as no.
+func holdsCertificate(ctx context.Context, c *client.Client, name string, value []byte) bool {
+	if !bytes.Contains(value, []byte("CERTIFICATE")) {
+		return false
+	}
+	l, err := c.ListCertificates(ctx, client.WithLimit(maxPage))
+	return err == nil && slices.ContainsFunc(l.Items, func(cert client.Certificate) bool { return cert.Secret == name })
 }
 
 // secretValue reads a value as it is, or asks a person for a line.
@@ -69,7 +83,7 @@ func secretList(a *app) *cobra.Command {
 }
 
 func secretDelete(a *app) *cobra.Command {
-	return a.verb("delete SECRET", "Delete a secret that no template or notifier uses", "paceline secret delete shop-db", exactly(1),
+	return a.verb("delete SECRET", "Delete a secret that no template, service or notifier uses", "paceline secret delete shop-db", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if err := c.DeleteSecret(ctx, args[0]); err != nil {
 				return err

@@ -21,11 +21,18 @@ func serviceView() view[client.ServiceSummary] {
 			{title: "ENDPOINTS", cell: func(s *client.ServiceSummary) string { return strconv.Itoa(s.Endpoints) }},
 			{title: "DRAINING", wide: true, cell: func(s *client.ServiceSummary) string { return strconv.Itoa(s.Draining) }},
 			{title: "LISTENERS", cell: func(s *client.ServiceSummary) string { return dash(listenersOf(s)) }},
-			{title: "HOSTS", cell: func(s *client.ServiceSummary) string { return dash(strings.Join(s.Hosts, ",")) }},
+			{title: "HOSTS", cell: func(s *client.ServiceSummary) string { return dash(hostsOf(s)) }},
 			{title: "PATH", wide: true, cell: func(s *client.ServiceSummary) string { return dash(s.PathPrefix) }},
 			{title: "INDEX", cell: func(s *client.ServiceSummary) string { return strconv.FormatUint(s.Index, 10) }},
 		},
 	}
+}
+
+func hostsOf(s *client.ServiceSummary) string {
+	if s.HTTPS {
+		return httpsURLs(s.Hosts, "")
+	}
+	return strings.Join(s.Hosts, ",")
 }
 
 func listenersOf(s *client.ServiceSummary) string {

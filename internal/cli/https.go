@@ -1,0 +1,164 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/net/idna"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+var httpsFlags = []string{"https", "https-secret", "allow-http", "hsts"}
+
+// httpsFields are the flags of a service's HTTPS settings.
+func httpsFields(cmd *cobra.Command, f *fields) {
+	cmd.Flags().Bool("https", false, "serve the hosts over HTTPS, with certificates from ACME unless --https-secret is set; --https=false turns it off")
+	f.tie(cmd, "https", "service.https", func(c *cobra.Command) (any, error) {
+		if isOn, _ := c.Flags().GetBool("https"); isOn {
+			return anyObject{}, nil
+		}
+		return nil, nil
+	})
+
+	f.text(cmd, "https-secret", "service.https.secret", "secret with a PEM certificate chain and its key; implies --https, and \"\" returns to ACME")
+	f.boolean(cmd, "allow-http", "service.https.allowHttp", "serve plain HTTP requests instead of redirecting them to HTTPS")
+
+	cmd.Flags().String("hsts", "", "max-age of the Strict-Transport-Security header, as a `duration` such as 1h or 365d; 0 sends none")
+	f.tie(cmd, "hsts", "service.https.hsts", func(c *cobra.Command) (any, error) { return parseHSTS(c.Flag("hsts").Value.String()) })
+
+	for _, flag := range []string{"https-secret", "hsts"} {
+		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.NoFileCompletions)
+	}
+}
+
+// parseHSTS reads a duration, or a number of days.
+func parseHSTS(text string) (string, error) {
+	number, isDays := strings.CutSuffix(text, "d")
+	if days, err := strconv.ParseUint(number, 10, 16); err == nil && isDays {
+		return (time.Duration(days) * 24 * time.Hour).String(), nil
+	}
+
+	age, err := time.ParseDuration(text)
+	if err != nil {
+		return "", fmt.Errorf("--hsts must be a duration such as 1h or 365d, not %q", text)
+	}
+	return age.String(), nil
+}
+
+// httpsFlagOf returns the last of [httpsFlags] that was given, or "".
+func httpsFlagOf(cmd *cobra.Command) (given string) {
+	for _, flag := range httpsFlags {
+		if cmd.Flags().Changed(flag) {
+			given = flag
+		}
+	}
+	return given
+}
+
+// completeHTTPSPatch is [completeHTTPS] for an update of a group.
+func completeHTTPSPatch(ctx context.Context, c *client.Client, cmd *cobra.Command, name string, patch document) error {
+	if httpsFlagOf(cmd) == "" {
+		return asciiHosts(patch)
+	}
+
+	g, err := c.GetGroup(ctx, name, strong)
+	if err != nil {
+		return err
+	}
+	return completeHTTPS(cmd, patch, g.Service)
+}
+
+// completeHTTPS converts international host names, and checks the HTTPS flags against the service as it is, which may
+// be nil. No flag but --https and --https-secret turns HTTPS on, and --https=false creates no service.
+func completeHTTPS(cmd *cobra.Command, d document, old *fsm.Service) error {
+	flag := httpsFlagOf(cmd)
+	if flag == "" {
+		return asciiHosts(d)
+	}
+	isOn, _ := cmd.Flags().GetBool("https")
+	isOff := !isOn && cmd.Flags().Changed("https")
+	hasSecret := cmd.Flag("https-secret").Value.String() != ""
+
+	switch {
+	case cmd.Flags().Changed("no-service"):
+		return usagef("--no-service cannot be used with --%s", flag)
+	case isOff && flag != "https":
+		return usagef("--https=false cannot be used with --%s", flag)
+	case isOff && !old.HasHTTPS():
+		service, _ := d["service"].(map[string]any)
+		delete(service, "https")
+		if len(service) == 0 && !cmd.Flags().Changed("file") {
+			delete(d, "service")
+		}
+	case !isOn && !hasSecret && !old.HasHTTPS() && !cmd.Flags().Changed("file"):
+		return usagef("--%s needs a service with HTTPS; add --https", flag)
+	}
+	return asciiHosts(d)
+}
+
+// asciiHosts converts the international names among the hosts of a group's description to punycode.
+func asciiHosts(d document) (err error) {
+	convert := func(host string) string {
+		ascii, problem := asciiHost(host)
+		err = errors.Join(err, problem)
+		return ascii
+	}
+
+	service, _ := d["service"].(map[string]any)
+	switch hosts := service["hosts"].(type) {
+	case []string: // from flags
+		for k, host := range hosts {
+			hosts[k] = convert(host)
+		}
+	case []any: // from a file
+		for k, host := range hosts {
+			if text, isText := host.(string); isText {
+				hosts[k] = convert(text)
+			}
+		}
+	}
+	return err
+}
+
+// asciiHost returns a host name as browsers send it. The API judges one that is in ASCII already.
+func asciiHost(host string) (string, error) {
+	if !strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return host, nil
+	}
+
+	name, isWildcard := strings.CutPrefix(host, "*.")
+	ascii, err := idna.Lookup.ToASCII(name)
+	if err != nil {
+		return "", usagef("%q is not a valid international host name: %v", host, err)
+	}
+	if isWildcard {
+		ascii = "*." + ascii
+	}
+	return ascii, nil
+}
+
+// httpsURLs returns the URLs of hosts that are served over HTTPS.
+func httpsURLs(hosts []string, pathPrefix string) string {
+	urls := make([]string, len(hosts))
+	for k, host := range hosts {
+		urls[k] = "https://" + host + pathPrefix
+	}
+	return strings.Join(urls, ",")
+}
+
+// httpsRoutes describes a service with HTTPS by its URLs and its dedicated ports.
+func httpsRoutes(s *fsm.Service) string {
+	text := httpsURLs(s.Hosts, s.PathPrefix)
+	for _, port := range s.OwnPorts() {
+		text += fmt.Sprintf(",:%d", port)
+	}
+	return text
+}

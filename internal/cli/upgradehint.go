@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"errors"
+	"reflect"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const upgradeHint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
+
+var (
+	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+" does not exist`)
+	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier) "[^"]*" is not valid`)
+	listIndex       = regexp.MustCompile(`\[\d+\]`)
+
+	typeOfKind = map[string]reflect.Type{
+		fsm.KindTemplate: reflect.TypeFor[fsm.Template](), fsm.KindGroup: reflect.TypeFor[fsm.Group](), fsm.KindPolicy: reflect.TypeFor[fsm.Policy](),
+		fsm.KindKeyspace: reflect.TypeFor[fsm.Keyspace](), fsm.KindNotifier: reflect.TypeFor[fsm.Notifier](),
+	}
+)
+
+// explainOldNode rewords the error of a node that lacks a path, parameter or field which this program knows.
+// A misspelled field in a file keeps its error.
+func explainOldNode(cmd *cobra.Command, err error) {
+	p, is := errors.AsType[*client.Problem](err)
+	if !is || cmd.Name() == "api" { // it sends what the user writes
+		return
+	}
+	if isUnknownPath(p) {
+		p.Hint = upgradeHint
+	}
+
+	for k, x := range p.Errors {
+		isNewField := strings.HasPrefix(x.Message, "is not a known field") && (isSetByFlag(cmd, x.Field) || isFieldOfKind(p.Detail, x.Field))
+		if isNewField || strings.HasPrefix(x.Message, "is not a known parameter") {
+			p.Errors[k].Message = "is not supported by the node's version"
+			p.Hint = upgradeHint
+		}
+	}
+}
+
+func isUnknownPath(p *client.Problem) bool {
+	return p.Code == fsm.NotFound && unknownPathText.MatchString(p.Detail)
+}
+
+// isSetByFlag reports whether a given flag sets the field, or one within it.
+func isSetByFlag(cmd *cobra.Command, field string) (isSet bool) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		for _, path := range f.Annotations[pathOfFlag] {
+			isSet = isSet || strings.HasPrefix(path+".", field+".")
+		}
+	})
+	return isSet
+}
+
+// isFieldOfKind reports whether the kind of resource that an error names has a field in this version.
+func isFieldOfKind(detail, field string) bool {
+	match := invalidKindText.FindStringSubmatch(detail)
+	if match == nil {
+		return false
+	}
+
+	t := typeOfKind[match[1]]
+	for name := range strings.SplitSeq(listIndex.ReplaceAllString(field, ""), ".") {
+		t = typeOfField(t, name)
+		if t == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// typeOfField returns the type of what a JSON name selects in a struct or a map, or nil.
+func typeOfField(t reflect.Type, name string) reflect.Type {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
+		t = t.Elem()
+	}
+
+	switch t.Kind() {
+	case reflect.Map:
+		return t.Elem()
+	case reflect.Struct:
+		for _, f := range reflect.VisibleFields(t) {
+			if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag == name {
+				return f.Type
+			}
+		}
+	}
+	return nil
+}
