@@ -156,6 +156,30 @@ func (r *roster) adopt(key ClusterKey, links [][]byte) error {
 	return r.cfg.Keys.Save(key)
 }
 
+// stateKey returns the cluster key of this node's state, also if the node has a newer one. A node saves a rotated key
+// as soon as it has applied the rotation, but after a restart it applies only the entries that its log knows to be
+// committed. Without a quorum it stays there, and finds the older key in its own row.
+func (r *roster) stateKey(ctx context.Context) (peer.Secret, *fsm.KeyChain, error) {
+	for {
+		s := r.replica.State()
+		newest, genuine := r.chain(s)
+		if genuine {
+			key := r.identity.ClusterKey()
+			if !key.Public().Equal(ed25519.PublicKey(newest.Public)) && r.isEnrolled(s) {
+				me, _ := s.Members.Get(r.cfg.Name)
+				key, _ = r.identity.Unseal(me.ClusterKey) // checked below
+			}
+			if key.Public().Equal(ed25519.PublicKey(newest.Public)) {
+				return key, newest, nil
+			}
+		}
+
+		if !async.Sleep(ctx, retryWaitMin) {
+			return peer.Secret{}, nil, ctx.Err()
+		}
+	}
+}
+
 // newestKey returns the cluster key of this node's state, for which keepKeys may need a
 // moment.
 func (r *roster) newestKey(ctx context.Context) (ClusterKey, *fsm.State, error) {

@@ -80,12 +80,20 @@ func (sc *secrets) SealSecret(ctx context.Context, name string, value []byte) (f
 	return fsm.PutSecret{Secret: name, Key: v.Newest, Sealed: peer.Secret(v.Data[v.Newest]).SealData("secret "+name, value)}, nil
 }
 
-// OpenSecret returns the value of a secret.
+// OpenSecret returns the value of a secret. It needs no quorum for one that this node's state has.
 func (sc *secrets) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error) {
-	v, _, err := sc.vault(ctx)
+	if !sc.Closed() {
+		return nil, errNoVault()
+	}
+	clusterKey, chain, err := sc.roster.stateKey(ctx)
 	if err != nil {
 		return nil, err
 	}
+	v, err := openVault(clusterKey, chain.Vault)
+	if err != nil {
+		return nil, err
+	}
+
 	key, has := v.Data[s.Key]
 	if !has || len(key) != len(peer.Secret{}) {
 		return nil, fsm.Errorf(fsm.Unavailable, "secret", s.Name, "was encrypted by another cluster").WithHint("set it again: paceline secret set %s < FILE", s.Name)
