@@ -44,6 +44,7 @@ var layers = []layer{
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
 	{dir: "internal/fsmtest", may: []string{"fsm"}},
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
+	{dir: "internal/certstore", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/conditions", may: []string{"fsm", "cluster/wal"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/async"},
 	{dir: "internal/fileowner"},
@@ -69,7 +70,7 @@ var layers = []layer{
 	{dir: "internal/notify", may: []string{"fsm", "client"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/errtext", may: []string{"fsm"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
-	{dir: "internal/node", may: append(slices.Clone(everything), "internal/acme", "internal/notify", "internal/drain"), testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/node", may: append(slices.Clone(everything), "internal/certstore", "internal/acme", "internal/notify", "internal/drain"), testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
