@@ -59,7 +59,10 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 		c.byGroup[m.Group] = append(c.byGroup[m.Group], m)
 	}
 	for name, n := range s.Nodes.All() {
-		c.lacksProxy = c.lacksProxy || n.State != fsm.NodeStateDown && n.Traffic != "" && !c.proxies[name]
+		routes := n.Traffic != "" || n.HTTP != "" || n.HTTPS != ""
+		if n.State != fsm.NodeStateDown && routes && !c.proxies[name] {
+			c.lacksProxy = true
+		}
 	}
 	if s.Level() < fsm.LevelAutoscaling { // the proxies of an older release report only on instances
 		c.lacksProxy = c.lacksProxy && !allAnswered

@@ -29,6 +29,8 @@ var agentFlagGroups = []cli.FlagGroup{
 	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
 	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log", "shutdown-delay"}},
+	{Title: "HTTPS", Flags: []string{"http-addr", "https-addr"}},
+	{Title: "Internal Service", Flags: []string{"internal-addr", "allow-public-instances"}},
 	{Title: "Service Discovery", Flags: []string{"dns-addr", "dns-domain", "dns-ttl", "xds-addr"}},
 	{Title: "Autoscaling", Flags: []string{"evaluation-interval", "prometheus-url", "prometheus-auth-file", "prometheus-ca-file", "prometheus-tenant", "prometheus-tenant-header"}},
 	{Title: "Logging and Debugging", Flags: []string{"log-level", "log-format", "debug-addr"}},
@@ -50,12 +52,14 @@ restarts. To remove a node permanently, use "paceline node leave".
 Every flag can also be set with an environment variable (--data-dir becomes
 PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
 Flags override the environment, which overrides the file.
-SIGHUP reloads the token file and the files of --api-cert, --api-key, --traffic-cert and --traffic-key.`,
+The files of --api-cert, --api-key, --traffic-cert and --traffic-key are reloaded when
+they change. SIGHUP reloads them at once, and the token file too.`,
 		Example: `  # three nodes on one machine; the CLI connects to the first by default
   for i in 7700 7800 7900; do
     paceline agent --name n$i --data-dir data/n$i --port-base $i \
       --bootstrap-expect 3 --join 127.0.0.1:7702,127.0.0.1:7802,127.0.0.1:7902 &
   done
+  paceline agent --advertise auto --http-addr :80 --https-addr :443
   paceline agent --config /etc/paceline/agent.yaml`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -10,6 +11,9 @@ import (
 func (n *Node) DoorsWith(c config.Config, d driver.Driver) []string {
 	return (&Node{cfg: c, cluster: n.cluster, drivers: []driver.Driver{d}}).insecure()
 }
+
+// RowAt is what the node registers in a state.
+func (n *Node) RowAt(s *fsm.State) fsm.Node { return n.rowAt(s) }
 
 // QuorumOf is the quorum that a node reports.
 var QuorumOf = quorumOf

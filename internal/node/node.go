@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/internal/certstore"
 	"github.com/pacelinehq/paceline/internal/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
@@ -94,7 +95,8 @@ type Node struct {
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
 	api        *httpapi.Server
-	proxy      *proxy.Proxy     // nil when traffic is off
+	proxy      *proxy.Proxy     // nil without the API
+	certstore  *certstore.Store // nil without --http-addr and --https-addr
 	sessions   *session.Manager // nil without the API
 	store      *store.Store     // nil without a directory
 	jobs       *job.Jobs        // over what the stores have; nil as well
@@ -181,6 +183,9 @@ func (n *Node) newCluster() (err error) {
 			if err := n.cfg.CheckExposed(); err != nil {
 				return err
 			}
+			if err := n.cfg.CheckHTTPSWithoutKey(); err != nil {
+				return err
+			}
 		}
 	}
 	if err := n.newTrail(); err != nil {
@@ -206,6 +211,7 @@ func (n *Node) newCluster() (err error) {
 	n.row = fsm.Node{
 		Name: n.cfg.Name, Incarnation: incarnation, Zone: n.cfg.Zone, Labels: n.cfg.Labels,
 		Resources: n.offered(), API: n.cfg.AdvertisedAPI(), Version: n.cfg.Version,
+		PrivateInstances: new(n.cfg.PrivateInstances()),
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (n *Node) keepRegistered(ctx context.Context) {
 			async.Sleep(ctx, registerRetry)
 			continue
 		}
-		if row, _ := s.Nodes.Get(n.cfg.Name); !n.mustRegister(s) && row.ArtifactPlatform == n.artifactPlatform(s) {
+		if row, _ := s.Nodes.Get(n.cfg.Name); !n.mustRegister(s) && isComplete(row, n.rowAt(s)) {
 			n.known = true
 			n.registered.Store(true)
 			pause = registerRetry
@@ -55,14 +55,28 @@ func (n *Node) mustRegister(s *fsm.State) bool {
 	return !ok || row.Incarnation != n.row.Incarnation || row.State == fsm.NodeStateDown
 }
 
+// rowAt returns the node's row without the fields that a state's feature level does not allow yet.
+func (n *Node) rowAt(s *fsm.State) fsm.Node {
+	row := n.row
+	row.ArtifactPlatform = n.artifactPlatform(s)
+	if s.Level() < fsm.LevelOperations {
+		row.HTTP, row.HTTPS, row.PrivateInstances = "", "", nil
+	}
+	return row
+}
+
+// isComplete reports whether this process's registered row has the fields that depend on the feature level.
+func isComplete(registered *fsm.Node, wanted fsm.Node) bool {
+	return registered.ArtifactPlatform == wanted.ArtifactPlatform && registered.HTTP == wanted.HTTP && registered.HTTPS == wanted.HTTPS &&
+		(registered.PrivateInstances == nil) == (wanted.PrivateInstances == nil)
+}
+
 // register proposes the node's row. A newer process of the same name is the
 // end of this one.
 func (n *Node) register(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	row := n.row
-	row.ArtifactPlatform = n.artifactPlatform(n.cluster.State())
-	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: row})
+	_, err := n.cluster.Propose(ctx, fsm.RegisterNode{Node: n.rowAt(n.cluster.State())})
 	if err == nil {
 		n.log.Info("registered", "incarnation", n.row.Incarnation)
 		return true

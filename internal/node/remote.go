@@ -12,26 +12,28 @@ import (
 
 // remotes are the questions that this node asks other nodes, and responds to.
 type remotes struct {
-	audit      remote.Audit
-	checks     *remote.Checks
-	heartbeats *remote.Heartbeats
-	images     *remote.Images
-	inFlight   *remote.InFlight
-	logs       *remote.Logs
-	output     *remote.Output
-	ports      *remote.Ports
-	redis      *remote.RedisAddresses
-	samples    *remote.Samples
-	suspects   *remote.Suspects
-	tallies    *remote.Tallies
-	traffic    *remote.Traffic
-	witness    *remote.Witness
+	audit        remote.Audit
+	certificates *remote.Certificates
+	checks       *remote.Checks
+	heartbeats   *remote.Heartbeats
+	images       *remote.Images
+	inFlight     *remote.InFlight
+	logs         *remote.Logs
+	output       *remote.Output
+	ports        *remote.Ports
+	redis        *remote.RedisAddresses
+	samples      *remote.Samples
+	suspects     *remote.Suspects
+	tallies      *remote.Tallies
+	traffic      *remote.Traffic
+	witness      *remote.Witness
 }
 
 // newRemotes makes the clients that need only the cluster. The others are made
 // after the parts that they read from.
 func (n *Node) newRemotes() error {
 	r := &n.remote
+	r.certificates = remote.NewCertificates(n.cluster)
 	r.checks = remote.NewChecks(n.cluster)
 	r.images = remote.NewImages(n.cluster)
 	r.inFlight = remote.NewInFlight(n.cluster)
@@ -56,6 +58,11 @@ func (n *Node) serveRemotes() error {
 		dataPlane = n.proxy
 	}
 
+	var certificates remote.CertificateSource
+	if n.certstore != nil {
+		certificates = n.certstore
+	}
+
 	r := &n.remote
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
@@ -63,6 +70,7 @@ func (n *Node) serveRemotes() error {
 	r.suspects = remote.NewSuspects(n.cfg.Name, n.cluster, n.reconciler)
 	r.traffic = remote.NewTraffic(n.cfg.Name, n.cluster, dataPlane)
 
+	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)

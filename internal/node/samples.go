@@ -40,7 +40,9 @@ func (n *Node) sampleTraffic(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			n.proxy.Sample(n.cfg.Name, n.measured)
+			if n.routesRequests() {
+				n.proxy.Sample(n.cfg.Name, n.measured)
+			}
 		case <-ctx.Done():
 			return
 		}
@@ -50,6 +52,10 @@ func (n *Node) sampleTraffic(ctx context.Context) {
 // samplesSince returns the node's samples, and what arrives and waits at its proxy at this moment.
 func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 	list := n.samples.Since(since)
+	if !n.routesRequests() {
+		return list
+	}
+
 	now := time.Now()
 	add := func(group, metric string, v float64) {
 		list = append(list, scaling.MetricSample{Node: n.cfg.Name, Group: group, Instance: scaling.FromProxy, Metric: metric, Value: v, At: now})
@@ -62,10 +68,8 @@ func (n *Node) samplesSince(since time.Time) []scaling.MetricSample {
 			add(group, "waiting", waiting)
 		}
 	}
-	if n.proxy != nil {
-		n.proxy.Streams(func(group string, open int) { add(group, scaling.MetricStreams, float64(open)) })
-	}
-	if n.proxy != nil && n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
+	n.proxy.Streams(func(group string, open int) { add(group, scaling.MetricStreams, float64(open)) })
+	if n.proxy.Demand(n.cfg.EvaluationInterval, visit) {
 		add("", "", 0)
 		n.proxy.Outcomes(n.cfg.EvaluationInterval, func(group string, completed, timedOut float64) {
 			if completed > 0 {

@@ -88,7 +88,7 @@ func (n *Node) announceStop(ctx context.Context) time.Time {
 func (n *Node) needsRerouting() bool {
 	s := n.cluster.State()
 	_, _, led := n.cluster.Leader()
-	if n.proxy == nil || !led || n.left.Load() || s.Level() < fsm.LevelOperations || s.Nodes.Len() < 2 {
+	if !n.routesRequests() || !led || n.left.Load() || s.Level() < fsm.LevelOperations || s.Nodes.Len() < 2 {
 		return false
 	}
 	for _, i := range s.Instances.All() {

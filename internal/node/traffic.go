@@ -4,54 +4,105 @@ import (
 	"context"
 	"path/filepath"
 
+	"github.com/pacelinehq/paceline/internal/certstore"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 )
 
-// newProxy makes the node's data plane.
+// newProxy makes the node's data plane. With --traffic-addr off it still serves HTTPS and internal services.
 func (n *Node) newProxy() error {
 	if n.env.NoAPI {
 		return nil
 	}
 	n.sessions = session.NewManager(n.cluster, n.log)
-	if n.cfg.TrafficAddr == config.Off {
-		return nil
-	}
+
 	trusted, err := n.cfg.TrustedNetworks()
 	if err != nil {
 		return err
 	}
+	if err := config.CheckInternalAddr(n.cfg.InternalAddr); err != nil {
+		return err
+	}
+
 	cfg := proxy.Config{
-		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n.remote.ports}, Sessions: n.sessions, Addr: n.cfg.TrafficAddr, Trusted: trusted,
-		ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
+		Node: n.cfg.Name, Zone: n.cfg.Zone, Cluster: n.cluster, Proposer: portGuard{n.cluster, n.remote.ports}, Sessions: n.sessions,
+		Addr: unlessOff(n.cfg.TrafficAddr), HTTPAddr: unlessOff(n.cfg.HTTPAddr), HTTPSAddr: unlessOff(n.cfg.HTTPSAddr), InternalAddr: n.cfg.InternalAddr,
+		Trusted: trusted, ProxyProtocol: n.cfg.ProxyProtocol, AccessLog: n.cfg.AccessLog, Registerer: n.reg, Logger: n.log,
 		Buffers: proxy.BufferConfig{Dir: filepath.Join(n.cfg.DataDir, "buffers"), FreeBytes: n.freeBytes},
 	}
-	if n.cfg.TrafficCert != "" {
-		err = n.certs.LoadTraffic()
-		if err != nil {
+	if n.cfg.TrafficCert != "" && cfg.Addr != "" {
+		if err := n.certs.LoadTraffic(); err != nil {
 			return err
 		}
 		cfg.TLS = n.certs.TrafficTLS()
 	}
-	if n.proxy, err = proxy.New(cfg); err != nil {
+	if n.cfg.ServesHTTPS() {
+		n.certstore = certstore.New(certstore.Config{Cluster: n.cluster, ChallengesOnly: cfg.HTTPSAddr == "", Logger: n.log})
+		n.reg.MustRegister(n.certstore)
+		cfg.Certificates = n.certstore
+	}
+
+	n.cluster.WhileLeader("certificate anchor", certstore.Anchor(n.cluster))
+
+	n.proxy, err = proxy.New(cfg)
+	if err != nil {
 		return err
 	}
-	n.cfg.TrafficAddr = n.proxy.Addr()
-	n.row.Traffic = n.cfg.Reachable(n.cfg.TrafficAddr)
+
+	n.row.Traffic = n.listensAt(&n.cfg.TrafficAddr, n.proxy.Addr())
+	n.row.HTTP = n.listensAt(&n.cfg.HTTPAddr, n.proxy.HTTPAddr())
+	n.row.HTTPS = n.listensAt(&n.cfg.HTTPSAddr, n.proxy.HTTPSAddr())
 	return nil
+}
+
+func unlessOff(addr string) string {
+	if addr == config.Off {
+		return ""
+	}
+	return addr
+}
+
+// listensAt writes the address that a listener got into its setting, and returns it as others reach it; "" if it is off.
+func (n *Node) listensAt(setting *string, bound string) string {
+	if bound == "" {
+		return ""
+	}
+	*setting = bound
+	return n.cfg.Reachable(bound)
 }
 
 // startTraffic begins to route.
 func (n *Node) startTraffic(ctx context.Context) {
-	if n.sessions != nil { // the API routes sessions without traffic, too
-		n.wg.Go(func() { n.sessions.Run(ctx) })
-	}
 	if n.proxy == nil {
 		return
 	}
+
+	if n.certstore != nil {
+		n.certstore.Load(ctx) // first, or the connections that wait already would find no certificate
+		n.wg.Go(func() { n.certstore.Run(ctx) })
+	}
+	n.wg.Go(func() { n.certs.WatchFiles(ctx) })
+	n.wg.Go(func() { n.sessions.Run(ctx) })
 	n.wg.Go(func() { n.proxy.Run(ctx) })
 	n.wg.Go(func() { n.sampleTraffic(ctx) })
+}
+
+// routesRequests reports whether requests can arrive at the proxy. If not, its zeros are no measurements.
+func (n *Node) routesRequests() bool {
+	if n.proxy == nil {
+		return false
+	}
+	if n.row.Traffic != "" || n.cfg.ServesHTTPS() {
+		return true
+	}
+
+	for _, g := range n.cluster.State().Groups.All() {
+		if g.Service.IsInternal() {
+			return true
+		}
+	}
+	return false
 }
 
 // endTraffic ends the data plane and the DNS server at once.

@@ -63,6 +63,13 @@ type Config struct {
 	TrafficKey     string
 	AccessLog      float64
 
+	// HTTPAddr and HTTPSAddr are for services with HTTPS.
+	HTTPAddr  string
+	HTTPSAddr string
+	// InternalAddr is the IP address at which internal services have their ports.
+	InternalAddr         string
+	AllowPublicInstances bool
+
 	DNSAddr   string
 	DNSDomain string
 	DNSTTL    time.Duration

@@ -56,6 +56,8 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.TrafficKey, "traffic-key", c.TrafficKey, "PEM private key for --traffic-cert")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", c.ShutdownDelay, "how long the node keeps serving after SIGTERM while its readiness checks fail, so that load balancers in front of it can notice; at most 5m")
 	f.Float64Var(&c.AccessLog, "access-log", c.AccessLog, "fraction of proxied requests to log, from 0 to 1; above 0, failed requests are always logged")
+	c.httpsFlags(f)
+	c.internalFlags(f)
 
 	f.StringVar(&c.DNSAddr, "dns-addr", cmp.Or(c.DNSAddr, Off), "listen address of the DNS server for service discovery, UDP and TCP: host:port, \"on\" (--bind, at --port-base + 53) or \"off\"")
 	f.StringVar(&c.DNSDomain, "dns-domain", cmp.Or(c.DNSDomain, "paceline"), "domain to serve; a group resolves as GROUP.DOMAIN")

@@ -11,7 +11,7 @@ import (
 // what it can run, or should be the same on all nodes. None holds a secret, or needs a file.
 var sharedFlags = []string{
 	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval", "shutdown-delay",
-	"allow-artifacts", "allow", "allow-env", "instance-user", "instance-ports",
+	"allow-artifacts", "allow", "allow-env", "instance-user", "instance-ports", "allow-public-instances",
 	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root",
 }
 
@@ -31,6 +31,7 @@ func (c Config) JoinCommand(invitation string) string {
 		}
 	}
 
+	words = append(words, c.httpsJoinWords()...)
 	words = append(words, "--join", shellWord(invitation))
 	return strings.Join(words, " ")
 }

@@ -77,7 +77,7 @@ func (c *Config) listeners() []listener {
 			list = append(list, listener{flag: a.Flag, use: a.Use, addr: &a.Addr, port: a.Port})
 		}
 	}
-	return list
+	return append(list, c.httpsListeners()...)
 }
 
 // fillAddresses gives each listener without an address its usual port at the
@@ -116,12 +116,20 @@ func (c *Config) checkBinds(bad reportFunc) {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(*l.addr); err != nil {
-			bad(l.flag, "%q is not host:port", *l.addr)
+			bad(l.flag, "%q is not host:port%s", *l.addr, suggestAddress(*l.addr))
 		} else if !l.open && !l.forNodes && !l.tls && !IsLoopback(*l.addr) && !c.Insecure {
 			bad("insecure", "is required for --%s %s: the address is reachable from other machines and has no TLS; bind it to loopback, or pass --insecure on a trusted network", l.flag, *l.addr)
 		}
 	}
 	c.checkAdvertised(bad)
+}
+
+// suggestAddress returns the remedy for a port without its colon, or "".
+func suggestAddress(text string) string {
+	if _, err := strconv.ParseUint(text, 10, 16); err != nil {
+		return ""
+	}
+	return " (for that port on all interfaces, write :" + text + ")"
 }
 
 // checkAdvertised sees to it that the address which other nodes are told leads

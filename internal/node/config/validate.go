@@ -64,6 +64,8 @@ func (c *Config) Normalise() error {
 	c.checkBinds(bad)
 	c.checkOpen(bad)
 	c.checkTraffic(bad)
+	c.checkHTTPS(bad)
+	c.checkInternal(bad)
 	c.Docker.check(bad)
 	c.Webhook.check(bad)
 	c.Prometheus.check(bad)

@@ -15,6 +15,7 @@ const (
 	callAsk            = "ask"
 	callAudit          = "audit"
 	callBeat           = "heartbeat"
+	callCertificates   = "certificates"
 	callChecks         = "checks"
 	callConditions     = "conditions"
 	callDemand         = "demand"

@@ -36,6 +36,10 @@ func (p *Ports) Unopened(ctx context.Context, node string, opener PortOpener) ma
 	if len(failed) == 0 {
 		return nil
 	}
+	for port, reason := range failed {
+		failed[port] = withOwnUse(reason, p.own.PortUse(port))
+	}
+
 	neighbors := neighborsOf(p.cluster.State(), node)
 	if len(neighbors) == 0 {
 		return failed

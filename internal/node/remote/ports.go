@@ -38,7 +38,26 @@ func (p portUses) problem(node string, port int) string {
 			return ""
 		}
 	}
-	return here.Problem
+	return withOwnUse(here.Problem, here.Own)
+}
+
+// withOwnUse adds to the reason why a port is not open what the node itself has it for, if anything.
+func withOwnUse(problem, own string) string {
+	if problem == "" || own == "" {
+		return problem
+	}
+	return problem + " (the node uses it for " + own + ")"
+}
+
+// internalPorts returns the ports of the internal services.
+func internalPorts(s *fsm.State) map[int]bool {
+	ports := map[int]bool{}
+	for _, g := range s.Groups.All() {
+		if g.Service.IsInternal() {
+			ports[g.Service.Internal.Port] = true
+		}
+	}
+	return ports
 }
 
 // PortOpener reports the service ports that a proxy could not open, each with the reason.
@@ -50,12 +69,15 @@ type PortOpener interface {
 type Listeners interface {
 	// PortUse says what the node itself uses a port for, or "".
 	PortUse(port int) string
-	// InstanceHost is the node's address, as other nodes reach it.
-	InstanceHost() string
+	// PortHost identifies where the node opens internal or public ports, and reports whether it opens any.
+	PortHost(internal bool) (host string, opens bool)
 }
 
 // Ports asks all nodes whether they can open the ports of services.
-type Ports struct{ cluster Cluster }
+type Ports struct {
+	cluster Cluster
+	own     Listeners // set by Serve
+}
 
 // NewPorts returns the client.
 func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
@@ -63,6 +85,7 @@ func NewPorts(c Cluster) *Ports { return &Ports{cluster: c} }
 // Serve responds with what keeps this node from opening ports. The opener is nil on a node
 // without a proxy, where no service has a port.
 func (p *Ports) Serve(own Listeners, opener PortOpener) {
+	p.own = own
 	p.serveOwnPort(own)
 	handleJSON(p.cluster, callPorts, func(_ context.Context, ports []int) (any, error) {
 		uses := map[int]portUse{}
@@ -71,8 +94,12 @@ func (p *Ports) Serve(own Listeners, opener PortOpener) {
 		}
 
 		closed := opener.PortErrors()
+		internal := internalPorts(p.cluster.State())
 		for _, port := range ports {
-			uses[port] = portUse{Own: own.PortUse(port), Problem: closed[port], Host: own.InstanceHost()}
+			host, opens := own.PortHost(internal[port])
+			if opens {
+				uses[port] = portUse{Own: own.PortUse(port), Problem: closed[port], Host: host}
+			}
 		}
 		return uses, nil
 	})
@@ -114,6 +141,9 @@ func (p *Ports) checkGroups(ctx context.Context, groups []fsm.PutGroup, template
 		if err := p.checkPorts(ctx, &put.Group); err != nil {
 			return err
 		}
+		if err := p.checkInternalPort(ctx, s, &put.Group); err != nil {
+			return err
+		}
 		if err := p.checkFixedPort(ctx, s, &put.Group, templates); err != nil {
 			return err
 		}
@@ -138,7 +168,7 @@ func (p *Ports) Problems(s *fsm.State, group string) (problems []string) {
 	if !ok {
 		return nil
 	}
-	ports := g.Service.OwnPorts()
+	ports := g.Service.NodePorts()
 	uses := p.usesOfPorts(context.Background(), ports)
 	for _, node := range slices.Sorted(maps.Keys(uses)) {
 		for _, port := range ports {
@@ -169,4 +199,25 @@ func (p *Ports) checkPorts(ctx context.Context, g *fsm.Group) error {
 		}
 	}
 	return nil
+}
+
+// checkInternalPort refuses an internal service on a port that a node has for itself, unless the group has that port
+// already. It concerns all nodes, also those with --traffic-addr off.
+func (p *Ports) checkInternalPort(ctx context.Context, s *fsm.State, g *fsm.Group) error {
+	if !g.Service.IsInternal() || g.Service.Internal.Port == 0 {
+		return nil
+	}
+
+	port := g.Service.Internal.Port
+	old, exists := s.Groups.Get(g.Name)
+	if exists && slices.Contains(old.Service.NodePorts(), port) {
+		return nil
+	}
+
+	node, use := p.nodeUsing(ctx, port)
+	if node == "" {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "group", g.Name, "cannot use internal port %d: node %s uses it for %s", port, node, use).
+		WithHint("every node listens on an internal service's port; choose another, or omit it to have one allocated")
 }

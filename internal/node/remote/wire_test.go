@@ -53,6 +53,9 @@ type local struct{}
 
 func (local) Ask(context.Context, string, fsm.HealthCheck) error { return errors.New("refused") }
 func (local) Spared() map[string]string                          { return map[string]string{"web-1": "n3"} }
+func (local) Fingerprint(string) string                          { return "ab12" }
+func (local) ChallengeToken(string) string                       { return "tok" }
+func (local) PortHost(bool) (string, bool)                       { return "192.0.2.2", true }
 func (local) PortUse(int) string                                 { return "its API" }
 func (local) InstanceHost() string                               { return "192.0.2.2" }
 func (local) PortErrors() map[int]string                         { return map[int]string{7700: "in use"} }
@@ -92,13 +95,14 @@ func (local) Logs(context.Context, string, driver.LogQuery) (driver.LogChunk, er
 // newWire returns a cluster with one unhealthy instance, web-1. Its node is n2, which serves every call.
 func newWire() *wire {
 	c := fsmtest.New()
-	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n2", Incarnation: 1, Drivers: []string{"process", "docker"}, Resources: fsm.Resources{CPU: 8, MemoryMiB: 8192}}})
+	c.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n2", Incarnation: 1, HTTPS: "192.0.2.2:443", Drivers: []string{"process", "docker"}, Resources: fsm.Resources{CPU: 8, MemoryMiB: 8192}}})
 	c.Group("web", nil)
 	c.Run("web", "web-1", "n2", "192.0.2.2:20001", fsm.Unhealthy)
 	w := &wire{state: c.State(), handlers: map[string]remote.Handler{}}
 
 	echo := func(_ context.Context, request []byte) ([]byte, error) { return request, nil }
 	new(remote.Audit).Serve(w, echo)
+	remote.NewCertificates(w).Serve(local{})
 	remote.NewChecks(w).Serve(local{})
 	remote.NewHeartbeats("n2", w, local{}).Serve()
 	remote.NewConditions(w).Serve(func(uint64) conditions.Report {
@@ -132,6 +136,7 @@ func TestWireFormat(t *testing.T) {
 	var audit remote.Audit
 	audit.Serve(w, w.handlers["audit"])
 	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
+	remote.NewCertificates(w).Ask(ctx, []string{"shop.example.com"})
 	_, _ = remote.NewChecks(w).Of(ctx, instance)
 	_, _ = remote.NewHeartbeats("n1", w, nil).Heartbeat(ctx, "web-1", client.Heartbeat{Status: client.HeartbeatPass})
 	remote.NewConditions(w).Collect(ctx, 7)
@@ -158,6 +163,7 @@ func TestWireFormat(t *testing.T) {
 
 	want := []string{
 		`audit opaque -> opaque`,
+		`certificates ["shop.example.com"] -> {"shop.example.com":{"fingerprint":"ab12","token":"tok"}}`,
 		`checks web-1 -> [{"at":"2030-01-01T12:00:00Z","tookMs":1,"problem":"refused"}]`,
 		`heartbeat {"instance":"web-1","beat":{"status":"pass"}} -> {"ttl":"1m0s"}`,
 		`conditions 7 -> {"incarnation":1,"conditions":[{"type":"disk_full","message":"full","since":"2030-01-01T12:00:00Z"}]}`,

@@ -1,0 +1,143 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const (
+	// certificatesTimeout bounds a question to all nodes, so that a frozen one delays it only that long.
+	certificatesTimeout = time.Second
+	// maxHostsPerCall keeps a request and its response well below the size of a frame.
+	maxHostsPerCall = 2000
+)
+
+// CertificateSource is what this node presents to clients and to the CA.
+type CertificateSource interface {
+	// Fingerprint returns that of the certificate that the node serves for a host, or "".
+	Fingerprint(host string) string
+	// ChallengeToken returns the token of the challenge that the node answers for a host, or "".
+	ChallengeToken(host string) string
+}
+
+// HostTLS is what one node has for one host.
+type HostTLS struct {
+	// Fingerprint is that of the certificate that it serves; empty for none.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	// Token is that of the challenge that it answers; empty for none.
+	Token string `json:"token,omitempty"`
+}
+
+// NodeTLS is one node's response to [Certificates.Ask].
+type NodeTLS struct {
+	Node string
+	// HTTP and HTTPS say which listeners the node has.
+	HTTP, HTTPS bool
+	// Hosts omits the hosts for which the node has nothing. It is nil if the node did not respond.
+	Hosts map[string]HostTLS
+}
+
+// Certificates asks the nodes which certificates they serve, and which challenges they answer. The request is a list of hosts.
+type Certificates struct{ cluster Cluster }
+
+// NewCertificates returns the client.
+func NewCertificates(c Cluster) *Certificates { return &Certificates{cluster: c} }
+
+// Serve responds for this node. The source is nil on a node without an HTTP or HTTPS listener.
+func (c *Certificates) Serve(source CertificateSource) {
+	handleJSON(c.cluster, callCertificates, func(_ context.Context, hosts []string) (any, error) {
+		found := map[string]HostTLS{}
+		if source == nil {
+			return found, nil
+		}
+
+		for _, host := range hosts {
+			has := HostTLS{Fingerprint: source.Fingerprint(host), Token: source.ChallengeToken(host)}
+			if has != (HostTLS{}) {
+				found[host] = has
+			}
+		}
+		return found, nil
+	})
+}
+
+// Ask returns, in the order of their names, the nodes that are not down and have an HTTP or HTTPS listener, with what
+// each has for some hosts. Draining nodes count, because they still accept traffic. It returns within a second.
+func (c *Certificates) Ask(ctx context.Context, hosts []string) []NodeTLS {
+	return c.ask(ctx, hosts, func(n *fsm.Node) bool { return n.HTTP != "" || n.HTTPS != "" })
+}
+
+// Fingerprints returns, by node and host, the fingerprints of the certificates that the nodes serve. It has every node
+// that is not down and has an HTTPS listener; the map of one that did not respond is nil.
+func (c *Certificates) Fingerprints(ctx context.Context, hosts []string) map[string]map[string]string {
+	byNode := map[string]map[string]string{}
+	for _, n := range c.ask(ctx, hosts, func(n *fsm.Node) bool { return n.HTTPS != "" }) {
+		var byHost map[string]string
+		if n.Hosts != nil {
+			byHost = map[string]string{}
+		}
+		for host, has := range n.Hosts {
+			if has.Fingerprint != "" {
+				byHost[host] = has.Fingerprint
+			}
+		}
+		byNode[n.Node] = byHost
+	}
+	return byNode
+}
+
+// Lacking returns the nodes that have the listener for a challenge's type, but do not answer it yet or did not respond.
+func (c *Certificates) Lacking(ctx context.Context, host string, challenge fsm.Challenge) (nodes []string) {
+	listens := func(n *fsm.Node) bool { return n.HTTPS != "" }
+	if challenge.Type == fsm.ChallengeHTTP {
+		listens = func(n *fsm.Node) bool { return n.HTTP != "" }
+	}
+
+	for _, n := range c.ask(ctx, []string{host}, listens) {
+		if n.Hosts[host].Token != challenge.Token {
+			nodes = append(nodes, n.Node)
+		}
+	}
+	return nodes
+}
+
+// ask asks the chosen nodes all at once: with a limit, frozen nodes could use up the time of the others.
+func (c *Certificates) ask(ctx context.Context, hosts []string, chosen func(*fsm.Node) bool) []NodeTLS {
+	ctx, cancel := context.WithTimeout(ctx, certificatesTimeout)
+	defer cancel()
+
+	var nodes []NodeTLS
+	for name, row := range c.cluster.State().Nodes.All() {
+		if row.State != fsm.NodeStateDown && chosen(row) {
+			nodes = append(nodes, NodeTLS{Node: name, HTTP: row.HTTP != "", HTTPS: row.HTTPS != ""})
+		}
+	}
+
+	var wg sync.WaitGroup
+	for i := range nodes {
+		wg.Go(func() { nodes[i].Hosts = c.askNode(ctx, nodes[i].Node, hosts) })
+	}
+	wg.Wait()
+	return nodes
+}
+
+// askNode returns nil if the node fails, or is of a release without the call.
+func (c *Certificates) askNode(ctx context.Context, node string, hosts []string) map[string]HostTLS {
+	found := map[string]HostTLS{}
+	for some := range slices.Chunk(hosts, maxHostsPerCall) {
+		request, _ := json.Marshal(some) // strings always encode
+		response, err := c.cluster.Call(ctx, node, callCertificates, request)
+		if err != nil {
+			return nil
+		}
+		if err := json.Unmarshal(response, &found); err != nil { // adds to the map
+			return nil
+		}
+	}
+	return found
+}
