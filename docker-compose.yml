@@ -6,7 +6,7 @@
 # the web UI (/ui/) are then at http://127.0.0.1:7700, :7710 and :7720, or at the ports that
 # PACELINE_PORT_1 to PACELINE_PORT_3 name, the proxies at :7780, :7781 and :7782
 # (PACELINE_TRAFFIC_1 to 3). n1 also publishes its Redis port, :7705 (PACELINE_REDIS_PORT),
-# and :7790 (PACELINE_SERVICE_PORT) for a group that is deployed with --listen 7790.
+# HTTPS on :7743 (PACELINE_HTTPS_PORT), and :7790 (PACELINE_SERVICE_PORT) for a group that is deployed with --listen 7790.
 
 x-node: &node
   image: ${PACELINE_IMAGE:-paceline:local}
@@ -27,6 +27,7 @@ x-environment: &environment
   PACELINE_PEER_ADDR: 0.0.0.0:7701
   PACELINE_GOSSIP_ADDR: 0.0.0.0:7702
   PACELINE_TRAFFIC_ADDR: 0.0.0.0:7780
+  PACELINE_HTTPS_ADDR: 0.0.0.0:7743
   PACELINE_CLUSTER_KEY_FILE: /keys/cluster.key
   # The image has no C library and no shell, so uploaded programs must be static Linux binaries.
   PACELINE_ALLOW_ARTIFACTS: "true"
@@ -57,6 +58,7 @@ services:
     ports:
       - "127.0.0.1:${PACELINE_PORT_1:-7700}:7700"
       - "127.0.0.1:${PACELINE_TRAFFIC_1:-7780}:7780"
+      - "127.0.0.1:${PACELINE_HTTPS_PORT:-7743}:7743"
       - "127.0.0.1:${PACELINE_REDIS_PORT:-7705}:7705"
       - "127.0.0.1:${PACELINE_SERVICE_PORT:-7790}:7790"
   n2:

@@ -46,6 +46,7 @@ func compose(t *testing.T) *composed {
 	c.argv = append(c.argv, "-p", project, "-f", "../docker-compose.yml", "-f", "testdata/compose-egress.yml")
 	c.env = append(environment(), "PACELINE_IMAGE="+image)
 	c.redis, c.service = c.publish("PACELINE_REDIS_PORT"), c.publish("PACELINE_SERVICE_PORT")
+	c.publish("PACELINE_HTTPS_PORT")
 	for i := range 3 {
 		addr := c.publish(fmt.Sprintf("PACELINE_PORT_%d", i+1))
 		c.publish(fmt.Sprintf("PACELINE_TRAFFIC_%d", i+1))

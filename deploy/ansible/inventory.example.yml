@@ -9,3 +9,6 @@ paceline:
     # Settings for all nodes. Each flag of "paceline agent" has a variable: --allow is PACELINE_ALLOW.
     paceline_settings:
       PACELINE_ALLOW: /opt/web/bin/web # programs that the nodes may run
+      # For "paceline deploy --https":
+      # PACELINE_HTTP_ADDR: ":80"
+      # PACELINE_HTTPS_ADDR: ":443"

@@ -27,6 +27,7 @@ import (
 const (
 	maxDevNodes   = 8  // so that their ports are within config.PortSpan
 	devPortStride = 10 // between the port bases of two nodes
+	devHTTPPort   = 44 // from the base; config.HTTPPort is the second node's proxy here
 	devReady      = 15 * time.Second
 )
 
@@ -51,11 +52,19 @@ and all its instances. Without --data-dir, all data is discarded on exit. To run
 machine, use a --port-base that is 100 higher.
 
 The nodes run with --open-api, so any program on this machine can control them without a token.
-They share one process and cannot be killed individually. To see a node fail, run "paceline demo --ui".`,
+They share one process and cannot be killed individually. To see a node fail, run "paceline demo --ui".
+
+The first node serves HTTPS on 7743, and redirects to it from 7744. A public CA cannot reach this machine, so
+supply a certificate, for example from mkcert, as in the example below. Internal services listen on 127.0.0.1,
+127.0.0.2 and so on; on systems without those addresses, such as macOS, the nodes share 127.0.0.1.`,
 		Example: `  paceline dev
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
-  paceline dev --allow /usr/bin/python3`,
+  paceline dev --allow /usr/bin/python3
+
+  # HTTPS at https://shop.localhost:7743, in another terminal
+  cat shop.localhost.pem shop.localhost-key.pem | paceline secret set shop-tls
+  paceline deploy shop --command @sample --host shop.localhost --https --https-secret shop-tls`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(cmd.Flags().Changed("nodes")); err != nil {
@@ -188,6 +197,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			TrafficAddr:     fmt.Sprintf("127.0.0.1:%d", o.base+config.TrafficPort+i),
 			BootstrapExpect: min(o.nodes, 5), Join: slices.Clone(joins), Allow: o.allow, AllowArtifacts: true,
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
+			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
 		}
 		if o.docker {
@@ -195,6 +205,8 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 		}
 		if i == 0 {
 			cfg.DNSAddr = "on"
+			cfg.HTTPSAddr = "on"
+			cfg.HTTPAddr = fmt.Sprintf("127.0.0.1:%d", base+devHTTPPort)
 		}
 		n, err := node.New(cfg.WithDefaults(), node.Environment{})
 		if err != nil {
@@ -208,6 +220,16 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 		}
 	}
 	return nodes, nil
+}
+
+// devInternalAddr gives each node a loopback address of its own, if the system has it. Otherwise the
+// first node that opens an internal port serves the instances of all.
+func devInternalAddr(i int) string {
+	addr := fmt.Sprintf("127.0.0.%d", i+1)
+	if config.CheckInternalAddr(addr) != nil {
+		return config.DefaultInternalAddr
+	}
+	return addr
 }
 
 func stopDev(nodes []*node.Node) error {

@@ -12,7 +12,21 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-func nodeView(a *app) view[fsm.Node] {
+func nodeView(a *app) view[fsm.Node] { return nodeViewWith(a, false) }
+
+// runsInternal says whether a node may run instances of internal services.
+func runsInternal(n *fsm.Node) string {
+	switch {
+	case n.PrivateInstances == nil:
+		return "-"
+	case *n.PrivateInstances:
+		return "allowed"
+	}
+	return "refused"
+}
+
+// nodeViewWith shows the listeners of a node also without -o wide, if listeners is set.
+func nodeViewWith(a *app, listeners bool) view[fsm.Node] {
 	return view[fsm.Node]{
 		name: func(n *fsm.Node) string { return n.Name },
 		columns: []column[fsm.Node]{
@@ -25,6 +39,10 @@ func nodeView(a *app) view[fsm.Node] {
 			{title: "DRIVERS", wide: true, cell: func(n *fsm.Node) string { return dash(strings.Join(n.Drivers, ",")) }},
 			{title: "VERSION", wide: true, cell: func(n *fsm.Node) string { return dash(n.Version) }},
 			{title: "LABELS", wide: true, cell: labelsOf},
+			{title: "TRAFFIC", wide: !listeners, cell: func(n *fsm.Node) string { return dash(n.Traffic) }},
+			{title: "HTTP", wide: !listeners, cell: func(n *fsm.Node) string { return dash(n.HTTP) }},
+			{title: "HTTPS", wide: !listeners, cell: func(n *fsm.Node) string { return dash(n.HTTPS) }},
+			{title: "INTERNAL", wide: !listeners, cell: runsInternal},
 			{title: "SINCE", cell: func(n *fsm.Node) string { return a.age(n.Since) }},
 			{title: "REASON", cell: nodeReason},
 		},
@@ -43,9 +61,12 @@ func nodeList(a *app) *cobra.Command {
 
 func nodeGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a node", "paceline node get n1 -o yaml", exactly(1),
-		showing(a, nodeView(a), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
+		showing(a, nodeViewWith(a, true), func(ctx context.Context, c *client.Client, args []string) (*fsm.Node, error) {
 			return c.GetNode(ctx, args[0])
 		}))
+	cmd.Long = `Show a node and its listeners: TRAFFIC, HTTP and HTTPS are those of --traffic-addr, --http-addr and --https-addr.
+INTERNAL says whether instances of internal services may run there. They are refused if instances listen on a public
+address and the node lacks --allow-public-instances.`
 	return a.live(cmd, nodeNames)
 }
 
