@@ -43,6 +43,15 @@ func (p *Proxy) HasClientLeft() (left bool) {
 	return left
 }
 
+// EachSocket calls do with the socket of each client.
+func (p *Proxy) EachSocket(do func(fd uintptr)) {
+	p.conns.each(func(c *conn) {
+		if raw, err := c.nc.(*net.TCPConn).SyscallConn(); err == nil {
+			_ = raw.Control(do)
+		}
+	})
+}
+
 // BufferedMiB is the space that buffered bodies are charged with.
 func (p *Proxy) BufferedMiB() int {
 	p.spools.mu.Lock()

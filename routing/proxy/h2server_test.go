@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httptrace"
 	"net/textproto"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,10 +55,10 @@ func (rt roundTripper) transport() *http.Transport {
 }
 
 // eachProtocol runs a test over every protocol.
-func eachProtocol(t *testing.T, s fsm.Service, test func(t *testing.T, f *fleet, do func(method, path string, body io.Reader) (*http.Response, error), rt roundTripper)) {
+func eachProtocol(t *testing.T, s fsm.Service, test func(t *testing.T, f *fleet, do func(method, path string, body io.Reader) (*http.Response, error), rt roundTripper), more ...option) {
 	for _, rt := range roundTrippers {
 		t.Run(rt.name, func(t *testing.T) {
-			var opts []option
+			opts := slices.Clone(more)
 			if rt.scheme == "https" {
 				opts = append(opts, withTLS(t))
 			}
@@ -363,5 +364,5 @@ func TestShutdownFinishesRequests(t *testing.T) {
 		if err := <-down; err != nil {
 			t.Error(err)
 		}
-	})
+	}, withWaits(0, 0, 300*time.Millisecond, 0)) // net/http sends a small response after its request has finished
 }

@@ -58,7 +58,11 @@ func (s *ports) openFixed() error {
 			continue
 		}
 
-		nl, err := net.Listen("tcp", want.addr)
+		config := new(net.ListenConfig)
+		if want.kind == kindHTTPS {
+			config = tlsListenConfig()
+		}
+		nl, err := config.Listen(s.p.life, "tcp", want.addr)
 		if err != nil {
 			s.closeFixed()
 			return fixedListenError(want.kind, want.addr, err)
