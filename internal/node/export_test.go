@@ -26,3 +26,6 @@ func (n *Node) Logs() *remote.Logs { return n.remote.logs }
 
 // Checks is the node's client for the last health checks of instances.
 func (n *Node) Checks() *remote.Checks { return n.remote.checks }
+
+// ACMETransport is the transport with which a node reaches its CA.
+var ACMETransport = acmeTransport
