@@ -26,13 +26,13 @@ func (e *everyNode) nodeObstacle(s *slot, of *side) string {
 
 	port := fixedPort(of.template)
 	without := place{cpu: s.cpu - own.cpu, memory: s.memory - own.memory, ports: map[int]bool{port: s.ports[port] && !own.ports[port]}}
-	return cmp.Or(s.barred(of.template), without.full(of.template))
+	return cmp.Or(s.barred(e.group, of.template), without.full(of.template))
 }
 
 // canStart reports whether an instance of a side can start on a node now.
 func (e *everyNode) canStart(s *slot, of *side) bool {
 	isVacant := !s.isEnding && s.old == nil && s.surplus == 0
-	return (isVacant || !e.stopsFirst()) && s.barred(of.template) == "" && s.full(of.template) == ""
+	return (isVacant || !e.stopsFirst()) && s.barred(e.group, of.template) == "" && s.full(of.template) == ""
 }
 
 // budgets returns how many more serving instances the rollout may stop, and beside how many it may start another.

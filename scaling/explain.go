@@ -43,6 +43,8 @@ type GroupExplanation struct {
 	UnplacedReason string `json:"unplacedReason,omitempty"`
 	// Misplaced instances are active ones on nodes that lack the group's node labels.
 	Misplaced int `json:"misplaced,omitempty"`
+	// Exposed instances are active ones of an internal service that listen on a public address.
+	Exposed int `json:"exposed,omitempty"`
 	// Displaced is how many missing instances were stopped for other groups, and DisplacedBy names those.
 	Displaced   int    `json:"displaced,omitempty"`
 	DisplacedBy string `json:"displacedBy,omitempty"`
@@ -119,7 +121,9 @@ func (e *GroupExplanation) count(v *view) {
 		if i.State.Active() && v.outdated(i) {
 			e.Outdated++
 		}
-		if i.State.Active() && v.isMisplaced(i) && !v.group.EveryNode {
+		if i.State.Active() && v.isExposed(i) {
+			e.Exposed++
+		} else if i.State.Active() && v.isMisplaced(i) && !v.group.EveryNode {
 			e.Misplaced++
 		}
 		if sick(i) {
@@ -205,6 +209,10 @@ func (v *view) placementNotes() (notes []string) {
 
 	healthy := those(v.leaving, func(i *fsm.Instance) bool { return !sick(i) })
 	note(count(healthy, func(i *fsm.Instance) bool { return !v.fleet.ready(i.Node) }), "to be moved off their node")
-	note(count(healthy, func(i *fsm.Instance) bool { return v.fleet.ready(i.Node) && v.isMisplaced(i) }), "to be moved to a node that has the group's node labels")
+
+	misplaced := those(healthy, func(i *fsm.Instance) bool { return v.fleet.ready(i.Node) && v.isMisplaced(i) })
+	exposed := count(misplaced, v.isExposed)
+	note(len(misplaced)-exposed, "to be moved to a node that has the group's node labels")
+	note(exposed, "on a public address, to be moved to a node with a private one")
 	return notes
 }

@@ -67,20 +67,24 @@ func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
 func (f *Fleet) candidates(g *fsm.Group, t *fsm.Template) []*place {
 	var list []*place
 	for _, p := range f.nodes {
-		if g.Allows(p.node) && p.barred(t) == "" {
+		if g.Allows(p.node) && p.barred(g, t) == "" {
 			list = append(list, p)
 		}
 	}
 	return list
 }
 
-// barred says what keeps a node from running the template at all, or "".
-func (p *place) barred(t *fsm.Template) string {
+// barred says what keeps a node from running the template for a group at all, or "".
+func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 	switch {
 	case p.node.State != fsm.NodeStateReady:
 		return "is " + string(p.node.State)
 	case p.avoid != "":
 		return p.avoid
+	case g.IsExposedOn(p.node):
+		return "does not have a private instance address or --allow-public-instances"
+	case g.Service.IsInternal() && p.node.PrivateInstances == nil:
+		return "is not yet known to have a private instance address"
 	case !slices.Contains(p.node.Drivers, t.Driver):
 		return fmt.Sprintf("does not have the %s driver", t.Driver)
 	}
@@ -152,17 +156,17 @@ func (p *place) before(o *place, group string, zones map[string]int) int {
 	return cmp.Compare(p.node.Name, o.node.Name)
 }
 
-// why collects, over all nodes that the group allows, what stands in the way of
+// why collects, over all nodes that the group selects, what stands in the way of
 // one more instance.
 func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 	var causes []Cause
 	nodes := 0
 	for _, p := range f.nodes {
-		if !g.Allows(p.node) {
+		if !g.Selects(p.node) {
 			continue
 		}
 		nodes++
-		causes = withCause(causes, cmp.Or(p.barred(t), p.full(t)), p.node.Name)
+		causes = withCause(causes, cmp.Or(p.barred(g, t), p.full(t)), p.node.Name)
 	}
 	return causes, shorten(placementReason(causes, g, nodes))
 }

@@ -157,7 +157,7 @@ func (v *view) unblock(t *fsm.Template) {
 	}
 	for k, i := range v.leaving {
 		p := v.fleet.named[i.Node]
-		if sick(i) && p != nil && v.group.Allows(p.node) && p.barred(t) == "" {
+		if sick(i) && p != nil && v.group.Allows(p.node) && p.barred(v.group, t) == "" {
 			v.leaving = slices.Delete(slices.Clone(v.leaving), k, k+1)
 			v.stop([]*fsm.Instance{i}, "unhealthy, and its replacement needs the capacity")
 			return

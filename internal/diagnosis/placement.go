@@ -9,9 +9,13 @@ import (
 
 const labelHint = "compare the group's zones and node labels with: paceline node list -o wide"
 
+const exposedHint = "give nodes a private --instance-address; if a firewall protects their instances, start them with --allow-public-instances"
+
 // capacityHint is the remedy for a group whose instances find no node.
 func capacityHint(g *fsm.Group) string {
 	switch {
+	case g.Service.IsInternal():
+		return "an internal service needs capacity on nodes whose instances are private; see: paceline node list -o wide"
 	case g.EveryNode:
 		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
 	case len(g.NodeLabels) > 0:
@@ -29,7 +33,8 @@ func noEligibleNode(d *diagnosis) {
 	}
 }
 
-// instancesMisplaced reports instances that stay on a node without the group's node labels.
+// instancesMisplaced reports instances that stay on a node without the group's node labels, or on a public address
+// although their service is internal.
 func instancesMisplaced(d *diagnosis) {
 	for _, g := range d.groups {
 		isMisplaced := func(i *fsm.Instance) bool { return i.State.Active() && d.State.IsMisplaced(g.Group, i) }
@@ -41,8 +46,18 @@ func instancesMisplaced(d *diagnosis) {
 		if g.explanation == nil {
 			d.markUnknown(g.Name)
 		}
-		if e.Unplaced > 0 {
+		if e.Unplaced > 0 && d.isExposed(g.Group, g.instances) {
+			d.report(g.Name, time.Time{}, exposedHint, "group %s is internal, but still runs on a public address: %s", g.Name, e.Sentence)
+		} else if e.Unplaced > 0 {
 			d.report(g.Name, time.Time{}, labelHint, "group %s still runs on nodes that lack its node labels: %s", g.Name, e.Sentence)
 		}
 	}
+}
+
+// isExposed reports whether an active instance of an internal service listens on a public address.
+func (d *diagnosis) isExposed(g *fsm.Group, instances []*fsm.Instance) bool {
+	return slices.ContainsFunc(instances, func(i *fsm.Instance) bool {
+		n, exists := d.State.Nodes.Get(i.Node)
+		return exists && i.State.Active() && g.IsExposedOn(n)
+	})
 }

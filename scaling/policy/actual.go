@@ -20,6 +20,8 @@ type Actual struct {
 	UnplacedReason string
 	// Misplaced instances are on nodes that lack the group's node labels.
 	Misplaced int
+	// Exposed instances belong to an internal service and listen on a public address.
+	Exposed int
 	// Displaced instances were stopped for the groups in DisplacedBy, and are not replaced yet.
 	Displaced   int
 	DisplacedBy string
@@ -40,6 +42,10 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	if a.Misplaced > 0 && a.Unplaced > 0 {
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot leave nodes that lack the group's node labels: %s; see: paceline node list -o wide",
 			counted(a.Misplaced, "instance"), a.UnplacedReason))
+	}
+	if a.Exposed > 0 && a.Unplaced > 0 {
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s of the internal service cannot leave a public address: %s; see: paceline node list -o wide",
+			counted(a.Exposed, "instance"), a.UnplacedReason))
 	}
 	if a.Healthy >= why.Desired {
 		return
