@@ -63,6 +63,8 @@ type ServiceSummary struct {
 	Listeners  []fsm.Listener `json:"listeners,omitempty"`
 	// HTTPS is true if the nodes' HTTPS listeners serve the hosts too.
 	HTTPS bool `json:"https,omitempty"`
+	// Internal is the listener of a private service. No public listener routes to it, so Routed is false.
+	Internal *fsm.InternalListener `json:"internal,omitempty"`
 }
 
 // ServiceView lists a group's endpoints at one index.

@@ -132,7 +132,7 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 		e.Message = fmt.Sprintf("group %s was created with %s", a.Group, count(a.To, "instance"))
 	case fsm.ActivityDeleted:
 		e.Message = fmt.Sprintf("group %s is being deleted", a.Group)
-	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged, fsm.ActivityDisplaced, fsm.ActivityDisplacing:
+	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged, fsm.ActivityKeptInternal, fsm.ActivityDisplaced, fsm.ActivityDisplacing:
 		e.Message = fmt.Sprintf("group %s: %s", a.Group, a.Cause)
 	default:
 		e.Message = fmt.Sprintf("group %s: %s %s: %s", a.Group, a.Type, count(a.Count, "instance"), a.Cause)

@@ -83,8 +83,11 @@ func listServices(c *call) error {
 }
 
 func summaryOf(s *fsm.State, g *fsm.Group) *client.ServiceSummary {
-	sum := &client.ServiceSummary{Group: g.Name, Index: serviceIndex(s, g.Name), HTTPS: g.Service.HasHTTPS(), Routed: g.Service != nil}
-	if g.Service != nil {
+	sum := &client.ServiceSummary{Group: g.Name, Index: serviceIndex(s, g.Name), HTTPS: g.Service.HasHTTPS()}
+	if g.Service.IsInternal() {
+		sum.Internal = g.Service.WithDefaults().Internal
+	} else if g.Service != nil {
+		sum.Routed = true
 		sum.Hosts, sum.PathPrefix, sum.Listeners = g.Service.Hosts, g.Service.PathPrefix, g.Service.WithDefaults().Listeners
 	}
 	for _, i := range s.MainInstances(g.Name) {

@@ -98,8 +98,14 @@ func (z *zone) find(s *fsm.State, name []string) records {
 	return r
 }
 
+// isListed reports whether DNS shows a group. Queries need no token, so an internal service is like one that does not exist.
+func isListed(s *fsm.State, group string) bool {
+	g, exists := s.Groups.Get(group)
+	return exists && !g.Service.IsInternal()
+}
+
 func (z *zone) findGroup(r *records, group string) {
-	if r.state.Groups.Has(group) {
+	if isListed(r.state, group) {
 		r.exists, r.srv, r.group = true, true, group
 		r.endpoints = z.services.of(r.state, group)
 	}
@@ -110,7 +116,7 @@ func (z *zone) findGroup(r *records, group string) {
 func (z *zone) findInstance(s *fsm.State, group, label string) (target, bool) {
 	for _, id := range []string{strings.ToUpper(label), label} {
 		i, ok := s.Instances.Get(id)
-		if !ok || i.Group != group {
+		if !ok || i.Group != group || !isListed(s, group) {
 			continue
 		}
 		if e, ok := i.Endpoint(); ok {

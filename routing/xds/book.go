@@ -88,6 +88,9 @@ func (b *book) renew() error {
 	}
 	var changed [len(kinds)]map[string]types.Resource
 	for name, g := range s.Groups.All() {
+		if g.Service.IsInternal() { // clients are not authenticated
+			continue
+		}
 		before := b.made[name]
 		row, indexed := s.ServiceIndexes.Get(name)
 		if before != nil && indexed && before.index == row.Index {
@@ -113,7 +116,8 @@ func (b *book) renew() error {
 	}
 	var gone []string
 	for name := range b.made {
-		if !s.Groups.Has(name) {
+		g, exists := s.Groups.Get(name)
+		if !exists || g.Service.IsInternal() {
 			gone = append(gone, name)
 			delete(b.made, name)
 		}
