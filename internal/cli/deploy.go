@@ -40,6 +40,8 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy web ./dist --command bin/web     # a directory, tar or tar.gz\n"+
 			"paceline deploy web ./build/web --host shop.example.com --https\n"+
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
+			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
+			"paceline deploy web --link api                   # sets API_URL, API_HOST and API_PORT\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
@@ -49,6 +51,9 @@ func deployCommand(a *app) *cobra.Command {
 			if err := d.prepare(ctx, cmd, args[1:]); err != nil {
 				return err
 			}
+			if err := d.completeLinks(ctx, cmd); err != nil {
+				return err
+			}
 			a.tellPushedMetric(cmd, d.name)
 			g, err := d.write(ctx, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "deploy"))))
 			if err != nil {
@@ -56,7 +61,10 @@ func deployCommand(a *app) *cobra.Command {
 			}
 
 			hosts := d.hostsToAwait(ctx, cmd, g)
-			if err := d.follow(ctx, g, *detach); err != nil || *detach {
+			if err := d.follow(ctx, g, *detach); err != nil {
+				return err
+			}
+			if err := d.printPrivateServices(ctx, cmd, g); err != nil || *detach {
 				return err
 			}
 			return d.awaitCertificates(ctx, cmd, hosts)
@@ -95,6 +103,9 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 	if !fsm.ValidName(d.name) {
 		return &usageError{text: fmt.Sprintf("invalid group name %q: use lowercase letters, digits and dashes", d.name), hint: "the group name comes first: paceline deploy web ./build/web"}
 	}
+	if err := checkInternalSyntax(cmd, paths); err != nil {
+		return err
+	}
 	if len(paths) > 0 {
 		if d.upload, err = d.uploadArtifact(ctx, d.c, paths[0]); err != nil {
 			return err
@@ -104,6 +115,7 @@ func (d *deployment) prepare(ctx context.Context, cmd *cobra.Command, paths []st
 
 	d.before, err = d.c.GetGroup(ctx, d.name, strong)
 	if client.CodeOf(err) == fsm.NotFound {
+		dropEmptyPublicService(d.group)
 		return cmp.Or(completeHTTPS(cmd, d.group, nil), d.checkProgram(ctx))
 	}
 	if err != nil {
@@ -203,6 +215,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 	}
 	if err := d.followRollout(ctx, d.c, r, meta.Index, want); err != nil || d.before != nil || !d.human() {
 		return err
+	}
+	if g.Service.IsInternal() { // printPrivateServices says how to reach it
+		return nil
 	}
 	if g.Service == nil {
 		return d.said("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)

@@ -73,7 +73,7 @@ var generalFlags = FlagGroup{"General", []string{"file", "label", "reason", "det
 var deployFlagGroups = []FlagGroup{
 	{"Template", []string{"template", "version"}},
 	{"Program", []string{"artifact", "command", "arg", "image", "registry-secret", "driver", "port", "container-port", "run-first", "run-first-timeout"}},
-	{"Environment", []string{"env", "env-file", "secret", "secret-file", "user-data"}},
+	{"Environment", []string{"env", "env-file", "secret", "secret-file", "link", "unlink", "user-data"}},
 	{"Resource", []string{"cpu", "memory", "storage", "instance-type", "security-group", "price"}},
 	{"Health Check", []string{
 		"check", "check-http", "check-host", "check-header", "check-status", "check-https",
@@ -81,7 +81,7 @@ var deployFlagGroups = []FlagGroup{
 	}},
 	{"Shutdown", []string{"stop-grace", "stop-drain", "stop-signal", "stop-signal-all", "stop-timeout"}},
 	{"Size and Placement", []string{"desired", "min", "max", "priority", "zone", "node-label", "every-node"}},
-	{"Routing", []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
+	{"Routing", []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol", "no-service"}},
 	{"HTTPS", []string{"https", "https-secret", "allow-http", "hsts", "https-wait"}},
 	{"Rollout", []string{"max-surge", "max-unavailable", "bake", "deadline", "auto-rollback", "watch", "canary", "canary-time", "blue-green", "keep"}},
 	{"Autoscaling", []string{

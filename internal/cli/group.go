@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ func groupView(a *app) view[fsm.Group] {
 			{title: "DESIRED", cell: func(g *fsm.Group) string { return strconv.Itoa(g.Desired) }},
 			{title: "MIN", cell: func(g *fsm.Group) string { return strconv.Itoa(g.MinSize) }},
 			{title: "MAX", cell: func(g *fsm.Group) string { return strconv.Itoa(g.MaxSize) }},
-			{title: "ROUTES", cell: func(g *fsm.Group) string { return dash(routes(g.Service)) }},
+			{title: "ROUTES", cell: func(g *fsm.Group) string { return dash(groupRoutes(g)) }},
 			{title: "BALANCER", wide: true, cell: func(g *fsm.Group) string { return dash(manner(g.Service)) }},
 			{title: "ZONES", wide: true, cell: func(g *fsm.Group) string { return dash(strings.Join(g.Zones, ",")) }},
 			{title: "NODES", wide: true, cell: func(g *fsm.Group) string { return dash(nodesOf(g)) }},
@@ -39,6 +40,7 @@ func groupView(a *app) view[fsm.Group] {
 func groupCommand(a *app) *cobra.Command {
 	r := resource[fsm.Group]{app: a, kind: "group", view: groupView(a), names: []namer{groupNames}, fields: groupFields, keep: completeGroupPatch, waits: true, createReplaces: true}
 	r.flagGroups = deployFlagGroups
+	r.preset = dropEmptyPublicService
 	r.check = func(cmd *cobra.Command, d document) error { return completeHTTPS(cmd, d, nil) }
 	r.after = a.checkCertificates
 	return noun("group", "Manage groups of instances",
@@ -76,6 +78,7 @@ const (
 	createGroup = "paceline group create web --template web --min 2 --max 6 --wait\n" +
 		"paceline group create web --template web --min 2 --max 6 --route --host shop.example.org --sessions sticky\n" +
 		"paceline group create web --template web --min 1 --max 20 --route --scale-on requests=100\n" +
+		"paceline group create db --template db --min 1 --max 1 --internal=5432/tcp\n" +
 		"paceline group create logs --template shipper --every-node --node-label role=worker\n" +
 		"paceline group create -f web-group.yaml"
 	updateGroup = "paceline group update web --max 10\n" +
@@ -94,7 +97,16 @@ func (a *app) settled(ctx context.Context, c *client.Client, g *fsm.Group, wait 
 
 func groupGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a group", "paceline group get web -o yaml", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error { return a.showGroup(ctx, c, args[0]) })
+		func(ctx context.Context, c *client.Client, args []string) error {
+			g, err := c.GetGroup(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if err := a.showGroup(ctx, c, g); err != nil {
+				return err
+			}
+			return cmp.Or(a.printInternal(g), a.printLinks(ctx, c, g))
+		})
 	return a.live(cmd, groupNames)
 }
 

@@ -38,6 +38,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 	f.tie(cmd, "listen", "service.listeners", func(c *cobra.Command) (any, error) { return listeners(c) })
 	f.list(cmd, "host", "service.hosts", "host name to match, or a wildcard such as *.example.org (repeatable; default: any host)")
 	f.text(cmd, "path-prefix", "service.pathPrefix", "path prefix to match")
+	internalField(cmd, f)
 	f.text(cmd, "balancer", "service.balancer.policy", "load balancing policy: "+strings.Join(fsm.BalancerPolicies(), ", "))
 	f.text(cmd, "hash-on", "service.balancer.hashOn", "key for the hash balancer: header:NAME, cookie:NAME or query:NAME")
 	f.text(cmd, "sessions", "service.stickiness.strategy", "session affinity strategy: "+strings.Join(fsm.StickyStrategies(), ", "))
@@ -57,7 +58,7 @@ func serviceFields(cmd *cobra.Command, f *fields) {
 
 // alone checks that --no-service is not given with what makes a service.
 func alone(c *cobra.Command) error {
-	for _, flag := range []string{"route", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"} {
+	for _, flag := range []string{"route", "internal", "listen", "host", "path-prefix", "balancer", "hash-on", "sessions", "session-ttl", "error-page", "buffer-requests", "instance-protocol"} {
 		if c.Flags().Changed(flag) {
 			return fmt.Errorf("--no-service cannot be used with --%s", flag)
 		}
@@ -138,6 +139,9 @@ func keepListeners(ctx context.Context, c *client.Client, cmd *cobra.Command, na
 func routes(s *fsm.Service) string {
 	if s == nil {
 		return ""
+	}
+	if s.IsInternal() {
+		return "internal :" + s.Internal.String()
 	}
 	if s.HasHTTPS() {
 		return httpsRoutes(s)

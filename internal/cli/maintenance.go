@@ -83,18 +83,13 @@ func maintenanceMark(title string, since time.Time) string {
 }
 
 // showGroup shows a group, and in a table also that it is in maintenance. Documents hold only what can be applied.
-func (a *app) showGroup(ctx context.Context, c *client.Client, name string) error {
-	g, err := c.GetGroup(ctx, name)
-	if err != nil {
-		return err
-	}
-
+func (a *app) showGroup(ctx context.Context, c *client.Client, g *fsm.Group) error {
 	v := groupView(a)
 	if !a.human() || g.Service == nil {
 		return showOne(a, a.Out, v, g)
 	}
 
-	m, err := c.GetMaintenance(ctx, name)
+	m, err := c.GetMaintenance(ctx, g.Name)
 	switch client.CodeOf(err) {
 	case fsm.NotFound, fsm.NotOffered: // also of a node that predates maintenance
 		return showOne(a, a.Out, v, g)

@@ -79,6 +79,12 @@ func completeGroupPatch(ctx context.Context, c *client.Client, cmd *cobra.Comman
 			return err
 		}
 	}
+
+	isSettled, err := completeInternalPatch(ctx, c, cmd, name, patch)
+	if err != nil || isSettled {
+		return err
+	}
+	dropEmptyPublicService(patch)
 	return keepListeners(ctx, c, cmd, name, patch)
 }
 

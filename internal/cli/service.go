@@ -28,7 +28,11 @@ func serviceView() view[client.ServiceSummary] {
 	}
 }
 
+// hostsOf lists the hosts of a service; for an internal one, the variables that a link sets.
 func hostsOf(s *client.ServiceSummary) string {
+	if s.Internal != nil {
+		return linkedAddress(s.Group, s.Internal)
+	}
 	if s.HTTPS {
 		return httpsURLs(s.Hosts, "")
 	}
@@ -36,6 +40,10 @@ func hostsOf(s *client.ServiceSummary) string {
 }
 
 func listenersOf(s *client.ServiceSummary) string {
+	if s.Internal != nil {
+		return fmt.Sprintf("internal %s:%d", s.Internal.Protocol, s.Internal.Port)
+	}
+
 	list := make([]string, len(s.Listeners))
 	for i, l := range s.Listeners {
 		list[i] = l.Protocol

@@ -32,6 +32,7 @@ func templateView(a *app) view[fsm.Template] {
 			{title: "AGE", cell: func(t *fsm.Template) string { return a.age(t.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(t *fsm.Template) string { return strconv.FormatUint(t.Revision, 10) }},
 			{title: "STOP", wide: true, cell: stopSummary},
+			{title: "LINKS", wide: true, cell: linksOf},
 		},
 	}
 }
@@ -71,6 +72,7 @@ func templateCommand(a *app) *cobra.Command {
 
 		upload: a.uploadForTemplate,
 		preset: runProcess,
+		keep:   a.completeTemplatePatch,
 		after:  a.tellOutdated,
 	}
 	create := r.create("paceline template create web --command @sample --cpu 0.2 --memory 64 --check-http /healthz\n" +
@@ -81,6 +83,7 @@ func templateCommand(a *app) *cobra.Command {
 		"paceline template create -f web.yaml")
 	update := r.update("paceline template update web --memory 128\n" +
 		"paceline template update web --env COLOR=blue\n" +
+		"paceline template update web --link db=POSTGRES --unlink cache\n" +
 		"paceline template update web --check-host example.org --check-status 200-299,401\n" +
 		"paceline template update web --stop-signal QUIT --stop-timeout 1m")
 	return noun("template", "Manage instance templates", create, update, r.put(), templateGet(a), templateList(a), templateVersions(a), templateDiff(a), templateDelete(a))
@@ -113,6 +116,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	cmd.Flags().StringArray("secret-file", nil, "expose a secret as a file in $PACELINE_SECRETS (FILE=SECRET, repeatable)")
 	f.tie(cmd, "secret", "secrets", secretUses)
 	f.tie(cmd, "secret-file", "secrets", secretUses)
+	linkFields(cmd, f)
 	f.pairs(cmd, "label", "labels", "label to set")
 	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance")
 	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")
