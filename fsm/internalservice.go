@@ -20,7 +20,9 @@ type InternalListener struct {
 // kernel's ephemeral ports, so that neither takes an internal port while a node restarts.
 const (
 	FirstInternalPort = 17000
-	LastInternalPort  = 17999
+	LastInternalPort  = FirstInternalPort + allocatedInternalPorts - 1
+
+	allocatedInternalPorts = 1000
 )
 
 func (l *InternalListener) protocol() string { return cmp.Or(l.Protocol, ProtocolHTTP) }
@@ -127,7 +129,7 @@ func (tx *Tx) allocateInternalPort(except int) int {
 		port = cluster.LastInternalPort
 	}
 
-	for range LastInternalPort - FirstInternalPort + 1 {
+	for range allocatedInternalPorts {
 		port++
 		if port < FirstInternalPort || port > LastInternalPort {
 			port = FirstInternalPort
