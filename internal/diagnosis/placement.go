@@ -9,13 +9,11 @@ import (
 
 const labelHint = "compare the group's zones and node labels with: paceline node list -o wide"
 
-const exposedHint = "give nodes a private --instance-address; if a firewall protects their instances, start them with --allow-public-instances"
-
 // capacityHint is the remedy for a group whose instances find no node.
 func capacityHint(g *fsm.Group) string {
 	switch {
 	case g.Service.IsInternal():
-		return "an internal service needs capacity on nodes whose instances are private; see: paceline node list -o wide"
+		return "an internal service needs capacity on nodes that allow it; see INTERNAL in: paceline node list -o wide"
 	case g.EveryNode:
 		return "free capacity on these nodes, lower the template's resources, or leave them out with --node-label"
 	case len(g.NodeLabels) > 0:
@@ -47,7 +45,7 @@ func instancesMisplaced(d *diagnosis) {
 			d.markUnknown(g.Name)
 		}
 		if e.Unplaced > 0 && d.isExposed(g.Group, g.instances) {
-			d.report(g.Name, time.Time{}, exposedHint, "group %s is internal, but still runs on a public address: %s", g.Name, e.Sentence)
+			d.report(g.Name, time.Time{}, privateNodeHint, "group %s is internal, but still runs on a public address: %s", g.Name, e.Sentence)
 		} else if e.Unplaced > 0 {
 			d.report(g.Name, time.Time{}, labelHint, "group %s still runs on nodes that lack its node labels: %s", g.Name, e.Sentence)
 		}
