@@ -60,19 +60,19 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 
 // certificateRow returns a copy of the row of a host that a service names, or a new row.
 func (tx *Tx) certificateRow(host string) (Certificate, error) {
-	named, isNamed := tx.tlsHostsByName()[host]
+	secret, isNamed := tx.certificateSource(host)
 	if !isNamed {
 		return Certificate{}, Errorf(NotFound, "certificate", short(host), "is for no host of a service with HTTPS").
 			WithHint("see: paceline certificate list")
 	}
 
 	if row, exists := tx.Certificates.Get(host); exists {
-		return row.withSource(named.Secret, tx.Meta.Time), nil
+		return row.withSource(secret, tx.Meta.Time), nil
 	}
 	if tx.Certificates.Len() >= MaxCertificates {
 		return Certificate{}, Errorf(TooLarge, "certificate", host, "exceeds the limit of %d certificates", MaxCertificates)
 	}
-	return Certificate{Host: host, Secret: named.Secret}, nil
+	return Certificate{Host: host, Secret: secret}, nil
 }
 
 // CertificateFence says what a command of the leader was planned on. The command is refused in another term, or if

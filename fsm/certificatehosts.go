@@ -23,6 +23,15 @@ func (s *State) tlsHostsByName() map[string]TLSHost {
 	return byName
 }
 
+// certificateSource returns the secret that a host's services name, which is empty for ACME, and whether there are any.
+func (s *State) certificateSource(host string) (secret string, isNamed bool) {
+	g, isNamed := find(&s.Groups, func(g *Group) bool { return slices.Contains(httpsHostsOf(g), host) })
+	if !isNamed {
+		return "", false
+	}
+	return g.Service.HTTPS.Secret, true
+}
+
 // followTLSHosts adjusts the rows of the hosts that changed groups name, or named. A supplied certificate goes in the
 // entry that releases its host, because the next owner of the host must not serve it.
 func (tx *Tx) followTLSHosts() {
