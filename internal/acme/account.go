@@ -89,7 +89,7 @@ func (w *worker) syncAccount(ctx context.Context, account *fsm.ACMEAccount, key 
 	settings := w.ca.settings
 
 	found, err := w.ca.GetAccount(ctx, acme.Account{PrivateKey: key})
-	isDeactivated := hasProblemType(err, acme.ProblemTypeUnauthorized) || (err == nil && found.Status != acme.StatusValid)
+	isDeactivated := hasProblemType(err, acme.ProblemTypeUnauthorized) || found.Status == acme.StatusDeactivated || found.Status == acme.StatusRevoked
 	switch {
 	case isDeactivated && account.URL != "":
 		return errDeactivated

@@ -91,16 +91,17 @@ func (d *dataKeys) update(ctx context.Context, l *Loop, s *fsm.State) error {
 		d.unreadable = map[string]bool{vault.DataKey: false}
 	}
 
+	// Accounts come first: if a damaged certificate made a working account look unreadable, it would be checked for ever.
+	for _, account := range s.ACMEAccounts.All() {
+		if err := d.try(ctx, l, fsm.AccountKeyName, account.Key); err != nil {
+			return err
+		}
+	}
 	for host, row := range s.Certificates.All() {
 		if row.Current == nil {
 			continue
 		}
 		if err := d.try(ctx, l, fsm.CertificateKeyName(host), row.Current.Key); err != nil {
-			return err
-		}
-	}
-	for _, account := range s.ACMEAccounts.All() {
-		if err := d.try(ctx, l, fsm.AccountKeyName, account.Key); err != nil {
 			return err
 		}
 	}

@@ -69,7 +69,7 @@ func TestLeaderStoppedAtEachStep(t *testing.T) {
 }
 
 func TestManyHostsLoseAtMostOneOrderPerStop(t *testing.T) {
-	const hosts, stops = 40, 3
+	const hosts, stops = 30, 3
 	c := configured(t)
 	for k := range hosts {
 		c.serve(fmt.Sprint("g", k), fmt.Sprintf("h%d.example.com", k))

@@ -275,7 +275,7 @@ func (p *planner) admit(wanted []Task) (admitted []Task) {
 		if isSpent && p.costsBudget(task) {
 			task = waitTask(rowOf(p.state, task.Host), &budgetSpent)
 		}
-		if busy[task.Kind] >= workers[task.Kind] {
+		if task.Kind == "" || busy[task.Kind] >= workers[task.Kind] {
 			continue
 		}
 
