@@ -298,6 +298,7 @@ func (n *Node) newAPI() (err error) {
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
 		Notifiers:  n.newSender(),
+		Served:     n.remote.certificates,
 		AskToLeave: n.cluster.AskToLeave,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
