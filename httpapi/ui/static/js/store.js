@@ -9,6 +9,7 @@ const empty = () => ({
   caller: null,   // the answer of /v1/whoami
   cluster: null, nodes: [], groups: [], instances: [], keyspaces: [],
   rollouts: [],   // the newest of each group
+  maintenances: [], // those in progress
   ended: [],      // all rollouts that have ended
   problems: [],   // what the nodes say is wrong
   warnings: [],   // and what needs attention
@@ -19,7 +20,7 @@ const empty = () => ({
 
 export const state = empty()
 
-const tables = { nodes: new Map(), groups: new Map(), instances: new Map(), keyspaces: new Map(), rollouts: new Map() }
+const tables = { nodes: new Map(), groups: new Map(), instances: new Map(), keyspaces: new Map(), rollouts: new Map(), maintenances: new Map() }
 const readings = new Map()
 const KEPT = 50 // readings that no page asks for, so that "back" draws at once
 const forgetters = []

@@ -1,0 +1,69 @@
+// How a group is reached, and what it reaches: maintenance, HTTPS hosts, its internal address and its links.
+import { h } from '../dom.js'
+import { act } from '../act.js'
+import { read, state } from '../store.js'
+import { span, when } from './shared.js'
+import { httpsHosts } from './hosts.js'
+
+/**
+ * @typedef {{ port: number, protocol?: string }} Internal
+ * @typedef {{ hosts?: string[], pathPrefix?: string, https?: object, internal?: Internal }} Service
+ * @typedef {{ name: string, template: string, version: number, service?: Service }} Group
+ * @typedef {{ group: string, since: string, actor?: string, page?: string, retryAfter?: string }} Maintenance
+ * @typedef {{ group: string, as?: string }} Link
+ */
+
+/**
+ * Lists what applies to the group; false if nothing does.
+ * @param {Group} g
+ */
+export function access(g) {
+  const rows = Object.entries({ Maintenance: maintenance(g), HTTPS: httpsHosts(g), Internal: internalAddress(g), Links: links(g) })
+    .filter(([, content]) => content)
+    .map(([name, content]) => [h('dt', { key: name }, name), h('dd', { key: name + ' value' }, content)])
+
+  return rows.length > 0 && h('dl', { key: 'access', class: 'group-access' }, rows)
+}
+
+/** @param {Group} g */
+function maintenance(g) {
+  /** @type {Maintenance[]} */
+  const all = state.maintenances
+  const m = all.find(m => m.group === g.name)
+  if (!m) return false
+
+  const end = act({
+    route: 'end-maintenance', group: g.name, label: 'End', title: `End the maintenance of ${g.name}`,
+    says: () => h('p', null, 'Requests will reach the instances again, and autoscaling will resume.'),
+    request: () => ({ method: 'DELETE', path: `/v1/groups/${g.name}/maintenance`, cli: ['group', 'maintenance', g.name, '--off'] }),
+  })
+  return ['Started ', when(m.since), m.actor ? ` by ${m.actor}` : '', `, with Retry-After ${span(m.retryAfter ?? '1m')}`, m.page ? ' and its own page.' : '.', end]
+}
+
+/** @param {Group} g */
+function internalAddress(g) {
+  const internal = g.service?.internal
+  if (!internal) return false
+
+  const address = `${internal.protocol === 'tcp' ? '' : 'http://'}127.0.0.1:${internal.port}`
+  return [h('code', null, address), ' ', h('span', { class: 'state' }, 'on every node, or at its --internal-addr; not on any public listener')]
+}
+
+/** @param {Group} g */
+function links(g) {
+  /** @type {Link[]} */
+  const list = read(`/v1/templates/${g.template}/versions/${g.version}`, { every: 60_000 }).value?.links ?? []
+  return list.length > 0 && h('ul', null, list.map(linkItem))
+}
+
+/** @param {Link} link */
+function linkItem(link) {
+  /** @type {Group[]} */
+  const groups = state.groups
+  const internal = groups.find(g => g.name === link.group)?.service?.internal
+  if (!internal) return h('li', null, link.group, ' ', h('span', { class: 'failing' }, 'is no internal service'))
+
+  const prefix = link.as ?? link.group.toUpperCase().replaceAll('-', '_')
+  const variables = internal.protocol === 'tcp' ? `${prefix}_HOST and ${prefix}_PORT` : `${prefix}_URL`
+  return h('li', null, h('a', { href: '/ui/groups/' + link.group }, link.group), ' ', h('span', { class: 'state' }, `port ${internal.port}, as ${variables}`))
+}
