@@ -14,12 +14,7 @@ var pageFileName = regexp.MustCompile(`(?i)^([^<\n]+\.html?|https?://[^<\s]+)$`)
 
 func (s *Service) validateErrorPage(f *fieldErrors) {
 	f.page("service.errorPage", s.ErrorPage, MaxErrorPage)
-	f.check(s.ErrorPage == "" || !s.passesTCP(), "service.errorPage", "needs HTTP; a tcp listener passes bytes through")
-}
-
-// passesTCP reports whether a public or internal listener of the service forwards raw bytes.
-func (s *Service) passesTCP() bool {
-	return s.hasTCP() || (s.Internal != nil && s.Internal.Protocol == ProtocolTCP)
+	f.check(s.ErrorPage == "" || !s.hasTCP(), "service.errorPage", "needs HTTP; a tcp listener passes bytes through")
 }
 
 // page checks the HTML of a page, which may be omitted.

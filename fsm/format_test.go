@@ -94,7 +94,7 @@ func goldenLog(t *testing.T) []fsm.LogEntry {
 	apply(t, m, log)
 	newest, _ := m.State().NewestKey()
 	return append(log, entryOf(t, 24, fsm.UpdateKeyChain{Replaces: newest.Revision, Recovery: []byte{1}}), goldenRollouts(t, 25), goldenArtifacts(t, 26), goldenAutoscaling(t, 27), goldenStages(t, 28), goldenApply(t, 29), goldenRuns(t, 30), goldenConditions(t, 31),
-		goldenNotifiers(t, 32), goldenStop(t, 33), goldenWatch(t, 34), goldenDeploy(t, 35))
+		goldenNotifiers(t, 32), goldenStop(t, 33), goldenWatch(t, 34), goldenDeploy(t, 35), goldenMaintenance(t, 36))
 }
 
 // goldenAutoscaling is an entry with every command about rounds and suspensions.

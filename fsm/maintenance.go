@@ -131,7 +131,7 @@ func (g *Group) checkMaintainable() error {
 	case g.Service == nil:
 		return Errorf(Conflict, "group", g.Name, "has no service, so there are no requests to respond to").
 			WithHint("to stop its instances: paceline group update %s --min 0 --max 0", g.Name)
-	case g.Service.passesTCP():
+	case g.Service.hasTCP():
 		return Errorf(Conflict, "group", g.Name, "has a tcp listener, and maintenance needs HTTP").
 			WithHint("to stop its instances: paceline group update %s --min 0 --max 0", g.Name)
 	}
