@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -106,12 +105,15 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 
 // caller is the asking side of one stream.
 type caller struct {
-	f     *frameConn
-	heard atomic.Int64 // unix ns of the last frame
-	mu    sync.Mutex
-	next  uint64
-	wait  map[uint64]chan callReply
-	lost  bool
+	f    *frameConn
+	mu   sync.Mutex
+	next uint64
+	wait map[uint64]chan callReply
+	lost bool
+
+	heard    time.Time // of the last frame
+	asked    time.Time // of the first request after a frame
+	awaiting bool      // a request was sent since the last frame
 }
 
 type callReply struct {
@@ -122,17 +124,17 @@ type callReply struct {
 // newCaller reads and writes a stream until it ends, and reports false when
 // the port is closed.
 func newCaller(s *Stream, wg *async.Group, heard func()) (*caller, bool) {
-	c := &caller{f: newFrameConn(s), wait: map[uint64]chan callReply{}}
-	c.heard.Store(time.Now().UnixNano())
+	c := &caller{f: newFrameConn(s), wait: map[uint64]chan callReply{}, heard: time.Now()}
 	ok := wg.Go(c.f.writeLoop) && wg.Go(func() {
 		c.f.readLoop(func(frame []byte) error {
 			id, status, payload, err := splitReply(frame)
 			if err != nil {
 				return err
 			}
-			c.heard.Store(time.Now().UnixNano())
+			now := time.Now()
 			heard()
 			c.mu.Lock()
+			c.heard, c.awaiting = now, false
 			ch := c.wait[id]
 			delete(c.wait, id)
 			c.mu.Unlock()
@@ -164,6 +166,9 @@ func (c *caller) call(ctx context.Context, method string, req []byte) ([]byte, e
 		c.mu.Unlock()
 		return nil, errConnLost
 	}
+	if !c.awaiting {
+		c.asked, c.awaiting = time.Now(), true
+	}
 	c.next++
 	id := c.next
 	c.wait[id] = ch
@@ -190,7 +195,10 @@ func (c *caller) forget(id uint64) {
 	c.mu.Unlock()
 }
 
-// silentFor reports that nothing has come back for so long.
+// silentFor reports that nothing has come back for so long, although a reply was due for
+// at least half of that time. A stream that was only idle is not silent.
 func (c *caller) silentFor(d time.Duration) bool {
-	return time.Since(time.Unix(0, c.heard.Load())) > d
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.heard) > d && time.Since(c.asked) > d/2
 }
