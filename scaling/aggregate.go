@@ -19,9 +19,11 @@ type cursorKey struct{ node, group, metric string }
 // collection is the samples that count in one round.
 type collection struct {
 	byGroup map[string][]*MetricSample
-	// proxies are the nodes whose proxy has reported; lacksProxy is set if that of a living node has not.
-	proxies    map[string]bool
-	lacksProxy bool
+	// proxies are the nodes whose proxy has reported; lacksPublic is set if that of a living node with a public
+	// listener has not, and lacksInternal if that of one with internal listeners has not.
+	proxies       map[string]bool
+	lacksPublic   bool
+	lacksInternal bool
 	// inFlight is the requests that the proxies say an instance has.
 	inFlight map[string]float64
 	// seen is the cursor for the next round. A series that gave nothing this time is
@@ -59,15 +61,21 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 		c.byGroup[m.Group] = append(c.byGroup[m.Group], m)
 	}
 	for name, n := range s.Nodes.All() {
-		routes := n.Traffic != "" || n.HTTP != "" || n.HTTPS != ""
-		if n.State != fsm.NodeStateDown && routes && !c.proxies[name] {
-			c.lacksProxy = true
+		if n.State == fsm.NodeStateDown || c.proxies[name] {
+			continue
 		}
+		c.lacksPublic = c.lacksPublic || n.Traffic != "" || n.HTTP != "" || n.HTTPS != ""
+		c.lacksInternal = c.lacksInternal || n.PrivateInstances != nil // every node that reports it has these listeners
 	}
 	if s.Level() < fsm.LevelAutoscaling { // the proxies of an older release report only on instances
-		c.lacksProxy = c.lacksProxy && !allAnswered
+		c.lacksPublic = c.lacksPublic && !allAnswered
 	}
 	return c
+}
+
+// lacksProxy reports whether a node that may have passed requests to the group has not reported them.
+func (c *census) lacksProxy() bool {
+	return c.lacksPublic || (c.lacksInternal && c.group.Service.IsInternal())
 }
 
 // mean is an average in the making.

@@ -108,7 +108,7 @@ func (c *census) slowScaleIn(s *fsm.State) string {
 	}
 
 	_, open := c.distribute(MetricStreams)
-	if open > 0 || (c.lacksProxy && c.last.SlowScaleIn == fsm.SlowForConnections) {
+	if open > 0 || (c.lacksProxy() && c.last.SlowScaleIn == fsm.SlowForConnections) {
 		return fsm.SlowForConnections
 	}
 

@@ -125,17 +125,17 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 		r.Total = c.totalLoad(metric, r.Value)
 	case !isProxied(metric):
 	case metric == metricResponseTime:
-		r.Total, r.Partial = r.Value*instances, c.lacksProxy
+		r.Total, r.Partial = r.Value*instances, c.lacksProxy()
 	case c.group.Service == nil: // instances push it
 	case metric == metricInFlight:
 		if c.serving == 0 && r.Total == 0 { // no instance has a share of the waiting requests
 			_, r.Total = c.distribute(metricWaiting)
 			r.Value = r.Total
 		}
-		r.Partial, found = c.lacksProxy, found || len(c.proxies) > 0
+		r.Partial, found = c.lacksProxy(), found || len(c.proxies) > 0
 	default:
 		r.Total += atProxies
-		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy, found || len(c.proxies) > 0
+		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy(), found || len(c.proxies) > 0
 	}
 	if size := c.carrying(); c.serving > size { // canaries and an idle side must not lower the mean
 		if isShare(metric) {

@@ -74,6 +74,8 @@ func TestReadings(t *testing.T) {
 	heavy.Node.Labels = map[string]string{fsm.WeightLabel: "4"}
 	none, surge := with{fsm.StopInstances{Instances: []string{"i1", "i2", "i3"}}}, with{fsm.SetDesired{Group: "web", To: 2}}
 	jobs := with{policyOn("jobs", "", "")}
+	internal := group("web", 3, 0, 9)
+	makeInternal(&internal.Group)
 	for _, k := range []struct {
 		name                  string
 		setup                 with
@@ -85,6 +87,8 @@ func TestReadings(t *testing.T) {
 		{"waiting at size 0", none, "n1 n2 n2/@proxy/waiting=5", "waiting", "5 5"},
 		{"in flight at size 0", none, "n1 n2 n2/@proxy/waiting=5", "inflight", "5 5"},
 		{"a silent proxy", nil, "n1 n1/@proxy/requests=30", "requests", "10 30 partial"},
+		{"a silent node without public listeners", with{reported("n3", true)}, "n1 n2 n1/@proxy/requests=30", "requests", "10 30"},
+		{"the same for an internal service", with{reported("n3", true), internal}, "n1 n2 n1/@proxy/requests=30", "requests", "10 30 partial"},
 		{"a dead proxy", with{fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1}}, "n1 n1/@proxy/requests=30", "requests", "15 30"},
 		{"no proxy", nil, "", "requests", ""},
 		{"no route", with{group("web", 3, 0, 9)}, "n1 n2", "requests", ""},

@@ -51,7 +51,7 @@ func TestInternalInstancesLeavePublicAddresses(t *testing.T) {
 func TestDrainPreviewNamesPublicNodes(t *testing.T) {
 	g := group("db", 1, 1, 2)
 	makeInternal(&g.Group)
-	s := &scene{cluster: newCluster(), id: newIDs()}
+	s := &scene{t: t, cluster: newCluster(), id: newIDs()}
 	s.must(t, reported("n1", true), reported("n2", false), node("n3", "a", 16), template("app", 1), g)
 	s.fillUp(t, true)
 
@@ -67,7 +67,7 @@ func TestEveryNodeSkipsPublicNodes(t *testing.T) {
 	g := group("cache", 0, 0, 0)
 	g.Group.EveryNode = true
 	makeInternal(&g.Group)
-	s := &scene{cluster: newCluster(), id: newIDs()}
+	s := &scene{t: t, cluster: newCluster(), id: newIDs()}
 	s.must(t, fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	s.must(t, reported("n1", true), reported("n2", false), node("n3", "a", 16), template("app", 1), g)
 

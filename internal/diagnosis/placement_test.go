@@ -7,6 +7,22 @@ import (
 	"github.com/pacelinehq/paceline/internal/diagnosis"
 )
 
+func TestInternalInstancesThatCannotLeaveAPublicAddress(t *testing.T) {
+	c := newCluster(t)
+	c.in.Explain = func(string) diagnosis.Explanation { return diagnosis.Explanation{Unplaced: 1} }
+	stored, _ := c.State().Groups.Get("web")
+	g := *stored
+	g.Service = &fsm.Service{Internal: &fsm.InternalListener{}}
+	c.Must(fsm.PutGroup{Group: g})
+	c.expect() // the nodes have not reported
+
+	n1, _ := c.State().Nodes.Get("n1")
+	public := *n1
+	public.PrivateInstances = new(false)
+	c.Must(fsm.RegisterNode{Node: public})
+	c.expect("instances_misplaced web")
+}
+
 func TestNodeLabelsThatMatchNoNode(t *testing.T) {
 	c := newCluster(t)
 	unplaced := 0
