@@ -185,7 +185,11 @@ paceline_certificate_expiry_timestamp_seconds{host="blog.example.com"} 1e+09
 			t.Error(err)
 		}
 
-		w.Replace(fsm.NewState())
+		restored := newWorld(t, blog)
+		for restored.State().Index() <= w.State().Index() {
+			restored.Template()
+		}
+		w.Replace(restored.State())
 		settle()
 		wantServed(t, s, blog, "")
 	})
