@@ -87,19 +87,27 @@ func (c *Config) CheckHTTPSWithoutKey() error {
 	return nil
 }
 
-// httpsJoinWords returns the arguments that give a node on another machine the same ports for HTTPS.
+// httpsJoinWords returns the arguments that give a new node the same listeners for HTTPS.
 func (c *Config) httpsJoinWords() (words []string) {
 	for _, l := range c.httpsListeners() {
-		addr := *l.addr
-		if addr == Off {
-			continue
+		if addr := c.joinAddress(l); addr != Off {
+			words = append(words, "--"+l.flag, shellWord(addr))
 		}
-
-		_, port, err := net.SplitHostPort(addr)
-		if err == nil && !IsLoopback(addr) { // this machine's IP address is of no use there
-			addr = ":" + port
-		}
-		words = append(words, "--"+l.flag, shellWord(addr))
 	}
 	return words
+}
+
+// joinAddress returns the value of a listener's flag for a new node.
+func (c *Config) joinAddress(l listener) string {
+	addr := *l.addr
+	_, port, err := net.SplitHostPort(addr)
+	switch {
+	case err != nil:
+		return addr // on or off
+	case IsLoopback(c.PeerAddr):
+		return on // the new node is on this machine, where the port is taken
+	case IsLoopback(addr):
+		return addr
+	}
+	return ":" + port // this machine's IP address is of no use there
 }
