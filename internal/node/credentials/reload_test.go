@@ -55,6 +55,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 
 		want := func(step string, serial int64, logged ...string) {
 			t.Helper()
+			//archtest:ok virtual time of testing/synctest: nothing waits
 			time.Sleep(time.Minute)
 			synctest.Wait()
 
