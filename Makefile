@@ -31,7 +31,8 @@ export CGO_ENABLED := 0
 export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_huge_pages_for_shadow=0
 # What strangers can send: package and target.
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
-           routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/dotenv:FuzzRead
+           routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/dotenv:FuzzRead \
+           internal/pemcert:FuzzParse
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
 # "context deadline exceeded" that is no finding (golang/go#75804).
 FUZZTIME ?= 100000x
