@@ -71,6 +71,7 @@ var access = map[string]httpapi.Access{
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
 	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
 	"delete-notifier": httpapi.Admin, "test-notifier": httpapi.Admin,
+	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
 	"run-backtest": httpapi.Viewer, "advise-group": httpapi.Viewer, "get-cost": httpapi.Viewer, "list-costs": httpapi.Viewer,
@@ -84,7 +85,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{invitation}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none")
 )
 
 // Every route × every role.

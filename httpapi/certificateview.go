@@ -7,6 +7,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// shortBackoff is the longest backoff that counts as progress, so that a deploy outlasts a brief outage of the CA.
+const shortBackoff = 15 * time.Second
+
 // certificateViewer describes the certificates of one state. It copies fields one by one, so that no key can follow.
 type certificateViewer struct {
 	state *fsm.State
@@ -98,6 +101,9 @@ func (v *certificateViewer) addOrder(out *client.Certificate, row *fsm.Certifica
 
 	out.Failure, out.Blocked = v.obstacle(row)
 	switch {
+	case out.Blocked && !out.Failure.Waiting && out.Failure.RetryAt.Sub(v.now) <= shortBackoff:
+		out.Blocked = false
+		out.Progress = "retrying shortly after a failure: " + out.Failure.Reason
 	case out.Blocked:
 	case row.Order == nil:
 		out.Progress = "waiting for the leader to place the order"
@@ -130,7 +136,7 @@ func (v *certificateViewer) obstacle(row *fsm.Certificate) (failure *fsm.Certifi
 	case account != nil && account.RetryAt.After(v.now):
 		return account, true
 	case own != nil:
-		return own, own.RetryAt.IsZero() || own.RetryAt.After(v.now)
+		return own, own.Waiting || own.RetryAt.After(v.now)
 	}
 	return account, false
 }

@@ -1,5 +1,8 @@
 package httpapi
 
+// EventsOf derives the events of a change set.
+var EventsOf = eventsOf
+
 // Watchers is how many readers wait for services.
 func (s *Server) Watchers() int64 { return s.metrics.openWatches.Load() }
 

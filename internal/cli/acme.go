@@ -64,7 +64,7 @@ replaces all certificates from ACME; the old ones are served until then.`
 		cmd.Flags().String(f.name, "", f.help)
 		_ = cmd.Flags().SetAnnotation(f.name, pathOfFlag, []string{f.path})
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm replacing existing certificates, or resume the orders that a restore has paused")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm replacing existing certificates; alone, resume orders after a restore or a failure of the account")
 	return cmd
 }
 
@@ -132,5 +132,8 @@ func (a *app) showACME(s *client.ACMEStatus) error {
 		out.add("paused", "the settings were restored from another cluster; to order certificates here: paceline certificate configure --yes")
 	}
 	a.addFailure(&out, s.Failure)
+	if s.Failure != nil {
+		out.add("note", "to retry now with these settings: paceline certificate configure --yes")
+	}
 	return out.write(a.Out)
 }

@@ -140,7 +140,7 @@ func (a *app) errNoCertificate(c *client.Certificate) *client.Problem {
 	case f == nil && c.Secret != "":
 		hints = append(hints, "store a new one: paceline secret set "+c.Secret+" < FILE")
 	case f == nil || f.RetryAt.IsZero():
-	case f.Waiting || f.RetryAfter.After(a.Now()):
+	case f.Waiting || f.RetryAfter.After(a.Now()) || strings.Contains(f.Remedy, "certificate renew"):
 		hints = append(hints, "the next attempt is at "+a.moment(f.RetryAt))
 	default:
 		hints = append(hints, "the next attempt is at "+a.moment(f.RetryAt)+", or at once with: paceline certificate renew "+c.Host)

@@ -58,7 +58,7 @@ func TestScripts(t *testing.T) {
 		Setup:               setup,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
-			"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch,
+			"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
 		},
 	})
 }
@@ -75,13 +75,15 @@ func setup(e *testscript.Env) error {
 	}
 	past, stop := httpapitest.History(cluster, e.WorkDir)
 	e.Defer(stop)
+	issuer := &fakeCA{cluster: cluster}
+	e.Values[fakeCAKey{}] = issuer
 	serve := func(tokenFile string) (*httptest.Server, error) {
 		var open func(remote, local netip.Addr) bool
 		if tokenFile == "" {
 			open = httpapitest.Open
 		}
 		s, err := httpapi.New(httpapi.Config{
-			Open: open, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
+			Open: open, Served: issuer, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
 			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{},
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,

@@ -297,7 +297,9 @@ func (a *app) lastChange(x *client.SizeChange) string {
 func groupItemView(a *app) view[client.GroupItem] {
 	v := view[client.GroupItem]{name: func(g *client.GroupItem) string { return g.Name }}
 	for _, c := range groupView(a).columns {
-		cell := func(g *client.GroupItem) string { return c.cell(&g.Group) + maintenanceMark(c.title, g.MaintenanceSince) }
+		cell := func(g *client.GroupItem) string {
+			return c.cell(&g.Group) + maintenanceMark(c.title, g.MaintenanceSince)
+		}
 		v.columns = append(v.columns, column[client.GroupItem]{c.title, c.wide, cell})
 		if c.title == "DESIRED" {
 			v.columns = append(v.columns,
