@@ -105,12 +105,12 @@ func oldnode(ts *testscript.TestScript, _ bool, args []string) {
 		switch {
 		case r.URL.Path != "/v1/groups/web":
 			w.WriteHeader(http.StatusNotFound)
-			_, _ = fmt.Fprintf(w, `{"status":404,"code":"not_found","detail":"path \"%s\" does not exist"}`, r.URL.Path)
+			_, _ = fmt.Fprintf(w, `{"status":404,"code":"not_found","detail":"path \"%s\": does not exist"}`, r.URL.Path)
 		case r.Method == http.MethodGet:
 			_, _ = fmt.Fprint(w, `{"name":"web"}`)
 		default:
 			w.WriteHeader(http.StatusUnprocessableEntity)
-			_, _ = fmt.Fprintf(w, `{"status":422,"code":"invalid","detail":"group \"web\" is not valid","errors":[{"field":%q,"message":"is not a known field"}]}`, args[0])
+			_, _ = fmt.Fprintf(w, `{"status":422,"code":"invalid","detail":"body: is not valid","errors":[{"field":%q,"message":"is not a known field"}]}`, args[0])
 		}
 	}))
 	ts.Defer(node.Close)

@@ -16,8 +16,8 @@ import (
 const upgradeHint = "this node runs an older version; upgrade all nodes first, or use a matching paceline binary"
 
 var (
-	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+" does not exist`)
-	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier) "[^"]*" is not valid`)
+	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+": does not exist`)
+	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier) "[^"]*": is not valid`)
 	listIndex       = regexp.MustCompile(`\[\d+\]`)
 
 	typeOfKind = map[string]reflect.Type{
@@ -38,7 +38,7 @@ func explainOldNode(cmd *cobra.Command, err error) {
 	}
 
 	for k, x := range p.Errors {
-		isNewField := strings.HasPrefix(x.Message, "is not a known field") && (isSetByFlag(cmd, x.Field) || isFieldOfKind(p.Detail, x.Field))
+		isNewField := strings.HasPrefix(x.Message, "is not a known field") && (isSetByFlag(cmd, x.Field) || isFieldOfKind(kindOf(cmd, p), x.Field))
 		if isNewField || strings.HasPrefix(x.Message, "is not a known parameter") {
 			p.Errors[k].Message = "is not supported by the node's version"
 			p.Hint = upgradeHint
@@ -60,14 +60,24 @@ func isSetByFlag(cmd *cobra.Command, field string) (isSet bool) {
 	return isSet
 }
 
-// isFieldOfKind reports whether the kind of resource that an error names has a field in this version.
-func isFieldOfKind(detail, field string) bool {
-	match := invalidKindText.FindStringSubmatch(detail)
-	if match == nil {
+// kindOf returns the kind of resource that an error names. One about "the body" concerns the command's noun.
+func kindOf(cmd *cobra.Command, p *client.Problem) string {
+	if match := invalidKindText.FindStringSubmatch(p.Detail); match != nil {
+		return match[1]
+	}
+	if cmd.HasParent() {
+		return cmd.Parent().Name()
+	}
+	return ""
+}
+
+// isFieldOfKind reports whether a kind of resource has a field in this version.
+func isFieldOfKind(kind, field string) bool {
+	t, isKind := typeOfKind[kind]
+	if !isKind {
 		return false
 	}
 
-	t := typeOfKind[match[1]]
 	for name := range strings.SplitSeq(listIndex.ReplaceAllString(field, ""), ".") {
 		t = typeOfField(t, name)
 		if t == nil {
