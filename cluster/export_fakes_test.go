@@ -46,6 +46,8 @@ type World struct {
 	Reply      batchReply
 	// Commit answers an attempt to have a batch committed.
 	Commit func(ctx context.Context, leader string, id fsm.BatchID) error
+	// Transfer answers a leadership transfer in Raft's words; nil for success.
+	Transfer func() error
 }
 
 // Fake implements the interfaces that parts take, and records their orders.
@@ -314,18 +316,25 @@ func (f *Fake) append(context.Context, []byte) (batchReply, error) {
 	return batchReply{Term: f.now().Term}, nil
 }
 
-func (f *Fake) leaderTerm() uint64                     { return f.state.ready.Load() }
-func (f *Fake) setLeaderTerm(term uint64) uint64       { return f.state.setLeaderTerm(term) }
-func (f *Fake) elections() <-chan bool                 { return f.events }
-func (f *Fake) patience() time.Duration                { return time.Minute }
-func (f *Fake) stuckFor() time.Duration                { return f.now().Stuck }
-func (f *Fake) refusals() (int64, bool)                { return 0, false }
-func (f *Fake) campaign(context.Context)               { f.Order("campaign") }
-func (f *Fake) resign(context.Context)                 { f.Order("resign") }
-func (f *Fake) shortenLog(index uint64)                { f.Order("shorten to %d", index) }
-func (f *Fake) tellToCampaign(name string) error       { f.Order("tell %s", name); return nil }
-func (f *Fake) transfer(context.Context, string) error { f.Order("transfer"); return nil }
-func (f *Fake) bootstrap(first servers) error          { f.Order("found %s", first.names()); return nil }
+func (f *Fake) leaderTerm() uint64               { return f.state.ready.Load() }
+func (f *Fake) setLeaderTerm(term uint64) uint64 { return f.state.setLeaderTerm(term) }
+func (f *Fake) elections() <-chan bool           { return f.events }
+func (f *Fake) patience() time.Duration          { return time.Minute }
+func (f *Fake) stuckFor() time.Duration          { return f.now().Stuck }
+func (f *Fake) refusals() (int64, bool)          { return 0, false }
+func (f *Fake) campaign(context.Context)         { f.Order("campaign") }
+func (f *Fake) resign(context.Context)           { f.Order("resign") }
+func (f *Fake) shortenLog(index uint64)          { f.Order("shorten to %d", index) }
+func (f *Fake) tellToCampaign(name string) error { f.Order("tell %s", name); return nil }
+func (f *Fake) transfer(context.Context, string) error {
+	f.Order("transfer")
+	if answer := f.now().Transfer; answer != nil {
+		return transferError(answer())
+	}
+	return nil
+}
+
+func (f *Fake) bootstrap(first servers) error { f.Order("found %s", first.names()); return nil }
 
 // The other nodes.
 

@@ -298,7 +298,7 @@ func (l *leadership) TransferLeadership(ctx context.Context, to string) error {
 
 func (l *leadership) serveTransfer(ctx context.Context, to []byte) ([]byte, error) {
 	term := l.raft.status().term
-	err := l.raft.transfer(ctx, string(to))
+	err := transferWithRetries(ctx, l.raft, string(to))
 	if err == nil && string(to) != l.cfg.Name {
 		l.announceTransfer(ctx, term)
 	}

@@ -279,7 +279,7 @@ func (ms *members) serveRequest(method string) peer.Handler {
 func (ms *members) removeChecked(ctx context.Context, method, name string) error {
 	if name == ms.cfg.Name && method != methodRemove {
 		// A leader does not remove itself: the next one does.
-		if err := ms.raft.transfer(ctx, ""); err != nil {
+		if err := transferWithRetries(ctx, ms.raft, ""); err != nil {
 			return err
 		}
 		return peer.ErrNotLeader

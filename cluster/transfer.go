@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,42 @@ import (
 //   - Raft sees only one transfer at a time, and only to a voter that has just responded and is up to date.
 //   - The transport gives up on a target that goes silent in the middle.
 //   - A leader that still refuses entries for too long restarts, whatever the cause.
+
+// transferAttempts is how often a transfer that a user asked for may time out.
+const transferAttempts = 3
+
+// raftTransferer is Raft as [transferWithRetries] needs it.
+type raftTransferer interface {
+	raftView
+	transfer(ctx context.Context, to string) error
+}
+
+// transferWithRetries repeats a transfer that times out. Raft allows it one election timeout, which
+// a busy target can miss. Such a target may still win afterwards, and that counts as success.
+func transferWithRetries(ctx context.Context, r raftTransferer, to string) error {
+	for attempt := 1; ; attempt++ {
+		err := r.transfer(ctx, to)
+		if !isTransferTimeout(err) {
+			return err
+		}
+
+		if !r.status().leads() {
+			leader, _ := r.leader()
+			if to == "" || to == leader {
+				return nil
+			}
+			return err
+		}
+		if attempt == transferAttempts {
+			return err
+		}
+	}
+}
+
+// isTransferTimeout recognizes Raft's error by its text, because it has no type.
+func isTransferTimeout(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "leadership transfer timeout")
+}
 
 // transfer hands leadership to a voter or, with "", to one that is up to date.
 func (c *consensus) transfer(ctx context.Context, to string) error {
