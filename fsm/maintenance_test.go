@@ -1,13 +1,11 @@
 package fsm_test
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // goldenMaintenance is an entry with every command about maintenance.
@@ -45,15 +43,15 @@ func TestMaintenanceRights(t *testing.T) {
 }
 
 func TestPageLimits(t *testing.T) {
-	c := fsmtest.New()
-	c.Group("web", &fsm.Service{})
+	h := &holder{t: t, m: fsm.NewMachine()}
+	h.must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/bin/true"}})
 
 	for extra, want := range []fsm.Kind{"", fsm.Invalid} {
 		g := fsm.Group{Name: "web", Template: "web", Service: &fsm.Service{ErrorPage: strings.Repeat("<", fsm.MaxErrorPage+extra)}}
 		start := fsm.StartMaintenance{Group: "web", Page: strings.Repeat("<", fsm.MaxMaintenancePage+extra)}
 
 		for _, cmd := range []fsm.Command{fsm.PutGroup{Group: g}, start} {
-			if _, err := c.Propose(context.Background(), cmd); fsm.KindOf(err) != want {
+			if err := h.ask("admin", cmd); fsm.KindOf(err) != want {
 				t.Errorf("%s with %d bytes above the limit: %v", cmd.Name(), extra, err)
 			}
 		}
