@@ -25,7 +25,7 @@ var (
 	}
 	paused = fsm.CertificateFailure{
 		Code: fsm.FailurePaused, Reason: "ACME is paused, because its settings were restored from another cluster's snapshot",
-		Remedy: "if this cluster serves the host now, run `paceline certificate configure`",
+		Remedy: "if this cluster serves the host now, run `paceline certificate configure --yes`",
 	}
 	noListener = fsm.CertificateFailure{
 		Code: fsm.FailureNoListener, Reason: "no node has --http-addr or --https-addr, so none can answer the CA's challenge",
@@ -142,7 +142,7 @@ func judgeProblem(p acme.Problem, host, challenge string) verdict {
 		v.remedy = "wait: the cluster registers a new account"
 	case p.Type == acme.ProblemTypeUserActionRequired:
 		v.doubtsAccount = true
-		v.remedy = "do what the CA asks for, then run `paceline certificate configure`"
+		v.remedy = "do what the CA asks for, then run `paceline certificate configure --yes`"
 		v.reason += " " + p.Instance
 	case host == "":
 		v.remedy = accountRemedy(p.Type)
@@ -160,7 +160,7 @@ func accountRemedy(problemType string) string {
 	case problemType == acme.ProblemTypeExternalAccountRequired:
 		return remedyEAB
 	}
-	return "check the directory, the email address and the external account binding, and run `paceline certificate configure` again"
+	return "check the directory, the email address and the external account binding, then run `paceline certificate configure` with the corrections, or with --yes to retry"
 }
 
 func hostRemedy(problemType, host, challenge string) string {

@@ -51,7 +51,7 @@ func acmePaused(d *diagnosis) {
 	hosts, _ := d.acmeHosts()
 	settings, configured := d.State.ACME()
 	if len(hosts) > 0 && configured && settings.Paused {
-		d.report("", time.Time{}, "if this cluster replaces that one, resume: paceline certificate configure",
+		d.report("", time.Time{}, "if this cluster replaces that one, resume: paceline certificate configure --yes",
 			"ACME is paused, because its settings were restored from another cluster: no certificate is ordered or renewed for %s", listNames(hosts))
 	}
 }
