@@ -67,6 +67,8 @@ type Config struct {
 	Artifacts Artifacts
 	// Proxies reports the requests in flight; without it a drain waits only for its grace.
 	Proxies Proxies
+	// InternalPorts serves the links of templates; without it instances that have some are not started.
+	InternalPorts InternalPorts
 	// Metrics takes what is measured of the running instances: "cpu" in
 	// percent of the template's cores (of one core when it names none), and
 	// "memory" in percent of its memory (of the node's when it names none).

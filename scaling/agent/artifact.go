@@ -14,7 +14,7 @@ type Artifacts interface {
 	Dir(ctx context.Context, digest string) (string, error)
 }
 
-// fetchAndLaunch launches the instance once its artifact is here. A download takes no place
+// fetchAndLaunch launches the instance once its artifact is here and its links are open. Neither wait takes a place
 // among the launches. Only a container's launch is cancelled: it may pull for minutes, and leaves nothing behind.
 func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error) {
 	t := w.template()
@@ -23,6 +23,14 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 			return driver.Status{}, err
 		}
 	}
+
+	if len(t.Links) > 0 {
+		w.linkVariables, err = whileWanted(ctx, w, func(ctx context.Context) (map[string]string, error) { return w.awaitLinks(ctx, t) })
+		if err != nil {
+			return driver.Status{}, err
+		}
+	}
+
 	if t.Driver == fsm.DriverDocker {
 		return whileWanted(ctx, w, w.launch)
 	}

@@ -157,8 +157,9 @@ type world struct {
 	epoch   uint64
 	// secretsDir outlives the agent, as a data directory does.
 	secretsDir string
-	// proxies is given to the next agent that starts.
-	proxies agent.Proxies
+	// proxies and internalPorts are given to the next agent that starts.
+	proxies       agent.Proxies
+	internalPorts agent.InternalPorts
 
 	mu      sync.Mutex
 	sick    map[string]error
@@ -253,7 +254,7 @@ func (w *world) start() {
 	done := make(chan error, 1)
 	a := agent.New(agent.Config{
 		Node: node, Incarnation: w.epoch, Cluster: w.cluster, Drivers: w.drivers, StrongState: w.strongState,
-		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies,
+		Secrets: plainSecrets{}, SecretsDir: w.secretsDir, Proxies: w.proxies, InternalPorts: w.internalPorts,
 		Metrics: func(_, id, metric string, v float64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()

@@ -17,12 +17,12 @@ type Secrets interface {
 	OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
 }
 
-// start has the driver run the instance, with its token and its secrets.
+// start has the driver run the instance, with its token, its links and its secrets.
 func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) (driver.Status, error) {
 	if w.once != nil {
 		t = w.once.Template(t)
 	}
-	spec := w.withToken(driver.SpecOf(row, t))
+	spec := w.withLinks(w.withToken(driver.SpecOf(row, t)))
 	spec.ArtifactDir = w.artifactDir
 	if err := w.addRegistryLogin(ctx, &spec, t); err != nil {
 		return driver.Status{}, err

@@ -55,6 +55,8 @@ type worker struct {
 	// token is what the instance calls the API with; empty when it has its own.
 	token       string
 	artifactDir string // for the launch
+	// linkVariables are the addresses of the linked services, for the launch.
+	linkVariables map[string]string
 	// once is the run that the worker holds in the place of an instance, or nil. exitCode and notBegun go with its end.
 	once     *fsm.Run
 	exitCode *int

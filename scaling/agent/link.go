@@ -1,0 +1,100 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+const (
+	// linkTimeout is how long a launch waits for its links.
+	linkTimeout = 30 * time.Second
+	// linkQuietTime is how long it waits without reporting why: a proxy opens a new port within moments.
+	linkQuietTime = time.Second
+	// linkRetryLast bounds the time between two looks at the links.
+	linkRetryLast = time.Second
+)
+
+// InternalPorts are the listeners at which the instances of a node reach internal services.
+type InternalPorts interface {
+	// Host returns the IP address at which instances of a template reach them. An error fails the launch.
+	Host(ctx context.Context, t *fsm.Template) (string, error)
+	// Check returns an error while a port is not open at an address that Host has returned.
+	Check(ctx context.Context, host string, port int) error
+}
+
+// awaitLinks returns the variables of a template's links, once the state has each linked service and its
+// port is open. Without the wait, an instance could send a password to another program that has the port.
+func (w *worker) awaitLinks(ctx context.Context, t *fsm.Template) (map[string]string, error) {
+	if w.agent.cfg.InternalPorts == nil {
+		return nil, fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "has no proxy, which links require")
+	}
+
+	host, err := w.agent.cfg.InternalPorts.Host(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+
+	began := time.Now()
+	reported := ""
+	for pause := retryFirst; ; pause = min(2*pause, linkRetryLast) {
+		variables, err := w.agent.linkVariables(ctx, t, host)
+		if err == nil {
+			if reported != "" { // an empty reason would leave the old one
+				w.report(fsm.InstanceReport{State: fsm.Starting, Reason: "launching"})
+			}
+			return variables, nil
+		}
+
+		waited := time.Since(began)
+		if waited >= linkTimeout {
+			return nil, fsm.Errorf(fsm.KindOf(err), "", "", "gave up on its links after %s: %v", linkTimeout, err)
+		}
+
+		reason := fmt.Sprintf("waiting for its links: %v", err)
+		if waited >= linkQuietTime && reason != reported {
+			reported = reason
+			w.report(fsm.InstanceReport{State: fsm.Starting, Reason: reason})
+		}
+
+		if !async.Sleep(ctx, pause) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// linkVariables returns the variables of a template's links, or what they lack now. A closed port is the node's fault.
+func (a *Agent) linkVariables(ctx context.Context, t *fsm.Template, host string) (map[string]string, error) {
+	s := a.cfg.Cluster.State()
+	variables, err := s.LinkVariables(t, host)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, link := range t.Links {
+		g, _ := s.Groups.Get(link.Group) // LinkVariables has found it, with an internal service
+		port := g.Service.Internal.Port
+
+		err := a.cfg.InternalPorts.Check(ctx, host, port)
+		if err != nil {
+			return nil, fsm.Errorf(fsm.Unavailable, "node", a.cfg.Node, "does not listen on %s port %d for group %s: %v", host, port, link.Group, err)
+		}
+	}
+	return variables, nil
+}
+
+// withLinks gives the instance the variables of its links.
+func (w *worker) withLinks(s driver.Spec) driver.Spec {
+	if len(w.linkVariables) > 0 {
+		env := map[string]string{}
+		maps.Copy(env, s.Environment)
+		maps.Copy(env, w.linkVariables)
+		s.Environment = env
+	}
+	return s
+}
