@@ -141,12 +141,7 @@ func (d *Driver) checkNetworks(ctx context.Context, names []string) error {
 		if !slices.Contains(d.cfg.Networks, name) {
 			return fsm.Errorf(fsm.Forbidden, "network", name, "is not allowed on this node; start the node with --docker-allow-network %s", name)
 		}
-		var found network.Inspect
-		err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
-			result, err := api.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
-			found = result.Network
-			return err
-		})
+		found, err := d.inspectNetwork(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -192,7 +187,7 @@ func (d *Driver) describe(s driver.Spec, img image, published int) (client.Conta
 // confine returns the privileges and limits of an instance's container.
 func (d *Driver) confine(s driver.Spec) *containertypes.HostConfig {
 	host := &containertypes.HostConfig{
-		Init: new(true), NetworkMode: "bridge", SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"},
+		Init: new(true), NetworkMode: defaultNetwork, SecurityOpt: []string{"no-new-privileges"}, CapDrop: []string{"ALL"},
 		Resources: containertypes.Resources{
 			NanoCPUs: int64(s.Resources.CPU * 1e9), Memory: s.Resources.MemoryMiB << 20, MemorySwap: s.Resources.MemoryMiB << 20,
 			PidsLimit: new(int64(maxProcesses)),
