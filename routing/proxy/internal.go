@@ -43,6 +43,18 @@ func (p *Proxy) OpenBridge(addr netip.Addr, device string) error {
 	return nil
 }
 
+// CloseBridge undoes [Proxy.OpenBridge], unless the address has been given to another device since.
+func (p *Proxy) CloseBridge(addr netip.Addr, device string) {
+	s := p.ports
+	s.mu.Lock()
+	if s.bridges[addr.Unmap()] == device {
+		delete(s.bridges, addr.Unmap())
+	}
+	s.mu.Unlock()
+
+	s.adjust()
+}
+
 // InternalPortOpen reports whether the proxy listens on the port of an internal service at an
 // address: [Config].InternalAddr, or that of a bridge.
 func (p *Proxy) InternalPortOpen(addr netip.Addr, port int) bool {

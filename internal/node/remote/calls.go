@@ -15,6 +15,7 @@ const (
 	callAsk            = "ask"
 	callAudit          = "audit"
 	callBeat           = "heartbeat"
+	callBridgePorts    = "bridge-ports"
 	callCertificates   = "certificates"
 	callChecks         = "checks"
 	callConditions     = "conditions"

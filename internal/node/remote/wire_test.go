@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -76,6 +77,8 @@ func (local) Lookup(_ context.Context, image string) (docker.Stored, error) {
 	return docker.Stored{Content: "c", Pin: image + "@sha256:1"}, nil
 }
 
+func (local) InternalPortOpen(_ netip.Addr, port int) bool { return port == 5432 }
+
 func (local) Keep(context.Context, docker.Stored) error { return nil }
 
 func (local) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }
@@ -102,6 +105,7 @@ func newWire() *wire {
 
 	echo := func(_ context.Context, request []byte) ([]byte, error) { return request, nil }
 	new(remote.Audit).Serve(w, echo)
+	remote.NewBridges(w, "m1").Serve(local{})
 	remote.NewCertificates(w).Serve(local{})
 	remote.NewChecks(w).Serve(local{})
 	remote.NewHeartbeats("n2", w, local{}).Serve()
@@ -136,6 +140,7 @@ func TestWireFormat(t *testing.T) {
 	var audit remote.Audit
 	audit.Serve(w, w.handlers["audit"])
 	_, _ = audit.AskTrail(ctx, "n2", []byte("opaque"))
+	remote.NewBridges(w, "m1").Open(ctx, netip.MustParseAddr("192.0.2.1"), []int{5432, 6379})
 	remote.NewCertificates(w).Ask(ctx, []string{"shop.example.com"})
 	_, _ = remote.NewChecks(w).Of(ctx, instance)
 	_, _ = remote.NewHeartbeats("n1", w, nil).Heartbeat(ctx, "web-1", client.Heartbeat{Status: client.HeartbeatPass})
@@ -163,6 +168,7 @@ func TestWireFormat(t *testing.T) {
 
 	want := []string{
 		`audit opaque -> opaque`,
+		`bridge-ports {"machine":"m1","gateway":"192.0.2.1","ports":[5432,6379]} -> [5432]`,
 		`certificates ["shop.example.com"] -> {"shop.example.com":{"fingerprint":"ab12","token":"tok"}}`,
 		`checks web-1 -> [{"at":"2030-01-01T12:00:00Z","tookMs":1,"problem":"refused"}]`,
 		`heartbeat {"instance":"web-1","beat":{"status":"pass"}} -> {"ttl":"1m0s"}`,

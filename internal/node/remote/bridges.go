@@ -1,0 +1,76 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// bridgesTimeout bounds the question about a bridge. It is shorter than portsTimeout, within which it may be asked.
+const bridgesTimeout = 400 * time.Millisecond
+
+// InternalListeners reports where a proxy listens for internal services.
+type InternalListeners interface {
+	InternalPortOpen(addr netip.Addr, port int) bool
+}
+
+// Bridges asks the nodes of one machine about the internal ports on a Docker bridge that they share. Only one
+// of them can open a port there, and it serves the containers of all.
+type Bridges struct {
+	cluster Cluster
+	machine string
+}
+
+// bridgePorts asks which of some ports a node has open.
+type bridgePorts struct {
+	// Machine is needed because the bridges of different machines have the same addresses.
+	Machine string     `json:"machine"`
+	Gateway netip.Addr `json:"gateway"`
+	Ports   []int      `json:"ports"`
+}
+
+// NewBridges returns the client of a node on a machine, as named by [NetworkStackID].
+func NewBridges(c Cluster, machine string) *Bridges { return &Bridges{cluster: c, machine: machine} }
+
+// NetworkStackID identifies this process's network namespace among those of all machines; "" if it is unknown.
+func NetworkStackID() string {
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return ""
+	}
+
+	namespace, err := os.Readlink("/proc/self/ns/net")
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(boot)) + "/" + namespace
+}
+
+// Serve responds with the ports that this node has open.
+func (b *Bridges) Serve(own InternalListeners) {
+	handleJSON(b.cluster, callBridgePorts, func(_ context.Context, q bridgePorts) (any, error) {
+		if q.Machine == "" || q.Machine != b.machine {
+			return []int{}, nil
+		}
+		return slices.DeleteFunc(q.Ports, func(port int) bool { return !own.InternalPortOpen(q.Gateway, port) }), nil
+	})
+}
+
+// Open returns those of some ports that a node of this cluster has open at a gateway of this machine.
+func (b *Bridges) Open(ctx context.Context, gateway netip.Addr, ports []int) (open []int) {
+	raw, err := json.Marshal(bridgePorts{Machine: b.machine, Gateway: gateway, Ports: ports})
+	if err != nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, bridgesTimeout)
+	defer cancel()
+	for _, list := range gather[[]int](ctx, b.cluster, callBridgePorts, raw) {
+		open = append(open, list...)
+	}
+	return open
+}
