@@ -29,7 +29,7 @@ func (n *Node) newMonitor() error {
 		}
 	}
 	if n.proxy != nil {
-		unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.proxy) }
+		unopened := func(ctx context.Context) map[int]string { return n.remote.ports.Unopened(ctx, n.cfg.Name, n.internal) }
 		checks = append(checks, conditions.Ports(unopened))
 	}
 	n.monitor = conditions.NewMonitor(n.cluster.Now, n.log, checks...)

@@ -97,6 +97,7 @@ type Node struct {
 	api        *httpapi.Server
 	proxy      *proxy.Proxy     // nil without the API
 	certstore  *certstore.Store // nil without --http-addr and --https-addr
+	internal   *internalPorts   // nil without the proxy
 	sessions   *session.Manager // nil without the API
 	store      *store.Store     // nil without a directory
 	jobs       *job.Jobs        // over what the stores have; nil as well
@@ -147,7 +148,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 		n.cfg.APIAddr = n.listen.Addr().String()
 	}
 	for _, build := range []func() error{
-		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newDNS, n.newRedis,
+		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
 		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newAPI,
 	} {
 		if err := build(); err != nil {
@@ -246,7 +247,7 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight,
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(),
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }

@@ -48,7 +48,6 @@ func (n *Node) newRemotes() error {
 func (n *Node) serveRemotes() error {
 	var dataPlane interface {
 		remote.DemandSource
-		remote.PortOpener
 		remote.ReadingSource
 		remote.RequestCounter
 		remote.TallySource
@@ -76,7 +75,7 @@ func (n *Node) serveRemotes() error {
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()
 	r.output.Serve(n.agent)
-	r.ports.Serve(&n.cfg, dataPlane)
+	r.ports.Serve(&n.cfg, n.portOpener())
 	r.redis.Serve()
 	r.samples.Serve(n.samplesSince)
 	r.samples.ServeDemand(dataPlane)

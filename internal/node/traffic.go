@@ -85,6 +85,7 @@ func (n *Node) startTraffic(ctx context.Context) {
 	n.wg.Go(func() { n.certs.WatchFiles(ctx) })
 	n.wg.Go(func() { n.sessions.Run(ctx) })
 	n.wg.Go(func() { n.proxy.Run(ctx) })
+	n.wg.Go(func() { n.internal.run(ctx) })
 	n.wg.Go(func() { n.sampleTraffic(ctx) })
 }
 
