@@ -14,9 +14,11 @@ need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); 
 
 need curl /usr/bin/curl
 need haproxy /usr/sbin/haproxy
+need iproute2 /usr/sbin/ip
 need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
+need redis-server /usr/bin/redis-server
 need_module gunicorn gunicorn
 need_module python3-django django
 need_module python3-grpc-tools grpc_tools.protoc
