@@ -239,6 +239,8 @@ func (tx *Tx) reportRun(node string, report InstanceReport) bool {
 		return false
 	case r.State == RunPlanned && to == RunStarting && tx.wantsRun(r), r.State == RunStarting && to == RunRunning:
 		tx.moveRun(r, to, "")
+	case r.State == RunStarting && to == RunStarting && report.Reason != "" && tx.Level() >= LevelOperations:
+		tx.moveRun(r, to, fmt.Sprintf("%.*s", maxReason, report.Reason)) // what its launch waits for
 	case r.State.Claimed() && report.State.Terminal():
 		tx.endRun(*r, report)
 	default:

@@ -114,6 +114,9 @@ func TestALaunchWaitsForThePortOfALink(t *testing.T) {
 		const reason = `waiting for its links: node "n1": does not listen on 127.0.0.9 port 5432 for group db: address already in use`
 		w.wantNoLaunch()
 		wantReason(t, w.want(t, "i1", fsm.Starting, fsm.Unknown), reason)
+		if r := w.State().RunByInstance("r1"); r.State != fsm.RunStarting || r.Reason != reason {
+			t.Errorf("the run is %s: %q", r.State, r.Reason)
+		}
 
 		index := w.State().Index()
 		w.pass(10 * time.Second)
