@@ -76,9 +76,11 @@ func (x *exchange) attempt() (*upConn, outcome, error) {
 	if err != nil {
 		return nil, dialOutcome(err), err
 	}
-	o, err := x.exchangeHeads(c)
-	if err != nil && c.call != nil {
-		o, err = x.h2cOutcome(c.call, o, err)
+	var o outcome
+	if c.call != nil {
+		o, err = x.exchangeH2CHeads(c)
+	} else {
+		o, err = x.exchangeHeads(c)
 	}
 	if o != answered {
 		x.spent += x.now() - x.attemptAt

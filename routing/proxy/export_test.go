@@ -3,6 +3,7 @@ package proxy
 import (
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -81,6 +82,14 @@ func (p *Proxy) StuckAfter(d time.Duration) { p.timing.stuck = d }
 // long a connection may be without a request. It is called before Run.
 func (p *Proxy) StreamWaits(holdHead, abandoned time.Duration) {
 	p.timing.holdHead, p.timing.abandoned = holdHead, abandoned
+}
+
+// RememberBridge is OpenBridge for a bridge that has lost its address since.
+func (p *Proxy) RememberBridge(addr netip.Addr, device string) {
+	p.ports.mu.Lock()
+	p.ports.bridges[addr] = device
+	p.ports.mu.Unlock()
+	p.ports.adjust()
 }
 
 // ProbeWaits sets the times of a probe, as Waits does: until an instance is

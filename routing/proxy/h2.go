@@ -288,6 +288,9 @@ func (s *h2stream) sendProblem(a problem) bool {
 	isBrowser := prefersHTML(s.r.Header["Accept"]) && !isGRPC(s.r.Header.Get("Content-Type"))
 	body := a.render(isBrowser, s.rw.Header().Set)
 	s.w.setHSTS(s.rw.Header())
+	if a.status == http.StatusMisdirectedRequest { // net/http sends GOAWAY, or the client might use this connection for ever
+		s.rw.Header().Set("Connection", "close")
+	}
 	_ = s.ctl.SetWriteDeadline(time.Now().Add(answerTimeout))
 	s.rw.WriteHeader(a.status)
 	_, err := s.rw.Write(body)

@@ -201,6 +201,20 @@ func isDeclined(err error) bool {
 	return err.Error() == aboveLastStream
 }
 
+// exchangeH2CHeads is exchangeHeads for a call, which may send for ever before it gets a response.
+func (x *exchange) exchangeH2CHeads(c *upConn) (outcome, error) {
+	unwatch := x.closeWhenInternal(x.t, c)
+	o, err := x.exchangeHeads(c)
+	isClosed := !unwatch()
+	switch {
+	case isClosed:
+		return clientGone, errClientGone
+	case err != nil:
+		return x.h2cOutcome(c.call, o, err)
+	}
+	return o, nil
+}
+
 // h2cOutcome returns the outcome of an attempt whose pipe has ended without a response, and its true error.
 func (x *exchange) h2cOutcome(call *h2cCall, o outcome, err error) (outcome, error) {
 	f := call.failure.Load()

@@ -43,8 +43,8 @@ func (p *Proxy) answerChallenge(req *http1.Request, token []byte, response *prob
 // has used the default port, so does the redirect: a balancer or NAT may map the ports.
 func (p *Proxy) redirect(req *http1.Request) problem {
 	b := append([]byte("https://"), routing.HostName(req.Host)...)
-	hasPort := bytes.IndexByte(req.Host, ':') >= 0
-	if port := p.ports.httpsPort(); hasPort && port != httpsPort {
+	isDefaultPort := bytes.IndexByte(req.Host, ':') < 0 || bytes.HasSuffix(req.Host, []byte(":80"))
+	if port := p.ports.httpsPort(); !isDefaultPort && port != httpsPort {
 		b = strconv.AppendInt(append(b, ':'), int64(port), 10)
 	}
 	if string(req.Target) != "*" {

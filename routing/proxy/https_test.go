@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/routing/proxy"
 )
@@ -65,6 +67,32 @@ func TestHTTPSRoutes(t *testing.T) {
 	dial(t, s.p.HTTPAddr()).ask(getAt("new.example", "/")).want(t, 503, "*")
 }
 
+// Browsers use one connection for all hosts of a certificate.
+func TestHostsWithOneCertificateShareAConnection(t *testing.T) {
+	s := newSite(t, secure("a.test", "b.test", "c.test"))
+	s.script("i1", answers(ok))
+	same := *s.certs.Certificate("a.test")
+	s.certs.byHost.Store("b.test", &same)
+	s.certs.byHost.Delete("c.test")
+
+	s.overHTTPS(t, func(t *testing.T, get func(string, string) reply) {
+		get("b.test", "/").want(t, 200, "ok")
+		get("c.test", "/").want(t, 421, "*")
+	})
+}
+
+// Few clients but browsers open a new connection by themselves after a 421.
+func TestHostLeavesItsWildcard(t *testing.T) {
+	s := newSite(t, secure("*.test"))
+	s.script("i1", answers(ok))
+	s.certs.byHost.Store("a.test", selfSigned(t, "a.test"))
+	c := s.dialFrames()
+
+	s.service("web", secure("*.test", "a.test"))
+	c.get()
+	c.await(http2.FrameGoAway, 0)
+}
+
 func TestHSTS(t *testing.T) {
 	web := secure("a.test")
 	web.PathPrefix = "/p"
@@ -105,6 +133,8 @@ func TestHTTPListener(t *testing.T) {
 	}{
 		{getAt("a.test", "/a%2Fb?c=d&e"), 308, "https://a.test/a%2Fb?c=d&e"},
 		{getAt("A.test.:8080", "/"), 308, "https://a.test:" + port + "/"},
+		{getAt("a.test:80", "/"), 308, "https://a.test/"},
+		{getAt("a.test", "http://a.test?q"), 308, "https://a.test/?q"},
 		{getAt("x.w.test", "//other.example/é?"), 308, "https://x.w.test//other.example/%C3%A9?"},
 		{getAt("a.test", "http://a.test/x"), 308, "https://a.test/x"},
 		{getAt("a.test", "/", "X-Forwarded-Proto: https"), 308, "https://a.test/"},
@@ -131,7 +161,7 @@ func TestHTTPListener(t *testing.T) {
 		}
 	}
 	s.awaitCount("acme_challenges_total", "http-01", 2)
-	s.awaitCount("https_redirects_total", "", 10)
+	s.awaitCount("https_redirects_total", "", 12)
 }
 
 func TestNoRedirectLoopBehindATrustedProxy(t *testing.T) {

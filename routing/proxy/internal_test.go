@@ -214,3 +214,18 @@ func TestOpenBridge(t *testing.T) {
 		break
 	}
 }
+
+// Docker may create a bridge anew with its old name and another address.
+func TestBridgeWithoutItsAddressIsNoPortError(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("bridges need Linux")
+	}
+	port, _ := tcpPort(t)
+	s := newSite(t, internalService(port, ""))
+	s.awaitInternal(port)
+
+	s.p.RememberBridge(netip.MustParseAddr("203.0.113.77"), "lo")
+	if problems := s.p.PortErrors(); len(problems) > 0 {
+		t.Errorf("got %v", problems)
+	}
+}

@@ -81,7 +81,7 @@ func (s *ports) wanted(pl *plan) map[endpoint]bool {
 	return wanted
 }
 
-// listen opens a port unless it is open. It logs only the first of a row of failures.
+// listen opens a port unless it is open, or its bridge is gone. It logs only the first of a row of failures.
 func (s *ports) listen(e endpoint) error {
 	if s.open[e] != nil {
 		return nil
@@ -93,6 +93,9 @@ func (s *ports) listen(e endpoint) error {
 		return nil
 	}
 
+	if e.device != "" && errors.Is(err, syscall.EADDRNOTAVAIL) { // the bridge has another address now, or none yet
+		return nil
+	}
 	if s.failed[e.port] == "" {
 		s.p.log.Info("cannot listen on a service's port; will retry", "port", e.port, "err", err)
 	}

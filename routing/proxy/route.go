@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"net/http"
 
 	"github.com/pacelinehq/paceline/routing/http1"
@@ -41,13 +42,19 @@ func (c *party) routeHTTPS(pl *plan, req *http1.Request, own *problem) (group st
 	if host == nil {
 		return "", false
 	}
-	if host.Name() != c.tlsHost {
+	if host.Name() != c.tlsHost && !c.p.shareCertificate(host.Name(), c.tlsHost) {
 		c.p.stats.misdirected.Add(1)
 		*own = problem{status: http.StatusMisdirectedRequest, code: "invalid", close: true,
 			message: "the request's host has another certificate than the connection's TLS server name; open a new connection for it"}
 		return "", false
 	}
 	return host.Group(req.Path)
+}
+
+// shareCertificate reports whether two hosts have the same certificate. Browsers then use one connection for both.
+func (p *Proxy) shareCertificate(host, other string) bool {
+	a, b := p.cfg.Certificates.Certificate(host), p.cfg.Certificates.Certificate(other)
+	return a != nil && b != nil && bytes.Equal(a.Certificate[0], b.Certificate[0])
 }
 
 // routeHTTP is route for the HTTP listener.
