@@ -22,6 +22,8 @@ type fleet struct {
 	agent   *proc
 	api     string
 	traffic string // where the node's proxy listens; empty without one
+	https   string // its HTTPS listener; empty without one
+	debug   string // where it serves profiles; empty unless they are wanted
 	self    string // this binary, which is the origins' as well
 	dir     string
 	cpus    cpuLayout
@@ -41,8 +43,8 @@ const fleetGroup = "origins"
 
 // launchFleet starts the node, and the origins as a group's instances. The
 // origins inherit the node's processors, so those are the load's at first.
-func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic bool) (*fleet, error) {
-	ports, err := freePorts(4)
+func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic, https bool) (*fleet, error) {
+	ports, err := freePorts(6)
 	if err != nil {
 		return nil, err
 	}
@@ -60,6 +62,14 @@ func launchFleet(ctx context.Context, o *routeOptions, dir string, traffic bool)
 		args = append(args, "--traffic-addr", f.traffic)
 	} else {
 		args = append(args, "--traffic-addr", "off")
+	}
+	if traffic && https {
+		f.https = addr(4)
+		args = append(args, "--https-addr", f.https)
+	}
+	if o.profiles != "" {
+		f.debug = addr(5)
+		args = append(args, "--debug-addr", f.debug)
 	}
 	f.agent = &proc{
 		binary: o.paceline, args: append(args, o.pacelineArgs...), log: filepath.Join(dir, "paceline.log"),
@@ -114,11 +124,13 @@ func (f *fleet) call(ctx context.Context, method, path string, body, into any) e
 	return callAPI(ctx, f.cli, f.api, method, path, body, into)
 }
 
-// callAPI is one request to a node's API.
+// callAPI is one request to a node's API. A body of bytes is sent as it is, any other as JSON.
 func callAPI(ctx context.Context, cli *http.Client, api, method, path string, body, into any) error {
-	var text []byte
+	text, isRaw := body.([]byte)
+	contentType := "application/octet-stream"
 	var err error
-	if body != nil {
+	if body != nil && !isRaw {
+		contentType = "application/json"
 		if text, err = json.Marshal(body); err != nil {
 			return err
 		}
@@ -127,7 +139,7 @@ func callAPI(ctx context.Context, cli *http.Client, api, method, path string, bo
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Content-Type", contentType)
 	res, err := cli.Do(req)
 	if err != nil {
 		return err

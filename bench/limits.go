@@ -46,4 +46,11 @@ const (
 	saturationConns = 64 // keep-alive connections, as of the fixed rate
 	largeConns      = 16
 	stickyCookies   = 256
+
+	http2Conns        = 16 // share as many requests in flight as there are saturationConns
+	minH2loadRequests = 1000
+	h2loadDeadline    = 5 * time.Minute // of one run
+	handshakeClients  = 16
+	manyCertificates  = 1000
+	importDeadline    = 2 * time.Minute // from the last secret to the last certificate's first handshake
 )

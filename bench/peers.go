@@ -46,6 +46,12 @@ func (h *haproxy) start(ctx context.Context, dir string, f *fleet, s setup) (*fr
 
 // haproxyConfig is what both sides need to be fast, and nothing else: no log.
 func haproxyConfig(addr, socket string, list []instance, s setup) string {
+	scheme := "http"
+	if s.certs != nil {
+		scheme = "https"
+		addr += " ssl crt " + s.certs.file + " alpn h2,http/1.1 ssl-min-ver TLSv1.3 curves X25519 ciphersuites " + tlsCipher
+	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, `global
   nbthread 1
@@ -67,9 +73,9 @@ frontend clients
 backend origins
   balance roundrobin
   option forwardfor
-  http-request set-header X-Forwarded-Proto http
+  http-request set-header X-Forwarded-Proto %s
   http-request set-header X-Forwarded-Host %%[req.hdr(Host)]
-`, s.clients+64, socket, addr)
+`, s.clients+64, socket, addr, scheme)
 	if s.retry {
 		b.WriteString("  option redispatch 1\n  retry-on conn-failure empty-response response-timeout\n")
 	}
@@ -189,6 +195,14 @@ func nginxConfig(addr, dir string, list []instance, s setup) string {
 	if os.Geteuid() == 0 {
 		user.WriteString("user root;\n") // another one could not read the directory
 	}
+	if s.certs != nil {
+		addr += fmt.Sprintf(` ssl http2;
+    ssl_certificate %[1]s;
+    ssl_certificate_key %[1]s;
+    ssl_protocols TLSv1.3;
+    ssl_ecdh_curve X25519;
+    ssl_conf_command Ciphersuites %[2]s`, s.certs.file, tlsCipher)
+	}
 	return fmt.Sprintf(`%sdaemon off;
 worker_processes 1;
 worker_rlimit_nofile %d;
@@ -263,11 +277,26 @@ func caddyConfig(addr string, list []instance, s setup) string {
 	for _, o := range list {
 		origins = append(origins, o.Address)
 	}
+	site := "http://" + addr + " {"
+	if s.certs != nil {
+		_, port, _ := strings.Cut(addr, ":")
+		site = fmt.Sprintf(`https://%s:%s {
+  tls %[3]s %[3]s {
+    protocols tls1.3
+    curves x25519
+  }`, s.certs.hosts[0], port, s.certs.file)
+	}
+	// With these options Caddy contacts no CA, changes no trust store, and opens no other port.
 	return fmt.Sprintf(`{
   admin off
   auto_https off
+  ocsp_stapling off
+  skip_install_trust
+  servers {
+    protocols h1 h2
+  }
 }
-http://%s {
+%s
   bind 127.0.0.1
   reverse_proxy %s {
     lb_policy %s
@@ -276,7 +305,7 @@ http://%s {
     }
   }
 }
-`, addr, strings.Join(origins, " "), policy, retry)
+`, site, strings.Join(origins, " "), policy, retry)
 }
 
 // before is what each peer is told: where to listen, and the origins.

@@ -22,6 +22,10 @@ type setup struct {
 	dynamic bool
 	// clients is how many connections it has to hold.
 	clients int
+	// certificates is how many hosts it serves over TLS, each with its own; 0 for plain HTTP.
+	certificates int
+	// certs are those, once the stage has issued them.
+	certs *certificates
 }
 
 // proxy is a kind of proxy that can be measured.
@@ -49,9 +53,11 @@ type front struct {
 // stage is one proxy in front of fresh origins, for one measurement.
 type stage struct {
 	*front
-	name  string
-	fleet *fleet
-	dir   string
+	name    string
+	fleet   *fleet
+	dir     string
+	certs   *certificates // nil for plain HTTP
+	profile string        // the file for the node's CPU profile; empty for none
 }
 
 // openStage starts the origins and the proxy, and gives each its processors.
@@ -61,7 +67,13 @@ func openStage(ctx context.Context, o *routeOptions, p proxy, s setup) (*stage, 
 		return nil, err
 	}
 	st := &stage{name: p.name(), dir: dir}
-	if st.fleet, err = launchFleet(ctx, o, dir, p.fronts()); err != nil {
+	if s.certificates > 0 {
+		if st.certs, err = newCertificates(dir, s.certificates); err != nil {
+			return nil, err
+		}
+		s.certs = st.certs
+	}
+	if st.fleet, err = launchFleet(ctx, o, dir, p.fronts(), s.certs != nil); err != nil {
 		return nil, err
 	}
 	if st.front, err = p.start(ctx, dir, st.fleet, s); err != nil {
@@ -87,9 +99,7 @@ func openStage(ctx context.Context, o *routeOptions, p proxy, s setup) (*stage, 
 // ready waits until the proxy answers with an origin's answer, and finds its
 // processes.
 func (st *stage) ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, proxyDeadline)
-	defer cancel()
-	if err := poll(ctx, 5*time.Millisecond, func() bool { return answersOK("http://" + st.addr + "/") }); err != nil {
+	if err := st.awaitResponse(ctx); err != nil {
 		return fmt.Errorf("%s does not answer at %s: %w", st.name, st.addr, err)
 	}
 	if st.proc == nil {
@@ -112,6 +122,27 @@ func (st *stage) rssMB() (float64, error) {
 		sum += m * (1 << 20) / 1e6
 	}
 	return sum, nil
+}
+
+// awaitResponse waits for an origin's response through the proxy, and for all of its certificates.
+func (st *stage) awaitResponse(ctx context.Context) error {
+	deadline := proxyDeadline
+	if st.certs != nil && len(st.certs.hosts) > 1 {
+		deadline = importDeadline
+	}
+	ctx, cancel := context.WithTimeout(ctx, deadline)
+	defer cancel()
+
+	if st.certs == nil {
+		return poll(ctx, 5*time.Millisecond, func() bool { return answersOK("http://" + st.addr + "/") })
+	}
+
+	var last error
+	err := poll(ctx, 20*time.Millisecond, func() bool {
+		last = st.certs.servedAt(st.addr)
+		return last == nil
+	})
+	return errors.Join(err, last)
 }
 
 func (st *stage) close() {
@@ -185,7 +216,34 @@ func (p *paceProxy) start(ctx context.Context, _ string, f *fleet, s setup) (*fr
 	if s.sticky {
 		service["stickiness"] = map[string]any{"strategy": "sticky"}
 	}
+	if s.certs != nil {
+		return &front{addr: f.https}, supplyCertificates(ctx, f, s.certs, service)
+	}
 	return &front{addr: f.traffic}, f.put(ctx, service)
+}
+
+// supplyCertificates gives the first host to the origins' service. A service has one certificate, so each
+// other host gets a group of its own, without instances: a handshake needs none.
+func supplyCertificates(ctx context.Context, f *fleet, certs *certificates, service map[string]any) error {
+	for i, host := range certs.hosts {
+		name, _, _ := strings.Cut(host, ".")
+		err := f.call(ctx, http.MethodPut, "/v1/secrets/"+name, certs.bundles[i], nil)
+		if err != nil {
+			return err
+		}
+
+		service["hosts"] = []string{host}
+		service["https"] = map[string]any{"secret": name}
+		if i == 0 {
+			err = f.put(ctx, service)
+		} else {
+			err = f.call(ctx, http.MethodPut, "/v1/groups/"+name, map[string]any{"template": "origin", "minSize": 0, "maxSize": 1, "desired": 0, "service": service}, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // cookieOf asks for a page and returns the cookie that came with it.

@@ -53,6 +53,12 @@ func routeGoals() map[string][]routeGoal {
 		"idle connections lost":      {{}},
 		"churn failed":               {{}},
 		"large failed":               {{}},
+		"tls CPU a request":          {{peerHAProxy, 1.15}},
+		"tls failed":                 {{}},
+		"handshake CPU a handshake":  {{peerCaddy, 1}},
+		"http2 CPU a request":        {{peerCaddy, 0.85}},
+		"http2 failed":               {{}},
+		"certificates 1,000 over 1":  {{"", 1.05}}, // the same, within the noise
 	}
 }
 

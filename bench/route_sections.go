@@ -16,7 +16,7 @@ import (
 // routeSection is one part of the comparison of proxies.
 type routeSection struct {
 	name    string
-	wrk     bool // needs wrk
+	tool    string // the load generator that it needs, if any
 	setup   func(o *routeOptions) setup
 	measure func(ctx context.Context, o *routeOptions, st *stage, r *report) error
 }
@@ -27,13 +27,17 @@ func routeSections() []routeSection {
 		return func(*routeOptions) setup { return s }
 	}
 	return []routeSection{
-		{"saturation", true, with(setup{}), measureSaturation},
-		{"sticky", true, with(setup{sticky: true}), measureSticky},
-		{"rate", false, with(setup{}), measureRate},
-		{"idle", false, func(o *routeOptions) setup { return setup{clients: o.idle} }, measureIdle},
-		{"churn", false, with(setup{retry: true, dynamic: true}), measureChurn},
-		{"kill", false, with(setup{retry: true}), measureKill},
-		{"large", true, with(setup{}), measureLarge},
+		{"saturation", "wrk", with(setup{}), measureSaturation},
+		{"sticky", "wrk", with(setup{sticky: true}), measureSticky},
+		{"rate", "", with(setup{}), measureRate},
+		{"idle", "", func(o *routeOptions) setup { return setup{clients: o.idle} }, measureIdle},
+		{"churn", "", with(setup{retry: true, dynamic: true}), measureChurn},
+		{"kill", "", with(setup{retry: true}), measureKill},
+		{"large", "wrk", with(setup{}), measureLarge},
+		{"tls", "h2load", with(setup{certificates: 1}), measureTLS},
+		{"handshake", "", with(setup{certificates: 1}), measureHandshake},
+		{"http2", "h2load", with(setup{certificates: 1}), measureHTTP2},
+		{"certificates", "", with(setup{certificates: manyCertificates}), measureCertificates},
 	}
 }
 
@@ -48,27 +52,18 @@ func sectionNames() []string {
 // loadWrk warms the proxy up, measures it, and records what all sections with
 // wrk have; it returns the processor time of the proxy.
 func loadWrk(ctx context.Context, o *routeOptions, st *stage, path, script string, conns int) (*wrkResult, time.Duration, error) {
-	if o.warm > 0 {
-		if _, err := runWrk(ctx, st.addr, path, conns, o.warm, script); err != nil {
-			return nil, 0, err
-		}
-	}
-	from, err := cpuTime(st.pids)
-	if err != nil {
-		return nil, 0, err
-	}
-	res, err := runWrk(ctx, st.addr, path, conns, o.window, script)
-	if err != nil {
-		return nil, 0, err
-	}
-	to, err := cpuTime(st.pids)
+	var res *wrkResult
+	cpu, err := st.cpuOf(ctx, o, func(window time.Duration) (err error) {
+		res, err = runWrk(ctx, st.addr, path, conns, window, script)
+		return err
+	})
 	if err != nil {
 		return nil, 0, err
 	}
 	if res.requests == 0 {
 		return nil, 0, fmt.Errorf("wrk got no answer from %s", st.addr)
 	}
-	return res, to - from, nil
+	return res, cpu, nil
 }
 
 // perRequest is the processor time of each of n requests, in microseconds.

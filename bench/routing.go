@@ -25,6 +25,7 @@ type routeOptions struct {
 	rate         int
 	idle         int
 	out, dir     string
+	profiles     string // the directory for CPU profiles; empty for none
 	self         string
 	cpus         cpuLayout
 	notes        []string // what is not measured, and why
@@ -80,13 +81,14 @@ func parseRouting(args []string) (*routeOptions, error) {
 		idle    = f.Int("idle", 10_000, "idle keep-alive connections")
 		dir     = f.String("dir", os.TempDir(), "where configurations and data go")
 		out     = f.String("out", "bench/results/routing.json", "the file for the results")
+		profile = f.String("profile", "", "a directory for the node's CPU profiles, SECTION.pprof; profiling adds to its figures")
 	)
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
 	o := &routeOptions{
 		paceline: *binary, pacelineArgs: strings.Fields(*ourArgs), sections: strings.Split(*parts, ","), reps: *reps,
-		warm: *warm, window: *window, rate: *rate, idle: *idle, out: *out, dir: *dir,
+		warm: *warm, window: *window, rate: *rate, idle: *idle, out: *out, dir: *dir, profiles: *profile,
 		log: func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) },
 	}
 	known := map[string]proxy{
@@ -170,14 +172,15 @@ func prepare(o *routeOptions) (Environment, error) {
 // checkTools leaves out what is not installed.
 func checkTools(o *routeOptions, versions map[string]string) {
 	const hint = "tools/install-bench-peers.sh installs it"
-	if _, err := exec.LookPath("wrk"); err != nil {
-		o.sections = slices.DeleteFunc(o.sections, func(name string) bool {
-			i := slices.IndexFunc(routeSections(), func(s routeSection) bool { return s.name == name })
-			if routeSections()[i].wrk {
-				o.note("%s: there is no wrk; %s", name, hint)
-			}
-			return routeSections()[i].wrk
-		})
+	for _, sec := range routeSections() {
+		i := slices.Index(o.sections, sec.name)
+		if i < 0 || sec.tool == "" {
+			continue
+		}
+		if _, err := exec.LookPath(sec.tool); err != nil {
+			o.note("%s: there is no %s; %s", sec.name, sec.tool, hint)
+			o.sections = slices.Delete(o.sections, i, i+1)
+		}
 	}
 	o.proxies = slices.DeleteFunc(o.proxies, func(p proxy) bool {
 		v, err := p.version()
@@ -215,6 +218,9 @@ func measureRoutes(ctx context.Context, o *routeOptions, r *report) error {
 		for rep := range o.reps {
 			for k := range o.proxies {
 				p := o.proxies[(k+rep)%len(o.proxies)]
+				if s.certificates > 1 && !p.fronts() {
+					continue // Paceline is compared with itself
+				}
 				if why := p.lacks(s); why != "" {
 					o.note("%s of %s: %s", sec.name, p.name(), why)
 					continue
@@ -243,5 +249,9 @@ func measureRoute(ctx context.Context, o *routeOptions, sec routeSection, p prox
 		return err
 	}
 	defer st.close()
+
+	if o.profiles != "" && p.fronts() {
+		st.profile = filepath.Join(o.profiles, sec.name+".pprof")
+	}
 	return sec.measure(ctx, o, st, r)
 }

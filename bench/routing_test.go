@@ -190,11 +190,11 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	versions := map[string]string{}
 	checkTools(o, versions)
-	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill"}) {
+	if len(o.proxies) != 0 || len(versions) != 0 || !slices.Equal(o.sections, []string{"rate", "idle", "churn", "kill", "handshake", "certificates"}) {
 		t.Errorf("left %v and %v", o.proxies, o.sections)
 	}
 	all := strings.Join(o.notes, "\n")
-	for _, want := range []string{"saturation: there is no wrk", "haproxy: it is not installed", "caddy: it", "paceline: this binary has no proxy"} {
+	for _, want := range []string{"saturation: there is no wrk", "http2: there is no h2load", "haproxy: it is not installed", "caddy: it", "paceline: this binary has no proxy"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no note says %q:\n%s", want, all)
 		}
@@ -414,7 +414,7 @@ func TestRouteReport(t *testing.T) {
 // source has the name of the row.
 func TestRouteGoalsNameRows(t *testing.T) {
 	var source strings.Builder
-	for _, name := range []string{"route_sections.go", "churn.go"} {
+	for _, name := range []string{"route_sections.go", "route_tls.go", "churn.go"} {
 		text, err := os.ReadFile(name)
 		must(t, err)
 		source.Write(text)

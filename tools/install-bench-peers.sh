@@ -4,7 +4,7 @@
 # of its own, so the packages are kept from starting their services.
 set -eu
 
-packages="haproxy nginx wrk caddy"
+packages="haproxy nginx wrk caddy nghttp2-client"
 if ! command -v apt-get >/dev/null; then
 	echo "this machine has no apt-get; install these by its own means: $packages" >&2
 	exit 1
