@@ -74,6 +74,13 @@ func measureCertificates(ctx context.Context, o *routeOptions, many *stage, r *r
 	}
 	defer one.close()
 
+	// Each certificate has a group. What those cost without traffic is in the figures below.
+	idle, err := many.cpuOf(ctx, o, func(window time.Duration) error { return pause(ctx, window) })
+	if err != nil {
+		return err
+	}
+	r.add(ours, key{"certificates", "idle CPU, 1,000 groups", "ms/s", median}, ms(idle)/o.window.Seconds())
+
 	counts, cpus := map[*stage]int{}, map[*stage]time.Duration{}
 	for _, st := range []*stage{one, many, many, one} {
 		count, cpu, err := loadHandshakes(ctx, o, st)

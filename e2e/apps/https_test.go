@@ -137,10 +137,13 @@ func (s *httpsSuite) validateManyByHTTP() {
 	}
 	s.pointAtNodes(hosts)
 
-	// A service has at most 64 hosts.
-	out := s.cli("deploy many-a" + sampleFlags + "--https" + hostFlags(hosts[:50]))
-	s.expect(out, "served by 3 of 3 nodes")
-	s.cli("deploy many-b" + sampleFlags + "--https" + hostFlags(hosts[50:]))
+	for group, own := range map[string][]string{"many-a": hosts[:50], "many-b": hosts[50:]} { // a service has at most 64 hosts
+		out, code := s.tryCLI("deploy " + group + sampleFlags + "--https" + hostFlags(own))
+		if code != 0 && !strings.Contains(out, resolverFailure) {
+			s.t.Fatalf("deploy exits with %d:\n%s", code, out)
+		}
+		s.expect(out, "issued; served by 3 of 3 nodes")
+	}
 
 	s.awaitCertificates(hosts...)
 	s.checkValidations(hosts, fsm.ChallengeHTTP)
@@ -168,7 +171,9 @@ func (s *httpsSuite) checkValidations(hosts []string, want string) {
 			got = append(got, validatedBy(order))
 		}
 
-		if !slices.Equal(got, []string{want}) {
+		if len(got) == 1 && len(s.ca.allOrdersOf(host)) > 1 {
+			s.t.Logf("the CA's resolver failed for %s, which then passed %s", host, got[0])
+		} else if !slices.Equal(got, []string{want}) {
 			s.t.Errorf("the orders of %s, at %s, passed the challenges %q; want one order, by %s", host, s.nodes[i%len(s.nodes)].name, got, want)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -263,7 +264,19 @@ func (a *testCA) setTrap(step string) *trap {
 	return a.trap
 }
 
+// resolverFailure is in Pebble's error when its own DNS server takes more than a second, as on a starved machine.
+const resolverFailure = "while resolving URL"
+
+// ordersOf lists the orders for hosts, except those that failed through no fault of the cluster.
 func (a *testCA) ordersOf(hosts ...string) []*core.Order {
+	return slices.DeleteFunc(a.allOrdersOf(hosts...), func(order *core.Order) bool {
+		order.RLock()
+		defer order.RUnlock()
+		return order.Error != nil && strings.Contains(order.Error.Detail, resolverFailure)
+	})
+}
+
+func (a *testCA) allOrdersOf(hosts ...string) []*core.Order {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
