@@ -224,7 +224,7 @@ func TestConfigs(t *testing.T) {
 				if !strings.Contains(text, "127.0.0.1:1") || !strings.Contains(text, "127.0.0.1:2") {
 					t.Errorf("an origin is missing:\n%s", text)
 				}
-				file := filepath.Join(dir, c.name)
+				file := filepath.Join(dir, c.name+".conf") // Caddy makes a directory of its own name
 				must(t, os.WriteFile(file, []byte(text), 0o600))
 				if _, err := exec.LookPath(c.check[0]); err != nil {
 					continue // its own check is one more
