@@ -13,6 +13,8 @@ const (
 	MaxChain = MaxSecret
 
 	maxFailureCode = 64
+	// stuckOrderAge is the age from which [RenewCertificate] gives up an order whose last attempt failed.
+	stuckOrderAge = 10 * time.Minute
 )
 
 // RenewCertificate makes the leader order a host's certificate now. It ends the back-off
@@ -50,6 +52,10 @@ func (c RenewCertificate) Apply(tx *Tx) (any, error) {
 		failure := *account.Failure
 		failure.RetryAt = failure.RetryAfter
 		edit(tx, &tx.State.ACMEAccounts, account, func(a *ACMEAccount) { a.Failure = &failure })
+	}
+
+	if row.Order != nil && row.Failure != nil && now.Sub(row.Order.StartedAt) >= stuckOrderAge {
+		row.Order = nil
 	}
 
 	row.RenewRequested = true

@@ -32,6 +32,30 @@ func (s *State) certificateSource(host string) (secret string, isNamed bool) {
 	return g.Service.HTTPS.Secret, true
 }
 
+// checkTLSHostLimit refuses a group whose hosts could not all get a row. The rows of released hosts make room.
+func (tx *Tx) checkTLSHostLimit(g *Group) error {
+	if !g.Service.HasHTTPS() {
+		return nil
+	}
+
+	hosts := slices.Clone(g.Service.Hosts)
+	for name, other := range tx.Groups.All() {
+		if name != g.Name {
+			hosts = append(hosts, httpsHostsOf(other)...)
+		}
+	}
+	if len(hosts) <= MaxCertificates {
+		return nil
+	}
+
+	slices.Sort(hosts)
+	if count := len(slices.Compact(hosts)); count > MaxCertificates {
+		return Errorf(Conflict, "group", g.Name, "would make %d hosts with HTTPS, but a cluster can have at most %d", count, MaxCertificates).
+			WithHint("remove hosts, or replace those of one domain by a wildcard with --https-secret")
+	}
+	return nil
+}
+
 // followTLSHosts adjusts the rows of the hosts that changed groups name, or named. A supplied certificate goes in the
 // entry that releases its host, because the next owner of the host must not serve it.
 func (tx *Tx) followTLSHosts() {

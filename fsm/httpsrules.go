@@ -109,6 +109,9 @@ func (tx *Tx) checkHTTPS(g *Group) error {
 			return err
 		}
 	}
+	if err := tx.checkTLSHostLimit(g); err != nil {
+		return err
+	}
 	return tx.checkTLSNames(g, !reflect.DeepEqual(old, g.Service))
 }
 

@@ -84,7 +84,7 @@ func Plan(s *fsm.State, f Facts) []Task {
 	freeRows := fsm.MaxCertificates - s.Certificates.Len()
 	for _, host := range s.TLSHosts() {
 		if !s.Certificates.Has(host.Host) {
-			if freeRows == 0 {
+			if freeRows <= 0 { // until Prune has made room; a restore can exceed the limit
 				continue
 			}
 			freeRows--

@@ -127,3 +127,18 @@ func TestReleasedHostIsNotRenewedButPruned(t *testing.T) {
 	c.advanceTo(c.row(shop).Current.NotAfter)
 	c.expectPlan(acme.Facts{}, map[acme.Kind]int{acme.Prune: 1})
 }
+
+func TestRenewGivesUpOnlyAStuckOrder(t *testing.T) {
+	c := registered(t)
+	c.serve("web", shop)
+	c.recordOrder(shop)
+
+	for _, isStuck := range []bool{false, true} {
+		c.Must(fsm.RecordCertificateFailure{Fence: c.fence(shop), Failure: fsm.CertificateFailure{Code: fsm.FailureTimeout}})
+		c.Must(fsm.RenewCertificate{Host: shop})
+		if order := c.row(shop).Order; (order == nil) != isStuck {
+			t.Errorf("stuck: %t, order: %+v", isStuck, order)
+		}
+		c.advanceTo(c.Now().Add(time.Hour))
+	}
+}
