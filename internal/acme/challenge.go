@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 
@@ -62,6 +63,9 @@ func (o *ordering) startChallenge(ctx context.Context, authz acme.Authorization)
 
 	o.waitForNodes(ctx, challenge)
 	_, err = o.ca.InitiateChallenge(ctx, o.account, offer)
+	if problem, is := problemOf(err); is && problem.Status == http.StatusConflict {
+		return nil // Let's Encrypt is validating it already, and shows it as pending meanwhile
+	}
 	if hasProblemType(err, acme.ProblemTypeMalformed) && o.hasBegun(ctx, authz.Location, offer.URL) {
 		return nil
 	}

@@ -56,6 +56,12 @@ type orderError struct {
 
 func (e orderError) Unwrap() error { return e.error }
 
+// notYetError means that waiting can help an order. It is resumed, because its certificate may be issued already, and
+// Let's Encrypt issues only 5 certificates a week for one host.
+type notYetError struct{ reason, remedy string }
+
+func (e notYetError) Error() string { return e.reason }
+
 // errNoChallenge means that the CA and the nodes have no type of challenge in common.
 var errNoChallenge = errors.New("the CA offers no type of challenge that a node has a listener for")
 
@@ -189,6 +195,9 @@ func hostRemedy(problemType, host, challenge string) string {
 }
 
 func judgeOther(err error) verdict {
+	if early, is := errors.AsType[notYetError](err); is {
+		return verdict{code: fsm.FailureBadResponse, reason: early.reason, remedy: early.remedy}
+	}
 	if errors.Is(err, errNoChallenge) {
 		return verdict{code: fsm.FailureNoListener, reason: err.Error(), remedy: noListener.Remedy + "; dns-01 is not supported"}
 	}

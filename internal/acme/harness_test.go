@@ -45,8 +45,12 @@ type cluster struct {
 	asked  sync.Map // tokens that the nodes were asked for
 }
 
-func newCluster(t *testing.T, id string, ca *pebble) *cluster {
+func newCluster(t *testing.T, id string, ca *pebble) *cluster { return newClusterAhead(t, id, ca, 0) }
+
+// newClusterAhead returns a cluster whose clock differs from the CA's.
+func newClusterAhead(t *testing.T, id string, ca *pebble, ahead time.Duration) *cluster {
 	c := &cluster{Cluster: fsmtest.New(), t: t, ca: ca, onPropose: func() {}}
+	c.ahead.Store(int64(ahead))
 	c.timing = acme.Timing{Plan: 5 * time.Millisecond, Poll: 4 * time.Millisecond, Request: patience, Turn: patience}
 	c.Clock = func() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/pemcert"
 )
 
 // ordering is one attempt to get a host's certificate. The CA's order says which step is next, so a resumed order
@@ -82,14 +83,25 @@ func (o *ordering) run(ctx context.Context, resume bool) (none fsm.RecordCertifi
 
 	switch {
 	case err != nil:
-		return none, err
+		return none, o.excuseLag(err)
 	case o.order.Status != acme.StatusValid:
 		return none, o.explainInvalid(ctx)
 	}
-	return o.download(ctx)
+
+	result, err := o.download(ctx)
+	return result, o.excuseLag(err)
 }
 
-// isGone reports whether the CA has forgotten an order.
+// excuseLag keeps the order if the CA does not find a part of it: Let's Encrypt reads from replicas, which can lag.
+// If the order is really gone, the next attempt places another.
+func (o *ordering) excuseLag(err error) error {
+	if _, isEnded := errors.AsType[orderError](err); isEnded || !isGone(err) || o.order.Location == "" {
+		return err
+	}
+	return notYetError{reason: "the CA does not find a part of its order: " + err.Error(), remedy: remedyOutage}
+}
+
+// isGone reports whether the CA does not find an order, or a part of it.
 func isGone(err error) bool {
 	problem, is := problemOf(err)
 	return is && problem.Status == http.StatusNotFound
@@ -231,15 +243,34 @@ func (o *ordering) download(ctx context.Context) (none fsm.RecordCertificate, er
 
 	now := o.Cluster.Now()
 	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
-	bundle, err := readBundle(slices.Concat(keyPEM, chains[0].ChainPEM), o.task.Host, now)
+	bundle, err := readIssued(keyPEM, chains[0].ChainPEM, o.task.Host, now)
 	if err != nil {
-		return none, orderError{error: err}
+		return none, err
 	}
 
 	issued := describe(bundle)
 	issued.ObtainedAt = now
 	o.checkAt = nextCheck(chains[0].RenewalInfo, now)
 	return fsm.RecordCertificate{Fence: o.fence(), Certificate: issued, RenewAt: renewalTime(&issued, chains[0].RenewalInfo)}, nil
+}
+
+// readIssued is readBundle for a chain from the CA. Its error ends the order, unless waiting helps.
+func readIssued(key, chain []byte, host string, now time.Time) (*pemcert.Bundle, error) {
+	data := slices.Concat(key, chain)
+	bundle, err := readBundle(data, host, now)
+	if err == nil {
+		return bundle, nil
+	}
+
+	if leaf, leafErr := leafOf(&fsm.IssuedCertificate{Chain: string(chain)}); leafErr == nil && now.Before(leaf.NotBefore) {
+		if _, err = readBundle(data, host, leaf.NotBefore); err == nil {
+			return nil, notYetError{
+				reason: "the CA has issued a certificate that is not valid before " + leaf.NotBefore.UTC().Format(time.RFC3339),
+				remedy: "check the clocks of the nodes and the CA; the cluster uses the certificate once it is valid",
+			}
+		}
+	}
+	return nil, orderError{error: err}
 }
 
 // fail records a failed attempt with its back-off.

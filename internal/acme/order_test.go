@@ -354,3 +354,51 @@ func TestCAWithoutRenewalInformation(t *testing.T) {
 		t.Error("an order has a field that the CA does not know")
 	}
 }
+
+func TestSlowClockCostsNoSecondCertificate(t *testing.T) {
+	c := newClusterAhead(t, "c", newPebble(t), -2*time.Hour)
+	c.configure(c.ca.settings())
+	c.serve("web", shop)
+	c.start()
+
+	if failure := c.failure(shop, fsm.FailureBadResponse); !strings.Contains(failure.Remedy, "clock") {
+		t.Errorf("%+v", failure)
+	}
+
+	c.advanceTo(time.Now())
+	c.certificate(shop, nil)
+	c.expectOrders(shop, 1)
+}
+
+func TestLateCertificateCostsNoSecondOne(t *testing.T) {
+	c := configured(t)
+	var downloads atomic.Int64
+	c.ca.inject(func(w http.ResponseWriter, _ *http.Request, seen request, _ http.Handler) bool {
+		return strings.HasPrefix(seen.path, pathCertificate) && downloads.Add(1) == 1 && problem(w, http.StatusNotFound, "malformed", "Certificate not found")
+	})
+	c.serve("web", shop)
+	c.start()
+
+	c.until("a download", func() bool { return c.row(shop).Failure != nil || c.row(shop).Current != nil })
+	c.advanceTo(c.Now().Add(time.Minute))
+	c.certificate(shop, nil)
+	c.expectOrders(shop, 1)
+}
+
+func TestChallengeThatIsBeingValidatedIsNoFailure(t *testing.T) {
+	c := configured(t)
+	c.ca.inject(func(w http.ResponseWriter, r *http.Request, seen request, next http.Handler) bool {
+		if !strings.HasPrefix(seen.path, pathChallenge) {
+			return false
+		}
+		next.ServeHTTP(httptest.NewRecorder(), r)
+		return problem(w, http.StatusConflict, "conflict", "Authorization is already being validated")
+	})
+	c.serve("web", shop)
+	c.start()
+
+	c.until("a result", func() bool { return c.row(shop).Failure != nil || c.row(shop).Current != nil })
+	if failure := c.row(shop).Failure; failure != nil {
+		t.Errorf("%+v", failure)
+	}
+}

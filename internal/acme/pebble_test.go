@@ -43,6 +43,7 @@ const (
 	pathNewAccount  = "/sign-me-up"
 	pathAccount     = "/my-account/"
 	pathNewOrder    = "/order-plz"
+	pathChallenge   = "/chalZ/"
 	pathFinalize    = "/finalize-order/"
 	pathCertificate = "/certZ/"
 	pathRenewalInfo = "/draft-ietf-acme-ari-03/renewalInfo/"

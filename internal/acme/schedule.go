@@ -10,7 +10,7 @@ import (
 )
 
 // refusalDelays are the pauses after the first, second, ... order that the CA has refused. Let's Encrypt allows 5 failed
-// validations per hour and host; these make at most 4, which leaves one for `paceline certificate renew`. The first is
+// validations per hour and host; these make at most 4, unless `paceline certificate renew` starts them anew. The first is
 // short, because the second order tries the other type of challenge.
 var refusalDelays = []time.Duration{10 * time.Second, 5 * time.Minute, 15 * time.Minute, 45 * time.Minute, 2 * time.Hour, 6 * time.Hour}
 
