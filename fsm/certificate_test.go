@@ -3,7 +3,6 @@ package fsm_test
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -231,23 +230,6 @@ func TestTogglingAHostResetsNothing(t *testing.T) {
 	if row := c.row(); row.Failure == nil || row.Failure.Code != "dns" || row.FailedOrders != 1 {
 		t.Errorf("%+v", row)
 	}
-}
-
-func TestHostsBeyondTheLimitAreRefused(t *testing.T) {
-	c := newCertifying(t, "c")
-	var hosts []string
-	for k := range fsm.MaxCertificates - 1 {
-		hosts = append(hosts, fmt.Sprintf("h%d.example.com", k))
-	}
-	for some := range slices.Chunk(hosts, 64) {
-		c.must(putHTTPSGroup(strings.TrimSuffix(some[0], ".example.com"), "", some...))
-	}
-
-	c.refuse(putHTTPSGroup("more", "", "more.example.com"), "would make 10001 hosts with HTTPS")
-
-	shared := putHTTPSGroup("api", "", tlsHost)
-	shared.Group.Service.PathPrefix = "/api"
-	c.must(putHTTPSGroup("web", "", tlsHost), shared)
 }
 
 func TestSuppliedCertificateStaysWithItsService(t *testing.T) {

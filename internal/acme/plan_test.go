@@ -3,6 +3,8 @@ package acme_test
 import (
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -141,4 +143,26 @@ func TestRenewGivesUpOnlyAStuckOrder(t *testing.T) {
 		}
 		c.advanceTo(c.Now().Add(time.Hour))
 	}
+}
+
+// TestHostsBeyondTheLimitAreRefused proves that the plan never has to leave out a host for good.
+func TestHostsBeyondTheLimitAreRefused(t *testing.T) {
+	c := newCluster(t, "c", nil)
+	var hosts []string
+	for k := range fsm.MaxCertificates {
+		hosts = append(hosts, fmt.Sprintf("h%d.%s.com", k, strings.Repeat("x", 1+k%60))) // other lengths compare faster
+	}
+	for some := range slices.Chunk(hosts, 64) {
+		name, _, _ := strings.Cut(some[0], ".")
+		c.serve(name, some...)
+	}
+
+	first, _ := c.State().Groups.Get("h0")
+	group := fsm.Group{Name: "api", Template: first.Template, MaxSize: 1, Service: &fsm.Service{Hosts: []string{shop}, PathPrefix: "/api", HTTPS: &fsm.HTTPS{}}}
+	if _, err := c.Propose(t.Context(), fsm.PutGroup{Group: group}); err == nil || !strings.Contains(err.Error(), "would make 10001 hosts") {
+		t.Errorf("one more host: %v", err)
+	}
+
+	group.Service.Hosts = hosts[:1]
+	c.Must(fsm.PutGroup{Group: group})
 }
