@@ -280,14 +280,18 @@ func TestHostileMethods(t *testing.T) {
 
 // A client that takes nothing of what it asked for holds nothing for ever.
 func TestStuckStreams(t *testing.T) {
-	f := newFleet(t, fsm.Service{Timeouts: fsm.Timeouts{Stall: fsm.Duration(100 * time.Millisecond)}},
-		withTiming(func(p *proxy.Proxy) { p.StuckAfter(100 * time.Millisecond) }))
-	f.handler("i1", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 64<<20)) })
+	// A short timeouts.stall could end the stream before the socket is full, which leaves the connection idle.
+	f := newFleet(t, fsm.Service{}, withoutProbes(), withTiming(func(p *proxy.Proxy) { p.StuckAfter(time.Second / 2) }))
+	asked := make(chan bool, 1)
+	f.handler("i1", func(w http.ResponseWriter, _ *http.Request) {
+		asked <- true
+		_, _ = w.Write(make([]byte, 64<<20))
+	})
 	fr, head := h2frames(t, f)
 	_ = fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1<<31 - 1})
 	_ = fr.WriteWindowUpdate(0, 1<<30)
 	head(true, ":method", "GET", ":scheme", "http", ":path", "/", ":authority", "a.test")
-	eventually(t, "the instance is asked", func() bool { return f.p.UnderWay().Instances == 1 })
+	eventually(t, "the instance is asked", func() bool { return len(asked) == 1 })
 	eventually(t, "nothing is held", func() bool {
 		c := f.p.UnderWay()
 		return c.Requests|c.Instances|c.Loads|c.Conns == 0
