@@ -144,9 +144,23 @@ func (a *app) service(ctx context.Context, c *client.Client, name string, f *end
 		case "name":
 			return showRows(a, w, endpointView(), v.Endpoints)
 		}
-		if _, err := fmt.Fprintf(w, "service    %s\nindex      %d\n\n", v.Group, v.Index); err != nil {
+
+		var head details
+		head.add("service", v.Group)
+		head.add("urls", serviceURLs(ctx, c, v.Group))
+		head.add("index", strconv.FormatUint(v.Index, 10))
+		if _, err := fmt.Fprintln(w, head.text.String()); err != nil {
 			return err
 		}
 		return showTable(a, w, endpointView(), v.Endpoints)
 	})
+}
+
+// serviceURLs returns the HTTPS URLs of a group's service; "" if it has none, or the token cannot read the group.
+func serviceURLs(ctx context.Context, c *client.Client, group string) string {
+	g, err := c.GetGroup(ctx, group)
+	if err != nil || !g.Service.HasHTTPS() {
+		return ""
+	}
+	return httpsURLs(g.Service.Hosts, g.Service.PathPrefix)
 }
