@@ -186,9 +186,10 @@ func TestStatesOfACertificate(t *testing.T) {
 		}
 
 		for _, path := range []string{"/v1/certificates", "/v1/certificates/" + host, "/v1/acme", "/v1/events", "/v1/state", "/v1/status", "/v1/export"} {
-			body := a.do("GET", path, "", asAdmin).Body.String()
-			if strings.Contains(body, secretText) || strings.Contains(body, base64.StdEncoding.EncodeToString(sealed.Data)) {
-				t.Errorf("%s has a key: %s", path, body)
+			w := a.do("GET", path, "", asAdmin)
+			body := w.Body.String()
+			if w.Code != 200 || strings.Contains(body, secretText) || strings.Contains(body, base64.StdEncoding.EncodeToString(sealed.Data)) {
+				t.Errorf("%s has failed, or has a key: %d %s", path, w.Code, body)
 			}
 		}
 	}

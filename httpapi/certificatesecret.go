@@ -84,7 +84,7 @@ func (c *call) whyUnusable(value []byte, hosts []string) string {
 		if len(names) > maxNamesShown {
 			shown += ",..."
 		}
-		if !printable(shown) {
+		if shown == "" || !printable(shown) {
 			return "the certificate is not for " + host
 		}
 		return "the certificate is for " + shown + ", not for " + host
