@@ -22,6 +22,9 @@ func templateWithSecret(name, secret string) fsm.PutTemplate {
 	return fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: fsm.SampleCommand, Secrets: uses}}
 }
 
+// guestService is one that an admin has put on another team's host.
+const guestService = `{"listeners":[{"port":8006}],"hosts":["guest.docs.example.com"]}`
+
 // newHTTPSState has groups of two teams, each on a port of its own, and a secret for each kind of use.
 func newHTTPSState(t *testing.T) *fsm.State {
 	c := newNotifying(t, "c")
@@ -36,6 +39,7 @@ func newHTTPSState(t *testing.T) *fsm.State {
 		httpsGroup(t, "plain", `{"listeners":[{"port":8003}],"hosts":["plain.example.com"]}`),
 		httpsGroup(t, "any", `{"listeners":[{"port":8004}]}`),
 		httpsGroup(t, "shop-lent", `{"listeners":[{"port":8005}],"hosts":["lent.example.com"],"https":{"secret":"blog-tls"}}`),
+		httpsGroup(t, "shop-guest", guestService),
 		templateWithSecret("shop-app", "shop-db"))
 	return c.State()
 }
@@ -90,10 +94,18 @@ func TestSecretThatAnAdminHasLent(t *testing.T) {
 	for service, want := range map[string]string{
 		`{"hosts":["lent.example.com"],"https":{"secret":"blog-tls","allowHttp":true}}`:   "",
 		`{"hosts":["lent.example.com","more.example.com"],"https":{"secret":"blog-tls"}}`: "out of reach",
+		`{"hosts":["lent.example.com"],"https":{"secret":"shop-db"}}`:                     "could disclose the private key",
 	} {
 		_, err := fsm.ApplyDescriptions{Groups: []fsm.PutGroup{httpsGroup(t, "shop-lent", service)}}.Preview(s, httpsTeam.Actor())
 		expectRefusal(t, service, err, want)
 	}
+}
+
+func TestTeamKeepsAHostThatAnAdminGaveIt(t *testing.T) {
+	put := httpsGroup(t, "shop-guest", guestService)
+	put.Group.MaxSize++
+	_, err := fsm.ApplyDescriptions{Groups: []fsm.PutGroup{put}}.Preview(newHTTPSState(t), httpsTeam.Actor())
+	expectRefusal(t, "the same service", err, "")
 }
 
 func TestHTTPSRulesWithinOneApply(t *testing.T) {
