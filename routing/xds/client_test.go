@@ -175,6 +175,16 @@ func TestGroupRemoved(t *testing.T) {
 	ch.recovers(b...)
 }
 
+func TestInternalServicesAreHidden(t *testing.T) {
+	t.Parallel()
+	c, s := serveWeb(t, turns())
+	hasResources := func() bool { return s.metric(t, "paceline_xds_resources", "endpoints") > 0 }
+	eventually(t, "the endpoints of a public service", hasResources)
+
+	c.Group("web", &fsm.Service{Internal: &fsm.InternalListener{}})
+	eventually(t, "no endpoints", func() bool { return !hasResources() })
+}
+
 // A client that has lost its stream goes on with what it knows, and learns
 // what has changed meanwhile from the next server, also that a group is gone.
 func TestRestart(t *testing.T) {
