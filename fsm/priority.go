@@ -56,6 +56,8 @@ func (tx *Tx) checkScopedGroup(c Change) error {
 		return tx.errPrioritized(g, "raise its minSize")
 	case !maps.Equal(g.NodeLabels, old.NodeLabels) || !slices.Equal(g.Zones, old.Zones):
 		return tx.errPrioritized(g, "change its zones or nodeLabels")
+	case g.Service.IsInternal() != old.Service.IsInternal(): // it decides on which nodes the group may run
+		return tx.errPrioritized(g, "change whether it is internal")
 	}
 
 	// The release that an unfinished rollout returns to is still running, so it is no increase.

@@ -63,6 +63,7 @@ func TestScopedTokensClaimNoCapacity(t *testing.T) {
 		"every node":           {payGroup(func(g *fsm.Group) { g.EveryNode = true }), "every node"},
 		"labels":               {payGroup(func(g *fsm.Group) { g.NodeLabels = map[string]string{"gpu": "true"} }), "nodeLabels"},
 		"zones":                {payGroup(func(g *fsm.Group) { g.Zones = []string{"a"} }), "zones"},
+		"an internal service":  {payGroup(func(g *fsm.Group) { g.Service = &fsm.Service{Internal: &fsm.InternalListener{}} }), "internal"},
 		"a larger template":    {payGroup(func(g *fsm.Group) { g.Template = "shop-big" }), "raise its memory"},
 		"an earlier version":   {payGroup(func(g *fsm.Group) { g.Version = 1 }), "raise its memory"},
 		"a rollback":           {fsm.RollBackGroup{Group: "shop-pay"}, "raise its memory"},
