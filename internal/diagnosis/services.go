@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-const privateNodeHint = "give nodes a private --instance-address; if a firewall protects their instances, start them with --allow-public-instances"
+const privateNodeHint = "give nodes a private --instance-address, then restart the group; if a firewall protects their instances, start them with --allow-public-instances"
 
 func groupInMaintenance(d *diagnosis) {
 	for name, m := range d.State.Maintenances.All() {
