@@ -35,6 +35,8 @@ type PlanItem struct {
 	RollsBack bool `json:"rollsBack,omitempty"`
 	// Retries is true if the group gets a version that was previously rolled back.
 	Retries bool `json:"retries,omitempty"`
+	// Publishes is true if the group's internal service becomes public.
+	Publishes bool `json:"publishes,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.
 	facts []any
@@ -139,6 +141,7 @@ func (i *PlanItem) explainWrite(old, row any) {
 func (i *PlanItem) explainInternal(old, g *Group, described *Service) {
 	wasInternal := old != nil && old.Service.IsInternal()
 	if wasInternal && g.Service != nil && !g.Service.IsInternal() {
+		i.Publishes = true
 		i.say("ITS INTERNAL SERVICE BECOMES PUBLIC")
 	}
 	if wasInternal || !g.Service.IsInternal() {

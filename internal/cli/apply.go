@@ -237,6 +237,8 @@ func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 			return "--prune requires a reviewed plan or a list of names"
 		case i.Retries:
 			return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
+		case i.Publishes: // the file may be from before the service was internal
+			return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
 		}
 	}
 	return ""
