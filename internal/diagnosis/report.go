@@ -106,10 +106,24 @@ func (d *diagnosis) collectReports() {
 		if isRecent && name != d.Node {
 			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))
 		}
-		if !isRecent && row.State != fsm.NodeStateDown && row.Traffic != "" {
+		if !isRecent && row.State != fsm.NodeStateDown && d.getsRequests(row) {
 			d.result.Unreported = append(d.result.Unreported, name)
 		}
 	}
+}
+
+// getsRequests reports whether a node has a public listener, or the port of an internal service.
+func (d *diagnosis) getsRequests(n *fsm.Node) bool {
+	if n.Traffic != "" || n.HTTP != "" || n.HTTPS != "" {
+		return true
+	}
+
+	for _, g := range d.State.Groups.All() {
+		if g.Service.IsInternal() {
+			return true
+		}
+	}
+	return false
 }
 
 func (d *diagnosis) noteTrouble(samples []Sample) {

@@ -1,6 +1,7 @@
 package diagnosis_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -48,4 +49,20 @@ func TestLinkToAMissingService(t *testing.T) {
 	db, _ := c.State().Groups.Get("db")
 	db.Service = nil // which every command refuses; nobody else reads this state
 	c.expectHint("link_missing", "deploy db with --internal")
+}
+
+func TestMissingReportsOfNodesWithoutTheSharedListener(t *testing.T) {
+	c := newCluster(t)
+	c.Node(fsm.Node{Name: "n2", HTTPS: "n2:443"})
+	c.Node(fsm.Node{Name: "n3"})
+	delete(c.in.Reports, "n2")
+	delete(c.in.Reports, "n3")
+	if got := c.diagnose().Unreported; !slices.Equal(got, []string{"n2"}) {
+		t.Errorf("without an internal service, unreported are %q", got)
+	}
+
+	c.Group("db", &fsm.Service{Internal: &fsm.InternalListener{}})
+	if got := c.diagnose().Unreported; !slices.Equal(got, []string{"n2", "n3"}) {
+		t.Errorf("with an internal service, unreported are %q", got)
+	}
 }
