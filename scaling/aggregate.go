@@ -24,6 +24,8 @@ type collection struct {
 	proxies       map[string]bool
 	lacksPublic   bool
 	lacksInternal bool
+	// hasShared is set if one of the proxies has the shared listener, and hasHTTPS if one has a listener for HTTPS.
+	hasShared, hasHTTPS bool
 	// inFlight is the requests that the proxies say an instance has.
 	inFlight map[string]float64
 	// seen is the cursor for the next round. A series that gave nothing this time is
@@ -60,6 +62,11 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 		}
 		c.byGroup[m.Group] = append(c.byGroup[m.Group], m)
 	}
+	for name := range c.proxies {
+		n, exists := s.Nodes.Get(name)
+		c.hasShared = c.hasShared || !exists || n.Traffic != "" || n.PrivateInstances == nil // an older release has no other proxy
+		c.hasHTTPS = c.hasHTTPS || (exists && (n.HTTP != "" || n.HTTPS != ""))
+	}
 	for name, n := range s.Nodes.All() {
 		if n.State == fsm.NodeStateDown || c.proxies[name] {
 			continue
@@ -71,6 +78,12 @@ func newCollection(s *fsm.State, samples []MetricSample, allAnswered bool, seen 
 		c.lacksPublic = c.lacksPublic && !allAnswered
 	}
 	return c
+}
+
+// hasProxy reports whether a proxy that routes the group's service has reported, so that no samples mean no requests.
+func (c *census) hasProxy() bool {
+	service := c.group.Service
+	return c.hasShared || (c.hasHTTPS && service.HTTPS != nil) || (len(c.proxies) > 0 && service.IsInternal())
 }
 
 // lacksProxy reports whether a node that may have passed requests to the group has not reported them.

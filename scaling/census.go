@@ -132,10 +132,10 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 			_, r.Total = c.distribute(metricWaiting)
 			r.Value = r.Total
 		}
-		r.Partial, found = c.lacksProxy(), found || len(c.proxies) > 0
+		r.Partial, found = c.lacksProxy(), found || c.hasProxy()
 	default:
 		r.Total += atProxies
-		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy(), found || len(c.proxies) > 0
+		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy(), found || c.hasProxy()
 	}
 	if size := c.carrying(); c.serving > size { // canaries and an idle side must not lower the mean
 		if isShare(metric) {

@@ -89,6 +89,8 @@ func TestReadings(t *testing.T) {
 		{"a silent proxy", nil, "n1 n1/@proxy/requests=30", "requests", "10 30 partial"},
 		{"a silent node without public listeners", with{reported("n3", true)}, "n1 n2 n1/@proxy/requests=30", "requests", "10 30"},
 		{"the same for an internal service", with{reported("n3", true), internal}, "n1 n2 n1/@proxy/requests=30", "requests", "10 30 partial"},
+		{"only a proxy that does not route the service", with{reported("n3", true)}, "n3", "requests", ""},
+		{"the same proxy for an internal service", with{reported("n3", true), internal}, "n3", "requests", "0 0 partial"},
 		{"a dead proxy", with{fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1}}, "n1 n1/@proxy/requests=30", "requests", "15 30"},
 		{"no proxy", nil, "", "requests", ""},
 		{"no route", with{group("web", 3, 0, 9)}, "n1 n2", "requests", ""},

@@ -41,12 +41,28 @@ func (n *Node) sampleTraffic(ctx context.Context) {
 		select {
 		case <-tick.C:
 			if n.routesRequests() {
-				n.proxy.Sample(n.cfg.Name, n.measured)
+				n.proxy.Sample(n.cfg.Name, n.measuredAtProxy)
 			}
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// measuredAtProxy drops the zeros of a group that none of this node's listeners routes.
+func (n *Node) measuredAtProxy(group, instance, metric string, value float64) {
+	if n.row.Traffic != "" || n.routesWithoutShared(group) {
+		n.measured(group, instance, metric, value)
+	}
+}
+
+// routesWithoutShared reports whether a group's requests can arrive at a node with --traffic-addr off.
+func (n *Node) routesWithoutShared(group string) bool {
+	g, exists := n.cluster.State().Groups.Get(group)
+	if !exists || g.Service == nil {
+		return false
+	}
+	return g.Service.IsInternal() || (g.Service.HTTPS != nil && n.cfg.ServesHTTPS())
 }
 
 // samplesSince returns the node's samples, and what arrives and waits at its proxy at this moment.
