@@ -180,8 +180,7 @@ func (c *Certificates) Load() error {
 		return fsm.Errorf(fsm.Invalid, "API certificate", c.cfg.APICert, "cannot be used: %v", err).
 			WithHint("--api-cert and --api-key must be PEM files of a certificate and its matching private key")
 	}
-	c.given.Store(&pair)
-	return nil
+	return replace(&c.given, &pair, "API certificate", c.cfg.APICert)
 }
 
 // LoadTraffic reads the files of --traffic-cert again. On an error the certificate in force stays.
@@ -195,7 +194,20 @@ func (c *Certificates) LoadTraffic() error {
 		return fsm.Errorf(fsm.Invalid, "traffic certificate", c.cfg.TrafficCert, "cannot be used: %v", err).
 			WithHint("--traffic-cert and --traffic-key must be PEM files of a certificate and its matching private key")
 	}
-	c.traffic.Store(&pair)
+	return replace(&c.traffic, &pair, "traffic certificate", c.cfg.TrafficCert)
+}
+
+// replace puts a certificate in force, unless it has expired and the one in force has not.
+func replace(inForce *atomic.Pointer[tls.Certificate], next *tls.Certificate, what, file string) error {
+	hasExpired := func(pair *tls.Certificate) bool { return pair.Leaf != nil && time.Now().After(pair.Leaf.NotAfter) }
+
+	old := inForce.Load()
+	if old != nil && !hasExpired(old) && hasExpired(next) {
+		return fsm.Errorf(fsm.Invalid, what, file, "expired on %s", next.Leaf.NotAfter.UTC().Format(time.DateOnly)).
+			WithHint("replace the files with those of a renewed certificate")
+	}
+
+	inForce.Store(next)
 	return nil
 }
 

@@ -19,11 +19,11 @@ import (
 )
 
 // selfSigned returns a certificate and its key in PEM.
-func selfSigned(t *testing.T, serial int64) (cert, key []byte) {
+func selfSigned(t *testing.T, serial int64, life time.Duration) (cert, key []byte) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(serial)}
+	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotAfter: time.Now().Add(life)}
 	cert, err = x509.CreateCertificate(rand.Reader, template, template, public, private)
 	must(t, err)
 	key, err = x509.MarshalPKCS8PrivateKey(private)
@@ -44,7 +44,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := &config.Config{TrafficCert: filepath.Join(dir, "cert.pem"), TrafficKey: filepath.Join(dir, "key.pem")}
 		write := func(file string, content []byte) { must(t, os.WriteFile(file, content, 0o600)) }
-		cert, key := selfSigned(t, 1)
+		cert, key := selfSigned(t, 1, time.Hour)
 		write(cfg.TrafficCert, cert)
 		write(cfg.TrafficKey, key)
 
@@ -74,7 +74,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 		}
 		want("unchanged", 1)
 
-		cert, key = selfSigned(t, 2)
+		cert, key = selfSigned(t, 2, time.Hour)
 		write(cfg.TrafficCert, cert)
 		want("only the certificate is new", 1, "keeping the previous one")
 
@@ -83,5 +83,10 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 
 		write(cfg.TrafficKey, key)
 		want("both are new", 2, "reloaded")
+
+		cert, key = selfSigned(t, 3, -time.Hour)
+		write(cfg.TrafficCert, cert)
+		write(cfg.TrafficKey, key)
+		want("the new one has expired", 2, "expired on")
 	})
 }
