@@ -130,7 +130,7 @@ func (p *internalPorts) Host(ctx context.Context, t *fsm.Template) (string, erro
 	return b.Gateway.String(), nil
 }
 
-// Check implements [agent.InternalPorts]. On a bridge, the listener of another node of this cluster counts too.
+// Check implements [agent.InternalPorts]. The listener of another node of this cluster on this machine counts too.
 func (p *internalPorts) Check(ctx context.Context, host string, port int) error {
 	addr, err := netip.ParseAddr(host)
 	if err != nil {
@@ -142,7 +142,7 @@ func (p *internalPorts) Check(ctx context.Context, host string, port int) error 
 	}
 
 	problem := p.proxy.PortErrors()[port]
-	if problem != "" && addr != p.loopback && slices.Contains(p.shared.Open(ctx, addr, []int{port}), port) {
+	if problem != "" && slices.Contains(p.shared.Open(ctx, addr, []int{port}), port) {
 		return nil
 	}
 	return errors.New(cmp.Or(problem, "the proxy has not opened it"))

@@ -147,18 +147,21 @@ func TestBridgesFollowTheContainersOfANode(t *testing.T) {
 }
 
 func TestAPortOnASharedBridge(t *testing.T) {
+	const inUse = "address already in use"
 	for _, c := range []struct {
 		name    string
 		taken   netip.Addr // at n1
 		machine string     // of n2
 		holds   bool       // n2 has the port on its bridge
-		want    string
+		want    string     // for launches
+		reports string
 	}{
-		{"this node has it", netip.Addr{}, "here", false, ""},
-		{"a node on this machine has it", liveBridge.Gateway, "here", true, ""},
-		{"another program has it", liveBridge.Gateway, "here", false, "address already in use"},
-		{"a node on another machine has the same gateway", liveBridge.Gateway, "there", true, "address already in use"},
-		{"two nodes have one --internal-addr", internalLoopback, "here", true, "address already in use"},
+		{"this node has it", netip.Addr{}, "here", false, "", ""},
+		{"a node on this machine has it", liveBridge.Gateway, "here", true, "", ""},
+		{"another program has it", liveBridge.Gateway, "here", false, inUse, inUse},
+		{"a node on another machine has the same gateway", liveBridge.Gateway, "there", true, inUse, inUse},
+		{"two nodes have one --internal-addr", internalLoopback, "here", true, "", inUse}, // which Unopened leaves out
+		{"a node on another machine has the same --internal-addr", internalLoopback, "there", true, inUse, inUse},
 	} {
 		cluster := newLinkedCluster()
 		sibling := &bridgeHost{bridges: map[netip.Addr]string{}}
@@ -182,8 +185,8 @@ func TestAPortOnASharedBridge(t *testing.T) {
 		if (problems != nil || c.want != "") && fmt.Sprint(problems) != c.want {
 			t.Errorf("%s: launches get %v, want %q", c.name, problems, c.want)
 		}
-		if got := ports.PortErrors()[dbPort]; got != c.want {
-			t.Errorf("%s: the node reports %q, want %q", c.name, got, c.want)
+		if got := ports.PortErrors()[dbPort]; got != c.reports {
+			t.Errorf("%s: the node reports %q, want %q", c.name, got, c.reports)
 		}
 	}
 }

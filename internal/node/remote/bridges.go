@@ -2,11 +2,13 @@ package remote
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -18,8 +20,8 @@ type InternalListeners interface {
 	InternalPortOpen(addr netip.Addr, port int) bool
 }
 
-// Bridges asks the nodes of one machine about the internal ports on a Docker bridge that they share. Only one
-// of them can open a port there, and it serves the containers of all.
+// Bridges asks the nodes of one machine about the internal ports on a Docker bridge or a loopback address that they
+// share. Only one of them can open a port there, and it serves the instances of all.
 type Bridges struct {
 	cluster Cluster
 	machine string
@@ -36,16 +38,19 @@ type bridgePorts struct {
 // NewBridges returns the client of a node on a machine, as named by [NetworkStackID].
 func NewBridges(c Cluster, machine string) *Bridges { return &Bridges{cluster: c, machine: machine} }
 
-// NetworkStackID identifies this process's network namespace among those of all machines; "" if it is unknown.
+var processID = sync.OnceValue(rand.Text)
+
+// NetworkStackID identifies this process's network namespace among those of all machines. Without /proc it
+// identifies the process, which the nodes of `paceline dev` share.
 func NetworkStackID() string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return ""
+		return processID()
 	}
 
 	namespace, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
-		return ""
+		return processID()
 	}
 	return strings.TrimSpace(string(boot)) + "/" + namespace
 }
