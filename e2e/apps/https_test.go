@@ -102,9 +102,17 @@ func (s *httpsSuite) validateByALPN() {
 	s.checkValidations(webHosts, fsm.ChallengeTLSALPN)
 }
 
-// restartWithoutQuorum kills all nodes and starts one alone. All come back with an HTTP listener too.
+// restartWithoutQuorum kills all nodes and starts one alone. The last certificate was the last change
+// of the state, which a node may not know to be committed. All come back with an HTTP listener too.
 func (s *httpsSuite) restartWithoutQuorum() {
-	before := s.awaitServed(webHosts[0], nil, s.nodes...)
+	s.eventually("the leader to finish its orders", func() error {
+		logs, err := s.shell("cat n?.log")
+		if err == nil && strings.Count(logs, "obtained a certificate") < len(webHosts) {
+			return errors.New("it has not logged them")
+		}
+		return err
+	})
+	s.awaitNode(s.nodes[0], 0) // its strong read means that it has stored them
 
 	incarnations := map[*node]uint64{}
 	for _, n := range s.nodes {
@@ -116,7 +124,9 @@ func (s *httpsSuite) restartWithoutQuorum() {
 	}
 
 	s.startNode(s.nodes[0])
-	s.awaitServed(webHosts[0], before.Equal, s.nodes[0])
+	for _, host := range webHosts {
+		s.awaitServed(host, nil, s.nodes[0])
+	}
 	s.eventually("a response without a quorum", func() error {
 		_, err := s.curl(s.nodes[0], "--fail", webHosts[0], "https", "/")
 		return err

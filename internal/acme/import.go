@@ -34,7 +34,7 @@ func (w *worker) importSecret(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := w.commit(ctx, fsm.RecordCertificate{Fence: w.fence(), Certificate: issued, SecretHash: hash}); err != nil {
+	if err := w.store(ctx, fsm.RecordCertificate{Fence: w.fence(), Certificate: issued, SecretHash: hash}); err != nil {
 		return err
 	}
 

@@ -50,7 +50,7 @@ func (w *worker) obtain(ctx context.Context) error {
 		return err
 	}
 
-	if err := w.commit(ctx, result); err != nil {
+	if err := w.store(ctx, result); err != nil {
 		return err
 	}
 	w.Metrics.orders.WithLabelValues(resultOK).Inc()

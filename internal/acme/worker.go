@@ -79,6 +79,18 @@ func (w *worker) commit(ctx context.Context, c fsm.Command) error {
 	return nil
 }
 
+// store commits a certificate, and then one more command. A node that restarts without a quorum applies only the
+// entries that a later one shows to be committed, and in an idle cluster there may be no later one for days.
+func (w *worker) store(ctx context.Context, c fsm.RecordCertificate) error {
+	if err := w.commit(ctx, c); err != nil {
+		return err
+	}
+
+	// Any command would do. If this one fails because the leader has changed, the new leader's first entry does.
+	_, _ = w.propose(ctx, fsm.PruneCertificates{Term: w.term})
+	return nil
+}
+
 func (w *worker) fence() fsm.CertificateFence {
 	return fsm.CertificateFence{Term: w.term, Host: w.task.Host, Revision: w.row.Revision, Secret: w.task.Secret}
 }
