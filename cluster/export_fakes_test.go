@@ -216,6 +216,9 @@ func (f *Fake) Members() (remove func(name string) error, admit func(name string
 	}
 }
 
+// Confirm makes the node a member.
+func (f *Fake) Confirm() { f.p.self.on(confirmed) }
+
 // Leave has the members remove this node.
 func (f *Fake) Leave() error { return newMembers(f.p, f, f, f, f).leave(f.p.ctx) }
 

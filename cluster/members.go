@@ -244,9 +244,16 @@ func (ms *members) RenewKey(ctx context.Context, reset bool) error {
 func (ms *members) request(ctx context.Context, method, name string) error {
 	ctx, cancel := withDeadline(fsm.WithRequestID(ctx, ""), defaultProposeWait) // a removal is several writes
 	defer cancel()
+
+	var leader string
 	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
+		// A node that has been removed hears of no leader again. The last one can tell it so.
+		if current, _ := ms.raft.leader(); current != "" || name != ms.cfg.Name {
+			leader = current
+		}
+
 		err := peer.ErrNotLeader
-		if leader, _ := ms.raft.leader(); leader != "" {
+		if leader != "" {
 			_, err = ms.peers.call(ctx, 0, leader, method, []byte(name))
 		}
 		if name == ms.cfg.Name && peer.IsStranger(err) {

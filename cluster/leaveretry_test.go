@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -47,4 +48,17 @@ func TestALeavingLeaderRepeatsATransferThatTimesOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A removed node gets no more heartbeats, and the new cluster key can end its request before the reply.
+func TestALeavingNodeAsksTheLastLeaderAgain(t *testing.T) {
+	cluster.WithFake(t, func(t *testing.T, f *cluster.Fake) {
+		removes := func() {
+			f.Change(func(w *cluster.World) { w.Leader, w.Others["n2"] = "", &cluster.Other{} })
+		}
+		f.Set(func(w *cluster.World) { w.Others["n2"] = &cluster.Other{Err: io.EOF, Asked: removes} })
+		f.Confirm()
+
+		must(t, f.Leave())
+	})
 }
