@@ -18,6 +18,7 @@ need iproute2 /usr/sbin/ip
 need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
+need openssl /usr/bin/openssl
 need redis-server /usr/bin/redis-server
 need_module gunicorn gunicorn
 need_module python3-django django

@@ -66,7 +66,7 @@ func TestPrivateServices(t *testing.T) {
 		p.awaitCalls("ok api-v2 db-v2")
 	}
 	if after := p.clientInstances(); !slices.Equal(before, after) {
-		t.Logf("the clients %v were replaced by %v, so their restart proves little", before, after)
+		t.Errorf("the clients %v were replaced by %v after the restarts", before, after) // a launch would open the bridges too
 	}
 	p.checkNoPortProblems()
 

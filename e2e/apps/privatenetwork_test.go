@@ -44,8 +44,12 @@ func startNeighbor(c *cluster) *neighbor {
 		_ = holder.Wait()
 	})
 
+	_, err = c.shell(fmt.Sprintf("ip link add %s type veth peer name eth0 netns %s", device, n.pid))
+	if err != nil {
+		c.t.Skipf("cannot connect a network namespace, which takes CAP_NET_ADMIN and veth devices: %v", err)
+	}
+
 	c.sh(fmt.Sprintf(`device=%s pid=%s subnet=%s
-		ip link add $device type veth peer name eth0 netns $pid
 		for host in 1 2 3; do ip addr add $subnet.$host/24 dev $device; done
 		ip link set $device up
 		nsenter -t $pid -n ip addr add $subnet.254/24 dev eth0
@@ -97,6 +101,7 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 			}
 		}
 
+		// The image is removed by its ID, because the nodes have given it another tag.
 		out, err := exec.Command("bash", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f
 			docker network rm $0 && docker rmi -f $(docker images -q $0:latest)`, e.name).CombinedOutput()
 		if err != nil {
