@@ -148,7 +148,7 @@ func judgeProblem(p acme.Problem, host, challenge string) verdict {
 		v.remedy = "wait: the cluster registers a new account"
 	case p.Type == acme.ProblemTypeUserActionRequired:
 		v.doubtsAccount = true
-		v.remedy = "do what the CA asks for, then run `paceline certificate configure --yes`"
+		v.remedy = userActionRemedy(host)
 		v.reason += " " + p.Instance
 	case host == "":
 		v.remedy = accountRemedy(p.Type)
@@ -169,29 +169,37 @@ func accountRemedy(problemType string) string {
 	return "check the directory, the email address and the external account binding, then run `paceline certificate configure` with the corrections, or with --yes to retry"
 }
 
-func hostRemedy(problemType, host, challenge string) string {
-	port, flag := "80", "--http-addr"
-	if challenge == fsm.ChallengeTLSALPN {
-		port, flag = "443", "--https-addr"
+// userActionRemedy names the command that ends the back-off. Only a renewal ends that of a host, and the account's with it.
+func userActionRemedy(host string) string {
+	const first = "do what the CA asks for, then run "
+	if host == "" {
+		return first + "`paceline certificate renew HOST`, or `paceline certificate configure --yes` if no host has failed"
 	}
+	return first + "`paceline certificate renew " + host + "`"
+}
 
+func hostRemedy(problemType, host, challenge string) string {
 	switch problemType {
-	case acme.ProblemTypeDNS:
-		return fmt.Sprintf("create DNS A or AAAA records for %s that point at the nodes or their load balancer", host)
 	case acme.ProblemTypeCAA:
 		return fmt.Sprintf("allow this CA in the DNS CAA records of %s and its parent domains", host)
 	case acme.ProblemTypeRejectedIdentifier, acme.ProblemTypeUnsupportedIdentifier:
 		return "this CA does not issue for that name: supply a certificate with --https-secret, or have the CA allow it"
-	case acme.ProblemTypeConnection:
-		return fmt.Sprintf("port %s is closed, or DNS points elsewhere: check that all A and AAAA records of %s lead to the nodes, and that firewalls pass port %s to their %s",
-			port, host, port, flag)
-	case acme.ProblemTypeUnauthorized, acme.ProblemTypeIncorrectResponse, acme.ProblemTypeTLS:
-		if challenge != "" {
-			return fmt.Sprintf("another server responded, so DNS points elsewhere or a proxy is in between: check that all A and AAAA records of %s lead to the nodes, and that port %s reaches their %s unchanged",
-				host, port, flag)
-		}
+	case acme.ProblemTypeDNS, acme.ProblemTypeConnection, acme.ProblemTypeIncorrectResponse, acme.ProblemTypeTLS:
+		return validationRemedy(host)
+	}
+
+	if challenge != "" {
+		return validationRemedy(host)
 	}
 	return "fix what the CA reports"
+}
+
+// validationRemedy names no cause, because the type of a problem does not prove one: for TLS-ALPN-01, Pebble reports a
+// closed port as unauthorized, and a missing DNS record as malformed. It names both ports, because orders alternate
+// between the challenges, and only the last failure is kept.
+func validationRemedy(host string) string {
+	return fmt.Sprintf("check that DNS A and AAAA records of %s exist and lead only to the nodes or their load balancer, "+
+		"and that port 80 reaches the nodes' --http-addr and port 443 their --https-addr, with no firewall or TLS proxy in the way", host)
 }
 
 func judgeOther(err error) verdict {
