@@ -89,15 +89,26 @@ func getCertificate(c *call) error {
 }
 
 func (c *call) showCertificate(s *fsm.State, status int) error {
-	host, exists := certificateHosts(s)[c.host()]
+	hosts := certificateHosts(s)
+	host, exists := hosts[c.host()]
 	if !exists {
-		return fsm.Errorf(fsm.NotFound, "certificate", c.host(), "does not exist: no service serves this host over HTTPS").
-			WithHint("see: paceline certificate list")
+		return errNoCertificate(hosts, c.host())
 	}
 
 	view := newCertificateViewer(s, c.s.cfg.Cluster.Now()).view(host)
 	c.addServers(view)
 	return c.json(status, view)
+}
+
+// errNoCertificate is the error for a host that no service names. A wildcard covers one label, as in routes.
+func errNoCertificate(hosts map[string]fsm.TLSHost, host string) error {
+	label, parent, _ := strings.Cut(host, ".")
+	if wildcard := hosts["*."+parent]; label != "" && len(wildcard.Groups) > 0 {
+		return fsm.Errorf(fsm.NotFound, "certificate", host, "does not exist: the certificate for %s covers this host", wildcard.Host).
+			WithHint("see: paceline certificate get '%s'", wildcard.Host)
+	}
+	return fsm.Errorf(fsm.NotFound, "certificate", host, "does not exist: no service serves this host over HTTPS").
+		WithHint("see: paceline certificate list")
 }
 
 func renewCertificate(c *call) error {

@@ -111,6 +111,21 @@ func TestSuppliedCertificateIsCheckedAtOnce(t *testing.T) {
 	want[any](t, a.do("POST", "/v1/groups/web/deploy", `{"group":{"maxSize":6}}`, asAdmin), 200)
 }
 
+func TestHostUnderAWildcardPointsToIt(t *testing.T) {
+	a, _ := newCertifying(t)
+	certificate, key := pemFor(t, a.cluster.Now().Add(time.Hour), "*.corp.test")
+	a.cluster.Must(fsm.PutSecret{Secret: "tls", Sealed: []byte(key + certificate)})
+	want[any](t, a.do("PATCH", "/v1/groups/web", `{"service":{"hosts":["*.corp.test"],"https":{"secret":"tls"}}}`, asAdmin), 200)
+
+	for host, text := range map[string]string{
+		"a.corp.test": "the certificate for *.corp.test covers", "a.b.corp.test": "no service serves", "corp.test": "no service serves",
+	} {
+		if p := problem(t, a.do("GET", "/v1/certificates/"+host, "", asAdmin), 404, fsm.NotFound); !strings.Contains(p.Detail, text) {
+			t.Errorf("got %q, want %q", p.Detail, text)
+		}
+	}
+}
+
 func TestACMESettingsAreMerged(t *testing.T) {
 	a, _ := newCertifying(t)
 	configure := func(body string) client.ACMEStatus {
