@@ -45,6 +45,9 @@ func certificateConfigure(a *app) *cobra.Command {
 				return err
 			}
 			_, _ = fmt.Fprintf(a.Err, "note: by configuring ACME, you accept the terms of service of the CA at %s\n", oneLine(status.Directory))
+			if status.Account == "" {
+				_, _ = fmt.Fprintln(a.Err, "note: the settings are saved, but not checked yet: the leader now registers the account; to see the result: paceline certificate configure")
+			}
 			return a.showACME(status)
 		})
 	cmd.Long = `Set the CA from which the cluster orders certificates through ACME, by default Let's Encrypt.

@@ -13,9 +13,19 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
+
+// unsealed stores secrets as they are.
+type unsealed struct{ httpapi.Secrets }
+
+func (unsealed) SealSecret(_ context.Context, name string, value []byte) (fsm.PutSecret, error) {
+	return fsm.PutSecret{Secret: name, Sealed: value}, nil
+}
+
+func (unsealed) OpenSecret(_ context.Context, s *fsm.Secret) ([]byte, error) { return s.Sealed, nil }
 
 type fakeCAKey struct{}
 

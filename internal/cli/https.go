@@ -130,6 +130,9 @@ func asciiHosts(d document) (err error) {
 
 // asciiHost returns a host name as browsers send it. The API judges one that is in ASCII already.
 func asciiHost(host string) (string, error) {
+	if strings.Contains(host, "://") {
+		return "", usagef("%q is a URL; omit the scheme and any port or path, and give only the host name", host)
+	}
 	if !strings.ContainsFunc(host, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return host, nil
 	}

@@ -66,12 +66,24 @@ func (a *app) startMaintenance(ctx context.Context, c *client.Client, cmd *cobra
 		return showOne(a, a.Out, view[fsm.Maintenance]{name: func(m *fsm.Maintenance) string { return m.Group }}, m)
 	}
 
-	page := "the default page"
-	if m.Page != "" {
-		page = "your page"
-	}
 	return a.said("group %s is in maintenance: requests get 503 with Retry-After %s, and browsers %s\nto end it: paceline group maintenance %[1]s --off",
-		group, m.RetryAfterOrDefault(), page)
+		group, m.RetryAfterOrDefault(), maintenancePage(ctx, c, m))
+}
+
+// maintenancePage names the page that browsers get. The maintenance has begun, so a failed read is not an error.
+func maintenancePage(ctx context.Context, c *client.Client, m *fsm.Maintenance) string {
+	if m.Page != "" {
+		return "your page"
+	}
+
+	g, err := c.GetGroup(ctx, m.Group, strong)
+	switch {
+	case err != nil:
+		return "the service's error page, or the built-in one"
+	case g.Service != nil && g.Service.ErrorPage != "":
+		return "the service's error page"
+	}
+	return "the built-in page"
 }
 
 // maintenanceMark is what the cell of a group's column adds during maintenance.

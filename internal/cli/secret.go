@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -48,7 +49,7 @@ func secretSet(a *app) *cobra.Command {
 			if s.Version > 1 && holdsCertificate(ctx, c, s.Name, value) {
 				return a.said("secret %s saved as version %d; the nodes switch to its certificate without a restart: paceline certificate list", s.Name, s.Version)
 			}
-			if s.Version > 1 {
+			if s.Version > 1 && mayRollOut(ctx, c, s.Name) {
 				return a.said("secret %s saved as version %d; groups that use it are updated by a rollout: paceline rollout list", s.Name, s.Version)
 			}
 			return a.said("secret %s saved as version %d", s.Name, s.Version)
@@ -62,6 +63,29 @@ func holdsCertificate(ctx context.Context, c *client.Client, name string, value 
 	}
 	l, err := c.ListCertificates(ctx, client.WithLimit(maxPage))
 	return err == nil && slices.ContainsFunc(l.Items, func(cert client.Certificate) bool { return cert.Secret == name })
+}
+
+// mayRollOut reports whether a new value of a secret may start a rollout. It only chooses a message, so what two
+// listings cannot decide counts as yes.
+func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
+	groups, err := c.ListGroups(ctx, client.WithLimit(maxPage))
+	if err != nil || groups.Next != "" {
+		return true
+	}
+	templates, err := c.ListTemplates(ctx, client.WithLimit(maxPage))
+	if err != nil {
+		return true
+	}
+
+	withoutSecret := map[fsm.Release]bool{}
+	for _, t := range templates.Items {
+		uses := slices.Collect(maps.Values(t.Secrets))
+		isGiven := slices.ContainsFunc(uses, func(u fsm.SecretUse) bool { return u.Secret == secret })
+		withoutSecret[fsm.Release{Template: t.Name, Version: t.Version}] = !isGiven
+	}
+	return slices.ContainsFunc(groups.Items, func(g client.GroupItem) bool {
+		return !withoutSecret[fsm.Release{Template: g.Template, Version: g.Version}]
+	})
 }
 
 // secretValue reads a value as it is, or asks a person for a line.
