@@ -1,12 +1,13 @@
-package acme
+package acme_test
 
 import (
 	"strings"
 	"testing"
 
-	"github.com/mholt/acmez/v3/acme"
+	protocol "github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/acme"
 )
 
 func TestRemedies(t *testing.T) {
@@ -18,16 +19,16 @@ func TestRemedies(t *testing.T) {
 		name, problemType, host, challenge string
 		want                               []string
 	}{
-		{"port 80 is closed", acme.ProblemTypeConnection, host, "http-01", validation},
-		{"port 443 is closed, by Pebble", acme.ProblemTypeUnauthorized, host, fsm.ChallengeTLSALPN, validation},
-		{"no record, by Pebble", acme.ProblemTypeMalformed, host, fsm.ChallengeTLSALPN, validation},
-		{"no record, as the order's error", acme.ProblemTypeDNS, host, "", validation},
-		{"CAA", acme.ProblemTypeCAA, host, "http-01", []string{"CAA records", renew}},
-		{"no validation", acme.ProblemTypeMalformed, host, "", []string{"fix what the CA reports", renew}},
-		{"new terms in an order", acme.ProblemTypeUserActionRequired, host, "", []string{renew}},
-		{"new terms for the account", acme.ProblemTypeUserActionRequired, "", "", []string{"certificate renew HOST", "configure --yes"}},
+		{"port 80 is closed", protocol.ProblemTypeConnection, host, fsm.ChallengeHTTP, validation},
+		{"port 443 is closed, by Pebble", protocol.ProblemTypeUnauthorized, host, fsm.ChallengeTLSALPN, validation},
+		{"no record, by Pebble", protocol.ProblemTypeMalformed, host, fsm.ChallengeTLSALPN, validation},
+		{"no record, as the order's error", protocol.ProblemTypeDNS, host, "", validation},
+		{"CAA", protocol.ProblemTypeCAA, host, fsm.ChallengeHTTP, []string{"CAA records", renew}},
+		{"no validation", protocol.ProblemTypeMalformed, host, "", []string{"fix what the CA reports", renew}},
+		{"new terms in an order", protocol.ProblemTypeUserActionRequired, host, "", []string{renew}},
+		{"new terms for the account", protocol.ProblemTypeUserActionRequired, "", "", []string{"certificate renew HOST", "configure --yes"}},
 	} {
-		remedy := judge(orderError{error: acme.Problem{Type: c.problemType}, challenge: c.challenge}, c.host).remedy
+		remedy := acme.RemedyOf(protocol.Problem{Type: c.problemType}, c.host, c.challenge)
 		for _, want := range c.want {
 			if !strings.Contains(remedy, want) {
 				t.Errorf("%s: %q lacks %q", c.name, remedy, want)
