@@ -112,7 +112,7 @@ func (r *bodyReader) value(v reflect.Value) bool {
 }
 
 // fields reads an object into a struct: known fields only, each once, and all that
-// are required. null is as good as absent.
+// are required. null is as good as absent, except for [serviceSwitches].
 func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 	var seen, given uint64
 	r.token()
@@ -136,7 +136,7 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 		if r.PeekKind() != 'n' {
 			given |= 1 << n
 		}
-		r.value(v.Field(s.index[n]))
+		r.field(v, name, s.index[n])
 	}
 	r.partial = r.partial || s.defaulted&^given != 0
 	needs := s.needs
@@ -152,6 +152,30 @@ func (r *bodyReader) fields(v reflect.Value, s *shape, kind jsontext.Kind) {
 		}
 		r.partial = true
 	}
+}
+
+// serviceSwitches are the fields of a service that turn something on by being present, each with its remedy. A bare
+// "internal:" in YAML is null, and taking it for absent would publish the service. A merge patch may have null:
+// only its result is checked.
+var serviceSwitches = map[string]string{
+	"https":    "write {} to turn HTTPS on; a service without the field has plain HTTP",
+	"internal": "write {} to make the service internal; a service without the field is public",
+}
+
+// field reads the next value into a field of a struct.
+func (r *bodyReader) field(v reflect.Value, name string, index int) {
+	kind := r.PeekKind()
+	if v.Type() != reflect.TypeFor[fsm.Service]() || serviceSwitches[name] == "" || kind == '{' {
+		r.value(v.Field(index))
+		return
+	}
+
+	r.skip()
+	what := "must be an object"
+	if kind == 'n' {
+		what = "has no value (null)"
+	}
+	r.add(r.path(), "%s; %s", what, serviceSwitches[name])
 }
 
 // entries reads an object into a map.

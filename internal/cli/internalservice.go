@@ -154,11 +154,16 @@ func publish(cmd *cobra.Command, g *fsm.Group, patch document) error {
 }
 
 // dropEmptyPublicService removes the service that --internal=false alone would create: the flag publishes only what
-// was internal.
+// was internal. It also removes the flag's null, which only a patch may have.
 func dropEmptyPublicService(d document) {
 	service, _ := d["service"].(map[string]any)
 	_, isFromFlag := service["internal"].(*fsm.InternalListener)
-	if isFromFlag && len(service) == 1 {
+	if !isFromFlag {
+		return
+	}
+
+	delete(service, "internal")
+	if len(service) == 0 {
 		delete(d, "service")
 	}
 }
