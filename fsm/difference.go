@@ -24,6 +24,20 @@ func (c Difference) String() string {
 	return c.Field + " " + brief(c.From) + " → " + brief(c.To)
 }
 
+// Warnings returns the effects of the difference that may cut clients off.
+func (c Difference) Warnings() []string {
+	old, hadObject := c.From.(map[string]any)
+	if c.Field != "service.https" || !hadObject || c.To != nil {
+		return nil
+	}
+
+	warnings := []string{"HTTPS is turned off: the group's hosts leave ports 80 and 443"}
+	if age, hadHSTS := old["hsts"]; hadHSTS {
+		warnings = append(warnings, "HSTS was set: browsers that have visited the hosts will refuse plain HTTP for up to "+brief(age))
+	}
+	return warnings
+}
+
 func brief(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -42,6 +56,9 @@ func Compare(before, after map[string]any) []Difference {
 	from, to := map[string]any{}, map[string]any{}
 	flatten(before, "", from)
 	flatten(after, "", to)
+	for _, name := range []string{"https", "internal"} {
+		flattenSwitch(name, before, after, from, to)
+	}
 	fields := maps.Clone(from)
 	maps.Copy(fields, to)
 	var list []Difference
@@ -80,4 +97,30 @@ func flatten(d map[string]any, at string, into map[string]any) {
 		}
 		into[at+key] = v
 	}
+}
+
+// flattenSwitch corrects from and to, the flattened before and after, for an object of a service that turns something
+// on by being present. It is one value if it comes or goes, and otherwise only its fields can differ.
+func flattenSwitch(name string, before, after, from, to map[string]any) {
+	oldService, _ := before["service"].(map[string]any)
+	newService, _ := after["service"].(map[string]any)
+	old, next, path := oldService[name], newService[name], "service."+name
+	if old == nil && next == nil {
+		return
+	}
+
+	if oldService != nil && newService != nil { // an empty service that gets its first field is not removed
+		delete(from, "service")
+		delete(to, "service")
+	}
+	if old != nil && next != nil {
+		delete(from, path)
+		delete(to, path)
+		return
+	}
+
+	isWithin := func(field string, _ any) bool { return strings.HasPrefix(field, path+".") }
+	maps.DeleteFunc(from, isWithin)
+	maps.DeleteFunc(to, isWithin)
+	from[path], to[path] = old, next
 }

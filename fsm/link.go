@@ -113,9 +113,9 @@ func (t *Template) validateLinks(f *fieldErrors) {
 		case len(prefix) > maxName || !envPattern.MatchString(prefix):
 			f.add(field+".as", "must be at most %d letters, digits and underscores, and not begin with a digit", maxName)
 		case strings.HasPrefix(prefix+hostSuffix, "PACELINE_"):
-			f.add(field, "would set %s, which is reserved; %s", prefix+hostSuffix, rename)
+			f.add(field, "to group %s would set %s, which is reserved; %s", l.Group, prefix+hostSuffix, rename)
 		case slices.ContainsFunc(t.Links[:k], isSame):
-			f.add(field, "would set %s, as an earlier link does; %s", prefix+hostSuffix, rename)
+			f.add(field, "to group %s would set %s, as an earlier link does; %s", l.Group, prefix+hostSuffix, rename)
 		default:
 			t.checkUnset(f, field, l, prefix+hostSuffix)
 			t.checkUnset(f, field, l, prefix+portSuffix)
@@ -125,13 +125,13 @@ func (t *Template) validateLinks(f *fieldErrors) {
 
 // checkUnset refuses a variable of a link that the template sets in another way.
 func (t *Template) checkUnset(f *fieldErrors, field string, l Link, variable string) {
-	const message = "would set %s, which is in %s as well; remove it there, or choose another name (--link %s=NAME)"
+	const message = "to group %s would set %s, which is in %s as well; remove it there, or choose another name (--link %[1]s=NAME)"
 
 	_, isInEnvironment := t.Environment[variable]
-	f.check(!isInEnvironment, field, message, variable, "the environment", l.Group)
+	f.check(!isInEnvironment, field, message, l.Group, variable, "the environment")
 
 	use, isSecret := t.Secrets[variable]
-	f.check(!isSecret || use.InFile(), field, message, variable, "the secrets", l.Group)
+	f.check(!isSecret || use.InFile(), field, message, l.Group, variable, "the secrets")
 }
 
 // checkLinks refuses a template whose links would not work.

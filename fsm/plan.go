@@ -134,6 +134,9 @@ func (i *PlanItem) explainWrite(old, row any) {
 		if old.Service != nil && g.Service == nil {
 			i.say("no longer gets requests")
 		}
+		for _, c := range i.Changes {
+			i.Consequences = append(i.Consequences, c.Warnings()...)
+		}
 	}
 }
 

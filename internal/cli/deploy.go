@@ -167,7 +167,7 @@ func (d *deployment) printNotes(notes []string) {
 func (d *deployment) printChanges(changes []fsm.Difference) {
 	for _, x := range changes {
 		if x.Field != "version" {
-			_, _ = fmt.Fprintln(d.Err, clean(x.String()))
+			d.printChange(x)
 		}
 	}
 }

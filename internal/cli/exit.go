@@ -195,6 +195,15 @@ func flagsOf(c *cobra.Command) flagNames {
 
 // name returns the flag of a field, or of the object that the field is in.
 func (n flagNames) name(field string) string {
+	if rest, isLink := strings.CutPrefix(field, "links."); isLink && n["links"] != "" { // flags do not number links
+		switch _, part, _ := strings.Cut(rest, "."); part {
+		case "":
+			return "the link"
+		case "as":
+			return "the NAME of --link"
+		}
+	}
+
 	for path, rest := field, ""; path != ""; {
 		if flag := n[path]; flag != "" {
 			return strings.TrimSpace(flag + " " + rest)

@@ -171,7 +171,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 		return err
 	}
 	for _, x := range done.changes {
-		_, _ = fmt.Fprintln(r.app.Err, clean(x.String()))
+		r.app.printChange(x)
 	}
 	if r.after != nil {
 		r.app.warnUntold(r.after(ctx, c, row))
@@ -180,6 +180,14 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 		return err
 	}
 	return showOne(r.app, r.app.Out, r.view, row)
+}
+
+// printChange prints a changed field and its warnings.
+func (a *app) printChange(x fsm.Difference) {
+	_, _ = fmt.Fprintln(a.Err, clean(x.String()))
+	for _, text := range x.Warnings() {
+		_, _ = fmt.Fprintln(a.Err, "warning:", clean(text))
+	}
 }
 
 // warnUntold says that a note on a write could not be made. The write is done, so
