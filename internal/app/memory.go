@@ -14,11 +14,12 @@ import (
 // grow by what is allocated in four seconds, within bounds, or by a share of what
 // lives, if that is more. Above 32 MiB it at most doubles.
 const (
-	gcHeadroomMin = 12 << 20 // bytes
+	gcHeadroomMin = 8 << 20  // bytes
 	gcHeadroomMax = 32 << 20 // bytes
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
 	gcPercentMax  = 1000
+	gcBaseHeap    = 4 << 20 // the runtime scales this by GOGC, and never collects a smaller heap
 	gcEvery       = time.Second
 	liveHeap      = "/gc/heap/live:bytes"
 	allocated     = "/gc/heap/allocs:bytes"
@@ -33,11 +34,14 @@ func tuneGC(ctx context.Context) {
 	tick := time.NewTicker(gcEvery)
 	defer tick.Stop()
 	samples := []metrics.Sample{{Name: liveHeap}, {Name: allocated}}
-	var before, most uint64 // most is the largest headroom since memory was given back
+	metrics.Read(samples)
+	before := samples[1].Value.Uint64() // what the program's initialization has allocated is no load
+
+	var most uint64 // the largest headroom since memory was given back
 	last := 0
 	for {
 		metrics.Read(samples)
-		live, total := max(samples[0].Value.Uint64(), 1<<20), samples[1].Value.Uint64()
+		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		room := headroom(live, total-before)
 		// Small changes are not worth the pause that SetGCPercent takes.
 		if p := int(min(room*100/live, gcPercentMax)); p < last*3/4 || p > last*5/4 {

@@ -21,9 +21,14 @@ func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 		debug.FreeOSMemory()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		runtime.KeepAlive(make([]byte, load))
-		runtime.ReadMemStats(&before)
+		loaded := make(chan struct{})
+		time.AfterFunc(time.Second/2, func() {
+			runtime.KeepAlive(make([]byte, load))
+			runtime.ReadMemStats(&before)
+			close(loaded)
+		})
 		app.TuneGC(ctx)
+		<-loaded
 		runtime.ReadMemStats(&after)
 	})
 	if forced := after.NumForcedGC - before.NumForcedGC; forced != 1 || after.HeapReleased < before.HeapReleased+load/2 {
