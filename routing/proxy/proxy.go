@@ -77,6 +77,8 @@ type Proxy struct {
 	stats   proxyCounters
 
 	notReady atomic.Bool
+	// starting keeps Run from starting goroutines once Shutdown waits for them.
+	starting sync.Mutex
 	// stopping guards quiet, which only Finish and Shutdown use.
 	stopping sync.Mutex
 	quiet    map[*conn]quietness
@@ -191,13 +193,26 @@ func (p *Proxy) PortErrors() map[int]string { return p.ports.problems() }
 // Run routes until ctx ends, then until Shutdown has ended the connections.
 // The first plan is made before the first connection is accepted.
 func (p *Proxy) Run(ctx context.Context) {
+	if p.start() {
+		routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.plans.replanNow() })
+	}
+}
+
+// start begins to accept connections. It reports false if the proxy was shut down first.
+func (p *Proxy) start() bool {
+	p.starting.Lock()
+	defer p.starting.Unlock()
+	if p.life.Err() != nil {
+		return false
+	}
+
 	p.plans.replanNow()
 	p.h2.start()
 	for _, l := range p.ports.fixed {
 		p.wg.Go(l.accept)
 	}
 	p.wg.Go(p.janitor)
-	routing.Follow(ctx, p.cfg.Cluster, func(*fsm.State) { p.plans.replanNow() })
+	return true
 }
 
 // Shutdown accepts no more connections, lets the requests under way finish,
@@ -208,7 +223,9 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 	if left := p.conns.len(); left > 0 {
 		p.log.Info("closing the connections that are still open", "connections", left, "tunnels", p.tunnels.Load())
 	}
+	p.starting.Lock()
 	p.end()
+	p.starting.Unlock()
 	p.wg.Wait() // nobody accepts any more
 	p.conns.each(func(c *conn) { _ = c.nc.Close() })
 	p.dialled.each(func(c *upConn) { _ = c.Conn.Close() })
