@@ -15,7 +15,9 @@ import (
 )
 
 // tokenPattern is base64url (RFC 8555, section 8.3). The nodes serve what follows from a token.
-var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
+var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+
+const maxToken = 256
 
 // authorize proves to the CA that the cluster serves the host.
 func (o *ordering) authorize(ctx context.Context) error {
@@ -98,7 +100,7 @@ func (o *ordering) chooseChallenge(offers []acme.Challenge) (acme.Challenge, err
 		}
 
 		offer := offers[at]
-		if !tokenPattern.MatchString(offer.Token) || len(offer.KeyAuthorization) > fsm.MaxACMEURL {
+		if len(offer.Token) > maxToken || !tokenPattern.MatchString(offer.Token) || len(offer.KeyAuthorization) > fsm.MaxACMEURL {
 			return offer, orderError{error: errors.New("the challenge's token is not base64url")}
 		}
 		return offer, nil

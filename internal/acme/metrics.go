@@ -23,24 +23,16 @@ type Metrics struct {
 
 // NewMetrics registers the metrics.
 func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
-	byResult := func(opts prometheus.CounterOpts, results ...string) *prometheus.CounterVec {
-		counters := prometheus.NewCounterVec(opts, []string{"result"})
-		for _, result := range results {
-			counters.WithLabelValues(result)
-		}
-		return counters
-	}
-
 	m := &Metrics{
-		orders: byResult(prometheus.CounterOpts{
+		orders: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "paceline_acme_attempts_total", Help: "Attempts of this node, as the leader, to obtain a certificate, by result: ok, refused, rate_limited or error.",
-		}, resultOK, resultRefused, resultRateLimited, resultError),
-		registrations: byResult(prometheus.CounterOpts{
+		}, []string{"result"}),
+		registrations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "paceline_acme_account_checks_total", Help: "Registrations, checks and updates of the ACME account by this node as the leader, by result: ok or error.",
-		}, resultOK, resultError),
-		imports: byResult(prometheus.CounterOpts{
+		}, []string{"result"}),
+		imports: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "paceline_certificate_imports_total", Help: "Certificates that this node read from secrets as the leader, by result: ok or error.",
-		}, resultOK, resultError),
+		}, []string{"result"}),
 		placed: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "paceline_acme_orders_total", Help: "New ACME orders that this node placed as the leader. Resumed orders do not count again.",
 		}),
@@ -48,6 +40,15 @@ func NewMetrics(reg prometheus.Registerer) (*Metrics, error) {
 			Name: "paceline_acme_challenge_wait_timeouts_total", Help: "Challenges that were announced to the CA before every node answered them.",
 		}),
 	}
+
+	for _, result := range []string{resultOK, resultError} {
+		m.orders.WithLabelValues(result)
+		m.registrations.WithLabelValues(result)
+		m.imports.WithLabelValues(result)
+	}
+	m.orders.WithLabelValues(resultRefused)
+	m.orders.WithLabelValues(resultRateLimited)
+
 	return m, errors.Join(reg.Register(m.orders), reg.Register(m.registrations), reg.Register(m.imports), reg.Register(m.placed), reg.Register(m.waitTimeouts))
 }
 
