@@ -114,8 +114,10 @@ func TestMonitoringNames(t *testing.T) {
 	quick(t)
 	t.Parallel()
 	n, queries := running(t, 1).nodes[0], deployedQueries(t)
+	setExpiringCertificate(t, n, "shop-tls", "shop.test")
 	for _, command := range []string{
-		"deploy web --command @sample --cpu 0.1 --route --detach", "keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
+		"deploy web --command @sample --cpu 0.1 --host shop.test --https-secret shop-tls --https-wait 0 --detach",
+		"keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
 		"deploy broken --command @sample --cpu 1000 --detach", // a problem, for paceline_status_finding
 	} {
 		if out, code := paceline(t.Context(), append(strings.Fields(command), "--endpoint", n.api())...); code != 0 {

@@ -1,0 +1,39 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+)
+
+// setExpiringCertificate stores a self-signed certificate that has a tenth of its lifetime left.
+func setExpiringCertificate(t *testing.T, n *node, secret, host string) {
+	t.Helper()
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	must(t, err)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	must(t, err)
+
+	template := &x509.Certificate{DNSNames: []string{host}, NotBefore: time.Now().Add(-9 * time.Hour), NotAfter: time.Now().Add(time.Hour)}
+	leaf, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	must(t, err)
+
+	var bundle bytes.Buffer
+	must(t, pem.Encode(&bundle, &pem.Block{Type: "CERTIFICATE", Bytes: leaf}))
+	must(t, pem.Encode(&bundle, &pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+
+	set := exec.CommandContext(t.Context(), os.Getenv(binEnv), "secret", "set", secret, "--endpoint", n.api())
+	set.Env, set.Stdin = environment(), &bundle
+	out, err := set.CombinedOutput()
+	if err != nil {
+		t.Fatalf("secret set: %v: %s", err, out)
+	}
+}
