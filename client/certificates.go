@@ -32,9 +32,11 @@ type Certificate struct {
 	// Issuer is the name of the CA that signed the certificate.
 	Issuer string `json:"issuer,omitempty"`
 	// Fingerprint is the SHA-256 of the certificate, in hex.
-	Fingerprint string    `json:"fingerprint,omitempty"`
-	NotBefore   time.Time `json:"notBefore,omitzero"`
-	NotAfter    time.Time `json:"notAfter,omitzero"`
+	Fingerprint string `json:"fingerprint,omitempty"`
+	// NotBefore is when the certificate became valid.
+	NotBefore time.Time `json:"notBefore,omitzero"`
+	// NotAfter is when it expires.
+	NotAfter time.Time `json:"notAfter,omitzero"`
 	// RenewAt is when the next certificate is ordered; omitted for one from a secret.
 	RenewAt time.Time `json:"renewAt,omitzero"`
 	// Outdated is true if the certificate is from an earlier CA or secret, and is served until its replacement is there.

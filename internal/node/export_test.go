@@ -1,10 +1,15 @@
 package node
 
 import (
+	"context"
+	"log/slog"
+	"net/netip"
+
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 
 // DoorsWith lists the open doors that a node would have with another configuration and driver.
@@ -29,3 +34,14 @@ func (n *Node) Checks() *remote.Checks { return n.remote.checks }
 
 // ACMETransport is the transport with which a node reaches its CA.
 var ACMETransport = acmeTransport
+
+// NewInternalPorts returns the internal ports of a node on the machine "here".
+func NewInternalPorts(name string, c remote.Cluster, loopback netip.Addr, proxy internalProxy, engine bridgeFinder) *internalPorts {
+	return &internalPorts{
+		node: name, state: c.State, loopback: loopback, proxy: proxy, engine: engine, log: slog.New(slog.DiscardHandler),
+		shared: remote.NewBridges(c, "here"), open: map[docker.Bridge]map[string]bool{},
+	}
+}
+
+// Run keeps the bridges open until ctx ends.
+func (p *internalPorts) Run(ctx context.Context) { p.run(ctx) }

@@ -69,8 +69,10 @@ func TestTurningInternalClosesCalls(t *testing.T) {
 	port, _ := tcpPort(t)
 	s.service("web", internalService(port, ""))
 	eventually(t, "both calls have ended", func() bool { return len(ended) == 2 })
-	if <-ended == nil || <-ended == nil {
-		t.Error("a call has ended as if it were whole")
+	for range 2 {
+		if <-ended == nil {
+			t.Error("a call has ended as if it were whole")
+		}
 	}
 	s.quiet()
 	s.wantFailures("i1", 0)

@@ -195,6 +195,7 @@ func TestALaunchWaitsForALinkThatItsStateLacks(t *testing.T) {
 		wantInReason(t, w.want(t, "i1", fsm.Starting, fsm.Unknown), `waiting for its links: group "db": has no internal service`)
 
 		db.Service = service
+		w.Must(fsm.PutGroup{Group: fsm.Group{Name: "other", Template: "app", MaxSize: 1}}) // a new state publishes the edit
 		w.pass(2 * time.Second)
 		if port := w.environment("i1")["PG_PORT"]; port != "5432" {
 			t.Errorf("PG_PORT is %q", port)
