@@ -122,20 +122,39 @@ func (l *Loop) Run(ctx context.Context, term uint64) error {
 	tick := time.NewTicker(lead.timing.Plan)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		if err := lead.startTasks(ctx); err != nil && ctx.Err() == nil {
+		s := l.Cluster.State()
+		if err := lead.startTasks(ctx, s); err != nil && ctx.Err() == nil {
 			return err
 		}
-
-		select {
-		case o := <-lead.done:
-			lead.finish(ctx, o)
-			lead.finishOthers(ctx)
-		case <-tick.C:
-			lead.forgetOldFacts()
-		case <-ctx.Done():
-		}
+		lead.awaitNextPlan(ctx, s, tick.C)
 	}
 	return nil
+}
+
+// A plan reads all hosts. While the state does not change, the next one waits for a tick per hostsPerTick of them.
+const (
+	hostsPerTick = 100
+	maxIdleTicks = 20
+)
+
+// awaitNextPlan returns when a task has ended, or at a tick when the last plan's state has changed or grown old.
+func (l *leadership) awaitNextPlan(ctx context.Context, planned *fsm.State, ticks <-chan time.Time) {
+	for range min(1+planned.Certificates.Len()/hostsPerTick, maxIdleTicks) {
+		select {
+		case o := <-l.done:
+			l.finish(ctx, o)
+			l.finishOthers(ctx)
+			return
+		case <-ctx.Done():
+			return
+		case <-ticks:
+		}
+
+		if l.Cluster.State().Revision() != planned.Revision() {
+			break
+		}
+	}
+	l.forgetOldFacts()
 }
 
 // stop waits for the workers, whose context has ended.
@@ -146,8 +165,7 @@ func (l *leadership) stop() {
 	l.useSettings(nil)
 }
 
-func (l *leadership) startTasks(ctx context.Context) error {
-	s := l.Cluster.State()
+func (l *leadership) startTasks(ctx context.Context, s *fsm.State) error {
 	if err := l.keys.update(ctx, l.Loop, s); err != nil {
 		return err
 	}
