@@ -34,7 +34,7 @@ type Nodes interface {
 
 // Timing has the timers of a [Loop]. The zero value has the defaults.
 type Timing struct {
-	// Plan is the longest time between two plans.
+	// Plan is the interval at which the loop looks for changes of the state.
 	Plan time.Duration
 	// Poll is the time between two questions to the CA, unless it asks for another, and between two to the nodes.
 	Poll time.Duration
