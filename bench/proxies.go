@@ -237,13 +237,20 @@ func supplyCertificates(ctx context.Context, f *fleet, certs *certificates, serv
 		if i == 0 {
 			err = f.put(ctx, service)
 		} else {
-			err = f.call(ctx, http.MethodPut, "/v1/groups/"+name, map[string]any{"template": "origin", "minSize": 0, "maxSize": 1, "desired": 0, "service": service}, nil)
+			err = putEmptyGroup(ctx, f, host, service)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// putEmptyGroup creates a group without instances, named after the first label of its host.
+func putEmptyGroup(ctx context.Context, f *fleet, host string, service map[string]any) error {
+	name, _, _ := strings.Cut(host, ".")
+	group := map[string]any{"template": "origin", "minSize": 0, "maxSize": 1, "desired": 0, "service": service}
+	return f.call(ctx, http.MethodPut, "/v1/groups/"+name, group, nil)
 }
 
 // cookieOf asks for a page and returns the cookie that came with it.

@@ -74,7 +74,13 @@ func measureCertificates(ctx context.Context, o *routeOptions, many *stage, r *r
 	}
 	defer one.close()
 
-	// Each certificate has a group. What those cost without traffic is in the figures below.
+	// Each certificate has a group, and groups cost CPU time without traffic. So the other node gets as many.
+	for _, host := range many.certs.hosts[1:] {
+		if err := putEmptyGroup(ctx, one.fleet, host, map[string]any{"hosts": []string{host}}); err != nil {
+			return err
+		}
+	}
+
 	idle, err := many.cpuOf(ctx, o, func(window time.Duration) error { return pause(ctx, window) })
 	if err != nil {
 		return err
