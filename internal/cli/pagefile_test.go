@@ -17,9 +17,11 @@ import (
 func TestPageFiles(t *testing.T) {
 	pages := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var req client.MaintenanceRequest
-		_ = json.NewDecoder(r.Body).Decode(&req)
-		pages <- req.Page
+		if r.Method == http.MethodPut {
+			var req client.MaintenanceRequest
+			_ = json.NewDecoder(r.Body).Decode(&req)
+			pages <- req.Page
+		}
 		_, _ = io.WriteString(w, `{"group":"web"}`)
 	}))
 	defer server.Close()
