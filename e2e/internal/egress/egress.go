@@ -55,7 +55,8 @@ func (p *Proxy) Environment() []string { return Environment(p.server.URL) }
 // Close stops the proxy.
 func (p *Proxy) Close() { p.server.Close() }
 
-// Environment returns the variables that direct a program to the proxy at url.
+// Environment returns the variables that direct a program to the proxy at url. The lowercase one
+// is cleared: gRPC's C client would send loopback calls there, because it knows no ranges in no_proxy.
 func Environment(url string) []string {
-	return []string{"HTTPS_PROXY=" + url, "https_proxy=" + url, "NO_PROXY=" + private, "no_proxy=" + private}
+	return []string{"HTTPS_PROXY=" + url, "https_proxy=", "NO_PROXY=" + private, "no_proxy=" + private}
 }
