@@ -269,7 +269,12 @@ func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	end := time.After(patience)
+	eventuallyWithin(t, patience, what, holds)
+}
+
+func eventuallyWithin(t *testing.T, limit time.Duration, what string, holds func() bool) {
+	t.Helper()
+	end := time.After(limit)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for !holds() {

@@ -82,8 +82,12 @@ func offer(t *testing.T, nodes []*node.Node) {
 // Two instances get the requests of four, and carry 20 % less than the policy says. Sized by
 // their answers, they would stay two. It is not parallel, because its load runs in real time.
 func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
+	// A trial compares with the responses of one evaluation. If these are too few to show a gain,
+	// its verdict takes 30 s.
+	const interval, trialPatience = 500 * time.Millisecond, 3 * time.Minute
+
 	nodes := startNodes(t, true, func(c *config.Config, env *node.Environment) {
-		c.EvaluationInterval, env.Drivers[0] = 150*time.Millisecond, slowServers{env.Drivers[0], t}
+		c.EvaluationInterval, env.Drivers[0] = interval, slowServers{env.Drivers[0], t}
 	})
 	web := fsm.Group{Name: "web", Template: "web", MinSize: 1, Desired: 2, MaxSize: 12, Service: &fsm.Service{}}
 	load := fsm.Policy{Group: "web", Name: "load", Type: fsm.PolicyTarget, Metric: "requests", Target: 1.25 * instanceRate, Mode: fsm.ModeShadow}
@@ -94,7 +98,7 @@ func TestAnOverloadedGroupGrowsUntilNoneWaits(t *testing.T) {
 	offer(t, nodes)
 	var last fsm.Memory
 	await := func(what string, holds func(e *fsm.Evaluation, waiting float64) bool) {
-		eventually(t, what, func() bool {
+		eventuallyWithin(t, trialPatience, what, func() bool {
 			m := nodes[0].Cluster().State().BasisOf(&web).Memory
 			e := m.Last
 			w, ok := e.Reading("waiting")
