@@ -66,6 +66,17 @@ var commands = []commandEntry{
 	entry[StopRun]().audited(ofClients),
 	entry[AnswerRun]().audited(always),
 
+	entry[ReportVolumes](),
+	entry[ReportPrepared](),
+	entry[MoveVolumes]().audited(always),
+	entry[CancelVolumeMove]().audited(always),
+	entry[FreezeVolumes](),
+	entry[ThawVolumes](),
+	entry[SwitchVolumes]().audited(always),
+	entry[DeleteVolume]().audited(always),
+	entry[AbandonVolume]().audited(always),
+	entry[AdoptVolume]().audited(always),
+
 	entry[LaunchInstances](),
 	entry[CancelLaunches](),
 	entry[StopInstances]().audited(ofClients),
@@ -123,6 +134,7 @@ var commands = []commandEntry{
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs
 // once an entry, after its last command.
 var afterEntry = []func(*Tx){
+	(*Tx).loseReplaceableInstances,
 	(*Tx).followNodes,
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,

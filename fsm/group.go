@@ -168,6 +168,8 @@ type PutGroup struct {
 	// Policies are put together with the group, from [LevelAutoscaling] on. One that exists with
 	// the same type and metric gets only the new target.
 	Policies []Policy `json:"policies,omitempty"`
+	// ChangeVolumes allows a version that drops or remounts a volume.
+	ChangeVolumes bool `json:"changeVolumes,omitempty"`
 }
 
 // Name implements [Command].
@@ -231,6 +233,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	if err := checkKeepsANode(&g, old); err != nil {
+		return nil, err
+	}
+	if err := c.writeVolumes(tx, &g, old); err != nil {
 		return nil, err
 	}
 	if exists {

@@ -329,6 +329,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 	for _, r := range c.Reports {
 		i, ok := tx.Instances.Get(r.ID)
 		if ok && i.Node == c.Node && tx.report(i, r) || !ok && tx.reportRun(c.Node, r) {
+			tx.noteHealthyOnVolumes(r.ID)
 			counted++
 		}
 	}

@@ -59,6 +59,9 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunFirst(g.Name); err != nil && c.Release.SameVersion(g.Release()) {
 		return nil, err
 	}
+	if err := tx.checkVolumeLaunch(c); err != nil {
+		return nil, err
+	}
 	placed := make([]*Instance, 0, len(c.Launches))
 	for _, l := range c.Launches {
 		i, err := tx.launch(g, l, c)

@@ -161,12 +161,14 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 
 // loseInstances marks the living instances of a node as lost, with one
 // activity for each group. Its machines go to other nodes; if there are none, they wait for one until the node is removed.
+// Instances that nothing could replace wait, too.
 func (tx *Tx) loseInstances(node string, removed bool) (int, error) {
 	tx.handOverMachines(node)
 	tx.loseRuns(node)
+	tx.releaseVolumesOf(node, removed)
 	var living []*Instance
 	for _, i := range tx.Instances.All() {
-		if i.Node == node && !i.State.Terminal() && (removed || !tx.IsMachine(i)) {
+		if i.Node == node && !i.State.Terminal() && (removed || (!tx.IsMachine(i) && !tx.outlastsItsNode(i))) {
 			living = append(living, i)
 		}
 	}

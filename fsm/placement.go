@@ -70,7 +70,7 @@ func (g *Group) Strategy() Update {
 // StopsFirst reports whether the group's instances count against its size until they have terminated.
 // That is so with maxSurge 0, except in a canary or blue/green rollout, which runs two versions by design.
 func (s *State) StopsFirst(g *Group) bool {
-	if s.Level() < LevelOperations || g.Strategy().Surge(g.Desired) > 0 {
+	if s.Level() < LevelOperations || s.StrategyOf(g).Surge(g.Desired) > 0 {
 		return false
 	}
 

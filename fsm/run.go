@@ -326,7 +326,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	}
 	var f fieldErrors
 	c.validate(&f, "", t)
-	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t)); err != nil {
+	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t), tx.CheckMounts(g.Name, release)); err != nil {
 		return nil, err
 	}
 	if err := tx.useArtifact(c.Template(t)); err != nil {
@@ -363,6 +363,12 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	}
 	if _, err := tx.InstanceOrRun(c.ID); err == nil || c.ID == "" {
 		return nil, Errorf(Conflict, "instance", c.ID, "exists already")
+	}
+	if err := tx.CheckRunMayUseVolumes(c.Group, r.Release); err != nil {
+		return nil, err
+	}
+	if err := tx.placeOnVolumes(c.Group, c.Node); err != nil {
+		return nil, err
 	}
 	return edit(tx, &tx.State.Runs, r, func(r *Run) {
 		r.State, r.Reason, r.Node, r.Instance, r.Term, r.PlacedAt = RunPlanned, "", c.Node, c.ID, c.Term, tx.Meta.Time
