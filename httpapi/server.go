@@ -66,6 +66,8 @@ type Config struct {
 	Secrets Secrets
 	// Served asks the nodes which certificates they serve; nil reports none.
 	Served ServedCertificates
+	// Volumes asks the nodes for the directories of volumes; nil reports none, and no sizes.
+	Volumes VolumeSource
 	// Notifiers checks and tests notifiers; nil refuses them as unavailable.
 	Notifiers Notifiers
 	// Artifacts takes uploads; nil refuses them as unavailable.
