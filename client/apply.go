@@ -10,9 +10,9 @@ import (
 
 // Description is one resource as declared in a file.
 type Description struct {
-	// Kind is template, group, policy, keyspace or notifier.
+	// Kind is template, group, policy, cron, keyspace or notifier.
 	Kind string `json:"kind"`
-	// Name is the resource's name; for a policy it is GROUP/NAME.
+	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
 	Name string `json:"name"`
 	// Source is the location of the declaration, which error messages quote.
 	Source string `json:"source,omitempty"`

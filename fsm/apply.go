@@ -15,6 +15,7 @@ type ApplyDescriptions struct {
 	Templates []PutTemplate `json:"templates,omitempty"`
 	Groups    []PutGroup    `json:"groups,omitempty"`
 	Policies  []PutPolicy   `json:"policies,omitempty"`
+	Crons     []PutCron     `json:"crons,omitempty"`
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
 	Notifiers []PutNotifier `json:"notifiers,omitempty"`
 	Delete    []Ref         `json:"delete,omitempty"`
@@ -103,6 +104,9 @@ func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	for _, p := range c.Policies {
 		steps = append(steps, applyStep{Ref{KindPolicy, p.Policy.Group + "/" + p.Policy.Name}, p})
 	}
+	for _, p := range c.Crons {
+		steps = append(steps, applyStep{Ref{KindCron, p.Cron.Key()}, p})
+	}
 	for _, p := range c.Keyspaces {
 		steps = append(steps, applyStep{Ref{KindKeyspace, p.Keyspace.Name}, p})
 	}
@@ -115,7 +119,7 @@ func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	seen := map[Ref]bool{}
 	for _, s := range steps {
 		switch {
-		case !slices.Contains(describedKinds, s.Kind), s.Kind == KindNotifier && level < LevelOperations:
+		case !slices.Contains(describedKinds, s.Kind), (s.Kind == KindNotifier || s.Kind == KindCron) && level < LevelOperations:
 			return nil, ErrUnknownKind(s.Kind)
 		case seen[s.Ref]:
 			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")
@@ -182,6 +186,10 @@ func (a applier) take(s applyStep, i *PlanItem) error {
 		return a.delete(i)
 	case PutGroup:
 		return a.writeGroup(put, i)
+	case PutCron:
+		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
+			return asError(err).WithHint("describe the group as well, or drop cron %s", s.Name)
+		}
 	case PutPolicy:
 		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
 			return asError(err).WithHint("describe the group as well, or drop policy %s", s.Name)

@@ -66,6 +66,13 @@ var commands = []commandEntry{
 	entry[StopRun]().audited(ofClients),
 	entry[AnswerRun]().audited(always),
 
+	entry[PutCron]().audited(always),
+	entry[DeleteCron]().audited(always),
+	entry[RunCron]().audited(always),
+	entry[ResetCron]().audited(always),
+	entry[FireCron](),
+	entry[RecordCronBlocked](),
+
 	entry[ReportVolumes](),
 	entry[ReportPrepared](),
 	entry[MoveVolumes]().audited(always),

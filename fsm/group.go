@@ -400,6 +400,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Activities, prefix)
 	delPrefix(tx, &tx.State.Rollouts, prefix)
 	delPrefix(tx, &tx.State.Runs, prefix)
+	delPrefix(tx, &tx.State.Crons, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(c.Group)
 	del(tx, &tx.State.Groups, c.Group)

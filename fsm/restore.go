@@ -233,6 +233,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	tx.keepServicesPrivate(&old)
 	tx.mergeRestoredCertificates(&old)
 	tx.loseRestoredRuns()
+	tx.distrustCrons()
 	tx.mergeRestoredVolumes(&old, r.state)
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)

@@ -101,6 +101,12 @@ type Run struct {
 	RunSpec
 	// First is true if this is the runFirst of its version.
 	First bool `json:"first,omitempty"`
+	// Cron is the name of the cron whose command this is.
+	Cron string `json:"cron,omitempty"`
+	// ScheduledAt is the time for which the cron has scheduled the run; omitted if a user started it.
+	ScheduledAt time.Time `json:"scheduledAt,omitzero"`
+	// StartBy is when a scheduled run is canceled unless a node has claimed it.
+	StartBy time.Time `json:"startBy,omitzero"`
 	// State is pending, planned, starting, running, stopping, succeeded, failed, canceled or unknown.
 	State RunState `json:"state"`
 	// Reason says why the run is in its state.
@@ -199,20 +205,10 @@ func (s *State) LivingRuns(group string) (list []*Run) {
 
 // addRun stores a pending run, and drops the old ones that no rollout or version needs.
 func (tx *Tx) addRun(r Run) *Run {
-	r.ID, r.Actor, r.State, r.CreatedAt, r.Timeout = 1, tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.Or(defaultRunTimeout)
-	needed := map[int]bool{}
-	for _, rollout := range tx.Rollouts.Prefix(r.Group + "/") {
-		needed[rollout.Run] = true
-	}
-	var old []string
-	for key, o := range tx.Runs.Backward(r.Group + "/") {
-		if r.ID = max(r.ID, o.ID+1); o.ID <= r.ID-keptRuns && o.State.Terminal() && !o.holdsRollouts() && !needed[o.ID] && !tx.preventsRepeat(o) {
-			old = append(old, key)
-		}
-	}
-	for _, key := range old {
-		del(tx, &tx.State.Runs, key)
-	}
+	r.ID = tx.nextRunID(r.Group)
+	r.Actor, r.State, r.CreatedAt, r.Timeout = tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.Or(defaultRunTimeout)
+	tx.dropOldRuns(&r)
+
 	r.FirstRevision = tx.State.revision + 1
 	return put(tx, &tx.State.Runs, &r)
 }
@@ -220,6 +216,7 @@ func (tx *Tx) addRun(r Run) *Run {
 // moveRun stores a run in another state. Its end is progress for the rollout that waits for it.
 func (tx *Tx) moveRun(r *Run, to RunState, reason string) *Run {
 	tx.notifyFailedRun(r, to, reason)
+	tx.recordCronRun(r, to, reason)
 	if awaited := tx.AwaitedRun(r.Group); to.Terminal() && awaited != nil && awaited.ID == r.ID {
 		edit(tx, &tx.State.Rollouts, tx.ActiveRollout(r.Group), func(o *Rollout) { o.ProgressAt, o.Waiting = tx.Meta.Time, "" })
 	}
@@ -332,7 +329,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	if err := tx.useArtifact(c.Template(t)); err != nil {
 		return nil, err
 	}
-	if len(tx.LivingRuns(g.Name)) >= keptRuns {
+	if tx.countOwnRuns(g.Name) >= keptRuns {
 		return nil, Errorf(Conflict, "group", g.Name, "has %d runs under way, which is the most", keptRuns).WithHint("see: paceline runs list %s", g.Name)
 	}
 	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: c.RunSpec}), nil

@@ -68,6 +68,7 @@ type State struct {
 	Maintenances Table[Maintenance]
 
 	VolumeSets Table[VolumeSet]
+	Crons      Table[Cron]
 
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
@@ -121,6 +122,7 @@ func NewState() *State {
 		ACMEAccounts:     newTable(&acmeAccountTable),
 		Maintenances:     newTable(&maintenanceTable),
 		VolumeSets:       newTable(&volumeSetTable),
+		Crons:            newTable(&cronTable),
 	}
 }
 
@@ -185,7 +187,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
-		table.Of(&s.VolumeSets),
+		table.Of(&s.VolumeSets), table.Of(&s.Crons),
 	})
 }
 
