@@ -109,6 +109,8 @@ type Spec struct {
 	ContainerPort int
 	// RegistryLogin is USER:PASSWORD for the image's registry, or empty. It is kept off the disk.
 	RegistryLogin string
+	// Mounts are the instance's volumes. Only a [VolumeDriver] gets any.
+	Mounts Mounts
 }
 
 // SpecOf returns what is needed to run an instance of a template.
