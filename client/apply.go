@@ -32,6 +32,9 @@ type ApplyRequest struct {
 	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
 	// Notifiers are pruned only if Items has one.
 	Prune bool `json:"prune,omitempty"`
+	// Uploads are the digests of artifacts that the client will upload before it applies. A plan assumes that they
+	// exist; an apply ignores this field.
+	Uploads []string `json:"uploads,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
 }

@@ -35,7 +35,11 @@ func planDescriptions(c *call) error {
 	if err := b.state.CheckLevel(b.command); err != nil {
 		return err
 	}
-	plan, err := b.command.Preview(b.state, c.caller.Actor())
+	assumed, err := b.state.AssumingUploads(c.caller.Actor(), b.request.Uploads)
+	if err != nil {
+		return err
+	}
+	plan, err := b.command.Preview(assumed, c.caller.Actor())
 	if err != nil {
 		return b.locate(err)
 	}
@@ -93,6 +97,8 @@ func (b *batch) read(c *call) (err error) {
 	switch {
 	case req.Prune && (len(req.Items) == 0 || len(req.Delete) > 0):
 		return invalidField("body", "", "prune", "requires items and cannot be combined with delete")
+	case len(req.Uploads) > len(req.Items) || slices.ContainsFunc(req.Uploads, func(d string) bool { return !fsm.ValidDigest(d) }):
+		return invalidField("body", "", "uploads", "must be digests of artifacts, at most one for each item")
 	case req.Prune && req.Plan == "" && c.route.write:
 		return invalidField("body", "", "plan", "is required with prune, so that only reviewed deletions are applied")
 	}

@@ -84,7 +84,7 @@ func setup(e *testscript.Env) error {
 		}
 		s, err := httpapi.New(httpapi.Config{
 			Open: open, Served: issuer, Secrets: unsealed{}, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
-			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{},
+			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster},
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		})
