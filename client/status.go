@@ -43,6 +43,7 @@ const (
 	ProblemNode        = "node"
 	ProblemKeyspace    = "keyspace"
 	ProblemGroup       = "group"
+	ProblemCron        = "cron"
 	ProblemCertificate = "certificate"
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"

@@ -321,6 +321,8 @@ type Event struct {
 	Template string `json:"template,omitempty"`
 	Policy   string `json:"policy,omitempty"`
 	Actor    string `json:"actor,omitempty"`
+	// Cron is the cron that the event, or its run, belongs to.
+	Cron string `json:"cron,omitempty"`
 	// Message is a human-readable description.
 	Message string `json:"message"`
 }

@@ -35,6 +35,7 @@ type clock struct {
 
 	shift atomic.Int64 // from the steady time to the cluster's, in nanoseconds
 	known atomic.Bool  // shift comes from an entry, or from the members
+	ahead atomic.Int64 // of the members' clocks at the last adjustment, in nanoseconds
 
 	mu      sync.Mutex
 	leads   bool      // this node writes the log's time
@@ -121,11 +122,13 @@ func (k *clock) adjust() {
 		}
 	}
 	shift, known := time.Duration(k.shift.Load()), k.known.Load()
-	target := medianClock(clocks, shift, known)
+	median := medianClock(clocks, shift, known)
+	target := median
 	if known {
 		target = max(target, shift-now.Sub(k.set)/clockSlowdown)
 	}
 	k.shift.Store(int64(target))
+	k.ahead.Store(int64(target - median))
 	k.known.Store(true)
 	k.set = now
 }

@@ -41,6 +41,8 @@ type CronStatus struct {
 	RestoredAt time.Time `json:"restoredAt,omitzero"`
 	// BlockedSince is when the leader found ScheduledUntil or RestoredAt ahead of the nodes' clocks; omitted if they are not.
 	BlockedSince time.Time `json:"blockedSince,omitzero"`
+	// Unparsable is true while the leader cannot parse the expression or the time zone, although the API accepted them.
+	Unparsable bool `json:"unparsable,omitempty"`
 
 	// Results are the last 10 results, newest first. A run has none until it ends.
 	Results []CronResult `json:"results,omitempty"`
@@ -83,14 +85,17 @@ func (c *Cron) revision() *uint64 { return &c.Revision }
 // DeadlineOrDefault returns how late a run may start.
 func (c *Cron) DeadlineOrDefault() time.Duration { return c.Deadline.Or(defaultCronDeadline).Std() }
 
+// TimeoutOrDefault returns how long the command may run.
+func (c *Cron) TimeoutOrDefault() time.Duration { return c.Timeout.Or(defaultRunTimeout).Std() }
+
 func (c *Cron) runSpec() RunSpec { return RunSpec{Command: c.Command, Timeout: c.Timeout} }
 
 // NotBefore returns the time after which the cron's next run can be scheduled.
 func (s *CronStatus) NotBefore() time.Time { return later(s.ScheduledUntil, s.RestoredAt) }
 
-// validate checks what needs no other row. It does not parse At or TimeZone: replicas may have
+// Validate checks what needs no other row. It does not parse At or TimeZone: replicas may have
 // different versions of the parser and of the time zone data, so the API checks those.
-func (c *Cron) validate() error {
+func (c *Cron) Validate() error {
 	var f fieldErrors
 	f.name("group", c.Group)
 	f.name("name", c.Name)
@@ -104,8 +109,8 @@ func (c *Cron) validate() error {
 	return f.err("cron", c.Key())
 }
 
-// hasSpecOf reports whether two crons agree in all that users declare.
-func (c *Cron) hasSpecOf(other *Cron) bool {
+// HasSpecOf reports whether two crons agree in all that users declare.
+func (c *Cron) HasSpecOf(other *Cron) bool {
 	same := *c
 	same.Status, same.CreatedAt, same.Revision = other.Status, other.CreatedAt, other.Revision
 	return reflect.DeepEqual(&same, other)
@@ -141,7 +146,7 @@ func (PutCron) Name() string { return "PutCron" }
 // Apply implements [Command]; its value is the [*Cron].
 func (c PutCron) Apply(tx *Tx) (any, error) {
 	next := &c.Cron
-	if err := next.validate(); err != nil {
+	if err := next.Validate(); err != nil {
 		return nil, err
 	}
 	g, err := tx.livingGroup(next.Group)
@@ -156,7 +161,7 @@ func (c PutCron) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRevision("cron", next.Key(), c.IfRevision, old.Revision); err != nil {
 		return nil, err
 	}
-	if next.hasSpecOf(old) {
+	if next.HasSpecOf(old) {
 		return old, nil
 	}
 	if err := tx.checkCronWrite(g, next, old); err != nil {
@@ -177,7 +182,7 @@ func (c PutCron) Apply(tx *Tx) (any, error) {
 func (tx *Tx) checkCronWrite(g *Group, next, old *Cron) error {
 	paused := *old
 	paused.Paused = true
-	if next.hasSpecOf(&paused) {
+	if next.HasSpecOf(&paused) {
 		return nil
 	}
 
@@ -222,6 +227,7 @@ func (tx *Tx) statusAfterWrite(next, old *Cron) CronStatus {
 	if next.At != old.At || next.TimeZone != old.TimeZone || next.Paused != old.Paused {
 		status.ScheduledUntil = later(status.ScheduledUntil, tx.Meta.Time)
 		status.BlockedSince = time.Time{}
+		status.Unparsable = false
 	}
 	if next.Paused {
 		status.resolve(tx.Meta.Time)

@@ -2,15 +2,16 @@ package fsm
 
 import "time"
 
-// RecordCronBlocked records that a cron's schedule is ahead of the nodes' clocks, as it is after they were
-// set back, or that it no longer is. The leader proposes it.
+// RecordCronBlocked records what keeps the leader from following a cron's schedule, or that nothing does any more.
 type RecordCronBlocked struct {
 	Term     uint64 `json:"term"`
 	Group    string `json:"group"`
 	Cron     string `json:"cron"`
 	Revision uint64 `json:"revision"`
-	// Since is the time of the nodes' clocks; zero once they have caught up.
+	// Since is the time of the nodes' clocks when the schedule was found ahead of them; zero if it is not.
 	Since time.Time `json:"since,omitzero"`
+	// Unparsable says that the leader cannot parse the schedule.
+	Unparsable bool `json:"unparsable,omitempty"`
 }
 
 // Name implements [Command].
@@ -23,7 +24,10 @@ func (c RecordCronBlocked) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	edit(tx, &tx.State.Crons, cron, func(cron *Cron) { cron.Status.BlockedSince = c.Since.UTC() })
+	edit(tx, &tx.State.Crons, cron, func(cron *Cron) {
+		cron.Status.BlockedSince = c.Since.UTC()
+		cron.Status.Unparsable = c.Unparsable
+	})
 	return nil, nil
 }
 

@@ -69,6 +69,8 @@ var access = map[string]httpapi.Access{
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator,
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
+	"list-crons": httpapi.Viewer, "list-group-crons": httpapi.Viewer, "get-cron": httpapi.Viewer, "put-cron": httpapi.Deployer,
+	"patch-cron": httpapi.Deployer, "delete-cron": httpapi.Deployer, "run-cron": httpapi.Deployer, "reset-cron": httpapi.Deployer,
 	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
 	"delete-notifier": httpapi.Admin, "test-notifier": httpapi.Admin,
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
@@ -85,7 +87,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none")
 )
 
 // Every route × every role.

@@ -22,7 +22,7 @@ func applyRoutes() []*route {
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, keyspaces and notifiers that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, crons, keyspaces and notifiers that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -149,6 +149,9 @@ func (b *batch) add(c *call, d client.Description) error {
 	case fsm.KindPolicy:
 		put.params["group"], put.params["policy"], _ = strings.Cut(d.Name, "/")
 		return appendPut(&b.command.Policies, policyResource, &put, body)
+	case fsm.KindCron:
+		put.params["group"], put.params["cron"], _ = strings.Cut(d.Name, "/")
+		return appendPut(&b.command.Crons, cronResource, &put, body)
 	case fsm.KindKeyspace:
 		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
 	case fsm.KindNotifier:

@@ -74,6 +74,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return rolloutEvent(c, row)
 	case *fsm.Run:
 		return runEvent(c, row)
+	case *fsm.Cron:
+		return cronEvent(c, row)
 	case *fsm.Template:
 		return templateEvent(c, row)
 	case *fsm.Policy:
@@ -104,7 +106,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableMaintenances,
+	fsm.TableMaintenances, fsm.TableCrons,
 	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
 	fsm.TableCertificates, fsm.TableACMESettings, fsm.TableACMEAccounts,
 }

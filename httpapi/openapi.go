@@ -261,6 +261,8 @@ var notes = map[string]note{
 	"Node":            {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
 	"Notifier": {readOnly: []string{"clusterId", "createdAt", "updatedAt", "revision"}, required: []string{"urlSecret"},
 		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
+	"Cron":         {readOnly: []string{"status", "createdAt", "revision"}, required: []string{"at", "command"}},
+	"CronResult":   {enums: map[string][]any{"outcome": {"succeeded", "failed", "unknown", "missed", "skipped", "canceled"}}},
 	"Certificate":  {enums: map[string][]any{"state": {"pending", "failed", "valid", "expiring", "expired", "unused"}}},
 	"RolloutWatch": {enums: map[string][]any{"state": {"watching", "comparing", "passed", "rolled_back", "reported", "ended"}}},
 	"Instance": {enums: map[string][]any{

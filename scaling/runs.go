@@ -33,6 +33,8 @@ func (v *view) planRuns() {
 		case r.State == fsm.RunStopping, r.State == fsm.RunPending && r.First:
 		case v.group.Deleting && !r.First:
 			cause = "the group was deleted"
+		case r.IsScheduled() && r.State.Unclaimed():
+			cause = v.awaitScheduledRun(r)
 		case r.State == fsm.RunPending:
 			cause = v.placeRun(r)
 		case !v.wakeAt(r.PlacedAt.Add(r.Timeout.Std())):

@@ -18,7 +18,7 @@ import (
 
 // kinds are those that files describe, in the order in which they need each
 // other, with a field that each must have and no other has.
-var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
+var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
 
 // item is one description of a resource in a file.
 type item struct {
@@ -45,14 +45,14 @@ func itemOf(source string, d document) (item, error) {
 		}
 	}
 	if i.kind == "" {
-		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, keyspace or notifier"}
+		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, cron, keyspace or notifier"}
 	}
 	delete(d, "kind")
 	if err := asciiHosts(d); err != nil {
 		return i, usagef("%s: %v", source, err)
 	}
 	needs := []string{"name"}
-	if i.kind == "policy" {
+	if i.kind == "policy" || i.kind == "cron" {
 		needs = []string{"group", "name"}
 	}
 	for _, field := range needs {
@@ -168,8 +168,8 @@ func applyCommand(a *app) *cobra.Command {
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
 A file contains one or more YAML documents, or one JSON document. Each document has a kind
-(template, group, policy, keyspace or notifier), a name and the resource's API fields; a policy
-also names its group. Omitted fields are reset to their defaults, except a group's desired size
+(template, group, policy, cron, keyspace or notifier), a name and the resource's API fields; a policy
+or cron also names its group. Omitted fields are reset to their defaults, except a group's desired size
 and a policy's evaluationPeriods, which keep their current values. Nothing is deleted without
 --prune, which requires either --plan or a list of names. Notifiers are pruned only by name, or
 if the files define at least one. For example:

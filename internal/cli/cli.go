@@ -96,7 +96,7 @@ func New(o Options) *cobra.Command {
 		statusCommand(a), deployCommand(a), logsCommand(a), templateCommand(a), groupCommand(a), rolloutCommand(a), policyCommand(a), autoscalerCommand(a), instanceCommand(a), serviceCommand(a), sessionCommand(a), keyspaceCommand(a), shardCommand(a), kvCommand(a), jobCommand(a),
 		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
 	)
-	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), notifierCommand(a), certificateCommand(a))
+	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), cronCommand(a), notifierCommand(a), certificateCommand(a))
 	return root
 }
 

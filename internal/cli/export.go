@@ -17,7 +17,7 @@ import (
 )
 
 func exportCommand(a *app) *cobra.Command {
-	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies, keyspaces and notifiers as YAML",
+	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies, crons, keyspaces and notifiers as YAML",
 		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !a.human() && a.output != "yaml" {

@@ -198,7 +198,7 @@ func (a *app) warnUntold(err error) {
 	}
 }
 
-// pathOf is where the API has a resource. The names of a policy are that of its
+// pathOf is where the API has a resource. The names of a policy or a cron are that of its
 // group and its own.
 func pathOf(kind string, names ...string) string {
 	switch kind {
@@ -210,6 +210,8 @@ func pathOf(kind string, names ...string) string {
 		return "/v1/notifiers/" + url.PathEscape(names[0])
 	case "policy":
 		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
+	case "cron":
+		return pathOf("group", names[0]) + "/crons/" + url.PathEscape(names[1])
 	}
 	return "/v1/groups/" + url.PathEscape(names[0])
 }
@@ -247,5 +249,8 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 	if answer.Status == http.StatusCreated {
 		return &written{answer: answer}, nil
 	}
+
+	delete(before, "status") // what the cluster records is no change of the user's
+	delete(after, "status")
 	return &written{answer: answer, changes: fsm.Compare(before, after)}, nil
 }

@@ -52,6 +52,7 @@ func runView(a *app) view[fsm.Run] {
 			{title: "VERSION", cell: func(r *fsm.Run) string { return r.Release.String() }},
 			{title: "COMMAND", cell: func(r *fsm.Run) string { return strings.Join(r.Command, " ") }},
 			{title: "STATE", cell: func(r *fsm.Run) string { return string(r.State) }},
+			{title: "CRON", cell: func(r *fsm.Run) string { return dash(r.Cron) }},
 			{title: "FIRST", wide: true, cell: func(r *fsm.Run) string { return strconv.FormatBool(r.First) }},
 			{title: "ANSWER", wide: true, cell: func(r *fsm.Run) string { return dash(string(r.Answer)) }},
 			{title: "NODE", cell: func(r *fsm.Run) string { return dash(r.Node) }},

@@ -68,7 +68,7 @@ func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code
 // kinds is the order of findings, the most severe first.
 var kinds = []string{
 	client.ProblemNoLeader, client.ProblemQuorum, client.ProblemState, client.ProblemNode, client.ProblemKeyspace, client.ProblemGroup,
-	client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
+	client.ProblemCron, client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
 }
 
 // Diagnose applies all rules.

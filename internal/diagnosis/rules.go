@@ -78,6 +78,13 @@ var rules = []Rule{
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
 
+	{"cron_blocked", problem, client.ProblemCron, cronBlocked},
+	{"cron_unparsable", problem, client.ProblemCron, cronUnparsable},
+	{"cron_failed", problem, client.ProblemCron, cronFailed},
+	{"cron_unknown", problem, client.ProblemCron, cronUnknown},
+	{"cron_missed", problem, client.ProblemCron, cronMissed},
+	{"cron_skipped", warning, client.ProblemCron, cronSkipped},
+
 	{"no_https_listener", problem, client.ProblemCertificate, noHTTPSListener},
 	{"acme_not_configured", problem, client.ProblemCertificate, acmeNotConfigured},
 	{"acme_paused", problem, client.ProblemCertificate, acmePaused},

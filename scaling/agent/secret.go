@@ -22,7 +22,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	if w.once != nil {
 		t = w.once.Template(t)
 	}
-	spec := w.withLinks(w.withToken(driver.SpecOf(row, t)))
+	spec := w.withLinks(w.withToken(w.withCron(driver.SpecOf(row, t))))
 	spec.ArtifactDir = w.artifactDir
 	if err := w.addRegistryLogin(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
