@@ -66,6 +66,8 @@ var layers = []layer{
 	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/deploy", "internal/dotenv", "internal/errtext", "internal/top", "internal/whatif"}, testsMay: []string{"httpapi", "internal/fsmtest", "internal/notify"}},
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/errtext"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/volumecopy", may: []string{"fsm"}},
+	{dir: "internal/volumemove", may: []string{"fsm", "client", "internal/volume", "internal/volumecopy"}, testsMay: []string{"scaling/driver", "internal/fsmtest"}},
 	{dir: "internal/acme", may: []string{"fsm", "internal/pemcert"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/calendar"},

@@ -7,9 +7,21 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// LockDirectory keeps a directory from being deleted until unlock is called. A move holds it while it may write there.
+// The caller must look at the state again once it has the lock.
+func (m *Manager) LockDirectory(ctx context.Context, id Identity) (unlock func(), err error) {
+	return m.lock(ctx, id.String()) // no group has a dot in its name
+}
+
 // deletion removes a copy that the state lists as to be deleted, once nothing uses it, and reports that.
 func (m *Manager) deletion(id Identity) step {
 	return func(ctx context.Context) error {
+		unlockDirectory, err := m.LockDirectory(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer unlockDirectory()
+
 		unlock, err := m.lock(ctx, id.Group)
 		if err != nil {
 			return err

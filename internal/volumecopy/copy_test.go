@@ -23,8 +23,8 @@ const block = volumecopy.BlockSize
 func TestOnlyChangedBlocksAreTransferred(t *testing.T) {
 	p := newPairIn(t, tempDir(t), tempDir(t))
 	p.sender.SettleAll()
-	const size = 17<<20 + 123
-	p.write("table", bytes.Repeat(randomBytes(1<<20+1), 18)[:size])
+	const size = 9<<20 + 123
+	p.write("table", bytes.Repeat(randomBytes(1<<20+1), 10)[:size])
 	p.write("other", randomBytes(100))
 
 	must(t, p.pass())

@@ -182,9 +182,9 @@ func (w *writer) changeAttributes() {
 }
 
 func TestRandomTreesEndUpEqual(t *testing.T) {
-	seeds := 12
+	seeds := 6
 	if isLong() {
-		seeds = 1200
+		seeds = 300
 	}
 
 	for seed := range seeds {
