@@ -181,7 +181,7 @@ func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers [
 
 // isUnconfined reports whether this node's process instances can open each other's volumes.
 func (m *Manager) isUnconfined() bool {
-	d, canTell := m.driver(fsm.DriverProcess).(interface{ Confines() bool })
+	d, canTell := m.driver("process").(interface{ Confines() bool })
 	return canTell && !d.Confines()
 }
 
