@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -27,6 +28,9 @@ func (n *Node) addDockerDriver() error {
 	}
 	if !c.AllowRoot {
 		cfg.User = fmt.Sprintf("%d:%d", uid, gid)
+	}
+	if !c.AllowRoot && n.cfg.InstanceUser == "" && os.Geteuid() != 0 { // it could not measure, move or delete another user's files
+		cfg.VolumeUser = fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid())
 	}
 	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
 		return err

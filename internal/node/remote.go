@@ -26,6 +26,7 @@ type remotes struct {
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
 	traffic      *remote.Traffic
+	volumes      *remote.Volumes
 	witness      *remote.Witness
 }
 
@@ -41,6 +42,7 @@ func (n *Node) newRemotes() error {
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
 	r.tallies = remote.NewTallies(n.cluster)
+	r.volumes = remote.NewVolumes(n.cluster)
 	return nil
 }
 

@@ -143,7 +143,7 @@ func (m *machine) start(ctx context.Context) {
 	n, err := node.New(m.config(ip), node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, Keys: m.secrets,
-		ProbeDisk: m.disk.Probe,
+		ProbeDisk: m.disk.Probe, VolumeDir: filepath.Join(m.w.dir, "volumes-"+m.name),
 	})
 	if err == nil {
 		err = n.Start(ctx)

@@ -23,8 +23,11 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 		t = w.once.Template(t)
 	}
 	spec := w.withLinks(w.withToken(w.withCron(driver.SpecOf(row, t))))
-	spec.ArtifactDir = w.artifactDir
-	if err := w.addRegistryLogin(ctx, &spec, t); err != nil {
+	spec.ArtifactDir, spec.Mounts = w.artifactDir, w.mounts
+	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")
+	}
+	if err := w.agent.addRegistryLogin(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
 	}
 	values, err := w.addSecrets(ctx, &spec, t)
@@ -38,22 +41,22 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 
 // addRegistryLogin gives the driver the login for the template's image. It is always the secret's
 // newest value, also after a rollback: the registry may have revoked the earlier ones.
-func (w *worker) addRegistryLogin(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
+func (a *Agent) addRegistryLogin(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
 	if t.RegistrySecret == "" || t.Artifact != "" {
 		return nil
 	}
-	if w.agent.cfg.Secrets == nil {
+	if a.cfg.Secrets == nil {
 		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses a registry secret, which this node cannot decrypt")
 	}
 
-	row, err := w.agent.cfg.Cluster.State().Secrets.Lookup(t.RegistrySecret)
+	row, err := a.cfg.Cluster.State().Secrets.Lookup(t.RegistrySecret)
 	if err != nil {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	login, err := w.agent.cfg.Secrets.OpenSecret(ctx, row)
+	login, err := a.cfg.Secrets.OpenSecret(ctx, row)
 	s.RegistryLogin = string(login)
 	return err
 }

@@ -1,6 +1,12 @@
 package driver
 
-import "context"
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+)
 
 // Volume is a directory of the node that outlives the instances that use it. No driver creates or deletes one.
 type Volume struct {
@@ -11,6 +17,18 @@ type Volume struct {
 	Dir string
 	// Path is where a container mounts it; empty for a process.
 	Path string
+}
+
+// IsEmpty reports whether the volume is known to have no more than a new file system has.
+func (v Volume) IsEmpty() bool {
+	dir, err := os.Open(v.Dir)
+	if err != nil {
+		return false
+	}
+	defer dir.Close() //nolint:errcheck // only read
+
+	names, err := dir.Readdirnames(2)
+	return errors.Is(err, io.EOF) || (err == nil && slices.Equal(names, []string{"lost+found"}))
 }
 
 // Mounts are the volumes of one instance.

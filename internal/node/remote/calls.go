@@ -38,6 +38,7 @@ const (
 	callTallies        = "tallies"
 	callTraffic        = "traffic"
 	callTrafficDetails = "traffic-details"
+	callVolumes        = "volumes"
 )
 
 // Handler serves one call.

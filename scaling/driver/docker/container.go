@@ -231,7 +231,7 @@ func (c *container) awaitExit(ctx context.Context, api *client.Client) error {
 	}
 }
 
-// remove deletes the container with its volumes and secrets.
+// remove deletes the container with its anonymous volumes and its secrets. The sources of bind mounts stay.
 func (c *container) remove(ctx context.Context) error {
 	defer c.removeSecrets()
 	err := c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {

@@ -46,6 +46,8 @@ type Config struct {
 	// User is the "uid:gid" of all containers, which then have no capabilities. If it is empty,
 	// they have their image's user, who may be root.
 	User string
+	// VolumeUser takes the place of User for containers with volumes.
+	VolumeUser string
 	// Host is the IP address on which ports from PortMin to PortMax are published.
 	Host             string
 	PortMin, PortMax int

@@ -99,6 +99,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		}
 		req.HostConfig.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: secretsMount, ReadOnly: true}}
 	}
+	d.addVolumes(req, s.Mounts.Volumes)
 
 	req.Name = c.name
 	create := func(ctx context.Context, api *client.Client) error {
@@ -118,6 +119,9 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 			_, err := api.NetworkConnect(ctx, s.SecurityGroups[k], client.NetworkConnectOptions{Container: c.name})
 			return err
 		})
+	}
+	if err == nil {
+		err = d.openVolumes(ctx, c, s.Mounts.Volumes)
 	}
 	if err == nil {
 		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {

@@ -193,7 +193,7 @@ func (d *Driver) Remove(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if !i.over() {
+	if !i.over() || d.hasSurvivors(i) {
 		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running").WithHint("stop it first")
 	}
 	i.logMu.Lock()

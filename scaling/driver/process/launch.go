@@ -92,6 +92,10 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := d.checkLoaders(s); err != nil {
 		return err
 	}
+	if err := d.openVolumes(s.Mounts); err != nil {
+		return err
+	}
+	s = withVolumesExpanded(s)
 	port, err := d.ports.Take(s.Port)
 	if err != nil {
 		return err
@@ -132,7 +136,7 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	}
 	i.rec = record{
 		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
-		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits,
+		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes,
 	}
 	// From here on a restarted node looks for this process before it may
 	// believe that there is none.

@@ -117,7 +117,10 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	if outOfMemory(r.Cgroup) {
 		e.Note = "exceeded its memory limit"
 	}
-	d.killLeftovers(i.dir, &r)
+	allGone := d.killLeftovers(i.dir, &r)
+	if !allGone {
+		d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
+	}
 	d.logs.Finish(i.id)
 	removeCgroups(r.Cgroup)
 	removeTemp(i)
@@ -126,6 +129,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	d.ports.Release(r.Port)
 	i.mu.Lock()
 	i.rec.Step, i.rec.Exit = ended, &e
+	i.rec.Survivors = !allGone && len(r.Volumes) > 0
 	if err := i.rec.save(i.dir, false); err != nil {
 		d.log.Warn("cannot record instance exit", "instance", i.id, "error", err)
 	}
