@@ -19,6 +19,7 @@ var commands = []commandEntry{
 	entry[NodeDown](),
 	entry[RecordConditions](),
 	entry[NodeStopping](),
+	entry[BeginRemoval](),
 	entry[RemoveNode]().audited(always),
 
 	entry[CloseCluster]().audited(always),

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"iter"
 	"reflect"
 	"slices"
 )
@@ -28,6 +29,57 @@ func (s *State) RunObstacle(g *Group, r Release, n *Node) string {
 func (s *State) IsOnDownNode(i *Instance) bool {
 	n, exists := s.Nodes.Get(i.Node)
 	return exists && n.State == NodeStateDown && !i.State.Terminal() && !s.IsMachine(i)
+}
+
+func (s *State) servesOnNodeThatIsUp(i *Instance) bool { return i.Serves() && !s.IsOnDownNode(i) }
+
+// preferNodesThatAreUp leaves out the instances on down nodes if another one serves.
+func (s *State) preferNodesThatAreUp(instances iter.Seq2[string, *Instance]) iter.Seq2[string, *Instance] {
+	hasOther := false
+	for _, i := range instances {
+		hasOther = s.servesOnNodeThatIsUp(i)
+		if hasOther {
+			break
+		}
+	}
+	if !hasOther {
+		return instances
+	}
+
+	return func(yield func(string, *Instance) bool) {
+		for id, i := range instances {
+			if !s.IsOnDownNode(i) && !yield(id, i) {
+				return
+			}
+		}
+	}
+}
+
+// IrreplaceableNodes returns the nodes that hold a volume, or an instance that has outlasted the loss of its node.
+// Only a user removes such a node.
+func (s *State) IrreplaceableNodes() map[string]bool {
+	nodes := map[string]bool{}
+	for _, vs := range s.VolumeSets.All() {
+		if s.Nodes.Has(vs.Node) {
+			nodes[vs.Node] = true
+		}
+	}
+
+	for name, n := range s.Nodes.All() {
+		if n.State == NodeStateDown && !nodes[name] && s.hasInstanceOnDownNode(name) {
+			nodes[name] = true
+		}
+	}
+	return nodes
+}
+
+func (s *State) hasInstanceOnDownNode(node string) bool {
+	for _, i := range s.Instances.All() {
+		if i.Node == node && s.IsOnDownNode(i) {
+			return true
+		}
+	}
+	return false
 }
 
 // outlastsItsNode reports whether an instance on a node that is down stays as it is, because

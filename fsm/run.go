@@ -355,7 +355,7 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if !tx.MayPlace(r) {
 		return nil, Errorf(Conflict, "group", c.Group, "has run %d, which is %s and may not begin now", r.ID, r.State)
 	}
-	if n, ok := tx.Nodes.Get(c.Node); !ok || n.State != NodeStateReady {
+	if n, ok := tx.Nodes.Get(c.Node); !ok || !tx.AcceptsLaunches(n, c.Group) {
 		return nil, Errorf(Conflict, "node", c.Node, "is not ready to take run %d", r.ID)
 	}
 	if _, err := tx.InstanceOrRun(c.ID); err == nil || c.ID == "" {

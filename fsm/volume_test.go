@@ -460,5 +460,6 @@ func withGoldenVolumes(t *testing.T, log []fsm.LogEntry) []fsm.LogEntry {
 	add(fsm.FreezeVolumes{MoveAttempt: c.attempt()}, fsm.SwitchVolumes{MoveAttempt: c.attempt()})
 	add(c.found("v2", "no directory"), fsm.AdoptVolume{Group: "db", Volume: "data", Node: "v1", ID: c.data().ID, Generation: 1})
 	add(c.found("v1", "no directory"), fsm.AbandonVolume{Group: "db", Volume: "data"}, fsm.DeleteVolume{Group: "db", Volume: "data", Copy: "v2"})
+	add(fsm.BeginRemoval{Node: "v2"})
 	return log
 }

@@ -238,5 +238,5 @@ func (c AdoptVolume) check(s *State, vs *VolumeSet, v Volume) error {
 			return Errorf(Conflict, "volume", title, "must be on node %s, like %s", vs.Node, vs.Title(other.Name))
 		}
 	}
-	return nil
+	return s.checkNotBeingRemoved(c.Node)
 }

@@ -221,11 +221,9 @@ func (tx *Tx) releaseHold(group string) {
 func (s *State) AutoRollbackObstacle(group string, to Release) string {
 	vs, exists := s.VolumeSets.Get(group)
 	switch {
-	case !exists:
-		return ""
 	case s.CheckMounts(group, to) != nil:
 		return fmt.Sprintf("%s has other volumes", to)
-	case len(vs.Attached()) > 0 && !vs.Healthy.IsZero() && !vs.Healthy.SameVersion(to):
+	case exists && len(vs.Attached()) > 0 && !vs.Healthy.IsZero() && !vs.Healthy.SameVersion(to):
 		return fmt.Sprintf("%s has been healthy on the volume, and may have converted its data", vs.Healthy)
 	}
 	return ""

@@ -197,12 +197,15 @@ func (s *State) checkMoveTarget(vs *VolumeSet, to string) error {
 	if n.State != NodeStateReady {
 		return Errorf(Conflict, "node", to, "is %s and accepts no volumes", n.State)
 	}
+	if err := s.checkNotBeingRemoved(to); err != nil {
+		return err
+	}
 
 	g, exists := s.Groups.Get(vs.Group)
 	if !exists || g.Deleting || len(vs.Attached()) == 0 {
 		return nil
 	}
-	if obstacle := s.RunObstacle(g, g.Release(), n); obstacle != "" {
+	if obstacle := cmp.Or(s.RunObstacle(g, g.Release(), n), s.launchObstacle(g, n)); obstacle != "" {
 		return Errorf(Conflict, "node", to, "cannot run group %s: %s", g.Name, obstacle).WithHint("see: paceline node list -o wide")
 	}
 	return nil

@@ -94,6 +94,12 @@ func (tx *Tx) checkVolumeLaunch(c LaunchInstances) error {
 		return nil
 	}
 
+	g, _ := tx.Groups.Get(c.Group)
+	obstacle := tx.AutoRollbackObstacle(c.Group, c.Release)
+	if c.Release != g.Release() && obstacle != "" {
+		return Errorf(Conflict, "group", c.Group, "cannot fall back to %s: %s", c.Release, obstacle)
+	}
+
 	living := len(c.Launches)
 	for _, i := range tx.InstancesOf(c.Group) {
 		if !i.State.Terminal() {
@@ -114,6 +120,9 @@ func (tx *Tx) placeOnVolumes(group, node string) error {
 		return nil
 	case vs.Node != "":
 		return Errorf(Conflict, "group", group, "has its volumes on node %s, not on %s", vs.Node, node)
+	}
+	if err := tx.checkNotBeingRemoved(node); err != nil {
+		return err
 	}
 
 	vs = vs.clone()
