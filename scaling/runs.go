@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -56,7 +57,7 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	if t == nil {
 		return r.Release.String() + " was deleted"
 	}
-	obstacle = v.volumeObstacle(r.Release, t)
+	obstacle = cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t))
 	if obstacle != "" {
 		return obstacle
 	}
