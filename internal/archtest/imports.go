@@ -75,7 +75,7 @@ var layers = []layer{
 	{dir: "internal/errtext", may: []string{"fsm"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/node/durable"}, testsMay: []string{"scaling/agent", "internal/fsmtest"}},
-	{dir: "internal/node", may: append(slices.Clone(everything), "internal/certstore", "internal/acme", "internal/cron", "internal/notify", "internal/drain", "internal/volume"), testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/node", may: append(slices.Clone(everything), "internal/certstore", "internal/acme", "internal/cron", "internal/notify", "internal/drain", "internal/volume", "internal/volumemove"), testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},

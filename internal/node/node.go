@@ -27,6 +27,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/socket"
 	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/internal/volumemove"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 	"github.com/pacelinehq/paceline/scaling"
@@ -92,6 +93,7 @@ type Node struct {
 	drivers []driver.Driver
 	agent   *agent.Agent
 	volumes *volume.Manager
+	mover   *volumemove.Mover
 	samples *scaling.Store
 	monitor *conditions.Monitor
 	trail   *audit.Trail // nil without a directory
@@ -153,7 +155,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -251,7 +253,7 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(), Volumes: n.volumes,
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(), Volumes: n.agentVolumes(),
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
@@ -367,6 +369,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.wg.Go(func() { n.keepRegistered(run) })
 	n.wg.Go(func() {
 		defer n.volumes.Close()
+		defer n.mover.Close()
 		if err := n.agent.Run(run); err != nil && run.Err() == nil {
 			n.fail(fmt.Errorf("the agent stopped: %w", err))
 		}
