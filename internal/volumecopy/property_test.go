@@ -55,10 +55,12 @@ func (w *writer) scan() {
 	})
 }
 
-// freeName returns a path at which nothing is any more.
+// freeName returns a path at which nothing is any more, or none.
 func (w *writer) freeName() string {
 	path := filepath.Join(pick(w, w.dirs), pick(w, names))
-	_ = os.RemoveAll(path)
+	if os.RemoveAll(path) != nil {
+		return ""
+	}
 	return path
 }
 
