@@ -156,7 +156,7 @@ func (tx *Tx) notifyFailedRollout(r *Rollout, next RolloutProgress) {
 // notifyFailedRun queues an event if a run ends badly, unless a user has stopped it or a restore has given it up.
 func (tx *Tx) notifyFailedRun(r *Run, to RunState, reason string) {
 	switch {
-	case tx.reset || tx.isStoppedByUser(r):
+	case tx.reset || r.Interactive || tx.isStoppedByUser(r): // a console shows its user how it has ended
 	case to == RunFailed:
 		tx.notifyOfRun(r, "failed", reason)
 	case to == RunUnknown:

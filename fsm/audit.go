@@ -25,6 +25,8 @@ type AuditRecord struct {
 	Rows []AuditRow `json:"rows,omitempty"`
 	// Uses lists the secrets referenced by a template that was written.
 	Uses []string `json:"uses,omitempty"`
+	// Program is the command of a console, without its arguments.
+	Program string `json:"program,omitempty"`
 	// Refused is the reason why nothing was changed, such as "forbidden" or "conflict".
 	Refused Kind `json:"refused,omitempty"`
 	// More is the number of further rejections in the same second that were not recorded individually.
@@ -72,6 +74,9 @@ func (tx *Tx) audit(via string, number int, c Envelope, changes []Change, value 
 	}
 	for _, change := range changes {
 		a.add(change, value)
+	}
+	if console, is := value.(*Console); is {
+		console.Describe(&a)
 	}
 	return a
 }

@@ -66,6 +66,7 @@ var commands = []commandEntry{
 	entry[PlaceRun](),
 	entry[StopRun]().audited(ofClients),
 	entry[AnswerRun]().audited(always),
+	entry[OpenConsole]().audited(always),
 
 	entry[PutCron]().audited(always),
 	entry[DeleteCron]().audited(always),

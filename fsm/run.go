@@ -107,6 +107,8 @@ type Run struct {
 	ScheduledAt time.Time `json:"scheduledAt,omitzero"`
 	// StartBy is when a scheduled run is canceled unless a node has claimed it.
 	StartBy time.Time `json:"startBy,omitzero"`
+	// Interactive is true if the command is connected to the console of its creator. It starts once that has attached, and has no log.
+	Interactive bool `json:"interactive,omitempty"`
 	// State is pending, planned, starting, running, stopping, succeeded, failed, canceled or unknown.
 	State RunState `json:"state"`
 	// Reason says why the run is in its state.
@@ -302,6 +304,8 @@ type StartRun struct {
 	RunSpec
 	// Version is one of the group's template; 0 for the group's own.
 	Version int `json:"version,omitempty"`
+	// Interactive makes the run wait for its creator's [OpenConsole].
+	Interactive bool `json:"interactive,omitempty"`
 }
 
 // Name implements [Command].
@@ -332,7 +336,7 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	if tx.countOwnRuns(g.Name) >= keptRuns {
 		return nil, Errorf(Conflict, "group", g.Name, "has %d runs under way, which is the most", keptRuns).WithHint("see: paceline runs list %s", g.Name)
 	}
-	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: c.RunSpec}), nil
+	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: c.RunSpec, Interactive: c.Interactive}), nil
 }
 
 // PlaceRun gives a pending run its node. The reconciler proposes it.
