@@ -91,6 +91,8 @@ type Spec struct {
 	Args        []string
 	Image       string
 	Environment map[string]string
+	// Console connects the instance to a user instead of a log; nil for none. Only a driver with [Consoles] gets one.
+	Console *Console
 	// ArtifactDir is the read-only directory with the files of the template's
 	// artifact; empty for a template without one.
 	ArtifactDir string

@@ -98,6 +98,7 @@ func New(cfg Config) (*Driver, error) {
 		cfg.Logger.Warn("cannot start containers until the docker engine responds", "error", err)
 	}
 	d.recordEnds(first)
+	d.killStaleConsoles()
 	d.tasks.Go(func() {
 		for async.Sleep(d.life, sweepEvery) {
 			if err := d.sweep(d.life); err != nil {

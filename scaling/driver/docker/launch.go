@@ -78,6 +78,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), briefly)
 	defer cancel()
 	_ = c.remove(undo) // or a sweep finds it
+	if console := c.console.Swap(nil); console != nil {
+		console.Close()
+	}
 	switch {
 	case mentions(err, "address already in use", "port is already allocated"):
 		err = fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(port), "is in use on %s", d.cfg.Host)
@@ -102,6 +105,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 	d.addVolumes(req, s.Mounts.Volumes)
 
 	req.Name = c.name
+	describeConsole(&req, s.Console)
 	create := func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerCreate(ctx, req)
 		return err
@@ -124,10 +128,7 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		err = d.openVolumes(ctx, c, s.Mounts.Volumes)
 	}
 	if err == nil {
-		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
-			_, err := api.ContainerStart(ctx, c.name, client.ContainerStartOptions{})
-			return err
-		})
+		err = d.start(ctx, c, s.Console)
 	}
 	if err != nil {
 		return err

@@ -254,6 +254,7 @@ type instance struct {
 	usage   usageSample
 
 	shutdown shutdown
+	consoles consoles
 
 	// logMu orders rotation and reading of a plain log.
 	logMu sync.Mutex

@@ -45,6 +45,8 @@ type record struct {
 	Artifact string `json:"artifact,omitempty"`
 	// Volumes are those that the instance mounts.
 	Volumes []driver.Volume `json:"volumes,omitempty"`
+	// VolumesDir is its $PACELINE_VOLUMES.
+	VolumesDir string `json:"volumesDir,omitempty"`
 	// Survivors says that an instance with volumes has ended, but not all of its processes have.
 	Survivors bool `json:"survivors,omitempty"`
 	// PID, Start and Boot identify the process: a pid alone is used again.

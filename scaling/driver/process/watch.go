@@ -19,6 +19,7 @@ func (d *Driver) watch(i *instance) {
 	if awaitExit(d.ctx, r.PID, r.Start) != nil {
 		return // the driver is closing; the next one adopts the process
 	}
+	i.killExecs()
 	if !d.awaitOthers(i) {
 		return
 	}
@@ -120,6 +121,9 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	allGone := d.killLeftovers(i.dir, &r)
 	if !allGone {
 		d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
+	}
+	if own := i.consoles.own; own != nil {
+		own.finish(e)
 	}
 	d.logs.Finish(i.id)
 	removeCgroups(r.Cgroup)
