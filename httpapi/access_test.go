@@ -44,6 +44,7 @@ var access = map[string]httpapi.Access{
 	"deploy-group":   httpapi.Deployer,
 	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
 	"list-template-versions": httpapi.Viewer, "get-template-version": httpapi.Viewer, "diff-template-versions": httpapi.Viewer,
+	"open-console": httpapi.Deployer, "open-group-console": httpapi.Deployer,
 	"list-runs": httpapi.Viewer, "get-run": httpapi.Viewer, "stop-run": httpapi.Operator, "start-run": httpapi.Deployer, "retry-run": httpapi.Deployer, "accept-run": httpapi.Deployer,
 	"list-policies": httpapi.Viewer, "get-policy": httpapi.Viewer, "put-policy": httpapi.Operator, "patch-policy": httpapi.Operator, "delete-policy": httpapi.Operator,
 	"list-decisions": httpapi.Viewer, "list-activities": httpapi.Viewer, "push-metrics": httpapi.Operator,

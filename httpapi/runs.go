@@ -54,7 +54,9 @@ func startRun(c *call) error {
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	return c.createRun(fsm.StartRun{Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version})
+	return c.createRun(fsm.StartRun{
+		Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version, Interactive: req.Interactive,
+	})
 }
 
 // createRun proposes a command that creates a run. A request that is sent again gets the run that it has made.

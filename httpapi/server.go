@@ -46,6 +46,8 @@ type Config struct {
 	Metrics MetricsSink
 	// Logs reads instances' logs; nil refuses them as unavailable.
 	Logs LogSource
+	// Consoles reaches the commands of consoles; nil refuses them as unavailable.
+	Consoles Consoles
 	// Output reads the last lines of an instance, masked; nil refuses them as unavailable.
 	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
 	// Actual says what keeps a group below its desired size; nil explains only the desired size.

@@ -304,6 +304,7 @@ func (n *Node) newAPI() (err error) {
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
+		Consoles:   n.remote.consoles,
 		Notifiers:  n.newSender(),
 		Served:     n.remote.certificates,
 		Volumes:    n.remote.volumes,
@@ -456,6 +457,7 @@ func Prioritise() error { return process.Prioritise() }
 // Kill ends the node as a crash does; for tests.
 func (n *Node) Kill() {
 	n.cluster.Kill()
+	n.remote.consoles.Close()
 	if n.stop != nil {
 		n.stop()
 	}

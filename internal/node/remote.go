@@ -15,6 +15,7 @@ type remotes struct {
 	audit        remote.Audit
 	certificates *remote.Certificates
 	checks       *remote.Checks
+	consoles     *remote.Consoles
 	heartbeats   *remote.Heartbeats
 	images       *remote.Images
 	inFlight     *remote.InFlight
@@ -65,6 +66,7 @@ func (n *Node) serveRemotes() error {
 	}
 
 	r := &n.remote
+	r.consoles = remote.NewConsoles(n.cfg.Name, n.cluster, n.agent, n.reg)
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
 	r.output = remote.NewOutput(n.cluster, r.logs)
@@ -73,6 +75,7 @@ func (n *Node) serveRemotes() error {
 
 	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
+	r.consoles.Serve()
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()

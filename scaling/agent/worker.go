@@ -64,6 +64,9 @@ type worker struct {
 	once     *fsm.Run
 	exitCode *int
 	notBegun bool
+	// client is that of an interactive run. wasStopped is set before a run gets its stop signal.
+	client     atomic.Pointer[runClient]
+	wasStopped atomic.Bool
 }
 
 // show gives the worker its row of the present state.
@@ -124,7 +127,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 		return driver.Status{}, false
 	}
 	w.notBegun = true
-	st, err := w.fetchAndLaunch(ctx)
+	st, err := w.launchWithClient(ctx)
 	switch {
 	case err == nil:
 		return st, true
