@@ -148,6 +148,9 @@ func (c *call) admitConsole(ctx context.Context, req console.Request) (*fsm.Cons
 	}
 
 	res, err := c.s.cfg.Cluster.Propose(ctx, cmd)
+	if fsm.KindOf(err) == fsm.UnknownOutcome { // the command changes nothing, so its outcome does not matter
+		return nil, fsm.Errorf(fsm.NoLeader, "console", "", "was not opened, because the leader did not respond").WithHint("try again")
+	}
 	if err != nil {
 		return nil, err
 	}
