@@ -314,7 +314,8 @@ func TestRefusals(t *testing.T) {
 			}
 
 			withCapabilities(t, c.capabilities, func() {
-				if _, err := p.receiver.Survey(t.Context()); c.inSurvey {
+				if c.inSurvey {
+					_, err := p.receiver.Survey(t.Context())
 					checkRefusal(t, err, c.problem, c.remedy)
 				}
 				checkRefusal(t, p.pass(), c.problem, c.remedy)
