@@ -215,7 +215,7 @@ func (a applier) write(put Command, i *PlanItem, ignored string) error {
 	before, after := describe(old), describe(row)
 	delete(before, ignored)
 	delete(after, ignored)
-	if reflect.DeepEqual(before, after) {
+	if reflect.DeepEqual(before, after) && !a.tx.changedVolumesSince(mark) {
 		a.tx.rollback(mark, revision)
 		return nil
 	}
@@ -234,6 +234,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 			i.say("desired %d is ignored: its policies choose the size", put.Group.Desired)
 		}
 	}
+	volumes, _ := a.tx.VolumeSets.Get(i.Name)
 	last, ignored := a.tx.LastRollout(i.Name), ""
 	if put.KeepDesired {
 		ignored = "desired"
@@ -245,6 +246,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	a.resized[i.Name] = exists && (g.MinSize != old.MinSize || g.MaxSize != old.MaxSize)
 	i.explainInternal(old, g, put.Group.Service)
 	i.explainRollout(a.tx.State, g, last)
+	i.explainVolumes(a.tx.State, old, volumes)
 	return nil
 }
 

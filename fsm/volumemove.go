@@ -45,7 +45,8 @@ type VolumeMove struct {
 	// Reason says why the move was last interrupted, or has failed.
 	Reason string `json:"reason,omitempty"`
 	// Actor identifies who requested the move.
-	Actor     string    `json:"actor,omitempty"`
+	Actor string `json:"actor,omitempty"`
+	// StartedAt is when the move began.
 	StartedAt time.Time `json:"startedAt"`
 }
 
