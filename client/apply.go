@@ -37,6 +37,8 @@ type ApplyRequest struct {
 	Uploads []string `json:"uploads,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
+	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.
+	ChangeVolumes bool `json:"changeVolumes,omitempty"`
 }
 
 // Plan returns what [Client.Apply] would do.

@@ -38,7 +38,8 @@ type Deployment struct {
 }
 
 // Deploy writes a group and the next version of its template atomically, creating both if needed, and returns
-// without waiting for the rollout. It accepts [WithReason], [ScaleOn], and [IfRevision] or [IfAbsent] for the group.
+// without waiting for the rollout. It accepts [WithReason], [ScaleOn], [WithChangeVolumes], and [IfRevision] or
+// [IfAbsent] for the group.
 //
 // A cluster that has nodes of a release without this call returns [fsm.NotOffered], and has written nothing.
 func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {

@@ -18,6 +18,8 @@ type Volume struct {
 	Generation int64 `json:"generation,omitempty"`
 	// Node holds the volume; omitted while it is pending.
 	Node string `json:"node,omitempty"`
+	// NodeDown is true if that node is down or not a member.
+	NodeDown bool `json:"nodeDown,omitempty"`
 	// State is "pending" (no node yet), "creating", "ready" (its group mounts it), "detached" (its group no longer
 	// mounts it), "unused" (its group was deleted), "moving", "node_down" or "missing". It is "deleted" if only retired
 	// copies are left, and "unknown" if nodes have directories of a volume that the cluster does not know.
@@ -70,7 +72,8 @@ const (
 
 // VolumeCopy is a directory of a volume that no instance uses.
 type VolumeCopy struct {
-	Node       string `json:"node"`
+	Node string `json:"node"`
+	// ID and Generation are those of the volume that the directory held.
 	ID         string `json:"id"`
 	Generation int64  `json:"generation"`
 	// State is "retired", "deleting" (until its node has deleted it) or "unknown" (the cluster does not list it).
@@ -85,7 +88,8 @@ type VolumeCopy struct {
 	Bytes *int64 `json:"bytes,omitempty"`
 	// ModifiedAt is when the data last changed; omitted if unknown.
 	ModifiedAt time.Time `json:"modifiedAt,omitzero"`
-	RetiredAt  time.Time `json:"retiredAt,omitzero"`
+	// RetiredAt is when the copy was retired.
+	RetiredAt time.Time `json:"retiredAt,omitzero"`
 }
 
 // The states of a [VolumeCopy].
@@ -150,7 +154,7 @@ type NodeVolumes struct {
 type MoveVolumeRequest struct {
 	// Node is the target.
 	Node string `json:"node"`
-	// Force begins the move although the target seems to lack the disk space, or the capacity for the instance.
+	// Force begins the move although the target seems to lack the disk space.
 	Force bool `json:"force,omitempty"`
 }
 
@@ -177,6 +181,7 @@ func (c *Client) GetVolume(ctx context.Context, group, name string, opts ...Opti
 }
 
 // MoveVolume begins to move all volumes of a group, or resumes a failed move. It returns before the move ends.
+// It changes nothing if they are on that node already, or on their way there.
 func (c *Client) MoveVolume(ctx context.Context, group, name string, req MoveVolumeRequest, opts ...Option) (*Volume, error) {
 	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "move"), req, opts)
 }
@@ -213,6 +218,9 @@ func (c *Client) AdoptVolume(ctx context.Context, group, name string, revision u
 
 // WithChangeVolumes lets a write or a rollback of a group drop or remount a volume. No data is deleted.
 func WithChangeVolumes() Option { return query("changeVolumes", "true") }
+
+// WithoutSizes makes a read of volumes faster: it does not ask the nodes, so it lacks sizes, directories and progress.
+func WithoutSizes() Option { return query("sizes", "false") }
 
 func confirmed(revision uint64, opts []Option) []Option {
 	return append([]Option{IfRevision(revision)}, opts...)

@@ -77,6 +77,8 @@ var access = map[string]httpapi.Access{
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
+	"list-volumes": httpapi.Viewer, "get-volume": httpapi.Viewer, "move-volume": httpapi.Operator, "cancel-volume-move": httpapi.Operator,
+	"delete-volume": httpapi.Admin, "abandon-volume": httpapi.Admin, "adopt-volume": httpapi.Admin,
 	"run-backtest": httpapi.Viewer, "advise-group": httpapi.Viewer, "get-cost": httpapi.Viewer, "list-costs": httpapi.Viewer,
 	"get-session-data": httpapi.Operator, "put-session-data": httpapi.Operator, "delete-session-data": httpapi.Operator,
 }
@@ -88,7 +90,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none")
 )
 
 // Every route × every role.

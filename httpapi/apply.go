@@ -130,6 +130,9 @@ func (b *batch) read(c *call) (err error) {
 			return inSource(d, err)
 		}
 	}
+	for k := range b.command.Groups {
+		b.command.Groups[k].ChangeVolumes = req.ChangeVolumes
+	}
 	return nil
 }
 

@@ -114,6 +114,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		fsm.PutNotifier{Notifier: fsm.Notifier{Name: "ops", URLSecret: "hook"}})
 	shop := &fsm.Service{Hosts: []string{"shop.example.com"}, HTTPS: &fsm.HTTPS{}}
 	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web", MaxSize: 1, Service: shop}})
+	a.cluster.VolumeGroup("db")
 	c := readContract(t, a)
 	real := strings.NewReplacer("{run}", "1", "{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
 		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice", "{notifier}", "ops", "{host}", "shop.example.com")
@@ -131,6 +132,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 			}
 			if r.Method == http.MethodGet {
 				path := real.Replace(r.Path)
+				if r.ID == "get-volume" {
+					path = dataVolume
+				}
 				if r.ID == "lookup-key" || r.ID == "get-key-copies" {
 					path += "?key=x"
 				}
