@@ -206,6 +206,9 @@ func (n flagNames) name(field string) string {
 			return "the NAME of --link"
 		}
 	}
+	if flag := mountFlagOf(field); flag != "" && n["volumes"] != "" {
+		return flag
+	}
 
 	for path, rest := field, ""; path != ""; {
 		if flag := n[path]; flag != "" {

@@ -22,7 +22,8 @@ const pruneAll = "all"
 
 // fileFlags are the flags that plan and apply share.
 type fileFlags struct {
-	files, prune []string
+	files, prune  []string
+	changeVolumes bool
 	// programs are those that the files name by path; request finds them.
 	programs []localProgram
 }
@@ -32,6 +33,7 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, or - for standard input (repeatable)")
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
+	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, changeVolumesHelp)
 }
 
 // noArgs refuses an argument, and names the flag that it was probably meant for.
@@ -60,6 +62,7 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 			req.Delete = append(req.Delete, fsm.Ref{Kind: kind, Name: name})
 		}
 	}
+	req.ChangeVolumes = f.changeVolumes
 
 	items, err := a.items(f.files)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,7 +75,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	}
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil {
+			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) {
 				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, err := r.app.readDocument(file, r.kind)
@@ -107,7 +108,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 				}
 			}
 			r.app.tellPushedMetric(cmd, name)
-			opts := append(w.options(), scaleOn(cmd)...)
+			opts := slices.Concat(w.options(), scaleOn(cmd), changeVolumes(cmd))
 			if verb == "create" && createsOnly(cmd) {
 				opts = append(opts, client.IfAbsent())
 			}
