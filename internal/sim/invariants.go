@@ -299,6 +299,8 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		now, _ := c.New().(*fsm.Rollout)
 		inv.checkNewShare(s, old, now)
 		inv.checkWatchStep(s, old, now)
+	case fsm.TableCrons:
+		inv.w.crons.noteChange(c)
 	case fsm.TableRuns:
 		if r, _ := c.New().(*fsm.Run); r != nil && r.State == fsm.RunStarting {
 			inv.claims[r.Instance] = claim{s.Index(), r.Node}

@@ -72,6 +72,10 @@ const (
 	BugStuckProblem Bug = "a problem never clears"
 	// BugUndoneWatch: the leader returns to a version that a watch has just rolled back.
 	BugUndoneWatch Bug = "a watch's rollback is undone"
+	// BugRepeatedStart: the leader forgets that it has started a scheduled time.
+	BugRepeatedStart Bug = "a scheduled time starts twice"
+	// BugSkippedStart: the leader passes over a scheduled time without recording it.
+	BugSkippedStart Bug = "a scheduled time is passed over"
 )
 
 // Bugs lists every bug that can be planted.
@@ -80,7 +84,7 @@ func Bugs() []Bug {
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
-		BugSilentFollower, BugStuckProblem, BugUndoneWatch,
+		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
 	}
 }
 
@@ -138,6 +142,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugUndoneWatch:
 		return &undoneWatch{Cluster: c}
+	case BugRepeatedStart, BugSkippedStart:
+		return &buggyCrons{Cluster: c, bug: m.w.opt.Bug}
 	case BugNoCooldown:
 		return &withoutCooldowns{Cluster: c}
 	case BugNoWindow:

@@ -28,6 +28,8 @@ type Stats struct {
 	Shares int
 	// WatchRollbacks counts the rollbacks that watches began.
 	WatchRollbacks int
+	// Crons counts the scheduled times of crons by what has become of them.
+	Crons CronStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
 	Named   map[TroubleKind]int
 	Cleared int
@@ -47,6 +49,7 @@ func (s *Stats) Add(o Stats) {
 	s.Migrations += o.Migrations
 	s.Shares += o.Shares
 	s.WatchRollbacks += o.WatchRollbacks
+	s.Crons.add(o.Crons)
 	s.Cleared += o.Cleared
 	for kind, n := range o.Named {
 		s.countNamed(kind, n)
