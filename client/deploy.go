@@ -35,6 +35,8 @@ type Deployment struct {
 	Changes []fsm.Difference `json:"changes,omitempty"`
 	// Notes are remarks for the user, such as on a setting that was removed.
 	Notes []string `json:"notes,omitempty"`
+	// Image is set for a group of containers. An archive, and an image that no node has pulled, is not known yet.
+	Image *ImageReport `json:"image,omitempty"`
 }
 
 // Deploy writes a group and the next version of its template atomically, creating both if needed, and returns

@@ -82,6 +82,7 @@ func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertak
 
 func (c *call) replyDeployed(d *deployDraft, done *fsm.Deployed, res fsm.Result) error {
 	out := client.Deployment{Group: *done.Group, Rollout: done.Rollout, Started: done.Started, BaseVersion: d.baseVersion, Notes: d.notes}
+	out.Image = c.deployedImage(done.Group)
 	if d.before != nil {
 		isVersion := func(x fsm.Difference) bool { return x.Field == "version" }
 		out.Changes = slices.DeleteFunc(fsm.Compare(fieldsOfGroup(d.before), fieldsOfGroup(done.Group)), isVersion)

@@ -33,6 +33,8 @@ func groupRoutes() []*route {
 			access: Operator, write: true, answer: fsm.Group{}, handle: retryGroup},
 		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a group's desired and actual state, with an explanation",
 			access: Viewer, read: true, answer: client.GroupStatus{}, handle: groupStatus},
+		{id: "get-group-image", method: http.MethodGet, path: one + "/image", tag: tag, summary: "List the VOLUME paths of a group's image at which it mounts no volume",
+			access: Viewer, read: true, answer: client.ImageReport{}, handle: groupImage},
 	}
 }
 

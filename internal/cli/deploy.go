@@ -25,6 +25,8 @@ type deployment struct {
 	template, group document
 	// upload is the new program; its Artifact is nil if the program stays.
 	upload uploaded
+	// imageIsUnknown says that no node could inspect the image at the deploy.
+	imageIsUnknown bool
 }
 
 func deployCommand(a *app) *cobra.Command {
@@ -69,6 +71,7 @@ func deployCommand(a *app) *cobra.Command {
 			if err := d.follow(ctx, g, *detach); err != nil {
 				return err
 			}
+			d.warnOfFetchedImage(ctx)
 			if err := d.printPrivateServices(ctx, cmd, g); err != nil || *detach {
 				return err
 			}
@@ -156,6 +159,7 @@ func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Grou
 	}
 
 	d.printNotes(done.Notes)
+	d.warnOfImage(done.Image)
 	d.printChanges(done.Changes)
 
 	g := &done.Group

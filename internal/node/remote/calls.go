@@ -26,6 +26,7 @@ const (
 	callImageKeep      = "image-keep"
 	callImageLogin     = "image-login"
 	callImageLookup    = "image-lookup"
+	callImageVolumes   = "image-volumes"
 	callLogs           = "logs"
 	callOutput         = "output"
 	callOwnPort        = "own-port"

@@ -60,6 +60,8 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	if err != nil {
 		return nil, err
 	}
+	d.warnOfAnonymousVolumes(s, img)
+
 	// The engine is root, and may publish a port by a packet filter: it must get none that is in use, or that the node could not open.
 	port, err := d.ports.Take(s.Port)
 	if err != nil {
