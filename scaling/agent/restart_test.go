@@ -179,6 +179,7 @@ func TestOrphansAreEnded(t *testing.T) {
 		w.launchAndWait("i1", "i2", "i3")
 		_, err := w.driver.Start(t.Context(), driver.Spec{ID: nobodys})
 		must(t, err)
+		w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n3", Incarnation: 1, Drivers: []string{"fake"}}}) // it can replace them
 		w.Must(fsm.NodeDown{Node: node, Incarnation: w.epoch, Term: 1, Reason: "cut off"})
 		w.pass(20 * time.Second)
 		for _, id := range []string{"i1", "i2", "i3", nobodys} {
