@@ -15,7 +15,12 @@ var patient = fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(time.Minu
 
 // loseOnlyNode marks n2 as down while no other node accepts instances, so that its instances outlast it.
 func (f *fleet) loseOnlyNode() {
-	f.Must(fsm.DrainNode{Node: "n1", Drain: true}, fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1})
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	for name := range f.State().Nodes.All() {
+		f.Must(fsm.DrainNode{Node: name, Drain: name != "n2"})
+	}
+
+	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1})
 	f.sync()
 }
 

@@ -189,6 +189,21 @@ func TestOrphansAreEnded(t *testing.T) {
 	})
 }
 
+func TestAnInstanceThatNothingCouldReplaceGoesOn(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchAndWait("i1")
+		own, _ := w.State().Nodes.Get(node)
+		w.Must(fsm.NodeDown{Node: node, Incarnation: w.epoch, Term: 1, Reason: "cut off"})
+		w.pass(20 * time.Second)
+
+		w.Must(fsm.RegisterNode{Node: *own})
+		w.pass(20 * time.Second)
+		w.wantRuns("i1", true)
+		w.want(t, "i1", fsm.Running, fsm.Healthy)
+		w.onceEach()
+	})
+}
+
 func TestARemovedNodeEndsWhatItRuns(t *testing.T) {
 	inBubble(t, nil, func(w *world) {
 		w.launchAndWait("i1")
