@@ -32,7 +32,7 @@ func (n *Node) newVolumes() error {
 
 	n.volumes = volume.NewManager(cfg)
 	n.remote.volumes.Serve(n.volumes.Volumes)
-	return nil
+	return n.reg.Register(n.volumes)
 }
 
 func freeBytesAt(dir string) (int64, error) {
