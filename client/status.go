@@ -64,7 +64,7 @@ type StatusProblem struct {
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
 	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group", "volume",
-	// "certificate", "quarantined", "old_answer" or "notifier".
+	// "cron", "certificate", "quarantined", "old_answer" or "notifier".
 	Kind string `json:"kind"`
 	// Name is the name of the affected node, group, keyspace, host or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`

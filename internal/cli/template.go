@@ -29,11 +29,11 @@ func templateView(a *app) view[fsm.Template] {
 			{title: "CPU", cell: func(t *fsm.Template) string { return limit(t.Resources.CPU, "") }},
 			{title: "MEMORY", cell: func(t *fsm.Template) string { return limit(float64(t.Resources.MemoryMiB), "MiB") }},
 			{title: "CHECK", wide: true, cell: checkSummary},
+			{title: "VOLUMES", wide: true, cell: mountsOf},
 			{title: "AGE", cell: func(t *fsm.Template) string { return a.age(t.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(t *fsm.Template) string { return strconv.FormatUint(t.Revision, 10) }},
 			{title: "STOP", wide: true, cell: stopSummary},
 			{title: "LINKS", wide: true, cell: linksOf},
-			{title: "VOLUMES", wide: true, cell: mountsOf},
 		},
 	}
 }
