@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/scaling/driver/process"
 )
 
-func allowShell(c *process.Config) { c.Allow = []string{"/bin/sh"} }
+func allowOnlyShell(c *process.Config) { c.Allow = []string{"/bin/sh"} }
 
 func shellSpec(id, script string) driver.Spec {
 	s := sample(id, "-c", script)
@@ -24,12 +24,12 @@ func shellSpec(id, script string) driver.Spec {
 
 func TestConsoles(t *testing.T) {
 	drivertest.RunConsoles(t, func(t *testing.T) *drivertest.ConsoleHarness {
-		return &drivertest.ConsoleHarness{Driver: open(t, allowShell).Driver, Spec: shellSpec}
+		return &drivertest.ConsoleHarness{Driver: open(t, allowOnlyShell).Driver, Spec: shellSpec}
 	})
 }
 
 func TestAConsoleRunsOnlyAllowedPrograms(t *testing.T) {
-	n := open(t, allowShell)
+	n := open(t, allowOnlyShell)
 	n.run(t, shellSpec("host", "exec sleep 120"))
 
 	for _, command := range []string{"cat", "/bin/cat", "../bin/sh", "/bin/../bin/sh"} {
@@ -41,7 +41,7 @@ func TestAConsoleRunsOnlyAllowedPrograms(t *testing.T) {
 
 // Servers such as nginx and Redis overwrite their environment, and a restarted node has no copy of it.
 func TestAConsoleHasTheEnvironmentOfAnAdoptedInstance(t *testing.T) {
-	n := open(t, allowShell)
+	n := open(t, allowOnlyShell)
 	spec := shellSpec("host", "exec env -i /bin/sh -c 'echo ready; sleep 120'")
 	n.run(t, spec)
 	n.output(t, "host", "ready")
