@@ -108,8 +108,9 @@ func (k *clock) lead(leads bool) {
 	k.leads, k.set = leads, k.steady()
 }
 
-// adjust moves the time towards the median of the members' clocks.
-func (k *clock) adjust() {
+// adjust moves the time towards the median of the members' clocks. A step forward cannot be taken back,
+// so a known time makes one only if at least quorum clocks have been read, this node's included.
+func (k *clock) adjust(quorum int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.steady()
@@ -127,8 +128,11 @@ func (k *clock) adjust() {
 	if known {
 		target = max(target, shift-now.Sub(k.set)/clockSlowdown)
 	}
+	if known && len(clocks) < quorum {
+		target = min(target, shift)
+	}
 	k.shift.Store(int64(target))
-	k.ahead.Store(int64(target - median))
+	k.ahead.Store(int64(max(target-median, 0)))
 	k.known.Store(true)
 	k.set = now
 }

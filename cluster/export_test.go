@@ -130,8 +130,14 @@ func (c Clock) Applied(t time.Time) { c.k.applied(t) }
 // Lead makes the node the leader.
 func (c Clock) Lead() { c.k.lead(true) }
 
-// Adjust brings the time nearer to the members' clocks.
-func (c Clock) Adjust() { c.k.adjust() }
+// Heard records a member's clock.
+func (c Clock) Heard(node string, t time.Time) { c.k.heard(node, t) }
+
+// Adjust brings the time nearer to the members' clocks, of which quorum must be known.
+func (c Clock) Adjust(quorum int) { c.k.adjust(quorum) }
+
+// Ahead returns how far the time is ahead of the members' clocks.
+func (c Clock) Ahead() time.Duration { return time.Duration(c.k.ahead.Load()) }
 
 // Now returns the cluster's time.
 func (c Clock) Now() time.Time {
