@@ -72,7 +72,7 @@ test-short: bin/testsum ## Run the quick tests only, without the race detector
 
 # Seed 8 has found a fault under the race detector. The seeds of TestMajorityElects are cheap: it gets ten times as many.
 sim: bin/testsum ## Simulate 12 clusters under faults (SEEDS=1000 for more), plus one with the race detector
-	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestOutages|TestRollouts|TestScheduledRuns|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestOutages|TestRollouts|TestScheduledRuns|TestVolumes|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
 	PACELINE_SIM_SEEDS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestMajorityElects ./internal/sim
 	$(if $(RACE),PACELINE_SIM_SEED=8 PACELINE_SIM_SECONDS=25 bin/testsum -- -tags '$(TAGS)' -vet=off -race -timeout $(TIMEOUT) ./internal/sim)
 	PACELINE_FLEETS=$$(($(SEEDS) * 40)) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestFullFleets ./scaling

@@ -9,7 +9,7 @@ import (
 )
 
 // TestScheduledRuns kills and isolates leaders, at random and just as starts are due, until 500 were lost.
-// PACELINE_SIM_CRON_LOSSES chooses another number.
+// Meanwhile a group with a volume is deployed and moved. PACELINE_SIM_CRON_LOSSES chooses another number.
 func TestScheduledRuns(t *testing.T) {
 	onlyInSim(t)
 	wanted := envInt("PACELINE_SIM_CRON_LOSSES", 500)
@@ -18,7 +18,7 @@ func TestScheduledRuns(t *testing.T) {
 	var sum sim.Stats
 	losses := 0
 	for seed := 1; losses < wanted; seed++ {
-		r := simulate(t, sim.Options{Seed: uint64(seed), Nodes: 3, Faults: faults, Clients: sim.NoClients, Load: 10 * time.Minute, Crons: true})
+		r := simulate(t, sim.Options{Seed: uint64(seed), Nodes: 3, Faults: faults, Clients: sim.NoClients, Load: 10 * time.Minute, Crons: true, Volumes: true})
 		sum.Add(r.Stats)
 		losses += r.Stats.Terms - 1
 		if len(r.Violations) > 0 || seed > wanted {
@@ -32,4 +32,5 @@ func TestScheduledRuns(t *testing.T) {
 	}
 	t.Logf("%d leaders lost in %s; %d scheduled times: %d started once, %d reported as skipped, %d as missed, %d as unknown or failed; 0 twice, 0 silently skipped",
 		losses, sum.Virtual.Round(time.Minute), c.Due, c.Started, c.Skipped, c.Missed, c.Lost)
+	reportVolumes(t, sum.Volumes)
 }

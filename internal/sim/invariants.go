@@ -231,11 +231,11 @@ func (inv *invariants) checkMinSize(prev, next *fsm.State) {
 }
 
 // checkUpdateCapacity checks that an update ends a healthy outdated instance only
-// when enough others serve.
+// when enough others serve. One on a volume has to stop first.
 func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string) {
 	for _, id := range ended {
 		i, ok := prev.Instances.Get(id)
-		if !ok || i.State != fsm.Running || i.Health != fsm.Healthy {
+		if !ok || i.State != fsm.Running || i.Health != fsm.Healthy || prev.UsesVolumes(i) {
 			continue
 		}
 		g, ok := next.Groups.Get(i.Group)

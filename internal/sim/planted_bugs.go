@@ -76,6 +76,14 @@ const (
 	BugRepeatedStart Bug = "a scheduled time starts twice"
 	// BugSkippedStart: the leader passes over a scheduled time without recording it.
 	BugSkippedStart Bug = "a scheduled time is passed over"
+	// BugSharedVolume: a driver says of an instance that still runs that it has stopped, and that it uses no volume.
+	BugSharedVolume Bug = "two instances share a volume"
+	// BugRecreatedVolume: the leader replaces the volume of a node that is down by an empty one.
+	BugRecreatedVolume Bug = "a volume is created again"
+	// BugRetiredCopy: the leader replaces the volume of a node that is down by a retired copy.
+	BugRetiredCopy Bug = "a retired copy is used"
+	// BugIncompleteMove: a move loses the last write.
+	BugIncompleteMove Bug = "a move loses a write"
 )
 
 // Bugs lists every bug that can be planted.
@@ -85,6 +93,7 @@ func Bugs() []Bug {
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
 		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
+		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove,
 	}
 }
 
@@ -144,6 +153,8 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 		return &undoneWatch{Cluster: c}
 	case BugRepeatedStart, BugSkippedStart:
 		return &buggyCrons{Cluster: c, bug: m.w.opt.Bug}
+	case BugRecreatedVolume, BugRetiredCopy:
+		return &impatientLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugNoCooldown:
 		return &withoutCooldowns{Cluster: c}
 	case BugNoWindow:

@@ -50,6 +50,10 @@ var planted = []plantedBug{
 	{sim.BugUndoneWatch, []sim.FaultKind{sim.NewVersion}, []string{"rejected stays away"}},
 	{sim.BugRepeatedStart, []sim.FaultKind{}, []string{"cron starts once"}},
 	{sim.BugSkippedStart, []sim.FaultKind{}, []string{"cron skips nothing silently"}},
+	{sim.BugSharedVolume, []sim.FaultKind{}, []string{"volume has one user"}},
+	{sim.BugRecreatedVolume, []sim.FaultKind{}, []string{"volume created once"}},
+	{sim.BugRetiredCopy, []sim.FaultKind{}, []string{"volume is the newest"}},
+	{sim.BugIncompleteMove, []sim.FaultKind{}, []string{"volume keeps its data"}},
 }
 
 func TestPlantedBugs(t *testing.T) {
@@ -64,6 +68,9 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				if strings.HasPrefix(p.seenBy[0], "cron") {
 					o.Crons, o.Clients, o.Load, o.ConvergeWithin = true, sim.NoClients, 70*time.Second, 2*time.Minute
+				}
+				if strings.HasPrefix(p.seenBy[0], "volume") {
+					o.Volumes, o.Clients, o.Load = true, sim.NoClients, 2*time.Minute
 				}
 				if p.bug == sim.BugUndoneWatch {
 					o.Leaks, o.ConvergeWithin = true, time.Minute

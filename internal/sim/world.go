@@ -55,6 +55,9 @@ type Options struct {
 	// Crons adds scheduled runs, and faults at the moments when they are due. Their failures are problems in
 	// status, so it does not go with an Outage.
 	Crons bool
+	// Volumes adds a group with a volume, a user who deploys and moves it, and faults of its nodes.
+	// It does not go with an Outage either.
+	Volumes bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -97,6 +100,7 @@ type World struct {
 	launches       *launches
 	migrations     *migrations
 	crons          *cronLedger
+	volumes        *volumeLedger
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -123,6 +127,7 @@ func Run(o Options) *Report {
 	w.log = &runLog{began: w.began, verbose: o.Verbose}
 	w.launches, w.migrations = newLaunches(w), newMigrations()
 	w.crons = newCronLedger()
+	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
 	w.history = &history{began: w.began}
 	w.checker = newChecker(w)
 	w.netFaults = newNetFaults(w)
@@ -166,6 +171,7 @@ func Run(o Options) *Report {
 	wg.Wait()
 	w.stopAll()
 	w.supervisors.Wait()
+	w.stopVolumeUsers()
 	w.checker.checkRemaining()
 	w.checkLeaks()
 	return w.report(schedule)
@@ -230,6 +236,9 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 	}
 	if w.opt.Crons && len(w.opt.Faults) > 0 {
 		wg.Go(func() { w.injectFaults(load, w.drawFaultsAtStarts()) })
+	}
+	if w.opt.Volumes {
+		wg.Go(func() { w.operateVolume(load) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.injectFaults(load, schedule) })
@@ -307,8 +316,13 @@ func (w *World) leader() *machine {
 			}
 		}
 	}
+	return w.liveMachine(best)
+}
+
+// liveMachine returns the machine with a name if its node process runs, or nil.
+func (w *World) liveMachine(name string) *machine {
 	for _, m := range w.liveMachines() {
-		if m.name == best {
+		if m.name == name {
 			return m
 		}
 	}
