@@ -110,6 +110,8 @@ type VolumeDirectory struct {
 	Path string `json:"path"`
 	// State is "incoming", "complete", "active" or "retired"; omitted if the directory has no valid marker.
 	State string `json:"state,omitempty"`
+	// Emptied is true if the directory had files and is empty now.
+	Emptied bool `json:"emptied,omitempty"`
 	// Bytes is the disk space that the data used when it was last measured; omitted if unknown.
 	Bytes *int64 `json:"bytes,omitempty"`
 	// ModifiedAt is when the data last changed; omitted if unknown.

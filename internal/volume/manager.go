@@ -115,6 +115,16 @@ func (m *Manager) driver(name string) driver.VolumeDriver {
 	return nil
 }
 
+// enabledDrivers returns the names of the drivers that support volumes.
+func (m *Manager) enabledDrivers() (names []string) {
+	for _, d := range m.cfg.Drivers {
+		if !m.lacksDriver(d.Name()) {
+			names = append(names, d.Name())
+		}
+	}
+	return names
+}
+
 // SetProgress publishes how far the move of a group to this node is. It is dropped with the move.
 func (m *Manager) SetProgress(group string, p client.VolumeProgress) {
 	m.mu.Lock()

@@ -131,10 +131,12 @@ func isStoredAs(reason, problem string) bool {
 }
 
 func (m *Manager) activateAndCheck(s *fsm.State, id Identity, adoptedAt time.Time) error {
-	if s.Time().Sub(adoptedAt) > adoptionWindow {
+	// An earlier process may have carried the adoption out, on another directory than the one that is here now.
+	n, _ := s.Nodes.Get(m.cfg.Node)
+	if s.Time().Sub(adoptedAt) > adoptionWindow || adoptedAt.Before(n.Since) {
 		adoptedAt = time.Time{}
 	}
-	if err := m.store.Activate(id, adoptedAt); err != nil {
+	if err := m.store.Activate(id, adoptedAt, m.enabledDrivers()); err != nil {
 		return err
 	}
 	return m.check(id)

@@ -29,10 +29,12 @@ type Store struct {
 	root string
 	// mu orders the changes of markers.
 	mu sync.Mutex
+	// adopted has the last adoption that this process has carried out, which a swapped directory does not show.
+	adopted map[Identity]time.Time
 }
 
 // NewStore returns the store in a directory with an absolute path. The directory is created with the first volume.
-func NewStore(root string) *Store { return &Store{root: root} }
+func NewStore(root string) *Store { return &Store{root: root, adopted: map[Identity]time.Time{}} }
 
 // Root returns the directory of the store.
 func (s *Store) Root() string { return s.root }
@@ -138,21 +140,42 @@ func (s *Store) MarkComplete(id Identity, attempt int) error {
 }
 
 // Activate is for the directory that the state names as a volume. It makes a complete one active. With
-// the time of an adoption that it has not carried out yet, it accepts any directory as it is.
-func (s *Store) Activate(id Identity, adoptedAt time.Time) error {
+// the time of an adoption that it has not carried out yet, it accepts any directory as it is, and
+// forgets the drivers that are not enabled.
+func (s *Store) Activate(id Identity, adoptedAt time.Time, enabled []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	m, err := s.readMarker(id)
 	canAdopt := err == nil || errors.Is(err, errUnmarked) || errors.Is(err, errForeign)
 	switch {
-	case canAdopt && adoptedAt.After(m.AdoptedAt):
-		return s.writeMarker(marker{Identity: id, State: Active, AdoptedAt: adoptedAt})
+	case canAdopt && adoptedAt.After(m.AdoptedAt) && adoptedAt.After(s.adopted[id]):
+		drivers := slices.Clone(enabled) // without a marker, any may have an instance on it
+		if err == nil {
+			drivers = slices.DeleteFunc(m.Drivers, func(name string) bool { return !slices.Contains(enabled, name) })
+		}
+		return s.adopt(marker{Identity: id, State: Active, Drivers: drivers, AdoptedAt: adoptedAt})
 	case err == nil && m.State == Complete:
 		m.State = Active
 		return s.writeMarker(m)
 	}
 	return err
+}
+
+func (s *Store) adopt(m marker) error {
+	if err := s.writeMarker(m); err != nil {
+		return err
+	}
+
+	s.adopted[m.Identity] = m.AdoptedAt
+	return nil
+}
+
+// isEmptied reports whether a directory had files, and is known to have none now.
+func (s *Store) isEmptied(id Identity) bool {
+	m, _ := s.readMarker(id) // without one, nothing is known
+	hasFiles, err := s.hasFiles(id)
+	return m.Used && err == nil && !hasFiles
 }
 
 // Check says why a directory cannot be used as a volume: it is absent, foreign, not active, or has been emptied.
@@ -213,6 +236,7 @@ func (s *Store) Delete(id Identity) error {
 
 	s.mu.Lock()
 	s.unlink(id)
+	delete(s.adopted, id)
 	s.mu.Unlock()
 
 	if err := removeTree(s.DataDir(id)); err != nil {

@@ -78,10 +78,10 @@ func TestADamagedDirectoryIsNeverUsed(t *testing.T) {
 			s := usedStore(t)
 			must(t, c.damage(s))
 
-			_ = s.Activate(data, time.Time{})
+			_ = s.Activate(data, time.Time{}, nil)
 			wantError(t, s.Check(data), c.says)
 
-			_ = s.Activate(data, time.Unix(1, 0))
+			_ = s.Activate(data, time.Unix(1, 0), nil)
 			if err := s.Check(data); (err == nil) != c.isAdoptable {
 				t.Errorf("after an adoption: %v", err)
 			}
@@ -91,11 +91,11 @@ func TestADamagedDirectoryIsNeverUsed(t *testing.T) {
 
 func TestAnAdoptionCountsOnce(t *testing.T) {
 	s := usedStore(t)
-	must(t, s.Activate(data, time.Unix(1, 0)))
+	must(t, s.Activate(data, time.Unix(1, 0), nil))
 	must(t, s.Check(data))
 
 	must(t, os.Remove(rowsOf(s, data)))
-	must(t, s.Activate(data, time.Unix(1, 0)))
+	must(t, s.Activate(data, time.Unix(1, 0), nil))
 	wantError(t, s.Check(data), "is empty now")
 }
 
@@ -110,13 +110,13 @@ func TestOnlyACompleteCopyBecomesActive(t *testing.T) {
 	must(t, os.WriteFile(rowsOf(s, data), []byte("1"), 0o600))
 	must(t, s.MarkComplete(data, 1))
 	must(t, receive())
-	must(t, s.Activate(data, time.Time{}))
+	must(t, s.Activate(data, time.Time{}, nil))
 	wantError(t, s.Check(data), "is incoming")
 	wantError(t, s.Create(data), "is incoming")
 
 	must(t, s.MarkComplete(data, 2))
 	wantError(t, s.Check(data), "is complete")
-	must(t, s.Activate(data, time.Time{}))
+	must(t, s.Activate(data, time.Time{}, nil))
 	must(t, s.Check(data))
 
 	wantError(t, receive(), "is active")
