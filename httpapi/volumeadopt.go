@@ -128,16 +128,21 @@ func (a *adoption) doubts(dir client.VolumeDirectory) (list []string) {
 		list = append(list, "it comes from a move, and has never been used")
 	}
 
+	if dir.Emptied {
+		list = append(list, "it had files and is empty now")
+	}
 	if dir.ID == a.volume.ID && dir.Generation < a.volume.Generation {
 		list = append(list, "the cluster knows of a newer copy on node "+a.set.Node)
 	}
 
 	for _, other := range a.copies() {
+		// A retired copy counts: after a recovery that forgot a switch, the target retires the newest data.
+		wasNeverUsed := other.State == client.DirectoryIncoming || other.State == client.DirectoryComplete
 		switch {
-		case other.State != client.DirectoryActive || isDirectory(other, dir.Node, dir.ID, dir.Generation):
+		case wasNeverUsed || isDirectory(other, dir.Node, dir.ID, dir.Generation):
 		case other.ID == dir.ID && other.Generation > dir.Generation:
 			list = append(list, fmt.Sprintf("node %s has a newer copy", other.Node))
-		case a.isRetired(other):
+		case other.State != client.DirectoryActive || a.isRetired(other):
 		case other.ID != dir.ID || other.Generation == dir.Generation:
 			list = append(list, fmt.Sprintf("node %s has another active copy", other.Node))
 		}
