@@ -120,8 +120,15 @@ func volumeMoveFailed(d *diagnosis) {
 }
 
 // volumeCopiesRetired ignores copies on nodes that have left, which use no space in the cluster.
+// Beside a volume that is missing or whose node is down, a copy may be the only data, so its deletion is not advised.
 func volumeCopiesRetired(d *diagnosis) {
 	for name, vs := range d.State.VolumeSets.All() {
+		holder := d.nodeNamed[vs.Node]
+		isMissing := func(v fsm.Volume) bool { return v.State == fsm.VolumeMissing }
+		if slices.ContainsFunc(vs.Volumes, isMissing) || (holder != nil && holder.isDown()) {
+			continue
+		}
+
 		copies := slices.DeleteFunc(slices.Clone(vs.Copies), func(c fsm.VolumeCopy) bool { return c.Deleting || !d.State.Nodes.Has(c.Node) })
 		if len(copies) == 0 {
 			continue

@@ -71,3 +71,18 @@ func TestFailedMoveAndRetiredCopy(t *testing.T) {
 	c.Must(fsm.DeleteVolume{Group: "db", Volume: "data", Copy: "w1"})
 	c.expect()
 }
+
+func TestNoAdviceToDeleteWhatMayBeTheOnlyCopy(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.addNode("w2")
+	c.Must(fsm.MoveVolumes{Group: "db", To: "w2"})
+	c.FinishMove("db")
+	c.ReportVolumes("db", "its directory is gone")
+	c.pass(time.Minute)
+	c.expect("volume_missing db")
+
+	c.ReportVolumes("db", "")
+	c.markDown("w2")
+	c.pass(time.Minute)
+	c.expect("node_down w2", "group_waits_for_node db")
+}
