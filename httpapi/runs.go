@@ -49,19 +49,13 @@ func listRuns(c *call) error {
 	return list(c, p, s.Runs.Backward(g.Name+"/"), p.beyond(), nil)
 }
 
+// startRun answers a request that is sent again with the run that it has made.
 func startRun(c *call) error {
 	var req client.RunRequest
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	return c.createRun(fsm.StartRun{
-		Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version, Interactive: req.Interactive,
-	})
-}
-
-// createRun proposes a command that creates a run. A request that is sent again gets the run that it has made.
-func (c *call) createRun(command fsm.Command) error {
-	res, err := c.write(command)
+	res, err := c.write(fsm.StartRun{Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version})
 	if err != nil {
 		return err
 	}
@@ -92,7 +86,7 @@ func stopRun(c *call) error {
 
 // runEvent tells that a run was asked for, or has ended.
 func runEvent(c fsm.Change, r *fsm.Run) (client.Event, bool) {
-	e := client.Event{Type: "run." + string(r.State), Group: r.Group, Template: r.Release.Template, Node: r.Node, Cron: r.Cron,
+	e := client.Event{Type: "run." + string(r.State), Group: r.Group, Template: r.Release.Template, Node: r.Node,
 		Message: fmt.Sprintf("%s of group %s: %s%s", r.Title(), r.Group, r.State, because(r.Reason))}
 	old, _ := c.Old().(*fsm.Run)
 	if old == nil {

@@ -438,3 +438,40 @@ func (s *httpsSuite) awaitCertificates(hosts ...string) {
 		s.awaitServed(strings.Replace(host, "*", "any", 1), nil, s.nodes...)
 	}
 }
+
+func (s *httpsSuite) leader() *node {
+	var leader *node
+	s.eventually("a leader", func() error {
+		status, err := s.api.Cluster(s.ctx)
+		if err != nil {
+			return err
+		}
+
+		i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.name == status.Leader && !n.process.hasExited() })
+		if i < 0 {
+			return fmt.Errorf("the leader is %q", status.Leader)
+		}
+		leader = s.nodes[i]
+		return nil
+	})
+	return leader
+}
+
+func (s *httpsSuite) nodesBut(not *node) []*node {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *node) bool { return n == not })
+}
+
+func (s *httpsSuite) incarnation(n *node) uint64 {
+	var row *fsm.Node
+	s.eventually("the state of "+n.name, func() (err error) {
+		row, err = s.api.GetNode(s.ctx, n.name, client.WithConsistency(client.Strong))
+		return err
+	})
+	return row.Incarnation
+}
+
+// crash kills a node with SIGKILL. Its instances keep running.
+func (s *httpsSuite) crash(n *node) {
+	must(s.t, n.process.cmd.Process.Kill())
+	<-n.process.exited
+}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -75,7 +74,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	}
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) {
+			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil {
 				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, err := r.app.readDocument(file, r.kind)
@@ -108,7 +107,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 				}
 			}
 			r.app.tellPushedMetric(cmd, name)
-			opts := slices.Concat(w.options(), scaleOn(cmd), changeVolumes(cmd))
+			opts := append(w.options(), scaleOn(cmd)...)
 			if verb == "create" && createsOnly(cmd) {
 				opts = append(opts, client.IfAbsent())
 			}
@@ -199,7 +198,7 @@ func (a *app) warnUntold(err error) {
 	}
 }
 
-// pathOf is where the API has a resource. The names of a policy or a cron are that of its
+// pathOf is where the API has a resource. The names of a policy are that of its
 // group and its own.
 func pathOf(kind string, names ...string) string {
 	switch kind {
@@ -211,8 +210,6 @@ func pathOf(kind string, names ...string) string {
 		return "/v1/notifiers/" + url.PathEscape(names[0])
 	case "policy":
 		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
-	case "cron":
-		return pathOf("group", names[0]) + "/crons/" + url.PathEscape(names[1])
 	}
 	return "/v1/groups/" + url.PathEscape(names[0])
 }
@@ -250,8 +247,5 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 	if answer.Status == http.StatusCreated {
 		return &written{answer: answer}, nil
 	}
-
-	delete(before, "status") // what the cluster records is no change of the user's
-	delete(after, "status")
 	return &written{answer: answer, changes: fsm.Compare(before, after)}, nil
 }

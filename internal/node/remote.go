@@ -15,7 +15,6 @@ type remotes struct {
 	audit        remote.Audit
 	certificates *remote.Certificates
 	checks       *remote.Checks
-	consoles     *remote.Consoles
 	heartbeats   *remote.Heartbeats
 	images       *remote.Images
 	inFlight     *remote.InFlight
@@ -27,7 +26,6 @@ type remotes struct {
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
 	traffic      *remote.Traffic
-	volumes      *remote.Volumes
 	witness      *remote.Witness
 }
 
@@ -43,7 +41,6 @@ func (n *Node) newRemotes() error {
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
 	r.tallies = remote.NewTallies(n.cluster)
-	r.volumes = remote.NewVolumes(n.cluster)
 	return nil
 }
 
@@ -66,7 +63,6 @@ func (n *Node) serveRemotes() error {
 	}
 
 	r := &n.remote
-	r.consoles = remote.NewConsoles(n.cfg.Name, n.cluster, n.agent, n.reg)
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
 	r.output = remote.NewOutput(n.cluster, r.logs)
@@ -75,7 +71,6 @@ func (n *Node) serveRemotes() error {
 
 	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
-	r.consoles.Serve()
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()

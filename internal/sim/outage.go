@@ -43,14 +43,10 @@ func (w *World) createSteadyGroup(ctx context.Context) error {
 
 // groups lists the groups that have real instances in this run.
 func (w *World) groups() []fsm.Group {
-	list := autoGroups()
-	if w.opt.Outage != "" {
-		list = append(list, steadyGroup())
+	if w.opt.Outage == "" {
+		return autoGroups()
 	}
-	if w.opt.Volumes {
-		list = append(list, groupWithVolume())
-	}
-	return list
+	return append(autoGroups(), steadyGroup())
 }
 
 // runOutage injects one long fault under a light load, and checks that status names its effects.

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -179,7 +178,7 @@ func (s *sums) service(name string, r *Reading) Service {
 			seen = &instanceSum{}
 		}
 		row.Instances = append(row.Instances, Instance{
-			ID: i.ID, Node: i.Node, State: i.State, Health: i.Health, NodeDown: i.HealthReason == client.HealthNodeDown,
+			ID: i.ID, Node: i.Node, State: i.State, Health: i.Health,
 			Ejected: seen.ejected, Seen: seen.seen, Traffic: s.traffic(seen.flow),
 		})
 	}

@@ -26,7 +26,6 @@ const (
 	callImageKeep      = "image-keep"
 	callImageLogin     = "image-login"
 	callImageLookup    = "image-lookup"
-	callImageVolumes   = "image-volumes"
 	callLogs           = "logs"
 	callOutput         = "output"
 	callOwnPort        = "own-port"
@@ -39,7 +38,6 @@ const (
 	callTallies        = "tallies"
 	callTraffic        = "traffic"
 	callTrafficDetails = "traffic-details"
-	callVolumes        = "volumes"
 )
 
 // Handler serves one call.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -221,8 +220,7 @@ func (c Config) openData() (closed string) {
 	}
 	for _, e := range entries {
 		info, err := e.Info()
-		isForInstances := slices.Contains([]string{filepath.Base(c.Dir), filepath.Base(c.Unpacked), filepath.Base(c.Volumes)}, e.Name())
-		if err != nil || (info.Mode().Perm()&0o077 != 0 && !isForInstances) {
+		if err != nil || info.Mode().Perm()&0o077 != 0 && e.Name() != filepath.Base(c.Dir) && e.Name() != filepath.Base(c.Unpacked) {
 			return closed
 		}
 	}

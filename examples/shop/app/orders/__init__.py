@@ -1,1 +1,0 @@
-"""A Django project that takes orders and ships them; see docs/shop.md."""
