@@ -224,9 +224,11 @@ func TestDeletedCommittedEntriesAreCounted(t *testing.T) {
 	f := running(t, 1, func(c *cluster.Config) { c.Metrics = reg })
 	f.awaitRecordedLeader() // nothing else may be appended while the log is changed under Raft
 	mustPut(t, f.leader().Cluster, "t")
-	must(t, f.nodes[0].ReplaceNewest())
+
+	// The node shuts down as soon as it notices, and may close its log before the deletion ends.
+	err := f.nodes[0].ReplaceNewest()
 	if n := counted(t, reg, "paceline_cluster_committed_deletions_total"); n != 1 {
-		t.Errorf("%v deletions of committed entries were counted", n)
+		t.Errorf("%v deletions of committed entries were counted; the deletion returned %v", n, err)
 	}
 }
 
