@@ -72,7 +72,7 @@ test-short: bin/testsum ## Run the quick tests only, without the race detector
 
 # Seed 8 has found a fault under the race detector. The seeds of TestMajorityElects are cheap: it gets ten times as many.
 sim: bin/testsum ## Simulate 12 clusters under faults (SEEDS=1000 for more), plus one with the race detector
-	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestOutages|TestRollouts|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_LOSSES=$(SEEDS) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run 'TestSeeds|TestOutages|TestRollouts|TestScheduledRuns|TestVolumes|TestPlantedBugs|TestGossipAtLoss' ./internal/sim
 	PACELINE_SIM_SEEDS=$(SEEDS)0 bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestMajorityElects ./internal/sim
 	$(if $(RACE),PACELINE_SIM_SEED=8 PACELINE_SIM_SECONDS=25 bin/testsum -- -tags '$(TAGS)' -vet=off -race -timeout $(TIMEOUT) ./internal/sim)
 	PACELINE_FLEETS=$$(($(SEEDS) * 40)) bin/testsum -- -tags '$(TAGS)' -timeout 6h -run TestFullFleets ./scaling
@@ -161,6 +161,10 @@ bench-canary: ## Benchmark canary analysis on 10,000 generated canaries, then ba
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestFigures -v ./scaling/canary
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 4 -timeout 30m -run TestCanary -v ./e2e
 
+bench-volumes: ## Measure PostgreSQL's downtime in a deploy and in a move of 1 GiB, against its own restart (Linux, root)
+	e2e/apps/install.sh
+	PACELINE_BENCH_VOLUMES=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run TestVolumeFigures -v ./e2e/apps
+
 docs: ## Generate the OpenAPI document and docs/reference from the code
 	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestFieldDocs$$' -update
 	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
@@ -185,9 +189,9 @@ test-systemd: ## Test the unit under the systemd of Debian 12 and 13; needs root
 test-install: ## Run the demo from the .deb, from the archive and from go install; needs root, debootstrap and systemd-nspawn
 	PACELINE_E2E_INSTALL=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run '^TestInstall$$' -v ./e2e
 
-test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load, HTTPS and private services; APPS=django,https selects; as root, installs Debian's packages
+test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load, HTTPS, private services and the shop; APPS=django,shop selects; as root, installs Debian's packages
 	e2e/apps/install.sh
-	PACELINE_E2E_APPS='$(or $(APPS),all)' $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -v ./e2e/apps
+	PACELINE_E2E_APPS='$(or $(APPS),all)' $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -v ./e2e/apps
 
 test-upgrade: ## Upgrade clusters of each release under traffic; builds the releases from git history
 	PACELINE_E2E_UPGRADE=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 20m -run 'TestRollingUpgrade|TestStopAllUpgrade' -v ./e2e
@@ -231,4 +235,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

@@ -10,9 +10,9 @@ import (
 
 // Description is one resource as declared in a file.
 type Description struct {
-	// Kind is template, group, policy, keyspace or notifier.
+	// Kind is template, group, policy, cron, keyspace or notifier.
 	Kind string `json:"kind"`
-	// Name is the resource's name; for a policy it is GROUP/NAME.
+	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
 	Name string `json:"name"`
 	// Source is the location of the declaration, which error messages quote.
 	Source string `json:"source,omitempty"`
@@ -32,8 +32,13 @@ type ApplyRequest struct {
 	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
 	// Notifiers are pruned only if Items has one.
 	Prune bool `json:"prune,omitempty"`
+	// Uploads are the digests of artifacts that the client will upload before it applies. A plan assumes that they
+	// exist; an apply ignores this field.
+	Uploads []string `json:"uploads,omitempty"`
 	// Plan is the hash of a plan. If set, changes that differ from that plan are rejected.
 	Plan string `json:"plan,omitempty"`
+	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.
+	ChangeVolumes bool `json:"changeVolumes,omitempty"`
 }
 
 // Plan returns what [Client.Apply] would do.

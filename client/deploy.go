@@ -35,10 +35,13 @@ type Deployment struct {
 	Changes []fsm.Difference `json:"changes,omitempty"`
 	// Notes are remarks for the user, such as on a setting that was removed.
 	Notes []string `json:"notes,omitempty"`
+	// Image is set for a group of containers. An archive, and an image that no node has pulled, is not known yet.
+	Image *ImageReport `json:"image,omitempty"`
 }
 
 // Deploy writes a group and the next version of its template atomically, creating both if needed, and returns
-// without waiting for the rollout. It accepts [WithReason], [ScaleOn], and [IfRevision] or [IfAbsent] for the group.
+// without waiting for the rollout. It accepts [WithReason], [ScaleOn], [WithChangeVolumes], and [IfRevision] or
+// [IfAbsent] for the group.
 //
 // A cluster that has nodes of a release without this call returns [fsm.NotOffered], and has written nothing.
 func (c *Client) Deploy(ctx context.Context, group string, req DeployRequest, opts ...Option) (*Deployment, error) {

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// DrainMove describes how a drain affects the instances of one group or the shard replicas of one keyspace.
+// DrainMove describes how a drain affects the instances of one group, one volume, or the shard replicas of one keyspace.
 type DrainMove struct {
-	// Kind is "group" or "keyspace".
+	// Kind is "group", "volume" or "keyspace".
 	Kind string `json:"kind"`
-	// Name is the name of the group or keyspace.
+	// Name is the name of the group, volume or keyspace.
 	Name string `json:"name"`
 	// Count is the number on the node: the sum of To, Stay and End.
 	Count int `json:"count"`

@@ -16,6 +16,8 @@ type RunRequest struct {
 	Timeout fsm.Duration `json:"timeout,omitzero"`
 	// Version is a version of the group's template; the group's current version by default.
 	Version int `json:"version,omitempty"`
+	// Interactive connects the command to a console. It starts only if its creator attaches within 30 seconds of its placement.
+	Interactive bool `json:"interactive,omitempty"`
 }
 
 // StartRun has a command run once for a group. It does not wait for the end.

@@ -21,7 +21,7 @@ type StateUpdate struct {
 	Nodes map[string]*fsm.Node `json:"nodes,omitempty"`
 	// Groups are the groups, by name.
 	Groups map[string]*fsm.Group `json:"groups,omitempty"`
-	// Instances are the instances, by id.
+	// Instances are the instances, by id. The health of one whose node is down is the last that was known.
 	Instances map[string]*fsm.Instance `json:"instances,omitempty"`
 	// Keyspaces are the keyspaces, by name.
 	Keyspaces map[string]*fsm.Keyspace `json:"keyspaces,omitempty"`
@@ -29,6 +29,8 @@ type StateUpdate struct {
 	Rollouts map[string]*fsm.Rollout `json:"rollouts,omitempty"`
 	// Maintenances are those in progress, by group.
 	Maintenances map[string]*fsm.Maintenance `json:"maintenances,omitempty"`
+	// Volumes, if present, replace all earlier ones. They have no sizes.
+	Volumes []Volume `json:"volumes,omitzero"`
 	// Activities are the new activities, newest first; in a full update the last 100.
 	Activities []*fsm.Activity `json:"activities,omitempty"`
 	// Events are the events since the previous update, oldest first. A full update has none.

@@ -43,6 +43,8 @@ const (
 	ProblemNode        = "node"
 	ProblemKeyspace    = "keyspace"
 	ProblemGroup       = "group"
+	ProblemCron        = "cron"
+	ProblemVolume      = "volume"
 	ProblemCertificate = "certificate"
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"
@@ -61,8 +63,8 @@ type StatusProblem struct {
 	Code string `json:"code,omitempty"`
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
-	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group",
-	// "certificate", "quarantined", "old_answer" or "notifier".
+	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group", "volume",
+	// "cron", "certificate", "quarantined", "old_answer" or "notifier".
 	Kind string `json:"kind"`
 	// Name is the name of the affected node, group, keyspace, host or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`
@@ -113,7 +115,12 @@ type GroupCounts struct {
 	Running int `json:"running"`
 	// Healthy is the number of running instances that pass their health check or have none.
 	Healthy int `json:"healthy"`
+	// OnDownNodes is the number of instances that wait for a node that is down. They may still run, but never count as healthy.
+	OnDownNodes int `json:"onDownNodes,omitempty"`
 }
+
+// HealthNodeDown is the health reason that the API gives an instance whose node is down. Its health is then unknown.
+const HealthNodeDown = "node down"
 
 // GroupItem is a group in a listing, with the counts of its instances.
 type GroupItem struct {

@@ -190,6 +190,8 @@ type GroupStatus struct {
 	Running int `json:"running"`
 	// Healthy is the number of running instances that pass their health check.
 	Healthy int `json:"healthy"`
+	// OnDownNodes is the number of instances that wait for a node that is down. They may still run, but never count as healthy.
+	OnDownNodes int `json:"onDownNodes,omitempty"`
 	// MinSize and MaxSize limit the desired size.
 	MinSize int `json:"minSize"`
 	MaxSize int `json:"maxSize"`
@@ -213,6 +215,8 @@ type GroupStatus struct {
 	Deleting bool `json:"deleting,omitempty"`
 	// MaintenanceSince is when the group's maintenance began; omitted if it is not in maintenance.
 	MaintenanceSince time.Time `json:"maintenanceSince,omitzero"`
+	// Volumes are the group's volumes, without their sizes.
+	Volumes []Volume `json:"volumes,omitempty"`
 	// States counts the instances by state, including terminated ones that are still retained.
 	States map[fsm.InstanceState]int `json:"states"`
 	// Instances are the most recent instances, including terminated ones that are still retained.
@@ -321,6 +325,10 @@ type Event struct {
 	Template string `json:"template,omitempty"`
 	Policy   string `json:"policy,omitempty"`
 	Actor    string `json:"actor,omitempty"`
+	// Cron is the cron that the event, or its run, belongs to.
+	Cron string `json:"cron,omitempty"`
+	// Volume is the name of a volume of the group.
+	Volume string `json:"volume,omitempty"`
 	// Message is a human-readable description.
 	Message string `json:"message"`
 }

@@ -35,6 +35,7 @@ type clock struct {
 
 	shift atomic.Int64 // from the steady time to the cluster's, in nanoseconds
 	known atomic.Bool  // shift comes from an entry, or from the members
+	ahead atomic.Int64 // of the members' clocks at the last adjustment, in nanoseconds
 
 	mu      sync.Mutex
 	leads   bool      // this node writes the log's time
@@ -107,8 +108,9 @@ func (k *clock) lead(leads bool) {
 	k.leads, k.set = leads, k.steady()
 }
 
-// adjust moves the time towards the median of the members' clocks.
-func (k *clock) adjust() {
+// adjust moves the time towards the median of the members' clocks. A step forward cannot be taken back,
+// so a known time makes one only if at least quorum clocks have been read, this node's included.
+func (k *clock) adjust(quorum int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.steady()
@@ -121,11 +123,16 @@ func (k *clock) adjust() {
 		}
 	}
 	shift, known := time.Duration(k.shift.Load()), k.known.Load()
-	target := medianClock(clocks, shift, known)
+	median := medianClock(clocks, shift, known)
+	target := median
 	if known {
 		target = max(target, shift-now.Sub(k.set)/clockSlowdown)
 	}
+	if known && len(clocks) < quorum {
+		target = min(target, shift)
+	}
 	k.shift.Store(int64(target))
+	k.ahead.Store(int64(max(target-median, 0)))
 	k.known.Store(true)
 	k.set = now
 }

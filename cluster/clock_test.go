@@ -86,10 +86,32 @@ func TestTimeGoesOnInALogThatIsAhead(t *testing.T) {
 				}
 				k.Applied(log)
 			}
-			k.Adjust()
+			k.Adjust(1)
 		}
 		if passed := k.Now().Sub(first); passed < 450*time.Second || passed >= 460*time.Second {
 			t.Errorf("the cluster's time went on by %v in 500s, want a tenth less than that", passed)
+		}
+		if got, want := k.Ahead(), time.Until(k.Now()); got != want {
+			t.Errorf("the time is said to be ahead by %v, want %v", got, want)
+		}
+	})
+}
+
+// A new leader may fail to read the other clocks, as it does just after a partition.
+func TestOneClockAloneMovesNoTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := cluster.NewClock(ahead(wrong))
+		k.Applied(time.Now().Add(-time.Hour))
+		k.Lead()
+		k.Adjust(2)
+		if lead := time.Until(k.Now()); lead != -time.Hour {
+			t.Fatalf("the leader's own clock has moved the time to %v from now", lead)
+		}
+
+		k.Heard("n2", time.Now())
+		k.Adjust(2)
+		if lead := time.Until(k.Now()); lead != 0 {
+			t.Errorf("with a quorum of clocks the time is %v from now", lead)
 		}
 	})
 }

@@ -61,7 +61,7 @@ type MemberView struct {
 	Status                              MemberStatus
 	Since                               time.Time
 	Known, Server, Voter, Never, Caught bool
-	Self                                bool
+	Self, Kept                          bool
 }
 
 // Plan names the step that plan chooses.
@@ -70,7 +70,7 @@ func Plan(list []MemberView, now time.Time, maxVoters int, grace time.Duration) 
 	for i, m := range list {
 		members[i] = memberView{
 			name: m.Name, zone: m.Zone, peer: m.Peer, status: m.Status, since: m.Since, known: m.Known,
-			server: m.Server, voter: m.Voter, address: m.Address, never: m.Never, caught: m.Caught, self: m.Self,
+			server: m.Server, voter: m.Voter, address: m.Address, never: m.Never, caught: m.Caught, self: m.Self, kept: m.Kept,
 		}
 	}
 	s := plan(members, now, maxVoters, grace)
@@ -130,8 +130,14 @@ func (c Clock) Applied(t time.Time) { c.k.applied(t) }
 // Lead makes the node the leader.
 func (c Clock) Lead() { c.k.lead(true) }
 
-// Adjust brings the time nearer to the members' clocks.
-func (c Clock) Adjust() { c.k.adjust() }
+// Heard records a member's clock.
+func (c Clock) Heard(node string, t time.Time) { c.k.heard(node, t) }
+
+// Adjust brings the time nearer to the members' clocks, of which quorum must be known.
+func (c Clock) Adjust(quorum int) { c.k.adjust(quorum) }
+
+// Ahead returns how far the time is ahead of the members' clocks.
+func (c Clock) Ahead() time.Duration { return time.Duration(c.k.ahead.Load()) }
 
 // Now returns the cluster's time.
 func (c Clock) Now() time.Time {
@@ -301,3 +307,8 @@ func (c *Cluster) TransferUnchecked(to string) {
 
 // CheckShards is checkShards.
 var CheckShards = checkShards
+
+// RemoveUnchecked is the leader's removal of a node whose volume arrived after the checks.
+func (c *Cluster) RemoveUnchecked(ctx context.Context, name string) error {
+	return c.members.removeHere(ctx, fsm.RemoveNode{Node: name})
+}

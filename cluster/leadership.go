@@ -132,7 +132,7 @@ func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
 	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
 		term := l.raft.status().term
 		l.hearClocks(ctx)
-		l.replica.clock.adjust()
+		l.replica.clock.adjust(l.clockQuorum(term))
 		r, err := l.raft.append(ctx, l.firstEntry(term).Encode())
 		leads := l.raft.status().state == raft.Leader
 		if err == nil && r.Term == term && leads {
@@ -212,16 +212,25 @@ func (l *leadership) hearClocks(ctx context.Context) {
 	}
 }
 
+// clockQuorum returns how many clocks must have been read before the time steps forward. The first entry after a
+// recovery does not wait for them: crons make up what is due after its time, so that must not be the old log's.
+func (l *leadership) clockQuorum(term uint64) int {
+	if term >= l.replica.State().Term()+fsm.RecoverTermJump {
+		return 1
+	}
+	return len(l.raft.servers().voters())/2 + 1
+}
+
 // keepTime keeps the cluster's time near the members' clocks. It runs on the
 // leader.
-func (l *leadership) keepTime(ctx context.Context, _ uint64) error {
+func (l *leadership) keepTime(ctx context.Context, term uint64) error {
 	for {
 		for range askAll(ctx, &l.wg, without(l.raft.servers().names(), l.cfg.Name), func(node string) bool {
 			_, err := l.peers.ask(ctx, l.cfg.Timing.Heartbeat, node) // a silent one does not count
 			return err == nil
 		}) {
 		}
-		l.replica.clock.adjust()
+		l.replica.clock.adjust(l.clockQuorum(term))
 		if !async.Sleep(ctx, clockEvery) {
 			return nil
 		}

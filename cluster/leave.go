@@ -21,7 +21,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 
 // endMembership removes this node from the cluster.
 func (c *Cluster) endMembership(ctx context.Context) error {
-	if !c.Confirmed() { // an unconfirmed state may lack shards that this node keeps
+	// An unconfirmed state may lack shards that this node keeps, and an old one may show volumes that have left it.
+	if !c.Confirmed() || checkVolumes(c.State(), c.cfg.Name) != nil {
 		if _, err := c.StrongState(ctx); err != nil {
 			return err
 		}
@@ -30,7 +31,7 @@ func (c *Cluster) endMembership(ctx context.Context) error {
 }
 
 // AskToLeave has another node run [Cluster.Leave], and returns when it has left. Unlike a forced
-// removal, this fails while the node holds shards that are needed.
+// removal, this fails while the node holds shards that are needed. Both fail while it holds a volume.
 func (c *Cluster) AskToLeave(ctx context.Context, name string) error {
 	ctx, cancel := withDeadline(ctx, leaveWait)
 	defer cancel()
@@ -41,6 +42,10 @@ func (c *Cluster) AskToLeave(ctx context.Context, name string) error {
 	}
 	if !s.Nodes.Has(name) && !slices.Contains(c.consensus.servers().names(), name) {
 		return fsm.Errorf(fsm.NotFound, "node", name, "does not exist").WithHint("see `paceline node list`")
+	}
+
+	if err := checkVolumes(s, name); err != nil {
+		return err
 	}
 
 	row, _ := c.dir.get(name)
@@ -91,6 +96,14 @@ func (c *Cluster) serveDepart(request context.Context, _ []byte) ([]byte, error)
 	case <-request.Done():
 		return nil, peer.ErrNotLeader // nobody gets the reply
 	}
+}
+
+// checkVolumes returns an error while a registered node holds a volume.
+func checkVolumes(s *fsm.State, name string) error {
+	if !s.Nodes.Has(name) {
+		return nil
+	}
+	return s.CheckHoldsNoVolume(name)
 }
 
 // checkShards returns an error while a keyspace still needs the shards on a node.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -91,9 +92,11 @@ func (ms *members) view(ctx context.Context) []memberView {
 		m.self, m.old = r.Name == ms.cfg.Name, r.Level < level
 		m.status, m.since = r.status(m.self, quiet), r.since
 	}
+	kept := ms.replica.State().IrreplaceableNodes()
 	list := make([]memberView, 0, len(byName))
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m := byName[name]
+		m.kept = kept[name]
 		if m.server && !m.voter && m.healthy() && !m.never {
 			p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
 			// A node that restarts with an empty log does not vote, however short the leader's is.
@@ -284,6 +287,9 @@ func (ms *members) serveRequest(method string) peer.Handler {
 // removeChecked removes a node if the remaining voters have a healthy quorum. It
 // runs on the leader.
 func (ms *members) removeChecked(ctx context.Context, method, name string) error {
+	if err := checkVolumes(ms.replica.State(), name); err != nil {
+		return err
+	}
 	if name == ms.cfg.Name && method != methodRemove {
 		// A leader does not remove itself: the next one does.
 		if err := transferWithRetries(ctx, ms.raft, ""); err != nil {
@@ -340,6 +346,9 @@ func (ms *members) removalOfDead(m memberView) fsm.RemoveNode {
 func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
 	name := cmd.Node
 	err := ms.takeVote(ctx, name, func() error {
+		if err := ms.beginRemoval(ctx, name); err != nil {
+			return err
+		}
 		if row, known := ms.dir.get(name); known {
 			cmd.Process = row.Inc
 			ms.dir.ban(name, row.Inc)
@@ -365,6 +374,14 @@ func (ms *members) removeHere(ctx context.Context, cmd fsm.RemoveNode) error {
 		return nil
 	}
 	return err
+}
+
+// beginRemoval has the log decide between a removal and a volume that is just being placed on the node or moved there.
+func (ms *members) beginRemoval(ctx context.Context, name string) error {
+	if ms.replica.State().Level() < fsm.LevelOperations {
+		return nil
+	}
+	return record(ctx, ms.writes, fsm.BeginRemoval{Node: name})
 }
 
 // takeVote runs change, which takes a node's vote away, only if a quorum of the other voters
@@ -405,7 +422,8 @@ func (ms *members) leave(ctx context.Context) error {
 	if slices.Equal(ms.raft.servers().voters(), []string{ms.cfg.Name}) {
 		return fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "is the only voter and cannot leave").WithHint("stop it instead")
 	}
-	if err := checkShards(ms.replica.State(), ms.cfg.Name, true); err != nil {
+	s := ms.replica.State()
+	if err := cmp.Or(checkVolumes(s, ms.cfg.Name), checkShards(s, ms.cfg.Name, true)); err != nil {
 		return err
 	}
 	if ms.self.on(leaves); ms.self.role() != roleLeaving {
@@ -423,7 +441,7 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 	err := ms.markLeft()
 	if err == nil && ms.self.role() != roleLeaving {
 		ms.fail(fsm.Errorf(fsm.Conflict, "node", ms.cfg.Name, "was removed from the cluster").
-			WithHint("to rejoin, empty its directory %s and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
+			WithHint("to rejoin, empty its directory %s except for volumes/, and start it with an invitation from `paceline node invite`, run on a member", ms.cfg.DataDir))
 	}
 	return nil, err
 }
@@ -432,7 +450,7 @@ func (ms *members) serveRemoved(context.Context, []byte) ([]byte, error) {
 func (ms *members) markLeft() error {
 	if err := ms.self.save(func(id *identity) { id.Left = true }); err != nil {
 		return fsm.Errorf(fsm.Unavailable, "data directory", ms.cfg.DataDir, "cannot record that the node has left: %v", err).
-			WithHint("empty the directory before restarting the node")
+			WithHint("empty the directory, except for volumes/, before restarting the node")
 	}
 	return nil
 }

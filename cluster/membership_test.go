@@ -308,6 +308,7 @@ func TestPlanOfMembers(t *testing.T) {
 	leads := func(m *cluster.MemberView) { m.Self = true }
 	zone := func(z string) func(*cluster.MemberView) { return func(m *cluster.MemberView) { m.Zone = z } }
 	long := dead(time.Hour)
+	kept := func(m *cluster.MemberView) { long(m); m.Kept = true }
 	cases := []struct {
 		what    string
 		members []cluster.MemberView
@@ -348,6 +349,10 @@ func TestPlanOfMembers(t *testing.T) {
 		{"two voters stay two", []cluster.MemberView{member("a", leads), member("b", alive)}, ""},
 		{"never below three", []cluster.MemberView{member("a", alive), member("b", alive), member("c", long)}, ""},
 		{"never without a healthy quorum", []cluster.MemberView{member("a", alive), member("b", alive), member("c", long), member("d", long)}, ""},
+		{"a dead voter with a volume only loses its vote", []cluster.MemberView{member("a", alive), member("b", alive), member("c", kept), member("d", alive)}, "demote c"},
+		{"but not as one of three", []cluster.MemberView{member("a", alive), member("b", alive), member("c", kept)}, ""},
+		{"it stays, and the next dead node goes", []cluster.MemberView{member("a", alive), member("b", alive), member("c", alive),
+			member("d", func(m *cluster.MemberView) { kept(m); m.Voter = false }), member("e", func(m *cluster.MemberView) { long(m); m.Voter = false })}, "remove e"},
 		{"a dead non-voter goes", []cluster.MemberView{member("a", alive), member("b", alive), member("c", alive),
 			member("d", func(m *cluster.MemberView) { long(m); m.Voter = false })}, "remove d"},
 	}

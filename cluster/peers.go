@@ -19,6 +19,8 @@ import (
 const (
 	kindRaft  peer.Kind = 'r' // Raft's own transport
 	kindState peer.Kind = 's' // the state, streamed to the dialler
+
+	kindConsole peer.Kind = 'x' // the input and output of a command
 )
 
 // The methods of the peer port that this package answers itself.

@@ -30,6 +30,7 @@ type memberView struct {
 	self    bool   // is the leader, whose view this is
 	caught  bool   // is up to date
 	old     bool   // does not know the cluster's feature level
+	kept    bool   // has what no other node can replace, such as a volume
 }
 
 func (m memberView) healthy() bool { return m.status == StatusAlive }
@@ -59,6 +60,8 @@ const (
 //	known by gossip ──add──► non-voter ──caught up, voters wanted──► voter
 //	                             ▲──────all alive, one too many───────┘
 //	voter or non-voter ──dead for longer than grace, quorum stays healthy──► removed
+//
+// A kept member is never removed. It loses its vote instead.
 func plan(members []memberView, now time.Time, maxVoters int, grace time.Duration) step {
 	for _, m := range members {
 		switch {
@@ -104,11 +107,20 @@ func plan(members []memberView, now time.Time, maxVoters int, grace time.Duratio
 	// tolerate no failure either, and it could not vote when it came back.
 	for _, m := range members {
 		gone := m.server && (m.status == StatusDead || m.status == StatusLeft) && now.Sub(m.since) > grace
-		if gone && (!m.voter || (voters > minVoters && healthy > voters/2)) {
-			return step{stepRemove, m, "it was unreachable for longer than the grace period"}
+		if gone && (!m.voter || (voters > minVoters && healthy > voters/2)) && (m.voter || !m.kept) {
+			return stepForDead(m)
 		}
 	}
 	return step{}
+}
+
+// stepForDead returns the step for a member that has been dead for longer than the grace period.
+func stepForDead(m memberView) step {
+	const why = "it was unreachable for longer than the grace period"
+	if m.kept {
+		return step{stepDemote, m, why + ", and stays a member because no other node can take its volumes or instances"}
+	}
+	return step{stepRemove, m, why}
 }
 
 // addressFree returns the step, or first a step that takes the new address from

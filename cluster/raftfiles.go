@@ -25,7 +25,7 @@ type raftFiles struct {
 
 func errUnusable(dir string, err error) error {
 	return fsm.Errorf(fsm.Unavailable, "data directory", dir, "contains an unusable Raft log: %v", err).
-		WithHint("restore it from a backup, or empty the directory and let the node rejoin")
+		WithHint("restore it from a backup, or empty the directory except for volumes/, and let the node rejoin")
 }
 
 // open opens the stores. If the log is damaged, the node gets empty stores in memory and waits

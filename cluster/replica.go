@@ -57,6 +57,10 @@ func (r *replica) Now() time.Time {
 	return t.UTC()
 }
 
+// ClockAhead returns how far the cluster's time is ahead of the median of the members' clocks, as it is
+// after they were set back. Only the leader knows that; elsewhere the result has no meaning.
+func (r *replica) ClockAhead() time.Duration { return time.Duration(r.clock.ahead.Load()) }
+
 // Halted returns the reason why this node's state must not be read, or nil. The
 // node has then stopped applying the log, because its state may be wrong or an
 // entry is of a newer version.

@@ -156,7 +156,7 @@ func (tx *Tx) notifyFailedRollout(r *Rollout, next RolloutProgress) {
 // notifyFailedRun queues an event if a run ends badly, unless a user has stopped it or a restore has given it up.
 func (tx *Tx) notifyFailedRun(r *Run, to RunState, reason string) {
 	switch {
-	case tx.reset || tx.isStoppedByUser(r):
+	case tx.reset || r.Interactive || tx.isStoppedByUser(r): // a console shows its user how it has ended
 	case to == RunFailed:
 		tx.notifyOfRun(r, "failed", reason)
 	case to == RunUnknown:
@@ -175,6 +175,10 @@ func (tx *Tx) isStoppedByUser(r *Run) bool {
 
 // notifyOfRun queues the failure of a run. The message leaves out the command, whose arguments may be confidential.
 func (tx *Tx) notifyOfRun(r *Run, result, reason string) {
+	if r.IsScheduled() && tx.cronOf(r) != nil { // it is a problem of its cron, which fires once however often runs fail
+		return
+	}
+
 	tx.notifyFailure(Alert{
 		Code: "run_failed", Name: r.Group, Since: r.CreatedAt,
 		Message: fmt.Sprintf("run %d of group %s %s: %s", r.ID, r.Group, result, reason),

@@ -15,6 +15,7 @@ type ApplyDescriptions struct {
 	Templates []PutTemplate `json:"templates,omitempty"`
 	Groups    []PutGroup    `json:"groups,omitempty"`
 	Policies  []PutPolicy   `json:"policies,omitempty"`
+	Crons     []PutCron     `json:"crons,omitempty"`
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
 	Notifiers []PutNotifier `json:"notifiers,omitempty"`
 	Delete    []Ref         `json:"delete,omitempty"`
@@ -103,6 +104,9 @@ func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	for _, p := range c.Policies {
 		steps = append(steps, applyStep{Ref{KindPolicy, p.Policy.Group + "/" + p.Policy.Name}, p})
 	}
+	for _, p := range c.Crons {
+		steps = append(steps, applyStep{Ref{KindCron, p.Cron.Key()}, p})
+	}
 	for _, p := range c.Keyspaces {
 		steps = append(steps, applyStep{Ref{KindKeyspace, p.Keyspace.Name}, p})
 	}
@@ -115,7 +119,7 @@ func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	seen := map[Ref]bool{}
 	for _, s := range steps {
 		switch {
-		case !slices.Contains(describedKinds, s.Kind), s.Kind == KindNotifier && level < LevelOperations:
+		case !slices.Contains(describedKinds, s.Kind), (s.Kind == KindNotifier || s.Kind == KindCron) && level < LevelOperations:
 			return nil, ErrUnknownKind(s.Kind)
 		case seen[s.Ref]:
 			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")
@@ -182,6 +186,10 @@ func (a applier) take(s applyStep, i *PlanItem) error {
 		return a.delete(i)
 	case PutGroup:
 		return a.writeGroup(put, i)
+	case PutCron:
+		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
+			return asError(err).WithHint("describe the group as well, or drop cron %s", s.Name)
+		}
 	case PutPolicy:
 		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
 			return asError(err).WithHint("describe the group as well, or drop policy %s", s.Name)
@@ -207,7 +215,7 @@ func (a applier) write(put Command, i *PlanItem, ignored string) error {
 	before, after := describe(old), describe(row)
 	delete(before, ignored)
 	delete(after, ignored)
-	if reflect.DeepEqual(before, after) {
+	if reflect.DeepEqual(before, after) && !a.tx.changedVolumesSince(mark) {
 		a.tx.rollback(mark, revision)
 		return nil
 	}
@@ -226,6 +234,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 			i.say("desired %d is ignored: its policies choose the size", put.Group.Desired)
 		}
 	}
+	volumes, _ := a.tx.VolumeSets.Get(i.Name)
 	last, ignored := a.tx.LastRollout(i.Name), ""
 	if put.KeepDesired {
 		ignored = "desired"
@@ -237,6 +246,7 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	a.resized[i.Name] = exists && (g.MinSize != old.MinSize || g.MaxSize != old.MaxSize)
 	i.explainInternal(old, g, put.Group.Service)
 	i.explainRollout(a.tx.State, g, last)
+	i.explainVolumes(a.tx.State, old, volumes)
 	return nil
 }
 

@@ -25,6 +25,8 @@ type AuditRecord struct {
 	Rows []AuditRow `json:"rows,omitempty"`
 	// Uses lists the secrets referenced by a template that was written.
 	Uses []string `json:"uses,omitempty"`
+	// Program is the command of a console, without its arguments.
+	Program string `json:"program,omitempty"`
 	// Refused is the reason why nothing was changed, such as "forbidden" or "conflict".
 	Refused Kind `json:"refused,omitempty"`
 	// More is the number of further rejections in the same second that were not recorded individually.
@@ -73,6 +75,9 @@ func (tx *Tx) audit(via string, number int, c Envelope, changes []Change, value 
 	for _, change := range changes {
 		a.add(change, value)
 	}
+	if console, is := value.(*Console); is {
+		console.Describe(&a)
+	}
 	return a
 }
 
@@ -81,6 +86,7 @@ var auditedTables = map[string]bool{
 	TableGroups: true, TableRollouts: true, TableTemplates: true, TablePolicies: true, TableInstances: true, TableKeyspaces: true, TableNodes: true, tableSessions: true,
 	TableMembers: true, TableKeyChain: true, TableInvitations: true, TableTokens: true, TableSecrets: true, TableArtifacts: true, TableSuspensions: true, TableRuns: true,
 	TableNotifiers: true, TableACMESettings: true, TableCertificates: true, TableMaintenances: true,
+	TableVolumeSets: true, TableCrons: true,
 }
 
 // add notes a change of a row. Of several changes of a row it notes the first state and

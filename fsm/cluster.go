@@ -68,6 +68,9 @@ func (c RecordLeader) Apply(tx *Tx) (any, error) {
 	}
 	if tx.Level() >= LevelShards && have.LeaderTerm != 0 && c.Term-have.LeaderTerm >= RecoverTermJump {
 		tx.distrustReplicas()
+		tx.distrustVolumes()
+		tx.loseRecoveredRuns()
+		tx.distrustCrons()
 		have, _ = tx.Clusters.Get(clusterKey)
 	}
 	return edit(tx, &tx.State.Clusters, have, func(row *ClusterInfo) { row.Leader, row.LeaderTerm = c.Node, c.Term }), nil

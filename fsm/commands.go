@@ -19,6 +19,7 @@ var commands = []commandEntry{
 	entry[NodeDown](),
 	entry[RecordConditions](),
 	entry[NodeStopping](),
+	entry[BeginRemoval](),
 	entry[RemoveNode]().audited(always),
 
 	entry[CloseCluster]().audited(always),
@@ -65,6 +66,25 @@ var commands = []commandEntry{
 	entry[PlaceRun](),
 	entry[StopRun]().audited(ofClients),
 	entry[AnswerRun]().audited(always),
+	entry[OpenConsole]().audited(always),
+
+	entry[PutCron]().audited(always),
+	entry[DeleteCron]().audited(always),
+	entry[RunCron]().audited(always),
+	entry[ResetCron]().audited(always),
+	entry[FireCron](),
+	entry[RecordCronBlocked](),
+
+	entry[ReportVolumes](),
+	entry[ReportPrepared](),
+	entry[MoveVolumes]().audited(always),
+	entry[CancelVolumeMove]().audited(always),
+	entry[FreezeVolumes](),
+	entry[ThawVolumes](),
+	entry[SwitchVolumes]().audited(always),
+	entry[DeleteVolume]().audited(always),
+	entry[AbandonVolume]().audited(always),
+	entry[AdoptVolume]().audited(always),
 
 	entry[LaunchInstances](),
 	entry[CancelLaunches](),
@@ -123,6 +143,7 @@ var commands = []commandEntry{
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs
 // once an entry, after its last command.
 var afterEntry = []func(*Tx){
+	(*Tx).loseReplaceableInstances,
 	(*Tx).followNodes,
 	(*Tx).cancelUnwantedRuns,
 	(*Tx).dropEndedVersions,

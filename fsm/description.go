@@ -12,25 +12,26 @@ const (
 	KindTemplate = "template"
 	KindGroup    = "group"
 	KindPolicy   = "policy"
+	KindCron     = "cron"
 	KindKeyspace = "keyspace"
 	KindNotifier = "notifier"
 )
 
 // describedKinds are in the order in which they need each other.
-var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindKeyspace, KindNotifier}
+var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindCron, KindKeyspace, KindNotifier}
 
 // Ref identifies a resource that can be declared in a file.
 type Ref struct {
-	// Kind is template, group, policy, keyspace or notifier.
+	// Kind is template, group, policy, cron, keyspace or notifier.
 	Kind string `json:"kind"`
-	// Name is the resource's name; for a policy it is GROUP/NAME.
+	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
 	Name string `json:"name"`
 }
 
 // String returns the reference as in "policy/web/night".
 func (r Ref) String() string { return r.Kind + "/" + r.Name }
 
-// Scope is the name that a token must cover: the resource's own, or that of a policy's group.
+// Scope is the name that a token must cover: the resource's own, or that of a policy's or cron's group.
 func (r Ref) Scope() string {
 	name, _, _ := strings.Cut(r.Name, "/")
 	return name
@@ -45,6 +46,9 @@ func (r Ref) deletion() Command {
 	case KindPolicy:
 		group, name, _ := strings.Cut(r.Name, "/")
 		return DeletePolicy{Group: group, Policy: name}
+	case KindCron:
+		group, name, _ := strings.Cut(r.Name, "/")
+		return DeleteCron{Group: group, Cron: name}
 	case KindNotifier:
 		return DeleteNotifier{Notifier: r.Name}
 	}
@@ -60,13 +64,15 @@ func (s *State) tableOf(kind string) *table.Rows {
 		return table.Of(&s.Groups)
 	case KindPolicy:
 		return table.Of(&s.Policies)
+	case KindCron:
+		return table.Of(&s.Crons)
 	case KindNotifier:
 		return table.Of(&s.Notifiers)
 	}
 	return table.Of(&s.Keyspaces)
 }
 
-// Describable lists the resources that a token covers, except groups that are being deleted and their policies.
+// Describable lists the resources that a token covers, except groups that are being deleted and their policies and crons.
 // Only admins cover notifiers.
 func (s *State) Describable(t *Token) (list []Ref) {
 	for _, kind := range describedKinds {
@@ -76,7 +82,7 @@ func (s *State) Describable(t *Token) (list []Ref) {
 		for _, name := range s.tableOf(kind).Keys("") {
 			r := Ref{kind, name}
 			g, _ := s.Groups.Get(r.Scope())
-			isLeaving := (kind == KindGroup || kind == KindPolicy) && g.Deleting
+			isLeaving := (kind == KindGroup || kind == KindPolicy || kind == KindCron) && g.Deleting
 			if t.Covers(r.Scope()) && !isLeaving {
 				list = append(list, r)
 			}
@@ -134,7 +140,7 @@ func describe(row any) (d map[string]any) {
 	_ = decodeJSON(raw, &d)
 	for _, field := range []string{
 		"revision", "createdAt", "updatedAt", "allowedEnv", "rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt",
-		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId",
+		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId", "status",
 	} {
 		delete(d, field)
 	}

@@ -85,12 +85,13 @@ func (tx *Tx) indexServices() {
 	}
 }
 
-// reweighed touches the groups that have endpoints on a node whose weight has
-// changed: the weight is part of what discovery says of them.
+// reweighed touches the groups that have endpoints on a node whose weight has changed, or that
+// has gone down or returned: both are part of what discovery says of them.
 func (tx *Tx) reweighed(c Change, touch func(group string)) {
 	before, _ := c.Old().(*Node)
 	after, _ := c.New().(*Node)
-	if before.Weight() == after.Weight() {
+	isDown := func(n *Node) bool { return n != nil && n.State == NodeStateDown && tx.Level() >= LevelOperations }
+	if before.Weight() == after.Weight() && isDown(before) == isDown(after) {
 		return
 	}
 	for _, i := range tx.Instances.All() {

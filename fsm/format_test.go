@@ -244,7 +244,7 @@ func goldenSessions(t *testing.T, node fsm.Node) fsm.LogEntry {
 func TestGoldenFiles(t *testing.T) {
 	logFile, snapFile := filepath.Join("testdata", "v1.log"), filepath.Join("testdata", "v1.snap")
 	m := fsm.NewMachine()
-	log := withGoldenCertificates(t, goldenLog(t))
+	log := withGoldenCrons(t, withGoldenVolumes(t, withGoldenCertificates(t, goldenLog(t))))
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)

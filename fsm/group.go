@@ -168,6 +168,8 @@ type PutGroup struct {
 	// Policies are put together with the group, from [LevelAutoscaling] on. One that exists with
 	// the same type and metric gets only the new target.
 	Policies []Policy `json:"policies,omitempty"`
+	// ChangeVolumes allows a version that drops or remounts a volume.
+	ChangeVolumes bool `json:"changeVolumes,omitempty"`
 }
 
 // Name implements [Command].
@@ -231,6 +233,9 @@ func (c PutGroup) put(tx *Tx) (*Group, error) {
 		return nil, err
 	}
 	if err := checkKeepsANode(&g, old); err != nil {
+		return nil, err
+	}
+	if err := c.writeVolumes(tx, &g, old); err != nil {
 		return nil, err
 	}
 	if exists {
@@ -395,6 +400,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Activities, prefix)
 	delPrefix(tx, &tx.State.Rollouts, prefix)
 	delPrefix(tx, &tx.State.Runs, prefix)
+	delPrefix(tx, &tx.State.Crons, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(c.Group)
 	del(tx, &tx.State.Groups, c.Group)

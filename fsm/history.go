@@ -163,6 +163,8 @@ const (
 	ActivityDisplaced    = "displaced"
 	ActivityDisplacing   = "displacing"
 	ActivityKeptInternal = "kept_internal"
+	// ActivityVolume is a change of the group's volumes.
+	ActivityVolume = "volume"
 )
 
 // Activity records an action on a group, and its cause.

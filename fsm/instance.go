@@ -93,7 +93,7 @@ type Instance struct {
 	// Health is the result of the instance's health check.
 	Health Health `json:"health"`
 	// HealthReason is "flapping" while the instance is considered unhealthy because its health changes too often,
-	// regardless of its last check.
+	// regardless of its last check. The API sets it to "node down" while an instance waits for its node.
 	HealthReason string `json:"healthReason,omitempty"`
 	// UnhealthyReason is why the instance was unhealthy when it was told to stop; empty if it was not. It is recorded
 	// at feature level 3 and later.
@@ -329,6 +329,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 	for _, r := range c.Reports {
 		i, ok := tx.Instances.Get(r.ID)
 		if ok && i.Node == c.Node && tx.report(i, r) || !ok && tx.reportRun(c.Node, r) {
+			tx.noteHealthyOnVolumes(r.ID)
 			counted++
 		}
 	}

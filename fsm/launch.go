@@ -59,6 +59,9 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunFirst(g.Name); err != nil && c.Release.SameVersion(g.Release()) {
 		return nil, err
 	}
+	if err := tx.checkVolumeLaunch(c); err != nil {
+		return nil, err
+	}
 	placed := make([]*Instance, 0, len(c.Launches))
 	for _, l := range c.Launches {
 		i, err := tx.launch(g, l, c)
@@ -104,7 +107,7 @@ func (c LaunchInstances) release(s *State, g *Group) (Release, error) {
 
 func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
 	n, ok := tx.Nodes.Get(l.Node)
-	if !ok || n.State != NodeStateReady {
+	if !ok || !tx.AcceptsLaunches(n, g.Name) {
 		return nil, Errorf(Conflict, "node", l.Node, "is not ready to take instance %s", l.ID)
 	}
 	if _, taken := tx.Instances.Get(l.ID); taken || l.ID == "" {

@@ -55,6 +55,8 @@ type Node struct {
 	Drain *NodeDrain `json:"drain,omitempty"`
 	// Stopping is set while the node's agent shuts down or restarts. Proxies then prefer instances on other nodes.
 	Stopping bool `json:"stopping,omitempty"`
+	// RemovalAt is when the node's removal last began. For the next 5 minutes it gets no volume.
+	RemovalAt time.Time `json:"removalAt,omitzero"`
 	// Conditions are the node's current faults, such as a full disk.
 	Conditions []NodeCondition `json:"conditions,omitempty"`
 	Revision   uint64          `json:"revision"`
@@ -107,7 +109,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 			return nil, Errorf(Conflict, "node", n.Name, "is registered by a newer process").
 				WithHint("two nodes must not share a name; give one of them another --name and an empty --data-dir")
 		}
-		n.JoinedAt = old.JoinedAt
+		n.JoinedAt, n.RemovalAt = old.JoinedAt, old.RemovalAt
 		if old.State == NodeStateDraining {
 			n.State, n.Reason, n.Since = old.State, old.Reason, old.Since
 		}
@@ -122,8 +124,8 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 	return row, nil
 }
 
-// NodeDown records that a node is gone, as one step: its living instances
-// are lost in the same index. It names the incarnation that was seen dead, so
+// NodeDown records that a node is gone, as one step: its living instances are lost in the
+// same index, unless nothing could replace them. It names the incarnation that was seen dead, so
 // that a node which has come back meanwhile is not hurt.
 type NodeDown struct {
 	Node        string `json:"node"`
@@ -161,12 +163,14 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 
 // loseInstances marks the living instances of a node as lost, with one
 // activity for each group. Its machines go to other nodes; if there are none, they wait for one until the node is removed.
+// Instances that nothing could replace wait, too.
 func (tx *Tx) loseInstances(node string, removed bool) (int, error) {
 	tx.handOverMachines(node)
 	tx.loseRuns(node)
+	tx.releaseVolumesOf(node, removed)
 	var living []*Instance
 	for _, i := range tx.Instances.All() {
-		if i.Node == node && !i.State.Terminal() && (removed || !tx.IsMachine(i)) {
+		if i.Node == node && !i.State.Terminal() && (removed || (!tx.IsMachine(i) && !tx.outlastsItsNode(i))) {
 			living = append(living, i)
 		}
 	}

@@ -46,14 +46,14 @@ func (g *Group) validatePlacement(f *fieldErrors) {
 }
 
 // IsMisplaced reports whether an instance is on a node that lacks one of its group's node labels, or that exposes it.
-// A machine does not run on its node, so it never is.
+// A machine does not run on its node, and only a user moves a volume, so their instances never are.
 func (s *State) IsMisplaced(g *Group, i *Instance) bool {
 	if len(g.NodeLabels) == 0 && !g.Service.IsInternal() {
 		return false
 	}
 
 	n, ok := s.Nodes.Get(i.Node)
-	return ok && (!g.matchesLabels(n) || g.IsExposedOn(n)) && !s.IsMachine(i)
+	return ok && (!g.matchesLabels(n) || g.IsExposedOn(n)) && !s.IsMachine(i) && !s.UsesVolumes(i)
 }
 
 // Strategy returns the group's rollout strategy with the defaults of its placement. An every-node
@@ -70,12 +70,12 @@ func (g *Group) Strategy() Update {
 // StopsFirst reports whether the group's instances count against its size until they have terminated.
 // That is so with maxSurge 0, except in a canary or blue/green rollout, which runs two versions by design.
 func (s *State) StopsFirst(g *Group) bool {
-	if s.Level() < LevelOperations || g.Strategy().Surge(g.Desired) > 0 {
+	if s.Level() < LevelOperations || s.StrategyOf(g).Surge(g.Desired) > 0 {
 		return false
 	}
 
 	r := s.ActiveRollout(g.Name)
-	return r == nil || len(r.Shares) == 0
+	return r == nil || len(r.Shares) == 0 || s.AttachedVolumes(g.Name) != nil
 }
 
 // checkSize refuses launches that would give a group too many instances.

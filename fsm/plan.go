@@ -101,6 +101,10 @@ func (i *PlanItem) explainDeletion(s *State, row any) {
 			}
 		}
 		i.say("deletes %s, with the group's policies and sessions", countInstances(living))
+		i.explainKeptVolumes(s)
+	case *Cron:
+		i.facts = append(i.facts, row.CreatedAt)
+		i.say("its command no longer runs; a run that has begun continues")
 	case *Notifier:
 		i.facts = append(i.facts, row.CreatedAt)
 		i.say("its messages and heartbeats stop, and undelivered events are dropped")

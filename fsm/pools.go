@@ -28,9 +28,9 @@ func hashNumber(n, seed uint64) uint64 {
 
 // MainInstances yields the instances of a group for clients that bypass the proxies. Nobody measures
 // their requests, so they get only the main pool of a split, and its fallback while none of it serves. They never get
-// the control of a watch.
+// the control of a watch, and get instances on down nodes only while no other serves.
 func (s *State) MainInstances(group string) iter.Seq2[string, *Instance] {
-	split, all := s.TrafficSplit(group), withoutControls(s.InstancesOf(group))
+	split, all := s.TrafficSplit(group), s.preferNodesThatAreUp(withoutControls(s.InstancesOf(group)))
 	split.Control = ""
 	if split.IsZero() {
 		return all

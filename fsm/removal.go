@@ -126,6 +126,9 @@ func (c RemoveNode) Apply(tx *Tx) (any, error) {
 	if c.Incarnation != 0 && c.Incarnation != n.Incarnation {
 		return nil, Errorf(Conflict, "node", c.Node, "has come back since")
 	}
+	if err := tx.CheckHoldsNoVolume(c.Node); err != nil {
+		return nil, err
+	}
 	if _, err := tx.loseInstances(c.Node, true); err != nil {
 		return nil, err
 	}

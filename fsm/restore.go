@@ -30,6 +30,7 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 	return func(yield func(Command) bool) {
 		content := s.fork()
 		content.keep(NewState())
+		content.VolumeSets = s.VolumeSets       // the cluster may not know them
 		(&Tx{State: content}).removeAllOutput() // or the log would have it
 		last := CommitRestore{ID: fmt.Sprintf("%016x", content.Digest())}
 		stage := func(data []byte) bool {
@@ -75,6 +76,7 @@ func (s *State) keep(of *State) {
 	}
 	s.NotifierStates, s.Alerts, s.Outbox = of.NotifierStates, of.Alerts, of.Outbox // old events must not be sent again
 	s.ACMEAccounts = of.ACMEAccounts
+	s.VolumeSets = of.VolumeSets // see mergeRestoredVolumes
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
@@ -231,6 +233,8 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	tx.keepServicesPrivate(&old)
 	tx.mergeRestoredCertificates(&old)
 	tx.loseRestoredRuns()
+	tx.distrustCrons()
+	tx.mergeRestoredVolumes(&old, r.state)
 	tx.loseStrandedInstances()
 	tx.freeShards(&old)
 	tx.keepKeyspaces(&old)

@@ -36,6 +36,11 @@ func (c AdvanceRollout) Apply(tx *Tx) (any, error) {
 	if c.State.Terminal() && tx.runsOtherRelease(g) {
 		return nil, Errorf(Conflict, "group", g.Name, "still has instances of another release")
 	}
+	if c.State == RolloutRollingBack && r.State != c.State {
+		if obstacle := tx.AutoRollbackObstacle(g.Name, r.From); obstacle != "" {
+			return nil, Errorf(Conflict, "group", g.Name, "cannot be rolled back automatically: %s", obstacle)
+		}
+	}
 	next := *r
 	next.RolloutProgress = c.RolloutProgress
 	next.State, next.Replaced = r.State, max(r.Replaced, c.Replaced)
@@ -64,6 +69,8 @@ type RollBackGroup struct {
 	Reason  string `json:"reason,omitempty"`
 	// Rollout, if given, must be the group's newest one. It is used from [LevelCanaries] on.
 	Rollout int `json:"rollout,omitempty"`
+	// ChangeVolumes allows a version that drops or remounts a volume.
+	ChangeVolumes bool `json:"changeVolumes,omitempty"`
 }
 
 // Name implements [Command].
@@ -86,11 +93,17 @@ func (c RollBackGroup) Apply(tx *Tx) (any, error) {
 		if err := r.checkStep(RolloutRollingBack); err != nil {
 			return nil, err
 		}
+		if err := tx.attachVolumes(g, r.From, c.ChangeVolumes); err != nil {
+			return nil, err
+		}
 		tx.giveRelease(g, r.From)
 		return tx.moveRollout(r, RolloutRollingBack, tx.byActor("taken back", c.Reason)), nil
 	}
 	to, err := tx.earlierRelease(g, c.Version)
 	if err != nil {
+		return nil, err
+	}
+	if err := tx.attachVolumes(g, to, c.ChangeVolumes); err != nil {
 		return nil, err
 	}
 	ports := tx.portsOf(g.Name)
@@ -144,6 +157,7 @@ func (c RestartGroup) Apply(tx *Tx) (any, error) {
 	if err := cmp.Or(err, checkReason(c.Group, c.Reason)); err != nil {
 		return nil, err
 	}
+	tx.releaseHold(g.Name)
 	return tx.restart(g, cmp.Or(c.Reason, "a restart")), nil
 }
 

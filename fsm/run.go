@@ -101,6 +101,14 @@ type Run struct {
 	RunSpec
 	// First is true if this is the runFirst of its version.
 	First bool `json:"first,omitempty"`
+	// Cron is the name of the cron whose command this is.
+	Cron string `json:"cron,omitempty"`
+	// ScheduledAt is the time for which the cron has scheduled the run; omitted if a user started it.
+	ScheduledAt time.Time `json:"scheduledAt,omitzero"`
+	// StartBy is when a scheduled run is canceled unless a node has claimed it.
+	StartBy time.Time `json:"startBy,omitzero"`
+	// Interactive is true if the command is connected to the console of its creator. It starts once that has attached, and has no log.
+	Interactive bool `json:"interactive,omitempty"`
 	// State is pending, planned, starting, running, stopping, succeeded, failed, canceled or unknown.
 	State RunState `json:"state"`
 	// Reason says why the run is in its state.
@@ -199,20 +207,10 @@ func (s *State) LivingRuns(group string) (list []*Run) {
 
 // addRun stores a pending run, and drops the old ones that no rollout or version needs.
 func (tx *Tx) addRun(r Run) *Run {
-	r.ID, r.Actor, r.State, r.CreatedAt, r.Timeout = 1, tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.Or(defaultRunTimeout)
-	needed := map[int]bool{}
-	for _, rollout := range tx.Rollouts.Prefix(r.Group + "/") {
-		needed[rollout.Run] = true
-	}
-	var old []string
-	for key, o := range tx.Runs.Backward(r.Group + "/") {
-		if r.ID = max(r.ID, o.ID+1); o.ID <= r.ID-keptRuns && o.State.Terminal() && !o.holdsRollouts() && !needed[o.ID] && !tx.preventsRepeat(o) {
-			old = append(old, key)
-		}
-	}
-	for _, key := range old {
-		del(tx, &tx.State.Runs, key)
-	}
+	r.ID = tx.nextRunID(r.Group)
+	r.Actor, r.State, r.CreatedAt, r.Timeout = tx.Meta.Actor, RunPending, tx.Meta.Time, r.Timeout.Or(defaultRunTimeout)
+	tx.dropOldRuns(&r)
+
 	r.FirstRevision = tx.State.revision + 1
 	return put(tx, &tx.State.Runs, &r)
 }
@@ -220,6 +218,7 @@ func (tx *Tx) addRun(r Run) *Run {
 // moveRun stores a run in another state. Its end is progress for the rollout that waits for it.
 func (tx *Tx) moveRun(r *Run, to RunState, reason string) *Run {
 	tx.notifyFailedRun(r, to, reason)
+	tx.recordCronRun(r, to, reason)
 	if awaited := tx.AwaitedRun(r.Group); to.Terminal() && awaited != nil && awaited.ID == r.ID {
 		edit(tx, &tx.State.Rollouts, tx.ActiveRollout(r.Group), func(o *Rollout) { o.ProgressAt, o.Waiting = tx.Meta.Time, "" })
 	}
@@ -305,6 +304,8 @@ type StartRun struct {
 	RunSpec
 	// Version is one of the group's template; 0 for the group's own.
 	Version int `json:"version,omitempty"`
+	// Interactive makes the run wait for its creator's [OpenConsole].
+	Interactive bool `json:"interactive,omitempty"`
 }
 
 // Name implements [Command].
@@ -326,16 +327,16 @@ func (c StartRun) Apply(tx *Tx) (any, error) {
 	}
 	var f fieldErrors
 	c.validate(&f, "", t)
-	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t)); err != nil {
+	if err := cmp.Or(f.err("run", ""), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t), tx.checkLinks(t), tx.CheckMounts(g.Name, release)); err != nil {
 		return nil, err
 	}
 	if err := tx.useArtifact(c.Template(t)); err != nil {
 		return nil, err
 	}
-	if len(tx.LivingRuns(g.Name)) >= keptRuns {
+	if tx.countOwnRuns(g.Name) >= keptRuns {
 		return nil, Errorf(Conflict, "group", g.Name, "has %d runs under way, which is the most", keptRuns).WithHint("see: paceline runs list %s", g.Name)
 	}
-	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: c.RunSpec}), nil
+	return tx.addRun(Run{Group: g.Name, Release: release, RunSpec: c.RunSpec, Interactive: c.Interactive}), nil
 }
 
 // PlaceRun gives a pending run its node. The reconciler proposes it.
@@ -358,11 +359,17 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if !tx.MayPlace(r) {
 		return nil, Errorf(Conflict, "group", c.Group, "has run %d, which is %s and may not begin now", r.ID, r.State)
 	}
-	if n, ok := tx.Nodes.Get(c.Node); !ok || n.State != NodeStateReady {
+	if n, ok := tx.Nodes.Get(c.Node); !ok || !tx.AcceptsLaunches(n, c.Group) {
 		return nil, Errorf(Conflict, "node", c.Node, "is not ready to take run %d", r.ID)
 	}
 	if _, err := tx.InstanceOrRun(c.ID); err == nil || c.ID == "" {
 		return nil, Errorf(Conflict, "instance", c.ID, "exists already")
+	}
+	if err := tx.CheckRunMayUseVolumes(c.Group, r.Release); err != nil {
+		return nil, err
+	}
+	if err := tx.placeOnVolumes(c.Group, c.Node); err != nil {
+		return nil, err
 	}
 	return edit(tx, &tx.State.Runs, r, func(r *Run) {
 		r.State, r.Reason, r.Node, r.Instance, r.Term, r.PlacedAt = RunPlanned, "", c.Node, c.ID, c.Term, tx.Meta.Time

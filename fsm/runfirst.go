@@ -55,7 +55,7 @@ func (s *State) wantedRun(group string) int {
 // wantsRun reports whether there is still a reason to begin a run.
 func (s *State) wantsRun(r *Run) bool {
 	_, err := s.livingGroup(r.Group)
-	return err == nil && (!r.First || s.wantedRun(r.Group) == r.ID)
+	return err == nil && !s.isOverdue(r) && (!r.First || s.wantedRun(r.Group) == r.ID)
 }
 
 // AwaitedRun returns the run that keeps a group from launching its new version, or nil: the runFirst of
@@ -93,7 +93,7 @@ func (s *State) checkRunFirst(group string) error {
 	}
 }
 
-// cancelUnwantedRuns cancels the unclaimed runs whose rollout or group the entry has given up.
+// cancelUnwantedRuns cancels the unclaimed runs whose rollout or group the entry has given up, or whose deadline has passed.
 func (tx *Tx) cancelUnwantedRuns() {
 	if tx.Runs.Len() == 0 {
 		return
@@ -104,7 +104,11 @@ func (tx *Tx) cancelUnwantedRuns() {
 		}
 		group, _, _ := strings.Cut(c.Key, "/")
 		for _, r := range tx.LivingRuns(group) {
-			if r.State.Unclaimed() && !tx.wantsRun(r) {
+			switch {
+			case !r.State.Unclaimed():
+			case tx.isOverdue(r):
+				tx.moveRun(r, RunCanceled, "no node had started it by its deadline")
+			case !tx.wantsRun(r):
 				tx.moveRun(r, RunCanceled, "it is no longer wanted")
 			}
 		}

@@ -102,6 +102,10 @@ func (s *State) SessionTakers(group string) []*Instance {
 // SessionTakersIn is [State.SessionTakers] for the sessions that are meant for a pool.
 func (s *State) SessionTakersIn(group string, want Pool) []*Instance {
 	list, split := s.serving(group), s.TrafficSplit(group)
+	if slices.ContainsFunc(list, s.IsOnDownNode) && slices.ContainsFunc(list, s.servesOnNodeThatIsUp) {
+		list = slices.DeleteFunc(list, s.IsOnDownNode)
+	}
+
 	takes := takers(list)
 	var pools [NumPools][]*Instance
 	for _, i := range list {

@@ -67,6 +67,9 @@ type State struct {
 	ACMEAccounts Table[ACMEAccount]
 	Maintenances Table[Maintenance]
 
+	VolumeSets Table[VolumeSet]
+	Crons      Table[Cron]
+
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
 	unknown []section
@@ -118,6 +121,8 @@ func NewState() *State {
 		ACMESettings:     newTable(&acmeSettingsTable),
 		ACMEAccounts:     newTable(&acmeAccountTable),
 		Maintenances:     newTable(&maintenanceTable),
+		VolumeSets:       newTable(&volumeSetTable),
+		Crons:            newTable(&cronTable),
 	}
 }
 
@@ -182,6 +187,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
+		table.Of(&s.VolumeSets), table.Of(&s.Crons),
 	})
 }
 

@@ -52,6 +52,8 @@ type Template struct {
 	Networking  *Networking          `json:"networking,omitempty"`
 	// Links give instances and runs the addresses of internal services, as environment variables.
 	Links []Link `json:"links,omitempty"`
+	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
+	Volumes []VolumeMount `json:"volumes,omitempty"`
 	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
 	SecurityGroups []string `json:"securityGroups,omitempty"`
 	// UserData is opaque data passed to drivers that support it.
@@ -148,6 +150,7 @@ func (t *Template) validateAt(level int) error {
 	f.secrets("secrets", t.Secrets, t.Environment)
 	f.registrySecret(t)
 	t.validateLinks(&f)
+	t.validateVolumes(&f)
 	if t.HealthCheck != nil {
 		t.HealthCheck.validate(&f)
 	}

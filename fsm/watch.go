@@ -89,6 +89,10 @@ func (s *State) WatchObstacle(g *Group, r *Rollout) string {
 		return r.Watch.ReportOnly
 	case !g.Update.RollsBack():
 		return "autoRollback is false"
+	case s.AttachedVolumes(g.Name) != nil:
+		return "the new version may have converted the data on its volume"
+	case s.CheckMounts(g.Name, r.From) != nil:
+		return fmt.Sprintf("%s has other volumes", r.FromName())
 	case g.EveryNode:
 		return "a group that runs on every node has no place for another instance"
 	case g.Update.Surge(g.Desired) == 0:

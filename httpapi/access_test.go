@@ -41,9 +41,11 @@ var access = map[string]httpapi.Access{
 	"put-group": httpapi.Deployer, "patch-group": httpapi.Deployer, "delete-group": httpapi.Deployer, "scale-group": httpapi.Operator, "retry-group": httpapi.Operator,
 	"get-maintenance": httpapi.Viewer, "start-maintenance": httpapi.Operator, "end-maintenance": httpapi.Operator,
 	"list-all-rollouts": httpapi.Viewer, "list-rollouts": httpapi.Viewer, "get-rollout": httpapi.Viewer,
-	"deploy-group":   httpapi.Deployer,
-	"rollback-group": httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
+	"get-group-image": httpapi.Viewer,
+	"deploy-group":    httpapi.Deployer,
+	"rollback-group":  httpapi.Operator, "restart-group": httpapi.Operator, "pause-group": httpapi.Operator, "promote-group": httpapi.Operator, "resume-group": httpapi.Operator,
 	"list-template-versions": httpapi.Viewer, "get-template-version": httpapi.Viewer, "diff-template-versions": httpapi.Viewer,
+	"open-console": httpapi.Deployer, "open-group-console": httpapi.Deployer,
 	"list-runs": httpapi.Viewer, "get-run": httpapi.Viewer, "stop-run": httpapi.Operator, "start-run": httpapi.Deployer, "retry-run": httpapi.Deployer, "accept-run": httpapi.Deployer,
 	"list-policies": httpapi.Viewer, "get-policy": httpapi.Viewer, "put-policy": httpapi.Operator, "patch-policy": httpapi.Operator, "delete-policy": httpapi.Operator,
 	"list-decisions": httpapi.Viewer, "list-activities": httpapi.Viewer, "push-metrics": httpapi.Operator,
@@ -69,11 +71,15 @@ var access = map[string]httpapi.Access{
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator,
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
+	"list-crons": httpapi.Viewer, "list-group-crons": httpapi.Viewer, "get-cron": httpapi.Viewer, "put-cron": httpapi.Deployer,
+	"patch-cron": httpapi.Deployer, "delete-cron": httpapi.Deployer, "run-cron": httpapi.Deployer, "reset-cron": httpapi.Deployer,
 	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
 	"delete-notifier": httpapi.Admin, "test-notifier": httpapi.Admin,
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
+	"list-volumes": httpapi.Viewer, "get-volume": httpapi.Viewer, "move-volume": httpapi.Operator, "cancel-volume-move": httpapi.Operator,
+	"delete-volume": httpapi.Admin, "abandon-volume": httpapi.Admin, "adopt-volume": httpapi.Admin,
 	"run-backtest": httpapi.Viewer, "advise-group": httpapi.Viewer, "get-cost": httpapi.Viewer, "list-costs": httpapi.Viewer,
 	"get-session-data": httpapi.Operator, "put-session-data": httpapi.Operator, "delete-session-data": httpapi.Operator,
 }
@@ -85,7 +91,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none")
 )
 
 // Every route × every role.

@@ -22,7 +22,7 @@ func applyRoutes() []*route {
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, keyspaces and notifiers that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, crons, keyspaces and notifiers that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -35,7 +35,11 @@ func planDescriptions(c *call) error {
 	if err := b.state.CheckLevel(b.command); err != nil {
 		return err
 	}
-	plan, err := b.command.Preview(b.state, c.caller.Actor())
+	assumed, err := b.state.AssumingUploads(c.caller.Actor(), b.request.Uploads)
+	if err != nil {
+		return err
+	}
+	plan, err := b.command.Preview(assumed, c.caller.Actor())
 	if err != nil {
 		return b.locate(err)
 	}
@@ -93,6 +97,8 @@ func (b *batch) read(c *call) (err error) {
 	switch {
 	case req.Prune && (len(req.Items) == 0 || len(req.Delete) > 0):
 		return invalidField("body", "", "prune", "requires items and cannot be combined with delete")
+	case len(req.Uploads) > len(req.Items) || slices.ContainsFunc(req.Uploads, func(d string) bool { return !fsm.ValidDigest(d) }):
+		return invalidField("body", "", "uploads", "must be digests of artifacts, at most one for each item")
 	case req.Prune && req.Plan == "" && c.route.write:
 		return invalidField("body", "", "plan", "is required with prune, so that only reviewed deletions are applied")
 	}
@@ -124,6 +130,9 @@ func (b *batch) read(c *call) (err error) {
 			return inSource(d, err)
 		}
 	}
+	for k := range b.command.Groups {
+		b.command.Groups[k].ChangeVolumes = req.ChangeVolumes
+	}
 	return nil
 }
 
@@ -143,6 +152,9 @@ func (b *batch) add(c *call, d client.Description) error {
 	case fsm.KindPolicy:
 		put.params["group"], put.params["policy"], _ = strings.Cut(d.Name, "/")
 		return appendPut(&b.command.Policies, policyResource, &put, body)
+	case fsm.KindCron:
+		put.params["group"], put.params["cron"], _ = strings.Cut(d.Name, "/")
+		return appendPut(&b.command.Crons, cronResource, &put, body)
 	case fsm.KindKeyspace:
 		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
 	case fsm.KindNotifier:

@@ -15,7 +15,7 @@ func deployRoutes() []*route {
 		{id: "deploy-group", method: http.MethodPost, path: "/v1/groups/{group}/deploy", tag: "rollouts",
 			summary: "Update or create a group and its template atomically, and start the rollout",
 			access:  Deployer, write: true, conditional: true, body: client.DeployRequest{}, answer: client.Deployment{}, handle: deployGroup,
-			query: []param{rolloutReason, scaleOnParam}},
+			query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 	}
 }
 
@@ -70,6 +70,7 @@ func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertak
 	}
 
 	if done, ok := res.Value.(*fsm.Deployed); ok {
+		d.notes = append(d.notes, c.s.cfg.Cluster.State().VolumeChanges(s, done.Group.Name)...)
 		return false, c.replyDeployed(d, done, res)
 	}
 	s = c.s.cfg.Cluster.State() // a copy of this request was faster
@@ -81,6 +82,7 @@ func (c *call) deployOnce(patches client.DeployRequest, want *uint64) (isOvertak
 
 func (c *call) replyDeployed(d *deployDraft, done *fsm.Deployed, res fsm.Result) error {
 	out := client.Deployment{Group: *done.Group, Rollout: done.Rollout, Started: done.Started, BaseVersion: d.baseVersion, Notes: d.notes}
+	out.Image = c.deployedImage(done.Group)
 	if d.before != nil {
 		isVersion := func(x fsm.Difference) bool { return x.Field == "version" }
 		out.Changes = slices.DeleteFunc(fsm.Compare(fieldsOfGroup(d.before), fieldsOfGroup(done.Group)), isVersion)

@@ -23,11 +23,16 @@ func eventsOf(set fsm.ChangeSet) []client.Event {
 	var out []client.Event
 	for _, change := range set.Changes {
 		e, ok := eventOf(change)
-		if !ok {
-			continue
+		if ok {
+			out = append(out, e)
 		}
-		e.Index, e.At, e.ID = set.Index, set.Time, eventID(set.Index, len(out)+1)
-		out = append(out, e)
+		if change.Table == fsm.TableVolumeSets {
+			out = append(out, volumeEvents(change)...)
+		}
+	}
+
+	for k := range out {
+		out[k].Index, out[k].At, out[k].ID = set.Index, set.Time, eventID(set.Index, k+1)
 	}
 	return out
 }
@@ -74,6 +79,8 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return rolloutEvent(c, row)
 	case *fsm.Run:
 		return runEvent(c, row)
+	case *fsm.Cron:
+		return cronEvent(c, row)
 	case *fsm.Template:
 		return templateEvent(c, row)
 	case *fsm.Policy:
@@ -104,7 +111,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableMaintenances,
+	fsm.TableMaintenances, fsm.TableCrons, fsm.TableVolumeSets,
 	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
 	fsm.TableCertificates, fsm.TableACMESettings, fsm.TableACMEAccounts,
 }
@@ -130,6 +137,8 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 		e.Message = fmt.Sprintf("group %s was scaled from %d to %d: %s", a.Group, a.From, a.To, a.Cause)
 	case fsm.ActivityCreated:
 		e.Message = fmt.Sprintf("group %s was created with %s", a.Group, count(a.To, "instance"))
+	case fsm.ActivityVolume:
+		return e, false // the volume's own event tells
 	case fsm.ActivityDeleted:
 		e.Message = fmt.Sprintf("group %s is being deleted", a.Group)
 	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged, fsm.ActivityKeptInternal, fsm.ActivityDisplaced, fsm.ActivityDisplacing:

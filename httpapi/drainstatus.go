@@ -32,7 +32,9 @@ func (d drainProgress) status() client.DrainStatus {
 	}
 
 	for _, g := range d.state.Groups.All() {
-		out.Pending = append(out.Pending, d.ofGroup(g)...)
+		if d.state.VolumeNode(g.Name) != d.node.Name {
+			out.Pending = append(out.Pending, d.ofGroup(g)...)
+		}
 	}
 	for _, r := range d.state.Runs.All() {
 		if r.Node == d.node.Name && !r.State.Terminal() {
@@ -45,7 +47,32 @@ func (d drainProgress) status() client.DrainStatus {
 		out.Pending = append(out.Pending, d.ofKeyspace(k)...)
 	}
 	out.Done = len(out.Pending) == 0
+	out.Staying = d.staying()
 	return out
+}
+
+// staying returns the volumes on the node.
+func (d drainProgress) staying() (list []client.DrainStaying) {
+	for group, vs := range d.state.VolumeSets.All() {
+		if vs.Node != d.node.Name {
+			continue
+		}
+
+		for _, v := range vs.Volumes {
+			title := vs.Title(v.Name)
+			s := client.DrainStaying{Kind: "volume", Name: title, Message: fmt.Sprintf("volume %s stays on node %s", title, vs.Node)}
+			if v.Attached && d.state.Groups.Has(group) {
+				s.Message += ", and so does group " + group
+			}
+
+			s.Hint = fmt.Sprintf("to move it: paceline volume move %s NODE", title)
+			if vs.Move != nil {
+				s.Hint = fmt.Sprintf("its move to node %s is not complete; see: paceline volume get %s", vs.Move.To, title)
+			}
+			list = append(list, s)
+		}
+	}
+	return list
 }
 
 // ofGroup returns what a group waits for, if anything: its instances on the node, and then their replacements.
@@ -59,7 +86,7 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 	for _, i := range d.state.InstancesOf(g.Name) {
 		switch {
 		case i.Node != d.node.Name:
-			if i.Serves() {
+			if i.Serves() && !d.state.IsOnDownNode(i) {
 				healthy++
 			}
 		case !i.State.Terminal():

@@ -179,3 +179,20 @@ func TestDrainStatusOfAnEveryNodeGroup(t *testing.T) {
 	c.Must(fsm.NodeDown{Node: "e1", Incarnation: 1, Term: fsmtest.Term})
 	wantDrain(t, status(), "logs", "", false) // although e2 has no instance yet
 }
+
+func TestDrainNamesVolumesAndDoesNotWaitForThem(t *testing.T) {
+	a := newAPI(t)
+	c := a.cluster
+	c.Node(fsm.Node{Name: "old"})
+	c.Must(
+		fsm.PutTemplate{Template: fsm.Template{Name: "db", Driver: "process", Command: fsm.SampleCommand, Volumes: []fsm.VolumeMount{{Name: "data"}}}},
+		fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MinSize: 1, MaxSize: 1, Desired: 1}},
+	)
+	c.Run("db", "i1", "old", "127.0.0.1:1", fsm.Healthy)
+	c.Must(fsm.DrainNode{Node: "old", Drain: true})
+
+	st := want[client.DrainStatus](t, a.do("GET", "/v1/nodes/old/drain/status", ""), 200)
+	if !st.Done || len(st.Staying) != 1 || st.Staying[0].Message != "volume db/data stays on node old, and so does group db" {
+		t.Errorf("got %+v", st)
+	}
+}

@@ -11,10 +11,11 @@ import (
 // sessions: every node tells the same.
 type groupCollector struct{ cluster Cluster }
 
-var groupSizes = struct{ desired, running, healthy *prometheus.Desc }{
+var groupSizes = struct{ desired, running, healthy, onDownNodes *prometheus.Desc }{
 	prometheus.NewDesc("paceline_group_desired", "Desired number of instances in a group.", []string{"group"}, nil),
 	prometheus.NewDesc("paceline_group_running", "Running instances in a group.", []string{"group"}, nil),
 	prometheus.NewDesc("paceline_group_healthy", "Running, healthy instances in a group.", []string{"group"}, nil),
+	prometheus.NewDesc("paceline_group_on_down_nodes", "Instances of a group that wait for a node that is down; they never count as healthy.", []string{"group"}, nil),
 }
 
 // Describe implements [prometheus.Collector].
@@ -22,6 +23,7 @@ func (groupCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- groupSizes.desired
 	out <- groupSizes.running
 	out <- groupSizes.healthy
+	out <- groupSizes.onDownNodes
 	out <- groupWatch
 }
 
@@ -31,7 +33,7 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 	for name, g := range s.Groups.All() {
 		var n client.GroupCounts
 		for _, i := range s.InstancesOf(name) {
-			countInstance(&n, i)
+			countInstance(&n, s, i)
 		}
 		gauge := func(d *prometheus.Desc, n int) {
 			out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), name)
@@ -39,6 +41,7 @@ func (c groupCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(groupSizes.desired, g.Desired)
 		gauge(groupSizes.running, n.Running)
 		gauge(groupSizes.healthy, n.Healthy)
+		gauge(groupSizes.onDownNodes, n.OnDownNodes)
 		collectWatch(out, s, name)
 	}
 }

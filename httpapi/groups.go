@@ -22,9 +22,9 @@ func groupRoutes() []*route {
 		{id: "get-group", method: http.MethodGet, path: one, tag: tag, summary: "Read a group",
 			access: Viewer, read: true, answer: fsm.Group{}, handle: getGroup},
 		{id: "put-group", method: http.MethodPut, path: one, tag: tag, summary: "Create or replace a group",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, answer: fsm.Group{}, handle: groupResource.put, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "patch-group", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a group (JSON merge patch)",
-			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam}},
+			access: Deployer, write: true, conditional: true, body: fsm.Group{}, media: mergePatch, answer: fsm.Group{}, handle: groupResource.patch, query: []param{rolloutReason, scaleOnParam, changeVolumesParam}},
 		{id: "delete-group", method: http.MethodDelete, path: one, tag: tag, summary: "Drain a group's instances, then delete it",
 			access: Deployer, write: true, conditional: true, answer: fsm.Group{}, status: http.StatusAccepted, handle: deleteGroup},
 		{id: "scale-group", method: http.MethodPost, path: one + "/scale", tag: tag, summary: "Set a group's desired size",
@@ -33,6 +33,8 @@ func groupRoutes() []*route {
 			access: Operator, write: true, answer: fsm.Group{}, handle: retryGroup},
 		{id: "get-group-status", method: http.MethodGet, path: one + "/status", tag: tag, summary: "Get a group's desired and actual state, with an explanation",
 			access: Viewer, read: true, answer: client.GroupStatus{}, handle: groupStatus},
+		{id: "get-group-image", method: http.MethodGet, path: one + "/image", tag: tag, summary: "List the VOLUME paths of a group's image at which it mounts no volume",
+			access: Viewer, read: true, answer: client.ImageReport{}, handle: groupImage},
 	}
 }
 
@@ -82,7 +84,7 @@ var groupResource = resource[fsm.Group]{
 		}
 		set, setErr := c.defaultSet()
 		return func(revision *uint64) fsm.Command {
-			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set}
+			return fsm.PutGroup{Group: g, IfRevision: revision, KeepDesired: keep, Reason: c.query.Get("reason"), Policies: set, ChangeVolumes: c.flag(changeVolumesParam.name)}
 		}, sameName("group", "name", name, sent, cmp.Or(err, setErr))
 	},
 	keep: func(row, patch map[string]any) {
@@ -146,13 +148,14 @@ func groupStatus(c *call) error {
 func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 	st := client.GroupStatus{
 		Group: g.Name, Template: g.Template, Version: g.Version, Deleting: g.Deleting,
-		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: g.Strategy(), Rollout: s.LastRollout(g.Name),
+		Desired: g.Desired, MinSize: g.MinSize, MaxSize: g.MaxSize, Update: s.StrategyOf(g), Rollout: s.LastRollout(g.Name),
 		EveryNode: g.EveryNode, Priority: g.Priority, MaintenanceSince: maintenanceSince(s, g.Name),
-		States: map[fsm.InstanceState]int{}, Instances: []fsm.Instance{},
+		Volumes: volumeViews(s, g.Name, volumeDisks{}),
+		States:  map[fsm.InstanceState]int{}, Instances: []fsm.Instance{},
 		Versions: []client.VersionCount{{Template: g.Template, Version: g.Version}},
 	}
 	living, current := 0, 0
-	for _, i := range s.InstancesOf(g.Name) {
+	for _, i := range shownInstances(s, s.InstancesOf(g.Name)) {
 		st.States[i.State]++
 		st.Instances = append(st.Instances, *i)
 		if i.IsControl() {
@@ -160,6 +163,9 @@ func statusOfGroup(s *fsm.State, g *fsm.Group) client.GroupStatus {
 		}
 		if !i.State.Terminal() {
 			living++
+		}
+		if s.IsOnDownNode(i) {
+			st.OnDownNodes++
 		}
 		if i.Serves() && i.Release() == g.Release() && !s.IsMisplaced(g, i) {
 			current++
@@ -222,6 +228,9 @@ func explain(st *client.GroupStatus) string {
 		if n := st.States[state]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))
 		}
+	}
+	if st.OnDownNodes > 0 {
+		parts = append(parts, fmt.Sprintf("%d on a node that is down", st.OnDownNodes))
 	}
 	if st.Deleting {
 		parts = append(parts, "the group is being deleted")

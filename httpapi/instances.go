@@ -77,9 +77,9 @@ func listInstances(c *call) error {
 	}
 	if group := c.query.Get("group"); group != "" { // by the index, not by a full scan
 		skip := func(id string) bool { return id <= p.after }
-		return list(c, p, s.InstancesOf(group), skip, c.keepInstance())
+		return list(c, p, shownInstances(s, s.InstancesOf(group)), skip, c.keepInstance())
 	}
-	return list(c, p, s.Instances.From(p.from()), nil, c.keepInstance())
+	return list(c, p, shownInstances(s, s.Instances.From(p.from())), nil, c.keepInstance())
 }
 
 func listGroupInstances(c *call) error {
@@ -88,11 +88,15 @@ func listGroupInstances(c *call) error {
 		return err
 	}
 	skip := func(id string) bool { return id <= p.after }
-	return list(c, p, s.InstancesOf(g.Name), skip, c.keepInstance())
+	return list(c, p, shownInstances(s, s.InstancesOf(g.Name)), skip, c.keepInstance())
 }
 
 func (c *call) instance(s *fsm.State) (*fsm.Instance, error) {
-	return s.Instances.Lookup(c.param("instance"))
+	i, err := s.Instances.Lookup(c.param("instance"))
+	if err != nil {
+		return nil, err
+	}
+	return shownInstance(s, i), nil
 }
 
 func getInstance(c *call) error { return show(c, c.instance) }
@@ -111,7 +115,7 @@ func stopInstance(c *call) error {
 		return c.empty(http.StatusNoContent)
 	}
 	c.etag(i.Revision)
-	return c.json(http.StatusAccepted, i)
+	return c.json(http.StatusAccepted, shownInstance(c.s.cfg.Cluster.State(), i))
 }
 
 func protectInstance(c *call) error {

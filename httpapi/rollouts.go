@@ -32,8 +32,8 @@ func rolloutRoutes() []*route {
 			access: Viewer, read: true, answer: fsm.Rollout{}, handle: getRollout},
 		act("rollback", "Roll back the rollout in progress, or return to the previous good version",
 			func(c *call, g string, id int) fsm.Command {
-				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.number("version", 0), Reason: c.query.Get("reason")}
-			}, rolloutReason, ifRollout, param{name: "version", kind: "integer", doc: "An earlier version that ran successfully in this group."}),
+				return fsm.RollBackGroup{Group: g, Rollout: id, Version: c.number("version", 0), Reason: c.query.Get("reason"), ChangeVolumes: c.flag(changeVolumesParam.name)}
+			}, rolloutReason, ifRollout, changeVolumesParam, param{name: "version", kind: "integer", doc: "An earlier version that ran successfully in this group."}),
 		act("restart", "Replace all instances with a rollout of the same version",
 			func(c *call, g string, _ int) fsm.Command {
 				return fsm.RestartGroup{Group: g, Reason: c.query.Get("reason")}

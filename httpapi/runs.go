@@ -49,13 +49,19 @@ func listRuns(c *call) error {
 	return list(c, p, s.Runs.Backward(g.Name+"/"), p.beyond(), nil)
 }
 
-// startRun answers a request that is sent again with the run that it has made.
 func startRun(c *call) error {
 	var req client.RunRequest
 	if err := c.body(&req, nil); err != nil {
 		return err
 	}
-	res, err := c.write(fsm.StartRun{Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version})
+	return c.createRun(fsm.StartRun{
+		Group: c.param("group"), RunSpec: fsm.RunSpec{Command: req.Command, Timeout: req.Timeout}, Version: req.Version, Interactive: req.Interactive,
+	})
+}
+
+// createRun proposes a command that creates a run. A request that is sent again gets the run that it has made.
+func (c *call) createRun(command fsm.Command) error {
+	res, err := c.write(command)
 	if err != nil {
 		return err
 	}
@@ -86,7 +92,7 @@ func stopRun(c *call) error {
 
 // runEvent tells that a run was asked for, or has ended.
 func runEvent(c fsm.Change, r *fsm.Run) (client.Event, bool) {
-	e := client.Event{Type: "run." + string(r.State), Group: r.Group, Template: r.Release.Template, Node: r.Node,
+	e := client.Event{Type: "run." + string(r.State), Group: r.Group, Template: r.Release.Template, Node: r.Node, Cron: r.Cron,
 		Message: fmt.Sprintf("%s of group %s: %s%s", r.Title(), r.Group, r.State, because(r.Reason))}
 	old, _ := c.Old().(*fsm.Run)
 	if old == nil {

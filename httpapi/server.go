@@ -46,6 +46,8 @@ type Config struct {
 	Metrics MetricsSink
 	// Logs reads instances' logs; nil refuses them as unavailable.
 	Logs LogSource
+	// Consoles reaches the commands of consoles; nil refuses them as unavailable.
+	Consoles Consoles
 	// Output reads the last lines of an instance, masked; nil refuses them as unavailable.
 	Output func(ctx context.Context, i *fsm.Instance) (client.InstanceOutput, error)
 	// Actual says what keeps a group below its desired size; nil explains only the desired size.
@@ -66,6 +68,8 @@ type Config struct {
 	Secrets Secrets
 	// Served asks the nodes which certificates they serve; nil reports none.
 	Served ServedCertificates
+	// Volumes asks the nodes for the directories of volumes; nil reports none, and no sizes.
+	Volumes VolumeSource
 	// Notifiers checks and tests notifiers; nil refuses them as unavailable.
 	Notifiers Notifiers
 	// Artifacts takes uploads; nil refuses them as unavailable.
@@ -177,7 +181,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.directory = newDirectory(cfg.Cluster.State().Index(), s.metrics.encoded)
 	s.hub = newHub(cfg.Cluster, s.directory, &s.held)
-	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, shardCollector{cfg.Cluster}, statusCollector{s}} {
+	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, cronCollector{cfg.Cluster}, shardCollector{cfg.Cluster}, volumeCollector{cfg.Cluster}, statusCollector{s}} {
 		if err := cfg.Registerer.Register(c); err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,7 +20,7 @@ import (
 func stateRoutes() []*route {
 	return []*route{{
 		id: "get-state", method: http.MethodGet, path: "/v1/state", tag: "events", access: Viewer, stream: true,
-		summary: "Get all nodes, groups, instances, keyspaces, rollouts and maintenances; with Accept: text/event-stream, also stream their changes",
+		summary: "Get all nodes, groups, instances, keyspaces, rollouts, maintenances and volumes; with Accept: text/event-stream, also stream their changes",
 		answer:  client.StateUpdate{}, handle: getState,
 	}}
 }
@@ -75,6 +76,7 @@ func (c *call) resumeAt(s *fsm.State) (at stateCursor, ok bool, err error) {
 // followState sends updates for as long as the client listens. The reader holds a
 // cursor and no queue: if it falls behind the hub, it gets all rows again.
 func (c *call) followState(out *stream, at stateCursor, full bool) error {
+	var sentVolumes []client.Volume
 	out.open(typeEvents)
 	for ; c.s.cfg.Cluster.Halted() == nil; full = false {
 		sets, hole, news := c.s.hub.after(place{index: at.index})
@@ -82,8 +84,10 @@ func (c *call) followState(out *stream, at stateCursor, full bool) error {
 		var u *client.StateUpdate
 		if full || hole || slices.ContainsFunc(sets, func(set fsm.ChangeSet) bool { return set.Reset }) {
 			u, at = allRows(c.s.cfg.Cluster.State())
+			sentVolumes = u.Volumes
 		} else {
 			u, at = changedRows(sets, at)
+			sentVolumes = addChangedVolumes(u, c.s.cfg.Cluster.State(), sentVolumes)
 		}
 		data, err := json.Marshal(c.dated(u))
 		if err != nil {
@@ -117,7 +121,7 @@ func allRows(s *fsm.State) (*client.StateUpdate, stateCursor) {
 		Index: s.Index(), Full: true,
 		Nodes: maps.Collect(s.Nodes.All()), Groups: maps.Collect(s.Groups.All()), Instances: maps.Collect(s.Instances.All()),
 		Keyspaces: maps.Collect(s.Keyspaces.All()), Rollouts: maps.Collect(s.Rollouts.All()), Maintenances: maps.Collect(s.Maintenances.All()),
-		Activities: newestActivities(s, time.Time{}, DefaultPage),
+		Activities: newestActivities(s, time.Time{}, DefaultPage), Volumes: volumeViews(s, "", volumeDisks{}),
 	}, stateCursor{s.Index(), s.Time().UnixMilli()}
 }
 
@@ -141,6 +145,8 @@ func changedRows(sets []fsm.ChangeSet, at stateCursor) (*client.StateUpdate, sta
 				putRow(&u.Rollouts, change)
 			case fsm.TableMaintenances:
 				putRow(&u.Maintenances, change)
+			case fsm.TableVolumeSets:
+				u.Volumes = []client.Volume{} // see addChangedVolumes
 			case fsm.TableActivities:
 				if a, ok := change.New().(*fsm.Activity); ok {
 					u.Activities = append(u.Activities, a)
@@ -151,6 +157,16 @@ func changedRows(sets []fsm.ChangeSet, at stateCursor) (*client.StateUpdate, sta
 	slices.Reverse(u.Activities)
 	u.Index = at.index
 	return u, at
+}
+
+// addChangedVolumes puts all volumes of a state into an update if it has changed one of their rows, or if they
+// differ from those that were sent: their states also follow from nodes and groups. It returns them.
+func addChangedVolumes(u *client.StateUpdate, s *fsm.State, sent []client.Volume) []client.Volume {
+	views := volumeViews(s, "", volumeDisks{})
+	if u.Volumes != nil || !reflect.DeepEqual(views, sent) {
+		u.Volumes = append([]client.Volume{}, views...)
+	}
+	return views
 }
 
 func putRow[T any](rows *map[string]*T, change fsm.Change) {

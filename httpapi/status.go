@@ -164,7 +164,7 @@ func (v *overview) addInstance(i *fsm.Instance) {
 		t = &groupTally{}
 		v.groups[i.Group] = t
 	}
-	countInstance(&t.GroupCounts, i)
+	countInstance(&t.GroupCounts, v.state, i)
 	if i.State.Terminal() {
 		return
 	}
@@ -232,6 +232,9 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	text += watchNote(v.state, g.Name)
 	if t.outOfReach > 0 {
 		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
+	}
+	if t.OnDownNodes > 0 {
+		text += fmt.Sprintf("; %s on a node that is down", count(t.OnDownNodes, "instance"))
 	}
 
 	if v.state.Maintenances.Has(g.Name) {
@@ -322,13 +325,17 @@ func sizeChanges(s *fsm.State, g *fsm.Group, limit int, keep func(*client.SizeCh
 	return list
 }
 
-func countInstance(c *client.GroupCounts, i *fsm.Instance) {
+func countInstance(c *client.GroupCounts, s *fsm.State, i *fsm.Instance) {
+	isOnDownNode := s.IsOnDownNode(i)
+	if isOnDownNode {
+		c.OnDownNodes++
+	}
 	if i.State.Active() {
 		c.Current++
 	}
 	if i.State == fsm.Running {
 		c.Running++
-		if i.Health == fsm.Healthy {
+		if i.Health == fsm.Healthy && !isOnDownNode {
 			c.Healthy++
 		}
 	}
@@ -354,7 +361,7 @@ func withCounts(s *fsm.State, groups iter.Seq2[string, *fsm.Group]) iter.Seq2[st
 	return each(groups, func(g *fsm.Group) *client.GroupItem {
 		item := &client.GroupItem{Group: *g, MaintenanceSince: maintenanceSince(s, g.Name)}
 		for _, i := range s.InstancesOf(g.Name) {
-			countInstance(&item.Status, i)
+			countInstance(&item.Status, s, i)
 		}
 		return item
 	})

@@ -44,6 +44,8 @@ type census struct {
 	split fsm.TrafficSplit
 	// hasControl is set while a watch runs an old instance beside the group's.
 	hasControl bool
+	// hasUnmeasured is set while an instance is on a down node. It may carry load that nobody reports.
+	hasUnmeasured bool
 	// startups are those of the group's template version, oldest first.
 	startups []time.Duration
 }
@@ -72,6 +74,7 @@ func (c *census) take(s *fsm.State, g *fsm.Group, b *fsm.Basis) {
 			continue
 		}
 		c.hasControl = c.hasControl || (i.IsControl() && serves(i))
+		c.hasUnmeasured = c.hasUnmeasured || s.IsOnDownNode(i)
 		m := member{id: id, serves: serves(i), weight: max(1, c.nodeWeights[i.Node]), pool: c.split.PoolOf(i), age: c.now.Sub(later(i.HealthyAt, i.Since))}
 		if c.members = append(c.members, m); m.serves {
 			c.serving, c.weights = c.serving+1, c.weights+m.weight
@@ -137,6 +140,8 @@ func (c *census) measure(metric string) (fsm.Reading, bool) {
 		r.Total += atProxies
 		r.Value, r.Partial, found = r.Total/instances, c.lacksProxy(), found || c.hasProxy()
 	}
+	r.Partial = r.Partial || c.hasUnmeasured
+
 	if size := c.carrying(); c.serving > size { // canaries and an idle side must not lower the mean
 		if isShare(metric) {
 			r.Value = r.Total / c.weights * instances / float64(size)

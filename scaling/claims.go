@@ -25,9 +25,10 @@ type claimant struct {
 // reserveCapacity reserves nodes for missing instances, strongest claim first, and displaces instances where
 // that is allowed. Growth gets no reservation: it is placed in what is left. Views are sorted by priority.
 //
-//  1. A rollout keeps the capacity that it has freed itself, up to its base size.
-//  2. Groups below their minimum, by priority. They may displace.
-//  3. Replacements and rollouts, by priority.
+//  1. A group with volumes keeps its capacity on their node.
+//  2. A rollout keeps the capacity that it has freed itself, up to its base size.
+//  3. Groups below their minimum, by priority. They may displace.
+//  4. Replacements and rollouts, by priority.
 //
 // Within each step, a node that a group has just vacated goes to that group.
 func reserveCapacity(f *Fleet, views []*view) {
@@ -38,12 +39,15 @@ func reserveCapacity(f *Fleet, views []*view) {
 			claimants = append(claimants, c)
 		}
 	}
-	if len(claimants) == 0 {
+	if len(claimants) == 0 && len(f.volumeNodes) == 0 {
 		return
 	}
 
 	for _, v := range views {
 		v.expectFreeing(v.ending)
+	}
+	for _, v := range views {
+		v.reserveForVolumes()
 	}
 	reserveVacancies(claimants, (*claimant).belowBase)
 

@@ -31,7 +31,7 @@ type victim struct {
 	need       need
 }
 
-// victims are the unprotected instances of groups above their minimum. They are collected when the first
+// victims are the unprotected instances of groups that are above their minimum and have no volumes. They are collected when the first
 // claimant needs them, which on most passes is never.
 type victims struct {
 	views []*view
@@ -94,7 +94,7 @@ func (vs *victims) collect() {
 		}
 
 		active := slices.Concat(v.own.usable, v.old.usable, v.baseline.usable, v.leaving)
-		if v.group.Deleting || v.group.EveryNode || len(active) <= v.group.MinSize {
+		if v.group.Deleting || v.group.EveryNode || v.volumes != nil || len(active) <= v.group.MinSize {
 			continue
 		}
 
@@ -201,7 +201,7 @@ func (c *claimant) displace(vs *victims) {
 	}
 
 	for _, s := range c.sides {
-		if s.backoff.Failures >= crashLoop || s.backoff.Held > 0 {
+		if s.backoff.Failures >= crashLoop || s.backoff.Held > 0 || c.volumeObstacle(s.release, s.template) != "" {
 			continue
 		}
 

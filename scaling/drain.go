@@ -63,7 +63,7 @@ func (v *view) isStuck(i *fsm.Instance) bool { return v.isOverdue(i) || v.fleet.
 // earlyStopCause says why an instance stops before its replacement is healthy.
 func (v *view) earlyStopCause() string {
 	if v.stopsFirst() {
-		return v.leaveCause() + "; with maxSurge 0, the old instance stops first"
+		return fmt.Sprintf("%s; %s, the old instance stops first", v.leaveCause(), v.whyStopsFirst())
 	}
 	return fmt.Sprintf("%s; the group is at maxSize %d", v.leaveCause(), v.group.MaxSize)
 }
@@ -79,5 +79,13 @@ func (v *view) terminationObstacle() string {
 	if !v.awaitsTermination() || len(late) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("instance %s is not stopping, and with maxSurge 0 its replacement waits for it; check the log of node %s", late[0].ID, late[0].Node)
+	return fmt.Sprintf("instance %s is not stopping, and %s its replacement waits for it; check the log of node %s", late[0].ID, v.whyStopsFirst(), late[0].Node)
+}
+
+// whyStopsFirst names what makes the group stop an instance before it starts the next one.
+func (v *view) whyStopsFirst() string {
+	if v.volumes != nil {
+		return "with volumes"
+	}
+	return "with maxSurge 0"
 }

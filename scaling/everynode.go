@@ -45,14 +45,14 @@ type everyNode struct {
 	surplus []*fsm.Instance
 }
 
-// withStrategy returns a group whose Update has the defaults of its placement.
-func withStrategy(g *fsm.Group) *fsm.Group {
-	if !g.EveryNode {
+// withStrategy returns a group whose Update has the defaults of its placement and its volumes.
+func withStrategy(s *fsm.State, g *fsm.Group) *fsm.Group {
+	if !g.EveryNode && !s.VolumeSets.Has(g.Name) {
 		return g
 	}
 
 	resolved := *g
-	resolved.Update = g.Strategy()
+	resolved.Update = s.StrategyOf(g)
 	return &resolved
 }
 
@@ -241,7 +241,7 @@ func (f *Fleet) hasOtherWork(node string) bool {
 
 	isHere := func(i *fsm.Instance) bool { return i.Node == node && !i.State.Terminal() }
 	for name, g := range f.state.Groups.All() {
-		if !g.EveryNode && slices.ContainsFunc(f.groups[name], isHere) {
+		if !g.EveryNode && f.volumeNodes[name] != node && slices.ContainsFunc(f.groups[name], isHere) {
 			return true
 		}
 	}

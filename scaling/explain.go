@@ -27,6 +27,9 @@ type GroupExplanation struct {
 	// Deprecated: Use Suspect.
 	Doubted  int `json:"doubted,omitempty"`
 	Draining int `json:"draining"`
+	// OnDownNodes counts the active instances that are kept although their node is down, because nothing could replace
+	// them. They count as neither running nor healthy.
+	OnDownNodes int `json:"onDownNodes,omitempty"`
 	// Protected instances are spared by a scale-in.
 	Protected int `json:"protected,omitempty"`
 	// Outdated instances are active ones of another version than the group's.
@@ -112,6 +115,10 @@ func (e *GroupExplanation) countDisplaced(v *view) {
 
 func (e *GroupExplanation) count(v *view) {
 	for _, i := range v.all {
+		if i.State.Active() && v.fleet.state.IsOnDownNode(i) {
+			e.OnDownNodes++
+			continue
+		}
 		if i.State == fsm.Running {
 			e.Running++
 		}
@@ -152,7 +159,8 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
 		say(r.First || v.group.Deleting, "%s is %s", r.Title(), r.State)
 	}
-	begun := e.Active - e.Running
+	say(e.OnDownNodes > 0, "%d may still be running on a node that is down", e.OnDownNodes)
+	begun := e.Active - e.Running - e.OnDownNodes
 	say(begun > 0, "%d starting", begun)
 	unknown := e.Running - e.Healthy - e.Unhealthy
 	say(unknown > 0, "%d not healthy yet", unknown)
@@ -168,10 +176,11 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 	parts = append(parts, v.placementNotes()...)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
-	say(v.awaitsTermination(), "%s", cmp.Or(v.terminationObstacle(), "with maxSurge 0, a replacement starts once the old instance has terminated"))
+	stopsFirst := v.whyStopsFirst() + ", a replacement starts once the old instance has terminated"
+	say(v.awaitsTermination() && v.volumeWait() == "", "%s", cmp.Or(v.terminationObstacle(), stopsFirst))
 	say(e.Protected > 0 && !v.group.Deleting, "%d protected from scale-in and rollouts", e.Protected)
 	say(e.Displaced > 0, "%d displaced by %s", e.Displaced, e.DisplacedBy)
-	say(e.Unplaced > 0, "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
+	say(e.Unplaced > 0 && e.UnplacedReason != v.volumeWait(), "%d cannot be placed: %s", e.Unplaced, e.UnplacedReason)
 	say(v.own.template == nil, "template %s has no version %d", v.group.Template, v.group.Version)
 	if !e.NextLaunchAt.IsZero() {
 		parts = append(parts, e.waits(now))
@@ -197,6 +206,9 @@ func (v *view) placementNotes() (notes []string) {
 		}
 	}
 
+	if v.volumes != nil {
+		return v.volumeNotes()
+	}
 	if v.perNode != nil {
 		drained := count(v.perNode.surplus, v.isOnDrainingNode)
 		note(drained, "to be stopped last on a drained node")
@@ -207,7 +219,7 @@ func (v *view) placementNotes() (notes []string) {
 		return notes
 	}
 
-	healthy := those(v.leaving, func(i *fsm.Instance) bool { return !sick(i) })
+	healthy := those(v.leaving, func(i *fsm.Instance) bool { return !sick(i) && !v.fleet.state.IsOnDownNode(i) })
 	note(count(healthy, func(i *fsm.Instance) bool { return !v.fleet.ready(i.Node) }), "to be moved off their node")
 
 	misplaced := those(healthy, func(i *fsm.Instance) bool { return v.fleet.ready(i.Node) && v.isMisplaced(i) })

@@ -24,6 +24,8 @@ type Fleet struct {
 	displacedBy map[string][]*fsm.Instance
 	// claimants are the groups that have reservations.
 	claimants []*view
+	// volumeNodes are the nodes of the groups whose volumes have one.
+	volumeNodes map[string]string
 }
 
 type groupZone struct{ group, zone string }
@@ -46,6 +48,8 @@ type place struct {
 	shunned bool
 	// diskLow makes the node the last choice among those that spread a group equally well.
 	diskLow bool
+	// isBeingRemoved keeps new volumes off the node.
+	isBeingRemoved bool
 }
 
 // templates reads the template versions of a state. They are stored encoded, so each is
@@ -68,11 +72,15 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 	f := &Fleet{
 		templates: newTemplates(s), now: now, named: map[string]*place{},
 		groups: map[string][]*fsm.Instance{}, zones: map[groupZone]int{}, displacedBy: map[string][]*fsm.Instance{},
+		volumeNodes: map[string]string{},
+	}
+	for group := range s.VolumeSets.All() {
+		f.volumeNodes[group] = s.VolumeNode(group)
 	}
 	for name, n := range s.Nodes.All() {
 		p := &place{
 			state: s, node: n, avoid: avoid[name], cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
-			ports: map[int]bool{}, counts: map[string]int{},
+			ports: map[int]bool{}, counts: map[string]int{}, isBeingRemoved: n.IsBeingRemoved(now),
 		}
 		_, p.diskLow = n.Condition(fsm.ConditionDiskLow)
 		f.nodes = append(f.nodes, p)
@@ -186,6 +194,15 @@ func (f templates) template(name string, version int) *fsm.Template {
 		f.decoded[key] = t
 	}
 	return t
+}
+
+// allows reports whether a group may use a node at all. One whose volumes have a node has no choice.
+func (f *Fleet) allows(g *fsm.Group, p *place) bool {
+	node := f.volumeNodes[g.Name]
+	if node != "" {
+		return p.node.Name == node
+	}
+	return g.Selects(p.node)
 }
 
 // ready reports whether the instance's node takes part in the fleet's work.

@@ -67,7 +67,7 @@ func (f *Fleet) zoneCounts(g *fsm.Group) map[string]int {
 func (f *Fleet) candidates(g *fsm.Group, t *fsm.Template) []*place {
 	var list []*place
 	for _, p := range f.nodes {
-		if g.Allows(p.node) && p.barred(g, t) == "" {
+		if f.allows(g, p) && p.barred(g, t) == "" {
 			list = append(list, p)
 		}
 	}
@@ -77,10 +77,12 @@ func (f *Fleet) candidates(g *fsm.Group, t *fsm.Template) []*place {
 // barred says what keeps a node from running the template for a group at all, or "".
 func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 	switch {
-	case p.node.State != fsm.NodeStateReady:
+	case !p.state.AcceptsLaunches(p.node, g.Name):
 		return "is " + string(p.node.State)
 	case p.avoid != "":
 		return p.avoid
+	case p.isBeingRemoved && len(t.Volumes) > 0:
+		return "is being removed"
 	case g.IsExposedOn(p.node):
 		return "does not have a private instance address or --allow-public-instances"
 	case g.Service.IsInternal() && p.node.PrivateInstances == nil:
@@ -162,11 +164,15 @@ func (f *Fleet) why(g *fsm.Group, t *fsm.Template) ([]Cause, string) {
 	var causes []Cause
 	nodes := 0
 	for _, p := range f.nodes {
-		if !g.Selects(p.node) {
+		if !f.allows(g, p) {
 			continue
 		}
 		nodes++
 		causes = withCause(causes, cmp.Or(p.barred(g, t), p.full(t)), p.node.Name)
+	}
+
+	if f.volumeNodes[g.Name] != "" && nodes > 0 {
+		return causes, shorten(volumeNodeText(f.volumeNodes[g.Name], causes[0].Obstacle))
 	}
 	return causes, shorten(placementReason(causes, g, nodes))
 }

@@ -127,6 +127,8 @@ func (p Planner) prepare(f *Fleet) []*view {
 // planStops is the first half of a group's plan. Stops come before launches: at the maximum size, and on
 // a full fleet, they make the capacity.
 func (v *view) planStops() {
+	v.stopForMove()
+
 	switch {
 	case v.group.Deleting:
 		v.remove()

@@ -115,6 +115,11 @@ func (p *preview) outcome(s *fsm.State, group string) Move {
 		m.Reason = "the group runs on every node; its instance stops after the node's other instances and runs"
 		return m
 	}
+	if s.VolumeNode(group) == p.node && m.Stay > 0 {
+		m.Reason = "its volumes are on the node"
+		return m
+	}
+
 	targets := slices.Concat(g.targets, g.starting)
 	for _, node := range targets[:min(m.End, len(targets))] {
 		m.To[node]++

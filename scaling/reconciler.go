@@ -177,7 +177,7 @@ func (r *Reconciler) plan(p Planner, s *fsm.State) Plan {
 	}
 	var ready []string
 	for name, n := range s.Nodes.All() {
-		if n.State == fsm.NodeStateReady {
+		if n.State == fsm.NodeStateReady || (n.State == fsm.NodeStateDraining && len(s.VolumesOn(name)) > 0) {
 			ready = append(ready, name)
 		}
 	}
@@ -255,7 +255,11 @@ func (r *Reconciler) watch(ctx context.Context, events chan<- struct{}) {
 // windows and activities are many and never do by themselves.
 func relevant(set fsm.ChangeSet) bool {
 	return set.Reset || slices.ContainsFunc(set.Changes, func(c fsm.Change) bool {
-		return c.Table == fsm.TableGroups || c.Table == fsm.TableInstances || c.Table == fsm.TableNodes || c.Table == fsm.TableRollouts || c.Table == fsm.TableRuns
+		switch c.Table {
+		case fsm.TableGroups, fsm.TableInstances, fsm.TableNodes, fsm.TableRollouts, fsm.TableRuns, fsm.TableVolumeSets:
+			return true
+		}
+		return false
 	})
 }
 

@@ -177,8 +177,8 @@ func (v *view) reservationText(s *side) string {
 	var groups []string
 	n := needOf(s.template)
 	for _, other := range v.fleet.claimants {
-		for _, r := range slices.Concat(other.own.reserved, other.old.reserved, other.baseline.reserved) {
-			isInTheWay := other != v && r.free.covers(n) && v.group.Allows(r.place.node)
+		for _, r := range slices.Concat(other.own.reserved, other.old.reserved, other.baseline.reserved, other.moved.reserved) {
+			isInTheWay := other != v && r.free.covers(n) && v.fleet.allows(v.group, r.place) && !v.group.IsExposedOn(r.place.node)
 			if isInTheWay && !slices.Contains(groups, r.group) {
 				groups = append(groups, r.group)
 			}

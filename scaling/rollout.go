@@ -119,17 +119,24 @@ func (v *view) capacity(limit int) (fits int) {
 
 // emptied returns a node's resources without the group's instances, or nil if the node has been at fault lately.
 func (v *view) emptied(p *place) *place {
+	for _, i := range v.all {
+		if i.Node == p.node.Name && i.NodeFault && v.isJudged(i) && v.wakeAt(i.Since.Add(failurePenalty)) {
+			return nil
+		}
+	}
+	return v.withoutGroup(p, v.own.template)
+}
+
+// withoutGroup returns what a node would have free for a template if the group's instances were gone.
+func (v *view) withoutGroup(p *place, t *fsm.Template) *place {
 	taken := place{ports: map[int]bool{}}
 	for _, i := range v.all {
-		switch {
-		case i.Node != p.node.Name:
-		case i.NodeFault && v.isJudged(i) && v.wakeAt(i.Since.Add(failurePenalty)):
-			return nil
-		case !i.State.Terminal():
+		if i.Node == p.node.Name && !i.State.Terminal() {
 			taken.reserve(v.fleet.template(i.Template, i.Version))
 		}
 	}
-	port := fixedPort(v.own.template)
+
+	port := fixedPort(t)
 	return &place{cpu: p.cpu - taken.cpu, memory: p.memory - taken.memory, ports: map[int]bool{port: p.ports[port] && !taken.ports[port]}}
 }
 
@@ -147,7 +154,7 @@ func (v *view) floor() int {
 
 // conclude ends a rollout, or stops one whose version has failed. It reports whether it did.
 func (v *view) conclude() bool {
-	if v.rollout == nil {
+	if v.rollout == nil || v.volumeWait() != "" {
 		return false
 	}
 	p, baked := v.rollout.RolloutProgress, count(v.own.usable, v.baked)
@@ -159,7 +166,7 @@ func (v *view) conclude() bool {
 	staging := v.stage() > 0 || len(v.baseline.usable) > count(v.baseline.usable, v.isProtected)
 	harm := v.harmVerdict(&p)
 	complete := alone && baked >= v.own.keep && !waits && !staging && harm == ""
-	switch verdict := cmp.Or(v.condemnCanary(&p), harm, v.verdict()); {
+	switch verdict := cmp.Or(v.condemnCanary(&p), harm, v.verdict(), v.preparationVerdict()); {
 	case complete && p.State == fsm.RolloutRollingBack:
 		p.State = fsm.RolloutRolledBack
 	case complete && baked > 0:
@@ -168,10 +175,8 @@ func (v *view) conclude() bool {
 		p = fsm.RolloutProgress{State: fsm.RolloutSucceeded, Outcome: fsm.NotTried}
 	case verdict == "" || !v.isTrying():
 		return false
-	case v.group.Update.RollsBack() && !v.back.IsZero():
-		p.State, p.Outcome = fsm.RolloutRollingBack, verdict
 	default:
-		p.State, p.Outcome = fsm.RolloutFailed, verdict
+		p.State, p.Outcome = v.afterFailure(verdict)
 	}
 	v.record(fsm.AdvanceRollout{RolloutProgress: p})
 	return true
@@ -186,11 +191,14 @@ func (v *view) advance() {
 		return
 	}
 	c := fsm.AdvanceRollout{RolloutProgress: v.rollout.RolloutProgress, Excuse: v.oldIsIll() && len(v.badLaunches()) > 0}
-	p, obstacle := &c.RolloutProgress, ""
-	if v.stage() > 0 {
+	p := &c.RolloutProgress
+	obstacle, isHeld := v.advanceOnVolumes(&c)
+	switch {
+	case isHeld:
+	case v.stage() > 0:
 		c.Remeasure = v.advanceStage(p)
 		obstacle = v.stageObstacle(p.Waiting)
-	} else {
+	default:
 		obstacle = v.advanceReplacing(p)
 	}
 	switch obstacle = strings.ToValidUTF8(obstacle, "?"); p.State { // or the log would never store what is proposed
@@ -277,6 +285,9 @@ func (v *view) obstacle(progressAt time.Time) string {
 func (v *view) capacityAdvice() string {
 	if v.perNode != nil {
 		return v.perNode.advice()
+	}
+	if v.volumes != nil {
+		return ""
 	}
 
 	advice := v.budgetAdvice()

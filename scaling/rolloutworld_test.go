@@ -29,12 +29,13 @@ const (
 type world struct {
 	*scene
 	now                           time.Time
-	behaves                       map[int]string // by version
-	port                          int            // of the next version
-	fullDisk                      string         // a node that can start nothing, and says so
-	crashing                      string         // a node on which every new instance exits
-	hanging                       string         // a node on which nothing ends
-	silent                        string         // a node that does not answer
+	behaves                       map[int]string    // by version
+	port                          int               // of the next version
+	mounts                        []fsm.VolumeMount // of the next version
+	fullDisk                      string            // a node that can start nothing, and says so
+	crashing                      string            // a node on which every new instance exits
+	hanging                       string            // a node on which nothing ends
+	silent                        string            // a node that does not answer
 	dbDown, noTraffic, coldStarts bool
 	evidence                      scaling.Evidence
 	// proxies judge plain deploys; nil for none.
@@ -65,6 +66,7 @@ func (w *world) version(behaviour string) fsm.PutTemplate {
 	w.behaves[last.Version+1] = behaviour
 	c := template("app", 0.1)
 	c.Template.Args, c.Template.Networking = []string{strconv.Itoa(last.Version + 1)}, &fsm.Networking{Port: w.port}
+	c.Template.Volumes = w.mounts
 	return c
 }
 
@@ -88,7 +90,7 @@ func (w *world) tick() {
 	w.t.Helper()
 	w.now = w.now.Add(time.Second)
 	for _, i := range w.in(fsm.Planned, fsm.Starting, fsm.Running, fsm.Draining) {
-		if r := w.next(i); r.State != i.State || r.Health != i.Health {
+		if r := w.next(i); (r.State != i.State || r.Health != i.Health) && !w.State().IsOnDownNode(i) {
 			n, _ := w.State().Nodes.Get(i.Node)
 			w.must(w.t, fsm.ReportInstances{Node: i.Node, NodeIncarnation: n.Incarnation, Reports: []fsm.InstanceReport{r}})
 		}
@@ -98,6 +100,7 @@ func (w *world) tick() {
 	p := scaling.Planner{Term: fsmtest.Term, NewID: w.id, Evidence: w.measure(), Findings: w.findings()}.Plan(w.State(), w.now)
 	w.must(w.t, p.Commands()...)
 	g := w.group()
+	g.Update = w.State().StrategyOf(&g)
 	_, active, healthy := tally(w.State(), "web")
 	w.checkWatch()
 	if left := w.servedNodes(); left < served-g.Strategy().MaxUnavailable && !w.mayDropBadVersion() {

@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -33,6 +34,12 @@ func (v *view) planRuns() {
 		case r.State == fsm.RunStopping, r.State == fsm.RunPending && r.First:
 		case v.group.Deleting && !r.First:
 			cause = "the group was deleted"
+		case r.IsScheduled() && r.State.Unclaimed():
+			cause = v.awaitScheduledRun(r)
+		case r.State == fsm.RunPending && v.runWait() != "":
+			if !v.wakeAt(r.CreatedAt.Add(runPatience)) {
+				cause = fmt.Sprintf("could not start within %s: %s", runPatience, v.runWait())
+			}
 		case r.State == fsm.RunPending:
 			cause = v.placeRun(r)
 		case !v.wakeAt(r.PlacedAt.Add(r.Timeout.Std())):
@@ -50,12 +57,18 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	if t == nil {
 		return r.Release.String() + " was deleted"
 	}
+	obstacle = cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t))
+	if obstacle != "" {
+		return obstacle
+	}
+
 	for name, p := range v.fleet.named {
 		p.shunned = slices.Contains(r.FaultyNodes, name)
 	}
 	best := pick(v.fleet.candidates(v.group, t), r.Group, t, nil)
 	if best != nil {
 		best.reserve(t)
+		v.bindVolumes(best.node.Name)
 		v.out.RunNodes = append(v.out.RunNodes, best.node.Name)
 		v.out.Commands = append(v.out.Commands, fsm.PlaceRun{Group: r.Group, Run: r.ID, Launch: fsm.Launch{ID: v.NewID(), Node: best.node.Name}, Term: v.Term})
 	} else if len(v.Avoid) == 0 {
@@ -75,7 +88,7 @@ func (v *view) awaitRun() {
 	}
 	v.forget()
 	obstacle := ""
-	if v.fleet.state.MayPlace(r) {
+	if v.fleet.state.MayPlace(r) && v.runWait() == "" {
 		obstacle = v.placeAwaitedRun()
 	}
 	if p := v.progressAt(r, obstacle); p != v.rollout.RolloutProgress {
@@ -101,12 +114,17 @@ func (v *view) progressAt(r *fsm.Run, obstacle string) fsm.RolloutProgress {
 	switch failure := fmt.Sprintf("%s failed: %s", r.Title(), r.Reason); {
 	case r.State == fsm.RunUnknown:
 		return fsm.RolloutProgress{State: fsm.RolloutPaused, AsksAbout: r.ID, Outcome: fmt.Sprintf("the outcome of %s is unknown: %s", r.Title(), r.Reason)}
-	case r.State.Terminal() && v.group.Update.RollsBack() && !v.back.IsZero():
-		return fsm.RolloutProgress{State: fsm.RolloutRollingBack, Outcome: failure}
 	case r.State.Terminal():
-		return fsm.RolloutProgress{State: fsm.RolloutFailed, AsksAbout: r.ID, Outcome: failure}
+		var p fsm.RolloutProgress
+		p.State, p.Outcome = v.afterFailure(failure)
+		if p.State == fsm.RolloutFailed {
+			p.AsksAbout = r.ID
+		}
+		return p
 	case v.rolloutIs(fsm.RolloutPaused):
 		return v.rollout.RolloutProgress
+	case r.State == fsm.RunPending && v.runWait() != "":
+		return fsm.RolloutProgress{State: fsm.RolloutRunning, Waiting: fmt.Sprintf("%s cannot start yet: %s", r.Title(), v.runWait())}
 	case obstacle != "":
 		return fsm.RolloutProgress{State: fsm.RolloutStalled, Outcome: fmt.Sprintf("%s cannot start: %s", r.Title(), obstacle)}
 	}

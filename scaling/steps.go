@@ -59,9 +59,15 @@ func (v *view) missing(s *side) int {
 // surge, the maximum size and the nodes allow.
 func (v *view) fill(s *side) {
 	missing := v.missing(s)
-	if missing <= 0 || s.template == nil {
+	if missing <= 0 || s.template == nil || v.volumes.IsFrozen() {
 		return
 	}
+	obstacle := v.volumeObstacle(s.release, s.template)
+	if obstacle != "" {
+		v.launch(s, Placement{Unplaced: missing, Reason: obstacle}, fsm.LaunchInstances{})
+		return
+	}
+
 	allowed, trial := v.heldBack(s.backoff, missing)
 	allowed = v.rateLimited(allowed)
 	room, stopsFirst := v.room(s), v.stopsFirst()
@@ -79,7 +85,7 @@ func (v *view) fill(s *side) {
 	c.Replaces, c.Cause = v.cause(s, len(p.Nodes), trial)
 	if n := len(p.Nodes) - room; n > 0 && len(p.Nodes) > 0 {
 		why := v.earlyStopCause()
-		v.stop(take(&v.leaving, n, leaverOrder), why)
+		v.stop(take(&v.leaving, n, v.leaverOrder), why)
 		if stopsFirst {
 			p.Nodes = p.Nodes[:max(room, 0)]
 		}
@@ -106,6 +112,8 @@ func (v *view) ceiling(s *side) int {
 func (v *view) heldBack(b Backoff, missing int) (allowed int, trial bool) {
 	v.wakeAt(b.Until)
 	switch {
+	case v.skipsBackoff():
+		return missing, false
 	case missing > b.Held:
 		return missing - b.Held, false
 	case b.Trial.IsZero() || v.wakeAt(b.Trial):
@@ -157,7 +165,7 @@ func (v *view) unblock(t *fsm.Template) {
 	}
 	for k, i := range v.leaving {
 		p := v.fleet.named[i.Node]
-		if sick(i) && p != nil && v.group.Allows(p.node) && p.barred(v.group, t) == "" {
+		if sick(i) && p != nil && v.fleet.allows(v.group, p) && p.barred(v.group, t) == "" {
 			v.leaving = slices.Delete(slices.Clone(v.leaving), k, k+1)
 			v.stop([]*fsm.Instance{i}, "unhealthy, and its replacement needs the capacity")
 			return
@@ -177,6 +185,7 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 	}
 	for _, node := range p.Nodes {
 		c.Launches = append(c.Launches, fsm.Launch{ID: v.NewID(), Node: node})
+		v.bindVolumes(node)
 	}
 	v.out.Launches += len(c.Launches)
 	v.out.Trial = v.out.Trial || c.Trial
@@ -249,7 +258,7 @@ func (v *view) leaveCause() string {
 // retire drains leaving instances whose replacements are healthy.
 func (v *view) retire() {
 	cause := v.leaveCause()
-	v.stop(take(&v.leaving, v.budget(false), leaverOrder), cause+"; enough other instances are healthy")
+	v.stop(take(&v.leaving, v.budget(false), v.leaverOrder), cause+"; enough other instances are healthy")
 }
 
 // forget removes rows of ended instances: all but the newest few, and all that

@@ -87,6 +87,10 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 		if !sick(i) || i.HealthReason == fsm.HealthFlapping { // that it answers now is no news of one that flaps
 			continue
 		}
+		if s.IsOnDownNode(i) { // its health is out of date, and nothing could replace it
+			continue
+		}
+
 		g, _ := s.Groups.Get(i.Group)
 		if t := versions.template(i.Template, i.Version); t != nil && askable(g.Check(t)) {
 			suspected[id] = true

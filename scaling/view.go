@@ -42,7 +42,14 @@ type view struct {
 	lingering int
 	// perNode is nil unless the group runs on every node.
 	perNode *everyNode
-	out     GroupPlan
+
+	// volumes is nil unless the group mounts volumes. moved has the reservation on the target of their move, and no instances.
+	volumes *fsm.VolumeSet
+	moved   side
+	// successorObstacle says why the group's release could not start on the volumes after the old instance, or "".
+	successorObstacle string
+
+	out GroupPlan
 }
 
 // side is one of the parts that a group's size is split into.
@@ -65,22 +72,25 @@ type side struct {
 }
 
 func newView(f *Fleet, g *fsm.Group, p Planner) *view {
-	g = withStrategy(g)
+	g = withStrategy(f.state, g)
 	v := &view{Planner: p, fleet: f, group: g, all: f.groups[g.Name], rollout: f.state.ActiveRollout(g.Name), out: GroupPlan{Group: g.Name}}
 	v.all, v.control = withoutControl(v.all)
 	v.traffic = f.state.TrafficSplit(g.Name)
 	v.awaitedRun = f.state.AwaitedRun(g.Name)
+	v.volumes = f.state.AttachedVolumes(g.Name)
 	v.sort()
 	v.sortIntoSlots()
 	v.back = v.wayBack()
 	v.updating = !v.back.IsZero() || slices.ContainsFunc(v.all, func(i *fsm.Instance) bool { return i.State.Active() && v.outdated(i) })
 	v.assign(&v.own, g.Release())
-	if !v.back.IsZero() && (v.isTrying() || v.own.backoff.Failures > 0) { // what a user takes back is the last resort
+	needsOld := v.isTrying() || v.own.backoff.Failures > 0 // what a user takes back is the last resort
+	if !v.back.IsZero() && needsOld && v.rollbackObstacle() == "" {
 		v.assign(&v.old, v.back)
 	}
 	v.out.Backoff = v.own.backoff
 	v.split()
 	v.limitHarm()
+	v.holdOldInstance()
 	v.sizeBaseline()
 	return v
 }
@@ -99,7 +109,7 @@ func (v *view) sort() {
 			v.ended = append(v.ended, i)
 		case !i.State.Active():
 			v.ending = append(v.ending, i)
-		case !v.fleet.ready(i.Node) || v.isMisplaced(i) || (sick(i) && !v.spared(i)) || moved[i.ID]:
+		case v.mustLeave(i) || moved[i.ID]:
 			v.leaving = append(v.leaving, i)
 		case v.traffic.PoolOf(i) == fsm.PoolBaseline:
 			v.baseline.usable = append(v.baseline.usable, i)
@@ -109,6 +119,14 @@ func (v *view) sort() {
 			v.own.usable = append(v.own.usable, i)
 		}
 	}
+}
+
+// mustLeave reports whether an active instance is to be replaced, because of its node or its health.
+func (v *view) mustLeave(i *fsm.Instance) bool {
+	if v.volumes != nil {
+		return v.leavesVolumes(i)
+	}
+	return !v.fleet.ready(i.Node) || v.isMisplaced(i) || (sick(i) && !v.spared(i))
 }
 
 // assign gives a side the release that it launches.
@@ -232,9 +250,10 @@ func victimRank(i *fsm.Instance) int {
 }
 
 // leaverOrder is who goes first of those that are to be replaced: what does
-// not serve, then the oldest.
-func leaverOrder(a, b *fsm.Instance) int {
-	return cmp.Or(cmp.Compare(victimRank(a), victimRank(b)), cmp.Compare(a.ID, b.ID))
+// not serve, then what is on a down node, then the oldest.
+func (v *view) leaverOrder(a, b *fsm.Instance) int {
+	isOnDownNode := v.fleet.state.IsOnDownNode
+	return cmp.Or(cmp.Compare(victimRank(a), victimRank(b)), falseFirst(isOnDownNode(b), isOnDownNode(a)), cmp.Compare(a.ID, b.ID))
 }
 
 // stop adds commands that drain instances, and counts them as ending.

@@ -23,7 +23,7 @@ import (
 const appsEnv = "PACELINE_E2E_APPS"
 
 // features have a test and a cluster of their own.
-var features = []string{"https", "private"}
+var features = []string{"https", "private", "shop"}
 
 // patience bounds every wait; nothing depends on its length.
 const patience = 3 * time.Minute

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -53,6 +54,7 @@ type node struct {
 	name    string
 	ip      string
 	flags   []string // in addition to those of all nodes
+	gid     uint32   // its process's group, by which a packet filter can tell its connections; 0 for the test's own
 	process *process
 }
 
@@ -152,7 +154,12 @@ func (c *cluster) startNode(n *node) {
 		"--open-api", "--profile", "wan", "--shutdown-delay", "3s", "--log-format", "text", "--access-log", "0.0001",
 		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node",
 	}
-	n.process = c.start(n.name, exec.Command(c.binary, append(args, n.flags...)...))
+
+	cmd := exec.Command(c.binary, append(args, n.flags...)...)
+	if n.gid != 0 {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Gid: n.gid}}
+	}
+	n.process = c.start(n.name, cmd)
 }
 
 // awaitNode waits until a node has registered with a new incarnation, and has caught up.
@@ -195,6 +202,43 @@ func (c *cluster) restartNode(n *node) {
 
 	c.startNode(n)
 	c.awaitNode(n, before.Incarnation)
+}
+
+func (c *cluster) leader() *node {
+	var leader *node
+	c.eventually("a leader", func() error {
+		status, err := c.api.Cluster(c.ctx)
+		if err != nil {
+			return err
+		}
+
+		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == status.Leader && !n.process.hasExited() })
+		if i < 0 {
+			return fmt.Errorf("the leader is %q", status.Leader)
+		}
+		leader = c.nodes[i]
+		return nil
+	})
+	return leader
+}
+
+func (c *cluster) nodesBut(not *node) []*node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == not })
+}
+
+func (c *cluster) incarnation(n *node) uint64 {
+	var row *fsm.Node
+	c.eventually("the state of "+n.name, func() (err error) {
+		row, err = c.api.GetNode(c.ctx, n.name, client.WithConsistency(client.Strong))
+		return err
+	})
+	return row.Incarnation
+}
+
+// crash kills a node with SIGKILL. Its instances keep running.
+func (c *cluster) crash(n *node) {
+	must(c.t, n.process.cmd.Process.Kill())
+	<-n.process.exited
 }
 
 // shell runs commands as a user would in the root of the repository, and returns their standard output.

@@ -15,16 +15,19 @@ need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); 
 need curl /usr/bin/curl
 need haproxy /usr/sbin/haproxy
 need iproute2 /usr/sbin/ip
+need iptables /usr/sbin/iptables
 need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
 need openssl /usr/bin/openssl
+need postgresql-15 /usr/lib/postgresql/15/bin/postgres
 need redis-server /usr/bin/redis-server
 need_module gunicorn gunicorn
 need_module python3-django django
 need_module python3-grpc-tools grpc_tools.protoc
 need_module python3-grpcio grpc
 need_module python3-protobuf google.protobuf
+need_module python3-psycopg2 psycopg2
 need_module python3-venv ensurepip
 
 if ((${#missing[@]} == 0)); then
@@ -34,6 +37,14 @@ fi
 if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
   echo "the applications need Debian's packages; as root, run: apt-get install ${missing[*]}" >&2
   exit 1
+fi
+
+# Debian would create a database server for the system, and start it. Those that exist stay as they are.
+if [[ " ${missing[*]} " == *" postgresql-15 "* ]]; then
+  settings=/etc/postgresql-common/createcluster.d/paceline-tests.conf
+  trap 'rm -f "$settings"' EXIT
+  mkdir -p "${settings%/*}"
+  echo 'create_main_cluster = false' >"$settings"
 fi
 
 echo "installing ${missing[*]}"

@@ -3,6 +3,7 @@
 package apps_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -28,8 +29,9 @@ func (c *cluster) start(name string, cmd *exec.Cmd) *process {
 	must(c.t, err)
 	defer log.Close() //nolint:errcheck // the child has its own copy
 
-	cmd.Env = c.environment()
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // so that Ctrl-C reaches only the test
+	cmd.Env = append(c.environment(), cmd.Env...)
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
+	cmd.SysProcAttr.Setsid = true // so that Ctrl-C reaches only the test
 	cmd.Stderr = log
 	if cmd.Stdout == nil {
 		cmd.Stdout = log

@@ -104,3 +104,25 @@ func TestUpgradeUnderPage(t *testing.T) {
 	  draw()
 	  same([text('#notice').startsWith(own.name + ' now runs v99'), text('#notice button')], [true, 'Reload'])`)
 }
+
+// The instance of a group with a volume outlasts its node, and keeps its healthy row.
+func TestNodeOfVolumeFails(t *testing.T) {
+	t.Parallel()
+	ctx := browser(t)
+	c := newTrio(t)
+	token := c.run("token", "create", "anna", "--role", "viewer")
+	c.run("deploy", "db", "--command", "@sample", "--volume", "data", "--min", "1")
+	defer c.run("group", "delete", "db", "--wait")
+
+	must(t, chromedp.Do(ctx, chromedp.Navigate(strings.Replace(c.base, "http", "https", 1)+"/ui/"), chromedp.WaitReady(".login")))
+	holder := drive(t, ctx, `await signIn('`+token+`'); return state.volumes[0].node`)
+
+	must(t, c.procs[holder].Process.Signal(syscall.SIGSTOP))
+	defer func() { must(t, c.procs[holder].Process.Signal(syscall.SIGCONT)) }()
+
+	drive(t, ctx, applicationTools+`
+	  await see('h1', /^Node `+holder+` is down/)
+	  await visit('/ui/groups/db')
+	  await see('#page', /0 of 1 healthy, 1 unknown.*data is on `+holder+`, which is down/)
+	  same([instances('db')[0].health, $('.mark.healthy')], ['healthy', null])`)
+}

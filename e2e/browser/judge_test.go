@@ -11,7 +11,7 @@ const healthy = `(() => {
   const running = (id, node, health = 'healthy') => ({ id, node, group: 'web', state: 'running', health, since })
   return {
     cluster: { leader: 'n1', quorum: { voters: 3, healthy: 3, canLose: 1 }, members: ['n1', 'n2', 'n3'].map(name => ({ name, status: 'alive', lastContactMs: 10 })) },
-    groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], warnings: [], rollouts: [],
+    nodes: [], groups: [{ name: 'web', desired: 2 }], instances: [running('a', 'n1'), running('b', 'n2')], problems: [], warnings: [], rollouts: [],
     traffic: { now: { at: Date.now(), requests: 10, errors: 0, groups: { web: { requests: 10, errors: 0 } } } },
   }
 })()`
@@ -20,7 +20,7 @@ const healthy = `(() => {
 func TestJudge(t *testing.T) {
 	const (
 		quorum = `{ kind: 'quorum', message: 'losing one more voter would block all changes: 2 of 3 are healthy' }`
-		down   = `{ kind: 'node', name: 'n3', message: 'node n3 is down: no contact' }`
+		down   = `{ code: 'node_down', kind: 'node', name: 'n3', message: 'node n3 is down: no contact' }`
 		low    = `{ kind: 'node', name: 'n1', message: 'node n1: the disk is almost full: 90 MiB left' }`
 		errors = `{ kind: 'group', name: 'web', message: '50% of requests to group web are failing (5 of 10): they time out' }`
 	)
@@ -34,6 +34,8 @@ func TestJudge(t *testing.T) {
 		"one request failed":      {`s.traffic.now.groups.web.errors = 5`, "ok", "Cluster is healthy"},
 		"requests fail":           {`s.problems = [` + errors + `]`, "bad", "50% of requests to group web are failing (5 of 10)"},
 		"a node, then the quorum": {`s.problems = [` + quorum + `, ` + down + `]`, "bad", "Node n3 is down. Requests are succeeding."},
+		"a node leads":            {`s.problems = [` + errors + `, ` + down + `]; s.traffic.now.errors = 5`, "bad", "Node n3 is down"},
+		"two nodes":               {`s.problems = [{ ...` + down + `, name: 'n2' }, ` + down + `]; s.traffic.now = null`, "bad", "Nodes n2 and n3 are down"},
 		"traffic is unknown":      {`s.problems = [` + down + `]; s.traffic.now = null`, "bad", "Node n3 is down"},
 		"a warning":               {`s.warnings = [` + low + `]`, "watch", "Node n1: the disk is almost full. Requests are succeeding."},
 		"problems come first":     {`s.warnings = [` + low + `]; s.problems = [` + errors + `]`, "bad", "50% of requests to group web are failing (5 of 10)"},

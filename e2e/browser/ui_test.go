@@ -20,6 +20,10 @@ func TestPages(t *testing.T) {
 		  await openSheet('scale-group')
 		  confirm()
 		  await until('a refusal', () => $('#sheet-failure'))`},
+		{path: "/ui/groups/web/logs", ready: ".log div"},
+		{path: "/ui/groups/web/settings"},
+		{path: "/ui/groups/web/volumes"},
+		{path: "/ui/groups/web/crons"},
 		{path: "/ui/groups/web/policies"},
 		{path: "/ui/groups/web/rollouts"},
 		{path: "/ui/groups/web/versions"},

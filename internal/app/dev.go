@@ -105,12 +105,13 @@ func (o *devOptions) check(chosen bool) error {
 }
 
 func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
-	dir := o.dataDir
-	if dir == "" {
-		if dir, err = os.MkdirTemp("", "paceline-dev-"); err != nil {
-			return err
-		}
+	dir, err := makeDevDir(o.dataDir)
+	if err != nil {
+		return err
+	}
+	if o.dataDir == "" {
 		defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+		defer warnOfTemporaryVolumes(ctx, dir, os.Stderr)()
 	}
 	began := time.Now()
 	nodes, err := startDev(ctx, o, dir)

@@ -16,6 +16,7 @@ import (
 var otherVariables = []string{
 	"PACELINE_ENDPOINTS", "PACELINE_TOKEN", "PACELINE_INSTANCE", "PACELINE_GROUP", "PACELINE_NODE",
 	"PACELINE_ZONE", "PACELINE_ADDRESS", "PACELINE_API", "PACELINE_DIR", "PACELINE_USER_DATA",
+	"PACELINE_CRON", "PACELINE_SCHEDULED_AT",
 }
 
 // unknownVariables names the variables of an environment that look like

@@ -28,7 +28,7 @@ permanently lost: writes that only they had are discarded.
 Without --force it changes nothing and prints the last index of the node's log.
 Use --force on one node only, the survivor with the highest index.
 
-Never empty the data directory of a survivor: it holds keyspace data and
+Never empty the data directory of a survivor: it holds volumes, keyspace data and
 artifacts that may exist nowhere else. On the other survivors, delete the
 directory "raft" in it and nothing else.
 

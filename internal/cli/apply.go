@@ -18,7 +18,7 @@ import (
 
 // kinds are those that files describe, in the order in which they need each
 // other, with a field that each must have and no other has.
-var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
+var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
 
 // item is one description of a resource in a file.
 type item struct {
@@ -26,6 +26,8 @@ type item struct {
 	kind   string
 	names  []string // see pathOf
 	fields document
+	// artifactFile is the file in which a template's artifact is written. A path is relative to it.
+	artifactFile string
 }
 
 // String names the item as commands do: "policy web busy".
@@ -43,17 +45,14 @@ func itemOf(source string, d document) (item, error) {
 		}
 	}
 	if i.kind == "" {
-		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, keyspace or notifier"}
+		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, cron, keyspace or notifier"}
 	}
 	delete(d, "kind")
 	if err := asciiHosts(d); err != nil {
 		return i, usagef("%s: %v", source, err)
 	}
-	if i.kind == "template" {
-		runProcess(d)
-	}
 	needs := []string{"name"}
-	if i.kind == "policy" {
+	if i.kind == "policy" || i.kind == "cron" {
 		needs = []string{"group", "name"}
 	}
 	for _, field := range needs {
@@ -88,12 +87,16 @@ func (a *app) items(paths []string) ([]item, error) {
 				if at := slices.IndexFunc(list, func(x item) bool { return x.String() == i.String() }); at >= 0 {
 					return nil, usagef("%s: %s is already defined in %s", i.source, i, list[at].source)
 				}
+				i.artifactFile = file
 				list = append(list, i)
 			}
 		}
 	}
 	if len(list) == 0 {
 		return nil, usagef("no resources found in %s", strings.Join(paths, ", "))
+	}
+	if err := completeTemplates(list); err != nil {
+		return nil, err
 	}
 	rank := func(i item) int {
 		return slices.IndexFunc(kinds, func(k struct{ name, field string }) bool { return k.name == i.kind })
@@ -152,7 +155,7 @@ func applyCommand(a *app) *cobra.Command {
 			if hash == "" && cmd.Flags().Changed("plan") { // an unset variable must not switch the check off
 				return usagef("--plan is empty; use the hash from the last line of `paceline plan`")
 			}
-			req, err := f.request(a)
+			req, err := f.request(ctx, a)
 			if err != nil {
 				return err
 			}
@@ -160,13 +163,13 @@ func applyCommand(a *app) *cobra.Command {
 			if a.waitsForWatch && *wait == 0 {
 				*wait = noTimeLimit
 			}
-			return a.apply(ctx, c, req, *wait)
+			return a.apply(ctx, c, req, f.programs, *wait)
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
 A file contains one or more YAML documents, or one JSON document. Each document has a kind
-(template, group, policy, keyspace or notifier), a name and the resource's API fields; a policy
-also names its group. Omitted fields are reset to their defaults, except a group's desired size
+(template, group, policy, cron, keyspace or notifier), a name and the resource's API fields; a policy
+or cron also names its group. Omitted fields are reset to their defaults, except a group's desired size
 and a policy's evaluationPeriods, which keep their current values. Nothing is deleted without
 --prune, which requires either --plan or a list of names. Notifiers are pruned only by name, or
 if the files define at least one. For example:
@@ -180,7 +183,10 @@ if the files define at least one. For example:
   name: web
   template: web
   minSize: 2
-  maxSize: 5`
+  maxSize: 5
+
+A template with "extends: NAME" inherits the fields of another template in the files; null removes
+one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.`
 	f.add(cmd)
 	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
 	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
@@ -190,7 +196,7 @@ if the files define at least one. For example:
 }
 
 // apply makes a plan and applies exactly that one, so it knows what was done even if the first answer is lost.
-func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, wait time.Duration) error {
+func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyRequest, programs []localProgram, wait time.Duration) error {
 	var meta client.Meta
 	plan, err := c.Plan(ctx, req, client.Capture(&meta))
 	if err != nil {
@@ -201,6 +207,9 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 			return err
 		}
 		return &usageError{text: "nothing was changed: " + why, hint: "to apply this plan, add --plan " + plan.Hash}
+	}
+	if err := a.uploadPrograms(ctx, c, programs); err != nil {
+		return err
 	}
 	if req.Plan = plan.Hash; plan.Hash != "" {
 		done, err := c.Apply(ctx, req, client.Capture(&meta))

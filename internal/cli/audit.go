@@ -40,6 +40,8 @@ func auditedAct(r *fsm.AuditRecord) string {
 		return r.Command
 	case r.Refused != "":
 		return act + ": " + strings.ReplaceAll(string(r.Refused), "_", " ")
+	case r.Program != "":
+		return fmt.Sprintf("%s (%.40s)", act, r.Program)
 	default:
 		return act
 	}

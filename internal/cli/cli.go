@@ -96,7 +96,8 @@ func New(o Options) *cobra.Command {
 		statusCommand(a), deployCommand(a), logsCommand(a), templateCommand(a), groupCommand(a), rolloutCommand(a), policyCommand(a), autoscalerCommand(a), instanceCommand(a), serviceCommand(a), sessionCommand(a), keyspaceCommand(a), shardCommand(a), kvCommand(a), jobCommand(a),
 		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
 	)
-	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), notifierCommand(a), certificateCommand(a))
+	root.AddCommand(backtestCommand(a), costCommand(a), planCommand(a), exportCommand(a), runCommand(a), runsCommand(a), cronCommand(a), notifierCommand(a), certificateCommand(a))
+	root.AddCommand(execCommand(a), volumeCommand(a))
 	return root
 }
 
@@ -115,6 +116,9 @@ func Run(ctx context.Context, root *cobra.Command, args []string) int {
 	}
 	if errors.Is(err, errDiffers) {
 		return ExitDiffers
+	}
+	if status, is := errors.AsType[commandExit](err); is {
+		return int(status)
 	}
 	explainOldNode(c, err)
 	tell(root.ErrOrStderr(), c, outputOf(args), err)

@@ -25,6 +25,8 @@ type deployment struct {
 	template, group document
 	// upload is the new program; its Artifact is nil if the program stays.
 	upload uploaded
+	// imageIsUnknown says that no node could inspect the image at the deploy.
+	imageIsUnknown bool
 }
 
 func deployCommand(a *app) *cobra.Command {
@@ -42,6 +44,7 @@ func deployCommand(a *app) *cobra.Command {
 			"paceline deploy web --env COLOR=blue             # same program, new setting\n"+
 			"paceline deploy api ./build/api --internal       # reachable only from the cluster's machines\n"+
 			"paceline deploy web --link api                   # sets API_URL, API_HOST and API_PORT\n"+
+			"paceline deploy db --image postgres:17 --volume data:/var/lib/postgresql/data --internal=5432/tcp\n"+
 			"paceline deploy web --env-file .env --check-host example.org --buffer-requests",
 		checked(cobra.RangeArgs(1, 2)), func(ctx context.Context, c *client.Client, args []string) error {
 			d := &deployment{app: a, c: c, name: args[0], template: document{}, group: document{}}
@@ -54,8 +57,12 @@ func deployCommand(a *app) *cobra.Command {
 			if err := d.completeLinks(ctx, cmd); err != nil {
 				return err
 			}
+			if err := d.completeMounts(ctx, cmd); err != nil {
+				return err
+			}
 			a.tellPushedMetric(cmd, d.name)
-			g, err := d.write(ctx, append(scaleOn(cmd), client.WithReason(cmp.Or(*reason, "deploy"))))
+			opts := slices.Concat(scaleOn(cmd), changeVolumes(cmd))
+			g, err := d.write(ctx, append(opts, client.WithReason(cmp.Or(*reason, "deploy"))))
 			if err != nil {
 				return err
 			}
@@ -64,6 +71,7 @@ func deployCommand(a *app) *cobra.Command {
 			if err := d.follow(ctx, g, *detach); err != nil {
 				return err
 			}
+			d.warnOfFetchedImage(ctx)
 			if err := d.printPrivateServices(ctx, cmd, g); err != nil || *detach {
 				return err
 			}
@@ -79,6 +87,9 @@ in their common encodings.
 
 The new version is rolled back if its requests fail, time out or are much slower than the old version's. The
 cluster keeps watching for that after the rollout, for 5 minutes by default; --wait-watch waits for the result.
+
+A group with a --volume has one instance, which stops before the next one starts. Once a version has been healthy
+on the data, only you can roll it back.
 
 With --https, or when it adds a host to an HTTPS service, it then waits for the certificates that are missing.
 A failed order never rolls the version back.
@@ -148,6 +159,7 @@ func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Grou
 	}
 
 	d.printNotes(done.Notes)
+	d.warnOfImage(done.Image)
 	d.printChanges(done.Changes)
 
 	g := &done.Group

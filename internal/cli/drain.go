@@ -29,6 +29,7 @@ func nodeDrain(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.noteStaying(ctx, c, args[0])
 			if err := a.awaitDrain(ctx, c, args[0], *wait, meta.Index); err != nil {
 				return err
 			}
@@ -38,6 +39,18 @@ func nodeDrain(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would move where, and what could not be placed, without changing anything")
 	wait = waitFlag(cmd, "the node's instances are replaced by healthy ones, its runs have ended and its shards have moved")
 	return a.live(cmd, nodeNames)
+}
+
+// noteStaying names what a drain leaves on a node. The drain has begun, so a failed read is no error.
+func (a *app) noteStaying(ctx context.Context, c *client.Client, node string) {
+	st, err := c.DrainStatus(ctx, node, strong)
+	if err != nil {
+		return
+	}
+
+	for _, s := range st.Staying {
+		_, _ = fmt.Fprintf(a.Err, "note: %s; %s\n", clean(s.Message), clean(s.Hint))
+	}
 }
 
 // previewDrain shows what draining a node would do.

@@ -67,6 +67,9 @@ func codeOf(err error) int {
 	if run, is := errors.AsType[runError](err); is {
 		return run.exitCode()
 	}
+	if _, is := errors.AsType[*consoleError](err); is {
+		return exitNoStatus
+	}
 	kind := client.CodeOf(err)
 	if f, is := errors.AsType[*fsm.Error](err); is {
 		kind = f.Kind
@@ -202,6 +205,9 @@ func (n flagNames) name(field string) string {
 		case "as":
 			return "the NAME of --link"
 		}
+	}
+	if flag := mountFlagOf(field); flag != "" && n["volumes"] != "" {
+		return flag
 	}
 
 	for path, rest := field, ""; path != ""; {

@@ -42,7 +42,7 @@ func groupCommand(a *app) *cobra.Command {
 	r.flagGroups = deployFlagGroups
 	r.preset = dropEmptyPublicService
 	r.check = func(cmd *cobra.Command, d document) error { return completeHTTPS(cmd, d, nil) }
-	r.after = a.checkCertificates
+	r.after = a.afterGroupWrite
 	return noun("group", "Manage groups of instances",
 		groupStatus(a), groupWhy(a), r.create(createGroup), r.update(updateGroup), groupGet(a), groupList(a), groupDelete(a), groupScale(a), groupRetry(a), groupMaintenance(a),
 		groupRollback(a), groupRestart(a), groupPromote(a), groupPause(a), groupResume(a), groupDecisions(a), groupActivities(a), groupAdvise(a), groupWatch(a))
@@ -71,6 +71,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	httpsFields(cmd, f)
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
+	changeVolumesFlag(cmd)
 }
 
 // Examples of the verbs that all resources have.
@@ -123,12 +124,13 @@ func groupList(a *app) *cobra.Command {
 func groupDelete(a *app) *cobra.Command {
 	var w writeFlags
 	var wait *time.Duration
-	cmd := a.verb("delete NAME", "Drain a group's instances and delete it", "paceline group delete web --wait", exactly(1),
+	cmd := a.verb("delete NAME", "Drain a group's instances and delete it; its volumes are kept", "paceline group delete web --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			var meta client.Meta
 			if _, err := c.DeleteGroup(ctx, args[0], append(w.options(), client.Capture(&meta))...); err != nil {
 				return err
 			}
+			a.noteKeptVolumes(ctx, c, args[0])
 			if err := awaitGone(ctx, a, *wait, "group "+args[0], meta.Index, readerOf(c.GetGroup, args[0])); err != nil {
 				return err
 			}
@@ -266,6 +268,7 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 		if st.service != nil {
 			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))
 		}
+		printVolumes(w, st.Volumes)
 		a.printMaintenance(w, st.GroupStatus)
 		_, _ = fmt.Fprintf(w, "why        %s\n", clean(st.Explanation))
 		if st.LastChange != nil {

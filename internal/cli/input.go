@@ -85,7 +85,7 @@ var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defin
 // everywhere has its parent's before it.
 var textFields = []string{
 	"name", "group", "template", "command", "args", "environment", "labels", "nodeLabels", "zones", "hosts",
-	"registrySecret", "healthCheck.host", "healthCheck.headers", "healthCheck.statuses",
+	"extends", "artifact", "registrySecret", "healthCheck.host", "healthCheck.headers", "healthCheck.statuses",
 }
 
 // keepText makes the scalars of text fields the text that was written, and dates

@@ -119,6 +119,7 @@ func nodeLeave(a *app) *cobra.Command {
 			return a.said("node %s has left the cluster", args[0])
 		})
 	cmd.Long = `Make a running node leave the cluster. It stops its instances and exits with 0. Run this on any node,
-or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards.`
+or wherever you are logged in. Drain the node first: it cannot leave while keyspaces need its shards.
+If it holds a volume, move that first with "paceline volume move".`
 	return a.live(cmd, nodeNames)
 }

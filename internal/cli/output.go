@@ -190,7 +190,7 @@ func block(n *yaml.Node) {
 // colours of the words that matter.
 var colours = map[string]string{
 	"running": "32", "healthy": "32", "ready": "32", "alive": "32", "leader": "36",
-	"failed": "31", "lost": "31", "unhealthy": "31", "down": "31", "down (drained)": "31", "dead": "31",
+	"failed": "31", "lost": "31", "unhealthy": "31", "down": "31", "down (drained)": "31", "dead": "31", "missing": "31", "node down": "31",
 	"draining": "33", "stopping": "33", "starting": "33", "planned": "33", "suspect": "33",
 }
 

@@ -21,13 +21,19 @@ var errDiffers = errors.New("the cluster differs from the files")
 const pruneAll = "all"
 
 // fileFlags are the flags that plan and apply share.
-type fileFlags struct{ files, prune []string }
+type fileFlags struct {
+	files, prune  []string
+	changeVolumes bool
+	// programs are those that the files name by path; request finds them.
+	programs []localProgram
+}
 
 func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.GroupID = groupTools
 	cmd.Flags().StringArrayVarP(&f.files, "file", "f", nil, "YAML or JSON file, a directory of such files, or - for standard input (repeatable)")
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
+	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, changeVolumesHelp)
 }
 
 // noArgs refuses an argument, and names the flag that it was probably meant for.
@@ -43,7 +49,7 @@ func (f *fileFlags) noArgs(cmd *cobra.Command, args []string) error {
 }
 
 // request reads the files.
-func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
+func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyRequest, err error) {
 	if len(f.files) == 0 {
 		return req, &usageError{text: "no file specified", hint: "pass a file or directory with -f"}
 	}
@@ -56,7 +62,21 @@ func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
 			req.Delete = append(req.Delete, fsm.Ref{Kind: kind, Name: name})
 		}
 	}
+	req.ChangeVolumes = f.changeVolumes
+
 	items, err := a.items(f.files)
+	if err != nil {
+		return req, err
+	}
+
+	f.programs, err = hashPrograms(ctx, items)
+	if err != nil {
+		return req, err
+	}
+	for _, p := range f.programs {
+		req.Uploads = append(req.Uploads, p.digest)
+	}
+
 	for _, i := range items {
 		raw, err := i.fields.json()
 		if err != nil {
@@ -64,14 +84,14 @@ func (f *fileFlags) request(a *app) (req client.ApplyRequest, err error) {
 		}
 		req.Items = append(req.Items, client.Description{Kind: i.kind, Name: strings.Join(i.names, "/"), Source: i.source, Fields: raw})
 	}
-	return req, err
+	return req, nil
 }
 
 func planCommand(a *app) *cobra.Command {
 	var f fileFlags
 	cmd := a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
-			req, err := f.request(a)
+			req, err := f.request(ctx, a)
 			if err != nil {
 				return err
 			}
@@ -88,7 +108,8 @@ func planCommand(a *app) *cobra.Command {
 
 Exits with code 10 if there are changes and 0 if there are none. The last line is the plan's
 hash: pass it to apply as --plan HASH to make exactly these changes and no others.
-Use -o wide to also show the fields of new resources.`
+Use -o wide to also show the fields of new resources. Programs that the files name by path are
+hashed, but not uploaded.`
 	f.add(cmd)
 	return cmd
 }

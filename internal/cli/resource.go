@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -74,7 +75,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 	}
 	cmd = r.app.verb(verb+args, short, example, checked(cobra.RangeArgs(before, before+1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil {
+			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) {
 				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
 			d, err := r.app.readDocument(file, r.kind)
@@ -107,7 +108,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 				}
 			}
 			r.app.tellPushedMetric(cmd, name)
-			opts := append(w.options(), scaleOn(cmd)...)
+			opts := slices.Concat(w.options(), scaleOn(cmd), changeVolumes(cmd))
 			if verb == "create" && createsOnly(cmd) {
 				opts = append(opts, client.IfAbsent())
 			}
@@ -198,7 +199,7 @@ func (a *app) warnUntold(err error) {
 	}
 }
 
-// pathOf is where the API has a resource. The names of a policy are that of its
+// pathOf is where the API has a resource. The names of a policy or a cron are that of its
 // group and its own.
 func pathOf(kind string, names ...string) string {
 	switch kind {
@@ -210,6 +211,8 @@ func pathOf(kind string, names ...string) string {
 		return "/v1/notifiers/" + url.PathEscape(names[0])
 	case "policy":
 		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
+	case "cron":
+		return pathOf("group", names[0]) + "/crons/" + url.PathEscape(names[1])
 	}
 	return "/v1/groups/" + url.PathEscape(names[0])
 }
@@ -247,5 +250,8 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 	if answer.Status == http.StatusCreated {
 		return &written{answer: answer}, nil
 	}
+
+	delete(before, "status") // what the cluster records is no change of the user's
+	delete(after, "status")
 	return &written{answer: answer, changes: fsm.Compare(before, after)}, nil
 }

@@ -191,13 +191,16 @@ func reasonFlag(cmd *cobra.Command) *string {
 func groupRollback(a *app) *cobra.Command {
 	var version int
 	var rollout *int
-	cmd := a.rolloutVerb("rollback", "Roll back to the last working version", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
+	var cmd *cobra.Command
+	cmd = a.rolloutVerb("rollback", "Roll back to the last working version", "paceline group rollback web\npaceline group rollback web --to 5 --reason 'checkout is broken'",
 		func(c *client.Client, ctx context.Context, group string, opts ...client.Option) (*fsm.Rollout, error) {
+			opts = append(opts, changeVolumes(cmd)...)
 			return c.RollBackGroup(ctx, group, version, append(opts, client.IfRollout(*rollout))...)
 		})
 	cmd.Flags().IntVar(&version, "to", 0, "earlier `version` to roll back to; it must have run successfully in this group")
 	rollout = ifRolloutFlag(cmd)
 	reasonFlag(cmd)
+	changeVolumesFlag(cmd)
 	return cmd
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollout, index uint64, want fsm.RolloutState) error {
 	n := a.newNarrator(r)
 	redirect := &redirectWarning{client: c, out: a.Err}
+	var volumes volumeWait
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
 		st, err := c.GroupStatus(ctx, r.Group, opts...)
 		if err == nil && st.Rollout != nil && st.Rollout.ID > r.ID {
@@ -36,7 +38,12 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 		}
 		a.noteFailure(ctx, c, n, st)
 		n.tell(st)
-		return r.State.Terminal() || r.NeedsPerson()
+		if r.State.Terminal() || r.NeedsPerson() {
+			return true
+		}
+
+		volumes.observe(n, st)
+		return volumes.err != nil
 	})
 	switch again := fmt.Sprintf("the rollout continues; to watch it: paceline rollout status %s --watch", r.Group); {
 	case ctx.Err() != nil:
@@ -47,6 +54,8 @@ func (a *app) followRollout(ctx context.Context, c *client.Client, r *fsm.Rollou
 			p.Hint = again
 		}
 		return &p
+	case volumes.err != nil:
+		return volumes.err
 	}
 	return a.concludeRollout(ctx, c, n, r, want)
 }
@@ -179,6 +188,8 @@ func pace(st *client.GroupStatus) string {
 		return text
 	case st.EveryNode && surge == 0:
 		return fmt.Sprintf("%s, %s at a time; the old instance stops first", text, amount(st.Update.MaxUnavailable, "node"))
+	case slices.ContainsFunc(st.Volumes, func(v client.Volume) bool { return v.Attached }):
+		return text + " with a volume; the old instance stops first"
 	case surge == 0:
 		return fmt.Sprintf("%s, %d at a time; the old instance stops first", text, st.Update.MaxUnavailable)
 	case st.Update.MaxUnavailable > 0:

@@ -52,6 +52,7 @@ func runView(a *app) view[fsm.Run] {
 			{title: "VERSION", cell: func(r *fsm.Run) string { return r.Release.String() }},
 			{title: "COMMAND", cell: func(r *fsm.Run) string { return strings.Join(r.Command, " ") }},
 			{title: "STATE", cell: func(r *fsm.Run) string { return string(r.State) }},
+			{title: "CRON", cell: func(r *fsm.Run) string { return dash(r.Cron) }},
 			{title: "FIRST", wide: true, cell: func(r *fsm.Run) string { return strconv.FormatBool(r.First) }},
 			{title: "ANSWER", wide: true, cell: func(r *fsm.Run) string { return dash(string(r.Answer)) }},
 			{title: "NODE", cell: func(r *fsm.Run) string { return dash(r.Node) }},
@@ -65,14 +66,22 @@ func runView(a *app) view[fsm.Run] {
 func runCommand(a *app) *cobra.Command {
 	var req client.RunRequest
 	var detach bool
+	var console consoleFlags
 	cmd := a.verb("run GROUP -- COMMAND [ARG...]", "Run a one-off command with a group's program, settings and secrets",
-		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all", groupAndCommand,
+		"paceline run web -- bin/web migrate\npaceline run web --timeout 4h --detach -- bin/web reindex --all\npaceline run -it web -- bin/manage shell", groupAndCommand,
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if isRedirected(a.In) {
-				_, _ = fmt.Fprintln(a.Err, "warning: standard input is not passed to the command; use arguments or a file in the artifact (</dev/null silences this)")
+			if detach && console.isSet() {
+				return &usageError{text: "--detach cannot be combined with -i or -t", hint: "a console ends with its client; omit --detach"}
+			}
+			if err := a.checkConsole(console); err != nil {
+				return err
 			}
 
 			req.Command = args[1:]
+			if console.isSet() {
+				return a.runWithConsole(ctx, c, args[0], req, console)
+			}
+
 			r, err := c.StartRun(context.WithoutCancel(ctx), args[0], req) // an interrupt needs the run's id to stop it
 			if err != nil {
 				return err
@@ -85,12 +94,16 @@ func runCommand(a *app) *cobra.Command {
 	cmd.Long = `Run a command once on one node, print its output, and exit with its status.
 
 COMMAND is a path inside the group's artifact or image, or an absolute path that the nodes allow. It runs without
-a shell or standard input and is never retried. Ctrl-C stops the command; a second Ctrl-C exits without waiting.
-The exit code is 125 if the command could not start or its outcome is unknown. See also: paceline runs --help`
+a shell and is never retried. Ctrl-C stops the command; a second Ctrl-C exits without waiting.
+The exit code is 125 if the command could not start or its outcome is unknown.
+
+With -i the command gets standard input, and with -it a terminal. It then keeps no log, and is killed when this
+program is interrupted or the connection is lost. See also: paceline exec --help, paceline runs --help`
 	cmd.GroupID = groupTools
 	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "stop the command after this long (default 1h)")
 	cmd.Flags().IntVar(&req.Version, "version", 0, "template version to run (default: the group's current version)")
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of waiting for the command to finish")
+	console.add(cmd)
 	return a.live(cmd, groupNames)
 }
 

@@ -29,6 +29,7 @@ func templateView(a *app) view[fsm.Template] {
 			{title: "CPU", cell: func(t *fsm.Template) string { return limit(t.Resources.CPU, "") }},
 			{title: "MEMORY", cell: func(t *fsm.Template) string { return limit(float64(t.Resources.MemoryMiB), "MiB") }},
 			{title: "CHECK", wide: true, cell: checkSummary},
+			{title: "VOLUMES", wide: true, cell: mountsOf},
 			{title: "AGE", cell: func(t *fsm.Template) string { return a.age(t.CreatedAt) }},
 			{title: "REVISION", wide: true, cell: func(t *fsm.Template) string { return strconv.FormatUint(t.Revision, 10) }},
 			{title: "STOP", wide: true, cell: stopSummary},
@@ -80,6 +81,7 @@ func templateCommand(a *app) *cobra.Command {
 		"paceline template create cart --command /usr/bin/cart --check grpc --check-service shop.Cart\n" +
 		"paceline template create worker --command /usr/bin/worker --check ttl --check-ttl 15s\n" +
 		"paceline template create api --image team/api:3 --container-port 8000 --registry-secret team-login\n" +
+		"paceline template create db --image postgres:17 --volume data:/var/lib/postgresql/data\n" +
 		"paceline template create -f web.yaml")
 	update := r.update("paceline template update web --memory 128\n" +
 		"paceline template update web --env COLOR=blue\n" +
@@ -117,6 +119,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.tie(cmd, "secret", "secrets", secretUses)
 	f.tie(cmd, "secret-file", "secrets", secretUses)
 	linkFields(cmd, f)
+	volumeFields(cmd, f)
 	f.pairs(cmd, "label", "labels", "label to set")
 	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance")
 	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")

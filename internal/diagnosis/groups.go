@@ -20,8 +20,11 @@ type group struct {
 	unhealthy int
 	// unreachable counts the healthy instances on nodes that do not respond.
 	unreachable int
+	// stranded is an instance that waits for its node, which is down. Such instances never count as healthy.
+	stranded    *fsm.Instance
 	explanation *Explanation // nil until it is needed
 	lacksRoom   bool         // reported as no_capacity or no_private_node
+	isBlocked   bool         // reported as waiting for a volume or a node
 	isShort     bool         // reported as too_few_healthy
 }
 
@@ -40,16 +43,21 @@ func (d *diagnosis) collectGroups() {
 
 		g := named[i.Group]
 		if g != nil && !i.IsControl() {
-			g.add(i, n != nil && n.isUnreachable())
+			g.add(i, n != nil && n.isUnreachable(), d.State.IsOnDownNode(i))
 		}
 	}
 }
 
-func (g *group) add(i *fsm.Instance, isUnreachable bool) {
+func (g *group) add(i *fsm.Instance, isUnreachable, isOnDownNode bool) {
 	g.instances = append(g.instances, i)
 	if i.State.Active() {
 		g.active++
 	}
+	if isOnDownNode {
+		g.stranded = i
+		return
+	}
+
 	if i.State == fsm.Running && i.Health == fsm.Unhealthy {
 		g.unhealthy++
 	}
@@ -82,7 +90,7 @@ func (d *diagnosis) explain(g *group) Explanation {
 // noCapacity does not count from the last change of size, which an autoscaler may renew for ever.
 func noCapacity(d *diagnosis) {
 	for _, g := range d.groups {
-		if g.Deleting || g.lacksRoom || g.active >= g.Desired {
+		if g.Deleting || g.lacksRoom || g.isBlocked || g.active >= g.Desired {
 			continue
 		}
 
@@ -124,8 +132,8 @@ func tooFewHealthy(d *diagnosis) {
 		if g.Deleting || g.healthy >= g.Desired {
 			continue
 		}
-		if g.lacksRoom {
-			d.markUnknown(g.Name) // it has not ended, but no_capacity names its cause
+		if g.lacksRoom || g.isBlocked {
+			d.markUnknown(g.Name) // it has not ended, but another finding names its cause
 			continue
 		}
 
@@ -155,7 +163,7 @@ func tooFewHealthy(d *diagnosis) {
 func groupDegraded(d *diagnosis) {
 	for _, g := range d.groups {
 		serving := g.healthy - g.unreachable
-		if g.Deleting || serving >= g.Desired || g.lacksRoom || g.isShort {
+		if g.Deleting || serving >= g.Desired || g.lacksRoom || g.isBlocked || g.isShort {
 			continue
 		}
 

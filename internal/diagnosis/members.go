@@ -16,7 +16,7 @@ func (d *diagnosis) rejoinHint(name string) string {
 	if has && row.Zone != "" {
 		flags += " --zone " + row.Zone
 	}
-	return "stop it, empty its data directory, and start it with the command that paceline node invite prints on a member of the original cluster, adding " + flags
+	return "stop it, empty its data directory except for volumes/, and start it with the command that paceline node invite prints on a member of the original cluster, adding " + flags
 }
 
 // nodeRemoved names the nodes that the leader removed because they were down.

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -97,16 +98,20 @@ func restartHint(name string) string {
 
 // absentHint is the remedy for a node that is down or unreachable. A restart alone does not always bring it back.
 func (d *diagnosis) absentHint(n *node) string {
+	restart := cmp.Or(d.holderHint(n), restartHint(n.name))
 	successor := d.successorOf(n)
+	if held := d.State.VolumesOn(n.name); successor != "" && len(held) > 0 {
+		return fmt.Sprintf("node %s now has its address; if that is the same machine under a new name: paceline volume adopt %s %[1]s --force, then paceline node remove %[3]s", successor, held[0], n.name)
+	}
 	if successor != "" {
 		return "node " + successor + " now has its address; if that is the same machine under a new name: paceline node remove " + n.name
 	}
 
 	_, wasFull := n.condition(fsm.ConditionDiskFull)
 	if wasFull {
-		return "its disk was full: free space in its data directory, then " + restartHint(n.name)
+		return "its disk was full: free space in its data directory, then " + restart
 	}
-	return restartHint(n.name)
+	return restart
 }
 
 // successorOf returns the live node that has an absent node's proxy address, or "". Unlike a public API

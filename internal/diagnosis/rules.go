@@ -55,6 +55,10 @@ var rules = []Rule{
 	{"replicas_catching_up", warning, client.ProblemKeyspace, replicasCatchingUp},
 	{"too_few_nodes", warning, client.ProblemKeyspace, tooFewNodes},
 
+	{"volume_missing", problem, client.ProblemGroup, volumeMissing},
+	{"group_waits_for_node", problem, client.ProblemGroup, groupWaitsForNode},
+	{"group_held", problem, client.ProblemGroup, groupHeld},
+	{"volume_mounts_differ", problem, client.ProblemGroup, volumeMountsDiffer},
 	{"artifact_lost", problem, client.ProblemGroup, artifactLost},
 	{"rollout_stuck", problem, client.ProblemGroup, rolloutStuck},
 	{"secret_rolled_back", problem, client.ProblemGroup, secretRolledBack},
@@ -77,6 +81,17 @@ var rules = []Rule{
 	{"group_degraded", warning, client.ProblemGroup, groupDegraded},
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
+
+	{"cron_blocked", problem, client.ProblemCron, cronBlocked},
+	{"cron_unparsable", problem, client.ProblemCron, cronUnparsable},
+	{"cron_failed", problem, client.ProblemCron, cronFailed},
+	{"cron_unknown", problem, client.ProblemCron, cronUnknown},
+	{"cron_missed", problem, client.ProblemCron, cronMissed},
+	{"cron_skipped", warning, client.ProblemCron, cronSkipped},
+
+	{"volume_move_failed", warning, client.ProblemVolume, volumeMoveFailed},
+	{"detached_volume_missing", warning, client.ProblemVolume, detachedVolumeMissing},
+	{"volume_copies_retired", warning, client.ProblemVolume, volumeCopiesRetired},
 
 	{"no_https_listener", problem, client.ProblemCertificate, noHTTPSListener},
 	{"acme_not_configured", problem, client.ProblemCertificate, acmeNotConfigured},

@@ -31,6 +31,11 @@ func Preview(s *fsm.State, node string, now time.Time, isAlive func(node string)
 	for _, m := range groups {
 		moves = append(moves, client.DrainMove{Kind: "group", Name: m.Group, Count: m.Count, To: m.To, Stay: m.Stay, End: m.End, Reason: m.Reason})
 	}
+	for _, title := range s.VolumesOn(node) {
+		reason := fmt.Sprintf("a drain moves no volume; to move it: paceline volume move %s NODE", title)
+		moves = append(moves, client.DrainMove{Kind: "volume", Name: title, Count: 1, To: map[string]int{}, Stay: 1, Reason: reason})
+	}
+
 	if s, err = s.Suppose(now, fsm.DrainNode{Node: node, Drain: true}); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ var eventLiteral = regexp.MustCompile(`^[a-z]+\.[a-z_]*$`)
 
 // eventSuffixes selects the constants of fsm that complete each noun.
 var eventSuffixes = map[string]func(declared) bool{
-	"group.":   func(d declared) bool { return strings.HasPrefix(d.name, "Activity") },
+	"group.":   func(d declared) bool { return strings.HasPrefix(d.name, "Activity") && d.name != "ActivityVolume" },
 	"node.":    func(d declared) bool { return d.typ == "NodeState" },
 	"rollout.": func(d declared) bool { return d.typ == "RolloutState" },
 	"instance.": func(d declared) bool {

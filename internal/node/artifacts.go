@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/shirou/gopsutil/v4/disk"
-
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/agent"
@@ -27,13 +25,7 @@ func (n *Node) newArtifacts() error {
 
 func (n *Node) unpackedDir() string { return filepath.Join(n.cfg.DataDir, "unpacked") }
 
-func (n *Node) freeBytes() (int64, error) {
-	u, err := disk.Usage(n.cfg.DataDir)
-	if err != nil {
-		return 0, err
-	}
-	return int64(u.Free), nil
-}
+func (n *Node) freeBytes() (int64, error) { return freeBytesAt(n.cfg.DataDir) }
 
 // agentArtifacts returns the store for the agent, nil for none.
 func (n *Node) agentArtifacts() agent.Artifacts {

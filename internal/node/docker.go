@@ -1,7 +1,9 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -28,6 +30,9 @@ func (n *Node) addDockerDriver() error {
 	if !c.AllowRoot {
 		cfg.User = fmt.Sprintf("%d:%d", uid, gid)
 	}
+	if !c.AllowRoot && n.cfg.InstanceUser == "" && os.Geteuid() != 0 { // it could not measure, move or delete another user's files
+		cfg.VolumeUser = fmt.Sprintf("%d:%d", os.Geteuid(), os.Getegid())
+	}
 	if cfg.PortMin, cfg.PortMax, err = n.cfg.PortRange(); err != nil {
 		return err
 	}
@@ -37,5 +42,24 @@ func (n *Node) addDockerDriver() error {
 	}
 	n.drivers = append(n.drivers, d)
 	n.remote.images.Serve(d, n.cluster)
+	n.remote.images.ServeVolumes(func(ctx context.Context, image, artifact string) ([]string, error) {
+		return n.imageVolumes(ctx, d, image, artifact)
+	})
 	return nil
+}
+
+// imageVolumes returns the VOLUME paths of an image, or of the one in an artifact.
+func (n *Node) imageVolumes(ctx context.Context, d *docker.Driver, image, artifact string) ([]string, error) {
+	if artifact == "" {
+		return d.ImageVolumes(ctx, image, "")
+	}
+	if n.artifacts == nil {
+		return nil, fsm.Errorf(fsm.Unavailable, "node", n.cfg.Name, "does not store artifacts")
+	}
+
+	dir, err := n.artifacts.Dir(ctx, artifact)
+	if err != nil {
+		return nil, err
+	}
+	return d.ImageVolumes(ctx, image, dir)
 }

@@ -17,6 +17,9 @@ import (
 // endTimeout is between TERM and KILL when a node ends its instances.
 const endTimeout = 2 * time.Second
 
+// endVolumeTimeout is the most that an instance with volumes gets instead.
+const endVolumeTimeout = 15 * time.Second
+
 // newDrivers takes the drivers of the environment and makes the built-in one,
 // unless another has its name, and those of the configuration.
 func (n *Node) newDrivers() error {
@@ -52,7 +55,7 @@ func (n *Node) newProcessDriver() (driver.Driver, error) {
 	}
 	return process.New(process.Config{
 		Dir: filepath.Join(n.cfg.DataDir, "instances"), Private: []string{n.cfg.DataDir}, Allow: n.cfg.Allow, AllowEnv: n.cfg.AllowEnv, UID: uid, GID: gid, Host: n.cfg.InstanceHost(),
-		Unpacked: n.unpackedDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
+		Unpacked: n.unpackedDir(), Volumes: n.volumesDir(), PortMin: from, PortMax: to, SelfArgs: n.cfg.SampleArgs, Node: n.row.Resources, API: n.instanceAPI(), Logger: n.log,
 	})
 }
 
@@ -88,7 +91,7 @@ func (n *Node) endInstances(ctx context.Context) error {
 		for _, st := range list {
 			if st.Phase == driver.Running {
 				wg.Go(func() {
-					if _, err := d.Stop(ctx, st.ID, driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: endTimeout}); err != nil {
+					if _, err := d.Stop(ctx, st.ID, n.endSpec(st)); err != nil {
 						failed(fmt.Errorf("instance %s may still be running: %w", st.ID, err))
 					}
 				})
@@ -100,4 +103,24 @@ func (n *Node) endInstances(ctx context.Context) error {
 		n.reportEnded(ctx)
 	}
 	return errors.Join(problems...)
+}
+
+// endSpec is how an instance is stopped when its node ends all of them. One with volumes gets its template's signal, so that it saves its data.
+func (n *Node) endSpec(st driver.Status) driver.StopSpec {
+	spec := driver.StopSpec{Term: st.Term, Signal: "TERM", Timeout: endTimeout}
+
+	s := n.cluster.State()
+	row, err := s.InstanceOrRun(st.ID)
+	if err != nil {
+		return spec
+	}
+	t, err := s.TemplateAt(row.Template, row.Version)
+	if err != nil || len(t.Volumes) == 0 {
+		return spec
+	}
+
+	rule := t.StopOrDefault()
+	spec.Signal, spec.SignalAll, spec.SignalIsDefault = rule.Signal, rule.SignalAll, t.Stop == nil || t.Stop.Signal == ""
+	spec.Timeout = min(rule.Timeout.Std(), endVolumeTimeout)
+	return spec
 }

@@ -26,6 +26,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/socket"
+	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/internal/volumemove"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
 	"github.com/pacelinehq/paceline/scaling"
@@ -62,6 +64,8 @@ type Environment struct {
 	// AuditDir is where the audit trail is kept; with a Storage of its own a node has none
 	// unless this is set.
 	AuditDir string
+	// VolumeDir is where volumes are kept instead of in the data directory.
+	VolumeDir string
 	// Keys take the place of those in the data directory.
 	Keys *cluster.Keys
 	// Timing changes the timers of the profile; nil leaves them.
@@ -88,6 +92,8 @@ type Node struct {
 	cluster *cluster.Cluster
 	drivers []driver.Driver
 	agent   *agent.Agent
+	volumes *volume.Manager
+	mover   *volumemove.Mover
 	samples *scaling.Store
 	monitor *conditions.Monitor
 	trail   *audit.Trail // nil without a directory
@@ -149,7 +155,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -247,7 +253,7 @@ func (n *Node) newLoops() error {
 	view := n.view()
 	n.agent = agent.New(agent.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: view, Drivers: n.drivers, StrongState: n.cluster.StrongState,
-		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(),
+		SecretsDir: filepath.Join(n.cfg.DataDir, "launch-secrets"), Proxies: n.remote.inFlight, InternalPorts: n.agentInternalPorts(), Volumes: n.agentVolumes(),
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
@@ -298,8 +304,10 @@ func (n *Node) newAPI() (err error) {
 		Keys: n.Keys(), Jobs: n.Jobs(), Inviter: credentials.Inviter{Cluster: n.cluster, Config: &n.cfg}, Secrets: n.cluster, Registerer: n.reg, Gatherer: n.reg,
 		TokenFile: n.cfg.TokenFile, OwnToken: own, Open: n.access.IsOpen, Authority: authority,
 		Secure:     n.access.SecureHTTP,
+		Consoles:   n.remote.consoles,
 		Notifiers:  n.newSender(),
 		Served:     n.remote.certificates,
+		Volumes:    n.remote.volumes,
 		AskToLeave: n.cluster.AskToLeave,
 		AllowHosts: n.cfg.AllowHosts, AllowEnv: n.cfg.AllowEnv, Images: n.remote.images, Fleet: fleet{n.cluster, n.remote.checks}, Logger: n.log,
 	}
@@ -361,6 +369,8 @@ func (n *Node) Start(ctx context.Context) error {
 	n.wg.Go(func() { n.endOpenTimes(run) })
 	n.wg.Go(func() { n.keepRegistered(run) })
 	n.wg.Go(func() {
+		defer n.volumes.Close()
+		defer n.mover.Close()
 		if err := n.agent.Run(run); err != nil && run.Err() == nil {
 			n.fail(fmt.Errorf("the agent stopped: %w", err))
 		}
@@ -447,6 +457,7 @@ func Prioritise() error { return process.Prioritise() }
 // Kill ends the node as a crash does; for tests.
 func (n *Node) Kill() {
 	n.cluster.Kill()
+	n.remote.consoles.Close()
 	if n.stop != nil {
 		n.stop()
 	}

@@ -15,6 +15,7 @@ type remotes struct {
 	audit        remote.Audit
 	certificates *remote.Certificates
 	checks       *remote.Checks
+	consoles     *remote.Consoles
 	heartbeats   *remote.Heartbeats
 	images       *remote.Images
 	inFlight     *remote.InFlight
@@ -26,6 +27,7 @@ type remotes struct {
 	suspects     *remote.Suspects
 	tallies      *remote.Tallies
 	traffic      *remote.Traffic
+	volumes      *remote.Volumes
 	witness      *remote.Witness
 }
 
@@ -41,6 +43,7 @@ func (n *Node) newRemotes() error {
 	r.redis = remote.NewRedisAddresses(n.cfg.Name, n.cluster, n.ownRedisAddress)
 	r.samples = remote.NewSamples(n.cluster)
 	r.tallies = remote.NewTallies(n.cluster)
+	r.volumes = remote.NewVolumes(n.cluster)
 	return nil
 }
 
@@ -63,6 +66,7 @@ func (n *Node) serveRemotes() error {
 	}
 
 	r := &n.remote
+	r.consoles = remote.NewConsoles(n.cfg.Name, n.cluster, n.agent, n.reg)
 	r.heartbeats = remote.NewHeartbeats(n.cfg.Name, n.cluster, n.agent)
 	r.logs = remote.NewLogs(n.cfg.Name, n.cluster, n.agent)
 	r.output = remote.NewOutput(n.cluster, r.logs)
@@ -71,6 +75,7 @@ func (n *Node) serveRemotes() error {
 
 	r.certificates.Serve(certificates)
 	r.checks.Serve(n.agent)
+	r.consoles.Serve()
 	r.heartbeats.Serve()
 	r.inFlight.Serve(dataPlane)
 	r.logs.Serve()

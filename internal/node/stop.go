@@ -162,6 +162,7 @@ func (n *Node) endWork(ctx context.Context) {
 		n.proxy.Finish(limited)
 		cancel()
 	}
+	n.remote.consoles.Close()
 	if n.api != nil && within(ctx, requestsTimeout, n.api.Shutdown) != nil {
 		n.log.Warn("API requests did not finish in time; closing their connections", "waited", requestsTimeout)
 	}

@@ -43,6 +43,7 @@ func (w *World) converge(ctx context.Context) bool {
 	var why []string
 	for pause(limit, convergeEvery) == nil {
 		w.undrainReturned(limit)
+		w.attendVolume(limit)
 		if why = w.notConverged(); len(why) == 0 {
 			w.stats.Converged = time.Since(began)
 			w.finalReads()
@@ -111,6 +112,7 @@ func (w *World) notConverged() (why []string) {
 	w.notConvergedDrivers(s, say)
 	w.notConvergedShards(s, say)
 	w.notConvergedMulti(say)
+	w.notConvergedVolumes(s, say)
 	return why
 }
 

@@ -33,7 +33,12 @@ func (d *crashableDriver) Start(ctx context.Context, s driver.Spec) (driver.Stat
 	if d.crashed() {
 		return driver.Status{}, errCrashed
 	}
-	return d.Driver.Start(context.WithValue(ctx, crashableDriverKey{}, d), s)
+
+	st, err := d.Driver.Start(context.WithValue(ctx, crashableDriverKey{}, d), s)
+	if err == nil {
+		d.m.launchOnVolume(s)
+	}
+	return st, err
 }
 
 // Stop implements [driver.Driver].
@@ -41,7 +46,7 @@ func (d *crashableDriver) Stop(ctx context.Context, id string, s driver.StopSpec
 	if d.crashed() {
 		return driver.Status{}, errCrashed
 	}
-	if d.m.w.opt.Bug == BugLeftOver {
+	if d.m.w.opt.Bug == BugLeftOver || d.m.w.opt.Bug == BugSharedVolume {
 		return driver.Status{ID: id, Phase: driver.Ended}, nil
 	}
 	return d.Driver.Stop(ctx, id, s)
@@ -53,6 +58,17 @@ func (d *crashableDriver) Remove(ctx context.Context, id string) error {
 		return errCrashed
 	}
 	return d.Driver.Remove(ctx, id)
+}
+
+// VolumeUsers implements [driver.VolumeDriver].
+func (d *crashableDriver) VolumeUsers(ctx context.Context, group string, volumes []driver.Volume) ([]string, error) {
+	switch {
+	case d.crashed():
+		return nil, errCrashed
+	case d.m.w.opt.Bug == BugSharedVolume:
+		return nil, nil
+	}
+	return d.Driver.VolumeUsers(ctx, group, volumes)
 }
 
 // crashableDriverKey is the context key under which a launch carries its driver.
@@ -71,6 +87,7 @@ func (m *machine) recordLaunch(ctx context.Context, s driver.Spec) error {
 	}
 	m.w.launches.record(launch{id: s.ID, group: s.Group, node: m.name, term: s.Term, index: index, at: time.Since(m.w.began)})
 	m.w.checkMigration(s)
+	m.launchCron(s)
 	if slices.Contains(s.Args, brokenVersion) || (s.Group == steadyGroup().Name && m.w.launchesFail.Load()) {
 		return fsm.Errorf(fsm.Invalid, "instance", s.ID, "cannot start")
 	}

@@ -62,6 +62,8 @@ type Fault struct {
 	Pick, Variant uint64
 	// OnLeader makes the leader the target, where the kind leaves a choice.
 	OnLeader bool
+	// Node, if given, is the target. The fault is left out while its process does not run.
+	Node string
 }
 
 // String describes the fault.

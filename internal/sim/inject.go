@@ -50,6 +50,10 @@ func (i *injection) note(format string, args ...any) { i.notes += ": " + fmt.Spr
 
 // target returns the running machine that the fault hits, or nil.
 func (i *injection) target(leader bool) *machine {
+	if i.f.Node != "" {
+		i.note("%s", i.f.Node)
+		return i.w.liveMachine(i.f.Node)
+	}
 	if leader || i.f.OnLeader {
 		if m := i.w.leader(); m != nil {
 			i.note("%s, the leader", m.name)

@@ -231,11 +231,11 @@ func (inv *invariants) checkMinSize(prev, next *fsm.State) {
 }
 
 // checkUpdateCapacity checks that an update ends a healthy outdated instance only
-// when enough others serve.
+// when enough others serve. One on a volume has to stop first.
 func (inv *invariants) checkUpdateCapacity(prev, next *fsm.State, ended []string) {
 	for _, id := range ended {
 		i, ok := prev.Instances.Get(id)
-		if !ok || i.State != fsm.Running || i.Health != fsm.Healthy {
+		if !ok || i.State != fsm.Running || i.Health != fsm.Healthy || prev.UsesVolumes(i) {
 			continue
 		}
 		g, ok := next.Groups.Get(i.Group)
@@ -299,6 +299,8 @@ func (inv *invariants) checkChange(s *fsm.State, c fsm.Change) {
 		now, _ := c.New().(*fsm.Rollout)
 		inv.checkNewShare(s, old, now)
 		inv.checkWatchStep(s, old, now)
+	case fsm.TableCrons:
+		inv.w.crons.noteChange(c)
 	case fsm.TableRuns:
 		if r, _ := c.New().(*fsm.Run); r != nil && r.State == fsm.RunStarting {
 			inv.claims[r.Instance] = claim{s.Index(), r.Node}
@@ -394,7 +396,7 @@ func (inv *invariants) checkState(prev, next *fsm.State) {
 	}
 	for id, i := range next.Instances.All() {
 		n, ok := next.Nodes.Get(i.Node)
-		if !i.State.Terminal() && (!ok || n.State == fsm.NodeStateDown) {
+		if !i.State.Terminal() && (!ok || (n.State == fsm.NodeStateDown && isReplaceable(next, i))) {
 			inv.w.violate("instances live on nodes", "%s is %s on node %s, which is gone, at index %d", id, i.State, i.Node, next.Index())
 		}
 	}
@@ -467,4 +469,23 @@ func (inv *invariants) checkOp(o *op) {
 	case (o.outcome == outcomeRefused || o.outcome == outcomeNotApplied) && len(at) > 0:
 		inv.w.violate("refused write", "took effect at %v: %s", at, o)
 	}
+}
+
+// isReplaceable reports whether an instance must be lost with its node. Only one that runs, and that no ready node
+// could replace, may outlast it.
+func isReplaceable(s *fsm.State, i *fsm.Instance) bool {
+	if s.UsesVolumes(i) {
+		return i.State == fsm.Planned
+	}
+	g, exists := s.Groups.Get(i.Group)
+	if !exists || g.EveryNode || i.State != fsm.Running {
+		return true
+	}
+
+	for _, n := range s.Nodes.All() {
+		if n.State == fsm.NodeStateReady && s.RunObstacle(g, g.Release(), n) == "" {
+			return true
+		}
+	}
+	return false
 }

@@ -74,7 +74,7 @@ func (w *World) addMachine(nonVoter bool) *machine {
 		m.secrets.ClusterKey = newest
 		return nil
 	}
-	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.launches.checkHealth})
+	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.launches.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
 	m.disk.Observe(func(l *raft.Log) { w.checker.journal.add(m.name, l) })
 	m.disk.Plant(w.opt.Bug)
 	return m
@@ -143,7 +143,7 @@ func (m *machine) start(ctx context.Context) {
 	n, err := node.New(m.config(ip), node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, Keys: m.secrets,
-		ProbeDisk: m.disk.Probe,
+		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(),
 	})
 	if err == nil {
 		err = n.Start(ctx)

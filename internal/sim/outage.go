@@ -43,10 +43,14 @@ func (w *World) createSteadyGroup(ctx context.Context) error {
 
 // groups lists the groups that have real instances in this run.
 func (w *World) groups() []fsm.Group {
-	if w.opt.Outage == "" {
-		return autoGroups()
+	list := autoGroups()
+	if w.opt.Outage != "" {
+		list = append(list, steadyGroup())
 	}
-	return append(autoGroups(), steadyGroup())
+	if w.opt.Volumes {
+		list = append(list, groupWithVolume())
+	}
+	return list
 }
 
 // runOutage injects one long fault under a light load, and checks that status names its effects.

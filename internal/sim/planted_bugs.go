@@ -72,6 +72,18 @@ const (
 	BugStuckProblem Bug = "a problem never clears"
 	// BugUndoneWatch: the leader returns to a version that a watch has just rolled back.
 	BugUndoneWatch Bug = "a watch's rollback is undone"
+	// BugRepeatedStart: the leader forgets that it has started a scheduled time.
+	BugRepeatedStart Bug = "a scheduled time starts twice"
+	// BugSkippedStart: the leader passes over a scheduled time without recording it.
+	BugSkippedStart Bug = "a scheduled time is passed over"
+	// BugSharedVolume: a driver says of an instance that still runs that it has stopped, and that it uses no volume.
+	BugSharedVolume Bug = "two instances share a volume"
+	// BugRecreatedVolume: the leader replaces the volume of a node that is down by an empty one.
+	BugRecreatedVolume Bug = "a volume is created again"
+	// BugRetiredCopy: the leader replaces the volume of a node that is down by a retired copy.
+	BugRetiredCopy Bug = "a retired copy is used"
+	// BugIncompleteMove: a move loses the last write.
+	BugIncompleteMove Bug = "a move loses a write"
 )
 
 // Bugs lists every bug that can be planted.
@@ -80,7 +92,8 @@ func Bugs() []Bug {
 		BugLostWrites, BugStaleRead, BugDroppedWrite, BugForgottenRequest, BugRefusedApplied, BugDoubleLaunch,
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
-		BugSilentFollower, BugStuckProblem, BugUndoneWatch,
+		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
+		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove,
 	}
 }
 
@@ -138,6 +151,10 @@ func (m *machine) wrap(c node.Cluster) node.Cluster {
 		return &buggyLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugUndoneWatch:
 		return &undoneWatch{Cluster: c}
+	case BugRepeatedStart, BugSkippedStart:
+		return &buggyCrons{Cluster: c, bug: m.w.opt.Bug}
+	case BugRecreatedVolume, BugRetiredCopy:
+		return &impatientLeader{Cluster: c, bug: m.w.opt.Bug}
 	case BugNoCooldown:
 		return &withoutCooldowns{Cluster: c}
 	case BugNoWindow:

@@ -48,6 +48,12 @@ var planted = []plantedBug{
 	{sim.BugSilentFollower, []sim.FaultKind{}, []string{"status names trouble"}},
 	{sim.BugStuckProblem, []sim.FaultKind{}, []string{"status clears"}},
 	{sim.BugUndoneWatch, []sim.FaultKind{sim.NewVersion}, []string{"rejected stays away"}},
+	{sim.BugRepeatedStart, []sim.FaultKind{}, []string{"cron starts once"}},
+	{sim.BugSkippedStart, []sim.FaultKind{}, []string{"cron skips nothing silently"}},
+	{sim.BugSharedVolume, []sim.FaultKind{}, []string{"volume has one user"}},
+	{sim.BugRecreatedVolume, []sim.FaultKind{}, []string{"volume created once"}},
+	{sim.BugRetiredCopy, []sim.FaultKind{}, []string{"volume is the newest"}},
+	{sim.BugIncompleteMove, []sim.FaultKind{}, []string{"volume keeps its data"}},
 }
 
 func TestPlantedBugs(t *testing.T) {
@@ -59,6 +65,12 @@ func TestPlantedBugs(t *testing.T) {
 				o := sim.Options{Seed: 500 + seed, Nodes: 3, Load: 25 * time.Second, ConvergeWithin: 15 * time.Second, Faults: p.faults, Bug: p.bug, Migrations: p.bug == sim.BugRepeatedRun, Keyspace: strings.Contains(p.seenBy[0], "key")}
 				if strings.HasPrefix(p.seenBy[0], "status") {
 					o.Outage, o.Load, o.ConvergeWithin = sim.PowerNode, 5*time.Second, time.Minute
+				}
+				if strings.HasPrefix(p.seenBy[0], "cron") {
+					o.Crons, o.Clients, o.Load, o.ConvergeWithin = true, sim.NoClients, 70*time.Second, 2*time.Minute
+				}
+				if strings.HasPrefix(p.seenBy[0], "volume") {
+					o.Volumes, o.Clients, o.Load = true, sim.NoClients, 2*time.Minute
 				}
 				if p.bug == sim.BugUndoneWatch {
 					o.Leaks, o.ConvergeWithin = true, time.Minute

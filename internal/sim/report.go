@@ -28,6 +28,10 @@ type Stats struct {
 	Shares int
 	// WatchRollbacks counts the rollbacks that watches began.
 	WatchRollbacks int
+	// Crons counts the scheduled times of crons by what has become of them.
+	Crons CronStats
+	// Volumes counts the launches on volumes.
+	Volumes VolumeStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
 	Named   map[TroubleKind]int
 	Cleared int
@@ -47,6 +51,8 @@ func (s *Stats) Add(o Stats) {
 	s.Migrations += o.Migrations
 	s.Shares += o.Shares
 	s.WatchRollbacks += o.WatchRollbacks
+	s.Crons.add(o.Crons)
+	s.Volumes.add(o.Volumes)
 	s.Cleared += o.Cleared
 	for kind, n := range o.Named {
 		s.countNamed(kind, n)

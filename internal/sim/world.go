@@ -26,6 +26,9 @@ const (
 	checkEvery    = 50 * time.Millisecond
 )
 
+// NoClients, as [Options.Clients], leaves out the clients that read and write registers.
+const NoClients = -1
+
 // Options configures one run. The zero value of a field means its default.
 type Options struct {
 	// Seed is what faults, load and network are drawn from.
@@ -39,7 +42,7 @@ type Options struct {
 	// 3 min by default, because new versions of templates have to prove
 	// themselves.
 	ConvergeWithin time.Duration
-	// Clients is the number of concurrent clients; 6 by default.
+	// Clients is the number of concurrent clients, or [NoClients]; 6 by default.
 	Clients int
 	// Keyspace adds a keyspace, with clients that read and write its keys.
 	Keyspace bool
@@ -49,6 +52,12 @@ type Options struct {
 	Stages bool
 	// Leaks lets new versions run out of memory while they are watched.
 	Leaks bool
+	// Crons adds scheduled runs, and faults at the moments when they are due. Their failures are problems in
+	// status, so it does not go with an Outage.
+	Crons bool
+	// Volumes adds a group with a volume, a user who deploys and moves it, and faults of its nodes.
+	// It does not go with an Outage either.
+	Volumes bool
 	// Faults are the kinds of fault to draw from; all by default. An empty list
 	// that is not nil means none.
 	Faults []FaultKind
@@ -90,6 +99,8 @@ type World struct {
 	checker        *checker
 	launches       *launches
 	migrations     *migrations
+	crons          *cronLedger
+	volumes        *volumeLedger
 	history        *history
 	netFaults      *netFaults
 	stats          Stats
@@ -115,6 +126,8 @@ func Run(o Options) *Report {
 	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
 	w.log = &runLog{began: w.began, verbose: o.Verbose}
 	w.launches, w.migrations = newLaunches(w), newMigrations()
+	w.crons = newCronLedger()
+	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
 	w.history = &history{began: w.began}
 	w.checker = newChecker(w)
 	w.netFaults = newNetFaults(w)
@@ -147,6 +160,9 @@ func Run(o Options) *Report {
 
 		healedAt := time.Now()
 		hasConverged := w.converge(ctx)
+		if hasConverged && o.Crons {
+			w.checkCrons(ctx)
+		}
 		if hasConverged && o.Outage != "" {
 			w.checkStatusClears(ctx, healedAt)
 		}
@@ -155,6 +171,7 @@ func Run(o Options) *Report {
 	wg.Wait()
 	w.stopAll()
 	w.supervisors.Wait()
+	w.stopVolumeUsers()
 	w.checker.checkRemaining()
 	w.checkLeaks()
 	return w.report(schedule)
@@ -177,6 +194,12 @@ func (w *World) startCluster(ctx context.Context) bool {
 	if w.opt.Outage != "" {
 		if err := w.createSteadyGroup(ctx); err != nil {
 			w.violate("liveness", "the steady group could not be created: %v", err)
+			return false
+		}
+	}
+	if w.opt.Crons {
+		if err := w.createCrons(ctx); err != nil {
+			w.violate("liveness", "the crons could not be created: %v", err)
 			return false
 		}
 	}
@@ -210,6 +233,12 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 		for k := range multiClients {
 			wg.Go(func() { w.writeMulti(load, k) })
 		}
+	}
+	if w.opt.Crons && len(w.opt.Faults) > 0 {
+		wg.Go(func() { w.injectFaults(load, w.drawFaultsAtStarts()) })
+	}
+	if w.opt.Volumes {
+		wg.Go(func() { w.operateVolume(load) })
 	}
 	wg.Go(func() { w.pushMetrics(load) })
 	wg.Go(func() { w.injectFaults(load, schedule) })
@@ -287,8 +316,13 @@ func (w *World) leader() *machine {
 			}
 		}
 	}
+	return w.liveMachine(best)
+}
+
+// liveMachine returns the machine with a name if its node process runs, or nil.
+func (w *World) liveMachine(name string) *machine {
 	for _, m := range w.liveMachines() {
-		if m.name == best {
+		if m.name == name {
 			return m
 		}
 	}

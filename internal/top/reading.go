@@ -101,6 +101,8 @@ type Instance struct {
 	// State and Health are of the replicated state; empty when it is gone.
 	State  fsm.InstanceState `json:"state"`
 	Health fsm.Health        `json:"health"`
+	// NodeDown is true if its node is down, so that its state is the last that was known.
+	NodeDown bool `json:"nodeDown,omitempty"`
 	// Ejected counts the nodes that send it nothing because of its answers,
 	// of Seen that know it.
 	Ejected int `json:"ejectedBy"`

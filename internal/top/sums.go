@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
@@ -178,7 +179,7 @@ func (s *sums) service(name string, r *Reading) Service {
 			seen = &instanceSum{}
 		}
 		row.Instances = append(row.Instances, Instance{
-			ID: i.ID, Node: i.Node, State: i.State, Health: i.Health,
+			ID: i.ID, Node: i.Node, State: i.State, Health: i.Health, NodeDown: i.HealthReason == client.HealthNodeDown,
 			Ejected: seen.ejected, Seen: seen.seen, Traffic: s.traffic(seen.flow),
 		})
 	}

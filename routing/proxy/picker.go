@@ -91,7 +91,7 @@ func (k *picker) find() bool {
 		if k.session.noQuorum {
 			o = noQuorum
 		}
-		if o == waitFailed {
+		if o == waitFailed && !k.isNodeDown() {
 			k.t.compared.recordUnserved(k)
 		}
 		k.step = k.attempts.next(o, allowance{})
@@ -174,7 +174,7 @@ func (k *picker) settle(o outcome, status int, took time.Duration) {
 		left.isTooLate = k.spent >= k.t.spec.Timeouts.Request.Std() || k.hasClientLeft()
 	}
 	k.step = k.attempts.next(o, left)
-	if t.compared != nil && k.step != trySame {
+	if t.compared != nil && k.step != trySame && !t.onDownNodes[u.id] {
 		t.compared.record(k, o, status, took)
 	}
 	if k.step == trySame || o == clientGone || o == unsendable || o == starved {
@@ -212,7 +212,7 @@ func (k *picker) exclude(u *upstream) allowance {
 // It has a group at size 0 started.
 func (k *picker) waitForInstance() (u *upstream) {
 	t := k.t
-	if k.p.waker.isClosed(t) {
+	if k.p.waker.isClosed(t) || (len(t.ups) == 0 && k.isNodeDown()) {
 		return nil
 	}
 	isOver := func(bySession bool) bool {
@@ -248,7 +248,7 @@ func (k *picker) waitForInstance() (u *upstream) {
 // yet, and one that has ended is about to be replaced.
 func (k *picker) waitForCapacity() bool {
 	t := k.t
-	if k.p.waker.isClosed(t) {
+	if k.p.waker.isClosed(t) || k.isNodeDown() {
 		return false
 	}
 	turn := t.join(&t.paused)

@@ -180,6 +180,7 @@ func (p *planner) retarget(s *fsm.State, n *plan, g *fsm.Group, before *target) 
 	t.hsts = hstsValue(t.spec.HTTPS)
 	t.exposure = exposureOf(&t.spec, before)
 	usable, steady := p.findUpstreams(s, t, before)
+	usable, steady = t.withoutDownNodes(usable, steady)
 	if t.spec.Stickiness.Strategy != fsm.StickyHash { // its sessions would move there and back
 		usable, steady = n.withoutStoppingNodes(usable, steady)
 	}
@@ -218,6 +219,9 @@ func (p *planner) findUpstreams(s *fsm.State, t, before *target) (usable, steady
 		}
 		t.all[e.Instance] = u
 		t.tags[session.InstanceTag(e.Instance)] = u
+		if s.IsOnDownNode(i) {
+			t.noteDownNode(u)
+		}
 		if e.Draining {
 			continue
 		}

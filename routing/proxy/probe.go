@@ -102,7 +102,7 @@ type prober struct {
 
 // probeEjected brings an ejected instance back if it accepts connections. One that
 // was unresponsive also needs a node that answers, because the system of a frozen
-// process goes on accepting connections.
+// process goes on accepting connections. A node that is down is not asked: only its agent may be away.
 func (p *prober) probeEjected(t *target, u *upstream, api string) {
 	i := u.instance
 	started := p.spawn(p.slots, func() {
@@ -111,7 +111,7 @@ func (p *prober) probeEjected(t *target, u *upstream, api string) {
 			within = p.timing.probeConnect
 		}
 		ok := p.probeAddress(i.addr, within) == probeOpen
-		if ok && unresponsive {
+		if ok && unresponsive && !t.onDownNodes[i.id] {
 			node := p.probeAPI(api)
 			ok = node == probeOpen || node == probeRefused
 		}
@@ -220,6 +220,7 @@ func (p *prober) ejectUnresponsive(list []candidate, nodeDead bool, why string) 
 		e.unresponsive.Store(true)
 		if nodeDead {
 			e.nodeDead.Store(true)
+			c.t.ejected.Add(1) // the next plan must see it, also if the instance was out before
 		}
 		p.ejector.eject(c.t, c.u.instance, min(probeAgain, c.t.spec.Health.EjectFor.Std()), nodeDead, why)
 		if !e.out.Load() { // too many are out already; the next probe judges it anew

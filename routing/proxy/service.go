@@ -73,6 +73,9 @@ type target struct {
 	panic bool // so few instances are usable that all are used
 	stamp targetStamp
 
+	// onDownNodes has the ids of the instances whose node is down; nil for none.
+	onDownNodes map[string]bool
+
 	hsts     string // see hstsValue
 	exposure exposure
 }

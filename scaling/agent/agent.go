@@ -69,6 +69,8 @@ type Config struct {
 	Proxies Proxies
 	// InternalPorts serves the links of templates; without it instances that have some are not started.
 	InternalPorts InternalPorts
+	// Volumes keeps those of groups; without it instances that mount one are not started.
+	Volumes Volumes
 	// Metrics takes what is measured of the running instances: "cpu" in
 	// percent of the template's cores (of one core when it names none), and
 	// "memory" in percent of its memory (of the node's when it names none).
@@ -189,6 +191,7 @@ func (a *Agent) pass(ctx context.Context, s *fsm.State) {
 	if !a.trusted(s) {
 		return
 	}
+	a.reconcileVolumes()
 	a.checks.prune(s)
 	a.pruneSecrets(s)
 	for id, row := range s.Instances.All() {
@@ -255,6 +258,9 @@ func (a *Agent) apply(ctx context.Context, changes fsm.ChangeSet) (again bool) {
 	s := a.cfg.Cluster.State()
 	if s.Index() < changes.Index {
 		return true
+	}
+	if slices.ContainsFunc(changes.Changes, func(c fsm.Change) bool { return a.concernsVolumes(s, c) }) {
+		a.reconcileVolumes()
 	}
 	for _, c := range changes.Changes {
 		switch {

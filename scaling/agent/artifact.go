@@ -14,7 +14,7 @@ type Artifacts interface {
 	Dir(ctx context.Context, digest string) (string, error)
 }
 
-// fetchAndLaunch launches the instance once its artifact is here and its links are open. Neither wait takes a place
+// fetchAndLaunch launches the instance once its artifact is here, its links are open and its volumes are free. No wait takes a place
 // among the launches. Only a container's launch is cancelled: it may pull for minutes, and leaves nothing behind.
 func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error) {
 	t := w.template()
@@ -31,6 +31,14 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 		}
 	}
 
+	if len(t.Volumes) > 0 {
+		release, err := whileWanted(ctx, w, func(ctx context.Context) (func(), error) { return w.acquireVolumes(ctx, t) })
+		if err != nil {
+			return driver.Status{}, err
+		}
+		defer release()
+	}
+
 	if t.Driver == fsm.DriverDocker {
 		return whileWanted(ctx, w, w.launch)
 	}
@@ -39,10 +47,14 @@ func (w *worker) fetchAndLaunch(ctx context.Context) (_ driver.Status, err error
 
 // fetch returns the directory of an artifact, unless the instance is given up first.
 func (w *worker) fetch(ctx context.Context, digest string) (string, error) {
-	if w.agent.cfg.Artifacts == nil {
-		return "", fsm.Errorf(fsm.Unavailable, "node", w.agent.cfg.Node, "does not store artifacts")
+	return whileWanted(ctx, w, func(ctx context.Context) (string, error) { return w.agent.artifactDir(ctx, digest) })
+}
+
+func (a *Agent) artifactDir(ctx context.Context, digest string) (string, error) {
+	if a.cfg.Artifacts == nil {
+		return "", fsm.Errorf(fsm.Unavailable, "node", a.cfg.Node, "does not store artifacts")
 	}
-	return whileWanted(ctx, w, func(ctx context.Context) (string, error) { return w.agent.cfg.Artifacts.Dir(ctx, digest) })
+	return a.cfg.Artifacts.Dir(ctx, digest)
 }
 
 // whileWanted cancels a step when the instance is given up. A step that succeeds anyway counts, so that its container is stopped.

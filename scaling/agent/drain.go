@@ -48,7 +48,7 @@ func (w *worker) awaitRequests(ctx context.Context, exit <-chan driver.Status) d
 		return drainEnd{}
 	}
 
-	idle, forget := w.agent.requests.watch(w.id)
+	idle, forget := w.agent.requests.watch(w.id, w.usesVolumes())
 	defer forget()
 
 	bound := w.template().StopOrDefault().Drain
@@ -84,10 +84,11 @@ func (w *worker) announceStop(ctx context.Context, reason string) {
 // awaitGrace waits for the template's grace, in which clients go elsewhere. A group
 // with a service has at least the time in which all proxies hear of it. One with
 // sticky sessions ends early when the instance has none: whoever it serves then
-// has one, also for the time of a WebSocket.
+// has one, also for the time of a WebSocket. An instance with volumes has only the
+// template's grace: its clients have nowhere else to go.
 func (w *worker) awaitGrace(ctx context.Context, exit <-chan driver.Status) (driver.Status, bool) {
 	grace, early := w.template().StopOrDefault().Grace.Std(), time.Duration(-1)
-	if g := w.group(); g != nil && g.Service != nil {
+	if g := w.group(); g != nil && g.Service != nil && !w.usesVolumes() {
 		grace = max(grace, drainAtLeast)
 		if g.Service.Stickiness.Strategy == fsm.StickyTable {
 			early = drainAtLeast

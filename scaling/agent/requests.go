@@ -16,6 +16,9 @@ const (
 	proxiesTimeout = 2 * time.Second
 	// silentNodeWait is how long a drain waits for a node that has never responded to it.
 	silentNodeWait = 5 * time.Second
+	// urgentWait takes the place of both for a drain during which the group is down, and urgentLook that of drainLook.
+	urgentWait = 300 * time.Millisecond
+	urgentLook = 20 * time.Millisecond
 )
 
 // Proxies are the proxies of all nodes.
@@ -39,6 +42,8 @@ type requestWatcher struct {
 // requestWait is the wait for the requests of one instance.
 type requestWait struct {
 	since time.Time
+	// urgent says that no other instance serves until this one has stopped.
+	urgent bool
 	// busy is the last response of each node that has responded. Only the watcher's goroutine uses it.
 	busy map[string]bool
 	idle chan struct{}
@@ -49,8 +54,8 @@ func newRequestWatcher(c fsm.Cluster, p Proxies) *requestWatcher {
 }
 
 // watch returns a channel that yields once the instance is idle. The caller must call forget when it stops waiting.
-func (r *requestWatcher) watch(id string) (idle <-chan struct{}, forget func()) {
-	wait := &requestWait{since: time.Now(), busy: map[string]bool{}, idle: make(chan struct{}, 1)}
+func (r *requestWatcher) watch(id string, urgent bool) (idle <-chan struct{}, forget func()) {
+	wait := &requestWait{since: time.Now(), urgent: urgent, busy: map[string]bool{}, idle: make(chan struct{}, 1)}
 
 	r.mu.Lock()
 	r.waits[id] = wait
@@ -74,9 +79,23 @@ func (r *requestWatcher) run(ctx context.Context) {
 		}
 
 		for ctx.Err() == nil && r.round(ctx) {
-			async.Sleep(ctx, drainLook)
+			_, pause := r.pace()
+			async.Sleep(ctx, pause)
 		}
 	}
+}
+
+// pace returns the timeout of a round and the pause after it. Both are short while an urgent wait is new.
+func (r *requestWatcher) pace() (timeout, pause time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for _, wait := range r.waits {
+		if wait.urgent && time.Since(wait.since) < urgentWait {
+			return urgentWait, urgentLook
+		}
+	}
+	return proxiesTimeout, drainLook
 }
 
 // round asks all nodes once, and reports whether an instance is still busy.
@@ -89,7 +108,8 @@ func (r *requestWatcher) round(ctx context.Context) (again bool) {
 	}
 
 	ids := slices.Sorted(maps.Keys(waits))
-	asking, cancel := context.WithTimeout(ctx, proxiesTimeout)
+	timeout, _ := r.pace()
+	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	responses := r.proxies.Busy(asking, ids)
 
@@ -112,10 +132,15 @@ func (r *requestWatcher) round(ctx context.Context) (again bool) {
 // isIdle reports whether no node needs the instance any more. Silence is no proof: a node that was busy stays so until
 // it responds or is down. One that has never responded gets a short time, or it would make every drain last its bound.
 func (w *requestWait) isIdle(s *fsm.State, now time.Time) bool {
+	patience := silentNodeWait
+	if w.urgent {
+		patience = urgentWait
+	}
+
 	for name, node := range s.Nodes.All() {
 		busy, responded := w.busy[name]
 		if !responded {
-			busy = now.Sub(w.since) < silentNodeWait
+			busy = now.Sub(w.since) < patience
 		}
 		if busy && node.State != fsm.NodeStateDown {
 			return false

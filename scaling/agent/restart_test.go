@@ -179,12 +179,28 @@ func TestOrphansAreEnded(t *testing.T) {
 		w.launchAndWait("i1", "i2", "i3")
 		_, err := w.driver.Start(t.Context(), driver.Spec{ID: nobodys})
 		must(t, err)
+		w.Must(fsm.RegisterNode{Node: fsm.Node{Name: "n3", Incarnation: 1, Drivers: []string{"fake"}}}) // it can replace them
 		w.Must(fsm.NodeDown{Node: node, Incarnation: w.epoch, Term: 1, Reason: "cut off"})
 		w.pass(20 * time.Second)
 		for _, id := range []string{"i1", "i2", "i3", nobodys} {
 			w.wantRuns(id, false) // it was lost and replaced
 		}
 		w.want(t, "i1", fsm.Lost, fsm.Unknown)
+	})
+}
+
+func TestAnInstanceThatNothingCouldReplaceGoesOn(t *testing.T) {
+	inBubble(t, nil, func(w *world) {
+		w.launchAndWait("i1")
+		own, _ := w.State().Nodes.Get(node)
+		w.Must(fsm.NodeDown{Node: node, Incarnation: w.epoch, Term: 1, Reason: "cut off"})
+		w.pass(20 * time.Second)
+
+		w.Must(fsm.RegisterNode{Node: *own})
+		w.pass(20 * time.Second)
+		w.wantRuns("i1", true)
+		w.want(t, "i1", fsm.Running, fsm.Healthy)
+		w.onceEach()
 	})
 }
 

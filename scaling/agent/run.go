@@ -19,6 +19,7 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 	if w.rowOrEmpty().State == fsm.Starting {
 		w.report(fsm.InstanceReport{State: fsm.Running})
 	}
+	w.killIfAbandoned(ctx, st)
 	ended := false
 	for !ended && w.wanted() {
 		select {
@@ -30,12 +31,13 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 		}
 	}
 	if !ended {
+		w.wasStopped.Store(true)
 		if st, ended = w.stop(ctx); !ended {
 			return
 		}
 	}
 	w.exitCode = exitCode(st.Exit)
-	w.settle(ctx, fsm.Stopped, reasonOf(st))
+	w.settle(ctx, fsm.Stopped, w.consoleNote(st)+reasonOf(st))
 	if r := w.agent.cfg.Cluster.State().RunByInstance(w.id); r != nil && r.State.Terminal() {
 		w.agent.met.runs.WithLabelValues(string(r.State)).Inc()
 	}

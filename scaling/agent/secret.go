@@ -22,9 +22,13 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 	if w.once != nil {
 		t = w.once.Template(t)
 	}
-	spec := w.withLinks(w.withToken(driver.SpecOf(row, t)))
-	spec.ArtifactDir = w.artifactDir
-	if err := w.addRegistryLogin(ctx, &spec, t); err != nil {
+	spec := w.withLinks(w.withToken(w.withCron(driver.SpecOf(row, t))))
+	spec.ArtifactDir, spec.Mounts = w.artifactDir, w.mounts
+	spec.Console = w.console()
+	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began
+		return driver.Status{}, fsm.Errorf(fsm.Unavailable, "instance", w.id, "has not got its volumes")
+	}
+	if err := w.agent.addRegistryLogin(ctx, &spec, t); err != nil {
 		return driver.Status{}, err
 	}
 	values, err := w.addSecrets(ctx, &spec, t)
@@ -38,22 +42,22 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 
 // addRegistryLogin gives the driver the login for the template's image. It is always the secret's
 // newest value, also after a rollback: the registry may have revoked the earlier ones.
-func (w *worker) addRegistryLogin(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
+func (a *Agent) addRegistryLogin(ctx context.Context, s *driver.Spec, t *fsm.Template) error {
 	if t.RegistrySecret == "" || t.Artifact != "" {
 		return nil
 	}
-	if w.agent.cfg.Secrets == nil {
+	if a.cfg.Secrets == nil {
 		return fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses a registry secret, which this node cannot decrypt")
 	}
 
-	row, err := w.agent.cfg.Cluster.State().Secrets.Lookup(t.RegistrySecret)
+	row, err := a.cfg.Cluster.State().Secrets.Lookup(t.RegistrySecret)
 	if err != nil {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	login, err := w.agent.cfg.Secrets.OpenSecret(ctx, row)
+	login, err := a.cfg.Secrets.OpenSecret(ctx, row)
 	s.RegistryLogin = string(login)
 	return err
 }
@@ -78,27 +82,35 @@ func maskError(err error, m *redact.Masker) error {
 
 // addSecrets gives the instance the secrets of its template, and returns their values. They are in
 // its own process and files only: no record and no log has them in plain text.
-func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template) (values [][]byte, err error) {
+func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template) ([][]byte, error) {
+	rows, values, err := w.openSecrets(ctx, s, t)
+	if len(rows) > 0 {
+		w.agent.saveSecrets(w.id, rows)
+	}
+	return values, err
+}
+
+// openSecrets puts the secrets of a template into a spec, and returns their rows and values.
+func (w *worker) openSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template) (rows []*fsm.Secret, values [][]byte, err error) {
 	if len(t.Secrets) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if w.agent.cfg.Secrets == nil {
-		return nil, fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses secrets, which this node cannot decrypt")
+		return nil, nil, fsm.Errorf(fsm.Unavailable, "template", t.Name, "uses secrets, which this node cannot decrypt")
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout) // others wait for their turn to start
 	defer cancel()
 	env := map[string]string{}
 	maps.Copy(env, s.Environment)
 	s.Environment, s.Files = env, map[string][]byte{}
-	var rows []*fsm.Secret
 	for as, use := range t.Secrets {
 		row, err := w.agent.cfg.Cluster.State().SecretFor(w.rowOrEmpty(), use.Secret)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		value, err := w.agent.cfg.Secrets.OpenSecret(ctx, row)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		rows = append(rows, row)
 		values = append(values, value)
@@ -106,12 +118,10 @@ func (w *worker) addSecrets(ctx context.Context, s *driver.Spec, t *fsm.Template
 		case use.InFile():
 			s.Files[as] = value
 		case bytes.IndexByte(value, 0) >= 0:
-			return nil, fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
+			return nil, nil, fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
 		default:
 			env[as] = strings.TrimSuffix(string(value), "\n") // a file of one line ends in one
 		}
 	}
-
-	w.agent.saveSecrets(w.id, rows)
-	return values, nil
+	return rows, values, nil
 }

@@ -57,10 +57,16 @@ type worker struct {
 	artifactDir string // for the launch
 	// linkVariables are the addresses of the linked services, for the launch.
 	linkVariables map[string]string
+	mounts        driver.Mounts // for the launch
+	// knownTemplate serves the stop if the state no longer has the instance's template; it may be nil.
+	knownTemplate atomic.Pointer[fsm.Template]
 	// once is the run that the worker holds in the place of an instance, or nil. exitCode and notBegun go with its end.
 	once     *fsm.Run
 	exitCode *int
 	notBegun bool
+	// client is that of an interactive run. wasStopped is set before a run gets its stop signal.
+	client     atomic.Pointer[runClient]
+	wasStopped atomic.Bool
 }
 
 // show gives the worker its row of the present state.
@@ -121,7 +127,7 @@ func (w *worker) claimAndStart(ctx context.Context) (driver.Status, bool) {
 		return driver.Status{}, false
 	}
 	w.notBegun = true
-	st, err := w.fetchAndLaunch(ctx)
+	st, err := w.launchWithClient(ctx)
 	switch {
 	case err == nil:
 		return st, true
@@ -194,6 +200,8 @@ const (
 
 // keep holds the instance until its end, and brings that into the state.
 func (w *worker) keep(ctx context.Context, st driver.Status) {
+	w.rememberTemplate(st.Group)
+
 	ctx, cancel := context.WithCancel(ctx)
 	exit, done := w.watchExit(ctx)
 	defer func() { cancel(); <-done }()
@@ -390,14 +398,14 @@ func (w *worker) reportRunning(st driver.Status, check fsm.HealthCheck) {
 	}
 }
 
-// template is that of the row, or an empty one whose defaults serve an orphan.
+// template is that of the row. An orphan has the one that was remembered, or an empty one with the defaults.
 func (w *worker) template() *fsm.Template {
 	if row := w.row(); row != nil {
 		if t, err := w.agent.cfg.Cluster.State().TemplateAt(row.Template, row.Version); err == nil {
 			return t
 		}
 	}
-	return &fsm.Template{}
+	return cmp.Or(w.knownTemplate.Load(), &fsm.Template{})
 }
 
 // rowOrEmpty is the row, or an empty one when it is gone.

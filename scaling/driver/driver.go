@@ -91,6 +91,8 @@ type Spec struct {
 	Args        []string
 	Image       string
 	Environment map[string]string
+	// Console connects the instance to a user instead of a log; nil for none. Only a driver with [Consoles] gets one.
+	Console *Console
 	// ArtifactDir is the read-only directory with the files of the template's
 	// artifact; empty for a template without one.
 	ArtifactDir string
@@ -109,6 +111,8 @@ type Spec struct {
 	ContainerPort int
 	// RegistryLogin is USER:PASSWORD for the image's registry, or empty. It is kept off the disk.
 	RegistryLogin string
+	// Mounts are the instance's volumes. Only a [VolumeDriver] gets any.
+	Mounts Mounts
 }
 
 // SpecOf returns what is needed to run an instance of a template.

@@ -1,17 +1,12 @@
 package policy
 
 import (
-	"cmp"
-	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
-	_ "time/tzdata" // a machine or a container may have no time zones
-
-	"github.com/gdgvda/cron"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/calendar"
 )
 
 // schedule evaluates a schedule policy. A period with a floor is active one start-up
@@ -81,35 +76,35 @@ func (d *decider) schedulesInForce() (floor, ceiling *fsm.Policy) {
 
 // CheckSchedule returns what is wrong with the cron expression and the time zone of a schedule.
 func CheckSchedule(s *fsm.Schedule, now time.Time) (problems []fsm.FieldError) {
-	if _, err := loadZone(s.TimeZone); err != nil {
-		problems = append(problems, fsm.FieldError{Field: "schedule.timeZone", Message: err.Error()})
+	cronErr, zoneErr := calendar.Check(s.Cron, s.TimeZone, now)
+	if zoneErr != nil {
+		problems = append(problems, fsm.FieldError{Field: "schedule.timeZone", Message: zoneErr.Error()})
 	}
-	if _, err := periodStart(&fsm.Schedule{Cron: s.Cron}, now); err != nil {
-		problems = append(problems, fsm.FieldError{Field: "schedule.cron", Message: err.Error()})
+	if cronErr != nil {
+		problems = append(problems, fsm.FieldError{Field: "schedule.cron", Message: cronErr.Error()})
 	}
 	return problems
 }
 
-func loadZone(name string) (*time.Location, error) {
-	zone, err := time.LoadLocation(name)
-	if err != nil || strings.HasPrefix(strings.ToLower(name), "local") { // that one differs between nodes
-		return nil, errors.New("is not a known time zone; use a name such as Europe/Berlin or UTC")
+// LevelOfSchedule returns the feature level from which every node can evaluate a schedule.
+func LevelOfSchedule(s *fsm.Schedule) int {
+	if calendar.UsesSundayAsSeven(s.Cron) {
+		return fsm.LevelOperations
 	}
-	return zone, nil
+	return fsm.LevelAutoscaling
 }
 
-// calendar is a parsed schedule with its last answer: next is the first start after any time in [asked, next).
-type calendar struct {
-	cron        *cron.DefaultSchedule
-	zone        *time.Location
+// cachedCalendar is a parsed schedule with its last answer: next is the first start after any time in [asked, next).
+type cachedCalendar struct {
+	times       *calendar.Calendar
 	asked, next time.Time
 }
 
 // calendars saves parsing and searching at each evaluation. It changes no answer.
 var calendars = struct {
 	sync.Mutex
-	known map[fsm.Schedule]calendar
-}{known: map[fsm.Schedule]calendar{}}
+	known map[fsm.Schedule]cachedCalendar
+}{known: map[fsm.Schedule]cachedCalendar{}}
 
 const maxCalendars = 10_000
 
@@ -122,14 +117,18 @@ func periodStart(s *fsm.Schedule, now time.Time) (_ time.Time, err error) {
 	if known && !after.Before(c.asked) && after.Before(c.next) {
 		return c.next, nil
 	}
+
 	if !known {
-		if c, err = parseCalendar(s); err != nil {
+		c.times, err = calendar.Parse(s.Cron, s.TimeZone)
+		if err != nil {
 			return time.Time{}, err
 		}
 	}
-	if c.asked, c.next = after, c.startAfter(after); c.next.IsZero() {
-		return time.Time{}, errors.New("never matches any date")
+	c.asked, c.next = after, c.times.Next(after)
+	if c.next.IsZero() {
+		return time.Time{}, calendar.ErrNever
 	}
+
 	calendars.Lock()
 	defer calendars.Unlock()
 	if len(calendars.known) >= maxCalendars {
@@ -137,48 +136,4 @@ func periodStart(s *fsm.Schedule, now time.Time) (_ time.Time, err error) {
 	}
 	calendars.known[key] = c
 	return c.next, nil
-}
-
-func parseCalendar(s *fsm.Schedule) (c calendar, err error) {
-	const form = `must be minute, hour, day of month, month and day of week, such as "0 8 * * mon-fri"`
-	if len(strings.Fields(s.Cron)) != 5 || strings.ContainsAny(s.Cron, "=@#") {
-		return c, errors.New(form)
-	}
-	parser, parserErr := cron.NewDefaultParser(cron.StandardOptions)
-	if c.zone, err = loadZone(s.TimeZone); err != nil || parserErr != nil {
-		return c, cmp.Or(err, parserErr)
-	}
-	if c.cron, err = parser.Parse(withSundayAsZero(s.Cron)); err != nil {
-		return c, errors.New(form + ": " + err.Error())
-	}
-	c.cron = c.cron.WithLocation(time.UTC)
-	return c, nil
-}
-
-// startAfter returns the first start after t, or zero. The library searches in the readings of the
-// zone's clocks, written as UTC, so that daylight saving is defined here and not there.
-func (c *calendar) startAfter(t time.Time) time.Time {
-	for clock := c.cron.Next(t.UTC().Add(c.offset(t))); !clock.IsZero(); clock = c.cron.Next(clock) {
-		if start := c.firstReached(clock); start.After(t) {
-			return start.In(c.zone)
-		}
-	}
-	return time.Time{}
-}
-
-// firstReached returns when the zone's clocks first show a reading, or jump over it.
-func (c *calendar) firstReached(clock time.Time) time.Time {
-	before, after := c.offset(clock.Add(-24*time.Hour)), c.offset(clock.Add(24*time.Hour))
-	for _, offset := range []time.Duration{before, after} {
-		if t := clock.Add(-offset); c.offset(t) == offset {
-			return t
-		}
-	}
-	jump, _ := clock.Add(-before).In(c.zone).ZoneBounds()
-	return jump
-}
-
-func (c *calendar) offset(t time.Time) time.Duration {
-	_, seconds := t.In(c.zone).Zone()
-	return time.Duration(seconds) * time.Second
 }

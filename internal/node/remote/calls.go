@@ -26,6 +26,7 @@ const (
 	callImageKeep      = "image-keep"
 	callImageLogin     = "image-login"
 	callImageLookup    = "image-lookup"
+	callImageVolumes   = "image-volumes"
 	callLogs           = "logs"
 	callOutput         = "output"
 	callOwnPort        = "own-port"
@@ -38,6 +39,7 @@ const (
 	callTallies        = "tallies"
 	callTraffic        = "traffic"
 	callTrafficDetails = "traffic-details"
+	callVolumes        = "volumes"
 )
 
 // Handler serves one call.

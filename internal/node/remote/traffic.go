@@ -82,7 +82,7 @@ func (t *Traffic) Record(ctx context.Context) {
 			healthy[name] = 0
 		}
 		for _, i := range s.Instances.All() {
-			if i.State == fsm.Running && i.Health == fsm.Healthy {
+			if i.State == fsm.Running && i.Health == fsm.Healthy && !s.IsOnDownNode(i) {
 				healthy[i.Group]++
 			}
 		}

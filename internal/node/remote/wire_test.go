@@ -115,6 +115,7 @@ func newWire() *wire {
 	remote.NewHistory(w).Serve(echo)
 	remote.NewInFlight(w).Serve(nil)
 	remote.NewImages(w).Serve(local{}, local{})
+	remote.NewImages(w).ServeVolumes(func(context.Context, string, string) ([]string, error) { return []string{"/data"}, nil })
 	remote.NewLogs("n2", w, local{}).Serve()
 	remote.NewOutput(w, nil).Serve(local{})
 	remote.NewPorts(w).Serve(local{}, local{})
@@ -126,6 +127,7 @@ func newWire() *wire {
 	remote.NewTallies(w).Serve(local{})
 	remote.NewTallies(w).ServeReadings(local{})
 	remote.NewTraffic("n2", w, nil).Serve()
+	remote.NewVolumes(w).Serve(func(context.Context) (client.NodeVolumes, error) { return client.NodeVolumes{Node: "n2"}, nil })
 	remote.NewWitness("n2", w, local{}, local{}.InstanceHost).Serve()
 	return w
 }
@@ -164,6 +166,8 @@ func TestWireFormat(t *testing.T) {
 	remote.NewTallies(w).Readings(ctx, func(map[string]*canary.Reading) {})
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficSince(ctx, noon)
 	_, _ = remote.NewTraffic("n1", w, nil).TrafficDetails(ctx, "web")
+	remote.NewImages(w).ImageVolumes(ctx, "web", &fsm.Template{Image: "shop:1"})
+	remote.NewVolumes(w).Volumes(ctx)
 	_, _ = remote.NewWitness("n1", w, nil, nil).Ask(ctx, &fsm.Instance{ID: "web-1", Node: "n1"}, fsm.HealthCheck{})
 
 	want := []string{
@@ -190,6 +194,8 @@ func TestWireFormat(t *testing.T) {
 		`tallies  -> {"web":null}`,
 		fmt.Sprintf(`traffic %d -> null`, step),
 		fmt.Sprintf(`traffic-details {"group":"web","last":%d} -> {"steps":{},"groups":null,"ejections":null}`, step),
+		`image-volumes {"image":"shop:1"} -> ["/data"]`,
+		`volumes  -> {"node":"n2"}`,
 		`ask {"instance":"web-1"} -> {"asked":true,"problem":"refused"}`,
 	}
 	for _, call := range w.calls {

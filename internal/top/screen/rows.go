@@ -101,6 +101,8 @@ func instanceRow(group string, i *top.Instance) row {
 	switch {
 	case i.State == "":
 		state, r.mood = "gone", warning
+	case i.NodeDown:
+		state, r.mood = "node down", alarm
 	case i.Ejected > 0:
 		state, r.mood = fmt.Sprintf("ejected by %d of %d", i.Ejected, i.Seen), warning
 	case i.State == fsm.Running && i.Health == fsm.Unhealthy:

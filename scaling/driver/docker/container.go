@@ -79,6 +79,8 @@ type record struct {
 	driver.Status
 	Image string
 	Cores float64
+	// Consoles are the markers of the commands that consoles have started in the container.
+	Consoles []string `json:",omitempty"`
 }
 
 // container is one instance.
@@ -92,6 +94,7 @@ type container struct {
 	output     output
 	measured   atomic.Bool // a stream of statistics is open
 	usage      atomic.Pointer[driver.Usage]
+	console    atomic.Pointer[session] // until it is attached
 
 	mu  sync.Mutex
 	rec record
@@ -231,7 +234,7 @@ func (c *container) awaitExit(ctx context.Context, api *client.Client) error {
 	}
 }
 
-// remove deletes the container with its volumes and secrets.
+// remove deletes the container with its anonymous volumes and its secrets. The sources of bind mounts stay.
 func (c *container) remove(ctx context.Context) error {
 	defer c.removeSecrets()
 	err := c.engine.call(ctx, func(ctx context.Context, api *client.Client) error {

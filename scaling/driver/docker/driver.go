@@ -46,6 +46,8 @@ type Config struct {
 	// User is the "uid:gid" of all containers, which then have no capabilities. If it is empty,
 	// they have their image's user, who may be root.
 	User string
+	// VolumeUser takes the place of User for containers with volumes.
+	VolumeUser string
 	// Host is the IP address on which ports from PortMin to PortMax are published.
 	Host             string
 	PortMin, PortMax int
@@ -96,6 +98,7 @@ func New(cfg Config) (*Driver, error) {
 		cfg.Logger.Warn("cannot start containers until the docker engine responds", "error", err)
 	}
 	d.recordEnds(first)
+	d.killStaleConsoles()
 	d.tasks.Go(func() {
 		for async.Sleep(d.life, sweepEvery) {
 			if err := d.sweep(d.life); err != nil {

@@ -28,9 +28,9 @@ type request func(ctx context.Context, api *client.Client) error
 
 // connect returns a client that has negotiated the API version. A client negotiates only once, so
 // none is kept: the engine may be upgraded under a running node, and drop the old version.
-func (e engine) connect(ctx context.Context) (*client.Client, error) {
-	host := client.WithHost("unix://" + e.socket)
-	api, err := client.New(host)
+func (e engine) connect(ctx context.Context, more ...client.Opt) (*client.Client, error) {
+	options := append([]client.Opt{client.WithHost("unix://" + e.socket)}, more...)
+	api, err := client.New(options...)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (e engine) connect(ctx context.Context) (*client.Client, error) {
 
 	// A proxy in front of the socket may refuse pings. Paths without a version get the engine's own.
 	if errdefs.IsPermissionDenied(err) || errdefs.IsNotFound(err) {
-		return client.New(host, client.WithAPIVersion(client.MaxAPIVersion), client.WithHTTPRequestHook(dropVersion))
+		return client.New(append(options, client.WithAPIVersion(client.MaxAPIVersion), client.WithHTTPRequestHook(dropVersion))...)
 	}
 	return nil, err
 }

@@ -1,4 +1,14 @@
 package docker
 
+import "context"
+
 // UplinkOf returns the port of a bridge that leads out of the machine.
 var UplinkOf = uplinkOf
+
+// ContainerName is what the engine calls the container of an instance.
+func ContainerName(d *Driver, id string) string { return d.newContainer(id).name }
+
+// ChownByEngine changes the owner of a mount as a node does that is not root.
+func ChownByEngine(ctx context.Context, d *Driver, id, dir string, uid int) error {
+	return d.newContainer(id).chown(ctx, dir, owner{uid, uid})
+}

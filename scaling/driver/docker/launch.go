@@ -60,6 +60,8 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	if err != nil {
 		return nil, err
 	}
+	d.warnOfAnonymousVolumes(s, img)
+
 	// The engine is root, and may publish a port by a packet filter: it must get none that is in use, or that the node could not open.
 	port, err := d.ports.Take(s.Port)
 	if err != nil {
@@ -78,6 +80,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), briefly)
 	defer cancel()
 	_ = c.remove(undo) // or a sweep finds it
+	if console := c.console.Swap(nil); console != nil {
+		console.Close()
+	}
 	switch {
 	case mentions(err, "address already in use", "port is already allocated"):
 		err = fsm.Errorf(fsm.Unavailable, "port", strconv.Itoa(port), "is in use on %s", d.cfg.Host)
@@ -99,8 +104,10 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		}
 		req.HostConfig.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: secretsMount, ReadOnly: true}}
 	}
+	d.addVolumes(req, s.Mounts.Volumes)
 
 	req.Name = c.name
+	describeConsole(&req, s.Console)
 	create := func(ctx context.Context, api *client.Client) error {
 		_, err := api.ContainerCreate(ctx, req)
 		return err
@@ -120,10 +127,10 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 		})
 	}
 	if err == nil {
-		err = d.engine.call(ctx, func(ctx context.Context, api *client.Client) error {
-			_, err := api.ContainerStart(ctx, c.name, client.ContainerStartOptions{})
-			return err
-		})
+		err = d.openVolumes(ctx, c, s.Mounts.Volumes)
+	}
+	if err == nil {
+		err = d.start(ctx, c, s.Console)
 	}
 	if err != nil {
 		return err

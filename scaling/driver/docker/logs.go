@@ -79,7 +79,7 @@ func (d *Driver) Logs(ctx context.Context, id string, q driver.LogQuery) (driver
 		defer body.Close() //nolint:errcheck // only read
 		return readFrames(body, c.output.add)
 	})
-	if err != nil && !isNotFound(err) {
+	if err != nil && !isNotFound(err) && !mentions(err, "does not support reading") { // an interactive run has no log
 		return driver.LogChunk{}, err
 	}
 	return driver.CutTimed(c.output.tail, c.output.dropped, c.output.times, q), nil

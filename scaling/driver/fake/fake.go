@@ -45,9 +45,10 @@ type Hooks struct {
 
 // row is one instance.
 type row struct {
-	status driver.Status
-	log    []byte
-	ended  chan struct{}
+	status  driver.Status
+	log     []byte
+	ended   chan struct{}
+	volumes []driver.Volume
 }
 
 // New returns a driver without instances.
@@ -82,7 +83,7 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 		ID: s.ID, Group: s.Group, Term: s.Term, Phase: driver.Running, PID: d.nextPID,
 		Address: fmt.Sprintf("127.0.0.1:%d", 20000+d.nextPID%10000), StartedAt: time.Now(), Limits: "none requested",
 	}
-	d.rows[s.ID] = &row{status: st, ended: make(chan struct{})}
+	d.rows[s.ID] = &row{status: st, ended: make(chan struct{}), volumes: s.Mounts.Volumes}
 	return st, nil
 }
 

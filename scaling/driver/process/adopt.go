@@ -46,7 +46,7 @@ func (d *Driver) adoptAll() error {
 
 // endForgotten kills the processes of instances whose directories were below this
 // driver's and are gone, as after somebody has emptied the data directory: nobody
-// would ever end them. It reports whether there were any.
+// would ever end them. So it does with those of earlier consoles. It reports whether there were any.
 func (d *Driver) endForgotten() (found bool) {
 	for _, p := range processes() {
 		if !p.alive() || p.pid == os.Getpid() {
@@ -58,8 +58,8 @@ func (d *Driver) endForgotten() (found bool) {
 			if !ours {
 				continue
 			}
-			if lacks(p.pid, filepath.Join(d.cfg.Dir, dir)) {
-				d.log.Warn("killing a process of an unknown instance", "pid", p.pid, "directory", dir)
+			if d.isStaleConsole(env, dir) || lacks(p.pid, filepath.Join(d.cfg.Dir, dir)) {
+				d.log.Warn("killing a process of an unknown instance or of a closed console", "pid", p.pid, "directory", dir)
 				killExactly(p)
 				found = true
 			}

@@ -53,6 +53,9 @@ type Config struct {
 	// Unpacked is the directory beside Dir through which instances reach their artifacts.
 	Unpacked string
 
+	// Volumes is the directory beside Dir with the node's volumes. An instance may open its own only, whatever Allow says.
+	Volumes string
+
 	// AllowEnv are variables that templates may set although they make programs
 	// load code.
 	AllowEnv []string

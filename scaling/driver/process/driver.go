@@ -193,7 +193,7 @@ func (d *Driver) Remove(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if !i.over() {
+	if !i.over() || d.hasSurvivors(i) {
 		return fsm.Errorf(fsm.Conflict, "instance", id, "is still running").WithHint("stop it first")
 	}
 	i.logMu.Lock()
@@ -254,6 +254,7 @@ type instance struct {
 	usage   usageSample
 
 	shutdown shutdown
+	consoles consoles
 
 	// logMu orders rotation and reading of a plain log.
 	logMu sync.Mutex

@@ -22,6 +22,9 @@ func marks(dir, id string) []string {
 // it.
 const workDir = "work"
 
+// volumesVariable names the directory in which an instance finds its volumes.
+const volumesVariable = "PACELINE_VOLUMES"
+
 // homeOf returns the working directory of the instance that has a directory.
 func homeOf(dir string) string {
 	home := filepath.Join(dir, workDir)
@@ -60,6 +63,9 @@ func environment(s driver.Spec, address, dir, home, temp, api string) []string {
 	})
 	if s.ArtifactDir != "" {
 		env["PACELINE_ARTIFACT"] = s.ArtifactDir
+	}
+	if s.Mounts.Dir != "" {
+		env[volumesVariable] = s.Mounts.Dir
 	}
 	if api != "" {
 		env["PACELINE_API"] = api

@@ -128,18 +128,52 @@ func (d *Driver) confine(artifact string, own ...string) (*confinement, error) {
 	if artifact != "" {
 		c.permit(artifact, unix.LANDLOCK_ACCESS_FS_READ_FILE)
 	}
-	for _, path := range append(own, d.cfg.Allow...) { // programs may lie there, too
-		if resolved, err := filepath.EvalSymlinks(path); err == nil {
-			c.permit(resolved, c.rights)
+	for _, path := range own {
+		c.permit(path, c.rights)
+	}
+
+	volumes := d.cfg.volumeDirs()
+	for _, path := range d.cfg.Allow { // programs may lie there, too
+		resolved, err := filepath.EvalSymlinks(path)
+		if err == nil && !isBelow(resolved, volumes) {
+			c.permitAllBut(resolved, volumes)
 		}
 	}
-	c.permitAllBut("/", d.private)
+	c.permitAllBut("/", slices.Concat(d.private, volumes))
 	return c, nil
 }
 
-// ownPaths are what an instance has below the private directories.
+// volumeDirs returns where the node's volumes are or will be, and the other disk if that is a link to one.
+func (c Config) volumeDirs() (dirs []string) {
+	if c.Volumes == "" {
+		return nil
+	}
+
+	parent, err := filepath.EvalSymlinks(filepath.Dir(c.Volumes))
+	if err == nil {
+		dirs = append(dirs, filepath.Join(parent, filepath.Base(c.Volumes)))
+	}
+	resolved, err := filepath.EvalSymlinks(c.Volumes)
+	if err == nil {
+		dirs = append(dirs, resolved)
+	}
+	return dirs
+}
+
+// ownPaths are what an instance has below the private directories. Only the node's own links are followed:
+// an instance may be able to replace the directory at which one points with a link to another's.
 func (i *instance) ownPaths() []string {
-	return []string{filepath.Join(i.dir, workDir), filepath.Join(i.dir, tempDir), outputPath(i.dir), filepath.Join(i.dir, secretsLink)}
+	paths := []string{homeOf(i.dir), filepath.Join(i.dir, tempDir), outputPath(i.dir)}
+
+	secrets, err := os.Readlink(filepath.Join(i.dir, secretsLink))
+	if err == nil {
+		paths = append(paths, secrets)
+	}
+
+	for _, v := range i.record().Volumes {
+		paths = append(paths, v.Dir)
+	}
+	return paths
 }
 
 // permitAllBut permits everything below a directory except some directories.

@@ -92,6 +92,10 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if err := d.checkLoaders(s); err != nil {
 		return err
 	}
+	if err := d.openVolumes(s.Mounts); err != nil {
+		return err
+	}
+	s = withVolumesExpanded(s)
 	port, err := d.ports.Take(s.Port)
 	if err != nil {
 		return err
@@ -130,9 +134,12 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	if secrets != "" {
 		i.env = append(i.env, secretsVariable+"="+secrets)
 	}
+	if err := d.openOwnConsole(i, s, &undo); err != nil {
+		return cannotLaunch(i.id, err)
+	}
 	i.rec = record{
 		ID: s.ID, Group: s.Group, Term: s.Term, Step: intent, Argv: argv, Resources: s.Resources, Artifact: s.ArtifactDir,
-		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits,
+		Host: d.cfg.Host, Port: port, StartedAt: now(), Boot: bootID(), Cgroup: group, Limits: limits, Volumes: s.Mounts.Volumes, VolumesDir: s.Mounts.Dir,
 	}
 	// From here on a restarted node looks for this process before it may
 	// believe that there is none.
@@ -143,6 +150,9 @@ func (d *Driver) launch(i *instance, s driver.Spec) (err error) {
 	i.rec.PID, err = d.spawn(i, d.execPath(s.ArtifactDir, file), argv, cmp.Or(s.ArtifactDir, home), group)
 	if err != nil {
 		return d.launchError(i, s.Command, file, err)
+	}
+	if own := i.consoles.own; own != nil {
+		d.begin(own, i.rec.PID)
 	}
 	d.started(i)
 	return nil
@@ -276,9 +286,13 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 		return 0, err
 	}
 	defer confined.close()
+	procAttr := &os.ProcAttr{Dir: dir, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr}
+	if own := i.consoles.own; own != nil {
+		own.connect(procAttr)
+	}
 	var p *os.Process
 	err = d.cfg.user().start(attr, confined, func() (err error) {
-		p, err = d.startProcess(file, argv, &os.ProcAttr{Dir: dir, Env: i.env, Files: []*os.File{null, out, out}, Sys: attr})
+		p, err = d.startProcess(file, argv, procAttr)
 		return err
 	})
 	if err != nil {

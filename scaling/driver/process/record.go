@@ -43,6 +43,12 @@ type record struct {
 	Port      int           `json:"port"`
 	// Artifact is the directory with the files of the artifact, if there is one.
 	Artifact string `json:"artifact,omitempty"`
+	// Volumes are those that the instance mounts.
+	Volumes []driver.Volume `json:"volumes,omitempty"`
+	// VolumesDir is its $PACELINE_VOLUMES.
+	VolumesDir string `json:"volumesDir,omitempty"`
+	// Survivors says that an instance with volumes has ended, but not all of its processes have.
+	Survivors bool `json:"survivors,omitempty"`
 	// PID, Start and Boot identify the process: a pid alone is used again.
 	PID       int          `json:"pid,omitempty"`
 	Start     uint64       `json:"start,omitempty"`

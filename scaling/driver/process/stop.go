@@ -80,13 +80,13 @@ func (i *instance) kill() {
 
 // killLeftovers kills what an ended instance has started and left running,
 // wherever it went: by cgroup, by session, and by the environment that
-// children inherit.
-func (d *Driver) killLeftovers(dir string, r *record) {
+// children inherit. It reports whether all of that is gone.
+func (d *Driver) killLeftovers(dir string, r *record) bool {
 	killCgroups(r.Cgroup)
 	for range sweepRounds {
 		left := leftovers(dir, r)
 		if len(left) == 0 {
-			return
+			return true
 		}
 		for _, p := range left {
 			killExactly(p)
@@ -94,7 +94,7 @@ func (d *Driver) killLeftovers(dir string, r *record) {
 		// A killed process takes a moment to become a zombie.
 		time.Sleep(5 * time.Millisecond)
 	}
-	d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
+	return false
 }
 
 // leftovers lists the living processes of an instance.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -220,7 +221,8 @@ func (c Config) openData() (closed string) {
 	}
 	for _, e := range entries {
 		info, err := e.Info()
-		if err != nil || info.Mode().Perm()&0o077 != 0 && e.Name() != filepath.Base(c.Dir) && e.Name() != filepath.Base(c.Unpacked) {
+		isForInstances := slices.Contains([]string{filepath.Base(c.Dir), filepath.Base(c.Unpacked), filepath.Base(c.Volumes)}, e.Name())
+		if err != nil || (info.Mode().Perm()&0o077 != 0 && !isForInstances) {
 			return closed
 		}
 	}

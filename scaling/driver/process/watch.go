@@ -19,6 +19,7 @@ func (d *Driver) watch(i *instance) {
 	if awaitExit(d.ctx, r.PID, r.Start) != nil {
 		return // the driver is closing; the next one adopts the process
 	}
+	i.killExecs()
 	if !d.awaitOthers(i) {
 		return
 	}
@@ -117,7 +118,13 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	if outOfMemory(r.Cgroup) {
 		e.Note = "exceeded its memory limit"
 	}
-	d.killLeftovers(i.dir, &r)
+	allGone := d.killLeftovers(i.dir, &r)
+	if !allGone {
+		d.log.Warn("processes of a terminated instance are still running", "instance", r.ID)
+	}
+	if own := i.consoles.own; own != nil {
+		own.finish(e)
+	}
 	d.logs.Finish(i.id)
 	removeCgroups(r.Cgroup)
 	removeTemp(i)
@@ -126,6 +133,7 @@ func (d *Driver) conclude(i *instance, e driver.Exit) {
 	d.ports.Release(r.Port)
 	i.mu.Lock()
 	i.rec.Step, i.rec.Exit = ended, &e
+	i.rec.Survivors = !allGone && len(r.Volumes) > 0
 	if err := i.rec.save(i.dir, false); err != nil {
 		d.log.Warn("cannot record instance exit", "instance", i.id, "error", err)
 	}

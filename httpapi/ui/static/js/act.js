@@ -36,6 +36,7 @@ export const leftActs = () => Object.entries(unsettled).filter(([key]) => key !=
  *   says()         what will happen; it may hold a form, whose controls are named as the API's fields
  *   request()      { method, path, body, headers, cli, piped }; cli lists the arguments of paceline
  *   done(answer)   is called after a success
+ *   remedy(error)  what to show below a refusal, if there is a way on that the page does not offer
  */
 export function act(a) {
   const onclick = e => {
@@ -83,14 +84,16 @@ function form(a) {
     h('footer', { key: 'lines' }, line(a, 'CLI', asCLI(r)), line(a, 'curl', asCurl(r, apiOrigin(), signedIn()))))
 }
 
-function failure({ phase, error: { status, message, detail = message, hint, errors = [] } }) {
+function failure({ phase, error, remedy }) {
+  const { status, message, detail = message, hint, errors = [] } = error
   const unknown = phase === 'unknown'
   const advice = unknown ? 'The change may have been applied. It is safe to retry from this dialog: it will be applied only once.'
     : status === 412 ? 'The resource has changed since you opened this dialog. Cancel and review the latest version.' : sentence(hint)
   return h('div', { key: 'failure', id: 'sheet-failure', class: phase, role: 'alert' },
     h('p', null, h('b', null, unknown ? 'The outcome is unknown. ' : 'Nothing was changed. '), sentence(detail).replace(/\.?$/, '.')),
     errors.map(e => h('p', null, h('code', null, e.field), ' ', e.message)),
-    advice && h('p', null, advice))
+    advice && h('p', null, advice),
+    !unknown && remedy?.(error))
 }
 
 /** Where curl reaches the API: not at the page's address, whose node may be dead, or which may be that of `paceline ui`. */

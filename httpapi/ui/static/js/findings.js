@@ -9,7 +9,10 @@ import { ago, sentence } from './words.js'
  */
 
 /** @type {Record<string, string>} the page about the named thing, by kind */
-const PAGES = { node: '/ui/nodes/', state: '/ui/nodes/', keyspace: '/ui/keyspaces/', group: '/ui/groups/' }
+const PAGES = { node: '/ui/nodes/', state: '/ui/nodes/', keyspace: '/ui/keyspaces/' }
+
+/** @type {Record<string, string>} the tab of a group's page, by kind */
+const GROUP_TABS = { group: '', volume: '/volumes', cron: '/crons' }
 
 /** The kinds of findings that are about nodes. */
 export const NODE_KINDS = ['no_leader', 'quorum', 'state', 'node']
@@ -24,6 +27,19 @@ function split(message) {
 }
 
 /**
+ * Begins a sentence, unless its first word is a name such as db/data.
+ * @param {string} [text]
+ */
+const capitalize = (text = '') => /^\S+\//.test(text) ? text : sentence(text)
+
+/** @param {StatusProblem} p */
+function pageOf({ kind, name }) {
+  if (!name) return undefined
+  if (Object.hasOwn(GROUP_TABS, kind)) return '/ui/groups/' + encodeURIComponent(name.split('/')[0]) + GROUP_TABS[kind]
+  return Object.hasOwn(PAGES, kind) ? PAGES[kind] + encodeURIComponent(name) : undefined
+}
+
+/**
  * @param {StatusProblem} p
  * @param {string} level
  * @returns {Finding}
@@ -32,18 +48,30 @@ function describe(p, level) {
   const [title, details] = split(p.message)
   const since = Date.parse(p.since ?? '') || 0
   const age = since ? `for ${ago(since).replace('now', 'a moment')}` : ''
-  const href = p.name && Object.hasOwn(PAGES, p.kind) ? PAGES[p.kind] + encodeURIComponent(p.name) : undefined
 
   return {
-    key: `${p.code ?? p.message}/${p.name}`, level, code: p.code, kind: p.kind, name: p.name, since, href,
+    key: `${p.code ?? p.message}/${p.name}`, level, code: p.code, kind: p.kind, name: p.name, since, href: pageOf(p),
     title: sentence(title),
-    detail: [details, age, p.hint].filter(Boolean).map(sentence).join('. '),
+    detail: [details, age, p.hint].filter(Boolean).map(capitalize).join('. '),
   }
 }
 
 /**
- * Lists the problems, with level "bad", and then the warnings, with level "watch". A quorum at risk
- * follows the failed node that explains it.
+ * Reports whether a finding is of a node that is down or unreachable.
+ * @param {Finding} f
+ */
+export const isAbsence = f => f.code === 'node_down' || f.code === 'node_unreachable'
+
+/** @param {Finding} f */
+function rank(f) {
+  if (f.kind === 'no_leader') return 0
+  if (isAbsence(f)) return 1
+  return f.kind === 'quorum' ? 3 : 2
+}
+
+/**
+ * Lists the problems, with level "bad", and then the warnings, with level "watch". An absent node
+ * comes before the problems that it may explain, unless there is no leader.
  * @param {State} state
  * @returns {Finding[]}
  */
@@ -51,7 +79,7 @@ export function findings(state) {
   const problems = state.problems.map(p => describe(p, 'bad'))
   const warnings = state.warnings.map(p => describe(p, 'watch'))
 
-  return [...problems.filter(f => f.kind !== 'quorum'), ...problems.filter(f => f.kind === 'quorum'), ...warnings]
+  return [...problems.toSorted((a, b) => rank(a) - rank(b)), ...warnings]
 }
 
 /**
@@ -60,6 +88,15 @@ export function findings(state) {
  * @param {string} [name] omitted for all names
  */
 export const findingsAbout = (state, kinds, name) => findings(state).filter(f => kinds.includes(f.kind) && (!name || f.name === name))
+
+/**
+ * Lists the findings about a group, and about its volumes and crons, whose names are GROUP/NAME.
+ * @param {State} state
+ * @param {string} group
+ */
+export function findingsOfGroup(state, group) {
+  return findings(state).filter(f => Object.hasOwn(GROUP_TABS, f.kind) && f.name?.split('/')[0] === group)
+}
 
 /**
  * Draws findings below a page's headline; nothing if there are none.

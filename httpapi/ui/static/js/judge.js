@@ -1,24 +1,28 @@
 // Sums up the cluster: the findings of /v1/status or, without any, what is in progress.
 // Pure, so that it can be tested without a page.
-import { findings } from './findings.js'
+import { findings, isAbsence } from './findings.js'
 import { memo } from './memo.js'
 import { names } from './words.js'
 
-const silent = memo(members => new Set(members.filter(m => m.status !== 'alive' && m.status !== 'left').map(m => m.name)))
+const silent = memo(members => memo(nodes => new Set([
+  ...members.filter(m => m.status !== 'alive' && m.status !== 'left').map(m => m.name),
+  ...nodes.filter(n => n.state === 'down').map(n => n.name),
+])))
 const byGroup = memo(instances => Map.groupBy(instances, i => i.group))
 
-/** The nodes that gossip does not reach; what they run is not known. */
-export const unreachable = state => silent(state.cluster.members)
+/** The nodes that are down, or that gossip does not reach; what they run is not known. */
+export const unreachable = state => silent(state.cluster.members)(state.nodes)
 
 export const instancesOf = (state, group) => byGroup(state.instances).get(group) ?? []
 
-/** How a group stands. An instance on a node that is out of reach counts as nothing. */
+/** How a group stands. An instance on a node that is out of reach is unknown, whatever its row says. */
 export function tally(group, state) {
   const down = unreachable(state)
-  const t = { healthy: 0, unhealthy: 0, coming: 0, leaving: 0 }
+  const t = { healthy: 0, unhealthy: 0, coming: 0, leaving: 0, unknown: 0 }
   for (const i of instancesOf(state, group.name)) {
-    if (down.has(i.node)) continue
-    if (i.state === 'running') t[i.health === 'unknown' ? 'coming' : i.health]++
+    if (['stopped', 'failed', 'lost'].includes(i.state)) continue
+    if (down.has(i.node)) t.unknown++
+    else if (i.state === 'running') t[i.health === 'unknown' ? 'coming' : i.health]++
     else if (i.state === 'planned' || i.state === 'starting') t.coming++
     else if (i.state === 'draining' || i.state === 'stopping') t.leaving++
   }
@@ -32,7 +36,16 @@ export function judge(state) {
 
   const step = state.traffic.now // says something only when it was read after the trouble began
   const isServing = ['node', 'state', 'quorum'].includes(worst.kind) && step?.errors === 0 && step.at > worst.since
-  return { ...worst, title: worst.title + (isServing ? '. Requests are succeeding.' : ''), more }
+  return { ...worst, title: titleOf(worst, more) + (isServing ? '. Requests are succeeding.' : ''), more }
+}
+
+/** The title of the worst finding. If that is an absent node, it also names the others that are absent in the same way. */
+function titleOf(worst, more) {
+  const absent = isAbsence(worst) ? [worst, ...more.filter(f => f.code === worst.code)].map(f => f.name) : []
+  if (absent.length < 2) return worst.title
+
+  const named = absent.length > 4 ? [...absent.slice(0, 3), `${absent.length - 3} more`] : absent
+  return `Nodes ${names(named)} are ${worst.code === 'node_down' ? 'down' : 'unreachable'}`
 }
 
 /** What a healthy cluster is doing. */

@@ -10,6 +10,7 @@ const empty = () => ({
   cluster: null, nodes: [], groups: [], instances: [], keyspaces: [],
   rollouts: [],   // the newest of each group
   maintenances: [], // those in progress
+  volumes: [],    // without their sizes
   ended: [],      // all rollouts that have ended
   problems: [],   // what the nodes say is wrong
   warnings: [],   // and what needs attention
@@ -47,6 +48,7 @@ export function apply(update) {
     if (name === 'rollouts') state.ended = sorted.filter(r => r.endedAt)
     state[name] = name === 'rollouts' ? sorted.filter((r, i) => r.group !== sorted[i + 1]?.group) : sorted
   }
+  if (update.full || update.volumes) state.volumes = update.volumes ?? []
   if (update.full || update.activities || update.groups) {
     const seen = new Set(), isFirst = key => !seen.has(key) && seen.add(key)
     state.activities = [...update.activities ?? [], ...update.full ? [] : state.activities]

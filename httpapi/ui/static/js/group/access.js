@@ -1,9 +1,11 @@
-// How a group is reached, and what it reaches: maintenance, HTTPS hosts, its internal address and its links.
+// How a group is reached, and what it reaches: maintenance, hosts, its internal address, its links and its volumes.
 import { h } from '../dom.js'
 import { act } from '../act.js'
-import { read, state } from '../store.js'
-import { span, when } from './shared.js'
+import { state } from '../store.js'
 import { httpsHosts } from './hosts.js'
+import { listeners } from './listeners.js'
+import { span, templateOf, when } from './shared.js'
+import { volumeSummary } from './volumes.js'
 
 /**
  * @typedef {{ port: number, protocol?: string }} Internal
@@ -18,7 +20,11 @@ import { httpsHosts } from './hosts.js'
  * @param {Group} g
  */
 export function access(g) {
-  const rows = Object.entries({ Maintenance: maintenance(g), HTTPS: httpsHosts(g), Internal: internalAddress(g), Links: links(g) })
+  const all = {
+    Maintenance: maintenance(g), HTTPS: httpsHosts(g), HTTP: listeners(g, 'http'), TCP: listeners(g, 'tcp'),
+    Internal: internalAddress(g), Links: links(g), Volumes: volumeSummary(g),
+  }
+  const rows = Object.entries(all)
     .filter(([, content]) => content)
     .map(([name, content]) => [h('dt', { key: name }, name), h('dd', { key: name + ' value' }, content)])
 
@@ -52,7 +58,7 @@ function internalAddress(g) {
 /** @param {Group} g */
 function links(g) {
   /** @type {Link[]} */
-  const list = read(`/v1/templates/${g.template}/versions/${g.version}`, { every: 60_000 }).value?.links ?? []
+  const list = templateOf(g).value?.links ?? []
   return list.length > 0 && h('ul', null, list.map(linkItem))
 }
 

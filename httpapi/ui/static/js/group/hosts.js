@@ -18,11 +18,25 @@ export function httpsHosts({ name, service }) {
   if (!service?.https) return false
 
   /** @type {Certificate[]} */
-  const certificates = read(`/v1/certificates?group=${name}&limit=100`, { every: 10_000 }).value?.items ?? []
+  const certificates = certificatesOf(name).value?.items ?? []
   const hosts = (service.hosts ?? []).map(host => ({ host, ...verdictOf(certificates.find(c => c.host === host)) }))
   const items = [...hosts.filter(x => x.style !== 'state'), ...hosts.filter(x => x.style === 'state')]
     .map(({ host, text, style }) => h('li', { key: host }, hostLink(host, service.pathPrefix ?? ''), ' ', h('span', { class: style }, text)))
 
+  return hostList(items)
+}
+
+/**
+ * A reading of the certificates of a group's hosts.
+ * @param {string} group
+ */
+export const certificatesOf = group => read(`/v1/certificates?group=${group}&limit=100`, { every: 10_000 })
+
+/**
+ * Lists the first hosts, and folds the others away.
+ * @param {object[]} items
+ */
+export function hostList(items) {
   const rest = items.slice(SHOWN)
   return [
     h('ul', null, items.slice(0, SHOWN)),
@@ -51,7 +65,7 @@ function portSuffix() {
  * @param {Certificate | undefined} c undefined while it is not known
  * @returns {Verdict}
  */
-function verdictOf(c) {
+export function verdictOf(c) {
   if (!c) return { text: '–', style: 'state' }
 
   const reason = c.failure?.reason ?? c.progress

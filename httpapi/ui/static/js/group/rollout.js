@@ -2,18 +2,19 @@
 import { h } from '../dom.js'
 import { act } from '../act.js'
 import { instancesOf } from '../judge.js'
+import { asCLI } from '../shell.js'
 import { state } from '../store.js'
 import { hasFailedWatch, isWatched, watchClause, watchGate } from '../watch.js'
 import { ago, clock, count, ms, now, num, outcomeOf, short } from '../words.js'
 import { output, runAct } from './runs.js'
-import { capital, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
+import { capital, hasVolumes, hrefOf, itemsOf, living, lookOf, pathOf, sentence, span, versionName, when } from './shared.js'
 
 const REMEMBER = 90_000 // a rollout stays in sight so long after its end
 const REMEMBER_HARM = 3600_000 // as long as the warning in the status
 const CROWD = 24        // more marks than that become counts
-const looks = { healthy: 'healthy', coming: 'starting', leaving: 'draining', sick: 'unhealthy', doubt: 'unreachable' }
+const looks = { healthy: 'healthy', coming: 'starting', leaving: 'draining', sick: 'unhealthy', doubt: 'unknown' }
 
-const newestRollout = g => state.rollouts.reduce((newest, r) => r.group === g.name && r.id > (newest?.id ?? 0) ? r : newest, null)
+export const newestRollout = g => state.rollouts.reduce((newest, r) => r.group === g.name && r.id > (newest?.id ?? 0) ? r : newest, null)
 
 /** A rollout stays in sight through its watch, and for longer if the watch has found signs of harm. */
 function isForgotten(r) {
@@ -89,6 +90,7 @@ function marks(instances) {
 // A rollout in words: where it stands, and what lets it go on. Pure.
 
 export const hasEnded = r => ['succeeded', 'rolled_back', 'superseded'].includes(r.state)
+const wasRolledBack = r => r.state === 'rolled_back' || (r.state === 'succeeded' && Boolean(r.reverts))
 export const goesBack = r => r.state === 'rolling_back' || r.state === 'rolled_back'
 /** The share of the stage that the rollout has to pass; undefined if none is left. */
 const nextShare = r => r.shares?.[r.passed ?? 0]
@@ -192,15 +194,21 @@ function promote(g, r) {
 export function goBack(g, newest, release) {
   const name = versionName(release, g), version = release.template === g.template && release.version
   let reason = ''
+  const cli = () => [...command('rollback', g, newest), ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []]
   return act({
     route: 'rollback-group', group: g.name, label: 'Roll back', title: `Roll back to ${name}`,
     says: () => [
       h('p', null, !hasEnded(newest) && `The ${isRestart(newest) ? 'restart' : 'rollout'} of ${versionName(newest.to, g)} will be canceled. `,
         `The group will return to ${name}, without canary steps. Migrations are not reverted.`),
+      wasRolledBack(newest) && h('p', { class: 'short' }, `The last rollout was already rolled back: the group is on ${versionName(g, g)}.`),
+      hasVolumes(g) && h('p', { class: 'short' }, `The data on its volumes is not rolled back, so ${name} must be able to read it. `,
+        'The group is unavailable while its instance is replaced.'),
       h('label', { class: 'field' }, 'Reason (optional)', h('input', { name: 'reason', value: reason, oninput: e => { reason = e.target.value } }))],
     request: () => ({
       method: 'POST', path: pathOf(g, 'rollback?' + new URLSearchParams({ rollout: newest.id, ...version && { version }, ...reason && { reason } })),
-      cli: [...command('rollback', g, newest), ...version ? ['--to', String(version)] : [], ...reason ? ['--reason', reason] : []],
+      cli: cli(),
     }),
+    remedy: ({ hint }) => hint?.includes('--change-volumes') &&
+      h('p', null, 'To roll back anyway, run: ', h('code', null, asCLI({ cli: [...cli(), '--change-volumes'] }))),
   })
 }

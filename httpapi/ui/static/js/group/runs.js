@@ -29,13 +29,16 @@ function row(g, r) {
     h('code', null, r.command.join(' ')),
     h('p', null, h('span', { class: !r.answer && ['failed', 'unknown'].includes(r.state) && 'short' }, `The run ${states[r.state]}. `),
       sentence(r.reason), answers[r.answer]),
-    h('p', null, h('small', null, 'Requested ', r.actor && `by ${r.actor} `, when(r.createdAt), r.node && `; ${r.endedAt ? 'ran on' : 'assigned to'} ${r.node}`,
+    h('p', null, h('small', null, r.scheduledAt ? `Scheduled by ${r.cron} ` : ['Requested ', r.actor && `by ${r.actor} `], when(r.createdAt), r.node && `; ${r.endedAt ? 'ran on' : 'assigned to'} ${r.node}`,
       r.placedAt && r.endedAt && ` for ${ms(Date.parse(r.endedAt) - Date.parse(r.placedAt))}`, '. ',
       open ? h('a', { href: hrefOf(g, 'runs') }, 'Hide logs') : output(r))),
-    open && known(read(`/v1/instances/${r.instance}/logs?tail=${TAIL}`, { load: loadText }), text =>
-      h('pre', { class: 'log', tabindex: 0, role: 'group', 'aria-label': `The last ${TAIL} lines of run ${r.id}` }, text || 'No logs.')),
+    open && runLog(r),
   ], !r.endedAt && r.state !== 'stopping' && runAct(g, r.id, 'stop', 'Stop', 'The command will be terminated. Changes it has already made are not reverted.'))
 }
+
+/** The last lines of a run that has an instance. */
+export const runLog = r => known(read(`/v1/instances/${r.instance}/logs?tail=${TAIL}`, { load: loadText }), text =>
+  h('pre', { class: 'log', tabindex: 0, role: 'group', 'aria-label': `The last ${TAIL} lines of run ${r.id}` }, text || 'No logs.'))
 
 /** A link to the output of a run, if it has one that the caller may read. */
 export const output = r => r.instance && may('get-instance-logs', r.group) &&

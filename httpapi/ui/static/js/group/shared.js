@@ -3,7 +3,7 @@ import { h } from '../dom.js'
 import { unreachable } from '../judge.js'
 import { look } from '../lineup.js'
 import { memo } from '../memo.js'
-import { param, setParams, table } from '../parts.js'
+import { known, param, setParams, table } from '../parts.js'
 import { read, state } from '../store.js'
 import { ago, num, short } from '../words.js'
 
@@ -13,6 +13,11 @@ export const pathOf = (g, rest) => `/v1/groups/${g.name}/${rest}`
 export const hrefOf = (g, part) => `/ui/groups/${g.name}${part && '/' + part}`
 /** The items of a listing below a group; undefined while they are not known. */
 export const itemsOf = (g, rest, options) => read(pathOf(g, rest), options).value?.items
+
+/** A reading of the template version that the group runs. */
+export const templateOf = g => read(`/v1/templates/${g.template}/versions/${g.version}`, { every: 60_000 })
+export const volumesOf = g => state.volumes.filter(v => v.group === g.name)
+export const hasVolumes = g => volumesOf(g).some(v => v.attached)
 
 export const living = memo(instances => instances.filter(i => !['stopped', 'failed', 'lost'].includes(i.state)))
 export const lookOf = i => look(i, unreachable(state).has(i.node))
@@ -24,6 +29,9 @@ export const capital = text => text.charAt(0).toUpperCase() + text.slice(1)
 export const span = text => text.replace(/(\dm)0s\b/g, '$1').replace(/(\dh)0m\b/g, '$1')
 export const sentence = text => text ? capital(span(text)) + '. ' : ''
 export const when = at => h('time', { datetime: at, title: at }, ago(at) === 'now' ? 'just now' : ago(at) + ' ago')
+
+/** Draws a reading of a route that older nodes do not have. */
+export const ifSupported = (reading, what, view) => reading.status === 404 ? answer(`The responding node is too old to list ${what}`) : known(reading, view)
 
 /** The first line of a part, with its acts. */
 export const answer = (text, ...acts) => h('div', { class: 'group-answer' }, h('h2', null, text), h('div', { class: 'acts' }, acts))

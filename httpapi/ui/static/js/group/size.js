@@ -1,5 +1,5 @@
-// How large a group is and why. Each moment of the charts can be chosen, also
-// one in which nothing changed.
+// A group's first tab. If the group scales, it leads with how large it is and why: each moment
+// of the charts can be chosen, also one in which nothing changed. Otherwise it leads with the instances.
 import { h } from '../dom.js'
 import { chart, room, timeAxis, timeScale } from '../chart.js'
 import { instancesOf } from '../judge.js'
@@ -17,19 +17,28 @@ let hover = null
 const oldestFirst = memo(items => items.toReversed())
 const told = memo(items => telling(items).slice(0, 12))
 
+const scales = g => g.minSize < g.maxSize
+
 export function size(g, draw) {
   const decisions = oldestFirst(itemsOf(g, 'decisions?limit=200', { every: 5000 }) ?? [])
   const at = Number(param('at')) || null
   const chosen = at && inForce(decisions, at)
-  const present = read(pathOf(g, 'why')).value
+  const graphs = h('section', { class: 'charts', 'aria-label': 'Last 15 minutes' }, charts(g, decisions, chosen, at, draw))
+  const list = h('section', { key: 'instances' }, h('h2', null, 'Instances'), instances(g))
   return [
-    h('div', { class: 'split' },
-      h('section', { class: 'charts', 'aria-label': 'Last 15 minutes' }, charts(g, decisions, chosen, at, draw)),
-      h('aside', { 'aria-live': at ? 'polite' : 'off' },
-        known(read(pathOf(g, 'activities?type=scaled')), ({ items }) => why(g, at, lastChange(items, at), at ? chosen : present)))),
-    h('section', null, h('h2', null, 'Instances'), instances(g)),
-    h('section', null, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
+    explains(g, at) ? [h('div', { key: 'why', class: 'split' }, graphs, reasons(g, at, chosen)), list]
+      : [list, h('div', { key: 'charts' }, h('h2', null, 'Last 15 minutes'), graphs)],
+    h('section', { key: 'story' }, h('h2', null, 'Recent activity'), known(read(pathOf(g, 'activities')), ({ items }) => story(told(items), false))),
   ]
+}
+
+/** A link to a moment asks for the why also of a group whose size is fixed now. */
+const explains = (g, at) => scales(g) || Boolean(at)
+
+function reasons(g, at, chosen) {
+  const present = read(pathOf(g, 'why')).value
+  return h('aside', { 'aria-live': at ? 'polite' : 'off' },
+    known(read(pathOf(g, 'activities?type=scaled')), ({ items }) => why(g, at, lastChange(items, at), at ? chosen : present)))
 }
 
 /** Reads the last minutes of a group's metrics, as columns by their names. */
@@ -51,7 +60,7 @@ const pick = at => setParams({ at })
 
 function charts(g, decisions, chosen, at, draw) {
   const wide = room()
-  const scale = timeScale(wide > 850 ? wide - 352 : wide, { since: Date.parse(g.createdAt), margin: 56 })
+  const scale = timeScale(wide > 850 && explains(g, at) ? wide - 352 : wide, { since: Date.parse(g.createdAt), margin: 56 })
   const times = decisions.map(d => Math.max(scale.from, Date.parse(d.at)))
   const traffic = state.traffic, mine = traffic.groups[g.name]
   const changes = decisions.filter(d => d.from !== d.to)
@@ -69,11 +78,14 @@ function charts(g, decisions, chosen, at, draw) {
     if (next || e.key === 'ArrowRight') pick(next && Date.parse(next.at))
   }
   const moment = e => scale.t(e.clientX - e.currentTarget.getBoundingClientRect().left)
+  const picking = explains(g, at) && {
+    tabindex: 0, role: 'group', 'aria-label': 'Charts. Use the left and right arrow keys to select a scaling event.', onkeydown,
+    onclick: e => pick(Math.round(moment(e))),
+  }
   return h('div', {
-    class: 'stack', tabindex: 0, role: 'group', 'aria-label': 'Charts. Use the left and right arrow keys to select a scaling event.', onkeydown,
+    class: 'stack', ...picking,
     onpointermove: e => { if (e.pointerType === 'mouse') { hover = moment(e); draw() } },
     onpointerleave: () => { hover = null; draw() },
-    onclick: e => pick(Math.round(moment(e))),
   },
   chart({ ...all, title: 'Group size', height: 148, top: Math.max(g.maxSize, ...mine?.healthy.filter((_, k) => traffic.at[k] >= scale.from) ?? []),
     lines: [{ ...of('healthy', 'healthy', 'area'), step: true, fill: true }, size],
@@ -99,6 +111,11 @@ function marker(d, x, y, chosen) {
 const { compare } = new Intl.Collator('en', { numeric: true })
 const byNode = memo(instances => [...Map.groupBy(living(instances), i => i.node)].sort(([a], [b]) => compare(a, b)).flatMap(([, list]) => list))
 
+function stateOf(i) {
+  if (lookOf(i) !== 'doubt') return i.state === 'running' ? i.health : i.state
+  return [h('span', { class: 'short' }, 'unknown'), h('small', null, ` ${i.node} is not responding`)]
+}
+
 function instances(g) {
   const mine = byNode(instancesOf(state, g.name))
   if (mine.length === 0) return h('p', { class: 'none' }, g.desired ? 'No instances are running yet.' : 'No instances: the desired size is 0.')
@@ -106,7 +123,7 @@ function instances(g) {
     const traffic = state.traffic.now?.instances?.[i.id]
     return h('tr', { key: i.id }, h('th', { scope: 'row' }, instanceLink(i)),
       h('td', null, i.node, h('small', null, i.zone && ` zone ${i.zone}`)), h('td', null, versionName(i, g)),
-      h('td', null, lookOf(i) === 'doubt' ? 'unreachable' : i.state === 'running' ? i.health : i.state),
-      [ago(i.since), num(traffic?.requests), ms(traffic?.p50Ms), ms(traffic?.p99Ms)].map(text => h('td', { class: 'n' }, text)))
+      h('td', null, stateOf(i)),
+      [lookOf(i) === 'doubt' ? '–' : ago(i.since), num(traffic?.requests), ms(traffic?.p50Ms), ms(traffic?.p99Ms)].map(text => h('td', { class: 'n' }, text)))
   })
 }

@@ -3,7 +3,8 @@ import { h } from '../dom.js'
 import { known, param, setParams, table } from '../parts.js'
 import { may, read } from '../store.js'
 import { instanceLink, outdated, some } from '../traffic/common.js'
-import { bytes, span } from './words.js'
+import { bytes } from '../words.js'
+import { span } from './words.js'
 
 const PREVIEW = 256 // bytes of a value that the API tells
 let draft = {} // what is being typed, and over which key

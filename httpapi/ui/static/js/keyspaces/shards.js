@@ -2,8 +2,8 @@
 import { h } from '../dom.js'
 import { setParams, table } from '../parts.js'
 import { instanceLink, paged, strength } from '../traffic/common.js'
-import { names, num } from '../words.js'
-import { TROUBLES, bytes, span, start, worst } from './words.js'
+import { bytes, names, num } from '../words.js'
+import { TROUBLES, span, start, worst } from './words.js'
 
 const number = text => h('td', { class: 'n' }, text)
 const without = (list = [], others = []) => list.filter(item => !others.includes(item))

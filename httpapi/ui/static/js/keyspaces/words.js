@@ -1,13 +1,7 @@
 // Keyspaces and shards as people read them.
-import { count, num } from '../words.js'
+import { count } from '../words.js'
 
 const SLOTS = 16384
-
-export function bytes(n) {
-  if (n == null) return '–'
-  const unit = Math.min(4, Math.floor(Math.log2(n || 1) / 10))
-  return `${num(n / 1024 ** unit)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][unit]}`
-}
 
 /** The slots or keys of the shards from first to last. */
 export function span(k, first, last = first) {

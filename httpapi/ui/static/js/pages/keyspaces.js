@@ -3,11 +3,11 @@ import { h } from '../dom.js'
 import { findingList, findingsAbout } from '../findings.js'
 import { lookup } from '../keyspaces/lookup.js'
 import { holders, isMeasured, moves, shards, strip } from '../keyspaces/shards.js'
-import { TROUBLES, bytes, keptBy, sentence, worst } from '../keyspaces/words.js'
+import { TROUBLES, keptBy, sentence, worst } from '../keyspaces/words.js'
 import { known, param, table } from '../parts.js'
 import { read, state } from '../store.js'
 import { firstSteps, outdated, paged, some, sum, verdict } from '../traffic/common.js'
-import { count, num } from '../words.js'
+import { bytes, count, num } from '../words.js'
 
 export const keyspaces = (name, draw) => ({ title: name || 'Keyspaces', body: name ? one(name, draw) : list() })
 

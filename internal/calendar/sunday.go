@@ -1,24 +1,17 @@
-package policy
+package calendar
 
 import (
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // As in crontab(5), Sunday is 7 as well as 0. The cron library knows only 0 to 6, so the terms that
 // need the 7 are rewritten before it parses them.
 
-// LevelOfSchedule returns the feature level from which every node can evaluate a schedule.
-func LevelOfSchedule(s *fsm.Schedule) int {
-	if withSundayAsZero(s.Cron) != s.Cron {
-		return fsm.LevelOperations
-	}
-	return fsm.LevelAutoscaling
-}
+// UsesSundayAsSeven reports whether an expression has Sunday as 7 or at the end of a range.
+func UsesSundayAsSeven(expression string) bool { return withSundayAsZero(expression) != expression }
 
 // withSundayAsZero rewrites a cron expression's days of the week. It returns any other text unchanged.
 func withSundayAsZero(expression string) string {

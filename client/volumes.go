@@ -1,0 +1,229 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// Volume describes a directory on one node that outlives the instances of its group.
+type Volume struct {
+	Group string `json:"group"`
+	Name  string `json:"name"`
+	// ID identifies the data; omitted if the state is "deleted" or "unknown".
+	ID string `json:"id,omitempty"`
+	// Generation identifies the current copy of the data. Every move raises it.
+	Generation int64 `json:"generation,omitempty"`
+	// Node holds the volume; omitted while it is pending.
+	Node string `json:"node,omitempty"`
+	// NodeDown is true if that node is down or not a member.
+	NodeDown bool `json:"nodeDown,omitempty"`
+	// State is "pending" (no node yet), "creating", "ready" (its group mounts it), "detached" (its group no longer
+	// mounts it), "unused" (its group was deleted), "moving", "node_down" or "missing". It is "deleted" if only retired
+	// copies are left, and "unknown" if nodes have directories of a volume that the cluster does not know.
+	State string `json:"state"`
+	// Reason says why the volume is missing.
+	Reason string `json:"reason,omitempty"`
+	// Attached is true if the group exists and mounts the volume.
+	Attached bool `json:"attached,omitempty"`
+	// Path is where a container mounts the volume; omitted for a process.
+	Path string `json:"path,omitempty"`
+	// Directory is where the data is on the node; omitted if the node has not reported it.
+	Directory string `json:"directory,omitempty"`
+	// Bytes is the disk space that the data used when it was last measured; omitted if unknown.
+	Bytes *int64 `json:"bytes,omitempty"`
+	// Instance is the instance that uses the volume.
+	Instance string `json:"instance,omitempty"`
+	// Held says why nothing is launched on the volume until a user deploys, restarts or rolls back the group.
+	Held string `json:"held,omitempty"`
+	// Unconfined is true if the node cannot close the volume to its other process instances.
+	Unconfined bool `json:"unconfined,omitempty"`
+	// Move is the move that is under way or has failed. All volumes of a group move together.
+	Move *fsm.VolumeMove `json:"move,omitempty"`
+	// Progress is how far that move is; omitted if its target has not reported it.
+	Progress *VolumeProgress `json:"progress,omitempty"`
+	// Copies are the volume's other directories: retired ones, and those that the cluster does not know.
+	Copies []VolumeCopy `json:"copies,omitempty"`
+	// SilentNodes did not respond, so their sizes and directories are unknown.
+	SilentNodes []string  `json:"silentNodes,omitempty"`
+	CreatedAt   time.Time `json:"createdAt,omitzero"`
+	// Revision is shared by all volumes of a group; 0 if the cluster knows none of them.
+	Revision uint64 `json:"revision"`
+}
+
+// Title names the volume as users do, as in "db/data".
+func (v *Volume) Title() string { return v.Group + "/" + v.Name }
+
+// The states of a [Volume].
+const (
+	VolumePending  = "pending"
+	VolumeCreating = "creating"
+	VolumeReady    = "ready"
+	VolumeDetached = "detached"
+	VolumeUnused   = "unused"
+	VolumeMoving   = "moving"
+	VolumeNodeDown = "node_down"
+	VolumeMissing  = "missing"
+	VolumeDeleted  = "deleted"
+	VolumeUnknown  = "unknown"
+)
+
+// VolumeCopy is a directory of a volume that no instance uses.
+type VolumeCopy struct {
+	Node string `json:"node"`
+	// ID and Generation are those of the volume that the directory held.
+	ID         string `json:"id"`
+	Generation int64  `json:"generation"`
+	// State is "retired", "deleting" (until its node has deleted it) or "unknown" (the cluster does not list it).
+	State string `json:"state"`
+	// Reason says why the copy was retired.
+	Reason string `json:"reason,omitempty"`
+	// Directory is where the data is on the node; omitted if the node has not reported it.
+	Directory string `json:"directory,omitempty"`
+	// DirectoryState is what the directory says of itself: "incoming", "complete", "active" or "retired".
+	DirectoryState string `json:"directoryState,omitempty"`
+	// Bytes is the disk space that the copy uses; omitted if unknown.
+	Bytes *int64 `json:"bytes,omitempty"`
+	// ModifiedAt is when the data last changed; omitted if unknown.
+	ModifiedAt time.Time `json:"modifiedAt,omitzero"`
+	// RetiredAt is when the copy was retired.
+	RetiredAt time.Time `json:"retiredAt,omitzero"`
+}
+
+// The states of a [VolumeCopy].
+const (
+	CopyRetired  = "retired"
+	CopyDeleting = "deleting"
+	CopyUnknown  = "unknown"
+)
+
+// VolumeDirectory is a directory of a volume as a node finds it on its disk.
+type VolumeDirectory struct {
+	Group      string `json:"group"`
+	Name       string `json:"name"`
+	ID         string `json:"id"`
+	Generation int64  `json:"generation"`
+	Node       string `json:"node"`
+	// Path is where the data is on the node.
+	Path string `json:"path"`
+	// State is "incoming", "complete", "active" or "retired"; omitted if the directory has no valid marker.
+	State string `json:"state,omitempty"`
+	// Emptied is true if the directory had files and is empty now.
+	Emptied bool `json:"emptied,omitempty"`
+	// Bytes is the disk space that the data used when it was last measured; omitted if unknown.
+	Bytes *int64 `json:"bytes,omitempty"`
+	// ModifiedAt is when the data last changed; omitted if unknown.
+	ModifiedAt time.Time `json:"modifiedAt,omitzero"`
+}
+
+// The states of a [VolumeDirectory].
+const (
+	DirectoryIncoming = "incoming"
+	DirectoryComplete = "complete"
+	DirectoryActive   = "active"
+	DirectoryRetired  = "retired"
+)
+
+// VolumeProgress is how far the move of a group's volumes is.
+type VolumeProgress struct {
+	// Pass counts the passes over the files, from 1.
+	Pass int `json:"pass"`
+	// Files is how many files this pass has finished.
+	Files int64 `json:"files"`
+	// Bytes is the size of what this pass has finished, whether it was copied or found unchanged.
+	Bytes int64 `json:"bytes"`
+	// TotalBytes is the size of all files; 0 if unknown.
+	TotalBytes int64 `json:"totalBytes"`
+	// CopiedBytes is how much was transferred.
+	CopiedBytes int64 `json:"copiedBytes"`
+}
+
+// NodeVolumes is what one node reports about the volumes on its disk.
+type NodeVolumes struct {
+	Node        string            `json:"node"`
+	Directories []VolumeDirectory `json:"directories,omitempty"`
+	// Progress has the moves to this node, by group.
+	Progress map[string]VolumeProgress `json:"progress,omitempty"`
+	// Unconfined is true if the node cannot close a volume to its other process instances.
+	Unconfined bool `json:"unconfined,omitempty"`
+	// FreeBytes is the free space on the file system of the volumes; omitted if unknown.
+	FreeBytes *int64 `json:"freeBytes,omitempty"`
+}
+
+// MoveVolumeRequest moves all volumes of a group to another node.
+type MoveVolumeRequest struct {
+	// Node is the target.
+	Node string `json:"node"`
+	// Force begins the move although the target seems to lack the disk space.
+	Force bool `json:"force,omitempty"`
+}
+
+// AdoptVolumeRequest declares a directory on a node to be the current copy of a volume.
+type AdoptVolumeRequest struct {
+	// Node has the directory.
+	Node string `json:"node"`
+	// ID selects the directory if the node has several of the volume's name.
+	ID string `json:"id,omitempty"`
+	// Generation selects the directory if the node has several with that ID.
+	Generation int64 `json:"generation,omitempty"`
+	// Force adopts the copy although a node does not respond, a newer copy exists, or the copy is retired or incomplete.
+	Force bool `json:"force,omitempty"`
+}
+
+// ListVolumes lists a page of the volumes. The filter "group" selects those of one group, and "node" those with a directory on a node.
+func (c *Client) ListVolumes(ctx context.Context, opts ...Option) (*List[Volume], error) {
+	return get[List[Volume]](ctx, c, path("volumes"), opts)
+}
+
+// GetVolume reads a volume.
+func (c *Client) GetVolume(ctx context.Context, group, name string, opts ...Option) (*Volume, error) {
+	return get[Volume](ctx, c, path("groups", group, "volumes", name), opts)
+}
+
+// MoveVolume begins to move all volumes of a group, or resumes a failed move. It returns before the move ends.
+// It changes nothing if they are on that node already, or on their way there.
+func (c *Client) MoveVolume(ctx context.Context, group, name string, req MoveVolumeRequest, opts ...Option) (*Volume, error) {
+	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "move"), req, opts)
+}
+
+// CancelVolumeMove gives up a move that has not switched to its target yet.
+func (c *Client) CancelVolumeMove(ctx context.Context, group, name string, opts ...Option) (*Volume, error) {
+	return send[Volume](ctx, c, http.MethodDelete, path("groups", group, "volumes", name, "move"), nil, opts)
+}
+
+// DeleteVolume deletes the data of a volume and its retired copies. revision is that of the [Volume] that the user has confirmed.
+func (c *Client) DeleteVolume(ctx context.Context, group, name string, revision uint64, opts ...Option) (*Volume, error) {
+	return send[Volume](ctx, c, http.MethodDelete, path("groups", group, "volumes", name), nil, confirmed(revision, opts))
+}
+
+// DeleteVolumeCopies deletes the retired copies of a volume on a node. revision is as for [Client.DeleteVolume].
+func (c *Client) DeleteVolumeCopies(ctx context.Context, group, name, node string, revision uint64, opts ...Option) (*Volume, error) {
+	if node == "" { // without the parameter, the request would delete the volume itself
+		return nil, fsm.Errorf(fsm.Invalid, "volume", group+"/"+name, "needs the node whose copies are to be deleted")
+	}
+	return c.DeleteVolume(ctx, group, name, revision, append([]Option{query("copy", node)}, opts...)...)
+}
+
+// AbandonVolume gives up the data of a volume that is missing, or of all volumes of a group whose node is down.
+// The group then starts on new, empty volumes. revision is as for [Client.DeleteVolume].
+func (c *Client) AbandonVolume(ctx context.Context, group, name string, revision uint64, opts ...Option) (*Volume, error) {
+	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "abandon"), nil, confirmed(revision, opts))
+}
+
+// AdoptVolume makes a directory on a node the current copy of a volume that is missing or whose node is down.
+// revision is as for [Client.DeleteVolume].
+func (c *Client) AdoptVolume(ctx context.Context, group, name string, revision uint64, req AdoptVolumeRequest, opts ...Option) (*Volume, error) {
+	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "adopt"), req, confirmed(revision, opts))
+}
+
+// WithChangeVolumes lets a write or a rollback of a group drop or remount a volume. No data is deleted.
+func WithChangeVolumes() Option { return query("changeVolumes", "true") }
+
+// WithoutSizes makes a read of volumes faster: it does not ask the nodes, so it lacks sizes, directories and progress.
+func WithoutSizes() Option { return query("sizes", "false") }
+
+func confirmed(revision uint64, opts []Option) []Option {
+	return append([]Option{IfRevision(revision)}, opts...)
+}

@@ -1,0 +1,26 @@
+package cluster
+
+import (
+	"context"
+	"net"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// HandleConsoles has serve take the console streams of other nodes; each call owns its stream. Call it before [Cluster.Start].
+func (c *Cluster) HandleConsoles(serve func(net.Conn)) {
+	c.peers.port.HandleStream(kindConsole, func(s *peer.Stream) { serve(s) })
+}
+
+// DialConsole opens a console stream to another node.
+func (c *Cluster) DialConsole(ctx context.Context, node string) (net.Conn, error) {
+	s, err := c.peers.port.Dial(ctx, node, kindConsole)
+	switch {
+	case err == nil:
+		return s, nil
+	case peer.IsUnsupported(err):
+		return nil, fsm.Errorf(fsm.Conflict, "node", node, "runs an older version, which has no console").WithHint("upgrade all nodes first")
+	}
+	return nil, fsm.Errorf(fsm.Unavailable, "node", node, "cannot be reached: %v", err).WithHint("see: paceline status")
+}

@@ -1,0 +1,1 @@
+"""A Django project that takes orders and ships them; see docs/shop.md."""

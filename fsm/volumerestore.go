@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// unconfirm makes a volume missing until a user adopts a copy.
+func (v *Volume) unconfirm(reason string) {
+	v.State, v.Reason, v.Unconfirmed = VolumeMissing, reason, true
+}
+
+// distrust withdraws all that a set says about disks. It is for a row that may be older than they
+// are: the volumes may have been created, moved or adopted since.
+func (tx *Tx) distrust(vs *VolumeSet, reason string) {
+	vs.dropMove("the copy of a move that may have been completed", false, tx.Meta.Time)
+	for k := range vs.Volumes {
+		vs.Volumes[k].unconfirm(reason)
+	}
+	for k := range vs.Copies {
+		vs.Copies[k].Deleting = false
+	}
+}
+
+// distrustVolumes follows a forced recovery, which may have dropped the entry that switched a move.
+// Running instances go on; the next launch needs a user's word.
+func (tx *Tx) distrustVolumes() {
+	for _, vs := range collect(tx.VolumeSets.All()) {
+		vs = vs.clone()
+		tx.distrust(vs, "the cluster was recovered without its quorum, so a newer copy may exist")
+		tx.storeVolumes(vs)
+	}
+}
+
+// mergeRestoredVolumes follows the restore of a snapshot, which has left the live sets in place.
+// old is the state before, and saved has the snapshot's rows.
+func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
+	const reason = "it is known only from a restored snapshot, so a newer copy may exist"
+
+	for _, from := range collect(saved.VolumeSets.All()) {
+		from = from.clone()
+		tx.distrust(from, reason)
+
+		live, exists := tx.VolumeSets.Get(from.Group)
+		if !exists {
+			tx.storeVolumes(from)
+			continue
+		}
+
+		vs := live.clone()
+		unknown := slices.DeleteFunc(from.Volumes, func(v Volume) bool { return vs.indexOf(v.Name) >= 0 })
+		if len(unknown) > 0 {
+			vs.dropMove("the partial copy of a move that a restore has canceled", false, tx.Meta.Time)
+			vs.Volumes = append(vs.Volumes, unknown...)
+			tx.storeVolumes(vs)
+		}
+	}
+
+	for _, vs := range collect(tx.VolumeSets.All()) {
+		tx.loseRestoredUsers(old, vs.Group)
+		tx.holdRestoredGroup(old, vs.clone())
+	}
+}
+
+// loseRestoredUsers gives up the instances that the snapshot has on a group's volumes, unless they still live.
+func (tx *Tx) loseRestoredUsers(old *State, group string) {
+	for _, i := range collect(tx.InstancesOf(group)) {
+		live, exists := old.Instances.Get(i.ID)
+		isAlive := exists && !live.State.Terminal()
+		if !i.State.Terminal() && !isAlive && (tx.UsesVolumes(i) || tx.AttachedVolumes(group) != nil) {
+			tx.loseInstance(i, "the state was restored from a snapshot")
+		}
+	}
+}
+
+// holdRestoredGroup keeps an older version from starting on data that a newer one may have converted.
+func (tx *Tx) holdRestoredGroup(old *State, vs *VolumeSet) {
+	vs.thaw("the state was restored from a snapshot")
+	vs.Prepared = VolumePreparation{}
+
+	g, exists := tx.Groups.Get(vs.Group)
+	if exists && !vs.Healthy.IsZero() && old.VolumeSets.Has(vs.Group) {
+		last, errLast := old.TemplateAt(vs.Healthy.Template, vs.Healthy.Version)
+		restored, errRestored := tx.TemplateAt(g.Template, g.Version)
+		if errLast != nil || errRestored != nil || !restored.sameSpec(last) {
+			vs.Held = fmt.Sprintf("a restore set it to %s, but another version was last healthy on its volumes", g.Release())
+		}
+	}
+	tx.storeVolumes(vs)
+}

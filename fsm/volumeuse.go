@@ -1,0 +1,261 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+)
+
+// StrategyOf returns the rollout strategy that applies to a group. One with volumes stops its instance first.
+func (s *State) StrategyOf(g *Group) Update {
+	u := g.Strategy()
+	if s.AttachedVolumes(g.Name) != nil {
+		u.MaxSurge, u.MaxUnavailable = new(0), 1
+	}
+	return u
+}
+
+// UsesVolumes reports whether an instance, or a run in the form of one, mounts a volume.
+func (s *State) UsesVolumes(i *Instance) bool {
+	return s.VolumeSets.Has(i.Group) && len(s.MountsOf(i.Release())) > 0
+}
+
+// VolumeUsers returns the instances of a group that have not terminated and the runs that have a
+// node and have not ended, if they mount a volume.
+func (s *State) VolumeUsers(group string) (instances []*Instance, runs []*Run) {
+	for _, i := range s.InstancesOf(group) {
+		if !i.State.Terminal() && s.UsesVolumes(i) {
+			instances = append(instances, i)
+		}
+	}
+	for _, r := range s.LivingRuns(group) {
+		if r.Node != "" && len(s.MountsOf(r.Release)) > 0 {
+			runs = append(runs, r)
+		}
+	}
+	return instances, runs
+}
+
+// checkUnused refuses while something may write to the volumes of a group.
+func (s *State) checkUnused(group string) error {
+	instances, runs := s.VolumeUsers(group)
+	switch {
+	case len(instances) > 0:
+		return Errorf(Conflict, "group", group, "still has instance %s on its volumes, which is %s on node %s", instances[0].ID, instances[0].State, instances[0].Node).
+			WithHint("wait until it has stopped; to stop it: paceline group update %s --min 0 --max 0", group)
+	case len(runs) > 0:
+		return Errorf(Conflict, "group", group, "still has %s on its volumes", runs[0].Title()).WithHint("%s", runs[0].stopHint())
+	}
+	return nil
+}
+
+// CheckVolumesUsable says why no instance or run of a release can be placed on a group's volumes now.
+// It returns nil for a group and a release without volumes.
+func (s *State) CheckVolumesUsable(group string, r Release) error {
+	if err := s.CheckMounts(group, r); err != nil {
+		return err
+	}
+	vs := s.AttachedVolumes(group)
+	if vs == nil {
+		return nil
+	}
+
+	for _, v := range vs.Attached() {
+		if v.State == VolumeMissing {
+			return Errorf(Conflict, "volume", vs.Title(v.Name), "is missing: %s", v.Reason).
+				WithHint("see where its copies are: paceline volume get %s", vs.Title(v.Name))
+		}
+	}
+	switch {
+	case vs.Held != "":
+		return Errorf(Conflict, "group", group, "is held: %s", vs.Held).
+			WithHint("deploy the version that fits the data, or start this one: paceline group restart %s", group)
+	case vs.IsFrozen():
+		return errMoving(vs)
+	}
+	return nil
+}
+
+// CheckRunMayUseVolumes is [State.CheckVolumesUsable] for a run or a console, which also waits
+// while a move waits for the end of earlier runs.
+func (s *State) CheckRunMayUseVolumes(group string, r Release) error {
+	vs := s.AttachedVolumes(group)
+	if vs != nil && vs.Move != nil && vs.Move.Phase == MoveWaiting {
+		return errMoving(vs)
+	}
+	return s.CheckVolumesUsable(group, r)
+}
+
+// checkVolumeLaunch refuses a launch beside another user of the volumes, and binds pending volumes to its node.
+func (tx *Tx) checkVolumeLaunch(c LaunchInstances) error {
+	if err := tx.CheckVolumesUsable(c.Group, c.Release); err != nil {
+		return err
+	}
+	if tx.AttachedVolumes(c.Group) == nil || len(c.Launches) == 0 {
+		return nil
+	}
+
+	g, _ := tx.Groups.Get(c.Group)
+	obstacle := tx.AutoRollbackObstacle(c.Group, c.Release)
+	if c.Release != g.Release() && obstacle != "" {
+		return Errorf(Conflict, "group", c.Group, "cannot fall back to %s: %s", c.Release, obstacle)
+	}
+
+	living := len(c.Launches)
+	for _, i := range tx.InstancesOf(c.Group) {
+		if !i.State.Terminal() {
+			living++
+		}
+	}
+	if living > 1 {
+		return Errorf(Conflict, "group", c.Group, "has volumes, and would have %d instances that have not terminated", living)
+	}
+	return tx.placeOnVolumes(c.Group, c.Launches[0].Node)
+}
+
+// placeOnVolumes refuses another node than that of a group's volumes. The first placement chooses it.
+func (tx *Tx) placeOnVolumes(group, node string) error {
+	vs := tx.AttachedVolumes(group)
+	switch {
+	case vs == nil || vs.Node == node:
+		return nil
+	case vs.Node != "":
+		return Errorf(Conflict, "group", group, "has its volumes on node %s, not on %s", vs.Node, node)
+	}
+	if err := tx.checkNotBeingRemoved(node); err != nil {
+		return err
+	}
+
+	vs = vs.clone()
+	vs.bind(node)
+	tx.storeVolumes(vs)
+	return nil
+}
+
+// noteHealthyOnVolumes remembers the release of an instance that is healthy on its group's volumes.
+func (tx *Tx) noteHealthyOnVolumes(id string) {
+	if tx.VolumeSets.Len() == 0 {
+		return
+	}
+	i, exists := tx.Instances.Get(id)
+	if !exists || i.Health != Healthy {
+		return
+	}
+
+	vs, exists := tx.VolumeSets.Get(i.Group)
+	if exists && vs.Healthy != i.Release() && tx.UsesVolumes(i) {
+		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Healthy = i.Release() })
+	}
+}
+
+// VolumeReport is what a node has found out about one directory.
+type VolumeReport struct {
+	Group      string `json:"group"`
+	ID         string `json:"id"`
+	Generation int64  `json:"generation"`
+	// Problem says why the directory cannot be used; empty if it is there, synced, and has this identity.
+	Problem string `json:"problem,omitempty"`
+	// Deleted says that a copy which was to be deleted is gone.
+	Deleted bool `json:"deleted,omitempty"`
+}
+
+// ReportVolumes records what a node has found on its disk. Reports about other nodes' volumes and
+// other generations are skipped: they come from a node that has not seen the newest state yet.
+type ReportVolumes struct {
+	Node            string         `json:"node"`
+	NodeIncarnation uint64         `json:"nodeIncarnation"`
+	Reports         []VolumeReport `json:"reports"`
+}
+
+// Name implements [Command].
+func (ReportVolumes) Name() string { return "ReportVolumes" }
+
+// Apply implements [Command]; it has no value.
+func (c ReportVolumes) Apply(tx *Tx) (any, error) {
+	if err := tx.checkIncarnation(c.Node, c.NodeIncarnation); err != nil {
+		return nil, err
+	}
+
+	for _, r := range c.Reports {
+		vs, exists := tx.VolumeSets.Get(r.Group)
+		switch {
+		case !exists:
+		case r.Deleted:
+			tx.forgetCopy(vs.clone(), c.Node, r)
+		case vs.Node == c.Node:
+			tx.reportVolume(vs.clone(), r)
+		}
+	}
+	return nil, nil
+}
+
+func (s *State) checkIncarnation(node string, incarnation uint64) error {
+	n, err := s.Nodes.Lookup(node)
+	if err == nil && n.Incarnation != incarnation {
+		return Errorf(Conflict, "node", node, "has restarted since this report")
+	}
+	return err
+}
+
+func (tx *Tx) forgetCopy(vs *VolumeSet, node string, r VolumeReport) {
+	k := slices.IndexFunc(vs.Copies, func(c VolumeCopy) bool {
+		return c.Deleting && c.Node == node && c.ID == r.ID && c.Generation == r.Generation
+	})
+	if k >= 0 {
+		vs.Copies = slices.Delete(vs.Copies, k, k+1)
+		tx.storeVolumes(vs)
+	}
+}
+
+func (tx *Tx) reportVolume(vs *VolumeSet, r VolumeReport) {
+	k := slices.IndexFunc(vs.Volumes, func(v Volume) bool { return v.ID == r.ID && v.Generation == r.Generation })
+	if k < 0 || vs.Volumes[k].Unconfirmed {
+		return
+	}
+
+	v, before := &vs.Volumes[k], vs.Volumes[k]
+	v.State, v.Reason = VolumeReady, truncateReason(r.Problem)
+	if r.Problem != "" {
+		v.State = VolumeMissing
+		vs.failMove("volume " + vs.Title(v.Name) + " is missing")
+	}
+	if *v == before {
+		return
+	}
+
+	if v.State != before.State {
+		tx.recordVolume(vs.Group, "volume %s is %s on node %s", vs.Title(v.Name), v.State, vs.Node)
+	}
+	tx.storeVolumes(vs)
+}
+
+// ReportPrepared records that the node of a group's volumes has fetched the program of a release,
+// or has failed to. A rollout stops the running instance only after a success.
+type ReportPrepared struct {
+	Node            string `json:"node"`
+	NodeIncarnation uint64 `json:"nodeIncarnation"`
+	Group           string `json:"group"`
+	VolumePreparation
+}
+
+// Name implements [Command].
+func (ReportPrepared) Name() string { return "ReportPrepared" }
+
+// Apply implements [Command]; it has no value. A report about another release than the group's changes nothing.
+func (c ReportPrepared) Apply(tx *Tx) (any, error) {
+	if err := tx.checkIncarnation(c.Node, c.NodeIncarnation); err != nil {
+		return nil, err
+	}
+
+	prepared := VolumePreparation{Release: c.Release, Error: truncateReason(c.Error)}
+	g, exists := tx.Groups.Get(c.Group)
+	vs := tx.AttachedVolumes(c.Group)
+	if exists && g.Release() == c.Release && vs != nil && vs.Node == c.Node && vs.Prepared != prepared {
+		edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Prepared = prepared })
+	}
+	return nil, nil
+}
+
+// truncateReason cuts a text to what the state keeps, at the end of a character.
+func truncateReason(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxReason)], "")
+}

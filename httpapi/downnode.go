@@ -1,0 +1,24 @@
+package httpapi
+
+import (
+	"iter"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// shownInstance returns an instance as clients see it. Nobody checks one whose node is down, so its last health is withheld.
+func shownInstance(s *fsm.State, i *fsm.Instance) *fsm.Instance {
+	if !s.IsOnDownNode(i) {
+		return i
+	}
+
+	shown := *i
+	shown.Health, shown.HealthReason = fsm.Unknown, client.HealthNodeDown
+	shown.Reason = "node " + i.Node + " is down; the instance may still be running"
+	return &shown
+}
+
+func shownInstances(s *fsm.State, rows iter.Seq2[string, *fsm.Instance]) iter.Seq2[string, *fsm.Instance] {
+	return each(rows, func(i *fsm.Instance) *fsm.Instance { return shownInstance(s, i) })
+}

@@ -1,0 +1,160 @@
+package httpapi
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// adoption is one request to adopt a directory, with the state and the disks that it is judged by.
+type adoption struct {
+	client.AdoptVolumeRequest
+	set    *fsm.VolumeSet
+	volume fsm.Volume
+	disks  volumeDisks
+}
+
+// adoptVolume asks all nodes for their copies. The command applies only to the row that these were compared with.
+func adoptVolume(c *call) error {
+	var a adoption
+	if err := c.body(&a.AdoptVolumeRequest, nil); err != nil {
+		return err
+	}
+	confirmed, err := c.confirmedRevision()
+	if err != nil {
+		return err
+	}
+
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return err
+	}
+	_, answered, err := patchRequest(c.ctx, s, fsm.AdoptVolume{}.Name(), false)
+	if err != nil {
+		return err
+	}
+	if answered {
+		return c.showStoredVolume(s)
+	}
+	if err := a.lookUp(s, c.param("group"), c.param("volume"), confirmed); err != nil {
+		return err
+	}
+
+	a.disks = c.s.askDisks(c.ctx)
+	dir, err := a.choose()
+	if err != nil {
+		return err
+	}
+
+	doubts := a.doubts(dir)
+	if len(doubts) > 0 && !a.Force {
+		return fsm.Errorf(fsm.Conflict, "volume", a.title(), "may lose data with the copy on node %s: %s", a.Node, strings.Join(doubts, "; ")).
+			WithHint("compare the copies: paceline volume get %s; to adopt this one anyway, add --force", a.title())
+	}
+	return c.changeVolume(fsm.AdoptVolume{
+		Group: a.set.Group, Volume: a.volume.Name, Node: a.Node, ID: dir.ID, Generation: dir.Generation, IfRevision: new(a.set.Revision),
+	})
+}
+
+func (a *adoption) title() string { return a.set.Title(a.volume.Name) }
+
+// lookUp finds the volume, and refuses what no copy could change.
+func (a *adoption) lookUp(s *fsm.State, group, name string, confirmed *uint64) (err error) {
+	a.set, a.volume, err = s.LookupVolume(group, name)
+	if err != nil {
+		return err
+	}
+	if err := fsm.CheckRevision("volume", a.title(), confirmed, a.set.Revision); err != nil {
+		return err
+	}
+	if _, err := s.Nodes.Lookup(a.Node); err != nil {
+		return err
+	}
+
+	nodeIsGone := a.set.Node != "" && isNodeGone(s, a.set.Node)
+	if a.volume.State != fsm.VolumeMissing && !nodeIsGone {
+		return fsm.Errorf(fsm.Conflict, "volume", a.title(), "is %s; a copy can be adopted only if the volume is missing or its node is down", a.volume.State).
+			WithHint("see: paceline volume get %s", a.title())
+	}
+	return nil
+}
+
+// copies returns the volume's directories on all nodes.
+func (a *adoption) copies() []client.VolumeDirectory {
+	return slices.DeleteFunc(a.disks.directories(a.set.Group), func(dir client.VolumeDirectory) bool { return dir.Name != a.volume.Name })
+}
+
+// choose returns the directory that the request selects: the only one that matches, or the only active one.
+func (a *adoption) choose() (client.VolumeDirectory, error) {
+	var matching, active []client.VolumeDirectory
+	for _, dir := range a.copies() {
+		if dir.Node != a.Node || (a.ID != "" && dir.ID != a.ID) || (a.Generation != 0 && dir.Generation != a.Generation) {
+			continue
+		}
+
+		matching = append(matching, dir)
+		if dir.State == client.DirectoryActive {
+			active = append(active, dir)
+		}
+	}
+
+	_, responded := a.disks.report(a.Node)
+	err := fsm.Errorf(fsm.Conflict, "node", a.Node, "has %d copies of volume %s", len(matching), a.title()).
+		WithHint("choose one with --id and --generation; see: paceline volume get %s", a.title())
+	switch {
+	case len(matching) == 1:
+		return matching[0], nil
+	case len(active) == 1:
+		return active[0], nil
+	case !responded:
+		err = fsm.Errorf(fsm.Conflict, "node", a.Node, "did not report its volumes").WithHint("start that node, or check its log; then try again")
+	case len(matching) == 0:
+		err = fsm.Errorf(fsm.NotFound, "node", a.Node, "has no such copy of volume %s", a.title()).WithHint("see where its copies are: paceline volume get %s", a.title())
+	}
+	return client.VolumeDirectory{}, err
+}
+
+// doubts lists the signs that a directory does not hold the newest data.
+func (a *adoption) doubts(dir client.VolumeDirectory) (list []string) {
+	switch {
+	case dir.State == client.DirectoryRetired || a.isRetired(dir):
+		list = append(list, "it is retired")
+	case dir.State == "":
+		list = append(list, "it has no valid marker")
+	case dir.State != client.DirectoryActive:
+		list = append(list, "it comes from a move, and has never been used")
+	}
+
+	if dir.Emptied {
+		list = append(list, "it had files and is empty now")
+	}
+	if dir.ID == a.volume.ID && dir.Generation < a.volume.Generation {
+		list = append(list, "the cluster knows of a newer copy on node "+a.set.Node)
+	}
+
+	for _, other := range a.copies() {
+		// A retired copy counts: after a recovery that forgot a switch, the target retires the newest data.
+		wasNeverUsed := other.State == client.DirectoryIncoming || other.State == client.DirectoryComplete
+		switch {
+		case wasNeverUsed || isDirectory(other, dir.Node, dir.ID, dir.Generation):
+		case other.ID == dir.ID && other.Generation > dir.Generation:
+			list = append(list, fmt.Sprintf("node %s has a newer copy", other.Node))
+		case other.State != client.DirectoryActive || a.isRetired(other):
+		case other.ID != dir.ID || other.Generation == dir.Generation:
+			list = append(list, fmt.Sprintf("node %s has another active copy", other.Node))
+		}
+	}
+
+	if len(a.disks.silent) > 0 {
+		list = append(list, "a newer copy may be on nodes that did not respond ("+strings.Join(a.disks.silent, ", ")+")")
+	}
+	return list
+}
+
+// isRetired reports whether the state lists a directory among the copies.
+func (a *adoption) isRetired(dir client.VolumeDirectory) bool {
+	return slices.ContainsFunc(a.set.Copies, func(c fsm.VolumeCopy) bool { return isDirectory(dir, c.Node, c.ID, c.Generation) })
+}

@@ -1,0 +1,39 @@
+package httpapi
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/client"
+)
+
+// volumeCollector exports the volumes of the state, which are the same on every node.
+type volumeCollector struct{ cluster Cluster }
+
+var (
+	volumeInfo = prometheus.NewDesc("paceline_volume_info",
+		"1 for each volume, with its node and its state: pending, creating, ready, detached, unused, moving, node_down, missing or deleted.",
+		[]string{"group", "volume", "node", "state"}, nil)
+	volumeCopies = prometheus.NewDesc("paceline_volume_retired_copies",
+		"Retired copies of a volume, which use disk space until they are deleted.", []string{"group", "volume"}, nil)
+)
+
+// Describe implements [prometheus.Collector].
+func (volumeCollector) Describe(out chan<- *prometheus.Desc) {
+	out <- volumeInfo
+	out <- volumeCopies
+}
+
+// Collect implements [prometheus.Collector].
+func (c volumeCollector) Collect(out chan<- prometheus.Metric) {
+	for _, v := range volumeViews(c.cluster.State(), "", volumeDisks{}) {
+		retired := 0
+		for _, other := range v.Copies {
+			if other.State == client.CopyRetired {
+				retired++
+			}
+		}
+
+		out <- prometheus.MustNewConstMetric(volumeInfo, prometheus.GaugeValue, 1, v.Group, v.Name, v.Node, v.State)
+		out <- prometheus.MustNewConstMetric(volumeCopies, prometheus.GaugeValue, float64(retired), v.Group, v.Name)
+	}
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/spell"
+)
+
+// extendsField names the template whose fields another one inherits. Only files have it.
+const extendsField = "extends"
+
+// inheritance merges the templates of some files into those that extend them.
+type inheritance struct {
+	templates map[string]*item
+	names     []string
+}
+
+// completeTemplates gives each template its inherited fields, and then its default driver.
+func completeTemplates(list []item) error {
+	h := inheritance{templates: map[string]*item{}}
+	for k, i := range list {
+		_, extends := i.fields[extendsField]
+		switch {
+		case i.kind == fsm.KindTemplate:
+			h.templates[i.names[0]] = &list[k]
+			h.names = append(h.names, i.names[0])
+		case extends:
+			return usagef("%s: %s cannot extend another resource; only templates can", i.source, i)
+		}
+	}
+
+	for _, name := range h.names {
+		if err := h.resolve([]string{name}); err != nil {
+			return err
+		}
+	}
+
+	// Only now, or a default would be inherited by a template with an image.
+	for _, t := range h.templates {
+		runProcess(t.fields)
+	}
+	return nil
+}
+
+// resolve merges the last template of a chain, in which each extends the next.
+func (h inheritance) resolve(chain []string) error {
+	t := h.templates[chain[len(chain)-1]]
+	value, extends := t.fields[extendsField]
+	if !extends {
+		return nil
+	}
+
+	name, _ := value.(string)
+	base, exists := h.templates[name]
+	switch {
+	case name == "":
+		return &usageError{text: t.source + ": extends must be the name of one template", hint: "for example: extends: web"}
+	case !exists:
+		return h.errUnknown(t, name)
+	case slices.Contains(chain, name):
+		cycle := slices.Concat(chain[slices.Index(chain, name):], []string{name})
+		return &usageError{text: t.source + ": extends forms a cycle: " + strings.Join(cycle, " → "), hint: "remove extends from one of these templates"}
+	}
+
+	if err := h.resolve(append(chain, name)); err != nil {
+		return err
+	}
+	t.inherit(base)
+	return nil
+}
+
+func (h inheritance) errUnknown(t *item, name string) error {
+	err := usagef("%s: %s extends %q, which these files do not define", t.source, t, name)
+	err.hint = "add the file that defines it with -f; templates in the cluster cannot be extended"
+
+	others := slices.DeleteFunc(slices.Clone(h.names), func(other string) bool { return other == t.names[0] })
+	nearest := spell.Nearest(name, others)
+	if nearest != "" {
+		err.hint = "did you mean " + nearest + "?"
+	}
+	return err
+}
+
+// inherit applies a template's own fields to a copy of those of its base, as a merge patch.
+func (i *item) inherit(base *item) {
+	inherited := client.MergePatch(nil, base.fields)
+	for _, field := range []string{"version", "revision", "createdAt"} { // of what `get -o yaml` prints
+		delete(inherited, field)
+	}
+
+	_, hasOwnArtifact := i.fields[artifactField]
+	if !hasOwnArtifact {
+		i.artifactFile = base.artifactFile
+	}
+
+	delete(i.fields, extendsField)
+	client.DropCheckFields(inherited, i.fields)
+	i.fields = client.MergePatch(inherited, i.fields)
+}

@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/artifact"
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// artifactField is a digest in the API. In a file it may be a path.
+const artifactField = "artifact"
+
+// localProgram is an artifact that a file names by its path.
+type localProgram struct {
+	path   string
+	digest string
+}
+
+// hashPrograms replaces the paths of artifacts with their digests, and returns each program once.
+func hashPrograms(ctx context.Context, list []item) ([]localProgram, error) {
+	var programs []localProgram
+	for _, i := range list {
+		written, _ := i.fields[artifactField].(string)
+		if i.kind != fsm.KindTemplate || written == "" || strings.HasPrefix(written, fsm.DigestPrefix) {
+			continue
+		}
+
+		path, err := programPath(i.artifactFile, written)
+		if err != nil {
+			return nil, errProgram(i, written, err)
+		}
+
+		k := slices.IndexFunc(programs, func(p localProgram) bool { return p.path == path })
+		if k < 0 {
+			digest, err := artifact.Pack(ctx, io.Discard, path)
+			if err != nil {
+				return nil, errProgram(i, written, err)
+			}
+			k = len(programs)
+			programs = append(programs, localProgram{path: path, digest: digest})
+		}
+		i.fields[artifactField] = programs[k].digest
+	}
+	return programs, nil
+}
+
+// programPath resolves a path that is written in a file. It must stay in the file's directory, also
+// through links: the file may be someone else's, and must not get the user's other files uploaded.
+func programPath(file, written string) (string, error) {
+	const byDigest = "upload it with `paceline artifact upload PATH -o name`, and write the digest"
+	errOutside := &fsm.Error{Message: "must be a relative path inside the file's directory", Hint: "move the file above the program, or " + byDigest}
+
+	// A file that was written on Windows means the same everywhere.
+	relative := filepath.FromSlash(strings.ReplaceAll(written, `\`, "/"))
+	if file == "-" {
+		return "", &fsm.Error{Message: "is a path, but standard input has no directory", Hint: "pass the file with -f FILE, or " + byDigest}
+	}
+	if !filepath.IsLocal(relative) {
+		return "", errOutside
+	}
+
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return "", err
+	}
+	dir, err = filepath.EvalSymlinks(dir)
+	if err != nil {
+		return "", err
+	}
+
+	path := filepath.Join(dir, relative)
+	target, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", &fsm.Error{Message: "does not exist in " + dir, Hint: "a path is relative to its file; a digest begins with " + fsm.DigestPrefix}
+	}
+	if err != nil {
+		return "", err
+	}
+
+	inside, err := filepath.Rel(dir, target)
+	if err != nil || !filepath.IsLocal(inside) {
+		return "", errOutside
+	}
+	return path, nil // not the target: a single executable keeps its name
+}
+
+func errProgram(i item, written string, err error) error {
+	subject := fmt.Sprintf("%s: artifact %q", i.source, written)
+
+	bad, isKnown := errors.AsType[*fsm.Error](err)
+	if isKnown {
+		return &usageError{text: subject + " " + bad.Message, hint: bad.Hint}
+	}
+	return usagef("%s cannot be archived: %v", subject, err)
+}
+
+// uploadPrograms uploads the programs that a plan was made for.
+func (a *app) uploadPrograms(ctx context.Context, c *client.Client, programs []localProgram) error {
+	for _, p := range programs {
+		up, err := a.uploadArtifact(ctx, c, p.path)
+		if err != nil {
+			return err
+		}
+		if up.Digest != p.digest {
+			return &usageError{text: p.path + " changed during the apply; nothing was applied", hint: "wait until the build has finished, and apply again"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,268 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/charmbracelet/x/term"
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// maxConfirmation bounds what is read of the line that confirms a change.
+const maxConfirmation = 1 << 10
+
+// confirmation has the flags of a command that may give up data.
+type confirmation struct {
+	*app
+	cmd      *cobra.Command
+	yes      bool
+	revision uint64
+}
+
+func (f *confirmation) add(cmd *cobra.Command) {
+	f.cmd = cmd
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().Uint64Var(&f.revision, "if-revision", 0, "fail unless the volume is at this revision")
+}
+
+// read returns the volume as it is now, with its revision as the precondition of the change.
+func (f *confirmation) read(ctx context.Context, c *client.Client, title string) (*client.Volume, error) {
+	v, err := readVolume(ctx, c, title, strong)
+	switch {
+	case err != nil:
+		return nil, err
+	case v.State == client.VolumeUnknown:
+		return nil, fsm.Errorf(fsm.NotFound, "volume", title, "is not known to the cluster, which never touches such directories").
+			WithHint("%s; to free the space, remove the directory on its node by hand", volumeRemedy(v))
+	case f.cmd.Flags().Changed("if-revision"):
+		return v, fsm.CheckRevision("volume", title, &f.revision, v.Revision)
+	}
+	return v, nil
+}
+
+// ask prints the effects of a change, and has the user type the volume's name unless --yes is set.
+func (f *confirmation) ask(ctx context.Context, v *client.Volume, effects []string) error {
+	if f.human() || !f.yes {
+		_, _ = fmt.Fprintln(f.Err, clean(strings.Join(effects, "\n")))
+	}
+	if f.yes {
+		return nil
+	}
+
+	in, isFile := f.In.(*os.File)
+	if !isFile || !term.IsTerminal(in.Fd()) {
+		return &usageError{text: "nothing was changed: this needs confirmation", hint: "add --yes, or run it in a terminal"}
+	}
+
+	_, _ = fmt.Fprintf(f.Err, "to confirm, type %s: ", v.Title())
+	typed := make(chan string, 1)
+	go func() { // a read of a terminal cannot be interrupted
+		line, _ := bufio.NewReader(io.LimitReader(in, maxConfirmation)).ReadString('\n')
+		typed <- strings.TrimSpace(line)
+	}()
+
+	select {
+	case line := <-typed:
+		if line == v.Title() {
+			return nil
+		}
+	case <-ctx.Done():
+	}
+	return errors.New("nothing was changed: not confirmed")
+}
+
+// explainStale rewords the error for a volume that has changed since it was shown.
+func explainStale(v *client.Volume, err error) error {
+	if client.CodeOf(err) != fsm.StaleRevision {
+		return err
+	}
+	return fsm.Errorf(fsm.StaleRevision, "volume", v.Title(), "has changed since it was read, so nothing was done").WithHint("run the command again")
+}
+
+// downNodeWarning is for a change that lets a group start elsewhere while its old instance cannot be stopped.
+func downNodeWarning(v *client.Volume) []string {
+	if !v.NodeDown {
+		return nil
+	}
+	return []string{fmt.Sprintf("warning: node %s does not respond, but its instance may still be running and accepting writes. "+
+		"Make sure that the machine is really off, or two instances will run on different data.", v.Node)}
+}
+
+func volumeDelete(a *app) *cobra.Command {
+	f := &confirmation{app: a}
+	var node string
+	cmd := a.verb("delete GROUP/NAME", "Delete the data of a volume that no group mounts, or its retired copies",
+		"paceline volume delete db/data\npaceline volume delete db/data --copy n1 --yes   # only what a move has left on n1", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if node == "" && f.cmd.Flags().Changed("copy") { // an unset variable must not delete the volume itself
+				return usagef("--copy is empty; it must name a node")
+			}
+			v, err := f.read(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+
+			effects, err := a.deletionEffects(v, node)
+			if err != nil {
+				return err
+			}
+			if err := f.ask(ctx, v, effects); err != nil {
+				return err
+			}
+			return a.deleteVolume(ctx, c, v, node)
+		})
+	cmd.Long = cmd.Short + `.
+
+No other command deletes data, and this cannot be undone. Delete the group first, or deploy it with
+--detach-volume NAME --change-volumes. A node that is down deletes the directory when it is back.`
+	cmd.Flags().StringVar(&node, "copy", "", "delete only the retired copies on this `node`")
+	f.add(cmd)
+	return a.live(cmd, volumeNames)
+}
+
+// deletionEffects lists the directories that a deletion removes. It refuses early what is not worth a confirmation.
+func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
+	var list []string
+	if node == "" && v.ID != "" {
+		list = append(list, fmt.Sprintf("  the volume on node %s: size %s", dash(v.Node), dash(volumeSize(v))))
+	}
+	for _, c := range v.Copies {
+		if c.State != client.CopyUnknown && (node == "" || c.Node == node) {
+			list = append(list, "  the copy that is "+oneLine(a.describeCopy(c)))
+		}
+	}
+
+	switch {
+	case node == "" && v.Attached:
+		return nil, fsm.Errorf(fsm.Conflict, "volume", v.Title(), "is attached to group %s", v.Group).
+			WithHint("first: paceline group delete %s --wait, or: paceline deploy %[1]s --detach-volume %s --change-volumes", v.Group, v.Name)
+	case len(list) == 0:
+		return nil, fsm.Errorf(fsm.NotFound, "volume", v.Title(), "has no retired copy on node %s", node).WithHint("see: paceline volume get %s", v.Title())
+	case node != "" && (v.State == client.VolumeMissing || v.NodeDown):
+		list = append(list, "warning: the volume itself is unavailable, so this may be the only copy of its data.")
+	}
+	return slices.Insert(list, 0, fmt.Sprintf("This permanently deletes data of volume %s:", v.Title())), nil
+}
+
+func (a *app) deleteVolume(ctx context.Context, c *client.Client, v *client.Volume, node string) error {
+	if node != "" {
+		after, err := c.DeleteVolumeCopies(ctx, v.Group, v.Name, node, v.Revision)
+		if err != nil {
+			return explainStale(v, err)
+		}
+		return a.saidOfVolume(after, "the retired copies of volume %s on node %s are being deleted", v.Title(), node)
+	}
+
+	after, err := c.DeleteVolume(ctx, v.Group, v.Name, v.Revision)
+	if err != nil {
+		return explainStale(v, err)
+	}
+	return a.saidOfVolume(after, "volume %s is being deleted", v.Title())
+}
+
+func volumeAbandon(a *app) *cobra.Command {
+	f := &confirmation{app: a}
+	cmd := a.verb("abandon GROUP/NAME", "Give up a volume that is missing or whose node is down, and start on an empty one",
+		"paceline volume abandon db/data", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			v, err := f.read(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+			if v.State != client.VolumeMissing && !v.NodeDown {
+				return fsm.Errorf(fsm.Conflict, "volume", v.Title(), "is %s; only one that is missing, or whose node is down, can be abandoned", volumeState(v)).
+					WithHint("to put it on another node with its data: paceline volume move %s NODE", v.Title())
+			}
+			if err := f.ask(ctx, v, abandonEffects(v)); err != nil {
+				return err
+			}
+
+			after, err := c.AbandonVolume(ctx, v.Group, v.Name, v.Revision)
+			if err != nil {
+				return explainStale(v, err)
+			}
+			return a.saidOfVolume(after, "volume %s was abandoned, and is now empty; see: paceline group status %s", v.Title(), v.Group)
+		})
+	cmd.Long = cmd.Short + `.
+
+If the node is down, all volumes of the group are abandoned, and the group starts on another node. Make sure
+that the machine is really off: one that is only cut off still runs the old instance. The old directories are
+kept as retired copies. To keep clients away until you have loaded a backup, scale their groups to 0 first.`
+	f.add(cmd)
+	return a.live(cmd, volumeNames)
+}
+
+func abandonEffects(v *client.Volume) []string {
+	what := "volume " + v.Title()
+	if v.NodeDown {
+		what = fmt.Sprintf("all volumes of group %s on node %s", v.Group, v.Node)
+	}
+
+	effects := []string{fmt.Sprintf("This gives up the data of %s. The group starts again WITHOUT ITS DATA; no directory is deleted.", what)}
+	if len(v.Copies) > 0 {
+		effects = append(effects, fmt.Sprintf("The volume has other copies, which could be adopted instead; see: paceline volume get %s", v.Title()))
+	}
+	return append(effects, downNodeWarning(v)...)
+}
+
+func volumeAdopt(a *app) *cobra.Command {
+	f := &confirmation{app: a}
+	var req client.AdoptVolumeRequest
+	cmd := a.verb("adopt GROUP/NAME NODE", "Use a node's copy for a volume that is missing or whose node is down",
+		"paceline volume adopt db/data n1\npaceline volume adopt db/data n1 --force   # such as a retired copy, which lacks later writes", exactly(2),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			v, err := f.read(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+
+			req.Node = args[1]
+			if err := f.ask(ctx, v, a.adoptionEffects(v, req.Node)); err != nil {
+				return err
+			}
+
+			after, err := c.AdoptVolume(ctx, v.Group, v.Name, v.Revision, req)
+			if err != nil {
+				return explainStale(v, err)
+			}
+			return a.saidOfVolume(after, "volume %s is now the copy on node %s; see: paceline group status %s", v.Title(), after.Node, v.Group)
+		})
+	cmd.Long = cmd.Short + `.
+
+Use it after a restore into a new cluster, a forced recovery, or after moving a disk to another node. All nodes
+are asked for their copies. Without --force, it is refused if a node does not respond, another node has a newer
+copy, or this copy is retired, incomplete or emptied. If the volume's node is down, make sure that the machine is really off.`
+	cmd.Flags().BoolVar(&req.Force, "force", false, "adopt the copy even if it may lack data")
+	cmd.Flags().StringVar(&req.ID, "id", "", "ID of the copy, if the node has several")
+	cmd.Flags().Int64Var(&req.Generation, "generation", 0, "generation of the copy, if the node has several")
+	f.add(cmd)
+	return a.live(cmd, volumeNames, nodeNames)
+}
+
+func (a *app) adoptionEffects(v *client.Volume, node string) []string {
+	effects := []string{fmt.Sprintf("This makes the copy on node %s the data of volume %s. Writes that only other copies have are no longer used.", node, v.Title())}
+	if v.Directory != "" {
+		effects = append(effects, oneLineItem(fmt.Sprintf("the last known directory is on node %s: size %s", v.Node, knownSize(v.Bytes)), v.Reason))
+	}
+	for _, c := range v.Copies {
+		effects = append(effects, oneLineItem("a copy is "+a.describeCopy(c), ""))
+	}
+	return append(effects, downNodeWarning(v)...)
+}
+
+// oneLineItem indents a text, and adds its reason if it has one.
+func oneLineItem(text, reason string) string {
+	if reason != "" {
+		text += "; " + reason
+	}
+	return "  " + oneLine(text)
+}

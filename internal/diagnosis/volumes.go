@@ -1,0 +1,155 @@
+package diagnosis
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// mountedVolumes returns the volumes of a group that is to stay, or nil.
+func (d *diagnosis) mountedVolumes(g *group) *fsm.VolumeSet {
+	if g.Deleting {
+		return nil
+	}
+	return d.State.AttachedVolumes(g.Name)
+}
+
+func adoptHint(title string) string {
+	return fmt.Sprintf("see its copies: paceline volume get %s; then put the directory back, or use paceline volume adopt or paceline volume abandon", title)
+}
+
+func volumeMissing(d *diagnosis) {
+	for _, g := range d.groups {
+		vs := d.mountedVolumes(g)
+		for _, v := range vs.Attached() {
+			if v.State == fsm.VolumeMissing {
+				g.isBlocked = true
+				d.report(g.Name, time.Time{}, adoptHint(vs.Title(v.Name)),
+					"group %s cannot start an instance: volume %s is missing%s", g.Name, vs.Title(v.Name), because(v.Reason))
+			}
+		}
+	}
+}
+
+func detachedVolumeMissing(d *diagnosis) {
+	for name, vs := range d.State.VolumeSets.All() {
+		g, exists := d.State.Groups.Get(name)
+		for _, v := range vs.Volumes {
+			isMounted := v.Attached && exists && !g.Deleting
+			if v.State == fsm.VolumeMissing && !isMounted {
+				d.report(name, time.Time{}, fmt.Sprintf("see its copies: paceline volume get %s; if it is not needed: paceline volume delete %[1]s", vs.Title(v.Name)),
+					"volume %s, which no group mounts, is missing%s", vs.Title(v.Name), because(v.Reason))
+			}
+		}
+	}
+}
+
+// groupWaitsForNode reports groups whose volumes, or instances that nothing could replace, are on a node that is down.
+func groupWaitsForNode(d *diagnosis) {
+	for _, g := range d.groups {
+		vs := d.State.AttachedVolumes(g.Name)
+		holder := &node{}
+		if vs != nil && d.nodeNamed[vs.Node] != nil {
+			holder = d.nodeNamed[vs.Node]
+		}
+
+		needsNode := g.stranded != nil || (g.Desired > 0 && !g.Deleting)
+		switch {
+		case holder.isDown() && needsNode:
+			title := vs.Title(vs.Attached()[0].Name)
+			g.isBlocked = true
+			d.report(g.Name, holder.since, fmt.Sprintf("start node %s; if the machine is off for good, start again without the data: paceline volume abandon %s", holder.name, title),
+				"group %s waits for node %s, which is down and holds volume %s%s", g.Name, holder.name, title, g.mayStillRun())
+		case g.stranded != nil:
+			n := d.nodeNamed[g.stranded.Node]
+			g.isBlocked = true
+			d.report(g.Name, n.since, fmt.Sprintf("start node %s, or add a node that can run the group", n.name),
+				"group %s waits for node %s, which is down, because no other node can run it%s", g.Name, n.name, g.mayStillRun())
+		}
+	}
+}
+
+func (g *group) mayStillRun() string {
+	if g.stranded == nil {
+		return ""
+	}
+	return "; its instance there may still be running"
+}
+
+func groupHeld(d *diagnosis) {
+	for _, g := range d.groups {
+		vs := d.mountedVolumes(g)
+		if vs != nil && vs.Held != "" {
+			g.isBlocked = true
+			d.report(g.Name, time.Time{}, "deploy the version that fits the data, or start this one: paceline group restart "+g.Name,
+				"group %s starts no instance: %s", g.Name, vs.Held)
+		}
+	}
+}
+
+func volumeMountsDiffer(d *diagnosis) {
+	for _, g := range d.groups {
+		if g.Deleting || !d.State.VolumeSets.Has(g.Name) {
+			continue
+		}
+
+		e, differs := errors.AsType[*fsm.Error](d.State.CheckMounts(g.Name, g.Release()))
+		if differs {
+			g.isBlocked = true
+			d.report(g.Name, time.Time{},
+				fmt.Sprintf("deploy it with the volumes that paceline volume list shows, or accept this version's: paceline deploy %s --change-volumes", g.Name),
+				"group %s %s", g.Name, e.Message)
+		}
+	}
+}
+
+func volumeMoveFailed(d *diagnosis) {
+	for name, vs := range d.State.VolumeSets.All() {
+		m := vs.Move
+		if m == nil || m.Phase != fsm.MoveFailed || len(vs.Volumes) == 0 {
+			continue
+		}
+
+		title := vs.Title(vs.Volumes[0].Name)
+		d.report(name, time.Time{}, fmt.Sprintf("fix the cause and resume it: paceline volume move %s %s; or give it up: paceline volume move %[1]s --cancel", title, m.To),
+			"volume %s stays on node %s, because its move to node %s failed%s", title, vs.Node, m.To, because(m.Reason))
+	}
+}
+
+// volumeCopiesRetired ignores copies on nodes that have left, which use no space in the cluster.
+// Beside a volume that is missing or whose node is down, a copy may be the only data, so its deletion is not advised.
+func volumeCopiesRetired(d *diagnosis) {
+	for name, vs := range d.State.VolumeSets.All() {
+		holder := d.nodeNamed[vs.Node]
+		isMissing := func(v fsm.Volume) bool { return v.State == fsm.VolumeMissing }
+		if slices.ContainsFunc(vs.Volumes, isMissing) || (holder != nil && holder.isDown()) {
+			continue
+		}
+
+		copies := slices.DeleteFunc(slices.Clone(vs.Copies), func(c fsm.VolumeCopy) bool { return c.Deleting || !d.State.Nodes.Has(c.Node) })
+		if len(copies) == 0 {
+			continue
+		}
+
+		var places []string
+		for _, c := range copies {
+			places = append(places, vs.Title(c.Name)+" on node "+c.Node)
+		}
+
+		oldest := copies[0]
+		d.report(name, oldest.RetiredAt, fmt.Sprintf("once a copy is no longer needed: paceline volume delete %s --copy %s", vs.Title(oldest.Name), oldest.Node),
+			"retired copies of volumes use disk space: %s", listNames(slices.Compact(places)))
+	}
+}
+
+// holderHint is the remedy for an absent node that holds volumes, and so cannot be removed; "" for other nodes.
+func (d *diagnosis) holderHint(n *node) string {
+	held := d.State.VolumesOn(n.name)
+	if len(held) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("restart it, because it holds volume %s; if it is permanently gone: paceline volume abandon %s, then paceline node remove %s", listNames(held), held[0], n.name)
+}

@@ -1,0 +1,88 @@
+package diagnosis_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// newVolumeCluster adds group db, with a healthy instance on its volume on node w1.
+func newVolumeCluster(t *testing.T) *cluster {
+	c := newCluster(t)
+	c.addNode("w1")
+	c.VolumeGroup("db")
+	c.RunOnVolumes("db", "db-1", "w1")
+	c.expectQuiet(time.Minute)
+	return c
+}
+
+func TestGroupWaitsForTheNodeOfItsVolume(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.markDown("w1")
+	c.pass(time.Minute)
+
+	found := c.expect("node_down w1", "group_waits_for_node db")
+	contains(t, found[0].Hint, "paceline volume abandon db/data, then paceline node remove w1")
+	contains(t, found[1].Message, "waits for node w1, which is down and holds volume db/data; its instance there may still be running")
+
+	c.in.Cluster.Leader = ""
+	c.expectHint("group_waits_for_node", "node n1 may be the one that is cut off")
+}
+
+func TestGroupWaitsForTheOnlyNodeThatCanRunIt(t *testing.T) {
+	c := newCluster(t)
+	c.Node(fsm.Node{Name: "w1", Zone: "far"})
+	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "edge", Template: "web", MaxSize: 1, Desired: 1, Zones: []string{"far"}}})
+	c.Run("edge", "edge-1", "w1", "127.0.0.1:1", fsm.Healthy)
+	c.markDown("w1")
+	c.pass(time.Minute)
+
+	contains(t, c.expect("node_down w1", "group_waits_for_node edge")[1].Message, "no other node can run it")
+}
+
+func TestMissingVolume(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.StopVolumeUsers("db")
+	c.ReportVolumes("db", "its directory is gone")
+	c.pass(time.Minute)
+	contains(t, c.expect("volume_missing db")[0].Message, "volume db/data is missing: its directory is gone")
+
+	c.Must(fsm.DeleteGroup{Group: "db"})
+	c.expect("detached_volume_missing db")
+
+	c.ReportVolumes("db", "")
+	c.expect()
+}
+
+func TestFailedMoveAndRetiredCopy(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.Must(fsm.MoveVolumes{Group: "db", To: "n1"})
+	c.expect()
+
+	c.Must(fsm.ThawVolumes{MoveAttempt: c.MoveAttempt("db"), Reason: "the disk is full", Fail: true})
+	contains(t, c.expect("volume_move_failed db")[0].Message, "the disk is full")
+
+	c.Must(fsm.MoveVolumes{Group: "db", To: "n1"})
+	c.FinishMove("db")
+	c.RunOnVolumes("db", "db-2", "n1")
+	contains(t, c.expect("volume_copies_retired db")[0].Hint, "paceline volume delete db/data --copy w1")
+
+	c.Must(fsm.DeleteVolume{Group: "db", Volume: "data", Copy: "w1"})
+	c.expect()
+}
+
+func TestNoAdviceToDeleteWhatMayBeTheOnlyCopy(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.addNode("w2")
+	c.Must(fsm.MoveVolumes{Group: "db", To: "w2"})
+	c.FinishMove("db")
+	c.ReportVolumes("db", "its directory is gone")
+	c.pass(time.Minute)
+	c.expect("volume_missing db")
+
+	c.ReportVolumes("db", "")
+	c.markDown("w2")
+	c.pass(time.Minute)
+	c.expect("node_down w2", "group_waits_for_node db")
+}

@@ -1,0 +1,61 @@
+package volume
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// LockDirectory keeps a directory from being deleted until unlock is called. A move holds it while it may write there.
+// The caller must look at the state again once it has the lock.
+func (m *Manager) LockDirectory(ctx context.Context, id Identity) (unlock func(), err error) {
+	return m.lock(ctx, id.String()) // no group has a dot in its name
+}
+
+// deletion removes a copy that the state lists as to be deleted, once nothing uses it, and reports that.
+func (m *Manager) deletion(id Identity) step {
+	return func(ctx context.Context) error {
+		unlockDirectory, err := m.LockDirectory(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer unlockDirectory()
+
+		unlock, err := m.lock(ctx, id.Group)
+		if err != nil {
+			return err
+		}
+		err = m.checkIdle(ctx, id.Group, []Directory{m.store.describe(id)})
+		isWanted := m.isToBeDeleted(id)
+		unlock() // no launch gets a copy, and the group's others need not wait for the disk
+
+		if !isWanted {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		if err := m.store.Delete(id); err != nil {
+			return err
+		}
+		m.log.Info("deleted a copy of a volume", "volume", id.Title(), "directory", m.store.dirOf(id))
+
+		report := reportOf(id)
+		report.Deleted = true
+		return m.report(ctx, report)
+	}
+}
+
+func (m *Manager) isToBeDeleted(id Identity) bool {
+	s, trusted := m.Trusted()
+	vs, exists := s.VolumeSets.Get(id.Group)
+	if !trusted || !exists || m.isCurrent(vs, id) {
+		return false
+	}
+
+	return slices.ContainsFunc(vs.Copies, func(c fsm.VolumeCopy) bool {
+		return c.Deleting && c.Node == m.cfg.Node && identityOfCopy(id.Group, c) == id
+	})
+}

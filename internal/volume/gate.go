@@ -1,0 +1,195 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// The bounds of the pause between two looks of a launch that waits. Changes of the state end it early;
+// the end of a stray process and the return of an engine do not.
+const (
+	lookFirst = 20 * time.Millisecond
+	lookLast  = 500 * time.Millisecond
+)
+
+// errLasting marks an obstacle that waiting does not remove.
+type errLasting struct{ error }
+
+// Acquire waits until a claimed instance or run may be launched on its volumes, and returns them. Nothing else is
+// launched on them, and none is copied for the last time or deleted, until release is called. waiting is told each
+// obstacle. An error other than that of ctx is Unavailable: a volume's problem is never the fault of a version.
+func (m *Manager) Acquire(ctx context.Context, id string, t *fsm.Template, waiting func(error)) (mounts driver.Mounts, release func(), err error) {
+	row, err := m.cfg.Cluster.State().InstanceOrRun(id)
+	if err != nil {
+		return mounts, nil, fsm.Errorf(fsm.Unavailable, "", "", "%v", err)
+	}
+
+	for pause := lookFirst; ; pause = min(2*pause, lookLast) {
+		changed := m.changed.Wait()
+		release, err = m.lock(ctx, row.Group)
+		if err != nil {
+			return mounts, nil, err
+		}
+
+		mounts, err = m.admit(ctx, row, t)
+		if err == nil {
+			return mounts, release, nil
+		}
+		release()
+
+		if _, isLasting := errors.AsType[errLasting](err); isLasting {
+			return mounts, nil, fsm.Errorf(fsm.Unavailable, "", "", "%v", err)
+		}
+		waiting(err)
+
+		select {
+		case <-changed:
+		case <-time.After(pause):
+			m.startPass()
+		case <-ctx.Done():
+			return mounts, nil, ctx.Err()
+		}
+	}
+}
+
+// admit decides about a launch under the lock of its group.
+func (m *Manager) admit(ctx context.Context, row *fsm.Instance, t *fsm.Template) (driver.Mounts, error) {
+	if m.lacksDriver(t.Driver) {
+		return driver.Mounts{}, errLasting{fmt.Errorf("node %s has no driver %s that supports volumes", m.cfg.Node, t.Driver)}
+	}
+
+	ids, err := m.mountedBy(row, t)
+	if err != nil {
+		return driver.Mounts{}, err
+	}
+
+	// All of the group's directories count: a process on an earlier one follows the same links.
+	dirs, err := m.store.list(row.Group)
+	if err != nil {
+		return driver.Mounts{}, err
+	}
+	users, err := m.usersOf(ctx, row.Group, dirs, t.Driver)
+	if err != nil {
+		return driver.Mounts{}, err
+	}
+
+	drivers := []string{t.Driver}
+	for _, u := range users {
+		if !m.mayShare(row.ID, u.id) {
+			return driver.Mounts{}, u.errInUse()
+		}
+		drivers = append(drivers, u.driver)
+	}
+	slices.Sort(drivers)
+
+	// The drivers may have taken seconds.
+	confirmed, err := m.mountedBy(row, t)
+	if err != nil {
+		return driver.Mounts{}, err
+	}
+	if !slices.Equal(confirmed, ids) {
+		return driver.Mounts{}, errors.New("its volumes have changed")
+	}
+
+	mounts, err := m.mount(row.Group, ids, t, slices.Compact(drivers))
+	if err != nil {
+		return mounts, errLasting{fmt.Errorf("cannot mount the volumes of group %s: %w", row.Group, err)}
+	}
+	return mounts, nil
+}
+
+// mountedBy returns the directories for the mounts of a template, if the newest state and the disk allow the launch.
+func (m *Manager) mountedBy(row *fsm.Instance, t *fsm.Template) (ids []Identity, err error) {
+	s, trusted := m.Trusted()
+	current, err := s.InstanceOrRun(row.ID)
+	if !trusted || err != nil || current.State != fsm.Starting {
+		return nil, errors.New("the launch is no longer wanted") // the agent is about to cancel it
+	}
+
+	vs := s.AttachedVolumes(row.Group)
+	err = s.CheckVolumesUsable(row.Group, row.Release())
+	switch {
+	case err != nil && vs.IsFrozen():
+		return nil, err
+	case err != nil:
+		return nil, errLasting{err}
+	case vs == nil || vs.Node != m.cfg.Node:
+		return nil, errLasting{fmt.Errorf("the volumes of group %s are not on node %s", row.Group, m.cfg.Node)}
+	}
+
+	for _, mount := range t.Volumes {
+		v, _ := vs.Volume(mount.Name) // CheckVolumesUsable has found it
+		id := IdentityOf(row.Group, v)
+		if err := m.checkReady(id, v); err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
+// checkReady leaves the verdict on a directory to the next pass, which activates it or reports it as missing.
+func (m *Manager) checkReady(id Identity, v fsm.Volume) error {
+	if v.State == fsm.VolumeReady {
+		return m.check(id)
+	}
+
+	failure := m.failureOf(creationKey(id))
+	if failure != nil {
+		return fmt.Errorf("volume %s cannot be created: %w", id.Title(), failure)
+	}
+	return fmt.Errorf("volume %s is being created", id.Title())
+}
+
+// mayShare reports whether a launch may begin beside a user. Runs share the volumes with the instance and
+// with each other. What the state does not have as living is an orphan, which the agent is stopping.
+func (m *Manager) mayShare(launching, other string) bool {
+	s := m.cfg.Cluster.State()
+	row, err := s.InstanceOrRun(other)
+	if err != nil || row.Node != m.cfg.Node || row.State.Terminal() {
+		return false
+	}
+	return s.RunByInstance(launching) != nil || s.RunByInstance(other) != nil
+}
+
+// mount records the drivers in the markers, and opens the directories to the instance.
+func (m *Manager) mount(group string, ids []Identity, t *fsm.Template, drivers []string) (mounts driver.Mounts, err error) {
+	for k, id := range ids {
+		v := m.volumeOf(id)
+		v.Path = t.Volumes[k].Path
+		mounts.Volumes = append(mounts.Volumes, v)
+
+		err = errors.Join(err, m.store.setDrivers(id, drivers))
+		if v.Path != "" {
+			err = errors.Join(err, m.store.closeToHost(id))
+		}
+	}
+	if err != nil || t.Driver == fsm.DriverDocker {
+		return mounts, err
+	}
+
+	m.warnIfUnconfined()
+	mounts.Dir = m.store.linksDir(group)
+	return mounts, m.store.link(group, ids)
+}
+
+// isUnconfined reports whether this node's process instances can open each other's volumes.
+func (m *Manager) isUnconfined() bool {
+	d, canTell := m.driver("process").(interface{ Confines() bool })
+	return canTell && !d.Confines()
+}
+
+func (m *Manager) warnIfUnconfined() {
+	if m.isUnconfined() {
+		m.unconfinedWarning.Do(func() {
+			m.log.Warn("volumes are not closed to this node's other process instances, because Landlock is not enforced; " +
+				"use Linux 5.19 or later and a --data-dir such as /var/lib/paceline")
+		})
+	}
+}

@@ -1,0 +1,154 @@
+package volume_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/scaling/driver"
+	"github.com/pacelinehq/paceline/scaling/driver/fake"
+)
+
+// No virtual time passes here, so no step waits for a timer.
+func TestInstancesFollowEachOtherOnOneVolumeWithoutDelay(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		if exists(w.store.Root()) {
+			t.Error("a node without volumes has made their directory")
+		}
+
+		w.launch("i1")
+		w.wantVolume(fsm.VolumeReady, "")
+		w.want("i1", fsm.Running, "")
+		must(t, os.WriteFile(filepath.Join(w.driver.spec("i1").Mounts.Dir, "data", "rows"), []byte("1"), 0o600))
+
+		w.end("i1")
+		w.want("i1", fsm.Stopped, "INT")
+		w.launch("i2")
+		w.want("i2", fsm.Running, "")
+		if !exists(filepath.Join(w.driver.spec("i2").Mounts.Volumes[0].Dir, "rows")) {
+			t.Error("the second instance lacks the file of the first")
+		}
+	})
+}
+
+func TestALaunchWaitsForAnOrphanWhichGetsItsTime(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.end("i1")
+		w.plantOrphan("slow", "i1")
+
+		w.launch("i2")
+		w.pass(55 * time.Second) // the default timeout is shorter than the template's minute
+		w.want("i2", fsm.Starting, "waiting for its volumes: slow still uses the volume")
+		w.wantNoLaunch("i2")
+
+		w.pass(20 * time.Second)
+		w.want("i2", fsm.Running, "")
+	})
+}
+
+func TestAnUnreachableEngineConfirmsNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.end("i1")
+		w.driver.set(func() { w.driver.engineDown = errors.New("no response") })
+
+		_, err := w.manager.LockIdle(t.Context(), "db")
+		wantError(t, err, "cannot confirm")
+
+		w.launch("i2")
+		w.sweep()
+		w.want("i2", fsm.Starting, "cannot confirm that the volume is unused: no response")
+		w.end("i2")
+		w.want("i2", fsm.Stopped, "")
+		w.wantNoLaunch("i2")
+
+		w.launch("i3")
+		w.driver.set(func() { w.driver.engineDown = nil })
+		w.pass(time.Second)
+		w.want("i3", fsm.Running, "")
+	})
+}
+
+func TestRunsShareTheVolumeWithTheInstance(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.Must(fsm.StartRun{Group: "db", RunSpec: fsm.RunSpec{Command: []string{"/dump"}}})
+		w.Must(fsm.PlaceRun{Group: "db", Run: 1, Term: fsmtest.Term, Launch: fsm.Launch{ID: "r1", Node: "n1"}})
+		w.pass(0)
+		if len(w.driver.spec("r1").Mounts.Volumes) != 1 {
+			t.Fatalf("the run has no volume: %+v", w.State().RunByInstance("r1"))
+		}
+
+		w.end("i1")
+		_, err := w.manager.LockIdle(t.Context(), "db")
+		wantError(t, err, "r1 still uses the volume")
+
+		w.launch("i2")
+		w.want("i2", fsm.Running, "")
+	})
+}
+
+func TestNothingIsLaunchedUnderTheLock(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.end("i1")
+		unlock, err := w.manager.LockIdle(t.Context(), "db")
+		must(t, err)
+
+		w.launch("i2")
+		w.sweep()
+		w.wantNoLaunch("i2")
+
+		unlock()
+		w.pass(0)
+		w.want("i2", fsm.Running, "")
+	})
+}
+
+func TestNothingIsLaunchedOnAnEmptiedVolume(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		_, id := w.volume()
+		must(t, os.WriteFile(rowsOf(w.store, id), []byte("1"), 0o600))
+		w.end("i1")
+		must(t, os.Remove(rowsOf(w.store, id)))
+
+		w.launch("i2")
+		w.wantVolume(fsm.VolumeMissing, "is empty now")
+		w.want("i2", fsm.Failed, "is missing")
+		w.wantNoLaunch("i2")
+
+		w.Must(fsm.AdoptVolume{Group: "db", Volume: "data", Node: "n1", ID: id.ID, Generation: id.Generation})
+		w.launch("i3")
+		w.sweep()
+		w.want("i3", fsm.Running, "")
+	})
+}
+
+func TestADriverWithoutVolumesLaunchesNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.drivers = []driver.Driver{struct{ driver.Driver }{w.driver}}
+		w.restart()
+
+		w.launch("i1")
+		w.want("i1", fsm.Failed, "has no driver process that supports volumes")
+		w.wantNoLaunch("i1")
+	})
+}
+
+func TestADisabledDriverConfirmsNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.launch("i1")
+		w.drivers = []driver.Driver{fake.New("docker", fake.Hooks{})}
+		w.restart()
+
+		w.wantVolume(fsm.VolumeMissing, "driver process may still have an instance on it")
+		_, err := w.manager.LockIdle(t.Context(), "db")
+		wantError(t, err, "is disabled")
+	})
+}

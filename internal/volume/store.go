@@ -1,0 +1,326 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+)
+
+const dataDir = "data"
+
+// The modes of the node's own directories. The user of process instances must be able to pass through some.
+const (
+	modeClosed   = 0o700
+	modePassable = 0o711
+)
+
+// Store is the directories of a node's volumes. Its methods are safe for concurrent use.
+//
+//	GROUP.NAME.ID.GENERATION/volume.json
+//	GROUP.NAME.ID.GENERATION/data/
+//	mounts/GROUP/NAME                      a link to data/
+type Store struct {
+	root string
+	// mu orders the changes of markers.
+	mu sync.Mutex
+	// adopted has the last adoption that this process has carried out, which a swapped directory does not show.
+	adopted map[Identity]time.Time
+}
+
+// NewStore returns the store in a directory with an absolute path. The directory is created with the first volume.
+func NewStore(root string) *Store { return &Store{root: root, adopted: map[Identity]time.Time{}} }
+
+// Root returns the directory of the store.
+func (s *Store) Root() string { return s.root }
+
+func (s *Store) dirOf(id Identity) string { return filepath.Join(s.root, id.String()) }
+
+// DataDir returns where the files of a volume are.
+func (s *Store) DataDir(id Identity) string { return filepath.Join(s.dirOf(id), dataDir) }
+
+// Directory is what the store has under one identity.
+type Directory struct {
+	Identity
+	// State is empty if the directory has no valid marker.
+	State State
+	// Attempt is that of the move which has completed the directory.
+	Attempt int
+	drivers []string
+}
+
+// List returns all directories, in the order of their names.
+func (s *Store) List() ([]Directory, error) { return s.list("") }
+
+// list returns the directories of a group, or of all groups for "".
+func (s *Store) list(group string) ([]Directory, error) {
+	entries, err := os.ReadDir(s.root)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+
+	var list []Directory
+	for _, e := range entries {
+		id, valid := parseIdentity(e.Name())
+		if valid && (group == "" || id.Group == group) {
+			list = append(list, s.describe(id))
+		}
+	}
+	return list, nil
+}
+
+func (s *Store) describe(id Identity) Directory {
+	m, _ := s.readMarker(id) // Check reports the error
+	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers}
+}
+
+// Create makes the empty, active directory of a new volume, or finishes one that a crash has interrupted.
+func (s *Store) Create(id Identity) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	switch {
+	case err == nil && m.State != Active:
+		return s.errState(m)
+	case err == nil:
+		return s.syncNames(id)
+	case errors.Is(err, errAbsent), errors.Is(err, errUnmarked):
+		return s.makeDirectory(marker{Identity: id, State: Active})
+	}
+	return err
+}
+
+// Receive returns the data directory for a move to fill, with what earlier attempts have left in it. It refuses
+// a directory that has ever been active. A complete one becomes incoming again, so the caller must know
+// from the state that the attempt which completed it is over.
+func (s *Store) Receive(id Identity) (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	switch {
+	case err == nil && m.State != Incoming && m.State != Complete:
+		return "", s.errState(m)
+	case errors.Is(err, errUnmarked):
+		hasFiles, listErr := s.hasFiles(id)
+		if hasFiles || (listErr != nil && !errors.Is(listErr, fs.ErrNotExist)) {
+			return "", err // it may have been active
+		}
+	case err != nil && !errors.Is(err, errAbsent):
+		return "", err
+	}
+	return s.DataDir(id), s.makeDirectory(marker{Identity: id, State: Incoming})
+}
+
+// MarkComplete records that an attempt of a move has verified and synced all files of an incoming directory.
+func (s *Store) MarkComplete(id Identity, attempt int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	if err != nil {
+		return err
+	}
+	if m.State != Incoming && m.State != Complete {
+		return s.errState(m)
+	}
+
+	m.State, m.Attempt = Complete, attempt
+	m.Used, err = s.hasFiles(id)
+	if err != nil {
+		return err
+	}
+	return s.writeMarker(m)
+}
+
+// Activate is for the directory that the state names as a volume. It makes a complete one active. With
+// the time of an adoption that it has not carried out yet, it accepts any directory as it is, and
+// forgets the drivers that are not enabled.
+func (s *Store) Activate(id Identity, adoptedAt time.Time, enabled []string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	canAdopt := err == nil || errors.Is(err, errUnmarked) || errors.Is(err, errForeign)
+	switch {
+	case canAdopt && adoptedAt.After(m.AdoptedAt) && adoptedAt.After(s.adopted[id]):
+		drivers := slices.Clone(enabled) // without a marker, any may have an instance on it
+		if err == nil {
+			drivers = slices.DeleteFunc(m.Drivers, func(name string) bool { return !slices.Contains(enabled, name) })
+		}
+		return s.adopt(marker{Identity: id, State: Active, Drivers: drivers, AdoptedAt: adoptedAt})
+	case err == nil && m.State == Complete:
+		m.State = Active
+		return s.writeMarker(m)
+	}
+	return err
+}
+
+func (s *Store) adopt(m marker) error {
+	if err := s.writeMarker(m); err != nil {
+		return err
+	}
+
+	s.adopted[m.Identity] = m.AdoptedAt
+	return nil
+}
+
+// isEmptied reports whether a directory had files, and is known to have none now.
+func (s *Store) isEmptied(id Identity) bool {
+	m, _ := s.readMarker(id) // without one, nothing is known
+	hasFiles, err := s.hasFiles(id)
+	return m.Used && err == nil && !hasFiles
+}
+
+// Check says why a directory cannot be used as a volume: it is absent, foreign, not active, or has been emptied.
+func (s *Store) Check(id Identity) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	if err != nil {
+		return err
+	}
+	if m.State != Active {
+		return s.errState(m)
+	}
+
+	hasFiles, err := s.hasFiles(id)
+	switch {
+	case errors.Is(err, fs.ErrPermission): // it belongs to a container's user, and this node is not root
+		return nil
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("directory %s does not exist", s.DataDir(id))
+	case err != nil:
+		return err
+	case m.Used && !hasFiles:
+		return fmt.Errorf("directory %s had files and is empty now", s.DataDir(id))
+	case hasFiles && !m.Used:
+		m.Used = true
+		_ = s.writeMarker(m) // a full disk does not make the volume missing; the next check tries again
+	}
+	return nil
+}
+
+// Retire ends the use of an active directory, and closes it to instances.
+func (s *Store) Retire(id Identity) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	if err != nil || m.State != Active {
+		return nil //nolint:nilerr // nothing uses such a directory
+	}
+
+	s.unlink(id)
+	m.State = Retired
+	return errors.Join(os.Chmod(s.dirOf(id), modeClosed), s.writeMarker(m))
+}
+
+// Delete removes a directory, the marker last. One that is absent, or that has another volume's
+// marker, is not there to be deleted. It writes no file, so it works on a full disk.
+func (s *Store) Delete(id Identity) error {
+	_, err := s.readMarker(id)
+	switch {
+	case errors.Is(err, errAbsent), errors.Is(err, errForeign):
+		return nil
+	case err != nil && !errors.Is(err, errUnmarked):
+		return err
+	}
+
+	s.mu.Lock()
+	s.unlink(id)
+	delete(s.adopted, id)
+	s.mu.Unlock()
+
+	if err := removeTree(s.DataDir(id)); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(s.dirOf(id)); err != nil {
+		return err
+	}
+	return syncDir(s.root)
+}
+
+func (s *Store) errState(m marker) error {
+	return fmt.Errorf("directory %s is %s", s.dirOf(m.Identity), m.State)
+}
+
+// makeDirectory makes what a directory lacks, and returns once all of it would survive a power cut.
+func (s *Store) makeDirectory(m marker) error {
+	if err := makePassable(s.root); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.DataDir(m.Identity), modeClosed); err != nil {
+		return err
+	}
+	if err := s.writeMarker(m); err != nil {
+		return err
+	}
+	return s.syncNames(m.Identity)
+}
+
+// syncNames syncs the directories that lead to the data of a volume.
+func (s *Store) syncNames(id Identity) error {
+	return errors.Join(syncDir(s.dirOf(id)), syncDir(s.root), syncDir(filepath.Dir(s.root)))
+}
+
+// hasFiles reports whether a data directory has anything besides what an empty file system has.
+func (s *Store) hasFiles(id Identity) (bool, error) {
+	dir, err := os.Open(s.DataDir(id))
+	if err != nil {
+		return false, err
+	}
+	defer dir.Close() //nolint:errcheck // only read
+
+	names, err := dir.Readdirnames(2)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false, err
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" }), nil
+}
+
+// removeTree is [os.RemoveAll], also for directories that their owner has made read-only.
+func removeTree(dir string) error {
+	failure := os.RemoveAll(dir)
+	if !errors.Is(failure, fs.ErrPermission) {
+		return failure
+	}
+
+	_ = os.Chmod(dir, modeClosed) // if this fails, so does the next step
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return failure
+	}
+	defer root.Close() //nolint:errcheck // nothing is written to it
+
+	_ = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			_ = root.Chmod(name, modeClosed) // what stays closed fails the removal
+		}
+		return nil
+	})
+	return os.RemoveAll(dir)
+}
+
+// makePassable makes a directory that every user may pass through, whatever the umask.
+func makePassable(dir string) error {
+	if err := os.MkdirAll(dir, modePassable); err != nil {
+		return err
+	}
+	return os.Chmod(dir, modePassable)
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

@@ -1,0 +1,76 @@
+//go:build linux
+
+package proxy_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// patient makes a request that waits fail the test.
+var patient = fsm.Service{Timeouts: fsm.Timeouts{Connect: fsm.Duration(time.Minute), Queue: fsm.Duration(time.Minute)}}
+
+// loseOnlyNode marks n2 as down while no other node accepts instances, so that its instances outlast it.
+func (f *fleet) loseOnlyNode() {
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelOperations})
+	for name := range f.State().Nodes.All() {
+		f.Must(fsm.DrainNode{Node: name, Drain: name != "n2"})
+	}
+
+	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Term: 1})
+	f.sync()
+}
+
+func TestInstanceOnADownNodeIsTheLastChoice(t *testing.T) {
+	f := newFleet(t, fsm.Service{}, quickProbes)
+	f.handler("i1", echo)
+	f.abroad("n2", "", "i2", f.server(echo))
+	usesOnly := func(id string) {
+		t.Helper()
+		if _, n := f.p.Panics("web"); n != 1 {
+			t.Errorf("the proxy uses %d instances, want only %s", n, id)
+		}
+		for found := range f.State().MainInstances("web") {
+			if i, _ := f.State().Instances.Get(found); i.Serves() && found != id {
+				t.Errorf("discovery lists %s, want only %s", found, id)
+			}
+		}
+		if takers := f.State().SessionTakers("web"); len(takers) != 1 || takers[0].ID != id {
+			t.Errorf("sessions go to %+v, want only %s", takers, id)
+		}
+		f.ask(get).want(t, 200, "*")
+	}
+
+	f.loseOnlyNode()
+	usesOnly("i1")
+
+	f.Report("i1", fsm.Failed, "")
+	f.sync()
+	usesOnly("i2")
+}
+
+func TestRequestsDoNotWaitForADownNode(t *testing.T) {
+	for name, addr := range map[string]func(f *fleet) string{
+		"the process is gone": func(f *fleet) string {
+			addr, listener := listening(t)
+			must(t, listener.Close())
+			return addr
+		},
+		"the machine is off": func(*fleet) string { return unreachable(t) },
+	} {
+		f := newFleet(t, patient, quickProbes)
+		f.abroad("n2", unreachable(t), "i2", addr(f))
+		f.loseOnlyNode()
+
+		for range 2 {
+			r := f.ask(get)
+			if r.StatusCode != 503 || !strings.Contains(string(r.body), "is down") {
+				t.Errorf("%s: got %d %q (%v)", name, r.StatusCode, r.body, r.err)
+			}
+		}
+		f.wantEvents("queued", 0)
+	}
+}

@@ -1,0 +1,55 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+)
+
+// Volume is a directory of the node that outlives the instances that use it. No driver creates or deletes one.
+type Volume struct {
+	Name string
+	// ID identifies the directory, also among those of other nodes.
+	ID string
+	// Dir is the directory's absolute path on the node.
+	Dir string
+	// Path is where a container mounts it; empty for a process.
+	Path string
+}
+
+// IsEmpty reports whether the volume is known to have no more than a new file system has.
+func (v Volume) IsEmpty() bool {
+	dir, err := os.Open(v.Dir)
+	if err != nil {
+		return false
+	}
+	defer dir.Close() //nolint:errcheck // only read
+
+	names, err := dir.Readdirnames(2)
+	return errors.Is(err, io.EOF) || (err == nil && slices.Equal(names, []string{"lost+found"}))
+}
+
+// Mounts are the volumes of one instance.
+type Mounts struct {
+	Volumes []Volume
+	// Dir has a link to each volume, under its name. It is $PACELINE_VOLUMES of a process, and empty for a container.
+	Dir string
+}
+
+// VolumeDriver is a [Driver] that gives instances their [Spec.Mounts]. No other driver is asked to start an instance with volumes.
+type VolumeDriver interface {
+	// VolumeUsers returns all that may write to any of some volumes of a group, now or without a further Start: instances
+	// by their ID, and anything else by a description. It fails if it cannot be sure.
+	VolumeUsers(ctx context.Context, group string, volumes []Volume) ([]string, error)
+
+	// VolumeOwner returns the user and group of instances with volumes. ok is false if they differ between templates.
+	VolumeOwner() (uid, gid int, ok bool)
+}
+
+// Prefetcher is a [Driver] that can prepare a launch, so that the instance it replaces can run until the last moment.
+type Prefetcher interface {
+	// Prefetch fetches the program of a Spec, and fails if it is plain that Start would. The Spec has no ID, secrets or mounts.
+	Prefetch(ctx context.Context, s Spec) error
+}
