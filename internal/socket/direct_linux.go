@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"unsafe"
 )
@@ -29,8 +30,11 @@ func (d *direct) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
-	t := transfer{call: syscall.SYS_READ, b: b}
-	err := d.failure("read", d.raw.Read(t.try), t.errno)
+	t := newTransfer(syscall.SYS_READ, b)
+	defer t.release()
+
+	wait := d.raw.Read(t.attempt)
+	err := d.failure("read", wait, t.errno)
 	if err == nil && t.done == 0 {
 		return 0, io.EOF
 	}
@@ -39,8 +43,10 @@ func (d *direct) Read(b []byte) (int, error) {
 
 // Write implements [net.Conn].
 func (d *direct) Write(b []byte) (int, error) {
-	t := transfer{call: syscall.SYS_WRITE, b: b}
-	err := d.raw.Write(t.try)
+	t := newTransfer(syscall.SYS_WRITE, b)
+	defer t.release()
+
+	err := d.raw.Write(t.attempt)
 	return t.done, d.failure("write", err, t.errno)
 }
 
@@ -61,6 +67,27 @@ type transfer struct {
 	b     []byte
 	done  int
 	errno syscall.Errno
+	// attempt is the method try, bound once: binding it allocates.
+	attempt func(fd uintptr) bool
+}
+
+// transfers spares each Read and Write two allocations.
+var transfers = sync.Pool{New: func() any {
+	t := new(transfer)
+	t.attempt = t.try
+	return t
+}}
+
+func newTransfer(call uintptr, b []byte) *transfer {
+	t := transfers.Get().(*transfer)
+	t.call = call
+	t.b = b
+	return t
+}
+
+func (t *transfer) release() {
+	*t = transfer{attempt: t.attempt}
+	transfers.Put(t)
 }
 
 // try moves bytes, and reports false if it has to wait for the socket. A read ends with its first bytes.

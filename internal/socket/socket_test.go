@@ -62,3 +62,20 @@ func TestErrorsAreThoseOfPackageNet(t *testing.T) {
 		}
 	}
 }
+
+func TestTransfersDoNotAllocate(t *testing.T) {
+	direct, plain := pair(t)
+	b := make([]byte, 1)
+	allocations := testing.AllocsPerRun(200, func() {
+		_, _ = direct.Write(b)
+		_, _ = plain.Read(b)
+		_, _ = plain.Write(b)
+		if _, err := direct.Read(b); err != nil {
+			t.Fatal(err)
+		}
+	})
+	// Under the race detector, a pool drops a quarter of what it is given.
+	if allocations > 1 {
+		t.Errorf("a write and a read make %v allocations", allocations)
+	}
+}
