@@ -247,6 +247,9 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	i.explainInternal(old, g, put.Group.Service)
 	i.explainRollout(a.tx.State, g, last)
 	i.explainVolumes(a.tx.State, old, volumes)
+	if i.Result != PlanUnchanged {
+		i.template, _ = a.tx.TemplateAt(g.Template, g.Version) // the write has found it
+	}
 	return nil
 }
 

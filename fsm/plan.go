@@ -37,10 +37,17 @@ type PlanItem struct {
 	Retries bool `json:"retries,omitempty"`
 	// Publishes is true if the group's internal service becomes public.
 	Publishes bool `json:"publishes,omitempty"`
+	// Image is set in the response to a plan, for a new or changed group of containers. It is not part of the hash.
+	Image *ImageReport `json:"image,omitempty"`
 
 	// facts are what the hash covers if the item changes anything.
 	facts []any
+	// template is the version that a new or changed group runs.
+	template *Template
 }
+
+// GroupTemplate returns the template version that a new or changed group runs; nil for other items, and for one that was decoded.
+func (i *PlanItem) GroupTemplate() *Template { return i.template }
 
 // The results of a [PlanItem].
 const (

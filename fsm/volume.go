@@ -221,7 +221,13 @@ func (s *State) CheckHoldsNoVolume(node string) error {
 		more = fmt.Sprintf(" and %d more", len(held)-1)
 	}
 	return Errorf(Conflict, "node", node, "holds volume %s%s", held[0], more).
-		WithHint("move it first: paceline volume move %s NODE; if the machine is gone for good: paceline volume abandon %[1]s", held[0])
+		WithHint("move it first: paceline volume move %s NODE; %s", held[0], GoneNodeHint(held[0]))
+}
+
+// GoneNodeHint names the remedies for a volume whose node will not return, the one that keeps the data first.
+func GoneNodeHint(title string) string {
+	return fmt.Sprintf("if the machine is gone for good, use its disk or a copy on another node: paceline volume adopt %s NODE; "+
+		"or start without the data: paceline volume abandon %[1]s", title)
 }
 
 // newVolume returns a pending volume. Its ID differs between clusters, and from those that a recovery has forgotten.

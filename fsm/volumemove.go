@@ -168,7 +168,7 @@ func (s *State) checkMovable(vs *VolumeSet, to string) error {
 		return Errorf(Conflict, "volume", title, "is on node %s already", to)
 	case !s.isUp(vs.Node):
 		return Errorf(Conflict, "volume", title, "is on node %s, which is down", vs.Node).
-			WithHint("start that node; if the machine is gone for good: paceline volume abandon %s", title)
+			WithHint("start that node; %s", GoneNodeHint(title))
 	}
 	return cmp.Or(vs.checkCopyLimit(), s.checkMoveTarget(vs, to))
 }

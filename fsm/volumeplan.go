@@ -6,6 +6,15 @@ import (
 	"slices"
 )
 
+// ImageReport is what the nodes know of the container image of a group.
+type ImageReport struct {
+	// Known is false if the group runs no containers, or no node has inspected its image yet.
+	Known bool `json:"known"`
+	// UnmountedVolumes are the paths that the image declares as a VOLUME, and at which the group mounts no volume.
+	// What a container writes there is deleted with it.
+	UnmountedVolumes []string `json:"unmountedVolumes,omitempty"`
+}
+
 // VolumeChanges says in sentences how the volumes of a group differ from those in an earlier state: which are
 // new and empty, which bring their data back, and which are detached or mounted elsewhere.
 func (s *State) VolumeChanges(earlier *State, group string) []string {
