@@ -50,18 +50,13 @@ func detachedVolumeMissing(d *diagnosis) {
 // groupWaitsForNode reports groups whose volumes, or instances that nothing could replace, are on a node that is down.
 func groupWaitsForNode(d *diagnosis) {
 	for _, g := range d.groups {
-		vs := d.State.AttachedVolumes(g.Name)
-		holder := &node{}
-		if vs != nil && d.nodeNamed[vs.Node] != nil {
-			holder = d.nodeNamed[vs.Node]
-		}
+		holder, title := d.holderOf(g)
 
 		needsNode := g.stranded != nil || (g.Desired > 0 && !g.Deleting)
 		switch {
 		case holder.isDown() && needsNode:
-			title := vs.Title(vs.Attached()[0].Name)
 			g.isBlocked = true
-			d.report(g.Name, holder.since, fmt.Sprintf("start node %s; if the machine is off for good, start again without the data: paceline volume abandon %s", holder.name, title),
+			d.report(g.Name, holder.since, fmt.Sprintf("start node %s; %s", holder.name, fsm.GoneNodeHint(title)),
 				"group %s waits for node %s, which is down and holds volume %s%s", g.Name, holder.name, title, g.mayStillRun())
 		case g.stranded != nil:
 			n := d.nodeNamed[g.stranded.Node]
@@ -70,6 +65,24 @@ func groupWaitsForNode(d *diagnosis) {
 				"group %s waits for node %s, which is down, because no other node can run it%s", g.Name, n.name, g.mayStillRun())
 		}
 	}
+}
+
+// holderOf returns the node of the volumes that a group needs, and the title of one; an empty node if there is none.
+// A group also needs detached volumes until their last instance has ended.
+func (d *diagnosis) holderOf(g *group) (holder *node, title string) {
+	vs, exists := d.State.VolumeSets.Get(g.Name)
+	if !exists || d.nodeNamed[vs.Node] == nil {
+		return &node{}, ""
+	}
+
+	attached := vs.Attached()
+	switch {
+	case len(attached) > 0:
+		return d.nodeNamed[vs.Node], vs.Title(attached[0].Name)
+	case g.stranded != nil && d.State.UsesVolumes(g.stranded):
+		return d.nodeNamed[vs.Node], vs.Title(d.State.MountsOf(g.stranded.Release())[0].Name)
+	}
+	return &node{}, ""
 }
 
 func (g *group) mayStillRun() string {
@@ -151,5 +164,5 @@ func (d *diagnosis) holderHint(n *node) string {
 	if len(held) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("restart it, because it holds volume %s; if it is permanently gone: paceline volume abandon %s, then paceline node remove %s", listNames(held), held[0], n.name)
+	return fmt.Sprintf("restart it, because it holds volume %s; %s; after either: paceline node remove %s", listNames(held), fsm.GoneNodeHint(held[0]), n.name)
 }

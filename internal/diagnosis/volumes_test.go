@@ -23,11 +23,27 @@ func TestGroupWaitsForTheNodeOfItsVolume(t *testing.T) {
 	c.pass(time.Minute)
 
 	found := c.expect("node_down w1", "group_waits_for_node db")
-	contains(t, found[0].Hint, "paceline volume abandon db/data, then paceline node remove w1")
+	contains(t, found[0].Hint, "paceline node remove w1")
+	for _, f := range found {
+		contains(t, f.Hint, "paceline volume adopt db/data NODE")
+		contains(t, f.Hint, "paceline volume abandon db/data")
+	}
 	contains(t, found[1].Message, "waits for node w1, which is down and holds volume db/data; its instance there may still be running")
 
 	c.in.Cluster.Leader = ""
 	c.expectHint("group_waits_for_node", "node n1 may be the one that is cut off")
+}
+
+func TestGroupWaitsForItsInstanceOnADetachedVolume(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.markDown("w1")
+	c.Must(
+		fsm.PutTemplate{Template: fsm.Template{Name: "db", Driver: "process", Command: fsm.SampleCommand}},
+		fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MinSize: 1, MaxSize: 1, Desired: 1}, ChangeVolumes: true},
+	)
+	c.pass(time.Minute)
+
+	c.expectHint("group_waits_for_node", "start node w1; if the machine is gone for good")
 }
 
 func TestGroupWaitsForTheOnlyNodeThatCanRunIt(t *testing.T) {
