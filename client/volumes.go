@@ -49,6 +49,8 @@ type Volume struct {
 	// SilentNodes did not respond, so their sizes and directories are unknown.
 	SilentNodes []string  `json:"silentNodes,omitempty"`
 	CreatedAt   time.Time `json:"createdAt,omitzero"`
+	// AdoptedAt is when a user last adopted a copy; omitted if none has.
+	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
 	// Revision is shared by all volumes of a group; 0 if the cluster knows none of them.
 	Revision uint64 `json:"revision"`
 }
@@ -112,6 +114,8 @@ type VolumeDirectory struct {
 	State string `json:"state,omitempty"`
 	// Emptied is true if the directory had files and is empty now.
 	Emptied bool `json:"emptied,omitempty"`
+	// AdoptedAt is when a user last adopted the directory; omitted if none has.
+	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
 	// Bytes is the disk space that the data used when it was last measured; omitted if unknown.
 	Bytes *int64 `json:"bytes,omitempty"`
 	// ModifiedAt is when the data last changed; omitted if unknown.

@@ -142,6 +142,8 @@ func (a *adoption) doubts(dir client.VolumeDirectory) (list []string) {
 		case wasNeverUsed || isDirectory(other, dir.Node, dir.ID, dir.Generation):
 		case other.ID == dir.ID && other.Generation > dir.Generation:
 			list = append(list, fmt.Sprintf("node %s has a newer copy", other.Node))
+		case a.wasAdoptedLater(other, dir):
+			list = append(list, fmt.Sprintf("the copy on node %s was adopted later, which the cluster has forgotten", other.Node))
 		case other.State != client.DirectoryActive || a.isRetired(other):
 		case other.ID != dir.ID || other.Generation == dir.Generation:
 			list = append(list, fmt.Sprintf("node %s has another active copy", other.Node))
@@ -152,6 +154,13 @@ func (a *adoption) doubts(dir client.VolumeDirectory) (list []string) {
 		list = append(list, "a newer copy may be on nodes that did not respond ("+strings.Join(a.disks.silent, ", ")+")")
 	}
 	return list
+}
+
+// wasAdoptedLater reports whether another directory was adopted after this one, and after all that the state knows.
+// It may then have the newest writes, whatever its generation.
+func (a *adoption) wasAdoptedLater(other, dir client.VolumeDirectory) bool {
+	at := other.AdoptedAt
+	return at.After(dir.AdoptedAt) && at.After(a.volume.AdoptedAt) && at.After(a.volume.CreatedAt)
 }
 
 // isRetired reports whether the state lists a directory among the copies.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -57,6 +58,7 @@ func TestAdoptWeighsAllCopies(t *testing.T) {
 	const other = "00000000000000aa"
 	type copies = []client.VolumeDirectory // one without an ID has the volume's
 	active := client.VolumeDirectory{Node: "n3", Generation: 1, State: "active"}
+	earlier, later := time.Unix(1, 0), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC) // than all that the state knows
 
 	for name, c := range map[string]struct {
 		copies copies
@@ -73,7 +75,15 @@ func TestAdoptWeighsAllCopies(t *testing.T) {
 		"a cloned disk":      {copies: copies{active, {Node: "n1", Generation: 1, State: "active"}}, doubt: "node n1 has another active copy"},
 		"other data":         {copies: copies{active, {Node: "n1", ID: other, Generation: 1, State: "active"}}, doubt: "node n1 has another active copy"},
 		"a partial copy":     {copies: copies{{Node: "n3", Generation: 5, State: "incoming"}}, doubt: "has never been used"},
-		"a silent node":      {copies: copies{active}, down: "n1", doubt: "did not respond (n1)"},
+		"a forgotten adoption": {
+			copies: copies{{Node: "n3", Generation: 5, State: "active"}, {Node: "n1", Generation: 1, State: "retired", AdoptedAt: later}},
+			doubt:  "the copy on node n1 was adopted later",
+		},
+		"the last adoption": {copies: copies{
+			{Node: "n3", Generation: 5, State: "active", AdoptedAt: later.Add(time.Hour)}, {Node: "n1", Generation: 1, State: "retired", AdoptedAt: later},
+		}},
+		"an earlier adoption": {copies: copies{{Node: "n3", Generation: 5, State: "active"}, {Node: "n1", Generation: 1, State: "retired", AdoptedAt: earlier}}},
+		"a silent node":       {copies: copies{active}, down: "n1", doubt: "did not respond (n1)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, disks := newVolumeAPI(t)

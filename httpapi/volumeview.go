@@ -151,7 +151,7 @@ func viewOfVolume(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume) *client.Volume 
 	view := &client.Volume{
 		Group: vs.Group, Name: v.Name, ID: v.ID, Generation: v.Generation, Node: vs.Node, NodeDown: vs.Node != "" && isNodeGone(s, vs.Node),
 		State: string(v.State), Reason: v.Reason, Attached: v.Attached && hasGroup, Path: v.Path, Move: vs.Move,
-		CreatedAt: v.CreatedAt, Revision: vs.Revision,
+		CreatedAt: v.CreatedAt, AdoptedAt: v.AdoptedAt, Revision: vs.Revision,
 	}
 
 	switch {

@@ -3,6 +3,7 @@ package httpapitest
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pacelinehq/paceline/client"
@@ -86,7 +87,11 @@ func reportOf(s *fsm.State, node string) client.NodeVolumes {
 			}
 		}
 		for _, c := range vs.Copies {
-			add(c.Name, c.ID, c.Generation, c.Node, client.DirectoryRetired)
+			state := client.DirectoryRetired
+			if strings.Contains(c.Reason, "partial copy") { // a node retires only what has been active
+				state = client.DirectoryIncoming
+			}
+			add(c.Name, c.ID, c.Generation, c.Node, state)
 		}
 		if vs.Move != nil && vs.Move.To == node && vs.Move.Phase != fsm.MoveFailed {
 			report.Progress[group] = client.VolumeProgress{Pass: 1, Files: 7, Bytes: VolumeBytes / 2, TotalBytes: VolumeBytes, CopiedBytes: VolumeBytes / 3}

@@ -43,6 +43,19 @@ func TestAnAdoptionDoesNotHideAUser(t *testing.T) {
 	}
 }
 
+func TestANodeReportsWhenADirectoryWasAdopted(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.adoptAfter(w.removeRows)
+		report, err := w.manager.Volumes(t.Context())
+		must(t, err)
+
+		want := w.State().AttachedVolumes("db").Volumes[0].AdoptedAt
+		if got := report.Directories[0].AdoptedAt; !got.Equal(want) {
+			t.Errorf("adopted at %s, want %s", got, want)
+		}
+	})
+}
+
 func TestAnAdoptionForgetsADisabledDriver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.adoptAfter(func(volume.Identity) {

@@ -51,7 +51,9 @@ type Directory struct {
 	State State
 	// Attempt is that of the move which has completed the directory.
 	Attempt int
-	drivers []string
+
+	drivers   []string
+	adoptedAt time.Time
 }
 
 // List returns all directories, in the order of their names.
@@ -76,7 +78,7 @@ func (s *Store) list(group string) ([]Directory, error) {
 
 func (s *Store) describe(id Identity) Directory {
 	m, _ := s.readMarker(id) // Check reports the error
-	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers}
+	return Directory{Identity: id, State: m.State, Attempt: m.Attempt, drivers: m.Drivers, adoptedAt: m.AdoptedAt}
 }
 
 // Create makes the empty, active directory of a new volume, or finishes one that a crash has interrupted.

@@ -62,7 +62,7 @@ func (m *Manager) freeBytes() *int64 {
 
 func (m *Manager) viewOf(d Directory) client.VolumeDirectory {
 	view := client.VolumeDirectory{
-		Group: d.Group, Name: d.Name, ID: d.ID, Generation: d.Generation,
+		Group: d.Group, Name: d.Name, ID: d.ID, Generation: d.Generation, AdoptedAt: d.adoptedAt,
 		Node: m.cfg.Node, Path: m.store.DataDir(d.Identity), State: string(d.State), Emptied: m.store.isEmptied(d.Identity),
 	}
 
