@@ -43,6 +43,8 @@ func planDescriptions(c *call) error {
 	if err != nil {
 		return b.locate(err)
 	}
+
+	c.inspectPlannedImages(plan)
 	return c.json(http.StatusOK, plan)
 }
 

@@ -4,10 +4,14 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
+
+// planImagesTimeout bounds the inspection of all images of a plan. Those that are left by then are not known.
+const planImagesTimeout = 3 * time.Second
 
 // ImageInspector is an [Images] that can look into images.
 type ImageInspector interface {
@@ -24,30 +28,49 @@ func groupImage(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, c.inspectImage(g, t))
+	return c.json(http.StatusOK, c.inspectImage(c.ctx, g.Name, t))
 }
 
-// deployedImage reports on the image of a group that was just deployed; nil for other drivers. An archive is
-// left for later, since a node would have to fetch it first.
+// deployedImage reports on the image of a group that was just deployed; nil for other drivers.
 func (c *call) deployedImage(g *fsm.Group) *client.ImageReport {
 	t, err := c.s.cfg.Cluster.State().TemplateAt(g.Template, g.Version)
+	if err != nil {
+		return nil
+	}
+	return c.inspectPulledImage(c.ctx, g.Name, t)
+}
+
+// inspectPlannedImages reports on the images of the groups that a plan creates or changes.
+func (c *call) inspectPlannedImages(plan *fsm.Plan) {
+	ctx, cancel := context.WithTimeout(c.ctx, planImagesTimeout)
+	defer cancel()
+
+	for k, item := range plan.Items {
+		if t := item.GroupTemplate(); t != nil {
+			plan.Items[k].Image = c.inspectPulledImage(ctx, item.Name, t)
+		}
+	}
+}
+
+// inspectPulledImage returns nil for other drivers. An archive is left for later, since a node would have to fetch it first.
+func (c *call) inspectPulledImage(ctx context.Context, group string, t *fsm.Template) *client.ImageReport {
 	switch {
-	case err != nil || t.Driver != fsm.DriverDocker:
+	case t.Driver != fsm.DriverDocker:
 		return nil
 	case t.Artifact != "":
 		return &client.ImageReport{}
 	}
-	return c.inspectImage(g, t)
+	return c.inspectImage(ctx, group, t)
 }
 
 // inspectImage counts only a mount at the very path: the engine makes an anonymous volume also inside another mount.
-func (c *call) inspectImage(g *fsm.Group, t *fsm.Template) *client.ImageReport {
+func (c *call) inspectImage(ctx context.Context, group string, t *fsm.Template) *client.ImageReport {
 	images, canInspect := c.s.cfg.Images.(ImageInspector)
 	if !canInspect || t.Driver != fsm.DriverDocker {
 		return &client.ImageReport{}
 	}
 
-	declared, known := images.ImageVolumes(c.ctx, g.Name, t)
+	declared, known := images.ImageVolumes(ctx, group, t)
 	report := &client.ImageReport{Known: known}
 	for _, path := range declared {
 		if !slices.ContainsFunc(t.Volumes, func(m fsm.VolumeMount) bool { return m.Path == path }) {
