@@ -202,6 +202,9 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	if err != nil {
 		return err
 	}
+
+	planned := plan // only it has the images
+	a.warnOfPlannedImages(planned)
 	if why := reasonToReview(plan, req.Prune); why != "" && req.Plan == "" {
 		if err := a.showPlan(plan); err != nil {
 			return err
@@ -235,6 +238,8 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 			err = cmp.Or(err, a.awaitApplied(ctx, c, i, deadline, wait, meta.Index))
 		}
 	}
+
+	a.warnOfAppliedImages(ctx, c, planned)
 	return err
 }
 

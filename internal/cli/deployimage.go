@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // warnOfImage prints the paths at which the containers of a group would lose what they write. The report may be nil.
@@ -15,7 +16,7 @@ func (d *deployment) warnOfImage(report *client.ImageReport) {
 	}
 
 	for _, path := range report.UnmountedVolumes {
-		_, _ = fmt.Fprintf(d.Err, "warning: the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance\n", clean(path))
+		_, _ = fmt.Fprintln(d.Err, "warning:", unmountedVolumeText(path))
 	}
 	if len(report.UnmountedVolumes) > 0 {
 		_, _ = fmt.Fprintln(d.Err, "to keep files from now on, deploy with --volume NAME:PATH for each path; a new volume starts empty")
@@ -31,5 +32,41 @@ func (d *deployment) warnOfFetchedImage(ctx context.Context) {
 	report, err := d.c.GroupImage(ctx, d.name, strong)
 	if err == nil { // the deploy has succeeded either way
 		d.warnOfImage(report)
+	}
+}
+
+func unmountedVolumeText(path string) string {
+	return fmt.Sprintf("the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance", clean(path))
+}
+
+// warnOfPlannedImages is [deployment.warnOfImage] for the groups of a plan.
+func (a *app) warnOfPlannedImages(plan *fsm.Plan) {
+	for _, i := range plan.Items {
+		if i.Image != nil {
+			a.warnOfGroupImage(i.Name, i.Image)
+		}
+	}
+}
+
+// warnOfAppliedImages asks again about the images that no node had at the plan.
+func (a *app) warnOfAppliedImages(ctx context.Context, c *client.Client, plan *fsm.Plan) {
+	for _, i := range plan.Items {
+		if i.Image == nil || i.Image.Known {
+			continue
+		}
+
+		report, err := c.GroupImage(ctx, i.Name, strong, client.Once())
+		if err == nil { // the files are applied either way
+			a.warnOfGroupImage(i.Name, report)
+		}
+	}
+}
+
+func (a *app) warnOfGroupImage(group string, report *client.ImageReport) {
+	for _, path := range report.UnmountedVolumes {
+		_, _ = fmt.Fprintf(a.Err, "warning: group %s: %s\n", clean(group), unmountedVolumeText(path))
+	}
+	if len(report.UnmountedVolumes) > 0 {
+		_, _ = fmt.Fprintln(a.Err, "to keep files from now on, add each path to the template's volumes; a new volume starts empty")
 	}
 }

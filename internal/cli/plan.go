@@ -99,6 +99,8 @@ func planCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
+			a.warnOfPlannedImages(plan)
 			if err := a.showPlan(plan); err != nil || plan.Hash == "" {
 				return err
 			}

@@ -204,9 +204,9 @@ func volumeRemedy(v *client.Volume) string {
 	case v.State == client.VolumeMissing:
 		return fmt.Sprintf("put the directory back, or use a copy: paceline volume adopt %s NODE; to start empty: paceline volume abandon %[1]s", title)
 	case v.NodeDown:
-		return fmt.Sprintf("start node %s; if the machine is gone for good: paceline volume abandon %s", v.Node, title)
+		return fmt.Sprintf("start node %s; %s", v.Node, fsm.GoneNodeHint(title))
 	case v.Held != "":
-		return "deploy the version that fits the data, or start this one: paceline group restart " + v.Group
+		return heldHint(v.Group)
 	case v.Move != nil && v.Move.Phase == fsm.MoveFailed:
 		return failedMoveHint(v)
 	case v.State == client.VolumeUnknown:
@@ -221,6 +221,10 @@ func volumeRemedy(v *client.Volume) string {
 		}
 	}
 	return ""
+}
+
+func heldHint(group string) string {
+	return "deploy the version that fits the data, or start this one: paceline group restart " + group
 }
 
 // printVolumes prints the lines of a group's status about its volumes.

@@ -1,7 +1,9 @@
 package cli_test
 
 import (
+	"context"
 	"strconv"
+	"sync"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
@@ -44,7 +46,66 @@ func volumes(ts *testscript.TestScript, _ bool, args []string) {
 			c.FinishMove(group)
 			c.RunOnVolumes(group, args[1], args[2])
 		})
+	case "will-abandon": // ID NODE
+		disks.DuringMove(func() {
+			failVolumeNode(c, group)
+			c.Must(fsm.AbandonVolume{Group: group, Volume: "data"})
+			c.RunOnVolumes(group, args[1], args[2])
+		})
+	case "will-adopt": // ID NODE
+		disks.DuringMove(func() {
+			vs := failVolumeNode(c, group)
+			c.Must(fsm.AdoptVolume{Group: group, Volume: "data", Node: args[2], ID: vs.Volumes[0].ID, Generation: vs.Move.Generation})
+			c.RunOnVolumes(group, args[1], args[2])
+		})
+	case "will-finish-empty": // ID NODE
+		disks.DuringMove(func() {
+			c.FinishMove(group)
+			c.ReportVolumes(group, "its directory is gone")
+			c.Must(fsm.AbandonVolume{Group: group, Volume: "data"})
+			c.RunOnVolumes(group, args[1], args[2])
+		})
 	default:
 		ts.Fatalf("unknown step %q", args[0])
 	}
+}
+
+// failVolumeNode marks the node of a group's volumes as down, and returns the volumes.
+func failVolumeNode(c *httpapitest.Cluster, group string) *fsm.VolumeSet {
+	vs := c.State().AttachedVolumes(group)
+	c.Must(fsm.NodeDown{Node: vs.Node, Incarnation: 1, Term: fsmtest.Term})
+	return vs
+}
+
+// registry has the VOLUME paths of images. The nodes know those of an image that they have pulled, or that a group runs.
+type registry struct {
+	cluster         *httpapitest.Cluster
+	volumes, pulled sync.Map // by image
+}
+
+type registryKey struct{}
+
+func (*registry) ResolveImage(_ context.Context, image string) (string, error) { return image, nil }
+
+func (*registry) ResolvePrivateImage(_ context.Context, image string, _ *fsm.Secret) (string, error) {
+	return image, nil
+}
+
+func (r *registry) ImageVolumes(_ context.Context, group string, t *fsm.Template) ([]string, bool) {
+	declared, exists := r.volumes.Load(t.Image)
+	_, isPulled := r.pulled.Load(t.Image)
+	if !exists || (!isPulled && !r.cluster.State().Groups.Has(group)) {
+		return nil, false
+	}
+	return declared.([]string), true
+}
+
+// image push IMAGE PATH… adds an image that declares each path as a VOLUME; image pull IMAGE brings it to the nodes.
+func image(ts *testscript.TestScript, _ bool, args []string) {
+	r := ts.Value(registryKey{}).(*registry)
+	if args[0] == "pull" {
+		r.pulled.Store(args[1], true)
+		return
+	}
+	r.volumes.Store(args[1], args[2:])
 }

@@ -208,6 +208,9 @@ func abandonEffects(v *client.Volume) []string {
 	}
 
 	effects := []string{fmt.Sprintf("This gives up the data of %s. The group starts again WITHOUT ITS DATA; no directory is deleted.", what)}
+	if v.NodeDown {
+		effects = append(effects, fmt.Sprintf("To keep the data instead, copy volumes/ from that node's disk to another node; then: paceline volume adopt %s NODE", v.Title()))
+	}
 	if len(v.Copies) > 0 {
 		effects = append(effects, fmt.Sprintf("The volume has other copies, which could be adopted instead; see: paceline volume get %s", v.Title()))
 	}

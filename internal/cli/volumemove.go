@@ -53,7 +53,7 @@ func volumeMove(a *app) *cobra.Command {
 				return showOne(a, a.Out, volumeView(a), v)
 			}
 
-			w := &moveWatch{app: a, c: c, to: args[1], volume: v}
+			w := &moveWatch{app: a, c: c, to: args[1], began: v, volume: v}
 			return w.run(ctx, cmp.Or(*wait, noTimeLimit))
 		})
 	cmd.Long = `Move all volumes of a group to another node, and follow the move until the instance is healthy there.
@@ -63,7 +63,7 @@ new node. The old directory is kept as a retired copy until you delete it. Ctrl-
 Repeat the command to follow the move again, or to resume one that has failed.
 
 Exit codes: 0 the instance is healthy on the new node, 1 the move failed, 3 it makes no progress, the instance is
-not healthy in time or watching was interrupted, 5 the move was refused or canceled.`
+not healthy in time or watching was interrupted, 5 the move was refused or canceled, or the volume was replaced.`
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "return immediately instead of watching the move")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "give up a move that has not switched to its target yet")
 	cmd.Flags().BoolVar(&force, "force", false, "begin the move even if the node seems to lack the disk space")
@@ -129,8 +129,8 @@ type moveWatch struct {
 	*app
 	c  *client.Client
 	to string
-	// volume is as it was last read.
-	volume *client.Volume
+	// began is the volume as the request for the move left it, and volume as it was last read.
+	began, volume *client.Volume
 
 	phase, progress     string // as last seen
 	changedAt, loggedAt time.Time
@@ -174,6 +174,10 @@ func (w *moveWatch) awaitSwitch(ctx context.Context) error {
 
 	for {
 		v := w.volume
+		if err := w.checkSameData(v); err != nil {
+			return err
+		}
+
 		switch {
 		case v.Node == w.to:
 			return nil
@@ -195,6 +199,40 @@ func (w *moveWatch) awaitSwitch(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// checkSameData fails once the volume no longer holds the data that was to be moved. Only a move, an abandon and an
+// adoption change a volume's node. The generation cannot tell them apart: an adopted partial copy has that of the move.
+func (w *moveWatch) checkSameData(v *client.Volume) error {
+	var what string
+	switch {
+	case !v.AdoptedAt.IsZero() && !v.AdoptedAt.Equal(w.began.AdoptedAt):
+		what = "was replaced by an adopted copy, which may lack data"
+	case v.ID != w.began.ID:
+		what = "was abandoned or deleted, and no longer has its data"
+	default:
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "volume", v.Title(), "%s", what).WithHint("see its copies: paceline volume get %s", v.Title())
+}
+
+// checkStillOnTarget fails if the volume has been replaced or moved again since the switch.
+func (w *moveWatch) checkStillOnTarget(st *client.GroupStatus) error {
+	var v client.Volume
+	for _, each := range st.Volumes {
+		if each.Name == w.began.Name {
+			v = each
+		}
+	}
+	v.Group, v.Name = w.began.Group, w.began.Name // a deleted one is not listed
+
+	if err := w.checkSameData(&v); err != nil {
+		return err
+	}
+	if v.Node != w.to {
+		return fsm.Errorf(fsm.Conflict, "volume", v.Title(), "has moved on to node %s", v.Node).WithHint("see: paceline volume get %s", v.Title())
+	}
+	return nil
 }
 
 // read is strong, because a node that is behind would not know the move, which then looks canceled.
@@ -234,6 +272,9 @@ func (w *moveWatch) awaitInstance(ctx context.Context) error {
 		})
 		if err != nil {
 			return ignoreNotFound(err)
+		}
+		if err := w.checkStillOnTarget(st); err != nil {
+			return err
 		}
 		if st.Healthy >= st.Desired && st.UnprovenMs == 0 {
 			return nil

@@ -14,6 +14,10 @@ func errVolumeBlocks(st *client.GroupStatus) error {
 			detail := fmt.Sprintf("group %s cannot start an instance, because volume %s is missing: %s", st.Group, v.Title(), oneLine(v.Reason))
 			return &client.Problem{Title: "Volume", Code: client.CodeTimeout, Detail: detail, Hint: "see where its copies are: paceline volume get " + v.Title()}
 		}
+		if v.Held != "" {
+			detail := fmt.Sprintf("group %s is held: %s", st.Group, oneLine(v.Held))
+			return &client.Problem{Title: "Volume", Code: client.CodeTimeout, Detail: detail, Hint: heldHint(st.Group)}
+		}
 	}
 	return nil
 }
