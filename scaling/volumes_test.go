@@ -1,6 +1,8 @@
 package scaling_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -307,5 +309,40 @@ func TestInstanceOutlastsItsOnlyNode(t *testing.T) {
 	w.serving(map[int]int{2: 1})
 	if got := w.living()[0].Node; got != "n4" {
 		t.Errorf("the instance is on %s", got)
+	}
+}
+
+func TestRolloutKeepsWhatOutlastsItsOnlyNode(t *testing.T) {
+	const size = 2
+	strategies := []fsm.Update{{}, {MaxUnavailable: 1}, {MaxSurge: new(0), MaxUnavailable: 2}, canarySteps, blueGreen}
+
+	for k, u := range strategies {
+		for _, downAfter := range []int{0, 1, 3, 5, 8, 13, 21, 34, 55, 89} {
+			t.Run(fmt.Sprintf("strategy %d, down after %d s", k, downAfter), func(t *testing.T) {
+				w := newWorld(t, size, u, func(w *world) {
+					w.setNode("n2", false)
+					w.setNode("n3", false)
+				})
+				w.deploy(good)
+				w.run(time.Duration(downAfter) * time.Second)
+
+				serving := func() int {
+					return len(slices.DeleteFunc(w.living(), func(i *fsm.Instance) bool { return !i.Serves() }))
+				}
+				want := min(size, serving())
+				w.setNode("n1", false)
+				w.runChecked(time.Minute, func() {
+					if serving() < want {
+						t.Fatalf("%d instances may still serve, want %d: %s", serving(), want, w.explain(0))
+					}
+				})
+
+				w.setNode("n1", true)
+				w.run(time.Minute)
+				if serving() < size {
+					t.Errorf("%d instances serve after the node's return: %s", serving(), w.explain(0))
+				}
+			})
+		}
 	}
 }
