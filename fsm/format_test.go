@@ -170,6 +170,18 @@ func goldenRuns(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.StopRun{Group: g, Run: 1}, fsm.AnswerRun{Group: g, Run: 1, Answer: fsm.AcceptRun})
 }
 
+// goldenConsole is an entry that opens a console in a running instance.
+func goldenConsole(t *testing.T, index uint64) fsm.LogEntry {
+	const name, id = "shell", "01SHELL"
+	reports := []fsm.InstanceReport{{ID: id, State: fsm.Starting}, {ID: id, State: fsm.Running, Incarnation: 1}}
+	return entryOf(t, index, fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1, Drivers: []string{"process"}}},
+		fsm.PutTemplate{Template: fsm.Template{Name: name, Driver: "process", Command: "/web"}},
+		fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 1, Desired: 1}},
+		fsm.LaunchInstances{Group: name, Term: 1, Launches: []fsm.Launch{{ID: id, Node: name}}},
+		fsm.ReportInstances{Node: name, NodeIncarnation: 1, Reports: reports},
+		fsm.OpenConsole{Instance: id, Program: "sh"})
+}
+
 // goldenArtifacts is an entry with every command about artifacts.
 func goldenArtifacts(t *testing.T, index uint64) fsm.LogEntry {
 	const digest = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
@@ -245,6 +257,7 @@ func TestGoldenFiles(t *testing.T) {
 	logFile, snapFile := filepath.Join("testdata", "v1.log"), filepath.Join("testdata", "v1.snap")
 	m := fsm.NewMachine()
 	log := withGoldenCrons(t, withGoldenVolumes(t, withGoldenCertificates(t, goldenLog(t))))
+	log = append(log, goldenConsole(t, uint64(len(log)+1)))
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)
