@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/fsm/affinity"
 )
 
 func TestOnlyAPlanAssumesUploads(t *testing.T) {
 	a := newClosed(t)
+	a.cluster.Must(fsm.OnSessions(affinity.RotateSessionKeys{ID: 1, Secret: []byte("0123456789abcdef")})) // plans are signed with it
 	token := a.makeToken(`{"name":"ci","role":"deployer","groups":["shop"]}`)
 	fresh, foreign := fsm.DigestPrefix+strings.Repeat("a", 64), fsm.DigestPrefix+strings.Repeat("b", 64)
 	a.cluster.Must(fsm.PutArtifact{Artifact: fsm.Artifact{Digest: foreign, Programs: map[string]string{"private": ""}}, Sent: true})

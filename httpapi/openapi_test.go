@@ -131,7 +131,8 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				routeSession(t, a, "shared")
 				c.check(t, http.MethodPut, r.Path, a.do(http.MethodPut, real.Replace(r.Path), ""))
 			}
-			if r.Method == http.MethodGet {
+			isWebSocket := strings.HasSuffix(r.Path, "/console") // a recorder cannot be upgraded
+			if r.Method == http.MethodGet && !isWebSocket {
 				path := real.Replace(r.Path)
 				if r.ID == "get-volume" {
 					path = dataVolume
