@@ -35,18 +35,22 @@ type clock struct {
 
 	shift atomic.Int64 // from the steady time to the cluster's, in nanoseconds
 	known atomic.Bool  // shift comes from an entry, or from the members
-	ahead atomic.Int64 // of the members' clocks at the last adjustment, in nanoseconds
 
 	mu      sync.Mutex
 	leads   bool      // this node writes the log's time
 	set     time.Time // the steady time when shift was last adjusted
 	members map[string]clockReading
+	// median is how far the members' clocks are ahead of the steady time. It is nil
+	// until this node has read a quorum of them in its present period of leadership.
+	median *time.Duration
 }
 
 // clockReading is how far a member's clock is ahead of the steady time.
 type clockReading struct {
 	ahead time.Duration
 	at    time.Time // steady
+	// absent says that the member has responded without its clock, as nodes of the first release do.
+	absent bool
 }
 
 func newClock(wall func() time.Time) *clock {
@@ -93,6 +97,14 @@ func (k *clock) heard(node string, t time.Time) {
 	k.members[node] = clockReading{ahead: t.Sub(now), at: now}
 }
 
+// heardWithoutClock records a response that has no clock. Such a member counts toward
+// a quorum, or the time could never step forward in a cluster that has many of them.
+func (k *clock) heardWithoutClock(node string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.members[node] = clockReading{absent: true, at: k.steady()}
+}
+
 // knows reports whether there is a recent reading of a member's clock.
 func (k *clock) knows(node string) bool {
 	k.mu.Lock()
@@ -106,35 +118,45 @@ func (k *clock) lead(leads bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.leads, k.set = leads, k.steady()
+	k.median = nil
 }
 
-// adjust moves the time towards the median of the members' clocks. A step forward cannot be taken back,
-// so a known time makes one only if at least quorum clocks have been read, this node's included.
+// adjust moves the time towards the median of the members' clocks. A known time is left
+// alone unless at least quorum members have been heard, this node included.
 func (k *clock) adjust(quorum int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.steady()
 	clocks := []time.Duration{k.wall().Round(0).Sub(now)}
 	for node, r := range k.members {
-		if now.Sub(r.at) < clockMaxAge {
-			clocks = append(clocks, r.ahead)
-		} else {
+		if now.Sub(r.at) >= clockMaxAge {
 			delete(k.members, node)
+		} else if !r.absent {
+			clocks = append(clocks, r.ahead)
 		}
 	}
+
 	shift, known := time.Duration(k.shift.Load()), k.known.Load()
 	median := medianClock(clocks, shift, known)
-	target := median
-	if known {
-		target = max(target, shift-now.Sub(k.set)/clockSlowdown)
+	switch {
+	case !known:
+		k.shift.Store(int64(median))
+	case len(k.members)+1 >= quorum:
+		k.shift.Store(int64(max(median, shift-now.Sub(k.set)/clockSlowdown)))
+		k.median = &median
 	}
-	if known && len(clocks) < quorum {
-		target = min(target, shift)
-	}
-	k.shift.Store(int64(target))
-	k.ahead.Store(int64(max(target-median, 0)))
 	k.known.Store(true)
 	k.set = now
+}
+
+// ahead returns how far the time is ahead of the members' clocks, and whether this node knows that.
+func (k *clock) ahead() (d time.Duration, known bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.median == nil {
+		return 0, false
+	}
+	return max(time.Duration(k.shift.Load())-*k.median, 0), true
 }
 
 // medianClock returns the median of the clocks. With an even number it chooses,

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,8 +92,8 @@ func TestTimeGoesOnInALogThatIsAhead(t *testing.T) {
 		if passed := k.Now().Sub(first); passed < 450*time.Second || passed >= 460*time.Second {
 			t.Errorf("the cluster's time went on by %v in 500s, want a tenth less than that", passed)
 		}
-		if got, want := k.Ahead(), time.Until(k.Now()); got != want {
-			t.Errorf("the time is said to be ahead by %v, want %v", got, want)
+		if got, _ := k.Ahead(); got != time.Until(k.Now()) {
+			t.Errorf("the time is said to be ahead by %v, want %v", got, time.Until(k.Now()))
 		}
 	})
 }
@@ -113,5 +114,59 @@ func TestOneClockAloneMovesNoTime(t *testing.T) {
 		if lead := time.Until(k.Now()); lead != 0 {
 			t.Errorf("with a quorum of clocks the time is %v from now", lead)
 		}
+	})
+}
+
+// A leader whose clock is behind must not take it for that of the cluster either.
+func TestOneClockAloneSlowsNoTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := cluster.NewClock(ahead(-wrong))
+		k.Applied(time.Now())
+		k.Lead()
+		<-time.After(time.Minute)
+		k.Adjust(2)
+
+		if lead := time.Until(k.Now()); lead != 0 {
+			t.Errorf("the leader's own clock has moved the time to %v from now", lead)
+		}
+		if got, known := k.Ahead(); known {
+			t.Errorf("by one clock of three, the time is said to be ahead by %v", got)
+		}
+	})
+}
+
+// A new leader applies the rest of the log after it has read the clocks.
+func TestAheadCountsEntriesThatAreAppliedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := cluster.NewClock(nil)
+		k.Applied(time.Now())
+		k.Lead()
+		k.Adjust(1)
+		k.Applied(time.Now().Add(year))
+		if got, known := k.Ahead(); got != year || !known {
+			t.Errorf("the time is said to be ahead by %v (known: %t), want a year", got, known)
+		}
+
+		k.Lead()
+		if got, known := k.Ahead(); known {
+			t.Errorf("by the clocks of an earlier term, the time is said to be ahead by %v", got)
+		}
+	})
+}
+
+// Nodes of the first release send 0 for their clock, so a leader among them has only its own.
+func TestTimeFollowsTheLeaderAmongNodesWithoutClocks(t *testing.T) {
+	var offset atomic.Int64
+	f := newFleet(t, 3, func(c *cluster.Config) { c.Clock = func() time.Time { return time.Unix(0, 0) } })
+	upgraded := f.nodes[0]
+	upgraded.cfg.Clock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+	f.start(f.nodes...)
+	f.transferTo("n1", f.leader)
+	mustPut(t, upgraded.Cluster, "t")
+
+	offset.Store(int64(wrong))
+	f.until("the time has stepped forward", func() bool {
+		f.transferTo("n1", f.leader)
+		return time.Until(upgraded.Now()) > year
 	})
 }

@@ -137,7 +137,7 @@ func (c Clock) Heard(node string, t time.Time) { c.k.heard(node, t) }
 func (c Clock) Adjust(quorum int) { c.k.adjust(quorum) }
 
 // Ahead returns how far the time is ahead of the members' clocks.
-func (c Clock) Ahead() time.Duration { return time.Duration(c.k.ahead.Load()) }
+func (c Clock) Ahead() (time.Duration, bool) { return c.k.ahead() }
 
 // Now returns the cluster's time.
 func (c Clock) Now() time.Time {

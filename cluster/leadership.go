@@ -212,7 +212,7 @@ func (l *leadership) hearClocks(ctx context.Context) {
 	}
 }
 
-// clockQuorum returns how many clocks must have been read before the time steps forward. The first entry after a
+// clockQuorum returns how many clocks must have been read before the time is adjusted. The first entry after a
 // recovery does not wait for them: crons make up what is due after its time, so that must not be the old log's.
 func (l *leadership) clockQuorum(term uint64) int {
 	if term >= l.replica.State().Term()+fsm.RecoverTermJump {

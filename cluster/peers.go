@@ -191,10 +191,16 @@ func (p *peers) ask(ctx context.Context, limit time.Duration, node string) (its 
 	if err == nil {
 		err = json.Unmarshal(resp, &its)
 	}
-	if err == nil && its.Clock != 0 {
+	if err != nil {
+		return its, err
+	}
+
+	if its.Clock == 0 {
+		p.replica.clock.heardWithoutClock(node)
+	} else {
 		p.replica.clock.heard(node, time.Unix(0, its.Clock))
 	}
-	return its, err
+	return its, nil
 }
 
 // serveTerm is a voter's part of [process.confirmTerm].

@@ -58,8 +58,8 @@ func (r *replica) Now() time.Time {
 }
 
 // ClockAhead returns how far the cluster's time is ahead of the median of the members' clocks, as it is
-// after they were set back. Only the leader knows that; elsewhere the result has no meaning.
-func (r *replica) ClockAhead() time.Duration { return time.Duration(r.clock.ahead.Load()) }
+// after they were set back. Only a leader that has read a quorum of the clocks knows that.
+func (r *replica) ClockAhead() (d time.Duration, known bool) { return r.clock.ahead() }
 
 // Halted returns the reason why this node's state must not be read, or nil. The
 // node has then stopped applying the log, because its state may be wrong or an

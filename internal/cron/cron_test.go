@@ -22,6 +22,8 @@ type world struct {
 	t *testing.T
 	// shift is from virtual time to cluster time, and ahead from the nodes' clocks to cluster time.
 	shift, ahead atomic.Int64
+	// clocksUnread says that the leader cannot read the nodes' clocks.
+	clocksUnread bool
 }
 
 func inWorld(t *testing.T, now string, c fsm.Cron, test func(*world)) {
@@ -55,7 +57,8 @@ func (w *world) lead(d time.Duration) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), d)
 	defer cancel()
 
-	loop := &cron.Loop{Cluster: w, ClockAhead: func() time.Duration { return time.Duration(w.ahead.Load()) }, Log: slog.New(slog.DiscardHandler)}
+	ahead := func() (time.Duration, bool) { return time.Duration(w.ahead.Load()), !w.clocksUnread }
+	loop := &cron.Loop{Cluster: w, ClockAhead: ahead, Log: slog.New(slog.DiscardHandler)}
 	go func() { _ = loop.Run(ctx, fsmtest.Term) }()
 	for async.Sleep(ctx, time.Second) {
 		for _, r := range w.State().LivingRuns("web") {
@@ -170,6 +173,35 @@ func TestClocksCatchUp(t *testing.T) {
 		}
 		w.expect("2026-05-01 03:00 1 succeeded")
 	})
+}
+
+// After a power cut, cluster time goes on from the newest entry until the leader has read the clocks.
+func TestNothingStartsBeforeTheClocksAreRead(t *testing.T) {
+	inWorld(t, "2026-05-01 02:59:58", fsm.Cron{At: "0 3 * * *"}, func(w *world) {
+		w.clocksUnread = true
+		w.lead(5 * time.Second)
+
+		w.clocksUnread = false
+		w.setClocks("2026-05-01 12:00:00")
+		w.lead(5 * time.Second)
+		w.expect("2026-05-01 03:00 1 missed")
+	})
+}
+
+// As in crontab(5), a day must match only one of the two fields if both are restricted.
+func TestDayOfMonthWithDayOfWeek(t *testing.T) {
+	tuesday := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
+	for at, want := range map[string]string{
+		"0 3 7 * mon":  "2026-05-07",
+		"0 3 20 * mon": "2026-05-11",
+		"0 3 20 * *":   "2026-05-20",
+		"0 3 * * 7":    "2026-05-10",
+	} {
+		next := cron.NextStart(&fsm.Cron{At: at, Status: fsm.CronStatus{ScheduledUntil: tuesday}})
+		if got := next.Format(time.DateOnly); got != want {
+			t.Errorf("%q starts on %s, want %s", at, got, want)
+		}
+	}
 }
 
 func TestRestoreMakesNothingUp(t *testing.T) {

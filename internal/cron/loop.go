@@ -15,7 +15,7 @@ import (
 const (
 	// checkEvery is the longest pause between two passes. It bounds how late a jump of the clocks is noticed.
 	checkEvery = 5 * time.Second
-	// recheckAfter is the pause after a pass that has proposed something.
+	// recheckAfter is the pause after a pass that has proposed something, or that waits for the clocks.
 	recheckAfter = 250 * time.Millisecond
 	// proposeTimeout bounds the writes of one pass.
 	proposeTimeout = 10 * time.Second
@@ -32,7 +32,8 @@ type Cluster interface {
 type Loop struct {
 	Cluster Cluster
 	// ClockAhead returns how far cluster time, which never goes back, is ahead of the nodes' clocks.
-	ClockAhead func() time.Duration
+	// A new leader does not know that until it has read them.
+	ClockAhead func() (d time.Duration, known bool)
 	Log        *slog.Logger
 }
 
@@ -42,7 +43,14 @@ func (l *Loop) Run(ctx context.Context, term uint64) error {
 
 	var schedules []schedule
 	for {
-		ahead := l.ClockAhead()
+		ahead, isKnown := l.ClockAhead()
+		if !isKnown { // cluster time alone may be behind by an outage, or years ahead
+			if !async.Sleep(ctx, recheckAfter) {
+				return nil
+			}
+			continue
+		}
+
 		now := l.Cluster.Now().Add(-ahead)
 		schedules = activeSchedules(l.Cluster.State(), schedules)
 
