@@ -146,6 +146,7 @@ var afterEntry = []func(*Tx){
 	(*Tx).loseReplaceableInstances,
 	(*Tx).followNodes,
 	(*Tx).cancelUnwantedRuns,
+	(*Tx).updateWaitingRuns,
 	(*Tx).dropEndedVersions,
 	(*Tx).removeOutput,
 	(*Tx).followTLSHosts,

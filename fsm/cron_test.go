@@ -301,6 +301,34 @@ func TestCronRunsTheLastGoodVersion(t *testing.T) {
 	}
 }
 
+// succeed ends the rollout of the group.
+func (c *scheduling) succeed() {
+	c.t.Helper()
+	c.must(fsm.AdvanceRollout{Group: "web", Revision: fsm.AnyRevision, Term: 1, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+}
+
+func TestWaitingRunFollowsChanges(t *testing.T) {
+	c := newScheduling(t)
+	c.tick()
+	c.must(fsm.PutTemplate{Template: fsm.Template{Name: "web", Driver: "process", Command: "/new"}},
+		fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "web", MaxSize: 1}})
+	c.succeed()
+	if version := c.newest().Release.Version; version != 2 {
+		t.Errorf("after the rollout it would run version %d", version)
+	}
+
+	c.update(func(c *fsm.Cron) { c.Command = []string{"/fixed"} })
+	if r := c.newest(); r.Command[0] != "/fixed" || r.Timeout.Std() != time.Hour {
+		t.Errorf("after the update it would run %+v", r.RunSpec)
+	}
+
+	c.place()
+	c.update(func(c *fsm.Cron) { c.Command = []string{"/too-late"} })
+	if r := c.newest(); r.Command[0] != "/fixed" {
+		t.Errorf("a run that has a node has changed to %+v", r.RunSpec)
+	}
+}
+
 func TestCronIsRemovedWithItsGroup(t *testing.T) {
 	c := newScheduling(t)
 	c.tick()
@@ -329,12 +357,14 @@ func TestCronKeepsTheRightsOfItsAuthor(t *testing.T) {
 	}
 	must(t, c.ask(team.Actor(), fsm.PutCron{Cron: own}))
 
+	c.tick()
 	c.must(fsm.PutGroup{Group: fsm.Group{Name: "web", Template: "other"}})
-	rollout := c.State().ActiveRollout("web")
-	c.must(fsm.AdvanceRollout{Group: "web", Revision: rollout.Revision, Term: 1, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+	c.succeed()
 	c.update(func(c *fsm.Cron) { c.Overlap = true }) // an admin's other changes do not adopt the command
 	c.tick()
-	c.expectResults(`1 missed: template "other": is out of reach for token team`)
+	const refusal = `1 missed: template "other": is out of reach for token team`
+	c.expectResults(refusal, refusal) // the new start, and the run that was waiting
+	c.refuses(fsm.Forbidden, fsm.RunCron{Group: "web", Cron: "task"})
 
 	paused := *c.cron()
 	paused.Paused = true

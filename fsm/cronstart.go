@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -90,11 +92,7 @@ func (tx *Tx) startScheduledRun(c *Cron, at, startBy time.Time) (CronOutcome, st
 		return CronSkipped, obstacle
 	}
 
-	// The leader may do anything, so the checks are made for the author of the command.
-	caller := tx.caller
-	tx.caller = &Token{Name: c.Status.Author, Groups: c.Status.Scope}
-	release, err := tx.releaseForCron(c)
-	tx.caller = caller
+	release, err := tx.releaseForAuthor(c)
 	if err != nil {
 		return CronMissed, err.Error()
 	}
@@ -128,6 +126,61 @@ func (tx *Tx) releaseForCron(c *Cron) (Release, error) {
 	return release, tx.checkCronRun(c, release)
 }
 
+// releaseForAuthor is releaseForCron with the rights of the token that wrote the command. The leader
+// may do anything, and a user who starts the command may have more rights than its author.
+func (tx *Tx) releaseForAuthor(c *Cron) (Release, error) {
+	caller := tx.caller
+	defer func() { tx.caller = caller }()
+
+	tx.caller = &Token{Name: c.Status.Author, Groups: c.Status.Scope}
+	return tx.releaseForCron(c)
+}
+
+// updateWaitingRuns keeps the scheduled runs that have no node yet at their cron's command and their
+// group's last good version. Such a run can wait for hours, and must not start what was replaced meanwhile.
+func (tx *Tx) updateWaitingRuns() {
+	if tx.Crons.Len() == 0 {
+		return
+	}
+
+	for _, change := range tx.changes {
+		if !slices.Contains([]string{TableGroups, TableRollouts, TableRuns, TableCrons}, change.Table) {
+			continue
+		}
+
+		group, _, _ := strings.Cut(change.Key, "/")
+		for _, r := range tx.LivingRuns(group) {
+			if r.IsScheduled() && r.State == RunPending {
+				tx.updateWaitingRun(r)
+			}
+		}
+	}
+}
+
+// updateWaitingRun cancels a run whose new command or version would be refused.
+func (tx *Tx) updateWaitingRun(r *Run) {
+	c := tx.cronOf(r)
+	if c == nil {
+		return
+	}
+
+	g, _ := tx.Groups.Get(r.Group)
+	timeout := Duration(c.TimeoutOrDefault())
+	if r.Release == tx.LastGood(g) && slices.Equal(r.Command, c.Command) && r.Timeout == timeout {
+		return
+	}
+
+	release, err := tx.releaseForAuthor(c)
+	if err != nil {
+		tx.moveRun(r, RunCanceled, truncateReason(err.Error()))
+		return
+	}
+	edit(tx, &tx.State.Runs, r, func(r *Run) {
+		r.Release = release
+		r.RunSpec = RunSpec{Command: c.Command, Timeout: timeout}
+	})
+}
+
 // isOverdue reports whether it is too late to begin a scheduled run.
 func (s *State) isOverdue(r *Run) bool { return r.IsScheduled() && !s.time.Before(r.StartBy) }
 
@@ -150,7 +203,10 @@ func (c RunCron) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "cron", cron.Key(), "cannot start: %s", obstacle).WithHint("%s", tx.LivingCronRuns(cron)[0].stopHint())
 	}
 
-	release, err := tx.releaseForCron(cron)
+	if _, err := tx.releaseForCron(cron); err != nil {
+		return nil, err
+	}
+	release, err := tx.releaseForAuthor(cron)
 	if err != nil {
 		return nil, err
 	}

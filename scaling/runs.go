@@ -57,7 +57,7 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	if t == nil {
 		return r.Release.String() + " was deleted"
 	}
-	obstacle = cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t))
+	obstacle = cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t), v.cronObstacle(r))
 	if obstacle != "" {
 		return obstacle
 	}

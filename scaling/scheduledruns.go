@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -25,4 +26,20 @@ func (v *view) awaitScheduledRun(r *fsm.Run) (cause string) {
 		return ""
 	}
 	return "no node could start it by its deadline: " + obstacle
+}
+
+// cronObstacle says why a rollout keeps the run of a cron off the group's volumes, or "". The run has the last good
+// version. Once the instance of that version has stopped, the new one may convert the files, also if it then fails.
+func (v *view) cronObstacle(r *fsm.Run) string {
+	rollout := v.rollout
+	if r.Cron == "" || v.volumes == nil || rollout == nil || rollout.From.SameVersion(rollout.To) {
+		return ""
+	}
+
+	for _, i := range v.fleet.state.InstancesOf(r.Group) {
+		if i.Serves() && i.Release().SameVersion(r.Release) {
+			return ""
+		}
+	}
+	return fmt.Sprintf("rollout %d has not ended, and a version other than %s may have converted the data on the volumes", rollout.ID, r.Release)
 }

@@ -53,3 +53,63 @@ func TestScheduledRunWaitsUntilItsDeadline(t *testing.T) {
 		})
 	}
 }
+
+// fireCron creates a cron of the group, and makes its first start.
+func (w *volumeWorld) fireCron() {
+	put := fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "task", At: "* * * * *", Command: []string{"/task"}}}
+	cron := w.Must(put).Value.(*fsm.Cron)
+
+	w.now = w.now.Add(time.Second)
+	w.must(w.t, fsm.FireCron{Term: fsmtest.Term, Group: "web", Cron: "task", Revision: cron.Revision, ScheduledAt: w.now})
+}
+
+func (w *volumeWorld) expectRun(state fsm.RunState, version int, reason string) {
+	w.t.Helper()
+	if r := w.lastRun(); r.State != state || r.Release.Version != version || !strings.Contains(r.Reason, reason) {
+		w.t.Errorf("the run of %s is %s (%s), want version %d %s (%s)", r.Release, r.State, r.Reason, version, state, reason)
+	}
+}
+
+func TestCronOnVolumesWaitsForTheNewVersion(t *testing.T) {
+	w := newVolumeWorld(t)
+	w.deploy(good)
+	w.prepare("")
+	w.tick() // the old instance stops
+
+	w.fireCron()
+	w.tick()
+	w.expectRun(fsm.RunPending, 2, "")
+
+	w.until(fsm.RolloutSucceeded)
+	w.tick()
+	w.expectRun(fsm.RunPlanned, 3, "")
+}
+
+func TestCronDoesNotRunTheOldVersionOnConvertedData(t *testing.T) {
+	w := newVolumeWorld(t)
+	w.deploy(diesLate)
+	w.prepare("")
+	w.until(fsm.RolloutFailed)
+
+	w.fireCron()
+	w.tick()
+	w.expectRun(fsm.RunPending, 2, "")
+
+	w.now = w.lastRun().StartBy.Add(-2 * time.Second)
+	w.tick()
+	w.expectRun(fsm.RunCanceled, 2, "may have converted")
+
+	w.must(t, fsm.RunCron{Group: "web", Cron: "task"})
+	w.tick()
+	w.expectRun(fsm.RunCanceled, 2, "may have converted")
+}
+
+func TestCronOnVolumesRunsBesideTheOldInstance(t *testing.T) {
+	w := newVolumeWorld(t)
+	w.deploy(good)
+	w.tick() // its node has not fetched the program yet
+
+	w.fireCron()
+	w.tick()
+	w.expectRun(fsm.RunPlanned, 2, "")
+}
