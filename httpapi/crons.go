@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -107,6 +108,7 @@ func (c *call) checkSchedule(row *fsm.Cron) error {
 
 	var problems []fsm.FieldError
 	atErr, zoneErr := calendar.Check(row.At, row.TimeZone, c.s.cfg.Cluster.Now())
+	atErr = cmp.Or(atErr, calendar.CheckSteps(row.At))
 	if atErr != nil {
 		problems = append(problems, fsm.FieldError{Field: "at", Message: atErr.Error()})
 	}

@@ -75,6 +75,9 @@ func errYAML(path string, err error) error {
 	if twice := kindTwice.FindStringSubmatch(err.Error()); twice != nil {
 		return &usageError{text: fmt.Sprintf("%s, line %s: duplicate kind field", path, twice[1]), hint: "separate documents with a --- line"}
 	}
+	if strings.Contains(err.Error(), "did not find expected alphabetic or numeric character") { // the name of an alias or an anchor
+		return &usageError{text: fmt.Sprintf("cannot parse %s: %v", path, err), hint: `quote a value that begins with * or &, such as "*/5 * * * *"`}
+	}
 	return usagef("cannot parse %s: %v", path, err)
 }
 
