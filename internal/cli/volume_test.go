@@ -25,6 +25,8 @@ func volumes(ts *testscript.TestScript, _ bool, args []string) {
 		c.Node(fsm.Node{Name: args[1]})
 	case "down": // NODE
 		c.Must(fsm.NodeDown{Node: args[1], Incarnation: 1, Term: fsmtest.Term})
+	case "remove": // NODE
+		c.Must(fsm.RemoveNode{Node: args[1]})
 	case "run": // ID NODE
 		c.RunOnVolumes(group, args[1], args[2])
 	case "stop":

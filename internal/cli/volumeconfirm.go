@@ -159,6 +159,9 @@ func (a *app) deleteVolume(ctx context.Context, c *client.Client, v *client.Volu
 		if err != nil {
 			return explainStale(v, err)
 		}
+		if a.warnIfNotMember(ctx, c, node) {
+			return a.saidOfVolume(after, "the retired copies of volume %s on node %s are no longer listed", v.Title(), node)
+		}
 		return a.saidOfVolume(after, "the retired copies of volume %s on node %s are being deleted", v.Title(), node)
 	}
 
@@ -166,7 +169,35 @@ func (a *app) deleteVolume(ctx context.Context, c *client.Client, v *client.Volu
 	if err != nil {
 		return explainStale(v, err)
 	}
+
+	for _, holder := range nodesWithDirectories(v) {
+		a.warnIfNotMember(ctx, c, holder)
+	}
 	return a.saidOfVolume(after, "volume %s is being deleted", v.Title())
+}
+
+// nodesWithDirectories returns the nodes of a volume and of its copies, each once.
+func nodesWithDirectories(v *client.Volume) (nodes []string) {
+	if v.Node != "" {
+		nodes = append(nodes, v.Node)
+	}
+	for _, c := range v.Copies {
+		nodes = append(nodes, c.Node)
+	}
+
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// warnIfNotMember warns that a deletion does not reach a node that has left the cluster, and reports whether it has.
+func (a *app) warnIfNotMember(ctx context.Context, c *client.Client, node string) bool {
+	_, err := c.GetNode(ctx, node, strong)
+	if client.CodeOf(err) != fsm.NotFound {
+		return false
+	}
+
+	_, _ = fmt.Fprintf(a.Err, "warning: node %s is not a member, so its directory is not deleted; remove it from volumes/ on that machine by hand\n", clean(node))
+	return true
 }
 
 func volumeAbandon(a *app) *cobra.Command {
