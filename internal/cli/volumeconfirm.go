@@ -135,10 +135,16 @@ func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
 	if node == "" && v.ID != "" {
 		list = append(list, fmt.Sprintf("  the volume on node %s: size %s", dash(v.Node), dash(volumeSize(v))))
 	}
+
+	hasOtherData := false
 	for _, c := range v.Copies {
 		if c.State != client.CopyUnknown && (node == "" || c.Node == node) {
 			list = append(list, "  the copy that is "+oneLine(a.describeCopy(c)))
+			hasOtherData = hasOtherData || (c.State == client.CopyRetired && c.ID != v.ID)
 		}
+	}
+	if hasOtherData {
+		list = append(list, "warning: this includes the data of an earlier volume of that name, such as an abandoned one, and may be its only copy.")
 	}
 
 	switch {
