@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,13 +15,18 @@ import (
 const script = killFunction + `
 marker= sessions=$1
 while read -r _; do exec 3>&-; done
+kill_all
 while kill_all; do sleep 1 || exit; done
 `
 
+// finishTimeout is how long the dismissal of a triggered watchdog waits for it to finish.
+const finishTimeout = 10 * time.Second
+
 // Watchdog guards one command. The methods of a nil Watchdog do nothing.
 type Watchdog struct {
-	process  *os.Process
-	lifeline *os.File
+	process   *os.Process
+	lifeline  *os.File
+	triggered atomic.Bool
 }
 
 // Start guards a session of processes, and holds the node's end of their input.
@@ -79,15 +86,25 @@ func (w *Watchdog) ReleaseInput() {
 // Trigger has the watchdog act as if the node had died.
 func (w *Watchdog) Trigger() {
 	if w != nil {
+		w.triggered.Store(true)
 		_ = w.lifeline.Close()
 	}
 }
 
 // Dismiss ends the watchdog of a command that has ended. It may be called again.
+// One that was triggered finishes first, or it would leave processes that it has stopped and not yet killed.
 func (w *Watchdog) Dismiss() {
-	if w != nil {
-		_ = w.process.Kill()
-		_, _ = w.process.Wait()
-		_ = w.lifeline.Close()
+	if w == nil {
+		return
 	}
+
+	var patience time.Duration
+	if w.triggered.Load() {
+		patience = finishTimeout
+	}
+	kill := time.AfterFunc(patience, func() { _ = w.process.Kill() })
+	defer kill.Stop()
+
+	_, _ = w.process.Wait()
+	_ = w.lifeline.Close()
 }

@@ -66,3 +66,15 @@ func TestTheRealEndOfInputPasses(t *testing.T) {
 		t.Errorf("got %q", text)
 	}
 }
+
+// A driver dismisses the watchdog as soon as the first process is gone. The others would stay, stopped.
+func TestATriggeredWatchdogFinishesItsWork(t *testing.T) {
+	input, guard, rest := pipeline(t)
+
+	guard.Trigger()
+	guard.Dismiss()
+	must(t, input.Close())
+	if text := rest(); text != "" {
+		t.Errorf("the command went on: %q", text)
+	}
+}
