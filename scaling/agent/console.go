@@ -208,15 +208,15 @@ type runSession struct {
 // Wait reports no status for a run that was told to stop: many programs respond to a signal with 0, finished or not.
 func (s runSession) Wait(stdout, stderr io.Writer) (driver.Exit, error) {
 	exit, err := s.Session.Wait(stdout, stderr)
-	if err != nil {
+	if err != nil || !s.worker.wasStopped.Load() {
 		return exit, err
 	}
 
 	r := s.worker.agent.cfg.Cluster.State().RunByInstance(s.worker.id)
-	if r != nil && s.worker.wasStopped.Load() {
-		return exit, fmt.Errorf("%s was stopped: %s", r.Title(), r.Reason)
+	if r == nil {
+		return exit, errors.New("the run was stopped, because it no longer exists in the cluster")
 	}
-	return exit, nil
+	return exit, fmt.Errorf("%s was stopped: %s", r.Title(), r.Reason)
 }
 
 // killIfAbandoned kills an interactive run that an earlier process of this node has started: its client is gone.

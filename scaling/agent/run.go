@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -43,8 +44,19 @@ func (w *worker) finishRun(ctx context.Context, st driver.Status, exit <-chan dr
 	}
 }
 
-// signalNumbers are those that are the same on all systems.
-var signalNumbers = map[string]int{"HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "ABRT": 6, "FPE": 8, "KILL": 9, "USR1": 10, "SEGV": 11, "USR2": 12, "PIPE": 13, "ALRM": 14, "TERM": 15}
+// signalNumbers are those of the signals that terminate a process on Linux, where processes and containers run.
+var signalNumbers = map[string]int{
+	"HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "TRAP": 5, "ABRT": 6, "BUS": 7, "FPE": 8, "KILL": 9, "USR1": 10, "SEGV": 11, "USR2": 12,
+	"PIPE": 13, "ALRM": 14, "TERM": 15, "STKFLT": 16, "XCPU": 24, "XFSZ": 25, "VTALRM": 26, "PROF": 27, "IO": 29, "PWR": 30, "SYS": 31,
+}
+
+// signalNumber returns the number of a signal, which stands for the name of one that has none.
+func signalNumber(name string) int {
+	if number, err := strconv.Atoi(name); err == nil {
+		return number
+	}
+	return signalNumbers[name]
+}
 
 // exitCode is the status that a shell would show; nil if the end says nothing about the command.
 func exitCode(e *driver.Exit) *int {
@@ -52,7 +64,7 @@ func exitCode(e *driver.Exit) *int {
 	case e == nil || !e.Known || e.NodeFault:
 		return nil
 	case e.Signal != "":
-		return new(128 + signalNumbers[e.Signal])
+		return new(128 + signalNumber(e.Signal))
 	}
 	return new(e.Code)
 }
