@@ -127,7 +127,7 @@ func consoleTerminal(t *testing.T, h *ConsoleHarness) {
 	_, _ = io.WriteString(a, "\n")
 	a.await(t, "40 120")
 
-	_, _ = io.WriteString(a, "\x03")
+	_, _ = io.WriteString(a, "\x03\n") // a shell that is just about to read runs its trap only after a line
 	a.wantExit(t, 9)
 }
 

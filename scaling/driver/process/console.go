@@ -52,19 +52,21 @@ func (d *Driver) ExecConsole(ctx context.Context, id string, e driver.ConsoleExe
 	if err != nil {
 		return nil, err
 	}
-	file, err := d.findCommand(r.Artifact, e.Argv[0], env)
+	argv := r.expand(e.Argv)
+	name, file, err := d.findCommand(r.Artifact, argv[0], env)
 	if err == nil {
-		err = u.checkReadable(e.Argv[0], file)
+		err = u.checkReadable(argv[0], file)
 	}
 	if err != nil {
 		return nil, err
 	}
+	argv[0] = name
 
 	s, env, err := newSession(e.Console, u, env)
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "instance", id, "cannot open a console: %v", err)
 	}
-	if err := d.startExec(i, s, u, d.execPath(r.Artifact, file), r.expand(e.Argv), env); err != nil {
+	if err := d.startExec(i, s, u, d.execPath(r.Artifact, file), argv, env); err != nil {
 		s.close()
 		return nil, err
 	}
@@ -150,8 +152,8 @@ func (d *Driver) watchExec(i *instance, s *session) {
 	i.consoles.execs = slices.DeleteFunc(i.consoles.execs, func(other *session) bool { return other == s })
 }
 
-// killExecs kills the commands inside an instance whose first process has exited. A shell would
-// ignore the stop signal, and hold up the instance's end.
+// killExecs kills the commands inside an instance before its other processes get a signal. A shell would ignore
+// the stop signal, a program might respond with status 0, and one of a pipeline would see the end of its input.
 func (i *instance) killExecs() {
 	i.consoles.mu.Lock()
 	defer i.consoles.mu.Unlock()
@@ -187,25 +189,26 @@ func (d *Driver) consoleEnvironment(ctx context.Context, i *instance, e driver.C
 }
 
 // findCommand is resolve, and also finds a bare name: in the artifact, on the instance's PATH, or on the allow-list.
-// Whatever it finds outside the artifact must be allowed.
-func (d *Driver) findCommand(artifact, command string, env []string) (string, error) {
-	file, err := d.resolve(artifact, command)
+// Whatever it finds outside the artifact must be allowed. name is the program's argv[0], by which it finds its other files.
+func (d *Driver) findCommand(artifact, command string, env []string) (name, file string, err error) {
+	file, err = d.resolve(artifact, command)
 	if err == nil {
-		return file, nil
+		return command, file, nil
 	}
 	if strings.Contains(command, "/") {
 		if fsm.KindOf(err) == fsm.Forbidden {
 			err = errCommandNotAllowed(command)
 		}
-		return "", err
+		return "", "", err
 	}
 
 	for _, dir := range d.searchPath(env) {
-		if file, err := d.allow.resolve(filepath.Join(dir, command)); err == nil {
-			return file, nil
+		name = filepath.Join(dir, command)
+		if file, err := d.allow.resolve(name); err == nil {
+			return name, file, nil
 		}
 	}
-	return "", errCommandNotAllowed(command)
+	return "", "", errCommandNotAllowed(command)
 }
 
 // searchPath lists the directories of an environment's PATH, and then those of the allow-list.

@@ -91,6 +91,7 @@ func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Si
 		return done, err
 	}
 
+	i.killExecs()
 	i.shutdown.send(i.others())
 	return d.within(ctx, i, s.Timeout-headStart)
 }

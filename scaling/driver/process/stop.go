@@ -3,9 +3,11 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -69,6 +71,7 @@ func (d *Driver) within(ctx context.Context, i *instance, limit time.Duration) (
 // that was started. The watcher then kills what is left.
 func (i *instance) kill() {
 	i.shutdown.begin(unix.SIGKILL, 0)
+	i.killExecs()
 
 	r := i.record()
 	if !runs(r.PID, r.Start) {
@@ -173,6 +176,7 @@ func signalOf(id, name string) (syscall.Signal, error) {
 		WithHint("use TERM, INT, QUIT, HUP, USR1, USR2, WINCH or KILL")
 }
 
+// signalName returns the name of a signal without SIG, or the number of one that has no name.
 func signalName(s syscall.Signal) string {
-	return strings.TrimPrefix(unix.SignalName(s), "SIG")
+	return cmp.Or(strings.TrimPrefix(unix.SignalName(s), "SIG"), strconv.Itoa(int(s)))
 }
