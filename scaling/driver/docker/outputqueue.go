@@ -23,6 +23,8 @@ const (
 	// maxBacklog and maxPieces bound the queue when the engine is slow to respond.
 	maxBacklog = 16 << 20
 	maxPieces  = 4096
+	// minWeight is the least that a piece counts for, so that short lines fill the backlog before they fill the queue.
+	minWeight = maxBacklog / maxPieces
 	// probeEvery is how often a command whose output waits is looked at, and probeTimeout how long that may take.
 	probeEvery   = 250 * time.Millisecond
 	probeTimeout = 500 * time.Millisecond
@@ -53,6 +55,8 @@ type piece struct {
 	data     []byte
 }
 
+func (p piece) weight() int64 { return int64(max(len(p.data), minWeight)) }
+
 func newOutputQueue(life context.Context, isRunning func() bool) *outputQueue {
 	return &outputQueue{
 		life: life, isRunning: isRunning, pieces: make(chan piece, maxPieces), limit: outputBacklog, ended: make(chan struct{}),
@@ -82,7 +86,7 @@ func (q *outputQueue) add(p piece) {
 		return
 	}
 
-	q.queued.Add(int64(len(p.data)))
+	q.queued.Add(p.weight())
 	select {
 	case q.pieces <- p:
 	case <-q.life.Done():
@@ -138,7 +142,7 @@ func (q *outputQueue) copyTo(stdout, stderr io.Writer) error {
 			return err
 		}
 
-		q.queued.Add(-int64(len(p.data)))
+		q.queued.Add(-p.weight())
 		q.taken.Fire()
 	}
 }
