@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -99,29 +98,33 @@ type pausingWriter struct {
 }
 
 func (w *pausingWriter) Write(b []byte) (int, error) {
-	w.pause.Do(func() { <-time.After(5 * time.Second) })
+	w.pause.Do(func() { <-time.After(7 * time.Second) })
 	w.total += len(b)
 	return len(b), nil
 }
 
 func TestASlowClientGetsAllOutput(t *testing.T) {
-	image := toolsImage(t, "head", "head", "sleep")
+	image := toolsImage(t, "slow", "sh", "cat", "sleep")
 	n := openAt(t, docker.DefaultSocket)
 	n.run(t, toolSpec(image, "host", "/bin/sleep", "120"))
 
-	// At some of these sizes the command ends while the engine's buffers are full.
-	var wg sync.WaitGroup
-	for size := 1 << 20; size < 3<<20; size += 96 << 10 {
-		s, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: []string{"head", "-c", strconv.Itoa(size), "/dev/zero"}})
+	run := func(stdout io.Writer, argv ...string) {
+		s, err := n.ExecConsole(t.Context(), "host", driver.ConsoleExec{Argv: argv})
 		must(t, err)
+		defer s.Close()
 
-		wg.Go(func() {
-			defer s.Close()
-			var out pausingWriter
-			if exit, err := s.Wait(&out, io.Discard); err != nil || !exit.Clean() || out.total != size {
-				t.Errorf("%d of %d bytes: %+v, %v", out.total, size, exit, err)
-			}
-		})
+		if exit, err := s.Wait(stdout, io.Discard); err != nil || !exit.Clean() {
+			t.Fatalf("%+v, %v", exit, err)
+		}
 	}
-	wg.Wait()
+
+	// The command ends while all of the engine's buffers are full. It notes one byte for each block that it has written.
+	var out pausingWriter
+	run(&out, "sh", "-c", `: >/tmp/blocks; while printf %4096s; do echo >>/tmp/blocks; done & sleep 2; kill -9 $!`)
+
+	var blocks bytes.Buffer
+	run(&blocks, "cat", "/tmp/blocks")
+	if written := blocks.Len() * 4096; out.total < written {
+		t.Errorf("%d of %d bytes", out.total, written)
+	}
 }
