@@ -25,7 +25,7 @@ const placementPoll = 50 * time.Millisecond
 // Console is what a command is connected to. A read or write that blocks in one of its streams may outlast the call.
 type Console struct {
 	// Stdin is read once the command has started. Only [io.EOF] ends the command's input; any other error kills
-	// the command. If it is nil, the input is empty.
+	// the command. If it is nil, the input is empty; that of a terminal stays open.
 	Stdin io.Reader
 	// Stdout and Stderr take the output; nil discards it. All output of a terminal goes to Stdout.
 	Stdout, Stderr io.Writer
