@@ -86,6 +86,8 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 nightly: ## Run the extended test suite (takes hours)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
 	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster ./internal/cli ./internal/audit
+	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./internal/volumecopy ./internal/volumemove
+	PACELINE_E2E_FULL=1 $(MAKE) --no-print-directory test-apps APPS=shop
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling ./scaling/history
@@ -189,7 +191,7 @@ test-systemd: ## Test the unit under the systemd of Debian 12 and 13; needs root
 test-install: ## Run the demo from the .deb, from the archive and from go install; needs root, debootstrap and systemd-nspawn
 	PACELINE_E2E_INSTALL=1 $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -run '^TestInstall$$' -v ./e2e
 
-test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load, HTTPS, private services and the shop; APPS=django,shop selects; as root, installs Debian's packages
+test-apps: ## Test the recipes for Django, Node.js, nginx and gRPC under load, HTTPS, private services and the shop; APPS=django,shop selects, PACELINE_E2E_FULL=1 adds the shop's long form; as root, installs Debian's packages
 	e2e/apps/install.sh
 	PACELINE_E2E_APPS='$(or $(APPS),all)' $(GO) test -count=1 -tags '$(TAGS)' -vet=off -timeout 30m -v ./e2e/apps
 

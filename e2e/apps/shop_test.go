@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -16,11 +17,15 @@ import (
 )
 
 const (
-	// databaseRollouts is the number of deploys and rollbacks of each database.
-	databaseRollouts = 20
+	// fullEnv selects the full form of the test. The short one has every phase, with fewer faults.
+	fullEnv = "PACELINE_E2E_FULL"
+	// The numbers of deploys and rollbacks of each database.
+	shortRollouts, fullRollouts = 3, 20
 	// commitPause is the time between two commits of one connection.
 	commitPause = 50 * time.Millisecond
 )
+
+func isFull() bool { return os.Getenv(fullEnv) != "" }
 
 func TestShop(t *testing.T) {
 	skipUnlessSelected(t, "shop")
@@ -36,8 +41,8 @@ func TestShop(t *testing.T) {
 		{"the start of the clients", s.startClients},
 		{"deploys and rollbacks", s.rollOutDatabases},
 		{"agent restarts", s.restartAgents},
-		{"power cuts", s.cutPowerThrice},
-		{"partitions", s.partitionTwice},
+		{"power cuts", s.powerCuts},
+		{"partitions", s.partitions},
 		{"moves with kills", s.moveWithKills},
 		{"the application", s.checkApplication},
 	} {
@@ -91,7 +96,12 @@ func (s *shop) rollOutDatabases() {
 
 // rollOut makes every third rollout a rollback.
 func (d *database) rollOut() error {
-	for k := 1; k <= databaseRollouts; k++ {
+	rollouts := shortRollouts
+	if isFull() {
+		rollouts = fullRollouts
+	}
+
+	for k := 1; k <= rollouts; k++ {
 		command := "paceline group rollback " + d.group
 		if k%3 != 0 {
 			command = d.nextDeploy()
@@ -128,6 +138,9 @@ func (s *shop) restartAgents() {
 
 	s.interrupt(s.stopGracefully, nil, holder)
 	s.expectServers(pids, "after a restart of the agent", s.nodes...)
+	if !isFull() {
+		return
+	}
 
 	s.interrupt(s.crash, func() {
 		s.awaitDown(holder)
@@ -136,7 +149,7 @@ func (s *shop) restartAgents() {
 	s.expectServers(pids, "after the agent's return", s.nodes...)
 }
 
-func (s *shop) cutPowerThrice() {
+func (s *shop) powerCuts() {
 	holder := s.databases[0].holder()
 	awaitDatabases := func() {
 		for _, d := range s.databases {
@@ -144,10 +157,13 @@ func (s *shop) cutPowerThrice() {
 		}
 	}
 
-	s.interrupt(s.cutPower, nil, holder)
-	awaitDatabases()
-
 	s.interrupt(s.cutPower, func() { s.expectWaiting(holder) }, holder)
+	awaitDatabases()
+	if !isFull() {
+		return
+	}
+
+	s.interrupt(s.cutPower, nil, holder)
 	awaitDatabases()
 
 	s.interrupt(s.cutPower, nil, s.nodes...)
@@ -168,11 +184,16 @@ func (s *shop) expectWaiting(holder *node) {
 	}
 }
 
-// partitionTwice puts the volumes on the minority side. The second time, the majority wants a new version.
-func (s *shop) partitionTwice() {
+// partitions puts the volumes on the minority side. The last time, the majority wants a new version.
+func (s *shop) partitions() {
 	holder, pids := s.databases[0].holder(), s.serverPIDs()
 
-	for _, deploys := range []bool{false, true} {
+	rounds := []bool{true}
+	if isFull() {
+		rounds = []bool{false, true}
+	}
+
+	for _, deploys := range rounds {
 		heal, err := s.partition(holder)
 		if err != nil {
 			s.skipped = append(s.skipped, fmt.Sprint("the partitions: ", err))

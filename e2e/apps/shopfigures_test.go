@@ -39,7 +39,8 @@ func TestVolumeFigures(t *testing.T) {
 	s.deployShop()
 	s.sh("cd examples/shop; touch dump.sql; paceline group delete web --yes; paceline group delete worker --yes")
 
-	table := "| PostgreSQL as | its own stop and start | deploy | beyond its own (goal: 1 s) | move of 1 GiB | beyond a deploy (goal: 5 s) |\n|---|---|---|---|---|---|\n"
+	table := "| PostgreSQL as | its own stop and start | deploy | beyond its own (goal: 1 s) | move of 1 GiB | beyond a deploy (goal: 5 s) | elections in the moves |\n" +
+		"|---|---|---|---|---|---|---|\n"
 	table += s.measure("a process", "db", s.processByHand())
 	if s.hasDocker {
 		s.deployImage()
@@ -89,14 +90,23 @@ func (s *shop) measure(title, group string, start byHand) string {
 
 	d.query(fillGiB)
 	s.sh(d.nextDeploy() + "; sync") // only a shutdown writes an unlogged table out
+	term := s.term()
 	moves := s.pauses(d.ledger, s.addresses(ipOf), benchMoves, func() {
 		s.paceline(fmt.Sprintf("volume move %s/data %s", group, s.nodesBut(d.holder())[0].name))
 	})
+	elections := s.term() - term
 
 	d.check()
 	s.stopClients()
-	return fmt.Sprintf("| %s | %s | %s | %.2f s | %s | %.2f s |\n",
-		title, own, deploys, deploys.median()-own.median(), moves, moves.median()-deploys.median())
+	return fmt.Sprintf("| %s | %s | %s | %.2f s | %s | %.2f s | %d |\n",
+		title, own, deploys, deploys.median()-own.median(), moves, moves.median()-deploys.median(), elections)
+}
+
+// term returns the cluster's Raft term.
+func (s *shop) term() uint64 {
+	status, err := s.clientOf(s.leader()).Cluster(s.ctx)
+	must(s.t, err)
+	return status.Term
 }
 
 func (s *shop) measureByHand(start byHand) pauses {
