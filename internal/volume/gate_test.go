@@ -35,6 +35,32 @@ func TestInstancesFollowEachOtherOnOneVolumeWithoutDelay(t *testing.T) {
 	})
 }
 
+func TestASlowStartIsNoticedWithoutWaitingForTheInterval(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		checked := template("2")
+		checked.Template.HealthCheck = &fsm.HealthCheck{Type: fsm.CheckExec, Command: []string{"/check"}, Interval: fsm.Duration(10 * time.Second)}
+		w.Must(checked, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MaxSize: 1, Service: &fsm.Service{}}})
+		health := func() fsm.Health {
+			row, err := w.State().Instances.Lookup("i1")
+			must(t, err)
+			return row.Health
+		}
+
+		w.driver.set(func() { w.driver.checkFail = errors.New("starting up") })
+		w.launch("i1")
+		w.pass(8 * time.Second)
+		if got := health(); got != fsm.Unknown {
+			t.Fatalf("while it starts, the instance is %s", got)
+		}
+
+		w.driver.set(func() { w.driver.checkFail = nil })
+		w.pass(300 * time.Millisecond)
+		if got := health(); got != fsm.Healthy {
+			t.Errorf("300 ms after its start, the instance is %s", got)
+		}
+	})
+}
+
 func TestALaunchWaitsForAnOrphanWhichGetsItsTime(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.launch("i1")

@@ -38,6 +38,7 @@ type faultyDriver struct {
 
 	mu                   sync.Mutex
 	engineDown, pullFail error
+	checkFail            error
 	specs                map[string]driver.Spec
 }
 
@@ -77,6 +78,10 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 			Start: func(_ context.Context, s driver.Spec) error {
 				d.set(func() { d.specs[s.ID] = s })
 				return nil
+			},
+			Check: func(context.Context, string) (err error) {
+				d.set(func() { err = d.checkFail })
+				return err
 			},
 			IgnoresStop: func(id string) bool { return strings.HasPrefix(id, "slow") },
 		})

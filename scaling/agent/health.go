@@ -16,6 +16,9 @@ import (
 // instance that starts fast is known to be healthy soon.
 const firstCheck = 50 * time.Millisecond
 
+// urgentInterval is the longest of those waits for an instance with volumes, whose group is down until it is healthy.
+const urgentInterval = 250 * time.Millisecond
+
 // overtimeInterval is the longest wait between the checks of an instance that passes them when its grace ends, but
 // has not passed rise of them yet.
 const overtimeInterval = time.Second
@@ -66,6 +69,8 @@ type checker struct {
 	spec  fsm.HealthCheck
 	track tracker
 	damp  damper
+	// urgent says that no other instance serves until this one is healthy.
+	urgent bool
 	// probe asks the instance once; nil for one that sends heartbeats.
 	probe probeFunc
 	// beats takes heartbeats: nil for a good one. done ends with the checker.
@@ -111,6 +116,10 @@ func (c *checker) run(ctx context.Context) {
 // that began at the end of the grace, or later, expires it: the instance gets the whole grace, whatever the interval.
 func (c *checker) awaitHealth(ctx context.Context) bool {
 	interval := c.spec.Interval.Std()
+	if c.urgent {
+		interval = min(interval, urgentInterval)
+	}
+
 	deadline := time.Now().Add(c.spec.Grace.Std())
 	isOvertime := false
 

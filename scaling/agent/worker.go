@@ -261,6 +261,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	checks, stop := context.WithCancel(ctx)
 	row := w.rowOrEmpty()
 	c := newChecker(check, row, &w.agent.checks, w.agent.prober.probe(w.driver, st, check))
+	c.urgent = w.usesVolumes()
 	w.checks.Store(c)
 	w.flapping(c.damp.held)
 	go c.run(checks)
