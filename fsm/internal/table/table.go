@@ -36,8 +36,8 @@ type table struct {
 }
 
 // degree is the least number of children of a node of the tree. Each change
-// copies the nodes on the way to its row: small ones make that cheap.
-const degree = 16
+// copies the nodes on the way to its row: small ones make that cheap (BenchmarkScatteredWrites).
+const degree = 8
 
 // New returns an empty table. revision returns the field in which a row carries the number
 // of its last change, or nil.
