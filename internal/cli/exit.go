@@ -87,6 +87,8 @@ func codeOf(err error) int {
 		return ExitNoLeader
 	case fsm.Unauthorized, fsm.Forbidden:
 		return ExitDenied
+	case client.CodeConsoleBroken:
+		return exitNoStatus
 	case codeNoCertificate:
 		return ExitNoCertificate
 	}
