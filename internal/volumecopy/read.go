@@ -5,10 +5,20 @@ package volumecopy
 import (
 	"bytes"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// readSpace has the chunk that is being compared, and the data of a response.
+type readSpace struct {
+	chunk [chunkSize]byte
+	data  [responseData + chunkSize]byte
+}
+
+// readSpaces are reused: to allocate and collect them would take more CPU time than the copy itself.
+var readSpaces = sync.Pool{New: func() any { return new(readSpace) }}
 
 // reading builds the response to one read request.
 type reading struct {
@@ -29,7 +39,10 @@ func (s *Sender) read(ranges []fileRange) ([]byte, error) {
 	}
 	defer root.close()
 
-	r := reading{sender: s, root: root, buffer: make([]byte, chunkSize)}
+	space := readSpaces.Get().(*readSpace)
+	defer readSpaces.Put(space) // the response is a copy
+
+	r := reading{sender: s, root: root, buffer: space.chunk[:], data: space.data[:0]}
 	var results []rangeResult
 	for _, want := range ranges {
 		result, err := r.readRange(want)
