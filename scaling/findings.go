@@ -37,7 +37,7 @@ func (r *Reconciler) gatherFindings(ctx context.Context, events chan<- struct{})
 
 // isSameResult reports whether two findings differ only in their figures.
 func isSameResult(a, b canary.Finding) bool {
-	return a.Comparison == b.Comparison && a.Harm == b.Harm && (a.Suspicion == "") == (b.Suspicion == "")
+	return a.Comparison == b.Comparison && a.Harm == b.Harm && (a.Suspicion == "") == (b.Suspicion == "") && a.RestsOnGap == b.RestsOnGap
 }
 
 // assessAll returns a finding for each group that has a comparison.

@@ -23,6 +23,13 @@ func (v *view) finding() (canary.Finding, bool) {
 	if !ok || f.Comparison.IsZero() || f.Comparison != v.fleet.state.Comparison(v.group.Name) {
 		return canary.Finding{}, false
 	}
+
+	if f.RestsOnGap && !v.isGapVersionsFault(v.fleet.state.LastRollout(v.group.Name)) {
+		f.Suspicion = ""
+		if f.Reason == "" {
+			f.New, f.Old = fsm.Measurement{}, fsm.Measurement{}
+		}
+	}
 	return f, true
 }
 

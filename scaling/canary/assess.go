@@ -42,6 +42,10 @@ func Assess(r *Reading, old string) Finding {
 
 	var suspected, concurrent *pair
 	f.Suspicion, suspected = e.suspicion(old)
+	if f.Suspicion == "" {
+		f.Suspicion, suspected = e.withGap().suspicion(old)
+		f.RestsOnGap = f.Suspicion != ""
+	}
 	f.Harm, f.Reason, concurrent = e.harm(old, f.Suspicion != "")
 
 	switch {

@@ -31,6 +31,9 @@ type Finding struct {
 	// Suspicion says how the new version's recent traffic is worse than the old version's past, or "". The past is
 	// no control, so this only justifies a comparison.
 	Suspicion string
+	// RestsOnGap says that there is a suspicion only because of requests that came while the group had no instance.
+	// The proxies cannot tell whose fault that was.
+	RestsOnGap bool
 	// New and Old are the measurements behind Reason, or else behind Suspicion.
 	New, Old fsm.Measurement
 }

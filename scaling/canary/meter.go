@@ -61,6 +61,8 @@ type Meter struct {
 	// comparable and established book attempts when they began, so that a timeout meets the attempts that were sent
 	// beside it. completed books all of them when they ended.
 	comparable, established, completed timeline
+	// gap books the requests that failed while neither version had an instance.
+	gap timeline
 
 	lifetime, past counts
 	isPastClosed   bool // the old version has left once
@@ -136,9 +138,15 @@ func (m *Meter) RecordBrokenBody(a Attempt) {
 // RecordUnserved counts a request that found no instance. It can raise a suspicion, but proves nothing. The gap
 // before the first new instance, as in a group that stops before it starts, is not the version's fault.
 func (m *Meter) RecordUnserved(now time.Duration) {
-	if m.oldInstances == 0 && m.hasNewServed {
-		m.completed.at(now, true).New.part.add(part{Attempts: 1, Errors: 1}, unweighted())
+	if m.oldInstances > 0 || !m.hasNewServed {
+		return
 	}
+
+	line := &m.completed
+	if m.newInstances == 0 {
+		line = &m.gap
+	}
+	line.at(now, true).New.part.add(part{Attempts: 1, Errors: 1}, unweighted())
 }
 
 // begunWith returns the counts of the attempts that began together with one.
@@ -158,6 +166,7 @@ func (m *Meter) Read(now time.Duration) *Reading {
 		e.Concurrent[k] = m.comparable.since(now - length).strata()
 		e.Established[k] = m.established.since(now - length).strata()
 		e.Completed[k] = m.completed.since(now - length).total()
+		e.Gap[k] = m.gap.since(now - length).total().New.Attempts
 	}
 
 	e.NewInstances, e.OldInstances = m.newInstances, m.oldInstances
@@ -185,6 +194,8 @@ type evidence struct {
 	Present strata `json:"present,omitzero"`
 	// Completed has all attempts that ended within each window.
 	Completed [numWindows]pair `json:"completed,omitzero"`
+	// Gap counts the requests that failed within each window while neither version had an instance.
+	Gap [numWindows]float64 `json:"gap,omitzero"`
 	// Past is the old version from the start of the comparison until it first left, and Lifetime its instances before that.
 	Past     counts `json:"past,omitzero"`
 	Lifetime counts `json:"lifetime,omitzero"`
@@ -207,6 +218,7 @@ func (r *Reading) Add(other *Reading) {
 		e.Concurrent[k].add(&o.Concurrent[k])
 		e.Established[k].add(&o.Established[k])
 		e.Completed[k].add(&o.Completed[k])
+		e.Gap[k] += o.Gap[k]
 	}
 	e.Present.add(&o.Present)
 	e.Past.addTotals(&o.Past, unweighted())

@@ -31,6 +31,15 @@ func (e *evidence) suspicion(old string) (string, *pair) {
 	return "", nil
 }
 
+// withGap returns a copy in which the requests of a gap are errors of the new version.
+func (e *evidence) withGap() *evidence {
+	blamed := *e
+	for k, n := range e.Gap {
+		blamed.Completed[k].New.part.add(part{Attempts: n, Errors: n}, unweighted())
+	}
+	return &blamed
+}
+
 // suspectErrors compares the errors of a window with the past. The short window counts only if most requests fail,
 // and a longer one only while the short one agrees.
 func (e *evidence) suspectErrors(recent *counts, isShort bool, old string) (text string, past *counts) {
