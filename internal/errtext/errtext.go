@@ -64,12 +64,23 @@ func Reword(e fsm.Error) fsm.Error {
 
 	e.Message = reword(e.Message)
 	e.Hint = reword(e.Hint)
+	if isBareCommand(&e) && !strings.HasSuffix(e.Hint, nodeProgramHint) {
+		e.Hint += nodeProgramHint
+	}
 
 	e.Fields = slices.Clone(e.Fields) // they may belong to a row of the state
 	for i := range e.Fields {
 		e.Fields[i].Message = reword(e.Fields[i].Message)
 	}
 	return e
+}
+
+// nodeProgramHint continues the hint that lists an artifact's programs.
+const nodeProgramHint = "; for a program of the node, use an absolute path such as /bin/sh, if the node allows it"
+
+// isBareCommand reports whether an error is about a name such as sh, which an artifact lacks and a node may have.
+func isBareCommand(e *fsm.Error) bool {
+	return e.Noun == "command" && !strings.Contains(e.Key, "/") && strings.HasPrefix(e.Message, "is not an executable in artifact ")
 }
 
 // missingHint returns the remedy for an error that is stored without one, or "".

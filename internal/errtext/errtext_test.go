@@ -93,3 +93,16 @@ func TestSecretOutOfReachHasAHint(t *testing.T) {
 		t.Errorf("a group has the hint %q", group.Hint)
 	}
 }
+
+func TestCommandOutsideTheArtifactHasAHint(t *testing.T) {
+	const message = "is not an executable in artifact sha256:aaaa"
+	want := "it has: web; for a program of the node, use an absolute path such as /bin/sh, if the node allows it"
+
+	shown := errtext.Reword(fsm.Error{Noun: "command", Key: "sh", Message: message, Hint: "it has: web"})
+	if again := errtext.Reword(shown); shown.Hint != want || again.Hint != want {
+		t.Errorf("the hint is %q, and then %q", shown.Hint, again.Hint)
+	}
+	if path := errtext.Reword(fsm.Error{Noun: "command", Key: "bin/wbe", Message: message, Hint: "it has: web"}); path.Hint != "it has: web" {
+		t.Errorf("a path has the hint %q", path.Hint)
+	}
+}
