@@ -171,6 +171,12 @@ func logoutCommand(a *app) *cobra.Command {
 // target returns the nodes to ask and the token for them: as flags and environment say,
 // else those of the login, else a node of this machine.
 func (a *app) target() (endpoints []string, token string, err error) {
+	for _, endpoint := range a.endpoints {
+		if err := checkEndpoint(endpoint); err != nil {
+			return nil, "", err
+		}
+	}
+
 	endpoints = a.endpoints
 	if v := a.Env("PACELINE_ENDPOINTS"); len(endpoints) == 0 && v != "" {
 		endpoints = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
