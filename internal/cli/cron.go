@@ -3,6 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,7 +27,10 @@ missed start is made up, unless it is older than --deadline. Failed runs and mis
 		"paceline cron update web nightly --at '30 2 * * *'\npaceline cron update web nightly -- bin/manage nightly --all\n"+
 			"paceline cron update web nightly --paused\npaceline cron update web nightly --paused=false")
 
-	return noun("cron", "Manage scheduled runs", create, cronList(a), cronGet(a), update, cronDelete(a), cronRun(a), cronReset(a))
+	cmd := noun("cron", "Manage scheduled runs", acceptCronKey(create), cronList(a), acceptCronKey(cronGet(a)), acceptCronKey(update),
+		acceptCronKey(cronDelete(a)), acceptCronKey(cronRun(a)), acceptCronKey(cronReset(a)))
+	cmd.Long = cmd.Short + ".\n\nName a cron as GROUP NAME or as GROUP/NAME."
+	return cmd
 }
 
 func cronFields(cmd *cobra.Command) *fields {
@@ -41,9 +46,9 @@ func cronFields(cmd *cobra.Command) *fields {
 
 // cronArgs accepts GROUP and NAME, and a command after --.
 func cronArgs(cmd *cobra.Command, args []string) error {
-	names := cmd.ArgsLenAtDash()
-	if names < 0 {
-		names = len(args)
+	names := len(args)
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		names -= cmd.Flags().NArg() - dash // args may have one more than was typed; see acceptCronKey
 	}
 
 	if names != 2 {
@@ -133,7 +138,13 @@ func cronList(a *app) *cobra.Command {
 			if len(args) == 0 {
 				return c.ListCrons(ctx, opts...)
 			}
-			return c.GroupCrons(ctx, args[0], opts...)
+
+			group, name, _ := strings.Cut(args[0], "/")
+			list, err := c.GroupCrons(ctx, group, opts...)
+			if err == nil && name != "" {
+				list.Items = slices.DeleteFunc(list.Items, func(item client.CronItem) bool { return item.Name != name })
+			}
+			return list, err
 		})
 	return a.live(watchable(cmd), groupNames)
 }

@@ -97,13 +97,13 @@ func cronState(c *client.CronItem) string {
 	return "active"
 }
 
-// nextStart returns the next start by the clocks of the cron's time zone, and how long it is until then.
+// nextStart returns the next start with the cron's time zone, and how long it is until then.
 func (a *app) nextStart(c *client.CronItem) string {
 	if c.NextStartAt.IsZero() {
 		return "-"
 	}
 
-	clock := c.NextStartAt.Format("2006-01-02 15:04")
+	clock := c.NextStartAt.Format("2006-01-02 15:04") + " " + cmp.Or(c.TimeZone, "UTC")
 	left := c.NextStartAt.Sub(a.Now())
 	if left <= 0 {
 		return clock + " (due)"

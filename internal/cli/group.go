@@ -124,11 +124,16 @@ func groupList(a *app) *cobra.Command {
 func groupDelete(a *app) *cobra.Command {
 	var w writeFlags
 	var wait *time.Duration
-	cmd := a.verb("delete NAME", "Drain a group's instances and delete it; its volumes are kept", "paceline group delete web --wait", exactly(1),
+	cmd := a.verb("delete NAME", "Drain a group's instances and delete it with its crons; its volumes are kept", "paceline group delete web --wait", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			crons, _ := cronNames(ctx, c, args) // only for a note; nodes of older versions have none
+
 			var meta client.Meta
 			if _, err := c.DeleteGroup(ctx, args[0], append(w.options(), client.Capture(&meta))...); err != nil {
 				return err
+			}
+			if len(crons) > 0 {
+				_, _ = fmt.Fprintf(a.Err, "note: the group's crons are deleted with it: %s\n", strings.Join(crons, ", "))
 			}
 			a.noteKeptVolumes(ctx, c, args[0])
 			if err := awaitGone(ctx, a, *wait, "group "+args[0], meta.Index, readerOf(c.GetGroup, args[0])); err != nil {
