@@ -80,9 +80,24 @@ func nodeRemove(a *app) *cobra.Command {
 			if force {
 				opts = append(opts, client.WithForce())
 			}
-			if err := c.RemoveNode(ctx, args[0], opts...); err != nil {
+			err := c.RemoveNode(ctx, args[0], opts...)
+
+			// No node removes itself, so the later endpoints are asked in turn.
+			endpoints := c.Endpoints()
+			for len(endpoints) > 1 && client.CodeOf(err) == fsm.Conflict && meta.ServedBy == args[0] {
+				endpoints = endpoints[1:]
+				c, err = a.connect(endpoints...)
+				if err != nil {
+					return err
+				}
+				defer c.Close()
+
+				err = c.RemoveNode(ctx, args[0], opts...)
+			}
+			if err != nil {
 				return err
 			}
+
 			if err := awaitGone(ctx, a, *wait, "node "+args[0], meta.Index, readerOf(c.GetNode, args[0])); err != nil {
 				return err
 			}
