@@ -115,7 +115,11 @@ func (a *app) runWithConsole(ctx context.Context, c *client.Client, group string
 			return begin()
 		}
 
-		exit, err := c.AttachRun(ctx, r, con)
+		var exit client.ConsoleExit
+		err := (&runReader{app: a, c: c, run: r}).awaitPlacement(ctx)
+		if err == nil {
+			exit, err = c.AttachRun(ctx, r, con)
+		}
 		if err != nil && !started.Load() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopRunTimeout)
 			defer cancel()
