@@ -112,7 +112,7 @@ type VolumeDirectory struct {
 	Path string `json:"path"`
 	// State is "incoming", "complete", "active" or "retired"; omitted if the directory has no valid marker.
 	State string `json:"state,omitempty"`
-	// Emptied is true if the directory had files and is empty now.
+	// Emptied is true if the directory had files and is empty now, or was emptied while in use.
 	Emptied bool `json:"emptied,omitempty"`
 	// AdoptedAt is when a user last adopted the directory; omitted if none has.
 	AdoptedAt time.Time `json:"adoptedAt,omitzero"`

@@ -129,7 +129,7 @@ func (a *adoption) doubts(dir client.VolumeDirectory) (list []string) {
 	}
 
 	if dir.Emptied {
-		list = append(list, "it had files and is empty now")
+		list = append(list, "it was emptied")
 	}
 	if dir.ID == a.volume.ID && dir.Generation < a.volume.Generation {
 		list = append(list, "the cluster knows of a newer copy on node "+a.set.Node)

@@ -71,7 +71,7 @@ func TestAdoptWeighsAllCopies(t *testing.T) {
 		"a newer copy":       {copies: copies{active, {Node: "n1", Generation: 5, State: "active"}}, doubt: "node n1 has a newer copy"},
 		"a forgotten move":   {copies: copies{active, {Node: "n1", Generation: 5, State: "retired"}}, doubt: "node n1 has a newer copy"},
 		"an unfinished move": {copies: copies{active, {Node: "n1", Generation: 5, State: "incoming"}}},
-		"an emptied copy":    {copies: copies{{Node: "n3", Generation: 1, State: "active", Emptied: true}}, doubt: "is empty now"},
+		"an emptied copy":    {copies: copies{{Node: "n3", Generation: 1, State: "active", Emptied: true}}, doubt: "it was emptied"},
 		"a cloned disk":      {copies: copies{active, {Node: "n1", Generation: 1, State: "active"}}, doubt: "node n1 has another active copy"},
 		"other data":         {copies: copies{active, {Node: "n1", ID: other, Generation: 1, State: "active"}}, doubt: "node n1 has another active copy"},
 		"a partial copy":     {copies: copies{{Node: "n3", Generation: 5, State: "incoming"}}, doubt: "has never been used"},

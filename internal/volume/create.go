@@ -9,6 +9,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// notCreated begins the reason of a volume whose creation was refused.
+const notCreated = "it was not created"
+
 func creationKey(id Identity) string { return "create " + id.String() }
 
 // creation makes the directory of a new volume and reports it, unless the volume may have data elsewhere.
@@ -75,7 +78,7 @@ func unlistedDirectory(vs *fsm.VolumeSet, name string, found []client.VolumeDire
 	for _, d := range found {
 		isCopy := func(c fsm.VolumeCopy) bool { return c.ID == d.ID && c.Generation == d.Generation }
 		if d.Group == vs.Group && d.Name == name && d.ID != v.ID && !slices.ContainsFunc(vs.Copies, isCopy) {
-			return fmt.Sprintf("it was not created, because node %s has data of an earlier volume with this name in %s", d.Node, d.Path)
+			return fmt.Sprintf("%s, because node %s has data of an earlier volume with this name in %s", notCreated, d.Node, d.Path)
 		}
 	}
 	return ""

@@ -46,6 +46,8 @@ type marker struct {
 	Attempt int `json:"attempt,omitempty"`
 	// Used is set once the data directory has been seen with a file in it.
 	Used bool `json:"used,omitempty"`
+	// EmptiedInUse is set once it has been seen empty again while an instance could write to it. Files then prove nothing.
+	EmptiedInUse bool `json:"emptiedInUse,omitempty"`
 	// Drivers may have instances on the directory.
 	Drivers []string `json:"drivers,omitempty"`
 	// AdoptedAt is the time of the last adoption that has been carried out.
@@ -64,8 +66,10 @@ func (s *Store) readMarker(id Identity) (marker, error) {
 	if err := id.validate(); err != nil {
 		return marker{}, err
 	}
+	return readMarkerIn(s.dirOf(id), id)
+}
 
-	dir := s.dirOf(id)
+func readMarkerIn(dir string, id Identity) (marker, error) {
 	_, err := os.Stat(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return marker{}, fmt.Errorf("directory %s %w", dir, errAbsent)

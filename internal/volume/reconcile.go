@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -118,7 +119,8 @@ func (m *Manager) checkVolumes(s *fsm.State, vs *fsm.VolumeSet, tasks map[string
 		case err != nil && !wasMissing:
 			m.log.Error("a volume is missing, and nothing is launched on it", "volume", id.Title(), "reason", err)
 			reports = append(reports, report)
-		case err != nil && !errors.Is(err, errAbsent) && !isStoredAs(v.Reason, report.Problem): // a refused creation says more than "absent"
+		case errors.Is(err, errAbsent) && strings.HasPrefix(v.Reason, notCreated): // that says more than "absent"
+		case err != nil && !isStoredAs(v.Reason, report.Problem):
 			reports = append(reports, report)
 		}
 	}
@@ -136,10 +138,20 @@ func (m *Manager) activateAndCheck(s *fsm.State, id Identity, adoptedAt time.Tim
 	if s.Time().Sub(adoptedAt) > adoptionWindow || adoptedAt.Before(n.Since) {
 		adoptedAt = time.Time{}
 	}
-	if err := m.store.Activate(id, adoptedAt, m.enabledDrivers()); err != nil {
-		return err
+
+	err := m.store.Activate(id, adoptedAt, m.enabledDrivers())
+	if err == nil {
+		err = m.check(id)
 	}
-	return m.check(id)
+
+	switch {
+	case errors.Is(err, errAbsent):
+		return m.store.explainAbsence(id, err)
+	case errors.Is(err, errEmpty), errors.Is(err, errEmptiedInUse):
+		m.judgeEmptied(id, err)
+		return m.check(id)
+	}
+	return err
 }
 
 // check is [Store.Check], and also fails if a driver that may have an instance on the directory is disabled.

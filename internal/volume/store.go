@@ -31,10 +31,14 @@ type Store struct {
 	mu sync.Mutex
 	// adopted has the last adoption that this process has carried out, which a swapped directory does not show.
 	adopted map[Identity]time.Time
+	// emptiedInUse repeats that field of the markers, which a full disk may keep from being written.
+	emptiedInUse map[Identity]bool
 }
 
 // NewStore returns the store in a directory with an absolute path. The directory is created with the first volume.
-func NewStore(root string) *Store { return &Store{root: root, adopted: map[Identity]time.Time{}} }
+func NewStore(root string) *Store {
+	return &Store{root: root, adopted: map[Identity]time.Time{}, emptiedInUse: map[Identity]bool{}}
+}
 
 // Root returns the directory of the store.
 func (s *Store) Root() string { return s.root }
@@ -170,14 +174,8 @@ func (s *Store) adopt(m marker) error {
 	}
 
 	s.adopted[m.Identity] = m.AdoptedAt
+	delete(s.emptiedInUse, m.Identity)
 	return nil
-}
-
-// isEmptied reports whether a directory had files, and is known to have none now.
-func (s *Store) isEmptied(id Identity) bool {
-	m, _ := s.readMarker(id) // without one, nothing is known
-	hasFiles, err := s.hasFiles(id)
-	return m.Used && err == nil && !hasFiles
 }
 
 // Check says why a directory cannot be used as a volume: it is absent, foreign, not active, or has been emptied.
@@ -195,14 +193,16 @@ func (s *Store) Check(id Identity) error {
 
 	hasFiles, err := s.hasFiles(id)
 	switch {
-	case errors.Is(err, fs.ErrPermission): // it belongs to a container's user, and this node is not root
-		return nil
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("directory %s does not exist", s.DataDir(id))
+	case s.wasEmptiedInUse(m):
+		return errEmptiedInUse
+	case errors.Is(err, fs.ErrPermission): // it belongs to a container's user, and this node is not root
+		return nil
 	case err != nil:
 		return err
 	case m.Used && !hasFiles:
-		return fmt.Errorf("directory %s had files and is empty now", s.DataDir(id))
+		return fmt.Errorf("directory %s %w", s.DataDir(id), errEmpty)
 	case hasFiles && !m.Used:
 		m.Used = true
 		_ = s.writeMarker(m) // a full disk does not make the volume missing; the next check tries again
@@ -239,6 +239,7 @@ func (s *Store) Delete(id Identity) error {
 	s.mu.Lock()
 	s.unlink(id)
 	delete(s.adopted, id)
+	delete(s.emptiedInUse, id)
 	s.mu.Unlock()
 
 	if err := removeTree(s.DataDir(id)); err != nil {
