@@ -25,13 +25,27 @@ func volumeMissing(d *diagnosis) {
 	for _, g := range d.groups {
 		vs := d.mountedVolumes(g)
 		for _, v := range vs.Attached() {
-			if v.State == fsm.VolumeMissing {
-				g.isBlocked = true
-				d.report(g.Name, time.Time{}, adoptHint(vs.Title(v.Name)),
-					"group %s cannot start an instance: volume %s is missing%s", g.Name, vs.Title(v.Name), because(v.Reason))
+			if v.State != fsm.VolumeMissing {
+				continue
 			}
+
+			effect, hint := "cannot start an instance:", adoptHint(vs.Title(v.Name))
+			switch {
+			case g.hasRunningInstance():
+				effect = "still runs, but its instance cannot be replaced:"
+				hint = "first dump the data from the instance, which may hold the only copy of the volume; " + hint
+			case g.Desired == 0:
+				effect = "is scaled to 0, and"
+			}
+
+			g.isBlocked = true
+			d.report(g.Name, time.Time{}, hint, "group %s %s volume %s is missing%s", g.Name, effect, vs.Title(v.Name), because(v.Reason))
 		}
 	}
+}
+
+func (g *group) hasRunningInstance() bool {
+	return slices.ContainsFunc(g.instances, func(i *fsm.Instance) bool { return i.State == fsm.Running && i != g.stranded })
 }
 
 func detachedVolumeMissing(d *diagnosis) {
@@ -153,8 +167,8 @@ func volumeCopiesRetired(d *diagnosis) {
 		}
 
 		oldest := copies[0]
-		d.report(name, oldest.RetiredAt, fmt.Sprintf("once a copy is no longer needed: paceline volume delete %s --copy %s", vs.Title(oldest.Name), oldest.Node),
-			"retired copies of volumes use disk space: %s", listNames(slices.Compact(places)))
+		d.report(name, oldest.RetiredAt, fmt.Sprintf("once a copy is gone or no longer needed: paceline volume delete %s --copy %s", vs.Title(oldest.Name), oldest.Node),
+			"retired copies of volumes are listed, and use disk space if their directories still exist: %s", listNames(slices.Compact(places)))
 	}
 }
 

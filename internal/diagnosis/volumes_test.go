@@ -62,13 +62,36 @@ func TestMissingVolume(t *testing.T) {
 	c.StopVolumeUsers("db")
 	c.ReportVolumes("db", "its directory is gone")
 	c.pass(time.Minute)
-	contains(t, c.expect("volume_missing db")[0].Message, "volume db/data is missing: its directory is gone")
+	contains(t, c.expect("volume_missing db")[0].Message, "group db cannot start an instance: volume db/data is missing: its directory is gone")
 
 	c.Must(fsm.DeleteGroup{Group: "db"})
 	c.expect("detached_volume_missing db")
 
 	c.ReportVolumes("db", "")
 	c.expect()
+}
+
+func TestMissingVolumeOfAGroupThatStartsNothing(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.ReportVolumes("db", "its directory is gone")
+	c.pass(time.Minute)
+	found := c.expect("volume_missing db")[0]
+	contains(t, found.Message, "group db still runs, but its instance cannot be replaced: volume db/data is missing")
+	contains(t, found.Hint, "may hold the only copy")
+
+	c.Must(fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db"}})
+	c.StopVolumeUsers("db")
+	contains(t, c.expect("volume_missing db")[0].Message, "group db is scaled to 0, and volume db/data is missing")
+}
+
+func TestAnAbandonedDirectoryMayNotExist(t *testing.T) {
+	c := newVolumeCluster(t)
+	c.StopVolumeUsers("db")
+	c.ReportVolumes("db", "its directory is gone")
+	c.Must(fsm.AbandonVolume{Group: "db", Volume: "data"})
+	c.RunOnVolumes("db", "db-2", "w1")
+
+	contains(t, c.expect("volume_copies_retired db")[0].Message, "if their directories still exist")
 }
 
 func TestFailedMoveAndRetiredCopy(t *testing.T) {
