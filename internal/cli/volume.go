@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -182,8 +183,17 @@ func (a *app) describeVolume(w io.Writer, v *client.Volume) error {
 	if v.Unconfined {
 		out.add("warning", "node "+v.Node+" has no Landlock, so its other process instances can read and change this volume")
 	}
+	out.add("warning", onlyCopyWarning(v))
 	out.add("next", volumeRemedy(v))
 	return out.write(w)
+}
+
+// onlyCopyWarning is for a missing volume that an instance still uses; "" for others.
+func onlyCopyWarning(v *client.Volume) string {
+	if v.State != client.VolumeMissing || v.Instance == "" || v.NodeDown {
+		return ""
+	}
+	return fmt.Sprintf("instance %s has not stopped, and may hold the only copy of the data; dump it first", v.Instance)
 }
 
 func (a *app) describeCopy(c client.VolumeCopy) string {
@@ -216,9 +226,15 @@ func volumeRemedy(v *client.Volume) string {
 	}
 
 	for _, c := range v.Copies {
-		if c.State == client.CopyRetired {
-			return fmt.Sprintf("to free the space of a retired copy: paceline volume delete %s --copy %s", title, c.Node)
+		if c.State != client.CopyRetired {
+			continue
 		}
+
+		purpose := "to free the space of a retired copy"
+		if c.Directory == "" && !slices.Contains(v.SilentNodes, c.Node) {
+			purpose = "to remove a retired copy whose directory was not found from the list"
+		}
+		return fmt.Sprintf("%s: paceline volume delete %s --copy %s", purpose, title, c.Node)
 	}
 	return ""
 }

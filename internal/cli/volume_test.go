@@ -38,7 +38,9 @@ func volumes(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(err)
 		disks.SetFree(mib << 20)
 	case "stray": // GROUP NODE
-		disks.Add(client.VolumeDirectory{Group: args[1], Name: "data", ID: "00000000000000aa", Generation: 1, Node: args[2], State: client.DirectoryActive})
+		disks.Add(client.VolumeDirectory{
+			Group: args[1], Name: "data", ID: "00000000000000aa", Generation: 1, Node: args[2], Path: "/data/stray", State: client.DirectoryActive,
+		})
 	case "will-fail": // REASON
 		disks.DuringMove(func() { c.Must(fsm.ThawVolumes{MoveAttempt: c.MoveAttempt(group), Reason: args[1], Fail: true}) })
 	case "will-cancel":

@@ -88,8 +88,11 @@ func explainStale(v *client.Volume, err error) error {
 	return fsm.Errorf(fsm.StaleRevision, "volume", v.Title(), "has changed since it was read, so nothing was done").WithHint("run the command again")
 }
 
-// downNodeWarning is for a change that lets a group start elsewhere while its old instance cannot be stopped.
-func downNodeWarning(v *client.Volume) []string {
+// instanceWarning is for a change that lets a group start on other data while its old instance may still run.
+func instanceWarning(v *client.Volume) []string {
+	if text := onlyCopyWarning(v); text != "" {
+		return []string{"warning: " + text}
+	}
 	if !v.NodeDown {
 		return nil
 	}
@@ -251,7 +254,7 @@ func abandonEffects(v *client.Volume) []string {
 	if len(v.Copies) > 0 {
 		effects = append(effects, fmt.Sprintf("The volume has other copies, which could be adopted instead; see: paceline volume get %s", v.Title()))
 	}
-	return append(effects, downNodeWarning(v)...)
+	return append(effects, instanceWarning(v)...)
 }
 
 func volumeAdopt(a *app) *cobra.Command {
@@ -266,6 +269,9 @@ func volumeAdopt(a *app) *cobra.Command {
 			}
 
 			req.Node = args[1]
+			if err := checkAdoptable(v, req); err != nil {
+				return err
+			}
 			if err := f.ask(ctx, v, a.adoptionEffects(v, req.Node)); err != nil {
 				return err
 			}
@@ -288,6 +294,31 @@ copy, or this copy is retired, incomplete or emptied. If the volume's node is do
 	return a.live(cmd, volumeNames, nodeNames)
 }
 
+// checkAdoptable refuses early what is not worth a confirmation.
+func checkAdoptable(v *client.Volume, req client.AdoptVolumeRequest) error {
+	isSelected := func(c client.VolumeCopy) bool {
+		return c.Directory != "" && c.Node == req.Node && (req.ID == "" || c.ID == req.ID) && (req.Generation == 0 || c.Generation == req.Generation)
+	}
+	current := client.VolumeCopy{Node: v.Node, ID: v.ID, Generation: v.Generation, Directory: v.Directory}
+	isMoveTarget := v.Move != nil && v.Move.To == req.Node // its directory is not among the copies
+
+	switch {
+	case v.State != client.VolumeMissing && !v.NodeDown:
+		return fsm.Errorf(fsm.Conflict, "volume", v.Title(), "is %s; a copy can be adopted only if the volume is missing or its node is down", volumeState(v)).
+			WithHint("see: paceline volume get %s", v.Title())
+	case slices.Contains(v.SilentNodes, req.Node):
+		return fsm.Errorf(fsm.Conflict, "node", req.Node, "did not report its volumes").WithHint("start that node, or check its log; then try again")
+	case isSelected(current), slices.ContainsFunc(v.Copies, isSelected), isMoveTarget:
+		return nil
+	}
+
+	hint := "see where its copies are: paceline volume get " + v.Title()
+	if v.Reason != "" {
+		hint = "the volume is missing: " + oneLine(v.Reason) + "; " + hint
+	}
+	return fsm.Errorf(fsm.NotFound, "node", req.Node, "has no such copy of volume %s", v.Title()).WithHint("%s", hint)
+}
+
 func (a *app) adoptionEffects(v *client.Volume, node string) []string {
 	effects := []string{fmt.Sprintf("This makes the copy on node %s the data of volume %s. Writes that only other copies have are no longer used.", node, v.Title())}
 	if v.Directory != "" {
@@ -296,7 +327,7 @@ func (a *app) adoptionEffects(v *client.Volume, node string) []string {
 	for _, c := range v.Copies {
 		effects = append(effects, oneLineItem("a copy is "+a.describeCopy(c), ""))
 	}
-	return append(effects, downNodeWarning(v)...)
+	return append(effects, instanceWarning(v)...)
 }
 
 // oneLineItem indents a text, and adds its reason if it has one.

@@ -22,6 +22,30 @@ func errVolumeBlocks(st *client.GroupStatus) error {
 	return nil
 }
 
+// volumeGrace is how long a wait for a group bears a volume that blocks it. A write to the group makes the
+// volume's node look again, so one that was just put back is missing for another moment.
+const volumeGrace = 2 * time.Second
+
+// volumeBlock ends the wait for a group whose instance cannot start until a user acts.
+type volumeBlock struct {
+	// since is zero while nothing blocks the group.
+	since time.Time
+}
+
+// observe returns an error once the group has been blocked for volumeGrace.
+func (b *volumeBlock) observe(st *client.GroupStatus) error {
+	err := errVolumeBlocks(st)
+	switch {
+	case err == nil || st.Converged || st.Desired == 0:
+		b.since = time.Time{}
+	case b.since.IsZero():
+		b.since = time.Now()
+	case time.Since(b.since) >= volumeGrace:
+		return err
+	}
+	return nil
+}
+
 // volumeWait bounds the following of a rollout that waits for a volume. Such a rollout does not stall, however long it waits.
 type volumeWait struct {
 	downSince time.Time

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -112,10 +113,14 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 	}
 
 	var lost error
+	var block volumeBlock
 	unproven := time.Duration(0)
 	read := func(ctx context.Context, opts ...client.Option) (*client.GroupStatus, error) {
-		if unproven > 0 { // time alone changes it
+		switch { // time alone changes these
+		case unproven > 0:
 			opts = append(opts, client.WithFilter("wait", unproven.String()))
+		case !block.since.IsZero():
+			opts = append(opts, client.WithFilter("wait", volumeGrace.String()))
 		}
 		return c.GroupStatus(ctx, name, opts...)
 	}
@@ -124,7 +129,7 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 		func(st *client.GroupStatus) bool {
 			unproven = time.Duration(st.UnprovenMs) * time.Millisecond
 			watched = watched || unproven > 0
-			lost = givenUp(st, release)
+			lost = cmp.Or(givenUp(st, release), block.observe(st))
 			return lost != nil || st.Converged && unproven == 0 && (release.IsZero() || st.Version == release.Version)
 		},
 		func(st *client.GroupStatus) string {
