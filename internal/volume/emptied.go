@@ -33,7 +33,7 @@ func (m *Manager) judgeEmptied(id Identity, cause error) {
 	case !mayBeInUse:
 		defer unlock()
 	case errors.Is(cause, errEmpty):
-		async.Sleep(m.life, emptyGrace)
+		async.Sleep(context.WithoutCancel(m.life), emptyGrace) // the mark would outlast a node that is stopping
 	}
 
 	if err := m.store.markIfEmpty(id, mayBeInUse); err != nil {

@@ -101,6 +101,21 @@ func TestAProgramMayEmptyItsVolumeForAMoment(t *testing.T) {
 	})
 }
 
+func TestANodeThatStopsStillTakesItsSecondLook(t *testing.T) {
+	inWorld(t, func(_ *testing.T, w *world) {
+		id := w.runWithRows()
+
+		w.removeRows(id)
+		w.manager.Reconcile()
+		w.pass(100 * time.Millisecond)
+		time.AfterFunc(100*time.Millisecond, func() { w.writeRows(id) })
+		w.restart()
+
+		w.sweep()
+		w.wantVolume(fsm.VolumeReady, "")
+	})
+}
+
 func TestARenamedDirectoryIsNamedAndLeftAlone(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		id := w.runWithRows()
