@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -60,7 +61,7 @@ func programPath(file, written string) (string, error) {
 
 	// A file that was written on Windows means the same everywhere.
 	relative := filepath.FromSlash(strings.ReplaceAll(written, `\`, "/"))
-	if file == "-" {
+	if isStream(file) {
 		return "", &fsm.Error{Message: "is a path, but standard input has no directory", Hint: "pass the file with -f FILE, or " + byDigest}
 	}
 	if !filepath.IsLocal(relative) {
@@ -90,6 +91,16 @@ func programPath(file, written string) (string, error) {
 		return "", errOutside
 	}
 	return path, nil // not the target: a single executable keeps its name
+}
+
+// isStream reports whether a file that was read is standard input or a pipe, whose directory is not the user's choice.
+func isStream(file string) bool {
+	if file == "-" || file == "/dev/stdin" {
+		return true
+	}
+
+	info, err := os.Stat(file)
+	return err != nil || !info.Mode().IsRegular()
 }
 
 func errProgram(i item, written string, err error) error {
