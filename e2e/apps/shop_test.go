@@ -54,9 +54,11 @@ func TestShop(t *testing.T) {
 		t.Logf("%s took %s", phase.name, time.Since(began).Round(time.Second))
 	}
 
-	for _, d := range s.databases {
+	for k, d := range s.databases {
 		t.Logf("%s has all %d committed rows", d.group, len(d.ledger.committed()))
-		d.plantViolations()
+		if k == 0 || isFull() {
+			d.plantViolations()
+		}
 	}
 
 	if refused := s.outside.Refused(); len(refused) > 0 {
