@@ -98,7 +98,7 @@ a shell and is never retried. Ctrl-C stops the command; a second Ctrl-C exits wi
 The exit code is 125 if the command could not start or its outcome is unknown.
 
 With -i the command gets standard input, and with -it a terminal. It then keeps no log, and is killed when this
-program is interrupted or the connection is lost. See also: paceline exec --help, paceline runs --help`
+program is interrupted or the connection is lost. See also "paceline exec" and "paceline runs".`
 	cmd.GroupID = groupTools
 	cmd.Flags().DurationVar((*time.Duration)(&req.Timeout), "timeout", 0, "stop the command after this long (default 1h)")
 	cmd.Flags().IntVar(&req.Version, "version", 0, "template version to run (default: the group's current version)")

@@ -153,7 +153,7 @@ func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
 	switch {
 	case node == "" && v.Attached:
 		return nil, fsm.Errorf(fsm.Conflict, "volume", v.Title(), "is attached to group %s", v.Group).
-			WithHint("first: paceline group delete %s --wait, or: paceline deploy %[1]s --detach-volume %s --change-volumes", v.Group, v.Name)
+			WithHint("first run `paceline group delete %s --wait` or `paceline deploy %[1]s --detach-volume %s --change-volumes`", v.Group, v.Name)
 	case len(list) == 0:
 		return nil, fsm.Errorf(fsm.NotFound, "volume", v.Title(), "has no retired copy on node %s", node).WithHint("see: paceline volume get %s", v.Title())
 	case node != "" && (v.State == client.VolumeMissing || v.NodeDown):

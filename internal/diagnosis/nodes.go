@@ -101,7 +101,7 @@ func (d *diagnosis) absentHint(n *node) string {
 	restart := cmp.Or(d.holderHint(n), restartHint(n.name))
 	successor := d.successorOf(n)
 	if held := d.State.VolumesOn(n.name); successor != "" && len(held) > 0 {
-		return fmt.Sprintf("node %s now has its address; if that is the same machine under a new name: paceline volume adopt %s %[1]s --force, then paceline node remove %[3]s", successor, held[0], n.name)
+		return fmt.Sprintf("node %s now has its address; if that is the same machine under a new name, run `paceline volume adopt %s %[1]s --force`, then `paceline node remove %[3]s`", successor, held[0], n.name)
 	}
 	if successor != "" {
 		return "node " + successor + " now has its address; if that is the same machine under a new name: paceline node remove " + n.name

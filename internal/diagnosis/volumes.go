@@ -18,7 +18,7 @@ func (d *diagnosis) mountedVolumes(g *group) *fsm.VolumeSet {
 }
 
 func adoptHint(title string) string {
-	return fmt.Sprintf("see its copies: paceline volume get %s; then put the directory back, or use paceline volume adopt or paceline volume abandon", title)
+	return fmt.Sprintf("see its copies with `paceline volume get %s`; then put the directory back, or use `paceline volume adopt` or `paceline volume abandon`", title)
 }
 
 func volumeMissing(d *diagnosis) {
@@ -54,7 +54,7 @@ func detachedVolumeMissing(d *diagnosis) {
 		for _, v := range vs.Volumes {
 			isMounted := v.Attached && exists && !g.Deleting
 			if v.State == fsm.VolumeMissing && !isMounted {
-				d.report(name, time.Time{}, fmt.Sprintf("see its copies: paceline volume get %s; if it is not needed: paceline volume delete %[1]s", vs.Title(v.Name)),
+				d.report(name, time.Time{}, fmt.Sprintf("see its copies with `paceline volume get %s`; if it is not needed: paceline volume delete %[1]s", vs.Title(v.Name)),
 					"volume %s, which no group mounts, is missing%s", vs.Title(v.Name), because(v.Reason))
 			}
 		}
