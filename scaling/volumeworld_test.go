@@ -81,13 +81,6 @@ func (w *world) planNow() scaling.Plan {
 	return scaling.Planner{Term: fsmtest.Term, NewID: w.id}.Plan(w.State(), w.now)
 }
 
-func (w *world) explains(text string) {
-	w.t.Helper()
-	if got := w.explain(0); !strings.Contains(got, text) {
-		w.t.Errorf("the explanation is %q, want %q in it", got, text)
-	}
-}
-
 func (w *world) waitsFor(text string) {
 	w.t.Helper()
 	if r := w.rollout(); r.State != fsm.RolloutRunning || !strings.Contains(r.Waiting, text) {
