@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+	_ "time/tzdata"
 
 	"github.com/pacelinehq/paceline/client"
 )
@@ -138,8 +140,20 @@ func (s *shop) section(heading string) (script string) {
 
 // deployShop runs the first section of the page, and learns the password that it has made up.
 func (s *shop) deployShop() {
+	s.avoidNightlyRun()
 	s.sh(s.section("Deploy"))
 	s.password = strings.TrimSpace(s.sh(`paceline exec db -- psql -c '\! cat "$PACELINE_SECRETS/password"'`))
+}
+
+// avoidNightlyRun waits if the shop's cron is about to start, because the test counts its reports.
+func (s *shop) avoidNightlyRun() {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	must(s.t, err)
+
+	year, month, day := time.Now().In(berlin).Date()
+	if wait := time.Until(time.Date(year, month, day, 3, 0, 0, 0, berlin)); wait < 3*time.Minute {
+		time.Sleep(wait)
+	}
 }
 
 // atNode returns a script for the example's directory, whose requests go to a node and not to the page's address.
