@@ -152,7 +152,7 @@ func (s *shop) avoidNightlyRun() {
 
 	year, month, day := time.Now().In(berlin).Date()
 	if wait := time.Until(time.Date(year, month, day, 3, 0, 0, 0, berlin)); wait < 3*time.Minute {
-		time.Sleep(wait)
+		time.Sleep(wait) //archtest:ok the cron follows the real clock
 	}
 }
 
