@@ -66,6 +66,11 @@ func ownCommands() map[string]connCommand {
 		"function":  {arity: -2, use: noData, run: function},
 		"evalsha":   {arity: -3, run: evalSHA},
 		"cluster":   {arity: -2, use: noData, run: cluster},
+
+		// These need no token: if MULTI were refused while a token cannot be checked, the commands after it might run.
+		"multi":   {arity: 1, use: noToken, run: beginTransaction},
+		"exec":    {arity: 1, use: noToken, run: abortTransaction},
+		"discard": {arity: 1, use: noToken, run: discardTransaction},
 	}
 }
 

@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/redcon"
@@ -49,13 +50,18 @@ func shardFlush(x *exec) {
 	x.int(int64(len(keys)))
 }
 
-// eachShard has a command carried out in some shards, and returns the answers.
-func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) (answers [][]byte, ok bool) {
+// doInShards has a command carried out in some shards.
+func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) []store.Answer {
 	var list []store.Command
 	for n := from; n < to; n++ {
 		list = append(list, store.Command{Keyspace: k.ID, Shards: k.Shards, Shard: n, Text: encode(name, args...), Reads: commands[name].reads})
 	}
-	for _, a := range c.s.cfg.Store.Do(ctx, c.keyspace, list...) {
+	return c.s.cfg.Store.Do(ctx, c.keyspace, list...)
+}
+
+// eachShard returns the answers of some shards to a command that reads, or reports its failure to the client.
+func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) (answers [][]byte, ok bool) {
+	for _, a := range c.doInShards(ctx, k, from, to, name, args...) {
 		if a.Err != nil {
 			c.out = appendProblem(c.out, a.Err)
 			return nil, false
@@ -103,19 +109,21 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 		return
 	}
 	k := c.row(ctx)
-	for deleted := true; k != nil && deleted; {
-		answers, ok := c.eachShard(ctx, k, 0, k.Shards, "shard.flush")
-		if !ok {
+	if k == nil {
+		return
+	}
+
+	hasDeleted := false
+	for more := true; more; {
+		answers := c.doInShards(ctx, k, 0, k.Shards, "shard.flush")
+		more = slices.ContainsFunc(answers, hasWritten)
+		hasDeleted = hasDeleted || more
+		if failure, found := gravestFailure(answers); found {
+			c.reportFailure(failure, hasDeleted)
 			return
 		}
-		deleted = false
-		for _, a := range answers {
-			deleted = deleted || !bytes.Equal(a, []byte(":0\r\n"))
-		}
 	}
-	if k != nil {
-		c.out = redcon.AppendOK(c.out)
-	}
+	c.out = redcon.AppendOK(c.out)
 }
 
 // scan answers with the keys of some shards. The cursor is the next shard, so every key that is there all

@@ -55,6 +55,7 @@ type ports struct {
 	plain, cluster pipes
 	conns          map[string]net.Conn
 	store          *store.Store
+	faults         *faultyStore
 }
 
 const token = "a-token-of-an-operator"
@@ -99,8 +100,9 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "carts", Shards: 16, Replication: fsm.Multi}})
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &ports{conns: map[string]net.Conn{}, store: w.Nodes()["n1"].Store}
+		p.faults = &faultyStore{Store: p.store}
 		cfg := resp.Config{
-			Node: "n1", Cluster: w, Store: w.Nodes()["n1"].Store, Commands: commands, Logger: slog.New(slog.DiscardHandler),
+			Node: "n1", Cluster: w, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
 			Direct: func(context.Context, string) string { return "10.0.0.1:7706" },
 		}
 		ended := make(chan error, 2)

@@ -191,6 +191,8 @@ type client struct {
 	ends     bool      // the connection is to be closed
 	out      []byte
 
+	inTransaction bool // between MULTI and its EXEC or DISCARD
+
 	batch  []store.Command // to be carried out together
 	parts  []part          // what their answers belong to
 	shards []int           // room for those of a command
@@ -200,6 +202,7 @@ type client struct {
 type part struct {
 	commands int
 	merge    func(b []byte, answers [][]byte) []byte // nil for a single answer
+	writes   bool                                    // of one with several answers
 }
 
 func (c *client) fail(format string, a ...any) {
@@ -262,6 +265,8 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, "ERR wrong number of arguments for '%s' command", lower)
 	case slices.ContainsFunc(args, func(a []byte) bool { return len(a) > store.MaxValue }):
 		c.refuse(ctx, "ERR string exceeds maximum allowed size of %d bytes", store.MaxValue)
+	case c.inTransaction && !transactionCommands[string(lower)]:
+		c.out = redcon.AppendString(c.out, "QUEUED") // and dropped; MULTI has flushed the batch
 	case own.run != nil:
 		c.s.seen.WithLabelValues(string(lower)).Inc()
 		c.flush(ctx)
@@ -372,7 +377,7 @@ func (c *client) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []in
 	if cmd.name == "mget" {
 		merge = func(b []byte, answers [][]byte) []byte { return inOrder(b, answers, order, places, len(shards)) }
 	}
-	c.parts = append(c.parts, part{len(order), merge})
+	c.parts = append(c.parts, part{commands: len(order), merge: merge, writes: !cmd.reads})
 }
 
 // inOrder joins the lists of several shards in the order in which the client has named the keys.
@@ -407,18 +412,16 @@ func (c *client) flush(ctx context.Context) {
 			c.answer(own[0])
 			continue
 		}
-		var texts [][]byte
-		for _, a := range own {
-			if a.Err != nil || failed(a.Text) {
-				c.answer(a)
-				texts = nil
-				break
-			}
-			texts = append(texts, a.Text)
+		if failure, found := gravestFailure(own); found {
+			c.reportFailure(failure, p.writes && slices.ContainsFunc(own, hasWritten))
+			continue
 		}
-		if texts != nil {
-			c.out = p.merge(c.out, texts)
+
+		texts := make([][]byte, len(own))
+		for i, a := range own {
+			texts[i] = a.Text
 		}
+		c.out = p.merge(c.out, texts)
 	}
 	clear(c.batch) // or an idle connection keeps its last values
 	c.batch, c.parts = c.batch[:0], c.parts[:0]
@@ -430,17 +433,4 @@ func (c *client) answer(a store.Answer) {
 	} else {
 		c.out = append(c.out, a.Text...)
 	}
-}
-
-// appendProblem says why a command was not carried out. Clients repeat by themselves what CLUSTERDOWN refuses, so a
-// write whose outcome is unknown must not begin so.
-func appendProblem(b []byte, err error) []byte {
-	code := "ERR"
-	switch fsm.KindOf(err) {
-	case fsm.NoLeader, fsm.Unavailable:
-		code = "CLUSTERDOWN"
-	}
-	x := &exec{}
-	x.fail("%s %v", code, err)
-	return append(b, x.out...)
 }

@@ -1,0 +1,64 @@
+package resp
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/tidwall/redcon"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// isRefusal reports whether an error means that nothing was done, and that a retry may succeed.
+func isRefusal(err error) bool {
+	kind := fsm.KindOf(err)
+	return kind == fsm.NoLeader || kind == fsm.Unavailable
+}
+
+// appendProblem says why a command was not carried out. Clients may repeat what CLUSTERDOWN refuses, so a
+// write whose outcome is unknown must not begin so.
+func appendProblem(b []byte, err error) []byte {
+	code := "ERR"
+	if isRefusal(err) {
+		code = "CLUSTERDOWN"
+	}
+	x := &exec{}
+	x.fail("%s %v", code, err)
+	return append(b, x.out...)
+}
+
+func hasFailed(a store.Answer) bool { return a.Err != nil || failed(a.Text) }
+
+// hasWritten reports whether a shard's part of a write has changed anything. A deletion that found no key has not.
+func hasWritten(a store.Answer) bool { return !hasFailed(a) && !bytes.Equal(a.Text, []byte(":0\r\n")) }
+
+// gravestFailure returns the failure that stands for a command in several shards, if any part has failed. That is an
+// unknown outcome before a definite error, and a refusal only if all failures are refusals.
+func gravestFailure(parts []store.Answer) (store.Answer, bool) {
+	for _, matches := range []func(store.Answer) bool{
+		func(a store.Answer) bool { return fsm.KindOf(a.Err) == fsm.UnknownOutcome },
+		func(a store.Answer) bool { return hasFailed(a) && !isRefusal(a.Err) },
+		hasFailed,
+	} {
+		if at := slices.IndexFunc(parts, matches); at >= 0 {
+			return parts[at], true
+		}
+	}
+	return store.Answer{}, false
+}
+
+// reportFailure responds to a command in several shards that has failed in one, and may have written to others.
+func (c *client) reportFailure(failure store.Answer, isPartlyApplied bool) {
+	if !isPartlyApplied {
+		c.answer(failure)
+		return
+	}
+
+	var cause any = failure.Err
+	if failure.Err == nil {
+		_, response := redcon.ReadNextRESP(failure.Text)
+		cause = response.String()
+	}
+	c.fail("ERR partly applied: the command changed some shards, but failed in another: %v", cause)
+}
