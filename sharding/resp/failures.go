@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/tidwall/redcon"
@@ -30,8 +29,9 @@ func appendProblem(b []byte, err error) []byte {
 
 func hasFailed(a store.Answer) bool { return a.Err != nil || failed(a.Text) }
 
-// hasWritten reports whether a shard's part of a write has changed anything. A deletion that found no key has not.
-func hasWritten(a store.Answer) bool { return !hasFailed(a) && !bytes.Equal(a.Text, []byte(":0\r\n")) }
+// hasSucceeded is also true of a deletion that found no key. In a multi-writer keyspace that is a write too:
+// it deletes a value that this replica has not received yet.
+func hasSucceeded(a store.Answer) bool { return !hasFailed(a) }
 
 // gravestFailure returns the failure that stands for a command in several shards, if any part has failed. That is an
 // unknown outcome before a definite error, and a refusal only if all failures are refusals.
@@ -60,5 +60,5 @@ func (c *client) reportFailure(failure store.Answer, isPartlyApplied bool) {
 		_, response := redcon.ReadNextRESP(failure.Text)
 		cause = response.String()
 	}
-	c.fail("ERR partly applied: the command changed some shards, but failed in another: %v", cause)
+	c.fail("ERR partly applied: the command succeeded in some shards, but failed in another: %v", cause)
 }

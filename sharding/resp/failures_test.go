@@ -39,7 +39,7 @@ var (
 	rejected  = &store.Answer{Text: []byte("-ERR rejected\r\n")}
 )
 
-const partly = "-ERR partly applied: the command changed some shards, but failed in another: "
+const partly = "-ERR partly applied: the command succeeded in some shards, but failed in another: "
 
 // exchange sends lines at once, and compares the responses.
 func exchange(t *testing.T, p *ports, lines, want string) {
@@ -68,7 +68,7 @@ func TestFailuresInSomeShards(t *testing.T) {
 		{"MSET a 2 b 2", faults{"a": refused, "b": rejected}, "-ERR rejected", `"1" "1"`},
 		{"DEL a b", faults{"a": refused}, partly + "no leader", `"1" nothing`},
 		{"UNLINK a b", faults{"b": uncertain}, partly + "unknown outcome", `nothing "1"`},
-		{"DEL a c", faults{"a": refused}, "-CLUSTERDOWN no leader", `"1" "1"`},
+		{"DEL a c", faults{"a": refused}, partly + "no leader", `"1" "1"`},
 		{"MGET a b", faults{"b": refused}, "-CLUSTERDOWN no leader", `"1" "1"`},
 		{"EXISTS a b", faults{"b": refused}, "-CLUSTERDOWN no leader", `"1" "1"`},
 	} {

@@ -116,7 +116,7 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 	hasDeleted := false
 	for more := true; more; {
 		answers := c.doInShards(ctx, k, 0, k.Shards, "shard.flush")
-		more = slices.ContainsFunc(answers, hasWritten)
+		more = slices.ContainsFunc(answers, hasFlushedKeys)
 		hasDeleted = hasDeleted || more
 		if failure, found := gravestFailure(answers); found {
 			c.reportFailure(failure, hasDeleted)
@@ -124,6 +124,10 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 		}
 	}
 	c.out = redcon.AppendOK(c.out)
+}
+
+func hasFlushedKeys(a store.Answer) bool {
+	return hasSucceeded(a) && !bytes.Equal(a.Text, []byte(":0\r\n"))
 }
 
 // scan answers with the keys of some shards. The cursor is the next shard, so every key that is there all

@@ -413,7 +413,7 @@ func (c *client) flush(ctx context.Context) {
 			continue
 		}
 		if failure, found := gravestFailure(own); found {
-			c.reportFailure(failure, p.writes && slices.ContainsFunc(own, hasWritten))
+			c.reportFailure(failure, p.writes && slices.ContainsFunc(own, hasSucceeded))
 			continue
 		}
 
