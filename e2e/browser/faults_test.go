@@ -21,6 +21,7 @@ type trio struct {
 
 func newTrio(t *testing.T) *trio {
 	dir, ports := t.TempDir(), []int{freePorts(), freePorts(), freePorts()}
+	must(t, os.Chmod(filepath.Dir(dir), 0o711)) // under root, instances are another user, who must reach its volumes
 	c := &trio{node: node{t: t, base: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}, args: map[string][]string{}, procs: map[string]*exec.Cmd{}}
 	c.env = append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+c.base)
 	key := filepath.Join(dir, "key")
