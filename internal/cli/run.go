@@ -160,8 +160,8 @@ type runReader struct {
 	c      *client.Client
 	run    *fsm.Run
 	offset int64
-	// toldWait is what the run was last said to wait for.
-	toldWait string
+	// printedWait is the last reason for waiting that was printed.
+	printedWait string
 }
 
 // read copies what the run has printed; with follow, until it has ended. It looks at the state
@@ -177,7 +177,7 @@ func (f *runReader) read(ctx context.Context, follow bool) error {
 			return err
 		}
 		f.run = r
-		f.tellWait(ctx)
+		f.printWait(ctx)
 		switch err = ignoreNotFound(f.copy(ctx, out)); { // it may not have begun
 		case !follow:
 			return err

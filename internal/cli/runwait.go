@@ -27,14 +27,14 @@ func runWait(ctx context.Context, c *client.Client, r *fsm.Run) string {
 	return ""
 }
 
-// tellWait prints what the run is waiting for, unless it has just done so.
-func (f *runReader) tellWait(ctx context.Context) {
+// printWait prints what the run is waiting for, unless it has just done so.
+func (f *runReader) printWait(ctx context.Context) {
 	why := runWait(ctx, f.c, f.run)
-	if why == "" || why == f.toldWait {
+	if why == "" || why == f.printedWait {
 		return
 	}
 
-	f.toldWait = why
+	f.printedWait = why
 	_, _ = fmt.Fprintln(f.Err, "waiting:", clean(why))
 }
 
@@ -47,7 +47,7 @@ func (f *runReader) awaitPlacement(ctx context.Context) error {
 		}
 
 		f.run = r
-		f.tellWait(ctx)
+		f.printWait(ctx)
 		async.Sleep(ctx, runPoll) // after an interrupt, the next request fails
 	}
 }

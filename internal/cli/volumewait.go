@@ -22,7 +22,7 @@ func errVolumeBlocks(st *client.GroupStatus) error {
 	return nil
 }
 
-// volumeGrace is how long a wait for a group bears a volume that blocks it. A write to the group makes the
+// volumeGrace is how long a wait for a group tolerates a volume that blocks it. A write to the group makes the
 // volume's node look again, so one that was just put back is missing for another moment.
 const volumeGrace = 2 * time.Second
 
