@@ -5,6 +5,8 @@ package e2e_test
 import (
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -17,7 +19,13 @@ const maxIdleRSS = 48
 func TestIdleMemory(t *testing.T) {
 	quick(t)
 	t.Parallel()
-	f := running(t, 3)
+	f := newFleet(t, 3)
+	binary := copyByPages(t, f.dir)
+	for _, n := range f.nodes {
+		n.binary = binary
+	}
+	f.startAll()
+	f.whole()
 
 	peak := map[string]float64{}
 	tick := time.NewTicker(500 * time.Millisecond)
@@ -35,6 +43,25 @@ func TestIdleMemory(t *testing.T) {
 			t.Errorf("idle node %s has an RSS of %.1f MiB, at most %d are allowed", name, rss, maxIdleRSS)
 		}
 	}
+}
+
+// copyByPages copies the binary under test into dir, one page per write, and returns the copy's path.
+//
+// Linux may cache a file in blocks of many pages, depending on how the file was last written or
+// read, and maps a whole block at the first access. A node's RSS then includes most of the binary,
+// whether the node uses it or not: the same node shows up to 7 MiB more. The copy is cached in single pages.
+func copyByPages(t *testing.T, dir string) string {
+	t.Helper()
+	path := filepath.Join(dir, "paceline")
+
+	// If this process wrote the file, the children of parallel tests could keep it open, and busy.
+	dd := exec.Command("dd", "if="+os.Getenv(binEnv), "of="+path, fmt.Sprintf("bs=%d", os.Getpagesize()))
+	if out, err := dd.CombinedOutput(); err != nil {
+		t.Fatalf("copying the binary: %v\n%s", err, out)
+	}
+
+	must(t, os.Chmod(path, 0o755))
+	return path
 }
 
 // residentMiB returns the resident memory of a process, which must be running.

@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,7 @@ type node struct {
 	public     string   // address of the API where it is not on ip
 	flags      []string // in addition to the fleet's
 	argv       []string // in place of all of them
+	binary     string   // replaces the binary under test
 	under      []string // a program that becomes the agent, such as prlimit
 
 	cmd    *exec.Cmd
@@ -92,7 +94,7 @@ func (n *node) launch() error {
 		return err
 	}
 	defer log.Close() //nolint:errcheck // the child has its own copy
-	argv := slices.Concat(n.under, []string{os.Getenv(binEnv)}, n.args())
+	argv := slices.Concat(n.under, []string{cmp.Or(n.binary, os.Getenv(binEnv))}, n.args())
 	if n.ns != "" { // "ip netns exec" becomes the agent, with the same pid
 		argv = append([]string{"ip", "netns", "exec", n.ns}, argv...)
 	}
