@@ -85,7 +85,7 @@ func cluster(c *client, ctx context.Context, args [][]byte) {
 	case "shards":
 		c.clusterShards(list)
 	case "nodes":
-		c.out = redcon.AppendBulkString(c.out, c.clusterNodes(ctx, list))
+		c.verbatim(c.clusterNodes(ctx, list))
 	case "myid":
 		c.out = redcon.AppendBulkString(c.out, (&slots{node: c.s.cfg.Node}).id())
 	case "info":
@@ -96,7 +96,7 @@ func cluster(c *client, ctx context.Context, args [][]byte) {
 		if served < fsm.HashSlots {
 			state = "fail"
 		}
-		c.out = redcon.AppendBulkString(c.out, fmt.Sprintf("cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_known_nodes:%d\r\n",
+		c.verbatim(fmt.Sprintf("cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_known_nodes:%d\r\n",
 			state, fsm.HashSlots, served, c.s.cfg.Cluster.State().Nodes.Len()))
 	default:
 		c.fail("ERR Unknown subcommand or wrong number of arguments for '%s'. Try CLUSTER HELP.", shorten(args[1]))
@@ -119,7 +119,8 @@ func (c *client) clusterShards(list []*slots) {
 	nodes, runs := byNode(list)
 	c.out = redcon.AppendArray(c.out, len(nodes))
 	for _, node := range nodes {
-		c.out = redcon.AppendBulkString(redcon.AppendArray(c.out, 4), "slots")
+		c.beginMap(2)
+		c.out = redcon.AppendBulkString(c.out, "slots")
 		c.out = redcon.AppendArray(c.out, 2*len(runs[node]))
 		for _, s := range runs[node] {
 			c.out = redcon.AppendInt(redcon.AppendInt(c.out, int64(s.from)), int64(s.to))
@@ -127,7 +128,7 @@ func (c *client) clusterShards(list []*slots) {
 		s := runs[node][0]
 		port, _ := strconv.Atoi(s.port)
 		c.out = redcon.AppendArray(redcon.AppendBulkString(c.out, "nodes"), 1)
-		c.out = redcon.AppendArray(c.out, 14)
+		c.beginMap(7)
 		c.out = redcon.AppendBulkString(redcon.AppendBulkString(c.out, "id"), s.id())
 		c.out = redcon.AppendInt(redcon.AppendBulkString(c.out, "port"), int64(port))
 		c.out = redcon.AppendBulkString(redcon.AppendBulkString(c.out, "ip"), s.host)

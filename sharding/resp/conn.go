@@ -47,6 +47,7 @@ func ownCommands() map[string]connCommand {
 		"echo":      {arity: 2, use: noData, run: func(c *client, _ context.Context, args [][]byte) { c.out = redcon.AppendBulk(c.out, args[1]) }},
 		"quit":      {arity: -1, use: noToken, run: quit},
 		"hello":     {arity: -1, use: noToken, run: hello},
+		"reset":     {arity: 1, use: noToken, run: reset},
 		"auth":      {arity: -2, use: noToken, run: auth},
 		"select":    {arity: 2, use: noData, run: selectDB},
 		"client":    {arity: -2, use: noData, run: clientInfo},
@@ -86,12 +87,22 @@ func quit(c *client, _ context.Context, _ [][]byte) {
 	c.out, c.ends = redcon.AppendOK(c.out), true
 }
 
-// hello answers with the server's properties: HELLO [version [AUTH user token] [SETNAME name]].
+// hello chooses the protocol, and responds with the server's properties: HELLO [version [AUTH user token] [SETNAME name]].
 func hello(c *client, ctx context.Context, args [][]byte) {
-	if len(args) > 1 && string(args[1]) != "2" {
+	version := int64(c.protocol())
+	if len(args) > 1 {
+		var ok bool
+		if version, ok = integer(string(args[1])); !ok {
+			c.fail("ERR Protocol version is not an integer or out of range")
+			return
+		}
+	}
+	if version != 2 && version != 3 {
 		c.fail("NOPROTO unsupported protocol version")
 		return
 	}
+
+	name := c.name
 	for rest := args[min(2, len(args)):]; len(rest) > 0; {
 		switch option := strings.ToLower(string(rest[0])); {
 		case option == "auth" && len(rest) > 2:
@@ -100,7 +111,7 @@ func hello(c *client, ctx context.Context, args [][]byte) {
 			}
 			rest = rest[3:]
 		case option == "setname" && len(rest) > 1:
-			c.name, rest = string(rest[1]), rest[2:]
+			name, rest = string(rest[1]), rest[2:]
 		default:
 			c.fail("ERR Syntax error in HELLO option '%s'", shorten(rest[0]))
 			return
@@ -110,17 +121,18 @@ func hello(c *client, ctx context.Context, args [][]byte) {
 		c.fail("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
 	}
+	c.name = name
+	c.setProtocol(version == 3)
+
 	mode := "standalone"
 	if c.s.cfg.Redirects {
 		mode = "cluster"
 	}
-	c.out = redcon.AppendArray(c.out, 14)
-	for _, v := range []any{"server", "redis", "version", redisVersion, "proto", 2, "id", c.id, "mode", mode, "role", "master", "modules"} {
+	c.beginMap(7)
+	for _, v := range []any{"server", "redis", "version", redisVersion, "proto", version, "id", c.id, "mode", mode, "role", "master", "modules"} {
 		switch v := v.(type) {
 		case string:
 			c.out = redcon.AppendBulkString(c.out, v)
-		case int:
-			c.out = redcon.AppendInt(c.out, int64(v))
 		case int64:
 			c.out = redcon.AppendInt(c.out, v)
 		}
@@ -178,12 +190,14 @@ func clientInfo(c *client, _ context.Context, args [][]byte) {
 	case sub == "setname" && len(args) == 3:
 		c.name = string(args[2])
 		c.out = redcon.AppendOK(c.out)
+	case sub == "getname" && c.name == "":
+		c.out = redcon.AppendNull(c.out)
 	case sub == "getname":
 		c.out = redcon.AppendBulkString(c.out, c.name)
 	case sub == "id":
 		c.out = redcon.AppendInt(c.out, c.id)
 	case sub == "info" || sub == "list":
-		c.out = redcon.AppendBulkString(c.out, fmt.Sprintf("id=%d name=%s db=0 user=%s resp=2\n", c.id, c.name, c.keyspace))
+		c.verbatim(fmt.Sprintf("id=%d name=%s db=0 user=%s resp=%d\n", c.id, c.name, c.keyspace, c.protocol()))
 	case sub == "setinfo" || sub == "no-evict" || sub == "no-touch":
 		c.out = redcon.AppendOK(c.out)
 	default:
@@ -207,7 +221,7 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 			c.out = redcon.AppendInt(c.out, int64(len(names)))
 			return
 		case "docs":
-			c.out = redcon.AppendArray(c.out, 0)
+			c.beginMap(0)
 			return
 		case "info":
 			names = nil
@@ -233,11 +247,19 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 		if cmd.reads || own.run != nil {
 			flag = "readonly"
 		}
-		c.out = redcon.AppendBulkString(redcon.AppendArray(c.out, 6), name)
+		empty := 0
+		if c.resp3 { // clients expect the four lists that Redis 7 has added
+			empty = 4
+		}
+		c.out = redcon.AppendBulkString(redcon.AppendArray(c.out, 6+empty), name)
 		c.out = redcon.AppendInt(c.out, int64(cmd.arity))
-		c.out = redcon.AppendString(redcon.AppendArray(c.out, 1), flag)
+		c.beginSet(1)
+		c.out = redcon.AppendString(c.out, flag)
 		for _, n := range []int{cmd.first, cmd.last, cmd.step} {
 			c.out = redcon.AppendInt(c.out, int64(n))
+		}
+		for range empty {
+			c.beginSet(0)
 		}
 	}
 }
@@ -253,7 +275,7 @@ func config(c *client, _ context.Context, args [][]byte) {
 				found = append(found, name, value)
 			}
 		}
-		c.out = redcon.AppendArray(c.out, len(found))
+		c.beginMap(len(found) / 2)
 		for _, s := range found {
 			c.out = redcon.AppendBulkString(c.out, s)
 		}

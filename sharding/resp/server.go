@@ -167,14 +167,23 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 			return err
 		}
 		c.serve(context.WithoutCancel(ctx), list)
-		if _, err := conn.Write(c.out); err != nil {
+		if err := c.send(); err != nil {
 			return err
-		}
-		if c.out = c.out[:0]; cap(c.out) > idleBuffer {
-			c.out = nil
 		}
 	}
 	return nil
+}
+
+// send writes the responses that have gathered.
+func (c *client) send() error {
+	c.translate()
+	_, err := c.conn.Write(c.out)
+
+	c.out, c.translated = c.out[:0], 0
+	if cap(c.out) > idleBuffer {
+		c.out = nil
+	}
+	return err
 }
 
 // client is one connection.
@@ -190,6 +199,9 @@ type client struct {
 	unsure   error     // the node cannot tell now whether it still is
 	ends     bool      // the connection is to be closed
 	out      []byte
+
+	resp3      bool
+	translated int // bytes of out that are in the connection's protocol
 
 	inTransaction bool // between MULTI and its EXEC or DISCARD
 

@@ -11,7 +11,7 @@ import (
 // that stops at the first error would leave its connection inside the transaction.
 
 // transactionCommands are the commands that still run after MULTI.
-var transactionCommands = map[string]bool{"multi": true, "exec": true, "discard": true, "quit": true}
+var transactionCommands = map[string]bool{"multi": true, "exec": true, "discard": true, "quit": true, "reset": true}
 
 func beginTransaction(c *client, _ context.Context, _ [][]byte) {
 	if c.inTransaction {
