@@ -71,10 +71,13 @@ type Keyspace struct {
 	// Replication is "primary" (the default: one replica of each shard accepts writes) or "multi" (all replicas accept
 	// writes, and the last write wins).
 	Replication string `json:"replication,omitempty"`
+	// Database is the number by which Redis clients select the keyspace, 1 to 255. Only admins may change it. If it is
+	// omitted, the keyspace keeps its number; 0 removes it.
+	Database *int `json:"database,omitempty"`
 	// Strategy is the partitioning strategy: "hash" (the default), "range" or "directory".
 	Strategy string `json:"strategy,omitempty"`
 	// Shards is the number of shards: a power of two from 16 to 16384, 1024 by default. A range keyspace has one more
-	// shard than it has Splits.
+	// shard than it has Splits. A hash keyspace without owners may have 1, which makes every Redis transaction atomic.
 	Shards int `json:"shards,omitempty"`
 	// FirstShards is the number of shards before the first split; 0 if there was none. It is ignored in requests.
 	FirstShards int `json:"firstShards,omitempty"`
@@ -129,7 +132,10 @@ func (k Keyspace) withDefaults() Keyspace {
 }
 
 // Validate returns every problem of the keyspace as one error.
-func (k *Keyspace) Validate() error {
+func (k *Keyspace) Validate() error { return k.validateAt(NewestLevel) }
+
+// validateAt is Validate for a cluster at a feature level.
+func (k *Keyspace) validateAt(level int) error {
 	d := k.withDefaults()
 	var f fieldErrors
 	f.name("name", k.Name)
@@ -154,11 +160,13 @@ func (k *Keyspace) Validate() error {
 	} else {
 		f.check(len(k.Splits) == 0, "splits", "are for the strategy range")
 		f.check(!k.Numeric, "numeric", "is for the strategy range")
-		f.check(d.Shards >= leastShards && d.Shards <= HashSlots && d.Shards&(d.Shards-1) == 0, "shards",
+		isUsual := d.Shards >= leastShards && d.Shards <= HashSlots && d.Shards&(d.Shards-1) == 0
+		f.check(isUsual || (d.hasOneShard() && level >= LevelOperations), "shards",
 			"must be a power of two between %d and %d", leastShards, HashSlots)
 	}
 	f.check(d.Strategy == ByDirectory || len(k.Directory) == 0, "directory", "is for the strategy directory")
 	d.checkDirectory(&f)
+	d.validateDatabase(&f)
 	return f.err("keyspace", k.Name)
 }
 
@@ -251,7 +259,10 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 		k.Grows = k.Replicas < usualReplicas && tx.Level() >= LevelKinds
 	}
 	k = k.withDefaults()
-	if err := k.Validate(); err != nil {
+	if err := k.validateAt(tx.Level()); err != nil {
+		return nil, err
+	}
+	if err := tx.assignDatabase(&k, old); err != nil {
 		return nil, err
 	}
 	if nodes := tx.Nodes.Len(); k.Replicas > max(1, nodes) && (!exists || k.Replicas > old.Replicas) {
@@ -353,7 +364,8 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 		return nil, err
 	}
 	k.ID, k.CreatedAt, k.UpdatedAt, k.Revision = old.ID, old.CreatedAt, old.UpdatedAt, old.Revision
-	if k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
+	sameDatabase := k.DatabaseNumber() == old.DatabaseNumber()
+	if sameDatabase && k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
 		return old, nil
 	}
 	k.UpdatedAt = tx.Meta.Time
@@ -434,6 +446,9 @@ func (tx *Tx) keepKeyspaces(before *State) {
 		}
 		again := *k
 		again.ID = tx.State.revision + 1
+		if _, taken := before.KeyspaceOfDatabase(k.DatabaseNumber()); taken {
+			again.Database = nil
+		}
 		tx.makeShards(&again)
 		put(tx, &tx.State.Keyspaces, &again)
 	}

@@ -37,6 +37,12 @@ var keyspaceView = view[fsm.Keyspace]{
 		}},
 		{title: "PLACEMENT", cell: func(k *fsm.Keyspace) string { return k.Placement }},
 		{title: "FROZEN", cell: func(k *fsm.Keyspace) string { return strconv.FormatBool(k.Frozen) }},
+		{title: "DATABASE", wide: true, cell: func(k *fsm.Keyspace) string {
+			if k.Database == nil {
+				return "-"
+			}
+			return strconv.Itoa(*k.Database)
+		}},
 		{title: "RELEASE", wide: true, cell: func(k *fsm.Keyspace) string { return k.ReleaseTimeout.String() }},
 		{title: "REVISION", wide: true, cell: func(k *fsm.Keyspace) string { return strconv.FormatUint(k.Revision, 10) }},
 	},
@@ -46,6 +52,7 @@ func keyspaceCommand(a *app) *cobra.Command {
 	r := resource[fsm.Keyspace]{app: a, kind: "keyspace", view: keyspaceView, names: []namer{keyspaceNames}, fields: keyspaceFields, preset: impliedRange}
 	create := r.create("paceline keyspace create orders\n" +
 		"paceline keyspace create cache --in-memory --replicas 1\n" +
+		"paceline keyspace create accounts --shards 1 --database 1\n" +
 		"paceline keyspace create carts --replication multi\n" +
 		"paceline keyspace create files --owners workers\n" +
 		"paceline keyspace create regions --owners workers --splits h,p")
@@ -62,7 +69,8 @@ func keyspaceFields(cmd *cobra.Command) *fields {
 	f.boolean(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
 	f.text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
 	f.text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
-	f.integer(cmd, "shards", "shards", "number of shards, a power of two from 16 to 16384 (default 1024)")
+	f.integer(cmd, "shards", "shards", "number of shards, a power of two from 16 to 16384, or 1 to make every Redis transaction atomic (default 1024)")
+	f.integer(cmd, "database", "database", "number by which Redis clients SELECT the keyspace, 1 to 255; 0 removes it (admins only)")
 	cmd.Flags().StringSlice("splits", nil, "keys at which to split a range keyspace, in ascending order")
 	f.tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
 	f.boolean(cmd, "numeric", "numeric", "compare range keys as integers")
