@@ -40,7 +40,7 @@ type exec struct {
 // commands has the table by name. It is never changed.
 var commands = func() map[string]*command {
 	byName := map[string]*command{}
-	for _, list := range [][]command{valueCommands, numberCommands, expiryCommands, shardCommands, scriptCommands} {
+	for _, list := range [][]command{valueCommands, numberCommands, expiryCommands, shardCommands, watchCommands, scriptCommands} {
 		for _, c := range list {
 			byName[c.name] = &c
 		}
@@ -77,6 +77,8 @@ func (c *Commands) Apply(tx *store.Tx, text string) []byte {
 
 func (c *Commands) apply(x *exec) {
 	switch cmd := commands[x.name]; {
+	case x.name == blockCommand:
+		c.runBlock(x)
 	case cmd == nil:
 		x.fail("ERR unknown command '%s'", x.name)
 	case !x.offered(cmd): // it says so

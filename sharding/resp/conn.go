@@ -70,8 +70,10 @@ func ownCommands() map[string]connCommand {
 
 		// These need no token: if MULTI were refused while a token cannot be checked, the commands after it might run.
 		"multi":   {arity: 1, use: noToken, run: beginTransaction},
-		"exec":    {arity: 1, use: noToken, run: abortTransaction},
+		"exec":    {arity: 1, use: noToken, run: execTransaction},
 		"discard": {arity: 1, use: noToken, run: discardTransaction},
+		"unwatch": {arity: 1, use: noToken, run: unwatch},
+		"watch":   {arity: -2, use: reads, run: watch},
 	}
 }
 

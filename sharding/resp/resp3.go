@@ -101,7 +101,8 @@ func rewriteNulls(b []byte) (size int) {
 
 // reset makes the connection like a new one.
 func reset(c *client, ctx context.Context, _ [][]byte) {
-	c.inTransaction = false
+	c.transaction = nil
+	c.watches = nil
 	c.setProtocol(false)
 	c.name = ""
 	c.keyspace = defaultKeyspace

@@ -56,6 +56,9 @@ type ports struct {
 	conns          map[string]net.Conn
 	store          *store.Store
 	faults         *faultyStore
+	world          *storetest.World
+	view           *view
+	revoked        atomic.Bool // no token is valid any more
 }
 
 const token = "a-token-of-an-operator"
@@ -101,8 +104,9 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &ports{conns: map[string]net.Conn{}, store: w.Nodes()["n1"].Store}
 		p.faults = &faultyStore{Store: p.store}
+		p.world, p.view = w, &view{Node: w.Nodes()["n1"]}
 		cfg := resp.Config{
-			Node: "n1", Cluster: w, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
+			Node: "n1", Cluster: p.view, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
 			Direct: func(context.Context, string) string { return "10.0.0.1:7706" },
 		}
 		ended := make(chan error, 2)
@@ -119,6 +123,7 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 				return nil, fsm.Errorf(fsm.Unavailable, "", "", "this node hears no leader")
 			case given == "":
 				return nil, nil
+			case p.revoked.Load():
 			case given == token:
 				return &fsm.Token{Role: fsm.RoleAdmin}, nil
 			case given == "a-token-that-reads":

@@ -152,8 +152,8 @@ func (s *Server) remove(c net.Conn) {
 
 // serve answers one client.
 func (s *Server) serve(ctx context.Context, conn net.Conn) error {
-	in := reader{from: conn}
-	c := &client{s: s, conn: conn, keyspace: defaultKeyspace, id: s.clients.Add(1)}
+	c := &client{s: s, conn: conn, in: input{conn: conn}, keyspace: defaultKeyspace, id: s.clients.Add(1)}
+	in := reader{from: &c.in}
 	_ = c.check(ctx, "")
 	for !c.ends && ctx.Err() == nil {
 		if in.most = maxGreeting; c.rights != nil {
@@ -167,6 +167,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 			return err
 		}
 		c.serve(context.WithoutCancel(ctx), list)
+		c.preventReplay(list, in.done < in.have)
 		if err := c.send(); err != nil {
 			return err
 		}
@@ -192,6 +193,7 @@ type client struct {
 	id       int64
 	name     string
 	conn     net.Conn
+	in       input
 	keyspace string
 	rights   *fsm.Token // nil for a stranger
 	token    string
@@ -203,7 +205,9 @@ type client struct {
 	resp3      bool
 	translated int // bytes of out that are in the connection's protocol
 
-	inTransaction bool // between MULTI and its EXEC or DISCARD
+	transaction *transaction // nil unless between MULTI and its EXEC or DISCARD
+	watches     *watches     // nil without WATCH
+	holdsBatch  bool         // EXEC is gathering the batch, and will send it in its own way
 
 	batch  []store.Command // to be carried out together
 	parts  []part          // what their answers belong to
@@ -223,8 +227,11 @@ func (c *client) fail(format string, a ...any) {
 	c.out = append(c.out, x.out...)
 }
 
-// refuse answers the commands before this one, and then this one with an error.
+// refuse answers the commands before this one, and then this one with an error. It aborts a transaction.
 func (c *client) refuse(ctx context.Context, format string, a ...any) {
+	if c.transaction != nil {
+		c.transaction.abort()
+	}
 	c.flush(ctx)
 	c.fail(format, a...)
 }
@@ -261,6 +268,10 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 	if cmd != nil && cmd.arity != 0 {
 		arity = cmd.arity
 	}
+	if string(lower) == "watch" && c.transaction == nil && len(args) > 1 {
+		c.expectWatch(args[1:])
+	}
+
 	switch {
 	case string(lower) == "post" || string(lower) == "host:" || string(lower) == "pri": // a web page makes a browser send this
 		c.s.cfg.Logger.Warn("received an HTTP request on the Redis port", "client", c.id)
@@ -277,8 +288,9 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, "ERR wrong number of arguments for '%s' command", lower)
 	case slices.ContainsFunc(args, func(a []byte) bool { return len(a) > store.MaxValue }):
 		c.refuse(ctx, "ERR string exceeds maximum allowed size of %d bytes", store.MaxValue)
-	case c.inTransaction && !transactionCommands[string(lower)]:
-		c.out = redcon.AppendString(c.out, "QUEUED") // and dropped; MULTI has flushed the batch
+	case c.transaction != nil && transactionRoles[string(lower)] != immediate:
+		c.s.seen.WithLabelValues(string(lower)).Inc()
+		c.enqueue(ctx, string(lower), args)
 	case own.run != nil:
 		c.s.seen.WithLabelValues(string(lower)).Inc()
 		c.flush(ctx)
@@ -303,6 +315,15 @@ func (c *client) check(ctx context.Context, token string) (err error) {
 		c.rights = nil
 	}
 	return err
+}
+
+// requireLevel refuses a feature that nodes of an older version lack, and reports whether all nodes have it.
+func (c *client) requireLevel(refusal string) bool {
+	if c.s.cfg.Cluster.State().Level() >= fsm.LevelOperations {
+		return true
+	}
+	c.fail("%s is not available until all nodes are known to support it; upgrade every node first", refusal)
+	return false
 }
 
 // may reports whether the client has the right to what a command does with data.
@@ -344,7 +365,7 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 		c.out = appendProblem(c.out, err)
 		return
 	}
-	if c.s.cfg.Redirects && len(keys) > 0 && c.redirect(ctx, k, keys, shards) {
+	if c.s.cfg.Redirects && !c.holdsBatch && len(keys) > 0 && c.redirect(ctx, k, keys, shards) {
 		return
 	}
 	if cmd.name == "eval" {
@@ -413,30 +434,34 @@ func inOrder(b []byte, answers [][]byte, order []int, places map[int][]int, coun
 
 // flush has the batch carried out, and answers its commands.
 func (c *client) flush(ctx context.Context) {
-	if len(c.batch) == 0 {
+	if len(c.batch) == 0 || c.holdsBatch {
 		return
 	}
 	answers := c.s.cfg.Store.Do(ctx, c.keyspace, c.batch...)
 	for _, p := range c.parts {
-		own := answers[:p.commands]
+		c.respond(p, answers[:p.commands])
 		answers = answers[p.commands:]
-		if p.merge == nil {
-			c.answer(own[0])
-			continue
-		}
-		if failure, found := gravestFailure(own); found {
-			c.reportFailure(failure, p.writes && slices.ContainsFunc(own, hasSucceeded))
-			continue
-		}
-
-		texts := make([][]byte, len(own))
-		for i, a := range own {
-			texts[i] = a.Text
-		}
-		c.out = p.merge(c.out, texts)
 	}
 	clear(c.batch) // or an idle connection keeps its last values
 	c.batch, c.parts = c.batch[:0], c.parts[:0]
+}
+
+// respond makes the response to a command from the answers of its shards.
+func (c *client) respond(p part, answers []store.Answer) {
+	if p.merge == nil {
+		c.answer(answers[0])
+		return
+	}
+	if failure, found := gravestFailure(answers); found {
+		c.reportFailure(failure, p.writes && slices.ContainsFunc(answers, hasSucceeded))
+		return
+	}
+
+	texts := make([][]byte, len(answers))
+	for i, a := range answers {
+		texts[i] = a.Text
+	}
+	c.out = p.merge(c.out, texts)
 }
 
 func (c *client) answer(a store.Answer) {

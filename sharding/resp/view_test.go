@@ -1,0 +1,35 @@
+package resp_test
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
+)
+
+// view is the cluster as the servers of a node see it.
+type view struct {
+	*storetest.Node
+	isOld    atomic.Bool // a node of an older version keeps the feature level down
+	isUnsure atomic.Bool // the newest state cannot be had
+}
+
+// State implements [fsm.Cluster].
+func (v *view) State() *fsm.State {
+	if !v.isOld.Load() {
+		return v.Node.State()
+	}
+	old := fsmtest.New()
+	old.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries})
+	return old.State()
+}
+
+// StrongState implements [store.Cluster].
+func (v *view) StrongState(ctx context.Context) (*fsm.State, error) {
+	if v.isUnsure.Load() {
+		return nil, fsm.Errorf(fsm.NoLeader, "", "", "no leader")
+	}
+	return v.Node.StrongState(ctx)
+}
