@@ -255,7 +255,7 @@ func (e *engine) synced(s *shard, place uint64) {
 func (e *engine) spread(s *shard) {
 	for _, store := range e.seen.Load().Stores.All() {
 		if store.Node != "" && s.Lacks(store.Number) {
-			e.link(store.Node, s.Streams(store.Number)).add(s)
+			e.link(store.Node, s.urgent(store.Number)).add(s)
 		}
 	}
 	e.activate(s)
@@ -284,7 +284,7 @@ func (e *engine) linkFor(node string, which int) *link {
 	defer e.mu.Unlock()
 	pair, has := e.links[node]
 	if !has {
-		pair = [3]*link{newLink(node, e.exchange), newLink(node, e.exchange), newLink(node, e.exchangeMulti)}
+		pair = [3]*link{newLink(node, e.exchange), newLink(node, e.copyBulk), newLink(node, e.exchangeMulti)}
 		e.links[node] = pair
 		for _, l := range pair {
 			e.wg.Go(func() { l.run(e.ctx) })

@@ -118,9 +118,12 @@ func (l *link) run(ctx context.Context) {
 // buffers are what calls are put together in. A call copies what it sends.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// exchange takes the messages of shards for a node's store, calls the node, and hands the answers
-// back.
-func (e *engine) exchange(ctx context.Context, l *link) error {
+// exchange makes one call with the urgent messages for a node.
+func (e *engine) exchange(ctx context.Context, l *link) error { return e.send(ctx, l, batchBytes) }
+
+// send takes about so many bytes of messages of shards for a node's store, calls the node, and
+// hands the answers back.
+func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 	list, store := l.take(), e.storeOn(l.node)
 	buffer := buffers.Get().(*[]byte)
 	b := (*buffer)[:0]
@@ -129,7 +132,7 @@ func (e *engine) exchange(ctx context.Context, l *link) error {
 		buffers.Put(buffer)
 	}()
 	for n, s := range list {
-		if len(b) > batchBytes {
+		if len(b) > bytes {
 			l.add(list[n:]...)
 			break
 		}
@@ -164,7 +167,7 @@ func (e *engine) exchange(ctx context.Context, l *link) error {
 		s.Hear(a)
 		e.awake(s)
 		if s.Lacks(store) && !a.Refused() {
-			e.link(l.node, s.Streams(store)).add(s)
+			e.link(l.node, s.urgent(store)).add(s)
 		}
 		s.mu.Unlock()
 	}

@@ -47,7 +47,8 @@ type progress struct {
 	paused time.Time
 	// handOver is the proposal of another leader, for whose outcome writes wait.
 	handOver handOver
-	// committed is how far the entries were committed, and moved when that changed last.
+	// committed is how far the entries were committed, and moved since when others have waited behind
+	// them; it is zero while none waits.
 	committed replica.Number
 	moved     time.Time
 	// stuck is a node for which writes would wait in vain; "" for none.
@@ -283,7 +284,7 @@ func (e *engine) sendMissing(st *fsm.State, s *shard) (busy bool) {
 	for _, store := range st.Stores.All() {
 		if store.Node != "" && s.Owes(store.Number) {
 			busy = true
-			e.link(store.Node, s.Streams(store.Number)).add(s)
+			e.link(store.Node, s.urgent(store.Number)).add(s)
 		}
 	}
 	return busy
@@ -292,7 +293,12 @@ func (e *engine) sendMissing(st *fsm.State, s *shard) (busy bool) {
 // unresponsive returns the stores for which an entry waits, and which have not answered for too long.
 func (e *engine) unresponsive(st *fsm.State, s *shard, now time.Time) (list []uint64) {
 	p := &s.progress
-	if _, committed := s.Told(e.number); committed != p.committed || !s.Waits() || p.moved.IsZero() {
+	if !s.Waits() { // the time until the next write is no standstill
+		p.moved = time.Time{}
+		return nil
+	}
+
+	if _, committed := s.Told(e.number); committed != p.committed || p.moved.IsZero() {
 		p.committed, p.moved = committed, now
 	}
 	for _, number := range s.Awaited() {
@@ -302,7 +308,7 @@ func (e *engine) unresponsive(st *fsm.State, s *shard, now time.Time) (list []ui
 		case number == e.number:
 			silent = e.writer.silent(now)
 		case node != "":
-			silent = max(e.link(node, true).silent(now), e.link(node, false).silent(now))
+			silent = e.link(node, true).silent(now)
 		}
 		if silent > patience || now.Sub(p.moved) > maxStandstill {
 			list = append(list, number)

@@ -197,6 +197,6 @@ func (s *Store) serveFresh(ctx context.Context, raw []byte) ([]byte, error) {
 // inform sends a store what it does not know of a shard. The caller has the shard's lock.
 func (e *engine) inform(s *shard, store uint64) {
 	if node := e.seen.Load().NodeWith(store); node != "" {
-		e.link(node, s.Streams(store)).add(s)
+		e.link(node, s.urgent(store)).add(s)
 	}
 }

@@ -44,6 +44,8 @@ type Node struct {
 	Skew     atomic.Int64              // by how many nanoseconds its idea of the cluster's time is ahead
 	// Delay, if set, is called before each proposal of the node.
 	Delay atomic.Pointer[func(fsm.Command)]
+	// Transfer, if set, is called with the size of each request that the node sends, before it arrives.
+	Transfer atomic.Pointer[func(bytes int)]
 }
 
 // Now implements [store.Cluster].
@@ -194,6 +196,9 @@ func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte,
 	n.mu.Unlock()
 	if handle == nil || self != n || to != n.name && (n.Cut.Load() != nil || other.Cut.Load() != nil) { // it may still be starting
 		return nil, store.ErrNotSent
+	}
+	if transfer := n.Transfer.Load(); transfer != nil {
+		(*transfer)(len(req))
 	}
 	out, err := handle(ctx, req)
 	n.mu.Lock()

@@ -1,0 +1,81 @@
+package store_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/store/storetest"
+)
+
+// slowNetwork makes each call between nodes take a time, of the bubble, that depends on its size.
+func slowNetwork(w *storetest.World, takes func(bytes int) time.Duration) {
+	for _, n := range w.Nodes() {
+		n.Transfer.Store(new(func(bytes int) { <-time.After(takes(bytes)) }))
+	}
+}
+
+// replicasOfKey returns who has a key of the keyspace orders.
+func replicasOfKey(w *storetest.World, key string) fsm.Replicas {
+	keyspace, _ := w.State().Keyspaces.Get("orders")
+	shard, _ := sharding.ShardOf(keyspace, key)
+	row, _ := w.State().ReplicasAt("orders", shard)
+	return row
+}
+
+// The time in which a shard had no writes does not count against its replicas when the next one comes.
+func TestAWriteToAnIdleShardDropsNoReplica(t *testing.T) {
+	idle := orders
+	idle.InMemory = true // on these disks, the cleaner would touch each shard every second
+
+	inWorld(t, 3, idle, func(t *testing.T, w *storetest.World) {
+		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") })
+		<-time.After(time.Minute)
+		before := replicasOfKey(w, "k")
+
+		slowNetwork(w, func(int) time.Duration { return 120 * time.Millisecond })
+		if err := putWithin(t, 5*time.Second, w.Nodes()["n1"], "orders", "k", "v"); err != nil {
+			t.Fatal(err)
+		}
+
+		if after := replicasOfKey(w, "k"); !slices.Equal(after.InSync, before.InSync) {
+			t.Errorf("the stores in sync were %v, and are %v after one write", before.InSync, after.InSync)
+		}
+	})
+}
+
+// A shard's new leader first compares its entries with those of the other replicas. That must not
+// queue behind the copies of another keyspace.
+func TestBulkCopiesDoNotDelayANewLeader(t *testing.T) {
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+		bulk := fsm.Keyspace{Name: "bulk", Shards: shards, Replicas: 1, MinInSync: 1}
+		w.Must(fsm.PutKeyspace{Keyspace: bulk})
+		w.Until("the shards are there", func() bool { return settled(w, "orders", "n1") && settled(w, "bulk", "n1") })
+		for n := range 256 {
+			if _, err := w.Nodes()["n1"].Store.Put(t.Context(), "bulk", fmt.Sprint(n), make([]byte, 32<<10), 0, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		slowNetwork(w, func(bytes int) time.Duration { return time.Duration(bytes) * time.Microsecond })
+		bulk.Replicas = 3
+		w.Must(fsm.PutKeyspace{Keyspace: bulk})
+		<-time.After(500 * time.Millisecond)
+
+		w.Kill(w.State().NodeWith(replicasOfKey(w, "k").Leader))
+		leader := func() *storetest.Node { return w.Nodes()[w.State().NodeWith(replicasOfKey(w, "k").Leader)] }
+		w.Until("another node leads", func() bool { return leader() != nil })
+
+		if err := putWithin(t, 200*time.Millisecond, leader(), "orders", "k", "v"); err != nil {
+			t.Errorf("a write during the copies: %v", err)
+		}
+		if !slices.ContainsFunc(w.State().ReplicasOf("bulk"), func(r fsm.Replicas) bool {
+			return len(r.InSync) == 1 && w.Nodes()[w.State().NodeWith(r.Leader)] != nil
+		}) {
+			t.Error("the copies ended too early to delay anything")
+		}
+	})
+}
