@@ -79,10 +79,8 @@ func parseCommand(b []byte) (args [][]byte, size int, err error) {
 		if end < 0 && len(b) > maxInline {
 			return nil, 0, errProtocol("too big inline request")
 		}
-		if bytes.ContainsAny(b[:end+1], `"'`) {
-			return nil, 0, errProtocol("quotes are not supported in inline requests")
-		}
-		return bytes.Fields(b[:end+1]), end + 1, nil
+		args, err = splitInline(b[:end+1])
+		return args, end + 1, err
 	}
 	count, size, err := parseLength(b, 1, maxArguments, "multibulk")
 	if err != nil || size == 0 {
