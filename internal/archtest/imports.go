@@ -32,7 +32,7 @@ var layers = []layer{
 	{dir: "scaling", may: []string{"fsm", "internal/calendar", "internal/redact"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "scaling/driver/process", may: []string{"fsm", "scaling/driver", "internal/instancelog", "internal/watchdog"}},
 	{dir: "scaling/driver/docker", may: []string{"fsm", "scaling", "internal/redact", "internal/watchdog"}, testsMay: []string{"internal/fsmtest"}},
-	{dir: "sharding", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "sharding", may: []string{"fsm", "internal/luascript"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "sharding/store/storetest", may: []string{"fsm", "sharding", "internal/fsmtest"}},
 	{dir: "routing", may: []string{"fsm", "scaling/canary"}, testsMay: []string{"internal/fsmtest"}},
 	// A module of its own, which has grpc-go for the tests of the agent, too.
@@ -58,6 +58,7 @@ var layers = []layer{
 	{dir: "internal/signin"},
 	{dir: "internal/spell"},
 	{dir: "internal/dotenv"},
+	{dir: "internal/luascript"},
 	{dir: "internal/pemcert"},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
 	{dir: "internal/sample"},

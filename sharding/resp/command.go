@@ -82,7 +82,7 @@ func (c *Commands) apply(x *exec) {
 	case cmd == nil:
 		x.fail("ERR unknown command '%s'", x.name)
 	case !x.offered(cmd): // it says so
-	case x.name == "eval":
+	case isScript(x.name):
 		c.scripts.run(c, x)
 	default:
 		cmd.run(x)

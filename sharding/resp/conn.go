@@ -68,6 +68,8 @@ func ownCommands() map[string]connCommand {
 		"evalsha":   {arity: -3, run: evalSHA},
 		"cluster":   {arity: -2, use: noData, run: cluster},
 
+		"evalsha_ro": {arity: -3, use: reads, run: evalSHA},
+
 		// These need no token: if MULTI were refused while a token cannot be checked, the commands after it might run.
 		"multi":   {arity: 1, use: noToken, run: beginTransaction},
 		"exec":    {arity: 1, use: noToken, run: execTransaction},
@@ -346,7 +348,7 @@ func (c *client) row(ctx context.Context) *fsm.Keyspace {
 
 // keysOf returns the keys of a command, or says what is wrong with their number.
 func (c *client) keysOf(ctx context.Context, cmd *command, args [][]byte) (keys [][]byte, ok bool) {
-	if cmd.name == "eval" {
+	if isScript(cmd.name) {
 		n, ok := integer(string(args[2]))
 		switch {
 		case !ok:

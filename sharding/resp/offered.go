@@ -9,7 +9,7 @@ func (x *exec) offered(cmd *command) bool {
 	if x.Tx == nil || !x.Merges() {
 		return true
 	}
-	plain := cmd.reads && x.name != "paceline.fence" && x.name != "eval" || plainWrites[x.name]
+	plain := cmd.reads && x.name != "paceline.fence" && !isScript(x.name) || plainWrites[x.name]
 	if x.name == "set" && len(x.args) > 2 {
 		o, ok := x.setOptions(x.args[2:])
 		if !ok {

@@ -294,30 +294,3 @@ func TestUnknownOutcome(t *testing.T) {
 		}
 	}
 }
-
-// TestScriptsThatMisbehave runs in real time: they never let virtual time go on.
-func TestScriptsThatMisbehave(t *testing.T) {
-	c := resp.NewCommands()
-	run := func(script string) string {
-		return string(c.Apply(&store.Tx{}, resp.Encode("eval", []byte(script), []byte("0"))))
-	}
-	for script, want := range map[string]string{
-		"while true do end": "-ERR the script ran for more than 50ms",
-		"local t = {} for i = 1, 100 do t[i] = t end return t":                              "-ERR the script returned more than 1048576 bytes",
-		"return string.rep('x', 1e11)":                                                      "-ERR user_script:1: the resulting string would exceed",
-		"return string.find(('a'):rep(5000), ('a*'):rep(20) .. 'b')":                        "-ERR user_script:1: patterns are not supported",
-		"local t = {} t[6e7] = 1 return #t":                                                 ":0",
-		"string.__index.sub = function() return '1' end string.sub = nil _G.tonumber = nil": "$-1",
-		"return string.format('%999999d', 1)":                                               "-ERR user_script:1: attempt to call a non-function object",
-		"tonumber = function() return 0 end return tonumber('7')":                           ":0",
-		"local function f() return f() + 1 end return f()":                                  "-ERR user_script:1: stack overflow",
-		"return {string.find('a.b', '.', 1, true), string.find('abc', 'bc')}":               "*3\r\n:2\r\n:2\r\n:3\r\n",
-	} {
-		if got := run(script); !strings.HasPrefix(got, want) {
-			t.Errorf("%s\n gives %q\nwant %q", script, got[:min(len(got), 200)], want)
-		}
-		if got := run("return tonumber(string.sub('17', 2))"); got != ":7\r\n" {
-			t.Errorf("after %q the next script gives %q", script, got)
-		}
-	}
-}

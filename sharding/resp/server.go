@@ -368,7 +368,7 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 	if c.s.cfg.Redirects && !c.holdsBatch && len(keys) > 0 && c.redirect(ctx, k, keys, shards) {
 		return
 	}
-	if cmd.name == "eval" {
+	if isScript(cmd.name) {
 		c.s.cfg.Commands.scripts.remember(args[1])
 	}
 	if cmd.merge == nil {
