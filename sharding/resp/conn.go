@@ -61,8 +61,8 @@ func ownCommands() map[string]connCommand {
 		"keys":      {arity: 2, use: reads, run: (*client).keys},
 		"scan":      {arity: -2, use: reads, run: (*client).scan},
 		"dbsize":    {arity: 1, use: reads, run: (*client).size},
-		"flushdb":   {arity: -1, run: (*client).flushAll},
-		"flushall":  {arity: -1, run: (*client).flushAll},
+		"flushdb":   {arity: -1, run: flushSelected},
+		"flushall":  {arity: -1, run: flushSelected},
 		"script":    {arity: -2, run: script},
 		"function":  {arity: -2, use: noData, run: function},
 		"evalsha":   {arity: -3, run: evalSHA},
@@ -175,18 +175,11 @@ func (c *client) authorize(ctx context.Context, user, token string) bool {
 			return false
 		}
 	}
-	c.keyspace = user
-	return true
-}
-
-func selectDB(c *client, _ context.Context, args [][]byte) {
-	if n, ok := integer(string(args[1])); !ok {
-		c.fail("ERR value is not an integer or out of range")
-	} else if n != 0 {
-		c.fail("ERR DB index is out of range: select a keyspace instead, as the username in AUTH")
-	} else {
-		c.out = redcon.AppendOK(c.out)
+	c.home = user
+	if c.database == 0 {
+		c.keyspace = user
 	}
+	return true
 }
 
 func clientInfo(c *client, _ context.Context, args [][]byte) {
@@ -201,7 +194,7 @@ func clientInfo(c *client, _ context.Context, args [][]byte) {
 	case sub == "id":
 		c.out = redcon.AppendInt(c.out, c.id)
 	case sub == "info" || sub == "list":
-		c.verbatim(fmt.Sprintf("id=%d name=%s db=0 user=%s resp=%d\n", c.id, c.name, c.keyspace, c.protocol()))
+		c.verbatim(fmt.Sprintf("id=%d name=%s db=%d user=%s resp=%d\n", c.id, c.name, c.database, c.home, c.protocol()))
 	case sub == "setinfo" || sub == "no-evict" || sub == "no-touch":
 		c.out = redcon.AppendOK(c.out)
 	default:
@@ -272,7 +265,7 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 func config(c *client, _ context.Context, args [][]byte) {
 	switch sub := strings.ToLower(string(args[1])); sub {
 	case "get":
-		known := map[string]string{"maxmemory": "0", "maxclients": strconv.Itoa(maxClients), "databases": "1", "save": "", "appendonly": "yes", "proto-max-bulk-len": "1048576"}
+		known := map[string]string{"maxmemory": "0", "maxclients": strconv.Itoa(maxClients), "databases": strconv.Itoa(c.s.databases()), "save": "", "appendonly": "yes", "proto-max-bulk-len": "1048576"}
 		var found []string
 		for name, value := range known {
 			if len(args) > 2 && matches(strings.ToLower(string(args[2])), name) {

@@ -105,7 +105,8 @@ func reset(c *client, ctx context.Context, _ [][]byte) {
 	c.watches = nil
 	c.setProtocol(false)
 	c.name = ""
-	c.keyspace = defaultKeyspace
+	c.home, c.keyspace = defaultKeyspace, defaultKeyspace
+	c.database, c.isSelectRefused = 0, false
 
 	c.rights = nil
 	c.token = ""

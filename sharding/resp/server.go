@@ -152,7 +152,7 @@ func (s *Server) remove(c net.Conn) {
 
 // serve answers one client.
 func (s *Server) serve(ctx context.Context, conn net.Conn) error {
-	c := &client{s: s, conn: conn, in: input{conn: conn}, keyspace: defaultKeyspace, id: s.clients.Add(1)}
+	c := &client{s: s, conn: conn, in: input{conn: conn}, home: defaultKeyspace, keyspace: defaultKeyspace, id: s.clients.Add(1)}
 	in := reader{from: &c.in}
 	_ = c.check(ctx, "")
 	for !c.ends && ctx.Err() == nil {
@@ -178,6 +178,9 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 // send writes the responses that have gathered.
 func (c *client) send() error {
 	c.translate()
+	if len(c.out) == 0 {
+		return nil
+	}
 	_, err := c.conn.Write(c.out)
 
 	c.out, c.translated = c.out[:0], 0
@@ -201,6 +204,10 @@ type client struct {
 	unsure   error     // the node cannot tell now whether it still is
 	ends     bool      // the connection is to be closed
 	out      []byte
+
+	home            string // the keyspace of AUTH, which is database 0
+	database        int    // the number by which keyspace was selected
+	isSelectRefused bool
 
 	resp3      bool
 	translated int // bytes of out that are in the connection's protocol
@@ -245,6 +252,7 @@ func (c *client) serve(ctx context.Context, list [][][]byte) {
 		if err := c.check(ctx, c.token); err != nil && fsm.KindOf(err) != fsm.Unauthorized {
 			c.unsure = err
 		}
+		c.ends = c.hasDatabaseMoved()
 	}
 	for _, args := range list {
 		if c.ends {
@@ -270,6 +278,9 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 	}
 	if string(lower) == "watch" && c.transaction == nil && len(args) > 1 {
 		c.expectWatch(args[1:])
+	}
+	if c.unsure != nil && string(lower) == "select" {
+		c.ends = true // as in lookUpDatabase
 	}
 
 	switch {
