@@ -112,6 +112,7 @@ type Node struct {
 	dns        *dnsServer       // nil when it is off
 	redis      []*redisServer
 	commands   *resp.Commands // of clients of Redis
+	broker     *resp.Broker
 	listen     net.Listener
 	added      map[*config.AddedServer]net.Listener // of those that are on
 	certs      *credentials.Certificates

@@ -26,8 +26,9 @@ func (n *Node) newRedis() error {
 	if n.env.NoAPI || n.store == nil {
 		return nil
 	}
+	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
 	cfg := resp.Config{
-		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Authorize: n.authorizeRedis,
+		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis,
 		Direct: n.remote.redis.Of, Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
@@ -97,6 +98,9 @@ func (n *Node) stopRedis() {
 		if r.ended != nil {
 			<-r.ended
 		}
+	}
+	if n.broker != nil {
+		n.broker.Close()
 	}
 }
 

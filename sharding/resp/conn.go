@@ -70,6 +70,13 @@ func ownCommands() map[string]connCommand {
 
 		"evalsha_ro": {arity: -3, use: reads, run: evalSHA},
 
+		"publish":      {arity: 3, run: publish},
+		"subscribe":    {arity: -2, use: reads, run: subscribeTo(toChannel)},
+		"psubscribe":   {arity: -2, use: reads, run: subscribeTo(toPattern)},
+		"unsubscribe":  {arity: -1, use: noData, run: unsubscribeFrom(toChannel)},
+		"punsubscribe": {arity: -1, use: noData, run: unsubscribeFrom(toPattern)},
+		"pubsub":       {arity: -2, use: reads, run: pubsub},
+
 		// These need no token: if MULTI were refused while a token cannot be checked, the commands after it might run.
 		"multi":   {arity: 1, use: noToken, run: beginTransaction},
 		"exec":    {arity: 1, use: noToken, run: execTransaction},
@@ -80,9 +87,13 @@ func ownCommands() map[string]connCommand {
 }
 
 func ping(c *client, _ context.Context, args [][]byte) {
-	if len(args) > 1 {
+	switch {
+	case c.subscriber != nil && !c.resp3:
+		c.out = appendPush(c.out, false, "pong", 1)
+		c.out = redcon.AppendBulk(c.out, bytes.Join(args[1:], nil))
+	case len(args) > 1:
 		c.out = redcon.AppendBulk(c.out, args[1])
-	} else {
+	default:
 		c.out = redcon.AppendString(c.out, "PONG")
 	}
 }

@@ -29,6 +29,11 @@ func selectDB(c *client, ctx context.Context, args [][]byte) {
 		return
 	}
 
+	if c.subscriber != nil && int(number) != c.database {
+		c.fail("ERR channels belong to a database, so it cannot change while the connection has subscriptions")
+		return
+	}
+
 	keyspace := c.home
 	if number != 0 {
 		if keyspace, ok = c.lookUpDatabase(ctx, int(number)); !ok {

@@ -101,6 +101,7 @@ func rewriteNulls(b []byte) (size int) {
 
 // reset makes the connection like a new one.
 func reset(c *client, ctx context.Context, _ [][]byte) {
+	c.endSubscriptions()
 	c.transaction = nil
 	c.watches = nil
 	c.setProtocol(false)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/tidwall/redcon"
 	"go.uber.org/goleak"
 
@@ -57,6 +58,7 @@ type ports struct {
 	store          *store.Store
 	faults         *faultyStore
 	world          *storetest.World
+	metrics        *prometheus.Registry
 	view           *view
 	revoked        atomic.Bool // no token is valid any more
 }
@@ -105,8 +107,11 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 		p := &ports{conns: map[string]net.Conn{}, store: w.Nodes()["n1"].Store}
 		p.faults = &faultyStore{Store: p.store}
 		p.world, p.view = w, &view{Node: w.Nodes()["n1"]}
+		p.metrics = prometheus.NewRegistry()
+		broker := resp.NewBroker("n1", p.view, p.metrics)
+		defer broker.Close()
 		cfg := resp.Config{
-			Node: "n1", Cluster: p.view, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
+			Broker: broker, Node: "n1", Cluster: p.view, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
 			Direct: func(context.Context, string) string { return "10.0.0.1:7706" },
 		}
 		ended := make(chan error, 2)

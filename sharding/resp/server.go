@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -43,6 +44,8 @@ type Config struct {
 	Store   Store
 	// Commands is what the store carries out commands with.
 	Commands *Commands
+	// Broker passes messages between the node's servers and the other nodes. Without one there is no pub/sub.
+	Broker *Broker
 	// Authorize returns the rights of a client with a token; "" is none. A nil function gives
 	// everybody all rights.
 	Authorize func(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error)
@@ -155,14 +158,23 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	c := &client{s: s, conn: conn, in: input{conn: conn}, home: defaultKeyspace, keyspace: defaultKeyspace, id: s.clients.Add(1)}
 	in := reader{from: &c.in}
 	_ = c.check(ctx, "")
+	defer c.endSubscriptions()
+
 	for !c.ends && ctx.Err() == nil {
 		if in.most = maxGreeting; c.rights != nil {
 			in.most = maxRequest
 		}
+		if c.subscriber != nil && !c.wakeForRecheck(ctx) {
+			return nil
+		}
 		list, err := in.commands()
+		if c.subscriber != nil && errors.Is(err, os.ErrDeadlineExceeded) {
+			err = nil // no command, but the token is due
+		}
 		if err != nil {
 			if wrong := errProtocol(""); errors.As(err, &wrong) {
-				_, _ = conn.Write(redcon.AppendError(nil, "ERR "+err.Error()))
+				c.out = redcon.AppendError(c.out, "ERR "+err.Error())
+				_ = c.send()
 			}
 			return err
 		}
@@ -177,6 +189,11 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 
 // send writes the responses that have gathered.
 func (c *client) send() error {
+	if c.subscriber != nil {
+		c.queueResponses()
+		return nil
+	}
+
 	c.translate()
 	if len(c.out) == 0 {
 		return nil
@@ -216,6 +233,10 @@ type client struct {
 	watches     *watches     // nil without WATCH
 	holdsBatch  bool         // EXEC is gathering the batch, and will send it in its own way
 
+	subscriber  *subscriber // nil without subscriptions
+	receipts    []*receipt  // of the PUBLISH commands before the batch that have no response yet
+	unconfirmed int         // bytes of their messages
+
 	batch  []store.Command // to be carried out together
 	parts  []part          // what their answers belong to
 	shards []int           // room for those of a command
@@ -248,11 +269,14 @@ func (c *client) serve(ctx context.Context, list [][][]byte) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c.unsure = nil
-	if c.rights != nil && time.Since(c.checked) > recheck {
+	if c.rights != nil && time.Since(c.checked) >= recheck {
 		if err := c.check(ctx, c.token); err != nil && fsm.KindOf(err) != fsm.Unauthorized {
 			c.unsure = err
 		}
 		c.ends = c.hasDatabaseMoved()
+		if c.subscriber != nil {
+			c.reviewSubscriber()
+		}
 	}
 	for _, args := range list {
 		if c.ends {
@@ -299,13 +323,20 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		c.refuse(ctx, "ERR wrong number of arguments for '%s' command", lower)
 	case slices.ContainsFunc(args, func(a []byte) bool { return len(a) > store.MaxValue }):
 		c.refuse(ctx, "ERR string exceeds maximum allowed size of %d bytes", store.MaxValue)
+	case c.subscriber != nil && !c.resp3 && !subscribedCommands[string(lower)]:
+		c.refuse(ctx, "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context", lower)
 	case c.transaction != nil && transactionRoles[string(lower)] != immediate:
 		c.s.seen.WithLabelValues(string(lower)).Inc()
 		c.enqueue(ctx, string(lower), args)
 	case own.run != nil:
 		c.s.seen.WithLabelValues(string(lower)).Inc()
-		c.flush(ctx)
+		if len(c.batch) > 0 || string(lower) != "publish" {
+			c.flush(ctx)
+		}
 		own.run(c, ctx, args)
+		if c.subscriber != nil {
+			c.reviewSubscriber()
+		}
 	default:
 		c.s.seen.WithLabelValues(cmd.name).Inc()
 		c.add(ctx, cmd, args)
@@ -445,6 +476,9 @@ func inOrder(b []byte, answers [][]byte, order []int, places map[int][]int, coun
 
 // flush has the batch carried out, and answers its commands.
 func (c *client) flush(ctx context.Context) {
+	if c.receipts != nil {
+		c.reportReceivers()
+	}
 	if len(c.batch) == 0 || c.holdsBatch {
 		return
 	}

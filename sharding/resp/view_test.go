@@ -14,6 +14,8 @@ type view struct {
 	*storetest.Node
 	isOld    atomic.Bool // a node of an older version keeps the feature level down
 	isUnsure atomic.Bool // the newest state cannot be had
+	// intercept, if set, takes the place of each call to another node.
+	intercept atomic.Pointer[func(ctx context.Context, node string, call func() ([]byte, error)) ([]byte, error)]
 }
 
 // State implements [fsm.Cluster].
@@ -24,6 +26,15 @@ func (v *view) State() *fsm.State {
 	old := fsmtest.New()
 	old.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelCanaries})
 	return old.State()
+}
+
+// Call implements [resp.Peers].
+func (v *view) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	call := func() ([]byte, error) { return v.Node.Call(ctx, node, method, req) }
+	if intercept := v.intercept.Load(); intercept != nil {
+		return (*intercept)(ctx, node, call)
+	}
+	return call()
 }
 
 // StrongState implements [store.Cluster].
