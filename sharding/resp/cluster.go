@@ -174,6 +174,9 @@ func (c *client) redirect(ctx context.Context, k *fsm.Keyspace, keys [][]byte, s
 		if leader == "" || leader == c.s.cfg.Node || i > 0 && leader != node {
 			return false
 		}
+		if len(row.Target) > 0 && row.Target[0] == c.s.cfg.Node {
+			return false // it may lead already, by a newer state: the old leader would send the client back
+		}
 		node = leader
 	}
 	address := c.s.cfg.Direct(ctx, node)
