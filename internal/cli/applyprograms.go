@@ -95,7 +95,7 @@ func programPath(file, written string) (string, error) {
 
 // isStream reports whether a file that was read is standard input or a pipe, whose directory is not the user's choice.
 func isStream(file string) bool {
-	if file == "-" || file == "/dev/stdin" {
+	if file == "-" || file == "/dev/stdin" || slices.Contains([]string{"/dev/fd", "/proc/self/fd"}, filepath.Dir(file)) {
 		return true
 	}
 

@@ -232,7 +232,7 @@ func volumeRemedy(v *client.Volume) string {
 
 		purpose := "to free the space of a retired copy"
 		if c.Directory == "" && !slices.Contains(v.SilentNodes, c.Node) {
-			purpose = "to remove a retired copy whose directory was not found from the list"
+			purpose = "to forget a retired copy whose directory is gone"
 		}
 		return fmt.Sprintf("%s: paceline volume delete %s --copy %s", purpose, title, c.Node)
 	}
