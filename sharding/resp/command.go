@@ -40,7 +40,7 @@ type exec struct {
 // commands has the table by name. It is never changed.
 var commands = func() map[string]*command {
 	byName := map[string]*command{}
-	for _, list := range [][]command{valueCommands, numberCommands, expiryCommands, shardCommands, watchCommands, scriptCommands} {
+	for _, list := range [][]command{valueCommands, numberCommands, expiryCommands, renameCommands, bitCommands, shardCommands, watchCommands, scriptCommands} {
 		for _, c := range list {
 			byName[c.name] = &c
 		}
