@@ -19,14 +19,16 @@ const (
 	ConditionLogNotApplied ConditionType = "log_not_applied"
 	ConditionStoreClosed   ConditionType = "store_closed"
 	ConditionStoreDamaged  ConditionType = "store_damaged"
+	ConditionMemoryLow     ConditionType = "memory_low"
+	ConditionMemoryFull    ConditionType = "memory_full"
 	ConditionDriverDown    ConditionType = "driver_down"
 	ConditionPortNotOpen   ConditionType = "port_not_open"
 )
 
 // NodeCondition is a fault of a node that is still reachable.
 type NodeCondition struct {
-	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "driver_down"
-	// or "port_not_open".
+	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "memory_low",
+	// "memory_full", "driver_down" or "port_not_open".
 	Type ConditionType `json:"type"`
 	// Subject is the name of the driver, or the number of the port; empty for other types.
 	Subject string `json:"subject,omitempty"`
@@ -42,7 +44,7 @@ const maxConditions = 32
 // conditionTypes are the known types, in the order in which a node's conditions are listed: causes before their effects.
 var conditionTypes = []ConditionType{
 	ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed,
-	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionDiskLow,
+	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow,
 }
 
 // Same reports whether two conditions describe the same fault. Their messages and times may differ.

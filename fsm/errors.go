@@ -27,6 +27,7 @@ const (
 	StaleRevision  = types.StaleRevision
 	KeyReused      = types.KeyReused
 	Exhausted      = types.Exhausted
+	OutOfMemory    = types.OutOfMemory
 	TooLarge       = types.TooLarge
 	NoLeader       = types.NoLeader
 	Unavailable    = types.Unavailable

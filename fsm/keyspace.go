@@ -27,6 +27,16 @@ const (
 	Ring = "ring"
 )
 
+// Which keys an in-memory keyspace evicts. The names are those of Redis.
+const (
+	// NoEviction refuses writes at the limit.
+	NoEviction = "noeviction"
+	// EvictVolatileTTL evicts keys that have a time to live, the soonest to expire first.
+	EvictVolatileTTL = "volatile-ttl"
+	// EvictAllKeysRandom evicts any key.
+	EvictAllKeysRandom = "allkeys-random"
+)
+
 // Limits of keyspaces.
 const (
 	// HashSlots is the number of slots into which keys are hashed: those of Redis
@@ -46,6 +56,7 @@ const (
 	maxReleaseTimeout = time.Hour
 	usualReplicas     = 3
 	maxReplicas       = 5
+	maxQuotaMiB       = 1 << 30
 )
 
 // Keyspace is a set of keys divided into shards. Each shard is either stored by the nodes or owned by an instance
@@ -68,6 +79,12 @@ type Keyspace struct {
 	// InMemory stores the data in memory only. A shard loses its data when all nodes with a replica have stopped or,
 	// with one replica, when its node is down for 10 seconds.
 	InMemory bool `json:"inMemory,omitempty"`
+	// QuotaMiB limits the memory that one copy of all keys and values takes, in MiB. By default only the nodes' memory
+	// limits apply.
+	QuotaMiB int64 `json:"quotaMiB,omitempty"`
+	// Eviction says which keys an in-memory keyspace deletes when memory runs short: "noeviction" (the default: writes
+	// are refused), "volatile-ttl" (those that expire soonest) or "allkeys-random" (any).
+	Eviction string `json:"eviction,omitempty"`
 	// Replication is "primary" (the default: one replica of each shard accepts writes) or "multi" (all replicas accept
 	// writes, and the last write wins).
 	Replication string `json:"replication,omitempty"`
@@ -113,6 +130,9 @@ func (k Keyspace) withDefaults() Keyspace {
 	k.Placement = cmp.Or(k.Placement, Balanced)
 	if k.Replication == Primary {
 		k.Replication = "" // as it was before there was another one
+	}
+	if k.Eviction == NoEviction {
+		k.Eviction = ""
 	}
 	if k.Owners != "" {
 		k.ReleaseTimeout = cmp.Or(k.ReleaseTimeout, usualRelease)
@@ -166,9 +186,22 @@ func (k *Keyspace) validateAt(level int) error {
 	}
 	f.check(d.Strategy == ByDirectory || len(k.Directory) == 0, "directory", "is for the strategy directory")
 	d.checkDirectory(&f)
+	d.checkMemory(&f)
 	d.validateDatabase(&f)
 	return f.err("keyspace", k.Name)
 }
+
+func (k *Keyspace) checkMemory(f *fieldErrors) {
+	f.check(k.QuotaMiB >= 0 && k.QuotaMiB <= maxQuotaMiB, "quotaMiB", "must be between 0 (no quota) and %d", maxQuotaMiB)
+	f.check(k.QuotaMiB == 0 || k.Owners == "", "quotaMiB", "is for keyspaces without owners")
+
+	isKnown := slices.Contains([]string{"", EvictVolatileTTL, EvictAllKeysRandom}, k.Eviction)
+	f.check(isKnown, "eviction", "must be noeviction, volatile-ttl or allkeys-random")
+	f.check(k.Eviction == "" || k.InMemory, "eviction", "is for keyspaces in memory")
+}
+
+// Quota returns the keyspace's quota in bytes; 0 for none.
+func (k *Keyspace) Quota() int64 { return k.QuotaMiB << 20 }
 
 // checkSplits reports the first fault only: there may be thousands, and errors are remembered.
 func (k *Keyspace) checkSplits(f *fieldErrors) {
@@ -236,8 +269,8 @@ func (k *Keyspace) Compare(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// PutKeyspace creates a keyspace, or changes its placement, its release timeout and whether
-// it is frozen. How its keys are divided stays: another division would leave data with the
+// PutKeyspace creates a keyspace, or changes its placement, its release timeout, its quota, its
+// eviction and whether it is frozen. How its keys are divided stays: another division would leave data with the
 // wrong owners.
 type PutKeyspace struct {
 	Keyspace   Keyspace `json:"keyspace"`
@@ -365,7 +398,8 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 	}
 	k.ID, k.CreatedAt, k.UpdatedAt, k.Revision = old.ID, old.CreatedAt, old.UpdatedAt, old.Revision
 	sameDatabase := k.DatabaseNumber() == old.DatabaseNumber()
-	if sameDatabase && k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
+	sameMemory := k.QuotaMiB == old.QuotaMiB && k.Eviction == old.Eviction
+	if sameDatabase && sameMemory && k.Placement == old.Placement && k.ReleaseTimeout == old.ReleaseTimeout && k.Frozen == old.Frozen && k.Replicas == old.Replicas && k.MinInSync == old.MinInSync && k.Grows == old.Grows {
 		return old, nil
 	}
 	k.UpdatedAt = tx.Meta.Time

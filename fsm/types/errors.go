@@ -29,6 +29,8 @@ const (
 	KeyReused Kind = "idempotency_key_reused"
 	// Exhausted is a limit of the cluster that was reached.
 	Exhausted Kind = "exhausted"
+	// OutOfMemory is a write that a node's memory limit or a keyspace's quota has no capacity for.
+	OutOfMemory Kind = "out_of_memory"
 	// TooLarge is a body or command above its size limit.
 	TooLarge Kind = "too_large"
 	// NoLeader means that no quorum could be reached before the deadline.
