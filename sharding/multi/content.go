@@ -15,6 +15,8 @@ import (
 // log has, so that a restart gives the same content.
 type content struct {
 	keys *btree.BTreeG[*Entry]
+	// mortals has the entries that can be forgotten one day: deletions, and after them the values that expire, soonest first.
+	mortals *btree.BTreeG[*Entry]
 	// have says up to where the writes of each origin are here.
 	have marks
 	// me is this copy as an origin; zero before its first write.
@@ -28,14 +30,17 @@ type content struct {
 	recentBytes int
 	since       marks
 
-	bytes   int
-	values  int // with those that have expired
-	mortals int // entries that can be forgotten one day: deletions, and values that expire
+	bytes          int
+	values         int // with those that have expired
+	expiring       int // of the values
+	tombstoneBytes int
+	nextBytes      int
 }
 
 func newContent() content {
 	less := func(a, b *Entry) bool { return a.Key < b.Key }
-	return content{keys: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	options := btree.Options{NoLocks: true}
+	return content{keys: btree.NewBTreeGOptions(less, options), mortals: btree.NewBTreeGOptions(byDeadline, options)}
 }
 
 // kind says what a change does.
@@ -53,6 +58,8 @@ const (
 	again
 	// drop deletes everything.
 	drop
+	// expire forgets the entries up to a horizon that are dead at a time.
+	expire
 )
 
 // Change is one step of a shard's content.
@@ -61,6 +68,9 @@ type Change struct {
 	me      Origin // zero unless this copy is the origin
 	have    marks  // up to where everything is there after the change
 	entries []*Entry
+	// horizon and now are those of expire.
+	horizon replica.Number
+	now     int64
 }
 
 // After returns which records of the log a shard needs after a change that a record has.
@@ -85,17 +95,23 @@ func (c *content) apply(ch Change) {
 	switch ch.kind {
 	case begin:
 		c.next = slices.Clone(ch.entries)
+		c.nextBytes = sizeOf(ch.entries)
 		return
 	case add:
 		c.next = append(c.next, ch.entries...)
+		c.nextBytes += sizeOf(ch.entries)
 		return
 	case drop:
 		*c = newContent()
 		return
+	case expire:
+		c.forgetDead(ch.horizon, ch.now)
+		ch.kind = put // for the marks, which keep a repeated write from bringing back what is forgotten
 	}
 	list := ch.entries
 	if ch.kind != put {
 		list, c.next = append(c.next, list...), nil
+		c.nextBytes = 0
 	}
 	for _, e := range list {
 		// A write that was here before may have been deleted since, and the deletion forgotten.
@@ -134,10 +150,10 @@ func (c *content) newest(key string) *Entry {
 
 func (c *content) set(e *Entry) {
 	old, had := c.keys.Set(e)
-	c.count(e, 1)
 	if had {
-		c.count(old, -1)
+		c.count(old, -1) // first, because both may have the same place in the index
 	}
+	c.count(e, 1)
 }
 
 func (c *content) forget(e *Entry) {
@@ -146,15 +162,18 @@ func (c *content) forget(e *Entry) {
 }
 
 // size is what an entry takes in memory.
-func size(e *Entry) int { return 96 + len(e.Key) + len(e.Value) }
+func size(e *Entry) int { return EntryOverhead + len(e.Key) + len(e.Value) }
 
 func (c *content) count(e *Entry, n int) {
 	c.bytes += n * size(e)
-	if !e.Deleted {
-		c.values += n
+	c.index(e, n)
+	if e.Deleted {
+		c.tombstoneBytes += n * size(e)
+		return
 	}
-	if e.Deleted || e.At != 0 {
-		c.mortals += n
+	c.values += n
+	if e.At != 0 {
+		c.expiring += n
 	}
 }
 
@@ -179,7 +198,11 @@ func walkOver(keys *btree.BTreeG[*Entry], behind string, lacks func(*Entry) bool
 func AppendNote(b []byte, shard replica.ID, ch Change) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, shard.Keyspace), uint64(shard.Shard))
 	b = appendOrigin(append(b, byte(ch.kind)), ch.me)
-	return appendEntries(appendMarks(b, ch.have), ch.entries)
+	b = appendEntries(appendMarks(b, ch.have), ch.entries)
+	if ch.kind == expire {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(ch.horizon)), uint64(ch.now))
+	}
+	return b
 }
 
 // ReadNotes decodes what [AppendNote] has made.
@@ -187,7 +210,10 @@ func ReadNotes(b []byte, take func(replica.ID, Change) error) error {
 	for r := (reader{replica.Reader{B: b}}); len(r.B) > 0; {
 		id := replica.ID{Keyspace: r.Uint(), Shard: int(r.Uint())}
 		ch := Change{kind: kind(r.Uint()), me: r.origin(), have: r.marks(), entries: r.entries()}
-		if r.Bad || ch.kind < put || ch.kind > drop {
+		if ch.kind == expire {
+			ch.horizon, ch.now = replica.Number(r.Uint()), int64(r.Uint())
+		}
+		if r.Bad || ch.kind < put || ch.kind > expire {
 			return errors.New("cannot decode shard change")
 		}
 		if err := take(id, ch); err != nil {

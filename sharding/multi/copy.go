@@ -168,25 +168,24 @@ func (c *Copy) mark(now int64) Change {
 
 // Forget drops the deletions and expired values that nobody needs any more. For the others, it says up to where this copy has made
 // all its writes.
-func (c *Copy) Forget(now int64) {
-	if c.mortals == 0 || !c.Serves() {
+func (c *Copy) Forget(now int64) { c.sweep(now, false) }
+
+// ForgetDurably is [Copy.Forget] with a note in the journal, so that a replay does not pile up what was forgotten. Releases
+// before [fsm.LevelOperations] cannot read that note.
+func (c *Copy) ForgetDurably(now int64) { c.sweep(now, true) }
+
+func (c *Copy) sweep(now int64, durably bool) {
+	c.trimDelivered()
+
+	// While the shard is written anew, the pieces may have a value that only its deletion keeps from coming back in a replay.
+	if c.mortals.Len() == 0 || !c.Serves() || c.clean != nil {
 		return
 	}
-	old, waits := c.horizon(), replica.Number(0)
-	var gone []*Entry
-	c.keys.Scan(func(e *Entry) bool {
-		if e.Live(now) {
-			return true
-		}
-		if e.Number <= old {
-			gone = append(gone, e)
-		} else {
-			waits = max(waits, e.Number)
-		}
-		return true
-	})
-	for _, e := range gone {
-		c.forget(e)
+
+	horizon := c.horizon()
+	forgotten, waits := c.forgetDead(horizon, now)
+	if forgotten > 0 && durably {
+		c.change(Change{kind: expire, have: c.have, horizon: horizon, now: now})
 	}
 	if waits > c.have.of(c.me) {
 		c.change(c.mark(now))
@@ -273,7 +272,7 @@ func (c *Copy) Bytes() int { return c.bytes }
 func (c *Copy) Values() int { return c.values }
 
 // Expiring reports whether any value may have expired.
-func (c *Copy) Expiring() bool { return c.mortals > 0 }
+func (c *Copy) Expiring() bool { return c.mortals.Len() > 0 }
 
 // Newest returns the newest entry of a key; nil if there is none.
 func (c *Copy) Newest(key string) *replica.Entry {

@@ -233,7 +233,7 @@ func (w *world) forget(i int) {
 			had++
 		}
 	}
-	n.copy.Forget(w.now(n))
+	n.copy.ForgetDurably(w.now(n))
 	for _, key := range keys {
 		if n.copy.Newest(key) != nil {
 			had--

@@ -97,6 +97,7 @@ func (c *content) apply(ch Change) {
 			c.table.put(e)
 		}
 		c.table.commit(ch.known)
+		c.table.logged = max(c.table.logged, ch.known)
 	case lead:
 		c.table.epoch = ch.epoch
 	case begin:
@@ -125,6 +126,7 @@ func (c *content) apply(ch Change) {
 	case count:
 		c.table, c.next = c.next, nil
 		c.table.commit(ch.known)
+		c.table.logged = c.table.known
 		c.table.epoch = ch.epoch
 	case drop:
 		c.table, c.next = newTable(), nil
@@ -167,6 +169,7 @@ func (c *content) replay(ch Change) (made bool) {
 		return false
 	}
 	c.apply(ch)
+	c.table.trim(c.table.known, 0) // after a restart, every follower begins with a copy
 	return true
 }
 

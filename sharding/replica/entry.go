@@ -29,10 +29,10 @@ type Entry struct {
 	prev   *Entry // what it replaced, until the entry is committed; nothing else ever changes
 }
 
-// entryOverhead is what an entry costs in memory beside its key and value.
-const entryOverhead = 80
+// EntryOverhead is what an entry costs in memory beside its key and value.
+const EntryOverhead = 80
 
-func (e *Entry) size() int { return entryOverhead + len(e.Key) + len(e.Value) }
+func (e *Entry) size() int { return EntryOverhead + len(e.Key) + len(e.Value) }
 
 // Live reports whether the entry is a value that has not expired.
 func (e *Entry) Live(now int64) bool { return e != nil && !e.Deleted && (e.At == 0 || now < e.At) }

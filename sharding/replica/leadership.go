@@ -52,6 +52,11 @@ type progress struct {
 	sure        Number // and up to here is on disk,
 	seen        uint64 // says an answer by this state
 	told        Number // the commit number that the follower knows
+
+	// These outlast a round of copying: what the next round would be built on, and whether the follower holds an old
+	// table beside a full copy.
+	resumesAt Number
+	replaces  bool
 }
 
 // takeOver begins to lead. What the table holds is sent on, and nothing is read before all who
@@ -165,7 +170,7 @@ func (l *leadership) message(to uint64) *Message {
 	}
 	if p.stage == absent {
 		l.copies++
-		*p = progress{stage: greeted, copy: l.copies, seen: p.seen}
+		*p = progress{stage: greeted, copy: l.copies, seen: p.seen, resumesAt: p.resumesAt, replaces: p.replaces}
 	}
 	m := &Message{
 		kind: hello, shard: l.r.id, epoch: l.r.row.Epoch, from: l.r.store, to: to, copy: p.copy, piece: p.piece,
@@ -203,6 +208,8 @@ func (l *leadership) hear(m *Message) {
 			p.since = 0
 		}
 		p.frozen, p.upTo = l.r.table.clone(l.committed), max(p.at, p.since)
+		p.resumesAt = p.at
+		p.replaces = p.replaces || (p.since == 0 && m.upTo != 0)
 	case m.kind == taken && p.stage == copying && m.piece == p.piece:
 		p.piece++
 		p.behind = p.next
@@ -214,6 +221,7 @@ func (l *leadership) hear(m *Message) {
 		p.upTo = m.upTo
 	case m.kind == acked && p.stage >= copying:
 		p.stage, p.frozen, p.upTo, p.told = streaming, nil, max(p.upTo, m.upTo), m.at
+		p.resumesAt, p.replaces = 0, false
 		if m.seen > p.seen || m.seen == p.seen && m.commit > p.sure {
 			p.sure, p.seen = m.commit, m.seen
 		}

@@ -21,6 +21,8 @@ var rules = []fsmtest.Rule{
 	{Name: "a copy begins with what is committed", File: "leadership.go", With: "l.r.table.clone(l.committed)", Without: "l.r.table.clone(l.r.table.high())"},
 	{Name: "a copy counts when it has all that the leader held when it took over", File: "leadership.go", With: "m.last = m.upTo >= max(l.committed, l.held)", Without: "m.last = true"},
 	{Name: "a copy begins with nothing if the leader has forgotten a deletion", File: "leadership.go", With: "p.since < l.r.table.forgot", Without: "false"},
+	{Name: "a sweep notes which deletions it has forgotten", File: "memory.go", With: "t.forgot = max(t.forgot, e.Number)", Without: "_ = e"},
+	{Name: "a sweep forgets only committed deletions", File: "memory.go", With: "min(upTo, t.known)", Without: "upTo"},
 	{Name: "a copy inherits which deletions are forgotten", File: "replica.go", With: "entries: m.entries, forgot: m.forgot", Without: "entries: m.entries"},
 	{Name: "the cleaner keeps what is not known to be committed", File: "clean.go", With: "r.table.after(c.all.known); len", Without: "r.table.after(r.table.high()); len"},
 	{Name: "a copy needs what it is built on", File: "content.go", With: "n.Copy = n.Table //", Without: "n.Copy = record //"},

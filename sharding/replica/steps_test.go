@@ -343,7 +343,7 @@ func (w *world) plan(shard, set int) {
 	_ = w.do(fsm.PlanReplicas{Term: w.term, Keyspace: "k", Plans: []fsm.ReplicaPlan{p}})
 }
 
-// clean has a node write a part of a shard anew, without deletions.
+// clean has a node forget the deletions of a shard, write a part of it anew without them, or both.
 func (w *world) clean(i, shard int) {
 	n := w.nodes[i]
 	if !n.up || shard >= len(w.shards(w.states[n.view])) {
@@ -356,7 +356,12 @@ func (w *world) clean(i, shard int) {
 			w.counts.deleted++
 		}
 	}
-	r.Clean(math.MaxInt64, w.clock%2 == 0)
+	if w.counts.deleted%2 == 0 {
+		r.Forget(math.MaxInt64, math.MaxUint64)
+	}
+	if w.counts.deleted%4 != 2 {
+		r.Clean(math.MaxInt64, w.clock%2 == 0)
+	}
 	w.settle(i)
 }
 

@@ -9,11 +9,15 @@ import (
 // table has the keys of a shard, as one replica knows them.
 type table struct {
 	keys *btree.BTreeG[*Entry]
+	// deadlines has the values that expire, and after them the tombstones, each in the order of their times.
+	deadlines *btree.BTreeG[*Entry]
 	// near is where the key is that was searched last: it is often the next one to be written.
 	near   btree.PathHint
 	wanted Entry // has the key of a search
 	// known is the number up to which everything is committed, and is here.
 	known Number
+	// logged is the highest known that a replay of the journal arrives at.
+	logged Number
 	// forgot is the newest deletion that is no longer here.
 	forgot Number
 	// epoch is that in which the replica led, or got a whole copy.
@@ -27,11 +31,14 @@ type table struct {
 	bytes       int // of the newest entries
 	values      int // how many of these are no deletions,
 	expiring    int // and how many of those expire
+	// tombstoneBytes and expiringBytes are the parts of bytes that deletions take, and values that expire.
+	tombstoneBytes, expiringBytes int
 }
 
 func newTable() *table {
 	less := func(a, b *Entry) bool { return a.Key < b.Key }
-	return &table{keys: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	options := btree.Options{NoLocks: true}
+	return &table{keys: btree.NewBTreeGOptions(less, options), deadlines: btree.NewBTreeGOptions(byDeadline, options)}
 }
 
 // high is the highest number that the table has seen.
@@ -72,22 +79,25 @@ func (t *table) put(e *Entry) {
 
 func (t *table) set(e *Entry) (old *Entry) {
 	old, had := t.keys.SetHint(e, &t.near)
-	t.count(e, 1)
 	if had {
-		t.count(old, -1)
+		t.count(old, -1) // first, because both may have the same place in the index
 	}
+	t.count(e, 1)
 	return old
 }
 
 // count notes that an entry has become the newest of its key, or is it no longer (-1).
 func (t *table) count(e *Entry, n int) {
 	t.bytes += n * e.size()
+	t.index(e, n)
 	if e.Deleted {
+		t.tombstoneBytes += n * e.size()
 		return
 	}
 	t.values += n
 	if e.At != 0 {
 		t.expiring += n
+		t.expiringBytes += n * e.size()
 	}
 }
 
@@ -151,7 +161,9 @@ func (t *table) trim(to Number, most int) {
 		t.recentBytes -= t.recent[n].size()
 		t.from = t.recent[n].Number
 	}
-	if t.recent = t.recent[n:]; n > 0 && len(t.recent) < cap(t.recent)/4 {
+	clear(t.recent[:n]) // or the array would keep replaced values alive
+	t.recent = t.recent[n:]
+	if n > 0 && len(t.recent) < cap(t.recent)/4 {
 		t.recent = slices.Clone(t.recent) // let go of the array
 	}
 }
@@ -161,6 +173,7 @@ func (t *table) trim(to Number, most int) {
 func (t *table) clone(to Number) *table {
 	c := *t
 	c.keys, c.recent = t.keys.Copy(), slices.Clip(t.recent)
+	c.deadlines = t.deadlines.Copy()
 	c.undo(to)
 	c.recent, c.recentBytes, c.pending, c.from = nil, 0, 0, to
 	return &c

@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"math"
+	"slices"
+)
+
+// Size is what a replica takes in memory.
+type Size struct {
+	// Values counts those that have expired and are not deleted yet, too. Expiring is how many have a time to live.
+	Values, Expiring int
+	// Bytes is what the newest entries take. TombstoneBytes and ExpiringBytes are parts of it.
+	Bytes, TombstoneBytes, ExpiringBytes int
+	// IncomingBytes is by how much a copy under way has outgrown that.
+	IncomingBytes int
+	// HistoryBytes is what the committed entries take that are kept in order for replicas that lag. Some of them are in Bytes.
+	HistoryBytes int
+}
+
+// Size returns what the replica takes in memory.
+func (r *Replica) Size() Size {
+	t := r.table
+	size := Size{
+		Values: t.values, Expiring: t.expiring,
+		Bytes: t.bytes, TombstoneBytes: t.tombstoneBytes, ExpiringBytes: t.expiringBytes, HistoryBytes: t.recentBytes - t.pending,
+	}
+	if r.next != nil && r.cleaner == nil {
+		size.IncomingBytes = max(0, r.next.bytes-t.bytes)
+	}
+	return size
+}
+
+// byDeadline sorts values before tombstones, and each by their time.
+func byDeadline(a, b *Entry) bool {
+	switch {
+	case a.Deleted != b.Deleted:
+		return b.Deleted
+	case a.At != b.At:
+		return a.At < b.At
+	}
+	return a.Key < b.Key
+}
+
+// index adds an entry to the deadlines if it has one, or removes it (-1).
+func (t *table) index(e *Entry, n int) {
+	switch {
+	case !e.Deleted && e.At == 0:
+	case n > 0:
+		t.deadlines.Set(e)
+	default:
+		t.deadlines.Delete(e)
+	}
+}
+
+// ScanExpiring yields the newest values that have a time to live, the soonest to expire first. They may not be committed.
+func (r *Replica) ScanExpiring(yield func(*Entry) bool) {
+	r.table.deadlines.Scan(func(e *Entry) bool { return !e.Deleted && yield(e) })
+}
+
+// ScanAround yields each of the newest values once. It begins at a place that pick chooses from 0 to n-1, and wraps around.
+func (r *Replica) ScanAround(pick func(n int) int, yield func(*Entry) bool) {
+	keys := r.table.keys
+	if keys.Len() == 0 {
+		return
+	}
+
+	first, _ := keys.GetAt(pick(keys.Len()))
+	more := true
+	visit := func(e *Entry) bool {
+		more = e.Deleted || yield(e)
+		return more
+	}
+
+	keys.Ascend(first, visit)
+	if more {
+		keys.Scan(func(e *Entry) bool { return e != first && visit(e) })
+	}
+}
+
+// Forget drops the committed tombstones up to a number that are older than a time. It stops after as many as a
+// message has, and reports whether it did. A follower that has not seen one of them then needs a full copy.
+//
+// The journal does not record which are gone: a replay brings them back together with the lower mark of what was forgotten.
+func (r *Replica) Forget(before int64, upTo Number) (more bool) {
+	if r.cleaner != nil { // it is about to replace the table
+		return false
+	}
+
+	t := r.table
+	more = t.forget(before, upTo, r.limits.Entries) == r.limits.Entries
+	if t.forgot > t.logged {
+		// After a restart the replica must know that it has seen them, or it would need a full copy itself.
+		r.change(Change{kind: put, known: t.known})
+	}
+	return more
+}
+
+// ForgetReplayed drops all committed tombstones during a replay. A journal may hold more of them than fit into memory.
+func (r *Replica) ForgetReplayed() { r.table.forget(math.MaxInt64, math.MaxUint64, math.MaxInt) }
+
+// forget drops some committed tombstones, and returns how many.
+func (t *table) forget(before int64, upTo Number, most int) int {
+	if t.tombstoneBytes == 0 {
+		return 0
+	}
+
+	var old []*Entry
+	t.deadlines.Ascend(&Entry{Deleted: true}, func(e *Entry) bool {
+		if e.At < before && e.Number <= min(upTo, t.known) {
+			old = append(old, e)
+		}
+		return e.At < before && len(old) < most
+	})
+
+	for _, e := range old {
+		t.keys.Delete(e)
+		t.count(e, -1)
+		t.forgot = max(t.forgot, e.Number)
+	}
+	return len(old)
+}
+
+// CopyPoint returns the number above which copies under way need all tombstones. Without those, a copy that takes a
+// second round would begin with nothing again, and in a busy shard would never end.
+func (r *Replica) CopyPoint() Number {
+	point := Number(math.MaxUint64)
+	if r.lead == nil {
+		return point
+	}
+
+	for _, p := range r.lead.followers {
+		if p.stage != streaming && p.resumesAt != 0 {
+			point = min(point, p.resumesAt)
+		}
+	}
+	return point
+}
+
+// Replaces reports whether a store that is not in sync gets a full copy, beside which it keeps what it had until the end.
+func (r *Replica) Replaces(store uint64) bool {
+	if r.lead == nil || slices.Contains(r.row.InSync, store) {
+		return false
+	}
+
+	p := r.lead.followers[store]
+	return p != nil && p.replaces && p.stage != streaming
+}
+
+// DropHistory frees the committed entries that are kept for followers that lag. These then need another round of copying.
+func (r *Replica) DropHistory() { r.trim(r.table.known) }
