@@ -34,14 +34,17 @@ type Cluster interface {
 }
 
 // Coordinator keeps the shards of all keyspaces with living instances, in equal parts. It
-// runs on the leader and remembers nothing: all that it decides by is in the state.
+// runs on the leader and remembers nothing: it decides by the state, and by the memory that nodes report.
 type Coordinator struct {
 	cluster Cluster
 	log     *slog.Logger
+	memory  MemoryReporter // nil for no limits
 }
 
 // NewCoordinator returns a coordinator.
-func NewCoordinator(c Cluster, log *slog.Logger) *Coordinator { return &Coordinator{c, log} }
+func NewCoordinator(c Cluster, log *slog.Logger) *Coordinator {
+	return &Coordinator{cluster: c, log: log}
+}
 
 // Run places shards until ctx ends, which gives nil, or until the log is at a later term,
 // which gives an error.
@@ -70,12 +73,13 @@ func (c *Coordinator) Run(ctx context.Context, term uint64) error {
 // nothing happens.
 func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since time.Time) (wait time.Duration, err error) {
 	wait = planEvery
+	capacity := sync.OnceValue(func() *Capacity { return NewCapacity(s, c.memory.NodeMemory(ctx, s)) })
 	for _, k := range s.Keyspaces.All() {
 		var commands []fsm.Command
 		var wake time.Time
 		if k.Owners == "" {
 			var plans []fsm.ReplicaPlan
-			plans, wake = PlanReplicas(s, k, c.cluster.Now())
+			plans, wake = c.planReplicas(s, k, capacity)
 			for part := range slices.Chunk(plans, plansAtOnce) {
 				commands = append(commands, fsm.PlanReplicas{Term: term, Keyspace: k.Name, Plans: part})
 			}

@@ -33,16 +33,17 @@ func markFaulty(hosts []*host, s *fsm.State, k *fsm.Keyspace, now, wake time.Tim
 // evict replaces evicted hosts by fit ones, in each shard for which there is one. The shard's leader drops
 // the old replica only after the new one has caught up.
 func (p *placement) evict() {
-	for _, on := range p.shards {
+	for n, on := range p.shards {
 		for at, old := range on {
 			if !old.evicted {
 				continue
 			}
-			next := p.bestAddition(slices.Delete(slices.Clone(on), at, at+1))
+			next := p.bestAddition(n, slices.Delete(slices.Clone(on), at, at+1))
 			if next == nil {
 				break
 			}
 
+			p.reserve(next, n)
 			on[at] = next
 			old.copies--
 			next.copies++
@@ -56,9 +57,9 @@ func (p *placement) evict() {
 
 // keepLength adds faulty hosts to a shard's target if it would otherwise be shorter than it was. That happens when a
 // node leaves and only faulty ones could take its place. The leaving node then keeps its copy until they have caught up.
-func (p *placement) keepLength(target []string, had int) []string {
+func (p *placement) keepLength(shard int, target []string, had int) []string {
 	for _, h := range p.hosts {
-		if h.faulty && len(target) < min(had, p.wanted) && !slices.Contains(target, h.name) {
+		if h.faulty && len(target) < min(had, p.wanted) && !slices.Contains(target, h.name) && p.claim(h, shard) {
 			target = append(target, h.name)
 		}
 	}

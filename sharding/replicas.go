@@ -28,12 +28,18 @@ type host struct {
 // plan again if nothing happens until then (zero for never). Replicas are on nodes of different zones if
 // there are enough; every node has as many as the others, and leads as many; no more move than must.
 func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.ReplicaPlan, wake time.Time) {
+	return PlanReplicasWithin(s, k, now, nil)
+}
+
+// PlanReplicasWithin is [PlanReplicas] that adds replicas only where there is capacity; nil for no limits. A lack of
+// capacity never takes a replica away.
+func PlanReplicasWithin(s *fsm.State, k *fsm.Keyspace, now time.Time, capacity *Capacity) (plans []fsm.ReplicaPlan, wake time.Time) {
 	hosts, wake := hostsOf(s, now)
 	wake = markFaulty(hosts, s, k, now, wake)
 	if !slices.ContainsFunc(hosts, func(h *host) bool { return h.fit }) {
 		return nil, wake
 	}
-	p := placement{hosts: hosts, wanted: min(k.Replicas, len(hosts))}
+	p := placement{keyspace: k, capacity: capacity, hosts: hosts, wanted: min(k.Replicas, len(hosts))}
 	rows := s.ReplicasOf(k.Name)
 	for _, row := range rows {
 		p.take(row.Target)
@@ -56,7 +62,8 @@ func PlanReplicas(s *fsm.State, k *fsm.Keyspace, now time.Time) (plans []fsm.Rep
 			target = append(target, h.name)
 		}
 		target = withSpares(s, k, target, row.Target, now)
-		target = p.keepLength(target, len(row.Target))
+		target = p.keepLength(n, target, len(row.Target))
+		target = p.keepUnreplaced(target, row)
 		if !slices.Equal(target, row.Target) {
 			plans = append(plans, fsm.ReplicaPlan{Shard: n, Version: row.Version, Target: target})
 		}
@@ -86,9 +93,11 @@ func hostsOf(s *fsm.State, now time.Time) (hosts []*host, wake time.Time) {
 
 // placement is where shards should be, the leader first.
 type placement struct {
-	hosts  []*host
-	wanted int
-	shards [][]*host
+	keyspace *fsm.Keyspace
+	capacity *Capacity // nil for no limits
+	hosts    []*host
+	wanted   int
+	shards   [][]*host
 }
 
 // take adds a shard as it was planned before, without the nodes that are gone.
@@ -125,10 +134,11 @@ func zones(on []*host) int {
 func (p *placement) fill() {
 	for n, on := range p.shards {
 		for len(on) < p.wanted {
-			best := p.bestAddition(on)
+			best := p.bestAddition(n, on)
 			if best == nil {
 				break
 			}
+			p.reserve(best, n)
 			best.copies++
 			if len(on) == 0 {
 				best.leads++
@@ -139,11 +149,11 @@ func (p *placement) fill() {
 	}
 }
 
-// bestAddition returns the fit host that adds most zones to a shard's hosts and has the fewest replicas; nil for none.
-func (p *placement) bestAddition(on []*host) (best *host) {
+// bestAddition returns the fit host with capacity that adds most zones to a shard's hosts and has the fewest replicas; nil for none.
+func (p *placement) bestAddition(shard int, on []*host) (best *host) {
 	spread := 0
 	for _, h := range p.hosts {
-		if !h.fit || slices.Contains(on, h) {
+		if !h.fit || slices.Contains(on, h) || !p.fits(h, shard, p.fillPercent(len(on))) {
 			continue
 		}
 		z := zones(append(slices.Clip(on), h))
@@ -180,7 +190,7 @@ func (p *placement) move(from, to *host) bool {
 	best := -1
 	for n, on := range p.shards {
 		at := slices.Index(on, from)
-		if at < 0 || slices.Contains(on, to) {
+		if at < 0 || slices.Contains(on, to) || !p.fits(to, n, rebalancePercent) {
 			continue
 		}
 		next := slices.Clone(on)
@@ -199,6 +209,7 @@ func (p *placement) move(from, to *host) bool {
 	at := slices.Index(on, from)
 	on[at] = to
 	p.shards[best] = on
+	p.reserve(to, best)
 	from.copies--
 	to.copies++
 	if at == 0 {
@@ -250,7 +261,7 @@ func (p *placement) ring(keyspace string) {
 				if h.faulty && (h.evicted || !slices.Contains(p.shards[n], h)) {
 					continue
 				}
-				if len(on) < p.wanted && !slices.Contains(on, h) && (!apart || zones(append(slices.Clip(on), h)) > len(on)) {
+				if len(on) < p.wanted && !slices.Contains(on, h) && (!apart || zones(append(slices.Clip(on), h)) > len(on)) && p.claim(h, n) {
 					on = append(on, h)
 				}
 			}
@@ -262,6 +273,19 @@ func (p *placement) ring(keyspace string) {
 		}
 		p.shards[n] = on
 	}
+}
+
+// claim reports whether a host has a shard already or has capacity for it, which is then reserved.
+func (p *placement) claim(h *host, shard int) bool {
+	if slices.Contains(p.shards[shard], h) {
+		return true
+	}
+	if !p.fits(h, shard, p.fillPercent(len(p.shards[shard]))) {
+		return false
+	}
+
+	p.reserve(h, shard)
+	return true
 }
 
 // ReplaceLeaders returns the changes by which other stores lead the shards of a keyspace whose leader cannot be

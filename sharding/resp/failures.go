@@ -22,6 +22,9 @@ func appendProblem(b []byte, err error) []byte {
 	if isRefusal(err) {
 		code = "CLUSTERDOWN"
 	}
+	if store.IsOutOfMemory(err) {
+		code = "OOM"
+	}
 	x := &exec{}
 	x.fail("%s %v", code, err)
 	return append(b, x.out...)

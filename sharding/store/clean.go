@@ -13,11 +13,6 @@ const (
 	spareLog = 64 << 20
 	// maxCleaned is how many shards are written anew before the log is shortened.
 	maxCleaned = 64
-	// keepDeletions is how long deletions are remembered, so that a node that was away needs no whole copy.
-	keepDeletions = 10 * time.Minute
-	// In each second one of so many shards loses the values that have expired, a limited number at once.
-	sweepRounds = 10
-	maxSwept    = 1000
 )
 
 // clean keeps the log at twice the size of what is live: it writes the shards anew of which the log has
@@ -90,32 +85,5 @@ func (e *engine) trim(ctx context.Context) {
 	}
 	if err := e.disk.DropBefore(keep); err != nil {
 		e.log.Warn("cannot truncate the store's log", "error", err)
-	}
-}
-
-// sweep deletes values that have expired and that nobody reads.
-func (e *engine) sweep(ctx context.Context) {
-	for round := 0; async.Sleep(ctx, time.Second); round++ {
-		now := e.cluster.Now()
-		e.each(func(s *shard) {
-			if s.multi != nil && s.id.Shard%sweepRounds == round%sweepRounds {
-				s.multi.Seen(e.seen.Load().Revision())
-				s.multi.Forget(now.UnixMilli())
-			}
-			if s.id.Shard%sweepRounds != round%sweepRounds || !s.Leads() || !s.Expiring() || s.writesPaused() {
-				return
-			}
-			tx := s.begin(now, false)
-			s.Scan("", func(entry *Entry) bool {
-				if !entry.Live(tx.now) {
-					tx.Get(entry.Key)
-				}
-				return len(tx.writes) < maxSwept
-			})
-			if len(tx.writes) > 0 {
-				s.Write(tx.writes...)
-				e.spread(s)
-			}
-		})
 	}
 }

@@ -30,6 +30,8 @@ type identity struct {
 	Store string `json:"store"`
 	// Opened is the process that has opened it last.
 	Opened uint64 `json:"opened"`
+	// Inherited is how many bytes the store held when a release with a memory limit first opened it, and at least 1.
+	Inherited int64 `json:"inherited,omitempty"`
 }
 
 // The time between two attempts to attach a store.
@@ -49,6 +51,7 @@ type shard struct {
 	needs    replica.Needs
 	progress progress
 	meter    meter
+	account  account     // what it adds to the memory in use
 	held     time.Time   // since when it takes no writes, if it does not; see [Store.Split]
 	leads    atomic.Bool // as Leads says, for those without the lock
 	active   bool        // it is in the list of those that may have something to do
@@ -56,6 +59,7 @@ type shard struct {
 
 // Note implements [replica.Journal].
 func (s *shard) Note(_ replica.ID, c replica.Change) uint64 {
+	s.recount()
 	if s.keyspace != nil && s.keyspace.InMemory {
 		return 0
 	}
@@ -79,6 +83,7 @@ type engine struct {
 	self     identity
 	number   uint64 // of the store
 	writer   *writer
+	memory   *memory
 	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
 	seeing   sync.Mutex                // while seen moves on
 
@@ -105,6 +110,7 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), bans: map[uint64]banned{},
 		fresh: fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
+	e.memory = newMemory()
 	e.seen.Store(fsm.NewState())
 	first, last := disk.Bounds()
 	for at := first; at <= last && last > 0; at++ {
@@ -116,6 +122,7 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 			return nil, fmt.Errorf("reading record %d of the store: %w", at, err)
 		}
 	}
+	e.setLimit(cfg)
 	return e, nil
 }
 
@@ -130,6 +137,7 @@ func (e *engine) replay(record []byte, at uint64) error {
 				e.divide(s, parts, func(to []*replica.Replica) { s.ReplaySplit(c, to) })
 			} else if s.Replay(c) {
 				s.needs = s.needs.After(c, at)
+				s.ForgetReplayed()
 			}
 			return nil
 		})
@@ -145,7 +153,7 @@ func (e *engine) make(id replica.ID) *shard {
 	defer e.mu.Unlock()
 	s := e.shards[id]
 	if s == nil {
-		s = &shard{id: id, w: e.writer}
+		s = &shard{id: id, w: e.writer, account: e.memory.open(id.Keyspace)}
 		s.empty()
 		e.shards[id] = s
 	}
@@ -233,6 +241,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	e.wg.Go(func() { e.tendMulti(ctx) })
 	e.wg.Go(func() { e.clean(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })
+	e.wg.Go(func() { e.pollUsage(ctx) })
 	return <-failed
 }
 

@@ -125,6 +125,7 @@ func (e *engine) exchange(ctx context.Context, l *link) error { return e.send(ct
 // hands the answers back.
 func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 	list, store := l.take(), e.storeOn(l.node)
+	list = l.deferReplacements(list, store)
 	buffer := buffers.Get().(*[]byte)
 	b := (*buffer)[:0]
 	defer func() {

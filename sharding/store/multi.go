@@ -36,7 +36,10 @@ func (m *merged) Committed(key string) *Entry { return m.Newest(key) }
 func (m *merged) Pending() (bytes int) { return 0 }
 
 // Note implements [multi.Journal].
-func (j multiJournal) Note(_ replica.ID, ch multi.Change) uint64 { return j.w.noteMulti(j.shard, ch) }
+func (j multiJournal) Note(_ replica.ID, ch multi.Change) uint64 {
+	j.recount()
+	return j.w.noteMulti(j.shard, ch)
+}
 
 type multiJournal struct{ *shard }
 
@@ -52,6 +55,7 @@ func (e *engine) replayMulti(record []byte, at uint64) error {
 		s := e.make(id)
 		s.merge()
 		s.multi.Replay(ch)
+		s.multi.DropHistory()
 		s.needs = ch.After(s.needs, at)
 		return nil
 	})
@@ -269,6 +273,7 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
 	tx := s.begin(e.cluster.Now(), r.reads())
 	b := begun{request: r, reply: r.apply(tx, e.commands), tx: tx, merged: true}
 	b.limit()
+	e.admit(s, &b)
 	if len(tx.writes) > 0 {
 		s.multi.Seen(e.seen.Load().Revision())
 		s.multi.WriteAfter(tx.now, r.floor, tx.writes...)

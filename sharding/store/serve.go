@@ -127,6 +127,7 @@ func (e *engine) begin(ctx context.Context, r *request, newest bool) begun {
 		}
 		s.mu.Unlock()
 	}
+	e.awaitEviction(ctx, s)
 	if leads, err := e.lockForWrite(ctx, s); err != nil {
 		return begun{request: r, reply: reply{err: err}}
 	} else if !leads {
@@ -143,9 +144,11 @@ func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
 	}
 	tx := s.begin(e.cluster.Now(), onlyReads)
 	b := begun{request: r, reply: r.apply(tx, e.commands), claim: s.claim(), tx: tx}
-	if b.limit(); onlyReads {
+	b.limit()
+	if onlyReads {
 		return b
 	}
+	e.admit(s, &b)
 	if len(tx.writes) == 0 { // what was read may not be committed yet
 		b.done = make(chan bool, 1)
 		s.WaitSettled(tx.read, b.done)

@@ -36,6 +36,7 @@ func (e *engine) split(k *fsm.Keyspace) {
 		s.mu.Lock()
 		if _, high := s.Has(); high == 0 {
 			s.Retire()
+			s.recount()
 			e.drop(s.id)
 		} else {
 			c := replica.Split(s.id, k)
@@ -56,8 +57,10 @@ func (e *engine) divide(s *shard, ids []replica.ID, split func([]*replica.Replic
 	split(to)
 	for _, p := range parts {
 		p.needs.Table = cmp.Or(s.needs.Table, p.needs.Table) // what the whole shard needs is the oldest
+		p.recount()
 		p.mu.Unlock()
 	}
+	s.recount()
 	e.drop(s.id)
 }
 

@@ -65,6 +65,10 @@ type Config struct {
 	Logger *slog.Logger
 	// SpareLog is how many bytes the log may have beside twice those of the values; 64 MiB when 0.
 	SpareLog int64
+	// MemoryLimit is how many bytes the replicas on this node may take before writes to them are refused; 0 for no limit.
+	MemoryLimit int64
+	// MaxInheritedLimit is how far the limit is raised for data that was written by a release without limits.
+	MaxInheritedLimit int64
 }
 
 // Commands carries out requests of another protocol, each in one shard.
@@ -119,6 +123,7 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callMulti, s.serveMulti)
 	cfg.Cluster.Handle(callBehind, s.serveBehind)
 	cfg.Cluster.Handle(callLoad, s.serveLoad)
+	cfg.Cluster.Handle(callUsage, s.serveUsage)
 	cfg.Cluster.Handle(callCopies, s.serveCopies)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
 		e := s.engine.Load()

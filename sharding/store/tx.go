@@ -2,6 +2,7 @@ package store
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/sharding/replica"
@@ -66,7 +67,7 @@ func (tx *Tx) Get(key string) *Entry {
 		return nil
 	}
 	if !e.Deleted && !e.Live(tx.now) { // the next leader's clock may be behind
-		tx.write(&Entry{Key: key, Deleted: true, At: tx.now})
+		tx.write(tombstone(key, tx.now))
 		return nil
 	}
 	return live(e)
@@ -129,7 +130,31 @@ func (tx *Tx) Put(key, value string, expires int64) *Entry {
 // Delete deletes a key that has a value.
 func (tx *Tx) Delete(key string) *Entry {
 	tx.changed = true
-	return tx.write(&Entry{Key: key, Deleted: true, At: tx.now})
+	return tx.write(tombstone(key, tx.now))
+}
+
+// tombstone returns the deletion of a key. It copies the key, which may share its allocation with the deleted value.
+func tombstone(key string, now int64) *Entry {
+	return &Entry{Key: strings.Clone(key), Deleted: true, At: now}
+}
+
+// maxPinned is how many bytes of a request an entry may keep alive beside its key and value.
+const maxPinned = 32
+
+// detach copies the keys and values that are a small part of a request's text, so that they do not keep all of it in memory.
+func (tx *Tx) detach(requestBytes int) {
+	for _, e := range tx.writes {
+		if e.Deleted || requestBytes <= len(e.Key)+len(e.Value)+maxPinned {
+			continue
+		}
+
+		if e.Value == "" { // a concatenation would return the key itself
+			e.Key, e.Value = strings.Clone(e.Key), ""
+		} else {
+			both := e.Key + e.Value
+			e.Key, e.Value = both[:len(e.Key)], both[len(e.Key):]
+		}
+	}
 }
 
 // Cancel takes back what the request has written.

@@ -2,6 +2,7 @@
 package storetest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -95,6 +96,7 @@ func New(t *testing.T, commands store.Commands, names ...string) *World {
 	ctx, cancel := context.WithCancel(context.Background())
 	w.cancel = cancel
 	c := sharding.NewCoordinator(w, slog.New(slog.DiscardHandler))
+	c.LimitByMemory(w)
 	w.jobs.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
 	w.jobs.Go(func() { _ = c.ReplaceLostLeaders(w)(ctx, fsmtest.Term) })
 	return w
@@ -124,6 +126,16 @@ func (w *World) Serves(ctx context.Context, node string) bool {
 	return false
 }
 
+// NodeMemory implements [sharding.MemoryReporter].
+func (w *World) NodeMemory(ctx context.Context, s *fsm.State) map[string]sharding.NodeMemory {
+	for _, n := range w.Nodes() {
+		if n.Cut.Load() == nil {
+			return n.Store.NodeMemory(ctx, s)
+		}
+	}
+	return nil
+}
+
 // Start begins a process of a node with a disk.
 func (w *World) Start(name string, d *Disk) *Node {
 	w.mu.Lock()
@@ -133,7 +145,9 @@ func (w *World) Start(name string, d *Disk) *Node {
 	w.mu.Unlock()
 	before := w.State().Revision()
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
-	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: 1})
+	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: 1,
+		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit,
+	})
 	w.mu.Lock()
 	w.nodes[name] = n
 	w.mu.Unlock()
@@ -236,6 +250,9 @@ func (n *Node) WaitIndex(ctx context.Context, index uint64) (*fsm.State, error) 
 
 // Disk is a log in memory, which outlives the processes.
 type Disk struct {
+	// MemoryLimit and MaxInheritedLimit are those of the next process that starts with the disk.
+	MemoryLimit, MaxInheritedLimit int64
+
 	mu      sync.Mutex
 	first   uint64
 	records [][]byte
@@ -256,6 +273,17 @@ func (d *Disk) Append(records [][]byte) error {
 		d.bytes += int64(len(r))
 	}
 	return nil
+}
+
+// Replace replaces a text in all records, to make the log of another release.
+func (d *Disk) Replace(old, with string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	for i, r := range d.records {
+		d.records[i] = bytes.ReplaceAll(r, []byte(old), []byte(with))
+		d.bytes += int64(len(d.records[i]) - len(r))
+	}
 }
 
 // Bounds implements [store.Log].

@@ -1,0 +1,171 @@
+package sharding
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const (
+	// A plan fills a node's memory to rebalancePercent of its limit to even out counts, to repairPercent to restore
+	// a replica, and wholly only for a shard that would otherwise accept no writes.
+	rebalancePercent = 80
+	repairPercent    = 90
+	// askAgainAfter is when to plan again if a node has not reported its memory.
+	askAgainAfter = 2 * time.Second
+)
+
+// NodeMemory is what a node reports about the memory of its store.
+type NodeMemory struct {
+	// Bytes counts against Limit, which is 0 for none.
+	Bytes, Limit int64
+	// Shards has the bytes of each replica that is not empty, by keyspace and shard.
+	Shards map[string]map[int]int64
+}
+
+// MemoryReporter knows the memory of the nodes' stores.
+type MemoryReporter interface {
+	// NodeMemory returns the reports of the nodes that respond within a short time.
+	NodeMemory(ctx context.Context, s *fsm.State) map[string]NodeMemory
+}
+
+// Capacity is the memory that plans may still fill. The plans that are made with it use it up.
+type Capacity struct {
+	state   *fsm.State
+	reports map[string]NodeMemory
+	// planned is what each node will hold once all planned copies have arrived.
+	planned map[string]int64
+	// lacksReport is set once a replica was not placed because a node has not reported.
+	lacksReport bool
+}
+
+// NewCapacity returns the capacity that is left beside the copies which a state has planned.
+func NewCapacity(s *fsm.State, reports map[string]NodeMemory) *Capacity {
+	c := &Capacity{state: s, reports: reports, planned: map[string]int64{}}
+	for node, r := range reports {
+		c.planned[node] = r.Bytes
+	}
+
+	for name, k := range s.Keyspaces.All() {
+		if k.Owners != "" {
+			continue
+		}
+		for shard, row := range s.ReplicasOf(name) {
+			for _, node := range row.Target {
+				bytes, _ := c.need(name, shard, node)
+				c.planned[node] += bytes
+			}
+		}
+	}
+	return c
+}
+
+// need returns what a node lacks of a shard. That is unknown if only nodes have the shard that are up and have not reported.
+func (c *Capacity) need(keyspace string, shard int, node string) (bytes int64, known bool) {
+	row, _ := c.state.ReplicasAt(keyspace, shard)
+
+	hasReport, hasSilent := false, false
+	for _, store := range row.InSync {
+		holder := c.state.NodeWith(store)
+		report, reported := c.reports[holder]
+		n, exists := c.state.Nodes.Get(holder)
+
+		bytes = max(bytes, report.Shards[keyspace][shard])
+		hasReport = hasReport || reported
+		hasSilent = hasSilent || (!reported && exists && n.State != fsm.NodeStateDown)
+	}
+	return max(0, bytes-c.reports[node].Shards[keyspace][shard]), hasReport || !hasSilent
+}
+
+// fits reports whether a host stays within a percentage of its limit with a shard. An empty shard fits anywhere.
+func (p *placement) fits(h *host, shard int, percent int64) bool {
+	c := p.capacity
+	if c == nil {
+		return true
+	}
+
+	bytes, known := c.need(p.keyspace.Name, shard, h.name)
+	if known && bytes == 0 {
+		return true
+	}
+
+	report, reported := c.reports[h.name]
+	if !known || !reported {
+		c.lacksReport = true
+		return false
+	}
+	return report.Limit == 0 || (c.planned[h.name]+bytes)*100 <= report.Limit*percent
+}
+
+// fillPercent returns how full a host may get for a shard that has some replicas.
+func (p *placement) fillPercent(replicas int) int64 {
+	switch {
+	case replicas < p.keyspace.MinInSync:
+		return 100
+	case replicas < p.wanted:
+		return repairPercent
+	}
+	return rebalancePercent
+}
+
+// reserve counts a shard against the capacity of a host that is to get it.
+func (p *placement) reserve(h *host, shard int) {
+	if p.capacity != nil {
+		bytes, _ := p.capacity.need(p.keyspace.Name, shard, h.name)
+		p.capacity.planned[h.name] += bytes
+	}
+}
+
+// keepUnreplaced fills up a shard's new target with the leaving nodes for whose replicas no other node has capacity.
+// The shard's leader would drop those replicas otherwise.
+func (p *placement) keepUnreplaced(target []string, row fsm.Replicas) []string {
+	if p.capacity == nil {
+		return target
+	}
+
+	s := p.capacity.state
+	for _, name := range row.Target {
+		n, exists := s.Nodes.Get(name)
+		store, hasStore := s.StoreOn(name)
+		isUsable := exists && hasStore && n.State != fsm.NodeStateDown && slices.Contains(row.InSync, store.Number)
+		if isUsable && len(target) < p.wanted && !slices.Contains(target, name) {
+			target = append(target, name)
+		}
+	}
+
+	if len(target) == 0 {
+		return row.Target
+	}
+	return target
+}
+
+// copiesData reports whether plans give a node a shard that may have data.
+func copiesData(s *fsm.State, k *fsm.Keyspace, plans []fsm.ReplicaPlan) bool {
+	return slices.ContainsFunc(plans, func(plan fsm.ReplicaPlan) bool {
+		row, _ := s.ReplicasAt(k.Name, plan.Shard)
+		isNew := func(node string) bool { return !slices.Contains(row.Target, node) }
+		return len(row.InSync) > 0 && slices.ContainsFunc(plan.Target, isNew)
+	})
+}
+
+// LimitByMemory has the coordinator put replicas only on nodes that have the memory for them. Call it before [Coordinator.Run].
+func (c *Coordinator) LimitByMemory(r MemoryReporter) { c.memory = r }
+
+// planReplicas plans a keyspace, and asks for the capacity only if data would be copied. Nodes of earlier releases
+// have no limits.
+func (c *Coordinator) planReplicas(s *fsm.State, k *fsm.Keyspace, capacity func() *Capacity) ([]fsm.ReplicaPlan, time.Time) {
+	now := c.cluster.Now()
+	plans, wake := PlanReplicas(s, k, now)
+	if c.memory == nil || s.Level() < fsm.LevelOperations || !copiesData(s, k, plans) {
+		return plans, wake
+	}
+
+	plans, wake = PlanReplicasWithin(s, k, now, capacity())
+	again := c.cluster.Now().Add(askAgainAfter)
+	if capacity().lacksReport && (wake.IsZero() || again.Before(wake)) {
+		wake = again
+	}
+	return plans, wake
+}

@@ -1,0 +1,136 @@
+package store
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/multi"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// WarnPercent is the share of a limit or a quota from which memory counts as low.
+const WarnPercent = 80
+
+// blindDeletePercent is the share of a node's limit from which even a deletion is refused if it takes memory. That is
+// one of an absent key in a multi keyspace.
+const blindDeletePercent = 110
+
+// IsOutOfMemory reports whether a write was refused because of a node's memory limit or a keyspace's quota. It has changed
+// nothing in its shard.
+func IsOutOfMemory(err error) bool { return fsm.KindOf(err) == fsm.OutOfMemory }
+
+// admit cancels a request that would grow a shard for which there is no capacity. The caller has the shard's lock, and
+// writes what is left of the request.
+func (e *engine) admit(s *shard, b *begun) {
+	if len(b.tx.writes) == 0 {
+		return
+	}
+
+	growth := s.growth(b.tx)
+	err := e.refusal(s, growth)
+	if err != nil {
+		b.reply = reply{err: err}
+		b.tx.Cancel()
+		s.account.keyspace.refused.Add(1)
+		wake(e.memory.wakePolls) // the report may be out of date
+		return
+	}
+
+	b.tx.detach(len(b.value))
+	s.noteWritten(growth.values)
+}
+
+// growth is by how many bytes a transaction changes a shard.
+type growth struct {
+	// values leaves tombstones out, and total does not.
+	values, total int64
+}
+
+func (s *shard) growth(tx *Tx) (g growth) {
+	count := func(e *Entry, sign int64) {
+		g.total += sign * s.entrySize(e)
+		if !e.Deleted {
+			g.values += sign * s.entrySize(e)
+		}
+	}
+
+	for _, e := range tx.writes {
+		count(e, 1)
+		if old := tx.shard.Newest(e.Key); old != nil {
+			count(old, -1)
+		}
+	}
+	return g
+}
+
+func (s *shard) entrySize(e *Entry) int64 {
+	return entryOverhead(s.keyspace) + int64(len(e.Key)+len(e.Value))
+}
+
+func entryOverhead(k *fsm.Keyspace) int64 {
+	if k.Multi() {
+		return multi.EntryOverhead
+	}
+	return replica.EntryOverhead
+}
+
+// refusal returns why a shard must not grow so; nil if it may.
+func (e *engine) refusal(s *shard, g growth) error {
+	if g.values <= 0 && g.total <= 0 {
+		return nil
+	}
+
+	if g.values > 0 && s.isAtQuota() {
+		return fsm.Errorf(fsm.OutOfMemory, "keyspace", s.keyspace.Name, "has reached its quota of %d MiB", s.keyspace.QuotaMiB).
+			WithHint("delete keys, or raise the quota with `paceline keyspace update %s --quota MiB`", s.keyspace.Name)
+	}
+
+	percent := int64(100)
+	if g.values <= 0 {
+		percent = blindDeletePercent
+	}
+	store, isFull := e.fullReplica(s, percent)
+	if !isFull {
+		return nil
+	}
+
+	return fsm.Errorf(fsm.OutOfMemory, "node", e.seen.Load().NodeWith(store), "has reached its memory limit of %d MiB for keys and values", e.estimate(store).Limit>>20).
+		WithHint("delete keys, add nodes, or raise the node's --store-memory; see `paceline keyspace status %s`", s.keyspace.Name)
+}
+
+func (s *shard) isAtQuota() bool {
+	if s.keyspace.QuotaMiB == 0 {
+		return false
+	}
+
+	bytes, _ := s.keyspaceTotal()
+	return bytes >= s.keyspace.Quota()
+}
+
+// fullReplica returns a store that gets the writes to a shard, and has reached a percentage of its limit, at least 100.
+// Nothing is full before all nodes know the error.
+func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool) {
+	m := e.memory
+	if !reaches(m.bytes.Load(), m.limit, 100) && m.written.Load() < m.peers.Load().fullAt {
+		return 0, false
+	}
+	if e.seen.Load().Level() < fsm.LevelOperations {
+		return 0, false
+	}
+
+	for _, store := range s.receivers() {
+		r := e.estimate(store)
+		if reaches(r.Bytes, r.Limit, percent) {
+			return store, true
+		}
+	}
+	return 0, false
+}
+
+// receivers returns the stores that get the writes to a shard: those in sync, and those that are to join. Some come twice.
+func (s *shard) receivers() []uint64 {
+	if s.multi != nil {
+		return append(s.multi.Others(), s.multi.Store())
+	}
+	return slices.Concat(s.Row().InSync, s.Targets())
+}

@@ -1,0 +1,273 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	callUsage = "shard-usage"
+	// Peers are asked for their usage every pollEvery, and sooner while writes come, but never more often than minPollPause.
+	pollEvery    = time.Second
+	minPollPause = 5 * time.Millisecond
+	// When a peer does not respond, others soon lead and count its shards. Its limit holds for longer: it may
+	// only have paused, and must then take all that was written.
+	shardsLapse = 3 * time.Second
+	limitLapses = time.Minute
+	// A store asks again when it has admitted maxUnpolled bytes, or one in pollSteps of the lowest limit or quota.
+	maxUnpolled = 1 << 20
+	pollSteps   = 64
+)
+
+// report is what a store says about its memory. The fields are those of [memory].
+type report struct {
+	Limit      int64                     `json:"limit,omitempty"`
+	Bytes      int64                     `json:"bytes,omitempty"`
+	Tombstones int64                     `json:"tombstones,omitempty"`
+	Evictable  int64                     `json:"evictable,omitempty"`
+	Keyspaces  map[uint64]keyspaceReport `json:"keyspaces,omitempty"`
+	// Shards has the bytes of the values in each replica, by keyspace and [replica.ID.Place], if they were asked for.
+	Shards map[uint64]map[uint64]int64 `json:"shards,omitempty"`
+}
+
+// keyspaceReport has the values of [keyspaceCounters].
+type keyspaceReport struct {
+	Keys      int64 `json:"keys,omitempty"`
+	Expiring  int64 `json:"expiring,omitempty"`
+	Bytes     int64 `json:"bytes,omitempty"`
+	Evictable int64 `json:"evictable,omitempty"`
+	Refused   int64 `json:"refused,omitempty"`
+	Evicted   int64 `json:"evicted,omitempty"`
+}
+
+// totals returns this store's report without its keyspaces.
+func (m *memory) totals() report {
+	return report{Limit: m.limit, Bytes: m.bytes.Load(), Tombstones: m.tombstones.Load(), Evictable: m.evictable.Load()}
+}
+
+func (m *memory) report() report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	r := m.totals()
+	r.Keyspaces = make(map[uint64]keyspaceReport, len(m.keyspaces))
+	for id, k := range m.keyspaces {
+		r.Keyspaces[id] = keyspaceReport{
+			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(),
+			Evictable: k.evictable.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),
+		}
+	}
+	return r
+}
+
+// detail is how much a request for a report asks for.
+type detail string
+
+const (
+	// counters costs no look at the shards.
+	counters detail = ""
+	// recounted has them counted again first, and byShard lists their sizes, too.
+	recounted detail = "recount"
+	byShard   detail = "shards"
+)
+
+// serveUsage reports this store's memory.
+func (s *Store) serveUsage(_ context.Context, raw []byte) ([]byte, error) {
+	e := s.engine.Load()
+	if e == nil {
+		return nil, errClosed()
+	}
+
+	if detail(raw) == recounted {
+		e.each((*shard).recount)
+	}
+
+	r := e.memory.report()
+	if detail(raw) == byShard {
+		r.Shards = e.shardSizes()
+	}
+	return json.Marshal(r)
+}
+
+func (e *engine) shardSizes() map[uint64]map[uint64]int64 {
+	sizes := map[uint64]map[uint64]int64{}
+	e.each(func(s *shard) {
+		f := s.footprint()
+		if sizes[s.id.Keyspace] == nil {
+			sizes[s.id.Keyspace] = map[uint64]int64{}
+		}
+		if f.bytes > f.tombstones {
+			sizes[s.id.Keyspace][s.id.Place()] = f.bytes - f.tombstones
+		}
+	})
+	return sizes
+}
+
+func askUsage(ctx context.Context, c Cluster, node string, d detail) (r report, err error) {
+	raw, err := c.CallData(ctx, node, callUsage, []byte(d))
+	if err != nil {
+		return r, err
+	}
+
+	err = json.Unmarshal(raw, &r)
+	return r, err
+}
+
+// peer is the last report of another store.
+type peer struct {
+	report
+	// asked is when it was asked for, and written the value of [memory.written] then.
+	asked   time.Time
+	written int64
+}
+
+// peers is what a store knows of the others. It is never changed, only replaced.
+type peers struct {
+	byStore map[uint64]peer
+	// fullAt is the value of [memory.written] at which the first of them may reach its limit.
+	fullAt      int64
+	lowestLimit int64
+	// isTight is set if one of them has reached [WarnPercent].
+	isTight bool
+}
+
+func newPeers(byStore map[uint64]peer) *peers {
+	all := &peers{byStore: byStore, fullAt: math.MaxInt64, lowestLimit: math.MaxInt64}
+	for _, p := range byStore {
+		if p.Limit > 0 {
+			all.fullAt = min(all.fullAt, p.written+p.Limit-p.Bytes)
+			all.lowestLimit = min(all.lowestLimit, p.Limit)
+			all.isTight = all.isTight || reaches(p.Bytes, p.Limit, WarnPercent)
+		}
+	}
+	return all
+}
+
+func (m *memory) editPeers(edit func(map[uint64]peer)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	next := map[uint64]peer{}
+	maps.Copy(next, m.peers.Load().byStore)
+	edit(next)
+	m.peers.Store(newPeers(next))
+}
+
+// estimate returns the memory of a store: exactly for this one, and for a peer as if it had received all that was
+// written here since its report. A peer without a report has no limit.
+func (e *engine) estimate(store uint64) report {
+	if store == e.number {
+		return e.memory.totals()
+	}
+
+	p := e.memory.peers.Load().byStore[store]
+	p.Bytes += e.memory.written.Load() - p.written
+	return p.report
+}
+
+// keyspaceTotal returns what one copy of the values of a shard's keyspace takes, and how much of that may be evicted.
+func (s *shard) keyspaceTotal() (bytes, evictable int64) {
+	bytes, evictable = s.account.keyspace.bytes.Load(), s.account.keyspace.evictable.Load()
+	for _, p := range s.account.memory.peers.Load().byStore {
+		bytes += p.Keyspaces[s.id.Keyspace].Bytes
+		evictable += p.Keyspaces[s.id.Keyspace].Evictable
+	}
+	return bytes, evictable
+}
+
+// noteWritten counts a write of this store, and has the peers asked again once enough has been written.
+func (s *shard) noteWritten(growth int64) {
+	m := s.account.memory
+	add(&m.written, growth)
+	if growth <= 0 {
+		return
+	}
+
+	step := min(maxUnpolled, m.peers.Load().lowestLimit/pollSteps)
+	if s.keyspace.QuotaMiB > 0 {
+		step = min(step, s.keyspace.Quota()/pollSteps)
+	}
+	if m.unpolled.Add(growth) >= step {
+		wake(m.wakePolls)
+	}
+}
+
+// pollUsage keeps the reports of the other stores recent, until ctx ends. A peer that hangs delays no other.
+func (e *engine) pollUsage(ctx context.Context) {
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
+
+	asking := map[uint64]*atomic.Bool{}
+	for {
+		st := e.seen.Load()
+		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
+			e.pollPeers(ctx, st, asking)
+		}
+
+		async.Sleep(ctx, minPollPause)
+		select {
+		case <-tick.C:
+		case <-e.memory.wakePolls:
+			e.wakeEviction(st)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (e *engine) pollPeers(ctx context.Context, st *fsm.State, asking map[uint64]*atomic.Bool) {
+	e.memory.unpolled.Store(0)
+
+	attached := map[uint64]bool{}
+	for _, store := range st.Stores.All() {
+		if store.Node == "" || store.Number == e.number {
+			continue
+		}
+
+		attached[store.Number] = true
+		if asking[store.Number] == nil {
+			asking[store.Number] = &atomic.Bool{}
+		}
+
+		busy := asking[store.Number]
+		if busy.CompareAndSwap(false, true) {
+			e.wg.Go(func() {
+				defer busy.Store(false)
+				e.pollPeer(ctx, store)
+			})
+		}
+	}
+
+	maps.DeleteFunc(asking, func(store uint64, _ *atomic.Bool) bool { return !attached[store] })
+	e.memory.editPeers(func(all map[uint64]peer) {
+		maps.DeleteFunc(all, func(store uint64, _ peer) bool { return !attached[store] })
+	})
+}
+
+func (e *engine) pollPeer(ctx context.Context, store *fsm.Store) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+
+	asked, written := time.Now(), e.memory.written.Load()
+	r, err := askUsage(ctx, e.cluster, store.Node, counters)
+
+	e.memory.editPeers(func(all map[uint64]peer) {
+		last := all[store.Number]
+		switch {
+		case err == nil:
+			all[store.Number] = peer{report: r, asked: asked, written: written}
+		case time.Since(last.asked) > limitLapses:
+			delete(all, store.Number)
+		case time.Since(last.asked) > shardsLapse:
+			last.Keyspaces = nil
+			all[store.Number] = last
+		}
+	})
+}

@@ -1,0 +1,272 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// usageTimeout is how long a node may take to report its memory.
+const usageTimeout = time.Second
+
+// Usage is what a keyspace takes in memory.
+type Usage struct {
+	// Keys counts those that have expired within the last second, too. Expiring is how many have a time to live.
+	Keys, Expiring int64
+	// Bytes is what one copy of all values takes, with their keys and a fixed overhead for each.
+	Bytes int64
+	// Evictable is the part of Bytes that the keyspace's eviction may delete.
+	Evictable int64
+	// Quota is the keyspace's own limit for Bytes; 0 for none.
+	Quota int64
+	// Limit is about how large Bytes can get: the quota, or less if a node is full before; 0 for no limit.
+	Limit int64
+	// Eviction is the keyspace's policy, by its name in Redis.
+	Eviction string
+	// Refused counts writes and Evicted keys, since the stores were opened.
+	Refused, Evicted int64
+	// Nodes are those that have responded, in the order of their names. The shards that Silent ones lead are not counted.
+	Nodes  []NodeUsage
+	Silent []string
+}
+
+// NodeUsage is what the replicas of all keyspaces take on a node.
+type NodeUsage struct {
+	Node string
+	// Bytes counts against Limit, which is 0 for none. Tombstones and Evictable are parts of Bytes.
+	Bytes, Tombstones, Evictable, Limit int64
+}
+
+func (r report) nodeUsage(node string) NodeUsage {
+	return NodeUsage{Node: node, Bytes: r.Bytes, Tombstones: r.Tombstones, Evictable: r.Evictable, Limit: r.Limit}
+}
+
+// Usage asks all nodes what a keyspace takes. While nodes of an earlier release are in the cluster, it has only the
+// keys and bytes.
+func (s *Store) Usage(ctx context.Context, keyspace string) (Usage, error) {
+	st := s.cfg.Cluster.State()
+	k, err := s.keyspace(ctx, st, keyspace)
+	if err != nil {
+		return Usage{}, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+
+	if st.Level() < fsm.LevelOperations {
+		return s.usageByLoad(ctx, k)
+	}
+
+	reports, silent := s.collectReports(ctx, st, recounted)
+	u := usageOf(k, reports)
+	u.Silent = silent
+	return u, nil
+}
+
+func (s *Store) usageByLoad(ctx context.Context, k *fsm.Keyspace) (Usage, error) {
+	shards, silent, err := s.Load(ctx, k.Name)
+
+	u := usageOf(k, nil)
+	u.Silent = silent
+	for _, shard := range shards {
+		u.Keys += int64(shard.Keys)
+		u.Bytes += int64(shard.Bytes)
+	}
+	return u, err
+}
+
+// collectReports asks the stores of all nodes that are not down.
+func (s *Store) collectReports(ctx context.Context, st *fsm.State, d detail) (reports map[string]report, silent []string) {
+	reports = map[string]report{}
+
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for name, n := range st.Nodes.All() {
+		if _, has := st.StoreOn(name); !has || n.State == fsm.NodeStateDown {
+			continue
+		}
+
+		wg.Go(func() {
+			r, err := askUsage(ctx, s.cfg.Cluster, name, d)
+
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				silent = append(silent, name)
+			} else {
+				reports[name] = r
+			}
+		})
+	}
+	wg.Wait()
+
+	slices.Sort(silent)
+	return reports, silent
+}
+
+func usageOf(k *fsm.Keyspace, reports map[string]report) Usage {
+	u := Usage{Quota: k.Quota(), Limit: k.Quota(), Eviction: fsm.NoEviction}
+	if k.Eviction != "" {
+		u.Eviction = k.Eviction
+	}
+
+	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		part := reports[node].Keyspaces[k.ID]
+		u.Keys += part.Keys
+		u.Expiring += part.Expiring
+		u.Bytes += part.Bytes
+		u.Evictable += part.Evictable
+		u.Refused += part.Refused
+		u.Evicted += part.Evicted
+		u.Nodes = append(u.Nodes, reports[node].nodeUsage(node))
+	}
+
+	for _, n := range u.Nodes {
+		if n.Limit == 0 {
+			continue
+		}
+
+		free := float64(max(0, n.Limit-n.Bytes))
+		fits := max(1, u.Bytes+int64(free/shareOfNode(k, len(u.Nodes))))
+		if u.Limit == 0 || fits < u.Limit {
+			u.Limit = fits
+		}
+	}
+	return u
+}
+
+// shareOfNode is the fraction of a keyspace that each of some nodes holds.
+func shareOfNode(k *fsm.Keyspace, nodes int) float64 {
+	replicas := k.Replicas
+	if replicas == 0 {
+		replicas = 3
+	}
+
+	shards := k.Shards
+	if shards == 0 {
+		shards = fsm.HashSlots
+	}
+
+	perNode := (shards*min(replicas, nodes) + nodes - 1) / nodes
+	return float64(perNode) / float64(shards)
+}
+
+// RecentUsage returns the usage of all keyspaces that the nodes store, by name, from the reports that this store has. They
+// are about a second old. It asks nobody, and returns nil while the store is closed.
+func (s *Store) RecentUsage() map[string]Usage {
+	e := s.engine.Load()
+	if e == nil {
+		return nil
+	}
+
+	st := e.seen.Load()
+	reports := map[string]report{e.node: e.memory.report()}
+	for store, p := range e.memory.peers.Load().byStore {
+		reports[st.NodeWith(store)] = p.report
+	}
+	return usageByName(st, reports)
+}
+
+// LocalUsage returns this node's usage, and that of the shards that it leads by the names of their keyspaces.
+func (s *Store) LocalUsage() (NodeUsage, map[string]Usage) {
+	e := s.engine.Load()
+	if e == nil {
+		return NodeUsage{Node: s.cfg.Node, Limit: s.cfg.MemoryLimit}, nil
+	}
+
+	own := e.memory.report()
+	return own.nodeUsage(e.node), usageByName(e.seen.Load(), map[string]report{e.node: own})
+}
+
+func usageByName(st *fsm.State, reports map[string]report) map[string]Usage {
+	byName := map[string]Usage{}
+	for name, k := range st.Keyspaces.All() {
+		if k.Owners == "" {
+			byName[name] = usageOf(k, reports)
+		}
+	}
+	return byName
+}
+
+// NodeMemory implements [sharding.MemoryReporter]. A node that is behind a split counts as silent.
+func (s *Store) NodeMemory(ctx context.Context, st *fsm.State) map[string]sharding.NodeMemory {
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	reports, _ := s.collectReports(ctx, st, byShard)
+
+	nodes := map[string]sharding.NodeMemory{}
+	for node, r := range reports {
+		shards, isCurrent := r.shardsByName(st)
+		if isCurrent {
+			nodes[node] = sharding.NodeMemory{Bytes: r.Bytes - r.Tombstones, Limit: r.Limit, Shards: shards}
+		}
+	}
+	return nodes
+}
+
+func (r report) shardsByName(st *fsm.State) (shards map[string]map[int]int64, isCurrent bool) {
+	shards = map[string]map[int]int64{}
+	for name, k := range st.Keyspaces.All() {
+		shards[name] = map[int]int64{}
+		for place, bytes := range r.Shards[k.ID] {
+			id := replica.IDAt(k.ID, place)
+			if id.Division < k.Division() { // it has not seen a split yet
+				return nil, false
+			}
+			if id.Division == k.Division() {
+				shards[name][id.Shard] = bytes
+			}
+		}
+	}
+	return shards, true
+}
+
+// Need is data that is to be loaded into an empty keyspace.
+type Need struct {
+	// Keyspace need not exist yet.
+	Keyspace *fsm.Keyspace
+	// Bytes is the length of all keys and values.
+	Keys, Bytes int64
+}
+
+// CheckFits returns an error for which [IsOutOfMemory] is true if data does not fit into the quotas of its keyspaces,
+// or into the nodes beside all that they hold now. It assumes that keys are spread evenly, and reserves nothing.
+func (s *Store) CheckFits(ctx context.Context, needs ...Need) error {
+	st := s.cfg.Cluster.State()
+	if st.Level() < fsm.LevelOperations {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	reports, _ := s.collectReports(ctx, st, recounted)
+
+	perNode := int64(0)
+	for _, need := range needs {
+		k := need.Keyspace
+		bytes := need.Bytes + need.Keys*entryOverhead(k)
+		if k.QuotaMiB > 0 && bytes > k.Quota()+maxWriteBytes { // the last write may have passed the quota
+			return fsm.Errorf(fsm.OutOfMemory, "keyspace", k.Name, "needs %d MiB, but its quota is %d MiB", mebibytes(bytes), k.QuotaMiB)
+		}
+		perNode += int64(float64(bytes) * shareOfNode(k, max(1, len(reports))))
+	}
+
+	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		r := reports[node]
+		free := max(0, r.Limit-r.Bytes+r.Tombstones)
+		if r.Limit > 0 && perNode > free {
+			return fsm.Errorf(fsm.OutOfMemory, "node", node, "would have to hold %d MiB more, but only %d of its %d MiB for keys and values are free", mebibytes(perNode), free>>20, r.Limit>>20).
+				WithHint("delete keys, add nodes, or raise the node's --store-memory")
+		}
+	}
+	return nil
+}
+
+// mebibytes rounds up.
+func mebibytes(bytes int64) int64 { return (bytes + 1<<20 - 1) >> 20 }
