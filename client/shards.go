@@ -37,8 +37,30 @@ type KeyspaceStatus struct {
 	Replication string `json:"replication,omitempty"`
 	// Nodes are the nodes that hold replicas or are assigned some.
 	Nodes []ShardNode `json:"nodes,omitempty"`
+	// Usage is what the keyspace takes in memory, if the nodes store the data.
+	Usage *KeyspaceUsage `json:"usage,omitempty"`
 	// Explanation says what the keyspace waits for, if anything.
 	Explanation string `json:"explanation"`
+}
+
+// KeyspaceUsage is what a keyspace takes in memory.
+type KeyspaceUsage struct {
+	// Keys is the number of keys.
+	Keys int64 `json:"keys"`
+	// Expiring is the number of keys that have a time to live.
+	Expiring int64 `json:"expiring"`
+	// Bytes is the memory that one copy of all keys and values takes, with a fixed overhead for each key.
+	Bytes int64 `json:"bytes"`
+	// QuotaBytes is the keyspace's quota, if it has one.
+	QuotaBytes int64 `json:"quotaBytes,omitempty"`
+	// Eviction is "noeviction", "volatile-ttl" or "allkeys-random".
+	Eviction string `json:"eviction"`
+	// Refused is the number of writes refused for lack of memory since the nodes started.
+	Refused int64 `json:"refused"`
+	// Evicted is the number of keys evicted since the nodes started.
+	Evicted int64 `json:"evicted"`
+	// Silent lists the nodes that did not respond. The shards that they lead are not counted.
+	Silent []string `json:"silent,omitempty"`
 }
 
 // ShardNode is a node that stores shards.
@@ -52,6 +74,10 @@ type ShardNode struct {
 	Coming int `json:"coming"`
 	// Behind is the number of shards for which the node is not yet known to have all writes, with multi replication.
 	Behind int `json:"behind,omitempty"`
+	// MemoryBytes is the memory that the keys and values of all keyspaces take on the node.
+	MemoryBytes int64 `json:"memoryBytes,omitempty"`
+	// MemoryLimitBytes is the node's limit for that; omitted if the node did not report one.
+	MemoryLimitBytes int64 `json:"memoryLimitBytes,omitempty"`
 }
 
 // ShardOwner is an instance that owns shards.

@@ -182,6 +182,7 @@ func keyspaceStatus(c *call) error {
 			st.Nodes[i].Behind = behind[st.Nodes[i].Node]
 		}
 	}
+	c.addUsage(st, k)
 	return c.json(http.StatusOK, st)
 }
 
@@ -282,7 +283,7 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	case st.Leaderless > 0:
 		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
 	case st.Short > 0:
-		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available", count(st.Short, "shard"), k.Replicas)
+		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available and has the memory for them", count(st.Short, "shard"), k.Replicas)
 	case st.Moving > 0 && faults != "":
 		st.Explanation = count(st.Moving, "shard") + " moving; " + faults
 	case st.Moving > 0:

@@ -15,11 +15,12 @@ import (
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
+	"github.com/pacelinehq/paceline/internal/node/memlimit"
 )
 
 // agentFlagGroups are the headings of the agent's help.
 var agentFlagGroups = []cli.FlagGroup{
-	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir"}},
+	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir", "store-memory"}},
 	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "profile", "raft-log-store"}},
 	{Title: "Network", Flags: []string{
 		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
@@ -95,6 +96,7 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	}
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 	defer cancel()
+	memlimit.Detect().LimitRuntime()
 	go tuneGC(ctx)
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
+	"github.com/pacelinehq/paceline/internal/node/memlimit"
 )
 
 const (
@@ -201,6 +202,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
 		}
+		cfg.StoreMemoryMiB = max(1, memlimit.Detect().StoreLimit()>>20/int64(o.nodes)) // the nodes share one process
 		if o.docker {
 			cfg.Docker = config.Docker{On: true, Images: []string{"*"}}
 		}

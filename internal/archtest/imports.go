@@ -83,6 +83,7 @@ var layers = []layer{
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
+	{dir: "internal/node/memlimit"},
 	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/conditions", "internal/diagnosis", "internal/node/config", "internal/console"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node", "internal/volume")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/instancelog", "internal/node", "internal/sample"}},

@@ -43,6 +43,8 @@ var keyspaceView = view[fsm.Keyspace]{
 			}
 			return strconv.Itoa(*k.Database)
 		}},
+		{title: "QUOTA", wide: true, cell: func(k *fsm.Keyspace) string { return limitText(k.Quota()) }},
+		{title: "EVICTION", wide: true, cell: func(k *fsm.Keyspace) string { return dash(k.Eviction) }},
 		{title: "RELEASE", wide: true, cell: func(k *fsm.Keyspace) string { return k.ReleaseTimeout.String() }},
 		{title: "REVISION", wide: true, cell: func(k *fsm.Keyspace) string { return strconv.FormatUint(k.Revision, 10) }},
 	},
@@ -51,7 +53,7 @@ var keyspaceView = view[fsm.Keyspace]{
 func keyspaceCommand(a *app) *cobra.Command {
 	r := resource[fsm.Keyspace]{app: a, kind: "keyspace", view: keyspaceView, names: []namer{keyspaceNames}, fields: keyspaceFields, preset: impliedRange}
 	create := r.create("paceline keyspace create orders\n" +
-		"paceline keyspace create cache --in-memory --replicas 1\n" +
+		"paceline keyspace create cache --in-memory --replicas 1 --quota 512 --eviction allkeys-random\n" +
 		"paceline keyspace create accounts --shards 1 --database 1\n" +
 		"paceline keyspace create carts --replication multi\n" +
 		"paceline keyspace create files --owners workers\n" +
@@ -67,6 +69,8 @@ func keyspaceFields(cmd *cobra.Command) *fields {
 	f.integer(cmd, "replicas", "replicas", "number of replicas per shard, 1 to 5 (default 3, or the number of nodes if fewer)")
 	f.integer(cmd, "min-in-sync", "minInSync", "number of replicas that must have a write on disk (default: --replicas minus 1)")
 	f.boolean(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
+	f.integer(cmd, "quota", "quotaMiB", "memory for one copy of all keys and values, in MiB; 0 for no quota (the default)")
+	f.text(cmd, "eviction", "eviction", "with --in-memory, keys to delete when memory runs short: noeviction (the default), volatile-ttl (those that expire soonest) or allkeys-random")
 	f.text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
 	f.text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
 	f.integer(cmd, "shards", "shards", "number of shards, a power of two from 16 to 16384, or 1 to make every Redis transaction atomic (default 1024)")
@@ -77,7 +81,7 @@ func keyspaceFields(cmd *cobra.Command) *fields {
 	f.text(cmd, "placement", "placement", "shard placement: balanced (equal shard counts; the default) or ring (consistent hashing)")
 	f.span(cmd, "release-timeout", "releaseTimeout", "how long an owner may take to release a shard that is moving (default 30s)")
 	f.boolean(cmd, "frozen", "frozen", "only move a shard when its owner has terminated")
-	for flag, words := range map[string][]string{"replication": {fsm.Primary, fsm.Multi}, "strategy": {fsm.ByHash, fsm.ByRange, fsm.ByDirectory}, "placement": {fsm.Balanced, fsm.Ring}} {
+	for flag, words := range map[string][]string{"eviction": {fsm.NoEviction, fsm.EvictVolatileTTL, fsm.EvictAllKeysRandom}, "replication": {fsm.Primary, fsm.Multi}, "strategy": {fsm.ByHash, fsm.ByRange, fsm.ByDirectory}, "placement": {fsm.Balanced, fsm.Ring}} {
 		_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
 	}
 	return f
@@ -164,7 +168,8 @@ func keyspaceStatus(a *app) *cobra.Command {
   LEADS     shards that the node leads and serves
   REPLICAS  shards for which it has every acknowledged write
   INCOMING  shards that it is still copying
-  BEHIND    with --replication multi, shards for which it may be missing writes`
+  BEHIND    with --replication multi, shards for which it may be missing writes
+MEMORY is what the keys of all keyspaces take on the node, and its limit (--store-memory).`
 	again = watchFlag(cmd)
 	return a.live(cmd, keyspaceNames)
 }
@@ -177,10 +182,15 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 	default:
 		if st.Replicas > 0 {
 			_, _ = fmt.Fprintf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
+			nodes := shardNodeView
 			if st.Replication == fsm.Multi {
-				return showRows(a, w, multiNodeView, st.Nodes)
+				nodes = multiNodeView
 			}
-			return showRows(a, w, shardNodeView, st.Nodes)
+			if st.Usage != nil {
+				_, _ = fmt.Fprintln(w, usageText(st.Usage))
+				nodes.columns = append(slices.Clip(nodes.columns), memoryColumn)
+			}
+			return showRows(a, w, nodes, st.Nodes)
 		}
 		_, _ = fmt.Fprintf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
 			st.Keyspace, amount(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)

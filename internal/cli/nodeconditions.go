@@ -29,6 +29,7 @@ func nodeReason(n *fsm.Node) string {
 var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
 	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+	fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
 }
 
 // stateWithConditions is a node's state for the table of a status, such as "ready (disk_full)".

@@ -35,6 +35,8 @@ type Evidence struct {
 	History History
 	// TransferredTerms are the recent terms that ended with a requested transfer of leadership.
 	TransferredTerms []uint64
+	// KeyspaceBytes has what one copy of each keyspace takes in memory, without the keys that it may evict.
+	KeyspaceBytes map[string]int64
 	// Explain plans a group, which is expensive, and says what it waits for.
 	Explain func(group string) Explanation
 }

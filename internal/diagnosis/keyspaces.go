@@ -22,6 +22,8 @@ type keyspace struct {
 
 	short  int // served, with fewer usable replicas than configured
 	moving int
+	// unplaced counts those of copying for which no further node is planned.
+	unplaced int
 
 	// hosts counts the nodes that are meant to hold replicas, and usableHosts those of them that can.
 	hosts, usableHosts int
@@ -151,6 +153,9 @@ func (k *keyspace) countShard(shard fsm.Replicas, hosts map[uint64]replicaHost) 
 		k.missing++
 	case usable < wanted:
 		k.copying++
+		if len(shard.Target) < wanted {
+			k.unplaced++
+		}
 	}
 
 	isInPlace := onTarget == len(shard.Target) && onTarget == len(shard.InSync)
@@ -231,7 +236,7 @@ func replicasMissing(d *diagnosis) {
 
 func replicasCatchingUp(d *diagnosis) {
 	for _, k := range d.keyspaces {
-		if k.copying == 0 {
+		if k.copying == k.unplaced {
 			continue
 		}
 

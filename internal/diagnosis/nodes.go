@@ -217,6 +217,8 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
 	fsm.ConditionStoreDamaged: {"its store is damaged",
 		"unless status reports a damaged last copy, stop node NODE, rename store/ in its data directory, and start it: it copies its shards again"},
+	fsm.ConditionMemoryLow:   {"memory for keys is running low", memoryRemedy},
+	fsm.ConditionMemoryFull:  {"memory for keys is full, so writes that add data are refused", memoryRemedy},
 	fsm.ConditionDriverDown:  {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
 	fsm.ConditionPortNotOpen: {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
 }

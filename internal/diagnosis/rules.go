@@ -45,6 +45,8 @@ var rules = []Rule{
 	{string(fsm.ConditionLogNotApplied), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionStoreDamaged), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionStoreClosed), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionMemoryFull), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionMemoryLow), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
 
@@ -52,6 +54,9 @@ var rules = []Rule{
 	{"shards_unavailable", problem, client.ProblemKeyspace, shardsUnavailable},
 	{"writes_refused", problem, client.ProblemKeyspace, writesRefused},
 	{"replicas_missing", problem, client.ProblemKeyspace, replicasMissing},
+	{"replicas_unplaced", problem, client.ProblemKeyspace, replicasUnplaced},
+	{"quota_reached", problem, client.ProblemKeyspace, quotaReached},
+	{"quota_low", warning, client.ProblemKeyspace, quotaLow},
 	{"replicas_catching_up", warning, client.ProblemKeyspace, replicasCatchingUp},
 	{"too_few_nodes", warning, client.ProblemKeyspace, tooFewNodes},
 

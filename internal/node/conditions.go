@@ -21,7 +21,7 @@ func (n *Node) newMonitor() error {
 	}
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime))
 	if n.store != nil {
-		checks = append(checks, conditions.Store(n.store.Failure), conditions.Appends("the store", n.store.AppendTime))
+		checks = append(checks, conditions.Store(n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
 	}
 	for _, d := range n.drivers {
 		if pinger, ok := d.(conditions.Pinger); ok {

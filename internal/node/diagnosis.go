@@ -73,6 +73,7 @@ func (n *Node) evidence(ctx context.Context) diagnosis.Evidence {
 		Explain:    n.explainGroup,
 
 		TransferredTerms: n.cluster.TransferredTerms(),
+		KeyspaceBytes:    n.keyspaceBytes(),
 	}
 }
 

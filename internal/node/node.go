@@ -275,10 +275,11 @@ func (n *Node) newLoops() error {
 	n.cluster.WhileLeader("launch watcher", scaling.NewLaunchWatcher(view, n.log).Run)
 	n.cluster.WhileLeader("autoscaler", autoscaler.Run)
 	shards := sharding.NewCoordinator(n.cluster, n.log)
-	n.cluster.WhileLeader("shard coordinator", shards.Run)
 	if n.store != nil {
+		shards.LimitByMemory(n.store)
 		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store))
 	}
+	n.cluster.WhileLeader("shard coordinator", shards.Run)
 	n.cluster.WhileLeader("session keeper", session.NewKeeper(n.cluster, n.log).Run)
 	return nil
 }

@@ -23,11 +23,13 @@ func (n *Node) newStore() error {
 		open = func() (store.Log, error) { return wal.OpenRecords(filepath.Join(n.cfg.DataDir, "store")) }
 	}
 	n.commands = resp.NewCommands()
+	limit, maxInherited := n.storeLimits()
 	n.store = store.New(store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log, Open: open,
+		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
 	})
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
-	return nil
+	return n.reg.Register(storeCollector{n.store})
 }
 
 // storeCluster tells a store which of its calls may have arrived.

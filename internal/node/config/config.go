@@ -86,6 +86,9 @@ type Config struct {
 	InstanceAddress string
 	InstancePorts   string
 
+	// StoreMemoryMiB limits the keys and values on this node; 0 for the default.
+	StoreMemoryMiB int64
+
 	Docker  Docker
 	Webhook Webhook
 

@@ -11,6 +11,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+// maxStoreMemoryMiB keeps sums and percentages of the limit from overflowing.
+const maxStoreMemoryMiB = 1 << 30
+
 // reportFunc records one problem with a flag.
 type reportFunc func(flag, format string, args ...any)
 
@@ -45,6 +48,9 @@ func (c *Config) Normalise() error {
 	}
 	if c.ShutdownDelay < 0 || c.ShutdownDelay > 5*time.Minute {
 		bad("shutdown-delay", "must be between 0 and 5m")
+	}
+	if c.StoreMemoryMiB < 0 || c.StoreMemoryMiB > maxStoreMemoryMiB {
+		bad("store-memory", "must be between 0 (the default) and %d MiB", maxStoreMemoryMiB)
 	}
 	if c.EvaluationInterval < 100*time.Millisecond {
 		bad("evaluation-interval", "must be at least 100ms")

@@ -47,14 +47,20 @@ export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', 
   table('Shard moves', ['Shard', 'From', 'To', 'Progress'], map.moves.map(m =>
     h('tr', { key: m.shard }, h('th', { scope: 'row' }, m.shard), journey(k, m).map(cell => h('td', null, cell))))))
 
+/** What the keys of all keyspaces take on a node, and its limit. */
+function memory({ memoryBytes = 0, memoryLimitBytes }) {
+  if (!memoryLimitBytes) return number(memoryBytes ? bytes(memoryBytes) : '–')
+  return number(`${bytes(memoryBytes)} of ${bytes(memoryLimitBytes)}`)
+}
+
 export function holders(k, status) {
   const columns = k.owners ? { shards: '#Shards', leaving: '#Outgoing', coming: '#Incoming' }
     : { replicas: '#Replicas', ...k.replication === 'multi' ? { behind: '#Lagging' } : { leads: '#Leaders' }, coming: '#Incoming' }
   const row = o => h('tr', { key: o.instance ?? o.node },
     h('th', { scope: 'row', class: 'prose' }, o.instance ? [instanceLink(o.instance), h('small', null, `on ${o.node}`)] : o.node),
-    Object.keys(columns).map(field => number(num(o[field] ?? 0))))
+    Object.keys(columns).map(field => number(num(o[field] ?? 0))), status.usage && memory(o))
   const list = status.nodes ?? status.owners
-  return list.length ? paged('holders', list, 10, page => table('Shard placement', [k.owners ? 'Instance' : 'Node', ...Object.values(columns)], page.map(row)))
+  return list.length ? paged('holders', list, 10, page => table('Shard placement', [k.owners ? 'Instance' : 'Node', ...Object.values(columns), ...status.usage ? ['#Memory'] : []], page.map(row)))
     : h('p', { class: 'none' }, 'No shards are assigned yet.')
 }
 

@@ -1,5 +1,5 @@
 // Keyspaces and shards as people read them.
-import { count } from '../words.js'
+import { bytes, count } from '../words.js'
 
 const SLOTS = 16384
 
@@ -14,7 +14,8 @@ export function span(k, first, last = first) {
 export const start = (k, n) => k.strategy === 'range' ? k.splits?.[n - 1] ?? 'first key' : `${n ? '' : 'slot '}${n * SLOTS / k.shards}`
 
 export const keptBy = k => k.owners ? `owned by group ${k.owners}`
-  : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-writer', k.inMemory && 'in memory only'].filter(Boolean).join(', ')
+  : [count(k.replicas, 'replica'), k.replication === 'multi' && 'multi-writer', k.inMemory && 'in memory only',
+    k.quotaMiB && `quota ${bytes(k.quotaMiB * 2 ** 20)}`, k.eviction && `evicts ${k.eviction}`].filter(Boolean).join(', ')
 
 /** The states of a shard that need a mark, the worst first. */
 export const TROUBLES = [

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package memlimit
+
+func mappable() int64 { return None }
