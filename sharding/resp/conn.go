@@ -54,6 +54,7 @@ func ownCommands() map[string]connCommand {
 		"command":   {arity: -1, use: noData, run: listCommands},
 		"config":    {arity: -2, use: noData, run: config},
 		"info":      {arity: -1, use: noData, run: info},
+		"role":      {arity: 1, use: noData, run: role},
 		"time":      {arity: 1, use: noData, run: now},
 		"wait":      {arity: 3, use: noData, run: waitReplicas},
 		"readonly":  {arity: 1, use: noData, run: func(c *client, _ context.Context, _ [][]byte) { c.out = redcon.AppendOK(c.out) }},
@@ -273,10 +274,14 @@ func listCommands(c *client, _ context.Context, args [][]byte) {
 }
 
 // config knows no settings. Programs that measure ask for some.
-func config(c *client, _ context.Context, args [][]byte) {
+func config(c *client, ctx context.Context, args [][]byte) {
 	switch sub := strings.ToLower(string(args[1])); sub {
 	case "get":
 		known := map[string]string{"maxmemory": "0", "maxclients": strconv.Itoa(maxClients), "databases": strconv.Itoa(c.s.databases()), "save": "", "appendonly": "yes", "proto-max-bulk-len": "1048576"}
+		if usage := c.keyspaceUsage(ctx); usage != nil {
+			known["maxmemory"], known["maxmemory-policy"] = strconv.FormatInt(usage.Limit, 10), usage.Eviction
+		}
+
 		var found []string
 		for name, value := range known {
 			if len(args) > 2 && matches(strings.ToLower(string(args[2])), name) {
@@ -304,15 +309,6 @@ func function(c *client, _ context.Context, args [][]byte) {
 	default:
 		c.fail("ERR functions are not supported; use EVAL")
 	}
-}
-
-func info(c *client, _ context.Context, _ [][]byte) {
-	enabled, mode := 0, "standalone"
-	if c.s.cfg.Redirects {
-		enabled, mode = 1, "cluster"
-	}
-	c.out = redcon.AppendBulkString(c.out, fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:%s\r\nserver_name:paceline\r\n"+
-		"# Replication\r\nrole:master\r\n# Cluster\r\ncluster_enabled:%d\r\n# Keyspace\r\n", redisVersion, mode, enabled))
 }
 
 func now(c *client, _ context.Context, _ [][]byte) {

@@ -63,6 +63,7 @@ type Server struct {
 	own     map[string]connCommand
 	seen    *prometheus.CounterVec
 	clients atomic.Int64 // also their names
+	started time.Time
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{}
@@ -71,7 +72,7 @@ type Server struct {
 
 // New returns a server.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, own: ownCommands(), conns: map[net.Conn]struct{}{}}
+	s := &Server{cfg: cfg, own: ownCommands(), started: time.Now(), conns: map[net.Conn]struct{}{}}
 	port := "plain"
 	if cfg.Redirects {
 		port = "cluster"
