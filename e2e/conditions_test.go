@@ -100,8 +100,8 @@ func damageStore(t testing.TB, n *node) {
 	})
 }
 
-// TestDamagedStore flips a bit in a node's store. Its replicas must count as missing until a fourth node has
-// taken them over, and the remedy in docs/troubleshooting.md must bring the node back.
+// TestDamagedStore flips a bit in a store that cannot be set aside. Its replicas must count as missing until a fourth
+// node has taken them over, and a new directory must bring the node back.
 func TestDamagedStore(t *testing.T) {
 	t.Parallel()
 	full(t)
@@ -116,6 +116,7 @@ func TestDamagedStore(t *testing.T) {
 	damaged := f.nodes[2]
 	damaged.kill()
 	damageStore(t, damaged)
+	preventRepair(t, damaged)
 	damaged.start()
 	f.awaitConditions(damaged, fsm.ConditionStoreDamaged)
 

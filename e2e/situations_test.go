@@ -244,6 +244,7 @@ func (s *situations) damagedStore(t *testing.T) {
 
 	faulty.kill()
 	damageStore(t, faulty)
+	preventRepair(t, faulty)
 	faulty.start()
 
 	store := filepath.Join(faulty.dir, "store")

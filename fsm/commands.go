@@ -115,6 +115,7 @@ var commands = []commandEntry{
 	entry[PlanShards](),
 	entry[ReleaseShards](),
 	entry[AttachStore](),
+	entry[RetireStore]().audited(always),
 	entry[PlanReplicas](),
 	entry[ChangeReplicas](),
 	entry[SplitShards](),
@@ -123,6 +124,13 @@ var commands = []commandEntry{
 	entry[DeleteNotifier]().audited(always),
 	entry[RecordAlerts](),
 	entry[RecordDelivery](),
+
+	entry[PutBackupSchedule]().audited(always),
+	entry[DeleteBackupSchedule]().audited(always),
+	entry[RequestBackup]().audited(always),
+	entry[StartBackupAttempt](),
+	entry[EndBackupAttempt](),
+	entry[RecordBackupRetention](),
 
 	entry[ConfigureACME]().audited(always),
 	entry[RenewCertificate]().audited(always),

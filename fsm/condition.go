@@ -21,16 +21,18 @@ const (
 	ConditionStoreDamaged  ConditionType = "store_damaged"
 	ConditionMemoryLow     ConditionType = "memory_low"
 	ConditionMemoryFull    ConditionType = "memory_full"
+	ConditionStoreFull     ConditionType = "store_full"
+	ConditionStoreSetAside ConditionType = "store_set_aside"
 	ConditionDriverDown    ConditionType = "driver_down"
 	ConditionPortNotOpen   ConditionType = "port_not_open"
 )
 
 // NodeCondition is a fault of a node that is still reachable.
 type NodeCondition struct {
-	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "memory_low",
-	// "memory_full", "driver_down" or "port_not_open".
+	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "store_full",
+	// "store_set_aside", "memory_low", "memory_full", "driver_down" or "port_not_open".
 	Type ConditionType `json:"type"`
-	// Subject is the name of the driver, or the number of the port; empty for other types.
+	// Subject is the name of the driver, the number of the port, or the directory of a damaged store; empty for other types.
 	Subject string `json:"subject,omitempty"`
 	// Message describes the fault.
 	Message string `json:"message"`
@@ -43,8 +45,8 @@ const maxConditions = 32
 
 // conditionTypes are the known types, in the order in which a node's conditions are listed: causes before their effects.
 var conditionTypes = []ConditionType{
-	ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed,
-	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow,
+	ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull,
+	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow, ConditionStoreSetAside,
 }
 
 // Same reports whether two conditions describe the same fault. Their messages and times may differ.
@@ -73,14 +75,17 @@ func NormalizeConditions(list []NodeCondition) []NodeCondition {
 }
 
 // boundedLine replaces control characters by spaces, and cuts a text to maxReason bytes.
-func boundedLine(text string) string {
+func boundedLine(text string) string { return boundedText(text, maxReason) }
+
+// boundedText is [boundedLine] with another limit.
+func boundedText(text string, limit int) string {
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
 		return r
 	}, text)
-	return strings.ToValidUTF8(text[:min(len(text), maxReason)], "")
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
 }
 
 // Condition returns the node's first condition that has one of the given types.
@@ -118,7 +123,7 @@ func (n *Node) ReplicaObstacle(k *Keyspace) (NodeCondition, bool) {
 	if k.InMemory {
 		return n.Condition(ConditionStoreDamaged, ConditionStoreClosed, ConditionLogNotApplied)
 	}
-	return n.Condition(ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionLogNotApplied)
+	return n.Condition(ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull, ConditionLogNotApplied)
 }
 
 // servesShards reports whether the node can respond to requests for its shards. With a full disk it can still read.

@@ -109,6 +109,7 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		delPrefix(tx, &tx.State.Tokens, "")
 		delPrefix(tx, &tx.State.Secrets, "")
 		delPrefix(tx, &tx.State.heldSecrets, "")
+		delPrefix(tx, &tx.State.BackupSchedules, "")
 		tx.purgeNotifiers()
 		tx.purgeCertificates()
 	}

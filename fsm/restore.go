@@ -230,6 +230,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
 	tx.adoptRestoredNotifiers(&old)
+	tx.mergeRestoredBackupSchedules(&old)
 	tx.keepServicesPrivate(&old)
 	tx.mergeRestoredCertificates(&old)
 	tx.loseRestoredRuns()

@@ -94,6 +94,9 @@ func (tx *Tx) secretsExist(t *Template) error {
 		if err := tx.checkNotNotifierSecret(name); err != nil {
 			return err
 		}
+		if err := tx.checkNotBackupSecret(name, "used by a template"); err != nil {
+			return err
+		}
 		if err := tx.checkNotCertificateSecret(name, "template"); err != nil {
 			return err
 		}
@@ -269,6 +272,9 @@ func (c DeleteSecret) Apply(tx *Tx) (any, error) {
 	if notifiers := tx.NotifiersOfSecret(c.Secret); len(notifiers) > 0 {
 		return nil, Errorf(Conflict, "secret", c.Secret, "is used by notifier %s", strings.Join(notifiers, ", ")).
 			WithHint("delete the notifier, or give it another secret, first")
+	}
+	if err := tx.checkNotBackupSecret(c.Secret, "deleted"); err != nil {
+		return nil, err
 	}
 	if groups := tx.CertificateUsers(c.Secret); len(groups) > 0 {
 		return nil, Errorf(Conflict, "secret", c.Secret, "holds the certificate of group %s", strings.Join(groups, ", ")).

@@ -70,6 +70,8 @@ type State struct {
 	VolumeSets Table[VolumeSet]
 	Crons      Table[Cron]
 
+	BackupSchedules Table[BackupSchedule]
+
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
 	unknown []section
@@ -123,6 +125,7 @@ func NewState() *State {
 		Maintenances:     newTable(&maintenanceTable),
 		VolumeSets:       newTable(&volumeSetTable),
 		Crons:            newTable(&cronTable),
+		BackupSchedules:  newTable(&backupScheduleTable),
 	}
 }
 
@@ -187,7 +190,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
-		table.Of(&s.VolumeSets), table.Of(&s.Crons),
+		table.Of(&s.VolumeSets), table.Of(&s.Crons), table.Of(&s.BackupSchedules),
 	})
 }
 

@@ -1,9 +1,11 @@
 package wal
 
 import (
+	"errors"
 	"sort"
 
 	"github.com/hashicorp/raft"
+	"github.com/shirou/gopsutil/v4/disk"
 )
 
 // typeRecord is the type of a plain record. The log checks its content when it is read, as it does for
@@ -11,7 +13,10 @@ import (
 const typeRecord = raft.LogConfiguration
 
 // Records is a log of plain records, which are numbered from 1.
-type Records struct{ log *Log }
+type Records struct {
+	log *Log
+	dir string
+}
 
 // OpenRecords opens the log in a directory, which is made when it is not there.
 func OpenRecords(dir string) (*Records, error) {
@@ -23,7 +28,7 @@ func OpenRecords(dir string) (*Records, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Records{log}, nil
+	return &Records{log, dir}, nil
 }
 
 // Append puts records at the end. They are on the disk when it returns; after an error none is.
@@ -83,6 +88,25 @@ func (r *Records) Size() (size int64) {
 		size += s.end
 	}
 	return size
+}
+
+// Free is how many more bytes the log can take: what is free on its file system, and the rest of its newest segment.
+func (r *Records) Free() (int64, error) {
+	usage, err := disk.Usage(r.dir)
+	if err != nil {
+		return 0, err
+	}
+	if usage.Total == 0 {
+		return 0, errors.ErrUnsupported
+	}
+
+	r.log.mu.RLock()
+	defer r.log.mu.RUnlock()
+	free := int64(usage.Free)
+	if n := len(r.log.segments); n > 0 {
+		free += r.log.segments[n-1].size - r.log.segments[n-1].end
+	}
+	return free, nil
 }
 
 // Close closes the files.

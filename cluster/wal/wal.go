@@ -195,12 +195,12 @@ func (l *Log) write(logs []*raft.Log, anew bool) ([]place, error) {
 		}
 		return nil, fmt.Errorf("appending to the log: %w", err)
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	s.end += size
 	if fresh {
 		l.stale, l.full = "", false
-		l.mu.Lock()
 		l.segments = append(l.segments, s)
-		l.mu.Unlock()
 	}
 	return places, nil
 }

@@ -28,7 +28,8 @@ func nodeReason(n *fsm.Node) string {
 // conditionTypes are also the codes of the problems and warnings that report them.
 var conditionTypes = []fsm.ConditionType{
 	fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
-	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+	fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside,
+	fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
 	fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
 }
 

@@ -9,17 +9,40 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// Store checks the key-value store. failure returns why it is closed, or nil.
-func Store(failure func() error) Check {
+// Store checks the key-value store in a directory. failure returns why it is closed, or nil.
+func Store(dir string, failure func() error) Check {
 	return func(context.Context) []fsm.NodeCondition {
 		err := failure()
 		if err == nil {
 			return nil
 		}
 		if damage, is := errors.AsType[*wal.DamagedError](err); is {
-			return fault(fsm.ConditionStoreDamaged, "", damage.Error())
+			return fault(fsm.ConditionStoreDamaged, dir, damage.Error())
 		}
 		return fault(fsm.ConditionStoreClosed, "", err.Error())
+	}
+}
+
+// StoreFull checks whether the store has enough disk space to grow.
+func StoreFull(isFull func() bool) Check {
+	return func(context.Context) []fsm.NodeCondition {
+		if !isFull() {
+			return nil
+		}
+		return fault(fsm.ConditionStoreFull, "", "the store needs disk space for twice its data, to compact its log")
+	}
+}
+
+// StoreSetAside reports the directories of damaged stores, which only an operator deletes.
+func StoreSetAside(list func() []string) Check {
+	const most = 4 // other conditions must fit beside them
+
+	return func(context.Context) (faults []fsm.NodeCondition) {
+		dirs := list()
+		for _, dir := range dirs[max(0, len(dirs)-most):] {
+			faults = append(faults, fault(fsm.ConditionStoreSetAside, dir, "its files are in "+dir)...)
+		}
+		return faults
 	}
 }
 

@@ -163,7 +163,7 @@ func TestWritesAreBounded(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			run := 0
-			w := start(t, c.level, conditions.Store(func() error {
+			w := start(t, c.level, conditions.Store("/data/store", func() error {
 				run++
 				if c.fails(run) {
 					return fmt.Errorf("attempt %d failed", run)
@@ -187,7 +187,7 @@ func TestSilentNodeKeepsItsConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, fsm.NewestLevel,
 			conditions.Appends("the log", func() time.Duration { return time.Minute }),
-			conditions.Store(func() error { return fmt.Errorf("opening: %w", &wal.DamagedError{File: "1.seg"}) }),
+			conditions.Store("/data/store", func() error { return fmt.Errorf("opening: %w", &wal.DamagedError{File: "1.seg"}) }),
 			conditions.Driver(deadEngine{}),
 			conditions.Ports(func(context.Context) map[int]string { return map[int]string{8080: "in use"} }))
 		all := []fsm.ConditionType{fsm.ConditionDiskStalled, fsm.ConditionStoreDamaged, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen}

@@ -187,7 +187,7 @@ func lastCopyDamaged(d *diagnosis) {
 		}
 
 		cause, since := k.faults()
-		d.report(k.Name, since, "bring back any other node that has a copy; otherwise rename the damaged store/ directory, restart its node, and see: paceline keyspace recover --help",
+		d.report(k.Name, since, "follow the hint for the damaged store; "+k.statusHint(),
 			"keyspace %s has %s whose last available copy is damaged%s", k.Name, count(k.damaged, "shard"), cause)
 	}
 }
@@ -199,7 +199,7 @@ func shardsUnavailable(d *diagnosis) {
 		}
 
 		cause, since := k.faults()
-		d.report(k.Name, since, k.statusHint(), "keyspace %s has %s not being served%s", k.Name, count(k.unserved, "shard"), cause)
+		d.report(k.Name, since, d.unavailableHint(k), "keyspace %s has %s not being served%s", k.Name, count(k.unserved, "shard"), cause)
 	}
 }
 

@@ -55,6 +55,7 @@ func TestReplicasOnFaultyNodesAreMissing(t *testing.T) {
 	c.expectShards(client.KeyspaceSummary{Settled: 16})
 
 	c.setConditions("n3", fsm.ConditionStoreDamaged)
+	contains(t, c.expect("store_damaged n3", "replicas_missing carts")[0].Hint, "the store repairs itself from the other replicas")
 	contains(t, c.expect("store_damaged n3", "replicas_missing carts")[1].Message, "16 of 16 shards with fewer than 3 replicas: the replicas on n3")
 	c.expectShards(client.KeyspaceSummary{Short: 16})
 
@@ -77,7 +78,7 @@ func TestLastCopyDamaged(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspace(fsm.Keyspace{Replicas: 1}, "n3")
 	c.setConditions("n3", fsm.ConditionStoreDamaged)
-	c.expect("store_damaged n3", "last_copy_damaged carts")
+	contains(t, c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint, "paceline keyspace recover carts --accept-loss")
 }
 
 func TestFewerNodesThanReplicas(t *testing.T) {

@@ -215,12 +215,13 @@ var conditionTexts = map[fsm.ConditionType]struct{ message, hint string }{
 	fsm.ConditionDiskStalled:   {"the disk has stalled", "check the disk and the kernel log of node NODE; to move its work away: paceline node drain NODE"},
 	fsm.ConditionLogNotApplied: {"it does not apply the log", "check the disk and the log of node NODE, and restart it"},
 	fsm.ConditionStoreClosed:   {"its store is closed", "check the disk and the log of node NODE; the store reopens by itself once the cause is fixed"},
-	fsm.ConditionStoreDamaged: {"its store is damaged",
-		"unless status reports a damaged last copy, stop node NODE, rename store/ in its data directory, and start it: it copies its shards again"},
-	fsm.ConditionMemoryLow:   {"memory for keys is running low", memoryRemedy},
-	fsm.ConditionMemoryFull:  {"memory for keys is full, so writes that add data are refused", memoryRemedy},
-	fsm.ConditionDriverDown:  {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
-	fsm.ConditionPortNotOpen: {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
+	fsm.ConditionStoreDamaged:  {"its store is damaged", "the store repairs itself from the other replicas; if this lasts, see the log of node NODE"},
+	fsm.ConditionStoreFull:     {"its store cannot grow", "delete keys or keyspaces, or free disk space on node NODE (look for store.damaged-* in its data directory); the store resumes by itself"},
+	fsm.ConditionStoreSetAside: {"a damaged store was replaced", "check the disk of node NODE, and delete that directory once no shard lacks data"},
+	fsm.ConditionDriverDown:    {"driver SUBJECT is down", "start the service behind the driver, such as Docker or the provisioner, and check the log of node NODE"},
+	fsm.ConditionPortNotOpen:   {"a service is unreachable", "stop the program that uses the port on node NODE, or give the service another port"},
+	fsm.ConditionMemoryLow:     {"memory for keys is running low", memoryRemedy},
+	fsm.ConditionMemoryFull:    {"memory for keys is full, so writes that add data are refused", memoryRemedy},
 }
 
 // diskFaults are the conditions that a node also states in Cluster.Problem.
@@ -263,7 +264,11 @@ func nodeCondition(d *diagnosis) {
 		case n.isDown() && n.name != d.Node:
 			d.markUnknown(n.name)
 		default:
-			d.report(n.name, since, strings.ReplaceAll(texts.hint, "NODE", n.name), "node %s: %s", n.name, strings.Join(messages, "; "))
+			hint := strings.ReplaceAll(texts.hint, "NODE", n.name)
+			if kind == fsm.ConditionStoreDamaged {
+				hint = cmp.Or(d.damageAdvice(n), hint)
+			}
+			d.report(n.name, since, hint, "node %s: %s", n.name, strings.Join(messages, "; "))
 		}
 	}
 }

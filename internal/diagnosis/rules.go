@@ -47,6 +47,8 @@ var rules = []Rule{
 	{string(fsm.ConditionStoreClosed), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionMemoryFull), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionMemoryLow), warning, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionStoreFull), problem, client.ProblemNode, nodeCondition},
+	{string(fsm.ConditionStoreSetAside), warning, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionDriverDown), problem, client.ProblemNode, nodeCondition},
 	{string(fsm.ConditionPortNotOpen), problem, client.ProblemNode, nodeCondition},
 

@@ -21,7 +21,10 @@ func (n *Node) newMonitor() error {
 	}
 	checks = append(checks, conditions.Appends("the Raft log", n.cluster.AppendTime))
 	if n.store != nil {
-		checks = append(checks, conditions.Store(n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
+		checks = append(checks, conditions.Store(n.storeDir().Path(), n.store.Failure), conditions.Appends("the store", n.store.AppendTime), n.checkMemory)
+	}
+	if n.store != nil && n.env.OpenStore == nil {
+		checks = append(checks, conditions.StoreFull(n.store.DiskIsFull), conditions.StoreSetAside(n.storeDir().SetAsideCopies))
 	}
 	for _, d := range n.drivers {
 		if pinger, ok := d.(conditions.Pinger); ok {

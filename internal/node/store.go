@@ -15,22 +15,28 @@ import (
 
 // newStore makes what keeps this node's part of the keyspaces' data.
 func (n *Node) newStore() error {
+	var directory store.Directory
 	open := n.env.OpenStore
 	if open == nil {
 		if n.env.Storage != nil {
 			return nil // there is no directory
 		}
-		open = func() (store.Log, error) { return wal.OpenRecords(filepath.Join(n.cfg.DataDir, "store")) }
+		directory = n.storeDir()
+		open = func() (store.Log, error) { return wal.OpenRecords(directory.Path()) }
 	}
 	n.commands = resp.NewCommands()
 	limit, maxInherited := n.storeLimits()
 	n.store = store.New(store.Config{
 		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log, Open: open,
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
+		Directory: directory,
 	})
 	n.jobs = job.New(job.Config{Node: n.cfg.Name, Cluster: storeCluster{n.cluster}, Store: n.store})
 	return n.reg.Register(storeCollector{n.store})
 }
+
+// storeDir is the directory of the store's log.
+func (n *Node) storeDir() wal.Directory { return wal.Directory(filepath.Join(n.cfg.DataDir, "store")) }
 
 // storeCluster tells a store which of its calls may have arrived.
 type storeCluster struct{ *cluster.Cluster }

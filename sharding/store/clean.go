@@ -19,6 +19,11 @@ const (
 // the oldest records, and drops those.
 func (e *engine) clean(ctx context.Context) {
 	for async.Sleep(ctx, cleanEvery) {
+		if e.compactForSpace(ctx) {
+			continue
+		}
+
+		_, last := e.disk.Bounds()
 		live := int64(0)
 		e.each(func(s *shard) {
 			if s.needs.Oldest() != 0 { // else it is in memory only
@@ -28,7 +33,7 @@ func (e *engine) clean(ctx context.Context) {
 		})
 		for range maxCleaned {
 			s := e.oldest()
-			if s == nil || e.disk.Size() <= 2*live+e.spareLog || !e.rewrite(ctx, s, e.disk.Size() > 4*(live+e.spareLog)) {
+			if s == nil || !s.needsRecordUpTo(last) || e.disk.Size() <= 2*live+e.spareLog || !e.rewrite(ctx, s, e.disk.Size() > 4*(live+e.spareLog)) {
 				break
 			}
 		}

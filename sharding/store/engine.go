@@ -94,6 +94,7 @@ type engine struct {
 	ready  chan struct{}       // one of them can do it now
 	bans   map[uint64]banned   // stores that were too slow
 	fresh  fresh
+	space  diskSpace
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
@@ -233,11 +234,13 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	if err := e.see(e.cluster.State()); err != nil {
 		return err
 	}
+	e.measureDisk(ctx)
 	open()
 	failed := make(chan error, 2)
 	e.wg.Go(func() { failed <- e.writer.run(ctx, e.synced) })
 	e.wg.Go(func() { failed <- e.watch(ctx) })
 	e.wg.Go(func() { e.tend(ctx) })
+	e.wg.Go(func() { e.watchDisk(ctx) })
 	e.wg.Go(func() { e.tendMulti(ctx) })
 	e.wg.Go(func() { e.clean(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })

@@ -273,6 +273,7 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
 	tx := s.begin(e.cluster.Now(), r.reads())
 	b := begun{request: r, reply: r.apply(tx, e.commands), tx: tx, merged: true}
 	b.limit()
+	e.admitToDisk(s, &b)
 	e.admit(s, &b)
 	if len(tx.writes) > 0 {
 		s.multi.Seen(e.seen.Load().Revision())

@@ -148,6 +148,7 @@ func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
 	if onlyReads {
 		return b
 	}
+	e.admitToDisk(s, &b)
 	e.admit(s, &b)
 	if len(tx.writes) == 0 { // what was read may not be committed yet
 		b.done = make(chan bool, 1)

@@ -69,6 +69,8 @@ type Config struct {
 	MemoryLimit int64
 	// MaxInheritedLimit is how far the limit is raised for data that was written by a release without limits.
 	MaxInheritedLimit int64
+	// Directory holds the log. Without it, a damaged store is not repaired.
+	Directory Directory
 }
 
 // Commands carries out requests of another protocol, each in one shard.
@@ -125,6 +127,7 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callLoad, s.serveLoad)
 	cfg.Cluster.Handle(callUsage, s.serveUsage)
 	cfg.Cluster.Handle(callCopies, s.serveCopies)
+	cfg.Cluster.Handle(callFull, s.serveFull)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {
@@ -217,10 +220,20 @@ func errClosed() error {
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was
 // opened again: nobody knows what the disk has.
 func (s *Store) Run(ctx context.Context) {
+	repair := repairer{Store: s}
 	for ctx.Err() == nil {
-		if err := s.serve(ctx); err != nil && ctx.Err() == nil {
-			s.failure.Store(&err)
+		err := s.serve(ctx)
+		if err == nil || ctx.Err() != nil {
+			async.Sleep(ctx, reopenPause)
+			continue
+		}
+
+		s.failure.Store(&err)
+		if s.cfg.Directory == nil || !s.cfg.Directory.IsDamage(err) {
 			s.cfg.Logger.Warn("reopening the store", "error", err)
+		} else if repair.replace(ctx, err) {
+			s.failure.Store(nil)
+			continue
 		}
 		async.Sleep(ctx, reopenPause)
 	}
@@ -239,6 +252,7 @@ func (s *Store) serve(ctx context.Context) (err error) {
 	if err := e.attach(ctx, s.cfg.Incarnation); err != nil {
 		return err
 	}
+	e.space.load = s.Load
 	defer s.engine.Store(nil)
 	return e.run(ctx, func() {
 		s.engine.Store(e)
@@ -268,8 +282,12 @@ func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 			continue
 		}
 		s.mu.Lock()
-		answers[i] = s.Receive(m, seen)
-		onDisk = onDisk || s.keyspace == nil || !s.keyspace.InMemory
+		if e.refusesCopy(s) {
+			answers[i] = m.Refuse(seen)
+		} else {
+			answers[i] = s.Receive(m, seen)
+			onDisk = onDisk || s.keyspace == nil || !s.keyspace.InMemory
+		}
 		s.mu.Unlock()
 	}
 	if onDisk {

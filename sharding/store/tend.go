@@ -138,6 +138,9 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 	}
 	spare := len(row.InSync) > s.keyspace.MinInSync
 	s.progress.stuck = ""
+	if leave, due := e.leaveFullDisk(s, c, now); due {
+		return leave, true
+	}
 	for _, number := range e.unresponsive(st, s, now) {
 		switch {
 		case number == e.number: // another disk may be quicker
@@ -180,7 +183,7 @@ func (e *engine) nextJoin(s *shard, spare bool, now time.Time) (join fsm.Replica
 			continue
 		}
 		missing = true
-		if e.isBanned(number) && spare {
+		if (e.isBanned(number) && spare) || e.goesOnWithout(s, number) {
 			continue
 		}
 		if join, may := s.Join(number); may {
@@ -218,7 +221,7 @@ func (e *engine) finishMove(s *shard, c fsm.ReplicaChange, targets []uint64, spa
 		return c, false
 	case targets[0] != e.number:
 		c.Lead = targets[0] // once it has answered in this epoch
-		if now.Sub(s.progress.since) < leadsAtLeast || !s.Streams(c.Lead) {
+		if now.Sub(s.progress.since) < leadsAtLeast || !s.Streams(c.Lead) || e.goesOnWithout(s, c.Lead) {
 			return c, false
 		}
 		s.pauseWrites(now)

@@ -31,6 +31,8 @@ type writer struct {
 	since atomic.Int64  // when the append under way began, in Unix time; 0 for none
 	done  async.Signal  // some of it is on the disk
 	ended chan struct{} // nothing more will be
+	// grown gets a value each time that the log has grown by measureAfter bytes.
+	grown chan struct{}
 
 	mu      sync.Mutex
 	records [][]byte
@@ -42,7 +44,7 @@ type writer struct {
 }
 
 func newWriter(log Log) *writer {
-	return &writer{log: log, wake: make(chan struct{}, 1), ended: make(chan struct{}), touched: map[*shard]struct{}{}}
+	return &writer{log: log, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
 }
 
 // note takes a change of a shard, whose lock the caller has.
@@ -146,6 +148,7 @@ func (w *writer) silent(now time.Time) time.Duration {
 // run writes until ctx ends or the log fails.
 func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
 	defer close(w.ended)
+	unmeasured := 0
 	for gather := time.Duration(0); ; {
 		select {
 		case <-w.wake:
@@ -156,6 +159,7 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
 			async.Sleep(ctx, gather)
 		}
 		w.mu.Lock()
+		unmeasured += w.bytes
 		records, place, touched := w.records, w.place, w.touched
 		w.records, w.next, w.bytes, w.touched = nil, w.next+uint64(len(records)), 0, map[*shard]struct{}{}
 		w.mu.Unlock()
@@ -178,5 +182,13 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
 		w.written = place
 		w.mu.Unlock()
 		w.done.Fire()
+
+		if unmeasured >= measureAfter {
+			unmeasured = 0
+			select {
+			case w.grown <- struct{}{}:
+			default:
+			}
+		}
 	}
 }

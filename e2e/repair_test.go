@@ -1,0 +1,206 @@
+//go:build linux
+
+package e2e_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+const canaries = 100
+
+func (f *fleet) putCanaries(keyspace string) {
+	f.t.Helper()
+	for k := range canaries {
+		eventually(f.t, settleDeadline, "a write to "+keyspace, func() error {
+			_, err := f.any().PutKey(f.t.Context(), keyspace, fmt.Sprint(k), []byte("canary"), 0)
+			return err
+		})
+	}
+}
+
+func (f *fleet) expectCanaries(keyspace string) {
+	f.t.Helper()
+	for k := range canaries {
+		eventually(f.t, settleDeadline, fmt.Sprintf("key %d of %s", k, keyspace), func() error {
+			value, _, err := f.any().GetKey(f.t.Context(), keyspace, fmt.Sprint(k))
+			if err == nil && string(value) != "canary" {
+				err = fmt.Errorf("it is %q", value)
+			}
+			return err
+		})
+	}
+}
+
+// awaitFinding returns the problem or warning of the status that has a code and a name, once its hint has a text.
+func (f *fleet) awaitFinding(code, name, hint string) (found client.StatusProblem) {
+	f.t.Helper()
+	eventually(f.t, 2*settleDeadline, code+" of "+name, func() error {
+		st, err := f.any().Status(f.t.Context())
+		if err != nil {
+			return err
+		}
+		for _, found = range append(st.Problems, st.Warnings...) {
+			if found.Code == code && found.Name == name && strings.Contains(found.Hint, hint) {
+				return nil
+			}
+		}
+		return fmt.Errorf("the status has %+v and %+v", st.Problems, st.Warnings)
+	})
+	f.t.Logf("%s\n%s", found.Message, found.Hint)
+	return found
+}
+
+func setAsideStores(t testing.TB, n *node) []string {
+	t.Helper()
+	dirs, err := filepath.Glob(filepath.Join(n.dir, "store.damaged-*"))
+	must(t, err)
+	return dirs
+}
+
+// preventRepair makes a stopped node's store a symbolic link, which the node does not set aside.
+func preventRepair(t testing.TB, n *node) {
+	t.Helper()
+	store := filepath.Join(n.dir, "store")
+	must(t, os.Rename(store, store+".linked"))
+	must(t, os.Symlink(store+".linked", store))
+}
+
+// TestTwoDamagedStoresRepairThemselves flips a bit in two stores of three. They must wait for the good one, and then copy it.
+func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
+	t.Parallel()
+	f := running(t, 3)
+	f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16, MinInSync: 3})
+	f.putCanaries("orders")
+
+	good, damaged := f.nodes[0], f.nodes[1:]
+	f.killAll()
+	for _, n := range damaged {
+		damageStore(t, n)
+		n.start()
+	}
+	for _, n := range damaged {
+		n.says("whose stores do not respond")
+		if dirs := setAsideStores(t, n); len(dirs) > 0 {
+			t.Fatalf("%s has trusted a damaged store: %v", n.name, dirs)
+		}
+	}
+
+	good.start()
+	for _, n := range damaged {
+		n.says("copying it from them")
+		f.awaitFinding("store_set_aside", n.name, "delete")
+		segments, err := filepath.Glob(filepath.Join(n.dir, "store.damaged-*", "*.seg"))
+		if err != nil || len(segments) == 0 {
+			t.Errorf("the damaged files of %s are gone: %v", n.name, err)
+		}
+	}
+	f.settled("orders", 3)
+
+	good.kill()
+	f.expectCanaries("orders")
+}
+
+// TestDamagedLastCopy runs the commands that the status advises for a store that may hold last copies.
+func TestDamagedLastCopy(t *testing.T) {
+	t.Parallel()
+	full(t)
+	f := running(t, 3)
+	keyspaces := []fsm.Keyspace{{Name: "orders", Shards: 16}, {Name: "single", Shards: 16, Replicas: 1}, {Name: "carts", Shards: 16, Replication: fsm.Multi}}
+	for _, k := range keyspaces {
+		f.keyspace(k)
+		f.putCanaries(k.Name)
+	}
+
+	damaged := f.nodes[2]
+	damaged.term()
+	damageStore(t, damaged)
+	damaged.start()
+	damaged.says("it may hold the last copy of shards of keyspace single")
+	hint := f.awaitFinding("store_damaged", damaged.name, "recent writes to keyspace carts").Hint
+	if dirs := setAsideStores(t, damaged); len(dirs) > 0 {
+		t.Fatalf("a last copy was set aside: %v", dirs)
+	}
+
+	commands := regexp.MustCompile("`([^`]*)`").FindAllStringSubmatch(hint, -1)
+	if len(commands) != 2 {
+		t.Fatalf("the hint has %d commands", len(commands))
+	}
+	must(t, exec.Command("sh", "-c", commands[0][1]).Run())
+	f.awaitFinding("shards_unavailable", "single", commands[1][1])
+	t.Log(f.cli(strings.Fields(commands[1][1])[1:]...))
+
+	for _, k := range keyspaces {
+		f.settled(k.Name, 3)
+	}
+	f.expectCanaries("orders")
+	f.expectCanaries("carts")
+	f.putCanaries("single")
+}
+
+// TestFullStoreRecoversAfterDeletions writes until the stores have no disk space, and deletes the keys.
+func TestFullStoreRecoversAfterDeletions(t *testing.T) {
+	for name, sizes := range map[string][]int{"one node": {160}, "equal disks": {160, 160, 160}, "one small disk": {512, 512, 160}} {
+		t.Run(name, func(t *testing.T) {
+			full(t)
+			f := newFleet(t, len(sizes))
+			for k, n := range f.nodes {
+				tmpfs(t, n, sizes[k]<<20)
+			}
+			f.startAll()
+			f.whole()
+			f.keyspace(fsm.Keyspace{Name: "orders", Shards: 16})
+			f.putCanaries("orders")
+
+			for range 2 { // the second round needs the space of the first
+				written, refusal := f.putBlobs(300)
+				t.Logf("%d values were accepted; then: %v", written, refusal)
+				if hasSpareDisks := sizes[0] > 160; hasSpareDisks != (refusal == nil) {
+					t.Fatalf("after %d values: %v", written, refusal)
+				}
+				f.awaitFinding("store_full", f.nodes[len(sizes)-1].name, "delete keys")
+
+				for k := range written {
+					eventually(t, settleDeadline, "a deletion", func() error {
+						err := f.any().DeleteKey(t.Context(), "orders", fmt.Sprint("blob", k))
+						if err != nil && problem(t, err).Status == 404 {
+							return nil
+						}
+						return err
+					})
+				}
+				statusClears(t, f.nodes)
+				f.settled("orders", len(sizes))
+			}
+			f.expectCanaries("orders")
+		})
+	}
+}
+
+// putBlobs writes values of 512 KiB to the keyspace "orders" until one is refused for lack of disk space.
+func (f *fleet) putBlobs(most int) (written int, refusal error) {
+	f.t.Helper()
+	blob := bytes.Repeat([]byte{'x'}, 512<<10)
+	for ; written < most; written++ {
+		eventually(f.t, settleDeadline, "a write", func() error {
+			_, err := f.any().PutKey(f.t.Context(), "orders", fmt.Sprint("blob", written), blob, 0)
+			if err != nil && strings.Contains(err.Error(), "no disk space") {
+				refusal, err = err, nil
+			}
+			return err
+		})
+		if refusal != nil {
+			break
+		}
+	}
+	return written, refusal
+}

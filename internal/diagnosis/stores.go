@@ -1,0 +1,32 @@
+package diagnosis
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// damageAdvice says what to do about a node's damaged store; "" if it can repair itself.
+func (d *diagnosis) damageAdvice(n *node) string {
+	last := d.State.LastCopiesOn(n.name, func(store *fsm.Store) bool {
+		other, known := d.nodeNamed[store.Node]
+		return known && newReplicaHost(other, &fsm.Keyspace{}).canServe
+	})
+	if last.None() {
+		return ""
+	}
+
+	damage, _ := n.condition(fsm.ConditionStoreDamaged)
+	return last.Advice(n.name, cmp.Or(damage.Subject, "store"))
+}
+
+// unavailableHint advises a recovery if no node has the stores that had some shard.
+func (d *diagnosis) unavailableHint(k *keyspace) string {
+	isAttached := func(store uint64) bool { return d.State.NodeWith(store) != "" }
+	isLost := func(r fsm.Replicas) bool { return len(r.InSync) > 0 && !slices.ContainsFunc(r.InSync, isAttached) }
+	if !slices.ContainsFunc(d.State.ReplicasOf(k.Name), isLost) {
+		return k.statusHint()
+	}
+	return "the stores that had them are gone. Stop their nodes to put them back, or go on without their data: paceline keyspace recover " + k.Name + " --accept-loss"
+}
