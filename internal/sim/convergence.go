@@ -49,6 +49,7 @@ func (w *World) converge(ctx context.Context) bool {
 			w.finalReads()
 			if w.opt.Keyspace {
 				w.finalKeyReads()
+				w.finalPairReads()
 				w.finalMultiReads()
 			}
 			w.checker.verifyAll()

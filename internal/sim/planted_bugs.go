@@ -64,6 +64,10 @@ const (
 	BugAgeless Bug = "keys are called new"
 	// BugRepeatedWrites: a node sends a write again when the answer is lost.
 	BugRepeatedWrites Bug = "a written key is written again"
+	// BugTornTransaction: the commands of a transaction run one by one.
+	BugTornTransaction Bug = "a transaction is not atomic"
+	// BugIgnoredWatch: EXEC does not look at the watched keys.
+	BugIgnoredWatch Bug = "a watch is ignored"
 	// BugForgedTrail: a line of one node's audit trail is changed.
 	BugForgedTrail Bug = "an audit trail is forged"
 	// BugSilentFollower: only the leader's diagnosis has findings about nodes.
@@ -93,7 +97,7 @@ func Bugs() []Bug {
 		BugAboveMax, BugNoCooldown, BugNoWindow, BugEarlyStart, BugCorruptRow, BugOtherSnapshot, BugLeftOver,
 		BugWrongClocks, BugEarlyEnd, BugLostRecords, BugCachedKeys, BugRepeatedWrites, BugAgeless, BugForgedTrail, BugRepeatedRun,
 		BugSilentFollower, BugStuckProblem, BugUndoneWatch, BugRepeatedStart, BugSkippedStart,
-		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove,
+		BugSharedVolume, BugRecreatedVolume, BugRetiredCopy, BugIncompleteMove, BugTornTransaction, BugIgnoredWatch,
 	}
 }
 

@@ -45,6 +45,8 @@ var planted = []plantedBug{
 	{sim.BugAgeless, []sim.FaultKind{sim.Isolate, sim.RaftCut}, []string{"weak read of a key"}},
 	{sim.BugForgedTrail, []sim.FaultKind{}, []string{"audit trail"}},
 	{sim.BugRepeatedWrites, []sim.FaultKind{}, []string{"linearizability: register key"}},
+	{sim.BugTornTransaction, []sim.FaultKind{}, []string{"linearizability: register pair-of-keys"}},
+	{sim.BugIgnoredWatch, []sim.FaultKind{}, []string{"linearizability: register pair-of-keys"}},
 	{sim.BugSilentFollower, []sim.FaultKind{}, []string{"status names trouble"}},
 	{sim.BugStuckProblem, []sim.FaultKind{}, []string{"status clears"}},
 	{sim.BugUndoneWatch, []sim.FaultKind{sim.NewVersion}, []string{"rejected stays away"}},

@@ -30,6 +30,8 @@ type Stats struct {
 	WatchRollbacks int
 	// Crons counts the scheduled times of crons by what has become of them.
 	Crons CronStats
+	// Transactions counts those of Redis clients.
+	Transactions TransactionStats
 	// Volumes counts the launches on volumes.
 	Volumes VolumeStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
@@ -53,6 +55,7 @@ func (s *Stats) Add(o Stats) {
 	s.WatchRollbacks += o.WatchRollbacks
 	s.Crons.add(o.Crons)
 	s.Volumes.add(o.Volumes)
+	s.Transactions.add(o.Transactions)
 	s.Cleared += o.Cleared
 	for kind, n := range o.Named {
 		s.countNamed(kind, n)
@@ -69,8 +72,8 @@ func (s *Stats) Add(o Stats) {
 
 // String returns the figures in one line.
 func (s Stats) String() string {
-	return fmt.Sprintf("%d ops (%d acked, %d refused, %d unknown, %d strong reads), %d faults, %d node starts, %d terms, %d snapshots, %d entries, %d decisions (%d scaled), %d launches, %d registers, slowest convergence %s, status named %v and cleared at %d nodes",
-		s.Ops, s.Acked, s.Refused, s.Unknown, s.Reads, s.Faults, s.Starts, s.Terms, s.Snapshots, s.Entries, s.Decisions, s.Scalings, s.Launches, s.Registers, s.Converged.Round(time.Millisecond), s.Named, s.Cleared)
+	return fmt.Sprintf("%d ops (%d acked, %d refused, %d unknown, %d strong reads), %d faults, %d node starts, %d terms, %d snapshots, %d entries, %d decisions (%d scaled), %d launches, %d registers, transactions %+v, slowest convergence %s, status named %v and cleared at %d nodes",
+		s.Ops, s.Acked, s.Refused, s.Unknown, s.Reads, s.Faults, s.Starts, s.Terms, s.Snapshots, s.Entries, s.Decisions, s.Scalings, s.Launches, s.Registers, s.Transactions, s.Converged.Round(time.Millisecond), s.Named, s.Cleared)
 }
 
 // Report is the outcome of one run.
@@ -81,6 +84,7 @@ type Report struct {
 
 	schedule []Fault
 	ops      []*op
+	pairOps  []*pairOp
 	applied  map[string][]uint64
 	log      *runLog
 	bad      []verdict
@@ -93,12 +97,13 @@ func (w *World) report(schedule []Fault) *Report {
 	defer w.mu.Unlock()
 	r := &Report{
 		Options: w.opt, Violations: slices.Clone(w.violations), Stats: w.stats, schedule: schedule,
-		ops: w.history.all(), applied: w.checker.invariants.applied, log: w.log,
+		ops: w.history.all(), pairOps: w.pairs.all(), applied: w.checker.invariants.applied, log: w.log,
 	}
 	if w.suppressed > 0 {
 		r.Violations = append(r.Violations, fmt.Sprintf("and %d more", w.suppressed))
 	}
 	s := &r.Stats
+	s.Transactions = countTransactions(r.pairOps)
 	s.LossesInRollouts = w.checker.invariants.lossesInRollouts
 	s.Shares = w.checker.invariants.shares
 	s.WatchRollbacks = len(w.checker.invariants.rejected)
@@ -130,6 +135,7 @@ func (w *World) report(schedule []Fault) *Report {
 func (r *Report) Check() {
 	r.Violations = append(r.Violations, tooOld(r.ops)...)
 	r.bad, r.Stats.Registers = linearize(r.ops, r.applied)
+	r.bad = append(r.bad, linearizePairs(r.pairOps)...)
 	for _, v := range r.bad {
 		r.Violations = append(r.Violations, fmt.Sprintf("linearizability: register %s with %d operations is %s", v.key, v.ops, v.result))
 	}
@@ -162,6 +168,9 @@ func (r *Report) Dump(dir string) (string, error) {
 	}
 	for _, o := range r.ops {
 		ops = append(ops, fmt.Sprintf("%s took effect at %v", o, r.applied[o.id]))
+	}
+	for _, o := range r.pairOps {
+		ops = append(ops, o.String())
 	}
 	r.writeSection(out, "schedule", faults)
 	r.writeSection(out, "log", r.log.all())

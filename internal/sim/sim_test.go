@@ -96,6 +96,10 @@ func TestSeeds(t *testing.T) {
 		t.Errorf("status was not checked: %s", sum)
 	}
 
+	if tx := sum.Transactions; count >= 2 && (tx.Guarded == 0 || tx.Conflicts == 0) {
+		t.Errorf("WATCH was not checked: %+v", tx)
+	}
+
 	wall := time.Since(began)
 	t.Logf("%d seeds, %s of virtual time in %s (%.0f virtual s per wall s): %s", count, sum.Virtual.Round(time.Second), wall.Round(time.Millisecond), sum.Virtual.Seconds()/wall.Seconds(), sum)
 }

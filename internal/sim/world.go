@@ -44,7 +44,7 @@ type Options struct {
 	ConvergeWithin time.Duration
 	// Clients is the number of concurrent clients, or [NoClients]; 6 by default.
 	Clients int
-	// Keyspace adds a keyspace, with clients that read and write its keys.
+	// Keyspace adds a keyspace, with clients that read and write its keys, also in Redis transactions.
 	Keyspace bool
 	// Migrations gives every new version a runFirst.
 	Migrations bool
@@ -106,6 +106,7 @@ type World struct {
 	stats          Stats
 	registers      registers
 	keys           keyChoice
+	pairs          pairHistory
 	clusterKey     peer.Secret // of the founders
 	latest         latest
 	began          time.Time
@@ -228,6 +229,9 @@ func (w *World) runLoad(ctx context.Context, schedule []Fault) {
 	if w.opt.Keyspace {
 		for k := range keyClients {
 			wg.Go(func() { w.newKeyClient(k).run(load) })
+		}
+		for k := range transactionClients {
+			wg.Go(func() { w.runTransactions(load, k) })
 		}
 		wg.Go(func() { w.splitShards(load) })
 		for k := range multiClients {
