@@ -81,7 +81,6 @@ func (c *Commands) runBlock(x *exec) {
 
 // runStep runs one command of a block.
 func (c *Commands) runStep(tx *store.Tx, text string, used *blockUsage) (response []byte) {
-	text = strings.Clone(text) // or each stored value would keep the whole block in memory
 	name := (&replica.Reader{B: []byte(text[:min(len(text), 16)])}).Bytes()
 	began := time.Now()
 

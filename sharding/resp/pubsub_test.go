@@ -52,7 +52,8 @@ func (p *ports) expectMetric(t *testing.T, name string, want float64) {
 		t.Fatal(err)
 	}
 	for _, f := range families {
-		if m := f.GetMetric()[0]; f.GetName() == "paceline_redis_"+name {
+		if f.GetName() == "paceline_redis_"+name {
+			m := f.GetMetric()[0]
 			if got := m.GetCounter().GetValue() + m.GetGauge().GetValue(); got != want {
 				t.Errorf("%s is %v, want %v", name, got, want)
 			}

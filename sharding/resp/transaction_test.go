@@ -278,3 +278,19 @@ func TestPipelinesAreNotInvitedToRepeat(t *testing.T) {
 		a.expect(t, notExecuted, ":3")
 	})
 }
+
+func TestTransactionsAboveTheQuota(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		p.world.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "default", Shards: 1, QuotaMiB: 1}})
+		a := newPeer(p.dial("a", p.plain))
+		a.do(t, "SETRANGE a 900000 x", ":900001")
+		a.send(t, "SETRANGE b 900000 x")
+		a.expect(t, "…")
+		sleep(5 * time.Second)
+
+		a.exec(t, "INCR n | SETRANGE c 900000 x | PUBLISH c x", "-OOM …")
+		a.do(t, "EXISTS n c | WATCH a", ":0", "+OK")
+		a.exec(t, "DEL a | UNLINK b | GET n", "*3 :1 :… $-1")
+		p.expectMetric(t, "published_total", 0)
+	})
+}
