@@ -20,6 +20,8 @@ type ClusterInfo struct {
 	Recovered uint64 `json:"recovered,omitempty"`
 	// LastInternalPort is the port that was last allocated to an internal service.
 	LastInternalPort int `json:"lastInternalPort,omitempty"`
+	// Restored is the last restore of a backup.
+	Restored RestoredBackup `json:"restored,omitzero"`
 }
 
 var clusterTable = tableSpec[ClusterInfo]{

@@ -146,6 +146,11 @@ var commands = []commandEntry{
 	entry[StageRestore](),
 	entry[CommitRestore]().audited(always),
 	entry[CancelRestore](),
+
+	entry[StageKeyspace](),
+	entry[CommitBackup]().audited(always),
+	entry[ResetLoad]().audited(always),
+	entry[FinishLoad]().audited(always),
 }
 
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs

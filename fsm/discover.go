@@ -34,7 +34,7 @@ type Endpoint struct {
 // for one that has not begun to serve or has ended. A stopping instance is
 // gone: it has been told to end.
 func (i *Instance) Endpoint() (e Endpoint, ok bool) {
-	if i == nil || i.Address == "" || i.State != Running && i.State != Draining {
+	if i == nil || i.Address == "" || i.Loading || (i.State != Running && i.State != Draining) {
 		return Endpoint{}, false
 	}
 	return Endpoint{

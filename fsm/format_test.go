@@ -259,6 +259,7 @@ func TestGoldenFiles(t *testing.T) {
 	log := withGoldenCrons(t, withGoldenVolumes(t, withGoldenCertificates(t, goldenLog(t))))
 	log = append(log, goldenConsole(t, uint64(len(log)+1)))
 	log = withGoldenBackupSchedules(t, log)
+	log = append(log, goldenBackup(t, uint64(len(log)+1)))
 	var raw []byte
 	for _, e := range log {
 		raw = append(append(raw, byte(len(e.Data)>>8), byte(len(e.Data))), e.Data...)

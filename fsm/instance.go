@@ -118,6 +118,8 @@ type Instance struct {
 	ControlOf int `json:"controlOf,omitempty"`
 	// DisplacedBy is the group for whose minimum the instance was stopped.
 	DisplacedBy string `json:"displacedBy,omitempty"`
+	// Loading is true while the instance's volumes await the dump of a backup. It gets no traffic until then.
+	Loading bool `json:"loading,omitempty"`
 	// NodeFault is true if the instance failed because of a node problem, such as a full disk.
 	NodeFault bool `json:"nodeFault,omitempty"`
 	// Incarnation counts the launches of this instance on its node. Routing

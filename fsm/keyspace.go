@@ -112,6 +112,8 @@ type Keyspace struct {
 	ReleaseTimeout Duration `json:"releaseTimeout,omitzero"`
 	// Frozen disables rebalancing. Only shards whose owner has terminated are reassigned.
 	Frozen bool `json:"frozen,omitempty"`
+	// Staged is set while a restore loads the keyspace under a temporary name. It is ignored in requests.
+	Staged *Staging `json:"staged,omitempty"`
 
 	CreatedAt time.Time `json:"createdAt"`
 	UpdatedAt time.Time `json:"updatedAt"`
@@ -283,8 +285,11 @@ func (PutKeyspace) Name() string { return "PutKeyspace" }
 // Apply implements [Command]; its value is the [*Keyspace].
 func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	k := c.Keyspace
-	k.FirstShards, k.Grows = 0, false
+	k.FirstShards, k.Grows, k.Staged = 0, false, nil
 	old, exists := tx.Keyspaces.Get(k.Name)
+	if exists && old.Staged != nil {
+		return nil, old.CheckNotStaged()
+	}
 	if exists {
 		k.keepDivision(old)
 	} else if k.Owners == "" && k.Replicas == 0 {

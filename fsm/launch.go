@@ -59,6 +59,9 @@ func (c LaunchInstances) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRunFirst(g.Name); err != nil && c.Release.SameVersion(g.Release()) {
 		return nil, err
 	}
+	if err := tx.checkDumpsLoaded(c.Group, false); err != nil {
+		return nil, err
+	}
 	if err := tx.checkVolumeLaunch(c); err != nil {
 		return nil, err
 	}
@@ -118,7 +121,7 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances) (*Instance, error) {
 		ID: l.ID, Group: g.Name, Template: c.Release.Template, Version: c.Release.Version,
 		Rollout: c.Release.Rollout, SecretsAt: c.Release.SecretsAt, Moves: c.Moves, BaselineOf: c.BaselineOf, ControlOf: c.ControlOf,
 		Node: n.Name, Zone: n.Zone, State: Planned, Health: Unknown,
-		Trial: c.Trial, Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
+		Trial: c.Trial, Loading: tx.IsLoading(g.Name), Term: c.Term, LaunchedAt: tx.Meta.Time, Since: tx.Meta.Time,
 	}), nil
 }
 

@@ -365,7 +365,7 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if _, err := tx.InstanceOrRun(c.ID); err == nil || c.ID == "" {
 		return nil, Errorf(Conflict, "instance", c.ID, "exists already")
 	}
-	if err := tx.CheckRunMayUseVolumes(c.Group, r.Release); err != nil {
+	if err := cmp.Or(tx.CheckRunMayUseVolumes(c.Group, r.Release), tx.checkDumpsLoaded(c.Group, true)); err != nil {
 		return nil, err
 	}
 	if err := tx.placeOnVolumes(c.Group, c.Node); err != nil {

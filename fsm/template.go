@@ -54,6 +54,8 @@ type Template struct {
 	Links []Link `json:"links,omitempty"`
 	// Volumes are directories on one node that outlive the instance. A group with volumes has at most one instance.
 	Volumes []VolumeMount `json:"volumes,omitempty"`
+	// Backup has the commands that dump the volumes into a backup and load them again. Without it, backups leave them out.
+	Backup *BackupCommands `json:"backup,omitempty"`
 	// SecurityGroups are a container's networks, or the security groups that the provisioner assigns to a machine.
 	SecurityGroups []string `json:"securityGroups,omitempty"`
 	// UserData is opaque data passed to drivers that support it.
@@ -151,6 +153,7 @@ func (t *Template) validateAt(level int) error {
 	f.registrySecret(t)
 	t.validateLinks(&f)
 	t.validateVolumes(&f)
+	t.validateBackup(&f)
 	if t.HealthCheck != nil {
 		t.HealthCheck.validate(&f)
 	}

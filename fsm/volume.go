@@ -108,6 +108,9 @@ type VolumeSet struct {
 	Prepared VolumePreparation `json:"prepared,omitzero"`
 	// Held says why nothing is launched until a user deploys, restarts or rolls back the group.
 	Held string `json:"held,omitempty"`
+	// Loading is the ID of the backup whose dump the volumes await. Until it is loaded, the group is not routed, and
+	// groups that link it do not start.
+	Loading string `json:"loading,omitempty"`
 	// LastGeneration is the highest generation that a move has used.
 	LastGeneration int64  `json:"lastGeneration,omitempty"`
 	Revision       uint64 `json:"revision"`

@@ -59,6 +59,7 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 	for _, vs := range collect(tx.VolumeSets.All()) {
 		tx.loseRestoredUsers(old, vs.Group)
 		tx.holdRestoredGroup(old, vs.clone())
+		tx.markLoadingInstances(vs.Group)
 	}
 }
 

@@ -206,6 +206,9 @@ func (v *view) placementNotes() (notes []string) {
 		}
 	}
 
+	if v.dumpWait() != "" {
+		return []string{v.dumpWait()}
+	}
 	if v.volumes != nil {
 		return v.volumeNotes()
 	}

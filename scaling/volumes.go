@@ -36,6 +36,8 @@ func (v *view) volumeNode() *place {
 func (v *view) volumeWait() string {
 	p := v.volumeNode()
 	switch {
+	case v.dumpWait() != "":
+		return v.dumpWait()
 	case p == nil:
 		return ""
 	case p.node.State == fsm.NodeStateDown:
@@ -46,8 +48,20 @@ func (v *view) volumeWait() string {
 	return ""
 }
 
+// dumpWait says which dump of a backup must be loaded before the group launches an instance, or "".
+func (v *view) dumpWait() string {
+	awaited := v.fleet.state.AwaitedDump(v.group.Name)
+	if awaited == "" {
+		return ""
+	}
+	return "it waits until the dump of group " + awaited + " is loaded"
+}
+
 // volumeObstacle says why the state would refuse a launch of a release because of volumes, or "".
 func (v *view) volumeObstacle(r fsm.Release, t *fsm.Template) string {
+	if wait := v.dumpWait(); wait != "" {
+		return wait
+	}
 	if v.volumes == nil && len(t.Volumes) == 0 {
 		return ""
 	}
@@ -160,6 +174,9 @@ func (v *view) reserveForVolumes() {
 
 // runWait says what a pending run has to wait for, or "".
 func (v *view) runWait() string {
+	if v.volumes != nil && v.volumes.Loading != "" {
+		return "its volumes await the dump of backup " + v.volumes.Loading
+	}
 	if v.volumes != nil && v.volumes.Move != nil && v.volumes.Move.Phase == fsm.MoveWaiting {
 		return "its volumes are moving to node " + v.volumes.Move.To
 	}

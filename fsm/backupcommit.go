@@ -1,0 +1,210 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// CommitBackup ends the restore of a backup in one entry: it replaces the state, switches to the staged keyspaces,
+// and gives new volumes to the groups that have a dump. It changes nothing unless all of that is possible.
+type CommitBackup struct {
+	// Backup is the ID of the backup, and ClusterID that of the cluster which saved it.
+	Backup    string `json:"backup"`
+	ClusterID string `json:"clusterId"`
+	// Attempt is that of the staged keyspaces, and Keyspaces is how many there must be.
+	Attempt   string `json:"attempt"`
+	Keyspaces int    `json:"keyspaces,omitempty"`
+	// MinRevision is as in [StageKeyspace].
+	MinRevision uint64 `json:"minRevision"`
+	// State commits the staged rows; without it the live state stays.
+	State *CommitRestore `json:"state,omitempty"`
+	// ReplacesState says that the user has agreed to lose the live state.
+	ReplacesState bool `json:"replacesState,omitempty"`
+	// Again permits the backup that was restored last. Without it, a repeated command cannot discard newer writes.
+	Again bool `json:"again,omitempty"`
+	// Loads are the groups whose dumps will be loaded.
+	Loads []PlannedLoad `json:"loads,omitempty"`
+}
+
+// PlannedLoad is a group that gets new volumes for its dump.
+type PlannedLoad struct {
+	Group string `json:"group"`
+	// Replaces is the [VolumeSet.DataID] that the user has agreed to replace.
+	Replaces string `json:"replaces,omitempty"`
+}
+
+// RestoredBackup is the last restore of a backup.
+type RestoredBackup struct {
+	Backup  string    `json:"backup"`
+	Attempt string    `json:"attempt"`
+	At      time.Time `json:"at"`
+}
+
+// LastRestore returns the last restore of a backup; zero if there was none.
+func (s *State) LastRestore() RestoredBackup {
+	info, exists := s.Clusters.Get(clusterKey)
+	if !exists {
+		return RestoredBackup{}
+	}
+	return info.Restored
+}
+
+// HasLiveState reports whether the state has anything that users have declared, and that a restore would discard.
+func (s *State) HasLiveState() bool {
+	_, hasOwned := find(&s.Keyspaces, func(k *Keyspace) bool { return k.Owners != "" })
+	return hasOwned || s.Templates.Len()+s.Groups.Len()+s.Secrets.Len()+s.Notifiers.Len() > 0
+}
+
+// Name implements [Command].
+func (CommitBackup) Name() string { return "CommitBackup" }
+
+// Apply implements [Command]; its value is the []*VolumeSet that await a dump.
+func (c CommitBackup) Apply(tx *Tx) (any, error) {
+	if err := c.checkKeyspaces(tx.State); err != nil {
+		return nil, err
+	}
+	if err := c.checkState(tx.State); err != nil {
+		return nil, err
+	}
+
+	// Nothing may fail after the state was replaced, which cannot be undone.
+	wasLive := map[string]bool{}
+	for _, l := range c.Loads {
+		wasLive[l.Group] = tx.VolumeSets.Has(l.Group)
+	}
+	if c.State != nil {
+		if _, err := c.State.Apply(tx); err != nil {
+			return nil, err
+		}
+	}
+	tx.State.revision = max(tx.State.revision, c.MinRevision)
+
+	if c.State != nil && c.ClusterID != tx.ClusterID() {
+		tx.quietForeignState()
+	}
+	for _, k := range tx.StagedKeyspaces() {
+		if k.Staged.Attempt == c.Attempt {
+			tx.switchKeyspace(k)
+		}
+	}
+
+	if info, exists := tx.Clusters.Get(clusterKey); exists {
+		edit(tx, &tx.State.Clusters, info, func(info *ClusterInfo) {
+			info.Restored = RestoredBackup{Backup: c.Backup, Attempt: c.Attempt, At: tx.Meta.Time}
+		})
+	}
+
+	var sets []*VolumeSet
+	for _, l := range c.Loads {
+		if !wasLive[l.Group] { // the restored row names directories that this cluster does not have
+			del(tx, &tx.State.VolumeSets, l.Group)
+		}
+		sets = append(sets, tx.renewVolumes(l.Group, c.Backup))
+	}
+	return sets, nil
+}
+
+func errChangedSincePlan(noun, key string) error {
+	return Errorf(Conflict, noun, key, "has changed during the restore, so nothing was restored").WithHint("restore again")
+}
+
+func (c CommitBackup) checkKeyspaces(s *State) error {
+	staged := 0
+	for _, k := range s.StagedKeyspaces() {
+		if k.Staged.Attempt != c.Attempt {
+			continue
+		}
+		staged++
+
+		mayHaveLostKeys := func(r Replicas) bool { return r.Alone != 0 || r.Anew != 0 || r.unknown() }
+		if slices.ContainsFunc(s.ReplicasOf(k.Name), mayHaveLostKeys) {
+			return Errorf(Conflict, "keyspace", k.Staged.Name, "has lost replicas while it was loaded, so nothing was restored").WithHint("restore again")
+		}
+
+		live, exists := s.Keyspaces.Get(k.Staged.Name)
+		isOwned := exists && live.Owners != ""
+		if (exists && !isOwned && live.ID != k.Staged.Replaces) || (isOwned && c.State == nil) {
+			return errChangedSincePlan("keyspace", live.Name)
+		}
+	}
+
+	if staged != c.Keyspaces {
+		return Errorf(Conflict, "backup", "", "was not restored, because its staged keyspaces are not all there").
+			WithHint("another restore has begun, or one of them was deleted; restore again")
+	}
+	return nil
+}
+
+func (c CommitBackup) checkState(s *State) error {
+	if c.Backup == "" || c.MinRevision > MaxRestoredRevision {
+		return Errorf(Invalid, "backup", "", "has no ID, or needs a revision above %d", uint64(MaxRestoredRevision))
+	}
+
+	if s.LastRestore().Backup == c.Backup && !c.Again {
+		return Errorf(Conflict, "backup", c.Backup, "was restored already")
+	}
+
+	next := s
+	if c.State != nil {
+		if s.HasLiveState() && !c.ReplacesState {
+			return errChangedSincePlan("state", "")
+		}
+		if s.restore.staged() == nil {
+			return errRestoreLost()
+		}
+		next = s.restore.staged().state
+	}
+
+	for _, l := range c.Loads {
+		vs, _ := s.VolumeSets.Get(l.Group)
+		if vs.DataID() != l.Replaces {
+			return errChangedSincePlan("volume of group", l.Group)
+		}
+		if err := next.CheckLoadable(l.Group); err != nil {
+			return err
+		}
+		if err := s.checkRenewable(l.Group); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// quietForeignState follows the restore of another cluster's state. That cluster may still be running, and a drill
+// must not repeat its jobs, terminate its machines, or send requests to its instances.
+func (tx *Tx) quietForeignState() {
+	const reason = "restored from a backup of another cluster"
+
+	for _, c := range collect(tx.Crons.All()) {
+		if !c.Paused {
+			edit(tx, &tx.State.Crons, c, func(c *Cron) { c.Paused = true })
+		}
+	}
+
+	for _, name := range tx.MachineGroups() {
+		g, _ := tx.Groups.Get(name)
+		edit(tx, &tx.State.Groups, g, func(g *Group) { g.MinSize, g.Desired = 0, 0 })
+		put(tx, &tx.State.Suspensions, &Suspension{Group: name, Reason: reason, Actor: tx.Actor, Since: tx.Meta.Time})
+	}
+
+	// The new nodes may have the names of the old ones. The row of a machine must go, or its node would terminate it.
+	for _, i := range collect(tx.Instances.All()) {
+		if !i.State.Terminal() {
+			tx.loseInstance(i, reason)
+		}
+		if tx.IsMachine(i) {
+			_, _ = ForgetInstances{Instances: []string{i.ID}}.Apply(tx) // it has ended
+		}
+	}
+}
+
+// MachineGroups returns the groups whose instances are machines of a provisioner.
+func (s *State) MachineGroups() (names []string) {
+	for name, g := range s.Groups.All() {
+		t, err := s.TemplateAt(g.Template, g.Version)
+		if err == nil && t.Driver == DriverWebhook {
+			names = append(names, name)
+		}
+	}
+	return names
+}
