@@ -77,7 +77,7 @@ func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
 		if own.multi == nil {
 			c.Keys = own.Received()
 		}
-		if v := tx.shard.Newest(string(q.Key)); v != nil && v.Live(tx.now) {
+		if v := tx.shard.Newest(string(q.Key)); v != nil && v.Live(tx.now) && !own.isStaged() {
 			c.Revision, c.Size, c.Preview = uint64(v.Number), len(v.Value), []byte(v.Value[:min(len(v.Value), previewBytes)])
 		}
 		own.mu.Unlock()

@@ -39,7 +39,7 @@ func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards
 			answers[i] = e.behind()
 			continue
 		}
-		if one.keyspace.Shards != divided {
+		if one.keyspace.Shards != divided || one.isStaged() {
 			answers[i] = e.behind()
 		} else {
 			list[i] = &Frozen{Shard: n, content: one.Freeze(), now: now}

@@ -278,6 +278,9 @@ func (s *Store) keyspace(ctx context.Context, st *fsm.State, name string) (*fsm.
 		return nil, fsm.Errorf(fsm.Conflict, "keyspace", name, "stores its data on the instances of group %s", k.Owners).
 			WithHint("send the request to the key's owner: paceline keyspace lookup %s KEY", name)
 	}
+	if err := k.CheckNotStaged(); err != nil {
+		return nil, err
+	}
 	return k, nil
 }
 

@@ -101,9 +101,10 @@ var errReplaced = errors.New("another process has registered with this store")
 
 // Store keeps a node's part of the data, and reaches the rest.
 type Store struct {
-	cfg    Config
-	engine atomic.Pointer[engine] // nil while the store takes no part
-	order  writeOrder
+	cfg     Config
+	engine  atomic.Pointer[engine] // nil while the store takes no part
+	order   writeOrder
+	cursors cursors
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
 }
@@ -128,6 +129,8 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callUsage, s.serveUsage)
 	cfg.Cluster.Handle(callCopies, s.serveCopies)
 	cfg.Cluster.Handle(callFull, s.serveFull)
+	cfg.Cluster.Handle(callSnapshot, s.serveSnapshot)
+	cfg.Cluster.Handle(callRestore, s.serveRestore)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {

@@ -1,0 +1,306 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+const (
+	callSnapshot = "shard-snapshot"
+	// pageBytes is about the size of one page of a shard, where each entry counts pageOverhead beside its key and value.
+	pageBytes    = 512 << 10
+	pageOverhead = 64
+	// maxCursors bounds the shards that one store holds for readers, and cursorIdle how long it waits for one.
+	maxCursors = 64
+	cursorIdle = 5 * time.Minute
+	// beyondEnd is an offset that closes a cursor.
+	beyondEnd = math.MaxInt32
+	// bulkAttempt bounds one call with a page, and bulkPatience all attempts for it.
+	bulkAttempt  = 10 * time.Second
+	bulkPatience = time.Minute
+)
+
+// ReadShard passes the values that a shard had at one moment to take, page by page, in the order of their numbers.
+// Equal numbers, which only a multi keyspace has, are in one page. Only keys with the prefix are read.
+// It needs feature level 11.
+func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
+	q := pageRequest{keyspace: k.ID, divided: k.Shards, id: replica.IDOf(k, shard), prefix: prefix}
+	holder := ""
+	tried := 0
+
+	locate := func(st *fsm.State, row fsm.Replicas) string {
+		switch {
+		case q.cursor != 0: // only that node has the rest
+		case k.Multi():
+			holder = s.nearest(st, row, tried)
+			tried++
+		default:
+			holder = st.NodeWith(row.Leader)
+		}
+		return holder
+	}
+
+	for {
+		page, err := s.callShard(ctx, k, shard, callSnapshot, q.encode(), locate)
+		if err != nil {
+			return err
+		}
+		if len(page.entries) > 0 {
+			err = take(page.entries)
+		}
+		if !page.more {
+			return err
+		}
+
+		q.cursor, _ = binary.Uvarint(page.raw)
+		q.offset += len(page.entries)
+		if err != nil {
+			q.offset = beyondEnd
+			_, _ = s.callBulk(context.WithoutCancel(ctx), holder, callSnapshot, q.encode()) // or the cursor expires
+			return err
+		}
+	}
+}
+
+// callShard sends a request that may be repeated to the node that locate names, until one that serves the shard responds.
+func (s *Store) callShard(ctx context.Context, k *fsm.Keyspace, shard int, method string, req []byte, locate func(*fsm.State, fsm.Replicas) string) (reply, error) {
+	patient, cancel := context.WithTimeout(ctx, bulkPatience)
+	defer cancel()
+
+	for {
+		st := s.cfg.Cluster.State()
+		if err := checkUnchanged(st, k); err != nil {
+			return reply{}, err
+		}
+
+		row, _ := st.ReplicasAt(k.Name, shard)
+		out, err := s.callBulk(patient, locate(st, row), method, req)
+		if err == nil && out.behind == 0 && !isTransient(out.err) {
+			return out, out.err
+		}
+
+		if patient.Err() != nil || !s.again(patient, st, out.behind) {
+			return reply{}, cmp.Or(ctx.Err(), out.err, errLeaderless(k, shard))
+		}
+	}
+}
+
+func isTransient(err error) bool {
+	kind := fsm.KindOf(err)
+	return kind == fsm.Unavailable || kind == fsm.NoLeader
+}
+
+// checkUnchanged refuses a keyspace whose shard numbers mean something else in a later state.
+func checkUnchanged(st *fsm.State, k *fsm.Keyspace) error {
+	now, exists := st.Keyspaces.Get(k.Name)
+	if st.Revision() < k.Revision || (exists && now.ID == k.ID && now.Shards == k.Shards) {
+		return nil
+	}
+	return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was split, replaced or deleted meanwhile").WithHint("try again")
+}
+
+// callBulk makes one call, on the stream for large files if there is one, so that no client's request waits behind it.
+func (s *Store) callBulk(ctx context.Context, node, method string, req []byte) (reply, error) {
+	if node == "" {
+		return reply{}, ErrNotSent
+	}
+
+	call := s.cfg.Cluster.Call
+	if files, has := s.cfg.Cluster.(interface {
+		CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	}); has {
+		call = files.CallFiles
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, bulkAttempt)
+	defer cancel()
+	raw, err := call(ctx, node, method, req)
+	if err != nil {
+		return reply{}, err
+	}
+	return readReply(raw)
+}
+
+// pageRequest asks for a page of a shard. Without a cursor it fixes the moment.
+type pageRequest struct {
+	keyspace uint64
+	divided  int
+	id       replica.ID
+	prefix   string
+	cursor   uint64
+	offset   int
+}
+
+func (q *pageRequest) encode() (b []byte) {
+	for _, n := range []uint64{q.keyspace, uint64(q.divided), q.id.Place(), q.cursor, uint64(q.offset)} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return replica.AppendText(b, q.prefix)
+}
+
+func readPageRequest(raw []byte) (q pageRequest, err error) {
+	in := replica.Reader{B: raw}
+	q.keyspace, q.divided = in.Uint(), int(in.Uint())
+	q.id = replica.IDAt(q.keyspace, in.Uint())
+	q.cursor, q.offset = in.Uint(), int(in.Uint())
+	q.prefix = string(in.Bytes())
+
+	if in.Bad || q.offset < 0 {
+		return q, errors.New("cannot decode request")
+	}
+	return q, nil
+}
+
+func (s *Store) serveSnapshot(ctx context.Context, raw []byte) ([]byte, error) {
+	q, err := readPageRequest(raw)
+	if err != nil {
+		return nil, err
+	}
+
+	out := s.page(ctx, q)
+	return appendReply(nil, &out), nil
+}
+
+func (s *Store) page(ctx context.Context, q pageRequest) reply {
+	var all []*Entry
+	if q.cursor == 0 {
+		frozen := s.entriesOf(ctx, q)
+		if frozen.err != nil || frozen.behind != 0 {
+			return frozen
+		}
+		all = frozen.entries
+		slices.SortFunc(all, func(a, b *Entry) int { return cmp.Compare(a.Number, b.Number) })
+	} else {
+		all = s.cursors.get(q.cursor)
+	}
+	if q.offset > len(all) || (q.cursor != 0 && all == nil) {
+		s.cursors.close(q.cursor)
+		return reply{err: fsm.Errorf(fsm.Conflict, "node", s.cfg.Node, "no longer has the copy of shard %d that was being read", q.id.Shard).
+			WithHint("it has restarted, or nothing was read for %s; try again", cursorIdle)}
+	}
+
+	page := firstPage(all[q.offset:])
+	if q.offset+len(page) == len(all) {
+		s.cursors.close(q.cursor)
+		return reply{entries: page}
+	}
+
+	if q.cursor == 0 {
+		q.cursor = s.cursors.open(all)
+	}
+	if q.cursor == 0 {
+		return reply{err: fsm.Errorf(fsm.Unavailable, "node", s.cfg.Node, "serves %d exports and backups already", maxCursors)}
+	}
+	return reply{entries: page, more: true, raw: binary.AppendUvarint(nil, q.cursor)}
+}
+
+func firstPage(list []*Entry) []*Entry {
+	bytes := 0
+	for n, e := range list {
+		if bytes >= pageBytes && e.Number != list[n-1].Number {
+			return list[:n]
+		}
+		bytes += pageOverhead + len(e.Key) + len(e.Value)
+	}
+	return list
+}
+
+// entriesOf lists the values of a shard. Entries never change, so the list costs one pointer for each.
+func (s *Store) entriesOf(ctx context.Context, q pageRequest) (out reply) {
+	collect := func(e *Entry) bool {
+		if !strings.HasPrefix(e.Key, q.prefix) {
+			return false
+		}
+		out.entries = append(out.entries, e)
+		return true
+	}
+
+	e := s.engine.Load()
+	if e == nil {
+		return reply{behind: 1}
+	}
+	own := e.shard(q.id)
+	if own == nil {
+		return e.behind()
+	}
+
+	own.mu.Lock()
+	isMulti := own.multi != nil
+	own.mu.Unlock()
+
+	if !isMulti {
+		frozen, behind, err := s.Freeze(ctx, q.keyspace, q.divided, q.id.Shard)
+		if err != nil || frozen[0] == nil {
+			return reply{err: err, behind: max(1, behind)}
+		}
+		frozen[0].Scan(q.prefix, collect)
+		return out
+	}
+
+	// A copy that is cut off may lack writes of any age.
+	if e.follows(ctx) != nil || !own.lockToList(ctx) {
+		return e.behind()
+	}
+	defer own.mu.Unlock()
+	own.begin(e.cluster.Now(), true).Scan(q.prefix, collect)
+	return out
+}
+
+// cursors are the shards that readers have begun.
+type cursors struct {
+	mu   sync.Mutex
+	byID map[uint64]*cursor
+}
+
+type cursor struct {
+	entries []*Entry
+	expiry  *time.Timer
+}
+
+// open returns the ID of a new cursor, or 0 if there are too many.
+func (c *cursors) open(entries []*Entry) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.byID) >= maxCursors {
+		return 0
+	}
+	if c.byID == nil {
+		c.byID = map[uint64]*cursor{}
+	}
+
+	id := rand.Uint64() | 1 // no ID of an earlier process
+	c.byID[id] = &cursor{entries: entries, expiry: time.AfterFunc(cursorIdle, func() { c.close(id) })}
+	return id
+}
+
+func (c *cursors) get(id uint64) []*Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	open := c.byID[id]
+	if open == nil {
+		return nil
+	}
+
+	open.expiry.Reset(cursorIdle)
+	return open.entries
+}
+
+func (c *cursors) close(id uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if open := c.byID[id]; open != nil {
+		open.expiry.Stop()
+		delete(c.byID, id)
+	}
+}
