@@ -26,23 +26,32 @@ func (b *backups) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	saved, err := b.StateToSave(ctx, s)
+	if err != nil {
+		return err
+	}
+	return saved.WriteSnapshot(w)
+}
+
+// StateToSave returns what a snapshot has of a state. The keys of its secrets are sealed to its recovery key, if it has one.
+func (b *backups) StateToSave(ctx context.Context, s *fsm.State) (*fsm.State, error) {
 	newest, closed := s.NewestKey()
 	if !closed || len(newest.Recovery) == 0 {
-		return s.ForBackup(nil).WriteSnapshot(w)
+		return s.ForBackup(nil), nil
 	}
 	v, _, err := b.vault(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	keys, err := json.Marshal(v.Data)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	sealed, err := peer.SealTo(newest.Recovery, recoveryUse, keys)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.ForBackup(&fsm.KeyChain{Recovery: newest.Recovery, Vault: sealed}).WriteSnapshot(w)
+	return s.ForBackup(&fsm.KeyChain{Recovery: newest.Recovery, Vault: sealed}), nil
 }
 
 // RestoreSnapshot checks a snapshot and replaces the state of the whole cluster
@@ -54,39 +63,47 @@ func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader, recovery str
 	if err != nil {
 		return err
 	}
+	_, err = b.RestoreState(ctx, s, recovery, func(c fsm.CommitRestore) fsm.Command { return c })
+	return err
+}
+
+// RestoreState is RestoreSnapshot for a state that was read already. commit returns the last command, which must
+// apply the given one.
+func (b *backups) RestoreState(ctx context.Context, s *fsm.State, recovery string, commit func(fsm.CommitRestore) fsm.Command) (fsm.Result, error) {
 	if err := b.restorable(ctx, s); err != nil {
-		return err
+		return fsm.Result{}, err
 	}
 	if recovery != "" {
 		if err := b.recoverKeys(ctx, s, recovery); err != nil {
-			return err
+			return fsm.Result{}, err
 		}
 	}
 	b.log.Warn("restoring a snapshot", "index", s.Index(), "taken", s.Time())
 	// The request id stands for the whole restore, so only the last command has it.
 	part, staged := fsm.WithRequestID(ctx, ""), ""
+	var res fsm.Result
+	var err error
 	for cmd := range s.RestoreCommands() {
 		piece, isPiece := cmd.(fsm.StageRestore)
-		var res fsm.Result
 		if isPiece {
 			_, err = b.writes.Propose(part, cmd)
 		} else {
-			res, err = b.writes.Propose(ctx, cmd)
+			res, err = b.writes.Propose(ctx, commit(cmd.(fsm.CommitRestore)))
 		}
 		if staged != "" && (err != nil || res.Replayed) {
 			// If this fails as well, the leader drops the pieces after a while.
 			_, _ = b.writes.Propose(context.WithoutCancel(part), fsm.CancelRestore{ID: staged})
 		}
 		if isPiece && fsm.KindOf(err) == fsm.UnknownOutcome {
-			return fsm.Errorf(fsm.Unavailable, "", "", "the snapshot was not restored: the cluster took too long to accept it").
+			return fsm.Result{}, fsm.Errorf(fsm.Unavailable, "", "", "the snapshot was not restored: the cluster took too long to accept it").
 				WithHint("the state is unchanged; restore the snapshot again")
 		}
 		if err != nil {
-			return err
+			return fsm.Result{}, err
 		}
 		staged = piece.ID
 	}
-	return nil
+	return res, nil
 }
 
 // restorable returns an error when some member could not restore the snapshot. It

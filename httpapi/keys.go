@@ -52,7 +52,8 @@ func keyRoutes() []*route {
 			query: []param{level, {name: "maxStale", kind: "string", doc: "Allow any replica that is at most this far behind to respond, such as 5s. Without it, the response reflects every acknowledged write."}}},
 		{id: "put-key", method: http.MethodPut, path: one, tag: tag, summary: "Write the value of a key, up to 1 MiB of any type",
 			access: Viewer, data: dataWrite, conditional: true, media: octets, answer: client.KeyInfo{}, headers: []string{"ETag"}, handle: withKeys(putKey),
-			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m. By default it does not expire."}}},
+			query: []param{level, {name: "ttl", kind: "string", doc: "How long the value is kept, such as 30m. By default it does not expire."},
+				{name: "keyEncoding", kind: "string", enum: []string{"base64url"}, doc: "The key in the path is encoded, without padding, and may be any bytes."}}},
 		{id: "delete-key", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a key",
 			access: Viewer, data: dataWrite, conditional: true, status: http.StatusNoContent, handle: withKeys(deleteKey), query: []param{level}},
 		{id: "list-keys", method: http.MethodGet, path: all, tag: tag, summary: "List keys and values, sorted by key",
@@ -167,7 +168,7 @@ func putKey(ctx context.Context, c *call, keys Keys) error {
 	if err != nil {
 		return err
 	}
-	v, err := keys.Put(ctx, c.param("keyspace"), c.param("key"), body, ttl, condition)
+	v, err := c.putEncodedKey(ctx, keys, body, ttl, condition)
 	if err != nil {
 		return c.failedCondition(err)
 	}

@@ -84,8 +84,8 @@ func routes() []*route {
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), cronRoutes(), notifierRoutes(), certificateRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),
-		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
-		volumeRoutes(),
+		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
+		volumeRoutes(), backupRoutes(),
 	)
 }
 

@@ -74,6 +74,8 @@ type Config struct {
 	Notifiers Notifiers
 	// Artifacts takes uploads; nil refuses them as unavailable.
 	Artifacts Artifacts
+	// Backups saves and restores backups; nil refuses them as unavailable.
+	Backups Backups
 	// Audit tells who has changed what; nil refuses it as unavailable.
 	Audit AuditTrail
 	// History tells the past load and cost of groups; nil refuses it as unavailable.

@@ -4,6 +4,10 @@ name: db
 artifact: ./postgres
 command: start
 volumes: [{name: data}]
+# Backups run these inside the instance. Without ON_ERROR_STOP, psql would exit with 0 after an error.
+backup:
+  dump: [pg_dump]
+  restore: [psql, --quiet, --set, ON_ERROR_STOP=1, --single-transaction, --file, "-"]
 secrets:
   password: {secret: db-password, as: file}
 # On TERM, PostgreSQL would wait until every client has disconnected.

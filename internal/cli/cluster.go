@@ -99,8 +99,10 @@ func clusterTransfer(a *app) *cobra.Command {
 	return a.live(cmd, nodeNames)
 }
 
+const snapshotOmits = "note: a snapshot leaves out the keys of keyspaces, volumes, artifacts and tokens; `paceline backup save` has all but the tokens"
+
 func snapshotSave(a *app) *cobra.Command {
-	return a.verb("save FILE", "Save a snapshot of the cluster state to a file", "paceline cluster snapshot save paceline.snapshot", exactly(1),
+	return a.verb("save FILE", "Save a snapshot of the cluster state to a file, without keys, volumes and artifacts", "paceline cluster snapshot save paceline.snapshot", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			r, err := c.SaveSnapshot(ctx)
 			if err != nil {
@@ -108,13 +110,17 @@ func snapshotSave(a *app) *cobra.Command {
 			}
 			defer func() { _ = r.Close() }()
 			if args[0] == "-" {
-				_, err = io.Copy(a.Out, r)
-				return err
+				if _, err := io.Copy(a.Out, r); err != nil {
+					return err
+				}
+				_, _ = fmt.Fprintln(a.Err, snapshotOmits)
+				return nil
 			}
 			n, err := writeWhole(args[0], r)
 			if err != nil {
 				return err
 			}
+			_, _ = fmt.Fprintln(a.Err, snapshotOmits)
 			return a.said("saved %d bytes to %s", n, args[0])
 		})
 }
@@ -173,7 +179,7 @@ func snapshotRestore(a *app) *cobra.Command {
 
 func clusterRecoveryKey(a *app) *cobra.Command {
 	var replace bool
-	cmd := a.verb("recovery-key FILE", "Create a key that lets another cluster decrypt the secrets in future snapshots",
+	cmd := a.verb("recovery-key FILE", "Create the key that decrypts future backups, and the secrets in future snapshots",
 		"paceline cluster recovery-key recovery.key", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

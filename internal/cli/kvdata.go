@@ -32,7 +32,7 @@ const (
 
 // exportLine is a line of an export: a key with its value, or a mark.
 type exportLine struct {
-	client.KeyValue
+	client.ExportedKey
 	exportMark
 }
 
@@ -50,42 +50,77 @@ const (
 
 func kvExport(a *app) *cobra.Command {
 	var prefix string
-	cmd := a.verb("export KEYSPACE", "Export keys and values as JSON lines for `kv import`",
+	cmd := a.verb("export KEYSPACE", "Export keys and values as JSON lines for `kv import`, each shard at one moment",
 		"paceline kv export orders > orders.jsonl\npaceline kv export orders | paceline kv import orders2", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			out := bufio.NewWriter(a.Out)
-			lines, keys, left := json.NewEncoder(out), 0, 0
-			read := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
-				return c.ListKeys(ctx, args[0], prefix, opts...)
-			}
-			if err := lines.Encode(exportMark{Export: exportBegin}); err != nil {
-				return err
-			}
-			for v, err := range client.Pages(ctx, read, client.WithLimit(maxPage)) {
-				if err != nil {
-					return errors.Join(err, out.Flush())
-				}
-				if strings.ContainsRune(v.Key, utf8.RuneError) { // a client of Redis has made it, and JSON cannot have it
-					if _, _, err := c.GetKey(ctx, args[0], v.Key); client.CodeOf(err) == fsm.NotFound {
-						left++
-						continue
-					}
-				}
-				if err := lines.Encode(v); err != nil {
-					return err
-				}
-				keys++
-			}
-			if err := errors.Join(lines.Encode(exportMark{exportEnd, keys}), out.Flush()); err != nil {
-				return err
-			}
-			if left > 0 {
-				return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", amount(left, "key"))
-			}
-			return nil
+			x := exporter{client: c, keyspace: args[0], prefix: prefix, lines: json.NewEncoder(out)}
+			return errors.Join(x.run(ctx, a.Err), out.Flush())
 		})
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only export keys with this prefix")
 	return a.live(cmd, keyspaceNames)
+}
+
+// exporter writes the lines of an export.
+type exporter struct {
+	client           *client.Client
+	keyspace, prefix string
+	lines            *json.Encoder
+	keys, skipped    int
+}
+
+func (x *exporter) write(v client.ExportedKey) error {
+	x.keys++
+	return x.lines.Encode(v)
+}
+
+func (x *exporter) run(ctx context.Context, warnings io.Writer) error {
+	if err := x.lines.Encode(exportMark{Export: exportBegin}); err != nil {
+		return err
+	}
+
+	err := x.client.ExportKeys(ctx, x.keyspace, x.prefix, x.write)
+	code := client.CodeOf(err)
+	if x.keys == 0 && (code == fsm.NotOffered || code == fsm.NotFound) { // an older node does not know the path
+		err = x.list(ctx)
+		if err == nil {
+			_, _ = fmt.Fprintln(warnings, "note: until every node is upgraded, an export does not take each shard at one moment")
+		}
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := x.lines.Encode(exportMark{exportEnd, x.keys}); err != nil {
+		return err
+	}
+	if x.skipped > 0 {
+		return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", amount(x.skipped, "key"))
+	}
+	return nil
+}
+
+// list exports page by page, as older clusters allow.
+func (x *exporter) list(ctx context.Context) error {
+	read := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
+		return x.client.ListKeys(ctx, x.keyspace, x.prefix, opts...)
+	}
+
+	for v, err := range client.Pages(ctx, read, client.WithLimit(maxPage)) {
+		if err != nil {
+			return err
+		}
+		if strings.ContainsRune(v.Key, utf8.RuneError) { // a client of Redis has made it, and JSON cannot have it
+			if _, _, err := x.client.GetKey(ctx, x.keyspace, v.Key); client.CodeOf(err) == fsm.NotFound {
+				x.skipped++
+				continue
+			}
+		}
+		if err := x.write(client.ExportedKey{KeyValue: v}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func kvImport(a *app) *cobra.Command {
@@ -192,6 +227,8 @@ func eachLine(in io.Reader, take func(client.KeyValue) error) error {
 		case v.Export == exportEnd:
 			begun, keys = false, 0
 			continue
+		case len(v.BinaryKey) > 0:
+			v.Key = string(v.BinaryKey)
 		case v.Key == "":
 			return usagef("line %d has no key", n)
 		}
@@ -215,6 +252,13 @@ func (m *importer) write(ctx context.Context, v client.KeyValue) error {
 	if !m.overwrite {
 		opts = append(opts, client.IfAbsent())
 	}
+
+	key := v.Key
+	if !utf8.ValidString(key) {
+		key = base64.RawURLEncoding.EncodeToString([]byte(key))
+		opts = append(opts, client.WithFilter("keyEncoding", "base64url"))
+	}
+
 	for began := time.Now(); ; {
 		ttl := time.Duration(0)
 		if !v.ExpiresAt.IsZero() {
@@ -223,7 +267,7 @@ func (m *importer) write(ctx context.Context, v client.KeyValue) error {
 				return nil
 			}
 		}
-		_, err := m.client.PutKey(ctx, m.keyspace, v.Key, value, ttl, opts...)
+		_, err := m.client.PutKey(ctx, m.keyspace, key, value, ttl, opts...)
 		switch client.CodeOf(err) {
 		case "":
 			m.written.Add(1)

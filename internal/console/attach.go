@@ -26,6 +26,15 @@ type Streams struct {
 // Attach sends a request and connects the streams, until the command has ended. Any other end is an error, and
 // closes the connection without ending the input. A read or write that blocks in one of the streams may outlast the call.
 func Attach(ctx context.Context, conn *Conn, req Request, streams Streams) (Exit, error) {
+	return attach(ctx, conn, &req, streams)
+}
+
+// Join is [Attach] for a connection on which a request without a terminal was sent already.
+func Join(ctx context.Context, conn *Conn, streams Streams) (Exit, error) {
+	return attach(ctx, conn, nil, streams)
+}
+
+func attach(ctx context.Context, conn *Conn, req *Request, streams Streams) (Exit, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer conn.Close()
@@ -34,11 +43,13 @@ func Attach(ctx context.Context, conn *Conn, req Request, streams Streams) (Exit
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, conn.Close)()
 
-	if err := conn.WriteJSON(KindOpen, req); err != nil {
-		return Exit{}, err
+	if req != nil {
+		if err := conn.WriteJSON(KindOpen, req); err != nil {
+			return Exit{}, err
+		}
 	}
 
-	a := &attachment{conn: conn, streams: streams, isTerminal: req.Terminal != nil, credited: make(chan struct{}, 1), abort: cancel}
+	a := &attachment{conn: conn, streams: streams, isTerminal: req != nil && req.Terminal != nil, credited: make(chan struct{}, 1), abort: cancel}
 	wg.Go(func() { conn.ping(ctx) })
 	wg.Go(func() { a.sendSizes(ctx) })
 

@@ -60,10 +60,12 @@ var rules = []Rule{
 	{"quota_reached", problem, client.ProblemKeyspace, quotaReached},
 	{"quota_low", warning, client.ProblemKeyspace, quotaLow},
 	{"replicas_catching_up", warning, client.ProblemKeyspace, replicasCatchingUp},
+	{"restore_unfinished", warning, client.ProblemKeyspace, restoreUnfinished},
 	{"too_few_nodes", warning, client.ProblemKeyspace, tooFewNodes},
 
 	{"volume_missing", problem, client.ProblemGroup, volumeMissing},
 	{"group_waits_for_node", problem, client.ProblemGroup, groupWaitsForNode},
+	{"dump_awaited", problem, client.ProblemGroup, dumpAwaited},
 	{"group_held", problem, client.ProblemGroup, groupHeld},
 	{"volume_mounts_differ", problem, client.ProblemGroup, volumeMountsDiffer},
 	{"artifact_lost", problem, client.ProblemGroup, artifactLost},

@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/audit"
+	"github.com/pacelinehq/paceline/internal/backup"
 	"github.com/pacelinehq/paceline/internal/certstore"
 	"github.com/pacelinehq/paceline/internal/conditions"
 	"github.com/pacelinehq/paceline/internal/node/config"
@@ -109,6 +110,7 @@ type Node struct {
 	jobs       *job.Jobs        // over what the stores have; nil as well
 	artifacts  *artifact.Store  // nil as well
 	history    *history.Store   // nil as well
+	backups    *backup.Service  // nil as well
 	dns        *dnsServer       // nil when it is off
 	redis      []*redisServer
 	commands   *resp.Commands // of clients of Redis
@@ -156,7 +158,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -318,6 +320,9 @@ func (n *Node) newAPI() (err error) {
 	}
 	if n.artifacts != nil {
 		cfg.Artifacts = n.artifacts
+	}
+	if n.backups != nil {
+		cfg.Backups = n.backups
 	}
 	if n.history != nil {
 		cfg.History, cfg.Forecast = n.history, n.history.Forecast

@@ -5,6 +5,9 @@ driver: docker
 artifact: ./postgres.tar
 volumes: [{name: data, path: /data}]
 environment: {DATA_VOLUME: /data}
+backup:
+  dump: [pg_dump]
+  restore: [psql, --quiet, --set, ON_ERROR_STOP=1, --single-transaction, --file, "-"]
 secrets:
   password: {secret: db-password, as: file}
 stop: {signal: INT, timeout: 5m}

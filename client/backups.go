@@ -1,0 +1,218 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// BackupOptions say what a backup includes.
+type BackupOptions struct {
+	// Exclude names what to leave out, as keyspace/NAME or volume/GROUP.
+	Exclude []string `json:"exclude,omitempty"`
+}
+
+// BackupSummary describes a backup.
+type BackupSummary struct {
+	ID string `json:"id"`
+	// ClusterID is the ID of the cluster that saved the backup.
+	ClusterID string    `json:"clusterId"`
+	CreatedAt time.Time `json:"createdAt"`
+	// Revision is the revision of the state when the backup was complete. All its fencing numbers are of earlier epochs.
+	Revision uint64 `json:"revision"`
+	// Bytes and SHA256 are the size and the hash of the file.
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"`
+	// Groups, Secrets and Certificates count what the state has.
+	Groups       int `json:"groups"`
+	Secrets      int `json:"secrets"`
+	Certificates int `json:"certificates"`
+	// Parts are the artifacts, keyspaces and dumps of volumes.
+	Parts []BackupPart `json:"parts,omitempty"`
+	// LeftOut is the data that the backup does not have.
+	LeftOut []BackupOmission `json:"leftOut,omitempty"`
+}
+
+// BackupPart is an artifact, a keyspace, or the dump of a group's volumes.
+type BackupPart struct {
+	// Name is artifact/DIGEST, keyspace/NAME or volume/GROUP.
+	Name string `json:"name"`
+	// Keys is the number of keys of a keyspace.
+	Keys int64 `json:"keys,omitempty"`
+	// Bytes is the size of the file, the dump, or the keys and values.
+	Bytes int64 `json:"bytes"`
+}
+
+// BackupOmission is data that a backup does not have.
+type BackupOmission struct {
+	// Name is as in a part, or volume/GROUP/NAME for a detached volume.
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
+	// Output is the beginning of what a failed dump wrote to standard error, with secrets masked.
+	Output string `json:"output,omitempty"`
+	// Failed is true if the backup should have had it. The backup is then incomplete.
+	Failed bool `json:"failed,omitempty"`
+}
+
+// Incomplete reports whether the backup lacks something that it should have had.
+func (s *BackupSummary) Incomplete() bool {
+	return slices.ContainsFunc(s.LeftOut, func(o BackupOmission) bool { return o.Failed })
+}
+
+// BackupProgress says how far a backup or a restore has come.
+type BackupProgress struct {
+	// Step is what is being done, such as "saving keyspace/orders".
+	Step string `json:"step"`
+	// Keys and Bytes count what the step has done.
+	Keys  int64 `json:"keys,omitempty"`
+	Bytes int64 `json:"bytes,omitempty"`
+}
+
+// RestoreOptions say what a restore may overwrite.
+type RestoreOptions struct {
+	// RecoveryKey is that of the cluster which saved the backup.
+	RecoveryKey string
+	// Replace names the live data to overwrite: state, keyspace/NAME or volume/GROUP.
+	Replace []string
+	// KeepLive keeps the live data that Replace does not name. Without it, such data makes the restore fail.
+	KeepLive bool
+	// Again permits the backup that the cluster has restored last.
+	Again bool
+	// FenceAbove is a fencing number that all new ones must exceed.
+	FenceAbove uint64
+}
+
+// RestoreReport says what a restore has done.
+type RestoreReport struct {
+	Backup BackupSummary `json:"backup"`
+	// Restored names what was restored: state, keyspace/NAME and volume/GROUP.
+	Restored []string `json:"restored"`
+	// Kept names the live data that was kept in place of the backup's.
+	Kept []string `json:"kept,omitempty"`
+	// FencingFloor is below the revision of every new write to a keyspace with primary replication.
+	FencingFloor uint64 `json:"fencingFloor,omitempty"`
+	// Notes say what could not be brought back, or is paused.
+	Notes []RestoreNote `json:"notes,omitempty"`
+}
+
+// RestoreNote is something that a restore leaves to do.
+type RestoreNote struct {
+	Message string `json:"message"`
+	// Hint names the remedy.
+	Hint string `json:"hint,omitempty"`
+}
+
+// BackupMessage is a line of the response to a backup or a restore. The last line has a summary, a report or a problem.
+type BackupMessage struct {
+	// Data is the next piece of the encrypted file.
+	Data     []byte          `json:"data,omitempty"`
+	Progress *BackupProgress `json:"progress,omitempty"`
+	Summary  *BackupSummary  `json:"summary,omitempty"`
+	Report   *RestoreReport  `json:"report,omitempty"`
+	Problem  *Problem        `json:"problem,omitempty"`
+}
+
+// SaveBackup writes an encrypted backup of the cluster to w. Without an error w has the whole file, which may still be
+// [BackupSummary.Incomplete]. progress may be nil.
+func (c *Client) SaveBackup(ctx context.Context, w io.Writer, o BackupOptions, progress func(BackupProgress)) (*BackupSummary, error) {
+	r := newRequest(http.MethodPost, path("backup", "save"), nil)
+	r.body, _ = json.Marshal(o) // texts always encode
+	r.header.Set("Content-Type", "application/json")
+
+	resp, err := c.send(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+
+	sum := sha256.New()
+	last, err := readBackupMessages(ctx, resp, io.MultiWriter(w, sum), progress)
+	if err != nil {
+		return nil, err
+	}
+	if last.Summary == nil || last.Summary.SHA256 != hex.EncodeToString(sum.Sum(nil)) {
+		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the backup was damaged on its way from the node", Hint: "save it again"}
+	}
+	return last.Summary, nil
+}
+
+// RestoreBackup restores a backup. The file is read once, so only the present endpoint is tried. progress may be nil.
+func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOptions, progress func(BackupProgress)) (*RestoreReport, error) {
+	query := url.Values{
+		"keepLive": {strconv.FormatBool(o.KeepLive)}, "again": {strconv.FormatBool(o.Again)}, "fenceAbove": {strconv.FormatUint(o.FenceAbove, 10)},
+	}
+	if len(o.Replace) > 0 {
+		query.Set("replace", strings.Join(o.Replace, ","))
+	}
+
+	base := c.endpoints[c.current.Load()]
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path("backup", "restore")+"?"+query.Encode(), io.NopCloser(file))
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	req.Header.Set("Content-Type", "application/octet-stream")
+	req.Header.Set("Expect", "100-continue") // a refusal comes before the bytes
+	req.Header.Set(HeaderRecoveryKey, o.RecoveryKey)
+	if token := cmp.Or(c.token, c.local.of(base, true)); token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, unreachable(ctx, req.URL.Host, err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode >= http.StatusBadRequest {
+		return nil, problemOf(resp)
+	}
+
+	last, err := readBackupMessages(ctx, resp, io.Discard, progress)
+	if err != nil {
+		return nil, err
+	}
+	if last.Report == nil {
+		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the restore has ended without a report"}
+	}
+	return last.Report, nil
+}
+
+// readBackupMessages returns the last message of a response.
+func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer, progress func(BackupProgress)) (*BackupMessage, error) {
+	lines := json.NewDecoder(resp.Body)
+	for {
+		var m BackupMessage
+		if err := lines.Decode(&m); err != nil {
+			p := unreachable(ctx, resp.Request.URL.Host, err)
+			p.Hint = "the node stopped responding before it had finished; run the same command again"
+			return nil, p
+		}
+
+		switch {
+		case m.Problem != nil:
+			return nil, m.Problem
+		case m.Summary != nil || m.Report != nil:
+			return &m, nil
+		case m.Progress != nil && progress != nil:
+			progress(*m.Progress)
+		}
+		if _, err := data.Write(m.Data); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// SkipDump lets a group that awaits the dump of a backup serve with what its volumes have.
+func (c *Client) SkipDump(ctx context.Context, group string, opts ...Option) (*Done, error) {
+	return send[Done](ctx, c, http.MethodPost, path("groups", group, "skip-dump"), nil, opts)
+}

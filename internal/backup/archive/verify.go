@@ -1,0 +1,207 @@
+package archive
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// maxTrailer bounds the trailer, which lists tokens and parts.
+const maxTrailer = 64 << 20
+
+// Contents is what a verified backup has.
+type Contents struct {
+	Trailer
+	State *fsm.State
+}
+
+// Has reports whether the backup has a part.
+func (c *Contents) Has(name string) bool {
+	return slices.ContainsFunc(c.Summary.Parts, func(p client.BackupPart) bool { return p.Name == name })
+}
+
+// Verify reads a whole backup, and checks all that a restore relies on. progress may be nil.
+func Verify(file io.Reader, recoveryKey string, progress func(client.BackupProgress)) (*Contents, error) {
+	whole := newMeter()
+	r, err := NewReader(io.TeeReader(file, whole), recoveryKey)
+	if err != nil {
+		return nil, err
+	}
+
+	v := &verifier{r: r, progress: progress}
+	if err := v.readState(); err != nil {
+		return nil, err
+	}
+	if err := v.readParts(); err != nil {
+		return nil, err
+	}
+	if err := v.readTrailer(); err != nil {
+		return nil, err
+	}
+
+	v.Summary.Bytes = whole.bytes
+	v.Summary.SHA256 = whole.sha256()
+	return &v.Contents, nil
+}
+
+type verifier struct {
+	Contents
+	r        *Reader
+	progress func(client.BackupProgress)
+	found    []client.BackupPart
+	// newestEpoch is that of the highest fencing number.
+	newestEpoch uint64
+}
+
+func (v *verifier) report(p client.BackupPart) {
+	if v.progress != nil {
+		v.progress(client.BackupProgress{Step: "verifying " + p.Name, Keys: p.Keys, Bytes: p.Bytes})
+	}
+}
+
+func (v *verifier) readState() error {
+	name, err := v.r.Next()
+	if err != nil {
+		return err
+	}
+	if name != State {
+		return errDamaged("it does not begin with the state")
+	}
+
+	v.State, err = fsm.ReadSnapshot(io.LimitReader(v.r, fsm.MaxRestoreBytes))
+	if err != nil && v.r.end != nil && !errors.Is(v.r.end, io.EOF) {
+		return v.r.unreadable()
+	}
+	return err
+}
+
+// readParts reads the sections up to the trailer.
+func (v *verifier) readParts() error {
+	seen := map[string]bool{}
+	for {
+		name, err := v.r.Next()
+		if err != nil || name == trailer {
+			return err
+		}
+		if seen[name] {
+			return errDamaged("it has %.100q twice", name)
+		}
+		seen[name] = true
+
+		part := client.BackupPart{Name: name}
+		switch kind, _, _ := strings.Cut(name, "/"); kind + "/" {
+		case Keyspace:
+			err = v.readKeyspace(&part)
+		case Artifact, Volume:
+			err = v.readBytes(&part)
+		default:
+			return fsm.Errorf(fsm.Invalid, "backup", "", "has %.100q, which this version does not know", name).WithHint("use a newer paceline")
+		}
+
+		if errors.Is(err, errAborted) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		v.found = append(v.found, part)
+	}
+}
+
+func (v *verifier) readBytes(part *client.BackupPart) error {
+	content := newMeter()
+	for {
+		b, err := v.r.data()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+
+		_, _ = content.Write(b) // a hash never fails
+		part.Bytes = content.bytes
+		v.report(*part)
+	}
+
+	digest, isArtifact := strings.CutPrefix(part.Name, Artifact)
+	if isArtifact && digest != fsm.DigestPrefix+content.sha256() {
+		return errDamaged("%.100q does not match its digest", part.Name)
+	}
+	return nil
+}
+
+func (v *verifier) readKeyspace(part *client.BackupPart) error {
+	k, exists := v.State.Keyspaces.Get(strings.TrimPrefix(part.Name, Keyspace))
+	if !exists || k.Owners != "" || k.Validate() != nil {
+		return errDamaged("its state does not describe %.100q", part.Name)
+	}
+
+	shard, last := 0, uint64(0)
+	for {
+		page, err := v.r.ReadPage()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		if page.Shard > shard {
+			shard, last = page.Shard, 0
+		}
+		if page.Shard != shard || !isValidPage(k, page, last) {
+			return errDamaged("shard %d of keyspace %s has keys that are out of place", page.Shard, k.Name)
+		}
+
+		last = page.Entries[len(page.Entries)-1].Revision
+		if !k.Multi() {
+			v.newestEpoch = max(v.newestEpoch, replica.EpochOf(replica.Number(last)))
+		}
+		part.Keys += int64(len(page.Entries))
+		part.Bytes += page.Bytes()
+		v.report(*part)
+	}
+}
+
+// isValidPage reports whether the keys of a page belong to its shard, and its revisions ascend from after.
+func isValidPage(k *fsm.Keyspace, page *Page, after uint64) bool {
+	for n, e := range page.Entries {
+		mayRepeat := k.Multi() && n > 0
+		if e.Revision < after || (e.Revision == after && !mayRepeat) {
+			return false
+		}
+		after = e.Revision
+
+		shard, err := sharding.ShardOf(k, e.Key)
+		if err != nil || shard != page.Shard {
+			return false
+		}
+	}
+	return true
+}
+
+func (v *verifier) readTrailer() error {
+	raw, err := io.ReadAll(io.LimitReader(v.r, maxTrailer))
+	if err != nil {
+		return v.r.unreadable()
+	}
+	if _, err := v.r.plain.ReadByte(); !errors.Is(err, io.EOF) { // age reports a stream without its last chunk here
+		return v.r.blame(errDamaged("it does not end after its summary"))
+	}
+
+	switch {
+	case json.Unmarshal(raw, &v.Trailer) != nil || v.Summary.ID == "":
+		return errDamaged("its summary does not decode")
+	case !slices.Equal(v.Summary.Parts, v.found) || v.Summary.Revision < v.newestEpoch:
+		return errDamaged("it does not have what its summary lists")
+	}
+	return nil
+}

@@ -1,0 +1,144 @@
+package backup
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+	"github.com/pacelinehq/paceline/sharding/replica"
+)
+
+// The margin by which the revision of the state is raised above that of a backup. The cluster that saved it has gone
+// on to later epochs, which the backup cannot know.
+const (
+	baseMargin      = 1 << 23
+	marginPerSecond = 32
+	maxAgeMargin    = 1 << 26
+	// maxExactNumber is the first integer that JavaScript and Lua cannot tell from the next.
+	maxExactNumber = 1 << 53
+)
+
+// plan is what a restore will do. It follows from the backup, the live state and the options alone.
+type plan struct {
+	// resumes says that the backup was committed before, and only dumps are left to load.
+	resumes bool
+	// restored and kept name the state, keyspaces and volumes, in the order of the file.
+	restored, kept []string
+	minRevision    uint64
+}
+
+func (p *plan) restores(name string) bool { return slices.Contains(p.restored, name) }
+
+// named returns the names of what is restored of one kind, such as [archive.Volume].
+func (p *plan) named(kind string) (names []string) {
+	for _, part := range p.restored {
+		if name, is := strings.CutPrefix(part, kind); is {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now time.Time) (*plan, error) {
+	last := live.LastRestore()
+	if !o.Again && (last.Backup == b.Summary.ID || len(awaitedDumps(b, live)) > 0) {
+		return planResume(b, live)
+	}
+
+	offered := []string{archive.State}
+	for _, part := range b.Summary.Parts {
+		if !strings.HasPrefix(part.Name, archive.Artifact) {
+			offered = append(offered, part.Name)
+		}
+	}
+	for _, name := range o.Replace {
+		if !slices.Contains(offered, name) {
+			return nil, fsm.Errorf(fsm.Invalid, "backup", "", "has nothing to replace %.100q with", name).WithHint("it has: %s", strings.Join(offered, ", "))
+		}
+	}
+
+	p := &plan{minRevision: fencingRevision(&b.Summary, live, o.FenceAbove, now)}
+	for _, name := range offered {
+		if slices.Contains(o.Replace, name) || !p.isLive(live, name) {
+			p.restored = append(p.restored, name)
+		} else {
+			p.kept = append(p.kept, name)
+		}
+	}
+
+	if (len(p.kept) > 0 && !o.KeepLive) || len(p.restored) == 0 {
+		return nil, fsm.Errorf(fsm.Conflict, "backup", "", "would overwrite live data: %s", strings.Join(p.kept, ", ")).
+			WithHint("name what to overwrite, as in --replace %s; --keep-live keeps the rest", strings.Join(p.kept, ","))
+	}
+	return p, p.check(b, live)
+}
+
+// isLive reports whether restoring something would overwrite live data. The state is decided first: if it is kept, so
+// are the volumes that it does not have, or that await another backup.
+func (p *plan) isLive(live *fsm.State, name string) bool {
+	if keyspace, is := strings.CutPrefix(name, archive.Keyspace); is {
+		k, exists := live.Keyspaces.Get(keyspace)
+		return exists && (k.Owners == "" || !p.restores(archive.State))
+	}
+	if group, is := strings.CutPrefix(name, archive.Volume); is {
+		vs, _ := live.VolumeSets.Get(group)
+		return vs.DataID() != "" || !p.restores(archive.State)
+	}
+	return live.HasLiveState()
+}
+
+// check finds what the commit would refuse, before keys are loaded in vain.
+func (p *plan) check(b *archive.Contents, live *fsm.State) error {
+	next := live
+	if p.restores(archive.State) {
+		next = b.State
+	}
+
+	for _, group := range p.named(archive.Volume) {
+		if err := next.CheckLoadable(group); err != nil {
+			return err
+		}
+	}
+	for _, name := range p.named(archive.Keyspace) {
+		if k, exists := live.Keyspaces.Get(name); exists && k.Owners != "" && next == live {
+			return fsm.Errorf(fsm.Conflict, "keyspace", name, "belongs to group %s now, and cannot be replaced", k.Owners).WithHint("delete it first: paceline keyspace delete %s", name)
+		}
+	}
+	return nil
+}
+
+func awaitedDumps(b *archive.Contents, live *fsm.State) (names []string) {
+	for _, part := range b.Summary.Parts {
+		group, isDump := strings.CutPrefix(part.Name, archive.Volume)
+		if isDump && live.IsLoading(group) && live.AttachedVolumes(group).Loading == b.Summary.ID {
+			names = append(names, part.Name)
+		}
+	}
+	return names
+}
+
+func planResume(b *archive.Contents, live *fsm.State) (*plan, error) {
+	awaited := awaitedDumps(b, live)
+	if len(awaited) == 0 {
+		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was restored at %s, and nothing is left to do", live.LastRestore().At.UTC().Format(time.RFC3339)).
+			WithHint("to restore from it once more, add --again")
+	}
+	return &plan{resumes: true, restored: awaited}, nil
+}
+
+// fencingRevision returns the revision above which new epochs must lie.
+func fencingRevision(b *client.BackupSummary, live *fsm.State, above uint64, now time.Time) uint64 {
+	asked := replica.EpochOf(replica.Number(above)) + 1
+	if b.ClusterID == live.ClusterID() && live.Revision() >= b.Revision { // this cluster knows its later epochs
+		return asked
+	}
+	return max(asked, b.Revision+baseMargin+ageMargin(b, now))
+}
+
+func ageMargin(b *client.BackupSummary, now time.Time) uint64 {
+	age := max(0, now.Sub(b.CreatedAt)/time.Second)
+	return min(uint64(age)*marginPerSecond, maxAgeMargin)
+}

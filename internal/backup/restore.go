@@ -1,0 +1,234 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+)
+
+// Restore verifies a backup and restores it. progress may be nil, and is first called when the file was read to its end.
+//
+// Live data changes in one entry of the log, after all keys were loaded beside it. Only the dumps of volumes are
+// loaded later; if that fails, another call with the same backup continues there.
+func (s *Service) Restore(ctx context.Context, file io.Reader, o client.RestoreOptions, progress func(client.BackupProgress)) (*client.RestoreReport, error) {
+	if o.FenceAbove >= maxExactNumber {
+		return nil, fsm.Errorf(fsm.Invalid, "fencing number", "", "must be below 2^53, because it can never be lowered again")
+	}
+	if _, err := s.currentState(ctx); err != nil { // before the file is sent in vain
+		return nil, err
+	}
+
+	spooled, err := newSpool(&s.cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer spooled.close()
+
+	r := &restorer{Service: s, options: o, attempt: ulid.Make().String(), progress: progress, volumes: map[string]string{}}
+	r.backup, err = archive.Verify(io.TeeReader(file, spooled), o.RecoveryKey, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.file, err = archive.NewReader(spooled.reader(), o.RecoveryKey)
+	if err != nil {
+		return nil, err
+	}
+	return r.run(fsm.WithRequestID(ctx, ""))
+}
+
+// restorer is one attempt to restore a verified backup.
+type restorer struct {
+	*Service
+	options  client.RestoreOptions
+	attempt  string
+	progress reporter
+	backup   *archive.Contents
+	file     *archive.Reader
+	// live is the state that the plan was made for.
+	live *fsm.State
+	plan *plan
+	// volumes has for each group the empty volumes that this attempt has created, and that no other one loads.
+	volumes map[string]string
+}
+
+func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error) {
+	r.live, err = r.currentState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.plan, err = newPlan(r.backup, r.live, r.options, r.cfg.Cluster.Now())
+	if err != nil {
+		return nil, err
+	}
+
+	r.cfg.Log.Warn("restoring a backup", "backup", r.backup.Summary.ID, "parts", r.plan.restored)
+	if !r.plan.resumes {
+		if err := r.replaceLiveData(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, group := range r.plan.named(archive.Volume) {
+		if err := r.loadDump(ctx, group); err != nil {
+			return nil, errDumpNotLoaded(group, err)
+		}
+	}
+	return r.report(ctx), nil
+}
+
+func errDumpNotLoaded(group string, err error) error {
+	cause := err.Error()
+	if output := outputOf(err); output != "" {
+		cause += ": " + output
+	}
+	return fsm.Errorf(fsm.Conflict, "backup", "", "was restored up to the dump of group %s: %s", group, cause).
+		WithHint("fix the cause and restore the same file again, which only loads the remaining dumps; or give up this one: `paceline backup skip-dump %s --yes`", group)
+}
+
+// replaceLiveData loads all that can be loaded beside the live data, and commits it.
+func (r *restorer) replaceLiveData(ctx context.Context) error {
+	var failure error
+	for _, step := range []func(context.Context) error{r.dropAbandoned, r.checkFits, r.uploadArtifacts, r.checkNodes, r.loadKeyspaces, r.commit} {
+		failure = step(ctx)
+		if failure != nil {
+			break
+		}
+	}
+	if failure == nil {
+		return nil
+	}
+
+	if r.abandon(context.WithoutCancel(ctx)) {
+		return nil
+	}
+	if fsm.KindOf(failure) == fsm.UnknownOutcome {
+		return fsm.Errorf(fsm.UnknownOutcome, "backup", "", "may or may not have been restored: %v", failure).WithHint("run the same command again, which restores nothing twice")
+	}
+	return withSuffix(failure, "; live data is unchanged")
+}
+
+func withSuffix(err error, suffix string) error {
+	known, is := errors.AsType[*fsm.Error](err)
+	if !is {
+		return fmt.Errorf("%w%s", err, suffix)
+	}
+
+	longer := *known
+	longer.Message += suffix
+	return &longer
+}
+
+// abandon deletes the staged keyspaces of this attempt, and reports whether it was committed after all.
+func (r *restorer) abandon(ctx context.Context) (isCommitted bool) {
+	st, err := r.currentState(ctx)
+	if err != nil {
+		return false
+	}
+
+	for _, k := range st.StagedKeyspaces() {
+		if k.Staged.Attempt == r.attempt {
+			_, _ = r.propose(ctx, fsm.DeleteKeyspace{Keyspace: k.Name}) // status reports one that stays
+		}
+	}
+	return r.cfg.Cluster.State().LastRestore().Attempt == r.attempt
+}
+
+func (r *restorer) uploadArtifacts(ctx context.Context) error {
+	if !r.plan.restores(archive.State) {
+		return nil
+	}
+
+	for _, part := range r.backup.Summary.Parts {
+		digest, isArtifact := strings.CutPrefix(part.Name, archive.Artifact)
+		if !isArtifact {
+			continue
+		}
+
+		r.progress.report("restoring", part)
+		if err := r.file.SkipTo(part.Name); err != nil {
+			return err
+		}
+
+		name := ""
+		if a, exists := r.backup.State.Artifacts.Get(digest); exists {
+			name = a.Name
+		}
+		if _, err := r.cfg.Artifacts.Upload(ctx, digest, name, part.Bytes, r.file); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkNodes refuses a restore whose dumps could not be loaded, because no node can run their group.
+func (r *restorer) checkNodes(context.Context) error {
+	if !r.plan.restores(archive.State) {
+		return nil
+	}
+
+	st := r.cfg.Cluster.State()
+	for _, group := range r.plan.named(archive.Volume) {
+		g, _ := r.backup.State.Groups.Get(group) // the plan has checked both
+		t, _ := r.backup.State.TemplateAt(g.Template, g.Version)
+		if obstacle := obstacleOfAllNodes(st, g, t); obstacle != "" {
+			return fsm.Errorf(fsm.Conflict, "group", group, "could not load its dump on any node: %s", obstacle).WithHint("start the nodes as those of the old cluster were")
+		}
+	}
+	return nil
+}
+
+// obstacleOfAllNodes says what keeps one of the nodes from running a group, or "" if any can.
+func obstacleOfAllNodes(st *fsm.State, g *fsm.Group, t *fsm.Template) (obstacle string) {
+	for name, n := range st.Nodes.All() {
+		lacks := st.ArtifactObstacle(n, t)
+		switch {
+		case !slices.Contains(n.Drivers, t.Driver):
+			lacks = "lacks the driver " + t.Driver
+		case !g.Selects(n):
+			lacks = "lacks the group's zone or node labels"
+		case lacks == "":
+			return ""
+		}
+		obstacle = "node " + name + " " + lacks
+	}
+	return obstacle
+}
+
+func (r *restorer) commit(ctx context.Context) error {
+	summary := &r.backup.Summary
+	cmd := fsm.CommitBackup{
+		Backup: summary.ID, ClusterID: summary.ClusterID, Attempt: r.attempt, Again: r.options.Again, MinRevision: r.plan.minRevision,
+		Keyspaces: len(r.plan.named(archive.Keyspace)), ReplacesState: slices.Contains(r.options.Replace, archive.State),
+	}
+	for _, group := range r.plan.named(archive.Volume) {
+		vs, _ := r.live.VolumeSets.Get(group)
+		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{Group: group, Replaces: vs.DataID()})
+	}
+
+	var res fsm.Result
+	var err error
+	if r.plan.restores(archive.State) {
+		r.progress.report("restoring", client.BackupPart{Name: archive.State})
+		res, err = r.cfg.Cluster.RestoreState(ctx, r.backup.State, r.options.RecoveryKey, func(state fsm.CommitRestore) fsm.Command {
+			cmd.State = &state
+			return cmd
+		})
+	} else {
+		res, err = r.propose(ctx, cmd)
+	}
+
+	sets, _ := res.Value.([]*fsm.VolumeSet)
+	for _, vs := range sets {
+		r.volumes[vs.Group] = vs.LoadID()
+	}
+	return err
+}

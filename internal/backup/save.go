@@ -1,0 +1,237 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// Save writes a backup of the cluster to w, encrypted to the recovery key, of which it needs only the public half.
+// progress may be nil.
+//
+// With a summary, w has a whole file. It comes with an error if that is [client.BackupSummary.Incomplete]: such a file
+// is worth keeping, but must not replace an older one.
+func (s *Service) Save(ctx context.Context, w io.Writer, o client.BackupOptions, progress func(client.BackupProgress)) (*client.BackupSummary, error) {
+	st, err := s.currentState(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkSavable(st, o); err != nil {
+		return nil, err
+	}
+
+	file, err := archive.NewWriter(w, recoveryKeyOf(st))
+	if err != nil {
+		return nil, err
+	}
+
+	v := &saver{Service: s, state: st, file: file, exclude: o.Exclude, progress: progress}
+	v.describe()
+	for _, step := range []func(context.Context) error{v.saveState, v.saveArtifacts, v.saveKeyspaces, v.saveVolumes, v.finish} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	s.cfg.Log.Info("saved a backup", "backup", v.Summary.ID, "bytes", v.Summary.Bytes)
+	return &v.Summary, errIncomplete(&v.Summary)
+}
+
+func recoveryKeyOf(st *fsm.State) []byte {
+	chain, isSecured := st.NewestKey()
+	if !isSecured {
+		return nil
+	}
+	return chain.Recovery
+}
+
+func checkSavable(st *fsm.State, o client.BackupOptions) error {
+	if len(recoveryKeyOf(st)) == 0 {
+		return fsm.Errorf(fsm.Conflict, "cluster", "", "has no recovery key to encrypt a backup to").
+			WithHint("create one, and keep it apart from the backups: paceline cluster recovery-key recovery.key")
+	}
+
+	for _, name := range o.Exclude {
+		keyspace, isKeyspace := strings.CutPrefix(name, archive.Keyspace)
+		group, isVolume := strings.CutPrefix(name, archive.Volume)
+		exists := (isKeyspace && st.Keyspaces.Has(keyspace)) || (isVolume && st.VolumeSets.Has(group))
+		if !exists {
+			return fsm.Errorf(fsm.Invalid, "backup", "", "cannot exclude %.100q, which does not exist", name).WithHint("name a keyspace/NAME or a volume/GROUP")
+		}
+	}
+	return nil
+}
+
+func errIncomplete(summary *client.BackupSummary) error {
+	for _, o := range summary.LeftOut {
+		if o.Failed {
+			return fsm.Errorf(fsm.Conflict, "backup", summary.ID, "is incomplete: it lacks %s: %s", o.Name, o.Reason)
+		}
+	}
+	return nil
+}
+
+// saver is one backup. All its parts are those of one state.
+type saver struct {
+	*Service
+	archive.Trailer
+	state    *fsm.State
+	file     *archive.Writer
+	exclude  []string
+	progress reporter
+}
+
+func (v *saver) describe() {
+	v.Summary = client.BackupSummary{
+		ID: ulid.Make().String(), ClusterID: v.state.ClusterID(), CreatedAt: v.cfg.Cluster.Now().UTC(),
+		Groups: v.state.Groups.Len(), Secrets: v.state.Secrets.Len(), Certificates: v.state.Certificates.Len(),
+	}
+	for _, t := range v.state.Tokens.All() {
+		v.Tokens = append(v.Tokens, fsm.Token{Name: t.Name, Role: t.Role, Groups: t.Groups, Data: t.Data, ExpiresAt: t.ExpiresAt})
+	}
+}
+
+func (v *saver) leaveOut(name, reason string) {
+	v.Summary.LeftOut = append(v.Summary.LeftOut, client.BackupOmission{Name: name, Reason: reason})
+}
+
+// saveOrNote saves a part whose failure does not end the backup: one team's database must not cost the others theirs.
+func (v *saver) saveOrNote(ctx context.Context, name string, fill func(*partWriter) error) error {
+	w := &partWriter{file: v.file, progress: v.progress, part: client.BackupPart{Name: name}}
+	v.progress.report("saving", w.part)
+
+	err := v.file.Section(name, func() error { return fill(w) })
+	switch {
+	case v.file.Err() != nil:
+		return v.file.Err()
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		v.Summary.LeftOut = append(v.Summary.LeftOut, client.BackupOmission{Name: name, Reason: err.Error(), Output: outputOf(err), Failed: true})
+	default:
+		v.Summary.Parts = append(v.Summary.Parts, w.part)
+	}
+	return nil
+}
+
+// partWriter writes the content of a part, and counts it.
+type partWriter struct {
+	file     *archive.Writer
+	progress reporter
+	part     client.BackupPart
+}
+
+// Write implements [io.Writer].
+func (w *partWriter) Write(b []byte) (int, error) {
+	w.part.Bytes += int64(len(b))
+	w.progress.report("saving", w.part)
+	return w.file.Write(b)
+}
+
+func (w *partWriter) writePage(shard int, entries []*store.Entry) error {
+	page := &archive.Page{Shard: shard, Entries: make([]archive.Entry, len(entries))}
+	for n, e := range entries {
+		page.Entries[n] = archive.Entry{Key: e.Key, Value: e.Value, Revision: uint64(e.Number), Expires: e.At}
+	}
+
+	w.part.Keys += int64(len(entries))
+	w.part.Bytes += page.Bytes()
+	w.progress.report("saving", w.part)
+	return w.file.WritePage(page)
+}
+
+func (v *saver) saveState(ctx context.Context) error {
+	saved, err := v.cfg.Cluster.StateToSave(ctx, v.state)
+	if err != nil {
+		return err
+	}
+	return v.file.Section(archive.State, func() error { return saved.WriteSnapshot(v.file) })
+}
+
+func (v *saver) saveArtifacts(ctx context.Context) error {
+	users := v.state.ArtifactUsers()
+	for _, digest := range slices.Sorted(maps.Keys(users)) {
+		if digest == "" {
+			continue
+		}
+
+		err := v.saveOrNote(ctx, archive.Artifact+digest, func(w *partWriter) error {
+			if err := v.copyArtifact(ctx, w, digest); err != nil {
+				return fmt.Errorf("template %s uses it, but %w", users[digest][0], err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *saver) copyArtifact(ctx context.Context, w io.Writer, digest string) error {
+	a, err := v.state.Artifacts.Lookup(digest)
+	if err != nil {
+		return err
+	}
+
+	content, err := v.cfg.Artifacts.Read(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = content.Close() }()
+
+	_, err = io.Copy(w, content)
+	return err
+}
+
+func (v *saver) saveKeyspaces(ctx context.Context) error {
+	for _, k := range v.state.Keyspaces.All() {
+		name := archive.Keyspace + k.Name
+		switch {
+		case k.Staged != nil:
+		case slices.Contains(v.exclude, name):
+			v.leaveOut(name, "it was excluded")
+		case k.Owners != "":
+			v.leaveOut(name, "the instances of group "+k.Owners+" keep its data")
+		default:
+			if err := v.saveOrNote(ctx, name, func(w *partWriter) error { return v.copyKeyspace(ctx, w, k) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace) error {
+	for shard := range k.Shards {
+		err := v.cfg.Store.ReadShard(ctx, k, shard, "", func(page []*store.Entry) error { return w.writePage(shard, page) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *saver) finish(ctx context.Context) error {
+	end, err := v.currentState(ctx)
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(recoveryKeyOf(end), recoveryKeyOf(v.state)) {
+		return fsm.Errorf(fsm.Conflict, "backup", "", "was not saved, because the recovery key was replaced meanwhile").WithHint("save it again")
+	}
+
+	v.Summary.Revision = end.Revision()
+	return v.file.Finish(&v.Trailer)
+}

@@ -1,0 +1,208 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+)
+
+func backupCommand(a *app) *cobra.Command {
+	return noun("backup", "Save, verify and restore encrypted backups of the whole cluster",
+		backupSave(a), backupVerify(a), backupRestore(a), backupSkipDump(a))
+}
+
+func backupSave(a *app) *cobra.Command {
+	var o client.BackupOptions
+	cmd := a.verb("save FILE", "Save the state, artifacts, keys and volume dumps to a file, or to standard output for -",
+		"paceline backup save paceline.backup\npaceline backup save - --exclude keyspace/cache | ssh vault 'cat > paceline.backup'", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			meter := a.newProgressMeter()
+			var summary *client.BackupSummary
+			save := func(w io.Writer) (err error) {
+				summary, err = c.SaveBackup(ctx, w, o, meter.show)
+				meter.clear()
+				return err
+			}
+
+			var err error
+			out := a.Out
+			switch {
+			case args[0] != "-":
+				err = saveToFile(args[0], save, func() bool { return summary.Incomplete() })
+			case terminal(a.Out):
+				return &usageError{text: "a backup is binary, and standard output is a terminal", hint: "name a file, or redirect the output"}
+			default:
+				out = a.Err
+				err = save(a.Out)
+			}
+			if summary == nil {
+				return err
+			}
+			return errors.Join(err, a.showBackup(out, summary))
+		})
+	cmd.Long = cmd.Short + ".\n\nThe file is encrypted to the cluster's recovery key. If a dump or another part fails, the rest is saved and the exit code is 1."
+	cmd.Flags().StringSliceVar(&o.Exclude, "exclude", nil, "leave out keyspace/NAME or volume/GROUP (repeatable)")
+	return cmd
+}
+
+// saveToFile makes a file that is whole or is not there. An incomplete backup does not replace an earlier file.
+func saveToFile(path string, save func(io.Writer) error, isIncomplete func() bool) error {
+	old, err := os.Stat(path)
+	exists := err == nil
+	if exists && !old.Mode().IsRegular() {
+		return &usageError{text: path + " is not a regular file", hint: "name a file, or - for standard output"}
+	}
+
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-*")
+	if err != nil {
+		return usagef("cannot write %s: %v", path, errors.Unwrap(err))
+	}
+	defer func() { _ = os.Remove(f.Name()) }()
+
+	if err := save(f); err != nil {
+		_ = f.Close()
+		return err
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+
+	var diverted error
+	if exists && isIncomplete() {
+		diverted = fmt.Errorf("%s is unchanged; the incomplete backup is in %[1]s.incomplete", path)
+		path += ".incomplete"
+	}
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+
+	if dir, err := os.Open(filepath.Dir(path)); err == nil { // not every system can sync a directory
+		_ = dir.Sync()
+		_ = dir.Close()
+	}
+	return diverted
+}
+
+func recoveryKeyFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("recovery-key-file", "", "file with the recovery key of the cluster that saved the backup (required)")
+}
+
+// openBackup opens a backup and reads its recovery key.
+func (a *app) openBackup(path, keyFile string) (io.ReadCloser, string, error) {
+	if keyFile == "" {
+		return nil, "", &usageError{text: "--recovery-key-file is required", hint: "it is the file that `paceline cluster recovery-key` has written"}
+	}
+	if keyFile == "-" && path == "-" {
+		return nil, "", usagef("the backup and the recovery key cannot both be read from standard input")
+	}
+
+	key, err := a.readFile(keyFile)
+	if err != nil {
+		return nil, "", err
+	}
+	file, err := a.open(path)
+	return file, strings.TrimSpace(string(key)), err
+}
+
+func backupVerify(a *app) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "verify FILE", Short: "Decrypt and check a whole backup, without a cluster", Args: exactly(1),
+		Example: indent("paceline backup verify paceline.backup --recovery-key-file recovery.key"),
+	}
+	keyFile := recoveryKeyFlag(cmd)
+
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if err := a.checkOutput(); err != nil {
+			return err
+		}
+		file, key, err := a.openBackup(args[0], *keyFile)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = file.Close() }()
+
+		meter := a.newProgressMeter()
+		contents, err := archive.Verify(file, key, meter.show)
+		meter.clear()
+		if err != nil {
+			return err
+		}
+		return a.showBackup(a.Out, &contents.Summary)
+	}
+	return cmd
+}
+
+func backupRestore(a *app) *cobra.Command {
+	var o client.RestoreOptions
+	var keyFile *string
+	cmd := a.verb("restore FILE", "Restore a backup from a file, or from standard input for -",
+		"paceline backup restore paceline.backup --recovery-key-file recovery.key\n"+
+			"paceline backup restore paceline.backup --recovery-key-file recovery.key --replace keyspace/orders --keep-live", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			file, key, err := a.openBackup(args[0], *keyFile)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = file.Close() }()
+
+			o.RecoveryKey = key
+			return a.restore(ctx, c, file, o)
+		})
+	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace names it.\n" +
+		"If a restore is interrupted, run the same command again."
+
+	keyFile = recoveryKeyFlag(cmd)
+	f := cmd.Flags()
+	f.StringSliceVar(&o.Replace, "replace", nil, "live data to overwrite: state, keyspace/NAME or volume/GROUP (repeatable)")
+	f.BoolVar(&o.KeepLive, "keep-live", false, "keep the live data that --replace does not name, instead of failing")
+	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
+	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
+	return cmd
+}
+
+func (a *app) restore(ctx context.Context, c *client.Client, file io.Reader, o client.RestoreOptions) error {
+	// A wrong file or key shows in the first bytes, before the key leaves this machine.
+	var head bytes.Buffer
+	if _, err := archive.NewReader(io.TeeReader(file, &head), o.RecoveryKey); err != nil {
+		return err
+	}
+	if _, err := c.Cluster(ctx); err != nil { // finds a node that responds
+		return err
+	}
+
+	meter := a.newProgressMeter()
+	report, err := c.RestoreBackup(ctx, &meteredUpload{file: io.MultiReader(&head, file), meter: meter}, o, meter.show)
+	meter.clear()
+	if err != nil {
+		return err
+	}
+	return a.showRestore(report)
+}
+
+func backupSkipDump(a *app) *cobra.Command {
+	var yes bool
+	cmd := a.verb("skip-dump GROUP", "Let a group serve without the dump that it awaits after a restore", "paceline backup skip-dump db --yes", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if !yes {
+				return &usageError{text: "the group and all that link it would serve with empty or half-loaded volumes", hint: "add --yes to confirm"}
+			}
+
+			done, err := c.SkipDump(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.said("%s", done.Message)
+		})
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm serving without the dump")
+	return a.live(cmd, groupNames)
+}

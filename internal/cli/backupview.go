@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+)
+
+// logProgressEvery is how often the progress of one step is printed where it cannot be redrawn.
+const logProgressEvery = 10 * time.Second
+
+// progressMeter shows the progress of a backup or a restore on standard error: as one line on a terminal, and else
+// as a line for each step.
+type progressMeter struct {
+	w          io.Writer
+	isTerminal bool
+
+	mu    sync.Mutex
+	step  string
+	shown time.Time
+}
+
+func (a *app) newProgressMeter() *progressMeter {
+	if !a.human() {
+		return &progressMeter{w: io.Discard}
+	}
+	return &progressMeter{w: a.Err, isTerminal: terminal(a.Err)}
+}
+
+func (m *progressMeter) show(p client.BackupProgress) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	every, format := logProgressEvery, "%s\n"
+	if m.isTerminal {
+		every, format = tellEvery/4, "\r\x1b[K%s"
+	}
+	isNew := p.Step != m.step
+	if !isNew && time.Since(m.shown) < every {
+		return
+	}
+	m.step, m.shown = p.Step, time.Now()
+
+	text := shortDigests(clean(p.Step))
+	if p.Bytes > 0 && !isNew {
+		text += ": " + partSize(p.Keys, p.Bytes)
+	}
+	_, _ = fmt.Fprintf(m.w, format, text)
+}
+
+func (m *progressMeter) clear() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isTerminal {
+		_, _ = fmt.Fprint(m.w, "\r\x1b[K")
+	}
+}
+
+// meteredUpload shows how much of a file was sent.
+type meteredUpload struct {
+	file  io.Reader
+	meter *progressMeter
+	sent  int64
+}
+
+// Read implements [io.Reader].
+func (u *meteredUpload) Read(b []byte) (int, error) {
+	n, err := u.file.Read(b)
+	u.sent += int64(n)
+	if n > 0 {
+		u.meter.show(client.BackupProgress{Step: "sending and verifying the backup", Bytes: u.sent})
+	}
+	return n, err
+}
+
+// shortDigests cuts the digest at the end of a name.
+func shortDigests(text string) string {
+	const shown = 12
+	before, hash, found := strings.Cut(text, "sha256:")
+	if !found || len(hash) <= shown {
+		return text
+	}
+	return before + "sha256:" + hash[:shown]
+}
+
+func partSize(keys, bytes int64) string {
+	if keys == 0 {
+		return fileSize(bytes)
+	}
+	return amount(int(keys), "key") + ", " + fileSize(bytes)
+}
+
+// showBackup prints what a backup has, and returns an error if it is incomplete.
+func (a *app) showBackup(w io.Writer, s *client.BackupSummary) error {
+	var err error
+	switch {
+	case a.output == "name":
+		_, err = fmt.Fprintln(w, clean(s.ID))
+	case a.human():
+		_, err = io.WriteString(w, describeBackup(s))
+	default:
+		err = a.encodeLine(w, s)
+	}
+
+	if err == nil && s.Incomplete() {
+		return errors.New("the backup is intact but incomplete: what is marked as failed is not in it")
+	}
+	return err
+}
+
+// labeledLines is text in two columns.
+type labeledLines struct{ strings.Builder }
+
+func (l *labeledLines) add(label, format string, args ...any) {
+	_, _ = fmt.Fprintf(l, "%-10s %s\n", label, clean(fmt.Sprintf(format, args...)))
+}
+
+func describeBackup(s *client.BackupSummary) string {
+	var out labeledLines
+	out.add("backup", "%s of cluster %s, saved %s", s.ID, s.ClusterID, s.CreatedAt.UTC().Format(time.RFC3339))
+	out.add("file", "%s, SHA-256 %s", fileSize(s.Bytes), s.SHA256)
+	out.add("state", "%s, %s, %s", amount(s.Groups, "group"), amount(s.Secrets, "secret"), amount(s.Certificates, "certificate"))
+
+	for _, p := range s.Parts {
+		kind, name, _ := strings.Cut(p.Name, "/")
+		out.add(kind, "%s: %s", shortDigests(name), partSize(p.Keys, p.Bytes))
+	}
+	for _, o := range s.LeftOut {
+		label := "left out"
+		if o.Failed {
+			label = "FAILED"
+		}
+		out.add(label, "%s: %s", shortDigests(o.Name), o.Reason)
+		if o.Output != "" {
+			out.add("", "  %s", o.Output)
+		}
+	}
+	return out.String()
+}
+
+func (a *app) showRestore(r *client.RestoreReport) error {
+	if a.output == "name" {
+		_, err := fmt.Fprintln(a.Out, clean(r.Backup.ID))
+		return err
+	}
+	if !a.human() {
+		return a.encodeLine(a.Out, r)
+	}
+
+	var out labeledLines
+	out.add("backup", "%s of cluster %s, saved %s", r.Backup.ID, r.Backup.ClusterID, r.Backup.CreatedAt.UTC().Format(time.RFC3339))
+	out.add("restored", "%s", strings.Join(r.Restored, ", "))
+	if len(r.Kept) > 0 {
+		out.add("kept live", "%s", strings.Join(r.Kept, ", "))
+	}
+	if r.FencingFloor != 0 {
+		out.add("fencing", "new revisions of keys are above %d", r.FencingFloor)
+	}
+
+	for _, n := range r.Notes {
+		out.add("note", "%s", n.Message)
+		if n.Hint != "" {
+			out.add("", "  %s", n.Hint)
+		}
+	}
+
+	_, err := io.WriteString(a.Out, out.String())
+	return err
+}

@@ -1,0 +1,25 @@
+package diagnosis
+
+import "time"
+
+// dumpAwaited reports the groups whose dump a restore has not loaded yet. Those that wait for them need no finding of their own.
+func dumpAwaited(d *diagnosis) {
+	for _, g := range d.groups {
+		if d.State.AwaitedDump(g.Name) != "" {
+			g.isBlocked = true
+		}
+		if !d.State.IsLoading(g.Name) {
+			continue
+		}
+
+		d.report(g.Name, time.Time{}, "if no restore is running, restore the same file again; or give up the dump: paceline backup skip-dump "+g.Name+" --yes",
+			"group %s awaits the dump of backup %s; until then it gets no traffic, and groups that link it do not start", g.Name, d.State.AttachedVolumes(g.Name).Loading)
+	}
+}
+
+func restoreUnfinished(d *diagnosis) {
+	for _, k := range d.State.StagedKeyspaces() {
+		d.report(k.Name, time.Time{}, "if no restore is running, restore again, or free the memory: paceline keyspace delete "+k.Name,
+			"keyspace %s holds the keys of %s for a restore that has not finished", k.Name, k.Staged.Name)
+	}
+}

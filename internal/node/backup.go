@@ -1,0 +1,16 @@
+package node
+
+import "github.com/pacelinehq/paceline/internal/backup"
+
+// newBackups makes what saves and restores backups, if the node has a data directory.
+func (n *Node) newBackups() error {
+	if n.store == nil || n.artifacts == nil {
+		return nil
+	}
+
+	n.backups = backup.New(backup.Config{
+		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Artifacts: n.artifacts, Consoles: n.remote.consoles,
+		SpoolDir: n.cfg.DataDir, Free: n.freeBytes, Log: n.log,
+	})
+	return nil
+}
