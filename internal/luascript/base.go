@@ -1,6 +1,10 @@
 package luascript
 
-import lua "github.com/yuin/gopher-lua"
+import (
+	"math"
+
+	lua "github.com/yuin/gopher-lua"
+)
 
 // removedGlobals reach files or the process, compile code without hooks, or let assignments bypass them.
 var removedGlobals = []string{
@@ -127,15 +131,21 @@ func baseToString(r *run) int {
 
 func baseUnpack(r *run) int {
 	t := r.CheckTable(1)
-	first, last := r.optionalIntArg(2, 1), r.optionalIntArg(3, t.Len())
-	count := max(0, last-first+1)
-	if count >= maxStack {
+	first, last := 1.0, float64(t.Len())
+	if r.Get(2) != lua.LNil {
+		first = math.Trunc(r.numberArg(2))
+	}
+	if r.Get(3) != lua.LNil {
+		last = math.Trunc(r.numberArg(3))
+	}
+	if last-first >= maxStack || math.IsNaN(last-first) {
 		r.RaiseError("too many results to unpack")
 	}
 
+	count := int(max(0, last-first+1))
 	r.step(count)
-	for i := first; i <= last; i++ {
-		r.Push(t.RawGet(lua.LNumber(i)))
+	for i := range count {
+		r.Push(t.RawGet(lua.LNumber(first + float64(i))))
 	}
 	return count
 }

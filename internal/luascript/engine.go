@@ -2,6 +2,7 @@ package luascript
 
 import (
 	"errors"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ const (
 	maxReply = 1 << 20
 	// maxList is the length of the longest list. The interpreter keeps higher indexes in a hash table.
 	maxList = 1<<16 - 1
+	// maxInheritance is the longest chain of __index tables. One instruction hashes its key for each.
+	maxInheritance = 16
 	// maxCalls is the depth of the call stack, and maxStack the number of values on it.
 	maxCalls = 200
 	maxStack = 1 << 15
@@ -48,12 +51,15 @@ type Engine struct {
 	compiling, checking sync.Mutex
 }
 
-// limitLists applies to all interpreters of the process.
-var limitLists = sync.OnceFunc(func() { lua.MaxArrayIndex = maxList + 1 })
+// limitTables applies to all interpreters of the process.
+var limitTables = sync.OnceFunc(func() {
+	lua.MaxArrayIndex = maxList + 1
+	lua.MaxTableGetLoop = maxInheritance
+})
 
 // NewEngine returns an engine that stops scripts after timeout.
 func NewEngine(timeout time.Duration) *Engine {
-	limitLists()
+	limitTables()
 
 	return &Engine{
 		timeout:      timeout,
@@ -120,6 +126,7 @@ type run struct {
 
 	usesRESP3 bool           // set by redis.setresp
 	proxyMeta *lua.LTable    // see guardAssignment
+	random    *rand.Rand     // set with the library math
 	jsonNull  *lua.LUserData // cjson.null
 }
 

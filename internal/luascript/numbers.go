@@ -82,7 +82,11 @@ func (r *run) numberArg(i int) float64 {
 
 // intArg is clamped, so that sums of arguments cannot overflow.
 func (r *run) intArg(i int) int {
-	return int(toInteger(max(-1<<30, min(1<<30, r.numberArg(i)))) % (1<<30 + 1))
+	n := r.numberArg(i)
+	if math.IsNaN(n) {
+		return 0
+	}
+	return int(max(-1<<30, min(1<<30, n)))
 }
 
 func (r *run) optionalIntArg(i, otherwise int) int {
@@ -168,26 +172,4 @@ func parseInBase(s string, base int) (float64, bool) {
 		n = -n
 	}
 	return float64(n), err == nil || errors.Is(err, strconv.ErrRange)
-}
-
-// openMath adapts the interpreter's library, whose functions all take constant time.
-func openMath(r *run) *lua.LTable {
-	r.Push(r.NewFunction(lua.OpenMath))
-	r.Call(0, 1)
-	library := r.CheckTable(r.GetTop())
-	r.Pop(1)
-
-	library.RawSetString("huge", lua.LNumber(math.Inf(1)))
-	library.ForEach(func(_, v lua.LValue) {
-		if f, ok := v.(*lua.LFunction); ok {
-			original := f.GFunction
-			f.GFunction = func(l *lua.LState) int {
-				for i := 1; i <= r.GetTop(); i++ {
-					r.Replace(i, lua.LNumber(r.numberArg(i)))
-				}
-				return original(l)
-			}
-		}
-	})
-	return library
 }
