@@ -17,7 +17,7 @@ const (
 	// MaxTime is how long a script may run. Its shard serves nobody else meanwhile.
 	MaxTime = 50 * time.Millisecond
 	// maxMemory is what a script may allocate in total, whether or not it still uses it.
-	maxMemory = 32 << 20
+	maxMemory = 16 << 20
 	// maxString is the size of the longest string that a script may build.
 	maxString = 4 << 20
 	// maxReply is the size of the largest result.

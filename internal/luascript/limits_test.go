@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	outOfMemory = "ERR the script allocated more than 32 MiB"
+	outOfMemory = "ERR the script allocated more than 16 MiB"
 	outOfTime   = "ERR the script ran for more than"
 	longString  = "the resulting string would exceed"
 )

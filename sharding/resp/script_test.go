@@ -12,7 +12,7 @@ func TestValuesThatAScriptBuildsCountAsItsMemory(t *testing.T) {
 	inCluster(t, func(t *testing.T, p *ports) {
 		c := newPeer(p.dial("a", p.plain))
 		c.do(t, `EVAL "for i = 1, 100 do redis.call('setrange', KEYS[1], 1e6, 'x') end" 1 k | EXISTS k`,
-			"-ERR the script allocated more than 32 MiB", ":0")
+			"-ERR the script allocated more than 16 MiB", ":0")
 	})
 }
 
