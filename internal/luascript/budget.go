@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	// Only maxLargeScripts at once may have allocated more than smallMemory. Others wait at that point.
-	smallMemory     = 1 << 20
-	maxLargeScripts = 2
+	// A script that has allocated more than smallMemory is large.
+	smallMemory = 1 << 20
 
 	// A script below both of these has done next to nothing. If it is late, the machine is
 	// overloaded, and stopping the script would only fail a request.
@@ -56,10 +55,13 @@ func (r *run) step(n int) {
 	}
 	r.nextCheck = r.steps + stepsPerCheck
 
-	isTrivial := r.steps < trivialSteps && r.allocated < trivialMemory
-	if !isTrivial && time.Until(r.deadline) < 0 {
+	if r.steps < trivialSteps && r.allocated < trivialMemory {
+		return
+	}
+	if time.Until(r.deadline) < 0 {
 		r.stop("the script ran for more than %s", r.engine.timeout)
 	}
+	r.pass(r.engine.nontrivial, &r.isNontrivial)
 }
 
 // scan accounts for reading bytes.
@@ -72,28 +74,45 @@ func (r *run) allocate(bytes int) {
 		r.stop("the script allocated more than %d MiB", maxMemory>>20)
 	}
 
-	if r.allocated > smallMemory && !r.isLarge {
-		r.reserveMemory()
-	}
+	r.admit(r.allocated)
 	r.step(1)
 }
 
-func (r *run) reserveMemory() {
-	select {
-	case r.engine.largeScripts <- struct{}{}:
-	default:
-		select {
-		case r.engine.largeScripts <- struct{}{}:
-		case <-time.After(time.Until(r.deadline)):
-			r.stop("the script waited for %s for memory that other scripts use; try again", r.engine.timeout)
-		}
+// admit passes the gates for a script of this size.
+func (r *run) admit(bytes int) {
+	if bytes >= trivialMemory {
+		r.pass(r.engine.nontrivial, &r.isNontrivial)
 	}
-	r.isLarge = true
+	if bytes > smallMemory {
+		r.pass(r.engine.large, &r.isLarge)
+	}
 }
 
-func (r *run) releaseMemory() {
+// admitKey is called before a table gets a key. An index makes the interpreter allocate a list of that length.
+func (r *run) admitKey(key lua.LValue) {
+	if index, ok := key.(lua.LNumber); ok && index >= 1 && index <= maxList {
+		r.admit(slotCost * int(index))
+	}
+}
+
+// pass enters a gate unless the script is inside, and stops the script if it is not admitted.
+func (r *run) pass(g *gate, isInside *bool) {
+	if *isInside {
+		return
+	}
+
+	*isInside = g.enter(r.deadline)
+	if !*isInside {
+		r.stop("too many large scripts are running on this node; nothing was done, try again")
+	}
+}
+
+func (r *run) leaveGates() {
 	if r.isLarge {
-		<-r.engine.largeScripts
+		r.engine.large.leave()
+	}
+	if r.isNontrivial {
+		r.engine.nontrivial.leave()
 	}
 }
 
@@ -173,6 +192,7 @@ func (r *run) rawSet(t *lua.LTable, key, value lua.LValue) {
 		r.checkListLength(t.Len() + 1)
 	}
 
+	r.admitKey(key)
 	before := sizeOfTable(t)
 	if key.Type() == lua.LTString && reflect.ValueOf(t).Elem().Field(stringsField).IsNil() {
 		r.allocate(lateHashCost)

@@ -42,9 +42,12 @@ const (
 // Engine runs scripts. It is safe for concurrent use.
 type Engine struct {
 	timeout time.Duration
-	// largeScripts has an element for each running script that has allocated more than smallMemory.
-	largeScripts chan struct{}
-	compiled     *Cache[*program]
+	// Each shard may run a script, so these gates keep the number of shards from multiplying the budget.
+	nontrivial, large *gate
+	// running has an element for each interpreter. It is larger than what those at the
+	// gates can take, so a script waits here only for trivial ones.
+	running  chan struct{}
+	compiled *Cache[*program]
 
 	// The compiler needs megabytes for some scripts, so few run at once. Check has a lock of
 	// its own, so that its callers cannot keep those of Run waiting.
@@ -57,14 +60,17 @@ var limitTables = sync.OnceFunc(func() {
 	lua.MaxTableGetLoop = maxInheritance
 })
 
-// NewEngine returns an engine that stops scripts after timeout.
-func NewEngine(timeout time.Duration) *Engine {
+// NewEngine returns an engine that stops scripts after timeout. The number of CPUs decides how many run at once.
+func NewEngine(timeout time.Duration, cpus int) *Engine {
 	limitTables()
+	cpus = max(2, cpus)
 
 	return &Engine{
-		timeout:      timeout,
-		largeScripts: make(chan struct{}, maxLargeScripts),
-		compiled:     NewCache[*program](maxCompiled, maxCompiledBytes),
+		timeout:    timeout,
+		nontrivial: newGate(3*cpus, 7*cpus),
+		large:      newGate(cpus, 3*cpus),
+		running:    make(chan struct{}, 12*cpus),
+		compiled:   NewCache[*program](maxCompiled, maxCompiledBytes),
 	}
 }
 
@@ -118,8 +124,9 @@ type run struct {
 	steps     int   // instructions, and their equivalent in library functions
 	nextCheck int   // the step at which to read the clock again
 	allocated int   // bytes
-	isLarge   bool  // it has an element in engine.largeScripts
 	exceeded  error // the limit that has stopped it
+
+	isNontrivial, isLarge bool // it is inside that gate of the engine
 
 	threads []*lua.LState // one for each level of pcall; LState is the one that runs
 	depth   int           // how many of them are in use
@@ -143,6 +150,9 @@ func (r *run) serve(req Request) ([]byte, error) {
 		return nil, err
 	}
 
+	r.engine.running <- struct{}{}
+	defer func() { <-r.engine.running }()
+
 	r.deadline = time.Now().Add(r.engine.timeout)
 	r.request = req
 	r.request.ReadOnly = req.ReadOnly || p.readOnly
@@ -150,7 +160,7 @@ func (r *run) serve(req Request) ([]byte, error) {
 		SkipOpenLibs: true, CallStackSize: maxCalls, RegistrySize: 256, RegistryGrowStep: 4096, RegistryMaxSize: maxStack,
 	})
 	defer r.Close()
-	defer r.releaseMemory()
+	defer r.leaveGates()
 
 	var reply []byte
 	r.Push(r.function(func(r *run) int {

@@ -13,7 +13,7 @@ func FuzzParsers(f *testing.F) {
 	f.Add(`{"a":[1,"\u00e9\n"]}`, "(%a+)%b[]%f[%d]()[^a-z]-%1$")
 	f.Add("\x92\xcd\x01\x00\x81\xa1a\xc0", "!4>bI3c0s%5.2s%q")
 
-	engine := luascript.NewEngine(10 * time.Millisecond)
+	engine := luascript.NewEngine(10*time.Millisecond, 2)
 	f.Fuzz(func(t *testing.T, data, format string) {
 		for _, call := range []string{
 			"cjson.decode(a)", "cmsgpack.unpack(a)", "struct.unpack(b, a)", "struct.pack(b, 1, a, 2)",

@@ -11,6 +11,7 @@ const (
 	concatHook  = "(concat)"
 	assignHook  = "(assign)"
 	createdHook = "(created)"
+	keyHook     = "(key)"
 	numberHook  = "(number)"
 )
 
@@ -21,6 +22,7 @@ var hooks = []struct {
 	{concatHook, concatenate},
 	{assignHook, guardAssignment},
 	{createdHook, accountForValue},
+	{keyHook, announceKey},
 	{numberHook, coerceToNumber},
 }
 
@@ -134,6 +136,12 @@ func accountForValue(r *run) int {
 	case *lua.LFunction:
 		r.allocate(closureCost + upvalueCost*len(v.Upvalues))
 	}
+	return 1
+}
+
+// announceKey returns its argument, a key in a table constructor.
+func announceKey(r *run) int {
+	r.admitKey(r.Get(1))
 	return 1
 }
 

@@ -45,7 +45,7 @@ func TestMemoryIsAccounted(t *testing.T) {
 		`
 	const measure = ` redis.call('before') for i = 1, 300 do keep[i] = %s end redis.call('after')`
 
-	engine := luascript.NewEngine(time.Hour)
+	engine := luascript.NewEngine(time.Hour, 2)
 	for _, expression := range []string{
 		`s .. i`, `s:rep(2)`, `s:upper()`, `s:reverse()`, `s:gsub('^x', 'y')`, `s:gmatch('x')`, `string.format('%q', s)`, `string.char(unpack(list))`,
 		`table.concat(list)`, `struct.pack('s', s)`, `cjson.encode(s)`, `cjson.decode(json)`, `cmsgpack.pack(s)`, `cmsgpack.unpack(packed)`,
@@ -76,7 +76,7 @@ func TestMemoryIsAccounted(t *testing.T) {
 }
 
 func TestMemoryLimits(t *testing.T) {
-	engine := luascript.NewEngine(time.Hour)
+	engine := luascript.NewEngine(time.Hour, 2)
 	for script, want := range map[string]string{
 		`local s = 'x' for i = 1, 26 do s = s .. s end`:                                    longString,
 		`return string.rep('x', 1e11)`:                                                     longString,
@@ -114,7 +114,7 @@ func TestMemoryLimits(t *testing.T) {
 
 // Each of these would run for hours.
 func TestTimeLimit(t *testing.T) {
-	engine := luascript.NewEngine(luascript.MaxTime)
+	engine := luascript.NewEngine(luascript.MaxTime, 2)
 	for _, script := range []string{
 		`while true do end`,
 		`while true do pcall(function() while true do end end) end`,
@@ -132,7 +132,7 @@ func TestTimeLimit(t *testing.T) {
 }
 
 func TestOnlyATrivialScriptMayBeLate(t *testing.T) {
-	engine := luascript.NewEngine(-time.Second)
+	engine := luascript.NewEngine(-time.Second, 2)
 	if _, err := engine.Run(luascript.Request{Script: `return cjson.encode({string.format('%d', 1)})`}); err != nil {
 		t.Error(err)
 	}
@@ -141,34 +141,97 @@ func TestOnlyATrivialScriptMayBeLate(t *testing.T) {
 	expectError(t, engine, `local s = ('x'):rep(1e5) for i = 1, 20 do end`, outOfTime)
 }
 
-func TestFewLargeScriptsRunAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const large = `local s = ('x'):rep(2e6) `
-		engine := luascript.NewEngine(luascript.MaxTime)
+// occupy starts scripts that stay at their end until release is called.
+func occupy(engine *luascript.Engine, count int, script string) (release func()) {
+	var running sync.WaitGroup
+	released := make(chan struct{})
+	for range count {
+		running.Go(func() {
+			_, _ = engine.Run(luascript.Request{Script: script + ` redis.call('wait')`, Call: func([]string, bool) ([]byte, int) {
+				<-released
+				return []byte(":1\r\n"), 0
+			}})
+		})
+	}
+	synctest.Wait()
 
-		var holders sync.WaitGroup
-		release := make(chan struct{})
-		for range 2 {
-			holders.Go(func() {
-				_, _ = engine.Run(luascript.Request{Script: large + `redis.call('wait')`, Call: func([]string, bool) ([]byte, int) {
-					<-release
-					return []byte(":1\r\n"), 0
-				}})
-			})
+	return func() {
+		close(released)
+		running.Wait()
+	}
+}
+
+func TestFewLargeScriptsRunAtOnce(t *testing.T) {
+	const large, medium, long, trivial = `local s = ('x'):rep(2e6)`, `local s = ('x'):rep(2e5)`, `for i = 1, 5000 do end`, ``
+
+	for _, c := range []struct {
+		running            int
+		script, unhindered string
+		waits              time.Duration // in virtual time
+	}{
+		{2, large, medium, luascript.MaxTime},
+		{6, medium, trivial, luascript.MaxTime},
+		{6, long, trivial, luascript.MaxTime},
+		{6 + 14, medium, trivial, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			engine := luascript.NewEngine(luascript.MaxTime, 2)
+			release := occupy(engine, c.running, c.script)
+
+			began := time.Now()
+			expectError(t, engine, c.unhindered+` error('it runs')`, "it runs")
+			expectError(t, engine, c.script, "too many large scripts")
+			if waited := time.Since(began); waited != c.waits {
+				t.Errorf("%+v: it waited for %s", c, waited)
+			}
+
+			release()
+			expectError(t, engine, c.script+` error('it runs')`, "it runs")
+		})
+	}
+}
+
+func TestALongListIsAdmittedBeforeItIsAllocated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		engine := luascript.NewEngine(luascript.MaxTime, 2)
+		defer occupy(engine, 6+14, `local s = ('x'):rep(2e5)`)()
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		expectError(t, engine, `local t = {[60000] = 1}`, "too many large scripts")
+		expectError(t, engine, `local t = {} t[60000] = 1`, "too many large scripts")
+		runtime.ReadMemStats(&after)
+
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 1<<20 {
+			t.Errorf("the refused scripts allocated %d bytes", allocated)
 		}
+	})
+}
+
+func TestInterpretersAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		engine := luascript.NewEngine(luascript.MaxTime, 2)
+		release := occupy(engine, 24, "")
+
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			expectError(t, engine, `error('it runs')`, "it runs")
+		}()
 		synctest.Wait()
 
-		expectError(t, engine, large, "memory that other scripts use")
-		expectError(t, engine, `error('small scripts run')`, "small scripts run")
-
-		close(release)
-		holders.Wait()
-		expectError(t, engine, large+`error('it runs again')`, "it runs again")
+		select {
+		case <-done:
+			t.Error("a 25th script ran")
+		default:
+		}
+		release()
+		<-done
 	})
 }
 
 func TestCompiledScriptsAreBounded(t *testing.T) {
-	engine := luascript.NewEngine(time.Hour)
+	engine := luascript.NewEngine(time.Hour, 2)
 	before := liveHeap()
 
 	for i := range 60 {
@@ -186,13 +249,13 @@ func TestCompiledScriptsAreBounded(t *testing.T) {
 }
 
 func TestScriptsShareNothing(t *testing.T) {
-	engine := luascript.NewEngine(time.Hour)
+	engine := luascript.NewEngine(time.Hour, 2)
 	expectError(t, engine, `string.sub, tonumber, leaked = nil, nil, 1 error('done')`, "done")
 	expectError(t, engine, `error(tonumber(('17'):sub(2)) .. tostring(leaked))`, "7nil")
 }
 
 func BenchmarkUnlock(b *testing.B) {
-	engine := luascript.NewEngine(luascript.MaxTime)
+	engine := luascript.NewEngine(luascript.MaxTime, 2)
 	request := luascript.Request{
 		Script: `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end`,
 		Keys:   []string{"lock"}, Args: []string{"me"},

@@ -70,7 +70,7 @@ func describe(reply redcon.RESP) string {
 }
 
 func TestExamples(t *testing.T) {
-	engine := luascript.NewEngine(time.Hour)
+	engine := luascript.NewEngine(time.Hour, 2)
 	eachExample(t, func(script string) []byte {
 		reply, err := engine.Run(luascript.Request{Script: script})
 		if err != nil {

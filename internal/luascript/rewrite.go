@@ -17,7 +17,7 @@ const (
 //
 //	a .. b          (concat)(a, b)
 //	t[k] = v        (assign)(t)[k] = v
-//	{…}             (created)({…})
+//	{[k] = v}       (created)({[(key)(k)] = v})
 //	function … end  (created)(function … end)
 //
 // The result is a chunk that takes the hooks and returns the script as a function. The hooks
@@ -174,9 +174,7 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 	case *ast.StringConcatOpExpr:
 		return w.concatenation(e)
 	case *ast.TableExpr:
-		for _, field := range e.Fields {
-			w.rewrite(&field.Key, &field.Value)
-		}
+		w.fields(e.Fields)
 		return callHook(e, createdHook, e)
 	case *ast.FunctionExpr:
 		w.function(e)
@@ -207,6 +205,15 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 		panic(fmt.Sprintf("unknown expression %T", expr))
 	}
 	return expr
+}
+
+func (w *rewriter) fields(fields []*ast.Field) {
+	for _, field := range fields {
+		w.rewrite(&field.Key, &field.Value)
+		if _, isName := field.Key.(*ast.StringExpr); field.Key != nil && !isName {
+			field.Key = callHook(field.Key, keyHook, field.Key)
+		}
+	}
 }
 
 // concatenation makes one call of a .. b .. c, so that the string is built once.

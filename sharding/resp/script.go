@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"context"
+	"runtime"
 	"strconv"
 	"strings"
 
@@ -28,7 +29,10 @@ type scripts struct {
 }
 
 func newScripts() *scripts {
-	return &scripts{luascript.NewEngine(luascript.MaxTime), luascript.NewCache[[]byte](maxScripts, maxScriptBytes)}
+	return &scripts{
+		engine: luascript.NewEngine(luascript.MaxTime, runtime.GOMAXPROCS(0)),
+		byHash: luascript.NewCache[[]byte](maxScripts, maxScriptBytes),
+	}
 }
 
 // remember keeps a script for EVALSHA, unless it is too long to run.
