@@ -153,6 +153,9 @@ func putKey(ctx context.Context, c *call, keys Keys) error {
 			return invalidField("query", "", "ttl", "must be a duration above 0, such as 30m")
 		}
 	}
+	release := c.reserveBuffer(ctx)
+	defer release()
+
 	body, err := c.smallBody(store.MaxValue, "value")
 	if err != nil {
 		return err

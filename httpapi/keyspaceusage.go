@@ -37,3 +37,18 @@ func (c *call) addUsage(st *client.KeyspaceStatus, k *fsm.Keyspace) {
 		}
 	}
 }
+
+// bufferReserver is implemented by [Keys] that limit how many large values a node reads at a time.
+type bufferReserver interface {
+	ReserveBuffer(ctx context.Context) (release func())
+}
+
+// reserveBuffer waits until the node has the memory for the request's body, if that may be large.
+func (c *call) reserveBuffer(ctx context.Context) (release func()) {
+	reserver, ok := c.s.cfg.Keys.(bufferReserver)
+	length := c.gin.Request.ContentLength
+	if !ok || (length >= 0 && length < store.LargeRequest) {
+		return func() {}
+	}
+	return reserver.ReserveBuffer(ctx)
+}

@@ -171,7 +171,7 @@ func (l *Log) write(logs []*raft.Log, anew bool) ([]place, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, places := l.buf[:0], make([]place, len(logs))
+	b, places := slices.Grow(l.buf[:0], int(size)), make([]place, len(logs))
 	for i, e := range logs {
 		flags := byte(0)
 		if i == 0 {

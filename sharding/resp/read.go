@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // Bounds of a request.
@@ -31,10 +33,13 @@ type reader struct {
 	buf  []byte
 	done int // bytes of buf that are parsed
 	have int // bytes of buf that are read
+	// large is held from when a command turns out to be large until it has been answered.
+	large reservation
 }
 
 // commands returns those that have arrived, at least one. They are valid until the next call.
 func (r *reader) commands() (list [][][]byte, err error) {
+	r.large.end()
 	for {
 		rest := r.buf[r.done:r.have]
 		for len(rest) > 0 {
@@ -58,6 +63,9 @@ func (r *reader) commands() (list [][][]byte, err error) {
 		}
 		if len(rest) == 0 && len(r.buf) > idleBuffer {
 			r.buf = nil
+		}
+		if len(rest) >= store.LargeRequest {
+			r.large.begin()
 		}
 		if r.done, r.have = 0, copy(r.buf, rest); r.have == len(r.buf) {
 			if r.have >= r.most {

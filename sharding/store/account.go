@@ -15,6 +15,8 @@ type memory struct {
 
 	// bytes is what counts against the limit. Tombstones and evictable are parts of it, and history is not.
 	bytes, tombstones, evictable, history atomic.Int64
+	// backlog is the sum of [merged.backlog].
+	backlog atomic.Int64
 	// written is by how much this store's own writes have grown or shrunk the values, and unpolled by how much they
 	// have grown them since the peers were last asked.
 	written, unpolled atomic.Int64
@@ -72,8 +74,8 @@ type account struct {
 
 // footprint is what a shard adds to the counters of the same names.
 type footprint struct {
-	bytes, tombstones, evictable, history        int64
-	ledKeys, ledExpiring, ledBytes, ledEvictable int64
+	bytes, tombstones, evictable, history, backlog int64
+	ledKeys, ledExpiring, ledBytes, ledEvictable   int64
 }
 
 // open returns the account of a new shard.
@@ -116,6 +118,10 @@ func (s *shard) footprint() footprint {
 	values := int64(size.Bytes - size.TombstoneBytes)
 	f := footprint{bytes: int64(size.Bytes + size.IncomingBytes), tombstones: int64(size.TombstoneBytes), history: int64(size.HistoryBytes)}
 
+	if s.multi != nil && size.Bytes > 0 {
+		f.backlog = s.multi.backlog
+	}
+
 	switch s.eviction() {
 	case fsm.EvictAllKeysRandom:
 		f.evictable = values
@@ -147,6 +153,7 @@ func (s *shard) recount() {
 	add(&m.tombstones, now.tombstones-was.tombstones)
 	add(&m.evictable, now.evictable-was.evictable)
 	add(&m.history, now.history-was.history)
+	add(&m.backlog, now.backlog-was.backlog)
 	add(&k.held, now.bytes-was.bytes)
 	add(&k.keys, now.ledKeys-was.ledKeys)
 	add(&k.expiring, now.ledExpiring-was.ledExpiring)

@@ -38,6 +38,9 @@ func (e *engine) admit(s *shard, b *begun) {
 
 	b.tx.detach(len(b.value))
 	s.noteWritten(growth.values)
+	if s.multi != nil {
+		s.multi.backlog += max(0, growth.total)
+	}
 }
 
 // growth is by how many bytes a transaction changes a shard.

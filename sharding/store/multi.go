@@ -27,6 +27,8 @@ const (
 type merged struct {
 	*multi.Copy
 	wrote bool // there are writes of which the others were not told
+	// backlog is by how many bytes writes here have grown the shard since the others last had all of it.
+	backlog int64
 }
 
 // Committed implements [values].
@@ -259,6 +261,9 @@ func (e *engine) compare(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool
 
 // beginMulti carries out a request in a shard to which all replicas take writes.
 func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
+	if !r.reads() {
+		e.awaitBacklog(ctx)
+	}
 	if !r.reads() && e.writer.waitRoom(ctx) != nil {
 		return begun{request: r, reply: e.behind()}
 	}

@@ -105,13 +105,14 @@ type Store struct {
 	engine  atomic.Pointer[engine] // nil while the store takes no part
 	order   writeOrder
 	cursors cursors
+	buffers chan struct{} // see [Store.ReserveBuffer]
 	// failure is why the store is closed; see [Store.Failure].
 	failure atomic.Pointer[error]
 }
 
 // New returns a store. It answers other nodes from now on.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg}
+	s := &Store{cfg: cfg, buffers: newBuffers(cfg.MemoryLimit)}
 	cfg.Cluster.Handle(callReplicate, func(ctx context.Context, raw []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil {

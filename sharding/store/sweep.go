@@ -76,6 +76,8 @@ func (e *engine) sweepShards() (more bool) {
 			hasVictims := eviction.evict(s)
 			hasTombstones := s.forgetTombstones(now, own)
 			more = more || hasExpired || hasVictims || hasTombstones
+		} else {
+			e.settleBacklog(s)
 		}
 		s.recount()
 	})
