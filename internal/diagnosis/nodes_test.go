@@ -49,6 +49,7 @@ func TestEveryConditionIsNamed(t *testing.T) {
 	for _, kind := range []fsm.ConditionType{
 		fsm.ConditionDiskLow, fsm.ConditionDiskFull, fsm.ConditionDiskStalled, fsm.ConditionLogNotApplied,
 		fsm.ConditionStoreClosed, fsm.ConditionStoreDamaged, fsm.ConditionStoreFull, fsm.ConditionStoreSetAside, fsm.ConditionDriverDown, fsm.ConditionPortNotOpen,
+		fsm.ConditionMemoryLow, fsm.ConditionMemoryFull,
 	} {
 		c := newCluster(t)
 		start := c.in.Now
@@ -56,7 +57,7 @@ func TestEveryConditionIsNamed(t *testing.T) {
 		c.pass(time.Minute)
 
 		p := c.expect(string(kind) + " n2")[0]
-		if !p.Since.Equal(start) || (p.Severity == client.SeverityWarning) != (kind == fsm.ConditionDiskLow || kind == fsm.ConditionStoreSetAside) {
+		if !p.Since.Equal(start) || (p.Severity == client.SeverityWarning) != (kind == fsm.ConditionMemoryLow || kind == fsm.ConditionDiskLow || kind == fsm.ConditionStoreSetAside) {
 			t.Errorf("%+v", p)
 		}
 		contains(t, p.Hint, "n2")

@@ -58,7 +58,7 @@ func (r *Reader) entry() *Entry {
 	e := &Entry{Number: Number(number &^ joinedBit), At: int64(flags >> 1), Deleted: flags&1 == 1, joined: number&joinedBit != 0}
 	// One allocation holds both texts.
 	key, value := r.Bytes(), r.Bytes()
-	both := string(append(append(make([]byte, 0, len(key)+len(value)), key...), value...))
+	both := string(key) + string(value)
 	e.Key, e.Value = both[:len(key)], both[len(key):]
 	return e
 }

@@ -54,7 +54,7 @@ type progress struct {
 	told        Number // the commit number that the follower knows
 
 	// These outlast a round of copying: what the next round would be built on, and whether the follower holds an old
-	// table beside a full copy.
+	// table beside the copy.
 	resumesAt Number
 	replaces  bool
 }
@@ -209,7 +209,7 @@ func (l *leadership) hear(m *Message) {
 		}
 		p.frozen, p.upTo = l.r.table.clone(l.committed), max(p.at, p.since)
 		p.resumesAt = p.at
-		p.replaces = p.replaces || (p.since == 0 && m.upTo != 0)
+		p.replaces = p.replaces || m.upTo != 0
 	case m.kind == taken && p.stage == copying && m.piece == p.piece:
 		p.piece++
 		p.behind = p.next

@@ -136,7 +136,7 @@ func (r *Replica) CopyPoint() Number {
 	return point
 }
 
-// Replaces reports whether a store that is not in sync gets a full copy, beside which it keeps what it had until the end.
+// Replaces reports whether a store that is not in sync gets a copy, beside which it keeps what it had until the end.
 func (r *Replica) Replaces(store uint64) bool {
 	if r.lead == nil || slices.Contains(r.row.InSync, store) {
 		return false

@@ -47,6 +47,10 @@ func newMemory() *memory {
 	return m
 }
 
+// limitPerUnwritten is how many bytes of the limit allow one byte to wait for the disk. It then takes memory three times:
+// while it waits, while it is written, and in the log's buffer.
+const limitPerUnwritten = 32
+
 // setLimit counts what the log has brought back, and sets the limit. A store that an earlier release has filled may grow
 // by a third beyond that, so that an upgrade refuses no writes.
 func (e *engine) setLimit(cfg Config) {
@@ -59,6 +63,7 @@ func (e *engine) setLimit(cfg Config) {
 	}
 
 	e.memory.limit = max(cfg.MemoryLimit, min(e.self.Inherited*4/3, cfg.MaxInheritedLimit))
+	e.writer.maxUnwritten = int(min(maxUnwritten, max(recordBytes, e.memory.limit/limitPerUnwritten)))
 	if e.memory.limit > cfg.MemoryLimit {
 		e.log.Warn("raising the store's memory limit above its default, for the data that it held before the upgrade; set --store-memory to choose one",
 			"defaultBytes", cfg.MemoryLimit, "limitBytes", e.memory.limit)

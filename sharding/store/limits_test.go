@@ -183,6 +183,31 @@ func TestAbsentReplicaLearnsOfDeletions(t *testing.T) {
 	}
 }
 
+// TestReturningReplicaCatchesUpInTurns has a node with a low limit miss new values in all shards, which it then gets a few at a time.
+func TestReturningReplicaCatchesUpInTurns(t *testing.T) {
+	withLimits(t, kinds["disk"], []int64{0, 0, 4 * mib}, func(t *testing.T, w limited) {
+		w.write("orders", "k", 150, 0)
+		disk := w.Kill("n3")
+		w.write("orders", "k", 150, time.Hour)
+
+		w.Start("n3", disk)
+		w.Until("n3 has caught up", func() bool { return settled(w.World, "orders", "n3") })
+		if u := w.usage("orders"); u.Expiring != 150 || w.held("n3").Bytes != u.Bytes {
+			t.Errorf("the usage is %+v", u)
+		}
+	})
+}
+
+// TestDownNodeRefusesNothing fills a node, which then dies.
+func TestDownNodeRefusesNothing(t *testing.T) {
+	withLimits(t, kinds["disk"], []int64{0, 0, mib}, func(t *testing.T, w limited) {
+		w.fill("orders", "n3")
+		w.Kill("n3")
+		pass(2 * time.Second)
+		w.write("orders", "more", 20, 0)
+	})
+}
+
 func TestFullestReplicaAdmitsWrites(t *testing.T) {
 	forAllKinds(t, []int64{100 * mib, 100 * mib, mib}, func(t *testing.T, w limited) {
 		accepted := w.fill("orders", "n3")
@@ -296,7 +321,7 @@ func TestShardsMoveOnlyWhereTheyFit(t *testing.T) {
 				t.Errorf("%s: rebalancing has given %d bytes to a node with one MiB", placement, bytes)
 			}
 
-			w.Must(fsm.DrainNode{Node: "n1"})
+			w.Must(fsm.DrainNode{Node: "n1", Drain: true})
 			pass(time.Minute)
 			hasNoTarget := slices.ContainsFunc(w.State().ReplicasOf("orders"), func(r fsm.Replicas) bool { return len(r.Target) == 0 })
 			if bytes := w.held("n2").Bytes; bytes > mib || hasNoTarget || w.usage("orders").Keys != 400 {
@@ -311,7 +336,7 @@ func TestNoReplicaIsDroppedForLackOfCapacity(t *testing.T) {
 	withLimits(t, k, []int64{0, 0}, func(t *testing.T, w limited) {
 		w.write("orders", "k", 200, 0)
 		w.Start("n3", &storetest.Disk{MemoryLimit: 1})
-		w.Must(fsm.DrainNode{Node: "n2"})
+		w.Must(fsm.DrainNode{Node: "n2", Drain: true})
 		pass(time.Minute)
 
 		if n1, n2, n3 := w.held("n1"), w.held("n2"), w.held("n3"); n2.Bytes != n1.Bytes || n3.Bytes != 0 {

@@ -125,7 +125,7 @@ func (e *engine) exchange(ctx context.Context, l *link) error { return e.send(ct
 // hands the answers back.
 func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 	list, store := l.take(), e.storeOn(l.node)
-	list = l.deferReplacements(list, store)
+	list = l.deferReplacements(list, store, e.replacementBudget(store))
 	buffer := buffers.Get().(*[]byte)
 	b := (*buffer)[:0]
 	defer func() {

@@ -206,7 +206,7 @@ func (e *engine) pollUsage(ctx context.Context) {
 
 	asking := map[uint64]*atomic.Bool{}
 	for {
-		st := e.seen.Load()
+		st := e.cluster.State()
 		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
 			e.pollPeers(ctx, st, asking)
 		}
@@ -225,13 +225,14 @@ func (e *engine) pollUsage(ctx context.Context) {
 func (e *engine) pollPeers(ctx context.Context, st *fsm.State, asking map[uint64]*atomic.Bool) {
 	e.memory.unpolled.Store(0)
 
-	attached := map[uint64]bool{}
+	isUp := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
-		if store.Node == "" || store.Number == e.number {
+		n, exists := st.Nodes.Get(store.Node)
+		if !exists || n.State == fsm.NodeStateDown || store.Number == e.number {
 			continue
 		}
 
-		attached[store.Number] = true
+		isUp[store.Number] = true
 		if asking[store.Number] == nil {
 			asking[store.Number] = &atomic.Bool{}
 		}
@@ -245,9 +246,9 @@ func (e *engine) pollPeers(ctx context.Context, st *fsm.State, asking map[uint64
 		}
 	}
 
-	maps.DeleteFunc(asking, func(store uint64, _ *atomic.Bool) bool { return !attached[store] })
+	maps.DeleteFunc(asking, func(store uint64, _ *atomic.Bool) bool { return !isUp[store] })
 	e.memory.editPeers(func(all map[uint64]peer) {
-		maps.DeleteFunc(all, func(store uint64, _ peer) bool { return !attached[store] })
+		maps.DeleteFunc(all, func(store uint64, _ peer) bool { return !isUp[store] })
 	})
 }
 

@@ -5,13 +5,22 @@ import (
 	"slices"
 )
 
-// maxReplacedBytes is about how much of a node's data one leader replaces by full copies at a time.
-const maxReplacedBytes = 8 << 20
+// replacedPercent is about how much of a node's memory limit one leader replaces by copies at a time.
+const replacedPercent = 5
 
-// deferReplacements returns the shards to send now, and queues the others again. A node keeps its old table until the full
+// replacementBudget returns that in bytes; 0 for no bound. A store that has not reported is taken to be like this one.
+func (e *engine) replacementBudget(store uint64) int64 {
+	return cmp.Or(e.estimate(store).Limit, e.memory.limit) * replacedPercent / 100
+}
+
+// deferReplacements returns the shards to send now, and queues the others again. A node keeps its old table until the
 // copy of a shard is complete, so with all shards at once it would need twice its memory. The same shards come first in each
 // call, until they are done.
-func (l *link) deferReplacements(list []*shard, store uint64) (now []*shard) {
+func (l *link) deferReplacements(list []*shard, store uint64, budget int64) (now []*shard) {
+	if budget == 0 {
+		return list
+	}
+
 	var replacing []*shard
 	sizes := map[*shard]int{}
 	for _, s := range list {
@@ -32,7 +41,7 @@ func (l *link) deferReplacements(list []*shard, store uint64) (now []*shard) {
 	bytes := 0
 	for n, s := range replacing {
 		bytes += sizes[s]
-		if n > 0 && bytes > maxReplacedBytes {
+		if n > 0 && int64(bytes) > budget {
 			l.add(replacing[n:]...)
 			break
 		}

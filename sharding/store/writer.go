@@ -14,7 +14,7 @@ import (
 const (
 	// recordBytes is about the size of a record of the log.
 	recordBytes = 1 << 20
-	// maxUnwritten is how much may wait for the disk before writes wait, too.
+	// maxUnwritten is how much may wait for the disk before writes wait, too. It is less under a low memory limit.
 	maxUnwritten = 16 << 20
 	// After a write to the disk for at least gatherFrom shards, the next one waits for others, for
 	// twice the time that the last one took and maxGather at most. With 64 clients on a busy machine that
@@ -32,7 +32,8 @@ type writer struct {
 	done  async.Signal  // some of it is on the disk
 	ended chan struct{} // nothing more will be
 	// grown gets a value each time that the log has grown by measureAfter bytes.
-	grown chan struct{}
+	grown        chan struct{}
+	maxUnwritten int
 
 	mu      sync.Mutex
 	records [][]byte
@@ -44,7 +45,7 @@ type writer struct {
 }
 
 func newWriter(log Log) *writer {
-	return &writer{log: log, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
+	return &writer{log: log, maxUnwritten: maxUnwritten, wake: make(chan struct{}, 1), ended: make(chan struct{}), grown: make(chan struct{}, 1), touched: map[*shard]struct{}{}}
 }
 
 // note takes a change of a shard, whose lock the caller has.
@@ -107,7 +108,7 @@ func (w *writer) identify(record []byte) (at uint64) {
 
 // waitRoom returns when the disk has caught up enough for another write.
 func (w *writer) waitRoom(ctx context.Context) error {
-	return w.until(ctx, func() bool { return w.bytes <= maxUnwritten })
+	return w.until(ctx, func() bool { return w.bytes <= w.maxUnwritten })
 }
 
 // flush returns when all that was noted before is on the disk.

@@ -57,12 +57,12 @@ func (l Limits) StoreLimit() int64 {
 func (l Limits) MaxStoreLimit() int64 { return max((l.Hard()-headroom)/10*7, l.StoreLimit()) }
 
 // RuntimeLimit is the memory limit for the Go runtime. Limits on mappings need a wider margin: they also count the pages
-// that the runtime has given back.
+// that the runtime has given back, so a fragmented heap exceeds them long before it exceeds the runtime's limit.
 func (l Limits) RuntimeLimit() int64 {
 	if l.Soft != None || l.Hard() == None {
 		return l.Soft
 	}
-	return min(l.Physical/10*9, l.Mapped/4*3)
+	return min(l.Physical/10*9, l.Mapped/8*5)
 }
 
 // LimitRuntime has the garbage collector keep the process below its limits.

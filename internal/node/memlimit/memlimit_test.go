@@ -14,7 +14,7 @@ func TestLimits(t *testing.T) {
 	}{
 		"unknown":    {memlimit.Limits{Physical: none, Mapped: none, Soft: none}, 0, none},
 		"cgroup":     {memlimit.Limits{Physical: 500 * mib, Mapped: none, Soft: none}, 202 * mib, 450 * mib},
-		"ulimit":     {memlimit.Limits{Physical: 8000 * mib, Mapped: 240 * mib, Soft: none}, 72 * mib, 180 * mib},
+		"ulimit":     {memlimit.Limits{Physical: 8000 * mib, Mapped: 240 * mib, Soft: none}, 72 * mib, 150 * mib},
 		"GOMEMLIMIT": {memlimit.Limits{Physical: 8000 * mib, Mapped: none, Soft: 1096 * mib}, 500 * mib, 1096 * mib},
 		"tiny":       {memlimit.Limits{Physical: 80 * mib, Mapped: none, Soft: none}, 10 * mib, 72 * mib},
 	} {

@@ -1,0 +1,29 @@
+package diagnosis_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestQuota(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 3, QuotaMiB: 100}, "n1", "n2", "n3")
+
+	c.in.KeyspaceBytes = map[string]int64{"carts": 79 << 20}
+	c.expect()
+
+	c.in.KeyspaceBytes["carts"] = 80 << 20
+	c.expect("quota_low carts")
+
+	c.in.KeyspaceBytes["carts"] = 100 << 20
+	contains(t, c.expect("quota_reached carts")[0].Hint, "--quota")
+}
+
+func TestReplicasThatFitNowhere(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 3}, "n1", "n2")
+	c.pass(time.Minute)
+	contains(t, c.expect("replicas_unplaced carts")[0].Message, "no other node has the memory")
+}
