@@ -117,7 +117,7 @@ func (e *engine) fullReplica(s *shard, percent int64) (store uint64, found bool)
 	if !reaches(m.bytes.Load(), m.limit, 100) && m.written.Load() < m.peers.Load().fullAt {
 		return 0, false
 	}
-	if e.seen.Load().Level() < fsm.LevelOperations {
+	if e.cluster.State().Level() < fsm.LevelOperations {
 		return 0, false
 	}
 

@@ -37,7 +37,7 @@ func withLimits(t *testing.T, k fsm.Keyspace, limits []int64, test func(*testing
 		defer w.Close()
 
 		for n, limit := range limits {
-			w.Start(fmt.Sprint("n", n+1), &storetest.Disk{MemoryLimit: limit})
+			w.Start(fmt.Sprint("n", n+1), &storetest.Disk{MemoryLimit: limit, SpareLog: 64 * mib})
 		}
 		w.Must(fsm.PutKeyspace{Keyspace: k})
 		w.Until("the keyspace has settled", func() bool { return settled(w.World, k.Name, "n1") })
@@ -286,6 +286,26 @@ func TestVolatileEvictionSparesLastingKeys(t *testing.T) {
 		accepted := w.fill("orders", "quota")
 		if u := w.usage("orders"); u.Keys != int64(accepted) || u.Expiring != 0 {
 			t.Errorf("%d keys without a TTL were written, and the usage is %+v", accepted, u)
+		}
+	})
+}
+
+func TestNothingIsRefusedDuringAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := limited{storetest.NewAt(t, fsm.LevelCanaries, nil), t}
+		defer w.Close()
+
+		w.Start("n1", &storetest.Disk{MemoryLimit: mib})
+		w.Must(fsm.PutKeyspace{Keyspace: kinds["disk"]})
+		w.write("orders", "old", 100, 0)
+		if u := w.usage("orders"); u.Keys != 100 {
+			t.Errorf("the usage is %+v", u)
+		}
+
+		w.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
+		pass(2 * time.Second)
+		if accepted := w.fill("orders", "n1"); accepted != 0 {
+			t.Errorf("%d writes were accepted above the limit", accepted)
 		}
 	})
 }

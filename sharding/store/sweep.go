@@ -95,9 +95,8 @@ func (e *engine) sweepMulti(round int) {
 			return
 		}
 
-		st := e.seen.Load()
-		s.multi.Seen(st.Revision())
-		if st.Level() >= fsm.LevelOperations {
+		s.multi.Seen(e.seen.Load().Revision())
+		if e.cluster.State().Level() >= fsm.LevelOperations {
 			s.multi.ForgetDurably(now)
 		} else {
 			s.multi.Forget(now)

@@ -88,8 +88,13 @@ func (n *Node) Watch(ctx context.Context, from uint64) iter.Seq2[fsm.ChangeSet, 
 
 // New returns a cluster of nodes whose leader looks after the shards. Its stores take these commands.
 func New(t *testing.T, commands store.Commands, names ...string) *World {
+	return NewAt(t, fsm.NewestLevel, commands, names...)
+}
+
+// NewAt is [New] for a cluster at a feature level.
+func NewAt(t *testing.T, level int, commands store.Commands, names ...string) *World {
 	w := &World{Cluster: fsmtest.New(), t: t, commands: commands, nodes: map[string]*Node{}}
-	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
 	for _, name := range names {
 		w.Start(name, &Disk{})
 	}
@@ -145,7 +150,7 @@ func (w *World) Start(name string, d *Disk) *Node {
 	w.mu.Unlock()
 	before := w.State().Revision()
 	w.Must(fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: boot}})
-	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: 1,
+	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
 		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit,
 	})
 	w.mu.Lock()
@@ -250,8 +255,8 @@ func (n *Node) WaitIndex(ctx context.Context, index uint64) (*fsm.State, error) 
 
 // Disk is a log in memory, which outlives the processes.
 type Disk struct {
-	// MemoryLimit and MaxInheritedLimit are those of the next process that starts with the disk.
-	MemoryLimit, MaxInheritedLimit int64
+	// MemoryLimit, MaxInheritedLimit and SpareLog are those of the next process that starts with the disk.
+	MemoryLimit, MaxInheritedLimit, SpareLog int64
 
 	mu      sync.Mutex
 	first   uint64
