@@ -85,6 +85,9 @@ func (r *Replica) Forget(before int64, upTo Number) (more bool) {
 	if r.cleaner != nil { // it is about to replace the table
 		return false
 	}
+	if r.store == 0 { // before the first row, the journal does not know whether the shard belongs on the disk
+		return false
+	}
 
 	t := r.table
 	more = t.forget(before, upTo, r.limits.Entries) == r.limits.Entries
