@@ -399,6 +399,7 @@ func (e *engine) forget(gone func(replica.ID) bool) {
 				s.multi.See(fsm.Replicas{InSync: []uint64{0}, Version: math.MaxUint64}, e.number, nil, 0)
 			}
 			s.See(fsm.Replicas{InSync: []uint64{0}}, e.number, nil)
+			s.recount() // an unfinished copy ends without a note
 			list = append(list, s.id)
 		}
 	})
