@@ -57,6 +57,8 @@ type progress struct {
 	// table beside the copy.
 	resumesAt Number
 	replaces  bool
+	// outrun is set once writes have come faster than the copy has carried them.
+	outrun bool
 }
 
 // takeOver begins to lead. What the table holds is sent on, and nothing is read before all who
@@ -166,11 +168,12 @@ func (l *leadership) wait(n Number, done chan<- bool) {
 func (l *leadership) message(to uint64) *Message {
 	p, t := l.follower(to), l.r.table
 	if p.stage >= trailing && p.upTo < t.from {
+		p.outrun = p.outrun || p.stage == trailing
 		p.stage = absent // the entries that it lacks are no longer kept: another round
 	}
 	if p.stage == absent {
 		l.copies++
-		*p = progress{stage: greeted, copy: l.copies, seen: p.seen, resumesAt: p.resumesAt, replaces: p.replaces}
+		*p = progress{stage: greeted, copy: l.copies, seen: p.seen, resumesAt: p.resumesAt, replaces: p.replaces, outrun: p.outrun}
 	}
 	m := &Message{
 		kind: hello, shard: l.r.id, epoch: l.r.row.Epoch, from: l.r.store, to: to, copy: p.copy, piece: p.piece,
@@ -188,6 +191,7 @@ func (l *leadership) message(to uint64) *Message {
 		m.kind = tail
 		m.take(l.r.limits.cut(t.after(p.upTo)))
 		m.last = m.upTo >= max(l.committed, l.held)
+		p.outrun = p.outrun || !m.last
 	case streaming:
 		m.kind, m.since = extend, p.upTo
 		m.take(l.r.limits.cut(t.after(p.upTo)))
@@ -221,7 +225,7 @@ func (l *leadership) hear(m *Message) {
 		p.upTo = m.upTo
 	case m.kind == acked && p.stage >= copying:
 		p.stage, p.frozen, p.upTo, p.told = streaming, nil, max(p.upTo, m.upTo), m.at
-		p.resumesAt, p.replaces = 0, false
+		p.resumesAt, p.replaces, p.outrun = 0, false, false
 		if m.seen > p.seen || m.seen == p.seen && m.commit > p.sure {
 			p.sure, p.seen = m.commit, m.seen
 		}

@@ -340,6 +340,9 @@ func (r *Replica) Streams(store uint64) bool {
 	return r.lead != nil && r.lead.follower(store).stage == streaming
 }
 
+// Outruns reports whether writes have come faster than the copy to a store has carried them.
+func (r *Replica) Outruns(store uint64) bool { return r.lead != nil && r.lead.follower(store).outrun }
+
 // Waits reports whether a leader has entries that are not committed.
 func (r *Replica) Waits() bool { return r.lead != nil && r.lead.committed < r.table.high() }
 

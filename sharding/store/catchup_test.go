@@ -1,6 +1,8 @@
 package store_test
 
 import (
+	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -29,5 +31,31 @@ func TestKeyspaceDeletedDuringACopyLeavesNoBytes(t *testing.T) {
 		w.Must(fsm.DeleteKeyspace{Keyspace: "orders"})
 		pass(5 * time.Second)
 		w.wantEmpty("after the keyspace was deleted")
+	})
+}
+
+// The writes are faster than a copy that rests between its calls, and slower than the network.
+func TestCopyOfABusyShardEnds(t *testing.T) {
+	k := oneShard
+	k.InMemory = true
+
+	withLimits(t, k, []int64{0}, func(t *testing.T, w limited) {
+		const keys = 400
+		w.write("orders", "k", keys, 0)
+
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				_, _ = w.store("n1").Put(ctx, "orders", fmt.Sprint("k", n%keys), []byte(value16K), 0, nil)
+				select {
+				case <-time.After(3 * time.Millisecond):
+				case <-ctx.Done():
+				}
+			}
+		}()
+
+		w.addReplica(k, &storetest.Disk{})
+		w.Until("n2 is in sync", func() bool { return len(replicasOfKey(w.World, "k").InSync) == 2 })
 	})
 }

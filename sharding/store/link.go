@@ -30,6 +30,8 @@ type link struct {
 	node     string
 	exchange func(context.Context, *link) error // sends what has gathered
 	wake     chan struct{}
+	// isOutrun is set if the last call had a copy that was falling behind the writes. Only the link's goroutine uses it.
+	isOutrun bool
 
 	mu      sync.Mutex
 	queue   []*shard // each once, the oldest first
@@ -132,6 +134,7 @@ func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 		*buffer = b
 		buffers.Put(buffer)
 	}()
+	l.isOutrun = false
 	for n, s := range list {
 		if len(b) > bytes {
 			l.add(list[n:]...)
@@ -140,6 +143,7 @@ func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 		s.mu.Lock()
 		if store != 0 && s.Owes(store) {
 			b = replica.AppendMessage(b, s.Message(store))
+			l.isOutrun = l.isOutrun || s.Outruns(store)
 		}
 		s.mu.Unlock()
 	}

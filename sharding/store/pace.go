@@ -27,8 +27,13 @@ func (s *shard) urgent(store uint64) bool {
 	return s.Streams(store) || slices.Contains(s.Row().InSync, store)
 }
 
-// copyBulk makes one call of the bulk copies to a node, and then rests.
+// copyBulk makes one call of the bulk copies to a node, and then rests. A copy that is slower
+// than the writes to its shard would never end, so it goes at full speed.
 func (e *engine) copyBulk(ctx context.Context, l *link) error {
+	if l.isOutrun {
+		return e.send(ctx, l, batchBytes)
+	}
+
 	began := time.Now()
 	if err := e.send(ctx, l, copyBatchBytes); err != nil {
 		return err
