@@ -231,6 +231,9 @@ func (l *leadership) hear(m *Message) {
 		}
 	case m.kind == lost:
 		p.stage = absent
+	case m.kind == refused && !slices.Contains(l.needed(), m.from):
+		// A full disk refuses for long. Until it takes a hello, no entries are sent again, and none are kept for it.
+		delete(l.followers, m.from)
 	}
 	l.commit()
 }

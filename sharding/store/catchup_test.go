@@ -3,6 +3,7 @@ package store_test
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,5 +58,67 @@ func TestCopyOfABusyShardEnds(t *testing.T) {
 
 		w.addReplica(k, &storetest.Disk{})
 		w.Until("n2 is in sync", func() bool { return len(replicasOfKey(w.World, "k").InSync) == 2 })
+	})
+}
+
+// withThirdDisk runs a test on three nodes. The test sets the free disk space of n3.
+func withThirdDisk(t *testing.T, test func(*testing.T, limited, *atomic.Int64)) {
+	k := fsm.Keyspace{Name: "orders", Shards: shards}
+	withLimits(t, k, []int64{0, 0, 0}, func(t *testing.T, w limited) {
+		disk := w.Kill("n3")
+		disk.Free = new(atomic.Int64)
+		disk.Free.Store(1 << 40)
+		w.Start("n3", disk)
+		w.Until("n3 is back", func() bool { return settled(w.World, "orders", "n3") })
+		pass(time.Minute)
+
+		test(t, w, disk.Free)
+	})
+}
+
+func TestFullStoreGetsNoDataUntilItHasSpace(t *testing.T) {
+	withThirdDisk(t, func(t *testing.T, w limited, free *atomic.Int64) {
+		free.Store(0)
+		pass(2 * time.Second)
+		w.write("orders", "k", 100, 0)
+		pass(5 * time.Second)
+		w.write("orders", "more", 100, 0)
+		pass(time.Second)
+
+		var sent atomic.Int64
+		slowNetwork(w.World, func(bytes int) time.Duration {
+			sent.Add(int64(bytes))
+			return 0
+		})
+		pass(time.Second)
+		if sent.Load() > mib {
+			t.Errorf("without writes, the stores send %d MiB a second", sent.Load()/mib)
+		}
+
+		free.Store(1 << 40)
+		w.Until("n3 has caught up", func() bool { return len(replicasOfKey(w.World, "k0").InSync) == 3 && settled(w.World, "orders", "n3") })
+		if n1, n3 := w.held("n1"), w.held("n3"); n1.Bytes != n3.Bytes {
+			t.Errorf("n1 holds %d bytes, and n3 %d", n1.Bytes, n3.Bytes)
+		}
+	})
+}
+
+func TestRefusedCopyKeepsNoTombstonesInAFullNode(t *testing.T) {
+	withLimits(t, oneShard, []int64{4 * mib}, func(t *testing.T, w limited) {
+		w.write("orders", "k", 220, 0)
+
+		disk := &storetest.Disk{Free: new(atomic.Int64)}
+		disk.Free.Store(1 << 40)
+		w.addReplica(oneShard, disk)
+		slowNetwork(w.World, func(bytes int) time.Duration { return time.Duration(bytes) * time.Microsecond })
+		w.Until("the copy has begun", func() bool { return w.held("n2").Bytes > 0 })
+		disk.Free.Store(0)
+		pass(3 * time.Second)
+
+		w.delete("k", 5)
+		pass(5 * time.Second)
+		if own := w.held("n1"); own.Tombstones != 0 {
+			t.Errorf("the leader has %+v", own)
+		}
 	})
 }

@@ -257,6 +257,8 @@ func (n *Node) WaitIndex(ctx context.Context, index uint64) (*fsm.State, error) 
 type Disk struct {
 	// MemoryLimit, MaxInheritedLimit and SpareLog are those of the next process that starts with the disk.
 	MemoryLimit, MaxInheritedLimit, SpareLog int64
+	// Free, if set, is the free space that the disk reports.
+	Free *atomic.Int64
 
 	mu      sync.Mutex
 	first   uint64
@@ -265,7 +267,17 @@ type Disk struct {
 }
 
 // Open returns the log for one process.
-func (d *Disk) Open() (store.Log, error) { return d, nil }
+func (d *Disk) Open() (store.Log, error) {
+	if d.Free != nil {
+		return measuredDisk{d}, nil
+	}
+	return d, nil
+}
+
+// measuredDisk is a disk that knows its free space.
+type measuredDisk struct{ *Disk }
+
+func (d measuredDisk) Free() (int64, error) { return d.Disk.Free.Load(), nil }
 
 // Append implements [store.Log].
 func (d *Disk) Append(records [][]byte) error {
