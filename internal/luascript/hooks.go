@@ -93,7 +93,6 @@ func (r *run) callFunction(f lua.LValue, args ...lua.LValue) lua.LValue {
 }
 
 // guardAssignment returns a proxy for its argument, through which an assignment reaches assignField.
-// Unlike a call in place of the assignment, that leaves the order of "a[i], a[j] = a[j], a[i]" to the compiler.
 func guardAssignment(r *run) int {
 	if r.proxyMeta == nil {
 		r.proxyMeta = r.CreateTable(0, 1)

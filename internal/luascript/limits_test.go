@@ -248,6 +248,16 @@ func TestCompiledScriptsAreBounded(t *testing.T) {
 	runtime.KeepAlive(engine)
 }
 
+// The compiler would overwrite the first of the items.
+func TestMiscompiledConstructorsAreRefused(t *testing.T) {
+	engine := luascript.NewEngine(time.Hour, 2)
+	items := strings.Repeat("7, ", 50)
+
+	expectError(t, engine, "return {"+items+"unpack({1})}", "right after 50 items")
+	expectError(t, engine, "return {"+items+"x = {}}", "right after 50 items")
+	expectError(t, engine, "error(#{"+items+"7, unpack({1})} .. ' items')", "52 items")
+}
+
 func TestScriptsShareNothing(t *testing.T) {
 	engine := luascript.NewEngine(time.Hour, 2)
 	expectError(t, engine, `string.sub, tonumber, leaked = nil, nil, 1 error('done')`, "done")

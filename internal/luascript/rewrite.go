@@ -45,12 +45,7 @@ func at[N ast.PositionHolder](origin ast.PositionHolder, node N) N {
 
 // callHook returns a call in which each argument, and the result, is exactly one value.
 func callHook(origin ast.PositionHolder, name string, args ...ast.Expr) ast.Expr {
-	switch last := args[len(args)-1].(type) {
-	case *ast.FuncCallExpr:
-		last.AdjustRet = true
-	case *ast.Comma3Expr:
-		last.AdjustRet = true
-	}
+	keepFirstValue(args[len(args)-1])
 	return at(origin, &ast.FuncCallExpr{Func: at(origin, &ast.IdentExpr{Value: name}), Args: args, AdjustRet: true})
 }
 
@@ -78,16 +73,15 @@ func (w *rewriter) block(stmts []ast.Stmt) (rewritten []ast.Stmt) {
 		}
 
 		// A local function sees its own name only if it is not wrapped.
-		if local, ok := stmt.(*ast.LocalAssignStmt); ok && len(local.Names) == 1 && len(local.Exprs) == 1 {
-			if f, ok := local.Exprs[0].(*ast.FunctionExpr); ok {
-				w.function(f)
-				rewritten = append(rewritten, stmt, reportVariable(stmt, local.Names[0]))
-				continue
-			}
+		if name, f, ok := localFunction(stmt); ok {
+			w.function(f)
+			rewritten = append(rewritten, stmt, reportVariable(stmt, name))
+			continue
 		}
 
+		before := w.functions
 		w.statement(stmt)
-		rewritten = append(rewritten, stmt)
+		rewritten = append(rewritten, workAround(stmt, w.functions > before))
 	}
 	return rewritten
 }
@@ -175,6 +169,7 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 		return w.concatenation(e)
 	case *ast.TableExpr:
 		w.fields(e.Fields)
+		checkConstructor(e.Fields)
 		return callHook(e, createdHook, e)
 	case *ast.FunctionExpr:
 		w.function(e)
