@@ -1,0 +1,18 @@
+package backup
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+)
+
+// Plan returns what a restore would restore, and the revision that it asks for.
+func Plan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now time.Time) (restored []string, minRevision uint64, err error) {
+	p, err := newPlan(b, live, o, now)
+	if err != nil {
+		return nil, 0, err
+	}
+	return p.restored, p.minRevision, nil
+}
