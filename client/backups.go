@@ -25,14 +25,16 @@ type BackupOptions struct {
 
 // BackupSummary describes a backup.
 type BackupSummary struct {
+	// ID is a ULID, so IDs sort by creation time.
 	ID string `json:"id"`
 	// ClusterID is the ID of the cluster that saved the backup.
 	ClusterID string    `json:"clusterId"`
 	CreatedAt time.Time `json:"createdAt"`
 	// Revision is the revision of the state when the backup was complete. All its fencing numbers are of earlier epochs.
 	Revision uint64 `json:"revision"`
-	// Bytes and SHA256 are the size and the hash of the file.
-	Bytes  int64  `json:"bytes"`
+	// Bytes is the size of the file.
+	Bytes int64 `json:"bytes"`
+	// SHA256 is the hash of the file, in hex.
 	SHA256 string `json:"sha256"`
 	// Groups, Secrets and Certificates count what the state has.
 	Groups       int `json:"groups"`
@@ -108,6 +110,7 @@ type RestoreReport struct {
 
 // RestoreNote is something that a restore leaves to do.
 type RestoreNote struct {
+	// Message says what is missing or paused.
 	Message string `json:"message"`
 	// Hint names the remedy.
 	Hint string `json:"hint,omitempty"`

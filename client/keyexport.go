@@ -15,9 +15,11 @@ type ExportedKey struct {
 
 // ExportPage is a line of the response to an export. The last line has done or a problem.
 type ExportPage struct {
-	Items   []ExportedKey `json:"items,omitempty"`
-	Done    bool          `json:"done,omitempty"`
-	Problem *Problem      `json:"problem,omitempty"`
+	// Items are keys of one shard.
+	Items []ExportedKey `json:"items,omitempty"`
+	// Done is true if all keys were sent.
+	Done    bool     `json:"done,omitempty"`
+	Problem *Problem `json:"problem,omitempty"`
 }
 
 // ExportKeys passes all keys with a prefix to take, shard by shard, each shard as it was at one moment. The error has

@@ -57,7 +57,7 @@ func TestFieldDocs(t *testing.T) {
 // resolve follows what collectFields left: "@Type" for a field with the comment
 // of its type, and "Type." for the structs that one embeds.
 func resolve(docs map[string]string) {
-	for _, typ := range slices.Sorted(maps.Keys(docs)) {
+	for _, typ := range slices.Repeat(slices.Sorted(maps.Keys(docs)), 2) { // twice, for structs that embed in turn
 		name, embeds := strings.CutSuffix(typ, ".")
 		if !embeds {
 			continue
@@ -69,8 +69,8 @@ func resolve(docs map[string]string) {
 				}
 			}
 		}
-		delete(docs, typ)
 	}
+	maps.DeleteFunc(docs, func(key, _ string) bool { return strings.HasSuffix(key, ".") })
 	for key, text := range docs {
 		if of, ok := strings.CutPrefix(text, "@"); ok {
 			docs[key] = docs[of]

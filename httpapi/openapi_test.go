@@ -132,7 +132,8 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				c.check(t, http.MethodPut, r.Path, a.do(http.MethodPut, real.Replace(r.Path), ""))
 			}
 			isWebSocket := strings.HasSuffix(r.Path, "/console") // a recorder cannot be upgraded
-			if r.Method == http.MethodGet && !isWebSocket {
+			needsShards := r.ID == "export-keys"                 // which the fake store lacks
+			if r.Method == http.MethodGet && !isWebSocket && !needsShards {
 				path := real.Replace(r.Path)
 				if r.ID == "get-volume" {
 					path = dataVolume

@@ -120,6 +120,7 @@ func templateFields(cmd *cobra.Command) *fields {
 	f.tie(cmd, "secret-file", "secrets", secretUses)
 	linkFields(cmd, f)
 	volumeFields(cmd, f)
+	backupFields(cmd, f)
 	f.pairs(cmd, "label", "labels", "label to set")
 	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance")
 	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")
