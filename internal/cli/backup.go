@@ -111,7 +111,7 @@ func (a *app) openBackup(path, keyFile string) (io.ReadCloser, string, error) {
 		return nil, "", err
 	}
 	file, err := a.open(path)
-	return file, strings.TrimSpace(string(key)), err
+	return file, strings.TrimSpace(strings.TrimPrefix(string(key), "\ufeff")), err
 }
 
 func backupVerify(a *app) *cobra.Command {

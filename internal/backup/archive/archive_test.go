@@ -2,6 +2,7 @@ package archive_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -126,7 +127,12 @@ func TestWrongContentIsFound(t *testing.T) {
 		"a missing key":                func(s *sample) { s.pages[0].Entries = s.pages[0].Entries[:1] },
 		"a revision above the summary": func(s *sample) { s.trailer.Summary.Revision = 1 },
 		"another artifact":             rename("artifact/sha256:" + strings.Repeat("0", 64)),
-		"an unknown section":           rename("queue/mail"),
+		"something after the summary": func(s *sample) {
+			s.trailer.Summary.Parts = s.trailer.Summary.Parts[:1]
+			s.name = "trailer"
+			s.dump, _ = json.Marshal(s.trailer)
+		},
+		"an unknown section": rename("queue/mail"),
 	} {
 		key, s := peer.NewSecret(), newSample()
 		spoil(s)
