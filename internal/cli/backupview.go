@@ -89,10 +89,15 @@ func shortDigests(text string) string {
 }
 
 func partSize(keys, bytes int64) string {
-	if keys == 0 {
-		return fileSize(bytes)
+	size := fileSize(bytes)
+	if bytes < 1<<10 {
+		size = amount(int(bytes), "byte")
 	}
-	return amount(int(keys), "key") + ", " + fileSize(bytes)
+
+	if keys == 0 {
+		return size
+	}
+	return amount(int(keys), "key") + ", " + size
 }
 
 // showBackup prints what a backup has, and returns an error if it is incomplete.

@@ -194,7 +194,7 @@ func clusterRecoveryKey(a *app) *cobra.Command {
 				_ = os.Remove(args[0])
 				return err
 			}
-			return a.said("%s decrypts the secrets in all snapshots saved from now on; store it separately from them", args[0])
+			return a.said("%s decrypts the secrets in all snapshots saved from now on, and all backups; store it separately from them", args[0])
 		})
 	cmd.Flags().BoolVar(&replace, "replace", false, "replace the existing recovery key")
 	return cmd
