@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
 
-var oneShard = fsm.Keyspace{Name: "orders", Strategy: fsm.ByRange, Replicas: 3}
+var oneRange = fsm.Keyspace{Name: "orders", Strategy: fsm.ByRange, Replicas: 3}
 
 // stageOn stages a keyspace, and waits until its replicas are placed.
 func stageOn(w *storetest.World, k fsm.Keyspace) *fsm.Keyspace {
@@ -47,8 +47,8 @@ func numbersAt(t *testing.T, n *storetest.Node) (numbers []replica.Number) {
 }
 
 func TestRestoreSurvivesTheLossOfALeader(t *testing.T) {
-	inWorld(t, 3, oneShard, func(t *testing.T, w *storetest.World) {
-		k := stageOn(w, oneShard)
+	inWorld(t, 3, oneRange, func(t *testing.T, w *storetest.World) {
+		k := stageOn(w, oneRange)
 		leader := w.State().NodeWith(w.State().ReplicasOf(k.Name)[0].Leader)
 		others := w.Nodes()
 		delete(others, leader)
@@ -90,7 +90,7 @@ func TestRestoreSurvivesTheLossOfALeader(t *testing.T) {
 }
 
 func TestRestoreOfAMultiKeyspaceReachesEveryCopy(t *testing.T) {
-	carts := oneShard
+	carts := oneRange
 	carts.Replication = "multi"
 
 	inWorld(t, 3, carts, func(t *testing.T, w *storetest.World) {
@@ -115,7 +115,7 @@ func TestRestoreOfAMultiKeyspaceReachesEveryCopy(t *testing.T) {
 }
 
 func TestCommitRefusesAStagedShardThatBeganAnew(t *testing.T) {
-	cache := oneShard
+	cache := oneRange
 	cache.InMemory = true
 
 	inWorld(t, 3, cache, func(t *testing.T, w *storetest.World) {
@@ -136,7 +136,7 @@ func TestCommitRefusesAStagedShardThatBeganAnew(t *testing.T) {
 }
 
 func TestReadShardIsOfOneMoment(t *testing.T) {
-	inWorld(t, 3, oneShard, func(t *testing.T, w *storetest.World) {
+	inWorld(t, 3, oneRange, func(t *testing.T, w *storetest.World) {
 		n := w.Nodes()["n1"]
 		putEach := func(letter string) {
 			for key := range 8 {
