@@ -21,6 +21,8 @@ const (
 type NodeMemory struct {
 	// Bytes counts against Limit, which is 0 for none.
 	Bytes, Limit int64
+	// Evictable is the part of Bytes that eviction may free.
+	Evictable int64
 	// Shards has the bytes of each replica that is not empty, by keyspace and shard.
 	Shards map[string]map[int]int64
 }
@@ -96,7 +98,16 @@ func (p *placement) fits(h *host, shard int, percent int64) bool {
 		c.lacksReport = true
 		return false
 	}
-	return report.Limit == 0 || (c.planned[h.name]+bytes)*100 <= report.Limit*percent
+	if report.Limit == 0 {
+		return true
+	}
+
+	// A cache keeps its nodes at repairPercent. It gives way to lost replicas in steps: each plan fills what eviction has freed.
+	planned := c.planned[h.name] + bytes
+	if percent >= repairPercent && planned <= report.Limit {
+		planned -= report.Evictable
+	}
+	return planned*100 <= report.Limit*percent
 }
 
 // fillPercent returns how full a host may get for a shard that has some replicas.

@@ -3,6 +3,7 @@ package store_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -119,6 +120,27 @@ func TestRefusedCopyKeepsNoTombstonesInAFullNode(t *testing.T) {
 		pass(5 * time.Second)
 		if own := w.held("n1"); own.Tombstones != 0 {
 			t.Errorf("the leader has %+v", own)
+		}
+	})
+}
+
+// A cache without a quota keeps each node at the level up to which replicas are restored.
+func TestFullCacheGivesWayToLostReplicas(t *testing.T) {
+	withLimits(t, kinds["disk"], []int64{8 * mib, 8 * mib, 8 * mib, 8 * mib}, func(t *testing.T, w limited) {
+		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "cache", Shards: 64, InMemory: true, Eviction: fsm.EvictAllKeysRandom}})
+		pass(5 * time.Second)
+		w.write("orders", "k", 200, 0)
+		w.write("cache", "k", 600, 0)
+
+		w.Kill("n4")
+		for _, keyspace := range []string{"orders", "cache"} {
+			w.Until(keyspace+" has all replicas", func() bool {
+				if own := w.held("n1"); own.Bytes-own.Tombstones > own.Limit {
+					t.Fatalf("n1 has %+v", own)
+				}
+				isShort := func(r fsm.Replicas) bool { return len(r.Target) < 3 || slices.Contains(r.Target, "n4") }
+				return !slices.ContainsFunc(w.State().ReplicasOf(keyspace), isShort) && settled(w.World, keyspace, "n1")
+			})
 		}
 	})
 }

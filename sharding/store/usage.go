@@ -204,7 +204,7 @@ func (s *Store) NodeMemory(ctx context.Context, st *fsm.State) map[string]shardi
 	for node, r := range reports {
 		shards, isCurrent := r.shardsByName(st)
 		if isCurrent {
-			nodes[node] = sharding.NodeMemory{Bytes: r.Bytes - r.Tombstones, Limit: r.Limit, Shards: shards}
+			nodes[node] = sharding.NodeMemory{Bytes: r.Bytes - r.Tombstones, Limit: r.Limit, Evictable: r.Evictable, Shards: shards}
 		}
 	}
 	return nodes
