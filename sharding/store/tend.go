@@ -138,8 +138,10 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 	}
 	spare := len(row.InSync) > s.keyspace.MinInSync
 	s.progress.stuck = ""
-	if leave, due := e.leaveFullDisk(s, c, now); due {
-		return leave, true
+	if e.cluster.State().Level() >= fsm.LevelOperations { // before that, others do not hear of a full disk, and hand the shard back
+		if leave, due := e.leaveFullDisk(s, c, now); due {
+			return leave, true
+		}
 	}
 	for _, number := range e.unresponsive(st, s, now) {
 		switch {
