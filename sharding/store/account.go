@@ -37,6 +37,8 @@ type keyspaceCounters struct {
 	held atomic.Int64
 	// These count the values in the shards that the store leads, so their sum over all stores is one copy of the keyspace.
 	keys, expiring, bytes, evictable atomic.Int64
+	// shards is how many it leads.
+	shards atomic.Int64
 	// refused counts writes, and evicted keys.
 	refused, evicted atomic.Int64
 }
@@ -81,6 +83,7 @@ type account struct {
 type footprint struct {
 	bytes, tombstones, evictable, history, backlog int64
 	ledKeys, ledExpiring, ledBytes, ledEvictable   int64
+	ledShards                                      int64
 }
 
 // open returns the account of a new shard.
@@ -137,6 +140,7 @@ func (s *shard) footprint() footprint {
 	if s.speaks() {
 		f.ledKeys, f.ledExpiring = int64(size.Values), int64(size.Expiring)
 		f.ledBytes, f.ledEvictable = values, f.evictable
+		f.ledShards = 1
 	}
 	return f
 }
@@ -164,6 +168,7 @@ func (s *shard) recount() {
 	add(&k.expiring, now.ledExpiring-was.ledExpiring)
 	add(&k.bytes, now.ledBytes-was.ledBytes)
 	add(&k.evictable, now.ledEvictable-was.ledEvictable)
+	add(&k.shards, now.ledShards-was.ledShards)
 
 	if m.needsSweep() {
 		wake(m.wakeSweep)

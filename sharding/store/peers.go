@@ -43,6 +43,7 @@ type keyspaceReport struct {
 	Expiring  int64 `json:"expiring,omitempty"`
 	Bytes     int64 `json:"bytes,omitempty"`
 	Evictable int64 `json:"evictable,omitempty"`
+	Shards    int64 `json:"shards,omitempty"`
 	Refused   int64 `json:"refused,omitempty"`
 	Evicted   int64 `json:"evicted,omitempty"`
 }
@@ -61,7 +62,7 @@ func (m *memory) report() report {
 	for id, k := range m.keyspaces {
 		r.Keyspaces[id] = keyspaceReport{
 			Keys: k.keys.Load(), Expiring: k.expiring.Load(), Bytes: k.bytes.Load(),
-			Evictable: k.evictable.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),
+			Evictable: k.evictable.Load(), Shards: k.shards.Load(), Refused: k.refused.Load(), Evicted: k.evicted.Load(),
 		}
 	}
 	return r
@@ -174,12 +175,21 @@ func (e *engine) estimate(store uint64) report {
 
 // keyspaceTotal returns what one copy of the values of a shard's keyspace takes, and how much of that may be evicted.
 func (s *shard) keyspaceTotal() (bytes, evictable int64) {
-	bytes, evictable = s.account.keyspace.bytes.Load(), s.account.keyspace.evictable.Load()
+	reported := int64(0)
 	for _, p := range s.account.memory.peers.Load().byStore {
-		bytes += p.Keyspaces[s.id.Keyspace].Bytes
-		evictable += p.Keyspaces[s.id.Keyspace].Evictable
+		part := p.Keyspaces[s.id.Keyspace]
+		bytes += part.Bytes
+		evictable += part.Evictable
+		reported += part.Shards
 	}
-	return bytes, evictable
+
+	// After leaders have changed, older reports still count the shards that have moved.
+	own := s.account.keyspace
+	if elsewhere := max(0, int64(s.keyspace.Shards)-own.shards.Load()); reported > elsewhere {
+		bytes = bytes / reported * elsewhere
+		evictable = evictable / reported * elsewhere
+	}
+	return bytes + own.bytes.Load(), evictable + own.evictable.Load()
 }
 
 // noteWritten counts a write of this store, and has the peers asked again once enough has been written.
