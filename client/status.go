@@ -45,6 +45,7 @@ const (
 	ProblemGroup       = "group"
 	ProblemCron        = "cron"
 	ProblemVolume      = "volume"
+	ProblemBackup      = "backup"
 	ProblemCertificate = "certificate"
 	ProblemQuarantined = "quarantined"
 	ProblemOldAnswer   = "old_answer"

@@ -33,8 +33,9 @@ type BackupStatus struct {
 type BackupFile struct {
 	Name string `json:"name"`
 	// Node is the node that saved it.
-	Node  string `json:"node"`
-	Bytes int64  `json:"bytes"`
+	Node string `json:"node"`
+	// Bytes is the size of the file.
+	Bytes int64 `json:"bytes"`
 	// Manual is true if a user requested it.
 	Manual bool `json:"manual,omitempty"`
 	// Incomplete is true if it lacks data that it should hold.
@@ -63,9 +64,11 @@ type BackupAttempt struct {
 	// Manual is true if a user requested the backup.
 	Manual bool `json:"manual,omitempty"`
 	// RecoveryKey identifies the recovery key that the cluster had when the attempt started.
-	RecoveryKey string    `json:"recoveryKey,omitempty"`
-	StartedAt   time.Time `json:"startedAt"`
-	EndedAt     time.Time `json:"endedAt,omitzero"`
+	RecoveryKey string `json:"recoveryKey,omitempty"`
+	// StartedAt is when the attempt started.
+	StartedAt time.Time `json:"startedAt"`
+	// EndedAt is when it ended; omitted while it runs.
+	EndedAt time.Time `json:"endedAt,omitzero"`
 	BackupOutcome
 }
 

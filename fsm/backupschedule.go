@@ -215,7 +215,7 @@ func (c PutBackupSchedule) Apply(tx *Tx) (any, error) {
 	isActivated := !next.Paused && (old.Paused || !exists)
 	if isActivated && tx.RecoveryKeyID() == "" {
 		return nil, Errorf(Conflict, nounBackupSchedule, next.Name, "needs a recovery key, to which backups are encrypted").
-			WithHint("create one first: paceline cluster recovery-key")
+			WithHint("create one first: paceline cluster recovery-key recovery.key")
 	}
 	if next.S3.Secret != "" && (isActivated || next.S3.Secret != old.S3.Secret) {
 		if err := tx.checkBucketSecret(next.S3.Secret); err != nil {

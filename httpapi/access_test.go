@@ -72,6 +72,8 @@ var access = map[string]httpapi.Access{
 	"get-keyspace-load": httpapi.Viewer, "get-key": httpapi.Viewer, "put-key": httpapi.Viewer, "delete-key": httpapi.Viewer, "list-keys": httpapi.Viewer, "recover-keyspace": httpapi.Admin, "reshard-keyspace": httpapi.Operator, "run-job": httpapi.Viewer,
 	"get-instance-shards": httpapi.Viewer, "release-shards": httpapi.Operator,
 	"put-artifact": httpapi.Deployer, "keep-artifact": httpapi.Deployer, "list-artifacts": httpapi.Viewer, "delete-artifact": httpapi.Admin,
+	"list-backup-schedules": httpapi.Admin, "get-backup-schedule": httpapi.Admin, "put-backup-schedule": httpapi.Admin,
+	"patch-backup-schedule": httpapi.Admin, "delete-backup-schedule": httpapi.Admin, "run-backup-schedule": httpapi.Admin,
 	"list-crons": httpapi.Viewer, "list-group-crons": httpapi.Viewer, "get-cron": httpapi.Viewer, "put-cron": httpapi.Deployer,
 	"patch-cron": httpapi.Deployer, "delete-cron": httpapi.Deployer, "run-cron": httpapi.Deployer, "reset-cron": httpapi.Deployer,
 	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
@@ -92,7 +94,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{schedule}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none")
 )
 
 // Every route × every role.

@@ -163,10 +163,10 @@ var serviceSwitches = map[string]string{
 }
 
 // field reads the next value into a field of a struct.
-func (r *bodyReader) field(v reflect.Value, name string, index int) {
+func (r *bodyReader) field(v reflect.Value, name string, index []int) {
 	kind := r.PeekKind()
 	if v.Type() != reflect.TypeFor[fsm.Service]() || serviceSwitches[name] == "" || kind == '{' {
-		r.value(v.Field(index))
+		r.value(v.FieldByIndex(index))
 		return
 	}
 
@@ -319,7 +319,7 @@ type shape struct {
 
 	// Of a struct, the fields by their names in JSON.
 	names     []string
-	index     []int // in the struct
+	index     [][]int // in the struct
 	byName    map[string]int
 	needs     uint64 // bit n: field n must be given, and not be null
 	defaulted uint64 // likewise, for the fields that only a description that was read must have
@@ -338,8 +338,7 @@ func shapeOf(t reflect.Type) *shape {
 	s := &shape{own: p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())}
 	if t.Kind() == reflect.Struct && !s.own {
 		s.byName = map[string]int{}
-		for i := range t.NumField() {
-			f := t.Field(i)
+		for _, f := range jsonFields(t) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if !f.IsExported() || name == "-" {
 				continue
@@ -352,9 +351,25 @@ func shapeOf(t reflect.Type) *shape {
 				s.defaulted |= 1 << len(s.names)
 			}
 			s.byName[name] = len(s.names)
-			s.names, s.index = append(s.names, name), append(s.index, i)
+			s.names, s.index = append(s.names, name), append(s.index, f.Index)
 		}
 	}
 	shapes.Store(t, s)
 	return s
+}
+
+// jsonFields returns the fields of a struct. As in JSON, those of an embedded struct without a tag take its place.
+func jsonFields(t reflect.Type) (fields []reflect.StructField) {
+	for f := range t.Fields() {
+		if !f.Anonymous || f.Tag.Get("json") != "" || f.Type.Kind() != reflect.Struct {
+			fields = append(fields, f)
+			continue
+		}
+
+		for _, inner := range jsonFields(f.Type) {
+			inner.Index = slices.Concat(f.Index, inner.Index)
+			fields = append(fields, inner)
+		}
+	}
+	return fields
 }

@@ -106,9 +106,14 @@ func (c *call) checkSchedule(row *fsm.Cron) error {
 		return nil
 	}
 
+	return c.checkCalendar("cron", row.Key(), row.At, row.TimeZone)
+}
+
+// checkCalendar checks the fields "at" and "timeZone" of a resource.
+func (c *call) checkCalendar(noun, key, at, zone string) error {
 	var problems []fsm.FieldError
-	atErr, zoneErr := calendar.Check(row.At, row.TimeZone, c.s.cfg.Cluster.Now())
-	atErr = cmp.Or(atErr, calendar.CheckSteps(row.At))
+	atErr, zoneErr := calendar.Check(at, zone, c.s.cfg.Cluster.Now())
+	atErr = cmp.Or(atErr, calendar.CheckSteps(at))
 	if atErr != nil {
 		problems = append(problems, fsm.FieldError{Field: "at", Message: atErr.Error()})
 	}
@@ -117,7 +122,7 @@ func (c *call) checkSchedule(row *fsm.Cron) error {
 	}
 
 	if len(problems) > 0 {
-		return &fsm.Error{Kind: fsm.Invalid, Noun: "cron", Key: row.Key(), Message: "is not valid", Fields: problems}
+		return &fsm.Error{Kind: fsm.Invalid, Noun: noun, Key: key, Message: "is not valid", Fields: problems}
 	}
 	return nil
 }

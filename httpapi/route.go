@@ -85,7 +85,7 @@ func routes() []*route {
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),
 		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
-		volumeRoutes(), backupRoutes(),
+		volumeRoutes(), backupRoutes(), backupScheduleRoutes(),
 	)
 }
 

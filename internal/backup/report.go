@@ -108,6 +108,11 @@ func (n *notes) paused() {
 			n.add("paceline notifier update "+name+" --paused=false", "notifier %s is paused", name)
 		}
 	}
+	for name, schedule := range n.now.BackupSchedules.All() {
+		if saved, exists := n.backup.State.BackupSchedules.Get(name); exists && schedule.Paused && !saved.Paused {
+			n.add("paceline backup schedule set "+name+" --paused=false", "backup schedule %s is paused", name)
+		}
+	}
 	if settings, exists := n.now.ACME(); exists && settings.Paused {
 		n.add("see: paceline status", "certificates are served, but ACME is paused and renews none")
 	}

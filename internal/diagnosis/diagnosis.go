@@ -70,7 +70,7 @@ func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code
 // kinds is the order of findings, the most severe first.
 var kinds = []string{
 	client.ProblemNoLeader, client.ProblemQuorum, client.ProblemState, client.ProblemNode, client.ProblemKeyspace, client.ProblemGroup,
-	client.ProblemVolume, client.ProblemCron, client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
+	client.ProblemVolume, client.ProblemCron, client.ProblemBackup, client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
 }
 
 // Diagnose applies all rules.

@@ -102,6 +102,12 @@ var rules = []Rule{
 	{"detached_volume_missing", warning, client.ProblemVolume, detachedVolumeMissing},
 	{"volume_copies_retired", warning, client.ProblemVolume, volumeCopiesRetired},
 
+	{"backup_failed", problem, client.ProblemBackup, backupFailed},
+	{"backup_overdue", problem, client.ProblemBackup, backupOverdue},
+	{"backup_incomplete", problem, client.ProblemBackup, backupIncomplete},
+	{"backup_retention_failed", warning, client.ProblemBackup, backupRetentionFailed},
+	{"backup_paused", warning, client.ProblemBackup, backupPaused},
+
 	{"no_https_listener", problem, client.ProblemCertificate, noHTTPSListener},
 	{"acme_not_configured", problem, client.ProblemCertificate, acmeNotConfigured},
 	{"acme_paused", problem, client.ProblemCertificate, acmePaused},

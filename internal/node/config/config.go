@@ -21,6 +21,8 @@ type Config struct {
 	Zone    string
 	Labels  map[string]string
 	DataDir string
+	// BackupDir is where backup schedules may write files; "" for nowhere.
+	BackupDir string
 
 	// Bind and PortBase give every listener its address that has none of its
 	// own; see listeners.

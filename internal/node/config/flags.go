@@ -21,6 +21,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.Zone, "zone", c.Zone, "availability zone of this node; instances are spread across zones")
 	f.StringToStringVar(&c.Labels, "label", c.Labels, "label of this node, as key=value; repeatable")
 	f.StringVar(&c.DataDir, "data-dir", cmp.Or(c.DataDir, "data"), "directory for the node's data: Raft log, snapshots, keys and instances")
+	f.StringVar(&c.BackupDir, "backup-dir", c.BackupDir, "existing directory in which backup schedules may write while this node leads; it is hidden from instances")
 	f.Int64Var(&c.StoreMemoryMiB, "store-memory", c.StoreMemoryMiB, "memory for the keys and values of keyspaces, in MiB; writes beyond it are refused (default: about half of what the process may use)")
 
 	f.StringVar(&c.Bind, "bind", cmp.Or(c.Bind, "127.0.0.1"), "IP address for listeners that have no address of their own; 0.0.0.0 for all interfaces")

@@ -78,6 +78,7 @@ func (c *Config) Normalise() error {
 	if len(c.Allow) > 0 && c.ExposesDockerSocket() {
 		bad("allow", "would give programs root access, because their user can open the Docker socket; set an --instance-user without access to it")
 	}
+	c.checkBackupDir(bad)
 	if c.DebugAddr != "" && !IsLoopback(c.DebugAddr) {
 		bad("debug-addr", "%q must be a loopback address, because /debug/pprof has no authentication", c.DebugAddr)
 	}
@@ -87,6 +88,22 @@ func (c *Config) Normalise() error {
 	dir, err := filepath.Abs(c.DataDir)
 	c.DataDir = dir
 	return err
+}
+
+// checkBackupDir keeps backups apart from the data directory, which some recoveries empty.
+func (c *Config) checkBackupDir(bad reportFunc) {
+	if c.BackupDir == "" {
+		return
+	}
+
+	contains := func(outer, inner string) bool {
+		path, err := filepath.Rel(outer, inner)
+		return err == nil && filepath.IsLocal(path)
+	}
+	data, _ := filepath.Abs(c.DataDir) // its error is reported later
+	if !filepath.IsAbs(c.BackupDir) || contains(data, c.BackupDir) || contains(c.BackupDir, data) {
+		bad("backup-dir", "%q must be an absolute path that is neither inside --data-dir nor above it", c.BackupDir)
+	}
 }
 
 // checkTraffic checks what the proxy is told. Its address accepts

@@ -49,6 +49,8 @@ type Config struct {
 
 	// Private lists directories of which an instance may read its own part only.
 	Private []string
+	// AlsoPrivate is hidden like Private, if that is possible. If it is not, Private stays hidden.
+	AlsoPrivate string
 
 	// Unpacked is the directory beside Dir through which instances reach their artifacts.
 	Unpacked string

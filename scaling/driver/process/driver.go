@@ -88,6 +88,7 @@ func New(cfg Config) (*Driver, error) {
 	if d.private, why = cfg.private(d.secrets); why != nil {
 		d.log.Info("instances that run as the same user can read each other's files and environment", "reason", why)
 	}
+	d.hideAlsoPrivate()
 	if err := d.adoptAll(); err != nil {
 		_ = d.Close()
 		return nil, err
@@ -321,3 +322,20 @@ func (i *instance) fence(term uint64) error {
 // now is the wall clock: the times of processes are shown to people, and
 // nothing is decided by them.
 func now() time.Time { return time.Now().UTC() }
+
+// hideAlsoPrivate adds [Config.AlsoPrivate] to the private directories, or warns that it cannot.
+func (d *Driver) hideAlsoPrivate() {
+	if d.cfg.AlsoPrivate == "" {
+		return
+	}
+
+	extended := d.cfg
+	extended.Private = append(slices.Clip(extended.Private), extended.AlsoPrivate)
+	dirs, err := extended.private(d.secrets)
+	if err != nil {
+		d.log.Warn("a directory is not hidden from instances: it and the data directory must exist, in parents that instances cannot write to",
+			"directory", d.cfg.AlsoPrivate, "reason", err)
+		return
+	}
+	d.private = dirs
+}

@@ -74,3 +74,34 @@ func TestExposedFiles(t *testing.T) {
 		}
 	}
 }
+
+// A backup directory is hidden too. One that cannot be hidden must not expose the data directory.
+func TestAlsoPrivate(t *testing.T) {
+	needRoot(t)
+	root, err := os.MkdirTemp("/var/lib", "paceline-test-")
+	if err != nil {
+		t.Skip(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(root) })
+	must(t, os.Chmod(root, 0o755))
+
+	for also, want := range map[string]string{"backups": "0 readable", "unmounted": "1 readable"} {
+		data, backups := filepath.Join(root, "data-"+also), filepath.Join(root, "backups")
+		for _, dir := range []string{data, backups} {
+			must(t, os.MkdirAll(dir, 0o755))
+			must(t, os.WriteFile(dir+"/file", []byte("x"), 0o644))
+		}
+
+		n := open(t, asNobody, func(c *process.Config) {
+			c.Dir, c.Private, c.Allow = filepath.Join(data, "instances"), []string{data}, []string{"/bin/sh"}
+			c.AlsoPrivate = filepath.Join(root, also)
+		})
+		spec := sample("reader-"+also, "-c", fmt.Sprintf("echo $(cat %s/file %s/file | wc -c) readable; exec sleep 60", data, backups))
+		spec.Command = "/bin/sh"
+		n.run(t, spec)
+
+		if out := n.output(t, spec.ID, "readable"); !strings.Contains(out, want) {
+			t.Errorf("with %s, the instance says: %s", also, out)
+		}
+	}
+}

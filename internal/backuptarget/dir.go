@@ -1,0 +1,190 @@
+// Package backuptarget stores backups in a directory or in S3-compatible storage. A file gets its final name only when it is whole.
+package backuptarget
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/shirou/gopsutil/v4/disk"
+)
+
+const (
+	partialSuffix = ".partial"
+
+	// A backup leaves a tenth of the file system free, and at most maxReserve: it may be the disk of Raft and of volumes.
+	reservePercent = 10
+	maxReserve     = 2 << 30
+	// measureAfter is after how many bytes the free space is measured again.
+	measureAfter = 4 << 20
+)
+
+// Dir is a directory with backups.
+type Dir struct {
+	// base must exist. Nothing outside it is touched, whatever links it holds.
+	base string
+	// sub is the directory's path relative to base.
+	sub string
+}
+
+// NewDir returns a directory at or below base, which is a node's --backup-dir. dir is absolute, or relative to base.
+func NewDir(base, dir string) (*Dir, error) {
+	if base == "" {
+		return nil, errors.New("the node has no --backup-dir; start every voter with one")
+	}
+
+	sub := filepath.Clean(dir)
+	if filepath.IsAbs(sub) {
+		sub, _ = filepath.Rel(base, sub) // an empty path is refused below
+	}
+	if !filepath.IsLocal(sub) {
+		return nil, fmt.Errorf("%s is outside the node's --backup-dir, %s", dir, base)
+	}
+	return &Dir{base: base, sub: sub}, nil
+}
+
+// Location returns the path of a file.
+func (d *Dir) Location(name string) string { return filepath.Join(d.base, d.sub, name) }
+
+// in calls f with the directory, which it creates below the base.
+func (d *Dir) in(f func(*os.Root) error) (err error) {
+	base, err := os.OpenRoot(d.base)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(withHint(err), base.Close()) }()
+
+	if err := base.MkdirAll(d.sub, 0o700); err != nil {
+		return err
+	}
+	dir, err := base.OpenRoot(d.sub)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(dir), dir.Close())
+}
+
+func withHint(err error) error {
+	if errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("%w; under systemd, add the directory to the unit's ReadWritePaths=", err)
+	}
+	return err
+}
+
+// Put stores what write writes under a name, if verify accepts what is read back.
+func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
+	return d.in(func(dir *os.Root) error {
+		partial := name + partialSuffix
+		f, err := dir.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+
+		err = errors.Join(d.fill(f, write, verify), f.Close())
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err == nil {
+			err = dir.Rename(partial, name)
+		}
+		if err != nil {
+			_ = dir.Remove(partial) // or the next attempt does
+			return err
+		}
+		return syncDir(dir)
+	})
+}
+
+func (d *Dir) fill(f *os.File, write func(io.Writer) error, verify func(io.Reader) error) error {
+	if err := write(&reservingWriter{file: f, dir: d.Location("")}); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	return verify(f)
+}
+
+func syncDir(dir *os.Root) error {
+	f, err := dir.Open(".")
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// reservingWriter fails before it fills a file system.
+type reservingWriter struct {
+	file *os.File
+	dir  string
+	// allowed is how many bytes may be written before the next measurement.
+	allowed int
+}
+
+func (w *reservingWriter) Write(p []byte) (int, error) {
+	if w.allowed < len(p) {
+		usage, err := disk.Usage(w.dir)
+		if err != nil {
+			return 0, err
+		}
+
+		reserve := min(usage.Total*reservePercent/100, maxReserve)
+		if usage.Total > 0 && usage.Free < reserve+uint64(len(p)) {
+			return 0, fmt.Errorf("less than %d MiB would be left for %s; free space there", reserve>>20, w.dir)
+		}
+		w.allowed = measureAfter
+	}
+
+	w.allowed -= len(p)
+	return w.file.Write(p)
+}
+
+// List returns the names of the whole files that begin with a prefix.
+func (d *Dir) List(_ context.Context, prefix string) (names []string, err error) {
+	err = d.each(prefix, func(_ *os.Root, name string) error {
+		if !strings.HasSuffix(name, partialSuffix) {
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names, err
+}
+
+// DeleteUnfinished deletes what interrupted calls of [Dir.Put] have left of files that begin with a prefix.
+func (d *Dir) DeleteUnfinished(ctx context.Context, prefix string) error {
+	return d.each(prefix, func(dir *os.Root, name string) error {
+		if !strings.HasSuffix(name, partialSuffix) || ctx.Err() != nil {
+			return nil
+		}
+		return dir.Remove(name)
+	})
+}
+
+func (d *Dir) each(prefix string, f func(dir *os.Root, name string) error) error {
+	return d.in(func(dir *os.Root) error {
+		entries, err := fs.ReadDir(dir.FS(), ".")
+		for _, e := range entries {
+			if err == nil && e.Type().IsRegular() && strings.HasPrefix(e.Name(), prefix) {
+				err = f(dir, e.Name())
+			}
+		}
+		return err
+	})
+}
+
+// Delete deletes a file.
+func (d *Dir) Delete(ctx context.Context, name string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return d.in(func(dir *os.Root) error { return dir.Remove(name) })
+}

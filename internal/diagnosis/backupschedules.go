@@ -1,0 +1,79 @@
+package diagnosis
+
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backupschedule"
+)
+
+// backupGrace is how late a backup may start, or end after its timeout.
+const backupGrace = 15 * time.Minute
+
+// showSchedule refers to the details. Viewers get findings too, so those leave out errors, which may quote a dump's output.
+func showSchedule(b *fsm.BackupSchedule) string {
+	return "see why: paceline backup schedule show " + b.Name
+}
+
+func newestBackup(b *fsm.BackupSchedule) string {
+	if b.Status.LastSuccess.ID == 0 {
+		return "it has saved no backup in this cluster yet"
+	}
+	return "its newest backup is of " + utcMinute(b.Status.LastSuccess.StartedAt)
+}
+
+func backupFailed(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if b.Status.Failures > 0 && !b.Paused {
+			d.report(name, b.Status.Last.EndedAt, showSchedule(b), "backup schedule %s has failed %s, last on node %s; %s",
+				name, count(b.Status.Failures, "time"), b.Status.Last.Node, newestBackup(b))
+		}
+	}
+}
+
+func backupOverdue(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if b.Paused {
+			continue
+		}
+
+		due := backupschedule.NextStart(b)
+		running := b.Status.Running
+		switch {
+		case due.IsZero():
+			d.report(name, time.Time{}, "set its times again: paceline backup schedule set --help",
+				"backup schedule %s has an expression or a time zone that node %s cannot parse; %s", name, d.Node, newestBackup(b))
+		case running.ID != 0 && d.Now.Sub(running.StartedAt) > b.TimeoutOrDefault()+backupGrace:
+			d.report(name, running.StartedAt, "see the log of node "+running.Node,
+				"backup schedule %s has not finished the backup of %s; %s", name, utcMinute(running.StartedAt), newestBackup(b))
+		case d.Now.Sub(due) > backupGrace:
+			d.report(name, due, "backups need a leader, and run one at a time; see: paceline backup schedule list",
+				"backup schedule %s has not started the backup of %s; %s", name, utcMinute(due), newestBackup(b))
+		}
+	}
+}
+
+func backupIncomplete(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if last := b.Status.LastSuccess; last.Incomplete && !b.Paused {
+			d.report(name, last.EndedAt, showSchedule(b), "the newest backup of schedule %s lacks data that it should hold", name)
+		}
+	}
+}
+
+func backupRetentionFailed(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if b.Status.RetentionError != "" && !b.Paused {
+			d.report(name, b.Status.LastSuccess.EndedAt, showSchedule(b), "backup schedule %s cannot delete its old backups", name)
+		}
+	}
+}
+
+func backupPaused(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if b.Paused {
+			d.report(name, b.Status.ScheduledUntil, "to resume it: paceline backup schedule set "+name+" --paused=false",
+				"backup schedule %s is paused; %s", name, newestBackup(b))
+		}
+	}
+}
