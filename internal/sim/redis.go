@@ -96,6 +96,9 @@ func (s *redisSession) exec(commands ...string) (redcon.RESP, bool) {
 	return s.ask(block...)
 }
 
+// tornGap is the time between the commands of a torn transaction: long enough for other clients to come between.
+const tornGap = 50 * time.Millisecond
+
 // askEach sends commands one by one, and joins their responses as EXEC does.
 func (s *redisSession) askEach(commands []string) (redcon.RESP, bool) {
 	joined := redcon.AppendArray(nil, len(commands))
@@ -105,6 +108,7 @@ func (s *redisSession) askEach(commands []string) (redcon.RESP, bool) {
 			return response, false
 		}
 		joined = append(joined, response.Raw...)
+		_ = pause(context.Background(), tornGap)
 	}
 
 	_, response := redcon.ReadNextRESP(joined)
