@@ -21,6 +21,15 @@ func (s *Server) newReservation(ctx context.Context) reservation {
 	return reservation{reserve: func() func() { return reserver.ReserveBuffer(ctx) }}
 }
 
+// hold begins or ends the turn, between two reads. A large transaction keeps it until EXEC, like one large command.
+func (r *reservation) hold(isNeeded bool) {
+	if isNeeded {
+		r.begin()
+	} else {
+		r.end()
+	}
+}
+
 func (r *reservation) begin() {
 	if r.reserve != nil && r.release == nil {
 		r.release = r.reserve()

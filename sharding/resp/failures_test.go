@@ -3,6 +3,7 @@ package resp_test
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +15,14 @@ import (
 type faultyStore struct {
 	*store.Store
 	fault func(store.Command) *store.Answer
+	// buffers counts the reservations for large requests.
+	buffers atomic.Int64
+}
+
+// ReserveBuffer never waits.
+func (s *faultyStore) ReserveBuffer(context.Context) (release func()) {
+	s.buffers.Add(1)
+	return func() { s.buffers.Add(-1) }
 }
 
 // Do implements [resp.Store].

@@ -39,7 +39,6 @@ type reader struct {
 
 // commands returns those that have arrived, at least one. They are valid until the next call.
 func (r *reader) commands() (list [][][]byte, err error) {
-	r.large.end()
 	for {
 		rest := r.buf[r.done:r.have]
 		for len(rest) > 0 {

@@ -169,6 +169,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 		if c.subscriber != nil && !c.wakeForRecheck(ctx) {
 			return nil
 		}
+		in.large.hold(c.transaction.isLarge())
 		list, err := in.commands()
 		if c.subscriber != nil && errors.Is(err, os.ErrDeadlineExceeded) {
 			err = nil // no command, but the token is due

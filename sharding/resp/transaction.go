@@ -5,6 +5,8 @@ import (
 	"context"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/pacelinehq/paceline/sharding/store"
 )
 
 // Limits of what a connection queues between MULTI and EXEC.
@@ -50,6 +52,8 @@ type queued struct {
 	name string
 	args [][]byte
 }
+
+func (t *transaction) isLarge() bool { return t != nil && t.bytes >= store.LargeRequest }
 
 func (t *transaction) abort() { *t = transaction{aborted: true} }
 

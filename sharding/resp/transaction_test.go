@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -225,6 +226,33 @@ func TestLimitsOfTransactions(t *testing.T) {
 			a.do(t, "INCR k | EXEC", "+QUEUED", "-EXECABORT …")
 		}
 		a.do(t, "DBSIZE", ":1")
+	})
+}
+
+// A transaction of small commands takes as much memory as one large command.
+func TestLargeTransactionsTakeTurns(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		a := newPeer(p.dial("a", p.plain))
+		expectBuffers := func(want int64) {
+			t.Helper()
+			synctest.Wait()
+			if got := p.faults.buffers.Load(); got != want {
+				t.Errorf("%d buffers are reserved, want %d", got, want)
+			}
+		}
+
+		set := "SET k " + strings.Repeat("x", store.LargeRequest/2)
+		a.do(t, "MULTI", "+OK")
+		a.do(t, set, "+QUEUED")
+		expectBuffers(0)
+
+		for range 2 {
+			a.do(t, set, "+QUEUED")
+			expectBuffers(1)
+		}
+
+		a.do(t, "EXEC", "*3 +OK +OK +OK")
+		expectBuffers(0)
 	})
 }
 
