@@ -26,6 +26,8 @@ const (
 	maxBlockWork = 64 << 20
 	// blockScriptTime is how long its scripts may take together.
 	blockScriptTime = 250 * time.Millisecond
+	// blockTime is how long all of its commands may take. BITCOUNT reads a megabyte for a response of a few bytes.
+	blockTime = time.Second
 )
 
 var watchCommands = []command{{name: markCommand, reads: true, run: markKeys}}
@@ -88,6 +90,7 @@ func (c *Commands) runStep(tx *store.Tx, text string, used *blockUsage) (respons
 
 	used.work += written
 	used.size += grown
+	used.time += time.Since(began)
 	if strings.HasPrefix(string(name), "eval") {
 		used.scriptTime += time.Since(began)
 	}
@@ -97,8 +100,8 @@ func (c *Commands) runStep(tx *store.Tx, text string, used *blockUsage) (respons
 // blockUsage is what a block has taken so far. The store checks sizes only at the end of a request, when
 // the memory has been allocated.
 type blockUsage struct {
-	size, work int
-	scriptTime time.Duration
+	size, work       int
+	time, scriptTime time.Duration
 }
 
 // excess says which limit was exceeded; "" for none.
@@ -110,6 +113,8 @@ func (u *blockUsage) excess(responses int) string {
 		return "it writes too much to one shard"
 	case u.scriptTime > blockScriptTime:
 		return "its scripts ran for more than " + blockScriptTime.String()
+	case u.time > blockTime:
+		return "it ran for more than " + blockTime.String()
 	}
 	return ""
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/resp"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -227,6 +228,26 @@ func TestLimitsOfTransactions(t *testing.T) {
 		}
 		a.do(t, "DBSIZE", ":1")
 	})
+}
+
+// This one runs in real time: virtual time stands still while a command works. Each MGET copies 3 MiB before it fails.
+func TestSlowTransactionsAreRolledBack(t *testing.T) {
+	w := storetest.New(t, resp.NewCommands(), "n1")
+	defer w.Close()
+	w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "one", Shards: 1}})
+	s := w.Nodes()["n1"].Store
+	if _, err := s.Put(t.Context(), "one", "k", make([]byte, store.MaxValue), 0, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	k := []byte("k")
+	steps := slices.Repeat([][]byte{[]byte(resp.Encode("mget", k, k, k))}, 20_000)
+	steps[0] = nil // no watches
+	answer := s.Do(t.Context(), "one", store.Command{Key: "k", Text: resp.Encode("shard.block", steps...)})[0]
+
+	if !strings.HasPrefix(string(answer.Text), "-EXECABORT the transaction was rolled back, because it ran for more than") {
+		t.Errorf("%.200q, %v", answer.Text, answer.Err)
+	}
 }
 
 // A transaction of small commands takes as much memory as one large command.
