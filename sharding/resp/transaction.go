@@ -70,6 +70,10 @@ func beginTransaction(c *client, _ context.Context, _ [][]byte) {
 // enqueue keeps a command for EXEC.
 func (c *client) enqueue(ctx context.Context, name string, args [][]byte) {
 	t := c.transaction
+	if c.rights == nil { // UNWATCH needs no token, but a queue takes memory
+		c.refuse(ctx, "NOAUTH Authentication required.")
+		return
+	}
 	if c.s.own[name].run != nil && transactionRoles[name] == notAllowed {
 		c.refuse(ctx, "ERR Command not allowed inside a transaction")
 		return

@@ -280,6 +280,7 @@ func TestLargeTransactionsTakeTurns(t *testing.T) {
 func TestTransactionsAndTokens(t *testing.T) {
 	inCluster(t, func(t *testing.T, p *ports) {
 		a := newPeer(p.dial("a", p.cluster))
+		a.do(t, "MULTI | UNWATCH | EXEC", "+OK", "-NOAUTH …", "-EXECABORT …")
 		a.do(t, "AUTH a-token-that-reads | MULTI | SET k 1 | EXEC", "+OK", "+OK", "-NOPERM …", "-EXECABORT …")
 
 		a.do(t, "AUTH "+token+" | MULTI | SET k 1", "+OK", "+OK", "+QUEUED")
