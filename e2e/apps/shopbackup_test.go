@@ -20,22 +20,23 @@ var shopKeyspaces = map[string]string{"carts": "--shards 64", "locks": "--shards
 
 const shopKeys = 500
 
-// TestShopBackup destroys all machines of the shop, restores its backup onto new ones, and compares every row and key.
+// TestShopBackup destroys all machines of the shop, restores its scheduled backup onto new ones, and compares every row and key.
 func TestShopBackup(t *testing.T) {
 	skipUnlessSelected(t, "shop")
-	s := startShop(t)
+	vault := t.TempDir()
+	s := startShop(t, "--backup-dir", vault)
 	s.deployShop()
 	s.fillShop()
 
 	rows, keys := s.allRows(), s.allKeys()
 	s.paceline("cluster recovery-key recovery.key")
-	file := s.saveBackup()
+	file := s.awaitScheduledBackup(vault)
 	t.Log(s.sh("paceline backup verify " + file + " --recovery-key-file recovery.key"))
 
 	s.replaceMachines()
 	report := s.sh("paceline backup restore " + file + " --recovery-key-file recovery.key")
 	t.Log(report)
-	s.expectOutput(report, "volume/db", "cron web/nightly is paused")
+	s.expectOutput(report, "volume/db", "cron web/nightly is paused", "backup schedule often is paused")
 
 	if got := s.allRows(); got != rows {
 		t.Fatalf("the database has %d bytes of rows, which differ from the %d before", len(got), len(rows))
@@ -132,10 +133,17 @@ func (s *shop) allKeys() (keys []string) {
 	return keys
 }
 
-// saveBackup returns the file of a new backup.
-func (s *shop) saveBackup() string {
-	s.paceline("backup save shop.backup")
-	return "shop.backup"
+// awaitScheduledBackup returns the first file that a schedule writes.
+func (s *shop) awaitScheduledBackup(dir string) (file string) {
+	s.paceline("backup schedule set often --at '* * * * *' --dir " + dir)
+	s.eventually("a scheduled backup", func() error {
+		schedule, err := s.api.GetBackupSchedule(s.ctx, "often", strong)
+		if err == nil && len(schedule.Status.Files) == 0 {
+			return fmt.Errorf("the schedule has %+v", schedule.Status)
+		}
+		return err
+	})
+	return strings.TrimSpace(s.sh("find " + dir + " -type f -name '*.backup' | sort | sed -n 1p"))
 }
 
 // replaceMachines cuts the power of all nodes, erases their disks, and starts a new cluster at other addresses.
