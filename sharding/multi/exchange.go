@@ -103,6 +103,11 @@ func (c *Copy) Take(m *Message) {
 	c.change(ch)
 }
 
+// Completes reports whether an answer that was taken has left this copy with all that an in-sync one had.
+func (c *Copy) Completes(m *Message) bool {
+	return !m.refused && !m.more && c.inSync(m.from) && c.have.cover(m.upTo)
+}
+
 // Silent says that a store has not answered.
 func (c *Copy) Silent(store uint64) {
 	if c.walk.from == store { // another one may have the same

@@ -29,6 +29,8 @@ type merged struct {
 	wrote bool // there are writes of which the others were not told
 	// backlog is by how many bytes writes here have grown the shard since the others last had all of it.
 	backlog int64
+	// currentAt is when the copy last had all that another one had.
+	currentAt time.Time
 }
 
 // Committed implements [values].
@@ -145,6 +147,9 @@ func (e *engine) exchangeMulti(ctx context.Context, l *link) error {
 		delete(asked, a.Shard())
 		s.mu.Lock()
 		s.multi.Take(a)
+		if s.multi.Completes(a) {
+			s.multi.currentAt = time.Now()
+		}
 		again := s.multi.Lacks(store)
 		s.mu.Unlock()
 		if again {

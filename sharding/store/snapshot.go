@@ -248,8 +248,8 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (out reply) {
 		return out
 	}
 
-	// A copy that is cut off may lack writes of any age.
-	if e.follows(ctx) != nil || !own.lockToList(ctx) {
+	// A copy that is cut off, or was until now, may lack writes of any age.
+	if e.follows(ctx) != nil || !e.catchUp(ctx, own) || !own.lockToList(ctx) {
 		return e.behind()
 	}
 	defer own.mu.Unlock()
