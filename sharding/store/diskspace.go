@@ -246,8 +246,12 @@ func (e *engine) admitToDisk(s *shard, b *begun) {
 	}
 
 	b.tx.Cancel()
-	b.reply = reply{err: fsm.Errorf(fsm.OutOfMemory, "node", e.seen.Load().NodeWith(full), "has no disk space for more keys and values").
-		WithHint("delete keys or keyspaces, or free disk space on that node; see `paceline status`")}
+	b.reply = reply{err: e.errDiskFull(full)}
+}
+
+func (e *engine) errDiskFull(store uint64) error {
+	return fsm.Errorf(fsm.OutOfMemory, "node", e.seen.Load().NodeWith(store), "has no disk space for more keys and values").
+		WithHint("delete keys or keyspaces, or free disk space on that node; see `paceline status`")
 }
 
 // refusesCopy reports whether the store has no disk space to catch up with a shard. The caller has the shard's lock.

@@ -71,7 +71,7 @@ func errOutOfStep(id replica.ID) error {
 	return fsm.Errorf(fsm.Conflict, "", "", "shard %d has lost keys, or was written to, while it was loaded", id.Shard).WithHint("restore again")
 }
 
-// writePage writes a page unless a node with a replica is at its memory limit. The caller has the shard's lock.
+// writePage writes a page unless a node with a replica is out of memory or disk space. The caller has the shard's lock.
 func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restore func(replica.Number, []*Entry) bool) error {
 	if !s.isStaged() {
 		return errOutOfStep(s.id)
@@ -85,6 +85,10 @@ func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restor
 		if err := e.refusal(s, growth{values: bytes, total: bytes}); err != nil {
 			return err
 		}
+	}
+
+	if full, enoughLeft := e.fullDiskReplica(s); full != 0 && !enoughLeft && len(page) > 0 {
+		return e.errDiskFull(full)
 	}
 
 	if !restore(after, page) {
