@@ -66,7 +66,7 @@ func exportPage(entries []*store.Entry) client.ExportPage {
 		item := &items[n]
 		item.Revision = uint64(e.Number)
 		if e.At != 0 {
-			item.ExpiresAt = time.UnixMilli(e.At).UTC()
+			item.ExpiresAt = encodableTime(time.UnixMilli(e.At))
 		}
 
 		if utf8.ValidString(e.Key) {
@@ -82,6 +82,15 @@ func exportPage(entries []*store.Entry) client.ExportPage {
 		}
 	}
 	return client.ExportPage{Items: items}
+}
+
+// encodableTime caps an expiry time at the last one that JSON can have. Redis clients can set later ones.
+func encodableTime(t time.Time) time.Time {
+	last := time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)
+	if t.After(last) {
+		return last
+	}
+	return t.UTC()
 }
 
 // putEncodedKey writes the key of the path, which keyEncoding may declare as encoded.

@@ -255,7 +255,7 @@ func listKeys(ctx context.Context, c *call, keys Keys) error {
 		out.Next = cursorOf(found[len(found)-1].Key)
 	}
 	for _, v := range found {
-		item := client.KeyValue{KeyInfo: client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: v.Expires}}
+		item := client.KeyValue{KeyInfo: client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: encodableTime(v.Expires)}}
 		if utf8.Valid(v.Value) {
 			item.Value = string(v.Value)
 		} else {

@@ -1,0 +1,45 @@
+package httpapi_test
+
+import (
+	"context"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	shardstore "github.com/pacelinehq/paceline/sharding/store"
+)
+
+// lastingKeys has one key, with the latest expiry time that a Redis client can set.
+type lastingKeys struct{ httpapitest.Keys }
+
+func (lastingKeys) Keyspace(context.Context, string) (*fsm.Keyspace, error) {
+	return &fsm.Keyspace{Name: "orders", Shards: 1}, nil
+}
+
+func (lastingKeys) ReadShard(_ context.Context, _ *fsm.Keyspace, _ int, _ string, take func([]*shardstore.Entry) error) error {
+	return take([]*shardstore.Entry{{Key: "k", Number: 1, At: math.MaxInt64}})
+}
+
+func (lastingKeys) List(context.Context, string, string, string, int) ([]shardstore.Value, bool, error) {
+	return []shardstore.Value{{Key: "k", Revision: 1, Expires: time.UnixMilli(math.MaxInt64)}}, false, nil
+}
+
+func (lastingKeys) PutBinary(context.Context, string, string, []byte, time.Duration, *uint64) (shardstore.Value, error) {
+	return shardstore.Value{}, nil
+}
+
+func TestExpiryBeyondWhatJSONHolds(t *testing.T) {
+	a := newAPI(t, func(c *httpapi.Config) { c.Keys = lastingKeys{} })
+	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations})
+
+	for _, path := range []string{"export", "keys"} {
+		w := a.do("GET", "/v1/keyspaces/orders/"+path, "")
+		if !strings.Contains(w.Body.String(), `"expiresAt":"9999-12-31T23:59:59Z"`) {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+}
