@@ -73,7 +73,27 @@ func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now 
 		return nil, fsm.Errorf(fsm.Conflict, "backup", "", "would overwrite live data: %s", strings.Join(p.kept, ", ")).
 			WithHint("name what to overwrite, as in --replace %s; --keep-live keeps the rest", strings.Join(p.kept, ","))
 	}
+	if err := p.checkNotRepeated(b, live); err != nil {
+		return nil, err
+	}
 	return p, p.check(b, live)
+}
+
+// checkNotRepeated refuses to replace data again while the backup's last restore is unfinished. Whoever repeats a
+// command with --again wants the remaining dumps, and would lose what was written since.
+func (p *plan) checkNotRepeated(b *archive.Contents, live *fsm.State) error {
+	awaited := awaitedDumps(b, live)
+	if len(awaited) == 0 {
+		return nil
+	}
+
+	for _, name := range p.restored {
+		if name != archive.State && !slices.Contains(awaited, name) {
+			return fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was restored except for %s; --again would also replace %s", strings.Join(awaited, ", "), name).
+				WithHint("leave out --again to load the remaining dumps, or give them up first: `paceline backup skip-dump %s --yes`", strings.TrimPrefix(awaited[0], archive.Volume))
+		}
+	}
+	return nil
 }
 
 // isLive reports whether restoring something would overwrite live data. The state is decided first: if it is kept, so

@@ -60,6 +60,7 @@ func TestLiveDataIsReplacedOnlyWhenNamed(t *testing.T) {
 		"a volume without a group":  {live: shop[:2], options: replace("volume/db"), want: "not_found"},
 		"a mistyped name":           {live: shop, options: replace("keyspace/order"), want: "invalid"},
 		"an interrupted restore":    {live: append(shop[:3:3], committed), options: replace("state", "keyspace/orders"), want: "volume/db"},
+		"an interrupted --again":    {live: append(shop[:3:3], committed), options: client.RestoreOptions{Replace: []string{"keyspace/orders", "volume/db"}, KeepLive: true, Again: true}, want: "conflict"},
 		"a restore that has ended":  {live: append(shop[:3:3], committed, fsm.FinishLoad{Group: "db"}), options: replace("state"), want: "conflict"},
 		"the same backup, as asked": {live: append(shop[:3:3], committed), options: client.RestoreOptions{Replace: []string{"state"}, KeepLive: true, Again: true}, want: "state volume/db"},
 	} {

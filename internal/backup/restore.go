@@ -91,7 +91,7 @@ func errDumpNotLoaded(group string, err error) error {
 		cause += ": " + output
 	}
 	return fsm.Errorf(fsm.Conflict, "backup", "", "was restored up to the dump of group %s: %s", group, cause).
-		WithHint("fix the cause and restore the same file again, which only loads the remaining dumps; or give up this one: `paceline backup skip-dump %s --yes`", group)
+		WithHint("fix the cause and restore the same file without --again, which only loads the remaining dumps; or give up this one: `paceline backup skip-dump %s --yes`", group)
 }
 
 // replaceLiveData loads all that can be loaded beside the live data, and commits it.
@@ -111,7 +111,7 @@ func (r *restorer) replaceLiveData(ctx context.Context) error {
 		return nil
 	}
 	if fsm.KindOf(failure) == fsm.UnknownOutcome {
-		return fsm.Errorf(fsm.UnknownOutcome, "backup", "", "may or may not have been restored: %v", failure).WithHint("run the same command again, which restores nothing twice")
+		return fsm.Errorf(fsm.UnknownOutcome, "backup", "", "may or may not have been restored: %v", failure).WithHint("repeat the command; without --again it restores nothing twice")
 	}
 	return withSuffix(failure, "; live data is unchanged")
 }
