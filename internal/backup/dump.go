@@ -33,7 +33,7 @@ func (v *saver) saveVolumeSet(ctx context.Context, group string) error {
 			v.leaveOut(name+"/"+volume.Name, "it is detached")
 		}
 	}
-	if !slices.ContainsFunc(vs.Attached(), fsm.Volume.MayHaveData) {
+	if !slices.ContainsFunc(vs.Attached(), fsm.Volume.MayHaveData) && !v.state.IsLoading(group) {
 		return nil
 	}
 
