@@ -139,10 +139,13 @@ func (w *partWriter) Write(b []byte) (int, error) {
 	return w.file.Write(b)
 }
 
-func (w *partWriter) writePage(shard int, entries []*store.Entry) error {
+func (w *partWriter) writePage(order *archive.PageOrder, shard int, entries []*store.Entry) error {
 	page := &archive.Page{Shard: shard, Entries: make([]archive.Entry, len(entries))}
 	for n, e := range entries {
 		page.Entries[n] = archive.Entry{Key: e.Key, Value: e.Value, Revision: uint64(e.Number), Expires: e.At}
+	}
+	if !order.Accepts(page) {
+		return fmt.Errorf("shard %d has keys that are out of place, which a restore would refuse; save them with kv export", shard)
 	}
 
 	w.part.Keys += int64(len(entries))
@@ -214,8 +217,13 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 }
 
 func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace) error {
+	if err := k.Validate(); err != nil { // as a restore does
+		return err
+	}
+
+	order := &archive.PageOrder{Keyspace: k}
 	for shard := range k.Shards {
-		err := v.cfg.Store.ReadShard(ctx, k, shard, "", func(page []*store.Entry) error { return w.writePage(shard, page) })
+		err := v.cfg.Store.ReadShard(ctx, k, shard, "", func(page []*store.Entry) error { return w.writePage(order, shard, page) })
 		if err != nil {
 			return err
 		}

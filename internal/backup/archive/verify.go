@@ -144,7 +144,7 @@ func (v *verifier) readKeyspace(part *client.BackupPart) error {
 		return errDamaged("its state does not describe %.100q", part.Name)
 	}
 
-	shard, last := 0, uint64(0)
+	order := PageOrder{Keyspace: k}
 	for {
 		page, err := v.r.ReadPage()
 		if errors.Is(err, io.EOF) {
@@ -154,21 +154,37 @@ func (v *verifier) readKeyspace(part *client.BackupPart) error {
 			return err
 		}
 
-		if page.Shard > shard {
-			shard, last = page.Shard, 0
-		}
-		if page.Shard != shard || !isValidPage(k, page, last) {
+		if !order.Accepts(page) {
 			return errDamaged("shard %d of keyspace %s has keys that are out of place", page.Shard, k.Name)
 		}
 
-		last = page.Entries[len(page.Entries)-1].Revision
 		if !k.Multi() {
-			v.newestEpoch = max(v.newestEpoch, replica.EpochOf(replica.Number(last)))
+			v.newestEpoch = max(v.newestEpoch, replica.EpochOf(replica.Number(order.last)))
 		}
 		part.Keys += int64(len(page.Entries))
 		part.Bytes += page.Bytes()
 		v.report(*part)
 	}
+}
+
+// PageOrder follows the pages of a keyspace. One page that it refuses makes [Verify] refuse the whole file.
+type PageOrder struct {
+	Keyspace *fsm.Keyspace
+	shard    int
+	last     uint64
+}
+
+// Accepts reports whether a page, which has entries, may come next.
+func (o *PageOrder) Accepts(page *Page) bool {
+	if page.Shard > o.shard {
+		o.shard, o.last = page.Shard, 0
+	}
+	if page.Shard != o.shard || !isValidPage(o.Keyspace, page, o.last) {
+		return false
+	}
+
+	o.last = page.Entries[len(page.Entries)-1].Revision
+	return true
 }
 
 // isValidPage reports whether the keys of a page belong to its shard, and its revisions ascend from after.
