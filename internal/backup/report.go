@@ -56,7 +56,7 @@ func (n *notes) leftOut() {
 		case archive.Volume:
 			hint = "adopt a copy, or abandon it; see: paceline volume list"
 		case archive.Keyspace:
-			if !n.live.Keyspaces.Has(name) {
+			if k, exists := n.now.Keyspaces.Get(name); exists && k.Owners == "" && !n.live.Keyspaces.Has(name) {
 				hint = "it is empty now"
 			}
 		}
