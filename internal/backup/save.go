@@ -164,11 +164,13 @@ func (v *saver) saveState(ctx context.Context) error {
 
 func (v *saver) saveArtifacts(ctx context.Context) error {
 	users := v.state.ArtifactUsers()
+	needed := neededArtifacts(v.state)
 	for _, digest := range slices.Sorted(maps.Keys(users)) {
 		if digest == "" {
 			continue
 		}
 
+		omitted := len(v.Summary.LeftOut)
 		err := v.saveOrNote(ctx, archive.Artifact+digest, func(w *partWriter) error {
 			if err := v.copyArtifact(ctx, w, digest); err != nil {
 				return fmt.Errorf("template %s uses it, but %w", users[digest][0], err)
@@ -178,8 +180,34 @@ func (v *saver) saveArtifacts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
+		if len(v.Summary.LeftOut) > omitted {
+			v.Summary.LeftOut[omitted].Failed = needed[digest]
+		}
 	}
 	return nil
+}
+
+// neededArtifacts returns those of the newest template versions, and of the versions that groups run. The others
+// serve only rollbacks: one that is lost for good would otherwise make every backup incomplete.
+func neededArtifacts(st *fsm.State) map[string]bool {
+	needed := map[string]bool{}
+	for _, t := range st.Templates.All() {
+		needed[t.Artifact] = true
+	}
+
+	add := func(r fsm.Release) {
+		if t, err := st.TemplateAt(r.Template, r.Version); err == nil {
+			needed[t.Artifact] = true
+		}
+	}
+	for name, g := range st.Groups.All() {
+		add(g.Release())
+		if rollout := st.ActiveRollout(name); rollout != nil {
+			add(rollout.From)
+		}
+	}
+	return needed
 }
 
 func (v *saver) copyArtifact(ctx context.Context, w io.Writer, digest string) error {
