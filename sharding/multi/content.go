@@ -25,6 +25,8 @@ type content struct {
 	clock replica.Number
 	// next has writes that have come in pieces. They count when the last piece is there.
 	next []*Entry
+	// began is what the marks were when the first of these pieces came.
+	began marks
 	// recent has what has come since the marks were as in since, so that others get it without a look at all keys.
 	recent      []*Entry
 	recentBytes int
@@ -96,6 +98,7 @@ func (c *content) apply(ch Change) {
 	case begin:
 		c.next = slices.Clone(ch.entries)
 		c.nextBytes = sizeOf(ch.entries)
+		c.began = c.have
 		return
 	case add:
 		c.next = append(c.next, ch.entries...)
@@ -104,6 +107,8 @@ func (c *content) apply(ch Change) {
 	case drop:
 		*c = newContent()
 		return
+	case again:
+		c.forgetOmitted()
 	case expire:
 		c.forgetDead(ch.horizon, ch.now)
 		ch.kind = put // for the marks, which keep a repeated write from bringing back what is forgotten
@@ -112,6 +117,7 @@ func (c *content) apply(ch Change) {
 	if ch.kind != put {
 		list, c.next = append(c.next, list...), nil
 		c.nextBytes = 0
+		c.began = nil
 	}
 	for _, e := range list {
 		// A write that was here before may have been deleted since, and the deletion forgotten.
@@ -128,6 +134,25 @@ func (c *content) apply(ch Change) {
 	}
 	if ch.kind != put {
 		c.forgetOrder()
+	}
+}
+
+// forgetOmitted drops the entries that were here before the shard was written anew, and whose keys the pieces omit.
+// A shortened log may have a write without the deletion that came before it and won.
+func (c *content) forgetOmitted() {
+	byKey := func(e *Entry, key string) int { return cmp.Compare(e.Key, key) }
+
+	var omitted []*Entry
+	c.keys.Scan(func(e *Entry) bool {
+		_, isWritten := slices.BinarySearchFunc(c.next, e.Key, byKey)
+		if !isWritten && e.Number <= c.began.of(e.Origin) {
+			omitted = append(omitted, e)
+		}
+		return true
+	})
+
+	for _, e := range omitted {
+		c.forget(e)
 	}
 }
 

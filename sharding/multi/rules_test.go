@@ -16,8 +16,11 @@ var rules = []fsmtest.Rule{
 	{Name: "a late answer is none", File: "exchange.go", With: "if m.number != c.asked[m.from] ||", Without: "if"},
 	{Name: "who joins has all that the leader had", File: "exchange.go", With: "heard && t.have.cover(c.goals[m.Store])", Without: "heard"},
 	{Name: "pieces are from one moment", File: "exchange.go", With: "frozen{c.keys.Copy(), c.have}", Without: "frozen{c.keys, c.have}"},
+	{Name: "a shard written anew replaces what the log had before", File: "content.go", With: "		c.forgetOmitted()\n", Without: ""},
 	{Name: "pieces count together", File: "content.go", With: "	case add:\n		c.next = append(c.next, ch.entries...)\n		c.nextBytes += sizeOf(ch.entries)\n		return\n", Without: "	case add:\n		ch.kind = put\n"},
 }
 
 // TestRules proves that the walks find each rule's absence.
-func TestRules(t *testing.T) { fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart") }
+func TestRules(t *testing.T) {
+	fsmtest.CheckRules(t, rules, "TestWalks|TestLateWrite|TestRestart|TestShortenedLog")
+}

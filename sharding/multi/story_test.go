@@ -79,3 +79,45 @@ func TestRestart(t *testing.T) {
 		t.Errorf("a write after a restart has number %d, and one before it had %d", again.Number, e.Number)
 	}
 }
+
+// TestShortenedLog restarts a copy whose log has lost a deletion, but still has an older write that arrived after it.
+func TestShortenedLog(t *testing.T) {
+	w := three(t)
+	a, b := w.nodes[0], w.nodes[1]
+	a.copy.Write(1000, &replica.Entry{Key: "deleted"}, &replica.Entry{Key: "kept"})
+	b.copy.Write(2000, &replica.Entry{Key: "deleted", Deleted: true})
+	afterDeletion := b.end()
+	for range 2 { // a piece for each key
+		w.asks(1, 0)
+	}
+
+	for now := range int64(4) {
+		w.rest()
+		for _, n := range w.nodes {
+			n.copy.ForgetDurably(3000 + now)
+		}
+	}
+	if b.copy.Newest("deleted") != nil {
+		t.Fatal("the deletion was not forgotten")
+	}
+
+	b.copy.Write(4000, &replica.Entry{Key: "last"})
+	b.copy.Clean()
+	b.copy.Write(5000, &replica.Entry{Key: "between"})
+	for !b.copy.Clean() {
+		continue
+	}
+
+	// Other shards decide how much of the log stays.
+	b.notes, b.first = b.notes[afterDeletion-b.first:], afterDeletion
+	w.load(b)
+
+	if b.copy.Newest("deleted") != nil {
+		t.Error("a deleted value is back")
+	}
+	for _, key := range []string{"kept", "last", "between"} {
+		if b.copy.Newest(key) == nil {
+			t.Errorf("%s is lost", key)
+		}
+	}
+}

@@ -280,9 +280,22 @@ func (w *world) clean(i int) {
 	if needs.Oldest() != 0 {
 		keep = int(needs.Oldest()) - 1
 	}
-	if keep = n.first + (keep-n.first)/2*2; keep > n.first { // two records are dropped together
+	if keep -= w.r.IntN(keep - n.first + 1); keep > n.first { // other shards may need older records
 		n.notes, n.first = slices.Clone(n.notes[keep-n.first:]), keep
 		w.counts.cleaned++
+	}
+	w.checkReplay(n)
+}
+
+// checkReplay compares the values of a node with those that a restart would give it.
+func (w *world) checkReplay(n *node) {
+	restarted := *n
+	w.load(&restarted)
+	for _, key := range keys {
+		a, b := n.copy.Newest(key), restarted.copy.Newest(key)
+		if live(a) != live(b) || (live(a) && a.Number != b.Number) {
+			w.fail("%s has %v for %s, and its log %v", n.name, a, key, b)
+		}
 	}
 }
 
