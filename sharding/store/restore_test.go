@@ -99,7 +99,7 @@ func TestRestoreOfAMultiKeyspaceReachesEveryCopy(t *testing.T) {
 			after replica.Number
 			page  []*store.Entry
 		}{{0, numbered(w.Now().Add(time.Second).UnixMilli(), 3)}, {3, numbered(0, 5, 5)}, {3, numbered(0, 5, 5)}, {5, numbered(0, 9)}, {9, nil}} {
-			time.Sleep(time.Minute) //archtest:ok virtual time, in which the copies forget what has expired
+			time.Sleep(time.Minute) //archtest:ok virtual time, in which the first value expires
 			if err := w.Nodes()["n1"].Store.RestorePage(t.Context(), k, 0, step.after, step.page); err != nil {
 				t.Fatalf("a page after %d: %v", step.after, err)
 			}
@@ -169,6 +169,32 @@ func TestReadShardIsOfOneMoment(t *testing.T) {
 		})
 		if fsm.KindOf(err) != fsm.Conflict {
 			t.Fatalf("after a stall: %v", err)
+		}
+	})
+}
+
+func TestRestoreOfAMultiKeyspaceSurvivesTheLossOfALeader(t *testing.T) {
+	carts := oneRange
+	carts.Replication = "multi"
+
+	inWorld(t, 3, carts, func(t *testing.T, w *storetest.World) {
+		k := stageOn(w, carts)
+		leader := w.State().NodeWith(w.State().ReplicasOf(k.Name)[0].Leader)
+		others := w.Nodes()
+		delete(others, leader)
+		var via *storetest.Node
+		for _, via = range others {
+		}
+
+		// A sweep of this would give the other copies marks of today, below which they cannot write.
+		if err := via.Store.RestorePage(t.Context(), k, 0, 0, numbered(w.Now().Add(time.Second).UnixMilli(), 3)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) //archtest:ok virtual time
+
+		w.Kill(leader)
+		if err := via.Store.RestorePage(t.Context(), k, 0, 3, numbered(0, 5)); err != nil {
+			t.Fatalf("the page at the next leader: %v", err)
 		}
 	})
 }

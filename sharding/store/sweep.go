@@ -91,7 +91,7 @@ func (e *engine) sweepMulti(round int) {
 	isTight := e.memory.peers.Load().isTight || reaches(e.memory.bytes.Load(), e.memory.limit, WarnPercent)
 
 	e.each(func(s *shard) {
-		if s.multi == nil || (!isTight && s.id.Shard%multiRounds != round%multiRounds) {
+		if s.multi == nil || s.isStaged() || (!isTight && s.id.Shard%multiRounds != round%multiRounds) {
 			return
 		}
 
