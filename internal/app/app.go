@@ -26,7 +26,10 @@ func Main(version string, added ...*config.AddedServer) int {
 	if len(args) > 0 && args[0] == "sample" && os.Getenv("PACELINE_INSTANCE") != "" {
 		return sample.Main(ctx, args[1:], os.Getenv, os.Stdout)
 	}
-	return cli.Run(ctx, newRoot(cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version)}, added...), args)
+
+	o := cli.Options{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Version: buildVersion(version)}
+	o.OmitVerbs = len(args) > 0 && args[0] == "agent"
+	return cli.Run(ctx, newRoot(o, added...), args)
 }
 
 // newRoot makes the whole command tree: what needs only the API, and what runs

@@ -14,7 +14,7 @@ import (
 // grow by what is allocated in four seconds, within bounds, or by a share of what
 // lives, if that is more. Above 32 MiB it at most doubles.
 const (
-	gcHeadroomMin = 4 << 20  // bytes
+	gcHeadroomMin = 2 << 20  // bytes
 	gcHeadroomMax = 32 << 20 // bytes
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core

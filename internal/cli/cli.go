@@ -40,6 +40,8 @@ type Options struct {
 	Version string
 	// Now is the time that ages are told against; time.Now when nil.
 	Now func() time.Time
+	// OmitVerbs leaves out the commands that use the API. A node would keep them in memory for its whole life.
+	OmitVerbs bool
 }
 
 // app is what all commands of one run share.
@@ -92,6 +94,10 @@ func New(o Options) *cobra.Command {
 	f.BoolVar(&a.noColor, "no-color", false, "disable colored output [NO_COLOR]")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputs, cobra.ShellCompDirectiveNoFileComp))
 	root.AddGroup(&cobra.Group{ID: groupResources, Title: "Resources:"}, &cobra.Group{ID: groupTools, Title: "Tools:"})
+	if o.OmitVerbs {
+		return root
+	}
+
 	root.AddCommand(
 		statusCommand(a), deployCommand(a), logsCommand(a), templateCommand(a), groupCommand(a), rolloutCommand(a), policyCommand(a), autoscalerCommand(a), instanceCommand(a), serviceCommand(a), sessionCommand(a), keyspaceCommand(a), shardCommand(a), kvCommand(a), jobCommand(a),
 		nodeCommand(a), artifactCommand(a), secretCommand(a), tokenCommand(a), auditCommand(a), historyCommand(a), decisionCommand(a), loginCommand(a), logoutCommand(a), uiCommand(a), clusterCommand(a), metricsCommand(a), topCommand(a), applyCommand(a), eventsCommand(a), healthCommand(a), apiCommand(a), versionCommand(a),
