@@ -50,7 +50,8 @@ func backupSave(a *app) *cobra.Command {
 			}
 			return errors.Join(err, a.showBackup(out, summary))
 		})
-	cmd.Long = cmd.Short + ".\n\nThe file is encrypted to the cluster's recovery key. If a dump or another part fails, the rest is saved and the exit code is 1."
+	cmd.Long = cmd.Short + ".\n\nThe file is encrypted to the cluster's recovery key. If a dump or another part fails, the rest is saved and the exit code is 1.\n" +
+		"An existing file is overwritten only if it is a backup, or empty."
 	cmd.Flags().StringSliceVar(&o.Exclude, "exclude", nil, "leave out keyspace/NAME or volume/GROUP (repeatable)")
 	return cmd
 }
@@ -61,6 +62,9 @@ func saveToFile(path string, save func(io.Writer) error, isIncomplete func() boo
 	exists := err == nil
 	if exists && !old.Mode().IsRegular() {
 		return &usageError{text: path + " is not a regular file", hint: "name a file, or - for standard output"}
+	}
+	if err := checkReplaceableByBackup(path); err != nil {
+		return err
 	}
 
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-*")

@@ -104,6 +104,12 @@ const snapshotOmits = "note: a snapshot leaves out the keys of keyspaces, volume
 func snapshotSave(a *app) *cobra.Command {
 	return a.verb("save FILE", "Save a snapshot of the cluster state to a file, without keys, volumes and artifacts", "paceline cluster snapshot save paceline.snapshot", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			if args[0] != "-" {
+				if err := checkNotRecoveryKey(args[0]); err != nil {
+					return err
+				}
+			}
+
 			r, err := c.SaveSnapshot(ctx)
 			if err != nil {
 				return err

@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
 const (
@@ -137,8 +138,15 @@ func kvImport(a *app) *cobra.Command {
 			if _, err := c.GetKeyspace(ctx, args[0]); err != nil {
 				return err
 			}
+
+			lines := bufio.NewReader(in)
+			head, _ := lines.Peek(len(archive.Header)) // the import reports input that is short or unreadable
+			if archive.HasHeader(head) {
+				return &usageError{text: "the input is a backup, not an export", hint: "use `paceline backup restore FILE --recovery-key-file recovery.key`"}
+			}
+
 			m := importer{client: c, keyspace: args[0], overwrite: overwrite}
-			if err := m.run(ctx, a, in); err != nil {
+			if err := m.run(ctx, a, lines); err != nil {
 				_, _ = fmt.Fprintf(a.Err, "%s; fix the error and run the same command again to import the rest\n", m.progress())
 				return err
 			}

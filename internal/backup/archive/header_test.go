@@ -1,0 +1,20 @@
+package archive_test
+
+import (
+	"testing"
+
+	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/internal/backup/archive"
+)
+
+func TestBackupsAndRecoveryKeysAreRecognized(t *testing.T) {
+	key := peer.NewSecret()
+	file := newSample().write(t, key)
+
+	if !archive.HasHeader(file) || archive.IsRecoveryKey(string(file)) {
+		t.Errorf("a backup begins with %.60q", file)
+	}
+	if archive.HasHeader([]byte(key.RecoveryText())) || !archive.IsRecoveryKey(key.RecoveryText()) {
+		t.Error("a recovery key is not recognized")
+	}
+}
