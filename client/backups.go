@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -198,6 +199,9 @@ func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer
 		if err := lines.Decode(&m); err != nil {
 			p := unreachable(ctx, resp.Request.URL.Host, err)
 			p.Hint = "the node stopped responding before it had finished; run the same command again"
+			if errors.Is(ctx.Err(), context.Canceled) {
+				p.Hint = "it had not finished; run the same command again"
+			}
 			return nil, p
 		}
 
