@@ -16,3 +16,9 @@ var CompareMeasurements = compareMeasurements
 
 // StateWithConditions is the STATE column of the node table.
 var StateWithConditions = stateWithConditions
+
+// UsageText and EmptyShardsNote are lines of `keyspace status` and `keyspace recover`.
+var (
+	UsageText       = usageText
+	EmptyShardsNote = emptyShardsNote
+)

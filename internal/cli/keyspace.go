@@ -96,10 +96,28 @@ func impliedRange(d document) {
 
 func keyspaceGet(a *app) *cobra.Command {
 	cmd := a.verb("get NAME", "Show a keyspace", "paceline keyspace get orders -o yaml", exactly(1),
-		showing(a, keyspaceView, func(ctx context.Context, c *client.Client, args []string) (*fsm.Keyspace, error) {
-			return c.GetKeyspace(ctx, args[0])
-		}))
+		func(ctx context.Context, c *client.Client, args []string) error {
+			k, err := c.GetKeyspace(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return showOne(a, a.Out, keyspaceViewOf(k), k)
+		})
 	return a.live(cmd, keyspaceNames)
+}
+
+// keyspaceViewOf also shows the optional settings that a keyspace has.
+func keyspaceViewOf(k *fsm.Keyspace) view[fsm.Keyspace] {
+	isSet := map[string]bool{"DATABASE": k.Database != nil, "QUOTA": k.Quota() > 0, "EVICTION": k.Eviction != ""}
+
+	v := keyspaceView
+	v.columns = slices.Clone(v.columns)
+	for n, c := range v.columns {
+		if isSet[c.title] {
+			v.columns[n].wide = false
+		}
+	}
+	return v
 }
 
 func keyspaceList(a *app) *cobra.Command {
@@ -287,17 +305,20 @@ func keyspaceRecover(a *app) *cobra.Command {
 	return a.live(cmd, keyspaceNames)
 }
 
+const lostKeysAdvice = ". Restoring a backup deletes the surviving keys, so save them first with `paceline kv export`; " +
+	"follow docs/troubleshooting.md#restore-lost-keys"
+
 // emptyShardsNote says what a recovery has lost.
 func emptyShardsNote(r *client.Recovered) string {
 	switch {
 	case r.Shards == 0:
 		return ""
 	case r.Empty == nil:
-		return "; any shard without a surviving replica came back EMPTY"
+		return "; any shard without a surviving replica came back EMPTY" + lostKeysAdvice
 	case *r.Empty == 0:
 		return "; none came back empty"
 	}
-	return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node: restore lost keys with `paceline kv import`", *r.Empty)
+	return fmt.Sprintf("; %d came back EMPTY, without data on any reachable node%s", *r.Empty, lostKeysAdvice)
 }
 
 func shardCommand(a *app) *cobra.Command {

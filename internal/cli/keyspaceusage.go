@@ -30,8 +30,10 @@ func shareText(bytes, limit int64) string {
 // usageText is a line such as "20 keys, 1.0 MiB of 2.0 MiB (50%) quota; 3 writes refused".
 func usageText(u *client.KeyspaceUsage) string {
 	memory := fileSize(u.Bytes)
+	cause := "for lack of memory"
 	if u.QuotaBytes > 0 {
 		memory = shareText(u.Bytes, u.QuotaBytes) + " quota"
+		cause = "at the quota or a node's memory limit" // one counter has both
 	}
 
 	parts := []string{amount(int(u.Keys), "key") + ", " + memory}
@@ -39,7 +41,7 @@ func usageText(u *client.KeyspaceUsage) string {
 		parts = append(parts, fmt.Sprintf("%s evicted (%s)", amount(int(u.Evicted), "key"), u.Eviction))
 	}
 	if u.Refused > 0 {
-		parts = append(parts, amount(int(u.Refused), "write")+" refused for lack of memory")
+		parts = append(parts, amount(int(u.Refused), "write")+" refused "+cause)
 	}
 	if len(u.Silent) > 0 {
 		parts = append(parts, "not counted: shards led by "+strings.Join(u.Silent, ", "))

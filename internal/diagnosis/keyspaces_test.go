@@ -81,6 +81,16 @@ func TestLastCopyDamaged(t *testing.T) {
 	contains(t, c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint, "paceline keyspace recover carts --accept-loss")
 }
 
+func TestDamagedLastCopySaysToRetry(t *testing.T) {
+	c := newCluster(t)
+	c.addKeyspace(fsm.Keyspace{Replicas: 1}, "n3")
+	c.setConditions("n3", fsm.ConditionStoreDamaged)
+
+	hint := c.expect("store_damaged n3", "last_copy_damaged carts")[0].Hint
+	contains(t, hint, "wait half a minute, and retry")
+	contains(t, hint, "#restore-lost-keys")
+}
+
 func TestFewerNodesThanReplicas(t *testing.T) {
 	c := newCluster(t)
 	c.addKeyspaceWithout(fsm.Keyspace{Replicas: 4}, "n4")

@@ -18,7 +18,11 @@ func (d *diagnosis) damageAdvice(n *node) string {
 	}
 
 	damage, _ := n.condition(fsm.ConditionStoreDamaged)
-	return last.Advice(n.name, cmp.Or(damage.Subject, "store"))
+	advice := last.Advice(n.name, cmp.Or(damage.Subject, "store"))
+	if len(last.Keyspaces) > 0 {
+		advice += " as in docs/troubleshooting.md#restore-lost-keys. The recovery is refused until the node has noticed the rename: wait half a minute, and retry"
+	}
+	return advice
 }
 
 // unavailableHint advises a recovery if no node has the stores that had some shard.

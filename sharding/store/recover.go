@@ -145,7 +145,8 @@ func checkLeadersRespond(st *fsm.State, keyspace string, found map[uint64][]held
 		}
 		if c, has := n.Condition(fsm.ConditionStoreDamaged, fsm.ConditionStoreClosed); has {
 			return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on node %s, whose store does not open: %s", name, c.Message).
-				WithHint("see `paceline status`; to give up its data, rename the `store` directory on that node, and run this again")
+				WithHint("see `paceline status`; to give up its data, rename the `store` directory on that node. " +
+					"The node takes up to half a minute to notice: wait, and run this again")
 		}
 	}
 	return fsm.Errorf(fsm.Conflict, "keyspace", keyspace, "has shards on unreachable nodes that are not yet declared down: %s", strings.Join(nodes, ", ")).
