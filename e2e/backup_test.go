@@ -253,7 +253,7 @@ func (d *drill) restoreInTwoAttempts(f *fleet) {
 	d.run(f, []byte(`echo "$PASSWORD"`), 0, "exec -i db -- sh", "open-sesame-12345")
 	d.run(f, nil, 0, "api GET /v1/services/db", `"address"`)
 	d.run(f, nil, 0, "keyspace get orders -o json", `"database": 3`)
-	d.run(f, nil, 5, restoreLine+"backup --replace state --keep-live", "nothing is left to do")
+	d.run(f, nil, 5, restoreLine+"backup --replace state --keep-live", "nothing was changed")
 }
 
 func (d *drill) compareKeys(f *fleet) {

@@ -143,8 +143,8 @@ func awaitedDumps(b *archive.Contents, live *fsm.State) (names []string) {
 func planResume(b *archive.Contents, live *fsm.State) (*plan, error) {
 	awaited := awaitedDumps(b, live)
 	if len(awaited) == 0 {
-		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was restored at %s, and nothing is left to do", live.LastRestore().At.UTC().Format(time.RFC3339)).
-			WithHint("to restore from it once more, add --again")
+		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was already used for a restore at %s, so nothing was changed", live.LastRestore().At.UTC().Format(time.RFC3339)).
+			WithHint("add --again to restore the parts that --replace names, even if that restore kept them")
 	}
 	return &plan{resumes: true, restored: awaited}, nil
 }

@@ -38,6 +38,22 @@ func shopBackup() *archive.Contents {
 	return b
 }
 
+func TestAnotherPartOfTheSameBackupNeedsAgain(t *testing.T) {
+	live := cluster("new", orders, dbTemplate, dbGroup, fsm.CommitBackup{Backup: "b"}).State()
+	o := client.RestoreOptions{Replace: []string{"volume/db"}, KeepLive: true}
+
+	_, _, err := backup.Plan(shopBackup(), live, o, savedAt)
+	if err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+		t.Errorf("without --again: %v", err)
+	}
+
+	o.Again = true
+	restored, _, err := backup.Plan(shopBackup(), live, o, savedAt)
+	if err != nil || strings.Join(restored, " ") != "volume/db" {
+		t.Errorf("with --again: %v, %v", restored, err)
+	}
+}
+
 func TestLiveDataIsReplacedOnlyWhenNamed(t *testing.T) {
 	committed := fsm.CommitBackup{Backup: "b", Loads: []fsm.PlannedLoad{{Group: "db"}}}
 	shop := []fsm.Command{orders, dbTemplate, dbGroup}

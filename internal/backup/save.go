@@ -251,7 +251,7 @@ func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace
 
 	order := &archive.PageOrder{Keyspace: k}
 	for shard := range k.Shards {
-		err := v.cfg.Store.ReadShard(ctx, k, shard, "", func(page []*store.Entry) error { return w.writePage(order, shard, page) })
+		err := v.readShard(ctx, k, shard, func(page []*store.Entry) error { return w.writePage(order, shard, page) })
 		if err != nil {
 			return err
 		}
