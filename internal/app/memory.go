@@ -51,7 +51,7 @@ func tuneGC(ctx context.Context) {
 		// A load has ended. The runtime would take minutes to give its headroom back.
 		if most = max(most, room); room < most/2 {
 			debug.FreeOSMemory()
-			most = room
+			most = 0 // room was computed from a live heap that may have included the load
 		}
 		before = total
 		select {

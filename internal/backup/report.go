@@ -125,7 +125,7 @@ func (n *notes) machines() {
 
 	for _, name := range n.backup.State.MachineGroups() {
 		g, _ := n.backup.State.Groups.Get(name)
-		n.add(fmt.Sprintf("terminate them at the provider if the old cluster is gone; then: paceline group update %s --min %d, and: paceline autoscaler resume %[1]s", name, g.MinSize),
+		n.add(fmt.Sprintf("terminate them at the provider if the old cluster is gone; then run `paceline group update %s --min %d` and `paceline autoscaler resume %[1]s`", name, g.MinSize),
 			"group %s is scaled to 0 and suspended, and its earlier machines are not managed by this cluster", name)
 	}
 }

@@ -52,6 +52,7 @@ var keyspaceView = view[fsm.Keyspace]{
 
 func keyspaceCommand(a *app) *cobra.Command {
 	r := resource[fsm.Keyspace]{app: a, kind: "keyspace", view: keyspaceView, names: []namer{keyspaceNames}, fields: keyspaceFields, preset: impliedRange}
+	r.flagGroups = keyspaceFlagGroups
 	create := r.create("paceline keyspace create orders\n" +
 		"paceline keyspace create cache --in-memory --replicas 1 --quota 512 --eviction allkeys-random\n" +
 		"paceline keyspace create accounts --shards 1 --database 1\n" +
@@ -379,4 +380,11 @@ func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by stri
 		return a.said("no response from %s; shards there are not included", strings.Join(load.Silent, ", "))
 	}
 	return a.said("total: %s, %s, %.1f requests/s", amount(load.Keys, "key"), amount(load.Bytes, "byte"), load.Requests)
+}
+
+var keyspaceFlagGroups = []FlagGroup{
+	{"Sharding", []string{"shards", "strategy", "splits", "numeric", "placement", "frozen"}},
+	{"Storage", []string{"replicas", "min-in-sync", "replication", "in-memory", "quota", "eviction", "database"}},
+	{"Owner", []string{"owners", "release-timeout"}},
+	{"Request", []string{"file", "if-revision", "idempotency-key"}},
 }

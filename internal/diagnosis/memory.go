@@ -1,6 +1,9 @@
 package diagnosis
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // quotaLowPercent is the share of a quota from which status warns.
 const quotaLowPercent = 80
@@ -8,7 +11,7 @@ const quotaLowPercent = 80
 const memoryRemedy = "delete keys, add nodes, or restart node NODE with more memory or a higher --store-memory; `paceline keyspace status NAME` shows what a keyspace takes"
 
 func (k *keyspace) quotaHint() string {
-	return "delete keys, or raise the quota: paceline keyspace update " + k.Name + " --quota MiB"
+	return fmt.Sprintf("delete keys, or raise the quota: paceline keyspace update %s --quota %d", k.Name, 2*k.QuotaMiB)
 }
 
 // quotaPercent returns how much of its quota a keyspace uses; 0 if it has none.

@@ -85,7 +85,7 @@ func (e *engine) refusal(s *shard, g growth) error {
 
 	if g.values > 0 && s.isAtQuota() {
 		return fsm.Errorf(fsm.OutOfMemory, "keyspace", s.keyspace.Name, "has reached its quota of %d MiB", s.keyspace.QuotaMiB).
-			WithHint("delete keys, or raise the quota with `paceline keyspace update %s --quota MiB`", s.keyspace.Name)
+			WithHint("delete keys, or raise the quota, as with `paceline keyspace update %s --quota %d`", s.keyspace.Name, 2*s.keyspace.QuotaMiB)
 	}
 
 	percent := int64(100)
