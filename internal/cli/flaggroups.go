@@ -102,6 +102,13 @@ var policyFlagGroups = []FlagGroup{
 	generalFlags,
 }
 
+var keyspaceFlagGroups = []FlagGroup{
+	{"Sharding", []string{"shards", "strategy", "splits", "numeric", "placement", "frozen"}},
+	{"Storage", []string{"replicas", "min-in-sync", "replication", "in-memory", "quota", "eviction", "database"}},
+	{"Owner", []string{"owners", "release-timeout"}},
+	generalFlags,
+}
+
 // backtestFlagGroups are those of backtest and of group advise.
 var backtestFlagGroups = []FlagGroup{
 	{"Scenario", []string{"with", "change", "compare", "peer-target", "above"}},

@@ -381,10 +381,3 @@ func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by stri
 	}
 	return a.said("total: %s, %s, %.1f requests/s", amount(load.Keys, "key"), amount(load.Bytes, "byte"), load.Requests)
 }
-
-var keyspaceFlagGroups = []FlagGroup{
-	{"Sharding", []string{"shards", "strategy", "splits", "numeric", "placement", "frozen"}},
-	{"Storage", []string{"replicas", "min-in-sync", "replication", "in-memory", "quota", "eviction", "database"}},
-	{"Owner", []string{"owners", "release-timeout"}},
-	{"Request", []string{"file", "if-revision", "idempotency-key"}},
-}
