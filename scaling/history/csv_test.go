@@ -36,17 +36,16 @@ func TestBadCSV(t *testing.T) {
 	const head = "t_seconds,x\n0,1\n"
 	for text, want := range map[string]string{
 		"":                             "at least 2 rows",
-		"date,x\n":                     "the first column is",
-		"time,peak(x)\n":               `unknown column "peak(x)"`,
-		"time,x,x\n":                   "appears twice",
+		"day,x\n1,2\n":                 "no column of times",
+		"t_seconds,peak(x)\n0,1\n":     `needs a column "x"`,
+		"t_seconds,x,x\n0,1,1\n":       "appears twice",
 		"time,x\ntoday,1\n":            "is not a time",
-		head + "5,1\n15,1\n":           "line 4: it is 10s after",
-		head + "5,1\n3,1\n":            "sort the rows",
+		head + "5,1\n5,2\n":            "line 4: it has the same time as line 3",
 		head + "7200,1\n":              "at most 1h",
-		head + "5,NaN\n":               "is not a number",
+		head + "5,many\n":              "is not a number",
 		head + "5,-1\n":                "is not a number",
-		head + "5,1,2\n":               "line 3: wrong number of fields",
-		strings.Repeat(",", 1e5):       "a line longer than",
+		head + "5,1,2\n":               "line 3: \"2\" is in column 3",
+		strings.Repeat(",", 1e5):       "the line is longer",
 		strings.Repeat("\"\n\",", 1e4): "the CSV file",
 	} {
 		refused(strings.NewReader(text), want)

@@ -136,3 +136,8 @@ func usageOf(state *fsm.State, g *fsm.Group) cell {
 	}
 	return cell{samples: 1, total: float32(instances), mean: float32(cost)}
 }
+
+// maxValue is the highest load that is recorded.
+const maxValue = 1e30
+
+func isLoad(v float64) bool { return v >= 0 && v <= maxValue }

@@ -1,0 +1,5 @@
+//go:build !race
+
+package loadcsv_test
+
+const raceFactor = 1
