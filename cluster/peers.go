@@ -78,6 +78,9 @@ func (p *peers) CallFiles(ctx context.Context, node, method string, req []byte) 
 	return p.callOn(ctx, node, peer.Files, method, req)
 }
 
+// Disconnected reports whether this node has lost all its connections for calls to another. It sends nothing.
+func (p *peers) Disconnected(node string) bool { return p.port.Disconnected(node) }
+
 func (p *peers) callOn(ctx context.Context, node string, lane peer.Lane, method string, req []byte) ([]byte, error) {
 	ctx, cancel := withDeadline(ctx, p.cfg.Timing.PeerTimeout)
 	defer cancel()

@@ -333,6 +333,16 @@ func HasRun(dir string) (has, closed bool) {
 	return has, id.Closed
 }
 
+// NameOf returns the name of the node that a data directory belongs to, or "" if it has none.
+func NameOf(dir string) string {
+	var id identity
+	b, err := os.ReadFile(filepath.Join(dir, fileIdentity))
+	if err != nil || json.Unmarshal(b, &id) != nil {
+		return ""
+	}
+	return id.Name
+}
+
 // loadIdentity reads and checks the identity of a data directory.
 func loadIdentity(s Storage, dir, name string) (identity, error) {
 	id := identity{Format: dirFormatFirst, Name: name}

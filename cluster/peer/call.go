@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -61,6 +62,32 @@ type laneConn struct {
 	busy chan struct{} // a lock that respects a context
 	cur  *caller
 	addr string
+	// last is the newest stream, also after its end, for those without the lock.
+	last atomic.Pointer[frameConn]
+}
+
+// Disconnected reports whether this node had streams of calls to another, and all of them have ended, as they do
+// at once when its process dies. It dials nothing: the next call finds out whether the node is back.
+func (p *Port) Disconnected(node string) bool {
+	hadStream := false
+	for lane := range Files + 1 {
+		found, has := p.lanes.Load(laneKey{node, lane})
+		if !has {
+			continue
+		}
+		f := found.(*laneConn).last.Load()
+		if f == nil {
+			continue
+		}
+
+		select {
+		case <-f.done:
+			hadStream = true
+		default:
+			return false
+		}
+	}
+	return hadStream
 }
 
 // caller returns a live stream to a node.
@@ -100,6 +127,7 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "", "", "the node is shutting down"))
 	}
 	l.cur, l.addr = cur, addr
+	l.last.Store(cur.f)
 	return cur, nil
 }
 

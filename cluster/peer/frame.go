@@ -39,7 +39,7 @@ func (f *frameConn) close() {
 	})
 }
 
-// send queues a frame that begins with 4 spare bytes for its length.
+// send queues a frame that begins with 4 spare bytes for its length, and takes it over.
 func (f *frameConn) send(frame []byte, stop <-chan struct{}) error {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	select {
@@ -62,6 +62,7 @@ func (f *frameConn) writeLoop() {
 			if _, err := w.Write(frame); err != nil {
 				return
 			}
+			recycleFrame(frame)
 		case <-f.done:
 			return
 		}
@@ -112,11 +113,35 @@ func (f *frameConn) readBody(r *bufio.Reader, n int) ([]byte, error) {
 		return nil, err
 	}
 	var b bytes.Buffer
-	b.Grow(min(n, 4*r.Size()))
+	b.Grow(min(n, 4*r.Size()) + bytes.MinRead) // with less to spare, the last read would double the buffer
 	if _, err := io.CopyN(&b, r, int64(n)); err != nil {
 		return nil, err
 	}
 	return b.Bytes(), f.conn.SetReadDeadline(time.Time{})
+}
+
+// Frames from minPooledFrame to pooledFrame bytes are built in recycled buffers. A bulk copy would
+// otherwise leave all that it sends to the garbage collector, which delays requests.
+const (
+	minPooledFrame = 96 << 10
+	pooledFrame    = 384 << 10
+)
+
+var framePool = sync.Pool{New: func() any { return new([pooledFrame]byte) }}
+
+// newFrame returns the 4 spare bytes of a frame, with capacity for size more.
+func newFrame(size int) []byte {
+	if size < minPooledFrame || 4+size > pooledFrame {
+		return make([]byte, 4, 4+size)
+	}
+	return framePool.Get().(*[pooledFrame]byte)[:4]
+}
+
+// recycleFrame takes back a frame that was written.
+func recycleFrame(frame []byte) {
+	if cap(frame) == pooledFrame {
+		framePool.Put((*[pooledFrame]byte)(frame[:pooledFrame]))
+	}
 }
 
 // The status of a reply.
@@ -129,7 +154,7 @@ const (
 // A request is id u64, method (u8 length), payload; a reply is id u64, status,
 // payload.
 func requestFrame(id uint64, method string, payload []byte) []byte {
-	b := make([]byte, 4, 4+8+1+len(method)+len(payload))
+	b := newFrame(8 + 1 + len(method) + len(payload))
 	b = binary.BigEndian.AppendUint64(b, id)
 	b = append(b, byte(len(method)))
 	b = append(b, method...)
@@ -137,7 +162,7 @@ func requestFrame(id uint64, method string, payload []byte) []byte {
 }
 
 func replyFrame(id uint64, status byte, payload []byte) []byte {
-	b := make([]byte, 4, 4+8+1+len(payload))
+	b := newFrame(8 + 1 + len(payload))
 	b = binary.BigEndian.AppendUint64(b, id)
 	b = append(b, status)
 	return append(b, payload...)

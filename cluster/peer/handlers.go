@@ -61,6 +61,7 @@ func (p *Port) serveCalls(s *Stream) {
 	ctx, cancel := context.WithCancel(WithCaller(p.ctx, s.Peer))
 	var wg sync.WaitGroup
 	wg.Go(f.writeLoop)
+	handlers := newWorkers(f.done)
 	places := make(chan struct{}, maxConnCalls)
 	f.readLoop(func(frame []byte) error {
 		id, method, req, err := splitRequest(frame)
@@ -73,7 +74,7 @@ func (p *Port) serveCalls(s *Stream) {
 			return errConnLost
 		}
 		f.calls.Add(1)
-		wg.Go(func() {
+		handlers.run(func() {
 			defer func() { <-places }()
 			defer f.calls.Add(-1)
 			resp, err := p.run(ctx, method, req)
@@ -89,6 +90,7 @@ func (p *Port) serveCalls(s *Stream) {
 		return nil
 	})
 	cancel()
+	handlers.wg.Wait()
 	wg.Wait()
 }
 
