@@ -123,11 +123,13 @@ func (p *placement) take(target []string) {
 
 // zones counts the zones of hosts. One without a zone is a zone of its own.
 func zones(on []*host) int {
-	seen := map[string]bool{}
-	for _, h := range on {
-		seen[cmp.Or(h.zone, "node "+h.name)] = true
+	count := 0
+	for n, h := range on {
+		if h.zone == "" || !slices.ContainsFunc(on[:n], func(o *host) bool { return o.zone == h.zone }) {
+			count++
+		}
 	}
-	return len(seen)
+	return count
 }
 
 // fill gives each shard the replicas that it lacks, on the nodes that have the fewest.
@@ -188,12 +190,13 @@ func (p *placement) even() {
 // the host does not lead.
 func (p *placement) move(from, to *host) bool {
 	best := -1
+	var next []*host
 	for n, on := range p.shards {
 		at := slices.Index(on, from)
 		if at < 0 || slices.Contains(on, to) || !p.fits(to, n, rebalancePercent) {
 			continue
 		}
-		next := slices.Clone(on)
+		next = append(next[:0], on...)
 		next[at] = to
 		if zones(next) < zones(on) {
 			continue

@@ -19,37 +19,55 @@ const (
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
 	gcPercentMax  = 1000
-	gcBaseHeap    = 4 << 20 // the runtime scales this by GOGC, and never collects a smaller heap
+	gcBaseHeap    = 4 << 20  // the runtime scales this by GOGC, and never collects a smaller heap
+	gcLargeHeap   = 64 << 20 // bytes
+	gcQuietRate   = 2 << 20  // bytes allocated in a second
 	gcEvery       = time.Second
 	liveHeap      = "/gc/heap/live:bytes"
 	allocated     = "/gc/heap/allocs:bytes"
+	collections   = "/gc/cycles/total:gc-cycles"
 )
 
 // tuneGC keeps the collector's pace fitting until ctx ends. A GOGC in the
 // environment is left alone.
-func tuneGC(ctx context.Context) {
+//
+// While isCopying reports that shards are being copied to other nodes, a large heap may double, so that
+// the copies cause no extra collections. That lasts until the next one: all nodes end a move together,
+// and would otherwise collect at the same moment.
+func tuneGC(ctx context.Context, isCopying func() bool) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	tick := time.NewTicker(gcEvery)
 	defer tick.Stop()
-	samples := []metrics.Sample{{Name: liveHeap}, {Name: allocated}}
+	samples := []metrics.Sample{{Name: liveHeap}, {Name: allocated}, {Name: collections}}
 	metrics.Read(samples)
 	before := samples[1].Value.Uint64() // what the program's initialization has allocated is no load
 
-	var most uint64 // the largest headroom since memory was given back
+	var most uint64         // the largest headroom since memory was given back
+	var relaxedUntil uint64 // a number of collections
 	last := 0
 	for {
 		metrics.Read(samples)
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
 		room := headroom(live, total-before)
+
+		cycles := samples[2].Value.Uint64()
+		if isCopying() {
+			relaxedUntil = cycles + 1
+		}
+		if cycles < relaxedUntil && wouldDelayRequests(live, total-before) {
+			room = live
+		}
+
 		// Small changes are not worth the pause that SetGCPercent takes.
 		if p := int(min(room*100/live, gcPercentMax)); p < last*3/4 || p > last*5/4 {
 			debug.SetGCPercent(p)
 			last = p
 		}
 		// A load has ended. The runtime would take minutes to give its headroom back.
-		if most = max(most, room); room < most/2 {
+		most = max(most, room)
+		if room < most/2 && !wouldDelayRequests(live, total-before) {
 			debug.FreeOSMemory()
 			most = 0 // room was computed from a live heap that may have included the load
 		}
@@ -61,6 +79,10 @@ func tuneGC(ctx context.Context) {
 		}
 	}
 }
+
+// wouldDelayRequests reports whether the heap is large and the node still busy. A forced collection
+// then stalls requests for hundreds of milliseconds, on all replicas at once when a copy ends.
+func wouldDelayRequests(live, rate uint64) bool { return live > gcLargeHeap && rate > gcQuietRate }
 
 // headroom returns by how many bytes a live heap may grow, given the bytes allocated
 // in the last second.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,11 +29,79 @@ func TestMemoryIsGivenBackAfterALoad(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			close(loaded)
 		})
-		app.TuneGC(ctx)
+		app.TuneGC(ctx, func() bool { return false })
 		<-loaded
 		runtime.ReadMemStats(&after)
 	})
 	if forced := after.NumForcedGC - before.NumForcedGC; forced != 1 || after.HeapReleased < before.HeapReleased+load/2 {
 		t.Errorf("%d forced collections; %d bytes were given back before them and %d after", forced, before.HeapReleased, after.HeapReleased)
 	}
+}
+
+func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	data := make([]byte, 80<<20)
+	defer runtime.KeepAlive(data)
+
+	synctest.Test(t, func(t *testing.T) {
+		runtime.GC()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go app.TuneGC(ctx, func() bool { return false })
+		<-time.After(time.Second / 2) // in virtual time
+
+		forcedAfter := func(mibPerSecond ...int) uint32 {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for _, mib := range mibPerSecond {
+				runtime.KeepAlive(make([]byte, mib<<20))
+				<-time.After(time.Second)
+			}
+			runtime.ReadMemStats(&after)
+			return after.NumForcedGC - before.NumForcedGC
+		}
+
+		if forced := forcedAfter(20, 4, 4); forced != 0 {
+			t.Errorf("%d forced collections while a lighter load went on", forced)
+		}
+		if forced := forcedAfter(0, 0); forced != 1 {
+			t.Errorf("%d forced collections at rest, want 1", forced)
+		}
+	})
+}
+
+func TestALargeHeapMayDoubleDuringCopies(t *testing.T) {
+	t.Setenv("GOGC", "")
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	data := make([]byte, 80<<20)
+	defer runtime.KeepAlive(data)
+
+	synctest.Test(t, func(t *testing.T) {
+		runtime.GC()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var isCopying atomic.Bool
+		go app.TuneGC(ctx, isCopying.Load)
+		<-time.After(time.Second / 2) // in virtual time
+
+		expect := func(when string, wantDoubles bool) {
+			runtime.KeepAlive(make([]byte, 3<<20))
+			<-time.After(time.Second)
+
+			percent := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+			metrics.Read(percent)
+			if got := percent[0].Value.Uint64(); (got == 100) != wantDoubles {
+				t.Errorf("%s, the heap may grow by %d %%", when, got)
+			}
+		}
+
+		expect("before the copies", false)
+		isCopying.Store(true)
+		expect("during the copies", true)
+		isCopying.Store(false)
+		expect("after the copies", true)
+		runtime.GC()
+		expect("after the next collection", false)
+	})
 }

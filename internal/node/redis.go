@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/secureport"
+	"github.com/pacelinehq/paceline/internal/socket"
 	"github.com/pacelinehq/paceline/sharding/resp"
 )
 
@@ -29,7 +30,7 @@ func (n *Node) newRedis() error {
 	n.broker = resp.NewBroker(n.cfg.Name, n.cluster, n.reg)
 	cfg := resp.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Commands: n.commands, Broker: n.broker, Authorize: n.authorizeRedis,
-		Direct: n.remote.redis.Of, Logger: n.log, Registerer: n.reg,
+		Direct: n.remote.redis.Of, Disconnected: n.cluster.Disconnected, Logger: n.log, Registerer: n.reg,
 	}
 	for _, port := range []struct {
 		flag      string
@@ -39,7 +40,7 @@ func (n *Node) newRedis() error {
 		if *port.addr == config.Off {
 			continue
 		}
-		l, err := net.Listen("tcp", *port.addr)
+		l, err := socket.Listen(*port.addr)
 		if err != nil && n.cfg.IsImplicit(port.flag) {
 			n.log.Warn("Redis listener disabled: cannot listen on its default address; set another with the flag", "flag", "--"+port.flag, "error", err)
 			*port.addr = config.Off

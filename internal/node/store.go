@@ -76,3 +76,6 @@ func (n *Node) Keys() httpapi.Keys {
 	}
 	return n.store
 }
+
+// IsCopyingShards reports whether the node is sending copies of shards to others.
+func (n *Node) IsCopyingShards() bool { return n.store != nil && n.store.IsCopying() }

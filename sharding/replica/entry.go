@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // Number is that of an entry: the epoch in which it was written, and a count. So a new leader's
@@ -40,6 +41,9 @@ func (e *Entry) Live(now int64) bool { return e != nil && !e.Deleted && (e.At ==
 // joinedBit marks the number of an entry that the next one belongs to. No number gets so high.
 const joinedBit = 1 << 63
 
+// usualHeader is about how many bytes an encoded entry has beside its key and value.
+const usualHeader = 16
+
 func appendEntry(b []byte, e *Entry) []byte {
 	number := uint64(e.Number)
 	if e.joined {
@@ -65,6 +69,12 @@ func (r *Reader) entry() *Entry {
 
 // AppendEntries appends a list. [Reader.Entries] takes it again.
 func AppendEntries(b []byte, list []*Entry) []byte {
+	size := 0
+	for _, e := range list {
+		size += usualHeader + len(e.Key) + len(e.Value)
+	}
+	b = slices.Grow(b, size) // append alone would copy a long list several times
+
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, e := range list {
 		b = appendEntry(b, e)

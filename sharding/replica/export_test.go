@@ -5,3 +5,16 @@ func (r *Replica) Forgot() Number { return r.table.forgot }
 
 // Known is the number up to which the replica knows everything to be committed.
 func (r *Replica) Known() Number { return r.table.known }
+
+// KeyTree is the index of a table.
+type KeyTree struct{ tree *keyTree }
+
+func NewKeyTree() KeyTree { return KeyTree{new(newKeyTree())} }
+
+func (t KeyTree) Get(key string) *Entry                       { return t.tree.get(key) }
+func (t KeyTree) Set(e *Entry) *Entry                         { return t.tree.set(e) }
+func (t KeyTree) Delete(key string) bool                      { return t.tree.delete(key) }
+func (t KeyTree) Copy() KeyTree                               { return KeyTree{new(t.tree.copy())} }
+func (t KeyTree) Ascend(from string, yield func(*Entry) bool) { t.tree.ascend(from, yield) }
+func (t KeyTree) Sample(pick func(int) int) *Entry            { return t.tree.sample(pick) }
+func (t KeyTree) Leaves() int                                 { return t.tree.leaves.Len() }

@@ -8,5 +8,5 @@ func (r *Replica) Freeze() Frozen { return Frozen{r.table.clone(r.table.known)} 
 
 // Scan yields the values from a key on, in order.
 func (f Frozen) Scan(from string, yield func(*Entry) bool) {
-	f.table.keys.Ascend(&Entry{Key: from}, func(e *Entry) bool { return e.Deleted || yield(e) })
+	f.table.keys.ascend(from, func(e *Entry) bool { return e.Deleted || yield(e) })
 }

@@ -57,23 +57,23 @@ func (r *Replica) ScanExpiring(yield func(*Entry) bool) {
 	r.table.deadlines.Scan(func(e *Entry) bool { return !e.Deleted && yield(e) })
 }
 
-// ScanAround yields each of the newest values once. It begins at a place that pick chooses from 0 to n-1, and wraps around.
+// ScanAround yields each of the newest values once. It begins at a place that pick chooses, by numbers from 0 to n-1, and wraps around.
 func (r *Replica) ScanAround(pick func(n int) int, yield func(*Entry) bool) {
-	keys := r.table.keys
-	if keys.Len() == 0 {
+	keys := &r.table.keys
+	first := keys.sample(pick)
+	if first == nil {
 		return
 	}
 
-	first, _ := keys.GetAt(pick(keys.Len()))
 	more := true
 	visit := func(e *Entry) bool {
 		more = e.Deleted || yield(e)
 		return more
 	}
 
-	keys.Ascend(first, visit)
+	keys.ascend(first.Key, visit)
 	if more {
-		keys.Scan(func(e *Entry) bool { return e != first && visit(e) })
+		keys.ascend("", func(e *Entry) bool { return e != first && visit(e) })
 	}
 }
 
@@ -116,7 +116,7 @@ func (t *table) forget(before int64, upTo Number, most int) int {
 	})
 
 	for _, e := range old {
-		t.keys.Delete(e)
+		t.keys.delete(e.Key)
 		t.count(e, -1)
 		t.forgot = max(t.forgot, e.Number)
 	}

@@ -290,7 +290,7 @@ func (r *Replica) Committed(key string) *Entry { return r.table.newest(key).upTo
 
 // Scan yields the committed values from a key on, in order.
 func (r *Replica) Scan(from string, yield func(*Entry) bool) {
-	r.table.keys.Ascend(&Entry{Key: from}, func(e *Entry) bool {
+	r.table.keys.ascend(from, func(e *Entry) bool {
 		if e = e.upTo(r.table.known); e == nil || e.Deleted {
 			return true
 		}

@@ -87,9 +87,9 @@ func (t *table) split(count int, part func(key string) int) []*table {
 		p.known, p.forgot, p.epoch, p.from = t.known, t.forgot, t.epoch, t.from
 		parts[n] = p
 	}
-	t.keys.Scan(func(e *Entry) bool {
+	t.keys.ascend("", func(e *Entry) bool {
 		p := parts[part(e.Key)]
-		p.keys.Load(e)
+		p.keys.set(e)
 		p.count(e, 1)
 		return true
 	})

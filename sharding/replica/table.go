@@ -8,12 +8,9 @@ import (
 
 // table has the keys of a shard, as one replica knows them.
 type table struct {
-	keys *btree.BTreeG[*Entry]
+	keys keyTree
 	// deadlines has the values that expire, and after them the tombstones, each in the order of their times.
 	deadlines *btree.BTreeG[*Entry]
-	// near is where the key is that was searched last: it is often the next one to be written.
-	near   btree.PathHint
-	wanted Entry // has the key of a search
 	// known is the number up to which everything is committed, and is here.
 	known Number
 	// logged is the highest known that a replay of the journal arrives at.
@@ -36,9 +33,7 @@ type table struct {
 }
 
 func newTable() *table {
-	less := func(a, b *Entry) bool { return a.Key < b.Key }
-	options := btree.Options{NoLocks: true}
-	return &table{keys: btree.NewBTreeGOptions(less, options), deadlines: btree.NewBTreeGOptions(byDeadline, options)}
+	return &table{keys: newKeyTree(), deadlines: btree.NewBTreeGOptions(byDeadline, btree.Options{NoLocks: true})}
 }
 
 // high is the highest number that the table has seen.
@@ -51,12 +46,7 @@ func (t *table) high() Number {
 }
 
 // newest returns the newest entry of a key, committed or not; nil if there is none.
-func (t *table) newest(key string) *Entry {
-	t.wanted.Key, t.near = key, btree.PathHint{}
-	e, _ := t.keys.GetHint(&t.wanted, &t.near)
-	t.wanted.Key = ""
-	return e
-}
+func (t *table) newest(key string) *Entry { return t.keys.get(key) }
 
 // upTo returns the newest entry of the key that is not above a number.
 func (e *Entry) upTo(n Number) *Entry {
@@ -78,8 +68,8 @@ func (t *table) put(e *Entry) {
 }
 
 func (t *table) set(e *Entry) (old *Entry) {
-	old, had := t.keys.SetHint(e, &t.near)
-	if had {
+	old = t.keys.set(e)
+	if old != nil {
 		t.count(old, -1) // first, because both may have the same place in the index
 	}
 	t.count(e, 1)
@@ -120,7 +110,7 @@ func (t *table) undo(to Number) {
 		t.pending -= e.size()
 		if e.prev != nil {
 			t.set(e.prev)
-		} else if _, had := t.keys.Delete(e); had {
+		} else if t.keys.delete(e.Key) {
 			t.count(e, -1)
 		}
 	}
@@ -172,7 +162,7 @@ func (t *table) trim(to Number, most int) {
 // before one of the two changes.
 func (t *table) clone(to Number) *table {
 	c := *t
-	c.keys, c.recent = t.keys.Copy(), slices.Clip(t.recent)
+	c.keys, c.recent = t.keys.copy(), slices.Clip(t.recent)
 	c.deadlines = t.deadlines.Copy()
 	c.undo(to)
 	c.recent, c.recentBytes, c.pending, c.from = nil, 0, 0, to
@@ -182,8 +172,12 @@ func (t *table) clone(to Number) *table {
 // walk returns the next entries above a number in the order of their keys, beginning behind
 // a key, and whether there are more.
 func (t *table) walk(behind string, above Number, most Limits) (list []*Entry, more bool) {
+	if above >= t.high() { // as for most followers of a new leader
+		return nil, false
+	}
+
 	bytes := 0
-	t.keys.Ascend(&Entry{Key: behind}, func(e *Entry) bool {
+	t.keys.ascend(behind, func(e *Entry) bool {
 		if e.Key == behind || e.Number <= above {
 			return true
 		}

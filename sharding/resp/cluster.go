@@ -38,7 +38,7 @@ func (c *client) layout(ctx context.Context, k *fsm.Keyspace) (list []*slots) {
 		node := st.NodeWith(row.Leader)
 		address, known := addresses[node]
 		if !known && node != "" {
-			address = c.s.cfg.Direct(ctx, node)
+			address = c.s.direct(ctx, st, node)
 			addresses[node] = address
 		}
 		if address == "" {
@@ -179,7 +179,7 @@ func (c *client) redirect(ctx context.Context, k *fsm.Keyspace, keys [][]byte, s
 		}
 		node = leader
 	}
-	address := c.s.cfg.Direct(ctx, node)
+	address := c.redirectAddress(ctx, st, node)
 	if address == "" {
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/tidwall/redcon"
 
@@ -37,6 +38,14 @@ type exec struct {
 	named map[string]bool // the keys of a script
 }
 
+// execs spares each command an allocation.
+var execs = sync.Pool{New: func() any { return new(exec) }}
+
+func (x *exec) release() {
+	*x = exec{}
+	execs.Put(x)
+}
+
 // commands has the table by name. It is never changed.
 var commands = func() map[string]*command {
 	byName := map[string]*command{}
@@ -56,7 +65,10 @@ func NewCommands() *Commands { return &Commands{newScripts()} }
 
 // Apply implements [store.Commands].
 func (c *Commands) Apply(tx *store.Tx, text string) []byte {
-	x := &exec{Tx: tx}
+	x := execs.Get().(*exec)
+	defer x.release()
+
+	x.Tx = tx
 	x.args = x.few[:0]
 	for rest := text; len(rest) > 0; {
 		size, n := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))

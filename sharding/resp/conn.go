@@ -207,6 +207,9 @@ func clientInfo(c *client, _ context.Context, args [][]byte) {
 		c.out = redcon.AppendInt(c.out, c.id)
 	case sub == "info" || sub == "list":
 		c.verbatim(fmt.Sprintf("id=%d name=%s db=%d user=%s resp=%d\n", c.id, c.name, c.database, c.home, c.protocol()))
+	case sub == "setinfo" && len(args) == 4 && strings.EqualFold(string(args[2]), "lib-name"):
+		c.isGoRedis = bytes.HasPrefix(args[3], []byte(goRedis))
+		c.out = redcon.AppendOK(c.out)
 	case sub == "setinfo" || sub == "no-evict" || sub == "no-touch":
 		c.out = redcon.AppendOK(c.out)
 	default:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tidwall/redcon"
 
@@ -51,6 +52,7 @@ func execTransaction(c *client, ctx context.Context, _ [][]byte) {
 	// go-redis repeats MULTI … EXEC after CLUSTERDOWN, but not the WATCH before it.
 	if w != nil {
 		c.replaceClusterDown(start, "EXECABORT Transaction discarded because of:")
+		c.watchEnded = time.Now()
 	}
 }
 

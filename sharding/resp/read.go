@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -18,6 +19,9 @@ const (
 	maxGreeting = 16 << 10
 	// idleBuffer is what a connection without a request keeps.
 	idleBuffer = 4 << 10
+	// idleArguments is for how many arguments it keeps memory, and usualArguments how many most commands have at most.
+	idleArguments  = 128
+	usualArguments = 8
 )
 
 // errProtocol is a request that is none.
@@ -35,15 +39,20 @@ type reader struct {
 	have int // bytes of buf that are read
 	// large is held from when a command turns out to be large until it has been answered.
 	large reservation
+
+	// list and args are the memory for what commands returns.
+	list [][][]byte
+	args [][]byte
 }
 
 // commands returns those that have arrived, at least one. They are valid until the next call.
-func (r *reader) commands() (list [][][]byte, err error) {
+func (r *reader) commands() ([][][]byte, error) {
+	r.forgetCommands()
 	for {
 		rest := r.buf[r.done:r.have]
 		for len(rest) > 0 {
-			args, size, err := parseCommand(rest)
-			if err != nil && len(list) > 0 {
+			args, size, err := r.parse(rest)
+			if err != nil && len(r.list) > 0 {
 				break // the commands before it are answered first
 			}
 			if err != nil {
@@ -53,12 +62,12 @@ func (r *reader) commands() (list [][][]byte, err error) {
 				break
 			}
 			if len(args) > 0 {
-				list = append(list, args)
+				r.list = append(r.list, args)
 			}
 			rest = rest[size:]
 		}
-		if r.done = r.have - len(rest); len(list) > 0 {
-			return list, nil
+		if r.done = r.have - len(rest); len(r.list) > 0 {
+			return r.list, nil
 		}
 		if len(rest) == 0 && len(r.buf) > idleBuffer {
 			r.buf = nil
@@ -79,8 +88,38 @@ func (r *reader) commands() (list [][][]byte, err error) {
 	}
 }
 
+// forgetCommands makes the memory of the last commands free for the next. It must not keep a large buffer alive.
+func (r *reader) forgetCommands() {
+	clear(r.list)
+	clear(r.args)
+	r.list, r.args = r.list[:0], r.args[:0]
+	if cap(r.list) > idleArguments {
+		r.list = nil
+	}
+}
+
+// parse is parseCommand into the reader's memory for arguments, as far as that goes.
+func (r *reader) parse(b []byte) (args [][]byte, size int, err error) {
+	used := len(r.args)
+	if cap(r.args)-used < usualArguments {
+		r.args = make([][]byte, 0, min(max(usualArguments, 2*cap(r.args)), idleArguments))
+		used = 0
+	}
+
+	spare := r.args[used:cap(r.args)]
+	args, size, err = parseCommand(b, spare[:0])
+	if size == 0 || len(args) > len(spare) {
+		clear(spare)
+		return args, size, err
+	}
+
+	r.args = r.args[:used+len(args)]
+	return slices.Clip(args), size, err
+}
+
 // parseCommand returns the arguments of the first command, and how many bytes it has: 0 if they are not all there.
-func parseCommand(b []byte) (args [][]byte, size int, err error) {
+// It uses the capacity of spare for them.
+func parseCommand(b []byte, spare [][]byte) (args [][]byte, size int, err error) {
 	if b[0] != '*' {
 		end := bytes.IndexByte(b, '\n')
 		if end < 0 && len(b) > maxInline {
@@ -93,7 +132,7 @@ func parseCommand(b []byte) (args [][]byte, size int, err error) {
 	if err != nil || size == 0 {
 		return nil, 0, err
 	}
-	args = make([][]byte, 0, min(max(count, 0), 8))
+	args = spare
 	for range count {
 		if size == len(b) {
 			return nil, 0, nil

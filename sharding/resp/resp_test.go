@@ -61,6 +61,7 @@ type ports struct {
 	metrics        *prometheus.Registry
 	view           *view
 	revoked        atomic.Bool // no token is valid any more
+	disconnected   atomic.Bool // from all other nodes
 }
 
 const token = "a-token-of-an-operator"
@@ -112,7 +113,8 @@ func inCluster(t *testing.T, test func(t *testing.T, p *ports)) {
 		defer broker.Close()
 		cfg := resp.Config{
 			Broker: broker, Node: "n1", Cluster: p.view, Store: p.faults, Commands: commands, Logger: slog.New(slog.DiscardHandler),
-			Direct: func(context.Context, string) string { return "10.0.0.1:7706" },
+			Direct:       func(context.Context, string) string { return "10.0.0.1:7706" },
+			Disconnected: func(string) bool { return p.disconnected.Load() },
 		}
 		ended := make(chan error, 2)
 		serve := func(l *pipes) {

@@ -51,6 +51,8 @@ type Config struct {
 	Authorize func(ctx context.Context, conn net.Conn, token string) (*fsm.Token, error)
 	// Direct returns where the server of a node is that answers for its own shards only; "" if that is not known.
 	Direct func(ctx context.Context, node string) string
+	// Disconnected reports whether this node has lost its connections to another. It may be nil.
+	Disconnected func(node string) bool
 	// Redirects makes this such a server: for the keys of others it names the node that has them.
 	Redirects  bool
 	Logger     *slog.Logger
@@ -64,6 +66,7 @@ type Server struct {
 	seen    *prometheus.CounterVec
 	clients atomic.Int64 // also their names
 	started time.Time
+	losses  losses
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{}
@@ -161,6 +164,8 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 	defer in.large.end()
 	_ = c.check(ctx, "")
 	defer c.endSubscriptions()
+	limit := deadline{parent: context.WithoutCancel(ctx)}
+	defer limit.stop()
 
 	for !c.ends && ctx.Err() == nil {
 		if in.most = maxGreeting; c.rights != nil {
@@ -181,8 +186,12 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 			}
 			return err
 		}
-		c.serve(context.WithoutCancel(ctx), list)
+		c.isSingle = len(list) == 1 && in.done == in.have
+		c.serve(limit.next(), list)
 		c.preventReplay(list, in.done < in.have)
+		if in.done == in.have { // as far as one can tell, the pipeline has ended
+			c.redirectedTo = c.redirectedTo[:0]
+		}
 		if err := c.send(); err != nil {
 			return err
 		}
@@ -229,6 +238,13 @@ type client struct {
 	database        int    // the number by which keyspace was selected
 	isSelectRefused bool
 
+	isGoRedis bool
+	isSingle  bool      // the command came alone, not in a pipeline
+	knownLoss time.Time // the latest loss of a node after which it was prompted to reload its map
+
+	watchEnded   time.Time // the last EXEC after a WATCH
+	redirectedTo []string  // the nodes that the responses to this pipeline have named
+
 	resp3      bool
 	translated int // bytes of out that are in the connection's protocol
 
@@ -240,16 +256,12 @@ type client struct {
 	receipts    []*receipt  // of the PUBLISH commands before the batch that have no response yet
 	unconfirmed int         // bytes of their messages
 
+	counted *command // the last one with keys
+	counter prometheus.Counter
+
 	batch  []store.Command // to be carried out together
 	parts  []part          // what their answers belong to
 	shards []int           // room for those of a command
-}
-
-// part is a command of the client that waits for the answers of a part of the batch.
-type part struct {
-	commands int
-	merge    func(b []byte, answers [][]byte) []byte // nil for a single answer
-	writes   bool                                    // of one with several answers
 }
 
 func (c *client) fail(format string, a ...any) {
@@ -269,8 +281,6 @@ func (c *client) refuse(ctx context.Context, format string, a ...any) {
 
 // serve answers the commands of a pipeline, in their order.
 func (c *client) serve(ctx context.Context, list [][][]byte) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	c.unsure = nil
 	if c.rights != nil && time.Since(c.checked) >= recheck {
 		if err := c.check(ctx, c.token); err != nil && fsm.KindOf(err) != fsm.Unauthorized {
@@ -341,9 +351,18 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 			c.reviewSubscriber()
 		}
 	default:
-		c.s.seen.WithLabelValues(cmd.name).Inc()
+		c.count(cmd)
 		c.add(ctx, cmd, args)
 	}
+}
+
+// count adds a command to the metric. Finding its counter takes longer than a comparison with the last command.
+func (c *client) count(cmd *command) {
+	if cmd != c.counted {
+		c.counted = cmd
+		c.counter = c.s.seen.WithLabelValues(cmd.name)
+	}
+	c.counter.Inc()
 }
 
 // check looks at the client's token. If nobody can tell whether it is good, the client
@@ -392,130 +411,4 @@ func quoted(args [][]byte) (s string) {
 		s += fmt.Sprintf("'%s' ", shorten(a))
 	}
 	return s
-}
-
-// add takes a command into the batch.
-func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
-	k := c.row(ctx)
-	if k == nil {
-		return
-	}
-	keys, ok := c.keysOf(ctx, cmd, args)
-	if !ok {
-		return
-	}
-	shards, err := shardsOf(c.shards[:0], k, keys)
-	if c.shards = shards; err != nil {
-		c.flush(ctx)
-		c.out = appendProblem(c.out, err)
-		return
-	}
-	if c.s.cfg.Redirects && !c.holdsBatch && len(keys) > 0 && c.redirect(ctx, k, keys, shards) {
-		return
-	}
-	if isScript(cmd.name) {
-		c.s.cfg.Commands.scripts.remember(args[1])
-	}
-	if cmd.merge == nil {
-		for _, shard := range shards {
-			if shard != shards[0] {
-				c.refuse(ctx, "CROSSSLOT Keys in request don't hash to the same slot")
-				return
-			}
-		}
-		one := store.Command{Keyspace: k.ID, Shards: sameShards(k, keys, 1), Text: encode(cmd.name, args[1:]...), Reads: cmd.reads}
-		if len(keys) > 0 { // a script may have none, and runs in any shard
-			one.Key = string(keys[0])
-		}
-		c.batch = append(c.batch, one)
-		c.parts = append(c.parts, part{commands: 1})
-		return
-	}
-	c.split(k, cmd, args, shards)
-}
-
-// split makes a command for each shard of the keys.
-func (c *client) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []int) {
-	var order []int
-	places := map[int][]int{} // of the keys, by shard
-	for i, shard := range shards {
-		if places[shard] == nil {
-			order = append(order, shard)
-		}
-		places[shard] = append(places[shard], i)
-	}
-	for _, shard := range order {
-		var own [][]byte
-		for _, i := range places[shard] {
-			own = append(own, args[1+i*cmd.step:1+(i+1)*cmd.step]...)
-		}
-		c.batch = append(c.batch, store.Command{Keyspace: k.ID, Shards: sameShards(k, own, cmd.step), Key: string(own[0]), Text: encode(cmd.name, own...), Reads: cmd.reads})
-	}
-	merge := cmd.merge
-	if cmd.name == "mget" {
-		merge = func(b []byte, answers [][]byte) []byte { return inOrder(b, answers, order, places, len(shards)) }
-	}
-	c.parts = append(c.parts, part{commands: len(order), merge: merge, writes: !cmd.reads})
-}
-
-// inOrder joins the lists of several shards in the order in which the client has named the keys.
-func inOrder(b []byte, answers [][]byte, order []int, places map[int][]int, count int) []byte {
-	values := make([][]byte, count)
-	for n, shard := range order {
-		_, list := redcon.ReadNextRESP(answers[n])
-		at := 0
-		list.ForEach(func(v redcon.RESP) bool {
-			values[places[shard][at]] = v.Raw
-			at++
-			return true
-		})
-	}
-	b = redcon.AppendArray(b, count)
-	for _, v := range values {
-		b = append(b, v...)
-	}
-	return b
-}
-
-// flush has the batch carried out, and answers its commands.
-func (c *client) flush(ctx context.Context) {
-	if c.receipts != nil {
-		c.reportReceivers()
-	}
-	if len(c.batch) == 0 || c.holdsBatch {
-		return
-	}
-	answers := c.s.cfg.Store.Do(ctx, c.keyspace, c.batch...)
-	for _, p := range c.parts {
-		c.respond(p, answers[:p.commands])
-		answers = answers[p.commands:]
-	}
-	clear(c.batch) // or an idle connection keeps its last values
-	c.batch, c.parts = c.batch[:0], c.parts[:0]
-}
-
-// respond makes the response to a command from the answers of its shards.
-func (c *client) respond(p part, answers []store.Answer) {
-	if p.merge == nil {
-		c.answer(answers[0])
-		return
-	}
-	if failure, found := gravestFailure(answers); found {
-		c.reportFailure(failure, p.writes && slices.ContainsFunc(answers, hasSucceeded))
-		return
-	}
-
-	texts := make([][]byte, len(answers))
-	for i, a := range answers {
-		texts[i] = a.Text
-	}
-	c.out = p.merge(c.out, texts)
-}
-
-func (c *client) answer(a store.Answer) {
-	if a.Err != nil {
-		c.out = appendProblem(c.out, a.Err)
-	} else {
-		c.out = append(c.out, a.Text...)
-	}
 }

@@ -26,7 +26,7 @@ func (e *engine) admit(s *shard, b *begun) {
 		return
 	}
 
-	growth := s.growth(b.tx)
+	growth := s.growth(&b.tx)
 	err := e.refusal(s, growth)
 	if err != nil {
 		b.reply = reply{err: err}

@@ -13,7 +13,7 @@ func (s *Store) PutBinary(ctx context.Context, keyspace, key string, value []byt
 		return Value{}, fsm.Errorf(fsm.TooLarge, "", "", "the value is %d bytes long; at most %d are allowed", len(value), MaxValue)
 	}
 
-	out := s.send(ctx, keyspace, &request{op: opPut, key: key, value: string(value), ttl: ttl, condition: condition})[0]
+	out := s.sendOne(ctx, keyspace, &request{op: opPut, key: key, value: string(value), ttl: ttl, condition: condition})
 	if out.err != nil || len(out.entries) == 0 {
 		return Value{}, out.err
 	}

@@ -95,11 +95,13 @@ type engine struct {
 	bans   map[uint64]banned   // stores that were too slow
 	fresh  fresh
 	space  diskSpace
+	moves  movePacer
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
 	// confirmed is when this store has seen the cluster's newest state, in Unix time.
 	confirmed atomic.Int64
+	copied    atomic.Int64 // see [Store.IsCopying]; in Unix time
 	ctx       context.Context
 	wg        async.Group
 }

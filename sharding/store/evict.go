@@ -15,6 +15,8 @@ const (
 	evictPercent = 90
 	// evictionWait is how long a write at the limit waits for eviction.
 	evictionWait = time.Second
+	// evictionTries is how often a write is tried if eviction could avert its refusal.
+	evictionTries = 3
 )
 
 // eviction returns the policy of a shard's keyspace; "" for none.
@@ -104,22 +106,24 @@ func (v *eviction) evict(s *shard) (more bool) {
 	return d.isFull()
 }
 
-// awaitEviction lets a write wait while its shard has no capacity, and eviction is about to make some.
-func (e *engine) awaitEviction(ctx context.Context, s *shard) {
+// awaitEviction lets a write wait while its shard has no capacity, and eviction is about to make some. It reports
+// whether the time ran out.
+func (e *engine) awaitEviction(ctx context.Context, s *shard) (isLate bool) {
 	if !e.memory.evicts.Load() {
-		return
+		return false
 	}
 
 	for range evictionWait / heldPause {
 		if !e.evictionHelps(s) {
-			return
+			return false
 		}
 
 		wake(e.memory.wakePolls)
 		if !async.Sleep(ctx, heldPause) {
-			return
+			break
 		}
 	}
+	return true
 }
 
 // evictionHelps reports whether a shard has no capacity, and would have some without the keys that may be evicted.

@@ -32,6 +32,8 @@ type link struct {
 	wake     chan struct{}
 	// isOutrun is set if the last call had a copy that was falling behind the writes. Only the link's goroutine uses it.
 	isOutrun bool
+	// window has the shards whose bulk copies are under way. Only the link's goroutine uses it.
+	window map[*shard]bool
 
 	mu      sync.Mutex
 	queue   []*shard // each once, the oldest first
@@ -121,13 +123,20 @@ func (l *link) run(ctx context.Context) {
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // exchange makes one call with the urgent messages for a node.
-func (e *engine) exchange(ctx context.Context, l *link) error { return e.send(ctx, l, batchBytes) }
+func (e *engine) exchange(ctx context.Context, l *link) error {
+	return e.send(ctx, l, e.takeDue(l), batchBytes)
+}
+
+// takeDue returns the shards of a link whose messages may be sent now.
+func (e *engine) takeDue(l *link) []*shard {
+	store := e.storeOn(l.node)
+	return l.deferReplacements(l.take(), store, e.replacementBudget(store))
+}
 
 // send takes about so many bytes of messages of shards for a node's store, calls the node, and
 // hands the answers back.
-func (e *engine) send(ctx context.Context, l *link, bytes int) error {
-	list, store := l.take(), e.storeOn(l.node)
-	list = l.deferReplacements(list, store, e.replacementBudget(store))
+func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) error {
+	store := e.storeOn(l.node)
 	buffer := buffers.Get().(*[]byte)
 	b := (*buffer)[:0]
 	defer func() {
@@ -168,6 +177,12 @@ func (e *engine) send(ctx context.Context, l *link, bytes int) error {
 		if s == nil {
 			continue
 		}
+		if a.Refused() {
+			delete(l.window, s)
+		} else if l.window[s] {
+			e.copied.Store(time.Now().UnixNano())
+		}
+
 		s.mu.Lock()
 		s.Hear(a)
 		e.awake(s)

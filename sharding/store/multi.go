@@ -265,26 +265,26 @@ func (e *engine) compare(st *fsm.State, s *shard) (c fsm.ReplicaChange, due bool
 }
 
 // beginMulti carries out a request in a shard to which all replicas take writes.
-func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
+func (e *engine) beginMulti(ctx context.Context, s *shard, b *begun) {
+	r, tx := b.request, &b.tx
 	if !r.reads() {
 		e.awaitBacklog(ctx)
 	}
 	if !r.reads() && e.writer.waitRoom(ctx) != nil {
-		return begun{request: r, reply: e.behind()}
+		b.reply = e.behind()
+		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.multi.Serves() || !r.reads() && !s.multi.TakesWrites() {
-		return begun{request: r, reply: e.behind()}
+		b.reply = e.behind()
+		return
 	}
-	if r.key != "" {
-		s.meter.add(time.Now())
-	}
-	tx := s.begin(e.cluster.Now(), r.reads())
-	b := begun{request: r, reply: r.apply(tx, e.commands), tx: tx, merged: true}
-	b.limit()
-	e.admitToDisk(s, &b)
-	e.admit(s, &b)
+
+	b.merged = true
+	e.apply(s, b, r.reads())
+	e.admitToDisk(s, b)
+	e.admit(s, b)
 	if len(tx.writes) > 0 {
 		s.multi.Seen(e.seen.Load().Revision())
 		s.multi.WriteAfter(tx.now, r.floor, tx.writes...)
@@ -294,7 +294,6 @@ func (e *engine) beginMulti(ctx context.Context, s *shard, r *request) begun {
 		}
 	}
 	b.onDisk = s.multi.OnDisk()
-	return b
 }
 
 // lockToList locks a shard whose values may be listed here. Otherwise it returns false.

@@ -15,8 +15,8 @@ func (e *engine) replacementBudget(store uint64) int64 {
 
 // deferReplacements returns the shards to send now, and queues the others again. A node keeps its old table until the
 // copy of a shard is complete, so with all shards at once it would need twice its memory. The same shards come first in each
-// call, until they are done.
-func (l *link) deferReplacements(list []*shard, store uint64, budget int64) (now []*shard) {
+// call, until they are done. The list keeps its order, which is that of the turns in [link.fillWindow].
+func (l *link) deferReplacements(list []*shard, store uint64, budget int64) []*shard {
 	if budget == 0 {
 		return list
 	}
@@ -28,8 +28,6 @@ func (l *link) deferReplacements(list []*shard, store uint64, budget int64) (now
 		if s.Replaces(store) {
 			replacing = append(replacing, s)
 			sizes[s] = s.Bytes()
-		} else {
-			now = append(now, s)
 		}
 		s.mu.Unlock()
 	}
@@ -39,13 +37,17 @@ func (l *link) deferReplacements(list []*shard, store uint64, budget int64) (now
 	})
 
 	bytes := 0
+	deferred := map[*shard]bool{}
 	for n, s := range replacing {
 		bytes += sizes[s]
 		if n > 0 && int64(bytes) > budget {
-			l.add(replacing[n:]...)
-			break
+			deferred[s] = true
 		}
-		now = append(now, s)
 	}
-	return now
+	if len(deferred) == 0 {
+		return list
+	}
+
+	l.add(replacing[len(replacing)-len(deferred):]...)
+	return slices.DeleteFunc(list, func(s *shard) bool { return deferred[s] })
 }

@@ -39,7 +39,8 @@ type request struct {
 	limit     int
 	// floor is the number that a write to a multi keyspace has to exceed; see [writeOrder].
 	floor replica.Number
-	tried int // how many nodes were asked, if any replica may answer
+	tried int    // how many nodes were asked, if any replica may answer
+	node  string // to which it goes in this round
 }
 
 func (r *request) id(shard int) replica.ID {

@@ -25,6 +25,9 @@ const readAttempt = 400 * time.Millisecond
 // maxTimeout bounds a request whose client has no limit.
 const maxTimeout = 30 * time.Second
 
+// smallEncoding is the first capacity of the buffers of forwarded requests and their replies. Most fit.
+const smallEncoding = 256
+
 // MaxValue is the size of the largest value.
 const MaxValue = 1 << 20
 
@@ -70,7 +73,7 @@ func (s *Store) one(ctx context.Context, keyspace string, r *request) (Value, er
 	if !utf8.ValidString(r.key) {
 		return Value{}, fsm.Errorf(fsm.Invalid, "", "", "the key is not valid UTF-8")
 	}
-	out := s.send(ctx, keyspace, r)[0]
+	out := s.sendOne(ctx, keyspace, r)
 	if out.err != nil || len(out.entries) == 0 {
 		return Value{}, out.err
 	}
@@ -96,18 +99,33 @@ type Answer struct {
 	Err  error
 }
 
+// commandRequest is the request for a [Command], with the memory for its list of shards.
+type commandRequest struct {
+	request
+	shard [1]int
+}
+
 // Do has commands carried out by the leaders of their shards, in order for each shard.
 func (s *Store) Do(ctx context.Context, keyspace string, list ...Command) []Answer {
-	all, shards, requests := make([]request, len(list)), make([]int, len(list)), make([]*request, len(list))
+	all, requests, replies := commandScratch.borrow(len(list)), listScratch.borrow(len(list)), replyScratch.borrow(len(list))
+	defer commandScratch.release(all)
+	defer listScratch.release(requests)
+	defer replyScratch.release(replies)
+
 	for i, c := range list {
-		shards[i], requests[i] = c.Shard, &all[i]
-		all[i] = request{op: opChange, keyspace: c.Keyspace, among: c.Shards, shards: shards[i : i+1 : i+1], key: c.Key, value: c.Text}
+		r := &(*all)[i]
+		r.shard[0] = c.Shard
+		r.request = request{op: opChange, keyspace: c.Keyspace, among: c.Shards, shards: r.shard[:], key: c.Key, value: c.Text}
 		if c.Reads {
-			all[i].op = opRead
+			r.op = opRead
 		}
+		(*requests)[i] = &r.request
 	}
+
+	s.send(ctx, keyspace, *requests, *replies)
+
 	out := make([]Answer, len(list))
-	for i, r := range s.send(ctx, keyspace, requests...) {
+	for i, r := range *replies {
 		out[i] = Answer{r.raw, r.err}
 	}
 	return out
@@ -116,40 +134,52 @@ func (s *Store) Do(ctx context.Context, keyspace string, list ...Command) []Answ
 // errWaits marks a request that has no answer yet.
 var errWaits = errors.New("the request is waiting")
 
-// send has requests carried out by the leaders of their shards, whoever these are. For each shard that happens
-// in the order of the list.
-func (s *Store) send(ctx context.Context, keyspace string, list ...*request) []reply {
-	out := make([]reply, len(list))
+func (s *Store) sendOne(ctx context.Context, keyspace string, r *request) reply {
+	out := make([]reply, 1)
+	s.send(ctx, keyspace, []*request{r}, out)
+	return out[0]
+}
+
+// send has requests carried out by the leaders of their shards, whoever these are, and puts their replies into out.
+// For each shard that happens in the order of the list.
+func (s *Store) send(ctx context.Context, keyspace string, list []*request, out []reply) {
 	for i := range out {
 		out[i].err = errWaits
 	}
 	for {
 		st := s.cfg.Cluster.State()
 		k, err := s.keyspace(ctx, st, keyspace)
+		if err == nil {
+			err = offered(k, list)
+		}
 		if err != nil {
-			return fail(out, func(*request) error { return err }, list)
+			fail(out, func(*request) error { return err }, list)
+			return
 		}
-		if err := offered(k, list); err != nil {
-			return fail(out, func(*request) error { return err }, list)
-		}
+
 		s.round(ctx, st, k, list, out)
 		if k.Multi() {
 			s.order.record(list, out)
 		}
-		failOvertaken(list, out)
-		behind := uint64(0)
-		waits := false
-		for _, o := range out {
-			waits, behind = waits || o.err == errWaits, max(behind, o.behind)
+		if slices.ContainsFunc(out, reply.waits) {
+			failOvertaken(list, out)
 		}
-		if !waits {
-			return out
+		if !slices.ContainsFunc(out, reply.waits) {
+			return
+		}
+
+		behind := uint64(0)
+		for _, o := range out {
+			behind = max(behind, o.behind)
 		}
 		if !s.again(ctx, st, behind) {
-			return fail(out, func(r *request) error { return errLeaderless(k, r.shards[0]) }, list)
+			fail(out, func(r *request) error { return errLeaderless(k, r.shards[0]) }, list)
+			return
 		}
 	}
 }
+
+func (r reply) waits() bool { return r.err == errWaits }
 
 // failOvertaken answers requests that wait although a later one has, or may have, changed their shard: they must not take
 // effect, or be answered, after that.
@@ -171,36 +201,34 @@ func failOvertaken(list []*request, out []reply) {
 }
 
 // fail answers the requests that still wait.
-func fail(out []reply, why func(*request) error, list []*request) []reply {
+func fail(out []reply, why func(*request) error, list []*request) {
 	for i := range out {
 		if out[i].err == errWaits {
 			out[i] = reply{err: why(list[i])}
 		}
 	}
-	return out
 }
 
 // round sends each request that waits to the node that should lead its shard, one call to each node.
 func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list []*request, out []reply) {
-	addresses := make([]string, len(list))
 	same := true // all requests go to one node
 	for i, r := range list {
 		if out[i].err == errWaits {
 			var err error
-			if addresses[i], err = s.address(st, k, r); err != nil {
+			if r.node, err = s.address(st, k, r); err != nil {
 				out[i] = reply{err: err}
 			}
 		}
-		same = same && out[i].err == errWaits && addresses[i] == addresses[0]
+		same = same && out[i].err == errWaits && r.node == list[0].node
 	}
 	if same {
-		copy(out, s.ask(ctx, addresses[0], list...))
+		s.ask(ctx, list[0].node, list, out)
 		return
 	}
 	nodes := map[string][]int{}
-	for i, node := range addresses {
+	for i, r := range list {
 		if out[i].err == errWaits {
-			nodes[node] = append(nodes[node], i)
+			nodes[r.node] = append(nodes[r.node], i)
 		}
 	}
 	var wg sync.WaitGroup
@@ -210,7 +238,9 @@ func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list 
 			for n, i := range places {
 				part[n] = list[i]
 			}
-			for n, r := range s.ask(ctx, node, part...) {
+			replies := make([]reply, len(part))
+			s.ask(ctx, node, part, replies)
+			for n, r := range replies {
 				out[places[n]] = r
 			}
 		})
@@ -293,6 +323,9 @@ func (s *Store) again(ctx context.Context, st *fsm.State, behind uint64) bool {
 			return true
 		}
 	}
+	if behind != 0 && s.cfg.Cluster.Now().Sub(st.Time()) < retryEvery { // the new leader is about to see this state
+		return async.Sleep(ctx, heldPause)
+	}
 	return async.Sleep(ctx, retryEvery)
 }
 
@@ -301,23 +334,24 @@ func errLeaderless(k *fsm.Keyspace, shard int) error {
 		WithHint("see `paceline keyspace status %s`", k.Name)
 }
 
-// ask sends requests to a node; "" is one that cannot be reached. Those that may be sent again wait.
-func (s *Store) ask(ctx context.Context, node string, list ...*request) []reply {
+// ask sends requests to a node, and puts their replies into out; "" is a node that cannot be reached. Those that may
+// be sent again wait.
+func (s *Store) ask(ctx context.Context, node string, list []*request, out []reply) {
 	if e := s.engine.Load(); node == s.cfg.Node && e != nil {
-		out := e.do(ctx, list...)
+		e.do(ctx, list, out)
 		for i := range out {
 			if out[i].behind != 0 {
 				out[i].err = errWaits
 			}
 		}
-		return out
+		return
 	}
 	if !slices.ContainsFunc(list, func(r *request) bool { return !r.reads() }) { // others may be asked
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, readAttempt)
 		defer cancel()
 	}
-	out := make([]reply, len(list))
+	clear(out)
 	now, size := 0, 0 // so many fit into one call; the others wait
 	for ; now < len(list) && (now == 0 || size < maxAnswerBytes); now++ {
 		size += len(list[now].key) + len(list[now].value)
@@ -339,7 +373,6 @@ func (s *Store) ask(ctx context.Context, node string, list ...*request) []reply 
 			out[i].err = err
 		}
 	}
-	return out
 }
 
 // call sends requests to another node. The error counts for all of them.
@@ -351,9 +384,10 @@ func (s *Store) call(ctx context.Context, node string, list []*request) ([]reply
 	if until, has := ctx.Deadline(); has {
 		timeout = time.Until(until)
 	}
-	raw := binary.AppendUvarint(nil, uint64(max(0, timeout)))
+	var spare [smallEncoding]byte
+	raw := binary.AppendUvarint(make([]byte, 0, smallEncoding), uint64(max(0, timeout)))
 	for _, r := range list {
-		raw = replica.AppendText(raw, appendRequest(nil, r))
+		raw = replica.AppendText(raw, appendRequest(spare[:0], r))
 	}
 	answer, err := s.cfg.Cluster.Call(ctx, node, callKeys, raw)
 	if err != nil {
@@ -382,15 +416,14 @@ func (s *Store) serveKeys(ctx context.Context, raw []byte) ([]byte, error) {
 		}
 		list = append(list, r)
 	}
-	var out []reply
+	out := slices.Repeat([]reply{{behind: 1}}, len(list))
 	if e := s.engine.Load(); e != nil {
-		out = e.do(ctx, list...)
-	} else {
-		out = slices.Repeat([]reply{{behind: 1}}, len(list))
+		e.do(ctx, list, out)
 	}
-	var b []byte
+	var spare [smallEncoding]byte
+	b := make([]byte, 0, smallEncoding)
 	for i := range out {
-		b = replica.AppendText(b, appendReply(nil, &out[i]))
+		b = replica.AppendText(b, appendReply(spare[:0], &out[i]))
 	}
 	return b, nil
 }
@@ -445,7 +478,8 @@ func (s *Store) gather(ctx context.Context, shards map[string][]int, r request) 
 		wg.Go(func() {
 			part := r
 			part.shards = list
-			out := s.ask(ctx, node, &part)
+			out := make([]reply, 1)
+			s.ask(ctx, node, []*request{&part}, out)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, out...)

@@ -32,34 +32,40 @@ type begun struct {
 	reply
 	claim
 	done chan bool // nil when there is nothing to wait for
-	tx   *Tx       // nil when nothing was done
+	tx   Tx        // not started when nothing was done
 	// merged is set if nobody leads the shard: the answer counts when what was written is on this disk.
 	merged bool
 	onDisk bool // all that it rests on is there already
 }
 
-// do carries out requests for shards that this store leads, in their order, and returns when all are answered.
-func (e *engine) do(ctx context.Context, list ...*request) []reply {
-	all := make([]begun, len(list))
+// do carries out requests for shards that this store leads, in their order, and returns when out has all their replies.
+func (e *engine) do(ctx context.Context, list []*request, out []reply) {
+	borrowed := begunScratch.borrow(len(list))
+	defer begunScratch.release(borrowed)
+	all := *borrowed
+
 	lost := map[int]bool{}    // shards that another store leads: it must get the later requests, too
 	written := map[int]bool{} // shards whose writes the later reads must see, before they are committed
 	size := 0                 // of the answers
 	reads := slices.ContainsFunc(list, (*request).reads)
 	for i, r := range list {
-		shard := r.shards[0]
+		b, shard := &all[i], r.shards[0]
+		b.request = r
 		if lost[shard] || size > maxAnswerBytes {
-			all[i] = begun{request: r, reply: e.behind()}
+			b.reply = e.behind()
 			continue
 		}
-		all[i] = e.begin(ctx, r, written[shard])
-		if all[i].behind != 0 {
+
+		e.begin(ctx, b, written[shard])
+		if b.behind != 0 {
 			lost[shard] = true
-		} else if reads && all[i].tx != nil && len(all[i].tx.writes) > 0 {
+		} else if reads && len(b.tx.writes) > 0 {
 			written[shard] = true
 		}
-		size += all[i].size()
+		size += b.size()
 	}
-	out := make([]reply, len(all))
+
+	isAlone := e.isAlone()
 	var claims []claim
 	for i := range all {
 		b := &all[i]
@@ -72,17 +78,27 @@ func (e *engine) do(ctx context.Context, list ...*request) []reply {
 			if b.tx.changed {
 				b.reply = reply{err: errUnknown()}
 			}
-		} else if b.tx != nil && (len(b.tx.writes) == 0 || b.done == nil) { // else those in sync have confirmed the leader
+		} else if !isAlone && b.needsConfirmation() {
 			b.answer, b.wrote = &out[i], len(b.tx.writes) > 0
 			claims = append(claims, b.claim)
 		}
-		if out[i] = b.reply; b.op == opPut && len(b.entries) > 0 {
+
+		out[i] = b.reply
+		if b.op == opPut && len(b.entries) > 0 {
 			out[i].entries = []*Entry{{Key: b.key, Number: b.entries[0].Number, At: b.entries[0].At}}
 		}
 	}
 	e.confirm(ctx, claims)
-	return out
 }
+
+// needsConfirmation reports whether the cluster must confirm the leader. A write that has waited for the replicas in
+// sync was confirmed by them.
+func (b *begun) needsConfirmation() bool {
+	return b.tx.isStarted() && (len(b.tx.writes) == 0 || b.done == nil)
+}
+
+// isAlone reports whether the cluster has no other node that could lead a shard.
+func (e *engine) isAlone() bool { return e.cluster.State().Nodes.Len() == 1 }
 
 func (e *engine) behind() reply { return reply{behind: max(1, e.seen.Load().Index())} }
 
@@ -102,59 +118,85 @@ func wait(ctx context.Context, done <-chan bool) bool {
 }
 
 // begin carries out a request for one shard. With newest a read sees what is not committed yet, and waits for that.
-func (e *engine) begin(ctx context.Context, r *request, newest bool) begun {
+func (e *engine) begin(ctx context.Context, b *begun, newest bool) {
+	r := b.request
 	s := e.shard(r.id(r.shards[0]))
-	if s == nil {
-		return begun{request: r, reply: e.behind()}
+	switch {
+	case s == nil:
+		b.reply = e.behind()
+		return
+	case r.op == opList:
+		b.reply = e.list(ctx, r)
+		return
+	case s.multi != nil:
+		e.beginMulti(ctx, s, b)
+		return
 	}
-	if r.op == opList {
-		return begun{request: r, reply: e.list(ctx, r)}
-	}
-	if s.multi != nil {
-		return e.beginMulti(ctx, s, r)
-	}
+
 	if r.reads() && !newest {
 		if !s.lockAsLeader(ctx) {
-			return begun{request: r, reply: e.behind()}
+			b.reply = e.behind()
+			return
 		}
-		if b := e.carryOut(s, r, true); len(b.tx.writes) == 0 {
-			return b
+
+		e.carryOut(s, b, true)
+		if len(b.tx.writes) == 0 {
+			return
 		}
-	} // else a value has expired, which is written down before anybody hears of it
+		*b = begun{request: r} // a value has expired, which is written down before anybody hears of it
+	}
+
 	if r.key == "" { // it looks at the whole shard, of which a new leader does not know yet what is committed
 		if !s.lockAsLeader(ctx) {
-			return begun{request: r, reply: e.behind()}
+			b.reply = e.behind()
+			return
 		}
 		s.mu.Unlock()
 	}
-	e.awaitEviction(ctx, s)
-	if leads, err := e.lockForWrite(ctx, s); err != nil {
-		return begun{request: r, reply: reply{err: err}}
-	} else if !leads {
-		return begun{request: r, reply: e.behind()}
+
+	// A report may find the shard full just after the wait. The refusal has changed nothing, so the write waits again.
+	for range evictionTries {
+		*b = begun{request: r}
+		isLate := e.awaitEviction(ctx, s)
+		e.lockAndCarryOut(ctx, s, b)
+		if isLate || !IsOutOfMemory(b.reply.err) || !e.evictionHelps(s) {
+			return
+		}
 	}
-	return e.carryOut(s, r, false)
+}
+
+// lockAndCarryOut applies a request to a shard that is led here, when it takes writes.
+func (e *engine) lockAndCarryOut(ctx context.Context, s *shard, b *begun) {
+	leads, err := e.lockForWrite(ctx, s)
+	switch {
+	case err != nil:
+		b.reply = reply{err: err}
+	case !leads:
+		b.reply = e.behind()
+	default:
+		e.carryOut(s, b, false)
+	}
 }
 
 // carryOut applies a request to a shard, whose lock it gives up. With onlyReads nothing is written.
-func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
+func (e *engine) carryOut(s *shard, b *begun, onlyReads bool) {
 	defer s.mu.Unlock()
-	if r.key != "" { // not for what goes to all shards
-		s.meter.add(time.Now())
-	}
-	tx := s.begin(e.cluster.Now(), onlyReads)
-	b := begun{request: r, reply: r.apply(tx, e.commands), claim: s.claim(), tx: tx}
-	b.limit()
+
+	tx := &b.tx
+	e.apply(s, b, onlyReads)
+	b.claim = s.claim()
 	if onlyReads {
-		return b
+		return
 	}
-	e.admitToDisk(s, &b)
-	e.admit(s, &b)
+
+	e.admitToDisk(s, b)
+	e.admit(s, b)
 	if len(tx.writes) == 0 { // what was read may not be committed yet
 		b.done = make(chan bool, 1)
 		s.WaitSettled(tx.read, b.done)
-		return b
+		return
 	}
+
 	s.Write(tx.writes...)
 	if last := tx.writes[len(tx.writes)-1].Number; !s.IsCommitted(last) {
 		b.done = make(chan bool, 1)
@@ -163,7 +205,17 @@ func (e *engine) carryOut(s *shard, r *request, onlyReads bool) begun {
 	if b.done != nil || len(s.Targets()) > 1 || s.Exhausted() {
 		e.spread(s)
 	}
-	return b
+}
+
+// apply runs a request in a transaction, whose writes are not in the shard yet. The caller has the shard's lock.
+func (e *engine) apply(s *shard, b *begun, onlyReads bool) {
+	if b.key != "" { // not for what goes to all shards
+		s.meter.add(time.Now())
+	}
+
+	b.tx.start(s, e.cluster.Now(), onlyReads)
+	b.reply = b.request.apply(&b.tx, e.commands)
+	b.limit()
 }
 
 // limit refuses what is too large.
@@ -198,7 +250,8 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 	if e.writer.waitRoom(ctx) != nil {
 		return false, nil
 	}
-	for begun := time.Now(); ; {
+	var waiting time.Time // since when
+	for {
 		s.mu.Lock()
 		if !s.Leads() {
 			s.mu.Unlock()
@@ -210,8 +263,12 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 			return true, nil
 		}
 		s.mu.Unlock()
+
+		if waiting.IsZero() {
+			waiting = time.Now()
+		}
 		switch {
-		case have < need && time.Since(begun) > joinsWithin:
+		case have < need && time.Since(waiting) > joinsWithin:
 			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", s.id.Shard, have, need).
 				WithHint("see `paceline keyspace status`; writes resume when enough replicas are in sync")
 		case stuck != "":
@@ -240,7 +297,7 @@ func (s *shard) claim() claim {
 // confirm asks the cluster whether this store led the shards of answers at some time after the call. The answers that
 // do not count are replaced.
 func (e *engine) confirm(ctx context.Context, list []claim) {
-	if len(list) == 0 || e.cluster.State().Nodes.Len() == 1 { // then there is nobody else
+	if len(list) == 0 || e.isAlone() {
 		return
 	}
 	st, err := e.cluster.StrongState(ctx)

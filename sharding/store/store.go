@@ -270,6 +270,9 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
+// usualAnswerBytes is about the size of a follower's answer.
+const usualAnswerBytes = 48
+
 // receive takes the messages of another store, and answers when what they brought is on the disk.
 func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 	list, err := replica.ReadMessages(raw)
@@ -299,7 +302,7 @@ func (e *engine) receive(ctx context.Context, raw []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	var b []byte
+	b := make([]byte, 0, usualAnswerBytes*len(answers))
 	for _, a := range answers {
 		if s := e.shard(a.Shard()); s != nil {
 			s.mu.Lock()

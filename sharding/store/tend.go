@@ -76,6 +76,7 @@ func (e *engine) tend(ctx context.Context) {
 		st := e.seen.Load()
 		changes := map[uint64][]fsm.ReplicaChange{}
 		var handedOver []*shard
+		e.moves.beginPass(time.Now())
 		for _, s := range list {
 			s.mu.Lock()
 			if c, due := e.nextChange(st, s); due {
@@ -192,6 +193,9 @@ func (e *engine) nextJoin(s *shard, spare bool, now time.Time) (join fsm.Replica
 			s.progress.proposed, s.progress.streams = now, time.Time{}
 			return join, true, true
 		}
+		if e.isSilent(number, now) { // no pause would help it
+			continue
+		}
 		if s.progress.streams.IsZero() && s.Streams(number) {
 			s.progress.streams = now
 		}
@@ -223,17 +227,19 @@ func (e *engine) finishMove(s *shard, c fsm.ReplicaChange, targets []uint64, spa
 		return c, false
 	case targets[0] != e.number:
 		c.Lead = targets[0] // once it has answered in this epoch
-		if now.Sub(s.progress.since) < leadsAtLeast || !s.Streams(c.Lead) || e.goesOnWithout(s, c.Lead) {
+		if now.Sub(s.progress.since) < leadsAtLeast || !s.Streams(c.Lead) || e.goesOnWithout(s, c.Lead) || e.isSilent(c.Lead, now) {
 			return c, false
 		}
-		s.pauseWrites(now)
+		if s.mayPause(now) && e.moves.takeHandOver() {
+			s.pauseWrites(now)
+		}
 		return c, s.writesPaused() && !s.Waits()
 	default:
 		left := slices.IndexFunc(row.InSync, func(o uint64) bool { return !slices.Contains(targets, o) })
 		if left < 0 && !busy {
 			e.rest(s)
 		}
-		if left < 0 || !spare {
+		if left < 0 || !spare || !e.moves.takeDrop(now) {
 			return c, false
 		}
 		c.Drop = row.InSync[left]
@@ -266,9 +272,18 @@ func (e *engine) awake(s *shard) {
 
 // pauseWrites lets new writes wait for a moment, now and then.
 func (s *shard) pauseWrites(now time.Time) {
-	if now.Sub(s.progress.paused) > pauseEvery {
+	if s.mayPause(now) {
 		s.progress.paused = now
 	}
+}
+
+// mayPause reports whether the last pause of writes was long enough ago.
+func (s *shard) mayPause(now time.Time) bool { return now.Sub(s.progress.paused) > pauseEvery }
+
+// isSilent reports whether a store has not answered for so long that writes should not wait for it.
+func (e *engine) isSilent(store uint64, now time.Time) bool {
+	node := e.seen.Load().NodeWith(store)
+	return node == "" || e.link(node, true).silent(now) > patience
 }
 
 // writesPaused reports whether a new write has to wait.

@@ -35,14 +35,30 @@ type Tx struct {
 	writes    []*Entry       // each of another key
 	places    map[string]int // of the writes, once they are many
 	changed   bool           // some of them are the request's own; the others delete what has expired
+
+	firstWrite [1]*Entry // memory for writes
 }
 
 func (s *shard) begin(now time.Time, onlyReads bool) *Tx {
-	if s.multi != nil {
-		return &Tx{shard: s.multi, merges: true, now: now.UnixMilli(), onlyReads: onlyReads}
-	}
-	return &Tx{shard: s.Replica, now: now.UnixMilli(), onlyReads: onlyReads}
+	tx := new(Tx)
+	tx.start(s, now, onlyReads)
+	return tx
 }
+
+// start makes a zero transaction one on a shard.
+func (tx *Tx) start(s *shard, now time.Time, onlyReads bool) {
+	tx.shard = s.Replica
+	if s.multi != nil {
+		tx.shard = s.multi
+		tx.merges = true
+	}
+
+	tx.now = now.UnixMilli()
+	tx.onlyReads = onlyReads
+	tx.writes = tx.firstWrite[:0]
+}
+
+func (tx *Tx) isStarted() bool { return tx.shard != nil }
 
 // Merges reports whether all replicas of the shard take writes, so that no write can depend on what was read.
 func (tx *Tx) Merges() bool { return tx.merges }
@@ -55,9 +71,11 @@ func (tx *Tx) Get(key string) *Entry {
 	if at := tx.written(key); at >= 0 {
 		return live(tx.writes[at])
 	}
-	e := tx.shard.Newest(key)
+	var e *Entry
 	if tx.onlyReads {
 		e = tx.shard.Committed(key)
+	} else {
+		e = tx.shard.Newest(key)
 	}
 	if e == nil {
 		return nil

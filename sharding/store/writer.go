@@ -14,13 +14,16 @@ import (
 const (
 	// recordBytes is about the size of a record of the log.
 	recordBytes = 1 << 20
+	// firstRecordBytes is the capacity with which a record begins.
+	firstRecordBytes = 4 << 10
 	// maxUnwritten is how much may wait for the disk before writes wait, too. It is less under a low memory limit.
 	maxUnwritten = 16 << 20
-	// After a write to the disk for at least gatherFrom shards, the next one waits for others, for
-	// twice the time that the last one took and maxGather at most. With 64 clients on a busy machine that
-	// gives a fifth more writes a second.
-	gatherFrom = 4
-	maxGather  = time.Millisecond
+	// After a write to the disk for at least gatherFrom shards, the next one waits for others, for gatherFactor
+	// times as long as the last one took and maxGather at most. With 64 clients on a busy machine that
+	// gives about a third more writes a second.
+	gatherFrom   = 4
+	gatherFactor = 4
+	maxGather    = 2 * time.Millisecond
 )
 
 // writer puts the changes of all shards into the log. What comes while the disk is busy goes
@@ -74,7 +77,7 @@ func (w *writer) noteMulti(s *shard, c multi.Change) (place uint64) {
 func (w *writer) record(kind byte) int {
 	last := len(w.records) - 1
 	if last < 0 || len(w.records[last]) > recordBytes || w.records[last][0] != kind {
-		w.records = append(w.records, []byte{kind})
+		w.records = append(w.records, append(make([]byte, 0, firstRecordBytes), kind))
 		last++
 	}
 	return last
@@ -121,13 +124,14 @@ func (w *writer) flush(ctx context.Context) error {
 
 func (w *writer) until(ctx context.Context, is func() bool) error {
 	for {
-		done := w.done.Wait()
 		w.mu.Lock()
-		ok := is()
-		w.mu.Unlock()
-		if ok {
+		if is() {
+			w.mu.Unlock()
 			return nil
 		}
+		done := w.done.Wait() // under the lock, so that no change is missed
+		w.mu.Unlock()
+
 		select {
 		case <-done:
 		case <-w.ended:
@@ -173,7 +177,7 @@ func (w *writer) run(ctx context.Context, synced func(*shard, uint64)) error {
 			return err
 		}
 		if gather = 0; len(touched) >= gatherFrom {
-			gather = min(2*time.Since(began), maxGather)
+			gather = min(gatherFactor*time.Since(began), maxGather)
 		}
 		w.since.Store(0)
 		for s := range touched {
