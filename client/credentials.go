@@ -2,7 +2,6 @@ package client
 
 import (
 	"encoding/json"
-	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -10,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // Credentials are how a cluster is reached, as they stand in a file.
@@ -25,12 +26,13 @@ const maxCredentials = 64 << 10
 
 // ReadCredentials reads a file of credentials.
 func ReadCredentials(path string) (c Credentials, err error) {
-	f, err := os.Open(path)
+	f, err := os.Open(path) // callers may test its error with os.IsNotExist
 	if err != nil {
 		return c, err
 	}
 	defer func() { _ = f.Close() }()
-	b, err := io.ReadAll(io.LimitReader(f, maxCredentials))
+
+	b, err := textfile.Read(f, path, maxCredentials)
 	if err != nil {
 		return c, err
 	}

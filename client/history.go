@@ -17,6 +17,12 @@ type HistoryImport struct {
 	To   time.Time `json:"to"`
 	// Missing lists the nodes that do not have the data yet. They fetch it later.
 	Missing []string `json:"missing,omitempty"`
+	// Metrics are the metrics that the file has.
+	Metrics []string `json:"metrics,omitempty"`
+	// Unused are those of Metrics that no policy of the group uses.
+	Unused []string `json:"unused,omitempty"`
+	// Notes say what was assumed, changed or left out when the file was read, such as its time zone.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Decision returns one decision of a group, with its record.

@@ -22,6 +22,8 @@ type KeyInfo struct {
 // KeyValue is a key with its value.
 type KeyValue struct {
 	KeyInfo
+	// KeyBase64 is the base64-encoded key, if it is not text. A list then has U+FFFD in Key for each invalid byte.
+	KeyBase64 string `json:"keyBase64,omitempty"`
 	// Value is the value if it is text.
 	Value string `json:"value,omitempty"`
 	// Base64 is the base64-encoded value, if it is not text.

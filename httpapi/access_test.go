@@ -59,7 +59,7 @@ var access = map[string]httpapi.Access{
 	"get-decision": httpapi.Viewer, "export-history": httpapi.Viewer, "import-history": httpapi.Operator,
 	"list-audit": httpapi.Admin, "verify-audit": httpapi.Admin,
 	"list-invitations": httpapi.Viewer, "create-invitation": httpapi.Admin, "delete-invitation": httpapi.Admin,
-	"save-backup": httpapi.Admin, "restore-backup": httpapi.Admin, "skip-dump": httpapi.Admin, "export-keys": httpapi.Viewer,
+	"save-backup": httpapi.Admin, "restore-backup": httpapi.Admin, "skip-dump": httpapi.Admin, "export-keys": httpapi.Viewer, "import-keys": httpapi.Viewer,
 	"get-status": httpapi.Viewer, "get-cluster": httpapi.Viewer, "transfer-leadership": httpapi.Admin, "save-snapshot": httpapi.Admin, "restore-snapshot": httpapi.Admin,
 	"list-services": httpapi.Viewer, "get-service": httpapi.Viewer, "discover-prometheus": httpapi.Viewer,
 	"consul-health-service": httpapi.Viewer, "consul-catalog-service": httpapi.Viewer, "consul-catalog-services": httpapi.Viewer, "consul-agent-self": httpapi.Viewer,
@@ -89,7 +89,7 @@ var access = map[string]httpapi.Access{
 
 // dataRoutes take a right to the data of a keyspace, whatever the role is.
 var dataRoutes = map[string]string{
-	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "export-keys": "read", "run-job": "read", "put-key": "write", "delete-key": "write", "delete-keyspace": "write",
+	"get-key": "read", "get-key-copies": "read", "list-keys": "read", "export-keys": "read", "run-job": "read", "put-key": "write", "import-keys": "write", "delete-key": "write", "delete-keyspace": "write",
 }
 
 var (

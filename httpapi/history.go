@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/loadcsv"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 
@@ -41,7 +42,32 @@ func seriesRoutes() []*route {
 				{name: "step", kind: "string", enum: []string{"1m", "10s"}, doc: "The resolution: 1m (the default) is kept for 15 days, 10s for one day."},
 			}},
 		{id: "import-history", method: http.MethodPost, path: path, tag: tag, summary: "Import load history from CSV; measured minutes are not overwritten",
-			access: Operator, write: true, noted: true, timeout: importTimeout, media: mediaCSV, answer: client.HistoryImport{}, handle: withCSVFile(importHistory)},
+			access: Operator, write: true, noted: true, timeout: importTimeout, media: mediaCSV, answer: client.HistoryImport{}, handle: withCSVFile(importHistory),
+			query: csvParams()},
+	}
+}
+
+func csvParams() []param {
+	return []param{
+		{name: "column", kind: "string", repeated: true, doc: "Read only this column, as METRIC=COLUMN. COLUMN is a header, a unique part of one, or a position from 1."},
+		{name: "timeColumn", kind: "string", doc: "The column that has the times, if several do."},
+		{name: "where", kind: "string", doc: "Read only the rows with this text in a column, as COLUMN=TEXT."},
+		{name: "timeZone", kind: "string", doc: "The zone of times that have none, such as Europe/Berlin; UTC by default."},
+		{name: "dst", kind: "string", enum: loadcsv.DSTRules, doc: "What to do with a local time that occurs twice; skip also drops one that never occurs."},
+		{name: "dateOrder", kind: "string", enum: loadcsv.DateOrders, doc: "The order of dates such as 03/04/2026."},
+		{name: "decimal", kind: "string", enum: loadcsv.Decimals, doc: "The decimal mark of numbers such as 1,234."},
+		{name: "duplicates", kind: "string", enum: loadcsv.DuplicateRules, doc: "How to merge rows with the same time."},
+		{name: "interval", kind: "string", doc: "Average the rows over steps of this length, from 1s to 1h."},
+		{name: "counts", kind: "boolean", doc: "The values are counts per step, and are converted to rates per second."},
+	}
+}
+
+func (c *call) csvOptions() loadcsv.Options {
+	q := c.query
+	return loadcsv.Options{
+		Query: true, Columns: q["column"], TimeColumn: q.Get("timeColumn"), Where: q.Get("where"),
+		TimeZone: q.Get("timeZone"), DST: q.Get("dst"), DateOrder: q.Get("dateOrder"), Decimal: q.Get("decimal"),
+		Duplicates: q.Get("duplicates"), Interval: q.Get("interval"), Counts: c.flag("counts"),
 	}
 }
 
@@ -97,7 +123,8 @@ func (c *call) historyGroup(s *fsm.State, err error) (*fsm.Group, error) {
 }
 
 func importHistory(c *call) error {
-	g, err := c.historyGroup(c.fresh(c.s.cfg.Cluster.StrongState))
+	state, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	g, err := c.historyGroup(state, err)
 	if err != nil {
 		return err
 	}
@@ -111,13 +138,21 @@ func importHistory(c *call) error {
 	conn := http.NewResponseController(c.gin.Writer)
 	_ = conn.SetReadDeadline(time.Now().Add(importTimeout)) // a recorder in a test has none
 	_ = conn.SetWriteDeadline(time.Now().Add(importTimeout + answerTimeout))
-	series, err := history.ReadCSV(c.gin.Request.Body)
+
+	options := c.csvOptions()
+	for _, p := range state.Policies.Prefix(g.Name + "/") {
+		options.Use(p)
+	}
+	t, err := loadcsv.Read(c.gin.Request.Body, options)
+	if err != nil {
+		return loadcsv.Invalid(err)
+	}
+
+	done, err := c.s.cfg.History.Import(c.ctx, g, history.NewSeries(t.Start, t.Step, t.Names, t.Columns))
 	if err != nil {
 		return err
 	}
-	done, err := c.s.cfg.History.Import(c.ctx, g, series)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, client.HistoryImport(done))
+	return c.json(http.StatusOK, client.HistoryImport{
+		From: done.From, To: done.To, Missing: done.Missing, Metrics: t.Metrics(), Unused: t.Unused(options.Metrics), Notes: t.Notes,
+	})
 }

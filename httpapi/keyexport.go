@@ -22,7 +22,7 @@ type bulkKeys interface {
 var _ bulkKeys = (*store.Store)(nil)
 
 func keyExportRoutes() []*route {
-	return []*route{{
+	return []*route{keyBatchRoute(), {
 		id: "export-keys", method: http.MethodGet, path: "/v1/keyspaces/{keyspace}/export", tag: "keys",
 		summary: "Stream all keys and values, each shard at one moment, as one JSON object per line",
 		access:  Viewer, data: dataRead, stream: true, answer: client.ExportPage{}, produces: typeJSONLines, handle: withKeys(exportKeys),

@@ -43,3 +43,19 @@ func TestExpiryBeyondWhatJSONHolds(t *testing.T) {
 		}
 	}
 }
+
+// binaryKeys has a key that only a Redis client can write, and one that is text.
+type binaryKeys struct{ lastingKeys }
+
+func (binaryKeys) List(context.Context, string, string, string, int) ([]shardstore.Value, bool, error) {
+	return []shardstore.Value{{Key: "odd\xff\x00", Revision: 1}, {Key: "text", Revision: 2}}, false, nil
+}
+
+func TestListHasTheBytesOfABinaryKey(t *testing.T) {
+	a := newAPI(t, func(c *httpapi.Config) { c.Keys = binaryKeys{} })
+
+	body := a.do("GET", "/v1/keyspaces/orders/keys", "").Body.String()
+	if !strings.Contains(body, `"keyBase64":"b2Rk/wA="`) || strings.Count(body, "keyBase64") != 1 {
+		t.Error(body)
+	}
+}

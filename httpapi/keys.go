@@ -256,6 +256,10 @@ func listKeys(ctx context.Context, c *call, keys Keys) error {
 	}
 	for _, v := range found {
 		item := client.KeyValue{KeyInfo: client.KeyInfo{Key: v.Key, Revision: v.Revision, ExpiresAt: encodableTime(v.Expires)}}
+		if !utf8.ValidString(v.Key) {
+			item.KeyBase64 = base64.StdEncoding.EncodeToString([]byte(v.Key))
+		}
+
 		if utf8.Valid(v.Value) {
 			item.Value = string(v.Value)
 		} else {

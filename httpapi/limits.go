@@ -54,7 +54,7 @@ const (
 	maxHeaderBytes  = 16 << 10
 	maxQueryBytes   = 4 << 10
 	maxRequestIDLen = 64
-	maxTokenFile    = 64 << 10
+	maxTokenFile    = 4 << 20
 	maxTokens       = 256
 	minToken        = 16
 

@@ -1,14 +1,12 @@
 package httpapi
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/subtle"
-	"io"
 	"os"
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // Reload reads the token file again. On an error the tokens in force stay.
@@ -16,15 +14,14 @@ func (s *Server) Reload() error {
 	if s.cfg.TokenFile == "" {
 		return nil
 	}
-	f, err := os.Open(s.cfg.TokenFile)
+	text, err := textfile.ReadKeyFile(s.cfg.TokenFile, maxTokenFile)
 	if err != nil {
-		return fsm.Errorf(fsm.Invalid, "token file", s.cfg.TokenFile, "cannot be read: %v", err)
+		return fsm.Errorf(fsm.Invalid, "token file", s.cfg.TokenFile, "cannot be read: %s", textfile.Reason(err))
 	}
-	defer func() { _ = f.Close() }()
-	if info, err := f.Stat(); err == nil && info.Mode()&0o004 != 0 {
+	if info, err := os.Stat(s.cfg.TokenFile); err == nil && info.Mode()&0o004 != 0 {
 		s.log.Warn("the API token file is world-readable; run chmod o-r on it", "file", s.cfg.TokenFile)
 	}
-	set, err := readTokens(io.LimitReader(f, maxTokenFile))
+	set, err := readTokens(string(text))
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "token file", s.cfg.TokenFile, "%v", err).
 			WithHint("each line must be role:token, where role is viewer, operator, deployer or admin")
@@ -42,14 +39,11 @@ func (s *Server) EndLocal() {
 }
 
 // readTokens reads lines of role:token. All its operators may use the data of keyspaces.
-func readTokens(r io.Reader) (set []*fsm.Token, err error) {
-	data, err := io.ReadAll(r)
-	if err != nil {
-		return nil, err
-	}
-	lines := bufio.NewScanner(bytes.NewReader(data))
-	for n := 1; lines.Scan(); n++ {
-		line := strings.TrimSpace(lines.Text())
+func readTokens(text string) (set []*fsm.Token, err error) {
+	n := 0
+	for line := range strings.Lines(text) {
+		n++
+		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}

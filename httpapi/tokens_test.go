@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
 )
 
 // newClosed is an API in a closed cluster, whose node's own token is "own".
@@ -181,5 +183,28 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		case <-time.After(patience):
 			t.Errorf("the stream of a token goes on after it was %s", end)
 		}
+	}
+}
+
+func TestTokenFileInEveryForm(t *testing.T) {
+	path := tokenFile(t, goodTokens)
+	a := newAPI(t, func(c *httpapi.Config) { c.TokenFile = path })
+	const token = "token-of-the-new-file"
+
+	forms := textfiletest.Forms("viewer:" + token + "\n# for Zoë\n")
+	forms = append(forms, textfiletest.Form{Name: "comment in Latin-1", Data: []byte("# for Zo\xeb\nviewer:" + token)},
+		textfiletest.Form{Name: "joined files", Data: []byte("\ufeff# one\r\n\ufeffviewer:" + token)},
+		textfiletest.Form{Name: "above 64 KiB", Data: []byte("viewer:" + token + strings.Repeat("\n# more", 10_000))})
+	for _, form := range forms {
+		must(t, os.WriteFile(path, form.Data, 0o600))
+		err := a.server.Reload()
+		if w := a.do("GET", "/v1/groups", "", "Authorization: Bearer "+token); err != nil || w.Code != http.StatusOK {
+			t.Errorf("%s: %d, %v", form.Name, w.Code, err)
+		}
+	}
+
+	must(t, os.WriteFile(path, []byte(goodTokens+strings.Repeat("# more\n", 1<<20)), 0o600))
+	if err := a.server.Reload(); err == nil || !strings.Contains(err.Error(), "limit of 4 MiB") {
+		t.Errorf("a file past the limit: %v", err)
 	}
 }
