@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -53,6 +54,7 @@ restarts. To remove a node permanently, use "paceline node leave".
 Every flag can also be set with an environment variable (--data-dir becomes
 PACELINE_DATA_DIR) or with a key of the same name in the --config YAML file.
 Flags override the environment, which overrides the file.
+Paths are taken as written: ~ and $HOME are not expanded.
 The files of --api-cert, --api-key, --traffic-cert and --traffic-key are reloaded when
 they change. SIGHUP reloads them at once, and the token file too.`,
 		Example: `  # three nodes on one machine; the CLI connects to the first by default
@@ -65,10 +67,11 @@ they change. SIGHUP reloads them at once, and the token file too.`,
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			file = cmp.Or(file, os.Getenv(config.EnvName("config")))
-			if _, err := config.Resolve(cmd.Flags(), os.LookupEnv, file); err != nil {
+			warnings, err := config.Resolve(cmd.Flags(), os.LookupEnv, file)
+			if err != nil {
 				return err
 			}
-			return runAgent(cmd.Context(), cfg, unknownVariables(cmd.Flags(), os.Environ()))
+			return runAgent(cmd.Context(), cfg, append(warnings, unknownVariables(cmd.Flags(), os.Environ())...))
 		},
 	}
 	cfg.Flags(cmd.Flags())
@@ -97,7 +100,11 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
 	defer cancel()
 	memlimit.Detect().LimitRuntime()
-	go tuneGC(ctx)
+	var running atomic.Pointer[node.Node]
+	go tuneGC(ctx, func() bool {
+		n := running.Load()
+		return n != nil && n.IsCopyingShards()
+	})
 	_ = node.Prioritise() // most nodes may not, and run as any program does
 	if err := credentials.AcceptInvitation(ctx, &cfg); err != nil {
 		return err
@@ -114,6 +121,7 @@ func runAgent(ctx context.Context, cfg config.Config, warnings []string) (err er
 	}
 	notify("READY=1")
 	for {
+		running.Store(n)
 		select {
 		case <-hup:
 			if err := n.Reload(); err != nil {

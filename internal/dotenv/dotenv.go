@@ -13,72 +13,29 @@
 package dotenv
 
 import (
-	"bytes"
-	"encoding/binary"
-	"fmt"
 	"io"
 	"regexp"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // MaxSize is the size of the largest file, in bytes.
 const MaxSize = 1 << 20
 
-// SyntaxError is a mistake in a file. It contains no part of the file.
-type SyntaxError struct {
-	// Line is the line on which the faulty definition begins, from 1.
-	Line int
-	// Problem and Remedy say what is wrong and how to fix it.
-	Problem, Remedy string
-}
-
-// Error implements error.
-func (e *SyntaxError) Error() string {
-	return fmt.Sprintf("line %d: %s; %s", e.Line, e.Problem, e.Remedy)
-}
-
-// Read returns the variables of a file in UTF-8, or in UTF-16 with a byte order mark.
-func Read(r io.Reader) (map[string]string, error) {
-	raw, err := io.ReadAll(io.LimitReader(r, MaxSize+1))
+// Read returns the variables of a file. A mistake is a [textfile.Error] with the line on which the
+// faulty definition begins.
+func Read(r io.Reader, name string) (map[string]string, error) {
+	in := textfile.NewReader(r, name, MaxSize, 0)
+	in.SplitAtCR = true
+	text, err := in.ReadAll()
 	if err != nil {
 		return nil, err
 	}
-	if len(raw) > MaxSize {
-		return nil, fmt.Errorf("it is larger than %d bytes", MaxSize)
-	}
 
-	p := &parser{lines: strings.Split(lineEnds.Replace(decode(raw)), "\n")}
-	for k, line := range p.lines {
-		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
-			return nil, &SyntaxError{k + 1, "the text is not UTF-8", "save the file as UTF-8"}
-		}
-	}
+	p := &parser{name: name, lines: strings.Split(string(text), "\n")}
 	return p.variables()
-}
-
-var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
-
-// decode converts UTF-16, which Windows PowerShell writes, to UTF-8. It leaves other bytes as they are.
-func decode(raw []byte) string {
-	var order binary.ByteOrder
-	switch {
-	case len(raw)%2 != 0:
-		return string(raw)
-	case bytes.HasPrefix(raw, []byte{0xff, 0xfe}):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(raw, []byte{0xfe, 0xff}):
-		order = binary.BigEndian
-	default:
-		return string(raw)
-	}
-
-	units := make([]uint16, len(raw)/2)
-	for k := range units {
-		units[k] = order.Uint16(raw[2*k:])
-	}
-	return string(utf16.Decode(units))
 }
 
 const (
@@ -93,6 +50,7 @@ var (
 )
 
 type parser struct {
+	name  string
 	lines []string
 	next  int // the index of the first unread line
 	start int // the number of the line on which the current definition begins
@@ -104,7 +62,7 @@ func (p *parser) readLine() string {
 }
 
 func (p *parser) fail(problem, remedy string) error {
-	return &SyntaxError{p.start, problem, remedy}
+	return &textfile.Error{Name: p.name, Line: p.start, Cause: problem, Remedy: remedy}
 }
 
 func (p *parser) variables() (map[string]string, error) {

@@ -1,6 +1,7 @@
 package dotenv_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/dotenv"
+	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
 )
 
 type env = map[string]string
@@ -43,13 +46,13 @@ var invalidFiles = map[string]string{
 	"A='it's hunter2'":           "line 1: text follows",
 	"A=“hunter2”":                "line 1: the value begins with a typographic quote",
 	"A=1\nB=hunter2\xe9":         "line 2: the text is not UTF-8",
-	"A\x00=\x00hunter2":          "line 1: the text is not UTF-8",
-	"\xff\xfeA\x00=\x00hunter2":  "line 1: the text is not UTF-8",
+	"A=\x00hunter2":              "line 1: the text has a NUL byte",
+	"\xff\xfeA\x00=\x00hunter2":  "line 1: the file begins as UTF-16",
 }
 
 func TestValidFiles(t *testing.T) {
 	for text, want := range validFiles {
-		got, err := dotenv.Read(strings.NewReader(text))
+		got, err := dotenv.Read(strings.NewReader(text), "")
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
 		}
@@ -58,19 +61,29 @@ func TestValidFiles(t *testing.T) {
 
 func TestErrorsNameTheLineAndNoValue(t *testing.T) {
 	for text, want := range invalidFiles {
-		_, err := dotenv.Read(strings.NewReader(text))
+		_, err := dotenv.Read(strings.NewReader(text), "")
 		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: got %v, want %s", text, err, want)
 		}
 	}
 }
 
+func TestEveryFormGivesTheSameVariables(t *testing.T) {
+	want := map[string]string{"CITY": "Zürich", "NOTE": "one\ntwo 😀"}
+	for _, form := range textfiletest.Forms("# settings\nCITY=Zürich\nNOTE='one\ntwo 😀'\n") {
+		got, err := dotenv.Read(bytes.NewReader(form.Data), "")
+		if err != nil || !maps.Equal(got, want) {
+			t.Errorf("%s: got %q, %v", form.Name, got, err)
+		}
+	}
+}
+
 func TestSizeLimit(t *testing.T) {
 	full := "#" + strings.Repeat("x", dotenv.MaxSize-1)
-	if _, err := dotenv.Read(strings.NewReader(full)); err != nil {
+	if _, err := dotenv.Read(strings.NewReader(full), ""); err != nil {
 		t.Errorf("at the limit: %v", err)
 	}
-	if _, err := dotenv.Read(strings.NewReader(full + "x")); err == nil {
+	if _, err := dotenv.Read(strings.NewReader(full+"x"), ""); err == nil {
 		t.Error("a file over the limit was read")
 	}
 }
@@ -90,9 +103,9 @@ func FuzzRead(f *testing.F) {
 			t.Skip("quoting might exceed the size limit")
 		}
 
-		first, err := dotenv.Read(strings.NewReader(text))
+		first, err := dotenv.Read(strings.NewReader(text), "")
 		if err != nil {
-			syntax, is := errors.AsType[*dotenv.SyntaxError](err)
+			syntax, is := errors.AsType[*textfile.Error](err)
 			if !is || syntax.Line < 1 || syntax.Line > len(text) {
 				t.Fatalf("an error without a line of the file: %v", err)
 			}
@@ -103,7 +116,7 @@ func FuzzRead(f *testing.F) {
 		for name, value := range first {
 			fmt.Fprintf(&written, "%s=\"%s\"\n", name, escape.Replace(value))
 		}
-		second, err := dotenv.Read(strings.NewReader(written.String()))
+		second, err := dotenv.Read(strings.NewReader(written.String()), "")
 		if err != nil || !maps.Equal(first, second) {
 			t.Fatalf("read %q, then %q, %v", first, second, err)
 		}

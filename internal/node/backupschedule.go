@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backupschedule"
 	"github.com/pacelinehq/paceline/internal/backuptarget"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // newBackupSchedules registers the leader's task that saves scheduled backups.
@@ -59,5 +60,5 @@ func (n *Node) openBackupTarget(ctx context.Context, b *fsm.BackupSchedule) (bac
 	if err != nil {
 		return nil, fmt.Errorf("secret %s cannot be decrypted; set it again", b.S3.Secret)
 	}
-	return backuptarget.NewBucket(b.S3, strings.TrimSpace(string(key)))
+	return backuptarget.NewBucket(b.S3, strings.TrimSpace(string(textfile.KeyText(key))))
 }

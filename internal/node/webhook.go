@@ -3,9 +3,9 @@ package node
 import (
 	"bytes"
 	"crypto/x509"
-	"os"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 	"github.com/pacelinehq/paceline/scaling/driver/webhook"
 )
 
@@ -14,7 +14,7 @@ func (n *Node) addWebhookDriver() error {
 	if c.URL == "" {
 		return nil
 	}
-	key, err := os.ReadFile(c.KeyFile)
+	key, err := textfile.ReadValueFile(c.KeyFile, textfile.MaxKeyFile) // the provisioner signs with the same bytes
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "configuration", "", "--webhook-key-file cannot be read: %v", err)
 	}
@@ -34,8 +34,14 @@ func readRoots(flag, file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
+
+	pem, err := textfile.ReadKeyFile(file, textfile.MaxKeyFile)
+	if err != nil {
+		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "--%s %q must be a readable PEM certificate file: %s", flag, file, textfile.Reason(err))
+	}
+
 	roots := x509.NewCertPool()
-	if pem, err := os.ReadFile(file); err != nil || !roots.AppendCertsFromPEM(pem) {
+	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "--%s %q must be a readable PEM certificate file", flag, file)
 	}
 	return roots, nil

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 // WithDefaults returns c with the defaults of the flags.
@@ -22,7 +24,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringToStringVar(&c.Labels, "label", c.Labels, "label of this node, as key=value; repeatable")
 	f.StringVar(&c.DataDir, "data-dir", cmp.Or(c.DataDir, "data"), "directory for the node's data: Raft log, snapshots, keys and instances")
 	f.StringVar(&c.BackupDir, "backup-dir", c.BackupDir, "existing directory in which backup schedules may write while this node leads; it is hidden from instances")
-	f.Int64Var(&c.StoreMemoryMiB, "store-memory", c.StoreMemoryMiB, "memory for the keys and values of keyspaces, in MiB; writes beyond it are refused (default: about half of what the process may use)")
+	f.Int64Var(&c.StoreMemoryMiB, "store-memory", c.StoreMemoryMiB, "memory for the keys and values of keyspaces, in MiB or with a unit; writes beyond it are refused (default: about half of what the process may use)")
 
 	f.StringVar(&c.Bind, "bind", cmp.Or(c.Bind, "127.0.0.1"), "IP address for listeners that have no address of their own; 0.0.0.0 for all interfaces")
 	f.IntVar(&c.PortBase, "port-base", cmp.Or(c.PortBase, DefaultPortBase), "API port, from which the other ports are offset; nodes on one machine need bases at least 100 apart")
@@ -73,8 +75,8 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.AllowArtifacts, "allow-artifacts", c.AllowArtifacts, "run uploaded programs; any deployer can then run arbitrary code on this machine as the instance user")
 	f.StringSliceVar(&c.AllowEnv, "allow-env", c.AllowEnv, "code-loading environment variable, such as LD_PRELOAD, that templates may set; must be the same on all nodes; repeatable")
 	f.StringVar(&c.InstanceUser, "instance-user", c.InstanceUser, "user to run instances as: NAME, UID or UID:GID, never root (default: 65534 if the node runs as root, otherwise the node's user)")
-	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances (default: all)")
-	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB (default: all)")
+	f.Float64Var(&c.CPU, "cpu", c.CPU, "CPU cores available to instances, such as 2 or 1500m (default: all)")
+	f.Int64Var(&c.MemoryMiB, "memory", c.MemoryMiB, "memory available to instances, in MiB or with a unit, such as 4Gi (default: all)")
 	f.StringVar(&c.InstanceAddress, "instance-address", c.InstanceAddress, "IP address that instances listen on (default: the advertised address)")
 	f.StringVar(&c.InstancePorts, "instance-ports", cmp.Or(c.InstancePorts, "20000-29999"), "port range to assign to instances")
 	c.Docker.flags(f)
@@ -85,4 +87,9 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.DebugAddr, "debug-addr", c.DebugAddr, "loopback address on which to serve /debug/pprof (default: disabled)")
 	f.StringVar(&c.LogLevel, "log-level", cmp.Or(c.LogLevel, "info"), "log level: debug, info, warn or error")
 	f.StringVar(&c.LogFormat, "log-format", cmp.Or(c.LogFormat, "auto"), "log format: text, json or auto (text on a terminal, otherwise json)")
+
+	units.AcceptSize(f.Lookup("memory"), units.MiB)
+	units.AcceptSize(f.Lookup("store-memory"), units.MiB)
+	units.AcceptCPU(f.Lookup("cpu"))
+	units.AcceptPercent(f.Lookup("access-log"))
 }

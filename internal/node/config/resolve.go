@@ -1,60 +1,54 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"os"
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v4"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 // envPrefix begins the environment variables of the flags: PACELINE_DATA_DIR
 // is --data-dir.
 const envPrefix = "PACELINE_"
 
-// Resolve sets the flags that the command line left alone: first from the
-// environment, then from a YAML file whose keys are the flags' names. It
-// returns where each value came from. Unknown keys of the file are refused.
-func Resolve(f *pflag.FlagSet, lookupEnv func(string) (string, bool), file string) (origin map[string]string, err error) {
-	origin = map[string]string{}
-	f.VisitAll(func(flag *pflag.Flag) {
-		origin[flag.Name] = "default"
-		if flag.Changed {
-			origin[flag.Name] = "flag"
-		}
-	})
+// Resolve sets the flags that the command line left alone: first from the environment, then
+// from a YAML or JSON file whose keys are the flags' names. Unknown keys of the file are refused.
+// The warnings are about values that earlier releases read differently.
+func Resolve(f *pflag.FlagSet, lookupEnv func(string) (string, bool), file string) (warnings []string, err error) {
+	units.Adapt(f)
+
 	var problems []error
-	set := func(flag *pflag.Flag, value, from string) {
-		if origin[flag.Name] != "default" {
-			return
-		}
-		if err := f.Set(flag.Name, value); err != nil {
-			problems = append(problems, fmt.Errorf("%s: %w", from, err))
-			return
-		}
-		origin[flag.Name] = from
-	}
 	f.VisitAll(func(flag *pflag.Flag) {
 		key := EnvName(flag.Name)
-		if v, ok := lookupEnv(key); ok {
-			set(flag, v, key)
+		text, isSet := lookupEnv(key)
+		if !isSet || flag.Changed {
+			return
+		}
+		if err := set(f, flag, text); err != nil {
+			problems = append(problems, fmt.Errorf("%s %w", key, err))
 		}
 	})
+
 	if file != "" {
-		if err := fromFile(f, file, set); err != nil {
-			problems = append(problems, err)
-		}
+		taken, err := fromFile(f, file)
+		problems = append(problems, err)
+		warnings = keepIdentity(f, file, taken)
 	}
+
+	pathWarnings, err := checkPaths(f)
+	problems = append(problems, err)
+	warnings = append(warnings, pathWarnings...)
+
 	if err := errors.Join(problems...); err != nil {
 		return nil, fsm.Errorf(fsm.Invalid, "configuration", "", "%v", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
-	return origin, nil
+	return warnings, nil
 }
 
 // EnvName is the environment variable of a flag.
@@ -62,57 +56,35 @@ func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-func fromFile(f *pflag.FlagSet, file string, set func(*pflag.Flag, string, string)) error {
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		return err
+// set gives a flag a value. Its error reads on from the name of the setting.
+func set(f *pflag.FlagSet, flag *pflag.Flag, text string) error {
+	on, err := units.ParseBool(text)
+	if flag.Value.Type() == "bool" && err == nil {
+		text = strconv.FormatBool(on)
 	}
-	var keys map[string]any
-	if err := yaml.Unmarshal(raw, &keys); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
+
+	err = f.Set(flag.Name, text)
+	if err == nil {
+		return nil
 	}
-	var problems []error
-	for _, key := range sortedKeys(keys) {
-		flag := f.Lookup(key)
-		if flag == nil {
-			problems = append(problems, fmt.Errorf("%s: unknown key %q%s", file, key, suggest(f, key)))
-			continue
-		}
-		text, err := flagText(keys[key])
-		if err != nil {
-			problems = append(problems, fmt.Errorf("%s: %s: %w", file, key, err))
-			continue
-		}
-		set(flag, text, file+": "+key)
+
+	if unit, hasUnits := errors.AsType[*units.Error](err); hasUnits {
+		return fmt.Errorf("%w, not %.60q", unit, text)
 	}
-	return errors.Join(problems...)
+	switch flag.Value.Type() {
+	case "bool":
+		return fmt.Errorf("must be true or false, not %.60q", text)
+	case "int", "int64":
+		return fmt.Errorf("must be a whole number, not %.60q", text)
+	case "stringToString":
+		return fmt.Errorf("must be key=value pairs separated by commas, not %.60q", text)
+	case "stringSlice":
+		return errors.New("must be values separated by commas, without stray quotes")
+	}
+	return fmt.Errorf("is not valid: %w", cmp.Or(errors.Unwrap(err), err))
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
-
-// flagText writes a YAML value as a flag takes it: lists with commas, maps as
-// key=value.
-func flagText(v any) (string, error) {
-	switch v := v.(type) {
-	case nil:
-		return "", errors.New("has no value")
-	case []any:
-		parts := make([]string, len(v))
-		for i, e := range v {
-			parts[i] = fmt.Sprint(e)
-		}
-		return strings.Join(parts, ","), nil
-	case map[string]any:
-		var parts []string
-		for _, k := range sortedKeys(v) {
-			parts = append(parts, fmt.Sprintf("%s=%v", k, v[k]))
-		}
-		return strings.Join(parts, ","), nil
-	}
-	return fmt.Sprint(v), nil
-}
-
-// suggest names the flag that a key was probably meant to be.
+// suggest returns the remedy for an unknown key: the flag that it was probably meant to be.
 func suggest(f *pflag.FlagSet, key string) string {
 	best := ""
 	squash := strings.NewReplacer("-", "", "_", "", ".", "")
@@ -123,7 +95,7 @@ func suggest(f *pflag.FlagSet, key string) string {
 		}
 	})
 	if best == "" {
-		return ""
+		return `remove it; the keys are the flags in "paceline agent --help"`
 	}
-	return fmt.Sprintf("; did you mean %q?", best)
+	return fmt.Sprintf("did you mean %q?", best)
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // fileCertificate holds what the node shows to clients. It stays the same over restarts,
@@ -112,7 +113,7 @@ func halfLife(c *x509.Certificate) time.Time { return c.NotBefore.Add(c.NotAfter
 func (c *Certificates) issue(authority *cluster.Authority) (*tls.Certificate, error) {
 	path := filepath.Join(c.cfg.DataDir, fileCertificate)
 	hosts := c.apiHosts()
-	if b, err := os.ReadFile(path); err == nil {
+	if b, err := os.ReadFile(path); err == nil { //archtest:ok the node wrote it
 		kept, err := tls.X509KeyPair(b, b)
 		if err == nil && len(kept.Certificate) == 2 && bytes.Equal(kept.Certificate[1], authority.Cert.Raw) &&
 			c.cluster.Now().Before(halfLife(kept.Leaf)) && covers(kept.Leaf, hosts) {
@@ -175,7 +176,7 @@ func (c *Certificates) Load() error {
 	if c.cfg.APICert == "" {
 		return nil
 	}
-	pair, err := tls.LoadX509KeyPair(c.cfg.APICert, c.cfg.APIKey)
+	pair, err := readKeyPair(c.cfg.APICert, c.cfg.APIKey)
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "API certificate", c.cfg.APICert, "cannot be used: %v", err).
 			WithHint("--api-cert and --api-key must be PEM files of a certificate and its matching private key")
@@ -189,12 +190,26 @@ func (c *Certificates) LoadTraffic() error {
 		return nil
 	}
 
-	pair, err := tls.LoadX509KeyPair(c.cfg.TrafficCert, c.cfg.TrafficKey)
+	pair, err := readKeyPair(c.cfg.TrafficCert, c.cfg.TrafficKey)
 	if err != nil {
 		return fsm.Errorf(fsm.Invalid, "traffic certificate", c.cfg.TrafficCert, "cannot be used: %v", err).
 			WithHint("--traffic-cert and --traffic-key must be PEM files of a certificate and its matching private key")
 	}
 	return replace(&c.traffic, &pair, "traffic certificate", c.cfg.TrafficCert)
+}
+
+// readKeyPair reads the PEM files of a certificate and its key.
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := textfile.ReadKeyFile(certFile, textfile.MaxKeyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+
+	key, err := textfile.ReadKeyFile(keyFile, textfile.MaxKeyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
 }
 
 // replace puts a certificate in force, unless it has expired and the one in force has not.

@@ -34,7 +34,7 @@ type keptKeys struct {
 
 func readKeys(c *config.Config) (k keptKeys, err error) {
 	path := filepath.Join(c.DataDir, fileKeys)
-	b, err := os.ReadFile(path)
+	b, err := os.ReadFile(path) //archtest:ok the node wrote it
 	if errors.Is(err, fs.ErrNotExist) {
 		return keptKeys{Own: peer.NewSecret().Text()}, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/fileowner"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // userKey returns the key of all nodes that this user runs on this machine.
@@ -75,9 +76,9 @@ func readKeyFile(path string) (*peer.Secret, error) {
 	if hasOwner && uid != 0 && uid != os.Getuid() {
 		return nil, refuse("is owned by another user (uid %d)", uid).WithHint("run `chown %d %s`", os.Getuid(), path)
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadKeyFile(path, textfile.MaxKeyFile)
 	if err != nil {
-		return nil, refuse("cannot be read: %v", err)
+		return nil, refuse("cannot be read: %s", textfile.Reason(err))
 	}
 	key, err := peer.ParseKey(string(text))
 	if err != nil {

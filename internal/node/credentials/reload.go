@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // filesEvery is the time between two looks at the files of certificates.
@@ -82,7 +83,7 @@ func digestOfFiles(names ...string) (digest [sha256.Size]byte, watchable bool) {
 			return digest, false
 		}
 
-		content, _ := os.ReadFile(name) // loading reports the error
+		content, _ := textfile.ReadValueFile(name, textfile.MaxKeyFile) // loading reports the error
 		all = append(all, content...)
 	}
 	return sha256.Sum256(all), true
