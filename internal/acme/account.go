@@ -10,6 +10,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // errDeactivated means that the CA knows the account's key, but no longer accepts it.
@@ -146,7 +147,7 @@ func (w *worker) openEABKey(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	macKey := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(strings.TrimSpace(string(value)))
+	macKey := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(strings.TrimSpace(string(textfile.KeyText(value))))
 	if _, err := base64.RawURLEncoding.DecodeString(macKey); err != nil {
 		return "", settingsError{errors.New("the key of the external account binding is not base64url")}
 	}

@@ -61,8 +61,10 @@ func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now 
 	}
 
 	p := &plan{minRevision: fencingRevision(&b.Summary, live, o.FenceAbove, now)}
+	keepsState := o.KeepLive && b.Summary.ClusterID == live.ClusterID() // if it is empty here, its groups were deleted
 	for _, name := range offered {
-		if slices.Contains(o.Replace, name) || !p.isLive(live, name) {
+		isKept := (name == archive.State && keepsState) || p.isLive(live, name)
+		if slices.Contains(o.Replace, name) || !isKept {
 			p.restored = append(p.restored, name)
 		} else {
 			p.kept = append(p.kept, name)

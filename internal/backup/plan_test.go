@@ -87,6 +87,16 @@ func TestLiveDataIsReplacedOnlyWhenNamed(t *testing.T) {
 	}
 }
 
+func TestKeepLiveBringsNoDeletedGroupBack(t *testing.T) {
+	for id, want := range map[string]string{"old": "keyspace/orders", "new": "state keyspace/orders volume/db"} {
+		o := client.RestoreOptions{Replace: []string{"keyspace/orders"}, KeepLive: true}
+		restored, _, err := backup.Plan(shopBackup(), cluster(id, orders).State(), o, savedAt)
+		if got := strings.Join(restored, " "); err != nil || got != want {
+			t.Errorf("in the %s cluster: %q, want %q: %v", id, got, want, err)
+		}
+	}
+}
+
 // The figures are those of the manual.
 func TestFencingMargin(t *testing.T) {
 	b := shopBackup()

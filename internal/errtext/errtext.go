@@ -64,6 +64,9 @@ func Reword(e fsm.Error) fsm.Error {
 
 	e.Message = reword(e.Message)
 	e.Hint = reword(e.Hint)
+	if isCommandLine(&e) {
+		e.Hint = commandLineHint
+	}
 	if isBareCommand(&e) && !strings.HasSuffix(e.Hint, nodeProgramHint) {
 		e.Hint += nodeProgramHint
 	}
@@ -78,9 +81,21 @@ func Reword(e fsm.Error) fsm.Error {
 // nodeProgramHint continues the hint that lists an artifact's programs.
 const nodeProgramHint = "; for a program of the node, use an absolute path such as /bin/sh, if the node allows it"
 
+// commandLineHint replaces that hint for a command with spaces.
+const commandLineHint = "a command is one program, and is not split at spaces: put its arguments in args, or pass each with --arg" + nodeProgramHint
+
+func isMissingProgram(e *fsm.Error) bool {
+	return e.Noun == "command" && strings.HasPrefix(e.Message, "is not an executable in artifact ")
+}
+
+// isCommandLine reports whether an error is about a program with its arguments, such as python3 -m http.server.
+func isCommandLine(e *fsm.Error) bool {
+	return isMissingProgram(e) && strings.ContainsAny(e.Key, " \t")
+}
+
 // isBareCommand reports whether an error is about a name such as sh, which an artifact lacks and a node may have.
 func isBareCommand(e *fsm.Error) bool {
-	return e.Noun == "command" && !strings.Contains(e.Key, "/") && strings.HasPrefix(e.Message, "is not an executable in artifact ")
+	return isMissingProgram(e) && !strings.Contains(e.Key, "/")
 }
 
 // missingHint returns the remedy for an error that is stored without one, or "".

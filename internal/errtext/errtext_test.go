@@ -106,3 +106,14 @@ func TestCommandOutsideTheArtifactHasAHint(t *testing.T) {
 		t.Errorf("a path has the hint %q", path.Hint)
 	}
 }
+
+func TestCommandWithSpacesPointsToArgs(t *testing.T) {
+	for _, command := range []string{"python3 -m http.server", "bin/web --port 80"} {
+		stored := fsm.Error{Noun: "command", Key: command, Message: "is not an executable in artifact sha256:aaaa", Hint: "it has none; chmod +x the program, and upload it again"}
+
+		hint := errtext.Reword(errtext.Reword(stored)).Hint
+		if !strings.Contains(hint, "in args") || strings.Count(hint, "absolute path") != 1 || strings.Contains(hint, "chmod") {
+			t.Errorf("%s has the hint %q", command, hint)
+		}
+	}
+}

@@ -79,6 +79,7 @@ func TestMemoryLimits(t *testing.T) {
 	engine := luascript.NewEngine(time.Hour, 2)
 	for script, want := range map[string]string{
 		`local s = 'x' for i = 1, 26 do s = s .. s end`:                                    longString,
+		`local s = ('x'):rep(1e6) return #(s` + strings.Repeat(" .. s", 150) + `)`:         longString,
 		`return string.rep('x', 1e11)`:                                                     longString,
 		`local s = ('x'):rep(1e6) return #table.concat({s, s, s, s, s})`:                   longString,
 		`local s = ('x'):rep(1e4) return #s:gsub('x', s)`:                                  longString,

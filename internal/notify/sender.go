@@ -19,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 const (
@@ -72,7 +73,7 @@ func (s *Sender) urlIn(ctx context.Context, state *fsm.State, secret string) (st
 		return "", fsm.Errorf(fsm.Conflict, "secret", secret, "cannot be decrypted").WithHint(hint, secret)
 	}
 
-	text := strings.TrimSpace(strings.TrimPrefix(string(value), "\uFEFF")) // editors add a byte order mark and a newline
+	text := strings.TrimSpace(string(textfile.KeyText(value))) // editors add a byte order mark and a newline
 	u, err := url.Parse(text)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || strings.ContainsFunc(text, unicode.IsSpace) {
 		return "", fsm.Errorf(fsm.Invalid, "secret", secret, "does not hold an http:// or https:// URL").WithHint(hint, secret)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/units"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -119,7 +120,7 @@ func parseInto(field any, text string) (err error) {
 		*f, err = strconv.ParseFloat(number, 64)
 		want = "a number"
 	case *fsm.Duration:
-		*(*time.Duration)(f), err = time.ParseDuration(text)
+		*(*time.Duration)(f), err = units.ParseDuration(text)
 		want = "a duration such as 10m"
 	case **int:
 		return parseNew(f, text)

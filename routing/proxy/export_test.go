@@ -206,6 +206,13 @@ func (p *Proxy) Steady(group string) (n int) {
 // Replan makes the next plan, as any part of the proxy may.
 func (p *Proxy) Replan() { p.plans.replanNow() }
 
+// AdjustedIndex is PlanIndex once the ports of that plan have been opened, which follows its publication.
+func (p *Proxy) AdjustedIndex() uint64 {
+	p.plans.mu.Lock()
+	defer p.plans.mu.Unlock()
+	return p.PlanIndex()
+}
+
 // Services is how many services are remembered.
 func (p *Proxy) Services() int {
 	p.plans.mu.Lock()
@@ -381,3 +388,6 @@ func (a *Attempts) Costs() [3]uint64 {
 func BlamesRequest(cc *http.ClientConn) bool {
 	return unsentFailure(&h2cConn{ClientConn: cc}, net.ErrClosed).unsendable
 }
+
+// CookiePath is the Path of the cookie of a route.
+var CookiePath = cookiePath

@@ -162,7 +162,7 @@ func (f *fleet) quiet() {
 func (f *fleet) sync() {
 	f.t.Helper()
 	routed := f.routed()
-	eventually(f.t, "the plan is the newest", func() bool { return f.p.PlanIndex() >= routed })
+	eventually(f.t, "the plan is the newest", func() bool { return f.p.AdjustedIndex() >= routed })
 }
 
 // instance starts a healthy instance.

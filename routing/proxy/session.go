@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -315,7 +316,7 @@ func (s *sessionState) appendSetCookie(b []byte) []byte {
 		b = append(b, s.id...)
 	}
 	b = append(b, "; Path="...)
-	b = appendEscaped(b, cmp.Or(s.k.t.spec.PathPrefix, "/"))
+	b = appendEscaped(b, cookiePath(s.k.t.spec.PathPrefix))
 	b = append(b, "; Max-Age="...)
 	b = strconv.AppendInt(b, int64(st.TTL.Std()/time.Second), 10)
 	b = append(b, "; HttpOnly; SameSite=Lax"...)
@@ -323,4 +324,14 @@ func (s *sessionState) appendSetCookie(b []byte) []byte {
 		b = append(b, "; Secure"...)
 	}
 	return b
+}
+
+// cookiePath returns the Path of a route's cookie. A semicolon would begin another attribute, and browsers
+// do not match its escaped form, so such a prefix is cut to the segments before it.
+func cookiePath(prefix string) string {
+	before, _, hasSemicolon := strings.Cut(prefix, ";")
+	if hasSemicolon {
+		prefix = before[:strings.LastIndexByte(before, '/')+1]
+	}
+	return cmp.Or(prefix, "/")
 }

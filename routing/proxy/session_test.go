@@ -474,3 +474,23 @@ func TestHashSessions(t *testing.T) {
 		})
 	}
 }
+
+func TestPathPrefixAddsNoCookieAttribute(t *testing.T) {
+	for prefix, want := range map[string]string{"": "/", "/shop": "/shop", "/a;Domain=x": "/", "/shop/a;v=1/b": "/shop/"} {
+		if got := proxy.CookiePath(prefix); got != want {
+			t.Errorf("%q: Path=%s, want %s", prefix, got, want)
+		}
+	}
+}
+
+func TestHeadersKeepUsersTextInPlace(t *testing.T) {
+	for prefix, path := range map[string]string{"/shop/a;Domain=x": "/shop/", "/a,b=c": "/a,b=c"} {
+		f := newStickyFleet(t, sticky, func(s *fsm.Service) { s.PathPrefix = prefix })
+		r := f.ask("GET " + prefix + "/%0d%0aX-Forged:1 HTTP/1.1\r\nHost: a.test\r\n\r\n")
+
+		cookies := r.Cookies()
+		if len(cookies) != 1 || cookies[0].Path != path || cookies[0].Domain != "" || r.Header.Get("X-Forged") != "" {
+			t.Errorf("%s: %d %v", prefix, r.StatusCode, r.Header)
+		}
+	}
+}

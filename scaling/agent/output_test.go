@@ -148,3 +148,20 @@ func TestOutputIsBounded(t *testing.T) {
 		t.Errorf("of a secret that is longer than the output: %.80q", out.Lines)
 	}
 }
+
+func TestSecretAsVariableLosesOnlyOneLineEnd(t *testing.T) {
+	for value, want := range map[string]string{
+		"pw\r\n":           "pw",
+		"pw\n\n":           "pw\n",
+		"pw\r":             "pw\r",
+		"\ufeff a\r\nb \n": "\ufeff a\r\nb ",
+	} {
+		inBubble(t, nil, func(w *world) {
+			w.giveSecret(value)
+			w.launchAndWait("i1")
+			if got := w.environment("i1")["PW"]; got != want {
+				t.Errorf("%q arrived as %q, want %q", value, got, want)
+			}
+		})
+	}
+}

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/redact"
+	"github.com/pacelinehq/paceline/internal/textfile"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -118,10 +118,18 @@ func (w *worker) openSecrets(ctx context.Context, s *driver.Spec, t *fsm.Templat
 		case use.InFile():
 			s.Files[as] = value
 		case bytes.IndexByte(value, 0) >= 0:
-			return nil, nil, fsm.Errorf(fsm.Invalid, "secret", use.Secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", as)
+			return nil, nil, errNotAVariable(use.Secret, as, value)
 		default:
-			env[as] = strings.TrimSuffix(string(value), "\n") // a file of one line ends in one
+			env[as] = string(textfile.TrimLineEnd(value)) // a file of one line ends in one
 		}
 	}
 	return rows, values, nil
+}
+
+// errNotAVariable explains why a value with a NUL byte cannot be in the environment.
+func errNotAVariable(secret, variable string, value []byte) error {
+	if textfile.IsUTF16(value) {
+		return fsm.Errorf(fsm.Invalid, "secret", secret, "looks like UTF-16, so it cannot be passed as variable %s; save it as UTF-8 and set the secret again", variable)
+	}
+	return fsm.Errorf(fsm.Invalid, "secret", secret, "contains a NUL byte, so it cannot be passed as variable %s; pass it as a file", variable)
 }

@@ -11,10 +11,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 const (
@@ -93,7 +94,7 @@ func (c *Client) request(ctx context.Context, query string) (*http.Request, erro
 	if c.cfg.AuthFile == "" {
 		return req, nil
 	}
-	raw, err := os.ReadFile(c.cfg.AuthFile)
+	raw, err := textfile.ReadKeyFile(c.cfg.AuthFile, textfile.MaxKeyFile)
 	if err != nil {
 		return nil, errors.New("the leader cannot read its --prometheus-auth-file")
 	}

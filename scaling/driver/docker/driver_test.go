@@ -46,7 +46,7 @@ func TestContainerIsConfined(t *testing.T) {
 		s.SecurityGroups = []string{network}
 		n.refuses(t, s, fsm.Forbidden, says)
 	}
-	s.SecurityGroups, s.Files, s.Resources = []string{"bridge", own}, map[string][]byte{"db.key": []byte("canary")}, fsm.Resources{CPU: 0.5, MemoryMiB: 128, StorageGiB: 20}
+	s.SecurityGroups, s.Files, s.Resources = []string{"bridge", own}, map[string][]byte{"db.key": []byte("canary: 1")}, fsm.Resources{CPU: 0.5, MemoryMiB: 128, StorageGiB: 20}
 	st := n.run(t, s)
 	serves(t, st)
 	found, err := ask("GET", "/containers/"+n.nameOf("a")+"/json", nil)

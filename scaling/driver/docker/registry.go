@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/redact"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // credentials are a login for the registry of one image. The zero value is anonymous.
@@ -29,7 +30,7 @@ func credentialsFor(ref imageRef, login string) (credentials, error) {
 		return credentials{}, nil
 	}
 
-	login = strings.TrimRight(login, "\r\n")
+	login = strings.TrimRight(string(textfile.KeyText([]byte(login))), "\r\n")
 	user, password, _ := strings.Cut(login, ":")
 	if user == "" || password == "" || strings.ContainsAny(user, "\r\n\"{") {
 		return credentials{}, fsm.Errorf(fsm.Invalid, "image", ref.Name, "has a registry secret that is not USER:PASSWORD; store it in that form with `paceline secret set`")
