@@ -16,7 +16,7 @@ type layer struct {
 }
 
 // everywhere is what each layer but fsm may import: tools that know nothing of ours.
-var everywhere = []string{"internal/async", "internal/fileowner", "internal/pemcert", "internal/secureport", "internal/signin", "internal/socket", "internal/spell"}
+var everywhere = []string{"internal/async", "internal/fileowner", "internal/pemcert", "internal/secureport", "internal/signin", "internal/socket", "internal/spell", "internal/termtext", "internal/textfile", "internal/textfile/textfiletest"}
 
 // everything is each layer that the wiring of a node may use.
 var everything = []string{
@@ -29,7 +29,7 @@ var layers = []layer{
 	{dir: "fsm"},
 	{dir: "artifact", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "cluster", may: []string{"fsm"}, testsMay: []string{"internal/fsmtest"}},
-	{dir: "scaling", may: []string{"fsm", "internal/calendar", "internal/redact"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "scaling", may: []string{"fsm", "internal/calendar", "internal/loadcsv", "internal/redact"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "scaling/driver/process", may: []string{"fsm", "scaling/driver", "internal/instancelog", "internal/watchdog"}},
 	{dir: "scaling/driver/docker", may: []string{"fsm", "scaling", "internal/redact", "internal/watchdog"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "sharding", may: []string{"fsm", "internal/luascript"}, testsMay: []string{"internal/fsmtest"}},
@@ -39,7 +39,7 @@ var layers = []layer{
 	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/fsmtest", "scaling/agent"}},
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
-	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backupschedule", "internal/calendar", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/errtext", "internal/whatif", "internal/console"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backupschedule", "internal/calendar", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/errtext", "internal/loadcsv", "internal/whatif", "internal/console"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "httpapi/ui"},
 	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "scaling/history", "internal/fsmtest"}},
 	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
@@ -59,7 +59,12 @@ var layers = []layer{
 	{dir: "internal/socket"},
 	{dir: "internal/signin"},
 	{dir: "internal/spell"},
+	{dir: "internal/units"},
+	{dir: "internal/yamlfile", may: []string{"fsm", "internal/units"}},
 	{dir: "internal/dotenv"},
+	{dir: "internal/kvfile", may: []string{"fsm"}},
+	{dir: "internal/termtext"},
+	{dir: "internal/textfile"},
 	{dir: "internal/luascript"},
 	{dir: "internal/pemcert"},
 	{dir: "internal/deploy", may: []string{"fsm", "client"}},
@@ -67,9 +72,9 @@ var layers = []layer{
 	{dir: "internal/release"},
 	{dir: "internal/compat", testsMay: []string{"internal/release"}},
 	{dir: "internal/archtest", testsMay: []string{"fsm"}},
-	{dir: "internal/whatif", may: []string{"fsm", "client", "scaling/backtest", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/whatif", may: []string{"fsm", "client", "internal/units", "scaling/backtest", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/top", may: []string{"fsm", "client"}},
-	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/dotenv", "internal/errtext", "internal/top", "internal/whatif"}, testsMay: []string{"httpapi", "internal/fsmtest", "internal/notify"}},
+	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/dotenv", "internal/errtext", "internal/kvfile", "internal/loadcsv", "internal/top", "internal/units", "internal/whatif", "internal/yamlfile"}, testsMay: []string{"httpapi", "internal/fsmtest", "internal/notify", "sharding/store"}},
 	{dir: "internal/demo", may: []string{"fsm", "client"}},
 	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backupschedule", "internal/errtext"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/volumecopy", may: []string{"fsm"}},
@@ -77,6 +82,7 @@ var layers = []layer{
 	{dir: "internal/acme", may: []string{"fsm", "internal/pemcert"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/calendar"},
+	{dir: "internal/loadcsv", may: []string{"fsm"}},
 	{dir: "internal/cron", may: []string{"fsm", "internal/calendar"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/backupschedule", may: []string{"fsm", "internal/calendar"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/backuptarget", may: []string{"fsm"}},
@@ -84,7 +90,7 @@ var layers = []layer{
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/node/durable"}, testsMay: []string{"scaling/agent", "internal/fsmtest"}},
 	{dir: "internal/node", may: append(slices.Clone(everything), "internal/backup", "internal/backupschedule", "internal/backuptarget", "internal/certstore", "internal/acme", "internal/cron", "internal/notify", "internal/drain", "internal/volume", "internal/volumemove"), testsMay: []string{"internal/fsmtest"}},
-	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver"}},
+	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver", "internal/units", "internal/yamlfile"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},
 	{dir: "internal/node/memlimit"},

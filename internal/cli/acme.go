@@ -44,7 +44,7 @@ func certificateConfigure(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, _ = fmt.Fprintf(a.Err, "note: by configuring ACME, you accept the terms of service of the CA at %s\n", oneLine(status.Directory))
+			_, _ = printf(a.Err, "note: by configuring ACME, you accept the terms of service of the CA at %s\n", oneLine(status.Directory))
 			if status.Account == "" {
 				_, _ = fmt.Fprintln(a.Err, "note: the settings are saved, but not checked yet: the leader now registers the account; to see the result: paceline certificate configure")
 			}
@@ -104,7 +104,7 @@ func (a *app) contentOf(path *string) (*string, error) {
 		return path, nil
 	}
 
-	raw, err := a.readFile(*path)
+	raw, err := a.readKey(*path)
 	if err == nil && strings.TrimSpace(string(raw)) == "" {
 		err = usagef("%s is empty", *path)
 	}

@@ -3,10 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,115 +11,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// kinds are those that files describe, in the order in which they need each
-// other, with a field that each must have and no other has.
-var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
-
-// item is one description of a resource in a file.
-type item struct {
-	source string // where it stands, for people
-	kind   string
-	names  []string // see pathOf
-	fields document
-	// artifactFile is the file in which a template's artifact is written. A path is relative to it.
-	artifactFile string
-}
-
-// String names the item as commands do: "policy web busy".
-func (i item) String() string { return i.kind + " " + strings.Join(i.names, " ") }
-
-// itemOf reads a document as a description. What `get -o yaml` prints is one,
-// too: its kind is that of its fields.
-func itemOf(source string, d document) (item, error) {
-	i := item{source: source, fields: d}
-	for _, k := range kinds {
-		said, given := d["kind"]
-		_, has := d[k.field]
-		if given && strings.EqualFold(fmt.Sprint(said), k.name) || !given && has {
-			i.kind = k.name
-		}
-	}
-	if i.kind == "" {
-		return i, &usageError{text: source + " does not specify a kind", hint: "add a kind field: template, group, policy, cron, keyspace or notifier"}
-	}
-	delete(d, "kind")
-	if err := asciiHosts(d); err != nil {
-		return i, usagef("%s: %v", source, err)
-	}
-	needs := []string{"name"}
-	if i.kind == "policy" || i.kind == "cron" {
-		needs = []string{"group", "name"}
-	}
-	for _, field := range needs {
-		name, _ := d[field].(string)
-		if name == "" {
-			return i, usagef("%s: the %s has no %s", source, i.kind, field)
-		}
-		i.names = append(i.names, name)
-	}
-	return i, nil
-}
-
-// items reads the descriptions of files and directories, those first that
-// others need.
-func (a *app) items(paths []string) ([]item, error) {
-	var list []item
-	for _, path := range paths {
-		files, err := a.filesOf(path)
-		if err != nil {
-			return nil, err
-		}
-		for _, file := range files {
-			docs, err := a.readDocuments(file)
-			if err != nil {
-				return nil, err
-			}
-			for n, d := range docs {
-				i, err := itemOf(fmt.Sprintf("%s, document %d", file, n+1), d)
-				if err != nil {
-					return nil, err
-				}
-				if at := slices.IndexFunc(list, func(x item) bool { return x.String() == i.String() }); at >= 0 {
-					return nil, usagef("%s: %s is already defined in %s", i.source, i, list[at].source)
-				}
-				i.artifactFile = file
-				list = append(list, i)
-			}
-		}
-	}
-	if len(list) == 0 {
-		return nil, usagef("no resources found in %s", strings.Join(paths, ", "))
-	}
-	if err := completeTemplates(list); err != nil {
-		return nil, err
-	}
-	rank := func(i item) int {
-		return slices.IndexFunc(kinds, func(k struct{ name, field string }) bool { return k.name == i.kind })
-	}
-	slices.SortStableFunc(list, func(x, y item) int { return cmp.Compare(rank(x), rank(y)) })
-	return list, nil
-}
-
-// filesOf returns the files with descriptions in a directory, or the path itself if it is not a directory.
-func (a *app) filesOf(path string) (files []string, err error) {
-	if info, _ := os.Stat(path); info == nil || !info.IsDir() {
-		return []string{path}, nil
-	}
-	entries, err := os.ReadDir(path)
-	if err != nil {
-		return nil, usagef("%v", err)
-	}
-	for _, e := range entries {
-		switch file := filepath.Join(path, e.Name()); {
-		case slices.Contains([]string{".json", ".yaml", ".yml"}, filepath.Ext(file)):
-			files = append(files, file)
-		case e.IsDir() && !strings.HasPrefix(e.Name(), "."):
-			_, _ = fmt.Fprintf(a.Err, "note: skipping subdirectory %s; pass it with its own -f to include it\n", file)
-		}
-	}
-	return files, nil
-}
 
 var appliedView = view[fsm.PlanItem]{
 	name: (*fsm.PlanItem).String,
@@ -163,11 +50,11 @@ func applyCommand(a *app) *cobra.Command {
 			if a.waitsForWatch && *wait == 0 {
 				*wait = noTimeLimit
 			}
-			return a.apply(ctx, c, req, f.programs, *wait)
+			return f.fleet.locate(cmd, a.apply(ctx, c, req, f.programs, *wait))
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
-A file contains one or more YAML documents, or one JSON document. Each document has a kind
+A file contains one or more YAML documents, or a JSON object or array. Each document has a kind
 (template, group, policy, cron, keyspace or notifier), a name and the resource's API fields; a policy
 or cron also names its group. Omitted fields are reset to their defaults, except a group's desired size
 and a policy's evaluationPeriods, which keep their current values. Nothing is deleted without
@@ -186,7 +73,10 @@ if the files define at least one. For example:
   maxSize: 5
 
 A template with "extends: NAME" inherits the fields of another template in the files; null removes
-one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.`
+one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.
+
+Keys that begin with x- are ignored, so they can hold anchors for the rest of their file. In a
+directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	f.add(cmd)
 	cmd.Flags().StringVar(&hash, "plan", "", "apply only the plan with this `hash`; exit with code 5 if the changes would differ")
 	wait = waitFlag(cmd, "the groups have finished their rollouts and are healthy")
@@ -228,7 +118,7 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 	}
 	for _, i := range plan.Items {
 		for _, text := range i.Consequences {
-			_, _ = fmt.Fprintf(a.Err, "%s %s: %s\n", i.Kind, i.Name, clean(text))
+			_, _ = printf(a.Err, "%s %s: %s\n", i.Kind, i.Name, text)
 		}
 	}
 	a.warnUntold(a.checkAppliedCertificates(ctx, c, plan))

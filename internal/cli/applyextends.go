@@ -7,6 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/yamlfile"
 )
 
 // extendsField names the template whose fields another one inherits. Only files have it.
@@ -16,11 +17,12 @@ const extendsField = "extends"
 type inheritance struct {
 	templates map[string]*item
 	names     []string
+	reader    *yamlfile.Reader // inherited fields count against its limits
 }
 
 // completeTemplates gives each template its inherited fields, and then its default driver.
-func completeTemplates(list []item) error {
-	h := inheritance{templates: map[string]*item{}}
+func completeTemplates(list []item, reader *yamlfile.Reader) error {
+	h := inheritance{templates: map[string]*item{}, reader: reader}
 	for k, i := range list {
 		_, extends := i.fields[extendsField]
 		switch {
@@ -28,7 +30,7 @@ func completeTemplates(list []item) error {
 			h.templates[i.names[0]] = &list[k]
 			h.names = append(h.names, i.names[0])
 		case extends:
-			return usagef("%s: %s cannot extend another resource; only templates can", i.source, i)
+			return usagef("%s: %s cannot extend another resource; only templates can", i.origin.placeOf(extendsField), i)
 		}
 	}
 
@@ -57,23 +59,26 @@ func (h inheritance) resolve(chain []string) error {
 	base, exists := h.templates[name]
 	switch {
 	case name == "":
-		return &usageError{text: t.source + ": extends must be the name of one template", hint: "for example: extends: web"}
+		return &usageError{text: t.origin.placeOf(extendsField) + ": extends must be the name of one template", hint: "for example: extends: web"}
 	case !exists:
 		return h.errUnknown(t, name)
 	case slices.Contains(chain, name):
 		cycle := slices.Concat(chain[slices.Index(chain, name):], []string{name})
-		return &usageError{text: t.source + ": extends forms a cycle: " + strings.Join(cycle, " → "), hint: "remove extends from one of these templates"}
+		return &usageError{text: t.origin.placeOf(extendsField) + ": extends forms a cycle: " + strings.Join(cycle, " → "), hint: "remove extends from one of these templates"}
 	}
 
 	if err := h.resolve(append(chain, name)); err != nil {
 		return err
+	}
+	if err := h.reader.Spend(t.origin.file, t.origin.value.Line, sizeOf(map[string]any(base.fields))); err != nil {
+		return errInput(err)
 	}
 	t.inherit(base)
 	return nil
 }
 
 func (h inheritance) errUnknown(t *item, name string) error {
-	err := usagef("%s: %s extends %q, which these files do not define", t.source, t, name)
+	err := usagef("%s: %s extends %q, which these files do not define", t.origin.placeOf(extendsField), t, name)
 	err.hint = "add the file that defines it with -f; templates in the cluster cannot be extended"
 
 	others := slices.DeleteFunc(slices.Clone(h.names), func(other string) bool { return other == t.names[0] })
@@ -99,4 +104,24 @@ func (i *item) inherit(base *item) {
 	delete(i.fields, extendsField)
 	client.DropCheckFields(inherited, i.fields)
 	i.fields = client.MergePatch(inherited, i.fields)
+	i.origin.base = base.origin
+}
+
+// sizeOf measures the fields of a description.
+func sizeOf(value any) yamlfile.Size {
+	size := yamlfile.Size{Values: 1}
+	switch value := value.(type) {
+	case string:
+		size.Bytes = len(value)
+	case []any:
+		for _, inner := range value {
+			size = size.Plus(sizeOf(inner))
+		}
+	case map[string]any:
+		for key, inner := range value {
+			size = size.Plus(sizeOf(inner))
+			size.Bytes += len(key)
+		}
+	}
+	return size
 }

@@ -104,7 +104,7 @@ func isStream(file string) bool {
 }
 
 func errProgram(i item, written string, err error) error {
-	subject := fmt.Sprintf("%s: artifact %q", i.source, written)
+	subject := fmt.Sprintf("%s: artifact %q", i.origin.placeOf(artifactField), written)
 
 	bad, isKnown := errors.AsType[*fsm.Error](err)
 	if isKnown {

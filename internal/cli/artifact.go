@@ -94,9 +94,9 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	}
 	name, line := filepath.Base(path), "%s (%s, %s) is already on %s\n"
 	if up.Artifact, err = c.KeepArtifact(ctx, digest); client.CodeOf(err) == fsm.NotFound {
-		content := &uploadProgress{file: packed, out: io.Discard, name: clean(name), size: size}
+		content := &uploadProgress{file: packed, out: io.Discard, name: name, size: size}
 		if terminal(a.Err) {
-			content.out = a.Err
+			content.out = unguarded(a.Err)
 		}
 		up.Artifact, err = c.PutArtifact(ctx, digest, name, content, size)
 		_, _ = io.WriteString(content.out, eraseLine)
@@ -114,7 +114,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	if !a.human() {
 		out = a.Err
 	}
-	_, err = fmt.Fprintf(out, line, clean(name), fileSize(size), fsm.ShortDigest(digest), amount(len(up.Nodes), "node"))
+	_, err = printf(out, line, name, fileSize(size), fsm.ShortDigest(digest), amount(len(up.Nodes), "node"))
 	return up, err
 }
 
@@ -135,9 +135,9 @@ func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
 	switch percent := 100 * (at + int64(n)) / p.size; {
 	case p.shown.Swap(percent) == percent:
 	case percent == 100:
-		_, _ = fmt.Fprintf(p.out, "%scopying %s to other nodes", eraseLine, p.name)
+		_, _ = printf(p.out, eraseLine+"copying %s to other nodes", p.name)
 	default:
-		_, _ = fmt.Fprintf(p.out, "%suploading %s, %d%% of %s", eraseLine, p.name, percent, fileSize(p.size))
+		_, _ = printf(p.out, eraseLine+"uploading %s, %d%% of %s", p.name, percent, fileSize(p.size))
 	}
 	return n, err
 }

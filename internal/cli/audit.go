@@ -87,7 +87,7 @@ func auditList(a *app) *cobra.Command {
 				return err
 			}
 			if len(list.Missing) > 0 && a.human() {
-				_, _ = fmt.Fprintf(a.Err, "no response from %s; sign-ins and refused requests recorded there are not shown\n", strings.Join(list.Missing, ", "))
+				_, _ = printf(a.Err, "no response from %s; sign-ins and refused requests recorded there are not shown\n", strings.Join(list.Missing, ", "))
 			}
 			return showList(a, a.Out, auditView(a), list.Items, "")
 		})
@@ -140,7 +140,7 @@ func auditVerify(a *app) *cobra.Command {
 }
 
 func showReport(w io.Writer, r *client.AuditReport) {
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+	say := func(format string, args ...any) { _, _ = printf(w, format+"\n", args...) }
 	for _, n := range r.Nodes {
 		note := ""
 		if n.Lacks > 0 {
@@ -157,7 +157,8 @@ func showReport(w io.Writer, r *client.AuditReport) {
 	for _, d := range r.Differences {
 		say("index %d differs", d.Index)
 		for _, v := range d.Versions {
-			say("  %s: %s", strings.Join(v.Nodes, ", "), dash(strings.Join(v.Lines, "\n      ")))
+			lines := strings.ReplaceAll(listCell(v.Lines), "\n", "\n      ")
+			say("  %s: %s", strings.Join(v.Nodes, ", "), verbatim(lines))
 		}
 	}
 	if !r.OK() {

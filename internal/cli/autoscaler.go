@@ -62,8 +62,8 @@ func (a *app) showWhy(w io.Writer, why *fsm.Why, hint string) error {
 		return a.encodeLine(w, why)
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	line := func(label, text string) { _, _ = fmt.Fprintf(table, "%s\t%s\n", label, clean(text)) }
-	_, _ = fmt.Fprintln(table, why.Summary)
+	line := func(label, text string) { _, _ = printf(table, "%s\t%s\n", label, text) }
+	_, _ = printf(table, "%s\n", why.Summary)
 	for _, text := range why.Blocked {
 		line("  blocked", text)
 	}
@@ -130,7 +130,7 @@ func scaleOn(cmd *cobra.Command) []client.Option {
 func (a *app) tellPushedMetric(cmd *cobra.Command, group string) {
 	text, _ := cmd.Flags().GetString("scale-on") // empty for a command without the flag
 	if metric, _, ok := strings.Cut(text, "="); ok && fsm.ValidMetric(metric) && !fsm.IsBuiltin(metric) {
-		_, _ = fmt.Fprintf(a.Err, "note: %s is not a built-in metric like requests or cpu; push it every 2s: paceline metrics push %s %s=VALUE\n", metric, group, metric)
+		_, _ = printf(a.Err, "note: %s is not a built-in metric like requests or cpu; push it every 2s: paceline metrics push %s %s=VALUE\n", metric, group, metric)
 	}
 }
 

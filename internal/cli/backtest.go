@@ -47,7 +47,8 @@ func backtestCommand(a *app) *cobra.Command {
 		"paceline backtest web --days 14 --with ahead=on --compare hpa,knative,aws --html week.html\n"+
 			"paceline backtest web --with load.target=80 --with pattern.target=80 --with shrink.window=10m\n"+
 			"paceline backtest web --change 24h:carries=30%,startup=3m --change 48h:max-throughput=200\n"+
-			"paceline backtest -f load.csv --scale-on requests=100", checked(cobra.MaximumNArgs(1)), r.run)
+			"paceline backtest -f load.csv --scale-on requests=100\n"+
+			"paceline backtest -f grafana.csv --scale-on requests=100 --column requests=2 --time-zone Europe/Berlin", checked(cobra.MaximumNArgs(1)), r.run)
 	cmd.Long, cmd.GroupID = backtestHelp, groupTools
 	f := cmd.Flags()
 	f.StringArrayVar(&r.req.With, "with", nil, "setting to override, such as ahead=on (repeatable)")
@@ -101,7 +102,7 @@ func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.
 	if err := os.WriteFile(path, render(b, r.title), 0o666); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(r.Err, "wrote", path)
+	_, err := printf(r.Err, "wrote %s\n", path)
 	return err
 }
 
@@ -157,9 +158,9 @@ func backtestText(b *client.Backtest) string {
 		}
 	}
 	for _, row := range rows {
-		fmt.Fprintf(&text, "%-*s", widths[0], row[0])
+		_, _ = printf(&text, "%-*s", widths[0], row[0])
 		for k, cell := range row[1:] {
-			fmt.Fprintf(&text, "   %*s", widths[k+1], cell)
+			_, _ = printf(&text, "   %*s", widths[k+1], cell)
 		}
 		text.WriteByte('\n')
 	}

@@ -43,7 +43,7 @@ func backupSave(a *app) *cobra.Command {
 				return &usageError{text: "a backup is binary, and standard output is a terminal", hint: "name a file, or redirect the output"}
 			default:
 				out = a.Err
-				err = save(a.Out)
+				err = save(unguarded(a.Out))
 			}
 			if summary == nil {
 				return err
@@ -90,7 +90,7 @@ func saveToFile(path string, save func(io.Writer) error, isIncomplete func() boo
 		return err
 	}
 
-	if dir, err := os.Open(filepath.Dir(path)); err == nil { // not every system can sync a directory
+	if dir, err := os.Open(filepath.Dir(path)); err == nil { //archtest:ok to sync the directory, which not every system can
 		_ = dir.Sync()
 		_ = dir.Close()
 	}
@@ -110,12 +110,12 @@ func (a *app) openBackup(path, keyFile string) (io.ReadCloser, string, error) {
 		return nil, "", usagef("the backup and the recovery key cannot both be read from standard input")
 	}
 
-	key, err := a.readFile(keyFile)
+	key, err := a.readKey(keyFile)
 	if err != nil {
 		return nil, "", err
 	}
 	file, err := a.open(path)
-	return file, strings.TrimSpace(strings.TrimPrefix(string(key), "\ufeff")), err
+	return file, strings.TrimSpace(string(key)), err
 }
 
 func backupVerify(a *app) *cobra.Command {

@@ -124,13 +124,13 @@ func (a *app) setBackupSchedule(ctx context.Context, c *client.Client, name stri
 	}
 
 	if old != nil && b.Keep < old.Keep && len(b.Status.Files) >= b.Keep {
-		_, _ = fmt.Fprintf(a.Err, "after the next backup, about %d of the %d existing ones are deleted\n", len(b.Status.Files)+1-b.Keep, len(b.Status.Files))
+		_, _ = printf(a.Err, "after the next backup, about %d of the %d existing ones are deleted\n", len(b.Status.Files)+1-b.Keep, len(b.Status.Files))
 	}
 	if old == nil || !old.HasTargetOf(&b.BackupSchedule) {
 		if b.Dir != "" {
 			_, _ = fmt.Fprintln(a.Err, "each file lands on the node that leads at the time, so every voter needs a --backup-dir")
 		}
-		_, _ = fmt.Fprintf(a.Err, "test it now: paceline backup schedule run %s\n", name)
+		_, _ = printf(a.Err, "test it now: paceline backup schedule run %s\n", name)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (a *app) awaitScheduledBackup(ctx context.Context, c *client.Client, reques
 	}
 
 	if last.LeftOut != "" {
-		_, _ = fmt.Fprintln(a.Err, "left out:", clean(last.LeftOut))
+		_, _ = printf(a.Err, "left out: %s\n", last.LeftOut)
 	}
-	return a.said("node %s saved %s (%s)", last.Node, clean(last.Location), fileSize(last.Bytes))
+	return a.said("node %s saved %s (%s)", last.Node, cleanField(last.Location), fileSize(last.Bytes))
 }

@@ -86,7 +86,7 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 	var text strings.Builder
 	for _, line := range lines {
 		if line[1] != "" {
-			fmt.Fprintf(&text, "%-12s%s\n", line[0], clean(line[1]))
+			_, _ = printf(&text, "%-12s%s\n", line[0], line[1])
 		}
 	}
 	if _, err := fmt.Fprint(a.Out, text.String()); err != nil || len(status.Files) == 0 {

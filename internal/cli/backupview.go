@@ -29,7 +29,7 @@ func (a *app) newProgressMeter() *progressMeter {
 	if !a.human() {
 		return &progressMeter{w: io.Discard}
 	}
-	return &progressMeter{w: a.Err, isTerminal: terminal(a.Err)}
+	return &progressMeter{w: unguarded(a.Err), isTerminal: terminal(a.Err)}
 }
 
 func (m *progressMeter) show(p client.BackupProgress) {
@@ -46,18 +46,18 @@ func (m *progressMeter) show(p client.BackupProgress) {
 	}
 	m.step, m.shown = p.Step, time.Now()
 
-	text := shortDigests(clean(p.Step))
+	text := shortDigests(cleanField(p.Step))
 	if p.Bytes > 0 && !isNew {
 		text += ": " + partSize(p.Keys, p.Bytes)
 	}
-	_, _ = fmt.Fprintf(m.w, format, text)
+	_, _ = printf(m.w, format, text)
 }
 
 func (m *progressMeter) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isTerminal {
-		_, _ = fmt.Fprint(m.w, "\r\x1b[K")
+		showProgress(m.w, "")
 	}
 }
 
@@ -105,7 +105,7 @@ func (a *app) showBackup(w io.Writer, s *client.BackupSummary) error {
 	var err error
 	switch {
 	case a.output == "name":
-		_, err = fmt.Fprintln(w, clean(s.ID))
+		_, err = fmt.Fprintln(w, cleanField(s.ID))
 	case a.human():
 		_, err = io.WriteString(w, describeBackup(s))
 	default:
@@ -122,7 +122,7 @@ func (a *app) showBackup(w io.Writer, s *client.BackupSummary) error {
 type labeledLines struct{ strings.Builder }
 
 func (l *labeledLines) add(label, format string, args ...any) {
-	_, _ = fmt.Fprintf(l, "%-10s %s\n", label, clean(fmt.Sprintf(format, args...)))
+	_, _ = printf(l, "%-10s %s\n", label, fmt.Sprintf(format, args...))
 }
 
 func describeBackup(s *client.BackupSummary) string {
@@ -150,7 +150,7 @@ func describeBackup(s *client.BackupSummary) string {
 
 func (a *app) showRestore(r *client.RestoreReport) error {
 	if a.output == "name" {
-		_, err := fmt.Fprintln(a.Out, clean(r.Backup.ID))
+		_, err := fmt.Fprintln(a.Out, cleanField(r.Backup.ID))
 		return err
 	}
 	if !a.human() {

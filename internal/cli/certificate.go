@@ -194,7 +194,7 @@ type details struct{ text strings.Builder }
 
 func (d *details) add(label, value string) {
 	if value != "" {
-		fmt.Fprintf(&d.text, "%-10s %s\n", label, oneLine(value))
+		_, _ = printf(&d.text, "%-10s %s\n", label, oneLine(value))
 	}
 }
 

@@ -90,7 +90,7 @@ func (w *certificateWait) isSettled(certs []client.Certificate) bool {
 
 func (w *certificateWait) printProgress(c *client.Certificate) {
 	if w.progress[c.Host] != c.Progress && w.human() {
-		_, _ = fmt.Fprintf(w.Err, "certificate for %s: %s\n", c.Host, oneLine(c.Progress))
+		_, _ = printf(w.Err, "certificate for %s: %s\n", c.Host, oneLine(c.Progress))
 	}
 	w.progress[c.Host] = c.Progress
 }
@@ -173,7 +173,7 @@ func certificatesOf(ctx context.Context, c *client.Client, group string) ([]clie
 // several hosts share is printed once.
 func (a *app) warnOfCertificates(certs []client.Certificate) {
 	if len(certs) > 0 && len(certs[0].ServedBy)+len(certs[0].NotServedBy) == 0 {
-		_, _ = fmt.Fprintf(a.Err, "warning: no node has --https-addr, so nothing is served over HTTPS; %s\n", listenerHint)
+		_, _ = printf(a.Err, "warning: no node has --https-addr, so nothing is served over HTTPS; %s\n", listenerHint)
 	}
 
 	told := []string{fsm.FailureNoListener}
@@ -183,7 +183,7 @@ func (a *app) warnOfCertificates(certs []client.Certificate) {
 		case c.Blocked || c.State == client.CertificateExpired:
 			a.warnOf(a.errNoCertificate(&c))
 		case c.State == client.CertificateExpiring:
-			_, _ = fmt.Fprintf(a.Err, "warning: certificate for %s expires %s; see: paceline certificate get %[1]s\n", c.Host, a.relative(c.NotAfter))
+			_, _ = printf(a.Err, "warning: certificate for %s expires %s; see: paceline certificate get %[1]s\n", c.Host, a.relative(c.NotAfter))
 		}
 
 		if c.Failure != nil {
@@ -193,7 +193,7 @@ func (a *app) warnOfCertificates(certs []client.Certificate) {
 }
 
 func (a *app) warnOf(p *client.Problem) {
-	_, _ = fmt.Fprintln(a.Err, "warning:", strings.TrimSuffix(p.Detail+"; "+p.Hint, "; "))
+	_, _ = printf(a.Err, "warning: %s\n", strings.TrimSuffix(p.Detail+"; "+p.Hint, "; "))
 }
 
 // checkCertificates warns after a write of a group that does not wait for certificates.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // Limits of the command line.
@@ -68,6 +69,7 @@ func New(o Options) *cobra.Command {
 		o.Now = time.Now
 	}
 	a := &app{Options: o, warned: new(atomic.Bool), reached: new(atomic.Bool)}
+	a.guardStreams()
 	root := &cobra.Command{
 		Use:   "paceline",
 		Short: "Keep groups of instances running and scaled on a fleet of machines",
@@ -115,6 +117,7 @@ const (
 // Run executes the root command and returns the exit code. It tells errors on
 // standard error, with their hint.
 func Run(ctx context.Context, root *cobra.Command, args []string) int {
+	adaptFlags(root)
 	root.SetArgs(joinWait(args))
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -165,7 +168,7 @@ func (a *app) observe(m client.Meta) {
 // answers does not hear a leader, or does not keep up.
 func (a *app) warnOfAge(m client.Meta) {
 	if m.Stale > oldAnswer && a.warned.CompareAndSwap(false, true) {
-		_, _ = fmt.Fprintf(a.Err, "warning: node %s has not heard from a leader for %s; this output may be stale\n", m.ServedBy, m.Stale.Round(time.Second))
+		_, _ = printf(a.Err, "warning: node %s has not heard from a leader for %s; this output may be stale\n", m.ServedBy, m.Stale.Round(time.Second))
 	}
 }
 
@@ -179,17 +182,16 @@ func (a *app) bearer() (string, error) {
 	if path == "" || t != "" && !fsm.IsInstanceToken(t) {
 		return t, nil
 	}
-	f, err := os.Open(path)
+
+	b, err := textfile.ReadKeyFile(path, maxTokenFile)
 	if err != nil {
 		return "", usagef("cannot read PACELINE_TOKEN_FILE: %v", err)
 	}
-	defer func() { _ = f.Close() }()
-	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	token := strings.TrimSpace(string(b))
 	if strings.ContainsAny(token, " \t\r\n:") {
 		return "", usagef("PACELINE_TOKEN_FILE %s must contain a single token and nothing else; role:token lines belong in a node's --token-file", path)
 	}
-	return token, err
+	return token, nil
 }
 
 // noun makes the command that the verbs of a resource stand under.

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 func clusterCommand(a *app) *cobra.Command {
@@ -64,19 +65,19 @@ func clusterStatus(a *app) *cobra.Command {
 					return err
 				}
 				leader := cmp.Or(st.Leader, "none (a quorum of nodes is not reachable)")
-				_, err := fmt.Fprintf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, can lose %d\n",
+				_, err := printf(w, "cluster    %s\nleader     %s (term %d, index %d)\nquorum     %d of %d voters healthy, can lose %d\n",
 					dash(st.ID), leader, st.Term, st.Index, st.Quorum.Healthy, st.Quorum.Voters, max(0, st.Quorum.CanLose))
 				if err != nil {
 					return err
 				}
 				if st.Problem != "" {
-					_, _ = fmt.Fprintf(w, "problem    %s\n", clean(st.Problem))
+					_, _ = printf(w, "problem    %s\n", st.Problem)
 				}
 				if len(st.Away) > 0 {
-					_, _ = fmt.Fprintf(w, "away       %s; absent nodes rejoin automatically unless removed with `paceline node remove NAME`\n", clean(strings.Join(st.Away, ", ")))
+					_, _ = printf(w, "away       %s; absent nodes rejoin automatically unless removed with `paceline node remove NAME`\n", strings.Join(st.Away, ", "))
 				}
 				for _, door := range st.Insecure {
-					_, _ = fmt.Fprintf(w, "INSECURE   %s\n", clean(door))
+					_, _ = printf(w, "INSECURE   %s\n", door)
 				}
 				_, _ = fmt.Fprintln(w)
 				return showTable(a, w, memberView(st.Leader), st.Members)
@@ -116,7 +117,7 @@ func snapshotSave(a *app) *cobra.Command {
 			}
 			defer func() { _ = r.Close() }()
 			if args[0] == "-" {
-				if _, err := io.Copy(a.Out, r); err != nil {
+				if _, err := io.Copy(a.dataOut(), r); err != nil {
 					return err
 				}
 				_, _ = fmt.Fprintln(a.Err, snapshotOmits)
@@ -161,14 +162,14 @@ func snapshotRestore(a *app) *cobra.Command {
 			if !yes {
 				return &usageError{text: "restoring a snapshot replaces the entire cluster state", hint: "add --yes to confirm"}
 			}
-			f, err := os.Open(args[0])
+			f, err := textfile.Open(args[0])
 			if err != nil {
-				return usagef("%v", err)
+				return err
 			}
 			defer func() { _ = f.Close() }()
 			var key []byte
 			if keyFile != "" {
-				if key, err = a.readFile(keyFile); err != nil {
+				if key, err = a.readKey(keyFile); err != nil {
 					return err
 				}
 			}

@@ -63,7 +63,7 @@ func (a *app) tellCostNotes(costs ...client.Cost) {
 	}
 	for _, c := range costs {
 		for _, note := range c.Notes {
-			_, _ = fmt.Fprintln(a.Err, clean("note: "+c.Group+": "+note))
+			_, _ = fmt.Fprintln(a.Err, cleanField("note: "+c.Group+": "+note))
 		}
 	}
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -69,7 +68,7 @@ func cronWriter(a *app, verb, use, short, example string) *cobra.Command {
 	var cmd *cobra.Command
 
 	cmd = a.verb(use, short, example, cronArgs, func(ctx context.Context, c *client.Client, args []string) error {
-		d, err := a.readDocument(file, fsm.KindCron)
+		d, from, err := a.readDocument(file, fsm.KindCron)
 		if err != nil {
 			return err
 		}
@@ -89,7 +88,7 @@ func cronWriter(a *app, verb, use, short, example string) *cobra.Command {
 		case verb == "create":
 			opts = append(opts, client.IfAbsent())
 		}
-		return r.write(ctx, c, verb, args[:2], d, opts, 0)
+		return from.locate(cmd, r.write(ctx, c, verb, args[:2], d, opts, 0))
 	})
 
 	f = cronFields(cmd)
@@ -106,7 +105,7 @@ func cronWriter(a *app, verb, use, short, example string) *cobra.Command {
 func (a *app) tellNextStart(ctx context.Context, c *client.Client, cron *fsm.Cron) error {
 	item, err := cronItem(ctx, c, cron, strong)
 	if err == nil && !item.NextStartAt.IsZero() {
-		_, _ = fmt.Fprintln(a.Err, "next start:", a.nextStart(item))
+		_, _ = printf(a.Err, "next start: %s\n", a.nextStart(item))
 	}
 	return err
 }

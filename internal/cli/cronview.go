@@ -129,7 +129,7 @@ func (a *app) describeCron(c *client.CronItem) error {
 		{"state", state},
 		{"next start", a.nextStart(c)},
 	} {
-		fmt.Fprintf(&text, "%-12s%s\n", line[0], clean(line[1]))
+		_, _ = printf(&text, "%-12s%s\n", line[0], line[1])
 	}
 	if _, err := fmt.Fprint(a.Out, text.String()); err != nil || len(c.Status.Results) == 0 {
 		return err

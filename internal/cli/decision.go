@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 
@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -62,7 +63,7 @@ func decisionExport(a *app) *cobra.Command {
 	cmd := a.verb("export GROUP", "Export a group's full decision records as JSON lines, newest first",
 		"paceline decision export web --changed --since 7d > web.jsonl", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			out := json.NewEncoder(a.Out)
+			out := json.NewEncoder(a.dataOut())
 			return filter.each(ctx, a, c, args[0], func(d *fsm.Decision) error { return out.Encode(d) })
 		})
 	filter.add(cmd)
@@ -147,24 +148,27 @@ func (r *replay) checkFile(a *app, path string) error {
 		return err
 	}
 	defer func() { _ = in.Close() }()
-	lines := bufio.NewScanner(in)
-	lines.Buffer(nil, maxDecisionLine)
-	for n := 1; lines.Scan(); n++ {
-		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
+
+	lines := textfile.NewReader(in, nameOfInput(path), 0, maxDecisionLine)
+	for {
+		line, err := lines.ReadLine()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		case len(bytes.TrimSpace(line)) == 0:
 			continue
 		}
+
 		var d fsm.Decision
-		if err := json.Unmarshal(lines.Bytes(), &d); err != nil || d.ID == 0 {
-			return usagef("%s: line %d is not a decision; create the file with: paceline decision export GROUP", path, n)
+		if err := json.Unmarshal(line, &d); err != nil || d.ID == 0 {
+			return usagef("%s: line %d is not a decision; create the file with: paceline decision export GROUP", nameOfInput(path), lines.Line())
 		}
 		if err := r.check(&d); err != nil {
 			return err
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return usagef("%s: %v", path, err)
-	}
-	return nil
 }
 
 func (r *replay) report(a *app) (err error) {
@@ -174,12 +178,12 @@ func (r *replay) report(a *app) (err error) {
 	}
 	if a.human() {
 		for _, d := range r.Different {
-			_, _ = fmt.Fprintf(a.Out, "decision %d\n  recorded  %s\n  replayed  %s\n", d.ID, clean(d.Recorded), clean(d.Replayed))
+			_, _ = printf(a.Out, "decision %d\n  recorded  %s\n  replayed  %s\n", d.ID, d.Recorded, d.Replayed)
 		}
 		if r.Skipped > 0 {
-			_, _ = fmt.Fprintf(a.Err, "skipped %s without a record\n", amount(r.Skipped, "decision"))
+			_, _ = printf(a.Err, "skipped %s without a record\n", amount(r.Skipped, "decision"))
 		}
-		_, err = fmt.Fprintf(a.Out, "%d of %s matched\n", r.Same, amount(total, "decision"))
+		_, err = printf(a.Out, "%d of %s matched\n", r.Same, amount(total, "decision"))
 	} else {
 		err = a.encode(a.Out, r)
 	}

@@ -171,7 +171,7 @@ func (d *deployment) write(ctx context.Context, opts []client.Option) (*fsm.Grou
 
 func (d *deployment) printNotes(notes []string) {
 	for _, note := range notes {
-		_, _ = fmt.Fprintln(d.Err, "note:", clean(note))
+		_, _ = printf(d.Err, "note: %s\n", note)
 	}
 }
 
@@ -220,7 +220,7 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		return err
 	}
 	if b := d.before; b != nil && b.Rollout == g.Rollout && (!slices.Equal(b.Update.Canary, g.Update.Canary) || b.Update.BlueGreen != g.Update.BlueGreen) {
-		_, _ = fmt.Fprintf(d.Err, "note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all\n", g.Name)
+		_, _ = printf(d.Err, "note: the rollout in progress keeps its original steps; to skip them: paceline group promote %s --all\n", g.Name)
 	}
 	if detach {
 		return showOne(d.app, d.Out, rolloutView(d.app), r)
@@ -235,9 +235,9 @@ func (d *deployment) follow(ctx context.Context, g *fsm.Group, detach bool) erro
 		return d.said("no traffic is routed to this group; to enable routing: paceline deploy %s --route", g.Name)
 	}
 	if g.Service.HasHTTPS() {
-		return d.said("this group is routed at %s", clean(routes(g.Service)))
+		return d.said("this group is routed at %s", cleanField(routes(g.Service)))
 	}
-	return d.said("every node routes to this group: %s (the shared port is 7780 by default)", clean(routes(g.Service)))
+	return d.said("every node routes to this group: %s (the shared port is 7780 by default)", cleanField(routes(g.Service)))
 }
 
 // confirm says that a group has the version already, once its instances are healthy.

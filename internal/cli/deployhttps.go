@@ -90,5 +90,5 @@ func (d *deployment) printServed(c *client.Certificate) {
 	if c.Secret != "" {
 		how = "imported from secret " + c.Secret
 	}
-	_, _ = fmt.Fprintf(out, "certificate for %s %s; %s\n", c.Host, how, servedBy(c))
+	_, _ = printf(out, "certificate for %s %s; %s\n", c.Host, how, servedBy(c))
 }

@@ -16,7 +16,7 @@ func (d *deployment) warnOfImage(report *client.ImageReport) {
 	}
 
 	for _, path := range report.UnmountedVolumes {
-		_, _ = fmt.Fprintln(d.Err, "warning:", unmountedVolumeText(path))
+		_, _ = printf(d.Err, "warning: %s\n", unmountedVolumeText(path))
 	}
 	if len(report.UnmountedVolumes) > 0 {
 		_, _ = fmt.Fprintln(d.Err, "to keep files from now on, deploy with --volume NAME:PATH for each path; a new volume starts empty")
@@ -36,7 +36,7 @@ func (d *deployment) warnOfFetchedImage(ctx context.Context) {
 }
 
 func unmountedVolumeText(path string) string {
-	return fmt.Sprintf("the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance", clean(path))
+	return fmt.Sprintf("the image declares VOLUME %s, but no volume is mounted there, so its files are deleted with each instance", cleanField(path))
 }
 
 // warnOfPlannedImages is [deployment.warnOfImage] for the groups of a plan.
@@ -64,7 +64,7 @@ func (a *app) warnOfAppliedImages(ctx context.Context, c *client.Client, plan *f
 
 func (a *app) warnOfGroupImage(group string, report *client.ImageReport) {
 	for _, path := range report.UnmountedVolumes {
-		_, _ = fmt.Fprintf(a.Err, "warning: group %s: %s\n", clean(group), unmountedVolumeText(path))
+		_, _ = printf(a.Err, "warning: group %s: %s\n", group, unmountedVolumeText(path))
 	}
 	if len(report.UnmountedVolumes) > 0 {
 		_, _ = fmt.Fprintln(a.Err, "to keep files from now on, add each path to the template's volumes; a new volume starts empty")

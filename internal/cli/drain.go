@@ -49,7 +49,7 @@ func (a *app) noteStaying(ctx context.Context, c *client.Client, node string) {
 	}
 
 	for _, s := range st.Staying {
-		_, _ = fmt.Fprintf(a.Err, "note: %s; %s\n", clean(s.Message), clean(s.Hint))
+		_, _ = printf(a.Err, "note: %s; %s\n", s.Message, s.Hint)
 	}
 }
 

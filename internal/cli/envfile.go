@@ -1,13 +1,10 @@
 package cli
 
 import (
-	"errors"
-	"fmt"
-	"os"
-
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/internal/dotenv"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // envFileField adds --env-file. It must follow --env, whose place in the document it takes: it sets
@@ -30,18 +27,11 @@ func envFileField(cmd *cobra.Command, f *fields) {
 }
 
 func readEnvFile(path string) (map[string]string, error) {
-	file, err := os.Open(path)
+	file, err := textfile.Open(path)
 	if err != nil {
-		return nil, usagef("%s: %v", path, errors.Unwrap(err)) // of an [os.PathError]
+		return nil, err
 	}
 	defer func() { _ = file.Close() }()
 
-	variables, err := dotenv.Read(file)
-	if syntax, is := errors.AsType[*dotenv.SyntaxError](err); is {
-		return nil, &usageError{text: fmt.Sprintf("%s, line %d: %s", path, syntax.Line, syntax.Problem), hint: syntax.Remedy}
-	}
-	if err != nil {
-		return nil, usagef("cannot read %s: %v", path, err)
-	}
-	return variables, nil
+	return dotenv.Read(file, path)
 }

@@ -152,7 +152,7 @@ func (a *app) withConsole(ctx context.Context, flags consoleFlags, open func(con
 		return explainConsole(err, local.hasStarted())
 	}
 	if exit.Reason != "" {
-		_, _ = fmt.Fprintf(a.Err, "paceline: the command was killed: %s\n", clean(exit.Reason))
+		_, _ = printf(a.Err, "paceline: the command was killed: %s\n", exit.Reason)
 	}
 	if exit.Code != 0 {
 		return commandExit(exit.Code)

@@ -14,6 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/termtext"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // The exit codes.
@@ -62,6 +64,9 @@ func usage(c *cobra.Command, err error) error {
 // codeOf is the one place that maps errors to exit codes.
 func codeOf(err error) int {
 	if _, is := errors.AsType[*usageError](err); is {
+		return ExitUsage
+	}
+	if _, is := errors.AsType[*textfile.Error](err); is {
 		return ExitUsage
 	}
 	if run, is := errors.AsType[runError](err); is {
@@ -133,11 +138,14 @@ func problemOf(err error) client.Problem {
 	var p *client.Problem
 	var u *usageError
 	var f *fsm.Error
+	var file *textfile.Error
 	switch {
 	case errors.As(err, &p):
 		return *p
 	case errors.As(err, &u):
 		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: u.text, Hint: u.hint}
+	case errors.As(err, &file):
+		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: err.Error()}
 	case errors.As(err, &f):
 		plain := errtext.Reword(*f)
 		fields := plain.Fields
@@ -158,9 +166,13 @@ func outputOf(args []string) string {
 	return *output
 }
 
+// continuationLine finds further lines of an error. They are indented, so that text within it cannot pose as a message.
+var continuationLine = regexp.MustCompile(`\n(\S)`)
+
 // tell writes the error of a command: as JSON for programs, or as a human reads
 // it, which is what, which fields, and what to do.
 func tell(w io.Writer, c *cobra.Command, output string, err error) {
+	w = &termtext.Writer{To: w} // its escapes are those of JSON
 	p := problemOf(err)
 	if output == "json" || output == "jsonl" {
 		_ = json.NewEncoder(w).Encode(p)
@@ -168,15 +180,15 @@ func tell(w io.Writer, c *cobra.Command, output string, err error) {
 	}
 	flags := flagsOf(c)
 	var b strings.Builder
-	fmt.Fprintf(&b, "paceline: %s\n", p.Detail)
+	_, _ = printf(&b, "paceline: %s\n", verbatim(continuationLine.ReplaceAllString(p.Detail, "\n  $1")))
 	for _, x := range p.Errors {
-		fmt.Fprintf(&b, "  %s %s\n", flags.name(x.Field), flags.message(x.Message))
+		_, _ = printf(&b, "  %s %s\n", flags.name(x.Field), flags.message(x.Message))
 	}
 	if p.Hint != "" {
-		fmt.Fprintf(&b, "hint: %s\n", hintFor(c, p.Hint))
+		_, _ = printf(&b, "hint: %s\n", verbatim(hintFor(c, p.Hint)))
 	}
 	if p.Code == fsm.Internal && p.RequestID != "" {
-		fmt.Fprintf(&b, "request: %s\n", p.RequestID)
+		_, _ = printf(&b, "request: %s\n", p.RequestID)
 	}
 	_, _ = io.WriteString(w, b.String())
 }

@@ -40,7 +40,7 @@ func exportCommand(a *app) *cobra.Command {
 				return a.writeExport(args[0], files)
 			}
 			for _, name := range slices.Sorted(maps.Keys(files)) {
-				if _, err := a.Out.Write(files[name]); err != nil {
+				if _, err := a.dataOut().Write(files[name]); err != nil {
 					return err
 				}
 			}
@@ -64,8 +64,8 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 	}
 	out := bytes.NewBufferString("---\n")
 	warn := func(text string) {
-		fmt.Fprintf(out, "# %s %s %s\n", d.Kind, d.Name, text)
-		_, _ = fmt.Fprintf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
+		_, _ = printf(out, "# %s %s %s\n", d.Kind, d.Name, text)
+		_, _ = printf(a.Err, "warning: %s %s %s\n", d.Kind, d.Name, text)
 	}
 	check, _ := fields["healthCheck"].(map[string]any)
 	if hasNull(fields["environment"]) || hasNull(check["headers"]) {
@@ -101,12 +101,12 @@ func (a *app) writeExport(dir string, files map[string][]byte) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
-	old, err := a.filesOf(dir)
+	old, err := listFiles(dir)
 	if err != nil {
 		return err
 	}
-	if len(old) > 0 {
-		return &usageError{text: old[0] + " already exists", hint: "export to a new directory"}
+	if len(old.files) > 0 {
+		return &usageError{text: old.files[0] + " already exists", hint: "export to a new directory"}
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(dir, name)

@@ -1,9 +1,7 @@
 package cli
 
-import "io"
-
-// TerminalText is how an instance's output reaches a terminal.
-func TerminalText(to io.Writer) io.Writer { return &terminalText{to: to} }
+// Printf is how fields are printed.
+var Printf = printf
 
 // CurrentEndpoints and IsPinned decide how a login is refreshed.
 var (

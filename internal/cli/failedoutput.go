@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -113,12 +112,7 @@ var colorCode = regexp.MustCompile("\x1b\\[[0-9;]*m")
 func plainLine(line string) string {
 	line = colorCode.ReplaceAllString(line, "")
 	line = strings.ReplaceAll(line, "\t", "    ")
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return '·'
-		}
-		return r
-	}, line)
+	return cleanField(line)
 }
 
 // noteFailure keeps the output of a rollout's first failed launch, and of the last one once the

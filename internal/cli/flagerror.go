@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 // valueWords say what the values of flags look like, by their type.
 var valueWords = map[string]string{
 	"int": "a whole number", "int64": "a whole number", "float64": "a number such as 0.5",
-	"duration": "a duration such as 30s", "bool": "true or false",
+	"bool": "true or false",
 }
 
 // assignment matches the start of NAME=VALUE.
@@ -43,7 +44,11 @@ func flagError(c *cobra.Command, err error) error {
 		if misuse := checkEndpoint(value.GetValue()); flag.Name == "endpoint" && misuse != nil {
 			return misuse
 		}
-		if words, ok := valueWords[flag.Value.Type()]; ok {
+		words := valueWords[flag.Value.Type()]
+		if unit, hasUnits := errors.AsType[*units.Error](err); hasUnits {
+			words = unit.Want
+		}
+		if words != "" {
 			return &usageError{
 				text: fmt.Sprintf("--%s must be %s, not %q", flag.Name, words, value.GetValue()),
 				hint: "--" + flag.Name + ": " + flag.Usage,

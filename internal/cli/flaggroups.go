@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"io"
 	"strings"
 
@@ -38,10 +37,10 @@ func GroupFlags(cmd *cobra.Command, groups []FlagGroup) {
 // groupedUsage is cobra's usage text with one section for each group of flags.
 func groupedUsage(c *cobra.Command, groups []FlagGroup) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Usage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), c.Example)
+	_, _ = printf(&b, "Usage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), verbatim(c.Example))
 	section := func(title string, flags *pflag.FlagSet) {
 		if flags.HasAvailableFlags() {
-			fmt.Fprintf(&b, "\n%s:\n%s", title, flags.FlagUsages())
+			_, _ = printf(&b, "\n%s:\n%s", title, verbatim(flags.FlagUsages()))
 		}
 	}
 
@@ -113,6 +112,7 @@ var keyspaceFlagGroups = []FlagGroup{
 var backtestFlagGroups = []FlagGroup{
 	{"Scenario", []string{"with", "change", "compare", "peer-target", "above"}},
 	{"Load", []string{"file", "scale-on", "policies", "days", "metric"}},
+	{"CSV file", csvFlagNames},
 	{"Model", []string{
 		"capacity", "carries", "max-throughput", "price", "startup", "drain", "service-time", "objective", "queue-timeout",
 		"min", "max", "warmup", "shape", "scatter",

@@ -133,7 +133,7 @@ func groupDelete(a *app) *cobra.Command {
 				return err
 			}
 			if len(crons) > 0 {
-				_, _ = fmt.Fprintf(a.Err, "note: the group's crons are deleted with it: %s\n", strings.Join(crons, ", "))
+				_, _ = printf(a.Err, "note: the group's crons are deleted with it: %s\n", strings.Join(crons, ", "))
 			}
 			a.noteKeptVolumes(ctx, c, args[0])
 			if err := awaitGone(ctx, a, *wait, "group "+args[0], meta.Index, readerOf(c.GetGroup, args[0])); err != nil {
@@ -255,29 +255,29 @@ func (a *app) status(ctx context.Context, c *client.Client, name string, again b
 			_, err := fmt.Fprintln(w, st.Group)
 			return err
 		}
-		_, err := fmt.Fprintf(w, "group      %s (template %s v%d)\nsize       desired %d, between %d and %d\nnow        %d current, %d running, %d healthy\n",
+		_, err := printf(w, "group      %s (template %s v%d)\nsize       desired %d, between %d and %d\nnow        %d current, %d running, %d healthy\n",
 			st.Group, st.Template, st.Version, st.Desired, st.MinSize, st.MaxSize, st.Current, st.Running, st.Healthy)
 		if st.Priority > 0 {
-			_, _ = fmt.Fprintf(w, "priority   %d\n", st.Priority)
+			_, _ = printf(w, "priority   %d\n", st.Priority)
 		}
-		_, _ = fmt.Fprintf(w, "versions   %s\n", dash(versions(st.Versions)))
+		_, _ = printf(w, "versions   %s\n", dash(versions(st.Versions)))
 		if r := st.Rollout; r != nil && !r.IsFirst() && r.State != fsm.RolloutSucceeded {
-			_, _ = fmt.Fprintf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+clean(errtext.Outcome(r.Outcome)), ": "))
+			_, _ = printf(w, "rollout    %s, %s\n", r.Title(), strings.TrimSuffix(string(r.State)+": "+cleanField(errtext.Outcome(r.Outcome)), ": "))
 		}
 		if r := st.watched; r != nil && r.Watch.State != "" && r.Watch.State != fsm.WatchPassed {
-			_, _ = fmt.Fprintf(w, "watch      %s\n", clean(describeWatch(r)))
+			_, _ = printf(w, "watch      %s\n", describeWatch(r))
 		}
 		if st.nodes != "" {
-			_, _ = fmt.Fprintf(w, "nodes      %s\n", clean(st.nodes))
+			_, _ = printf(w, "nodes      %s\n", st.nodes)
 		}
 		if st.service != nil {
-			_, _ = fmt.Fprintf(w, "routes     %s (%s)\n", clean(routes(st.service)), clean(manner(st.service)))
+			_, _ = printf(w, "routes     %s (%s)\n", routes(st.service), manner(st.service))
 		}
 		printVolumes(w, st.Volumes)
 		a.printMaintenance(w, st.GroupStatus)
-		_, _ = fmt.Fprintf(w, "why        %s\n", clean(st.Explanation))
+		_, _ = printf(w, "why        %s\n", st.Explanation)
 		if st.LastChange != nil {
-			_, _ = fmt.Fprintf(w, "changed    %s\n", clean(a.lastChange(st.LastChange)))
+			_, _ = printf(w, "changed    %s\n", a.lastChange(st.LastChange))
 		}
 		if err != nil || len(st.Instances) == 0 {
 			return err

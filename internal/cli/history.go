@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/scaling/history"
 )
 
 const sinceHelp = "only include entries after this time, such as 1h, 7d or 2026-05-01"
@@ -35,7 +34,7 @@ func historyExport(a *app) *cobra.Command {
 				return err
 			}
 			defer func() { _ = csv.Close() }()
-			_, err = io.Copy(a.Out, csv)
+			_, err = io.Copy(a.dataOut(), csv)
 			return err
 		})
 	cmd.Flags().StringVar(&since, "since", "", sinceHelp)
@@ -46,34 +45,57 @@ func historyExport(a *app) *cobra.Command {
 
 func historyImport(a *app) *cobra.Command {
 	var file string
+	var csv csvFlags
 	cmd := a.verb("import GROUP -f FILE", "Import load history from a CSV file; measured data is not overwritten",
-		"paceline history import web -f web.csv\npaceline history export web | paceline history import web-next -f -", exactly(1),
+		"paceline history import web -f web.csv\n"+
+			"paceline history import web -f grafana.csv --column requests=2 --time-zone Europe/Berlin\n"+
+			"paceline history export web | paceline history import web-next -f -", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if file == "" {
 				return usagef("specify a CSV file with -f, or -f - for standard input")
 			}
-			in, err := a.open(file)
+
+			policies, listErr := c.ListPolicies(ctx, args[0], strong)
+			if listErr == nil {
+				for _, p := range policies.Items {
+					csv.Use(&p)
+				}
+			}
+			t, err := csv.read(a, file)
+			if err := cmp.Or(err, listErr); err != nil { // a bad file is reported even without a cluster
+				return err
+			}
+
+			// Nodes of earlier releases read only the strict form.
+			done, err := c.ImportHistory(ctx, args[0], t.CSV())
 			if err != nil {
 				return err
 			}
-			defer func() { _ = in.Close() }()
-			var csv bytes.Buffer
-			if _, err := history.ReadCSV(io.TeeReader(in, &csv)); err != nil {
-				return usagef("%v", err)
-			}
-			done, err := c.ImportHistory(ctx, args[0], csv.Bytes())
-			if err != nil {
-				return err
-			}
-			if !a.human() {
-				return a.encode(a.Out, done)
-			}
-			if len(done.Missing) > 0 {
-				_, _ = fmt.Fprintf(a.Err, "no response from %s; the import will be copied there later\n", strings.Join(done.Missing, ", "))
-			}
-			_, err = fmt.Fprintf(a.Out, "group %s: imported %s to %s\n", args[0], done.From.Format(time.RFC3339), done.To.Format(time.RFC3339))
-			return err
+			done.Metrics, done.Unused, done.Notes = t.Metrics(), t.Unused(csv.Metrics), t.Notes
+			return a.showImport(args[0], done, csv.Metrics)
 		})
 	cmd.Flags().StringVarP(&file, "file", "f", "", "CSV file, or - for standard input")
+	csv.add(cmd)
 	return a.live(cmd, groupNames)
+}
+
+// showImport reports an import into a group whose policies use some metrics.
+func (a *app) showImport(group string, done *client.HistoryImport, used []string) error {
+	if len(done.Unused) > 0 {
+		remedy := "it has no policy with a metric yet"
+		if len(used) > 0 {
+			remedy = fmt.Sprintf("its policies use %s, so to rename a column, import again with --column METRIC=%s", strings.Join(used, ", "), done.Unused[0])
+		}
+		_, _ = printf(a.Err, "warning: no policy of group %s uses %s; %s\n", group, strings.Join(done.Unused, ", "), remedy)
+	}
+	if !a.human() {
+		return a.encode(a.Out, done)
+	}
+
+	if len(done.Missing) > 0 {
+		_, _ = printf(a.Err, "no response from %s; the import will be copied there later\n", strings.Join(done.Missing, ", "))
+	}
+	_, err := printf(a.Out, "group %s: imported %s to %s\nmetrics: %s\n",
+		group, done.From.Format(time.RFC3339), done.To.Format(time.RFC3339), cmp.Or(strings.Join(done.Metrics, ", "), "none"))
+	return err
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/spf13/cobra"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 var httpsFlags = []string{"https", "https-secret", "allow-http", "hsts"}
@@ -39,14 +38,9 @@ func httpsFields(cmd *cobra.Command, f *fields) {
 	}
 }
 
-// parseHSTS reads a duration, or a number of days.
+// parseHSTS reads the duration of --hsts.
 func parseHSTS(text string) (string, error) {
-	number, isDays := strings.CutSuffix(text, "d")
-	if days, err := strconv.ParseUint(number, 10, 16); err == nil && isDays {
-		return (time.Duration(days) * 24 * time.Hour).String(), nil
-	}
-
-	age, err := time.ParseDuration(text)
+	age, err := units.ParseDuration(text)
 	if err != nil {
 		return "", fmt.Errorf("--hsts must be a duration such as 1h or 365d, not %q", text)
 	}

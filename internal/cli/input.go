@@ -1,130 +1,23 @@
 package cli
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v4"
+
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 // document is a resource being put together from a file and flags. It is sent
 // as it is: the server knows every rule, and reports all mistakes at once.
 type document map[string]any
-
-// readDocument reads the one document of a file given with -f: YAML or JSON, -
-// for standard input. It may say that it is of a kind.
-func (a *app) readDocument(path, kind string) (document, error) {
-	if path == "" {
-		return document{}, nil
-	}
-	docs, err := a.readDocuments(path)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(docs) > 1:
-		return nil, &usageError{text: fmt.Sprintf("%s contains %d documents, but this command accepts only one", path, len(docs)), hint: "paceline apply -f " + path + " applies all of them"}
-	case len(docs) == 0:
-		return document{}, nil
-	}
-	if said, _ := docs[0]["kind"].(string); strings.EqualFold(said, kind) {
-		delete(docs[0], "kind")
-	}
-	return docs[0], nil
-}
-
-// readDocuments reads all documents of a file that are not empty.
-func (a *app) readDocuments(path string) ([]document, error) {
-	raw, err := a.readFile(path)
-	if err != nil {
-		return nil, err
-	}
-	var docs []document
-	for d := yaml.NewDecoder(bytes.NewReader(raw)); ; {
-		// A named type would also become that of the maps within, which set does
-		// not know then.
-		var doc map[string]any
-		var node yaml.Node
-		err := d.Decode(&node)
-		if errors.Is(err, io.EOF) {
-			return docs, nil
-		}
-		if err == nil {
-			keepText(&node, "", false)
-			err = node.Decode(&doc)
-		}
-		if err != nil {
-			return nil, errYAML(path, err)
-		}
-		if doc != nil {
-			docs = append(docs, doc)
-		}
-	}
-}
-
-// errYAML explains why a file cannot be read.
-func errYAML(path string, err error) error {
-	if twice := kindTwice.FindStringSubmatch(err.Error()); twice != nil {
-		return &usageError{text: fmt.Sprintf("%s, line %s: duplicate kind field", path, twice[1]), hint: "separate documents with a --- line"}
-	}
-	if strings.Contains(err.Error(), "did not find expected alphabetic or numeric character") { // the name of an alias or an anchor
-		return &usageError{text: fmt.Sprintf("cannot parse %s: %v", path, err), hint: `quote a value that begins with * or &, such as "*/5 * * * *"`}
-	}
-	return usagef("cannot parse %s: %v", path, err)
-}
-
-var kindTwice = regexp.MustCompile(`line (\d+): mapping key "kind" already defined`)
-
-// textFields are those whose values, and all within them, are text whatever they
-// look like: a version 1.10 is not the number 1.1. A name that is not text
-// everywhere has its parent's before it.
-var textFields = []string{
-	"name", "group", "template", "command", "args", "environment", "labels", "nodeLabels", "zones", "hosts",
-	"extends", "artifact", "registrySecret", "healthCheck.host", "healthCheck.headers", "healthCheck.statuses",
-}
-
-// keepText makes the scalars of text fields the text that was written, and dates
-// everywhere: no field has YAML's own form of them. name is the key of n.
-func keepText(n *yaml.Node, name string, text bool) {
-	if text && n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode {
-		*n = yaml.Node{Kind: yaml.ScalarNode, Tag: n.Alias.Tag, Value: n.Alias.Value} // its anchor may be a number
-	}
-	tag := n.ShortTag()
-	if tag == "!!timestamp" || text && slices.Contains([]string{"!!int", "!!float", "!!bool"}, tag) {
-		n.Tag = "!!str"
-	}
-	for i, x := range n.Content {
-		key := ""
-		if n.Kind == yaml.MappingNode && i%2 == 1 {
-			key = n.Content[i-1].Value
-		}
-		keepText(x, key, text || slices.Contains(textFields, key) || slices.Contains(textFields, name+"."+key))
-	}
-}
-
-func (a *app) readFile(path string) ([]byte, error) {
-	in, err := a.open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = in.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(in, maxInput+1))
-	if err != nil {
-		return nil, usagef("cannot read %s: %v", path, err)
-	}
-	if len(raw) > maxInput {
-		return nil, usagef("%s is larger than %d bytes", path, maxInput)
-	}
-	return raw, nil
-}
 
 // open opens a file; - stands for standard input.
 func (a *app) open(path string) (io.ReadCloser, error) {
@@ -205,11 +98,19 @@ func (f *fields) text(c *cobra.Command, flag, path, help string) {
 
 func (f *fields) integer(c *cobra.Command, flag, path, help string) {
 	c.Flags().Int(flag, 0, help)
+	for _, unit := range []units.Unit{units.MiB, units.GiB} {
+		if strings.HasSuffix(path, string(unit)) {
+			units.AcceptSize(c.Flag(flag), unit)
+		}
+	}
 	f.tie(c, flag, path, func(c *cobra.Command) (any, error) { return c.Flags().GetInt(flag) })
 }
 
 func (f *fields) number(c *cobra.Command, flag, path, help string) {
 	c.Flags().Float64(flag, 0, help)
+	if strings.HasSuffix(path, ".cpu") {
+		units.AcceptCPU(c.Flag(flag))
+	}
 	f.tie(c, flag, path, func(c *cobra.Command) (any, error) { return c.Flags().GetFloat64(flag) })
 }
 
@@ -232,6 +133,15 @@ func (f *fields) span(c *cobra.Command, flag, path, help string) {
 		d, err := c.Flags().GetDuration(flag)
 		return d.String(), err
 	})
+}
+
+// adaptFlags applies [units.Adapt] to a command and to those below it.
+func adaptFlags(c *cobra.Command) {
+	units.Adapt(c.PersistentFlags())
+	units.Adapt(c.Flags())
+	for _, below := range c.Commands() {
+		adaptFlags(below)
+	}
 }
 
 func (f *fields) boolean(c *cobra.Command, flag, path, help string) {

@@ -32,9 +32,9 @@ func jobRun(a *app) *cobra.Command {
 			var progress func(client.JobProgress)
 			if terminal(a.Err) {
 				progress = func(p client.JobProgress) {
-					_, _ = fmt.Fprintf(a.Err, "\r\x1b[K%s %d of %d shards, %d keys", bar(p.Done, p.Shards), p.Done, p.Shards, p.Keys)
+					showProgress(a.Err, "%s %d of %d shards, %d keys", bar(p.Done, p.Shards), p.Done, p.Shards, p.Keys)
 				}
-				defer func() { _, _ = fmt.Fprint(a.Err, "\r\x1b[K") }()
+				defer func() { showProgress(a.Err, "") }()
 			}
 			r, err := c.RunJob(ctx, args[0], job, progress)
 			if err != nil {
@@ -80,7 +80,7 @@ func (a *app) showJob(r *client.JobResult) error {
 		return a.encodeLine(a.Out, r)
 	}
 	if r.Skipped > 0 {
-		_, _ = fmt.Fprintf(a.Err, "skipped %d of %d values, for example %s: %s\n", r.Skipped, r.Keys, clean(r.SkippedKey), clean(r.SkippedReason))
+		_, _ = printf(a.Err, "skipped %d of %d values, for example %s: %s\n", r.Skipped, r.Keys, r.SkippedKey, r.SkippedReason)
 	}
 	v := view[jobRow]{name: func(r *jobRow) string { return cmp.Or(r.group, r.key, r.value) }}
 	add := func(title string, cell func(*jobRow) string) {
@@ -105,7 +105,7 @@ func (a *app) showJob(r *client.JobResult) error {
 		rows = rowsOf(result)
 	}
 	if len(rows) == 1 && rows[0].group == "" && rows[0].key == "" {
-		_, err := fmt.Fprintln(a.Out, clean(rows[0].value))
+		_, err := fmt.Fprintln(a.Out, cleanField(rows[0].value))
 		return err
 	}
 	if slices.ContainsFunc(rows, func(r jobRow) bool { return r.key != "" }) {

@@ -70,7 +70,7 @@ func keyspaceFields(cmd *cobra.Command) *fields {
 	f.integer(cmd, "replicas", "replicas", "number of replicas per shard, 1 to 5 (default 3, or the number of nodes if fewer)")
 	f.integer(cmd, "min-in-sync", "minInSync", "number of replicas that must have a write on disk (default: --replicas minus 1)")
 	f.boolean(cmd, "in-memory", "inMemory", "keep data in memory only, like a cache; it is lost if all its replicas stop")
-	f.integer(cmd, "quota", "quotaMiB", "memory for one copy of all keys and values, in MiB; 0 for no quota (the default)")
+	f.integer(cmd, "quota", "quotaMiB", "memory for one copy of all keys and values, in MiB or with a unit; 0 for no quota (the default)")
 	f.text(cmd, "eviction", "eviction", "with --in-memory, keys to delete when memory runs short: noeviction (the default), volatile-ttl (those that expire soonest) or allkeys-random")
 	f.text(cmd, "replication", "replication", "replication mode: primary (one replica per shard accepts writes; the default) or multi (all do; the last write wins)")
 	f.text(cmd, "strategy", "strategy", "sharding strategy: hash (the default), range or directory")
@@ -200,7 +200,7 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 	case "name":
 	default:
 		if st.Replicas > 0 {
-			_, _ = fmt.Fprintf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
+			_, _ = printf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
 			nodes := shardNodeView
 			if st.Replication == fsm.Multi {
 				nodes = multiNodeView
@@ -211,7 +211,7 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 			}
 			return showRows(a, w, nodes, st.Nodes)
 		}
-		_, _ = fmt.Fprintf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
+		_, _ = printf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
 			st.Keyspace, amount(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
 		if len(st.Owners) == 0 {
 			return nil

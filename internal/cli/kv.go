@@ -16,9 +16,9 @@ import (
 
 func keyView(a *app) view[client.KeyValue] {
 	return view[client.KeyValue]{
-		name: func(v *client.KeyValue) string { return v.Key },
+		name: exactKey,
 		columns: []column[client.KeyValue]{
-			{title: "KEY", cell: func(v *client.KeyValue) string { return onLine(v.Key) }},
+			{title: "KEY", cell: func(v *client.KeyValue) string { return onLine(exactKey(v)) }},
 			{title: "VALUE", cell: valueCell},
 			{title: "EXPIRES", cell: func(v *client.KeyValue) string {
 				if v.ExpiresAt.IsZero() {
@@ -29,6 +29,15 @@ func keyView(a *app) view[client.KeyValue] {
 			{title: "REVISION", wide: true, cell: func(v *client.KeyValue) string { return strconv.FormatUint(v.Revision, 10) }},
 		},
 	}
+}
+
+// exactKey returns the bytes of a listed key, also if they are not text.
+func exactKey(v *client.KeyValue) string {
+	key, err := base64.StdEncoding.DecodeString(v.KeyBase64)
+	if err != nil || len(key) == 0 {
+		return v.Key
+	}
+	return string(key)
 }
 
 // valueCell shows the beginning of a value.
@@ -42,12 +51,24 @@ func valueCell(v *client.KeyValue) string {
 // onLine shows the beginning of a text on one line.
 func onLine(text string) string {
 	const most = 60
-	runes := []rune(text)
-	if len(runes) > most {
-		runes = append(runes[:most], '…')
+
+	var out strings.Builder
+	for count := 0; text != ""; count++ {
+		if count == most {
+			return out.String() + "…"
+		}
+
+		c, size := utf8.DecodeRuneInString(text)
+		isJoiner := c == '\u200c' || c == '\u200d' // part of emoji, and of words in Persian and Indic scripts
+		if isJoiner || c == '"' {
+			out.WriteRune(c)
+		} else {
+			quoted := strconv.Quote(text[:size])
+			out.WriteString(quoted[1 : len(quoted)-1])
+		}
+		text = text[size:]
 	}
-	text = strconv.Quote(string(runes))
-	return strings.ReplaceAll(text[1:len(text)-1], `\"`, `"`)
+	return out.String()
 }
 
 func kvCommand(a *app) *cobra.Command {
@@ -129,7 +150,7 @@ func kvPut(a *app) *cobra.Command {
 			case (len(args) == 2) == (file != ""):
 				return usagef("specify the value either as an argument or with --file")
 			case file != "":
-				if value, err = a.readFile(file); err != nil {
+				if value, err = a.readValue(file); err != nil {
 					return err
 				}
 			default:
@@ -182,10 +203,10 @@ func kvGet(a *app) *cobra.Command {
 				}
 				return a.encodeLine(a.Out, v)
 			case terminal(a.Out):
-				_, err = (&terminalText{to: a.Out}).Write(append(value, '\n'))
+				_, err = a.Out.Write(append(value, '\n'))
 				return err
 			}
-			_, err = a.Out.Write(value)
+			_, err = a.dataOut().Write(value)
 			return err
 		})
 	cmd.Flags().DurationVar(&maxStale, "max-stale", 0, "read from any replica, accepting a value that is at most this stale (default: see every acknowledged write)")

@@ -71,7 +71,7 @@ func (a *app) keepLinks(cmd *cobra.Command, base *fsm.Template, patch document) 
 	removed, _ := cmd.Flags().GetStringArray("unlink")
 	for _, group := range removed {
 		if !slices.ContainsFunc(links, linksTo(group)) {
-			_, _ = fmt.Fprintf(a.Err, "note: there is no link to %s\n", group)
+			_, _ = printf(a.Err, "note: there is no link to %s\n", group)
 		}
 		links = slices.DeleteFunc(links, linksTo(group))
 	}
@@ -157,7 +157,7 @@ func (a *app) printLinks(ctx context.Context, c *client.Client, g *fsm.Group) er
 			to := target.Service.Internal
 			text += fmt.Sprintf(" (port %s): %s", to, strings.Join(l.Variables(to), ", "))
 		}
-		if err := a.said("%s", clean(text)); err != nil {
+		if err := a.said("%s", text); err != nil {
 			return err
 		}
 	}

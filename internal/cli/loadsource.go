@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/whatif"
 	"github.com/pacelinehq/paceline/scaling/history"
@@ -17,6 +18,7 @@ import (
 type loadSource struct {
 	cmd                     *cobra.Command
 	fields                  fields
+	csv                     csvFlags
 	file, scaleOn, policies string
 }
 
@@ -25,6 +27,7 @@ func (s *loadSource) add(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&s.file, "file", "f", "", "read the load from this CSV file instead of the group's history, or - for standard input")
 	cmd.Flags().StringVar(&s.scaleOn, "scale-on", "", "with -f: use the default policies for METRIC=TARGET")
 	cmd.Flags().StringVar(&s.policies, "policies", "", "with -f: take the policies, group and price from this file, in the format of paceline apply")
+	s.csv.add(cmd)
 	f := &s.fields
 	f.number(cmd, "days", "input.days", fmt.Sprintf("days of the most recent load to replay (default: 7 from history, up to %d from a file)", whatif.MaxDays))
 	f.text(cmd, "metric", "input.metric", "metric whose sum is the load (default: the policies' metric)")
@@ -59,6 +62,8 @@ func (s *loadSource) read(a *app, args []string, req any) (*whatif.Subject, erro
 		return nil, usagef("specify a group, or a load file with -f")
 	case s.file == "" && s.scaleOn+s.policies != "":
 		return nil, usagef("--scale-on and --policies require a load file (-f); to override a group's settings, use paceline backtest --with")
+	case s.file == "" && s.csv.firstSet(s.cmd) != "":
+		return nil, usagef("--%s requires a load file (-f)", s.csv.firstSet(s.cmd))
 	case s.file == "":
 		return nil, nil
 	case s.scaleOn+s.policies == "":
@@ -68,13 +73,15 @@ func (s *loadSource) read(a *app, args []string, req any) (*whatif.Subject, erro
 	if err := s.readSettings(a, subject); err != nil {
 		return nil, err
 	}
-	in, err := a.open(s.file)
+
+	s.csv.Metrics = whatif.Metrics(&subject.Basis, client.BacktestInput{Metric: s.cmd.Flag("metric").Value.String()})
+	s.csv.NeedMetric = true
+	t, err := s.csv.read(a, s.file)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = in.Close() }()
-	subject.Series, err = history.ReadCSV(in)
-	return subject, err
+	subject.Series = history.NewSeries(t.Start, t.Step, t.Names, t.Columns)
+	return subject, nil
 }
 
 // readSettings takes those of --policies, and adds the policies of --scale-on whose names are free.
@@ -120,19 +127,19 @@ func takeSettings(subject *whatif.Subject, items []item) error {
 		switch {
 		case i.kind == "template":
 			var t fsm.Template
-			err = decodeInto(&t, document{"pricePerHour": i.fields["pricePerHour"]}, i.source)
+			err = i.origin.decodeLocally(&t, document{"pricePerHour": i.fields["pricePerHour"]}, i.kind)
 			prices[i.names[0]] = t.PricePerHour
 		case i.names[0] != subject.Group:
 		case i.kind == "group":
 			var g fsm.Group
-			err = decodeInto(&g, i.fields, i.source)
+			err = i.origin.decodeLocally(&g, i.fields, i.kind)
 			b.MinSize, b.MaxSize, b.Scaling, b.Price = g.MinSize, g.MaxSize, g.Scaling, prices[g.Template]
 		case i.kind == "policy":
 			p := &fsm.Policy{}
 			if kind := i.fields["type"]; kind == nil || kind == string(fsm.PolicyStep) {
 				p.Cooldown, p.EvaluationPeriods = fsm.UsualCooldown, fsm.UsualPeriods
 			}
-			err, b.Policies = decodeInto(p, i.fields, i.source), append(b.Policies, p)
+			err, b.Policies = i.origin.decodeLocally(p, i.fields, i.kind), append(b.Policies, p)
 		}
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/termtext"
 )
 
 // interruptGrace is how long the end of a pipe waits for an interrupt. Ctrl-C reaches all programs of a pipeline at
@@ -51,7 +52,7 @@ func (a *app) newLocalConsole(ctx context.Context, flags consoleFlags) *localCon
 		l.console.Stdin = &consoleInput{ctx: l.ctx, from: a.In, isKeyboard: l.keyboard != nil}
 	}
 	if flags.tty {
-		l.console.Stdout = a.Out
+		l.console.Stdout = unguarded(a.Out)
 		l.console.Terminal = a.describeTerminal(l.ctx)
 	}
 	return l
@@ -59,8 +60,9 @@ func (a *app) newLocalConsole(ctx context.Context, flags consoleFlags) *localCon
 
 // escapeOnTerminal keeps a command without -t from controlling the user's terminal. Files and pipes get the exact bytes.
 func escapeOnTerminal(w io.Writer) io.Writer {
+	w = unguarded(w)
 	if terminalFile(w) != nil {
-		return &terminalText{to: w}
+		return termtext.NewLogWriter(w)
 	}
 	return w
 }
@@ -97,7 +99,7 @@ func (a *app) describeTerminal(ctx context.Context) *client.Terminal {
 }
 
 func (a *app) terminalSize() client.TerminalSize {
-	for _, stream := range []any{a.Out, a.In, a.Err} {
+	for _, stream := range []any{unguarded(a.Out), a.In, unguarded(a.Err)} {
 		f := terminalFile(stream)
 		if f == nil {
 			continue

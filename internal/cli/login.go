@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // loginFile is where `paceline login` keeps how the cluster is reached.
@@ -64,6 +64,7 @@ IP address, later commands keep the list of nodes up to date, and fail over betw
 			token, err := a.bearer()
 			if token == "" && err == nil {
 				token, err = a.ask("token: ")
+				token = strings.TrimSpace(token)
 			}
 			if err != nil {
 				return err
@@ -110,22 +111,27 @@ func endpointsOf(base string, st *client.ClusterStatus) []string {
 	return list
 }
 
-// ask reads a secret: without an echo from a terminal, else the first line.
+// ask reads a secret: exactly and without an echo from a terminal, else a token from the first line.
 func (a *app) ask(prompt string) (string, error) {
 	if f, is := a.In.(*os.File); is && term.IsTerminal(f.Fd()) {
 		_, _ = fmt.Fprint(a.Err, prompt)
 		b, err := term.ReadPassword(f.Fd())
 		_, _ = fmt.Fprintln(a.Err)
-		return strings.TrimSpace(string(b)), err
+		return string(b), err
 	}
-	line, err := bufio.NewReader(io.LimitReader(a.In, maxTokenFile)).ReadString('\n')
-	if line = strings.TrimSpace(line); line == "" {
+
+	in := textfile.NewReader(a.In, nameOfInput("-"), 0, maxTokenFile)
+	in.KeepInvalid = true
+	line, err := in.ReadLine()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
+	}
+
+	token := strings.TrimSpace(string(line))
+	if token == "" {
 		return "", usagef("no token provided; to create one, run `paceline token create NAME` on a node")
 	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return line, err
+	return token, nil
 }
 
 // writePrivate stores a value that only the user may read.

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/termtext"
 )
 
 const (
@@ -81,8 +82,9 @@ func (a *app) instanceLog(ctx context.Context, c *client.Client, id string, o cl
 // logOutput is where output of instances goes: to a terminal, only what cannot
 // command it.
 func (a *app) logOutput(to io.Writer) io.Writer {
+	to = unguarded(to)
 	if terminal(a.Out) {
-		return &terminalText{to: to}
+		return termtext.NewLogWriter(to)
 	}
 	return to
 }
@@ -244,14 +246,14 @@ func (g *groupLogs) say(format string, args ...any) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	text := fmt.Sprintf(format, args...)
-	_, _ = fmt.Fprintf(g.Err, "-- %s\n", clean(strings.ReplaceAll(text, "\n", "; ")))
+	_, _ = printf(g.Err, "-- %s\n", strings.ReplaceAll(text, "\n", "; "))
 }
 
 // Write implements [io.Writer] for whole lines of many instances.
 func (g *groupLogs) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.Out.Write(p)
+	return unguarded(g.Out).Write(p)
 }
 
 // lineWriter writes whole lines with a prefix.
@@ -268,7 +270,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 		line, more, whole := bytes.Cut(rest, []byte("\n"))
 		w.held, rest = append(w.held, line...), more
 		if whole || len(w.held) >= maxLogLine {
-			fmt.Fprintf(&out, "%s%s\n", w.prefix, w.held)
+			_, _ = printf(&out, "%s%s\n", verbatim(w.prefix), verbatim(w.held))
 			w.held = w.held[:0]
 		}
 	}

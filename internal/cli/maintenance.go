@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -119,14 +118,14 @@ func (a *app) showGroup(ctx context.Context, c *client.Client, g *fsm.Group) err
 // printMaintenance prints the line of a group's status about its maintenance, if it has one.
 func (a *app) printMaintenance(w io.Writer, st *client.GroupStatus) {
 	if !st.MaintenanceSince.IsZero() {
-		_, _ = fmt.Fprintf(w, "traffic    in maintenance for %s; to end it: paceline group maintenance %s --off\n", a.age(st.MaintenanceSince), st.Group)
+		_, _ = printf(w, "traffic    in maintenance for %s; to end it: paceline group maintenance %s --off\n", a.age(st.MaintenanceSince), st.Group)
 	}
 }
 
 // noteMaintenance says what maintenance means for a deploy.
 func (a *app) noteMaintenance(st *client.GroupStatus) {
 	if !st.MaintenanceSince.IsZero() {
-		_, _ = fmt.Fprintf(a.Err, "note: group %s is in maintenance, so the new version gets no requests to be judged by; "+
+		_, _ = printf(a.Err, "note: group %s is in maintenance, so the new version gets no requests to be judged by; "+
 			"to end it: paceline group maintenance %[1]s --off\n", st.Group)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -36,6 +37,24 @@ type column[T any] struct {
 	title string
 	wide  bool // only with -o wide
 	cell  func(*T) string
+	// isList says that cell returns several lines, from [listCell].
+	isList bool
+}
+
+func (c column[T]) text(item *T) string {
+	if c.isList {
+		return clean(c.cell(item))
+	}
+	return cleanField(c.cell(item))
+}
+
+// listCell puts each text on a line of its own.
+func listCell(texts []string) string {
+	lines := make([]string, len(texts))
+	for k, text := range texts {
+		lines[k] = cleanField(text)
+	}
+	return dash(strings.Join(lines, "\n"))
 }
 
 // view says how a noun is shown.
@@ -67,7 +86,7 @@ func showList[T any](a *app, w io.Writer, v view[T], items []T, next string) err
 		return err
 	}
 	if next != "" && a.output != "jsonl" && a.output != "name" {
-		_, _ = fmt.Fprintf(a.Err, "more results available: --cursor %s\n", next)
+		_, _ = printf(a.Err, "more results available: --cursor %s\n", next)
 	}
 	return nil
 }
@@ -91,7 +110,11 @@ func showRows[T any](a *app, w io.Writer, v view[T], items []T) error {
 		return nil
 	case "name":
 		for i := range items {
-			if _, err := fmt.Fprintln(w, v.name(&items[i])); err != nil {
+			name := v.name(&items[i])
+			if terminal(a.Out) {
+				name = cleanField(name)
+			}
+			if _, err := fmt.Fprintln(w, name); err != nil {
 				return err
 			}
 		}
@@ -115,22 +138,12 @@ func showTable[T any](a *app, w io.Writer, v view[T], items []T) error {
 	for i := range items {
 		row := make(table.Row, len(cols))
 		for k, c := range cols {
-			row[k] = a.paint(clean(c.cell(&items[i])))
+			row[k] = a.paint(c.text(&items[i]))
 		}
 		t.AppendRow(row)
 	}
 	_, err := fmt.Fprintln(w, t.Render())
 	return err
-}
-
-// clean keeps control characters of data out of a terminal.
-func clean(s string) string {
-	return strings.Map(func(r rune) rune {
-		if (r < ' ' && r != '\n') || r == 0x7f {
-			return '·'
-		}
-		return r
-	}, s)
 }
 
 // encode writes a value as JSON or YAML.
@@ -167,6 +180,16 @@ var (
 	needsQuotes = regexp.MustCompile(`^\s|^<<$|[\x{85}\x{2028}\x{2029}]`)
 )
 
+// typedInYAML11 matches texts that a reader of YAML 1.1, such as PyYAML, takes for another type.
+var typedInYAML11 = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i)^(` + strings.Join([]string{
+		`y|n|yes|no|on|off|true|false|null|~|=`,
+		`[-+]?(0b[01_]+|0x[\da-f_]+|\.inf|\.nan)`,
+		`[-+]?(\d[\d_]*(:[0-5]?\d)*(\.[\d_]*)?|\.[\d_]+)(e[-+]\d+)?`, // also octal, and base 60
+		`\d{4}-\d\d?-\d\d?((t|\s+)\d\d?:\d\d:\d\d.*)?`,
+	}, "|") + `)$`)
+})
+
 // toYAML keeps the order of the fields: JSON is YAML, in another style.
 func toYAML(raw []byte) ([]byte, error) {
 	raw = notInYAML.ReplaceAllFunc(raw, func(b []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(b)[0]) })
@@ -179,7 +202,7 @@ func toYAML(raw []byte) ([]byte, error) {
 }
 
 func block(n *yaml.Node) {
-	if !needsQuotes.MatchString(n.Value) {
+	if !needsQuotes.MatchString(n.Value) && !typedInYAML11().MatchString(n.Value) {
 		n.Style = 0
 	}
 	for _, child := range n.Content {
@@ -204,7 +227,7 @@ func (a *app) paint(s string) string {
 
 // terminal reports whether w is a terminal.
 func terminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := unguarded(w).(*os.File)
 	if !ok {
 		return false
 	}

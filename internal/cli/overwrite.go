@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/internal/backup/archive"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // headSize is enough for the header of a backup, and for a whole recovery key.
@@ -19,7 +20,7 @@ func readHead(path string) ([]byte, error) {
 		return nil, nil
 	}
 
-	f, err := os.Open(path)
+	f, err := textfile.Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +32,7 @@ func readHead(path string) ([]byte, error) {
 // checkNotRecoveryKey refuses to overwrite a recovery key, of which the cluster has no copy.
 func checkNotRecoveryKey(path string) error {
 	head, _ := readHead(path) // a file that cannot be read may still be replaced
-	text := strings.TrimSpace(strings.TrimPrefix(string(head), "\ufeff"))
+	text := strings.TrimSpace(string(textfile.KeyText(head)))
 
 	if archive.IsRecoveryKey(text) {
 		return &usageError{text: path + " is a recovery key, and would be overwritten", hint: "name another file"}

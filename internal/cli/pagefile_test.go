@@ -38,11 +38,11 @@ func TestPageFiles(t *testing.T) {
 		"too long":              {file: longest + "x", problem: "is larger than 64 KiB"},
 		"far too long":          {file: strings.Repeat("ü", 2*len(longest)), problem: "is larger than 64 KiB"},
 		"only a mark":           {file: "\ufeff \r\n", problem: "is empty"},
-		"Windows-1252":          {file: "<p>\nZur\xfcck", problem: "line 2: the text is not UTF-8"},
-		"UTF-16 without a mark": {file: "<\x00p\x00", problem: "has NUL bytes"},
-		"UTF-32":                {file: "\xff\xfe\x00\x00<\x00\x00\x00", problem: "has NUL bytes"},
-		"half a unit":           {file: "\xff\xfe<\x00p", problem: "truncated or corrupt"},
-		"half a pair":           {file: "\xff\xfe<\x00\x3d\xd8", problem: "truncated or corrupt"},
+		"Windows-1252":          {file: "<p>\nZur\xfcck", problem: "standard input:2: the text is not UTF-8"},
+		"UTF-16 without a mark": {file: "<\x00p\x00", page: "<p"},
+		"UTF-32":                {file: "\xff\xfe\x00\x00<\x00\x00\x00", problem: "is UTF-32"},
+		"half a unit":           {file: "\xff\xfe<\x00p", problem: "not valid UTF-16"},
+		"half a pair":           {file: "\xff\xfe<\x00\x3d\xd8", problem: "not valid UTF-16"},
 	} {
 		var stderr bytes.Buffer
 		root := cli.New(cli.Options{In: strings.NewReader(c.file), Out: io.Discard, Err: &stderr, Env: func(name string) string { return env[name] }})

@@ -26,6 +26,7 @@ type fileFlags struct {
 	changeVolumes bool
 	// programs are those that the files name by path; request finds them.
 	programs []localProgram
+	fleet    *fleet
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
@@ -64,11 +65,15 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 	}
 	req.ChangeVolumes = f.changeVolumes
 
-	items, err := a.items(f.files)
+	f.fleet, err = a.readFleet(f.files)
+	if err == nil && req.Prune {
+		err = checkSkipped(f.fleet)
+	}
 	if err != nil {
 		return req, err
 	}
 
+	items := f.fleet.items
 	f.programs, err = hashPrograms(ctx, items)
 	if err != nil {
 		return req, err
@@ -89,7 +94,8 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 
 func planCommand(a *app) *cobra.Command {
 	var f fileFlags
-	cmd := a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", f.noArgs,
+	var cmd *cobra.Command
+	cmd = a.verb("plan -f FILE", "Show what apply would change", "paceline plan -f fleet/\npaceline plan -f fleet/ --prune", f.noArgs,
 		func(ctx context.Context, c *client.Client, _ []string) error {
 			req, err := f.request(ctx, a)
 			if err != nil {
@@ -97,7 +103,7 @@ func planCommand(a *app) *cobra.Command {
 			}
 			plan, err := c.Plan(ctx, req)
 			if err != nil {
-				return err
+				return f.fleet.locate(cmd, err)
 			}
 
 			a.warnOfPlannedImages(plan)
@@ -145,7 +151,7 @@ func (a *app) showPlan(plan *fsm.Plan) error {
 	if plan.Hash == "" {
 		fmt.Fprintln(&b, "no changes")
 	} else {
-		fmt.Fprintln(&b, "plan", plan.Hash)
+		_, _ = printf(&b, "plan %s\n", plan.Hash)
 	}
 	_, err := io.WriteString(a.Out, clean(b.String()))
 	return err

@@ -134,7 +134,7 @@ func (a *app) tellLowerTarget(ctx context.Context, c *client.Client, p *fsm.Poli
 	}
 	for _, q := range list.Items {
 		if q.Name != p.Name && q.TracksLoad() && q.On() && q.Metric == p.Metric && q.Target < p.Target {
-			_, _ = fmt.Fprintf(a.Err, "note: policy %s has a lower target (%s), and the largest proposed size wins; update that policy too\n", q.Name, plain(q.Target))
+			_, _ = printf(a.Err, "note: policy %s has a lower target (%s), and the largest proposed size wins; update that policy too\n", q.Name, plain(q.Target))
 		}
 	}
 	return nil

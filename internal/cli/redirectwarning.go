@@ -69,8 +69,8 @@ func (w *redirectWarning) inspect(ctx context.Context, i *fsm.Instance) error {
 	}
 
 	status := checks.Items[passed].Status
-	_, _ = fmt.Fprintf(w.out, "warning: the health check of %s passes only by a redirect (%d %s), so a broken version may pass too\n",
-		clean(check.Path), status, http.StatusText(status))
+	_, _ = printf(w.out, "warning: the health check of %s passes only by a redirect (%d %s), so a broken version may pass too\n",
+		check.Path, status, http.StatusText(status))
 	_, _ = fmt.Fprintln(w.out, "   check a path that does not redirect, or for a redirect to https add --check-header 'X-Forwarded-Proto: https';"+
 		" then require success with --check-status 200-299")
 	return nil

@@ -78,12 +78,17 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			if verb == "update" && file == "" && !f.given(cmd) && scaleOn(cmd) == nil && !allowsVolumeChanges(cmd) {
 				return &usageError{text: "no changes specified", hint: "see: " + cmd.CommandPath() + " --help"}
 			}
-			d, err := r.app.readDocument(file, r.kind)
+			d, from, err := r.app.readDocument(file, r.kind)
 			if err != nil {
 				return err
 			}
 			if err := f.fill(cmd, d); err != nil {
 				return err
+			}
+			if verb != "update" {
+				if err := from.checkEntries(d); err != nil {
+					return err
+				}
 			}
 			if r.upload != nil {
 				if err := r.upload(ctx, c, cmd, d); err != nil {
@@ -112,7 +117,7 @@ func (r resource[T]) writer(verb, short, example string) *cobra.Command {
 			if verb == "create" && createsOnly(cmd) {
 				opts = append(opts, client.IfAbsent())
 			}
-			return r.write(ctx, c, verb, append(args[:before:before], name), d, opts, *wait)
+			return from.locate(cmd, r.write(ctx, c, verb, append(args[:before:before], name), d, opts, *wait))
 		})
 	f = r.fields(cmd)
 	switch verb {
@@ -154,7 +159,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	case "update":
 		method = http.MethodPatch
 	case "put":
-		_, _ = fmt.Fprintf(r.app.Err, "note: put is deprecated; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
+		_, _ = printf(r.app.Err, "note: put is deprecated; use paceline %[1]s create, paceline %[1]s update or paceline apply -f\n", r.kind)
 	}
 	done, err := submit(ctx, c, method, pathOf(r.kind, names...), d, opts...)
 	if p, is := errors.AsType[*client.Problem](err); is && verb == "create" && strings.Contains(p.Hint, "If-None-Match") {
@@ -187,7 +192,7 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 func (a *app) printChange(x fsm.Difference) {
 	_, _ = fmt.Fprintln(a.Err, clean(x.String()))
 	for _, text := range x.Warnings() {
-		_, _ = fmt.Fprintln(a.Err, "warning:", clean(text))
+		_, _ = printf(a.Err, "warning: %s\n", text)
 	}
 }
 
@@ -195,7 +200,7 @@ func (a *app) printChange(x fsm.Difference) {
 // the command has not failed.
 func (a *app) warnUntold(err error) {
 	if err != nil {
-		_, _ = fmt.Fprintf(a.Err, "warning: the change was saved, but checking for follow-up steps failed: %s\n", clean(err.Error()))
+		_, _ = printf(a.Err, "warning: the change was saved, but checking for follow-up steps failed: %s\n", err.Error())
 	}
 }
 

@@ -97,7 +97,7 @@ func (a *app) showRollout(st *client.GroupStatus, watched *fsm.Rollout) error {
 	var b strings.Builder
 	line := func(title, text string) {
 		if text != "" {
-			fmt.Fprintf(&b, "%-10s %s\n", title, clean(text))
+			_, _ = printf(&b, "%-10s %s\n", title, text)
 		}
 	}
 	line("rollout", fmt.Sprintf("%d of group %s: %s", r.ID, r.Group, r.Title()))

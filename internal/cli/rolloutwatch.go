@@ -136,7 +136,7 @@ func (a *app) newNarrator(r *fsm.Rollout) *narrator {
 }
 
 func (n *narrator) say(format string, args ...any) {
-	if line := clean(fmt.Sprintf(format, args...)); !n.told[line] {
+	if line := cleanField(fmt.Sprintf(format, args...)); !n.told[line] {
 		n.told[line] = true
 		_, _ = fmt.Fprintln(n.out, line)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/termtext"
 )
 
 const (
@@ -32,9 +33,9 @@ type runError struct{ run *fsm.Run }
 func (e runError) Error() string {
 	why, _, _ := strings.Cut(e.run.Reason, lastOutput)
 	if e.run.State == fsm.RunUnknown {
-		return clean(fmt.Sprintf("the outcome of %s is unknown: %s", e.run.Title(), why))
+		return cleanField(fmt.Sprintf("the outcome of %s is unknown: %s", e.run.Title(), why))
 	}
-	return clean(fmt.Sprintf("%s %s: %s", e.run.Title(), e.run.State, why))
+	return cleanField(fmt.Sprintf("%s %s: %s", e.run.Title(), e.run.State, why))
 }
 
 // Unwrap gives the error its form for programs.
@@ -135,7 +136,7 @@ func (a *app) runToEnd(ctx context.Context, f *runReader) error {
 	if ctx.Err() != nil {
 		again, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 		defer stop()
-		_, _ = fmt.Fprintf(a.Err, "stopping run %d\n", f.run.ID)
+		_, _ = printf(a.Err, "stopping run %d\n", f.run.ID)
 		if _, err = f.c.StopRun(again, f.run.Group, f.run.ID); err == nil {
 			err = f.read(again, true)
 		}
@@ -169,7 +170,7 @@ type runReader struct {
 func (f *runReader) read(ctx context.Context, follow bool) error {
 	out := f.logOutput(f.Out)
 	if !f.human() {
-		out = &terminalText{to: f.Err}
+		out = termtext.NewLogWriter(unguarded(f.Err))
 	}
 	for {
 		r, err := f.c.GetRun(ctx, f.run.Group, f.run.ID, strong)
@@ -183,7 +184,7 @@ func (f *runReader) read(ctx context.Context, follow bool) error {
 			return err
 		case r.State.Terminal():
 			if err != nil {
-				_, _ = fmt.Fprintf(f.Err, "-- the output may be incomplete: %s\n", clean(problemOf(err).Detail))
+				_, _ = printf(f.Err, "-- the output may be incomplete: %s\n", problemOf(err).Detail)
 			}
 			return nil
 		case !async.Sleep(ctx, runPoll):
@@ -200,7 +201,7 @@ func (f *runReader) copy(ctx context.Context, out io.Writer) error {
 			return err
 		}
 		if log.Offset > f.offset {
-			_, _ = fmt.Fprintf(f.Err, "-- %d bytes of earlier output were discarded\n", log.Offset-f.offset)
+			_, _ = printf(f.Err, "-- %d bytes of earlier output were discarded\n", log.Offset-f.offset)
 		}
 		n, err := io.Copy(out, log)
 		_ = log.Close()

@@ -35,7 +35,7 @@ func (f *runReader) printWait(ctx context.Context) {
 	}
 
 	f.printedWait = why
-	_, _ = fmt.Fprintln(f.Err, "waiting:", clean(why))
+	_, _ = printf(f.Err, "waiting: %s\n", why)
 }
 
 // awaitPlacement returns when the run has a node or has ended.

@@ -59,7 +59,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"advance": advance, "rounds": rounds, "report": report, "launch": launch, "forget": forget, "broken": broken, "run": run, "code": code, "follows": follows, "unheard": unheard,
 			"webhooks": webhooks, "undelivered": undelivered, "watch": advanceWatch, "ca": ca, "oldnode": oldnode,
-			"volumes": volumes, "image": image,
+			"volumes": volumes, "image": image, "hostile": hostile, "tame": tame, "sweep": sweep,
 		},
 	})
 }
@@ -82,6 +82,8 @@ func setup(e *testscript.Env) error {
 	e.Values[disksKey{}] = disks
 	images := &registry{cluster: cluster}
 	e.Values[registryKey{}] = images
+	trail := &httpapitest.Audit{}
+	e.Values[auditKey{}] = trail
 	serve := func(tokenFile string) (*httptest.Server, error) {
 		var open func(remote, local netip.Addr) bool
 		if tokenFile == "" {
@@ -89,7 +91,7 @@ func setup(e *testscript.Env) error {
 		}
 		s, err := httpapi.New(httpapi.Config{
 			Open: open, Served: issuer, Secrets: unsealed{}, History: past, Notifiers: notify.NewSender("n1", plainSecrets{}, nil),
-			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster}, Volumes: disks, Images: images,
+			Keys: httpapitest.Keys{}, Jobs: httpapitest.Jobs{}, Artifacts: recordedUploads{cluster}, Volumes: disks, Images: images, Audit: trail,
 			Node: "n1", Version: "test", Cluster: cluster, Status: cluster.Status,
 			Metrics: &httpapitest.Sink{}, Logs: httpapitest.Logs{Text: "one\ntwo\nthree\n"}, Heartbeats: &httpapitest.Hearts{}, TokenFile: tokenFile,
 		})

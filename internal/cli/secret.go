@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 func secretView(a *app) view[fsm.Secret] {
@@ -92,11 +92,21 @@ func mayRollOut(ctx context.Context, c *client.Client, secret string) bool {
 func (a *app) secretValue(name string) ([]byte, error) {
 	if f, is := a.In.(*os.File); is && term.IsTerminal(f.Fd()) {
 		line, err := a.ask("value of " + name + ": ")
+		if line != strings.TrimSpace(line) {
+			_, _ = fmt.Fprintln(a.Err, "warning: the value begins or ends with white space, which instances receive as part of it")
+		}
 		return []byte(line), err
 	}
-	b, err := io.ReadAll(io.LimitReader(a.In, fsm.MaxSecret+1))
+	b, err := textfile.ReadValue(a.In, nameOfInput("-"), fsm.MaxSecret)
 	if err == nil && len(b) == 0 {
 		return nil, usagef("no value provided; usage: paceline secret set %s < FILE", name)
+	}
+
+	switch {
+	case textfile.IsUTF16(b):
+		a.notef("warning: the value looks like UTF-16, which cannot be passed as a variable; if it is text, save it as UTF-8 and set the secret again")
+	case textfile.HasBOM(b):
+		_, _ = fmt.Fprintln(a.Err, "warning: the value begins with a byte order mark, which instances receive as part of it; if it is text, save it as UTF-8 without one")
 	}
 	return b, err
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -44,10 +43,10 @@ func sessionStats(a *app) *cobra.Command {
 				return a.encodeLine(a.Out, s)
 			case "name":
 			default:
-				_, _ = fmt.Fprintf(a.Out, "strategy %s: %d sessions (%d orphaned), %d assigned, %d moved, %d expired, %d deleted\n",
+				_, _ = printf(a.Out, "strategy %s: %d sessions (%d orphaned), %d assigned, %d moved, %d expired, %d deleted\n",
 					dash(s.Strategy), s.Sessions, s.Orphaned, s.Assigned, s.Moved, s.Expired, s.Deleted)
 				if s.DataEntries > 0 || s.Strategy == fsm.StickyShared {
-					_, _ = fmt.Fprintf(a.Out, "data: entries %d, bytes %d\n", s.DataEntries, s.DataBytes)
+					_, _ = printf(a.Out, "data: entries %d, bytes %d\n", s.DataEntries, s.DataBytes)
 				}
 				if len(s.Slots) == 0 {
 					return nil
@@ -152,7 +151,7 @@ func dataGet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = a.Out.Write(d.Data)
+			_, err = a.dataOut().Write(d.Data)
 			return err
 		})
 	return a.live(cmd, groupNames)
@@ -185,7 +184,7 @@ func dataPut(a *app) *cobra.Command {
 				return nil, usagef("specify the data with either --data or --file")
 			case file != "":
 				var err error
-				if body, err = a.readFile(file); err != nil {
+				if body, err = a.readValue(file); err != nil {
 					return nil, err
 				}
 			}

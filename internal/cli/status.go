@@ -81,7 +81,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	var b strings.Builder
 	writeFindings(&b, st)
 	for _, door := range st.Cluster.Insecure {
-		fmt.Fprintf(&b, "INSECURE: %s\n", clean(door))
+		_, _ = printf(&b, "INSECURE: %s\n", door)
 	}
 	q := st.Cluster.Quorum
 	leader := "no leader"
@@ -92,9 +92,9 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead ones may be counted for some seconds
 		voters = fmt.Sprintf("%s, health not yet known", amount(q.Voters, "voter"))
 	}
-	fmt.Fprintf(&b, "\ncluster    %s, %s\n", leader, voters)
+	_, _ = printf(&b, "\ncluster    %s, %s\n", leader, voters)
 	s := st.Sessions
-	fmt.Fprintf(&b, "sessions   %d sticky (%d orphaned), %d shared\n\n", s.Sticky, s.Orphaned, s.Shared)
+	_, _ = printf(&b, "sessions   %d sticky (%d orphaned), %d shared\n\n", s.Sticky, s.Orphaned, s.Shared)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 		}
 	}
 	if st.Truncated {
-		_, _ = fmt.Fprintf(a.Err, "output truncated: the cluster has %s and %s\n", amount(st.Totals.Nodes, "node"), amount(st.Totals.Groups, "group"))
+		_, _ = printf(a.Err, "output truncated: the cluster has %s and %s\n", amount(st.Totals.Nodes, "node"), amount(st.Totals.Groups, "group"))
 	}
 	return nil
 }
@@ -132,13 +132,13 @@ func writeFindings(b *strings.Builder, st *client.Status) {
 
 	switch {
 	case problems > 0 && warnings > 0:
-		fmt.Fprintf(b, "%s, %s\n\n", amount(problems, "problem"), amount(warnings, "warning"))
+		_, _ = printf(b, "%s, %s\n\n", amount(problems, "problem"), amount(warnings, "warning"))
 	case problems > 0:
-		fmt.Fprintf(b, "%s\n\n", amount(problems, "problem"))
+		_, _ = printf(b, "%s\n\n", amount(problems, "problem"))
 	case warnings > 0:
-		fmt.Fprintf(b, "no problems, %s\n\n", amount(warnings, "warning"))
+		_, _ = printf(b, "no problems, %s\n\n", amount(warnings, "warning"))
 	case g != nil:
-		fmt.Fprintf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
+		_, _ = printf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
 	case len(st.Unreported) > 0:
 		b.WriteString("no problems found\n")
 	default:
@@ -151,9 +151,9 @@ func writeFindings(b *strings.Builder, st *client.Status) {
 			since = " (for " + span(st.At.Sub(p.Since)) + ")"
 		}
 		if p.Code != "" { // nodes of earlier releases send none
-			code = "  code: " + clean(p.Code) + "\n"
+			code = "  code: " + cleanField(p.Code) + "\n"
 		}
-		fmt.Fprintf(b, "%s %s%s\n  hint: %s\n%s", mark, clean(p.Message), since, clean(p.Hint), code)
+		_, _ = printf(b, "%s %s%s\n  hint: %s\n%s", mark, p.Message, since, p.Hint, verbatim(code))
 	}
 	for _, p := range st.Problems {
 		write("!", p)
@@ -163,7 +163,7 @@ func writeFindings(b *strings.Builder, st *client.Status) {
 	}
 
 	if len(st.Unreported) > 0 {
-		fmt.Fprintf(b, "note: traffic through %s is unknown\n", clean(strings.Join(st.Unreported, ", ")))
+		_, _ = printf(b, "note: traffic through %s is unknown\n", strings.Join(st.Unreported, ", "))
 	}
 }
 
@@ -241,7 +241,7 @@ func groupSummaryView(a *app) view[client.GroupSummary] {
 			{title: "RUNNING", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Running) }},
 			{title: "HEALTHY", cell: func(g *client.GroupSummary) string { return strconv.Itoa(g.Healthy) }},
 			{title: "LIMITS", cell: limitsOf},
-			{title: "POLICIES", cell: policiesOf},
+			{title: "POLICIES", isList: true, cell: policiesOf},
 			{title: "NOW", cell: func(g *client.GroupSummary) string {
 				if first, _, more := strings.Cut(g.Explanation, "; "); more && a.output != "wide" {
 					return first + " …"
@@ -272,7 +272,7 @@ func policiesOf(g *client.GroupSummary) string {
 		}
 		lines = append(lines, line)
 	}
-	return dash(strings.Join(lines, "\n"))
+	return listCell(lines)
 }
 
 func changeView(a *app) view[client.SizeChange] {
@@ -300,7 +300,7 @@ func groupItemView(a *app) view[client.GroupItem] {
 		cell := func(g *client.GroupItem) string {
 			return c.cell(&g.Group) + maintenanceMark(c.title, g.MaintenanceSince)
 		}
-		v.columns = append(v.columns, column[client.GroupItem]{c.title, c.wide, cell})
+		v.columns = append(v.columns, column[client.GroupItem]{title: c.title, wide: c.wide, isList: c.isList, cell: cell})
 		if c.title == "DESIRED" {
 			v.columns = append(v.columns,
 				column[client.GroupItem]{title: "RUNNING", cell: func(g *client.GroupItem) string { return strconv.Itoa(g.Status.Running) }},

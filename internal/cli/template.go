@@ -122,9 +122,9 @@ func templateFields(cmd *cobra.Command) *fields {
 	volumeFields(cmd, f)
 	backupFields(cmd, f)
 	f.pairs(cmd, "label", "labels", "label to set")
-	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance")
-	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB")
-	f.integer(cmd, "storage", "resources.storageGiB", "disk space per container or machine, in GiB")
+	f.number(cmd, "cpu", "resources.cpu", "CPU cores per instance, such as 0.5 or 500m")
+	f.integer(cmd, "memory", "resources.memoryMiB", "memory per instance, in MiB or with a unit, such as 1Gi")
+	f.integer(cmd, "storage", "resources.storageGiB", "disk space per container or machine, in GiB or with a unit")
 	f.integer(cmd, "port", "networking.port", "fixed port to listen on (default: a free port)")
 	f.integer(cmd, "container-port", "networking.containerPort", "port on which the program listens inside its container, if the image does not expose exactly that one")
 	checkFields(cmd, f)
@@ -193,7 +193,7 @@ func (a *app) tellOutdated(ctx context.Context, c *client.Client, t *fsm.Templat
 			return err
 		}
 		if g.Version != t.Version && !g.Deleting {
-			_, _ = fmt.Fprintf(a.Err, "group %s still uses version %d; to update it: paceline group update %[1]s --template %[3]s\n", g.Name, g.Version, t.Name)
+			_, _ = printf(a.Err, "group %s still uses version %d; to update it: paceline group update %[1]s --template %[3]s\n", g.Name, g.Version, t.Name)
 		}
 	}
 	return nil
@@ -235,14 +235,13 @@ func templateDelete(a *app) *cobra.Command {
 // said tells a human what was done; formats for programs get nothing that is
 // not of their format.
 func (a *app) said(format string, args ...any) error {
-	text := fmt.Sprintf(format, args...)
 	switch a.output {
 	case "json", "yaml", "jsonl":
-		return a.encodeLine(a.Out, client.Done{Message: text})
+		return a.encodeLine(a.Out, client.Done{Message: fmt.Sprintf(format, args...)})
 	case "name":
 		return nil
 	}
-	_, err := fmt.Fprintln(a.Out, text)
+	_, err := printf(a.Out, format+"\n", args...)
 	return err
 }
 

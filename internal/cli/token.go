@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 func tokenView(a *app) view[fsm.Token] {
@@ -78,18 +79,12 @@ func tokenCreate(a *app) *cobra.Command {
 	return cmd
 }
 
-// days reads a duration that may also be a number of days.
+// days reads the --ttl of a token; 0 if there is none.
 func days(text string) (time.Duration, error) {
 	if text == "" {
 		return 0, nil
 	}
-	var n float64
-	if number, is := strings.CutSuffix(text, "d"); is {
-		if _, err := fmt.Sscanf(number, "%g", &n); err == nil && n > 0 && n < 36500 {
-			return time.Duration(n * 24 * float64(time.Hour)), nil
-		}
-	}
-	d, err := time.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return 0, usagef("--ttl must be a duration such as 8h or 90d, not %q", text)
 	}
@@ -118,7 +113,7 @@ func tokenDelete(a *app) *cobra.Command {
 				}
 			}
 			if len(others) > 0 {
-				_, _ = fmt.Fprintf(a.Err, "note: tokens created with this token remain valid: %s\n", strings.Join(others, ", "))
+				_, _ = printf(a.Err, "note: tokens created with this token remain valid: %s\n", strings.Join(others, ", "))
 			}
 			return a.said("token %s revoked", args[0])
 		})
@@ -132,7 +127,7 @@ func clusterAuthority(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = a.Out.Write(answer.Body)
+			_, err = a.dataOut().Write(answer.Body)
 			return err
 		})
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -43,21 +42,14 @@ func metricsCommand(a *app) *cobra.Command {
 
 func (a *app) samples(file string, args []string, instance string) (*client.MetricsRequest, error) {
 	req := &client.MetricsRequest{}
-	if file != "" {
-		d, err := a.readDocument(file, "")
-		if err != nil {
-			return nil, err
-		}
-		raw, err := d.json()
-		if err != nil {
-			return nil, err
-		}
-		strict := json.NewDecoder(bytes.NewReader(raw))
-		strict.DisallowUnknownFields()
-		if err := strict.Decode(req); err != nil {
-			return nil, usagef("%s: %v", file, err)
-		}
+	d, from, err := a.readDocument(file, kindSamples)
+	if err == nil && from != nil {
+		err = from.decodeLocally(req, d, kindSamples)
 	}
+	if err != nil {
+		return nil, err
+	}
+
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")
 		value, err := strconv.ParseFloat(text, 64)
@@ -135,14 +127,14 @@ func (a *app) follow(ctx context.Context, events func(func(client.Event, error) 
 		switch a.output {
 		case "json", "jsonl":
 			line, _ := json.Marshal(e)
-			_, err = fmt.Fprintf(a.Out, "%s\n", line)
+			_, err = printf(a.Out, "%s\n", verbatim(line))
 		case "yaml":
 			_, _ = io.WriteString(a.Out, "---\n")
 			err = a.encode(a.Out, e)
 		case "name":
 			_, err = fmt.Fprintln(a.Out, e.ID)
 		default:
-			_, err = fmt.Fprintf(a.Out, "%s  %-20s  %s\n", a.stamp(e.At), e.Type, clean(e.Message))
+			_, err = printf(a.Out, "%s  %-20s  %s\n", a.stamp(e.At), e.Type, e.Message)
 		}
 		if err != nil || ctx.Err() != nil {
 			return err
@@ -215,7 +207,7 @@ func apiCommand(a *app) *cobra.Command {
 			body := []byte(data)
 			if file, ok := strings.CutPrefix(data, "@"); ok {
 				var err error
-				if body, err = a.readFile(file); err != nil {
+				if body, err = a.readValue(file); err != nil {
 					return err
 				}
 			}
@@ -234,7 +226,7 @@ func apiCommand(a *app) *cobra.Command {
 
 func (a *app) answer(r *client.Answer, include bool) error {
 	if include {
-		_, _ = fmt.Fprintf(a.Err, "status %d, index %d, served by %s, %s old, revision %d\n", r.Status, r.Index, r.ServedBy, r.Stale, r.Revision)
+		_, _ = printf(a.Err, "status %d, index %d, served by %s, %s old, revision %d\n", r.Status, r.Index, r.ServedBy, r.Stale, r.Revision)
 	}
 	if a.output == "yaml" || strings.Contains(r.ContentType, "json") {
 		if len(r.Body) == 0 {
@@ -242,7 +234,7 @@ func (a *app) answer(r *client.Answer, include bool) error {
 		}
 		return a.encodeRaw(a.Out, r.Body)
 	}
-	_, err := a.Out.Write(r.Body)
+	_, err := a.dataOut().Write(r.Body)
 	return err
 }
 
@@ -265,7 +257,7 @@ func versionCommand(a *app) *cobra.Command {
 			if a.forPrograms() {
 				return a.encodeLine(a.Out, b)
 			}
-			_, err := fmt.Fprintf(a.Out, "paceline %s (%s, %s)\n", b.Version, b.Go, b.Platform)
+			_, err := printf(a.Out, "paceline %s (%s, %s)\n", b.Version, b.Go, b.Platform)
 			return err
 		},
 	}

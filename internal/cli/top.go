@@ -48,7 +48,7 @@ func topCommand(a *app) *cobra.Command {
 			defer k.Close()
 			if live {
 				plain := a.noColor || a.Env("NO_COLOR") != ""
-				return screen.Run(ctx, screen.Config{Read: k.Read, Every: every, Plain: plain}, a.In, a.Out)
+				return screen.Run(ctx, screen.Config{Read: k.Read, Every: every, Plain: plain}, a.In, unguarded(a.Out))
 			}
 			t, err := topOnce(ctx, k, every)
 			if err != nil {
@@ -168,20 +168,20 @@ func (a *app) showTop(w io.Writer, t *top.Table) error {
 			rows = append(rows, topRow{service: s, instance: &s.Instances[k], Traffic: &s.Instances[k].Traffic})
 		}
 	}
-	_, err := fmt.Fprintf(w, "leader     %s\ntraffic    %s requests/s, %s errors/s\n", dash(t.Leader), decimal(t.Requests), decimal(t.Errors))
+	_, err := printf(w, "leader     %s\ntraffic    %s requests/s, %s errors/s\n", dash(t.Leader), decimal(t.Requests), decimal(t.Errors))
 	for i := range t.Nodes {
 		n := &t.Nodes[i]
 		line := decimal(n.Requests) + " requests/s, " + n.State
 		if !n.Answers {
 			line = "no response: " + n.Problem
 		}
-		_, _ = fmt.Fprintf(w, "node       %s: %s\n", n.Name, clean(line))
+		_, _ = printf(w, "node       %s: %s\n", n.Name, line)
 	}
 	if t.Problem != "" {
-		_, _ = fmt.Fprintf(w, "problem    %s\n", clean(t.Problem))
+		_, _ = printf(w, "problem    %s\n", t.Problem)
 	}
 	if len(t.Findings) > 0 {
-		_, _ = fmt.Fprintf(w, "status     %s\n", clean(t.Headline()))
+		_, _ = printf(w, "status     %s\n", t.Headline())
 	}
 	if err != nil || len(rows) == 0 {
 		return err

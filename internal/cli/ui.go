@@ -73,7 +73,7 @@ func (u UI) Start(ctx context.Context, c *client.Client) (<-chan error, error) {
 	if u.Demo != nil {
 		link += "&demo"
 	}
-	_, _ = fmt.Fprintf(u.Out, "the web UI is at %s\nthe link works only once, and the UI is available while this command runs; press Ctrl-C to stop\n", link)
+	_, _ = printf(u.Out, "the web UI is at %s\nthe link works only once, and the UI is available while this command runs; press Ctrl-C to stop\n", link)
 	if !u.NoOpen {
 		openBrowser(link)
 	}

@@ -254,7 +254,7 @@ func printVolumes(w io.Writer, volumes []client.Volume) {
 		if v.Node != "" {
 			text += " on node " + v.Node
 		}
-		_, _ = fmt.Fprintf(w, "volume     %s: %s\n", text, strings.TrimSuffix(volumeState(&v)+", "+oneLine(volumeNote(&v)), ", "))
+		_, _ = printf(w, "volume     %s: %s\n", text, strings.TrimSuffix(volumeState(&v)+", "+oneLine(volumeNote(&v)), ", "))
 	}
 }
 
@@ -271,7 +271,7 @@ func volumesOf(ctx context.Context, c *client.Client, group string) []client.Vol
 func (a *app) noteKeptVolumes(ctx context.Context, c *client.Client, group string) {
 	for _, v := range volumesOf(ctx, c, group) {
 		if v.ID != "" {
-			_, _ = fmt.Fprintf(a.Err, "note: volume %s is kept, and a new group %s can mount it again; to delete its data: paceline volume delete %[1]s\n", v.Title(), group)
+			_, _ = printf(a.Err, "note: volume %s is kept, and a new group %s can mount it again; to delete its data: paceline volume delete %[1]s\n", v.Title(), group)
 		}
 	}
 }
@@ -281,7 +281,7 @@ func (a *app) afterGroupWrite(ctx context.Context, c *client.Client, g *fsm.Grou
 	if g.MaxSize <= 1 { // no other group has volumes
 		for _, v := range volumesOf(ctx, c, g.Name) {
 			if v.State == client.VolumePending || v.State == client.VolumeCreating {
-				_, _ = fmt.Fprintf(a.Err, "note: volume %s is new and empty\n", v.Title())
+				_, _ = printf(a.Err, "note: volume %s is new and empty\n", v.Title())
 			}
 		}
 	}

@@ -63,7 +63,7 @@ func (f *confirmation) ask(ctx context.Context, v *client.Volume, effects []stri
 		return &usageError{text: "nothing was changed: this needs confirmation", hint: "add --yes, or run it in a terminal"}
 	}
 
-	_, _ = fmt.Fprintf(f.Err, "to confirm, type %s: ", v.Title())
+	_, _ = printf(f.Err, "to confirm, type %s: ", v.Title())
 	typed := make(chan string, 1)
 	go func() { // a read of a terminal cannot be interrupted
 		line, _ := bufio.NewReader(io.LimitReader(in, maxConfirmation)).ReadString('\n')
@@ -205,7 +205,7 @@ func (a *app) warnIfNotMember(ctx context.Context, c *client.Client, node string
 		return false
 	}
 
-	_, _ = fmt.Fprintf(a.Err, "warning: node %s is not a member, so its directory is not deleted; remove it from volumes/ on that machine by hand\n", clean(node))
+	_, _ = printf(a.Err, "warning: node %s is not a member, so its directory is not deleted; remove it from volumes/ on that machine by hand\n", node)
 	return true
 }
 

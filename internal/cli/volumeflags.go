@@ -125,7 +125,7 @@ func (a *app) keepMounts(cmd *cobra.Command, base *fsm.Template, patch document)
 	detached, _ := cmd.Flags().GetStringArray("detach-volume")
 	for _, name := range detached {
 		if !slices.ContainsFunc(mounts, mountsVolume(name)) {
-			_, _ = fmt.Fprintf(a.Err, "note: no volume named %s is mounted\n", name)
+			_, _ = printf(a.Err, "note: no volume named %s is mounted\n", name)
 		}
 		mounts = slices.DeleteFunc(mounts, mountsVolume(name))
 	}

@@ -285,7 +285,7 @@ func (w *moveWatch) awaitInstance(ctx context.Context) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return w.errGaveUp(fmt.Sprintf("the instance is not healthy after %s: %s", movePatience, clean(st.Explanation)))
+			return w.errGaveUp(fmt.Sprintf("the instance is not healthy after %s: %s", movePatience, cleanField(st.Explanation)))
 		}
 		async.Sleep(ctx, movePoll)
 	}
@@ -304,7 +304,7 @@ func (w *moveWatch) conclude(from string) error {
 func (w *moveWatch) say(format string, args ...any) {
 	if w.human() {
 		w.clearProgress()
-		_, _ = fmt.Fprintln(w.Out, clean(fmt.Sprintf(format, args...)))
+		_, _ = fmt.Fprintln(w.Out, cleanField(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -330,15 +330,15 @@ func (w *moveWatch) showProgress() {
 
 	switch {
 	case terminal(w.Err):
-		_, _ = fmt.Fprintf(w.Err, "\r\x1b[K   %s", progress)
+		showProgress(w.Err, "   %s", progress)
 	case w.human() && time.Since(w.loggedAt) >= moveLogEvery:
 		w.loggedAt = time.Now()
-		_, _ = fmt.Fprintf(w.Err, "   %s\n", progress)
+		_, _ = printf(w.Err, "   %s\n", progress)
 	}
 }
 
 func (w *moveWatch) clearProgress() {
 	if terminal(w.Err) {
-		_, _ = fmt.Fprint(w.Err, "\r\x1b[K")
+		showProgress(w.Err, "")
 	}
 }

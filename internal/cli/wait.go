@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/units"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 func waitFlag(c *cobra.Command, until string) *time.Duration {
 	span := new(time.Duration)
 	c.Flags().Func("wait", "wait until "+until+"; exit with code 3 if that takes longer than `time`", func(s string) error {
-		d, err := time.ParseDuration(s)
+		d, err := units.ParseDuration(s)
 		if s == waitToEnd && c.Flags().Lookup("wait").NoOptDefVal == s {
 			d, err = noTimeLimit, nil
 		}
@@ -53,7 +54,7 @@ func waitFlag(c *cobra.Command, until string) *time.Duration {
 func joinWait(args []string) []string {
 	out := slices.Clone(args)
 	for i := 0; i+1 < len(out) && out[i] != "--"; i++ {
-		if d, err := time.ParseDuration(out[i+1]); out[i] == "--wait" && err == nil && d > 0 {
+		if d, err := units.ParseDuration(out[i+1]); out[i] == "--wait" && err == nil && d > 0 {
 			out = slices.Replace(out, i, i+2, "--wait="+out[i+1])
 		}
 	}
@@ -71,13 +72,13 @@ func await[T any](ctx context.Context, a *app, span time.Duration, index uint64,
 	_, err := client.WaitFor(ctx, index, read, func(v *T) bool {
 		text := say(v)
 		if text != last && live {
-			_, _ = fmt.Fprintf(a.Err, "\r\x1b[K%s", clean(text))
+			showProgress(a.Err, "%s", text)
 		}
 		last = text
 		return done(v)
 	})
 	if live {
-		_, _ = fmt.Fprint(a.Err, "\r\x1b[K")
+		showProgress(a.Err, "")
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &client.Problem{
@@ -142,7 +143,7 @@ func (a *app) awaitGroup(ctx context.Context, c *client.Client, name string, rel
 		return lost
 	}
 	if err == nil && watched {
-		_, _ = fmt.Fprintf(a.Err, "group %s has no health check; its instances have stayed up for a few seconds\n", clean(name))
+		_, _ = printf(a.Err, "group %s has no health check; its instances have stayed up for a few seconds\n", name)
 	}
 	return err
 }
@@ -172,7 +173,7 @@ func givenUp(st *client.GroupStatus, release fsm.Release) error {
 	case r == nil || release.IsZero() || r.ID < release.Rollout:
 		return nil
 	case r.To == release && !r.From.IsZero() && (r.State == fsm.RolloutRolledBack || r.State == fsm.RolloutFailed):
-		return fmt.Errorf("group %s stopped the rollout of %s: %s", st.Group, release, clean(errtext.Outcome(r.Outcome)))
+		return fmt.Errorf("group %s stopped the rollout of %s: %s", st.Group, release, cleanField(errtext.Outcome(r.Outcome)))
 	case r.ID > release.Rollout && !release.SameVersion(fsm.Release{Template: st.Template, Version: st.Version}):
 		return errMovedOn(st.Group, st.Template, st.Version)
 	}
@@ -220,7 +221,7 @@ func watch[T any](ctx context.Context, a *app, on bool, read func(context.Contex
 		if !bytes.Equal(out.Bytes(), last) {
 			last = out.Bytes()
 			if on && terminal(a.Out) {
-				_, _ = io.WriteString(a.Out, clearScreen)
+				_, _ = io.WriteString(unguarded(a.Out), clearScreen)
 			}
 			if _, err := a.Out.Write(last); err != nil {
 				return err

@@ -149,7 +149,7 @@ func (a *app) awaitRollback(ctx context.Context, c *client.Client, n *narrator, 
 func (n *narrator) tellWatch(r *fsm.Rollout) {
 	for _, line := range []string{describeWatch(r), watchFigures(r)} {
 		if line != "" {
-			_, _ = fmt.Fprintln(n.out, "   "+clean(line))
+			_, _ = fmt.Fprintln(n.out, "   "+cleanField(line))
 		}
 	}
 }

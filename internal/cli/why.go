@@ -26,8 +26,8 @@ func decisionView(a *app) view[fsm.Decision] {
 			{title: "SIZE", cell: func(d *fsm.Decision) string { return change(d.From, d.To) }},
 			{title: "WINNER", cell: func(d *fsm.Decision) string { return dash(d.Winner) }},
 			{title: "REASON", cell: func(d *fsm.Decision) string { return d.Reason }},
-			{title: "METRICS", wide: true, cell: metricsOf},
-			{title: "POLICIES", wide: true, cell: proposalsOf},
+			{title: "METRICS", wide: true, isList: true, cell: metricsOf},
+			{title: "POLICIES", wide: true, isList: true, cell: proposalsOf},
 		},
 	}
 }
@@ -44,7 +44,7 @@ func metricsOf(d *fsm.Decision) string {
 	for _, name := range slices.Sorted(maps.Keys(d.Metrics)) {
 		lines = append(lines, name+"="+plain(math.Round(d.Metrics[name]*100)/100))
 	}
-	return dash(strings.Join(lines, "\n"))
+	return listCell(lines)
 }
 
 // proposalsOf tells each policy's part, a line for each, then the limits.
@@ -60,7 +60,7 @@ func proposalsOf(d *fsm.Decision) string {
 	for _, c := range d.Clamps {
 		lines = append(lines, fmt.Sprintf("%s: %d clamped to %d", c.Limit, c.From, c.To))
 	}
-	return dash(strings.Join(lines, "\n"))
+	return listCell(lines)
 }
 
 func plain(v float64) string { return strconv.FormatFloat(math.Round(v*1e6)/1e6, 'f', -1, 64) }
@@ -106,7 +106,7 @@ func groupActivities(a *app) *cobra.Command {
 			}},
 			{title: "BY", cell: func(x *fsm.Activity) string { return dash(x.Actor) }},
 			{title: "CAUSE", cell: func(x *fsm.Activity) string { return x.Cause }},
-			{title: "INSTANCES", wide: true, cell: func(x *fsm.Activity) string { return dash(strings.Join(x.Instances, "\n")) }},
+			{title: "INSTANCES", wide: true, isList: true, cell: func(x *fsm.Activity) string { return listCell(x.Instances) }},
 		},
 	}
 	cmd := listVerb(a, "activities NAME", "List a group's activity history", "paceline group activities web\npaceline group activities web --type scaled", exactly(1), v,

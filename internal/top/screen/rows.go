@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/termtext"
 	"github.com/pacelinehq/paceline/internal/top"
 )
 
@@ -158,11 +158,4 @@ func count(n *int) string {
 }
 
 // clean keeps control characters of data out of the terminal.
-func clean(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
-			return '·'
-		}
-		return r
-	}, s)
-}
+func clean(s string) string { return termtext.Field(s) }

@@ -1,0 +1,7 @@
+package cluster
+
+import "os"
+
+func f(path string) {
+	os.ReadFile(path)
+}

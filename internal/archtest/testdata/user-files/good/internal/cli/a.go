@@ -1,0 +1,8 @@
+package cli
+
+import "os"
+
+func f(dir string) {
+	os.Stat(dir)
+	os.Open(dir) //archtest:ok to sync the directory
+}

@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/yamlfile"
+)
+
+// kinds are those that files describe, in the order in which they need each
+// other, with a field that each must have and no other has.
+var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
+
+// item is one description of a resource in a file.
+type item struct {
+	source string // where it stands, for people; no two items have the same
+	origin *origin
+	kind   string
+	names  []string // see pathOf
+	fields document
+	// artifactFile is the file in which a template's artifact is written. A path is relative to it.
+	artifactFile string
+}
+
+// String names the item as commands do: "policy web busy".
+func (i item) String() string { return i.kind + " " + strings.Join(i.names, " ") }
+
+// documentKind returns the kind of a document, or "". What `get -o yaml` prints has the kind of its fields.
+func documentKind(doc *yamlfile.Value) (kind string) {
+	said := doc.Get("kind")
+	for _, k := range kinds {
+		if (said != nil && strings.EqualFold(said.Text, k.name)) || (said == nil && doc.Get(k.field) != nil) {
+			kind = k.name
+		}
+	}
+	return kind
+}
+
+// nameFields returns the fields that name a resource of a kind.
+func nameFields(kind string) []string {
+	if kind == fsm.KindPolicy || kind == fsm.KindCron {
+		return []string{"group", "name"}
+	}
+	return []string{"name"}
+}
+
+// documentNames returns the values of a document's [nameFields]; "" for one that it lacks.
+func documentNames(doc *yamlfile.Value) (names []string) {
+	for _, field := range nameFields(documentKind(doc)) {
+		name := ""
+		if v := doc.Get(field); v != nil && v.Kind == yamlfile.Scalar {
+			name = v.Text
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// fleet is what the files of one command describe.
+type fleet struct {
+	items   []item
+	sources map[string]string // of the items, by their names
+
+	skipped, subdirectories []string
+
+	reader  yamlfile.Reader
+	decoder yamlfile.Decoder
+}
+
+// add reads a document as a description.
+func (f *fleet) add(file string, from *origin, source string) error {
+	i := item{source: source, origin: from, kind: documentKind(from.value), names: documentNames(from.value), artifactFile: file}
+	if i.kind == "" {
+		return errKind(from)
+	}
+	if missing := slices.Index(i.names, ""); missing >= 0 {
+		field := nameFields(i.kind)[missing]
+		return &usageError{text: fmt.Sprintf("%s: the %s has no %s", source, i.kind, field), hint: "add a line such as " + field + ": web"}
+	}
+	if first := f.sources[i.String()]; first != "" {
+		return &usageError{text: fmt.Sprintf("%s: %s is already defined in %s", source, i, first), hint: "remove or rename one of them"}
+	}
+
+	var err error
+	i.fields, err = from.decode(&f.decoder, i.kind)
+	if err != nil {
+		return err
+	}
+	delete(i.fields, "kind")
+	if err := asciiHosts(i.fields); err != nil {
+		return usagef("%s: %v", from.placeOf("service.hosts"), err)
+	}
+
+	f.sources[i.String()] = source
+	f.items = append(f.items, i)
+	return nil
+}
+
+func errKind(from *origin) error {
+	const known = "template, group, policy, cron, keyspace or notifier"
+
+	said := from.value.Get("kind")
+	if said == nil {
+		return &usageError{text: from.String() + ": the document does not specify a kind", hint: "add a kind field: " + known}
+	}
+	return &usageError{text: from.placeOf("kind") + ": kind cannot be " + said.Describe(), hint: "write one of " + known}
+}
+
+// items reads the descriptions of files and directories, those first that others need.
+func (a *app) items(paths []string) ([]item, error) {
+	f, err := a.readFleet(paths)
+	if err != nil {
+		return nil, err
+	}
+	return f.items, nil
+}
+
+func (a *app) readFleet(paths []string) (*fleet, error) {
+	f := &fleet{sources: map[string]string{}}
+	defer a.noteSubdirectories(f, paths) // also with an error, which a skipped directory may explain
+
+	for _, path := range paths {
+		l, err := listFiles(path)
+		if err != nil {
+			return nil, err
+		}
+		a.noteSkipped(l)
+		f.skipped = append(f.skipped, l.skipped...)
+		f.subdirectories = append(f.subdirectories, l.subdirectories...)
+
+		for _, file := range l.files {
+			if err := a.addFile(f, file); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if len(f.items) == 0 {
+		return nil, usagef("no resources found in %s", strings.Join(paths, ", "))
+	}
+
+	if err := completeTemplates(f.items, &f.reader); err != nil {
+		return nil, err
+	}
+	for _, i := range f.items {
+		if err := i.origin.checkEntries(i.fields); err != nil {
+			return nil, err
+		}
+	}
+
+	rank := func(i item) int {
+		return slices.IndexFunc(kinds, func(k struct{ name, field string }) bool { return k.name == i.kind })
+	}
+	slices.SortStableFunc(f.items, func(x, y item) int { return cmp.Compare(rank(x), rank(y)) })
+	return f, nil
+}
+
+func (a *app) addFile(f *fleet, file string) error {
+	docs, err := a.parseFile(&f.reader, file)
+	if err != nil {
+		return err
+	}
+
+	isTaken := map[int]bool{}
+	for n, from := range docs {
+		source := from.String()
+		if isTaken[from.value.Line] { // as in JSON without line breaks
+			source += fmt.Sprintf(", document %d", n+1)
+		}
+		isTaken[from.value.Line] = true
+
+		if err := f.add(file, from, source); err != nil {
+			return err
+		}
+		a.warnOfBareService(from, documentKind(from.value))
+	}
+	return nil
+}
+
+// locate adds their lines to the fields that a node has refused. Its error begins with the item's source.
+func (f *fleet) locate(cmd *cobra.Command, err error) error {
+	problem, isProblem := errors.AsType[*client.Problem](err)
+	if !isProblem {
+		return err
+	}
+
+	for _, i := range f.items {
+		if strings.HasPrefix(problem.Detail, i.source+": ") {
+			return i.origin.locate(cmd, err)
+		}
+	}
+	return err
+}
