@@ -15,7 +15,7 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Packages in which the race detector has nothing to watch: the program under test is another
 # process, or there is only one goroutine. The simulation meets the detector in "make sim".
-PLAIN   := /(e2e|e2e/apps|archtest|internal/compat|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
+PLAIN   := /(e2e|e2e/apps|archtest|internal/compat|internal/loadcsv|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
 NODES   ?= 3
@@ -31,8 +31,10 @@ export CGO_ENABLED := 0
 export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_huge_pages_for_shadow=0
 # What strangers can send: package and target.
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
+           internal/loadcsv:FuzzRead internal/loadcsv:FuzzNumber internal/loadcsv:FuzzTime \
            routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/dotenv:FuzzRead \
-           internal/pemcert:FuzzParse
+           internal/yamlfile:FuzzParse internal/units:FuzzParse internal/node/config:FuzzResolve internal/pemcert:FuzzParse \
+           internal/textfile:FuzzRead internal/termtext:FuzzWriter internal/kvfile:FuzzReader
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
 # "context deadline exceeded" that is no finding (golang/go#75804).
 FUZZTIME ?= 100000x
@@ -92,6 +94,7 @@ nightly: ## Run the extended test suite (takes hours)
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi
 	PACELINE_RULES=1 PACELINE_WALKS=20000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./scaling ./scaling/history
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run RunFirstInEveryOrder ./scaling
+	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run EveryForm ./internal/loadcsv
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run 'WeakInstances|SlowDatabase|IsForgotten' ./scaling/backtest
 	$(MAKE) --no-print-directory sim SEEDS=2000
 	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
@@ -138,6 +141,10 @@ bench-keys: build ## Compare the key-value store with a three-node etcd, and the
 bench-sharding: build ## Compare with Redis Cluster on a million keys while nodes join, fail and return; ARGS="-run join,redis" selects parts
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
 	bin/paceline-bench sharding -paceline bin/paceline $(ARGS)
+
+bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 25 and 50 agents (Linux, root); ARGS="-nodes 25 -idle 1m" shortens it
+	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
+	bin/paceline-bench fleet -paceline bin/paceline $(ARGS)
 
 bench-routing: build ## Compare the proxy with haproxy, nginx and caddy, with and without TLS (Linux); tools/install-bench-peers.sh installs them
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
@@ -237,4 +244,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-fleet bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean

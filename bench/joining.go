@@ -2,8 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -80,7 +84,7 @@ func measureJoin(ctx context.Context, o *shardingOptions, r *report, s keySystem
 	t.end()
 	if watch != nil {
 		waits := watch.end()
-		o.log("%d hand-overs probed: p50 %.1f ms, p99 %.1f ms, worst %.1f ms", len(waits), ms(quantile(waits, 0.5)), ms(quantile(waits, 0.99)), ms(quantile(waits, 1)))
+		o.log("%d hand-overs probed: %s", len(waits), describeLatency(waits))
 		r.add(ours, key{"a node joins", "hand-over of a shard, p99", "ms", median}, ms(quantile(waits, 0.99)))
 	}
 	lost, err := keys.lost(ctx, c)
@@ -90,22 +94,45 @@ func measureJoin(ctx context.Context, o *shardingOptions, r *report, s keySystem
 	add := func(name, unit string, v float64) { r.add(s.name(), key{"a node joins", name, unit, median}, v) }
 	usual := (before - begun).Seconds() / o.window.Seconds() // of a core
 	moved := (after - before).Seconds() - usual*took.Seconds()
-	slices.Sort(quiet.reads)
-	slices.Sort(moving.reads)
-	calm, p99 := quantile(quiet.reads, 0.99), quantile(moving.reads, 0.99)
-	o.log("%s: without a move, reads take %.1f ms at p50 and %.0f at worst", s.name(), ms(quantile(quiet.reads, 0.5)), ms(quantile(quiet.reads, 1)))
 	add("CPU a key that was copied", "µs", 1e6*moved/copied)
 	add("time a key that was copied", "µs", float64(took.Microseconds())/copied)
 	add("until the node has its part", "s", took.Seconds())
 	add("requests that failed", "", float64(moving.failed))
 	add("reads of an old value", "", float64(moving.old))
 	add("keys lost", "", float64(lost))
-	add("reads p99 without a move", "ms", ms(calm))
-	add("reads p99", "ms", ms(p99))
-	add("reads p99, to that without a move", "×", float64(p99)/float64(calm))
+	compare := func(what string, without, with []time.Duration) {
+		slices.Sort(without)
+		slices.Sort(with)
+		o.log("%s: %s without a move: %s; with it: %s", s.name(), what, describeLatency(without), describeLatency(with))
+
+		calm, p99 := quantile(without, 0.99), quantile(with, 0.99)
+		add(what+" p99 without a move", "ms", ms(calm))
+		add(what+" p99", "ms", ms(p99))
+		add(what+" p99, to that without a move", "×", float64(p99)/float64(calm))
+	}
+	compare("reads", quiet.reads, moving.reads)
+	compare("writes", quiet.writes, moving.writes)
 	o.log("%s: %.0f keys copied in %.1f s with %.1f s of CPU, beside %.2f cores for all else; %d requests, %d failed %s",
 		s.name(), copied, took.Seconds(), moved, usual, moving.requests(), moving.failed, moving.text)
-	return nil
+	return errors.Join(o.saveRequests(s.name()+"-before", quiet), o.saveRequests(s.name()+"-joining", moving))
+}
+
+// describeLatency summarizes sorted durations.
+func describeLatency(sorted []time.Duration) string {
+	return fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, worst %.1f ms", ms(quantile(sorted, 0.5)), ms(quantile(sorted, 0.99)), ms(quantile(sorted, 1)))
+}
+
+// saveRequests writes a line for each request beside the profiles, if those are asked for.
+func (o *shardingOptions) saveRequests(name string, s seen) error {
+	if o.profiles == "" {
+		return nil
+	}
+
+	text := []byte("due_unix_us,took_us,write,failed\n")
+	for _, r := range s.timeline {
+		text = fmt.Appendf(text, "%d,%d,%t,%t\n", r.due.UnixMicro(), r.took.Microseconds(), r.isWrite, r.hasFailed)
+	}
+	return os.WriteFile(filepath.Join(o.profiles, strings.ReplaceAll(name, " ", "-")+".csv"), text, 0o644)
 }
 
 // measureDeath kills a node that does not come back.
@@ -137,5 +164,7 @@ func measureDeath(ctx context.Context, o *shardingOptions, r *report, k *keyNode
 	}
 	r.add(ours, key{"a node dies", "all copies again after a death", "s", median}, took.Seconds())
 	r.add(ours, key{"a node dies", "keys lost after a death", "", median}, float64(lost))
-	return nil
+	r.add(ours, key{"a node dies", "requests that failed after a death", "", median}, float64(s.failed))
+	r.add(ours, key{"a node dies", "reads p99 after a death", "ms", median}, ms(quantile(s.reads, 0.99)))
+	return o.saveRequests(ours+"-death", s)
 }

@@ -126,6 +126,14 @@ type seen struct {
 	failed        int    // ended with an error, after all attempts of the client library
 	old           int    // read a value that is older than one acknowledged before
 	text          string // one of the errors
+	timeline      []timedRequest
+}
+
+// timedRequest is one request of the traffic.
+type timedRequest struct {
+	due                time.Time
+	took               time.Duration
+	isWrite, hasFailed bool
 }
 
 func (s *seen) requests() int { return len(s.reads) + len(s.writes) + s.failed }
@@ -191,6 +199,7 @@ func (t *traffic) request(from time.Time, client int, write bool) {
 	took := time.Since(from)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.seen.timeline = append(t.seen.timeline, timedRequest{due: from, took: took, isWrite: write, hasFailed: err != nil})
 	switch {
 	case err != nil:
 		t.seen.failed++

@@ -54,3 +54,24 @@ const (
 	manyCertificates  = 1000
 	importDeadline    = 2 * time.Minute // from the last secret to the last certificate's first handshake
 )
+
+// Bounds of the fleet benchmark.
+const (
+	defaultMaxVoters  = 5 // of an agent
+	firstInstancePort = 20_000
+	portsPerNode      = 100
+	redisOffset       = 5 // from a node's port base
+	debugOffset       = 9
+
+	fleetReplicas  = 3
+	invitationUses = 1000   // the most there can be: a join that is repeated may take another
+	sleepSeconds   = 86_400 // of an instance
+	maxKillPasses  = 20
+
+	quickPoll        = 100 * time.Millisecond
+	slowPoll         = 500 * time.Millisecond // for responses that grow with the fleet
+	progressInterval = 10 * time.Second
+	restartPause     = 2 * time.Second  // as in the systemd unit
+	healPause        = 3 * time.Second  // from the return of a killed leader to the next trial
+	idleSettle       = 30 * time.Second // until new instances count as stable
+)

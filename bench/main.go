@@ -30,13 +30,15 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	const usage = "say what to measure: paceline-bench core|redis|routing|sharding [flags]"
+	const usage = "say what to measure: paceline-bench core|fleet|redis|routing|sharding [flags]"
 	if len(args) == 0 {
 		return errors.New(usage)
 	}
 	switch args[0] {
 	case "core":
 		return runCore(ctx, args[1:])
+	case "fleet":
+		return runFleet(ctx, args[1:])
 	case "redis":
 		return runRedis(ctx, args[1:])
 	case "routing":
@@ -58,6 +60,9 @@ func runCore(ctx context.Context, args []string) error {
 	}
 	defer func() { _ = os.RemoveAll(o.dir) }()
 	r := newReport()
+	if slices.ContainsFunc(o.systems, isKeyspace) {
+		r.goals = keyGoals
+	}
 	if r.env, err = environment(o); err != nil {
 		return err
 	}

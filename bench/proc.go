@@ -21,6 +21,8 @@ type proc struct {
 	args   []string
 	env    []string // beside the environment of this process
 	log    string
+	// session gives it a session of its own, and so its own share of CPU time where the kernel has autogroups.
+	session bool
 
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -37,7 +39,7 @@ func (p *proc) start() error {
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Env = append(os.Environ(), p.env...)
 	// A group of its own keeps the terminal's interrupt from it: we end it.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !p.session, Setsid: p.session}
 	if err := cmd.Start(); err != nil {
 		return err
 	}

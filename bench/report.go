@@ -76,10 +76,11 @@ type Environment struct {
 // report collects values in the order in which they first come.
 type report struct {
 	env    Environment
-	peer   string          // what Paceline is compared with
+	peer   string          // what Paceline is compared with, if anything
 	goals  map[string]goal // by the name of the row
 	keys   []key
 	values map[key]map[string][]float64
+	notes  []string // what the figures do not show
 }
 
 func newReport() *report {
@@ -184,7 +185,13 @@ func (g goal) met(row Row) bool {
 // print writes the table.
 func (r *report) print(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintf(t, "section\twhat\tunit\tpaceline\t%s\tratio\tgoal\t\n", r.peer)
+	peerColumns := func(value, ratio string) string {
+		if r.peer == "" {
+			return ""
+		}
+		return value + "\t" + ratio + "\t"
+	}
+	_, _ = fmt.Fprintf(t, "section\twhat\tunit\tpaceline\t%sgoal\t\n", peerColumns(r.peer, "ratio"))
 	for _, row := range r.rows() {
 		ratio, verdict := "-", ""
 		if row.Ratio > 0 {
@@ -193,8 +200,11 @@ func (r *report) print(w io.Writer) error {
 		if row.Met != nil {
 			verdict = row.Goal + map[bool]string{true: " met", false: " MISSED"}[*row.Met]
 		}
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", row.Section, row.Name, row.Unit,
-			figure(row.Result, ours), figure(row.Result, r.peer), ratio, verdict)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s%s\t\n", row.Section, row.Name, row.Unit,
+			figure(row.Result, ours), peerColumns(figure(row.Result, r.peer), ratio), verdict)
+	}
+	for _, note := range r.notes {
+		_, _ = fmt.Fprintln(t, "note:", note)
 	}
 	return t.Flush()
 }
@@ -219,5 +229,6 @@ func (r *report) save(name string) error {
 	return saveJSON(name, struct {
 		Environment Environment `json:"environment"`
 		Rows        []Row       `json:"rows"`
-	}{r.env, r.rows()})
+		Notes       []string    `json:"notes,omitempty"`
+	}{r.env, r.rows(), r.notes})
 }

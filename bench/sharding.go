@@ -28,20 +28,21 @@ const (
 
 // shardingGoals are the project's aims, by the name of the row.
 var shardingGoals = map[string]goal{
-	"CPU a node more for 8 keyspaces":   {value: 1},
-	"live heap a key of 24 + 100 bytes": {value: 250},
-	"restart until it serves":           {value: 3},
-	"sent for each byte that changed":   {value: 2},
-	"leader killed: until the write":    {value: 500},
-	"leader frozen: until the write":    {value: 2000},
-	"CPU a key that was copied":         {value: 12},
-	"requests that failed":              {},
-	"reads of an old value":             {},
-	"keys lost":                         {},
-	"hand-over of a shard, p99":         {value: 25},
-	"reads p99, to that without a move": {value: 2},
-	"all copies again after a death":    {value: 30},
-	"keys lost after a death":           {},
+	"CPU a node more for 8 keyspaces":    {value: 1},
+	"live heap a key of 24 + 100 bytes":  {value: 250},
+	"restart until it serves":            {value: 3},
+	"sent for each byte that changed":    {value: 2},
+	"leader killed: until the write":     {value: 500},
+	"leader frozen: until the write":     {value: 2000},
+	"CPU a key that was copied":          {value: 12},
+	"requests that failed":               {},
+	"reads of an old value":              {},
+	"keys lost":                          {},
+	"hand-over of a shard, p99":          {value: 25},
+	"reads p99, to that without a move":  {value: 3},
+	"writes p99, to that without a move": {value: 3},
+	"all copies again after a death":     {value: 30},
+	"keys lost after a death":            {},
 }
 
 // shardingOptions are what the command line chooses.
@@ -67,7 +68,7 @@ func runSharding(ctx context.Context, args []string) error {
 	f.DurationVar(&o.window, "dur", 10*time.Second, "how long the load without a move and an idle cluster are measured")
 	f.DurationVar(&o.away, "away", time.Minute, "how long a node is away that comes back")
 	f.IntVar(&o.trials, "trials", 2, "how often the leader of a shard is killed, and frozen")
-	f.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of two nodes while one joins")
+	f.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of two nodes while one joins, and for the time of each request")
 	more := f.String("paceline-args", "", "more arguments of each paceline agent, separated by spaces")
 	parts := f.String("run", "idle,one,faults,join,redis", "which parts to run")
 	dir := f.String("dir", os.TempDir(), "where the nodes keep their data; a real disk, or fsync costs nothing")
