@@ -95,12 +95,15 @@ func damageStore(t testing.TB, n *node) {
 	segments, err := filepath.Glob(filepath.Join(n.dir, "store", "*.seg"))
 	must(t, err)
 	alter(t, slices.Min(segments), func(b []byte) []byte {
-		b[len(bytes.TrimRight(b, "\x00"))/2] ^= 0x10
+		middle := len(bytes.TrimRight(b, "\x00")) / 2
+		for k := range 8 { // up to 7 bytes in a row are padding, which has no checksum
+			b[middle+k] ^= 0x10
+		}
 		return b
 	})
 }
 
-// TestDamagedStore flips a bit in a store that cannot be set aside. Its replicas must count as missing until a fourth
+// TestDamagedStore damages a store that cannot be set aside. Its replicas must count as missing until a fourth
 // node has taken them over, and a new directory must bring the node back.
 func TestDamagedStore(t *testing.T) {
 	t.Parallel()

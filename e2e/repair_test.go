@@ -75,7 +75,7 @@ func preventRepair(t testing.TB, n *node) {
 	must(t, os.Symlink(store+".linked", store))
 }
 
-// TestTwoDamagedStoresRepairThemselves flips a bit in two stores of three. They must wait for the good one, and then copy it.
+// TestTwoDamagedStoresRepairThemselves damages two stores of three. They must wait for the good one, and then copy it.
 func TestTwoDamagedStoresRepairThemselves(t *testing.T) {
 	t.Parallel()
 	quick(t)
