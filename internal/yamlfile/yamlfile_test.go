@@ -18,9 +18,15 @@ import (
 
 // read returns the documents of a text as templates in JSON.
 func read(text string, isStrict bool) (string, error) {
+	templates, _, err := readExplained(text, isStrict)
+	return templates, err
+}
+
+// readExplained also reports whether a mistake was left for a node to refuse.
+func readExplained(text string, isStrict bool) (templates string, hasMistake bool, err error) {
 	docs, err := new(yamlfile.Reader).Parse("f", []byte(text))
 	if err != nil {
-		return "", err
+		return "", false, err
 	}
 
 	var out []string
@@ -28,15 +34,16 @@ func read(text string, isStrict bool) (string, error) {
 		decoder := yamlfile.Decoder{Name: "f", Strict: isStrict}
 		fields, err := decoder.Decode(doc, reflect.TypeFor[fsm.Template]())
 		if err != nil {
-			return "", err
+			return "", false, err
 		}
 		raw, err := json.Marshal(fields)
 		if err != nil {
-			return "", err
+			return "", false, err
 		}
 		out = append(out, string(raw))
+		hasMistake = hasMistake || len(decoder.Explanations) > 0
 	}
-	return strings.Join(out, " "), nil
+	return strings.Join(out, " "), hasMistake, nil
 }
 
 var values = map[string]string{
@@ -217,12 +224,16 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 
-		first, err := read(text, false)
+		first, hasMistake, err := readExplained(text, false)
 		if err != nil {
 			mistake, ok := errors.AsType[*textfile.Error](err)
 			if !ok || mistake.Line < 1 || mistake.Remedy == "" || (internals.MatchString(err.Error()) && !internals.MatchString(text)) {
 				t.Fatalf("%#v", err)
 			}
+			return
+		}
+
+		if hasMistake { // such as the duration 00, which is sent as the number 0
 			return
 		}
 
