@@ -106,25 +106,68 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 	case <-ctx.Done():
 		return nil, errors.Join(ErrNotSent, ctx.Err())
 	}
-	defer func() { <-l.busy }()
-	if l.cur != nil {
-		select {
-		case <-l.cur.f.done:
-		default:
-			if l.addr == addr {
-				return l.cur, nil
-			}
-			l.cur.f.close()
-		}
-		l.cur = nil
+	if cur := l.liveTo(addr); cur != nil {
+		<-l.busy
+		return cur, nil
 	}
-	s, err := p.DialAddr(ctx, addr, node, calls)
+
+	// A handshake outlives the call that began it. On a busy machine, short calls would otherwise begin
+	// one after another and finish none.
+	type dialled struct {
+		caller *caller
+		err    error
+	}
+	done := make(chan dialled, 1)
+	started := p.callers.Go(func() {
+		defer func() { <-l.busy }()
+		cur, err := p.dialLane(ctx, l, addr, node)
+		done <- dialled{cur, err}
+	})
+	if !started {
+		<-l.busy
+		return nil, errShuttingDown()
+	}
+
+	select {
+	case d := <-done:
+		return d.caller, d.err
+	case <-ctx.Done():
+		return nil, errors.Join(ErrNotSent, ctx.Err())
+	}
+}
+
+func errShuttingDown() error {
+	return errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "", "", "the node is shutting down"))
+}
+
+// liveTo returns the lane's stream if it is open and leads to an address, and otherwise ends it. The caller has the lock.
+func (l *laneConn) liveTo(addr string) *caller {
+	if l.cur == nil {
+		return nil
+	}
+
+	select {
+	case <-l.cur.f.done:
+	default:
+		if l.addr == addr {
+			return l.cur
+		}
+		l.cur.f.close()
+	}
+	l.cur = nil
+	return nil
+}
+
+// dialLane gives a lane a new stream. ctx limits only the wait for the connection. The caller has the lock.
+func (p *Port) dialLane(ctx context.Context, l *laneConn, addr, node string) (*caller, error) {
+	s, err := p.dialWithin(p.ctx, ctx, addr, node, calls)
 	if err != nil {
 		return nil, errors.Join(ErrNotSent, err)
 	}
+
 	cur, ok := newCaller(s, &p.callers, func() { p.cfg.Members.Heard(node) })
 	if !ok {
-		return nil, errors.Join(ErrNotSent, fsm.Errorf(fsm.Unavailable, "", "", "the node is shutting down"))
+		return nil, errShuttingDown()
 	}
 	l.cur, l.addr = cur, addr
 	l.last.Store(cur.f)

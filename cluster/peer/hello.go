@@ -133,7 +133,7 @@ func (p *Port) welcome(c *conn) {
 func (p *Port) greet(c *conn) (kind Kind, s *Stream, err error) {
 	p.greeting.begin(c)
 	defer p.greeting.end(c)
-	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(longestHandshake)); err != nil {
 		return 0, nil, err
 	}
 	s, err = p.secure(c, false, false)
@@ -259,22 +259,31 @@ func (p *Port) Dial(ctx context.Context, node string, kind Kind) (*Stream, error
 // DialAddr opens a stream of a kind to an address. The node's name may be ""
 // when anybody there will do.
 func (p *Port) DialAddr(ctx context.Context, addr, node string, kind Kind) (*Stream, error) {
-	s, err := p.dial(ctx, addr, node, kind, false)
+	return p.dialWithin(ctx, ctx, addr, node, kind)
+}
+
+// dialWithin is [Port.DialAddr] with one context for connecting, and another for the whole.
+func (p *Port) dialWithin(ctx, connect context.Context, addr, node string, kind Kind) (*Stream, error) {
+	s, err := p.dial(ctx, connect, addr, node, kind, false)
 	if id := p.cfg.Identity; id == nil || !id.TakesPlain() || kind == Gossip || !IsKeyless(err) {
 		return s, err
 	}
-	plain, again := p.dial(ctx, addr, node, kind, true)
+	plain, again := p.dial(ctx, connect, addr, node, kind, true)
 	if refused := (*refusedError)(nil); errors.As(again, &refused) && refused.code == helloNoKey {
 		return nil, err // it has a key, and another one
 	}
 	return plain, again
 }
 
-func (p *Port) dial(ctx context.Context, addr, node string, kind Kind, plain bool) (*Stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, plain bool) (*Stream, error) {
+	limit := handshakeTimeout
+	if kind == calls {
+		limit = longestHandshake
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	raw, err := p.cfg.Network.Dial(ctx, addr)
+	raw, err := p.connect(ctx, connect, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -299,6 +308,14 @@ func (p *Port) dial(ctx context.Context, addr, node string, kind Kind, plain boo
 	}
 	p.cfg.Members.Heard(s.Peer.From)
 	return s, nil
+}
+
+// connect opens a connection, unless one of two contexts ends first.
+func (p *Port) connect(ctx, other context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	defer context.AfterFunc(other, cancel)()
+	return p.cfg.Network.Dial(ctx, addr)
 }
 
 // Probe returns what the process at an address says of itself.

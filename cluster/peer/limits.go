@@ -14,8 +14,11 @@ const (
 	maxVisitors   = 16       // nodes of other clusters that are remembered
 	maxProof      = 32 << 10 // what one sends until then
 
+	// A stream of calls may take longer: a busy node that dials all others at once needs seconds for them.
 	handshakeTimeout = 2 * time.Second
-	frameTimeout     = 30 * time.Second // from a frame's length to its last byte
-	visitorMemory    = 30 * time.Second // after its last connection
-	acceptPause      = 100 * time.Millisecond
+	longestHandshake = 8 * time.Second
+
+	frameTimeout  = 30 * time.Second // from a frame's length to its last byte
+	visitorMemory = 30 * time.Second // after its last connection
+	acceptPause   = 100 * time.Millisecond
 )
