@@ -42,7 +42,7 @@ func newConsensus(p *process, state *raftState, peers *peers) *consensus {
 // start starts Raft, and applies the entries that an earlier process of this node knew to be
 // committed. Raft applies them only after a leader has said how far the log is committed.
 func (c *consensus) start(a *applier) error {
-	c.trans = newRaftTransport(c.process, c.raftState, c.stream)
+	c.trans = newRaftTransport(c.process, c.raftState, c.stream, &pacer{node: c.process, raft: c.raftState, arrived: c.arrived})
 	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
 	committed := logs.recall() // before Raft appends anything
 	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, c.files.Stable, snaps, c.trans)
@@ -167,6 +167,7 @@ func (c *consensus) reconfigure(ctx context.Context, change raft.ConfigurationCh
 	var f raft.IndexFuture
 	switch change {
 	case raft.AddVoter:
+		defer c.trans.pacer.promote(name)()
 		f = r.AddVoter(id, raft.ServerAddress(addr), 0, limit)
 	case raft.AddNonvoter:
 		f = r.AddNonvoter(id, raft.ServerAddress(addr), 0, limit)
@@ -262,12 +263,16 @@ func (c *consensus) patience() time.Duration {
 }
 
 // adjustTimers keeps Raft's timers equal to this node's patience. A leader uses
-// the shortest timer, because its heartbeat interval depends on it.
+// the shortest timer, because its heartbeat interval depends on it, and a node whose heartbeats are paced the longest.
 func (c *consensus) adjustTimers(ctx context.Context) {
 	for r := c.raft.Load(); ctx.Err() == nil; {
 		changed, wait := c.moved.Wait(), c.patience()
-		if r.State() == raft.Leader {
+		again := c.cfg.Timing.Heartbeat
+		switch {
+		case r.State() == raft.Leader:
 			wait = c.cfg.Timing.Heartbeat
+		case c.servers().isPaced(c.cfg.Name):
+			wait, again = max(wait, c.cfg.Timing.Patience), c.cfg.Timing.Patience
 		}
 		if conf := r.ReloadableConfig(); conf.HeartbeatTimeout != wait {
 			conf.HeartbeatTimeout, conf.ElectionTimeout = wait, max(wait, c.cfg.Timing.Election)
@@ -275,7 +280,7 @@ func (c *consensus) adjustTimers(ctx context.Context) {
 				c.log.Warn("cannot change the election timeout", "to", wait, "error", err)
 			}
 		}
-		waitChange(ctx, changed, c.cfg.Timing.Heartbeat)
+		waitChange(ctx, changed, again)
 	}
 }
 

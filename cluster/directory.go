@@ -234,6 +234,13 @@ func (d *directory) alone() bool {
 	return len(d.rows) == 1
 }
 
+// size returns the number of nodes that are known, including dead ones.
+func (d *directory) size() int {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	return len(d.rows)
+}
+
 // all returns every entry, ordered by name.
 func (d *directory) all() []peerRow {
 	d.mu.RLock()

@@ -61,6 +61,8 @@ func (f *failover) watchLeader(ctx context.Context) {
 	for ctx.Err() == nil {
 		if leader, changed := f.raft.leader(); leader == "" || leader == f.cfg.Name {
 			waitChange(ctx, changed, 0)
+		} else if f.raft.servers().isPaced(f.cfg.Name) { // it cannot run, and its redials would delay those that can
+			waitChange(ctx, changed, f.cfg.Timing.Patience)
 		} else if f.watchConnection(ctx, leader) {
 			f.campaignAfterCrash(ctx, leader)
 		}
@@ -174,7 +176,10 @@ func (f *failover) rank(ctx context.Context, voters []string, dead string) int {
 //	   └──still leader when the disk is back─────────┘
 func (f *failover) watchDisk(ctx context.Context) {
 	for async.Sleep(ctx, max(f.cfg.Timing.DiskStall/8, 5*time.Millisecond)) {
+		_, changed := f.raft.leader()
 		switch stuck, s := f.raft.stuckFor(), f.raft.status(); {
+		case s.state != raft.Leader && !s.stalled:
+			waitChange(ctx, changed, 0)
 		case stuck > f.cfg.Timing.DiskStall && s.leads() && len(f.raft.servers().voters()) > 1:
 			f.handOver(ctx, stuck)
 		case stuck > f.cfg.Timing.DiskStall && s.stalled:

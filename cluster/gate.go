@@ -51,6 +51,13 @@ func (g *gate) pass(id raft.ServerID, done <-chan struct{}, r raftView) error {
 	}
 }
 
+// isShut reports whether appends to a peer wait for a heartbeat.
+func (g *gate) isShut(id raft.ServerID) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.shut[id] != nil
+}
+
 // note records the result of a message to a peer. A failed append closes the
 // gate, and any success opens it.
 func (g *gate) note(id raft.ServerID, heartbeat bool, err error) {

@@ -33,6 +33,7 @@ type gossip struct {
 	raft   raftView
 	// closed says that the peer ports in Raft's configuration take gossip's streams as well.
 	closed bool
+	config *memberlist.Config
 	list   *memberlist.Memberlist
 	wg     async.Group
 
@@ -49,7 +50,7 @@ func GossipConfig(t Timing) *memberlist.Config {
 	m := memberlist.DefaultLANConfig()
 	m.TCPTimeout = t.PeerTimeout
 	m.ProbeInterval, m.ProbeTimeout = t.Probe, t.ProbeTimeout
-	m.GossipInterval, m.PushPullInterval = t.Gossip, t.PushPull
+	m.GossipInterval, m.GossipNodes, m.PushPullInterval = t.Gossip, smallFanout, t.PushPull
 	m.SuspicionMult, m.SuspicionMaxTimeoutMult = t.SuspicionMult, 3
 	m.AwarenessMaxMultiplier = 4
 	// A suspected node objects by gossip, and its objection is repeated a limited
@@ -57,6 +58,8 @@ func GossipConfig(t Timing) *memberlist.Config {
 	// small cluster. With a quarter of the packets lost, one objection in sixteen
 	// would get lost, and a live node would be declared dead.
 	m.RetransmitMult = retransmits
+	// Packets are filled before they are compressed, so compression saves none, and costs more than all else in them.
+	m.EnableCompression = false
 	// A node may come back under another address as soon as its old process is
 	// dead. The incarnations tell its processes apart.
 	m.DeadNodeReclaimTime = time.Nanosecond
@@ -76,6 +79,7 @@ func (g *gossip) start(cfg Config, transport memberlist.NodeAwareTransport, adve
 	m.Logger = stdLogger(g.log)
 	m.UDPBufferSize -= peer.Overhead // in a closed cluster, packets get longer
 	m.Delegate, m.Events, m.Alive, m.Merge, m.Conflict = g, g, g, g, g
+	g.config = m
 	g.list, err = memberlist.Create(m)
 	if err != nil {
 		return inUse("gossip address", advertise, err)
@@ -303,7 +307,26 @@ func (g *gossip) NotifyConflict(_, other *memberlist.Node) {
 }
 
 // NotifyJoin implements [memberlist.EventDelegate].
-func (g *gossip) NotifyJoin(n *memberlist.Node) { g.NotifyUpdate(n) }
+func (g *gossip) NotifyJoin(n *memberlist.Node) {
+	g.NotifyUpdate(n)
+	if n.Name != g.config.Name { // this node joins itself before memberlist's lock guards the settings
+		g.fitToSize()
+	}
+}
+
+// fitToSize gives a large cluster a third of the packets, and its suspects more time to object. With the settings
+// of a small one, a few late responses cause so much gossip that more responses are late. memberlist reads both
+// settings under the lock that it holds during [gossip.NotifyJoin].
+func (g *gossip) fitToSize() {
+	fanout, suspicion := smallFanout, g.timing.SuspicionMult
+	if g.dir.size() > maxSmallGossip {
+		fanout, suspicion = largeFanout, suspicion+1
+	}
+
+	if g.config.GossipNodes != fanout {
+		g.config.GossipNodes, g.config.SuspicionMult = fanout, suspicion
+	}
+}
 
 // NotifyUpdate implements [memberlist.EventDelegate].
 func (g *gossip) NotifyUpdate(n *memberlist.Node) {

@@ -53,11 +53,20 @@ func newHealer(p *process, r raftMender, peers stateSource, s settler) *healer {
 // the same index. Replicas that applied the same log are equal. A node that
 // differs has read damaged memory or disk, and must not answer.
 func (h *healer) watchDigests(ctx context.Context) {
-	for async.Sleep(ctx, h.cfg.Timing.Digest/2+rand.N(h.cfg.Timing.Digest)) {
+	for async.Sleep(ctx, h.digestPause()) {
 		if h.replica.Halted() == nil {
 			h.compareDigests(ctx)
 		}
 	}
+}
+
+// digestPause returns the time until the next comparison.
+func (h *healer) digestPause() time.Duration {
+	mean := h.cfg.Timing.Digest
+	if h.raft.servers().isLarge() {
+		mean *= largeDigestSlowdown
+	}
+	return mean/2 + rand.N(mean)
 }
 
 // compareDigests compares this node's state with that of the other nodes at the same

@@ -245,7 +245,7 @@ const announceAfter = time.Millisecond
 // follows. Raft would tell them only with its next message, up to a commit
 // timeout later, and their proxies would use outdated routes until then. It runs
 // on the leader. A follower that misses the message hears about the commit from
-// Raft.
+// Raft, as do the non-voters of a large cluster.
 func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -256,7 +256,11 @@ func (l *leadership) announceCommits(ctx context.Context, term uint64) error {
 			continue // the next entry brings the news
 		}
 		word := append(notice{term: term, index: told}.encode(), l.cfg.Name...)
-		for _, name := range without(l.raft.servers().names(), l.cfg.Name) {
+		all := l.raft.servers()
+		for _, name := range without(all.names(), l.cfg.Name) {
+			if all.isPaced(name) {
+				continue
+			}
 			if _, is := busy.Swap(name, true); !is {
 				calls.Go(func() {
 					defer busy.Delete(name)

@@ -25,6 +25,9 @@ const (
 	maxGossipState = 256 << 10 // one exchange of address books
 	maxGossipMeta  = 512       // what memberlist carries for a node
 	retransmits    = 20        // of one piece of news by one node, times log10 of the nodes
+	smallFanout    = 3         // packets of news in each interval
+	largeFanout    = 1         // the same with more than maxSmallGossip nodes
+	maxSmallGossip = 15
 
 	// Log and snapshots.
 	maxCachedLogs     = 1024     // entries kept in memory for replication
@@ -34,8 +37,12 @@ const (
 	maxAppendEntries  = 64       // entries in one replication message
 	maxTermJump       = 1 << 32  // terms that a message may be ahead of this node
 
-	// Comparisons of digests ask this many peers.
-	maxDigestPeers = 6
+	// Comparisons of digests ask this many peers, and are so many times rarer in a large cluster.
+	maxDigestPeers      = 6
+	largeDigestSlowdown = 5
+
+	// A cluster with more nodes than this is large: see pace.go.
+	maxSmallCluster = 7
 )
 
 // Waits that are not part of a timing profile.

@@ -48,7 +48,7 @@ func newMembers(p *process, r raftConfigurer, peers caller, w writer, keys keyRe
 func (ms *members) tend(ctx context.Context, term uint64) error {
 	for ctx.Err() == nil {
 		changed := ms.dir.changed.Wait()
-		s := plan(ms.view(ctx), time.Now(), ms.cfg.MaxVoters, ms.cfg.DeadVoterGrace)
+		s := ms.nextStep(ctx)
 		if s.action == stepNone {
 			ms.raiseLevel(ctx)
 			ms.recordLeader(ctx, term)
@@ -65,8 +65,32 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// view returns what this node knows about every member.
-func (ms *members) view(ctx context.Context) []memberView {
+// nextStep plans the next change of the members. Only a node that would be promoted is asked whether it has caught up.
+func (ms *members) nextStep(ctx context.Context) step {
+	list := ms.view(ctx)
+	for {
+		s := plan(list, time.Now(), ms.cfg.MaxVoters, ms.cfg.DeadVoterGrace)
+		if s.action != stepPromote || ms.hasCaughtUp(ctx, s.member.name) {
+			return s
+		}
+
+		behind := slices.IndexFunc(list, func(m memberView) bool { return m.name == s.member.name })
+		list[behind].caught = false
+	}
+}
+
+// hasCaughtUp reports whether a non-voter's log is recent enough for it to vote. A node that restarts with an empty
+// log does not vote, however short the leader's is.
+func (ms *members) hasCaughtUp(ctx context.Context, name string) bool {
+	p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
+	if err != nil || p.Outside {
+		return false
+	}
+	return (p.Last > 0 && p.Position+maxLagToVote >= ms.replica.position()) || ms.wasVoter(name)
+}
+
+// view returns what this node knows about every member. It asks nobody, and supposes that all have caught up.
+func (ms *members) view(context.Context) []memberView {
 	quiet := 2 * ms.cfg.Timing.PeerTimeout
 	byName := map[string]*memberView{}
 	row := func(name string) *memberView {
@@ -96,12 +120,7 @@ func (ms *members) view(ctx context.Context) []memberView {
 	list := make([]memberView, 0, len(byName))
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m := byName[name]
-		m.kept = kept[name]
-		if m.server && !m.voter && m.healthy() && !m.never {
-			p, err := ms.peers.ask(ctx, ms.cfg.Timing.PeerTimeout, name)
-			// A node that restarts with an empty log does not vote, however short the leader's is.
-			m.caught = err == nil && !p.Outside && (p.Last > 0 && p.Position+maxLagToVote >= ms.replica.position() || ms.wasVoter(name))
-		}
+		m.kept, m.caught = kept[name], true
 		list = append(list, *m)
 	}
 	return list

@@ -31,20 +31,17 @@ func (n tcpNetwork) Gossip(addr string) (memberlist.NodeAwareTransport, error) {
 	if err != nil {
 		return nil, inUse("gossip address", addr, err)
 	}
-	bind := "0.0.0.0"
-	if tcp.IP != nil {
-		bind = tcp.IP.String()
+	if tcp.IP == nil {
+		tcp.IP = net.IPv4zero
 	}
 	// A port given by the system for TCP may be taken for UDP.
 	tries := 1
 	if tcp.Port == 0 {
 		tries = 8
 	}
-	var t *memberlist.NetTransport
+	var t *gossipTransport
 	for range tries {
-		t, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{bind}, BindPort: tcp.Port, Logger: stdLogger(n.log),
-		})
+		t, err = listenGossip(tcp, n.log)
 		if err == nil {
 			return t, nil
 		}

@@ -40,6 +40,13 @@ func (s *silence) note(leader string, term uint64, now time.Time) {
 	s.leader, s.term, s.heard = leader, term, now
 }
 
+// skip records a heartbeat that the leader has held back. The time until the next one does not count.
+func (s *silence) skip() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.leader = ""
+}
+
 // longest returns the longest silence of the last one to two windows.
 func (s *silence) longest(now time.Time) time.Duration {
 	s.mu.Lock()

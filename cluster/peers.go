@@ -216,12 +216,16 @@ func (p *peers) serveTerm(context.Context, []byte) ([]byte, error) {
 
 // Alive reports whether a node's process is alive, and whether the node is known at all.
 // Gossip alone is not enough, because an attacker can replay old packets. So Alive dials a
-// node that gossip calls dead, or that has been silent for a while.
+// node that has been silent for a while, or since gossip has called it dead.
 func (p *peers) Alive(node string) (alive, known bool) {
 	row, known := p.dir.get(node)
 	if !known || !p.raft.status().started {
 		return false, known
 	}
+	if row.heard.After(row.since) && time.Since(row.heard) < p.cfg.Timing.Patience {
+		return true, true
+	}
+
 	limit := p.cfg.Timing.Lease
 	if row.gossip == StatusAlive {
 		limit = p.cfg.Timing.PeerTimeout
@@ -232,8 +236,11 @@ func (p *peers) Alive(node string) (alive, known bool) {
 // Answers reports whether a node's process can be reached from here now, whatever
 // gossip says. Its time limit allows for a busy machine.
 func (p *peers) Answers(node string) bool {
-	row, known := p.dir.get(node)
-	return known && p.raft.status().started && p.runs(row.peerInfo, p.cfg.Timing.PeerTimeout/4)
+	if !p.raft.status().started {
+		return false
+	}
+	_, err := p.ask(p.ctx, p.cfg.Timing.PeerTimeout/4, node)
+	return err == nil
 }
 
 // runs reports whether a process answers in time.

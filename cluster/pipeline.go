@@ -12,7 +12,8 @@ func (t *raftTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	return newPipeline(inner, &t.wg, func(f raft.AppendFuture) { t.acknowledged(id, f.Request(), f.Response()) }), nil
+	observed := newPipeline(inner, &t.wg, func(f raft.AppendFuture) { t.acknowledged(id, f.Request(), f.Response()) })
+	return &pacedPipeline{AppendPipeline: observed, pacer: t.pacer}, nil
 }
 
 // pipeline wraps the library's append pipeline and closes it after the first

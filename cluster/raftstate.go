@@ -117,7 +117,9 @@ func (s servers) voters() (list []string) {
 }
 
 // isVoter reports whether a node votes.
-func (s servers) isVoter(name string) bool { return slices.Contains(s.voters(), name) }
+func (s servers) isVoter(name string) bool {
+	return slices.ContainsFunc(s, func(server raft.Server) bool { return server.Suffrage == raft.Voter && string(server.ID) == name })
+}
 
 // addr returns the address of a node, "" when it has none or has lost it to another node.
 func (s servers) addr(name string) string {

@@ -117,8 +117,9 @@ type raftTransport struct {
 	done  chan struct{}
 	wg    sync.WaitGroup
 	// beat is a heartbeat that was answered already, on its way to the inbox.
-	beat chan raft.RPC
-	gate gate
+	beat  chan raft.RPC
+	gate  gate
+	pacer *pacer
 	// candidate is the last request for a pre-vote that this node has got.
 	candidate atomic.Pointer[raft.RequestPreVoteRequest]
 	// silence measures late heartbeats.
@@ -130,13 +131,13 @@ type raftTransport struct {
 }
 
 // newRaftTransport returns a transport over the given stream layer.
-func newRaftTransport(p *process, r raftView, stream *raftStream) *raftTransport {
+func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) *raftTransport {
 	t := &raftTransport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			ServerAddressProvider: p.dir, Stream: stream, Logger: &raftLogger{log: p.log}, Timeout: p.cfg.Timing.PeerTimeout,
 			MaxPool: 3, MsgpackUseNewTimeFormat: true,
 		}),
-		node: p, raft: r, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
+		node: p, raft: r, pacer: pacer, inbox: make(chan raft.RPC), beat: make(chan raft.RPC, 1), done: make(chan struct{}),
 	}
 	t.wg.Go(func() {
 		for {
@@ -210,7 +211,11 @@ func (t *raftTransport) onHeartbeat(rpc raft.RPC) {
 		return
 	}
 	req := rpc.Command.(*raft.AppendEntriesRequest)
-	t.silence.note(string(req.ID), req.Term, time.Now())
+	if t.raft.servers().isPaced(t.node.cfg.Name) {
+		t.silence.skip()
+	} else {
+		t.silence.note(string(req.ID), req.Term, time.Now())
+	}
 	now := t.raft.status()
 	if req.Term != now.term {
 		t.deliver(rpc)
@@ -241,10 +246,13 @@ func (t *raftTransport) Close() error {
 
 // AppendEntries implements [raft.Transport].
 func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	heartbeat := isHeartbeat(req)
+	if heartbeat && !t.gate.isShut(id) {
+		t.pacer.holdHeartbeat(string(id))
+	}
 	if t.raft.status().stalled { // followers must not take a stuck leader for a healthy one
 		return errStalled
 	}
-	heartbeat := isHeartbeat(req)
 	if !heartbeat {
 		if err := t.gate.pass(id, t.done, t.raft); err != nil {
 			return err
@@ -254,6 +262,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if heartbeat && err == nil {
 		t.node.met.heartbeats.Observe(time.Since(sent).Seconds())
+		t.node.dir.seen(string(id))
 	}
 	t.gate.note(id, heartbeat, err)
 	if err == nil && !heartbeat {

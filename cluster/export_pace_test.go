@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+// Pacer is the pacer of a leader whose nodes are n1, n2 and so on. The first three vote.
+type Pacer struct {
+	raftView
+	pacer   *pacer
+	all     servers
+	newest  atomic.Uint64
+	entries async.Signal
+}
+
+func NewPacer(ctx context.Context, nodes int, s *fsm.State) *Pacer {
+	p := &Pacer{raftView: &raftState{}}
+	for n := range nodes {
+		server := raft.Server{ID: raft.ServerID(fmt.Sprint("n", n+1))}
+		if n >= 3 {
+			server.Suffrage = raft.Nonvoter
+		}
+		p.all = append(p.all, server)
+	}
+
+	node := &process{ctx: ctx, cfg: Config{Timing: LAN()}, replica: newReplica(newClock(nil), nil)}
+	node.replica.machine.Replace(s)
+	p.pacer = &pacer{node: node, raft: p, arrived: func() (uint64, <-chan struct{}) {
+		coming := p.entries.Wait()
+		return p.newest.Load(), coming
+	}}
+	return p
+}
+
+func (p *Pacer) servers() servers { return p.all }
+
+// Append says that the log has grown to an index.
+func (p *Pacer) Append(index uint64) {
+	p.newest.Store(index)
+	p.entries.Fire()
+}
+
+func (p *Pacer) Promote(name string)       { p.pacer.promote(name) }
+func (p *Pacer) HoldHeartbeat(name string) { p.pacer.holdHeartbeat(name) }
+
+func (p *Pacer) HoldAppend(last, next *raft.AppendEntriesRequest) bool {
+	return p.pacer.holdAppend(last, next)
+}

@@ -1,0 +1,118 @@
+package cluster_test
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pacelinehq/paceline/cluster"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+)
+
+func pacerOf(t *testing.T, nodes, level int) *cluster.Pacer {
+	c := fsmtest.New()
+	c.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level})
+	p := cluster.NewPacer(t.Context(), nodes, c.State())
+	p.Append(9)
+	return p
+}
+
+// The times in these tests are virtual.
+func TestOnlyRepeatedAppendsWait(t *testing.T) {
+	idle := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 9}
+	uncommitted := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 8}
+	behind := &raft.AppendEntriesRequest{PrevLogEntry: 8, LeaderCommitIndex: 8}
+	entry := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 9, Entries: []*raft.Log{{Index: 10}}}
+
+	for name, tt := range map[string]struct {
+		nodes, level int
+		last, next   *raft.AppendEntriesRequest
+		want         time.Duration
+	}{
+		"a repeat":               {8, fsm.NewestLevel, idle, idle, 200 * time.Millisecond},
+		"a small cluster":        {7, fsm.NewestLevel, idle, idle, 0},
+		"an older cluster":       {8, fsm.LevelCanaries, idle, idle, 0},
+		"the first":              {8, fsm.NewestLevel, nil, idle, 0},
+		"an entry":               {8, fsm.NewestLevel, idle, entry, 0},
+		"a new commit index":     {8, fsm.NewestLevel, uncommitted, idle, 0},
+		"a commit is awaited":    {8, fsm.NewestLevel, uncommitted, uncommitted, 0},
+		"an entry has just come": {8, fsm.NewestLevel, behind, behind, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			begin := time.Now()
+			isSent := pacerOf(t, tt.nodes, tt.level).HoldAppend(tt.last, tt.next)
+			if waited := time.Since(begin); !isSent || waited != tt.want {
+				t.Errorf("%s: sent: %t, after %v; want after %v", name, isSent, waited, tt.want)
+			}
+		})
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		p, begin := pacerOf(t, 8, fsm.NewestLevel), time.Now()
+		time.AfterFunc(time.Millisecond, func() { p.Append(10) })
+		if p.HoldAppend(idle, idle) || time.Since(begin) != time.Millisecond {
+			t.Errorf("an entry has waited behind an empty append, for %v", time.Since(begin))
+		}
+	})
+}
+
+func TestOnlyHeartbeatsOfNonVotersWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		expect := func(p *cluster.Pacer, node string, want time.Duration) {
+			t.Helper()
+			begin := time.Now()
+			p.HoldHeartbeat(node)
+			if waited := time.Since(begin); waited != want {
+				t.Errorf("the heartbeat of %s waited %v, want %v", node, waited, want)
+			}
+		}
+		expect(pacerOf(t, 7, fsm.NewestLevel), "n4", 0)
+		expect(pacerOf(t, 8, fsm.LevelCanaries), "n4", 0)
+
+		p := pacerOf(t, 8, fsm.NewestLevel)
+		expect(p, "n3", 0)
+		expect(p, "n4", 800*time.Millisecond)
+
+		time.AfterFunc(time.Millisecond, func() { p.Promote("n4") })
+		expect(p, "n4", time.Millisecond)
+		expect(p, "n4", 0)
+	})
+}
+
+// With three voters, the second leader's death is survived only if a paced node has been promoted.
+func TestLargeClusterReplacesItsVoters(t *testing.T) {
+	size := 9
+	if os.Getenv("PACELINE_LONG") != "" {
+		size = 17 // gossip changes its settings, too
+	}
+
+	f := newFleet(t, 0)
+	for range 3 {
+		f.add(3, func(c *cluster.Config) { c.MaxVoters = 3 })
+	}
+	f.introduce()
+	f.start(f.nodes...)
+	for len(f.nodes) < size {
+		f.start(f.add(3, func(c *cluster.Config) { c.MaxVoters = 3 }))
+	}
+	f.configured()
+
+	for _, name := range []string{"first", "second"} {
+		f.kill(f.leader())
+		f.until("three voters are alive", func() bool {
+			isLost := func(m cluster.Member) bool {
+				at := slices.IndexFunc(f.nodes, func(n *node) bool { return n.name == m.Name })
+				return m.Role == cluster.RoleNonVoter || !f.nodes[at].up
+			}
+			return len(slices.DeleteFunc(f.leader().Status().Members, isLost)) >= 3
+		})
+
+		mustPut(t, f.leader().Cluster, name)
+		f.allSee(name)
+	}
+}
