@@ -87,15 +87,17 @@ type engine struct {
 	seen     atomic.Pointer[fsm.State] // up to which all rows were seen
 	seeing   sync.Mutex                // while seen moves on
 
-	mu     sync.RWMutex
-	shards map[replica.ID]*shard
-	links  map[string][3]*link // for new entries, for copies, and for shards to which every replica takes writes
-	active map[*shard]struct{} // leaders that may have something to do
-	ready  chan struct{}       // one of them can do it now
-	bans   map[uint64]banned   // stores that were too slow
-	fresh  fresh
-	space  diskSpace
-	moves  movePacer
+	mu        sync.RWMutex
+	shards    map[replica.ID]*shard
+	links     map[string][3]*link // for new entries, for copies, and for shards to which every replica takes writes
+	active    map[*shard]struct{} // leaders that may have something to do
+	ready     chan struct{}       // one of them can do it now
+	lateness  lateness
+	activated chan struct{}     // one was added to them
+	bans      map[uint64]banned // stores that were too slow
+	fresh     fresh
+	space     diskSpace
+	moves     movePacer
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
@@ -110,7 +112,8 @@ type engine struct {
 func openEngine(cfg Config, disk Log) (*engine, error) {
 	e := &engine{
 		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, spareLog: cmp.Or(cfg.SpareLog, spareLog), writer: newWriter(disk),
-		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), bans: map[uint64]banned{},
+		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), activated: make(chan struct{}, 1),
+		bans:  map[uint64]banned{},
 		fresh: fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
 	e.memory = newMemory()
@@ -282,6 +285,7 @@ func (e *engine) activate(s *shard) {
 		e.mu.Lock()
 		e.active[s] = struct{}{}
 		e.mu.Unlock()
+		wake(e.activated)
 	}
 }
 

@@ -92,6 +92,17 @@ func (l *link) end(answered, refused bool) {
 	}
 }
 
+// waited returns how long the node has taken for the call that it has just answered, and those that timed out before.
+// It is 0 if the node has refused calls meanwhile: it was restarting.
+func (l *link) waited() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.refused > 0 {
+		return 0
+	}
+	return time.Since(l.since)
+}
+
 // silent is how long the node has not answered a call. One that refuses several in a row has been silent for ever.
 func (l *link) silent(now time.Time) time.Duration {
 	l.mu.Lock()
@@ -164,6 +175,9 @@ func (e *engine) send(ctx context.Context, l *link, list []*shard, bytes int) er
 	l.begin()
 	raw, err := e.cluster.CallData(ctx, l.node, callReplicate, b)
 	answer := (*fsm.Error)(nil)
+	if err == nil {
+		e.lateness.note(l.waited())
+	}
 	l.end(err == nil, errors.As(err, &answer) || errors.Is(err, ErrNotSent) && ctx.Err() == nil)
 	if err != nil {
 		return err

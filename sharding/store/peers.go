@@ -15,7 +15,9 @@ import (
 const (
 	callUsage = "shard-usage"
 	// Peers are asked for their usage every pollEvery, and sooner while writes come, but never more often than minPollPause.
+	// While none come and no peer is short of memory, only idlePolls peers are asked each time, in turns.
 	pollEvery    = time.Second
+	idlePolls    = 4
 	minPollPause = 5 * time.Millisecond
 	// When a peer does not respond, others soon lead and count its shards. Its limit holds for longer: it may
 	// only have paused, and must then take all that was written.
@@ -214,17 +216,19 @@ func (e *engine) pollUsage(ctx context.Context) {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 
-	asking := map[uint64]*atomic.Bool{}
-	for {
+	polls := &polls{asking: map[uint64]*atomic.Bool{}, turn: int(e.number)}
+	for isUrgent := false; ; {
 		st := e.cluster.State()
 		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
-			e.pollPeers(ctx, st, asking)
+			e.pollPeers(ctx, st, polls, isUrgent || e.memory.peers.Load().isTight)
 		}
 
 		async.Sleep(ctx, minPollPause)
 		select {
 		case <-tick.C:
+			isUrgent = false
 		case <-e.memory.wakePolls:
+			isUrgent = true
 			e.wakeEviction(st)
 		case <-ctx.Done():
 			return
@@ -232,17 +236,42 @@ func (e *engine) pollUsage(ctx context.Context) {
 	}
 }
 
-func (e *engine) pollPeers(ctx context.Context, st *fsm.State, asking map[uint64]*atomic.Bool) {
-	e.memory.unpolled.Store(0)
+// polls is what [engine.pollUsage] remembers.
+type polls struct {
+	// asking says, by store, whether a request is under way.
+	asking map[uint64]*atomic.Bool
+	turn   int
+}
 
+// next returns the stores whose turn it is.
+func (p *polls) next(all []*fsm.Store) (due []*fsm.Store) {
+	for range min(idlePolls, len(all)) {
+		p.turn = (p.turn + 1) % len(all)
+		due = append(due, all[p.turn])
+	}
+	return due
+}
+
+// pollPeers asks all stores that are up, or those whose turn it is.
+func (e *engine) pollPeers(ctx context.Context, st *fsm.State, polls *polls, asksAll bool) {
+	var due []*fsm.Store
 	isUp := map[uint64]bool{}
 	for _, store := range st.Stores.All() {
 		n, exists := st.Nodes.Get(store.Node)
-		if !exists || n.State == fsm.NodeStateDown || store.Number == e.number {
-			continue
+		if exists && n.State != fsm.NodeStateDown && store.Number != e.number {
+			isUp[store.Number] = true
+			due = append(due, store)
 		}
+	}
 
-		isUp[store.Number] = true
+	if asksAll || len(due) <= idlePolls {
+		e.memory.unpolled.Store(0)
+	} else {
+		due = polls.next(due)
+	}
+
+	asking := polls.asking
+	for _, store := range due {
 		if asking[store.Number] == nil {
 			asking[store.Number] = &atomic.Bool{}
 		}

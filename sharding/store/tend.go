@@ -89,6 +89,21 @@ func (e *engine) tend(ctx context.Context) {
 		}
 		e.propose(ctx, st, changes)
 		e.endFailedHandOvers(handedOver)
+
+		if len(list) == 0 {
+			e.awaitActive(ctx, tick)
+		}
+	}
+}
+
+// awaitActive stops the ticker until a shard has something to do, or ctx ends.
+func (e *engine) awaitActive(ctx context.Context, tick *time.Ticker) {
+	tick.Stop()
+	defer tick.Reset(tendEvery)
+
+	select {
+	case <-e.activated:
+	case <-ctx.Done():
 	}
 }
 
@@ -321,16 +336,18 @@ func (e *engine) unresponsive(st *fsm.State, s *shard, now time.Time) (list []ui
 	if _, committed := s.Told(e.number); committed != p.committed || p.moved.IsZero() {
 		p.committed, p.moved = committed, now
 	}
+
+	limit := e.lateness.patience(st, now)
 	for _, number := range s.Awaited() {
 		node := st.NodeWith(number)
-		silent := patience + 1 // no node has the store
+		silent := limit + 1 // no node has the store
 		switch {
 		case number == e.number:
 			silent = e.writer.silent(now)
 		case node != "":
 			silent = e.link(node, true).silent(now)
 		}
-		if silent > patience || now.Sub(p.moved) > maxStandstill {
+		if silent > limit || now.Sub(p.moved) > max(limit, maxStandstill) {
 			list = append(list, number)
 		}
 	}
