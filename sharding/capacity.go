@@ -39,13 +39,15 @@ type Capacity struct {
 	reports map[string]NodeMemory
 	// planned is what each node will hold once all planned copies have arrived.
 	planned map[string]int64
+	// sizes has what [Capacity.sizeOf] has found.
+	sizes map[shardName]shardSize
 	// lacksReport is set once a replica was not placed because a node has not reported.
 	lacksReport bool
 }
 
 // NewCapacity returns the capacity that is left beside the copies which a state has planned.
 func NewCapacity(s *fsm.State, reports map[string]NodeMemory) *Capacity {
-	c := &Capacity{state: s, reports: reports, planned: map[string]int64{}}
+	c := &Capacity{state: s, reports: reports, planned: map[string]int64{}, sizes: map[shardName]shardSize{}}
 	for node, r := range reports {
 		c.planned[node] = r.Bytes
 	}
@@ -66,19 +68,41 @@ func NewCapacity(s *fsm.State, reports map[string]NodeMemory) *Capacity {
 
 // need returns what a node lacks of a shard. That is unknown if only nodes have the shard that are up and have not reported.
 func (c *Capacity) need(keyspace string, shard int, node string) (bytes int64, known bool) {
-	row, _ := c.state.ReplicasAt(keyspace, shard)
+	size := c.sizeOf(shardName{keyspace, shard})
+	return max(0, size.bytes-c.reports[node].Shards[keyspace][shard]), size.known
+}
 
+type shardName struct {
+	keyspace string
+	shard    int
+}
+
+type shardSize struct {
+	bytes int64
+	known bool
+}
+
+// sizeOf returns the size of a shard's largest replica that is in sync.
+func (c *Capacity) sizeOf(name shardName) shardSize {
+	if size, has := c.sizes[name]; has {
+		return size
+	}
+
+	row, _ := c.state.ReplicasAt(name.keyspace, name.shard)
+	bytes := int64(0)
 	hasReport, hasSilent := false, false
 	for _, store := range row.InSync {
 		holder := c.state.NodeWith(store)
 		report, reported := c.reports[holder]
 		n, exists := c.state.Nodes.Get(holder)
 
-		bytes = max(bytes, report.Shards[keyspace][shard])
+		bytes = max(bytes, report.Shards[name.keyspace][name.shard])
 		hasReport = hasReport || reported
 		hasSilent = hasSilent || (!reported && exists && n.State != fsm.NodeStateDown)
 	}
-	return max(0, bytes-c.reports[node].Shards[keyspace][shard]), hasReport || !hasSilent
+
+	c.sizes[name] = shardSize{bytes, hasReport || !hasSilent}
+	return c.sizes[name]
 }
 
 // fits reports whether a host stays within a percentage of its limit with a shard. An empty shard fits anywhere.

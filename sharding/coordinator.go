@@ -20,10 +20,6 @@ const (
 	retryAfter = 500 * time.Millisecond
 	// plansAtOnce bounds a command.
 	plansAtOnce = 4096
-	// probeEvery is how often stores are asked whether they serve, and maxMissed is how many answers in a row must
-	// be missing before others lead their shards.
-	probeEvery = 100 * time.Millisecond
-	maxMissed  = 3
 )
 
 // Cluster is what the coordinator needs of the replicated state.
@@ -64,7 +60,7 @@ func (c *Coordinator) Run(ctx context.Context, term uint64) error {
 			async.Sleep(ctx, retryAfter)
 			continue
 		}
-		c.wait(ctx, s.Index(), wait)
+		c.wait(ctx, s, wait)
 	}
 	return nil
 }
@@ -102,68 +98,19 @@ func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since
 	return wait, nil
 }
 
-// Stores knows which stores take part.
-type Stores interface {
-	// Serves asks a node's store, and waits for the answer for a short time only.
-	Serves(ctx context.Context, node string) bool
-}
-
-// ReplaceLostLeaders returns a job of the cluster's leader: it has another store lead each shard whose leader is gone or
-// hangs.
-func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context, term uint64) error {
-	return func(ctx context.Context, term uint64) error {
-		ctx = fsm.WithActor(ctx, "shards")
-		missed := map[string]int{}
-		for async.Sleep(ctx, probeEvery) {
-			if s := c.cluster.State(); s.Replicas.Len() > 0 {
-				probe(ctx, s, stores, missed)
-				c.replaceLeaders(ctx, s, term, missed)
-			}
-		}
-		return nil
-	}
-}
-
-// replaceLeaders appoints leaders in the place of those whose stores have missed too many probes.
-func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, missed map[string]int) {
-	for _, k := range s.Keyspaces.All() {
-		changes := ReplaceLeaders(s, k, c.cluster.Now(), func(node string) bool { return missed[node] < maxMissed })
-		if len(changes) == 0 {
-			continue
-		}
-		c.log.Info("changing shard leaders", "keyspace", k.Name, "shards", len(changes))
-		if _, err := c.cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: k.Name, Term: term, Changes: changes}); err != nil && ctx.Err() == nil {
-			c.log.Warn("cannot change shard leaders", "keyspace", k.Name, "error", err)
-		}
-	}
-}
-
-// probe asks all stores at once, and counts how often in a row each has not answered.
-func probe(ctx context.Context, s *fsm.State, stores Stores, missed map[string]int) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, st := range s.Stores.All() {
-		if st.Node == "" {
-			continue
-		}
-		wg.Go(func() {
-			serves := stores.Serves(ctx, st.Node)
-			mu.Lock()
-			defer mu.Unlock()
-			missed[st.Node]++
-			if serves {
-				missed[st.Node] = 0
-			}
-		})
-	}
-	wg.Wait()
-}
-
 // wait returns after a time, or soon after something has changed that a plan depends on.
-func (c *Coordinator) wait(ctx context.Context, index uint64, most time.Duration) {
+func (c *Coordinator) wait(ctx context.Context, s *fsm.State, most time.Duration) {
 	until, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	for set, err := range c.cluster.Watch(until, index) {
+
+	matters := mattersToStores
+	for _, k := range s.Keyspaces.All() {
+		if k.Owners != "" {
+			matters = mattersToOwners
+		}
+	}
+
+	for set, err := range c.cluster.Watch(until, s.Index()) {
 		if err != nil || set.Reset || slices.ContainsFunc(set.Changes, matters) {
 			async.Sleep(ctx, debounce)
 			return
@@ -171,7 +118,12 @@ func (c *Coordinator) wait(ctx context.Context, index uint64, most time.Duration
 	}
 }
 
-func matters(c fsm.Change) bool {
-	return c.Table == fsm.TableKeyspaces || c.Table == fsm.TableShards || c.Table == fsm.TableInstances ||
-		c.Table == fsm.TableNodes || c.Table == fsm.TableStores || c.Table == fsm.TableServiceIndexes // moves with a traffic split
+// mattersToStores reports whether a change can alter the plan of a keyspace that the nodes store.
+func mattersToStores(c fsm.Change) bool {
+	return c.Table == fsm.TableKeyspaces || c.Table == fsm.TableNodes || c.Table == fsm.TableStores
+}
+
+// mattersToOwners is the same where there are also keyspaces that instances own. Those move with a traffic split, too.
+func mattersToOwners(c fsm.Change) bool {
+	return mattersToStores(c) || c.Table == fsm.TableShards || c.Table == fsm.TableInstances || c.Table == fsm.TableServiceIndexes
 }

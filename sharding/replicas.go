@@ -22,6 +22,8 @@ type host struct {
 	// for evictAfter: then each of its replicas moves if a fit node can take it.
 	faulty, evicted bool
 	copies, leads   int
+	// held lists the host's shards in order, while [placement.even] runs.
+	held []int
 }
 
 // PlanReplicas returns where the shards of a keyspace should be, for those where that changes, and when to
@@ -168,6 +170,12 @@ func (p *placement) bestAddition(shard int, on []*host) (best *host) {
 
 // even moves replicas from the nodes that have most to those that have fewest, one by one.
 func (p *placement) even() {
+	for n, on := range p.shards {
+		for _, h := range on {
+			h.held = append(h.held, n)
+		}
+	}
+
 	for moved := true; moved; {
 		moved = false
 		byCopies := slices.Clone(p.hosts)
@@ -191,14 +199,15 @@ func (p *placement) even() {
 func (p *placement) move(from, to *host) bool {
 	best := -1
 	var next []*host
-	for n, on := range p.shards {
-		at := slices.Index(on, from)
-		if at < 0 || slices.Contains(on, to) || !p.fits(to, n, rebalancePercent) {
+	for _, n := range from.held {
+		on := p.shards[n]
+		if slices.Contains(on, to) {
 			continue
 		}
+		at := slices.Index(on, from)
 		next = append(next[:0], on...)
 		next[at] = to
-		if zones(next) < zones(on) {
+		if zones(next) < zones(on) || !p.fits(to, n, rebalancePercent) {
 			continue
 		}
 		if best = n; at > 0 {
@@ -213,6 +222,10 @@ func (p *placement) move(from, to *host) bool {
 	on[at] = to
 	p.shards[best] = on
 	p.reserve(to, best)
+
+	place, _ := slices.BinarySearch(to.held, best)
+	to.held = slices.Insert(to.held, place, best)
+	from.held = slices.DeleteFunc(from.held, func(n int) bool { return n == best })
 	from.copies--
 	to.copies++
 	if at == 0 {

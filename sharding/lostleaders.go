@@ -1,0 +1,175 @@
+package sharding
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	// probeEvery is how often stores are asked whether they serve, and maxMissed is how many answers in a row must
+	// be missing before others lead their shards.
+	probeEvery = 100 * time.Millisecond
+	maxMissed  = 3
+	// probesAtOnce is how many of the stores that seem to serve are asked each time. They take turns.
+	probesAtOnce = 8
+
+	// Where there are more stores than that, one that answers late shows that the machines are busy, and changing
+	// leaders would add to their work. For patienceLasts, stores may then miss up to maxMissedWhenBusy answers.
+	maxMissedWhenBusy = 15
+	patienceLasts     = time.Minute
+)
+
+// Stores knows which stores take part.
+type Stores interface {
+	// Serves asks a node's store, and waits for the answer for a short time only.
+	Serves(ctx context.Context, node string) bool
+}
+
+// connections is a [Cluster] that notices when the process of another node dies.
+type connections interface {
+	Disconnected(node string) bool
+}
+
+// ReplaceLostLeaders returns a job of the cluster's leader: it has another store lead each shard whose leader is gone or
+// hangs.
+func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context, term uint64) error {
+	return func(ctx context.Context, term uint64) error {
+		ctx = fsm.WithActor(ctx, "shards")
+		p := &prober{stores: stores, missed: map[string]int{}, dropped: map[string]bool{}}
+		p.connections, _ = c.cluster.(connections)
+
+		var settled *fsm.State // in which no shard needed another leader
+		for async.Sleep(ctx, probeEvery) {
+			s := c.cluster.State()
+			if s.Replicas.Len() == 0 {
+				continue
+			}
+
+			p.probe(ctx, s)
+			if s == settled && p.allServe() {
+				continue
+			}
+
+			settled = nil
+			if !c.replaceLeaders(ctx, s, term, p.reached) && p.allServe() {
+				settled = s
+			}
+		}
+		return nil
+	}
+}
+
+// replaceLeaders appoints leaders in the place of those whose stores are not reached, and reports whether there were any.
+func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, reached func(node string) bool) (found bool) {
+	for _, k := range s.Keyspaces.All() {
+		changes := ReplaceLeaders(s, k, c.cluster.Now(), reached)
+		if len(changes) == 0 {
+			continue
+		}
+
+		found = true
+		c.log.Info("changing shard leaders", "keyspace", k.Name, "shards", len(changes))
+		if _, err := c.cluster.Propose(ctx, fsm.ChangeReplicas{Keyspace: k.Name, Term: term, Changes: changes}); err != nil && ctx.Err() == nil {
+			c.log.Warn("cannot change shard leaders", "keyspace", k.Name, "error", err)
+		}
+	}
+	return found
+}
+
+// prober asks stores whether they serve.
+type prober struct {
+	stores      Stores
+	connections connections // may be nil
+	// missed counts, for each store that was asked, how often in a row it has not answered.
+	missed map[string]int
+	turn   int
+	// lateAt is when a store that had kept its connections last answered after a miss.
+	lateAt time.Time
+	// dropped has the stores that have lost their connections since their last answer.
+	dropped map[string]bool
+}
+
+// reached reports whether a store may keep leading its shards.
+func (p *prober) reached(node string) bool {
+	isBusy := len(p.missed) > probesAtOnce && time.Since(p.lateAt) < patienceLasts
+	if isBusy && !p.dropped[node] {
+		return p.missed[node] < maxMissedWhenBusy
+	}
+	return p.missed[node] < maxMissed
+}
+
+func (p *prober) isDisconnected(node string) bool {
+	return p.connections != nil && p.connections.Disconnected(node)
+}
+
+// record notes whether a store has answered.
+func (p *prober) record(node string, serves bool) {
+	if !serves {
+		p.missed[node]++
+		p.dropped[node] = p.dropped[node] || p.isDisconnected(node)
+		return
+	}
+
+	if p.missed[node] > 0 && !p.dropped[node] {
+		p.lateAt = time.Now()
+	}
+	p.missed[node] = 0
+	delete(p.dropped, node)
+}
+
+func (p *prober) allServe() bool {
+	for _, count := range p.missed {
+		if count > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// due returns the nodes to ask now: all that are new or in doubt, and the next few of the others.
+func (p *prober) due(s *fsm.State) (nodes []string) {
+	var serving []string
+	hasStore := map[string]bool{}
+	for _, st := range s.Stores.All() {
+		if st.Node == "" {
+			continue
+		}
+
+		hasStore[st.Node] = true
+		count, wasAsked := p.missed[st.Node]
+		if !wasAsked || count > 0 || p.isDisconnected(st.Node) {
+			nodes = append(nodes, st.Node)
+		} else {
+			serving = append(serving, st.Node)
+		}
+	}
+	maps.DeleteFunc(p.missed, func(node string, _ int) bool { return !hasStore[node] })
+	maps.DeleteFunc(p.dropped, func(node string, _ bool) bool { return !hasStore[node] })
+
+	for range min(probesAtOnce, len(serving)) {
+		p.turn = (p.turn + 1) % len(serving)
+		nodes = append(nodes, serving[p.turn])
+	}
+	return nodes
+}
+
+// probe asks the stores that are due, all at once.
+func (p *prober) probe(ctx context.Context, s *fsm.State) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, node := range p.due(s) {
+		wg.Go(func() {
+			serves := p.stores.Serves(ctx, node)
+
+			mu.Lock()
+			defer mu.Unlock()
+			p.record(node, serves)
+		})
+	}
+	wg.Wait()
+}

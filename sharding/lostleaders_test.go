@@ -1,0 +1,120 @@
+package sharding_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding"
+)
+
+// probed is a cluster whose store n1 can hang or die.
+type probed struct {
+	*fsmtest.Cluster
+	mu           sync.Mutex
+	probes       int
+	hangs, isOff bool
+}
+
+func (p *probed) Serves(_ context.Context, node string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.probes++
+	return node != "n1" || (!p.hangs && !p.isOff)
+}
+
+func (p *probed) Disconnected(node string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return node == "n1" && p.isOff
+}
+
+// run lets virtual time pass with n1 in a condition, and returns the probes in that time.
+func (p *probed) run(d time.Duration, hangs, isOff bool) int {
+	p.mu.Lock()
+	p.hangs, p.isOff, p.probes = hangs, isOff, 0
+	p.mu.Unlock()
+
+	<-time.After(d)
+	synctest.Wait()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.probes
+}
+
+func (p *probed) firstLeads() bool {
+	store, _ := p.State().StoreOn("n1")
+	return slices.ContainsFunc(p.State().ReplicasOf("orders"), func(r fsm.Replicas) bool { return r.Leader == store.Number })
+}
+
+func startProbing(t *testing.T, nodes int) *probed {
+	p := &probed{Cluster: fsmtest.New()}
+	p.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
+	for n := range nodes {
+		name := fmt.Sprint("n", n+1)
+		p.Must(
+			fsm.RegisterNode{Node: fsm.Node{Name: name, Incarnation: 1, Drivers: []string{"process"}}},
+			fsm.AttachStore{Node: name, Incarnation: 1, Store: "store-" + name, Process: 1},
+		)
+	}
+
+	p.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64}})
+	orders, _ := p.State().Keyspaces.Get("orders")
+	plans, _ := sharding.PlanReplicas(p.State(), orders, p.Now())
+	p.Must(fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: "orders", Plans: plans})
+
+	job := sharding.NewCoordinator(p, slog.New(slog.DiscardHandler)).ReplaceLostLeaders(p)
+	go func() { _ = job(t.Context(), fsmtest.Term) }()
+	p.run(1050*time.Millisecond, false, false)
+	if !p.firstLeads() {
+		t.Fatal("n1 leads no shard")
+	}
+	return p
+}
+
+func TestProbesDoNotGrowWithTheCluster(t *testing.T) {
+	for nodes, want := range map[int]int{3: 30, 8: 80, 50: 80} {
+		synctest.Test(t, func(t *testing.T) {
+			if got := startProbing(t, nodes).run(time.Second, false, false); got != want {
+				t.Errorf("%d nodes: %d probes in a second, want %d", nodes, got, want)
+			}
+		})
+	}
+}
+
+func TestLostLeadersAreReplaced(t *testing.T) {
+	for name, tt := range map[string]struct {
+		nodes          int
+		wasLate, isOff bool
+		after          time.Duration
+		wantReplaced   bool
+	}{
+		"it dies":                              {50, false, true, 300 * time.Millisecond, true},
+		"it dies on busy machines":             {50, true, true, 300 * time.Millisecond, true},
+		"it hangs":                             {50, false, false, time.Second, true},
+		"it is late again":                     {16, true, false, time.Second, false},
+		"it hangs on busy machines":            {16, true, false, 2 * time.Second, true},
+		"it is late again, in a small cluster": {3, true, false, 300 * time.Millisecond, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := startProbing(t, tt.nodes)
+			if tt.wasLate {
+				p.run(200*time.Millisecond, true, false)
+				p.run(time.Second, false, false)
+			}
+
+			p.run(tt.after, !tt.isOff, tt.isOff)
+			if isReplaced := !p.firstLeads(); isReplaced != tt.wantReplaced {
+				t.Errorf("%s: replaced after %v: %t", name, tt.after, isReplaced)
+			}
+		})
+	}
+}
