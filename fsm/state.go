@@ -71,6 +71,10 @@ type State struct {
 	Crons      Table[Cron]
 
 	BackupSchedules Table[BackupSchedule]
+	// NodePools are keyed by name.
+	NodePools Table[NodePool]
+	// PoolMachines are keyed by ID.
+	PoolMachines Table[PoolMachine]
 
 	// unknown holds snapshot sections of a newer version, written back as
 	// they came.
@@ -126,6 +130,8 @@ func NewState() *State {
 		VolumeSets:       newTable(&volumeSetTable),
 		Crons:            newTable(&cronTable),
 		BackupSchedules:  newTable(&backupScheduleTable),
+		NodePools:        newTable(&nodePoolTable),
+		PoolMachines:     newTable(&poolMachineTable),
 	}
 }
 
@@ -190,7 +196,7 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Rollouts), table.Of(&s.heldSecrets), table.Of(&s.Artifacts), table.Of(&s.Suspensions), table.Of(&s.Memories), table.Of(&s.Runs),
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
-		table.Of(&s.VolumeSets), table.Of(&s.Crons), table.Of(&s.BackupSchedules),
+		table.Of(&s.VolumeSets), table.Of(&s.Crons), table.Of(&s.BackupSchedules), table.Of(&s.NodePools), table.Of(&s.PoolMachines),
 	})
 }
 
