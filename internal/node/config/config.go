@@ -93,6 +93,7 @@ type Config struct {
 
 	Docker  Docker
 	Webhook Webhook
+	Pools   Pools
 
 	Prometheus Prometheus
 

@@ -81,6 +81,7 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.StringVar(&c.InstancePorts, "instance-ports", cmp.Or(c.InstancePorts, "20000-29999"), "port range to assign to instances")
 	c.Docker.flags(f)
 	c.Webhook.flags(f)
+	c.Pools.flags(f)
 	c.Prometheus.flags(f)
 
 	f.DurationVar(&c.EvaluationInterval, "evaluation-interval", cmp.Or(c.EvaluationInterval, 5*time.Second), "interval between evaluations of scaling policies")

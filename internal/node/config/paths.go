@@ -13,7 +13,7 @@ import (
 )
 
 // pathSuffixes end the names of the flags that take a path.
-var pathSuffixes = []string{"-dir", "-file", "-cert", "-key", "-socket"}
+var pathSuffixes = []string{"-dir", "-file", "-cert", "-key", "-socket", "-command"}
 
 // shellSyntax matches what a shell would expand: ~, ~user, $HOME and ${HOME}.
 var shellSyntax = regexp.MustCompile(`^~[^/]*|\$\{[^}]*\}|\$[A-Za-z_]\w*`)

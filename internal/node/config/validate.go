@@ -74,6 +74,7 @@ func (c *Config) Normalise() error {
 	c.checkInternal(bad)
 	c.Docker.check(bad)
 	c.Webhook.check(bad)
+	c.Pools.check(bad)
 	c.Prometheus.check(bad)
 	if len(c.Allow) > 0 && c.ExposesDockerSocket() {
 		bad("allow", "would give programs root access, because their user can open the Docker socket; set an --instance-user without access to it")
