@@ -50,6 +50,19 @@ type place struct {
 	diskLow bool
 	// isBeingRemoved keeps new volumes off the node.
 	isBeingRemoved bool
+	// isInPool keeps new volumes off the node unless their group selects it by labels: they would keep it from being removed.
+	isInPool bool
+}
+
+// newPlace returns a node without instances.
+func newPlace(s *fsm.State, n *fsm.Node, now time.Time) *place {
+	p := &place{
+		state: s, node: n, cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
+		ports: map[int]bool{}, counts: map[string]int{},
+		isBeingRemoved: n.IsBeingRemoved(now), isInPool: s.PoolMachines.Has(n.Name),
+	}
+	_, p.diskLow = n.Condition(fsm.ConditionDiskLow)
+	return p
 }
 
 // templates reads the template versions of a state. They are stored encoded, so each is
@@ -78,11 +91,8 @@ func NewFleet(s *fsm.State, now time.Time, avoid map[string]string) *Fleet {
 		f.volumeNodes[group] = s.VolumeNode(group)
 	}
 	for name, n := range s.Nodes.All() {
-		p := &place{
-			state: s, node: n, avoid: avoid[name], cpu: milli(n.Resources.CPU), memory: n.Resources.MemoryMiB,
-			ports: map[int]bool{}, counts: map[string]int{}, isBeingRemoved: n.IsBeingRemoved(now),
-		}
-		_, p.diskLow = n.Condition(fsm.ConditionDiskLow)
+		p := newPlace(s, n, now)
+		p.avoid = avoid[name]
 		f.nodes = append(f.nodes, p)
 		f.named[name] = p
 	}

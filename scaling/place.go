@@ -83,6 +83,8 @@ func (p *place) barred(g *fsm.Group, t *fsm.Template) string {
 		return p.avoid
 	case p.isBeingRemoved && len(t.Volumes) > 0:
 		return "is being removed"
+	case p.isInPool && len(t.Volumes) > 0 && len(g.NodeLabels) == 0 && p.state.VolumeNode(g.Name) != p.node.Name:
+		return "is in a pool (new volumes go there only with --node-label)"
 	case g.IsExposedOn(p.node):
 		return "does not have a private instance address or --allow-public-instances"
 	case g.Service.IsInternal() && p.node.PrivateInstances == nil:
@@ -126,8 +128,9 @@ func (p *place) full(t *fsm.Template) string {
 
 func pick(candidates []*place, group string, t *fsm.Template, zones map[string]int) *place {
 	var best *place
+	n := needOf(t)
 	for _, p := range candidates {
-		if p.full(t) == "" && (best == nil || p.before(best, group, zones) < 0) {
+		if p.fitsNow(n) && (best == nil || p.before(best, group, zones) < 0) {
 			best = p
 		}
 	}

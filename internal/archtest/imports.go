@@ -88,6 +88,7 @@ var layers = []layer{
 	{dir: "internal/backupschedule", may: []string{"fsm", "internal/calendar"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/backuptarget", may: []string{"fsm"}},
 	{dir: "internal/errtext", may: []string{"fsm"}},
+	{dir: "internal/poolplan", may: []string{"fsm", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/node/durable"}, testsMay: []string{"scaling/agent", "internal/fsmtest"}},
 	{dir: "internal/node", may: append(slices.Clone(everything), "internal/backup", "internal/backupschedule", "internal/backuptarget", "internal/certstore", "internal/acme", "internal/cron", "internal/notify", "internal/drain", "internal/volume", "internal/volumemove"), testsMay: []string{"internal/fsmtest"}},
