@@ -10,7 +10,7 @@ import (
 
 // Description is one resource as declared in a file.
 type Description struct {
-	// Kind is template, group, policy, cron, keyspace or notifier.
+	// Kind is template, group, policy, cron, keyspace, notifier or pool.
 	Kind string `json:"kind"`
 	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
 	Name string `json:"name"`
@@ -30,7 +30,7 @@ type ApplyRequest struct {
 	// Delete names resources to delete.
 	Delete []fsm.Ref `json:"delete,omitempty"`
 	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
-	// Notifiers are pruned only if Items has one.
+	// Notifiers are pruned only if Items has one, and so are pools.
 	Prune bool `json:"prune,omitempty"`
 	// Uploads are the digests of artifacts that the client will upload before it applies. A plan assumes that they
 	// exist; an apply ignores this field.

@@ -27,6 +27,8 @@ type Status struct {
 	Groups []GroupSummary `json:"groups"`
 	// Keyspaces lists up to 100 keyspaces, those with problems first.
 	Keyspaces []KeyspaceSummary `json:"keyspaces,omitempty"`
+	// Pools lists the node pools, those with problems first.
+	Pools []PoolSummary `json:"pools,omitempty"`
 	// Changes are the autoscaler's last five changes of size, the newest first.
 	Changes  []SizeChange   `json:"changes"`
 	Sessions SessionSummary `json:"sessions"`
@@ -43,6 +45,7 @@ const (
 	ProblemNode        = "node"
 	ProblemKeyspace    = "keyspace"
 	ProblemGroup       = "group"
+	ProblemPool        = "pool"
 	ProblemCron        = "cron"
 	ProblemVolume      = "volume"
 	ProblemBackup      = "backup"
@@ -64,10 +67,10 @@ type StatusProblem struct {
 	Code string `json:"code,omitempty"`
 	// Severity is "problem" or "warning".
 	Severity string `json:"severity,omitempty"`
-	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group", "volume",
+	// Kind is "no_leader", "quorum", "state", "node", "keyspace", "group", "pool", "volume",
 	// "cron", "certificate", "quarantined", "old_answer" or "notifier".
 	Kind string `json:"kind"`
-	// Name is the name of the affected node, group, keyspace, host or notifier. With Code, it identifies the problem.
+	// Name is the name of the affected node, group, keyspace, pool, host or notifier. With Code, it identifies the problem.
 	Name string `json:"name,omitempty"`
 	// Since is when the problem began; omitted if unknown.
 	Since time.Time `json:"since,omitzero"`
@@ -81,14 +84,16 @@ type StatusProblem struct {
 const (
 	// NodeUnreachable does not answer, and is not known to be down yet.
 	NodeUnreachable = "unreachable"
-	// NodeJoining is a member that has not registered yet.
+	// NodeJoining is a member that has not registered yet, or a machine that a pool has requested.
 	NodeJoining = "joining"
+	// NodeLeaving is a machine that its pool is deleting.
+	NodeLeaving = "leaving"
 )
 
 // NodeSummary is one node of a [Status].
 type NodeSummary struct {
 	Name string `json:"name"`
-	// State is "ready", "draining", "down", "unreachable" or "joining".
+	// State is "ready", "draining", "down", "unreachable", "joining" or "leaving".
 	State string `json:"state"`
 	// Drained is set from `paceline node drain` until `paceline node undrain`, also while the node is down.
 	Drained bool `json:"drained,omitempty"`
@@ -98,6 +103,8 @@ type NodeSummary struct {
 	Role    string `json:"role,omitempty"`
 	Zone    string `json:"zone,omitempty"`
 	Version string `json:"version,omitempty"`
+	// Pool is the node pool that created the node; omitted for a node that a person added.
+	Pool string `json:"pool,omitempty"`
 	// API is the address that clients reach.
 	API string `json:"api,omitempty"`
 	// Instances is the number of instances that have not terminated.

@@ -329,6 +329,8 @@ type Event struct {
 	Cron string `json:"cron,omitempty"`
 	// Volume is the name of a volume of the group.
 	Volume string `json:"volume,omitempty"`
+	// Pool is the node pool that the event, or its machine, belongs to.
+	Pool string `json:"pool,omitempty"`
 	// Message is a human-readable description.
 	Message string `json:"message"`
 }
