@@ -86,7 +86,7 @@ var auditedTables = map[string]bool{
 	TableGroups: true, TableRollouts: true, TableTemplates: true, TablePolicies: true, TableInstances: true, TableKeyspaces: true, TableNodes: true, tableSessions: true,
 	TableMembers: true, TableKeyChain: true, TableInvitations: true, TableTokens: true, TableSecrets: true, TableArtifacts: true, TableSuspensions: true, TableRuns: true,
 	TableNotifiers: true, TableACMESettings: true, TableCertificates: true, TableMaintenances: true,
-	TableVolumeSets: true, TableCrons: true, TableBackupSchedules: true,
+	TableVolumeSets: true, TableCrons: true, TableBackupSchedules: true, TableNodePools: true, TablePoolMachines: true,
 }
 
 // add notes a change of a row. Of several changes of a row it notes the first state and

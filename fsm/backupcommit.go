@@ -52,7 +52,7 @@ func (s *State) LastRestore() RestoredBackup {
 // HasLiveState reports whether the state has anything that users have declared, and that a restore would discard.
 func (s *State) HasLiveState() bool {
 	_, hasOwned := find(&s.Keyspaces, func(k *Keyspace) bool { return k.Owners != "" })
-	return hasOwned || s.Templates.Len()+s.Groups.Len()+s.Secrets.Len()+s.Notifiers.Len() > 0
+	return hasOwned || s.Templates.Len()+s.Groups.Len()+s.Secrets.Len()+s.Notifiers.Len()+s.NodePools.Len() > 0
 }
 
 // Name implements [Command].

@@ -22,6 +22,8 @@ type ClusterInfo struct {
 	LastInternalPort int `json:"lastInternalPort,omitempty"`
 	// Restored is the last restore of a backup.
 	Restored RestoredBackup `json:"restored,omitzero"`
+	// KeyRenewalOwed is when a pool first removed a node that has the current cluster key.
+	KeyRenewalOwed time.Time `json:"keyRenewalOwed,omitzero"`
 }
 
 var clusterTable = tableSpec[ClusterInfo]{
@@ -70,6 +72,7 @@ func (c RecordLeader) Apply(tx *Tx) (any, error) {
 	}
 	if tx.Level() >= LevelShards && have.LeaderTerm != 0 && c.Term-have.LeaderTerm >= RecoverTermJump {
 		tx.distrustReplicas()
+		tx.suspendPools()
 		tx.distrustVolumes()
 		tx.loseRecoveredRuns()
 		tx.distrustCrons()

@@ -132,6 +132,15 @@ var commands = []commandEntry{
 	entry[EndBackupAttempt](),
 	entry[RecordBackupRetention](),
 
+	entry[PutNodePool]().audited(always),
+	entry[DeleteNodePool]().audited(always),
+	entry[DiscardPoolMachine]().audited(always),
+	entry[ResizeNodePool]().audited(always),
+	entry[RecordNodePoolStatus](),
+	entry[AdvancePoolMachine](),
+	entry[DeleteUnknownMachine]().audited(always),
+	entry[ForgetPoolMachines](),
+
 	entry[ConfigureACME]().audited(always),
 	entry[RenewCertificate]().audited(always),
 	entry[RecordACMEAccount](),

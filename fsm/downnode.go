@@ -56,7 +56,7 @@ func (s *State) preferNodesThatAreUp(instances iter.Seq2[string, *Instance]) ite
 }
 
 // IrreplaceableNodes returns the nodes that hold a volume, or an instance that has outlasted the loss of its node.
-// Only a user removes such a node.
+// Only a user removes such a node. It also returns the nodes of pools, which their pool removes.
 func (s *State) IrreplaceableNodes() map[string]bool {
 	nodes := map[string]bool{}
 	for _, vs := range s.VolumeSets.All() {
@@ -66,7 +66,7 @@ func (s *State) IrreplaceableNodes() map[string]bool {
 	}
 
 	for name, n := range s.Nodes.All() {
-		if n.State == NodeStateDown && !nodes[name] && s.hasInstanceOnDownNode(name) {
+		if s.PoolMachines.Has(name) || (n.State == NodeStateDown && !nodes[name] && s.hasInstanceOnDownNode(name)) {
 			nodes[name] = true
 		}
 	}

@@ -17,6 +17,8 @@ type Invitation struct {
 	Key []byte `json:"key"`
 	// Uses is how many machines may join, 0 for any number.
 	Uses int `json:"uses"`
+	// Node is the only name under which a machine can join with the invitation. It is set for the machines of pools.
+	Node string `json:"node,omitempty"`
 	// UsedBy lists the machines that have joined with the invitation.
 	UsedBy []InvitationUse `json:"usedBy,omitempty"`
 	// ExpiresAt is when the invitation expires; zero if it never does.
@@ -139,6 +141,9 @@ func (c UseInvitation) Apply(tx *Tx) (any, error) {
 	case i.Uses != 0 && len(i.UsedBy) >= i.Uses:
 		return nil, Errorf(Conflict, "invitation", i.ID, "was used already, by %s", i.users()).
 			WithHint("%s; if that was not you, run `paceline node remove %s --force`", inviteAgain, i.UsedBy[len(i.UsedBy)-1].Node)
+	}
+	if err := tx.checkMachineName(c.NewMember, i); err != nil {
+		return nil, err
 	}
 	m, err := tx.admit(c.NewMember)
 	if err != nil {

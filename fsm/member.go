@@ -110,6 +110,8 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		delPrefix(tx, &tx.State.Secrets, "")
 		delPrefix(tx, &tx.State.heldSecrets, "")
 		delPrefix(tx, &tx.State.BackupSchedules, "")
+		delPrefix(tx, &tx.State.NodePools, "")
+		delPrefix(tx, &tx.State.PoolMachines, "")
 		tx.purgeNotifiers()
 		tx.purgeCertificates()
 	}
@@ -148,6 +150,9 @@ func (AdmitMember) Name() string { return "AdmitMember" }
 // Apply implements [Command]; its value is the [*Member].
 func (c AdmitMember) Apply(tx *Tx) (any, error) {
 	if err := tx.checkSignature(c.Signed(), c.Signature); err != nil {
+		return nil, err
+	}
+	if err := tx.checkMachineName(c.NewMember, nil); err != nil {
 		return nil, err
 	}
 	return tx.admit(c.NewMember)
@@ -203,6 +208,8 @@ type RenewClusterKey struct {
 	Replaces uint64 `json:"replaces,omitempty"`
 	// Reset also revokes all tokens, the founders' key file and the recovery key.
 	Reset bool `json:"reset,omitempty"`
+	// SparesInvitations refuses the renewal while it would void an invitation that is still needed.
+	SparesInvitations bool `json:"sparesInvitations,omitempty"`
 }
 
 // Name implements [Command].
@@ -229,6 +236,11 @@ func (c RenewClusterKey) Apply(tx *Tx) (any, error) {
 	if !bytes.Equal(before.Public, c.Before) || c.Replaces != 0 && c.Replaces != before.Revision || c.SealKeys != "" && c.SealKeys != tx.SealKeys(c.Remove) {
 		return nil, Errorf(Conflict, "cluster key", "", "cannot be renewed: it or the members have changed meanwhile").WithHint("retry")
 	}
+	if c.SparesInvitations && tx.HasOpenInvitation(tx.Meta.Time) {
+		return nil, Errorf(Conflict, "cluster key", "", "cannot be renewed while an invitation is open")
+	}
+
+	tx.setKeyRenewalOwed(time.Time{})
 	for _, m := range collect(tx.Members.All()) {
 		if m.Name == c.Remove || c.Sealed[m.Name] == nil {
 			del(tx, &tx.State.Members, m.Name)

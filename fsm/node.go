@@ -100,6 +100,11 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "node", n.Name, "was removed from the cluster").
 			WithHint("start it with an empty --data-dir to join again")
 	}
+	if !tx.Nodes.Has(n.Name) {
+		if err := tx.checkNotCondemned(n.Name); err != nil {
+			return nil, err
+		}
+	}
 	drain := tx.drainOf(n.Name)
 	del(tx, &tx.State.RemovedNodes, n.Name)
 	n.State, n.Reason, n.Since, n.JoinedAt = NodeStateReady, "", tx.Meta.Time, tx.Meta.Time
@@ -120,6 +125,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		n.resumeDrain(drain)
 	}
 	row := put(tx, &tx.State.Nodes, &n)
+	tx.noteMachineJoined(row)
 	tx.handOverMachines("")
 	return row, nil
 }
@@ -210,6 +216,11 @@ func (c DrainNode) Apply(tx *Tx) (any, error) {
 	}
 	if len(c.Reason) > maxReason {
 		return nil, Errorf(Invalid, "node", c.Node, "has a reason of %d bytes, at most %d are allowed", len(c.Reason), maxReason)
+	}
+	if !c.Drain {
+		if err := tx.undrainByUser(c.Node); err != nil {
+			return nil, err
+		}
 	}
 	if tx.Level() >= LevelOperations {
 		return tx.setDrain(n, c), nil

@@ -32,7 +32,8 @@ type NodePool struct {
 	JoinTimeout Duration `json:"joinTimeout,omitzero"`
 	// Voters lets the pool's nodes become Raft voters.
 	Voters bool `json:"voters,omitempty"`
-	// Suspended stops the creation and the removal of nodes. A pool that is restored into a new cluster starts suspended.
+	// Suspended stops the creation and the deletion of machines. A restore suspends the pools that it adds, and
+	// `paceline recover` suspends all.
 	Suspended bool `json:"suspended,omitempty"`
 
 	// Deleting is set once the pool was deleted, until its last machine is gone.

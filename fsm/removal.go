@@ -87,6 +87,8 @@ type RemoveNode struct {
 	Dead bool `json:"dead,omitempty"`
 	// Peer is the last peer address of a dead node.
 	Peer string `json:"peer,omitempty"`
+	// ByPool says that the node's pool removes it. This also ends its membership.
+	ByPool bool `json:"byPool,omitempty"`
 }
 
 // tombstone returns what is remembered of the node, whose row is n, or nil if it has none.
@@ -115,8 +117,12 @@ func (RemoveNode) Name() string { return "RemoveNode" }
 // Apply implements [Command]; its value is the removed [*Node], or nil for one
 // that had not registered.
 func (c RemoveNode) Apply(tx *Tx) (any, error) {
+	if err := tx.noteMachineRemoved(c); err != nil {
+		return nil, err
+	}
+
 	n, err := tx.Nodes.Lookup(c.Node)
-	if err != nil && (c.Process != 0 || tx.NodeMissing(c.Node)) && ValidName(c.Node) {
+	if err != nil && (c.Process != 0 || c.ByPool || tx.NodeMissing(c.Node)) && ValidName(c.Node) {
 		tx.bury(c.tombstone(tx, nil))
 		return nil, nil
 	}

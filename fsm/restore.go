@@ -80,6 +80,7 @@ func (s *State) keep(of *State) {
 	s.NotifierStates, s.Alerts, s.Outbox = of.NotifierStates, of.Alerts, of.Outbox // old events must not be sent again
 	s.ACMEAccounts = of.ACMEAccounts
 	s.VolumeSets = of.VolumeSets // see mergeRestoredVolumes
+	s.PoolMachines = of.PoolMachines
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
 	s.Members, s.KeyChains, s.Invitations, s.Tokens = of.Members, of.KeyChains, of.Invitations, of.Tokens // an old snapshot lets nobody in, and keeps nobody out
@@ -234,6 +235,7 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	}
 	tx.adoptRestoredNotifiers(&old)
 	tx.mergeRestoredBackupSchedules(&old)
+	tx.mergeRestoredPools(&old)
 	tx.keepServicesPrivate(&old)
 	tx.mergeRestoredCertificates(&old)
 	tx.loseRestoredRuns()

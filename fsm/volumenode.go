@@ -33,7 +33,7 @@ func (n *Node) IsBeingRemoved(now time.Time) bool {
 // checkNotBeingRemoved refuses a volume on a node that is about to leave the cluster.
 func (s *State) checkNotBeingRemoved(node string) error {
 	n, exists := s.Nodes.Get(node)
-	if exists && n.IsBeingRemoved(s.Time()) {
+	if (exists && n.IsBeingRemoved(s.Time())) || s.IsCondemned(node) {
 		return Errorf(Conflict, "node", node, "is being removed and accepts no volumes").WithHint("choose another node")
 	}
 	return nil
