@@ -30,6 +30,7 @@ var agentFlagGroups = []cli.FlagGroup{
 	{Title: "Instance", Flags: []string{"cpu", "memory", "allow", "allow-artifacts", "allow-env", "instance-user", "instance-address", "instance-ports"}},
 	{Title: "Docker Driver", Flags: []string{"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root"}},
 	{Title: "Webhook Driver", Flags: []string{"webhook-url", "webhook-key-file", "webhook-ca-file"}},
+	{Title: "Node Pool", Flags: []string{"pool-command", "pool-download-url"}},
 	{Title: "Proxy", Flags: []string{"traffic-addr", "traffic-cert", "traffic-key", "trusted-proxies", "proxy-protocol", "access-log", "shutdown-delay"}},
 	{Title: "HTTPS", Flags: []string{"http-addr", "https-addr"}},
 	{Title: "Internal Service", Flags: []string{"internal-addr", "allow-public-instances"}},

@@ -27,7 +27,7 @@ nothing running, and fails if any step does not go as described.
 
 With --ui the demo runs in the browser, next to a live view of the cluster. It
 waits for you to kill the leader, and keeps the cluster running until you stop it.`,
-		Example: "  paceline demo\n  paceline demo --ui\n  paceline demo shards\n  paceline demo locks",
+		Example: "  paceline demo\n  paceline demo --ui\n  paceline demo shards\n  paceline demo locks\n  paceline demo fleet",
 		Args:    cli.NoArgs,
 	}
 	cmd.RunE = playDemo(&o, func(ctx context.Context, o demo.Options) error {
@@ -63,10 +63,21 @@ any step does not go as described.`,
 		Args:    cli.NoArgs,
 		RunE:    playDemo(&o, demo.RunLocks),
 	}
+	fleet := &cobra.Command{
+		Use:   "fleet",
+		Short: "Grow a cluster from 3 to 6 nodes and back as its load changes",
+		Long: `Start three node processes on free loopback ports, with a node pool whose machines
+are further processes. The load rises, the pool adds three nodes, and instances and
+shards spread to them. The load falls, and the pool drains and deletes them. The demo
+needs Linux, leaves nothing running, and fails if any request fails or any key is lost.`,
+		Example: "  paceline demo fleet",
+		Args:    cli.NoArgs,
+		RunE:    playDemo(&o, demo.RunFleet),
+	}
 	cmd.Flags().StringVar(&o.Page, "page", "", "file to write the backtest report to (default: a temporary file)")
 	cmd.Flags().BoolVar(&ui, "ui", false, "run the demo in the browser, with a button to kill the leader")
 	cmd.Flags().BoolVar(&noOpen, "no-open", false, "like --ui, but print the link instead of opening a browser")
-	cmd.AddCommand(shards, locks)
+	cmd.AddCommand(shards, locks, fleet)
 	cmd.PersistentFlags().StringVar(&o.Dir, "dir", "", "directory for the nodes' data and logs, kept after the demo (default: a temporary directory)")
 	return cmd
 }

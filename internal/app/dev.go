@@ -23,6 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
+	"github.com/pacelinehq/paceline/internal/provider/local"
 )
 
 const (
@@ -40,6 +41,8 @@ type devOptions struct {
 	allow   []string
 	docker  bool
 	verbose bool
+
+	machines local.Script // of node pools; "" on a system that cannot run them
 }
 
 func devCommand(version string) *cobra.Command {
@@ -57,7 +60,9 @@ They share one process and cannot be killed individually. To see a node fail, ru
 
 The first node serves HTTPS on 7743, and redirects to it from 7744. A public CA cannot reach this machine, so
 supply a certificate, for example from mkcert, as in the example below. Internal services listen on 127.0.0.1,
-127.0.0.2 and so on; on systems without those addresses, such as macOS, the nodes share 127.0.0.1.`,
+127.0.0.2 and so on; on systems without those addresses, such as macOS, the nodes share 127.0.0.1.
+
+On Linux, node pools work too: their machines are agents on this machine, which stop with the cluster.`,
 		Example: `  paceline dev
   paceline dev --nodes 5 --data-dir ./dev-data
   paceline dev --port-base 7800
@@ -114,9 +119,17 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 		defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
 		defer warnOfTemporaryVolumes(ctx, dir, os.Stderr)()
 	}
+	if o.machines, err = installDevMachines(dir); err != nil {
+		return err
+	}
+
 	began := time.Now()
 	nodes, err := startDev(ctx, o, dir)
-	defer func() { err = errors.Join(err, stopDev(nodes)) }()
+	defer func() { err = errors.Join(err, stopDev(nodes), o.machines.Stop()) }()
+	if err == nil {
+		err = o.machines.Start()
+	}
+
 	var leader string
 	if err == nil {
 		leader, err = awaitLeader(ctx, nodes)
@@ -134,6 +147,20 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	}
 	fmt.Fprintln(out, "\nstopping the cluster and its instances …")
 	return nil
+}
+
+// installDevMachines provides node pools with agents on this machine.
+func installDevMachines(dir string) (local.Script, error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+
+	script, err := local.Install(local.Options{Dir: filepath.Join(dir, "pool"), Binary: binary, Flags: []string{"--open-api", "--log-format", "text"}})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return "", nil
+	}
+	return script, err
 }
 
 // keepDev waits until ctx ends or a node fails. A node that asks for it is
@@ -201,6 +228,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			InstancePorts:  fmt.Sprintf("%d-%d", 20000+i*1000, 20999+i*1000),
 			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
+			Pools: config.Pools{Command: string(o.machines)},
 		}
 		cfg.StoreMemoryMiB = max(1, memlimit.Detect().StoreLimit()>>20/int64(o.nodes)) // the nodes share one process
 		if o.docker {
@@ -249,7 +277,7 @@ func awaitLeader(ctx context.Context, nodes []*node.Node) (string, error) {
 	defer tick.Stop()
 	for {
 		name, _, ok := nodes[0].Cluster().Leader()
-		if ok && nodes[0].Cluster().State().Nodes.Len() == len(nodes) {
+		if ok && nodes[0].Cluster().State().Nodes.Len() >= len(nodes) {
 			return name, nil
 		}
 		select {

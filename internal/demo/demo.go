@@ -175,11 +175,16 @@ func (s *story) allReady(ctx context.Context) error {
 // declare applies a template, and a group with the default set of policies.
 func (s *story) declare(ctx context.Context) error {
 	s.heading("2. Create a template and a group of 2 to 7 instances, with a service and --scale-on requests=10")
+	return s.declareGroup(ctx, 0.2, 7)
+}
+
+// declareGroup creates the group, whose instances reserve so many cores, and waits for the first two.
+func (s *story) declareGroup(ctx context.Context, cpu float64, maxSize int) error {
 	c := s.fleet.client
 	at := time.Now()
 	_, err := c.PutTemplate(ctx, fsm.Template{
 		Name: groupName, Driver: "process", Command: fsm.SampleCommand, PricePerHour: 0.07,
-		Resources:   fsm.Resources{CPU: 0.2, MemoryMiB: 64},
+		Resources:   fsm.Resources{CPU: cpu, MemoryMiB: 64},
 		HealthCheck: &fsm.HealthCheck{Type: fsm.CheckHTTP, Path: "/healthz", Interval: fsm.Duration(time.Second), Timeout: fsm.Duration(2 * time.Second), Fall: 5},
 		// A second in which draining sessions move before the process is told to end.
 		Stop: &fsm.Stop{Grace: fsm.Duration(time.Second), Timeout: fsm.Duration(3 * time.Second)},
@@ -188,7 +193,7 @@ func (s *story) declare(ctx context.Context) error {
 		return err
 	}
 	if _, err := c.PutGroup(ctx, fsm.Group{
-		Name: groupName, Template: groupName, MinSize: 2, MaxSize: 7, Desired: 2,
+		Name: groupName, Template: groupName, MinSize: 2, MaxSize: maxSize, Desired: 2,
 		Service: &fsm.Service{Stickiness: fsm.Stickiness{Strategy: fsm.StickyTable}},
 		Scaling: fsm.Scaling{Shrink: fsm.Restraint{Window: new(fsm.Duration(4 * time.Second))}}, // nobody watches for ten minutes
 	}, client.ScaleOn("requests=10")); err != nil {

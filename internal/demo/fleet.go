@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/provider/local"
 )
 
 const (
@@ -34,6 +35,7 @@ type agent struct {
 	redis         string
 	zone          string
 	binary, joins string
+	flags         []string // in addition to the usual ones
 }
 
 // fleet is the demo's nodes and a client for all of them.
@@ -42,6 +44,8 @@ type fleet struct {
 	agents []*agent // that found the cluster
 	spare  *agent   // joins later, or never
 	client *client.Client
+
+	machines local.Script // of a node pool, if the story has one
 }
 
 // newFleet lays out nodes on free loopback ports below a directory.
@@ -56,7 +60,7 @@ func newFleet(binary, dir string) (*fleet, error) {
 		port := base + i*portStride
 		a := &agent{
 			process: process{name: fmt.Sprintf("n%d", i+1)}, zone: string(rune('a' + i)), binary: binary,
-			api: local(port), peer: local(port + 1), gossip: local(port + 2), traffic: local(port + 3), redis: local(port + 5),
+			api: loopback(port), peer: loopback(port + 1), gossip: loopback(port + 2), traffic: loopback(port + 3), redis: loopback(port + 5),
 		}
 		a.dir = filepath.Join(dir, a.name)
 		a.log = filepath.Join(dir, a.name+".log")
@@ -83,7 +87,7 @@ func (f *fleet) proxies() []string {
 	return list
 }
 
-func local(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // freeBase finds a run of ports that nobody listens on, beginning with the
 // usual one.
@@ -100,7 +104,7 @@ func freeBase() (int, error) {
 func portsFree(base int) bool {
 	for i := range maxNodes {
 		for k := range portsPerNode {
-			l, err := net.Listen("tcp", local(base+i*portStride+k))
+			l, err := net.Listen("tcp", loopback(base+i*portStride+k))
 			if err != nil {
 				return false
 			}
@@ -115,12 +119,13 @@ func (a *agent) start() error {
 	if err := os.MkdirAll(a.dir, 0o755); err != nil {
 		return err
 	}
-	return a.run(a.binary, "agent",
+	args := []string{"agent",
 		"--name", a.name, "--zone", a.zone, "--data-dir", a.dir,
 		"--api-addr", a.api, "--peer-addr", a.peer, "--gossip-addr", a.gossip, "--traffic-addr", a.traffic,
 		"--redis-addr", a.redis, "--redis-cluster-addr", "off",
 		"--bootstrap-expect", fmt.Sprint(nodeCount), "--join", a.joins,
-		"--evaluation-interval", "1s", "--log-format", "text", "--open-api", "--allow-artifacts")
+		"--evaluation-interval", "1s", "--log-format", "text", "--open-api", "--allow-artifacts"}
+	return a.run(a.binary, append(args, a.flags...)...)
 }
 
 // startAll runs the nodes that found the cluster.
@@ -138,6 +143,7 @@ func (f *fleet) stopAll() {
 	for _, a := range append(f.agents, f.spare) {
 		_ = a.end(syscall.SIGTERM, 15*time.Second)
 	}
+	_ = f.machines.Stop() // they also end with this process
 	f.client.Close()
 }
 

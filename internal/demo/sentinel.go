@@ -136,7 +136,7 @@ func (r *sentinels) stop() {
 }
 
 func freePort() (string, error) {
-	l, err := net.Listen("tcp", local(0))
+	l, err := net.Listen("tcp", loopback(0))
 	if err != nil {
 		return "", err
 	}

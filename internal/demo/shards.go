@@ -35,7 +35,7 @@ func (s *story) playShards(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.verifyKeys(ctx)
+	return s.verifyKeys(ctx, keysWritten)
 }
 
 func demoKey(n int) string { return fmt.Sprintf("order-%06d", n) }
@@ -45,8 +45,13 @@ func demoValue(n int) string { return strconv.Itoa(n * 7919) }
 // fillKeyspace makes a keyspace and writes its keys.
 func (s *story) fillKeyspace(ctx context.Context) error {
 	s.heading(fmt.Sprintf("2. Create a keyspace of 1024 shards with three replicas each, and write %d keys", keysWritten))
+	return s.writeKeys(ctx, fsm.Keyspace{Name: keyspaceName}, keysWritten)
+}
+
+// writeKeys creates a keyspace with so many keys.
+func (s *story) writeKeys(ctx context.Context, keyspace fsm.Keyspace, count int) error {
 	c := s.fleet.client
-	if _, err := c.PutKeyspace(ctx, fsm.Keyspace{Name: keyspaceName}); err != nil {
+	if _, err := c.PutKeyspace(ctx, keyspace); err != nil {
 		return err
 	}
 	at := time.Now()
@@ -55,7 +60,7 @@ func (s *story) fillKeyspace(ctx context.Context) error {
 	failed := make([]error, keyWriters)
 	for w := range keyWriters {
 		wg.Go(func() {
-			for n := int(next.Add(1)) - 1; n < keysWritten && failed[w] == nil; n = int(next.Add(1)) - 1 {
+			for n := int(next.Add(1)) - 1; n < count && failed[w] == nil; n = int(next.Add(1)) - 1 {
 				// To write the same value again does no harm here, if the outcome is not known.
 				failed[w] = s.until(ctx, "a write", func() (bool, error) {
 					_, err := c.PutKey(ctx, keyspaceName, demoKey(n), []byte(demoValue(n)), 0)
@@ -70,7 +75,7 @@ func (s *story) fillKeyspace(ctx context.Context) error {
 	}
 	took := time.Since(at)
 	s.say("written in %s; every key is on disk on all its replicas", round(took))
-	s.fact("keys written               %.0f per second over HTTP", keysWritten/took.Seconds())
+	s.fact("keys written               %.0f per second over HTTP", float64(count)/took.Seconds())
 	return s.placed(ctx, nodeCount)
 }
 
@@ -101,6 +106,7 @@ func (s *story) placed(ctx context.Context, nodes int) error {
 // traffic reads and writes keys all the time.
 type traffic struct {
 	*story
+	pause    time.Duration // of each client between its rounds
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 	requests atomic.Int64
@@ -125,7 +131,11 @@ func (t *traffic) work(ctx context.Context, worker int) {
 		at := n % keysPerClient
 		key := fmt.Sprintf("traffic-%d-%d", worker, at)
 		began := time.Now()
-		if value, _, err := c.GetKey(ctx, keyspaceName, key); err == nil && sure[at] != 0 && string(value) != strconv.Itoa(sure[at]) {
+		value, _, err := c.GetKey(ctx, keyspaceName, key)
+		if err != nil && sure[at] != 0 && ctx.Err() == nil {
+			t.unknown.Add(1)
+		}
+		if err == nil && sure[at] != 0 && string(value) != strconv.Itoa(sure[at]) {
 			t.mu.Lock()
 			t.wrong = fmt.Errorf("%s is %s, but %d was acknowledged", key, value, sure[at])
 			t.mu.Unlock()
@@ -139,6 +149,9 @@ func (t *traffic) work(ctx context.Context, worker int) {
 		t.requests.Add(2)
 		if took := int64(time.Since(began)); ctx.Err() == nil && took > t.slowest.Load() {
 			t.slowest.Store(took)
+		}
+		if t.pause > 0 {
+			async.Sleep(ctx, t.pause)
 		}
 	}
 }
@@ -194,7 +207,7 @@ func (t *traffic) end() {
 }
 
 // verifyKeys reads every key.
-func (s *story) verifyKeys(ctx context.Context) error {
+func (s *story) verifyKeys(ctx context.Context, count int) error {
 	s.heading("5. Read back every key")
 	at, found := time.Now(), 0
 	list := func(ctx context.Context, opts ...client.Option) (*client.List[client.KeyValue], error) {
@@ -209,8 +222,8 @@ func (s *story) verifyKeys(ctx context.Context) error {
 		}
 		found++
 	}
-	if found != keysWritten {
-		return fmt.Errorf("found %d keys, but %d were written", found, keysWritten)
+	if found != count {
+		return fmt.Errorf("found %d keys, but %d were written", found, count)
 	}
 	s.say("all %d keys have the correct value, read in %s", found, round(time.Since(at)))
 	s.fact("keys lost                  0 of %d", found)

@@ -17,18 +17,9 @@ var sharedFlags = []string{
 
 // JoinCommand returns a shell command that starts a node like this one on another machine, with an invitation.
 func (c Config) JoinCommand(invitation string) string {
-	c.Added = nil // Flags would write to what the original shares with this copy
-	own := pflag.NewFlagSet("", pflag.ContinueOnError)
-	c.Flags(own)
-	defaults := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(Config).Flags(defaults)
-
 	words := []string{"paceline", "agent", "--data-dir", shellWord(c.DataDir), "--advertise", "auto"}
-	for _, name := range sharedFlags {
-		value := own.Lookup(name).Value
-		if value.String() != defaults.Lookup(name).Value.String() {
-			words = append(words, flagWords(name, value)...)
-		}
+	for _, flag := range c.changedSharedFlags() {
+		words = append(words, flagWords(flag.Name, flag.Value)...)
 	}
 
 	words = append(words, c.httpsJoinWords()...)
@@ -36,23 +27,48 @@ func (c Config) JoinCommand(invitation string) string {
 	return strings.Join(words, " ")
 }
 
+// changedSharedFlags returns those of [sharedFlags] that differ from their defaults.
+func (c Config) changedSharedFlags() (flags []*pflag.Flag) {
+	c.Added = nil // Flags would write to what the original shares with this copy
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.Flags(own)
+	defaults := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(Config).Flags(defaults)
+
+	for _, name := range sharedFlags {
+		if flag := own.Lookup(name); flag.Value.String() != defaults.Lookup(name).Value.String() {
+			flags = append(flags, flag)
+		}
+	}
+	return flags
+}
+
 // flagWords returns the arguments that give a flag its value.
 func flagWords(name string, value pflag.Value) (words []string) {
-	list, isList := value.(pflag.SliceValue)
-	switch {
-	case value.Type() == "bool":
+	if value.Type() == "bool" {
 		return []string{"--" + name}
-	case !isList:
-		return []string{"--" + name, shellWord(value.String())}
+	}
+
+	for _, item := range flagValues(value) {
+		words = append(words, "--"+name, shellWord(item))
+	}
+	return words
+}
+
+// flagValues returns the texts to set a flag to, one after the other.
+func flagValues(value pflag.Value) (values []string) {
+	list, isList := value.(pflag.SliceValue)
+	if !isList {
+		return []string{value.String()}
 	}
 
 	for _, item := range list.GetSlice() {
 		if strings.ContainsAny(item, `,"`) { // the flag's value is read as CSV
 			item = `"` + strings.ReplaceAll(item, `"`, `""`) + `"`
 		}
-		words = append(words, "--"+name, shellWord(item))
+		values = append(values, item)
 	}
-	return words
+	return values
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
