@@ -105,6 +105,9 @@ func (p *planner) growForInstances(d scaling.Demand) {
 	for d.Count > 0 && p.addNode(p.pools, n) {
 		d.Count = p.sketch.Place(d)
 	}
+	if d.Count > 0 {
+		p.unmet = append(p.unmet, d)
+	}
 }
 
 func (p *planner) growToMinimum(pl *pool) {
@@ -146,6 +149,8 @@ func (p *planner) addNode(pools []*pool, n need) bool {
 		switch {
 		case blocked[pl] != "":
 			pl.wait("%s, but %s", n.lack, blocked[pl])
+		case pl.Deleting && len(pl.draining) > 0:
+			pl.wait("%s, and no other pool adds a node", n.lack)
 		case isUnfit && len(blocked) == 0:
 			pl.wait("%s, and no pool fits: a node of this pool %s", n.lack, obstacle)
 		}

@@ -15,6 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
+// lossWindow is how long a node outside of pools counts as one of several that are down.
+const lossWindow = 10 * time.Minute
+
 // Input is what a plan is made from.
 type Input struct {
 	State *fsm.State
@@ -58,6 +61,8 @@ type planner struct {
 	pools  []*pool
 	// coming are the nodes that are in the sketch but take no instances yet.
 	coming []string
+	// unmet are the instances for which no pool adds a node.
+	unmet []scaling.Demand
 	// smallest is the least that an instance reserves.
 	smallest fsm.Resources
 	// work and layout are read when they are first needed.
@@ -84,24 +89,21 @@ func Plan(in Input) []Decision {
 	}
 	p.shrink()
 
-	severalDown := p.downNodes() > 1
+	losses := p.lateLosses()
 	decisions := make([]Decision, len(p.pools))
+	invitations := max(0, fsm.MaxMachinesOnTheirWay-in.State.MachinesOnTheirWay())
 	for n, pl := range p.pools {
-		pl.limitRequests(in.Now, severalDown)
+		pl.limitRequests(in.Now, losses+pl.down > 1, invitations)
+		invitations -= len(pl.out.Add)
 		decisions[n] = pl.decision()
 	}
 	return decisions
 }
 
-// downNodes counts the nodes that are down, with those of pools that the leader has removed for it.
-func (p *planner) downNodes() (count int) {
-	for _, n := range p.State.Nodes.All() {
-		if n.State == fsm.NodeStateDown {
-			count++
-		}
-	}
-	for id, m := range p.State.PoolMachines.All() {
-		if m.State == fsm.PoolMachineJoined && !p.State.Nodes.Has(id) {
+// lateLosses counts the nodes outside of pools that have gone down a short while ago.
+func (p *planner) lateLosses() (count int) {
+	for name, n := range p.State.Nodes.All() {
+		if n.State == fsm.NodeStateDown && p.Now.Sub(n.Since) < lossWindow && !p.State.PoolMachines.Has(name) {
 			count++
 		}
 	}

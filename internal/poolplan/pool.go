@@ -19,8 +19,8 @@ type pool struct {
 	// up are the nodes that have joined and are not down, and draining those that the pool drains.
 	up, draining []*fsm.Node
 	onTheirWay   []*fsm.PoolMachine
-	// existing counts the machines that are not deleted.
-	existing int
+	// existing counts the machines that are not deleted, and down those whose node is down or gone.
+	existing, down int
 	// sample is the newest ready node, which shows what the pool's settings do not say; nil for none.
 	sample *fsm.Node
 	// keepsSample is set if the sample shows that some work does not fit the pool. Without it the pool would try again.
@@ -57,7 +57,9 @@ func (pl *pool) sort(s *fsm.State, m *fsm.PoolMachine) {
 	case m.IsOnItsWay():
 		pl.onTheirWay = append(pl.onTheirWay, m)
 		pl.inZone[m.Zone]++
+	case m.State == fsm.PoolMachineDeleting, m.State == fsm.PoolMachineDeleted:
 	case !registered || n.State == fsm.NodeStateDown:
+		pl.down++
 	case m.State == fsm.PoolMachineDraining:
 		pl.draining = append(pl.draining, n)
 	case m.State == fsm.PoolMachineJoined:
@@ -125,14 +127,16 @@ func (pl *pool) growthObstacle() string {
 		return "a node did not match the pool's settings"
 	case pl.size() >= pl.Max:
 		return fmt.Sprintf("the pool is at its max of %s", plural(pl.Max, "node"))
-	case pl.existing+len(pl.out.Add) >= pl.Max:
-		return fmt.Sprintf("the pool is at its max of %s, counting those that are down or being removed", plural(pl.Max, "machine"))
+	case pl.existing+len(pl.out.Add) < pl.Max:
+		return ""
+	case pl.down > 0:
+		return fmt.Sprintf("the pool is at its max of %s, counting those that are down; to give one up: paceline pool discard %s MACHINE", plural(pl.Max, "machine"), pl.Name)
 	}
-	return ""
+	return fmt.Sprintf("the pool is at its max of %s, counting those that are being removed", plural(pl.Max, "machine"))
 }
 
 // limitRequests drops the requests that the pool may not make yet.
-func (pl *pool) limitRequests(now time.Time, severalDown bool) {
+func (pl *pool) limitRequests(now time.Time, severalDown bool, invitations int) {
 	if severalDown && len(pl.out.Add)+len(pl.onTheirWay) > 1 && len(pl.out.Add) > 0 {
 		pl.out.Add = pl.out.Add[:max(0, 1-len(pl.onTheirWay))]
 		pl.wait("several nodes are down, so the pool adds one node at a time")
@@ -143,6 +147,11 @@ func (pl *pool) limitRequests(now time.Time, severalDown bool) {
 		pl.out.Add = pl.out.Add[:allowed]
 		pl.wait("the pool requests at most %s a minute", plural(pl.RateOrDefault(), "machine"))
 		pl.wakeAt(next)
+	}
+
+	if len(pl.out.Add) > invitations {
+		pl.out.Add = pl.out.Add[:invitations]
+		pl.wait("the cluster waits for at most %d machines at a time", fsm.MaxMachinesOnTheirWay)
 	}
 }
 

@@ -74,7 +74,7 @@ func stayingNodes(s *fsm.State, names []string) (nodes []*fsm.Node) {
 
 // isFullerThan reports whether the data that cannot be evicted takes more than a percentage of the hosts' limits.
 // It includes the data of nodes that are about to leave.
-func (l layout) isFullerThan(percent int64, reports map[string]sharding.NodeMemory, leaving []string) bool {
+func (l layout) isFullerThan(percent int64, reports map[string]sharding.NodeMemory, leaving []candidate) bool {
 	var used, limit int64
 	for _, node := range l.hosts {
 		r := reports[node]
@@ -84,8 +84,8 @@ func (l layout) isFullerThan(percent int64, reports map[string]sharding.NodeMemo
 		used += r.Bytes - r.Evictable
 		limit += r.Limit
 	}
-	for _, node := range leaving {
-		used += reports[node].Bytes - reports[node].Evictable
+	for _, c := range leaving {
+		used += reports[c.node].Bytes - reports[c.node].Evictable
 	}
 	return used*100 > limit*percent && limit > 0
 }
@@ -231,13 +231,7 @@ func (p *planner) shardObstacle(nodes []candidate) string {
 		return ""
 	}
 
-	var names []string
-	var drains []fsm.Command
-	for _, c := range nodes {
-		names = append(names, c.node)
-		drains = append(drains, fsm.DrainNode{Node: c.node, Drain: true})
-	}
-	s, err := p.State.Suppose(p.Now, drains...)
+	s, err := p.withDrained(nodes)
 	if err != nil {
 		return err.Error()
 	}
@@ -258,7 +252,7 @@ func (p *planner) shardObstacle(nodes []candidate) string {
 	}
 
 	isForced := nodes[len(nodes)-1].isForced
-	if !isForced && after.isFullerThan(shrinkPercent, p.Memory, names) {
+	if !isForced && after.isFullerThan(shrinkPercent, p.Memory, nodes) {
 		return fmt.Sprintf("keyspaces would use more than %d%% of the memory that the other nodes have for them", shrinkPercent)
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/scaling"
 )
 
 const (
@@ -51,6 +52,7 @@ func (p *planner) shrink() {
 	for _, c := range s.chosen {
 		p.drainIfDue(c, suspect)
 	}
+	p.confirmDrains(s.chosen)
 	for _, pl := range p.pools {
 		pl.explainDrains()
 	}
@@ -95,7 +97,8 @@ func (p *planner) selectNodes(candidates []candidate, shardObstacle func([]candi
 		pl := c.pool
 		left := len(pl.up) - removed[pl]
 		c.isForced = left > pl.limit()
-		if (left <= pl.Min && !c.isForced) || refusals == maxShardRefusals {
+		isWanted := left <= pl.Min || p.isAwaited(c)
+		if (isWanted && !c.isForced) || refusals == maxShardRefusals {
 			continue
 		}
 
@@ -128,6 +131,15 @@ func (p *planner) selectNodes(candidates []candidate, shardObstacle func([]candi
 		lacks = p.spareLacks()
 	}
 	return s
+}
+
+// isAwaited reports whether waiting instances would fit a node if it were empty. Its drain would be ended for them at once.
+func (p *planner) isAwaited(c candidate) bool {
+	n, _ := p.State.Nodes.Get(c.node)
+	return slices.ContainsFunc(p.unmet, func(d scaling.Demand) bool {
+		count, _ := p.sketch.Fit(c.pool.newNode(n.Zone), d)
+		return count > 0
+	})
 }
 
 // pin says what ties a node to the cluster although it is drained, or "".
@@ -177,7 +189,7 @@ func (p *planner) drainIfDue(c candidate, suspect string) {
 	case p.Now.Before(due) && !c.isForced:
 		pl.wakeAt(due)
 		if !p.Now.Before(c.since.Add(pl.RemoveAfterOrDefault())) {
-			pl.wait("unneeded nodes stay for %s, because the pool had to grow soon after it last shrank", durationText(pl.removalDelay()))
+			pl.wait("unneeded nodes stay for %s, because the pool had to grow again soon after it shrank", durationText(pl.removalDelay()))
 		}
 	case run != nil:
 		pl.wait("%s", staysText(c.node, runText(run)))
@@ -191,11 +203,14 @@ func (p *planner) drainIfDue(c candidate, suspect string) {
 		pl.out.Drain = append(pl.out.Drain, c.node)
 		return
 	}
+	pl.markUnneeded(c.node, c.since)
+}
 
+func (pl *pool) markUnneeded(node string, since time.Time) {
 	if pl.out.UnneededSince == nil {
 		pl.out.UnneededSince = map[string]time.Time{}
 	}
-	pl.out.UnneededSince[c.node] = c.since
+	pl.out.UnneededSince[node] = since
 }
 
 // drainStart returns when a machine's drain began; zero if it is not draining.
@@ -206,15 +221,22 @@ func drainStart(m *fsm.PoolMachine) time.Time {
 	return m.Since
 }
 
-// removalDelay is how long a node must be unneeded. It is twice removeAfter from a removal that the pool had to make
-// up for within removeAfter until the next removal, so that load which swings at that pace does not churn machines.
+// removalDelay is how long a node must be unneeded. It is twice removeAfter if the pool's last turn from shrinking to
+// growing took no longer than removeAfter, so that load which swings at that pace does not churn machines.
 func (pl *pool) removalDelay() time.Duration {
 	delay := pl.RemoveAfterOrDefault()
 	decisions := pl.Status.Decisions
 
-	last := slices.IndexFunc(decisions, func(d fsm.NodePoolDecision) bool { return d.To < d.From })
-	if last > 0 && decisions[last-1].At.Sub(decisions[last].At) <= delay {
-		return 2 * delay
+	for n := 1; n < len(decisions); n++ {
+		earlier, later := decisions[n], decisions[n-1]
+		if earlier.To >= earlier.From || later.To <= later.From {
+			continue
+		}
+
+		if later.At.Sub(earlier.At) <= delay {
+			return 2 * delay
+		}
+		break
 	}
 	return delay
 }
