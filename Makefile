@@ -157,6 +157,10 @@ bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and ot
 	PACELINE_BENCH_SEED=$(or $(SEED),1) $(GO) test -count=1 -tags '$(TAGS)' -timeout 60m -run TestFigures -v ./scaling/backtest
 	$(GO) test -count=1 -tags '$(TAGS)' -run 'TestLostLeaders|TestCostOfARound|TestStateOfAGroup' -v ./scaling -groups 1000
 
+bench-pools: ## Replay recorded load on a node pool and compare its node-hours with foresight's; time the pool planner
+	PACELINE_BENCH_POOLS=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestPoolFigures -v ./scaling/backtest
+	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./internal/poolplan
+
 bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -parallel 1 -timeout 30m -run TestRollout -v ./e2e
 	PACELINE_SIM_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 30m -run TestRollouts -v ./internal/sim
@@ -244,4 +248,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-fleet bench-routing bench-tls bench-scaling bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-fleet bench-routing bench-tls bench-scaling bench-pools bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
