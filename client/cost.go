@@ -29,6 +29,29 @@ type Cost struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
+// PoolCost is the cost of a node pool's machines. Amounts are omitted if the pool has no price.
+type PoolCost struct {
+	Pool string `json:"pool"`
+	// Machines is the number of machines, including those that are being created or deleted, and PerHour their hourly cost.
+	Machines int      `json:"machines"`
+	PerHour  *float64 `json:"perHour,omitempty"`
+	// From is the creation of the pool.
+	From time.Time `json:"from"`
+	// MachineHours is the usage since From, and Total its cost at the pool's current price.
+	MachineHours float64  `json:"machineHours"`
+	Total        *float64 `json:"total,omitempty"`
+}
+
+// CostList is a page of the costs of groups, with those of the node pools.
+type CostList struct {
+	// Items are the groups of this page, in the order of their names.
+	Items []Cost `json:"items"`
+	// Next is the cursor of the next page; empty on the last one.
+	Next string `json:"next,omitempty"`
+	// Pools are on the first page only, and omitted for a token that is limited to groups.
+	Pools []PoolCost `json:"pools,omitempty"`
+}
+
 // Cost returns that of a group.
 func (c *Client) Cost(ctx context.Context, group string, opts ...Option) (*Cost, error) {
 	return get[Cost](ctx, c, path("groups", group, "cost"), opts)
@@ -37,4 +60,13 @@ func (c *Client) Cost(ctx context.Context, group string, opts ...Option) (*Cost,
 // Costs lists those of the groups that the token is for.
 func (c *Client) Costs(ctx context.Context, opts ...Option) (*List[Cost], error) {
 	return get[List[Cost]](ctx, c, path("costs"), opts)
+}
+
+// PoolCosts lists those of the node pools. A token that is limited to groups gets none.
+func (c *Client) PoolCosts(ctx context.Context, opts ...Option) ([]PoolCost, error) {
+	list, err := get[CostList](ctx, c, path("costs"), append([]Option{WithLimit(1)}, opts...))
+	if err != nil {
+		return nil, err
+	}
+	return list.Pools, nil
 }

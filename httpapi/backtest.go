@@ -21,8 +21,8 @@ func backtestRoutes() []*route {
 			access: Viewer, body: client.AdviceRequest{}, bodyOptional: true, answer: client.Advice{}, handle: adviseGroup},
 		{id: "get-cost", method: http.MethodGet, path: group + "/cost", tag: tag, summary: "Get a group's cost",
 			access: Viewer, read: true, answer: client.Cost{}, handle: getCost},
-		{id: "list-costs", method: http.MethodGet, path: "/v1/costs", tag: tag, summary: "List the costs of the groups that the token covers",
-			access: Viewer, read: true, paged: true, answer: client.List[client.Cost]{}, handle: listCosts},
+		{id: "list-costs", method: http.MethodGet, path: "/v1/costs", tag: tag, summary: "List the costs of the groups that the token covers, and of the node pools",
+			access: Viewer, read: true, paged: true, answer: client.CostList{}, handle: listCosts},
 	}
 }
 
@@ -147,7 +147,13 @@ func listCosts(c *call) error {
 	if err != nil {
 		return err
 	}
-	out := client.List[client.Cost]{Items: []client.Cost{}}
+	out := client.CostList{Items: []client.Cost{}}
+	if p.from() == "" && len(c.caller.Groups) == 0 {
+		for _, pool := range s.NodePools.All() {
+			out.Pools = append(out.Pools, whatif.PoolCost(s, pool, c.s.cfg.Cluster.Now()))
+		}
+	}
+
 	for name, g := range s.Groups.From(p.from()) {
 		if !c.caller.Covers(name) {
 			continue
@@ -162,7 +168,7 @@ func listCosts(c *call) error {
 		}
 		out.Items = append(out.Items, cost)
 	}
-	if err := c.found(len(out.Items)); err != nil {
+	if err := c.found(len(out.Items) + len(out.Pools)); err != nil {
 		return err
 	}
 	return c.json(http.StatusOK, out)

@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 
@@ -83,6 +84,21 @@ func TestCostStaysWithinTheTokensGroups(t *testing.T) {
 	}
 	problem(t, a.do("GET", "/v1/groups/web/cost", "", token), http.StatusForbidden, fsm.Forbidden)
 	problem(t, a.do("POST", backtestOfWeb, "", token), http.StatusForbidden, fsm.Forbidden)
+}
+
+func TestCostsIncludePools(t *testing.T) {
+	a := newAPI(t, func(c *httpapi.Config) { c.History, c.TokenFile = &halfMinute{}, tokenFile(t, goodTokens) })
+	a.cluster.Must(fsm.CloseCluster{Key: make([]byte, 32)})
+	a.cluster.Group("shop-a", nil)
+	all, scoped := a.makeToken(`{"name":"all","role":"viewer"}`), a.makeToken(`{"name":"shop","role":"viewer","groups":["shop-*"]}`)
+	a.cluster.Replace(fsmtest.WithPoolRows(a.cluster.State(), []*fsm.NodePool{{Name: "workers"}}, nil))
+
+	first := want[client.CostList](t, a.do("GET", "/v1/costs?limit=1", "", all), http.StatusOK)
+	rest := want[client.CostList](t, a.do("GET", "/v1/costs?cursor="+first.Next, "", all), http.StatusOK)
+	shop := want[client.CostList](t, a.do("GET", "/v1/costs", "", scoped), http.StatusOK)
+	if len(first.Pools) != 1 || len(rest.Pools) != 0 || len(shop.Pools) != 0 {
+		t.Errorf("first page %+v, second page %+v, with a token for some groups %+v", first, rest, shop)
+	}
 }
 
 func TestBacktestChanges(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,8 +35,40 @@ func costView() view[client.Cost] {
 	}
 }
 
+func poolCostView() view[client.PoolCost] {
+	return view[client.PoolCost]{
+		name: func(c *client.PoolCost) string { return c.Pool },
+		columns: []column[client.PoolCost]{
+			{title: "POOL", cell: func(c *client.PoolCost) string { return c.Pool }},
+			{title: "MACHINES", cell: func(c *client.PoolCost) string { return strconv.Itoa(c.Machines) }},
+			{title: "PER HOUR", cell: func(c *client.PoolCost) string { return whatif.Money(c.PerHour) }},
+			{title: "TOTAL", cell: func(c *client.PoolCost) string { return whatif.Money(c.Total) }},
+			{title: "MACHINE-HOURS", cell: func(c *client.PoolCost) string { return whatif.Hours(c.MachineHours) }},
+			{title: "SINCE", cell: func(c *client.PoolCost) string { return c.From.UTC().Format(time.DateOnly) }},
+		},
+	}
+}
+
+// showCosts writes the groups, and then the pools. Formats that have one row for each group leave the pools out.
+func (a *app) showCosts(list client.CostList) error {
+	if len(list.Pools) > 0 && (a.output == "json" || a.output == "yaml") {
+		list.Items = append([]client.Cost{}, list.Items...)
+		return a.encode(a.Out, list)
+	}
+
+	err := showList(a, a.Out, costView(), list.Items, "")
+	if err != nil || len(list.Pools) == 0 || !a.human() {
+		return err
+	}
+
+	if _, err := fmt.Fprintln(a.Out); err != nil {
+		return err
+	}
+	return showRows(a, a.Out, poolCostView(), list.Pools)
+}
+
 func costCommand(a *app) *cobra.Command {
-	cmd := a.verb("cost [GROUP]", "Show current and month-to-date cost per group, and savings from autoscaling",
+	cmd := a.verb("cost [GROUP]", "Show current and month-to-date cost per group, savings from autoscaling, and the cost of node pools",
 		"paceline cost\npaceline cost web -o json", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if len(args) == 1 {
@@ -50,8 +83,12 @@ func costCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			pools, err := c.PoolCosts(ctx)
+			if err != nil {
+				return err
+			}
 			defer a.tellCostNotes(list.Items...)
-			return showList(a, a.Out, costView(), list.Items, "")
+			return a.showCosts(client.CostList{Items: list.Items, Pools: pools})
 		})
 	cmd.GroupID = groupTools
 	return a.live(cmd, groupNames)

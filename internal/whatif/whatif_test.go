@@ -207,3 +207,24 @@ func TestCost(t *testing.T) {
 		mentions(t, c.Notes, tt.noted)
 	}
 }
+
+func TestPoolCost(t *testing.T) {
+	now := time.Date(2026, 3, 1, 10, 0, 0, 0, time.UTC)
+	pool := &fsm.NodePool{Name: "w", Price: 0.5, Status: fsm.NodePoolStatus{NodeSeconds: 4 * 3600}}
+	s := fsmtest.WithPoolRows(fsm.NewState(), []*fsm.NodePool{pool}, []*fsm.PoolMachine{
+		{ID: "w-1", Pool: "w", State: fsm.PoolMachineDeleted, RequestedAt: now.Add(-9 * time.Hour)},
+		{ID: "w-2", Pool: "w", State: fsm.PoolMachineDeleting, RequestedAt: now.Add(-2 * time.Hour)},
+		{ID: "w-3", Pool: "w", State: fsm.PoolMachineRequested, RequestedAt: now.Add(time.Minute)},
+		{ID: "x-1", Pool: "x", State: fsm.PoolMachineJoined, RequestedAt: now.Add(-time.Hour)},
+	})
+
+	c := whatif.PoolCost(s, pool, now)
+	if c.Machines != 2 || c.MachineHours != 6 || *c.PerHour != 1 || *c.Total != 3 {
+		t.Errorf("%+v", c)
+	}
+
+	pool.Price = 0
+	if c := whatif.PoolCost(s, pool, now); c.PerHour != nil || c.Total != nil || c.MachineHours != 6 {
+		t.Errorf("without a price: %+v", c)
+	}
+}
