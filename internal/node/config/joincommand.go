@@ -28,7 +28,8 @@ func (c Config) JoinCommand(invitation string) string {
 }
 
 // changedSharedFlags returns those of [sharedFlags] that differ from their defaults.
-func (c Config) changedSharedFlags() (flags []*pflag.Flag) {
+// It fills in the defaults of c, which must be a copy.
+func (c *Config) changedSharedFlags() (flags []*pflag.Flag) {
 	c.Added = nil // Flags would write to what the original shares with this copy
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Flags(own)

@@ -58,7 +58,7 @@ func (c *Config) PoolProvider() provider.Provider {
 }
 
 // poolSettings returns the flags that the nodes of pools take over: those of [Config.JoinCommand].
-func (c *Config) poolSettings() map[string][]string {
+func (c Config) poolSettings() map[string][]string {
 	settings := map[string][]string{}
 	for _, flag := range c.changedSharedFlags() {
 		settings[flag.Name] = flagValues(flag.Value)

@@ -3,6 +3,7 @@
 #
 # A machine is the directory $dir/machines/ID. Its agent has the address $subnet.SLOT, and ends when the process
 # $owner does. Beyond create, delete and list, "stop" turns all machines off and "start" turns them on again.
+# shellcheck disable=SC2154 # the settings
 set -eu
 machines=$dir/machines
 
@@ -67,7 +68,7 @@ boot() {
 
 supervise() {
 	LOCAL_POOL_AGENT=$machines/$1/ ${bridge:+unshare --net} "$0" boot "$1" &
-	while kill -0 "$owner" && kill -0 $! && [ -d "$machines/$1" ]; do
+	while kill -0 "$owner" && kill -0 $! && [ -f "$machines/$1/tags" ]; do
 		sleep 0.5
 	done 2>/dev/null
 	power_off "$1"
