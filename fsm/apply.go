@@ -18,6 +18,7 @@ type ApplyDescriptions struct {
 	Crons     []PutCron     `json:"crons,omitempty"`
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
 	Notifiers []PutNotifier `json:"notifiers,omitempty"`
+	Pools     []PutNodePool `json:"pools,omitempty"`
 	Delete    []Ref         `json:"delete,omitempty"`
 	// Plan, if given, refuses changes that have another hash.
 	Plan string `json:"plan,omitempty"`
@@ -113,13 +114,16 @@ func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
 	for _, p := range c.Notifiers {
 		steps = append(steps, applyStep{Ref{KindNotifier, p.Notifier.Name}, p})
 	}
+	for _, p := range c.Pools {
+		steps = append(steps, applyStep{Ref{KindPool, p.Pool.Name}, p})
+	}
 	for _, r := range c.Delete {
 		steps = append(steps, applyStep{Ref: r})
 	}
 	seen := map[Ref]bool{}
 	for _, s := range steps {
 		switch {
-		case !slices.Contains(describedKinds, s.Kind), (s.Kind == KindNotifier || s.Kind == KindCron) && level < LevelOperations:
+		case !slices.Contains(describedKinds, s.Kind), (s.Kind == KindNotifier || s.Kind == KindCron || s.Kind == KindPool) && level < LevelOperations:
 			return nil, ErrUnknownKind(s.Kind)
 		case seen[s.Ref]:
 			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")

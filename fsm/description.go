@@ -15,14 +15,18 @@ const (
 	KindCron     = "cron"
 	KindKeyspace = "keyspace"
 	KindNotifier = "notifier"
+	KindPool     = "pool"
 )
 
 // describedKinds are in the order in which they need each other.
-var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindCron, KindKeyspace, KindNotifier}
+var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindCron, KindKeyspace, KindNotifier, KindPool}
+
+// IsAdminKind reports whether only admins may describe the resources of a kind.
+func IsAdminKind(kind string) bool { return kind == KindNotifier || kind == KindPool }
 
 // Ref identifies a resource that can be declared in a file.
 type Ref struct {
-	// Kind is template, group, policy, cron, keyspace or notifier.
+	// Kind is template, group, policy, cron, keyspace, notifier or pool.
 	Kind string `json:"kind"`
 	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
 	Name string `json:"name"`
@@ -51,6 +55,8 @@ func (r Ref) deletion() Command {
 		return DeleteCron{Group: group, Cron: name}
 	case KindNotifier:
 		return DeleteNotifier{Notifier: r.Name}
+	case KindPool:
+		return DeleteNodePool{Pool: r.Name}
 	}
 	return DeleteKeyspace{Keyspace: r.Name}
 }
@@ -68,21 +74,27 @@ func (s *State) tableOf(kind string) *table.Rows {
 		return table.Of(&s.Crons)
 	case KindNotifier:
 		return table.Of(&s.Notifiers)
+	case KindPool:
+		return table.Of(&s.NodePools)
 	}
 	return table.Of(&s.Keyspaces)
 }
 
-// Describable lists the resources that a token covers, except groups that are being deleted and their policies and crons.
-// Only admins cover notifiers.
+// Describable lists the resources that a token covers, except pools and groups that are being deleted, and the
+// policies and crons of those groups. Only admins cover notifiers and pools.
 func (s *State) Describable(t *Token) (list []Ref) {
 	for _, kind := range describedKinds {
-		if kind == KindNotifier && t.Role != RoleAdmin {
+		if IsAdminKind(kind) && t.Role != RoleAdmin {
 			continue
 		}
 		for _, name := range s.tableOf(kind).Keys("") {
 			r := Ref{kind, name}
 			g, _ := s.Groups.Get(r.Scope())
 			isLeaving := (kind == KindGroup || kind == KindPolicy || kind == KindCron) && g.Deleting
+			if kind == KindPool {
+				p, _ := s.NodePools.Get(name)
+				isLeaving = p.Deleting
+			}
 			if t.Covers(r.Scope()) && !isLeaving {
 				list = append(list, r)
 			}

@@ -115,6 +115,9 @@ func (i *PlanItem) explainDeletion(s *State, row any) {
 	case *Notifier:
 		i.facts = append(i.facts, row.CreatedAt)
 		i.say("its messages and heartbeats stop, and undelivered events are dropped")
+	case *NodePool:
+		i.facts = append(i.facts, row.CreatedAt)
+		i.say("drains its nodes and DELETES THEIR MACHINES")
 	case *Keyspace:
 		i.facts = append(i.facts, row.CreatedAt, row.ID)
 		if row.Owners == "" {
@@ -128,6 +131,14 @@ func (i *PlanItem) explainDeletion(s *State, row any) {
 // explainWrite says what follows from a row that was written; old is nil for a new one.
 func (i *PlanItem) explainWrite(old, row any) {
 	switch old := old.(type) {
+	case *NodePool:
+		p := row.(*NodePool)
+		if p.Max < old.Max {
+			i.say("drains and deletes its machines beyond %d", p.Max)
+		}
+		if old.Suspended && !p.Suspended {
+			i.say("resumes the pool, which then creates and deletes machines")
+		}
 	case *Keyspace:
 		if k := row.(*Keyspace); k.Replicas < old.Replicas {
 			i.say("drops %d of the %d copies of its data", old.Replicas-k.Replicas, old.Replicas)

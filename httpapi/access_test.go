@@ -78,6 +78,8 @@ var access = map[string]httpapi.Access{
 	"patch-cron": httpapi.Deployer, "delete-cron": httpapi.Deployer, "run-cron": httpapi.Deployer, "reset-cron": httpapi.Deployer,
 	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
 	"delete-notifier": httpapi.Admin, "test-notifier": httpapi.Admin,
+	"list-pools": httpapi.Viewer, "get-pool": httpapi.Viewer, "put-pool": httpapi.Admin, "patch-pool": httpapi.Admin,
+	"delete-pool": httpapi.Admin, "discard-pool-machine": httpapi.Admin,
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
@@ -94,7 +96,7 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{schedule}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none")
+	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{schedule}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none", "{pool}", "none", "{machine}", "none")
 )
 
 // Every route × every role.

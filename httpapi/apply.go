@@ -22,7 +22,7 @@ func applyRoutes() []*route {
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, crons, keyspaces and notifiers that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, crons, keyspaces, notifiers and pools that the token covers",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -108,15 +108,15 @@ func (b *batch) read(c *call) (err error) {
 		return err
 	}
 	described := map[fsm.Ref]bool{}
-	hasNotifiers := false
+	hasKind := map[string]bool{}
 	for _, d := range req.Items {
 		described[d.Ref()] = true
-		hasNotifiers = hasNotifiers || d.Kind == fsm.KindNotifier
+		hasKind[d.Kind] = true
 	}
 	b.command = fsm.ApplyDescriptions{Plan: req.Plan, Delete: req.Delete}
 	if req.Prune {
-		// Files without notifiers do not manage them: pruning them would silence the cluster unnoticed.
-		stays := func(r fsm.Ref) bool { return described[r] || (r.Kind == fsm.KindNotifier && !hasNotifiers) }
+		// Files without notifiers or pools do not manage them: pruning would silence the cluster, or delete its machines.
+		stays := func(r fsm.Ref) bool { return described[r] || (fsm.IsAdminKind(r.Kind) && !hasKind[r.Kind]) }
 		b.command.Delete = slices.DeleteFunc(b.state.Describable(c.caller), stays)
 	}
 	if err := fsm.CheckApplied(len(req.Items) + len(b.command.Delete)); err != nil {
@@ -161,6 +161,8 @@ func (b *batch) add(c *call, d client.Description) error {
 		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
 	case fsm.KindNotifier:
 		return appendPut(&b.command.Notifiers, notifierResource, &put, body)
+	case fsm.KindPool:
+		return appendPut(&b.command.Pools, poolResource, &put, body)
 	}
 	return fsm.ErrUnknownKind(d.Kind)
 }
@@ -198,12 +200,12 @@ func inSource(d client.Description, err error) error {
 }
 
 // admitItem asks for the rights that a resource's own route asks for. A plan needs only the reach,
-// except for notifiers.
+// except for notifiers and pools.
 func (c *call) admitItem(r fsm.Ref, method string) (err error) {
 	switch {
-	case r.Kind == fsm.KindNotifier && !Access(c.caller.Role).allows(Admin):
+	case fsm.IsAdminKind(r.Kind) && !Access(c.caller.Role).allows(Admin):
 		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", Admin, c.caller.Role).
-			WithHint("keep notifiers in files of their own, and apply those with an admin's token")
+			WithHint("keep %ss in files of their own, and apply those with an admin's token", r.Kind)
 	case !c.caller.Covers(r.Scope()):
 		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
 	case !c.route.write:

@@ -69,6 +69,10 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return instanceEvent(c, row)
 	case *fsm.Node:
 		return nodeEvent(c, row)
+	case *fsm.NodePool:
+		return poolEvent(c, row)
+	case *fsm.PoolMachine:
+		return machineEvent(c, row)
 	case *fsm.ClusterInfo:
 		return leaderEvent(c, row)
 	case *fsm.Group:
@@ -111,7 +115,7 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
 	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableMaintenances, fsm.TableCrons, fsm.TableVolumeSets,
+	fsm.TableMaintenances, fsm.TableCrons, fsm.TableVolumeSets, fsm.TableNodePools, fsm.TablePoolMachines,
 	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
 	fsm.TableCertificates, fsm.TableACMESettings, fsm.TableACMEAccounts,
 }

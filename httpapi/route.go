@@ -80,7 +80,7 @@ type param struct {
 func routes() []*route {
 	return slices.Concat(
 		templateRoutes(), groupRoutes(), maintenanceRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
-		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
+		instanceRoutes(), nodeRoutes(), poolRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), cronRoutes(), notifierRoutes(), certificateRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),

@@ -90,6 +90,7 @@ func (v *overview) status(node string, cluster client.ClusterStatus) client.Stat
 	v.addNodes()
 	v.addGroups()
 	v.addKeyspaces()
+	v.addPools()
 	v.addSessions()
 	v.out.Changes = v.changes(recentChanges)
 	return v.out
@@ -148,6 +149,7 @@ func (v *overview) addNodes() {
 			v.nodes[w.Name].State, v.nodes[w.Name].Since = client.NodeUnreachable, w.Since
 		}
 	}
+	v.addMachines()
 	for _, i := range v.state.Instances.All() {
 		v.addInstance(i)
 	}

@@ -55,11 +55,11 @@ func applyCommand(a *app) *cobra.Command {
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
 A file contains one or more YAML documents, or a JSON object or array. Each document has a kind
-(template, group, policy, cron, keyspace or notifier), a name and the resource's API fields; a policy
+(template, group, policy, cron, keyspace, notifier or pool), a name and the resource's API fields; a policy
 or cron also names its group. Omitted fields are reset to their defaults, except a group's desired size
 and a policy's evaluationPeriods, which keep their current values. Nothing is deleted without
---prune, which requires either --plan or a list of names. Notifiers are pruned only by name, or
-if the files define at least one. For example:
+--prune, which requires either --plan or a list of names. Notifiers and pools are pruned only by
+name, or if the files define at least one of their kind. For example:
 
   kind: template
   name: web

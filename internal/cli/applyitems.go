@@ -16,7 +16,7 @@ import (
 
 // kinds are those that files describe, in the order in which they need each
 // other, with a field that each must have and no other has.
-var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}}
+var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}, {"pool", "provider"}}
 
 // item is one description of a resource in a file.
 type item struct {
@@ -104,7 +104,7 @@ func (f *fleet) add(file string, from *origin, source string) error {
 }
 
 func errKind(from *origin) error {
-	const known = "template, group, policy, cron, keyspace or notifier"
+	const known = "template, group, policy, cron, keyspace, notifier or pool"
 
 	said := from.value.Get("kind")
 	if said == nil {

@@ -17,7 +17,7 @@ import (
 )
 
 func exportCommand(a *app) *cobra.Command {
-	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies, crons, keyspaces and notifiers as YAML",
+	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies, crons, keyspaces, notifiers and pools as YAML",
 		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !a.human() && a.output != "yaml" {
@@ -51,7 +51,7 @@ func exportCommand(a *app) *cobra.Command {
 The output goes to standard output, or to a directory that contains no YAML or JSON files yet.
 Running "paceline plan" on it shows no changes. It includes the values of environment variables and
 health check headers, but not secrets, artifacts or the data of keyspaces and volumes.
-Notifiers are exported only for admins.`
+Notifiers and pools are exported only for admins.`
 	cmd.GroupID = groupTools
 	return cmd
 }

@@ -36,6 +36,8 @@ func documentType(kind string) reflect.Type {
 		return reflect.TypeFor[fsm.Keyspace]()
 	case fsm.KindNotifier:
 		return reflect.TypeFor[fsm.Notifier]()
+	case fsm.KindPool:
+		return reflect.TypeFor[fsm.NodePool]()
 	}
 	return reflect.TypeFor[client.MetricsRequest]()
 }

@@ -55,8 +55,20 @@ func nodeCommand(a *app) *cobra.Command {
 }
 
 func nodeList(a *app) *cobra.Command {
-	return watchable(listAll(a, "list", "List nodes", "paceline node list -o wide",
-		nodeView(a), (*client.Client).ListNodes))
+	var pools map[string]string
+	v := nodeView(a)
+	v.columns = slices.Insert(v.columns, 2, column[fsm.Node]{
+		title: "POOL", when: func() bool { return len(pools) > 0 }, cell: func(n *fsm.Node) string { return dash(pools[n.Name]) },
+	})
+
+	list := func(c *client.Client, ctx context.Context, opts ...client.Option) (*client.List[fsm.Node], error) {
+		nodes, err := c.ListNodes(ctx, opts...)
+		if err == nil && a.human() {
+			pools = poolsOfNodes(ctx, c)
+		}
+		return nodes, err
+	}
+	return watchable(listAll(a, "list", "List nodes", "paceline node list -o wide", v, list))
 }
 
 func nodeGet(a *app) *cobra.Command {

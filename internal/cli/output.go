@@ -39,6 +39,8 @@ type column[T any] struct {
 	cell  func(*T) string
 	// isList says that cell returns several lines, from [listCell].
 	isList bool
+	// when says whether the table has the column; nil for always.
+	when func() bool
 }
 
 func (c column[T]) text(item *T) string {
@@ -130,6 +132,9 @@ func showTable[T any](a *app, w io.Writer, v view[T], items []T) error {
 	var head table.Row
 	var cols []column[T]
 	for _, c := range v.columns {
+		if c.when != nil && !c.when() {
+			continue
+		}
 		if !c.wide || a.output == "wide" {
 			head, cols = append(head, c.title), append(cols, c)
 		}

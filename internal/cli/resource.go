@@ -40,6 +40,8 @@ type resource[T any] struct {
 	check func(*cobra.Command, document) error
 	// waits says that its writes have --wait.
 	waits bool
+	// await waits for the effects of a write with an index, in place of waits; nil for nothing.
+	await func(ctx context.Context, c *client.Client, row *T, index uint64) error
 	// createReplaces says that create has --if-revision, with which it replaces that revision.
 	createReplaces bool
 	// after tells what a write leaves to do; nil for nothing.
@@ -185,6 +187,11 @@ func (r resource[T]) write(ctx context.Context, c *client.Client, verb string, n
 	if err := r.app.awaitWritten(ctx, c, done, wait); err != nil {
 		return err
 	}
+	if r.await != nil {
+		if err := r.await(ctx, c, row, done.answer.Index); err != nil {
+			return err
+		}
+	}
 	return showOne(r.app, r.app.Out, r.view, row)
 }
 
@@ -214,6 +221,8 @@ func pathOf(kind string, names ...string) string {
 		return "/v1/keyspaces/" + url.PathEscape(names[0])
 	case "notifier":
 		return "/v1/notifiers/" + url.PathEscape(names[0])
+	case "pool":
+		return "/v1/pools/" + url.PathEscape(names[0])
 	case "policy":
 		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
 	case "cron":
@@ -256,7 +265,9 @@ func submit(ctx context.Context, c *client.Client, method, path string, d docume
 		return &written{answer: answer}, nil
 	}
 
-	delete(before, "status") // what the cluster records is no change of the user's
-	delete(after, "status")
+	for _, field := range []string{"status", "counts", "machines"} { // what the cluster records is no change of the user's
+		delete(before, field)
+		delete(after, field)
+	}
 	return &written{answer: answer, changes: fsm.Compare(before, after)}, nil
 }

@@ -101,6 +101,12 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 	if err := showTable(a, w, nodeSummaryView(a, st), st.Nodes); err != nil {
 		return err
 	}
+	if len(st.Pools) > 0 {
+		_, _ = fmt.Fprintln(w)
+		if err := showTable(a, w, poolSummaryView, st.Pools); err != nil {
+			return err
+		}
+	}
 	if len(st.Groups) > 0 {
 		_, _ = fmt.Fprintln(w)
 		if err := showTable(a, w, groupSummaryView(a), st.Groups); err != nil {
@@ -209,6 +215,7 @@ func nodeSummaryView(a *app, st *client.Status) view[client.NodeSummary] {
 			{title: "SINCE", cell: func(n *client.NodeSummary) string { return a.age(n.Since) }},
 			{title: "ROLE", cell: func(n *client.NodeSummary) string { return dash(n.Role) }},
 			{title: "ZONE", cell: func(n *client.NodeSummary) string { return dash(n.Zone) }},
+			{title: "POOL", when: func() bool { return len(st.Pools) > 0 }, cell: func(n *client.NodeSummary) string { return dash(n.Pool) }},
 			{title: "VERSION", cell: func(n *client.NodeSummary) string { return dash(n.Version) }},
 			{title: "INSTANCES", cell: func(n *client.NodeSummary) string { return strconv.Itoa(n.Instances) }},
 			{title: "CPU", cell: func(n *client.NodeSummary) string { return plain(n.Used.CPU) + "/" + plain(n.Resources.CPU) }},

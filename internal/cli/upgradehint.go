@@ -17,12 +17,12 @@ const upgradeHint = "this node runs an older version; upgrade all nodes first, o
 
 var (
 	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+": does not exist`)
-	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier) "[^"]*": is not valid`)
+	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier|pool) "[^"]*": is not valid`)
 	listIndex       = regexp.MustCompile(`\[\d+\]`)
 
 	typeOfKind = map[string]reflect.Type{
 		fsm.KindTemplate: reflect.TypeFor[fsm.Template](), fsm.KindGroup: reflect.TypeFor[fsm.Group](), fsm.KindPolicy: reflect.TypeFor[fsm.Policy](),
-		fsm.KindKeyspace: reflect.TypeFor[fsm.Keyspace](), fsm.KindNotifier: reflect.TypeFor[fsm.Notifier](),
+		fsm.KindKeyspace: reflect.TypeFor[fsm.Keyspace](), fsm.KindNotifier: reflect.TypeFor[fsm.Notifier](), fsm.KindPool: reflect.TypeFor[fsm.NodePool](),
 	}
 )
 

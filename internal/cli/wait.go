@@ -34,6 +34,12 @@ const (
 // refused with the other flags, before anything is written.
 func waitFlag(c *cobra.Command, until string) *time.Duration {
 	span := new(time.Duration)
+	waitFlagInto(c, span, until)
+	return span
+}
+
+// waitFlagInto is waitFlag for a variable that exists.
+func waitFlagInto(c *cobra.Command, span *time.Duration, until string) {
 	c.Flags().Func("wait", "wait until "+until+"; exit with code 3 if that takes longer than `time`", func(s string) error {
 		d, err := units.ParseDuration(s)
 		if s == waitToEnd && c.Flags().Lookup("wait").NoOptDefVal == s {
@@ -46,7 +52,6 @@ func waitFlag(c *cobra.Command, until string) *time.Duration {
 		return nil
 	})
 	c.Flags().Lookup("wait").NoOptDefVal = defaultWait
-	return span
 }
 
 // joinWait makes --wait=30s of --wait 30s. A flag that may stand without a value
@@ -159,6 +164,14 @@ func checkNodeLabels(ctx context.Context, c *client.Client, name string) error {
 	inAnyZone := fsm.Group{NodeLabels: g.NodeLabels}
 	for n, err := range client.Pages(ctx, c.ListNodes, strong) {
 		if err != nil || inAnyZone.Allows(&n) {
+			return nil
+		}
+	}
+	for p, err := range client.Pages(ctx, c.ListPools, strong) {
+		if err != nil { // an older node has no pools
+			break
+		}
+		if inAnyZone.Allows(&fsm.Node{Labels: p.Labels}) {
 			return nil
 		}
 	}

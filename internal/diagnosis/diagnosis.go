@@ -70,7 +70,7 @@ func (r Result) Unknown(code, name string) bool { return r.unknown[identity{code
 // kinds is the order of findings, the most severe first.
 var kinds = []string{
 	client.ProblemNoLeader, client.ProblemQuorum, client.ProblemState, client.ProblemNode, client.ProblemKeyspace, client.ProblemGroup,
-	client.ProblemVolume, client.ProblemCron, client.ProblemBackup, client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
+	client.ProblemPool, client.ProblemVolume, client.ProblemCron, client.ProblemBackup, client.ProblemCertificate, client.ProblemQuarantined, client.ProblemOldAnswer,
 }
 
 // Diagnose applies all rules.
@@ -147,7 +147,7 @@ func (d *diagnosis) report(name string, since time.Time, hint, format string, ar
 
 // isDestructive reports whether a hint advises a command that gives up on other nodes.
 func isDestructive(hint string) bool {
-	return slices.ContainsFunc([]string{"paceline recover", "keyspace recover", "node remove", "volume abandon", "volume adopt"}, func(command string) bool {
+	return slices.ContainsFunc([]string{"paceline recover", "keyspace recover", "node remove", "volume abandon", "volume adopt", "pool discard"}, func(command string) bool {
 		return strings.Contains(hint, command)
 	})
 }

@@ -108,7 +108,7 @@ func noCapacity(d *diagnosis) {
 		}
 
 		g.lacksRoom = true
-		d.report(g.Name, since, capacityHint(g.Group)+d.priorityHint(g)+"; see: paceline group status "+g.Name,
+		d.report(g.Name, since, capacityHint(g.Group)+d.priorityHint(g)+d.poolHint()+"; see: paceline group status "+g.Name,
 			"group %s has %d of %d instances healthy: %s", g.Name, g.healthy, g.Desired, e.Sentence)
 	}
 }

@@ -14,6 +14,9 @@ const (
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
 	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 
+	usualDrain    = 15 * time.Minute // a pool may drain a node for so long
+	usualDeletion = 10 * time.Minute // a pool may take so long to delete a machine
+
 	loopWindow    = 5 * time.Minute  // failures within this time count towards a loop
 	loopEndsAfter = 90 * time.Second // crashes and elections are reported for so long after the last one
 	sameFailure   = 5 * time.Second  // instances that fail within this time fail together

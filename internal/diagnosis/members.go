@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -22,9 +23,13 @@ func (d *diagnosis) rejoinHint(name string) string {
 // nodeRemoved names the nodes that the leader removed because they were down.
 func nodeRemoved(d *diagnosis) {
 	for name, r := range d.State.RemovedNodes.All() {
+		if d.isBeingRemoved(name) {
+			continue
+		}
+
 		// Below feature level 11 the row does not say why, but only a removal by a user revokes the node's key.
 		if r.Missing() || slices.Contains(d.Cluster.Away, name) {
-			d.report(name, r.DownSince, restartHint(name), "node %s was removed because it was down for too long; it rejoins when it is restarted", name)
+			d.report(name, r.DownSince, cmp.Or(d.discardHint(name), restartHint(name)), "node %s was removed because it was down for too long; it rejoins when it is restarted", name)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func restartHint(name string) string {
 
 // absentHint is the remedy for a node that is down or unreachable. A restart alone does not always bring it back.
 func (d *diagnosis) absentHint(n *node) string {
-	restart := cmp.Or(d.holderHint(n), restartHint(n.name))
+	restart := cmp.Or(d.holderHint(n), d.discardHint(n.name), restartHint(n.name))
 	successor := d.successorOf(n)
 	if held := d.State.VolumesOn(n.name); successor != "" && len(held) > 0 {
 		return fmt.Sprintf("node %s now has its address; if that is the same machine under a new name, run `paceline volume adopt %s %[1]s --force`, then `paceline node remove %[3]s`", successor, held[0], n.name)
@@ -162,7 +162,7 @@ func (d *diagnosis) quorumHint() string {
 
 func nodeDown(d *diagnosis) {
 	for _, n := range d.nodes {
-		if n.isDown() {
+		if n.isDown() && !d.isBeingRemoved(n.name) {
 			d.report(n.name, n.since, d.absentHint(n), "node %s is down%s", n.name, because(n.reason))
 		}
 	}
@@ -170,7 +170,7 @@ func nodeDown(d *diagnosis) {
 
 func nodeUnreachable(d *diagnosis) {
 	for _, n := range d.nodes {
-		if !n.isUnreachable() {
+		if !n.isUnreachable() || d.isBeingRemoved(n.name) {
 			continue
 		}
 
@@ -185,7 +185,7 @@ func nodeUnreachable(d *diagnosis) {
 func nodeNotMember(d *diagnosis) {
 	for _, name := range nonMembers(d.State, d.Cluster) {
 		since, hasLasted := d.lasted(notMember, name, usualRemoval)
-		if hasLasted {
+		if hasLasted && !d.isBeingRemoved(name) {
 			d.report(name, since, restartHint(name), "node %s is not a member of the cluster, and has not been marked down yet", name)
 		}
 	}

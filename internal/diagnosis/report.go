@@ -106,7 +106,7 @@ func (d *diagnosis) collectReports() {
 		if isRecent && name != d.Node {
 			d.nodeNamed[name].addConditions(fsm.NormalizeConditions(r.Conditions))
 		}
-		if !isRecent && row.State != fsm.NodeStateDown && d.getsRequests(row) {
+		if !isRecent && row.State != fsm.NodeStateDown && d.getsRequests(row) && !d.isBeingRemoved(name) {
 			d.result.Unreported = append(d.result.Unreported, name)
 		}
 	}

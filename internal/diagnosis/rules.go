@@ -91,6 +91,15 @@ var rules = []Rule{
 	{"instance_user_differs", warning, client.ProblemGroup, instanceUserDiffers},
 	{"group_in_maintenance", warning, client.ProblemGroup, groupInMaintenance},
 
+	{"pool_provider_failing", problem, client.ProblemPool, poolProviderFailing},
+	{"pool_node_mismatch", problem, client.ProblemPool, poolNodeMismatch},
+	{"pool_delete_stuck", problem, client.ProblemPool, poolDeleteStuck},
+	{"pool_drain_stuck", warning, client.ProblemPool, poolDrainStuck},
+	{"pool_backing_off", warning, client.ProblemPool, poolBackingOff},
+	{"pool_at_max", warning, client.ProblemPool, poolAtMax},
+	{"pool_unknown_machines", warning, client.ProblemPool, poolUnknownMachines},
+	{"pool_suspended", warning, client.ProblemPool, poolSuspended},
+
 	{"cron_blocked", problem, client.ProblemCron, cronBlocked},
 	{"cron_unparsable", problem, client.ProblemCron, cronUnparsable},
 	{"cron_failed", problem, client.ProblemCron, cronFailed},

@@ -17,6 +17,7 @@ var eventLiteral = regexp.MustCompile(`^[a-z]+\.[a-z_]*$`)
 var eventSuffixes = map[string]func(declared) bool{
 	"group.":   func(d declared) bool { return strings.HasPrefix(d.name, "Activity") && d.name != "ActivityVolume" },
 	"node.":    func(d declared) bool { return d.typ == "NodeState" },
+	"machine.": func(d declared) bool { return d.typ == "PoolMachineState" },
 	"rollout.": func(d declared) bool { return d.typ == "RolloutState" },
 	"instance.": func(d declared) bool {
 		return d.typ == "InstanceState" || slices.Contains([]string{"Healthy", "Unhealthy", "HealthFlapping"}, d.name)

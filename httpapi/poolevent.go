@@ -1,0 +1,59 @@
+package httpapi
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// poolEvent reports a change of a pool's settings or size. Viewers read events, so none quotes the provider.
+func poolEvent(c fsm.Change, p *fsm.NodePool) (client.Event, bool) {
+	e := client.Event{Pool: p.Name}
+	old, _ := c.Old().(*fsm.NodePool)
+
+	var what string
+	switch {
+	case c.Removed():
+		e.Type, what = "pool.removed", "was removed"
+	case old == nil:
+		e.Type, what = "pool.created", "was created"
+	case p.Deleting && !old.Deleting:
+		e.Type, what = "pool.deleted", "is being deleted"
+	case p.Suspended && !old.Suspended:
+		e.Type, what = "pool.suspended", "was suspended"
+	case old.Suspended && !p.Suspended:
+		e.Type, what = "pool.resumed", "was resumed"
+	case !p.HasSpecOf(old):
+		e.Type, what = "pool.updated", fmt.Sprintf("was updated: %d to %d nodes", p.Min, p.Max)
+	case hasNewDecision(&old.Status, &p.Status):
+		d := p.Status.Decisions[0]
+		e.Type, what = "pool.scaled", fmt.Sprintf("was scaled from %d to %d%s", d.From, d.To, because(strings.Join(d.Reasons, "; ")))
+	default:
+		return e, false
+	}
+
+	e.Message = "pool " + p.Name + " " + what
+	return e, true
+}
+
+func hasNewDecision(old, status *fsm.NodePoolStatus) bool {
+	if len(status.Decisions) == 0 {
+		return false
+	}
+	return len(old.Decisions) == 0 || !old.Decisions[0].At.Equal(status.Decisions[0].At)
+}
+
+// machineEvent reports that a machine of a pool has entered a state.
+func machineEvent(c fsm.Change, m *fsm.PoolMachine) (client.Event, bool) {
+	old, _ := c.Old().(*fsm.PoolMachine)
+	if c.Removed() || (old != nil && old.State == m.State) {
+		return client.Event{}, false
+	}
+
+	return client.Event{
+		Type: "machine." + string(m.State), Pool: m.Pool, Node: m.ID,
+		Message: fmt.Sprintf("machine %s of pool %s is %s%s", m.ID, m.Pool, m.State, because(m.Reason)),
+	}, true
+}

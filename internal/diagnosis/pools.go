@@ -1,0 +1,154 @@
+package diagnosis
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// atMaxText is what the planner says of work that waits because a pool is at its max.
+const atMaxText = "at its max"
+
+// showPool refers to the details. Viewers get findings too, so those never quote the provider.
+func showPool(name string) string { return "paceline pool show " + name }
+
+// machinesIn returns the IDs of a pool's machines that have been in a state for some time, and when the first entered it.
+func (d *diagnosis) machinesIn(pool string, state fsm.PoolMachineState, atLeast time.Duration) (ids []string, since time.Time) {
+	for _, m := range d.State.MachinesOf(pool) {
+		if m.State == state && d.Now.Sub(m.Since) >= atLeast {
+			ids = append(ids, m.ID)
+			since = earliest(since, m.Since)
+		}
+	}
+	return ids, since
+}
+
+// isBeingRemoved reports whether a pool is deleting a node's machine, so that its silence is intended.
+func (d *diagnosis) isBeingRemoved(node string) bool {
+	m, exists := d.State.PoolMachines.Get(node)
+	return exists && (m.State == fsm.PoolMachineDeleting || m.State == fsm.PoolMachineDeleted)
+}
+
+// discardHint is the remedy for an absent node of a pool, or "". Removing the node would leave its machine.
+func (d *diagnosis) discardHint(node string) string {
+	m, exists := d.State.PoolMachines.Get(node)
+	if !exists {
+		return ""
+	}
+	return "restart it; to delete its machine with all data on it: paceline pool discard " + m.Pool + " " + node
+}
+
+// poolHint says where to see why no pool adds a node; "" without pools.
+func (d *diagnosis) poolHint() string {
+	var names []string
+	for name := range d.State.NodePools.All() {
+		names = append(names, name)
+	}
+
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "; to see whether a pool adds nodes: paceline pool why " + names[0]
+	}
+	return "; to see whether a pool adds nodes: paceline pool list"
+}
+
+func poolProviderFailing(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		if p.Status.ProviderError != "" {
+			d.report(name, time.Time{}, "every voter needs a working --pool-command; an admin sees the error with: "+showPool(name),
+				"pool %s cannot use its provider: the leader has none, or it fails", name)
+		}
+	}
+}
+
+func poolNodeMismatch(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		if p.Status.Mismatch != "" && !p.Deleting {
+			d.report(name, time.Time{}, "make the pool match its machines, or the reverse: paceline pool update "+name+" --help",
+				"pool %s has stopped growing: %s", name, p.Status.Mismatch)
+		}
+	}
+}
+
+func poolDeleteStuck(d *diagnosis) {
+	for name := range d.State.NodePools.All() {
+		ids, since := d.machinesIn(name, fsm.PoolMachineDeleting, usualDeletion)
+		if len(ids) > 0 {
+			d.report(name, since, "it keeps trying, and they may still cost money; an admin sees the error with: "+showPool(name),
+				"pool %s cannot delete %s: %s", name, count(len(ids), "machine"), listNames(ids))
+		}
+	}
+}
+
+func poolDrainStuck(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		ids, since := d.machinesIn(name, fsm.PoolMachineDraining, usualDrain)
+		if len(ids) > 0 && !p.Suspended {
+			d.report(name, since, "see what is left: paceline node drain "+ids[0]+" --wait",
+				"pool %s cannot finish draining %s: %s", name, count(len(ids), "node"), listNames(ids))
+		}
+	}
+}
+
+// poolBackingOff lasts through the next attempt, so that a zone which keeps failing is reported once.
+func poolBackingOff(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		var zones []string
+		for zone, b := range p.Status.Backoffs {
+			if b.Failures > 0 && d.Now.Before(b.Until.Add(p.JoinTimeoutOrDefault())) {
+				zones = append(zones, zone)
+			}
+		}
+		if len(zones) == 0 || p.Deleting {
+			continue
+		}
+
+		slices.Sort(zones)
+		where := ""
+		if zones[0] != "" {
+			where = " in zone " + listNames(zones)
+		}
+		d.report(name, time.Time{}, "it tries again with growing delays; an admin sees the error with: "+showPool(name),
+			"machines of pool %s fail to be created or to join%s", name, where)
+	}
+}
+
+func poolAtMax(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		k := slices.IndexFunc(p.Status.Waiting, func(text string) bool { return strings.Contains(text, atMaxText) })
+		if k >= 0 && !p.Deleting && !p.Suspended {
+			d.report(name, time.Time{}, "raise the limit: paceline pool update "+name+" --max N", "pool %s cannot grow: %s", name, p.Status.Waiting[k])
+		}
+	}
+}
+
+func poolUnknownMachines(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		if len(p.Status.Unknown) == 0 {
+			continue
+		}
+
+		var since time.Time
+		for _, seen := range p.Status.Unknown {
+			since = earliest(since, seen)
+		}
+
+		ids := slices.Sorted(maps.Keys(p.Status.Unknown))
+		d.report(name, since, "they are deleted after a grace period; to keep them: paceline pool suspend "+name,
+			"the provider lists %s of pool %s that the cluster does not know: %s", count(len(ids), "machine"), name, listNames(ids))
+	}
+}
+
+func poolSuspended(d *diagnosis) {
+	for name, p := range d.State.NodePools.All() {
+		if p.Suspended {
+			d.report(name, time.Time{}, "a pool that was restored into a new cluster starts suspended; to resume it: paceline pool resume "+name,
+				"pool %s is suspended: it neither adds nor removes nodes", name)
+		}
+	}
+}
