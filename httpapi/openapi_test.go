@@ -113,15 +113,16 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
 		fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "nightly", At: "0 3 * * *", Command: []string{"/bin/true"}}},
 		fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "nightly", At: "0 3 * * *", Dir: "backups", Paused: true}},
+		fsm.PutNodePool{Pool: workersPool},
 		fsm.PutNotifier{Notifier: fsm.Notifier{Name: "ops", URLSecret: "hook"}})
 	shop := &fsm.Service{Hosts: []string{"shop.example.com"}, HTTPS: &fsm.HTTPS{}}
 	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web", MaxSize: 1, Service: shop}})
 	a.cluster.VolumeGroup("db")
 	c := readContract(t, a)
 	real := strings.NewReplacer("{run}", "1", "{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
-		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice", "{notifier}", "ops", "{cron}", "nightly", "{schedule}", "nightly", "{host}", "shop.example.com")
+		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{key}", "alice", "{notifier}", "ops", "{cron}", "nightly", "{schedule}", "nightly", "{host}", "shop.example.com", "{pool}", "workers")
 	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
-		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none", "{notifier}", "none", "{cron}", "none", "{schedule}", "none", "{host}", "none")
+		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none", "{notifier}", "none", "{cron}", "none", "{schedule}", "none", "{host}", "none", "{pool}", "none", "{machine}", "none")
 	for _, r := range httpapi.Routes() {
 		t.Run(r.ID, func(t *testing.T) {
 			if r.ID == "get-session" { // shared ones have no place to tell

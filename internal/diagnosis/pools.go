@@ -76,9 +76,9 @@ func poolNodeMismatch(d *diagnosis) {
 }
 
 func poolDeleteStuck(d *diagnosis) {
-	for name := range d.State.NodePools.All() {
+	for name, p := range d.State.NodePools.All() {
 		ids, since := d.machinesIn(name, fsm.PoolMachineDeleting, usualDeletion)
-		if len(ids) > 0 {
+		if len(ids) > 0 && !p.Suspended {
 			d.report(name, since, "it keeps trying, and they may still cost money; an admin sees the error with: "+showPool(name),
 				"pool %s cannot delete %s: %s", name, count(len(ids), "machine"), listNames(ids))
 		}
@@ -127,6 +127,17 @@ func poolAtMax(d *diagnosis) {
 	}
 }
 
+// poolMachineKept reports machines whose nodes a user has removed. Those that the leader has removed are node_removed.
+func poolMachineKept(d *diagnosis) {
+	for id, m := range d.State.PoolMachines.All() {
+		hasJoined := m.State == fsm.PoolMachineJoined || m.State == fsm.PoolMachineDraining
+		if hasJoined && !d.State.Nodes.Has(id) && !d.State.NodeMissing(id) {
+			d.report(m.Pool, time.Time{}, "to delete it with all data on it: paceline pool discard "+m.Pool+" "+id,
+				"pool %s keeps machine %s, because its node was removed while it held data", m.Pool, id)
+		}
+	}
+}
+
 func poolUnknownMachines(d *diagnosis) {
 	for name, p := range d.State.NodePools.All() {
 		if len(p.Status.Unknown) == 0 {
@@ -139,7 +150,7 @@ func poolUnknownMachines(d *diagnosis) {
 		}
 
 		ids := slices.Sorted(maps.Keys(p.Status.Unknown))
-		d.report(name, since, "they are deleted after a grace period; to keep them: paceline pool suspend "+name,
+		d.report(name, since, "those that this cluster may have created are deleted after a grace period; to keep them: paceline pool suspend "+name,
 			"the provider lists %s of pool %s that the cluster does not know: %s", count(len(ids), "machine"), name, listNames(ids))
 	}
 }
@@ -147,7 +158,7 @@ func poolUnknownMachines(d *diagnosis) {
 func poolSuspended(d *diagnosis) {
 	for name, p := range d.State.NodePools.All() {
 		if p.Suspended {
-			d.report(name, time.Time{}, "a pool that was restored into a new cluster starts suspended; to resume it: paceline pool resume "+name,
+			d.report(name, time.Time{}, "a restore or a recovery also suspends pools; if no other cluster manages its machines: paceline pool resume "+name,
 				"pool %s is suspended: it neither adds nor removes nodes", name)
 		}
 	}

@@ -97,6 +97,7 @@ var rules = []Rule{
 	{"pool_drain_stuck", warning, client.ProblemPool, poolDrainStuck},
 	{"pool_backing_off", warning, client.ProblemPool, poolBackingOff},
 	{"pool_at_max", warning, client.ProblemPool, poolAtMax},
+	{"pool_machine_kept", warning, client.ProblemPool, poolMachineKept},
 	{"pool_unknown_machines", warning, client.ProblemPool, poolUnknownMachines},
 	{"pool_suspended", warning, client.ProblemPool, poolSuspended},
 

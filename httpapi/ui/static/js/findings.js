@@ -35,6 +35,7 @@ const capitalize = (text = '') => /^\S+\//.test(text) ? text : sentence(text)
 /** @param {StatusProblem} p */
 function pageOf({ kind, name }) {
   if (!name) return undefined
+  if (kind === 'pool') return '/ui/nodes'
   if (Object.hasOwn(GROUP_TABS, kind)) return '/ui/groups/' + encodeURIComponent(name.split('/')[0]) + GROUP_TABS[kind]
   return Object.hasOwn(PAGES, kind) ? PAGES[kind] + encodeURIComponent(name) : undefined
 }
