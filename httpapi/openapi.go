@@ -293,7 +293,7 @@ var commonFields = map[string]string{
 	"name": "The name: lowercase letters, digits and dashes.", "labels": "Free-form labels for organizing and filtering.",
 	"revision": "The revision of this resource, used as its ETag and compared with If-Match.",
 	"group":    "The group.", "template": "The template.", "version": "The version of the template.", "policy": "The policy.",
-	"node": "The node.", "zone": "The node's zone.", "instance": "The instance ID.",
+	"node": "The node.", "pool": "The node pool.", "zone": "The node's zone.", "instance": "The instance ID.",
 	"incarnation": "The number of times the instance has started.", "session": "The session ID.",
 	"index": "The index of the replicated log.", "at": "When it happened.",
 	"createdAt": "When it was created.", "updatedAt": "When it was last changed.",
