@@ -5,10 +5,31 @@ import { table } from '../parts.js'
 import { read, state } from '../store.js'
 import { ago, count, sentence } from '../words.js'
 
-/** The pools with their machines; none while that is unknown, or if the node is too old for them. */
+/**
+ * @typedef {{ id: string, pool: string, zone?: string, state: string, since: string, reason?: string, error?: string }} Machine
+ * @typedef {{ at: string, from: number, to: number, reasons?: string[] }} Decision
+ * @typedef {object} Pool
+ * @property {string} name
+ * @property {number} min
+ * @property {number} max
+ * @property {string[]} [zones]
+ * @property {boolean} [suspended]
+ * @property {boolean} [deleting]
+ * @property {{ nodes: number, joining: number, leaving: number }} counts
+ * @property {Machine[]} machines
+ * @property {{ waiting?: string[], providerError?: string, decisions?: Decision[] }} [status]
+ */
+
+/**
+ * The pools with their machines; none while that is unknown, or if the node is too old for them.
+ * @returns {Pool[]}
+ */
 const allPools = () => read('/v1/pools').value?.items ?? []
 
-/** The name of a node's pool, if it has one. */
+/**
+ * The name of a node's pool, if it has one.
+ * @param {string} node
+ */
 export const poolOf = node => allPools().find(p => p.machines.some(m => m.id === node))?.name
 
 /** Draws the pools, and their machines that are not simply nodes; nothing without pools. */
@@ -23,11 +44,12 @@ export function poolSection() {
     moving.length > 0 && table('Machines that come and go', ['Machine', 'Pool', 'State', 'Reason'], moving.map(machineRow)))
 }
 
+/** @param {Pool} p */
 function poolRow(p) {
   const { nodes, joining, leaving } = p.counts
   const size = [count(nodes, 'node'), joining && `${joining} joining`, leaving && `${leaving} leaving`]
   const notes = [p.zones && 'zone ' + p.zones.join(', '), p.suspended && 'suspended', p.deleting && 'being deleted']
-  const waiting = [...p.status?.waiting ?? [], p.status?.providerError].filter(Boolean)
+  const waiting = [...p.status?.waiting ?? [], p.status?.providerError]
   const last = p.status?.decisions?.[0]
 
   return h('tr', { key: p.name },
@@ -38,13 +60,17 @@ function poolRow(p) {
     h('td', { class: 'wraps wider' }, lines(waiting) || '–'))
 }
 
+/** @param {Machine} m */
 function machineRow(m) {
   return h('tr', { key: m.id },
     h('th', { scope: 'row', class: 'wraps' }, m.id, m.zone && h('small', null, 'zone ' + m.zone)),
     h('td', null, m.pool),
     h('td', { class: 'wraps' }, m.state, h('small', null, `for ${age(m.since)}`)),
-    h('td', { class: 'wraps wider' }, lines([m.reason, m.error].filter(Boolean)) || '–'))
+    h('td', { class: 'wraps wider' }, lines([m.reason, m.error]) || '–'))
 }
 
+/** @param {string} time */
 const age = time => ago(time).replace('now', 'a moment')
-const lines = (texts = []) => sentence(texts.join('; '))
+
+/** @param {(string | undefined)[]} texts */
+const lines = (texts = []) => sentence(texts.filter(Boolean).join('; '))
