@@ -80,7 +80,16 @@ func TestFleet(t *testing.T) {
 	})
 	t.Run("nodes", func(t *testing.T) { fleetScript(t, ctx, nodesScript) })
 	t.Run("instance", func(t *testing.T) { fleetScript(t, ctx, instanceScript) })
+	t.Run("pools", func(t *testing.T) { fleetScript(t, ctx, poolsScript) })
 }
+
+// The pool is suspended, so that it starts no agents.
+const poolsScript = `
+  await api('/v1/pools/workers', 'PUT', { provider: 'command', max: 4, zones: ['a', 'b'], resources: { cpu: 1, memoryMiB: 512 }, suspended: true })
+  go('/ui/nodes')
+  await until(() => /workers.*zone a, b · suspended.*0 nodes.*0 to 4/.test($('[aria-label="Node pools"]')?.textContent))
+  await until(() => all('.findings li').some(li => li.textContent.includes('Pool workers is suspended')))
+`
 
 // Writes that arrive together share a time, so a page of the audit trail ends among them.
 const eventsScript = `
