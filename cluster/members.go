@@ -121,6 +121,8 @@ func (ms *members) view(context.Context) []memberView {
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m := byName[name]
 		m.kept, m.caught = kept[name], true
+		m.never = m.never || ms.replica.State().BarsVote(name)
+		m.known = m.known && (m.server || !ms.replica.State().IsCondemned(name))
 		list = append(list, *m)
 	}
 	return list

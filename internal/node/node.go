@@ -158,7 +158,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
