@@ -8,17 +8,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-var (
-	machinesDesc = prometheus.NewDesc("paceline_pool_machines", "Machines of a node pool, by state.", []string{"pool", "state"}, nil)
-	maxDesc      = prometheus.NewDesc("paceline_pool_max_machines", "The most machines that a node pool may have.", []string{"pool"}, nil)
-	unknownDesc  = prometheus.NewDesc("paceline_pool_unknown_machines", "Machines that the provider lists and the cluster does not know.", []string{"pool"}, nil)
+var unknownDesc = prometheus.NewDesc("paceline_pool_unknown_machines", "Machines that the provider lists and the cluster does not know.", []string{"pool"}, nil)
 
-	countedStates = []fsm.PoolMachineState{
-		fsm.PoolMachineRequested, fsm.PoolMachineCreated, fsm.PoolMachineJoined, fsm.PoolMachineDraining, fsm.PoolMachineDeleting,
-	}
-)
-
-// Metrics exports the machines of pools, and the calls of this node's provider.
+// Metrics exports the unknown machines of pools, and the calls of this node's provider.
 type Metrics struct {
 	state func() *fsm.State
 	calls *prometheus.CounterVec
@@ -51,29 +43,13 @@ func (m *Metrics) counted(operation string, call func(context.Context) error) fu
 // Describe implements [prometheus.Collector].
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.calls.Describe(out)
-	out <- machinesDesc
-	out <- maxDesc
 	out <- unknownDesc
 }
 
 // Collect implements [prometheus.Collector].
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	m.calls.Collect(out)
-	gauge := func(d *prometheus.Desc, value int, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), labels...)
-	}
-
-	s := m.state()
-	for name, pool := range s.NodePools.All() {
-		counts := map[fsm.PoolMachineState]int{}
-		for _, machine := range s.MachinesOf(name) {
-			counts[machine.State]++
-		}
-
-		for _, state := range countedStates {
-			gauge(machinesDesc, counts[state], name, string(state))
-		}
-		gauge(maxDesc, pool.Max, name)
-		gauge(unknownDesc, len(pool.Status.Unknown), name)
+	for name, pool := range m.state().NodePools.All() {
+		out <- prometheus.MustNewConstMetric(unknownDesc, prometheus.GaugeValue, float64(len(pool.Status.Unknown)), name)
 	}
 }
