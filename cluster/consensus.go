@@ -167,7 +167,7 @@ func (c *consensus) reconfigure(ctx context.Context, change raft.ConfigurationCh
 	var f raft.IndexFuture
 	switch change {
 	case raft.AddVoter:
-		defer c.trans.pacer.promote(name)()
+		defer c.trans.pacer.suspend()()
 		f = r.AddVoter(id, raft.ServerAddress(addr), 0, limit)
 	case raft.AddNonvoter:
 		f = r.AddNonvoter(id, raft.ServerAddress(addr), 0, limit)

@@ -234,13 +234,6 @@ func (d *directory) alone() bool {
 	return len(d.rows) == 1
 }
 
-// size returns the number of nodes that are known, including dead ones.
-func (d *directory) size() int {
-	d.mu.RLock()
-	defer d.mu.RUnlock()
-	return len(d.rows)
-}
-
 // all returns every entry, ordered by name.
 func (d *directory) all() []peerRow {
 	d.mu.RLock()
@@ -286,12 +279,12 @@ func (d *directory) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // status returns this node's view of a member: gossip's status, unless the member
-// was heard since.
+// was heard since, and lately.
 func (r peerRow) status(self bool, quiet time.Duration) MemberStatus {
 	switch {
 	case self:
 		return StatusAlive
-	case r.gossip == StatusLeft, r.gossip == StatusDead && r.heard.Before(r.since):
+	case r.gossip == StatusLeft, r.gossip == StatusDead && (r.heard.Before(r.since) || time.Since(r.heard) > quiet):
 		return r.gossip
 	case r.gossip == "" && r.heard.IsZero(), time.Since(r.heard) > quiet && r.gossip != StatusAlive:
 		return StatusSuspect

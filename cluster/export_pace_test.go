@@ -47,7 +47,7 @@ func (p *Pacer) Append(index uint64) {
 	p.entries.Fire()
 }
 
-func (p *Pacer) Promote(name string)       { p.pacer.promote(name) }
+func (p *Pacer) Suspend()                  { p.pacer.suspend() }
 func (p *Pacer) HoldHeartbeat(name string) { p.pacer.holdHeartbeat(name) }
 
 func (p *Pacer) HoldAppend(last, next *raft.AppendEntriesRequest) bool {

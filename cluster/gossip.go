@@ -316,10 +316,10 @@ func (g *gossip) NotifyJoin(n *memberlist.Node) {
 
 // fitToSize gives a large cluster a third of the packets, and its suspects more time to object. With the settings
 // of a small one, a few late responses cause so much gossip that more responses are late. memberlist reads both
-// settings under the lock that it holds during [gossip.NotifyJoin].
+// settings under the lock that it holds during [gossip.NotifyJoin] and [gossip.NotifyLeave].
 func (g *gossip) fitToSize() {
 	fanout, suspicion := smallFanout, g.timing.SuspicionMult
-	if g.dir.size() > maxSmallGossip {
+	if len(g.dir.book()) > maxSmallGossip {
 		fanout, suspicion = largeFanout, suspicion+1
 	}
 
@@ -345,4 +345,5 @@ func (g *gossip) NotifyLeave(n *memberlist.Node) {
 			g.dir.mark(n.Name, i.Inc, StatusDead)
 		}
 	}
+	g.fitToSize()
 }

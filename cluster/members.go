@@ -115,6 +115,9 @@ func (ms *members) view(context.Context) []memberView {
 		m.known, m.zone, m.peer, m.never = true, r.Zone, r.Peer, r.NonVoter
 		m.self, m.old = r.Name == ms.cfg.Name, r.Level < level
 		m.status, m.since = r.status(m.self, quiet), r.since
+		if m.status == StatusDead && r.heard.After(r.since) {
+			m.since = r.heard
+		}
 	}
 	kept := ms.replica.State().IrreplaceableNodes()
 	list := make([]memberView, 0, len(byName))

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,7 +14,7 @@ import (
 // that is most of what idle nodes do, so the leader holds back messages that say nothing new:
 //
 //	an empty append that repeats the last one ──► waits for one pace, or is dropped when an entry comes
-//	a heartbeat to a non-voter                ──► waits for four paces, or until the node is to be promoted
+//	a heartbeat to a non-voter                ──► waits for four paces, or until a node is to be promoted
 //
 // Entries, new commit indexes and the heartbeats of voters never wait. See ADR 57.
 
@@ -34,40 +34,40 @@ type pacer struct {
 	// arrived is [consensus.arrived].
 	arrived func() (uint64, <-chan struct{})
 
-	// promoting has the names of the nodes that are being made voters, and promotions fires when one is added.
-	promoting  sync.Map
-	promotions async.Signal
+	// suspensions counts the callers of [pacer.suspend] that are not done, and suspended fires with each new one.
+	suspensions atomic.Int32
+	suspended   async.Signal
 }
 
 // isOn reports whether messages are paced. Non-voters of earlier releases would take a paced leader for lost.
 func (p *pacer) isOn() bool {
-	return p.raft.servers().isLarge() && p.node.replica.State().Level() >= fsm.LevelOperations
+	return p.suspensions.Load() == 0 && p.raft.servers().isLarge() && p.node.replica.State().Level() >= fsm.LevelOperations
 }
 
-// promote gives a node a voter's heartbeats until done is called. The leader's lease may depend on it from the
-// moment that the entry is appended.
-func (p *pacer) promote(name string) (done func()) {
-	p.promoting.Store(name, true)
-	p.promotions.Fire()
-	return func() { p.promoting.Delete(name) }
+// suspend lets all messages pass until done is called. The leader's lease may depend on a node from the moment
+// that its promotion is appended, and a transfer of leadership waits for empty appends.
+func (p *pacer) suspend() (done func()) {
+	p.suspensions.Add(1)
+	p.suspended.Fire()
+	return func() { p.suspensions.Add(-1) }
 }
 
 // holdHeartbeat returns when a heartbeat may be sent to a node.
 func (p *pacer) holdHeartbeat(name string) {
-	promoted := p.promotions.Wait()
-	_, isPromoted := p.promoting.Load(name)
-	if !isPromoted && p.isOn() && p.raft.servers().isPaced(name) {
-		p.hold(4*p.node.cfg.Timing.pace(), promoted)
+	suspended := p.suspended.Wait()
+	if p.isOn() && p.raft.servers().isPaced(name) {
+		p.hold(4*p.node.cfg.Timing.pace(), suspended, nil)
 	}
 }
 
 // holdAppend returns when an append may follow the last one, and false if it is not needed any more.
 func (p *pacer) holdAppend(last, next *raft.AppendEntriesRequest) (send bool) {
+	suspended := p.suspended.Wait()
 	newest, coming := p.arrived()
 	if !repeats(last, next) || newest != next.PrevLogEntry || !p.isOn() {
 		return true
 	}
-	return p.hold(p.node.cfg.Timing.pace(), coming)
+	return p.hold(p.node.cfg.Timing.pace(), suspended, coming)
 }
 
 // repeats reports whether an append says what the last one did: that the whole log is committed.
@@ -78,20 +78,22 @@ func repeats(last, next *raft.AppendEntriesRequest) bool {
 	return next.LeaderCommitIndex == last.LeaderCommitIndex && next.LeaderCommitIndex == next.PrevLogEntry
 }
 
-// hold waits for a time, and reports false if release, a change of leader or the node's stop came first.
-func (p *pacer) hold(d time.Duration, release <-chan struct{}) (elapsed bool) {
+// hold waits for a time, a suspension, an entry, a change of leader or the node's stop. It reports whether the
+// message is still needed.
+func (p *pacer) hold(d time.Duration, suspended, coming <-chan struct{}) (send bool) {
 	_, moved := p.raft.leader()
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 
 	select {
+	case <-coming:
+		return false
 	case <-timer.C:
-		return true
-	case <-release:
+	case <-suspended:
 	case <-moved:
 	case <-p.node.ctx.Done():
 	}
-	return false
+	return true
 }
 
 // pacedPipeline is a pipeline whose repeated appends wait for the pacer. One goroutine sends on it.

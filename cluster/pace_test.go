@@ -78,7 +78,7 @@ func TestOnlyHeartbeatsOfNonVotersWait(t *testing.T) {
 		expect(p, "n3", 0)
 		expect(p, "n4", 800*time.Millisecond)
 
-		time.AfterFunc(time.Millisecond, func() { p.Promote("n4") })
+		time.AfterFunc(time.Millisecond, p.Suspend)
 		expect(p, "n4", time.Millisecond)
 		expect(p, "n4", 0)
 	})
@@ -113,6 +113,10 @@ func TestLargeClusterReplacesItsVoters(t *testing.T) {
 		})
 
 		mustPut(t, f.leader().Cluster, name)
-		f.allSee(name)
+		for _, n := range f.nodes {
+			if n.up {
+				sees(t, n, name)
+			}
+		}
 	}
 }

@@ -66,6 +66,9 @@ func (c *consensus) transfer(ctx context.Context, to string) error {
 	case <-ctx.Done():
 		return transferError(ctx.Err())
 	}
+	if c.status().started {
+		defer c.trans.pacer.suspend()()
+	}
 
 	all := c.servers()
 	candidates := []string{to}

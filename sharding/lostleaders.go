@@ -3,6 +3,7 @@ package sharding
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -95,12 +96,15 @@ type prober struct {
 }
 
 // reached reports whether a store may keep leading its shards.
-func (p *prober) reached(node string) bool {
+func (p *prober) reached(node string) bool { return p.missed[node] < p.missesToLose(node) }
+
+// missesToLose returns after how many missed answers a store is lost.
+func (p *prober) missesToLose(node string) int {
 	isBusy := len(p.missed) > probesAtOnce && time.Since(p.lateAt) < patienceLasts
 	if isBusy && !p.dropped[node] {
-		return p.missed[node] < maxMissedWhenBusy
+		return maxMissedWhenBusy
 	}
-	return p.missed[node] < maxMissed
+	return maxMissed
 }
 
 func (p *prober) isDisconnected(node string) bool {
@@ -150,6 +154,12 @@ func (p *prober) due(s *fsm.State) (nodes []string) {
 	}
 	maps.DeleteFunc(p.missed, func(node string, _ int) bool { return !hasStore[node] })
 	maps.DeleteFunc(p.dropped, func(node string, _ bool) bool { return !hasStore[node] })
+
+	// Its successors must not be stores that have failed with it, and wait for their turn.
+	isNearlyLost := func(node string) bool { return p.missed[node] == p.missesToLose(node)-1 }
+	if slices.ContainsFunc(nodes, isNearlyLost) {
+		return append(nodes, serving...)
+	}
 
 	for range min(probesAtOnce, len(serving)) {
 		p.turn = (p.turn + 1) % len(serving)

@@ -64,6 +64,13 @@ type laneConn struct {
 	addr string
 	// last is the newest stream, also after its end, for those without the lock.
 	last atomic.Pointer[frameConn]
+	// dial is the dial under way, nil for none.
+	dial atomic.Pointer[laneDial]
+}
+
+type laneDial struct {
+	addr   string
+	cancel context.CancelFunc
 }
 
 // Disconnected reports whether this node had streams of calls to another, and all of them have ended, as they do
@@ -101,6 +108,10 @@ func (p *Port) caller(ctx context.Context, node string, lane Lane) (*caller, err
 		found, _ = p.lanes.LoadOrStore(laneKey{node, lane}, &laneConn{busy: make(chan struct{}, 1)})
 	}
 	l := found.(*laneConn)
+	if d := l.dial.Load(); d != nil && d.addr != addr {
+		d.cancel() // the node has moved
+	}
+
 	select {
 	case l.busy <- struct{}{}:
 	case <-ctx.Done():
@@ -160,7 +171,12 @@ func (l *laneConn) liveTo(addr string) *caller {
 
 // dialLane gives a lane a new stream. ctx limits only the wait for the connection. The caller has the lock.
 func (p *Port) dialLane(ctx context.Context, l *laneConn, addr, node string) (*caller, error) {
-	s, err := p.dialWithin(p.ctx, ctx, addr, node, calls)
+	whole, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	l.dial.Store(&laneDial{addr, cancel})
+	defer l.dial.Store(nil)
+
+	s, err := p.dialWithin(whole, ctx, addr, node, calls)
 	if err != nil {
 		return nil, errors.Join(ErrNotSent, err)
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	callUsage = "shard-usage"
 	// Peers are asked for their usage every pollEvery, and sooner while writes come, but never more often than minPollPause.
-	// While none come and no peer is short of memory, only idlePolls peers are asked each time, in turns.
+	// While none come and nothing depends on recent reports, only idlePolls peers are asked each time, in turns.
 	pollEvery    = time.Second
 	idlePolls    = 4
 	minPollPause = 5 * time.Millisecond
@@ -220,7 +220,7 @@ func (e *engine) pollUsage(ctx context.Context) {
 	for isUrgent := false; ; {
 		st := e.cluster.State()
 		if st.Level() >= fsm.LevelOperations && st.Replicas.Len() > 0 {
-			e.pollPeers(ctx, st, polls, isUrgent || e.memory.peers.Load().isTight)
+			e.pollPeers(ctx, st, polls, isUrgent || e.needsRecentReports(st))
 		}
 
 		async.Sleep(ctx, minPollPause)
@@ -236,6 +236,19 @@ func (e *engine) pollUsage(ctx context.Context) {
 	}
 }
 
+// needsRecentReports reports whether a node is short of memory, or a keyspace has a quota or multi's bound on its
+// backlog. Old reports would have eviction repeat what others have done.
+func (e *engine) needsRecentReports(st *fsm.State) bool {
+	for _, k := range st.Keyspaces.All() {
+		if k.QuotaMiB > 0 || k.Multi() {
+			return true
+		}
+	}
+
+	own := e.memory.totals()
+	return e.memory.peers.Load().isTight || (own.Limit > 0 && reaches(own.Bytes, own.Limit, WarnPercent))
+}
+
 // polls is what [engine.pollUsage] remembers.
 type polls struct {
 	// asking says, by store, whether a request is under way.
@@ -243,8 +256,14 @@ type polls struct {
 	turn   int
 }
 
-// next returns the stores whose turn it is.
-func (p *polls) next(all []*fsm.Store) (due []*fsm.Store) {
+// next returns the stores that have not reported yet, and those whose turn it is.
+func (p *polls) next(all []*fsm.Store, reports map[uint64]peer) (due []*fsm.Store) {
+	for _, store := range all {
+		if _, has := reports[store.Number]; !has {
+			due = append(due, store)
+		}
+	}
+
 	for range min(idlePolls, len(all)) {
 		p.turn = (p.turn + 1) % len(all)
 		due = append(due, all[p.turn])
@@ -267,7 +286,7 @@ func (e *engine) pollPeers(ctx context.Context, st *fsm.State, polls *polls, ask
 	if asksAll || len(due) <= idlePolls {
 		e.memory.unpolled.Store(0)
 	} else {
-		due = polls.next(due)
+		due = polls.next(due, e.memory.peers.Load().byStore)
 	}
 
 	asking := polls.asking
