@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -122,7 +123,7 @@ func poolAtMax(d *diagnosis) {
 	for name, p := range d.State.NodePools.All() {
 		k := slices.IndexFunc(p.Status.Waiting, func(text string) bool { return strings.Contains(text, atMaxText) })
 		if k >= 0 && !p.Deleting && !p.Suspended {
-			d.report(name, time.Time{}, "raise the limit: paceline pool update "+name+" --max N", "pool %s cannot grow: %s", name, p.Status.Waiting[k])
+			d.report(name, time.Time{}, fmt.Sprintf("raise the limit: paceline pool update %s --max %d", name, p.Max+1), "pool %s cannot grow: %s", name, p.Status.Waiting[k])
 		}
 	}
 }
