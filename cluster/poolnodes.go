@@ -60,7 +60,9 @@ func (c *Cluster) RemovePoolNode(ctx context.Context, name string) error {
 	}
 
 	obstacle := s.RemovalObstacle(m)
-	if slices.Contains(c.NeededVoters(), name) {
+	voters := c.consensus.servers().voters()
+	isOneOfTooFew := !m.Discarded && slices.Contains(voters, name) && len(voters) <= min(minVoters, c.cfg.MaxVoters)
+	if isOneOfTooFew || slices.Contains(c.NeededVoters(), name) {
 		obstacle = "the quorum needs its vote"
 	}
 	if obstacle != "" {

@@ -219,7 +219,8 @@ func checkVolumesOfNode(s *State, node string) error {
 }
 
 // mergeRestoredPools follows a restore. A pool that this cluster does not have may be another cluster's, or was
-// deleted on purpose, so it starts suspended. So does one that stays only because it has machines.
+// deleted on purpose, so it starts suspended. So does one that stays only because it has machines,
+// and one whose settings the restore changes.
 func (tx *Tx) mergeRestoredPools(before *State) {
 	for _, restored := range collect(tx.NodePools.All()) {
 		edit(tx, &tx.State.NodePools, restored, func(p *NodePool) {
@@ -227,6 +228,9 @@ func (tx *Tx) mergeRestoredPools(before *State) {
 			if live, exists := before.NodePools.Get(p.Name); exists {
 				p.Status, p.Deleting, p.Suspended = live.Status, live.Deleting, live.Suspended
 				p.Status.UnneededSince = nil
+				if !p.HasSpecOf(live) {
+					p.suspend()
+				}
 			}
 		})
 	}

@@ -125,6 +125,10 @@ func (s *State) DataOn(node string) string {
 		}
 	}
 
+	if s.hasLastArtifactCopy(node) {
+		return "it has the last copy of an artifact"
+	}
+
 	store, hasStore := s.StoreOn(node)
 	if !hasStore {
 		return ""
@@ -148,6 +152,18 @@ func (s *State) DataOn(node string) string {
 		}
 	}
 	return ""
+}
+
+// hasLastArtifactCopy reports whether a node has an artifact that no other ready node has.
+func (s *State) hasLastArtifactCopy(node string) bool {
+	stays := func(other string) bool {
+		n, exists := s.Nodes.Get(other)
+		return other != node && exists && n.State == NodeStateReady
+	}
+	_, found := find(&s.Artifacts, func(a *Artifact) bool {
+		return slices.Contains(a.Nodes, node) && !slices.ContainsFunc(a.Nodes, stays)
+	})
+	return found
 }
 
 // workOn says which instance or run has not ended on a node, or "".
@@ -226,6 +242,8 @@ func (tx *Tx) noteMachineRemoved(c RemoveNode) error {
 		tx.dropPoolMember(c.Node)
 	case tx.Nodes.Has(c.Node) && !tx.IsCondemned(c.Node) && tx.DataOn(c.Node) == "":
 		tx.condemn(m, "its node was removed")
+	case m.State == PoolMachineDeleting && !m.Discarded && tx.Nodes.Has(c.Node) && tx.DataOn(c.Node) != "":
+		tx.moveMachine(m, PoolMachineJoined, "its node was removed while it held data")
 	}
 	return nil
 }
@@ -259,8 +277,28 @@ func (tx *Tx) setKeyRenewalOwed(since time.Time) {
 	}
 }
 
-// HasOpenInvitation reports whether a renewal of the cluster key would void an invitation that is still needed.
+// InvitationsLeft returns how many more invitations the cluster accepts.
+func (s *State) InvitationsLeft(now time.Time) int {
+	left := maxInvitations
+	for _, i := range s.Invitations.All() {
+		if !i.expired(now) {
+			left--
+		}
+	}
+	return left
+}
+
+// maxKeyRenewalDelay is how long invitations may put off the renewal that a pool's removal has made due.
+const maxKeyRenewalDelay = 24 * time.Hour
+
+// HasOpenInvitation reports whether an invitation that is still needed puts off the renewal of the cluster key,
+// which would void it.
 func (s *State) HasOpenInvitation(now time.Time) bool {
+	owed := s.KeyRenewalOwedSince()
+	if !owed.IsZero() && now.Sub(owed) > maxKeyRenewalDelay {
+		return false
+	}
+
 	_, found := find(&s.Invitations, func(i *Invitation) bool {
 		return i.ID != KeyFileInvitation && !i.expired(now) && (len(i.UsedBy) < i.Uses || i.Node != "")
 	})

@@ -68,8 +68,10 @@ func (c poolMembers) Invite(ctx context.Context, id string, ttl time.Duration) (
 	return invitation, nil
 }
 
-// Alive implements [nodepool.Members]. A node of which a new leader knows nothing yet is not suspected.
+// Alive implements [nodepool.Members]. A node of which a new leader knows nothing yet is not suspected,
+// unless it is down: nobody gossips about a dead process.
 func (c poolMembers) Alive(node string) bool {
 	alive, known := c.Cluster.Alive(node)
-	return alive || !known
+	n, exists := c.State().Nodes.Get(node)
+	return alive || (!known && exists && n.State != fsm.NodeStateDown)
 }

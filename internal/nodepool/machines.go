@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -33,6 +34,8 @@ type progress struct {
 	retryAt   time.Time
 	pause     time.Duration
 	unlisted  int // complete lists in a row that lacked it
+
+	suspendedAt time.Time // when its pool was last seen suspended
 }
 
 func (p *progress) delay(now time.Time) {
@@ -61,6 +64,7 @@ func (r *leader) advanceMachines(ctx context.Context) {
 			forgets = forgets || m.IsForgettable(now)
 			r.watchTombstone(ctx, m, pool)
 		case hasPool && pool.Suspended:
+			r.progressOf(m.ID).suspendedAt = now
 		case m.State == fsm.PoolMachineDeleting:
 			r.delete(ctx, s, m)
 		case !hasPool: // a pool goes after its machines
@@ -144,6 +148,9 @@ func (r *leader) create(ctx context.Context, s *fsm.State, m *fsm.PoolMachine, p
 
 func (r *leader) awaitDrain(ctx context.Context, s *fsm.State, m *fsm.PoolMachine, pool *fsm.NodePool) {
 	obstacle := s.DeletionObstacle(m, false)
+	if obstacle == "" && slices.Contains(r.Members.NeededVoters(), m.ID) {
+		obstacle = "the quorum needs its vote"
+	}
 	isLate := r.Cluster.Now().Sub(m.Since) > drainDeadline && r.hasLedFor(drainDeadline)
 
 	switch {
@@ -180,7 +187,7 @@ func (r *leader) judgeDown(ctx context.Context, s *fsm.State, m *fsm.PoolMachine
 	switch {
 	case gone:
 		r.advance(ctx, m, fsm.AdvancePoolMachine{To: fsm.PoolMachineDeleting, Gone: true, Reason: "its node is down, and the provider no longer lists it"})
-	case r.Cluster.Now().Sub(n.Since) >= patience && r.hasLedFor(patience):
+	case r.Cluster.Now().Sub(n.Since) >= patience && r.hasLedFor(patience) && r.Cluster.Now().Sub(r.progressOf(m.ID).suspendedAt) >= patience:
 		r.advance(ctx, m, fsm.AdvancePoolMachine{To: fsm.PoolMachineDeleting, Reason: fmt.Sprintf("its node was down for %s", patience)})
 	}
 }

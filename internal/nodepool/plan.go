@@ -142,8 +142,13 @@ func (r *leader) requests(ctx context.Context, s *fsm.State, pool *fsm.NodePool,
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
+	invitations := s.InvitationsLeft(r.Cluster.Now())
+	if invitations <= 0 {
+		return nil, errors.New("the cluster has too many invitations: revoke some with `paceline node uninvite`")
+	}
+
 	var requests []fsm.MachineRequest
-	free := max(0, fsm.MaxMachinesOnTheirWay-r.Cluster.State().MachinesOnTheirWay())
+	free := max(0, min(invitations, fsm.MaxMachinesOnTheirWay-r.Cluster.State().MachinesOnTheirWay()))
 	for _, zone := range zones[:min(len(zones), free)] {
 		id := s.MachineIDPrefix(pool.Name) + strings.ToLower(rand.Text()[:fsm.MachineIDSuffix])
 		if s.IsNameInUse(id) {

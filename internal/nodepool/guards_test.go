@@ -1,0 +1,135 @@
+package nodepool_test
+
+import (
+	"crypto/ed25519"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding"
+)
+
+var (
+	workers = fsm.NodePool{Name: "workers", Provider: fsm.PoolProviderCommand, Max: maxMachines, Resources: size}
+	digest  = "sha256:" + strings.Repeat("a", 64)
+)
+
+// pair is a cluster with the node "home", and the machines a and b of a pool.
+type pair struct {
+	*cloud
+	a, b string
+}
+
+func newPair(t *testing.T) *pair {
+	p := &pair{cloud: &cloud{Cluster: fsmtest.New()}}
+	p.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: clusterKey.Public().(ed25519.PublicKey)})
+	p.Must(fsm.PutNodePool{Pool: workers}, fsm.RegisterNode{Node: fsm.Node{Name: "home", Incarnation: 1}})
+
+	prefix := p.State().MachineIDPrefix(workers.Name)
+	p.a, p.b = prefix+"aaaaaa", prefix+"bbbbbb"
+	for _, id := range []string{p.a, p.b} {
+		invitation, _ := p.Invite(t.Context(), id, time.Hour)
+		p.resize(fsm.ResizeNodePool{Add: []fsm.MachineRequest{{Invitation: invitation.Command}}})
+		p.Must(fsm.RegisterNode{Node: fsm.Node{Name: id, Incarnation: 1, Resources: size}})
+	}
+	return p
+}
+
+func (p *pair) pool() *fsm.NodePool {
+	pool, _ := p.State().NodePools.Get(workers.Name)
+	return pool
+}
+
+func (p *pair) first() *fsm.PoolMachine {
+	m, _ := p.State().PoolMachines.Get(p.a)
+	return m
+}
+
+func (p *pair) resize(c fsm.ResizeNodePool) {
+	c.Pool, c.Term, c.Revision = workers.Name, fsmtest.Term, p.pool().Revision
+	p.Must(c)
+}
+
+func (p *pair) drain() { p.resize(fsm.ResizeNodePool{Drain: []string{p.a}}) }
+
+func (p *pair) down(node string) {
+	p.Must(fsm.NodeDown{Node: node, Incarnation: 1, Term: fsmtest.Term})
+}
+
+func (p *pair) artifactOn(nodes ...string) {
+	p.Must(fsm.PutArtifact{Artifact: fsm.Artifact{Digest: digest, Size: 1, Nodes: nodes}, Sent: true})
+}
+
+func (p *pair) keysOnFirst() {
+	p.Must(fsm.AttachStore{Node: p.a, Incarnation: 1, Store: "store", Process: 1})
+	p.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16, Replicas: 1}})
+	orders, _ := p.State().Keyspaces.Get("orders")
+	plans, _ := sharding.PlanReplicas(p.State(), orders, p.Now())
+	p.Must(fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: "orders", Plans: plans})
+}
+
+func (p *pair) condemnFirst(t *testing.T) error {
+	_, err := p.Propose(t.Context(), fsm.AdvancePoolMachine{ID: p.a, Term: fsmtest.Term, From: p.first().State, To: fsm.PoolMachineDeleting})
+	return err
+}
+
+func TestAMachineThatIsNeededStays(t *testing.T) {
+	for name, tt := range map[string]struct {
+		prepare func(*pair)
+		refusal string
+	}{
+		"drained":                    {(*pair).drain, ""},
+		"down":                       {func(p *pair) { p.down(p.a) }, ""},
+		"several are down":           {func(p *pair) { p.down(p.a); p.down(p.b) }, "several nodes"},
+		"drained, with replicas":     {func(p *pair) { p.keysOnFirst(); p.drain() }, "replicas of keyspace orders"},
+		"down, with replicas":        {func(p *pair) { p.keysOnFirst(); p.down(p.a) }, "replicas of keyspace orders"},
+		"an artifact has other copy": {func(p *pair) { p.artifactOn(p.a, "home"); p.drain() }, ""},
+		"the other copy leaves too": {func(p *pair) {
+			p.artifactOn(p.a, p.b)
+			p.resize(fsm.ResizeNodePool{Drain: []string{p.a, p.b}})
+		}, "last copy"},
+	} {
+		p := newPair(t)
+		tt.prepare(p)
+
+		err := p.condemnFirst(t)
+		if (err == nil) != (tt.refusal == "") || (err != nil && !strings.Contains(err.Error(), tt.refusal)) {
+			t.Errorf("%s: got %v, want %q", name, err, tt.refusal)
+		}
+	}
+}
+
+func TestAForcedRemovalKeepsADiskWithData(t *testing.T) {
+	p := newPair(t)
+	p.drain()
+	if err := p.condemnFirst(t); err != nil {
+		t.Fatal(err)
+	}
+
+	p.artifactOn(p.a)
+	p.Must(fsm.RemoveNode{Node: p.a})
+	if p.State().IsCondemned(p.a) || p.condemnFirst(t) == nil {
+		t.Errorf("the machine is deleted without a discard: %+v", p.first())
+	}
+}
+
+func TestARestoreSuspendsThePoolThatItChanges(t *testing.T) {
+	for _, laterMax := range []int{maxMachines, maxMachines + 1} {
+		p := newPair(t)
+		restore := slices.Collect(p.State().RestoreCommands())
+
+		later := workers
+		later.Max = laterMax
+		p.Must(fsm.PutNodePool{Pool: later})
+		for _, cmd := range restore {
+			p.Must(cmd)
+		}
+
+		if p.pool().Suspended != (laterMax != maxMachines) || len(p.State().MachinesOf(workers.Name)) != 2 {
+			t.Errorf("max was %d: %+v", laterMax, p.pool())
+		}
+	}
+}
