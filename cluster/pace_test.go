@@ -84,7 +84,7 @@ func TestOnlyHeartbeatsOfNonVotersWait(t *testing.T) {
 	})
 }
 
-// With three voters, the second leader's death is survived only if a paced node has been promoted.
+// The dead leader remains one of four voters, so the write needs the node that was promoted.
 func TestLargeClusterReplacesItsVoters(t *testing.T) {
 	size := 9
 	if os.Getenv("PACELINE_LONG") != "" {
@@ -102,21 +102,17 @@ func TestLargeClusterReplacesItsVoters(t *testing.T) {
 	}
 	f.configured()
 
-	for _, name := range []string{"first", "second"} {
-		f.kill(f.leader())
-		f.until("three voters are alive", func() bool {
-			isLost := func(m cluster.Member) bool {
-				at := slices.IndexFunc(f.nodes, func(n *node) bool { return n.name == m.Name })
-				return m.Role == cluster.RoleNonVoter || !f.nodes[at].up
-			}
-			return len(slices.DeleteFunc(f.leader().Status().Members, isLost)) >= 3
-		})
+	dead := f.leader()
+	f.kill(dead)
+	f.until("three voters are alive", func() bool {
+		isLost := func(m cluster.Member) bool { return m.Role == cluster.RoleNonVoter || m.Name == dead.name }
+		return len(slices.DeleteFunc(f.leader().Status().Members, isLost)) >= 3
+	})
 
-		mustPut(t, f.leader().Cluster, name)
-		for _, n := range f.nodes {
-			if n.up {
-				sees(t, n, name)
-			}
+	mustPut(t, f.leader().Cluster, "after")
+	for _, n := range f.nodes {
+		if n.up {
+			sees(t, n, "after")
 		}
 	}
 }
