@@ -88,7 +88,7 @@ fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 nightly: ## Run the extended test suite (takes hours)
 	PACELINE_E2E_FULL=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./e2e
 	CGO_ENABLED=1 PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 1h ./cluster ./internal/cli ./internal/audit
-	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 1h ./internal/volumecopy ./internal/volumemove ./scaling/driver/docker
+	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -timeout 1h ./internal/volumecopy ./internal/volumemove ./internal/poolplan ./scaling/driver/docker
 	PACELINE_E2E_FULL=1 $(MAKE) --no-print-directory test-apps APPS=shop
 	cd e2e/redis && PACELINE_E2E_FULL=1 $(GO) test -count=1 -timeout 1h ./...
 	PACELINE_RULES=1 PACELINE_WALKS=1000000 $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h ./sharding/replica ./sharding/multi

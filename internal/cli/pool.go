@@ -143,7 +143,7 @@ func poolDelete(a *app) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 The pool exists until its last machine is gone. A node stays while it has a volume, a protected instance,
-or a shard that no other node can take; "paceline pool why" names these.`
+or an instance or a shard that no other node can take; "paceline pool why" names these. A deletion cannot be canceled.`
 	w.add(cmd)
 	wait = waitFlag(cmd, "its last machine is deleted")
 	cmd.Flags().Lookup("wait").NoOptDefVal = poolWait
