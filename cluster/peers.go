@@ -239,7 +239,8 @@ func (p *peers) Answers(node string) bool {
 	if !p.raft.status().started {
 		return false
 	}
-	_, err := p.ask(p.ctx, p.cfg.Timing.PeerTimeout/4, node)
+	// Not ask: the node may be this one, whose clock would then count twice.
+	_, err := p.call(p.ctx, p.cfg.Timing.PeerTimeout/4, node, methodStatus, nil)
 	return err == nil
 }
 
