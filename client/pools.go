@@ -72,6 +72,12 @@ func (c *Client) DeletePool(ctx context.Context, name string, opts ...Option) er
 	return c.act(ctx, http.MethodDelete, path("pools", name), nil, opts)
 }
 
+// UndeletePool cancels the deletion of a pool that still exists, and undrains its nodes. Machines that are
+// already being deleted still go.
+func (c *Client) UndeletePool(ctx context.Context, name string, opts ...Option) error {
+	return c.act(ctx, http.MethodPost, path("pools", name, "undelete"), nil, opts)
+}
+
 // DiscardPoolMachine gives up a machine whose node is down. The machine is deleted with all data on it.
 func (c *Client) DiscardPoolMachine(ctx context.Context, pool, id string, opts ...Option) error {
 	return c.act(ctx, http.MethodPost, path("pools", pool, "machines", id, "discard"), nil, opts)

@@ -134,6 +134,7 @@ var commands = []commandEntry{
 
 	entry[PutNodePool]().audited(always),
 	entry[DeleteNodePool]().audited(always),
+	entry[UndeleteNodePool]().audited(always),
 	entry[DiscardPoolMachine]().audited(always),
 	entry[ResizeNodePool]().audited(always),
 	entry[RecordNodePoolStatus](),

@@ -50,6 +50,8 @@ type NodePoolStatus struct {
 	Decisions []NodePoolDecision `json:"decisions,omitempty"`
 	// Waiting says why the pool does not grow or shrink although it should.
 	Waiting []string `json:"waiting,omitempty"`
+	// AtMax says what waits because the pool has its max of machines; omitted if nothing does.
+	AtMax string `json:"atMax,omitempty"`
 	// UnneededSince has, for each node whose work fits elsewhere, the time since which it has.
 	UnneededSince map[string]time.Time `json:"unneededSince,omitempty"`
 	// Backoffs has the zones in which machines have failed; the key is empty for a pool without zones.
@@ -64,6 +66,9 @@ type NodePoolStatus struct {
 	Unknown map[string]time.Time `json:"unknown,omitempty"`
 	// NodeSeconds is how long the pool's deleted machines existed, in all.
 	NodeSeconds int64 `json:"nodeSeconds,omitempty"`
+	// SettingsRevision is the pool's revision when anything but its status last changed. A conditional write accepts
+	// that revision and every later one.
+	SettingsRevision uint64 `json:"settingsRevision,omitempty"`
 }
 
 // NodePoolDecision is one change of a pool's size.
@@ -103,6 +108,16 @@ var nodePoolTable = tableSpec[NodePool]{
 }
 
 func (p *NodePool) revision() *uint64 { return &p.Revision }
+
+// revisionFor returns the revision to compare with that of a conditional write: the same one, if only the status has
+// changed since.
+func (p *NodePool) revisionFor(want *uint64) uint64 {
+	since := p.Status.SettingsRevision
+	if want != nil && since != 0 && since <= *want && *want <= p.Revision {
+		return *want
+	}
+	return p.Revision
+}
 
 // RateOrDefault returns the most machines that are requested in a minute.
 func (p *NodePool) RateOrDefault() int {

@@ -42,7 +42,7 @@ func (p *NodePool) Validate() error {
 	f.check(p.Resources.CPU != 0, "resources.cpu", "is required")
 	f.check(p.Resources.MemoryMiB != 0, "resources.memoryMiB", "is required")
 	f.resources("spare", p.Spare)
-	f.labels("labels", p.Labels)
+	f.poolLabels(p.Labels)
 
 	f.check(len(p.Zones) <= maxZones, "zones", "has more than %d entries", maxZones)
 	for k, zone := range p.Zones[:min(len(p.Zones), maxZones)] {
@@ -65,6 +65,14 @@ func (f *fieldErrors) poolParams(params map[string]string) {
 
 		value := params[key]
 		f.check(len(value) <= maxArg && !strings.ContainsRune(value, 0), "params."+key, "must have at most %d bytes, and no NUL", maxArg)
+	}
+}
+
+// poolLabels accepts only what an agent's --label can express.
+func (f *fieldErrors) poolLabels(labels map[string]string) {
+	f.labels("labels", labels)
+	for _, key := range sortedKeys(labels) {
+		f.check(!strings.Contains(key, "="), "labels", "has the key %q; a key must not contain =", short(key))
 	}
 }
 
@@ -124,17 +132,20 @@ func (c PutNodePool) Apply(tx *Tx) (any, error) {
 	if !exists {
 		old = &NodePool{CreatedAt: tx.Meta.Time}
 	}
-	if err := tx.checkRevision(nounNodePool, next.Name, c.IfRevision, old.Revision); err != nil {
+	if err := tx.checkRevision(nounNodePool, next.Name, c.IfRevision, old.revisionFor(c.IfRevision)); err != nil {
 		return nil, err
 	}
-	if !exists && tx.NodePools.Len() >= maxNodePools {
-		return nil, Errorf(Exhausted, "cluster", "", "has %d pools, the most that are allowed", maxNodePools).WithHint("see: paceline pool list")
+	if !exists {
+		if err := tx.checkMayAddPool(next.Name); err != nil {
+			return nil, err
+		}
 	}
 
 	toggled := next
 	toggled.Suspended = !next.Suspended
 	if old.Deleting && !toggled.HasSpecOf(old) {
-		return nil, Errorf(Conflict, nounNodePool, next.Name, "is being deleted").WithHint("wait until its machines are gone: paceline pool why %s", next.Name)
+		return nil, Errorf(Conflict, nounNodePool, next.Name, "is being deleted").
+			WithHint("wait until its machines are gone, or cancel the deletion: paceline pool undelete %s", next.Name)
 	}
 	if next.HasSpecOf(old) {
 		return old, nil
@@ -144,7 +155,26 @@ func (c PutNodePool) Apply(tx *Tx) (any, error) {
 	next.Status = NodePoolStatus{Decisions: old.Status.Decisions, JoinTime: old.Status.JoinTime, NodeSeconds: old.Status.NodeSeconds}
 	next.Deleting, next.CreatedAt = old.Deleting, old.CreatedAt
 	tx.created = !exists
-	return put(tx, &tx.State.NodePools, &next), nil
+	return tx.editPoolSettings(old, func(p *NodePool) { *p = next }), nil
+}
+
+func (s *State) checkMayAddPool(name string) error {
+	if _, isSecured := s.NewestKey(); !isSecured {
+		return Errorf(Conflict, nounNodePool, name, "cannot be created: the cluster is not secured, so it cannot invite machines").
+			WithHint("docs/security.md says how to secure the cluster")
+	}
+	if s.NodePools.Len() >= maxNodePools {
+		return Errorf(Exhausted, "cluster", "", "has %d pools, the most that are allowed", maxNodePools).WithHint("see: paceline pool list")
+	}
+	return nil
+}
+
+// editPoolSettings stores a change that conditional writes must not overwrite unseen.
+func (tx *Tx) editPoolSettings(p *NodePool, change func(*NodePool)) *NodePool {
+	return edit(tx, &tx.State.NodePools, p, func(p *NodePool) {
+		change(p)
+		p.Status.SettingsRevision = tx.State.revision + 1 // the one that this write takes
+	})
 }
 
 // DeleteNodePool deletes a pool. One that has machines is marked, and goes with the last of them.
@@ -165,7 +195,7 @@ func (c DeleteNodePool) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := tx.checkRevision(nounNodePool, c.Pool, c.IfRevision, p.Revision); err != nil {
+	if err := tx.checkRevision(nounNodePool, c.Pool, c.IfRevision, p.revisionFor(c.IfRevision)); err != nil {
 		return nil, err
 	}
 
@@ -173,9 +203,42 @@ func (c DeleteNodePool) Apply(tx *Tx) (any, error) {
 	case tx.countMachines(p.Name, (*PoolMachine).mayExist) == 0:
 		del(tx, &tx.State.NodePools, p.Name)
 	case !p.Deleting:
-		p = edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Deleting = true })
+		p = tx.editPoolSettings(p, func(p *NodePool) { p.Deleting = true })
 	}
 	return p, nil
+}
+
+// UndeleteNodePool cancels the deletion of a pool, and ends the drains that the pool has begun. Machines that are
+// already being deleted still go.
+type UndeleteNodePool struct {
+	Pool string `json:"pool"`
+}
+
+// Name implements [Command].
+func (UndeleteNodePool) Name() string { return "UndeleteNodePool" }
+
+// Apply implements [Command]; its value is the [*NodePool].
+func (c UndeleteNodePool) Apply(tx *Tx) (any, error) {
+	if err := tx.checkMayWritePools(nounNodePool, c.Pool); err != nil {
+		return nil, err
+	}
+	p, err := tx.NodePools.Lookup(c.Pool)
+	if err != nil {
+		return nil, err
+	}
+	if !p.Deleting {
+		return p, nil
+	}
+
+	for _, m := range tx.MachinesOf(p.Name) {
+		if m.State == PoolMachineDraining {
+			tx.keepMachine(m)
+		}
+	}
+	return tx.editPoolSettings(p, func(p *NodePool) {
+		p.Deleting = false
+		p.Status.Waiting, p.Status.UnneededSince = nil, nil
+	}), nil
 }
 
 // DiscardPoolMachine gives up a machine whose node is down or was removed, with the replicas on its disk.
@@ -223,7 +286,7 @@ func checkVolumesOfNode(s *State, node string) error {
 // and one whose settings the restore changes.
 func (tx *Tx) mergeRestoredPools(before *State) {
 	for _, restored := range collect(tx.NodePools.All()) {
-		edit(tx, &tx.State.NodePools, restored, func(p *NodePool) {
+		tx.editPoolSettings(restored, func(p *NodePool) {
 			p.Status, p.Deleting, p.Suspended = NodePoolStatus{}, false, true
 			if live, exists := before.NodePools.Get(p.Name); exists {
 				p.Status, p.Deleting, p.Suspended = live.Status, live.Deleting, live.Suspended
@@ -237,7 +300,7 @@ func (tx *Tx) mergeRestoredPools(before *State) {
 
 	for name, live := range before.NodePools.All() {
 		if !tx.NodePools.Has(name) && tx.countMachines(name, (*PoolMachine).mayExist) > 0 {
-			edit(tx, &tx.State.NodePools, live, (*NodePool).suspend)
+			tx.editPoolSettings(live, (*NodePool).suspend)
 		}
 	}
 }
@@ -245,7 +308,7 @@ func (tx *Tx) mergeRestoredPools(before *State) {
 // suspendPools follows the recovery of a cluster. It may be a copy of one that still runs, and its log may lack machines.
 func (tx *Tx) suspendPools() {
 	for _, p := range collect(tx.NodePools.All()) {
-		edit(tx, &tx.State.NodePools, p, (*NodePool).suspend)
+		tx.editPoolSettings(p, (*NodePool).suspend)
 	}
 }
 

@@ -26,6 +26,6 @@ func withGoldenNodePools(t *testing.T, log []fsm.LogEntry) []fsm.LogEntry {
 	add(fsm.RecordNodePoolStatus{Pool: pool.Name, Term: 1, Revision: revision, Unknown: map[string]time.Time{id: start.Add(-time.Hour)}},
 		fsm.DeleteUnknownMachine{Pool: pool.Name, ID: id, Term: 1},
 		fsm.AdvancePoolMachine{ID: id, Term: 1, From: fsm.PoolMachineDeleting, To: fsm.PoolMachineDeleting, Error: "timeout"},
-		fsm.DiscardPoolMachine{ID: id}, fsm.ForgetPoolMachines{Term: 1}, fsm.DeleteNodePool{Pool: pool.Name})
+		fsm.DiscardPoolMachine{ID: id}, fsm.ForgetPoolMachines{Term: 1}, fsm.DeleteNodePool{Pool: pool.Name}, fsm.UndeleteNodePool{Pool: pool.Name})
 	return log
 }

@@ -149,7 +149,7 @@ func (tx *Tx) drainMachine(p *NodePool, id string) error {
 		return Errorf(Conflict, nounNodePool, p.Name, "keeps at least %d nodes", p.Min)
 	}
 
-	tx.setDrain(n, DrainNode{Drain: true, Reason: "pool " + p.Name + " is removing it"})
+	tx.setDrain(n, poolDrain(p.Name))
 	tx.moveMachine(m, PoolMachineDraining, "the pool no longer needs it")
 	return nil
 }
@@ -160,11 +160,22 @@ func (tx *Tx) undrainMachine(p *NodePool, id string) error {
 		return err
 	}
 
-	if n, exists := tx.Nodes.Get(id); exists {
+	tx.keepMachine(m)
+	return nil
+}
+
+// keepMachine ends the removal of a draining machine. A drain that a user has begun goes on.
+func (tx *Tx) keepMachine(m *PoolMachine) {
+	n, exists := tx.Nodes.Get(m.ID)
+	if exists && n.Drain != nil && n.Drain.Reason == poolDrain(m.Pool).Reason {
 		tx.setDrain(n, DrainNode{})
 	}
 	tx.moveMachine(m, PoolMachineJoined, "")
-	return nil
+}
+
+// poolDrain is the drain of a node that its pool removes.
+func poolDrain(pool string) DrainNode {
+	return DrainNode{Drain: true, Reason: "pool " + pool + " is removing it"}
 }
 
 // RecordNodePoolStatus stores what the leader has found out about a pool.
@@ -174,6 +185,7 @@ type RecordNodePoolStatus struct {
 	Revision uint64 `json:"revision"`
 	// The other fields become those of [NodePoolStatus].
 	Waiting       []string             `json:"waiting,omitempty"`
+	AtMax         string               `json:"atMax,omitempty"`
 	UnneededSince map[string]time.Time `json:"unneededSince,omitempty"`
 	ProviderError string               `json:"providerError,omitempty"`
 	Unknown       map[string]time.Time `json:"unknown,omitempty"`
@@ -185,6 +197,7 @@ func (RecordNodePoolStatus) Name() string { return "RecordNodePoolStatus" }
 // Status returns a status with the command's fields, within their limits.
 func (c RecordNodePoolStatus) Status(old NodePoolStatus) NodePoolStatus {
 	old.Waiting, old.ProviderError = clipReasons(c.Waiting), clipText(c.ProviderError, maxProviderError)
+	old.AtMax = clipText(c.AtMax, maxReason)
 	old.UnneededSince, old.Unknown = c.UnneededSince, c.Unknown
 	return old
 }

@@ -131,14 +131,12 @@ func (i *PlanItem) explainDeletion(s *State, row any) {
 // explainWrite says what follows from a row that was written; old is nil for a new one.
 func (i *PlanItem) explainWrite(old, row any) {
 	switch old := old.(type) {
+	case nil:
+		if p, isPool := row.(*NodePool); isPool {
+			i.explainNewPool(p)
+		}
 	case *NodePool:
-		p := row.(*NodePool)
-		if p.Max < old.Max {
-			i.say("drains and deletes its machines beyond %d", p.Max)
-		}
-		if old.Suspended && !p.Suspended {
-			i.say("resumes the pool, which then creates and deletes machines")
-		}
+		i.explainPoolChange(old, row.(*NodePool))
 	case *Keyspace:
 		if k := row.(*Keyspace); k.Replicas < old.Replicas {
 			i.say("drops %d of the %d copies of its data", old.Replicas-k.Replicas, old.Replicas)

@@ -111,7 +111,7 @@ func (tx *Tx) moveMachine(m *PoolMachine, to PoolMachineState, reason string) *P
 func (tx *Tx) condemn(m *PoolMachine, reason string) *PoolMachine {
 	tx.dropInvitations(func(i *Invitation) bool { return i.Node == m.ID })
 	if n, exists := tx.Nodes.Get(m.ID); exists {
-		tx.setDrain(n, DrainNode{Drain: true, Reason: "pool " + m.Pool + " is removing it"})
+		tx.setDrain(n, poolDrain(m.Pool))
 	}
 	return tx.moveMachine(m, PoolMachineDeleting, reason)
 }

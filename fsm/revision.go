@@ -35,6 +35,15 @@ func RevisionOf(row any) uint64 {
 	return 0
 }
 
+// RevisionFor returns the revision of a row to compare with that of a conditional write. It differs from
+// [RevisionOf] only for a pool, whose status changes by itself.
+func RevisionFor(row any, want *uint64) uint64 {
+	if p, isPool := row.(*NodePool); isPool {
+		return p.revisionFor(want)
+	}
+	return RevisionOf(row)
+}
+
 // AtRevision returns a copy of a row that carries another revision.
 func AtRevision[T any](row *T, revision uint64) *T {
 	c := *row

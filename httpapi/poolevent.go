@@ -21,6 +21,8 @@ func poolEvent(c fsm.Change, p *fsm.NodePool) (client.Event, bool) {
 		e.Type, what = "pool.created", "was created"
 	case p.Deleting && !old.Deleting:
 		e.Type, what = "pool.deleted", "is being deleted"
+	case old.Deleting && !p.Deleting:
+		e.Type, what = "pool.undeleted", "is no longer being deleted"
 	case p.Suspended && !old.Suspended:
 		e.Type, what = "pool.suspended", "was suspended"
 	case old.Suspended && !p.Suspended:

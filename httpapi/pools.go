@@ -23,6 +23,8 @@ func poolRoutes() []*route {
 			access: Admin, write: true, conditional: true, body: fsm.NodePool{}, media: mergePatch, answer: fsm.NodePool{}, handle: poolResource.patch},
 		{id: "delete-pool", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a node pool; it exists until its nodes are drained and their machines deleted",
 			access: Admin, write: true, conditional: true, status: http.StatusNoContent, handle: deletePool},
+		{id: "undelete-pool", method: http.MethodPost, path: one + "/undelete", tag: tag, summary: "Cancel the deletion of a node pool, and undrain its nodes",
+			access: Admin, write: true, status: http.StatusNoContent, handle: undeletePool},
 		{id: "discard-pool-machine", method: http.MethodPost, path: one + "/machines/{machine}/discard", tag: tag, summary: "Delete a machine whose node is down, with all data on it",
 			access: Admin, write: true, status: http.StatusNoContent, handle: discardPoolMachine},
 	}
@@ -81,6 +83,10 @@ func deletePool(c *call) error {
 		return err
 	}
 	return c.remove(fsm.DeleteNodePool{Pool: c.param("pool"), IfRevision: revision})
+}
+
+func undeletePool(c *call) error {
+	return c.remove(fsm.UndeleteNodePool{Pool: c.param("pool")})
 }
 
 // discardPoolMachine checks the machine's pool before the write: that never changes.

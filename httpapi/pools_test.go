@@ -63,6 +63,7 @@ func TestPoolEvents(t *testing.T) {
 		want[any](t, a.do("PATCH", "/v1/pools/workers", patch, asAdmin), 200)
 	}
 	want[any](t, a.do("DELETE", "/v1/pools/workers", "", asAdmin), 204)
+	want[any](t, a.do("POST", "/v1/pools/workers/undelete", "", asAdmin), 204)
 
 	var types []string
 	for _, set := range a.cluster.Changes() {
@@ -76,7 +77,7 @@ func TestPoolEvents(t *testing.T) {
 		}
 	}
 
-	const all = "[pool.created machine.requested machine.requested pool.scaled machine.deleting pool.suspended pool.resumed pool.updated pool.deleted]"
+	const all = "[pool.created machine.requested machine.requested pool.scaled machine.deleting pool.suspended pool.resumed pool.updated pool.deleted pool.undeleted]"
 	if got := fmt.Sprint(types); got != all {
 		t.Errorf("got %s", got)
 	}
@@ -123,6 +124,30 @@ func TestWritesOfPools(t *testing.T) {
 	want[any](t, a.do("POST", "/v1/pools/workers/machines/"+ids[1]+"/discard", "", asAdmin), 204)
 	if m, _ := a.cluster.State().PoolMachines.Get(ids[1]); m.State != fsm.PoolMachineDeleting {
 		t.Errorf("the discarded machine is %s", m.State)
+	}
+}
+
+func TestOnlyAChangeOfSettingsOutdatesAPoolsRevision(t *testing.T) {
+	for _, write := range []struct {
+		method, body string
+		status       int
+	}{{"PUT", poolFields, 200}, {"PATCH", `{"min":1}`, 200}, {"DELETE", "", 204}} {
+		a, _ := newPooled(t)
+		ifUnchanged := func() string {
+			return "If-Match: " + a.do("GET", "/v1/pools/workers", "", asAdmin).Header().Get("Etag")
+		}
+
+		outdated := ifUnchanged()
+		want[any](t, a.do("PATCH", "/v1/pools/workers", `{"max":6}`, asAdmin), 200)
+		current := ifUnchanged()
+		a.cluster.RequestMachines("workers", 1)
+		a.cluster.RecordPoolStatus(fsm.RecordNodePoolStatus{Pool: "workers"})
+
+		for _, refused := range []string{outdated, `If-Match: "999999"`} {
+			problem(t, a.do(write.method, "/v1/pools/workers", write.body, asAdmin, refused), 412, fsm.StaleRevision)
+		}
+		want[any](t, a.do(write.method, "/v1/pools/workers", write.body, asAdmin, current), write.status)
+		problem(t, a.do(write.method, "/v1/pools/workers", write.body, asAdmin, current), 412, fsm.StaleRevision)
 	}
 }
 

@@ -44,7 +44,7 @@ with that flag. Only admins can change pools.`
 	list := listAll(a, "list", "List node pools", "paceline pool list", poolView, (*client.Client).ListPools)
 
 	return noun("pool", "Manage node pools, which add and remove machines",
-		create, update, watchable(list), poolGet(a), poolShow(a), poolWhy(a), poolSuspend(a), poolResume(a), poolDelete(a), poolDiscard(a))
+		create, update, watchable(list), poolGet(a), poolShow(a), poolWhy(a), poolSuspend(a), poolResume(a), poolDelete(a), poolUndelete(a), poolDiscard(a))
 }
 
 func poolFields(cmd *cobra.Command) *fields {
@@ -143,7 +143,8 @@ func poolDelete(a *app) *cobra.Command {
 	cmd.Long = cmd.Short + `.
 
 The pool exists until its last machine is gone. A node stays while it has a volume, a protected instance,
-or an instance or a shard that no other node can take; "paceline pool why" names these. A deletion cannot be canceled.`
+or an instance or a shard that no other node can take; "paceline pool why" names these.
+Until then, "paceline pool undelete" cancels the deletion.`
 	w.add(cmd)
 	wait = waitFlag(cmd, "its last machine is deleted")
 	cmd.Flags().Lookup("wait").NoOptDefVal = poolWait
@@ -163,9 +164,24 @@ func (a *app) awaitPoolDeleted(ctx context.Context, c *client.Client, name strin
 	case client.CodeOf(err) == fsm.NotFound:
 		return a.said("pool %s deleted", name)
 	case span == 0:
-		return a.said("pool %s is being deleted; see: paceline pool show %s", name, name)
+		return a.said("pool %s is being deleted; see: paceline pool why %s", name, name)
 	}
 	return err
+}
+
+func poolUndelete(a *app) *cobra.Command {
+	cmd := a.verb("undelete NAME", "Cancel the deletion of a node pool, and undrain its nodes", "paceline pool undelete workers", exactly(1),
+		func(ctx context.Context, c *client.Client, args []string) error {
+			if err := c.UndeletePool(ctx, args[0]); err != nil {
+				return err
+			}
+			return a.said("pool %s is kept", args[0])
+		})
+	cmd.Long = cmd.Short + `.
+
+Machines that are already being deleted still go; the pool replaces them if it needs them.
+A pool whose last machine is gone no longer exists: create it again.`
+	return a.live(cmd, poolNames)
 }
 
 func poolDiscard(a *app) *cobra.Command {

@@ -139,13 +139,16 @@ func poolObstacles(p *client.Pool) []string {
 	if p.Suspended {
 		add("suspended", "the pool is suspended")
 	}
-	if status.Mismatch != "" {
-		add(status.Mismatch, status.Mismatch)
-	}
 	if status.ProviderError != "" {
 		obstacles = append(obstacles, "the provider cannot be used: "+status.ProviderError)
 	}
+	if p.Deleting { // the rest only keeps it from growing
+		return obstacles
+	}
 
+	if status.Mismatch != "" {
+		add(status.Mismatch, status.Mismatch)
+	}
 	for _, zone := range slices.Sorted(maps.Keys(status.Backoffs)) {
 		b := status.Backoffs[zone]
 		text := amount(b.Failures, "machine") + " failed in a row"
@@ -230,6 +233,10 @@ func (a *app) describePool(w io.Writer, p *client.Pool) error {
 
 // explainPool begins with the decision that is being carried out, or else with the pool's size.
 func (a *app) explainPool(w io.Writer, p *client.Pool) error {
+	if p.Deleting {
+		return a.explainPoolDeletion(w, p)
+	}
+
 	var text strings.Builder
 	earlier := p.Status.Decisions
 
@@ -249,9 +256,6 @@ func (a *app) explainPool(w io.Writer, p *client.Pool) error {
 		_, _ = printf(&text, "%s has %s (min %d, max %d)\n", p.Name, poolSize(p.Counts), p.Min, p.Max)
 	}
 
-	if p.Deleting {
-		text.WriteString("  the pool is being deleted\n")
-	}
 	for _, obstacle := range poolObstacles(p) {
 		_, _ = printf(&text, "  %s\n", obstacle)
 	}
@@ -265,6 +269,23 @@ func (a *app) explainPool(w io.Writer, p *client.Pool) error {
 
 	_, _ = fmt.Fprintln(w)
 	return showTable(a, w, poolDecisionView(a), earlier)
+}
+
+// explainPoolDeletion says which machines a deleted pool still has, and what keeps them.
+func (a *app) explainPoolDeletion(w io.Writer, p *client.Pool) error {
+	var text strings.Builder
+	left := slices.DeleteFunc(slices.Clone(p.Machines), func(m fsm.PoolMachine) bool { return m.State == fsm.PoolMachineDeleted })
+
+	_, _ = printf(&text, "%s is being deleted, and has %s left\n", p.Name, amount(len(left), "machine"))
+	for _, obstacle := range poolObstacles(p) {
+		_, _ = printf(&text, "  %s\n", obstacle)
+	}
+	_, _ = printf(&text, "  to cancel the deletion: paceline pool undelete %s\n\n", p.Name)
+
+	if _, err := io.WriteString(w, text.String()); err != nil {
+		return err
+	}
+	return showTable(a, w, machineView(a), left)
 }
 
 func isUnderWay(d *fsm.NodePoolDecision, n client.PoolCounts) bool {

@@ -4,14 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// atMaxText is what the planner says of work that waits because a pool is at its max.
-const atMaxText = "at its max"
 
 // showPool refers to the details. Viewers get findings too, so those never quote the provider.
 func showPool(name string) string { return "paceline pool show " + name }
@@ -121,9 +117,8 @@ func poolBackingOff(d *diagnosis) {
 
 func poolAtMax(d *diagnosis) {
 	for name, p := range d.State.NodePools.All() {
-		k := slices.IndexFunc(p.Status.Waiting, func(text string) bool { return strings.Contains(text, atMaxText) })
-		if k >= 0 && !p.Deleting && !p.Suspended {
-			d.report(name, time.Time{}, fmt.Sprintf("raise the limit: paceline pool update %s --max %d", name, p.Max+1), "pool %s cannot grow: %s", name, p.Status.Waiting[k])
+		if p.Status.AtMax != "" && !p.Deleting && !p.Suspended {
+			d.report(name, time.Time{}, fmt.Sprintf("raise the limit: paceline pool update %s --max %d", name, p.Max+1), "pool %s cannot grow: %s", name, p.Status.AtMax)
 		}
 	}
 }

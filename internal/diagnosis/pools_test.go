@@ -35,8 +35,8 @@ func TestFindingsOfPools(t *testing.T) {
 		{fsm.NodePoolStatus{Mismatch: "w1 has 2 cores"}, []string{"pool_node_mismatch workers"}},
 		{fsm.NodePoolStatus{Backoffs: backoff(now.Add(-time.Minute))}, []string{"pool_backing_off workers"}},
 		{fsm.NodePoolStatus{Backoffs: backoff(now.Add(-time.Hour))}, nil},
-		{fsm.NodePoolStatus{Waiting: []string{"the pool is at its max of 2 nodes"}}, []string{"pool_at_max workers"}},
-		{fsm.NodePoolStatus{Waiting: []string{"w1 stays: it is the leader"}}, nil},
+		{fsm.NodePoolStatus{AtMax: "web lacks a node"}, []string{"pool_at_max workers"}},
+		{fsm.NodePoolStatus{Waiting: []string{"w1 stays: a keyspace is at its max"}}, nil},
 		{fsm.NodePoolStatus{Unknown: map[string]time.Time{"w9": now}}, []string{"pool_unknown_machines workers"}},
 	} {
 		c.setPool(fsm.NodePool{Status: x.status})

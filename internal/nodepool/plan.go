@@ -84,7 +84,7 @@ func (r *leader) nodeMemory(ctx context.Context, s *fsm.State) map[string]shardi
 func (r *leader) carryOut(ctx context.Context, s *fsm.State, d poolplan.Decision) bool {
 	pool, _ := s.NodePools.Get(d.Pool)
 	status := fsm.RecordNodePoolStatus{
-		Pool: pool.Name, Term: r.term, Revision: pool.Revision,
+		Pool: pool.Name, Term: r.term, Revision: pool.Revision, AtMax: d.AtMax,
 		Waiting: slices.Concat(d.Waiting, r.stuckMachines(s, pool)), UnneededSince: d.UnneededSince, Unknown: r.unknownOf(s, pool),
 	}
 
@@ -184,6 +184,6 @@ func (r *leader) stuckMachines(s *fsm.State, pool *fsm.NodePool) (reasons []stri
 }
 
 func isSameStatus(a, b fsm.NodePoolStatus) bool {
-	return a.ProviderError == b.ProviderError && slices.Equal(a.Waiting, b.Waiting) &&
+	return a.ProviderError == b.ProviderError && a.AtMax == b.AtMax && slices.Equal(a.Waiting, b.Waiting) &&
 		maps.EqualFunc(a.UnneededSince, b.UnneededSince, time.Time.Equal) && maps.EqualFunc(a.Unknown, b.Unknown, time.Time.Equal)
 }

@@ -148,7 +148,7 @@ func (p *planner) addNode(pools []*pool, n need) bool {
 		obstacle, isUnfit := unfit[pl]
 		switch {
 		case blocked[pl] != "":
-			pl.wait("%s, but %s", n.lack, blocked[pl])
+			pl.block(n, blocked[pl])
 		case pl.Deleting && len(pl.draining) > 0:
 			pl.wait("%s, and no other pool adds a node", n.lack)
 		case isUnfit && len(blocked) == 0:

@@ -44,6 +44,8 @@ type Decision struct {
 	// Waiting says why the pool does not grow or shrink although it should. It has no figures that follow the load or
 	// the clock, because it is replicated whenever it changes.
 	Waiting []string
+	// AtMax is the first thing that waits because the pool has its max of machines, or "".
+	AtMax string
 	// UnneededSince is to be stored in the pool's status.
 	UnneededSince map[string]time.Time
 	// Wake is when to plan again at the latest; zero for no need.

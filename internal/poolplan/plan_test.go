@@ -151,6 +151,10 @@ func check(t *testing.T, cases []planCase) {
 				t.Errorf("waiting %q, want %q", waiting, c.waiting)
 			}
 
+			if (d.AtMax != "") != strings.Contains(waiting, "at its max") {
+				t.Errorf("atMax %q, while waiting is %q", d.AtMax, waiting)
+			}
+
 			w.Now = w.Now.Add(time.Second)
 			if again := w.plan()[len(all)-1]; !slices.Equal(again.Waiting, d.Waiting) {
 				t.Errorf("a second later, waiting is %q instead of %q", again.Waiting, d.Waiting)

@@ -125,14 +125,29 @@ func (pl *pool) growthObstacle() string {
 		return "the pool is suspended"
 	case pl.Status.Mismatch != "":
 		return "a node did not match the pool's settings"
+	case !pl.isHeldByMax():
+		return ""
 	case pl.size() >= pl.Max:
 		return fmt.Sprintf("the pool is at its max of %s", plural(pl.Max, "node"))
-	case pl.existing+len(pl.out.Add) < pl.Max:
-		return ""
 	case pl.down > 0:
 		return fmt.Sprintf("the pool is at its max of %s, counting those that are down; to give one up: paceline pool discard %s MACHINE", plural(pl.Max, "machine"), pl.Name)
 	}
 	return fmt.Sprintf("the pool is at its max of %s, counting those that are being removed", plural(pl.Max, "machine"))
+}
+
+// isHeldByMax reports whether its max is the first thing that keeps the pool from growing.
+func (pl *pool) isHeldByMax() bool {
+	isFull := pl.size() >= pl.Max || pl.existing+len(pl.out.Add) >= pl.Max
+	return isFull && !pl.Suspended && pl.Status.Mismatch == ""
+}
+
+// block records that the pool would meet a need, but for an obstacle.
+func (pl *pool) block(n need, obstacle string) {
+	text := n.lack + ", but " + obstacle
+	pl.wait("%s", text)
+	if pl.out.AtMax == "" && pl.isHeldByMax() {
+		pl.out.AtMax = text
+	}
 }
 
 // limitRequests drops the requests that the pool may not make yet.
