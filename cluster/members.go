@@ -67,7 +67,7 @@ func (ms *members) tend(ctx context.Context, term uint64) error {
 
 // nextStep plans the next change of the members. Only a node that would be promoted is asked whether it has caught up.
 func (ms *members) nextStep(ctx context.Context) step {
-	list := ms.view(ctx)
+	list := ms.view()
 	for {
 		s := plan(list, time.Now(), ms.cfg.MaxVoters, ms.cfg.DeadVoterGrace)
 		if s.action != stepPromote || ms.hasCaughtUp(ctx, s.member.name) {
@@ -90,7 +90,7 @@ func (ms *members) hasCaughtUp(ctx context.Context, name string) bool {
 }
 
 // view returns what this node knows about every member. It asks nobody, and supposes that all have caught up.
-func (ms *members) view(context.Context) []memberView {
+func (ms *members) view() []memberView {
 	quiet := 2 * ms.cfg.Timing.PeerTimeout
 	byName := map[string]*memberView{}
 	row := func(name string) *memberView {
@@ -322,7 +322,7 @@ func (ms *members) removeChecked(ctx context.Context, method, name string) error
 		return peer.ErrNotLeader
 	}
 	found, lives := false, false
-	for _, m := range ms.view(ctx) {
+	for _, m := range ms.view() {
 		if m.name == name {
 			found, lives = m.server, m.healthy()
 		}

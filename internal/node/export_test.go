@@ -45,3 +45,6 @@ func NewInternalPorts(name string, c remote.Cluster, loopback netip.Addr, proxy 
 
 // Run keeps the bridges open until ctx ends.
 func (p *internalPorts) Run(ctx context.Context) { p.run(ctx) }
+
+// SeemsAlive is what node pools believe of a node.
+var SeemsAlive = seemsAlive

@@ -68,10 +68,20 @@ func (c poolMembers) Invite(ctx context.Context, id string, ttl time.Duration) (
 	return invitation, nil
 }
 
-// Alive implements [nodepool.Members]. A node of which a new leader knows nothing yet is not suspected,
-// unless it is down: nobody gossips about a dead process.
+// Alive implements [nodepool.Members]. It asks nobody: waiting for a dead node would hold up all pools.
 func (c poolMembers) Alive(node string) bool {
-	alive, known := c.Cluster.Alive(node)
-	n, exists := c.State().Nodes.Get(node)
-	return alive || (!known && exists && n.State != fsm.NodeStateDown)
+	return seemsAlive(c.State(), c.Status().Members, node)
+}
+
+// seemsAlive judges a node by the membership. One of which a new leader has not heard yet is not suspected,
+// unless it is down: nobody gossips about a dead process.
+func seemsAlive(s *fsm.State, members []cluster.Member, node string) bool {
+	k := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == node })
+	if k >= 0 && members[k].Status == cluster.StatusAlive {
+		return true
+	}
+
+	isUnheardOf := k < 0 || (members[k].Status == cluster.StatusSuspect && members[k].LastContactMs < 0)
+	n, exists := s.Nodes.Get(node)
+	return isUnheardOf && exists && n.State != fsm.NodeStateDown
 }

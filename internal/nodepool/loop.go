@@ -48,7 +48,7 @@ type Invitation struct {
 
 // Members is what a [Loop] needs of the cluster's membership.
 type Members interface {
-	// Alive reports false for a node that the leader suspects.
+	// Alive reports false for a node that the leader suspects. It does not block.
 	Alive(node string) bool
 	// IsServer reports whether Raft's configuration has a node.
 	IsServer(node string) bool
