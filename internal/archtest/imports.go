@@ -94,7 +94,7 @@ var layers = []layer{
 	{dir: "internal/nodepool", may: []string{"fsm", "sharding", "internal/poolplan", "internal/provider"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/node/durable"}, testsMay: []string{"scaling/agent", "internal/fsmtest"}},
-	{dir: "internal/node", may: append(slices.Clone(everything), "internal/backup", "internal/backupschedule", "internal/backuptarget", "internal/certstore", "internal/acme", "internal/cron", "internal/nodepool", "internal/notify", "internal/drain", "internal/volume", "internal/volumemove"), testsMay: []string{"internal/fsmtest"}},
+	{dir: "internal/node", may: append(slices.Clone(everything), "internal/backup", "internal/backupschedule", "internal/backuptarget", "internal/certstore", "internal/acme", "internal/cron", "internal/nodepool", "internal/poolplan", "internal/notify", "internal/drain", "internal/volume", "internal/volumemove"), testsMay: []string{"internal/fsmtest"}},
 	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver", "internal/provider", "internal/units", "internal/yamlfile"}},
 	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/node/durable"}},
 	{dir: "internal/node/durable"},

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/poolplan"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
@@ -9,5 +10,17 @@ import (
 // actual says how far a group's instances follow its desired size in a state.
 func (n *Node) actual(s *fsm.State, group string) (policy.Actual, error) {
 	e, err := scaling.Explain(s, group, n.cluster.Now(), scaling.DefaultLimits(), n.remote.suspects.Of(s, group))
-	return e.Actual(), err
+	actual := e.Actual()
+	if outlook := n.poolOutlook(s, group, e.Unplaced); outlook != "" {
+		actual.UnplacedReason += "; " + outlook
+	}
+	return actual, err
+}
+
+// poolOutlook says what node pools do about a group's unplaced instances, or "".
+func (n *Node) poolOutlook(s *fsm.State, group string, unplaced int) string {
+	if unplaced == 0 {
+		return ""
+	}
+	return poolplan.Outlook(s, group, n.cluster.Now())
 }

@@ -72,6 +72,9 @@ func (n *Node) explainGroup(group string) diagnosis.Explanation {
 	}
 
 	parts := append([]string{e.Sentence}, n.remote.ports.Problems(s, group)...)
+	if outlook := n.poolOutlook(s, group, e.Unplaced); outlook != "" {
+		parts = append(parts, outlook)
+	}
 	return diagnosis.Explanation{Sentence: strings.Join(parts, "; "), Unplaced: e.Unplaced}
 }
 

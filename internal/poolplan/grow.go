@@ -95,12 +95,17 @@ func (p *planner) undrainPinned() {
 	}
 }
 
+// needOf returns the need of instances that find no node. It follows changes of the demand's count.
+func (p *planner) needOf(d *scaling.Demand) need {
+	return need{
+		reason: demandText(*d), lack: lackText(*d),
+		gain: func(_ *pool, node *fsm.Node) (int, string) { return p.sketch.Fit(node, *d) },
+	}
+}
+
 func (p *planner) growForInstances(d scaling.Demand) {
 	d.Count = p.sketch.Place(d)
-	n := need{
-		reason: demandText(d), lack: lackText(d),
-		gain: func(_ *pool, node *fsm.Node) (int, string) { return p.sketch.Fit(node, d) },
-	}
+	n := p.needOf(&d)
 
 	for d.Count > 0 && p.addNode(p.pools, n) {
 		d.Count = p.sketch.Place(d)
