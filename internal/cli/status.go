@@ -21,6 +21,8 @@ const (
 	// leaderlessEach is how often a cluster's status is read at least: one without
 	// a leader has no news to wait for.
 	leaderlessEach = "2s"
+	// maxGroupsAskedWhy bounds the requests of [launchObstacle], each of which costs the node a plan.
+	maxGroupsAskedWhy = 3
 )
 
 func statusCommand(a *app) *cobra.Command {
@@ -51,7 +53,7 @@ func (a *app) clusterStatus(ctx context.Context, c *client.Client, again, check 
 		case "name":
 			return showRows(a, w, nodeSummaryView(a, st), st.Nodes)
 		}
-		return a.showStatus(w, st)
+		return a.showStatus(w, st, launchObstacle(ctx, c, st))
 	})
 	if err == nil && check && problems > 0 {
 		return fmt.Errorf("the cluster has %s", amount(problems, "problem"))
@@ -76,10 +78,32 @@ func (a *app) statusOrHelp(cmd *cobra.Command, args []string) error {
 	return nounOnly(cmd, args)
 }
 
+// launchObstacle says why a group that lacks instances cannot get them, or "". The cluster reports that as a problem
+// only once it has lasted. A read that fails proves nothing.
+func launchObstacle(ctx context.Context, c *client.Client, st *client.Status) string {
+	if len(st.Problems) > 0 {
+		return ""
+	}
+
+	asked := 0
+	for _, g := range st.Groups {
+		if g.Deleting || g.Current >= g.Desired || asked == maxGroupsAskedWhy {
+			continue
+		}
+
+		asked++
+		why, err := c.Why(ctx, g.Name)
+		if err == nil && len(why.Blocked) > 0 {
+			return fmt.Sprintf("group %s is waiting: %s", g.Name, why.Blocked[0])
+		}
+	}
+	return ""
+}
+
 // showStatus writes the verdict, the problems, and then what there is.
-func (a *app) showStatus(w io.Writer, st *client.Status) error {
+func (a *app) showStatus(w io.Writer, st *client.Status, obstacle string) error {
 	var b strings.Builder
-	writeFindings(&b, st)
+	writeFindings(&b, st, obstacle)
 	for _, door := range st.Cluster.Insecure {
 		_, _ = printf(&b, "INSECURE: %s\n", door)
 	}
@@ -132,7 +156,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status) error {
 }
 
 // writeFindings writes the verdict, and each problem and warning with its remedy.
-func writeFindings(b *strings.Builder, st *client.Status) {
+func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 	problems, warnings := len(st.Problems), len(st.Warnings)
 	g := starting(st.Groups)
 
@@ -141,6 +165,8 @@ func writeFindings(b *strings.Builder, st *client.Status) {
 		_, _ = printf(b, "%s, %s\n\n", amount(problems, "problem"), amount(warnings, "warning"))
 	case problems > 0:
 		_, _ = printf(b, "%s\n\n", amount(problems, "problem"))
+	case obstacle != "":
+		_, _ = printf(b, "%s\n", obstacle)
 	case warnings > 0:
 		_, _ = printf(b, "no problems, %s\n\n", amount(warnings, "warning"))
 	case g != nil:
