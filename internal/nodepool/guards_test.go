@@ -1,6 +1,7 @@
 package nodepool_test
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"slices"
 	"strings"
@@ -130,6 +131,50 @@ func TestARestoreSuspendsThePoolThatItChanges(t *testing.T) {
 
 		if p.pool().Suspended != (laterMax != maxMachines) || len(p.State().MachinesOf(workers.Name)) != 2 {
 			t.Errorf("max was %d: %+v", laterMax, p.pool())
+		}
+	}
+}
+
+func TestAnInvitationPutsOffTheKeysRotationForADayAtMost(t *testing.T) {
+	p := newPair(t)
+	guest, _ := p.Invite(t.Context(), "guest", 72*time.Hour)
+	p.Must(guest.Command)
+
+	id := p.addMember()
+	p.down(id)
+	p.Must(fsm.DiscardPoolMachine{ID: id}, fsm.RemoveNode{Node: id, ByPool: true})
+
+	owed := p.State().KeyRenewalOwedSince()
+	if owed.IsZero() || !p.State().HasOpenInvitation(owed.Add(23*time.Hour)) || p.State().HasOpenInvitation(owed.Add(25*time.Hour)) {
+		t.Errorf("the rotation, owed since %v, does not wait for a day", owed)
+	}
+}
+
+// addMember adds a machine that has used its invitation, and so has the cluster key.
+func (p *pair) addMember() (id string) {
+	id = p.State().MachineIDPrefix(workers.Name) + "cccccc"
+	secret := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, ed25519.SeedSize))
+	invitation := fsm.CreateInvitation{ID: id, Key: secret.Public().(ed25519.PublicKey), Uses: 1, TTL: fsm.Duration(time.Hour)}
+	invitation.Signature = ed25519.Sign(clusterKey, invitation.Signed())
+	p.resize(fsm.ResizeNodePool{Add: []fsm.MachineRequest{{Invitation: invitation}}})
+
+	key := bytes.Repeat([]byte{2}, ed25519.PublicKeySize)
+	use := fsm.UseInvitation{NewMember: fsm.NewMember{Node: id, Key: key, SealKey: key, ClusterKey: []byte{3}}, Invitation: invitation.Key}
+	use.Signature = ed25519.Sign(secret, use.Signed())
+	p.Must(use, fsm.RegisterNode{Node: fsm.Node{Name: id, Incarnation: 1, Resources: size}})
+	return id
+}
+
+func TestUndeleteEndsOnlyThePoolsOwnDrains(t *testing.T) {
+	p := newPair(t)
+	p.Must(fsm.DrainNode{Node: p.b, Drain: true, Reason: "new kernel"}, fsm.DeleteNodePool{Pool: workers.Name})
+	p.resize(fsm.ResizeNodePool{Drain: []string{p.a, p.b}})
+	p.Must(fsm.UndeleteNodePool{Pool: workers.Name})
+
+	for _, m := range p.State().MachinesOf(workers.Name) {
+		n, _ := p.State().Nodes.Get(m.ID)
+		if p.pool().Deleting || m.State != fsm.PoolMachineJoined || n.Drained() != (m.ID == p.b) {
+			t.Errorf("%s is %s, and drained: %t", m.ID, m.State, n.Drained())
 		}
 	}
 }
