@@ -116,3 +116,16 @@ func TestLargeClusterReplacesItsVoters(t *testing.T) {
 		}
 	}
 }
+
+// A transfer of leadership waits for an empty append.
+func TestASuspensionSendsAHeldAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		idle := &raft.AppendEntriesRequest{PrevLogEntry: 9, LeaderCommitIndex: 9}
+		p, begin := pacerOf(t, 8, fsm.NewestLevel), time.Now()
+		time.AfterFunc(time.Millisecond, p.Suspend)
+
+		if !p.HoldAppend(idle, idle) || !p.HoldAppend(idle, idle) || time.Since(begin) != time.Millisecond {
+			t.Errorf("an append was dropped, or has waited for %v", time.Since(begin))
+		}
+	})
+}

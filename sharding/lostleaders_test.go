@@ -118,3 +118,19 @@ func TestLostLeadersAreReplaced(t *testing.T) {
 		})
 	}
 }
+
+// Its successors may have failed with it.
+func TestAllStoresAreAskedBeforeOneIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const nodes = 50
+		p := startProbing(t, nodes)
+
+		most := 0
+		for round := 0; round < 10 && p.firstLeads(); round++ {
+			most = max(most, p.run(100*time.Millisecond, false, true))
+		}
+		if p.firstLeads() || most < nodes {
+			t.Errorf("n1 still leads: %t; at most %d of %d stores were asked at once", p.firstLeads(), most, nodes)
+		}
+	})
+}
