@@ -222,3 +222,16 @@ func TestAPoolRequestsNoMoreMachinesThanInvitationsAreLeft(t *testing.T) {
 		}
 	})
 }
+
+func TestADeletedPoolSaysThatItWaitsForANewLeader(t *testing.T) {
+	withCalm(t, func(c *calm, pass func(time.Duration)) {
+		c.Must(fsm.DeleteNodePool{Pool: workers.Name})
+		pass(30 * time.Second)
+		if waiting := strings.Join(c.pool().Status.Waiting, "; "); !strings.Contains(waiting, "new leader") {
+			t.Errorf("it waits for %q", waiting)
+		}
+
+		pass(2 * time.Minute)
+		c.expectMachines("after the wait", map[string]bool{c.a: false, c.b: false})
+	})
+}

@@ -100,9 +100,9 @@ func (r *leader) carryOut(ctx context.Context, s *fsm.State, d poolplan.Decision
 	case !r.hasLedFor(pool.RemoveAfterOrDefault()):
 		resize.Drain = nil
 		resize.To += len(d.Drain)
-		status.UnneededSince = pool.Status.UnneededSince
-		if len(d.Drain) == 0 {
-			status.UnneededSince = d.UnneededSince
+		if len(d.Drain) > 0 {
+			status.UnneededSince = pool.Status.UnneededSince
+			status.Waiting = append(status.Waiting, "a new leader waits for up to a minute before it drains nodes")
 		}
 	}
 
