@@ -41,6 +41,13 @@ type httpsSuite struct {
 
 func TestHTTPS(t *testing.T) {
 	skipUnlessSelected(t, "https")
+	failedIn := ""
+	t.Cleanup(func() { // after the nodes' logs, which are long
+		if t.Failed() {
+			t.Logf("the first failure was in the phase %q", failedIn)
+		}
+	})
+
 	s := &httpsSuite{cluster: newCluster(interruptible(t), t)}
 	s.ca = startCA(s.cluster)
 	s.secrets = append(s.secrets, s.ca.eabKey)
@@ -67,6 +74,10 @@ func TestHTTPS(t *testing.T) {
 		{"renewals with leader kills", s.renewUnderKills},
 		{"the search for keys", s.searchForKeys},
 	} {
+		if !t.Failed() {
+			failedIn = phase.name
+		}
+
 		began := time.Now()
 		phase.run()
 		t.Logf("%s took %s", phase.name, time.Since(began).Round(100*time.Millisecond))

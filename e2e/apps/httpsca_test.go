@@ -42,7 +42,8 @@ const (
 // A short-lived certificate is valid for shortLife, and the CA suggests its renewal at the age of shortRenewal.
 const (
 	shortLife    = 45 * time.Second
-	shortRenewal = shortLife / 3 // the leader renews no earlier
+	shortRenewal = shortLife / 3   // the leader renews no earlier
+	shortWindow  = 2 * time.Second // acmez rejects a narrower one, after 7 s of retries
 )
 
 // The steps of an order, by the paths that Pebble has for them.
@@ -243,7 +244,7 @@ func (a *testCA) suggestRenewal(cert *x509.Certificate) {
 	}
 
 	start := cert.NotBefore.Add(shortRenewal)
-	info := fmt.Sprintf(`{"suggestedWindow": {"start": %q, "end": %q}}`, start.Format(time.RFC3339), start.Add(time.Second).Format(time.RFC3339))
+	info := fmt.Sprintf(`{"suggestedWindow": {"start": %q, "end": %q}}`, start.Format(time.RFC3339), start.Add(shortWindow).Format(time.RFC3339))
 	_ = a.store.SetARIResponse(cert.SerialNumber, info) // fails only for a certificate that it does not have
 }
 

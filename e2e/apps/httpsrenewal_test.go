@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
@@ -99,6 +100,8 @@ func (s *httpsSuite) renewUnderKills() {
 		s.awaitServed(host, isShortLived, s.nodes...)
 	}
 
+	s.checkRenewalWindow(hosts)
+
 	steps := []string{stepOrder, stepChallenge, stepFinalize}
 	for _, step := range steps {
 		s.killLeaderAt(step, hosts, load, func() {})
@@ -122,6 +125,19 @@ func (s *httpsSuite) renewUnderKills() {
 	load.stop()
 
 	s.judgeRenewals(load, hosts, len(s.ca.ordersOf(hosts...))-earlierOrders, len(steps)+1)
+}
+
+// checkRenewalWindow fails if the leader ignores the CA's window. Its own schedule leaves too little time for the kills.
+func (s *httpsSuite) checkRenewalWindow(hosts []string) {
+	for _, host := range hosts {
+		cert, err := s.api.GetCertificate(s.ctx, host, client.WithConsistency(client.Strong))
+		must(s.t, err)
+
+		if cert.NotAfter.Sub(cert.RenewAt) > shortLife/3 {
+			return
+		}
+	}
+	s.t.Errorf("none of %q is renewed in the window that the CA suggests", hosts)
 }
 
 // awaitSeen waits until the load has seen the certificates that the hosts have now.
