@@ -8,9 +8,10 @@ import (
 // MaxRestoredRevision bounds the revision that a restore may ask for, so that the numbers of entries keep within 62 bits.
 const MaxRestoredRevision = 1 << 38
 
-// Staging marks a keyspace into which a restore loads the keys of a backup. No client can use it.
+// Staging marks a keyspace into which a restore loads the keys of a backup, or a reshard those of another keyspace. No
+// client can use it.
 type Staging struct {
-	// Attempt identifies the restore.
+	// Attempt identifies the restore; it is empty for a reshard.
 	Attempt string `json:"attempt"`
 	// Name is the name that the keyspace gets when the restore is committed.
 	Name string `json:"name"`
@@ -20,10 +21,14 @@ type Staging struct {
 	Database *int `json:"database,omitempty"`
 }
 
-// CheckNotStaged refuses a keyspace that a restore is loading.
+// CheckNotStaged refuses a keyspace that a restore or a reshard is filling.
 func (k *Keyspace) CheckNotStaged() error {
 	if k.Staged == nil {
 		return nil
+	}
+	if k.IsReshardTarget() {
+		return Errorf(Conflict, "keyspace", k.Name, "is the new layout of keyspace %s, which is being resharded", k.Staged.Name).
+			WithHint("wait for that, or stop it: paceline keyspace reshard %s --abort", k.Staged.Name)
 	}
 	return Errorf(Conflict, "keyspace", k.Name, "belongs to an unfinished restore of keyspace %s", k.Staged.Name).
 		WithHint("wait for the restore; if it has died: paceline keyspace delete %s", k.Name)
@@ -31,7 +36,7 @@ func (k *Keyspace) CheckNotStaged() error {
 
 // StagedKeyspaces returns the keyspaces of unfinished restores.
 func (s *State) StagedKeyspaces() []*Keyspace {
-	return slices.DeleteFunc(collect(s.Keyspaces.All()), func(k *Keyspace) bool { return k.Staged == nil })
+	return slices.DeleteFunc(collect(s.Keyspaces.All()), func(k *Keyspace) bool { return k.Staged == nil || k.IsReshardTarget() })
 }
 
 // StageKeyspace creates an empty keyspace for a restore, under a new ID and a temporary name. It deletes those of
@@ -73,6 +78,7 @@ func (c StageKeyspace) Apply(tx *Tx) (any, error) {
 	tx.State.revision = max(tx.State.revision, c.MinRevision)
 	k.Staged = &Staging{Attempt: c.Attempt, Name: k.Name, Replaces: c.Replaces, Database: k.Database}
 	k.Database = nil
+	k.forgetReshards()
 	k.ID = tx.State.revision + 1
 	k.Name = "restoring-" + strconv.FormatUint(k.ID, 10)
 	if tx.Keyspaces.Has(k.Name) {
@@ -91,6 +97,9 @@ func (c StageKeyspace) Apply(tx *Tx) (any, error) {
 }
 
 func (tx *Tx) dropKeyspace(name string) {
+	if k, exists := tx.Keyspaces.Get(name); exists {
+		tx.dropReshardTarget(k)
+	}
 	delPrefix(tx, &tx.State.Shards, name+"/")
 	delPrefix(tx, &tx.State.Replicas, name+"/")
 	del(tx, &tx.State.Keyspaces, name)

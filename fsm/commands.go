@@ -119,6 +119,11 @@ var commands = []commandEntry{
 	entry[PlanReplicas](),
 	entry[ChangeReplicas](),
 	entry[SplitShards](),
+	entry[BeginReshard]().audited(always),
+	entry[AbortReshard]().audited(always),
+	entry[SwitchLayout](),
+	entry[RecordReshardPause](),
+	entry[AdoptLayout]().audited(always),
 
 	entry[PutNotifier]().audited(always),
 	entry[DeleteNotifier]().audited(always),

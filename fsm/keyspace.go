@@ -112,8 +112,14 @@ type Keyspace struct {
 	ReleaseTimeout Duration `json:"releaseTimeout,omitzero"`
 	// Frozen disables rebalancing. Only shards whose owner has terminated are reassigned.
 	Frozen bool `json:"frozen,omitempty"`
-	// Staged is set while a restore loads the keyspace under a temporary name. It is ignored in requests.
+	// Staged is set while a restore or a reshard fills the keyspace under a temporary name. It is ignored in requests.
 	Staged *Staging `json:"staged,omitempty"`
+	// Generation identifies the layout; 0 if no reshard has replaced the first one. It is ignored in requests.
+	Generation uint64 `json:"generation,omitempty"`
+	// Kept are the shards that the nodes still store under their numbers in an earlier layout. It is ignored in requests.
+	Kept KeptRuns `json:"kept,omitempty"`
+	// Reshard is the change of the layout that is under way, or else the last one. It is ignored in requests.
+	Reshard *Reshard `json:"reshard,omitempty"`
 
 	CreatedAt time.Time `json:"createdAt"`
 	UpdatedAt time.Time `json:"updatedAt"`
@@ -272,8 +278,7 @@ func (k *Keyspace) Compare(a, b string) int {
 }
 
 // PutKeyspace creates a keyspace, or changes its placement, its release timeout, its quota, its
-// eviction and whether it is frozen. How its keys are divided stays: another division would leave data with the
-// wrong owners.
+// eviction and whether it is frozen. Only [BeginReshard] and [SplitShards] change how its keys are divided.
 type PutKeyspace struct {
 	Keyspace   Keyspace `json:"keyspace"`
 	IfRevision *uint64  `json:"ifRevision,omitempty"`
@@ -286,6 +291,7 @@ func (PutKeyspace) Name() string { return "PutKeyspace" }
 func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 	k := c.Keyspace
 	k.FirstShards, k.Grows, k.Staged = 0, false, nil
+	k.forgetReshards()
 	old, exists := tx.Keyspaces.Get(k.Name)
 	if exists && old.Staged != nil {
 		return nil, old.CheckNotStaged()
@@ -380,6 +386,7 @@ func (k *Keyspace) keepDivision(old *Keyspace) {
 		k.Directory = old.Directory
 	}
 	k.FirstShards = old.FirstShards
+	k.Generation, k.Kept, k.Reshard = old.Generation, old.Kept, old.Reshard
 }
 
 func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
@@ -392,6 +399,11 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 		{"replication", k.Replication == old.Replication},
 		{"numeric", k.Numeric == old.Numeric}, {"splits", slices.Equal(k.Splits, old.Splits)}, {"directory", maps.Equal(k.Directory, old.Directory)},
 	} {
+		isLayout := !slices.Contains([]string{"owners", "inMemory", "replication"}, fixed.field)
+		if !fixed.same && isLayout && tx.Level() >= LevelOperations && !old.Multi() {
+			f.add(fixed.field, "can only change by a reshard; see `paceline keyspace reshard --help`")
+			continue
+		}
 		if !fixed.same && fixed.field == "shards" && tx.Level() >= LevelKinds && old.CheckSplit(k.Shards) == nil {
 			f.add(fixed.field, "cannot change so; to split them, see `paceline keyspace reshard --help`")
 			continue
@@ -454,9 +466,10 @@ func (c DeleteKeyspace) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRevision("keyspace", c.Keyspace, c.IfRevision, k.Revision); err != nil {
 		return nil, err
 	}
-	delPrefix(tx, &tx.State.Shards, c.Keyspace+"/")
-	delPrefix(tx, &tx.State.Replicas, c.Keyspace+"/")
-	del(tx, &tx.State.Keyspaces, c.Keyspace)
+	if k.IsReshardTarget() {
+		return nil, k.CheckNotStaged()
+	}
+	tx.dropKeyspace(k.Name)
 	return k, nil
 }
 
@@ -485,6 +498,7 @@ func (tx *Tx) keepKeyspaces(before *State) {
 		}
 		again := *k
 		again.ID = tx.State.revision + 1
+		again.forgetReshards()
 		if _, taken := before.KeyspaceOfDatabase(k.DatabaseNumber()); taken {
 			again.Database = nil
 		}

@@ -59,6 +59,8 @@ func drawCommand(t *rapid.T, k int) fsm.Command {
 		fsm.AttachStore{Node: node, Incarnation: inc, Store: "s" + node, Opened: inc / 2, Process: inc},
 		fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "kept", Shards: 16 << (k % 4), Replicas: k % 4}},
 		fsm.SplitShards{Keyspace: "kept", Shards: 16 << (k % 6), Seen: 1 << 40},
+		fsm.BeginReshard{Keyspace: "kept", To: fsm.Layout{Strategy: fsm.ByHash, Shards: 16 << (k % 3)}, IfRevision: fsm.AnyRevision},
+		fsm.AbortReshard{Keyspace: "kept"},
 		fsm.PlanReplicas{Term: 1, Keyspace: "kept", Plans: []fsm.ReplicaPlan{{Shard: size, Target: []string{node}}}},
 		fsm.ChangeReplicas{Keyspace: "kept", Term: 1, Changes: []fsm.ReplicaChange{{Shard: size, Lead: inc, Alone: size > 2}}},
 		fsm.RecordDecision{Term: 1, Decision: fsm.Decision{

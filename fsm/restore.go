@@ -32,8 +32,10 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 		content.keep(NewState())
 		content.VolumeSets = s.VolumeSets       // the cluster may not know them
 		(&Tx{State: content}).removeAllOutput() // or the log would have it
-		for _, k := range content.StagedKeyspaces() {
-			(&Tx{State: content}).dropKeyspace(k.Name)
+		for _, k := range collect(content.Keyspaces.All()) {
+			if k.Staged != nil {
+				(&Tx{State: content}).dropKeyspace(k.Name)
+			}
 		}
 		last := CommitRestore{ID: fmt.Sprintf("%016x", content.Digest())}
 		stage := func(data []byte) bool {

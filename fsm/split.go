@@ -63,6 +63,10 @@ func (k *Keyspace) CheckSplit(shards int) error {
 	case k.Owners != "":
 		return Errorf(Conflict, "keyspace", k.Name, "has its data with the instances of group %s, which cannot divide it", k.Owners).
 			WithHint("create another keyspace with more shards, and have the application move its data")
+	case k.IsResharding() || k.IsReshardTarget():
+		return Errorf(Conflict, "keyspace", k.Name, "is being resharded").WithHint("wait for that, or stop it: paceline keyspace reshard %s --abort", k.Name)
+	case len(k.Kept) > 0:
+		return Errorf(Conflict, "keyspace", k.Name, "has shards of an earlier layout, which can only be divided by copying them")
 	case k.Multi():
 		return move(Errorf(NotOffered, "keyspace", k.Name, "takes writes at all of its replicas; its shards cannot be split"))
 	case k.Strategy != ByHash:

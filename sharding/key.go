@@ -32,6 +32,10 @@ func inDirectory(directory map[string]int, key string) (shard int, found bool) {
 	if shard, found = directory[key]; found {
 		return shard, true
 	}
+	if len(directory) > len(key) {
+		return underPrefix(directory, key)
+	}
+
 	longest := -1
 	for entry, to := range directory {
 		prefix, open := strings.CutSuffix(entry, "*")
@@ -40,6 +44,16 @@ func inDirectory(directory map[string]int, key string) (shard int, found bool) {
 		}
 	}
 	return shard, longest >= 0
+}
+
+// underPrefix finds the longest entry ending in * that fits all keys with a prefix.
+func underPrefix(directory map[string]int, prefix string) (shard int, found bool) {
+	entry := append([]byte(prefix), '*')
+	for n := len(prefix); n >= 0 && !found; n-- {
+		entry[n] = '*'
+		shard, found = directory[string(entry[:n+1])]
+	}
+	return shard, found
 }
 
 // Slot returns the hash slot of a key, as Redis Cluster defines it: CRC16 of the key, or of

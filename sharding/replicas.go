@@ -48,7 +48,7 @@ func PlanReplicasWithin(s *fsm.State, k *fsm.Keyspace, now time.Time, capacity *
 	}
 	switch {
 	case k.Placement == fsm.Ring && !k.Frozen:
-		p.ring(k.Name)
+		p.ring(ringName(k))
 	default:
 		p.fill()
 		p.evict()
@@ -71,6 +71,14 @@ func PlanReplicasWithin(s *fsm.State, k *fsm.Keyspace, now time.Time, capacity *
 		}
 	}
 	return plans, wake
+}
+
+// ringName is the name by which shards are hashed onto the ring: the one that the keyspace will keep.
+func ringName(k *fsm.Keyspace) string {
+	if k.Staged != nil {
+		return k.Staged.Name
+	}
+	return k.Name
 }
 
 // hostsOf returns the nodes that have a store and are not leaving, in the order of their names.
