@@ -64,7 +64,7 @@ func exportPage(entries []*store.Entry) client.ExportPage {
 	items := make([]client.ExportedKey, len(entries))
 	for n, e := range entries {
 		item := &items[n]
-		item.Revision = uint64(e.Number)
+		item.Revision = uint64(e.Revision())
 		if e.At != 0 {
 			item.ExpiresAt = encodableTime(time.UnixMilli(e.At))
 		}

@@ -280,6 +280,7 @@ func (n *Node) newLoops() error {
 	if n.store != nil {
 		shards.LimitByMemory(n.store)
 		n.cluster.WhileLeader("shard leaders", shards.ReplaceLostLeaders(n.store))
+		n.cluster.WhileLeader("reshards", n.store.RunReshards)
 	}
 	n.cluster.WhileLeader("shard coordinator", shards.Run)
 	n.cluster.WhileLeader("session keeper", session.NewKeeper(n.cluster, n.log).Run)

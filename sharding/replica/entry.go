@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -26,8 +27,21 @@ type Entry struct {
 	Value   string
 	Deleted bool
 
-	joined bool   // the next entry belongs to the same write: both are kept, or none
-	prev   *Entry // what it replaced, until the entry is committed; nothing else ever changes
+	joined   bool   // the next entry belongs to the same write: both are kept, or none
+	revision Number // of a value that was first written to another shard; else 0
+}
+
+// Revision is the number that clients know the value by. It is the entry's own, unless a reshard or a restore has
+// moved the value. Then another key of the shard may have the same one.
+func (e *Entry) Revision() Number { return cmp.Or(e.revision, e.Number) }
+
+// Renumbered returns a copy of the entry that has another number, and the same revision.
+func (e *Entry) Renumbered(n Number) *Entry {
+	moved := &Entry{Number: n, At: e.At, Key: e.Key, Value: e.Value, Deleted: e.Deleted}
+	if !e.Deleted && n != e.Revision() {
+		moved.revision = e.Revision()
+	}
+	return moved
 }
 
 // EntryOverhead is what an entry costs in memory beside its key and value.
@@ -38,8 +52,13 @@ func (e *Entry) size() int { return EntryOverhead + len(e.Key) + len(e.Value) }
 // Live reports whether the entry is a value that has not expired.
 func (e *Entry) Live(now int64) bool { return e != nil && !e.Deleted && (e.At == 0 || now < e.At) }
 
-// joinedBit marks the number of an entry that the next one belongs to. No number gets so high.
-const joinedBit = 1 << 63
+// These bits mark an encoded number. No number gets so high.
+const (
+	// joinedBit says that the next entry belongs to this one.
+	joinedBit = 1 << 63
+	// revisionBit says that a revision follows the flags. It needs feature level 11.
+	revisionBit = 1 << 62
+)
 
 // usualHeader is about how many bytes an encoded entry has beside its key and value.
 const usualHeader = 16
@@ -49,17 +68,27 @@ func appendEntry(b []byte, e *Entry) []byte {
 	if e.joined {
 		number |= joinedBit
 	}
+	if e.revision != 0 {
+		number |= revisionBit
+	}
 	flags := uint64(e.At) << 1
 	if e.Deleted {
 		flags |= 1
 	}
 	b = binary.AppendUvarint(binary.AppendUvarint(b, number), flags)
+	if e.revision != 0 {
+		b = binary.AppendUvarint(b, uint64(e.revision))
+	}
 	return AppendText(AppendText(b, e.Key), e.Value)
 }
 
 func (r *Reader) entry() *Entry {
 	number, flags := r.Uint(), r.Uint()
-	e := &Entry{Number: Number(number &^ joinedBit), At: int64(flags >> 1), Deleted: flags&1 == 1, joined: number&joinedBit != 0}
+	e := &Entry{Number: Number(number &^ (joinedBit | revisionBit)), At: int64(flags >> 1), Deleted: flags&1 == 1, joined: number&joinedBit != 0}
+	if number&revisionBit != 0 {
+		e.revision = Number(r.Uint())
+	}
+
 	// One allocation holds both texts.
 	key, value := r.Bytes(), r.Bytes()
 	both := string(key) + string(value)

@@ -150,4 +150,7 @@ func (r *Replica) Replaces(store uint64) bool {
 }
 
 // DropHistory frees the committed entries that are kept for followers that lag. These then need another round of copying.
-func (r *Replica) DropHistory() { r.trim(r.table.known) }
+func (r *Replica) DropHistory() {
+	r.keeps = r.table.known
+	r.trim(r.table.known)
+}

@@ -29,6 +29,9 @@ type Replica struct {
 	// noted are the notes that are not on the disk yet, with what the table had then.
 	noted []noted
 	sure  Number // what is on the disk
+	// keeps is the number above which committed entries stay in order, if keepsHistory; see [Replica.KeepHistory].
+	keeps        Number
+	keepsHistory bool
 	// gone is set when the shard was split: others have what it had.
 	gone bool
 }
@@ -192,6 +195,9 @@ func (r *Replica) extend(m *Message) {
 
 // trim forgets the order of entries that nobody needs any more.
 func (r *Replica) trim(to Number) {
+	if r.keepsHistory {
+		to = min(to, r.keeps)
+	}
 	if r.cleaner != nil {
 		to = min(to, r.cleaner.all.known)
 		r.table.trim(to, r.table.recentBytes)
@@ -286,12 +292,12 @@ func (r *Replica) Pending() (bytes int) { return r.table.pending }
 func (r *Replica) Newest(key string) *Entry { return r.table.newest(key) }
 
 // Committed returns the newest entry of a key that is known to be committed; nil for none.
-func (r *Replica) Committed(key string) *Entry { return r.table.newest(key).upTo(r.table.known) }
+func (r *Replica) Committed(key string) *Entry { return r.table.committed(r.table.newest(key)) }
 
 // Scan yields the committed values from a key on, in order.
 func (r *Replica) Scan(from string, yield func(*Entry) bool) {
 	r.table.keys.ascend(from, func(e *Entry) bool {
-		if e = e.upTo(r.table.known); e == nil || e.Deleted {
+		if e = r.table.committed(e); e == nil || e.Deleted {
 			return true
 		}
 		return yield(e)

@@ -33,7 +33,7 @@ var rules = []fsmtest.Rule{
 	{Name: "only who is in sync leads", File: "../../fsm/replicas.go", With: "(slices.Contains(r.InSync, c.Lead) ||", Without: "(true ||"},
 	{Name: "a disk that has missed a process is a new store", File: "../../fsm/store.go", With: "if exists && old.Opened > c.Opened {", Without: "if false {"},
 	{Name: "no set shrinks below minInSync", File: "../../fsm/replicas.go", With: " || len(r.InSync) <= k.MinInSync)", Without: ")"},
-	{Name: "a read returns what is committed", File: "replica.go", With: "r.table.newest(key).upTo(r.table.known)", Without: "r.table.newest(key)"},
+	{Name: "a read returns what is committed", File: "replica.go", With: "r.table.committed(r.table.newest(key))", Without: "r.table.newest(key)"},
 	{Name: "a new leader answers no read before all that it held is committed", File: "replica.go", With: "return r.lead.committed >= r.lead.held", Without: "return true"},
 	{Name: "rows that may be older than the data appoint nobody", File: "../../fsm/cluster.go", With: "tx.distrustReplicas()", Without: ""},
 	{Name: "the entries of one write are sent together", File: "table.go", With: "!list[i-1].joined && ", Without: ""},
@@ -41,9 +41,9 @@ var rules = []fsmtest.Rule{
 	{Name: "a leader holds its writes until its row changes", File: "replica.go", With: "if r.lead != nil && changed {\n\t\tr.lead.joining, r.lead.holds = 0, false", Without: "if r.lead != nil {\n\t\tr.lead.holds = false\n\t}\n\tif r.lead != nil && changed {\n\t\tr.lead.joining = 0"},
 	{Name: "a shard is named by its keys", File: "split.go", With: "uint64(id.Division)<<divisionBits | uint64(id.Shard)", Without: "uint64(id.Shard)"},
 	{Name: "the parts of a shard inherit which deletions are forgotten", File: "split.go", With: "= t.known, t.forgot,", Without: "= t.known, 0,"},
-	{Name: "the parts of a shard inherit what can be undone", File: "split.go", With: "p.recent = append(p.recent, e)", Without: "_ = p"},
+	{Name: "the parts of a shard inherit what can be undone", File: "split.go", With: "p.replaced = append(p.replaced, t.replaced[i])", Without: "_ = i; p.replaced = append(p.replaced, nil)"},
 	{Name: "after a split, numbers begin with the new epoch", File: "leadership.go", With: "firstOf(l.r.row.Epoch)+Number(l.count)", Without: "l.r.table.high()+Number(i+1)"},
-	{Name: "an undone entry gives way to the one before it", File: "table.go", With: "if e.prev != nil {", Without: "if false {"},
+	{Name: "an undone entry gives way to the one before it", File: "table.go", With: "if prev != nil {", Without: "if false {"},
 }
 
 // TestRules proves that the walks find each rule's absence.

@@ -7,31 +7,8 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
-// ID names a shard by its keys, so that nothing about the shard 5 before a split can be taken for the shard 5
-// after it. A later keyspace of the same name has another number.
-type ID struct {
-	Keyspace uint64
-	Shard    int
-	// Division is how many shards the keyspace was split into; 0 if it never was.
-	Division int
-}
-
-// IDOf returns the name of a shard as the state divides the keyspace.
-func IDOf(k *fsm.Keyspace, shard int) ID { return ID{k.ID, shard, k.Division()} }
-
-// divisionBits is where the division stands in a place. All shards have lower numbers.
-const divisionBits = 16
-
-// Place is the shard and its division as one number: that of the shard if the keyspace was never split.
-func (id ID) Place() uint64 { return uint64(id.Division)<<divisionBits | uint64(id.Shard) }
-
-// IDAt returns the ID that has a place.
-func IDAt(keyspace, place uint64) ID {
-	return ID{keyspace, int(place & (1<<divisionBits - 1)), int(place >> divisionBits)}
-}
-
 // In returns the first shard of a keyspace's present division that has keys of this one, and how many there are. That
-// number is 0 if this shard is only a part of the first one, and 1 if they are the same.
+// number is 0 if this shard is only a part of the first one, and 1 if they are the same. The shard must be of the keyspace's generation.
 func (id ID) In(k *fsm.Keyspace) (first, count int) {
 	if id.Division == k.Division() {
 		return id.Shard, 1
@@ -43,7 +20,7 @@ func (id ID) In(k *fsm.Keyspace) (first, count int) {
 // Parts returns the shards among which a change divides a shard; none for other changes.
 func (c Change) Parts(of ID) (parts []ID) {
 	for n := range c.parts {
-		parts = append(parts, ID{of.Keyspace, of.Shard*c.parts + n, c.division})
+		parts = append(parts, ID{Keyspace: of.Keyspace, Shard: of.Shard*c.parts + n, Division: c.division, Generation: of.Generation})
 	}
 	return parts
 }
@@ -93,9 +70,10 @@ func (t *table) split(count int, part func(key string) int) []*table {
 		p.count(e, 1)
 		return true
 	})
-	for _, e := range t.recent {
+	for i, e := range t.recent {
 		p := parts[part(e.Key)]
 		p.recent = append(p.recent, e)
+		p.replaced = append(p.replaced, t.replaced[i])
 		p.recentBytes += e.size()
 		if e.Number > t.known {
 			p.pending += e.size()
@@ -104,7 +82,7 @@ func (t *table) split(count int, part func(key string) int) []*table {
 	return parts
 }
 
-// Hold has a leader take no writes until the shard's row changes, because the shard is to be split. It returns true
+// Hold has a leader take no writes until the shard's row changes, because the shard is to be split or replaced. It returns true
 // once everything before is committed.
 func (r *Replica) Hold() (committed bool) {
 	r.lead.holds = true

@@ -19,9 +19,10 @@ type table struct {
 	forgot Number
 	// epoch is that in which the replica led, or got a whole copy.
 	epoch uint64
-	// recent has all entries above from, in order. Each that is not known to be committed has
-	// the one that it replaced.
+	// recent has all entries above from, in order. For each that is not known to be committed, replaced has the
+	// one before it at the same index.
 	recent      []*Entry
+	replaced    []*Entry
 	from        Number
 	recentBytes int
 	pending     int // bytes of those that are not known to be committed
@@ -48,10 +49,10 @@ func (t *table) high() Number {
 // newest returns the newest entry of a key, committed or not; nil if there is none.
 func (t *table) newest(key string) *Entry { return t.keys.get(key) }
 
-// upTo returns the newest entry of the key that is not above a number.
-func (e *Entry) upTo(n Number) *Entry {
-	for e != nil && e.Number > n {
-		e = e.prev
+// committed returns the newest entry of an entry's key that is known to be committed; nil for none.
+func (t *table) committed(e *Entry) *Entry {
+	for e != nil && e.Number > t.known {
+		e = t.replaced[len(t.recent)-len(t.after(e.Number-1))]
 	}
 	return e
 }
@@ -61,7 +62,7 @@ func (t *table) put(e *Entry) {
 	if e.Number <= t.high() {
 		return
 	}
-	e.prev = t.set(e)
+	t.replaced = append(t.replaced, t.set(e))
 	t.recent = append(t.recent, e)
 	t.recentBytes += e.size()
 	t.pending += e.size()
@@ -105,16 +106,18 @@ func (t *table) undo(to Number) {
 		if e.Number <= to {
 			break
 		}
-		t.recent = t.recent[:len(t.recent)-1]
+		last := len(t.recent) - 1
+		prev := t.replaced[last]
+		t.recent, t.replaced = t.recent[:last], t.replaced[:last]
 		t.recentBytes -= e.size()
 		t.pending -= e.size()
-		if e.prev != nil {
-			t.set(e.prev)
+		if prev != nil {
+			t.set(prev)
 		} else if t.keys.delete(e.Key) {
 			t.count(e, -1)
 		}
 	}
-	t.recent = slices.Clip(t.recent) // its end may belong to another table
+	t.recent, t.replaced = slices.Clip(t.recent), slices.Clip(t.replaced) // their ends may belong to another table
 }
 
 // commit notes that everything up to a number is committed.
@@ -122,12 +125,9 @@ func (t *table) commit(n Number) {
 	if n <= t.known {
 		return
 	}
-	for _, e := range t.after(t.known) {
-		if e.Number > n {
-			break
-		}
-		e.prev = nil
-		t.pending -= e.size()
+	for i := len(t.recent) - len(t.after(t.known)); i < len(t.recent) && t.recent[i].Number <= n; i++ {
+		t.replaced[i] = nil
+		t.pending -= t.recent[i].size()
 	}
 	t.known = n
 }
@@ -152,9 +152,9 @@ func (t *table) trim(to Number, most int) {
 		t.from = t.recent[n].Number
 	}
 	clear(t.recent[:n]) // or the array would keep replaced values alive
-	t.recent = t.recent[n:]
+	t.recent, t.replaced = t.recent[n:], t.replaced[n:]
 	if n > 0 && len(t.recent) < cap(t.recent)/4 {
-		t.recent = slices.Clone(t.recent) // let go of the array
+		t.recent, t.replaced = slices.Clone(t.recent), slices.Clone(t.replaced) // let go of the arrays
 	}
 }
 
@@ -165,7 +165,8 @@ func (t *table) clone(to Number) *table {
 	c.keys, c.recent = t.keys.copy(), slices.Clip(t.recent)
 	c.deadlines = t.deadlines.Copy()
 	c.undo(to)
-	c.recent, c.recentBytes, c.pending, c.from = nil, 0, 0, to
+	c.recent, c.replaced = nil, nil
+	c.recentBytes, c.pending, c.from = 0, 0, to
 	return &c
 }
 

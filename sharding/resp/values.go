@@ -333,6 +333,6 @@ func fence(x *exec) {
 	case e.Number == 0:
 		x.fail("ERR the lock's number is not assigned until the script has finished")
 	default:
-		x.int(int64(e.Number))
+		x.int(int64(e.Revision()))
 	}
 }

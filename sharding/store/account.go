@@ -137,7 +137,7 @@ func (s *shard) footprint() footprint {
 		f.evictable = int64(size.ExpiringBytes)
 	}
 
-	if s.speaks() {
+	if s.speaks() && !s.isReshardTarget() {
 		f.ledKeys, f.ledExpiring = int64(size.Values), int64(size.Expiring)
 		f.ledBytes, f.ledEvictable = values, f.evictable
 		f.ledShards = 1

@@ -57,7 +57,7 @@ func (e *engine) rewrite(ctx context.Context, s *shard, force bool) bool {
 		if s.multi != nil {
 			done = s.multi.Clean()
 		} else {
-			done = s.Clean(e.cluster.Now().Add(-keepDeletions).UnixMilli(), force)
+			done = s.Clean(s.oldTombstones(e.cluster.Now()), force)
 		}
 		s.mu.Unlock()
 	}
@@ -80,6 +80,7 @@ func (e *engine) oldest() (oldest *shard) {
 // trim drops the records that nobody needs. What took their place is on the disk before.
 func (e *engine) trim(ctx context.Context) {
 	keep := e.writer.identify(e.self.record())
+	e.layouts.rewrite(e.writer, e.seen.Load())
 	e.each(func(s *shard) {
 		if n := s.needs.Oldest(); n != 0 {
 			keep = min(keep, n)

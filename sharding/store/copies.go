@@ -30,6 +30,8 @@ type copiesQuestion struct {
 	Division int    `json:"division"`
 	Shards   []int  `json:"shards"`
 	Key      []byte `json:"key"`
+	// Places has the [replica.ID.Place] of each shard. Earlier releases leave it out.
+	Places []uint64 `json:"places,omitempty"`
 }
 
 // Copies asks each node for its copies of some shards, and of a key unless that is "". It returns them by
@@ -40,7 +42,11 @@ func (s *Store) Copies(ctx context.Context, k *fsm.Keyspace, shards map[string][
 	var wg sync.WaitGroup
 	for node, list := range shards {
 		wg.Go(func() {
-			raw, _ := json.Marshal(copiesQuestion{k.ID, k.Division(), list, []byte(key)}) // numbers and bytes always encode
+			q := copiesQuestion{Keyspace: replica.IDOf(k, 0).Keyspace, Division: k.Division(), Shards: list, Key: []byte(key)}
+			for _, n := range list {
+				q.Places = append(q.Places, replica.IDOf(k, n).Place())
+			}
+			raw, _ := json.Marshal(q) // numbers and bytes always encode
 			var part map[int]Copy
 			answer, err := s.cfg.Cluster.Call(ctx, node, callCopies, raw)
 			if err != nil || json.Unmarshal(answer, &part) != nil {
@@ -66,8 +72,12 @@ func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	out := map[int]Copy{}
-	for _, n := range q.Shards {
-		own := e.shard(replica.ID{Keyspace: q.Keyspace, Shard: n, Division: q.Division})
+	for i, n := range q.Shards {
+		id := replica.ID{Keyspace: q.Keyspace, Shard: n, Division: q.Division}
+		if i < len(q.Places) {
+			id = replica.IDAt(q.Keyspace, q.Places[i])
+		}
+		own := e.shard(id)
 		if own == nil {
 			continue
 		}
@@ -78,7 +88,7 @@ func (s *Store) serveCopies(_ context.Context, raw []byte) ([]byte, error) {
 			c.Keys = own.Received()
 		}
 		if v := tx.shard.Newest(string(q.Key)); v != nil && v.Live(tx.now) && !own.isStaged() {
-			c.Revision, c.Size, c.Preview = uint64(v.Number), len(v.Value), []byte(v.Value[:min(len(v.Value), previewBytes)])
+			c.Revision, c.Size, c.Preview = uint64(v.Revision()), len(v.Value), []byte(v.Value[:min(len(v.Value), previewBytes)])
 		}
 		own.mu.Unlock()
 		out[n] = c

@@ -23,6 +23,7 @@ const (
 	recordOpened  = 'o' // an identity
 	recordChanges = 'c'
 	recordMulti   = 'm' // changes of shards to which every replica takes writes
+	recordLayout  = 'l' // see [layouts]
 )
 
 // identity is what a disk says of itself.
@@ -48,6 +49,9 @@ type shard struct {
 	*replica.Replica
 	multi    *merged       // nil unless every replica takes writes; then the replica above is empty
 	keyspace *fsm.Keyspace // as the state has it; nil until the shard was seen there
+	number   int           // in that keyspace's layout
+	cohort   *cohort       // that fills it, if it is the target of a reshard
+	history  history       // of a source
 	needs    replica.Needs
 	progress progress
 	meter    meter
@@ -98,6 +102,8 @@ type engine struct {
 	fresh     fresh
 	space     diskSpace
 	moves     movePacer
+	layouts   layouts
+	wakeFill  chan struct{} // a target of a reshard may need a cohort
 	// leaving is set when others are to lead all shards, because the node stops.
 	leaving  atomic.Bool
 	caughtUp atomic.Bool // see [Store.CaughtUp]
@@ -113,7 +119,8 @@ func openEngine(cfg Config, disk Log) (*engine, error) {
 	e := &engine{
 		node: cfg.Node, cluster: cfg.Cluster, commands: cfg.Commands, log: cfg.Logger, disk: disk, spareLog: cmp.Or(cfg.SpareLog, spareLog), writer: newWriter(disk),
 		shards: map[replica.ID]*shard{}, links: map[string][3]*link{}, active: map[*shard]struct{}{}, ready: make(chan struct{}, 1), activated: make(chan struct{}, 1),
-		bans:  map[uint64]banned{},
+		bans:    map[uint64]banned{},
+		layouts: layouts{byKeyspace: map[uint64]fsm.StoredLayout{}}, wakeFill: make(chan struct{}, 1),
 		fresh: fresh{byNode: map[string]freshness{}, asking: map[string]chan struct{}{}},
 	}
 	e.memory = newMemory()
@@ -149,6 +156,8 @@ func (e *engine) replay(record []byte, at uint64) error {
 		})
 	case len(record) > 0 && record[0] == recordMulti:
 		return e.replayMulti(record[1:], at)
+	case len(record) > 0 && record[0] == recordLayout:
+		return e.layouts.replay(record[1:])
 	}
 	return errors.New("unknown record type")
 }
@@ -250,6 +259,7 @@ func (e *engine) run(ctx context.Context, open func()) error {
 	e.wg.Go(func() { e.clean(ctx) })
 	e.wg.Go(func() { e.sweep(ctx) })
 	e.wg.Go(func() { e.pollUsage(ctx) })
+	e.wg.Go(func() { e.fillTargets(ctx) })
 	return <-failed
 }
 
@@ -370,6 +380,7 @@ func (e *engine) see(st *fsm.State) error {
 		live[k.ID] = k
 		before, _ := old.Keyspaces.Get(name)
 		if before != k {
+			e.layouts.note(e.writer, k)
 			e.split(k)
 		}
 		for _, row := range st.Replicas.Prefix(name + "/") {
@@ -381,13 +392,9 @@ func (e *engine) see(st *fsm.State) error {
 			}
 		}
 	}
-	e.forget(func(id replica.ID) bool {
-		if k := live[id.Keyspace]; k != nil {
-			return replaced(st, k, id)
-		}
-		return !st.MayBeLost(id.Keyspace)
-	})
+	e.forget(goneFrom(st, live))
 	e.seen.Store(st)
+	wake(e.wakeFill)
 	e.each(func(s *shard) {
 		if s.Leads() {
 			e.spread(s)
@@ -430,7 +437,8 @@ func (e *engine) seeShard(st *fsm.State, k *fsm.Keyspace, shard int, row fsm.Rep
 	s := e.make(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keyspace = k; k.Multi() {
+	s.keyspace, s.number = k, shard
+	if k.Multi() {
 		e.seeMulti(st, s, row)
 		return
 	}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -22,8 +21,13 @@ func (f *Frozen) Scan(from string, yield func(*Entry) bool) {
 
 // Freeze returns shards that this store leads, each with all that was acknowledged before the call. In the place of one that
 // it does not lead is nil; a state that has the index behind may say who does. The shards' numbers count as long as the
-// keyspace is divided into so many: after that they mean other keys, and nil is returned.
+// keyspace is divided into so many, and has never been resharded: after that they mean other keys, and nil is returned.
 func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
+	return s.FreezeGeneration(ctx, keyspace, 0, divided, shards...)
+}
+
+// FreezeGeneration is [Store.Freeze] for the shards of a generation of the keyspace's layout.
+func (s *Store) FreezeGeneration(ctx context.Context, keyspace, generation uint64, divided int, shards ...int) (list []*Frozen, behind uint64, err error) {
 	list = make([]*Frozen, len(shards))
 	e := s.engine.Load()
 	if e == nil {
@@ -33,13 +37,17 @@ func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards
 	defer cancel()
 	now := e.cluster.Now().UnixMilli()
 	answers, claims := make([]reply, len(shards)), []claim(nil)
+	k := keyspaceWithID(e.seen.Load(), keyspace)
+	if k == nil {
+		return list, e.behind().behind, nil
+	}
 	for i, n := range shards {
-		one := cmp.Or(e.shard(replica.ID{Keyspace: keyspace, Shard: n}), e.shard(replica.ID{Keyspace: keyspace, Shard: n, Division: divided}))
+		one := e.shard(replica.IDOf(k, n))
 		if one == nil || !one.lockAsLeader(wait) {
 			answers[i] = e.behind()
 			continue
 		}
-		if one.keyspace.Shards != divided || one.isStaged() {
+		if one.keyspace.Generation != generation || one.keyspace.Shards != divided || one.number != n || one.isStaged() {
 			answers[i] = e.behind()
 		} else {
 			list[i] = &Frozen{Shard: n, content: one.Freeze(), now: now}
@@ -65,4 +73,14 @@ func (s *Store) Freeze(ctx context.Context, keyspace uint64, divided int, shards
 // has ended. behind is what [Store.Freeze] has returned at another node.
 func (s *Store) AwaitLeaders(ctx context.Context, st *fsm.State, behind uint64) bool {
 	return s.again(ctx, st, behind)
+}
+
+// keyspaceWithID returns nil if the state has no such keyspace.
+func keyspaceWithID(st *fsm.State, id uint64) *fsm.Keyspace {
+	for _, k := range st.Keyspaces.All() {
+		if k.ID == id && id != 0 {
+			return k
+		}
+	}
+	return nil
 }

@@ -36,7 +36,7 @@ func (e *engine) endFailedHandOvers(proposed []*shard) {
 	st := e.cluster.State()
 	for _, s := range proposed {
 		s.mu.Lock()
-		row, _ := st.ReplicasAt(s.keyspace.Name, s.id.Shard)
+		row, _ := st.ReplicasAt(s.keyspace.Name, s.number)
 		if row.Version == s.progress.handOver.version {
 			s.progress.handOver = handOver{}
 		}

@@ -93,9 +93,9 @@ func (s *Store) serveLoad(_ context.Context, raw []byte) ([]byte, error) {
 	list := []Load{}
 	now := time.Now()
 	e.each(func(s *shard) {
-		if s.id.Keyspace == keyspace && s.speaks() {
+		if s.id.Keyspace == keyspace && s.speaks() && !s.isReshardTarget() {
 			keys, bytes := s.size()
-			l := Load{Shard: s.id.Shard, Node: e.node, Keys: keys, Bytes: bytes, Used: s.meter.last}
+			l := Load{Shard: s.number, Node: e.node, Keys: keys, Bytes: bytes, Used: s.meter.last}
 			l.Requests = math.Round(s.meter.decayed(now)/loadOver.Seconds()*10) / 10
 			list = append(list, l)
 		}

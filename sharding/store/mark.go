@@ -21,7 +21,7 @@ func (tx *Tx) Mark(key string) (m Mark, ok bool) {
 	}
 
 	if e := tx.Get(key); e != nil {
-		m.Revision = uint64(e.Number)
+		m.Revision = uint64(e.Revision())
 	}
 	committed, _ := shard.Position()
 	m.Position = uint64(max(committed, tx.read))

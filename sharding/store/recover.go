@@ -14,10 +14,13 @@ import (
 
 // held is what a store has of a shard.
 type held struct {
-	Shard int            `json:"shard"`
-	Of    int            `json:"of,omitempty"` // its division; see [replica.ID]
-	Epoch uint64         `json:"epoch"`
-	High  replica.Number `json:"high"`
+	Shard      int            `json:"shard"`
+	Of         int            `json:"of,omitempty"` // its division; see [replica.ID]
+	Epoch      uint64         `json:"epoch"`
+	High       replica.Number `json:"high"`
+	Generation uint64         `json:"generation,omitempty"`
+	// Layout, in an item without a shard, is the newest layout of a resharded keyspace that the store has seen.
+	Layout *fsm.StoredLayout `json:"layout,omitempty"`
 }
 
 // holds answers with what this store has of a keyspace.
@@ -33,9 +36,12 @@ func (s *Store) holds(_ context.Context, raw []byte) ([]byte, error) {
 	list := []held{}
 	e.each(func(r *shard) {
 		if epoch, high := r.has(); r.id.Keyspace == keyspace && high != 0 {
-			list = append(list, held{r.id.Shard, r.id.Division, epoch, high})
+			list = append(list, held{Shard: r.id.Shard, Of: r.id.Division, Generation: r.id.Generation, Epoch: epoch, High: high})
 		}
 	})
+	if layout, has := e.layouts.of(keyspace); has {
+		list = append(list, held{Layout: &layout})
+	}
 	return json.Marshal(list)
 }
 
@@ -154,7 +160,7 @@ func checkLeadersRespond(st *fsm.State, keyspace string, found map[uint64][]held
 }
 
 // findAll returns what every store has of a keyspace, and names those that do not answer. If the cluster has lost a split
-// with the end of its log, the shards are split again first: their parts have gone different ways.
+// with the end of its log, the shards are split again first: their parts have gone different ways. So it is with a reshard.
 func (s *Store) findAll(ctx context.Context, keyspace string) (st *fsm.State, found map[uint64][]held, silent []string, err error) {
 	for {
 		if st, err = s.cfg.Cluster.StrongState(ctx); err != nil {
@@ -165,6 +171,14 @@ func (s *Store) findAll(ctx context.Context, keyspace string) (st *fsm.State, fo
 			return nil, nil, nil, err
 		}
 		found, silent = s.askAll(ctx, st, k.ID)
+		if layout, isLost := lostLayout(st, k, found); isLost {
+			if _, err := s.cfg.Cluster.Propose(ctx, fsm.AdoptLayout{Keyspace: keyspace, Stored: layout}); err != nil {
+				return nil, nil, nil, err
+			}
+			continue
+		}
+
+		renumber(k, found)
 		finest, other := k.Division(), false
 		for _, list := range found {
 			for _, h := range list {
@@ -182,6 +196,37 @@ func (s *Store) findAll(ctx context.Context, keyspace string) (st *fsm.State, fo
 		if !async.Sleep(ctx, retryEvery) { // until all stores have seen the split
 			return nil, nil, nil, ctx.Err()
 		}
+	}
+}
+
+// lostLayout returns the newest layout that a store has seen and the cluster has lost.
+func lostLayout(st *fsm.State, k *fsm.Keyspace, found map[uint64][]held) (newest fsm.StoredLayout, isLost bool) {
+	for _, list := range found {
+		for _, h := range list {
+			if h.Layout != nil && h.Layout.Revision > newest.Revision && st.HasLostSwitch(k, *h.Layout) {
+				newest, isLost = *h.Layout, true
+			}
+		}
+	}
+	return newest, isLost
+}
+
+// renumber gives shards their numbers in the keyspace's layout, and leaves out those of other generations.
+func renumber(k *fsm.Keyspace, found map[uint64][]held) {
+	for store, list := range found {
+		var own []held
+		for _, h := range list {
+			n, isCurrent := replica.ID{Keyspace: k.ID, Shard: h.Shard, Division: h.Of, Generation: h.Generation}.NumberIn(k)
+			if isCurrent {
+				h.Shard = n
+			}
+
+			isOtherDivision := h.Generation == k.Generation && h.Of != k.Division()
+			if h.Layout == nil && (isCurrent || isOtherDivision) {
+				own = append(own, h)
+			}
+		}
+		found[store] = own
 	}
 }
 

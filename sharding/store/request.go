@@ -25,14 +25,16 @@ const (
 
 // request goes to the leader of a shard; a list goes to the leader of several.
 type request struct {
-	op       operation
-	keyspace uint64
-	division int // that of the shards; see [replica.ID]
-	shards   []int
-	among    int    // how many shards the keyspace must still have when the request is sent; 0 for any number
-	key      string // of a list: a prefix
-	value    string // of a command: all of it
-	ttl      time.Duration
+	op         operation
+	keyspace   uint64
+	shards     []int // the number of its shard, which only the sender knows
+	id         replica.ID
+	listed     []replica.ID // the shards of a list
+	among      int          // how many shards the keyspace must still have when the request is sent; 0 for any number
+	generation uint64       // that it must still have, unless among is 0
+	key        string       // of a list: a prefix
+	value      string       // of a command: all of it
+	ttl        time.Duration
 	// condition, when not nil, is the revision that the value must have; 0 for none.
 	condition *uint64
 	after     string // what a list begins behind
@@ -41,10 +43,6 @@ type request struct {
 	floor replica.Number
 	tried int    // how many nodes were asked, if any replica may answer
 	node  string // to which it goes in this round
-}
-
-func (r *request) id(shard int) replica.ID {
-	return replica.ID{Keyspace: r.keyspace, Shard: shard, Division: r.division}
 }
 
 // reads reports whether a request changes nothing, so that it can be sent again.
@@ -58,7 +56,7 @@ func (r *request) apply(tx *Tx, commands Commands) (out reply) {
 	}
 	old, revision := tx.Get(r.key), uint64(0)
 	if old != nil {
-		revision = uint64(old.Number)
+		revision = uint64(old.Revision())
 	}
 	condition := r.condition
 	if condition != nil && *condition != 0 && revision == 0 {
@@ -114,11 +112,15 @@ func appendRequest(b []byte, r *request) []byte {
 	if r.op == opList {
 		bound = uint64(r.limit)
 	}
-	for _, n := range []uint64{r.keyspace, uint64(r.ttl), bound, uint64(len(r.shards))} {
+	ids := r.listed
+	if r.op != opList {
+		ids = []replica.ID{r.id}
+	}
+	for _, n := range []uint64{r.keyspace, uint64(r.ttl), bound, uint64(len(ids))} {
 		b = binary.AppendUvarint(b, n)
 	}
-	for _, n := range r.shards {
-		b = binary.AppendUvarint(b, r.id(n).Place())
+	for _, id := range ids {
+		b = binary.AppendUvarint(b, id.Place())
 	}
 	b = replica.AppendText(replica.AppendText(replica.AppendText(b, r.key), r.after), r.value)
 	if r.condition != nil {
@@ -139,15 +141,18 @@ func readRequest(b []byte) (*request, error) {
 	} else {
 		r.floor = replica.Number(bound)
 	}
-	for n := in.Uint(); n > 0 && !in.Bad; n-- {
-		id := replica.IDAt(r.keyspace, in.Uint())
-		r.shards, r.division = append(r.shards, id.Shard), id.Division
+	shards := in.Uint()
+	for n := shards; n > 0 && !in.Bad; n-- {
+		r.id = replica.IDAt(r.keyspace, in.Uint())
+		if r.op == opList {
+			r.listed = append(r.listed, r.id)
+		}
 	}
 	r.key, r.after, r.value = string(in.Bytes()), string(in.Bytes()), string(in.Bytes())
 	if !in.Bad && len(in.B) > 0 {
 		r.condition = new(in.Uint())
 	}
-	if in.Bad || len(r.shards) == 0 || r.op < opGet || r.op > opChange {
+	if in.Bad || shards == 0 || r.op < opGet || r.op > opChange {
 		return nil, errors.New("cannot decode request")
 	}
 	return r, nil

@@ -28,7 +28,7 @@ func (s *Store) RestorePage(ctx context.Context, k *fsm.Keyspace, shard int, aft
 	return err
 }
 
-// isStaged reports whether a restore is loading the shard. Nothing else may write to it, not even to delete what has
+// isStaged reports whether a restore or a reshard is filling the shard. Nothing else may write to it, not even to delete what has
 // expired: the restored entries have lower numbers.
 func (s *shard) isStaged() bool { return s.keyspace != nil && s.keyspace.Staged != nil }
 
@@ -73,7 +73,7 @@ func errOutOfStep(id replica.ID) error {
 
 // writePage writes a page unless a node with a replica is out of memory or disk space. The caller has the shard's lock.
 func (e *engine) writePage(s *shard, after replica.Number, page []*Entry, restore func(replica.Number, []*Entry) bool) error {
-	if !s.isStaged() {
+	if !s.isStaged() || s.isReshardTarget() {
 		return errOutOfStep(s.id)
 	}
 

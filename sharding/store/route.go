@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -42,7 +41,7 @@ type Value struct {
 }
 
 func valueOf(e *Entry) Value {
-	v := Value{Key: e.Key, Value: []byte(e.Value), Revision: uint64(e.Number)}
+	v := Value{Key: e.Key, Value: []byte(e.Value), Revision: uint64(e.Revision())}
 	if e.At != 0 && !e.Deleted {
 		v.Expires = time.UnixMilli(e.At).UTC()
 	}
@@ -91,6 +90,8 @@ type Command struct {
 	// Shards is how many the keyspace had when the command was made for one of them. A command for one key needs none: it finds the
 	// key's shard also after a split.
 	Shards int
+	// Generation is that of the keyspace's layout then. It counts only with Shards.
+	Generation uint64
 }
 
 // Answer is what a command has returned, or why it was not carried out.
@@ -115,7 +116,7 @@ func (s *Store) Do(ctx context.Context, keyspace string, list ...Command) []Answ
 	for i, c := range list {
 		r := &(*all)[i]
 		r.shard[0] = c.Shard
-		r.request = request{op: opChange, keyspace: c.Keyspace, among: c.Shards, shards: r.shard[:], key: c.Key, value: c.Text}
+		r.request = request{op: opChange, keyspace: c.Keyspace, among: c.Shards, generation: c.Generation, shards: r.shard[:], key: c.Key, value: c.Text}
 		if c.Reads {
 			r.op = opRead
 		}
@@ -192,9 +193,9 @@ func failOvertaken(list []*request, out []reply) {
 		r := list[i]
 		if out[i].err != errWaits {
 			if !r.reads() && len(r.shards) > 0 {
-				changed[r.id(r.shards[0])] = true
+				changed[r.id] = true
 			}
-		} else if changed[r.id(r.shards[0])] {
+		} else if changed[r.id] {
 			out[i] = reply{err: fsm.Errorf(fsm.UnknownOutcome, "", "", "the request was overtaken by a later request during a shard leader change")}
 		}
 	}
@@ -254,6 +255,9 @@ func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string
 	if r.keyspace != 0 && r.keyspace != k.ID {
 		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was deleted and recreated").WithHint("try again")
 	}
+	if r.among != 0 && r.generation != k.Generation {
+		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was resharded").WithHint("try again")
+	}
 	if r.among != 0 && r.among != k.Shards {
 		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was split into %d shards", k.Shards).WithHint("try again")
 	}
@@ -270,12 +274,12 @@ func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string
 	if len(r.value) > maxWriteBytes {
 		return "", fsm.Errorf(fsm.TooLarge, "", "", "the request is %d bytes long; at most %d are allowed", len(r.value), maxWriteBytes)
 	}
-	r.keyspace, r.division = k.ID, k.Division()
+	r.keyspace, r.id = k.ID, replica.IDOf(k, r.shards[0])
 	if k.Multi() && !r.reads() {
 		r.floor = s.order.floor(r)
 	}
 	if e := s.engine.Load(); e != nil {
-		if own := e.shard(r.id(r.shards[0])); own != nil && own.leads.Load() {
+		if own := e.shard(r.id); own != nil && own.leads.Load() {
 			return s.cfg.Node, nil
 		}
 	}
@@ -426,87 +430,4 @@ func (s *Store) serveKeys(ctx context.Context, raw []byte) ([]byte, error) {
 		b = replica.AppendText(b, appendReply(spare[:0], &out[i]))
 	}
 	return b, nil
-}
-
-// List returns the first values whose keys begin with a prefix and come after another key, and whether there
-// are more. Each shard is read at one moment, but not all at the same.
-func (s *Store) List(ctx context.Context, keyspace, prefix, after string, limit int) (list []Value, more bool, err error) {
-	for tried := 0; ; {
-		st := s.cfg.Cluster.State()
-		k, err := s.keyspace(ctx, st, keyspace)
-		if err != nil {
-			return nil, false, err
-		}
-		if _, has := st.Keyspaces.Get(keyspace); !has { // this node is behind
-			if !s.again(ctx, st, 0) {
-				return nil, false, errLeaderless(k, 0)
-			}
-			continue
-		}
-		shards := map[string][]int{}
-		for n, row := range st.ReplicasOf(keyspace) {
-			node := st.NodeWith(row.Leader)
-			if k.Multi() {
-				node = s.nearest(st, row, tried)
-			}
-			shards[node] = append(shards[node], n)
-		}
-		tried++
-		all := s.gather(ctx, shards, request{op: opList, keyspace: k.ID, division: k.Division(), key: prefix, after: after, limit: limit + 1})
-		behind, waits := uint64(0), false
-		for _, part := range all {
-			if part.err != nil && part.err != errWaits {
-				return nil, false, part.err
-			}
-			waits, behind = waits || part.err != nil, max(behind, part.behind)
-		}
-		if !waits {
-			list, more = cut(all, limit)
-			return list, more, nil
-		}
-		if !s.again(ctx, st, behind) {
-			return nil, false, errLeaderless(k, 0)
-		}
-	}
-}
-
-// gather asks all nodes at once.
-func (s *Store) gather(ctx context.Context, shards map[string][]int, r request) (all []reply) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for node, list := range shards {
-		wg.Go(func() {
-			part := r
-			part.shards = list
-			out := make([]reply, 1)
-			s.ask(ctx, node, []*request{&part}, out)
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, out...)
-		})
-	}
-	wg.Wait()
-	return all
-}
-
-// cut merges lists. Behind the end of one that has ended early, others may have keys too soon.
-func cut(all []reply, limit int) (list []Value, more bool) {
-	var found []*Entry
-	last := ""
-	for _, part := range all {
-		found = append(found, part.entries...)
-		if end := part.entries; part.more && (last == "" || end[len(end)-1].Key < last) {
-			last = end[len(end)-1].Key
-		}
-	}
-	slices.SortFunc(found, func(a, b *Entry) int { return strings.Compare(a.Key, b.Key) })
-	bytes := 0
-	for n, e := range found {
-		bytes += len(e.Value)
-		if n == limit || last != "" && e.Key > last || n > 0 && bytes > 2*maxAnswerBytes {
-			return list, true
-		}
-		list = append(list, valueOf(e))
-	}
-	return list, last != ""
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
 const (
@@ -44,12 +45,12 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 	defer begunScratch.release(borrowed)
 	all := *borrowed
 
-	lost := map[int]bool{}    // shards that another store leads: it must get the later requests, too
-	written := map[int]bool{} // shards whose writes the later reads must see, before they are committed
-	size := 0                 // of the answers
+	lost := map[replica.ID]bool{}    // shards that another store leads: it must get the later requests, too
+	written := map[replica.ID]bool{} // shards whose writes the later reads must see, before they are committed
+	size := 0                        // of the answers
 	reads := slices.ContainsFunc(list, (*request).reads)
 	for i, r := range list {
-		b, shard := &all[i], r.shards[0]
+		b, shard := &all[i], r.id
 		b.request = r
 		if lost[shard] || size > maxAnswerBytes {
 			b.reply = e.behind()
@@ -120,7 +121,7 @@ func wait(ctx context.Context, done <-chan bool) bool {
 // begin carries out a request for one shard. With newest a read sees what is not committed yet, and waits for that.
 func (e *engine) begin(ctx context.Context, b *begun, newest bool) {
 	r := b.request
-	s := e.shard(r.id(r.shards[0]))
+	s := e.shard(r.id)
 	switch {
 	case s == nil:
 		b.reply = e.behind()
@@ -172,6 +173,9 @@ func (e *engine) lockAndCarryOut(ctx context.Context, s *shard, b *begun) {
 	case err != nil:
 		b.reply = reply{err: err}
 	case !leads:
+		b.reply = e.behind()
+	case s.isReshardTarget(): // this store has not seen the switch yet
+		s.mu.Unlock()
 		b.reply = e.behind()
 	default:
 		e.carryOut(s, b, false)
@@ -234,10 +238,10 @@ func (b *begun) limit() {
 func (s *shard) lockAsLeader(ctx context.Context) bool {
 	for {
 		s.mu.Lock()
-		if s.Leads() && s.Settled() {
+		leads := s.Leads() && !s.isReshardTarget()
+		if leads && s.Settled() {
 			return true
 		}
-		leads := s.Leads()
 		s.mu.Unlock()
 		if !leads || !async.Sleep(ctx, heldPause) {
 			return false
@@ -269,10 +273,10 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 		}
 		switch {
 		case have < need && time.Since(waiting) > joinsWithin:
-			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", s.id.Shard, have, need).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", s.number, have, need).
 				WithHint("see `paceline keyspace status`; writes resume when enough replicas are in sync")
 		case stuck != "":
-			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d is waiting for its replica on %s", s.id.Shard, stuck).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d is waiting for its replica on %s", s.number, stuck).
 				WithHint("see `paceline keyspace status`; another node can replace one that is down")
 		case !async.Sleep(ctx, heldPause):
 			return false, nil
@@ -283,7 +287,7 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 // claim is that this store has led a shard in an epoch. An answer rests on it.
 type claim struct {
 	keyspace string
-	shard    int
+	shard    replica.ID
 	epoch    uint64
 	answer   *reply
 	wrote    bool // it was a write, which no other store has seen
@@ -291,7 +295,19 @@ type claim struct {
 
 // claim returns what holds for a shard now. The caller has its lock.
 func (s *shard) claim() claim {
-	return claim{keyspace: s.keyspace.Name, shard: s.id.Shard, epoch: s.Row().Epoch}
+	return claim{keyspace: s.keyspace.Name, shard: s.id, epoch: s.Row().Epoch}
+}
+
+// holds reports whether a store still leads the shard in that epoch.
+func (c claim) holds(st *fsm.State, store uint64) bool {
+	k, exists := st.Keyspaces.Get(c.keyspace)
+	if !exists {
+		return false
+	}
+
+	n, exists := c.shard.NumberIn(k)
+	row, _ := st.ReplicasAt(c.keyspace, n)
+	return exists && row.Leader == store && row.Epoch == c.epoch
 }
 
 // confirm asks the cluster whether this store led the shards of answers at some time after the call. The answers that
@@ -302,13 +318,8 @@ func (e *engine) confirm(ctx context.Context, list []claim) {
 	}
 	st, err := e.cluster.StrongState(ctx)
 	for _, c := range list {
-		leads := err == nil
-		if leads {
-			row, has := st.ReplicasAt(c.keyspace, c.shard)
-			leads = has && row.Leader == e.number && row.Epoch == c.epoch
-		}
 		switch {
-		case leads:
+		case err == nil && c.holds(st, e.number):
 		case c.wrote:
 			*c.answer = reply{err: errUnknown()}
 		case err != nil:
@@ -327,8 +338,8 @@ func (e *engine) list(ctx context.Context, r *request) reply {
 	var out reply
 	last := "" // nothing behind it can be among the first
 	onDisk := true
-	for _, n := range r.shards {
-		s := e.shard(r.id(n))
+	for _, id := range r.listed {
+		s := e.shard(id)
 		if s == nil || !s.lockToList(ctx) {
 			return e.behind()
 		}

@@ -31,11 +31,11 @@ const (
 	bulkPatience = time.Minute
 )
 
-// ReadShard passes the values that a shard had at one moment to take, page by page, in the order of their numbers.
-// Equal numbers, which only a multi keyspace has, are in one page. Only keys with the prefix are read.
+// ReadShard passes the values that a shard had at one moment to take, page by page, in the order of their revisions.
+// Equal revisions, which a multi or resharded keyspace may have, are in one page. Only keys with the prefix are read.
 // It needs feature level 11.
 func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
-	q := pageRequest{keyspace: k.ID, divided: k.Shards, id: replica.IDOf(k, shard), prefix: prefix}
+	q := pageRequest{keyspace: k.ID, generation: k.Generation, shard: shard, divided: k.Shards, id: replica.IDOf(k, shard), prefix: prefix}
 	holder := ""
 	tried := 0
 
@@ -104,28 +104,31 @@ func isTransient(err error) bool {
 // checkUnchanged refuses a keyspace whose shard numbers mean something else in a later state.
 func checkUnchanged(st *fsm.State, k *fsm.Keyspace) error {
 	now, exists := st.Keyspaces.Get(k.Name)
-	if st.Revision() < k.Revision || (exists && now.ID == k.ID && now.Shards == k.Shards) {
+	if st.Revision() < k.Revision || (exists && now.ID == k.ID && now.Generation == k.Generation && now.Shards == k.Shards) {
 		return nil
 	}
-	return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was split, replaced or deleted meanwhile").WithHint("try again")
+	return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was resharded, replaced or deleted meanwhile").WithHint("try again")
 }
 
-// callBulk makes one call, on the stream for large files if there is one, so that no client's request waits behind it.
+// bulkCall returns the way to call on the stream for large files if there is one, so that no client's request waits behind it.
+func bulkCall(c Cluster) func(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	if files, has := c.(interface {
+		CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	}); has {
+		return files.CallFiles
+	}
+	return c.Call
+}
+
+// callBulk makes one call in that way.
 func (s *Store) callBulk(ctx context.Context, node, method string, req []byte) (reply, error) {
 	if node == "" {
 		return reply{}, ErrNotSent
 	}
 
-	call := s.cfg.Cluster.Call
-	if files, has := s.cfg.Cluster.(interface {
-		CallFiles(ctx context.Context, node, method string, req []byte) ([]byte, error)
-	}); has {
-		call = files.CallFiles
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, bulkAttempt)
 	defer cancel()
-	raw, err := call(ctx, node, method, req)
+	raw, err := bulkCall(s.cfg.Cluster)(ctx, node, method, req)
 	if err != nil {
 		return reply{}, err
 	}
@@ -134,16 +137,18 @@ func (s *Store) callBulk(ctx context.Context, node, method string, req []byte) (
 
 // pageRequest asks for a page of a shard. Without a cursor it fixes the moment.
 type pageRequest struct {
-	keyspace uint64
-	divided  int
-	id       replica.ID
-	prefix   string
-	cursor   uint64
-	offset   int
+	keyspace   uint64
+	generation uint64
+	divided    int
+	shard      int
+	id         replica.ID
+	prefix     string
+	cursor     uint64
+	offset     int
 }
 
 func (q *pageRequest) encode() (b []byte) {
-	for _, n := range []uint64{q.keyspace, uint64(q.divided), q.id.Place(), q.cursor, uint64(q.offset)} {
+	for _, n := range []uint64{q.keyspace, q.generation, uint64(q.divided), uint64(q.shard), q.id.Place(), q.cursor, uint64(q.offset)} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return replica.AppendText(b, q.prefix)
@@ -151,7 +156,8 @@ func (q *pageRequest) encode() (b []byte) {
 
 func readPageRequest(raw []byte) (q pageRequest, err error) {
 	in := replica.Reader{B: raw}
-	q.keyspace, q.divided = in.Uint(), int(in.Uint())
+	q.keyspace, q.generation = in.Uint(), in.Uint()
+	q.divided, q.shard = int(in.Uint()), int(in.Uint())
 	q.id = replica.IDAt(q.keyspace, in.Uint())
 	q.cursor, q.offset = in.Uint(), int(in.Uint())
 	q.prefix = string(in.Bytes())
@@ -180,13 +186,13 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 			return frozen
 		}
 		all = frozen.entries
-		slices.SortFunc(all, func(a, b *Entry) int { return cmp.Compare(a.Number, b.Number) })
+		slices.SortFunc(all, func(a, b *Entry) int { return cmp.Compare(a.Revision(), b.Revision()) })
 	} else {
 		all = s.cursors.get(q.cursor)
 	}
 	if q.offset > len(all) || (q.cursor != 0 && all == nil) {
 		s.cursors.close(q.cursor)
-		return reply{err: fsm.Errorf(fsm.Conflict, "node", s.cfg.Node, "no longer has the copy of shard %d that was being read", q.id.Shard).
+		return reply{err: fsm.Errorf(fsm.Conflict, "node", s.cfg.Node, "no longer has the copy of shard %d that was being read", q.shard).
 			WithHint("it has restarted, or nothing was read for %s; try again", cursorIdle)}
 	}
 
@@ -208,7 +214,7 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 func firstPage(list []*Entry) []*Entry {
 	bytes := 0
 	for n, e := range list {
-		if bytes >= pageBytes && e.Number != list[n-1].Number {
+		if bytes >= pageBytes && e.Revision() != list[n-1].Revision() {
 			return list[:n]
 		}
 		bytes += pageOverhead + len(e.Key) + len(e.Value)
@@ -240,7 +246,7 @@ func (s *Store) entriesOf(ctx context.Context, q pageRequest) (out reply) {
 	own.mu.Unlock()
 
 	if !isMulti {
-		frozen, behind, err := s.Freeze(ctx, q.keyspace, q.divided, q.id.Shard)
+		frozen, behind, err := s.FreezeGeneration(ctx, q.keyspace, q.generation, q.divided, q.shard)
 		if err != nil || frozen[0] == nil {
 			return reply{err: err, behind: max(1, behind)}
 		}

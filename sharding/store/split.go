@@ -25,7 +25,7 @@ const (
 func (e *engine) split(k *fsm.Keyspace) {
 	var old []*shard
 	e.each(func(s *shard) {
-		if s.id.Keyspace != k.ID {
+		if s.id.Keyspace != k.ID || s.id.Generation != k.Generation {
 			return
 		}
 		if _, parts := s.id.In(k); parts > 1 {
@@ -181,11 +181,7 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 			if s.id.Keyspace != keyspace || s.Row().Leader != e.number {
 				return
 			}
-			if s.Leads() && !s.Held() {
-				s.held = now
-				e.activate(s)
-			}
-			committed := s.Leads() && s.Hold()
+			committed := e.hold(s, now)
 			waits = waits || !committed
 		})
 		if !waits {
@@ -195,4 +191,14 @@ func (s *Store) serveHold(ctx context.Context, raw []byte) ([]byte, error) {
 			return nil, fsm.Errorf(fsm.Unavailable, "", "", "the store has uncommitted writes")
 		}
 	}
+}
+
+// hold has a shard that is led here take no writes until its row changes, and reports whether all before are committed.
+// The caller has the shard's lock.
+func (e *engine) hold(s *shard, now time.Time) (committed bool) {
+	if s.Leads() && !s.Held() {
+		s.held = now
+		e.activate(s)
+	}
+	return s.Leads() && s.Hold()
 }

@@ -132,6 +132,8 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callFull, s.serveFull)
 	cfg.Cluster.Handle(callSnapshot, s.serveSnapshot)
 	cfg.Cluster.Handle(callRestore, s.serveRestore)
+	cfg.Cluster.Handle(callPull, s.servePull)
+	cfg.Cluster.Handle(callReshard, s.serveReshard)
 	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {

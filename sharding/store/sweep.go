@@ -72,6 +72,7 @@ func (e *engine) sweepShards() (more bool) {
 		}
 
 		if s.multi == nil {
+			s.keepHistory(now)
 			hasExpired := e.expire(s, now)
 			hasVictims := eviction.evict(s)
 			hasTombstones := s.forgetTombstones(now, own)
@@ -165,7 +166,7 @@ func (s *shard) forgetTombstones(now time.Time, own report) (more bool) {
 		return false
 	}
 
-	before := now.Add(-keepDeletions).UnixMilli()
+	before := s.oldTombstones(now)
 	if s.Forget(before, math.MaxUint64) {
 		return true
 	}
@@ -173,12 +174,22 @@ func (s *shard) forgetTombstones(now time.Time, own report) (more bool) {
 	switch {
 	case reaches(own.Bytes, own.Limit, forgetAllPercent):
 		before = math.MaxInt64
+	case s.isReshardSource():
 	case reaches(own.Bytes, own.Limit, WarnPercent):
 		before = now.Add(-keepWhenLow).UnixMilli()
 	case s.hasAllReplicas():
 		before = now.Add(-keepInSync).UnixMilli()
 	}
 	return s.Forget(before, s.CopyPoint())
+}
+
+// oldTombstones returns the time, in milliseconds, before which no copy needs a deletion. A reshard needs all since its start.
+func (s *shard) oldTombstones(now time.Time) int64 {
+	before := now.Add(-keepDeletions).UnixMilli()
+	if s.isReshardSource() {
+		return min(before, s.keyspace.Reshard.StartedAt.UnixMilli())
+	}
+	return before
 }
 
 func (s *shard) hasAllReplicas() bool {

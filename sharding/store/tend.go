@@ -80,7 +80,8 @@ func (e *engine) tend(ctx context.Context) {
 		for _, s := range list {
 			s.mu.Lock()
 			if c, due := e.nextChange(st, s); due {
-				changes[s.id.Keyspace] = append(changes[s.id.Keyspace], c)
+				c.Shard = s.number
+				changes[s.keyspace.ID] = append(changes[s.keyspace.ID], c)
 				if s.beginHandOver(c) {
 					handedOver = append(handedOver, s)
 				}
@@ -148,7 +149,7 @@ func (e *engine) nextChange(st *fsm.State, s *shard) (c fsm.ReplicaChange, due b
 	if s.progress.epoch != row.Epoch {
 		s.progress = progress{epoch: row.Epoch, since: now}
 	}
-	c = fsm.ReplicaChange{Shard: s.id.Shard, Version: row.Version}
+	c = fsm.ReplicaChange{Shard: s.number, Version: row.Version}
 	if s.Joining() {
 		return c, now.Sub(s.progress.proposed) > proposalTimeout
 	}

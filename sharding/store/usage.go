@@ -187,7 +187,7 @@ func (s *Store) LocalUsage() (NodeUsage, map[string]Usage) {
 func usageByName(st *fsm.State, reports map[string]report) map[string]Usage {
 	byName := map[string]Usage{}
 	for name, k := range st.Keyspaces.All() {
-		if k.Owners == "" {
+		if k.Owners == "" && !k.IsReshardTarget() {
 			byName[name] = usageOf(k, reports)
 		}
 	}
@@ -214,13 +214,14 @@ func (r report) shardsByName(st *fsm.State) (shards map[string]map[int]int64, is
 	shards = map[string]map[int]int64{}
 	for name, k := range st.Keyspaces.All() {
 		shards[name] = map[int]int64{}
-		for place, bytes := range r.Shards[k.ID] {
-			id := replica.IDAt(k.ID, place)
-			if id.Division < k.Division() { // it has not seen a split yet
+		keyspace := replica.IDOf(k, 0).Keyspace
+		for place, bytes := range r.Shards[keyspace] {
+			id := replica.IDAt(keyspace, place)
+			if id.Generation == k.Generation && id.Division < k.Division() { // it has not seen a split yet
 				return nil, false
 			}
-			if id.Division == k.Division() {
-				shards[name][id.Shard] = bytes
+			if n, found := id.NumberIn(k); found {
+				shards[name][n] = bytes
 			}
 		}
 	}

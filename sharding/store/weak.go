@@ -64,7 +64,7 @@ func (s *Store) GetWeak(ctx context.Context, keyspace, key string, maxStale time
 
 // weak reads from the own replica of a shard, if that is fresh enough or can be made so.
 func (e *engine) weak(ctx context.Context, r *request, maxStale time.Duration) (entry *Entry, age time.Duration, ok bool) {
-	s := e.shard(r.id(r.shards[0]))
+	s := e.shard(r.id)
 	if s == nil {
 		return nil, 0, false
 	}

@@ -10,12 +10,14 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
@@ -40,6 +42,7 @@ type Node struct {
 	disk     *Disk
 	Store    *store.Store
 	handlers map[string]func(context.Context, []byte) ([]byte, error)
+	alive    context.Context
 	stop     func()
 	Cut      atomic.Pointer[fsm.State] // the node is cut off, and knows this state only
 	Skew     atomic.Int64              // by how many nanoseconds its idea of the cluster's time is ahead
@@ -104,7 +107,25 @@ func NewAt(t *testing.T, level int, commands store.Commands, names ...string) *W
 	c.LimitByMemory(w)
 	w.jobs.Go(func() { _ = c.Run(ctx, fsmtest.Term) })
 	w.jobs.Go(func() { _ = c.ReplaceLostLeaders(w)(ctx, fsmtest.Term) })
+	w.jobs.Go(func() { w.runReshards(ctx) })
 	return w
+}
+
+// runReshards runs the leader's job at the first node, and at the next one when that is killed.
+func (w *World) runReshards(ctx context.Context) {
+	for async.Sleep(ctx, 10*time.Millisecond) {
+		nodes := w.Nodes()
+		if len(nodes) == 0 {
+			continue
+		}
+
+		leader := nodes[slices.Min(slices.Collect(maps.Keys(nodes)))]
+		term, end := context.WithCancel(ctx)
+		stop := context.AfterFunc(leader.alive, end)
+		_ = leader.Store.RunReshards(term, fsmtest.Term)
+		stop()
+		end()
+	}
 }
 
 // Close ends all nodes.
@@ -153,10 +174,11 @@ func (w *World) Start(name string, d *Disk) *Node {
 	n.Store = store.New(store.Config{Node: name, Incarnation: boot, Cluster: n, Commands: w.commands, Open: d.Open, Logger: slog.New(slog.DiscardHandler), SpareLog: max(1, d.SpareLog),
 		MemoryLimit: d.MemoryLimit, MaxInheritedLimit: d.MaxInheritedLimit,
 	})
+	ctx, cancel := context.WithCancel(context.Background())
+	n.alive = ctx
 	w.mu.Lock()
 	w.nodes[name] = n
 	w.mu.Unlock()
-	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -1,0 +1,217 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+)
+
+const (
+	// After an attempt to switch that has paused writes in vain, the next one waits, twice as long each time.
+	minSwitchPause = 2 * time.Second
+	maxSwitchPause = time.Minute
+	// replicaPatience is how long a switch waits for replicas beyond minInSync, when all else is ready.
+	replicaPatience = 30 * time.Second
+)
+
+// switcher is what the cluster's leader remembers of a reshard. A new leader starts without it, which is safe.
+type switcher struct {
+	notBefore  time.Time
+	pause      time.Duration
+	readySince time.Time
+}
+
+// RunReshards is a job of the cluster's leader: it switches each reshard that has caught up, until ctx ends.
+func (s *Store) RunReshards(ctx context.Context, _ uint64) error {
+	ctx = fsm.WithActor(ctx, "shards")
+	switchers := map[uint64]*switcher{}
+
+	for ctx.Err() == nil {
+		st := s.cfg.Cluster.State()
+		underWay := map[uint64]*switcher{}
+		for _, k := range st.Keyspaces.All() {
+			if layout, exists := st.ReshardTarget(k); exists {
+				sw := switchers[layout.Generation]
+				if sw == nil {
+					sw = &switcher{}
+				}
+				underWay[layout.Generation] = sw
+				s.advance(ctx, sw, k.ID, layout.Generation)
+			}
+		}
+
+		switchers = underWay
+		if len(underWay) == 0 {
+			s.awaitKeyspaceChange(ctx, st)
+		}
+		async.Sleep(ctx, catchUpEvery)
+	}
+	return nil
+}
+
+func (s *Store) awaitKeyspaceChange(ctx context.Context, st *fsm.State) {
+	isKeyspace := func(c fsm.Change) bool { return c.Table == fsm.TableKeyspaces }
+	for set, err := range s.cfg.Cluster.Watch(ctx, st.Index()) {
+		if err != nil || set.Reset || slices.ContainsFunc(set.Changes, isKeyspace) {
+			return
+		}
+	}
+}
+
+// reshard is one reshard in one state.
+type reshard struct {
+	st        *fsm.State
+	k, layout *fsm.Keyspace
+}
+
+// advance switches a reshard if it is ready.
+func (s *Store) advance(ctx context.Context, sw *switcher, keyspace, generation uint64) {
+	st := s.cfg.Cluster.State()
+	k, layout, err := reshardIn(st, keyspace, generation)
+	if err != nil || time.Now().Before(sw.notBefore) || st.NeedsRecovery(k.Name) {
+		return
+	}
+
+	if st.NeedsRecovery(layout.Name) {
+		abort := fsm.AbortReshard{Keyspace: k.Name, Generation: generation, Reason: "the cluster was recovered during the copy"}
+		_, _ = s.cfg.Cluster.Propose(ctx, abort) // or the next pass tries again
+		return
+	}
+
+	r := reshard{st, k, layout}
+	if !s.progressOf(ctx, r).IsCaughtUp {
+		return
+	}
+	if sw.readySince.IsZero() {
+		sw.readySince = time.Now()
+	}
+	if r.lacksReplicas() && time.Since(sw.readySince) < replicaPatience {
+		return
+	}
+
+	err = s.switchLayout(ctx, r)
+	if err != nil && ctx.Err() == nil {
+		sw.pause = min(max(2*sw.pause, minSwitchPause), maxSwitchPause)
+		sw.notBefore = time.Now().Add(sw.pause)
+		s.cfg.Logger.Warn("cannot switch to the new layout yet", "keyspace", k.Name, "retry_in", sw.pause, "error", err)
+	}
+}
+
+// lacksReplicas reports whether a node that is up has yet to get its copy of a target.
+func (r reshard) lacksReplicas() bool {
+	for n, row := range r.st.ReplicasOf(r.layout.Name) {
+		for _, name := range row.Target {
+			node, exists := r.st.Nodes.Get(name)
+			store, hasStore := r.st.StoreOn(name)
+			isUp := exists && hasStore && node.State != fsm.NodeStateDown
+			if isUp && r.k.Reshard.Fills(n) && !slices.Contains(row.InSync, store.Number) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// sourceNodes and targetNodes return the nodes that lead those shards, with "" if one has no leader.
+func (r reshard) sourceNodes() []string { return leadersOf(r.st, r.k, r.k.IsReshardSource) }
+func (r reshard) targetNodes() []string { return leadersOf(r.st, r.layout, r.k.Reshard.Fills) }
+
+func leadersOf(st *fsm.State, k *fsm.Keyspace, isWanted func(shard int) bool) []string {
+	stores := map[uint64]bool{}
+	for n, row := range st.ReplicasOf(k.Name) {
+		if isWanted(n) {
+			stores[row.Leader] = true
+		}
+	}
+
+	var nodes []string
+	for store := range stores {
+		nodes = append(nodes, st.NodeWith(store))
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+// switchLayout makes one attempt. If it fails, the holds end by themselves.
+func (s *Store) switchLayout(ctx context.Context, r reshard) error {
+	began := time.Now()
+	q := stepRequest{Step: stepHoldSources, Keyspace: r.k.ID, Generation: r.layout.Generation}
+	command := fsm.SwitchLayout{Keyspace: r.k.Name, Generation: q.Generation, Seen: r.st.Revision()}
+
+	held, err := s.askStep(ctx, r.sourceNodes(), q)
+	if err != nil {
+		return err
+	}
+	q.Step, q.Ends = stepSealTargets, map[int]sourceEnd{}
+	for _, result := range held {
+		command.Seen = min(command.Seen, result.Seen)
+		maps.Copy(q.Ends, result.Ends)
+	}
+
+	sealed, err := s.askStep(ctx, r.targetNodes(), q)
+	if err != nil {
+		return err
+	}
+	for _, result := range sealed {
+		command.Seen = min(command.Seen, result.Seen)
+		command.Keys += result.TargetKeys
+	}
+
+	if _, err := s.cfg.Cluster.Propose(ctx, command); err != nil {
+		return err
+	}
+
+	q.Step, q.Ends = stepAwaitWrites, nil
+	_, _ = s.askStep(ctx, r.targetNodes(), q) // it only ends the measurement
+	paused := max(time.Since(began), time.Millisecond).Round(time.Millisecond)
+	s.cfg.Logger.Info("switched to the new layout", "keyspace", r.k.Name, "shards", r.layout.Shards, "keys", command.Keys, "paused", paused)
+
+	_, _ = s.cfg.Cluster.Propose(ctx, fsm.RecordReshardPause{Keyspace: r.k.Name, Generation: q.Generation, Paused: fsm.Duration(paused)}) // it is only a statistic
+	return nil
+}
+
+// askStep asks nodes at once. It returns the results of those that respond, and the error of any other.
+func (s *Store) askStep(ctx context.Context, nodes []string, q stepRequest) (results []stepResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
+	defer cancel()
+	raw, _ := json.Marshal(q) // numbers and texts always encode
+
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, node := range nodes {
+		wg.Go(func() {
+			result, failure := s.askNodeStep(ctx, node, raw)
+
+			mu.Lock()
+			defer mu.Unlock()
+			if failure != nil {
+				err = failure
+			} else {
+				results = append(results, result)
+			}
+		})
+	}
+	wg.Wait()
+	return results, err
+}
+
+func (s *Store) askNodeStep(ctx context.Context, node string, request []byte) (result stepResult, err error) {
+	if node == "" {
+		return result, fsm.Errorf(fsm.NoLeader, "", "", "a shard has no leader")
+	}
+
+	raw, err := s.cfg.Cluster.Call(ctx, node, callReshard, request)
+	if err == nil {
+		err = json.Unmarshal(raw, &result)
+	}
+	if err != nil {
+		return result, fsm.Errorf(fsm.Unavailable, "node", node, "is not ready: %v", err)
+	}
+	return result, nil
+}
