@@ -43,6 +43,8 @@ var shardingGoals = map[string]goal{
 	"writes p99, to that without a move": {value: 3},
 	"all copies again after a death":     {value: 30},
 	"keys lost after a death":            {},
+	"longest wait of a write":            {value: 1000},
+	"writes paused, by its own account":  {value: 1000},
 }
 
 // shardingOptions are what the command line chooses.
@@ -70,7 +72,7 @@ func runSharding(ctx context.Context, args []string) error {
 	f.IntVar(&o.trials, "trials", 2, "how often the leader of a shard is killed, and frozen")
 	f.StringVar(&o.profiles, "profiles", "", "directory for CPU profiles of two nodes while one joins, and for the time of each request")
 	more := f.String("paceline-args", "", "more arguments of each paceline agent, separated by spaces")
-	parts := f.String("run", "idle,one,faults,join,redis", "which parts to run")
+	parts := f.String("run", "idle,one,faults,join,reshard,redis", "which parts to run")
 	dir := f.String("dir", os.TempDir(), "where the nodes keep their data; a real disk, or fsync costs nothing")
 	out := f.String("out", "bench/results/sharding.json", "the file for the results")
 	if err := f.Parse(args); err != nil {
@@ -121,7 +123,7 @@ func shardingEnvironment(o *shardingOptions) (Environment, error) {
 	}, errors.Join(err, runErr)
 }
 
-var shardingParts = []string{"idle", "one", "faults", "join", "redis"}
+var shardingParts = []string{"idle", "one", "faults", "join", "reshard", "redis"}
 
 func measureSharding(ctx context.Context, o *shardingOptions, r *report) error {
 	has := func(part string) bool { return slices.Contains(o.parts, part) }
@@ -138,6 +140,11 @@ func measureSharding(ctx context.Context, o *shardingOptions, r *report) error {
 	if has("faults") || has("join") {
 		if err := measureNodes(ctx, o, r, has); err != nil {
 			return err
+		}
+	}
+	if has("reshard") {
+		if err := measureReshards(ctx, o, r); err != nil {
+			return fmt.Errorf("reshard: %w", err)
 		}
 	}
 	if !has("redis") {
