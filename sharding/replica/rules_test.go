@@ -48,3 +48,16 @@ var rules = []fsmtest.Rule{
 
 // TestRules proves that the walks find each rule's absence.
 func TestRules(t *testing.T) { fsmtest.CheckRules(t, rules, "TestStories|TestWalks") }
+
+// pullRules are those of the copy of a reshard.
+var pullRules = []fsmtest.Rule{
+	{Name: "a deposed leader is ignored", File: "pull.go", With: "p.Committed < c.newest", Without: "false"},
+	{Name: "a forgotten deletion restarts the copy", File: "pull.go", With: "p.Forgot > c.next.Since", Without: "false"},
+	{Name: "a loss restarts the copy", File: "pull.go", With: "c.started && p.Loss != c.loss", Without: "false"},
+	{Name: "a walk shows the moment of its first page", File: "pull.go", With: "Pull{Since: c.walksTo}", Without: "Pull{Since: p.Committed}"},
+	{Name: "only committed entries are copied", File: "pull.go", With: "take(t.committed(e))", Without: "take(e)"},
+	{Name: "history is used only if it is complete", File: "pull.go", With: " && p.Since >= t.from", Without: ""},
+	{Name: "a moved value keeps its revision", File: "pull.go", With: "e.revision = e.Revision()", Without: "_ = e"},
+}
+
+func TestPullRules(t *testing.T) { fsmtest.CheckRules(t, pullRules, "TestPullWalks") }

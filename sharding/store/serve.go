@@ -82,6 +82,8 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 		} else if !isAlone && b.needsConfirmation() {
 			b.answer, b.wrote = &out[i], len(b.tx.writes) > 0
 			claims = append(claims, b.claim)
+		} else if len(claims) > 0 && b.done != nil && len(b.tx.writes) > 0 {
+			claims = slices.DeleteFunc(claims, b.confirms)
 		}
 
 		out[i] = b.reply
@@ -96,6 +98,12 @@ func (e *engine) do(ctx context.Context, list []*request, out []reply) {
 // sync was confirmed by them.
 func (b *begun) needsConfirmation() bool {
 	return b.tx.isStarted() && (len(b.tx.writes) == 0 || b.done == nil)
+}
+
+// confirms reports whether a committed write confirms an earlier request of its call. That request must not fail any
+// more when the shard changes hands, because it could not be repeated after the write.
+func (b *begun) confirms(earlier claim) bool {
+	return earlier.shard == b.claim.shard && earlier.epoch == b.claim.epoch
 }
 
 // isAlone reports whether the cluster has no other node that could lead a shard.
