@@ -100,7 +100,7 @@ var layers = []layer{
 	{dir: "internal/node/durable"},
 	{dir: "internal/node/memlimit"},
 	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/conditions", "internal/diagnosis", "internal/node/config", "internal/console"}, testsMay: []string{"internal/fsmtest"}},
-	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node", "internal/volume")},
+	{dir: "internal/sim", may: append(slices.Clone(everything), "internal/node", "internal/provider", "internal/volume")},
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/demo", "internal/instancelog", "internal/node", "internal/provider/local", "internal/sample"}},
 	{dir: "internal/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},
 	{dir: "cmd", may: []string{"internal/app"}},

@@ -144,6 +144,12 @@ func (a *checker) state() *fsm.State {
 	return a.machine.State()
 }
 
+// committedState returns the newest state that any running node has.
+func (w *World) committedState() *fsm.State {
+	w.checker.checkNodes()
+	return w.checker.state()
+}
+
 // applyLog applies the committed log up to an index.
 func (a *checker) applyLog(top uint64) {
 	list, missing := a.journal.commit(a.pos, top)

@@ -84,10 +84,23 @@ func (w *World) finishRemoval(ctx context.Context, m *machine) {
 // notConverged returns the reasons why the cluster has not converged yet.
 func (w *World) notConverged() (why []string) {
 	say := func(format string, args ...any) { why = append(why, fmt.Sprintf(format, args...)) }
-	var first *cluster.Status
 	remaining := w.remaining()
-	var s *fsm.State
-	for _, m := range remaining {
+	first, s := agreedState(remaining, say)
+	if first == nil || len(why) > 0 {
+		return append(why, "not all nodes agree")
+	}
+	w.notConvergedMembers(first, remaining, say)
+	w.notConvergedGroups(s, say)
+	w.notConvergedDrivers(s, say)
+	w.notConvergedShards(s, say)
+	w.notConvergedMulti(say)
+	w.notConvergedVolumes(s, say)
+	return why
+}
+
+// agreedState returns the status and the state of the first node that works, and reports the nodes that differ from it.
+func agreedState(machines []*machine, say func(string, ...any)) (first *cluster.Status, s *fsm.State) {
+	for _, m := range machines {
 		c, _ := m.process()
 		if c == nil {
 			say("node %s does not run", m.name)
@@ -105,16 +118,7 @@ func (w *World) notConverged() (why []string) {
 			say("node %s is at index %d, digest %x, node %s at %d, %x", m.name, c.State().Index(), c.State().Digest(), first.Node, s.Index(), s.Digest())
 		}
 	}
-	if first == nil || len(why) > 0 {
-		return append(why, "not all nodes agree")
-	}
-	w.notConvergedMembers(first, remaining, say)
-	w.notConvergedGroups(s, say)
-	w.notConvergedDrivers(s, say)
-	w.notConvergedShards(s, say)
-	w.notConvergedMulti(say)
-	w.notConvergedVolumes(s, say)
-	return why
+	return first, s
 }
 
 // notConvergedMembers reports differences between Raft's configuration and the

@@ -46,6 +46,8 @@ type invariants struct {
 	memories map[string]fsm.Memory
 	// rejected are the releases that watches have rolled back.
 	rejected []rejection
+	// checkPools checks each changed row in a run with a node pool; otherwise it is nil.
+	checkPools func(*fsm.State, fsm.Change)
 
 	decisions, scalings, launches, quarantined int
 	audited                                    int // records of the audit trail
@@ -102,6 +104,9 @@ func (inv *invariants) checkEntry(prev, next *fsm.State, term uint64, e *fsm.Ent
 	for _, c := range o.Changes {
 		inv.checkChange(next, c)
 		inv.checkScaling(prev, next, c)
+		if inv.checkPools != nil {
+			inv.checkPools(next, c)
+		}
 	}
 	for k, c := range e.Commands {
 		if o.Errs[k] != nil || o.Results[k].Replayed {

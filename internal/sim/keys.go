@@ -28,6 +28,14 @@ const (
 
 // createKeyspace makes the keyspace that the clients use.
 func (w *World) createKeyspace(ctx context.Context) error {
+	if err := w.awaitNewestLevel(ctx); err != nil {
+		return err
+	}
+	return w.proposeUntilApplied(ctx, "setup-keyspace", fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: keyspace, Shards: keyspaceShards}})
+}
+
+// awaitNewestLevel waits until a node knows that the cluster accepts every command.
+func (w *World) awaitNewestLevel(ctx context.Context) error {
 	for knows := false; !knows; { // as the API does; the answer to a request is remembered, also that it came too early
 		if err := pause(ctx, 100*time.Millisecond); err != nil {
 			return err
@@ -37,7 +45,7 @@ func (w *World) createKeyspace(ctx context.Context) error {
 			knows = knows || c != nil && c.State().Level() == fsm.NewestLevel
 		}
 	}
-	return w.proposeUntilApplied(ctx, "setup-keyspace", fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: keyspace, Shards: keyspaceShards}})
+	return nil
 }
 
 // splitShards doubles the number of shards twice during the load.

@@ -61,14 +61,19 @@ type machine struct {
 
 // addMachine adds a machine whose node process does not run yet.
 func (w *World) addMachine(nonVoter bool) *machine {
+	return w.addMachineWith(func(m *machine) { m.nonVoter = nonVoter })
+}
+
+// addMachineWith adds a machine that prepare has changed before anybody else sees it.
+func (w *World) addMachineWith(prepare func(*machine)) *machine {
 	w.mu.Lock()
+	defer w.mu.Unlock()
+
 	num := len(w.machines) + 1
 	m := &machine{
-		w: w, num: num, name: fmt.Sprintf("n%d", num), nonVoter: nonVoter, disk: NewDisk(),
+		w: w, num: num, name: fmt.Sprintf("n%d", num), disk: NewDisk(),
 		lifecycle: make(chan struct{}, 1), ip: fmt.Sprintf("10.0.0.%d", num),
 	}
-	w.machines = append(w.machines, m)
-	w.mu.Unlock()
 	m.secrets = &cluster.Keys{Own: peer.NewSecret(), ClusterKey: cluster.ClusterKey{Secret: w.clusterKey}, Shared: true}
 	m.secrets.Save = func(newest cluster.ClusterKey) error { // a node does so once at a time, and none runs when the next starts
 		m.secrets.ClusterKey = newest
@@ -77,6 +82,9 @@ func (w *World) addMachine(nonVoter bool) *machine {
 	m.driver = fake.New(driverName, fake.Hooks{Start: m.recordLaunch, Check: w.launches.checkHealth, IgnoresStop: w.volumes.stopsSlowly})
 	m.disk.Observe(func(l *raft.Log) { w.checker.journal.add(m.name, l) })
 	m.disk.Plant(w.opt.Bug)
+
+	prepare(m)
+	w.machines = append(w.machines, m)
 	return m
 }
 
@@ -140,11 +148,17 @@ func (m *machine) start(ctx context.Context) {
 	epoch, ip := m.epoch, m.ip
 	m.mu.Unlock()
 	m.driver.Reopen()
-	n, err := node.New(m.config(ip), node.Environment{
+	cfg := m.config(ip)
+	env := node.Environment{
 		Network: m.w.net.Host(ip), Storage: m.disk, OpenStore: m.disk.OpenStore, Drivers: []driver.Driver{&crashableDriver{Driver: m.driver, m: m, epoch: epoch}},
 		AuditDir: filepath.Join(m.w.dir, m.name), NoAPI: true, Clock: m.clock, Timing: timing, Wrap: m.wrap, Keys: m.secrets,
 		ProbeDisk: m.disk.Probe, VolumeDir: m.volumeDir(),
-	})
+	}
+	if m.w.customize != nil {
+		m.w.customize(m, &cfg, &env)
+	}
+
+	n, err := node.New(cfg, env)
 	if err == nil {
 		err = n.Start(ctx)
 	}
@@ -202,6 +216,9 @@ func (m *machine) supervise(ctx context.Context, n *node.Node, epoch int) {
 		return
 	}
 	m.w.log.add(m.name, fmt.Sprintf("the process ended by itself: %v", why))
+	if !isInstalledByHand(m.name) && m.w.committedState().IsCondemned(m.name) {
+		m.setRetired(true) // its pool has removed it
+	}
 	if !m.isRetired() && !errors.Is(why, cluster.ErrRestart) {
 		m.w.violate("liveness", "node %s ended by itself: %v", m.name, why)
 	}

@@ -34,6 +34,8 @@ type Stats struct {
 	Transactions TransactionStats
 	// Volumes counts the launches on volumes.
 	Volumes VolumeStats
+	// Pools counts what has happened to the machines of a node pool.
+	Pools PoolStats
 	// Named counts, by kind, how often a node had to name a trouble, and Cleared how often one had to report no problem.
 	Named   map[TroubleKind]int
 	Cleared int
@@ -55,6 +57,7 @@ func (s *Stats) Add(o Stats) {
 	s.WatchRollbacks += o.WatchRollbacks
 	s.Crons.add(o.Crons)
 	s.Volumes.add(o.Volumes)
+	s.Pools.add(o.Pools)
 	s.Transactions.add(o.Transactions)
 	s.Cleared += o.Cleared
 	for kind, n := range o.Named {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/internal/node"
+	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
 // Limits of one run.
@@ -111,6 +113,8 @@ type World struct {
 	latest         latest
 	began          time.Time
 	dir            string // has the nodes' audit trails
+	// customize changes how a node process is set up; it may be nil.
+	customize func(*machine, *config.Config, *node.Environment)
 	// supervisors are the goroutines that restart processes.
 	supervisors sync.WaitGroup
 
@@ -124,18 +128,7 @@ type World struct {
 // returns.
 func Run(o Options) *Report {
 	o = o.withDefaults()
-	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
-	w.log = &runLog{began: w.began, verbose: o.Verbose}
-	w.launches, w.migrations = newLaunches(w), newMigrations()
-	w.crons = newCronLedger()
-	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
-	w.history = &history{began: w.began}
-	w.checker = newChecker(w)
-	w.netFaults = newNetFaults(w)
-	var err error
-	if w.dir, err = os.MkdirTemp("", "paceline-sim-"); err != nil {
-		w.violate("simulation", "no directory can be made: %v", err)
-	}
+	w := newWorld(o)
 	defer os.RemoveAll(w.dir) //nolint:errcheck // it is a temporary one
 	schedule := w.drawSchedule()
 	for k := range o.Nodes + o.NonVoters {
@@ -170,6 +163,28 @@ func Run(o Options) *Report {
 	}
 	cancel()
 	wg.Wait()
+	return w.finish(schedule)
+}
+
+// newWorld returns a world without machines. The caller removes its directory.
+func newWorld(o Options) *World {
+	w := &World{opt: o, net: NewNetwork(o.Seed), clusterKey: peer.NewSecret(), began: time.Now()}
+	w.log = &runLog{began: w.began, verbose: o.Verbose}
+	w.launches, w.migrations = newLaunches(w), newMigrations()
+	w.crons = newCronLedger()
+	w.volumes = &volumeLedger{launches: map[string]volumeLaunch{}}
+	w.history = &history{began: w.began}
+	w.checker = newChecker(w)
+	w.netFaults = newNetFaults(w)
+	var err error
+	if w.dir, err = os.MkdirTemp("", "paceline-sim-"); err != nil {
+		w.violate("simulation", "no directory can be made: %v", err)
+	}
+	return w
+}
+
+// finish ends all nodes, makes the last checks, and returns the outcome.
+func (w *World) finish(schedule []Fault) *Report {
 	w.stopAll()
 	w.supervisors.Wait()
 	w.stopVolumeUsers()
@@ -181,11 +196,7 @@ func Run(o Options) *Report {
 // startCluster starts all machines and writes the first rows. It reports whether
 // that worked.
 func (w *World) startCluster(ctx context.Context) bool {
-	var wg sync.WaitGroup
-	for _, m := range w.machines {
-		wg.Go(func() { m.start(ctx) })
-	}
-	wg.Wait()
+	w.startAll(ctx)
 	ctx, cancel := context.WithTimeout(ctx, setupTime)
 	defer cancel()
 	if err := w.createGroups(ctx); err != nil {
@@ -216,6 +227,15 @@ func (w *World) startCluster(ctx context.Context) bool {
 	}
 	w.netFaults.apply()
 	return true
+}
+
+// startAll starts the node of each machine that is not retired.
+func (w *World) startAll(ctx context.Context) {
+	var wg sync.WaitGroup
+	for _, m := range w.allMachines() {
+		wg.Go(func() { m.start(ctx) })
+	}
+	wg.Wait()
 }
 
 // runLoad runs clients and faults at the same time, until the load is over.
@@ -275,6 +295,12 @@ func (w *World) violate(check, format string, args ...any) {
 		return
 	}
 	w.violations = append(w.violations, fmt.Sprintf("[%s] %s", time.Since(w.began), text))
+}
+
+func (w *World) hasViolations() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.violations) > 0
 }
 
 // abort ends a run that hangs, by a panic after a dump. A synctest bubble with
