@@ -39,6 +39,16 @@ func (k *Keyspace) WithLayout(l Layout) *Keyspace {
 	return &next
 }
 
+// HasSameShards reports whether the numbers of the shards mean the same in another version of the keyspace.
+func (k *Keyspace) HasSameShards(o *Keyspace) bool {
+	return k.ID == o.ID && k.Generation == o.Generation && k.Shards == o.Shards
+}
+
+// IsLaterLayoutOf reports whether a reshard or a split has made the keyspace out of an earlier version of it.
+func (k *Keyspace) IsLaterLayoutOf(earlier *Keyspace) bool {
+	return k.ID == earlier.ID && k.Revision > earlier.Revision && !k.HasSameShards(earlier)
+}
+
 // CompleteLayout fills in what a requested layout leaves out. The strategy stays, and so do its splits, or its
 // directory and the number of shards. A list or map that is empty, but present, replaces the old one.
 func (k *Keyspace) CompleteLayout(l Layout) Layout {

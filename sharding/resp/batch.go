@@ -10,6 +10,14 @@ import (
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
+const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
+
+// batch is what the store carries out together.
+type batch struct {
+	commands []store.Command
+	parts    []part // what their answers belong to
+}
+
 // part is a command of the client that waits for the answers of a part of the batch.
 type part struct {
 	commands int
@@ -19,7 +27,10 @@ type part struct {
 
 // add takes a command into the batch.
 func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
-	k := c.row(ctx)
+	k := c.planned
+	if k == nil {
+		k = c.row(ctx)
+	}
 	if k == nil {
 		return
 	}
@@ -34,32 +45,41 @@ func (c *client) add(ctx context.Context, cmd *command, args [][]byte) {
 		c.out = appendProblem(c.out, err)
 		return
 	}
-	if c.s.cfg.Redirects && !c.holdsBatch && len(keys) > 0 && (c.redirect(ctx, k, keys, shards) || c.promptReload(ctx, k, keys[0])) {
+	if c.s.cfg.Redirects && c.planned == nil && len(keys) > 0 && (c.redirect(ctx, k, keys, shards) || c.promptReload(ctx, k, keys[0])) {
 		return
 	}
 	if isScript(cmd.name) {
 		c.s.cfg.Commands.scripts.remember(args[1])
 	}
-	if cmd.merge == nil {
-		for _, shard := range shards {
-			if shard != shards[0] {
-				c.refuse(ctx, "CROSSSLOT Keys in request don't hash to the same slot")
-				return
-			}
-		}
-		one := store.Command{Keyspace: k.ID, Shards: sameShards(k, keys, 1), Text: encode(cmd.name, args[1:]...), Reads: cmd.reads}
-		if len(keys) > 0 { // a script may have none, and runs in any shard
-			one.Key = string(keys[0])
-		}
-		c.batch = append(c.batch, one)
-		c.parts = append(c.parts, part{commands: 1})
-		return
+	if !c.batch.add(k, cmd, args, keys, shards) {
+		c.refuse(ctx, crossSlot)
 	}
-	c.split(k, cmd, args, shards)
+}
+
+// add appends a client's command, whose keys are in the given shards. It returns false if they must be in one, and are not.
+func (b *batch) add(k *fsm.Keyspace, cmd *command, args, keys [][]byte, shards []int) bool {
+	if cmd.merge != nil {
+		b.split(k, cmd, args, shards)
+		return true
+	}
+	if slices.ContainsFunc(shards, func(shard int) bool { return shard != shards[0] }) {
+		return false
+	}
+
+	one := store.Command{Keyspace: k.ID, Text: encode(cmd.name, args[1:]...), Reads: cmd.reads}
+	if len(keys) > 0 { // a script may have none, and runs in any shard
+		one.Key = string(keys[0])
+	}
+	if len(keys) > 1 {
+		one = pinned(one, k)
+	}
+	b.commands = append(b.commands, one)
+	b.parts = append(b.parts, part{commands: 1})
+	return true
 }
 
 // split makes a command for each shard of the keys.
-func (c *client) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []int) {
+func (b *batch) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []int) {
 	var order []int
 	places := map[int][]int{} // of the keys, by shard
 	for i, shard := range shards {
@@ -73,13 +93,18 @@ func (c *client) split(k *fsm.Keyspace, cmd *command, args [][]byte, shards []in
 		for _, i := range places[shard] {
 			own = append(own, args[1+i*cmd.step:1+(i+1)*cmd.step]...)
 		}
-		c.batch = append(c.batch, store.Command{Keyspace: k.ID, Shards: sameShards(k, own, cmd.step), Key: string(own[0]), Text: encode(cmd.name, own...), Reads: cmd.reads})
+
+		one := store.Command{Keyspace: k.ID, Key: string(own[0]), Text: encode(cmd.name, own...), Reads: cmd.reads}
+		if len(places[shard]) > 1 {
+			one = pinned(one, k)
+		}
+		b.commands = append(b.commands, one)
 	}
 	merge := cmd.merge
 	if cmd.name == "mget" {
-		merge = func(b []byte, answers [][]byte) []byte { return inOrder(b, answers, order, places, len(shards)) }
+		merge = func(out []byte, answers [][]byte) []byte { return inOrder(out, answers, order, places, len(shards)) }
 	}
-	c.parts = append(c.parts, part{commands: len(order), merge: merge, writes: !cmd.reads})
+	b.parts = append(b.parts, part{commands: len(order), merge: merge, writes: !cmd.reads})
 }
 
 // inOrder joins the lists of several shards in the order in which the client has named the keys.
@@ -106,34 +131,46 @@ func (c *client) flush(ctx context.Context) {
 	if c.receipts != nil {
 		c.reportReceivers()
 	}
-	if len(c.batch) == 0 || c.holdsBatch {
+	if len(c.batch.commands) == 0 || c.planned != nil {
 		return
 	}
-	answers := c.s.cfg.Store.Do(ctx, c.keyspace, c.batch...)
-	for _, p := range c.parts {
+	answers := c.execute(ctx, c.batch.commands)
+	for _, p := range c.batch.parts {
 		c.respond(p, answers[:p.commands])
 		answers = answers[p.commands:]
 	}
-	clear(c.batch) // or an idle connection keeps its last values
-	c.batch, c.parts = c.batch[:0], c.parts[:0]
+	clear(c.batch.commands) // or an idle connection keeps its last values
+	c.batch = batch{c.batch.commands[:0], c.batch.parts[:0]}
 }
 
 // respond makes the response to a command from the answers of its shards.
 func (c *client) respond(p part, answers []store.Answer) {
-	if p.merge == nil {
-		c.answer(answers[0])
+	if a, isAnswered := p.unmerged(answers); isAnswered {
+		c.answer(a)
 		return
 	}
-	if failure, found := gravestFailure(answers); found {
-		c.reportFailure(failure, p.writes && slices.ContainsFunc(answers, hasSucceeded))
-		return
+	c.out = p.merge(c.out, textsOf(answers))
+}
+
+// unmerged returns the answer to a command if there is nothing to merge: it has only one, or has failed.
+func (p part) unmerged(answers []store.Answer) (store.Answer, bool) {
+	if p.merge == nil {
+		return answers[0], true
 	}
 
+	failure, found := gravestFailure(answers)
+	if found && p.writes && slices.ContainsFunc(answers, hasSucceeded) {
+		failure = partlyApplied(failure)
+	}
+	return failure, found
+}
+
+func textsOf(answers []store.Answer) [][]byte {
 	texts := make([][]byte, len(answers))
 	for i, a := range answers {
 		texts[i] = a.Text
 	}
-	c.out = p.merge(c.out, texts)
+	return texts
 }
 
 func (c *client) answer(a store.Answer) {

@@ -32,7 +32,6 @@ func (s *slots) id() string {
 // under this one, which forwards their commands: clients do not accept holes.
 func (c *client) layout(ctx context.Context, k *fsm.Keyspace) (list []*slots) {
 	st := c.s.cfg.Cluster.State()
-	size := fsm.HashSlots / k.Shards
 	addresses := map[string]string{}
 	for n, row := range st.ReplicasOf(k.Name) {
 		node := st.NodeWith(row.Leader)
@@ -48,14 +47,20 @@ func (c *client) layout(ctx context.Context, k *fsm.Keyspace) (list []*slots) {
 		if err != nil {
 			continue // this node has no such port either
 		}
-		if last := len(list) - 1; last >= 0 && list[last].node == node && list[last].to == n*size-1 {
-			list[last].to += size
+
+		from, to := n*fsm.HashSlots/k.Shards, (n+1)*fsm.HashSlots/k.Shards-1
+		if last := len(list) - 1; last >= 0 && list[last].node == node && list[last].to == from-1 {
+			list[last].to = to
 		} else {
-			list = append(list, &slots{n * size, (n+1)*size - 1, node, host, port})
+			list = append(list, &slots{from, to, node, host, port})
 		}
 	}
 	return list
 }
+
+// hasClusterClients reports whether a keyspace is, or may have been, hashed. After a reshard to another strategy the slots only
+// spread the clients over the nodes, which forward their commands.
+func hasClusterClients(k *fsm.Keyspace) bool { return k.Strategy == fsm.ByHash || k.Generation != 0 }
 
 // cluster answers clients that know Redis Cluster: they go to the node that has a key.
 func cluster(c *client, ctx context.Context, args [][]byte) {
@@ -68,7 +73,7 @@ func cluster(c *client, ctx context.Context, args [][]byte) {
 	if k == nil {
 		return
 	}
-	if k.Strategy != fsm.ByHash || c.s.cfg.Direct == nil {
+	if !hasClusterClients(k) || c.s.cfg.Direct == nil {
 		c.fail("ERR This instance has cluster support disabled")
 		return
 	}

@@ -365,28 +365,22 @@ func (c *client) keysOf(ctx context.Context, cmd *command, args [][]byte) (keys 
 		}
 		return nil, false
 	}
+	return cmd.keysAt(args), true
+}
+
+// keysAt returns the keys of a command that is not a script.
+func (cmd *command) keysAt(args [][]byte) (keys [][]byte) {
 	last := cmd.last
 	if last < 0 {
 		last += len(args)
 	}
 	if cmd.step == 1 {
-		return args[cmd.first : last+1], true
+		return args[cmd.first : last+1]
 	}
 	for i := cmd.first; i <= last; i += cmd.step {
 		keys = append(keys, args[i])
 	}
-	return keys, true
-}
-
-// sameShards returns how many shards a keyspace must have for some keys to be in one, as they are now; 0 for any number. Each
-// step-th argument is a key.
-func sameShards(k *fsm.Keyspace, args [][]byte, step int) int {
-	for i := step; i < len(args); i += step {
-		if sharding.Slot(string(args[i])) != sharding.Slot(string(args[0])) {
-			return k.Shards
-		}
-	}
-	return 0
+	return keys
 }
 
 // shardsOf appends the shards of keys.

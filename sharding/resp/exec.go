@@ -27,14 +27,20 @@ type step struct {
 type plan struct {
 	steps    []step
 	commands []store.Command
-	blocks   []*block
+	// watched has the watched keys with their marks, and watchedKey is one of them.
+	watched    []byte
+	watchedKey string
+
+	// The outcome of the blocks that were sent:
+	failures   []store.Answer
+	hasWritten bool
+	isAborted  bool // by a watch
 }
 
 // block is the commands of a plan that go to one shard.
 type block struct {
-	key     string // one of the shard's; "" if no command has a key
-	places  []int  // in the plan's commands
-	watched []byte
+	key    string // one of the shard's; "" if no command has a key
+	places []int  // in the plan's commands
 }
 
 func execTransaction(c *client, ctx context.Context, _ [][]byte) {
@@ -65,7 +71,7 @@ func (c *client) commit(ctx context.Context, t *transaction, w *watches) {
 		return
 	}
 
-	// The commands are divided by this row or a newer one. If it is outdated, the store refuses the blocks.
+	// The commands are divided by this row. If it is outdated, the store refuses the blocks, and they are divided again.
 	k := c.row(ctx)
 	if k == nil {
 		return
@@ -74,11 +80,10 @@ func (c *client) commit(ctx context.Context, t *transaction, w *watches) {
 		c.out = append(c.out, nullArray...)
 		return
 	}
-	p, ok := c.planSteps(ctx, t)
+	p, ok := c.planSteps(ctx, k, t)
 	if !ok {
 		return
 	}
-	p.divide(k)
 	if w != nil && !c.guard(p, k, w) {
 		return
 	}
@@ -105,18 +110,18 @@ func (c *client) mayRun(t *transaction) bool {
 }
 
 // planSteps makes the store's commands for a transaction. A command that cannot be sent fails the whole of it.
-func (c *client) planSteps(ctx context.Context, t *transaction) (p *plan, ok bool) {
-	c.holdsBatch = true
+func (c *client) planSteps(ctx context.Context, k *fsm.Keyspace, t *transaction) (p *plan, ok bool) {
+	c.planned = k
 	defer func() {
-		c.holdsBatch = false
-		c.batch, c.parts = nil, nil
+		c.planned = nil
+		c.batch = batch{}
 	}()
 
 	p = &plan{}
 	size := 0
 	for _, q := range t.queue {
 		s := step{queued: q}
-		start, known := len(c.out), len(c.batch)
+		start, known := len(c.out), len(c.batch.commands)
 		switch own := c.s.own[q.name]; {
 		case own.run == nil:
 			c.add(ctx, commands[q.name], q.args)
@@ -130,12 +135,12 @@ func (c *client) planSteps(ctx context.Context, t *transaction) (p *plan, ok boo
 			c.out = c.out[:start]
 		case len(failure) > 0:
 			return nil, false
-		case len(c.batch) > known:
-			s.part = c.parts[len(c.parts)-1]
+		case len(c.batch.commands) > known:
+			s.part = c.batch.parts[len(c.batch.parts)-1]
 		}
 		p.steps = append(p.steps, s)
 
-		for _, command := range c.batch[known:] {
+		for _, command := range c.batch.commands[known:] {
 			size += len(command.Text)
 		}
 		if size > maxQueuedBytes { // EVALSHA has become the text of its script
@@ -143,19 +148,19 @@ func (c *client) planSteps(ctx context.Context, t *transaction) (p *plan, ok boo
 			return nil, false
 		}
 	}
-	p.commands = c.batch
+	p.commands = c.batch.commands
 	return p, true
 }
 
 // divide puts the commands into a block for each shard. Scripts without keys go with the first command that has one.
-func (p *plan) divide(k *fsm.Keyspace) {
+func divide(k *fsm.Keyspace, list []store.Command) (blocks []*block) {
 	first := ""
-	if at := slices.IndexFunc(p.commands, func(c store.Command) bool { return c.Key != "" }); at >= 0 {
-		first = p.commands[at].Key
+	if at := slices.IndexFunc(list, func(c store.Command) bool { return c.Key != "" }); at >= 0 {
+		first = list[at].Key
 	}
 
 	byShard := map[int]*block{}
-	for at, command := range p.commands {
+	for at, command := range list {
 		key := command.Key
 		if key == "" {
 			key = first
@@ -163,17 +168,18 @@ func (p *plan) divide(k *fsm.Keyspace) {
 		shard, _ := sharding.ShardOf(k, key) // keys were checked, and without any there is only one block
 		if byShard[shard] == nil {
 			byShard[shard] = &block{key: key}
-			p.blocks = append(p.blocks, byShard[shard])
+			blocks = append(blocks, byShard[shard])
 		}
 		byShard[shard].places = append(byShard[shard].places, at)
 	}
+	return blocks
 }
 
-// guard adds the watched keys to the plan's only block, or reports why it cannot.
+// guard adds the watched keys to a plan that has only one block, or reports why it cannot.
 func (c *client) guard(p *plan, k *fsm.Keyspace, w *watches) (ok bool) {
 	watched := w.keys()
 	keys := slices.Clone(watched)
-	for _, b := range p.blocks {
+	for _, b := range divide(k, p.commands) {
 		keys = append(keys, b.key)
 	}
 	shards := map[int]bool{}
@@ -193,64 +199,92 @@ func (c *client) guard(p *plan, k *fsm.Keyspace, w *watches) (ok bool) {
 		c.fail("EXECABORT Transaction discarded because an earlier WATCH has failed.")
 		return false
 	}
-	if len(p.blocks) == 0 {
-		p.blocks = []*block{{}}
-	}
-	p.blocks[0].key = watched[0]
-	p.blocks[0].watched = marks
+	p.watched, p.watchedKey = marks, watched[0]
 	return true
 }
 
-// command returns what the store sends for a block.
-func (b *block) command(p *plan, k *fsm.Keyspace) store.Command {
+// command returns what the store sends for a block of a list.
+func (b *block) command(k *fsm.Keyspace, list []store.Command, watched []byte) store.Command {
 	whole := store.Command{Keyspace: k.ID, Key: b.key, Reads: true}
-	args := [][]byte{b.watched}
-	isOneSlot := b.watched == nil // then a split cannot divide it
+	args := [][]byte{watched}
 	for _, at := range b.places {
-		c := p.commands[at]
-		args = append(args, []byte(c.Text))
-		whole.Reads = whole.Reads && c.Reads
-		isOneSlot = isOneSlot && c.Shards == 0 && c.Keyspace == k.ID && sharding.Slot(c.Key) == sharding.Slot(b.key)
+		args = append(args, []byte(list[at].Text))
+		whole.Reads = whole.Reads && list[at].Reads
 	}
 
-	if !isOneSlot {
-		whole.Shards = k.Shards
-	}
 	whole.Text = encode(blockCommand, args...)
-	return whole
+	return pinned(whole, k)
 }
 
 // runBlocks returns an answer for each command of the plan, or reports to the client why there are none.
 func (c *client) runBlocks(ctx context.Context, p *plan, k *fsm.Keyspace) (answers []store.Answer, ok bool) {
-	if len(p.blocks) == 0 {
-		return nil, true
-	}
-	var list []store.Command
-	for _, b := range p.blocks {
-		list = append(list, b.command(p, k))
-	}
-
-	results := c.s.cfg.Store.Do(ctx, c.keyspace, list...)
-	if failure, found := gravestFailure(results); found {
-		hasWritten := false
-		for i, result := range results {
-			hasWritten = hasWritten || (hasSucceeded(result) && !list[i].Reads)
-		}
-		c.reportFailure(failure, hasWritten)
+	answers = c.sendBlocks(ctx, p, k, p.commands)
+	if failure, found := gravestFailure(p.failures); found {
+		c.reportFailure(failure, p.hasWritten)
 		return nil, false
 	}
-	if string(results[0].Text) == nullArray {
+	if p.isAborted {
 		c.out = append(c.out, nullArray...)
 		return nil, false
 	}
+	return answers, true
+}
 
-	answers = make([]store.Answer, len(p.commands))
-	for i, b := range p.blocks {
-		for n, text := range stringsOf(results[i].Text) {
+// sendBlocks runs commands of a plan, and records the outcome there. The answers count only if all blocks have succeeded.
+func (c *client) sendBlocks(ctx context.Context, p *plan, k *fsm.Keyspace, list []store.Command) []store.Answer {
+	blocks := divide(k, list)
+	if p.watched != nil {
+		blocks = append(blocks, &block{})[:1] // there may be no command
+		blocks[0].key = p.watchedKey
+	}
+	if len(blocks) == 0 {
+		return nil
+	}
+
+	var sent []store.Command
+	for _, b := range blocks {
+		sent = append(sent, b.command(k, list, p.watched))
+	}
+	answers := make([]store.Answer, len(list))
+	for i, result := range c.s.cfg.Store.Do(ctx, c.keyspace, sent...) {
+		p.record(blocks[i], result, !sent[i].Reads, answers)
+	}
+	if len(p.failures) > 0 || !slices.ContainsFunc(answers, isOutdated) {
+		return answers
+	}
+
+	again, err := c.regroup(ctx, list, answers)
+	switch {
+	case err != nil:
+		p.failures = append(p.failures, store.Answer{Err: err})
+	case again.hasRefusals:
+		p.failures = append(p.failures, crossSlotAnswer())
+	default:
+		results := c.sendBlocks(ctx, p, again.keyspace, again.commands)
+		if len(p.failures) == 0 {
+			again.join(results)
+		}
+	}
+	return answers
+}
+
+// record notes the result of a block, and puts the answers to its commands in their places.
+func (p *plan) record(b *block, result store.Answer, writes bool, answers []store.Answer) {
+	switch {
+	case string(result.Text) == nullArray, result.IsOutdated && p.watched != nil:
+		p.isAborted = true
+	case result.IsOutdated:
+		for _, at := range b.places {
+			answers[at] = result
+		}
+	case hasFailed(result):
+		p.failures = append(p.failures, result)
+	default:
+		p.hasWritten = p.hasWritten || writes
+		for n, text := range stringsOf(result.Text) {
 			answers[b.places[n]].Text = text
 		}
 	}
-	return answers, true
 }
 
 func (c *client) respondToSteps(ctx context.Context, p *plan, answers []store.Answer) {

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/tidwall/redcon"
@@ -36,10 +38,11 @@ func hasFailed(a store.Answer) bool { return a.Err != nil || failed(a.Text) }
 // it deletes a value that this replica has not received yet.
 func hasSucceeded(a store.Answer) bool { return !hasFailed(a) }
 
-// gravestFailure returns the failure that stands for a command in several shards, if any part has failed. That is an
-// unknown outcome before a definite error, and a refusal only if all failures are refusals.
+// gravestFailure returns the failure that stands for a command in several shards, if any part has failed. That is a
+// partial write or an unknown outcome before a definite error, and a refusal only if all failures are refusals.
 func gravestFailure(parts []store.Answer) (store.Answer, bool) {
 	for _, matches := range []func(store.Answer) bool{
+		func(a store.Answer) bool { return errors.Is(a.Err, errPartlyApplied) },
 		func(a store.Answer) bool { return fsm.KindOf(a.Err) == fsm.UnknownOutcome },
 		func(a store.Answer) bool { return hasFailed(a) && !isRefusal(a.Err) },
 		hasFailed,
@@ -53,9 +56,18 @@ func gravestFailure(parts []store.Answer) (store.Answer, bool) {
 
 // reportFailure responds to a command in several shards that has failed in one, and may have written to others.
 func (c *client) reportFailure(failure store.Answer, isPartlyApplied bool) {
-	if !isPartlyApplied {
-		c.answer(failure)
-		return
+	if isPartlyApplied {
+		failure = partlyApplied(failure)
+	}
+	c.answer(failure)
+}
+
+var errPartlyApplied = errors.New("partly applied: the command succeeded in some shards, but failed in another")
+
+// partlyApplied returns the failure of a command that has written to other shards. It is never a refusal.
+func partlyApplied(failure store.Answer) store.Answer {
+	if errors.Is(failure.Err, errPartlyApplied) {
+		return failure
 	}
 
 	var cause any = failure.Err
@@ -63,5 +75,5 @@ func (c *client) reportFailure(failure store.Answer, isPartlyApplied bool) {
 		_, response := redcon.ReadNextRESP(failure.Text)
 		cause = response.String()
 	}
-	c.fail("ERR partly applied: the command succeeded in some shards, but failed in another: %v", cause)
+	return store.Answer{Err: fmt.Errorf("%w: %v", errPartlyApplied, cause)}
 }

@@ -15,6 +15,8 @@ import (
 type faultyStore struct {
 	*store.Store
 	fault func(store.Command) *store.Answer
+	// before, if set, is called before each list of commands is sent.
+	before func()
 	// buffers counts the reservations for large requests.
 	buffers atomic.Int64
 }
@@ -27,6 +29,9 @@ func (s *faultyStore) ReserveBuffer(context.Context) (release func()) {
 
 // Do implements [resp.Store].
 func (s *faultyStore) Do(ctx context.Context, keyspace string, list ...store.Command) []store.Answer {
+	if s.before != nil {
+		s.before()
+	}
 	if s.fault == nil {
 		return s.Store.Do(ctx, keyspace, list...)
 	}

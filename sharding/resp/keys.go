@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -54,31 +55,56 @@ func shardFlush(x *exec) {
 func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) []store.Answer {
 	var list []store.Command
 	for n := from; n < to; n++ {
-		list = append(list, store.Command{Keyspace: k.ID, Shards: k.Shards, Shard: n, Text: encode(name, args...), Reads: commands[name].reads})
+		list = append(list, pinned(store.Command{Keyspace: k.ID, Shard: n, Text: encode(name, args...), Reads: commands[name].reads}, k))
 	}
 	return c.s.cfg.Store.Do(ctx, c.keyspace, list...)
 }
 
-// eachShard returns the answers of some shards to a command that reads, or reports its failure to the client.
-func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) (answers [][]byte, ok bool) {
-	for _, a := range c.doInShards(ctx, k, from, to, name, args...) {
-		if a.Err != nil {
-			c.out = appendProblem(c.out, a.Err)
-			return nil, false
+// errOutdated says that the layout has changed during a read of several shards.
+var errOutdated = errors.New("the keyspace was resharded")
+
+// eachShard returns the answers of some shards to a command that reads.
+func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) ([][]byte, error) {
+	answers := c.doInShards(ctx, k, from, to, name, args...)
+	for _, a := range answers {
+		if a.IsOutdated {
+			return nil, errOutdated
 		}
-		answers = append(answers, a.Text)
+		if a.Err != nil {
+			return nil, a.Err
+		}
 	}
-	return answers, true
+	return textsOf(answers), nil
+}
+
+// inOneLayout repeats a read of several shards until the layout has stayed the same, and reports its failure to the client.
+func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error) {
+	for k := c.row(ctx); k != nil; k = c.row(ctx) {
+		err := read(k)
+		if errors.Is(err, errOutdated) {
+			continue
+		}
+
+		if err != nil {
+			c.out = appendProblem(c.out, err)
+		}
+		return
+	}
+}
+
+// mergeShards responds with the merged answers of all shards to a command that reads.
+func (c *client) mergeShards(ctx context.Context, merge func([]byte, [][]byte) []byte, name string, args ...[]byte) {
+	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
+		answers, err := c.eachShard(ctx, k, 0, k.Shards, name, args...)
+		if err == nil {
+			c.out = merge(c.out, answers)
+		}
+		return err
+	})
 }
 
 func (c *client) keys(ctx context.Context, args [][]byte) {
-	k := c.row(ctx)
-	if k == nil {
-		return
-	}
-	if answers, ok := c.eachShard(ctx, k, 0, k.Shards, "shard.keys", args[1]); ok {
-		c.out = appendLists(c.out, answers)
-	}
+	c.mergeShards(ctx, appendLists, "shard.keys", args[1])
 }
 
 // appendLists appends several lists as one.
@@ -93,15 +119,7 @@ func appendLists(b []byte, lists [][]byte) []byte {
 	return append(redcon.AppendArray(b, n), items...)
 }
 
-func (c *client) size(ctx context.Context, _ [][]byte) {
-	k := c.row(ctx)
-	if k == nil {
-		return
-	}
-	if answers, ok := c.eachShard(ctx, k, 0, k.Shards, "shard.size"); ok {
-		c.out = sum(c.out, answers)
-	}
-}
+func (c *client) size(ctx context.Context, _ [][]byte) { c.mergeShards(ctx, sum, "shard.size") }
 
 func (c *client) flushAll(ctx context.Context, args [][]byte) {
 	if len(args) > 2 || len(args) == 2 && !bytes.EqualFold(args[1], []byte("async")) && !bytes.EqualFold(args[1], []byte("sync")) {
@@ -118,6 +136,13 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 		answers := c.doInShards(ctx, k, 0, k.Shards, "shard.flush")
 		more = slices.ContainsFunc(answers, hasFlushedKeys)
 		hasDeleted = hasDeleted || more
+
+		if slices.ContainsFunc(answers, isOutdated) { // all shards of the next layout are flushed
+			var err error
+			k, err = c.s.cfg.Store.Keyspace(ctx, c.keyspace)
+			answers = append(slices.DeleteFunc(answers, isOutdated), store.Answer{Err: err})
+			more = true
+		}
 		if failure, found := gravestFailure(answers); found {
 			c.reportFailure(failure, hasDeleted)
 			return
@@ -130,14 +155,9 @@ func hasFlushedKeys(a store.Answer) bool {
 	return hasSucceeded(a) && !bytes.Equal(a.Text, []byte(":0\r\n"))
 }
 
-// scan answers with the keys of some shards. The cursor is the next shard, so every key that is there all
-// the time is found once. Once a keyspace was split it is that shard's first slot, which later splits leave valid. A cursor from before the
-// first split then goes back, which repeats keys and misses none.
+// scan answers with the keys of some shards, and with a cursor that names the next one. So every key that is there all
+// the time is found.
 func (c *client) scan(ctx context.Context, args [][]byte) {
-	k := c.row(ctx)
-	if k == nil {
-		return
-	}
 	cursor, ok := integer(string(args[1]))
 	if !ok || cursor < 0 {
 		c.fail("ERR invalid cursor")
@@ -168,29 +188,31 @@ func (c *client) scan(ctx context.Context, args [][]byte) {
 			return
 		}
 	}
-	width := int64(1)
-	if k.Division() != 0 {
-		width = int64(fsm.HashSlots / k.Shards)
-	}
-	at, found := int(min(cursor/width, int64(k.Shards))), int64(0)
-	var lists [][]byte
-	for step := 1; at < k.Shards && found < count && strings; step = min(2*step, 64) {
-		to := min(at+step, k.Shards)
-		answers, ok := c.eachShard(ctx, k, at, to, "shard.keys", []byte(pattern))
-		if !ok {
-			return
+
+	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
+		at, found := shardAtCursor(k, cursor), int64(0)
+		var lists [][]byte
+		for step := 1; at < k.Shards && found < count && strings; step = min(2*step, 64) {
+			to := min(at+step, k.Shards)
+			answers, err := c.eachShard(ctx, k, at, to, "shard.keys", []byte(pattern))
+			if err != nil {
+				return err
+			}
+			for _, a := range answers {
+				_, r := redcon.ReadNextRESP(a)
+				found += int64(r.Count)
+			}
+			lists, at = append(lists, answers...), to
 		}
-		for _, a := range answers {
-			_, r := redcon.ReadNextRESP(a)
-			found += int64(r.Count)
+
+		next := int64(0)
+		if at < k.Shards && strings {
+			next = cursorAt(k, at)
 		}
-		lists, at = append(lists, answers...), to
-	}
-	if at == k.Shards || !strings {
-		at = 0
-	}
-	c.out = redcon.AppendBulkInt(redcon.AppendArray(c.out, 2), int64(at)*width)
-	c.out = appendLists(c.out, lists)
+		c.out = redcon.AppendBulkInt(redcon.AppendArray(c.out, 2), next)
+		c.out = appendLists(c.out, lists)
+		return nil
+	})
 }
 
 // matches reports whether a text fits a pattern of Redis: with * for any characters, ? for one, [a-c] or [^x] for one

@@ -133,7 +133,7 @@ func (c *client) redirectAddress(ctx context.Context, st *fsm.State, node string
 }
 
 // hasSlotMap reports whether clients send the keys of a keyspace to several nodes.
-func hasSlotMap(k *fsm.Keyspace) bool { return k.Strategy == fsm.ByHash && !k.Multi() && k.Shards > 1 }
+func hasSlotMap(k *fsm.Keyspace) bool { return hasClusterClients(k) && !k.Multi() && k.Shards > 1 }
 
 // promptReload redirects a command of go-redis to this node if the client may not know of a lost node,
 // and reports whether it did. It spares pipelines and transactions, whose order a repetition would change.

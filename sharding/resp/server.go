@@ -248,9 +248,9 @@ type client struct {
 	resp3      bool
 	translated int // bytes of out that are in the connection's protocol
 
-	transaction *transaction // nil unless between MULTI and its EXEC or DISCARD
-	watches     *watches     // nil without WATCH
-	holdsBatch  bool         // EXEC is gathering the batch, and will send it in its own way
+	transaction *transaction  // nil unless between MULTI and its EXEC or DISCARD
+	watches     *watches      // nil without WATCH
+	planned     *fsm.Keyspace // while EXEC is gathering the batch for this layout; it will send it in its own way
 
 	subscriber  *subscriber // nil without subscriptions
 	receipts    []*receipt  // of the PUBLISH commands before the batch that have no response yet
@@ -259,9 +259,8 @@ type client struct {
 	counted *command // the last one with keys
 	counter prometheus.Counter
 
-	batch  []store.Command // to be carried out together
-	parts  []part          // what their answers belong to
-	shards []int           // room for those of a command
+	batch  batch
+	shards []int // room for those of a command
 }
 
 func (c *client) fail(format string, a ...any) {
@@ -343,7 +342,7 @@ func (c *client) do(ctx context.Context, args [][]byte) {
 		c.enqueue(ctx, string(lower), args)
 	case own.run != nil:
 		c.s.seen.WithLabelValues(string(lower)).Inc()
-		if len(c.batch) > 0 || string(lower) != "publish" {
+		if len(c.batch.commands) > 0 || string(lower) != "publish" {
 			c.flush(ctx)
 		}
 		own.run(c, ctx, args)

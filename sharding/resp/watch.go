@@ -21,10 +21,9 @@ type watches struct {
 	marks map[string][]byte
 	// incomplete is set if a key could not even be recorded.
 	incomplete bool
-	// keyspace and shards are the ID and the number of shards at the first mark.
-	keyspace uint64
-	shards   int
-	// mixed is set if a later WATCH has found them different.
+	// keyspace is as it was at the first mark.
+	keyspace *fsm.Keyspace
+	// mixed is set if a WATCH has found another keyspace or layout.
 	mixed bool
 }
 
@@ -72,8 +71,8 @@ func watch(c *client, ctx context.Context, args [][]byte) {
 		c.out = appendProblem(c.out, err)
 		return
 	}
-	if w.keyspace == 0 {
-		w.keyspace, w.shards = k.ID, k.Shards
+	if w.keyspace == nil {
+		w.keyspace = k
 	}
 	w.mixed = w.isOutdated(k)
 
@@ -86,12 +85,16 @@ func watch(c *client, ctx context.Context, args [][]byte) {
 
 // markKeys gets the marks of keys in one shard, or reports the failure to the client.
 func (c *client) markKeys(ctx context.Context, k *fsm.Keyspace, keys [][]byte) (ok bool) {
-	mark := store.Command{Keyspace: k.ID, Shards: k.Shards, Key: string(keys[0]), Text: encode(markCommand, keys...), Reads: true}
+	mark := pinned(store.Command{Keyspace: k.ID, Key: string(keys[0]), Text: encode(markCommand, keys...), Reads: true}, k)
 	// Reading a value that has expired deletes it. That must come before the mark, or it would count as a change.
 	read := mark
 	read.Text = encode("exists", keys...)
 
 	answer := c.s.cfg.Store.Do(ctx, c.keyspace, read, mark)[1]
+	if answer.IsOutdated { // EXEC returns nil, and the client begins again
+		c.watches.mixed = true
+		return true
+	}
 	if hasFailed(answer) {
 		c.answer(answer)
 		return false
@@ -120,9 +123,9 @@ func unwatch(c *client, _ context.Context, _ [][]byte) {
 
 func (w *watches) keys() []string { return slices.Sorted(maps.Keys(w.marks)) }
 
-// isOutdated reports whether the keys were marked in another keyspace, or before a split.
+// isOutdated reports whether the keys were marked in another keyspace, or in another layout.
 func (w *watches) isOutdated(k *fsm.Keyspace) bool {
-	return w.mixed || (w.keyspace != 0 && (w.keyspace != k.ID || w.shards != k.Shards))
+	return w.mixed || (w.keyspace != nil && !w.keyspace.HasSameShards(k))
 }
 
 // encode returns the keys with their marks, as a block carries them, and false if a WATCH has failed.

@@ -48,6 +48,12 @@ type request struct {
 // reads reports whether a request changes nothing, so that it can be sent again.
 func (r *request) reads() bool { return r.op == opGet || r.op == opList || r.op == opRead }
 
+// isOutdated reports whether a request was made for another layout of a keyspace.
+func (r *request) isOutdated(k *fsm.Keyspace) bool {
+	isOfKeyspace := r.keyspace == 0 || r.keyspace == k.ID
+	return r.among != 0 && isOfKeyspace && (r.among != k.Shards || r.generation != k.Generation)
+}
+
 // apply carries out a request in a shard.
 func (r *request) apply(tx *Tx, commands Commands) (out reply) {
 	if r.op == opRead || r.op == opChange {
@@ -94,6 +100,8 @@ type reply struct {
 	behind uint64
 	// more says that a list has ended early, because it was too large.
 	more bool
+	// isOutdated becomes [Answer.IsOutdated]. The sender sets it.
+	isOutdated bool
 }
 
 // size is about what the answer takes.

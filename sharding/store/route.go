@@ -87,8 +87,8 @@ type Command struct {
 	Reads bool // it changes nothing
 	// Keyspace is the ID of the keyspace for which the command was made: a later one of the name may have other shards.
 	Keyspace uint64
-	// Shards is how many the keyspace had when the command was made for one of them. A command for one key needs none: it finds the
-	// key's shard also after a split.
+	// Shards is how many the keyspace had when the command was made for one of them. Only a command for one key needs none:
+	// it finds the key's shard in any layout.
 	Shards int
 	// Generation is that of the keyspace's layout then. It counts only with Shards.
 	Generation uint64
@@ -98,6 +98,8 @@ type Command struct {
 type Answer struct {
 	Text []byte
 	Err  error
+	// IsOutdated says that nothing was done, because the command, or one before it in the list, was made for another layout.
+	IsOutdated bool
 }
 
 // commandRequest is the request for a [Command], with the memory for its list of shards.
@@ -127,7 +129,7 @@ func (s *Store) Do(ctx context.Context, keyspace string, list ...Command) []Answ
 
 	out := make([]Answer, len(list))
 	for i, r := range *replies {
-		out[i] = Answer{r.raw, r.err}
+		out[i] = Answer{Text: r.raw, Err: r.err, IsOutdated: r.isOutdated}
 	}
 	return out
 }
@@ -158,6 +160,7 @@ func (s *Store) send(ctx context.Context, keyspace string, list []*request, out 
 			return
 		}
 
+		refuseOutdated(k, list, out)
 		s.round(ctx, st, k, list, out)
 		if k.Multi() {
 			s.order.record(list, out)
@@ -182,6 +185,24 @@ func (s *Store) send(ctx context.Context, keyspace string, list []*request, out 
 
 func (r reply) waits() bool { return r.err == errWaits }
 
+// refuseOutdated answers the first waiting request that was made for another layout, and all that wait behind it. So the
+// caller can make them anew, and keep their order.
+func refuseOutdated(k *fsm.Keyspace, list []*request, out []reply) {
+	var err error
+	for i, r := range list {
+		if !out[i].waits() {
+			continue
+		}
+
+		if err == nil && r.isOutdated(k) {
+			err = fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was resharded").WithHint("try again")
+		}
+		if err != nil {
+			out[i] = reply{err: err, isOutdated: true}
+		}
+	}
+}
+
 // failOvertaken answers requests that wait although a later one has, or may have, changed their shard: they must not take
 // effect, or be answered, after that.
 func failOvertaken(list []*request, out []reply) {
@@ -192,7 +213,7 @@ func failOvertaken(list []*request, out []reply) {
 	for i := len(list) - 1; i >= 0; i-- {
 		r := list[i]
 		if out[i].err != errWaits {
-			if !r.reads() && len(r.shards) > 0 {
+			if !r.reads() && len(r.shards) > 0 && !out[i].isOutdated {
 				changed[r.id] = true
 			}
 		} else if changed[r.id] {
@@ -254,12 +275,6 @@ func (s *Store) round(ctx context.Context, st *fsm.State, k *fsm.Keyspace, list 
 func (s *Store) address(st *fsm.State, k *fsm.Keyspace, r *request) (node string, err error) {
 	if r.keyspace != 0 && r.keyspace != k.ID {
 		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was deleted and recreated").WithHint("try again")
-	}
-	if r.among != 0 && r.generation != k.Generation {
-		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was resharded").WithHint("try again")
-	}
-	if r.among != 0 && r.among != k.Shards {
-		return "", fsm.Errorf(fsm.Unavailable, "keyspace", k.Name, "was split into %d shards", k.Shards).WithHint("try again")
 	}
 	if r.key != "" || len(r.shards) == 0 {
 		shard, err := sharding.ShardOf(k, r.key)
