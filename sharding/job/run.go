@@ -85,7 +85,7 @@ func (r *run) read(ctx context.Context) error {
 
 // checkDivision returns an error unless the numbers of the shards still mean the same keys.
 func (r *run) checkDivision(ctx context.Context, st *fsm.State) error {
-	if k, has := st.Keyspaces.Get(r.keyspace.Name); has && k.ID == r.keyspace.ID && k.Shards == r.keyspace.Shards {
+	if k, has := st.Keyspaces.Get(r.keyspace.Name); has && k.HasSameShards(r.keyspace) {
 		return nil
 	}
 	k, err := r.j.cfg.Store.Keyspace(ctx, r.keyspace.Name) // this node may be behind
@@ -94,7 +94,7 @@ func (r *run) checkDivision(ctx context.Context, st *fsm.State) error {
 		return err
 	case k.ID != r.keyspace.ID:
 		return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was deleted and recreated during the job")
-	case k.Shards != r.keyspace.Shards:
+	case !k.HasSameShards(r.keyspace):
 		return errDivided
 	}
 	return nil
@@ -120,8 +120,8 @@ func (r *run) next(st *fsm.State) (list []*call) {
 		}
 		for some := range slices.Chunk(shards, each) {
 			list = append(list, &call{node: node, part: part{
-				ID: rand.Text(), Keyspace: r.keyspace.ID, Divided: r.keyspace.Shards, Shards: some, Spec: *r.spec,
-				Patience: r.patience(), Blamed: maps.Clone(r.blamed),
+				ID: rand.Text(), Keyspace: r.keyspace.ID, Generation: r.keyspace.Generation, Divided: r.keyspace.Shards,
+				Shards: some, Spec: *r.spec, Patience: r.patience(), Blamed: maps.Clone(r.blamed),
 			}})
 		}
 	}

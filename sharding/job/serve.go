@@ -19,11 +19,12 @@ const (
 type part struct {
 	// ID is that of the call, and the beginning of those of its tasks.
 	ID string `json:"id"`
-	// Keyspace is divided into so many shards; the numbers mean nothing once that has changed.
-	Keyspace uint64 `json:"keyspace"`
-	Divided  int    `json:"divided"`
-	Shards   []int  `json:"shards"`
-	Spec     Spec   `json:"spec"`
+	// Keyspace is divided into so many shards in this generation; the numbers mean nothing once either has changed.
+	Keyspace   uint64 `json:"keyspace"`
+	Generation uint64 `json:"generation,omitempty"`
+	Divided    int    `json:"divided"`
+	Shards     []int  `json:"shards"`
+	Spec       Spec   `json:"spec"`
 	// Within is how long the job may still take.
 	Within time.Duration `json:"within"`
 	// Patience is how long an instance has for a task until another one gets it, too.
@@ -77,7 +78,7 @@ func (j *Jobs) compute(ctx context.Context, p *part, out *answer) error {
 			out.Left = append(out.Left, list...)
 			continue
 		}
-		frozen, behind, err := j.cfg.Store.Freeze(ctx, p.Keyspace, p.Divided, list...)
+		frozen, behind, err := j.cfg.Store.FreezeGeneration(ctx, p.Keyspace, p.Generation, p.Divided, list...)
 		if err != nil {
 			return err
 		}
