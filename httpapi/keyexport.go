@@ -5,11 +5,13 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
 
@@ -50,13 +52,55 @@ func exportKeys(ctx context.Context, c *call, keys Keys) error {
 			return out.writeLines(append(line, '\n'))
 		}
 
-		for shard := range k.Shards {
-			err := bulk.ReadShard(out.ctx, k, shard, c.query.Get("prefix"), func(entries []*store.Entry) error { return send(exportPage(entries)) })
-			if err != nil { // as a line, because a client would repeat a request that has waited long enough
-				return send(client.ExportPage{Problem: c.problem(err)})
-			}
+		x := &export{keys: keys, bulk: bulk, prefix: c.query.Get("prefix"), send: send}
+		if err := x.run(out.ctx, k); err != nil { // as a line, because a client would repeat a request that has waited long enough
+			return send(client.ExportPage{Problem: c.problem(err)})
 		}
 		return send(client.ExportPage{Done: true})
+	})
+}
+
+// export sends each key of a keyspace once, also if the layout changes meanwhile.
+type export struct {
+	keys   Keys
+	bulk   bulkKeys
+	prefix string
+	send   func(client.ExportPage) error
+	// earlier has the layouts that were replaced, each with how many of its shards were sent.
+	earlier []exportedShards
+}
+
+type exportedShards struct {
+	keyspace *fsm.Keyspace
+	count    int
+}
+
+func (x *export) run(ctx context.Context, k *fsm.Keyspace) error {
+	for shard := 0; shard < k.Shards; {
+		hasBegun := false
+		failure := x.bulk.ReadShard(ctx, k, shard, x.prefix, func(entries []*store.Entry) error {
+			hasBegun = true
+			return x.send(exportPage(slices.DeleteFunc(entries, x.wasSent)))
+		})
+		if failure == nil {
+			shard++
+			continue
+		}
+
+		now, err := x.keys.Keyspace(ctx, k.Name)
+		if err != nil || hasBegun || !now.IsLaterLayoutOf(k) {
+			return failure
+		}
+		x.earlier = append(x.earlier, exportedShards{k, shard})
+		k, shard = now, 0
+	}
+	return nil
+}
+
+func (x *export) wasSent(e *store.Entry) bool {
+	return slices.ContainsFunc(x.earlier, func(sent exportedShards) bool {
+		shard, err := sharding.ShardOf(sent.keyspace, e.Key)
+		return err == nil && shard < sent.count
 	})
 }
 

@@ -37,7 +37,7 @@ func (r *restorer) checkFits(ctx context.Context) error {
 			continue
 		}
 
-		saved, _ := r.backup.State.Keyspaces.Get(name) // it was verified
+		saved, _ := r.backup.Keyspace(name) // it was verified
 		k := *saved
 		k.QuotaMiB = 0 // it may have been lowered below what the keyspace had
 		needs = append(needs, store.Need{Keyspace: &k, Keys: part.Keys, Bytes: part.Bytes})
@@ -53,7 +53,7 @@ func (r *restorer) loadKeyspaces(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := r.file.SkipTo(archive.Keyspace + name); err != nil {
+		if err := r.file.SkipToKeyspace(r.backup, name); err != nil {
 			return err
 		}
 		if err := r.loadKeyspace(ctx, k); err != nil {
@@ -64,7 +64,7 @@ func (r *restorer) loadKeyspaces(ctx context.Context) error {
 }
 
 func (r *restorer) stage(ctx context.Context, name string) (*fsm.Keyspace, error) {
-	saved, _ := r.backup.State.Keyspaces.Get(name) // it was verified
+	saved, _ := r.backup.Keyspace(name) // it was verified
 	cmd := fsm.StageKeyspace{Keyspace: *saved, Attempt: r.attempt, MinRevision: r.plan.minRevision}
 	if live, exists := r.live.Keyspaces.Get(name); exists {
 		cmd.Replaces = live.ID
@@ -141,6 +141,9 @@ func (r *restorer) loadPages(ctx context.Context, k *fsm.Keyspace, pages <-chan 
 			continue
 		}
 
+		if !k.Multi() {
+			renumber(entries, last[page.Shard])
+		}
 		if err := r.cfg.Store.RestorePage(ctx, k, page.Shard, last[page.Shard], entries); err != nil {
 			return err
 		}
@@ -156,6 +159,16 @@ func (r *restorer) loadPages(ctx context.Context, k *fsm.Keyspace, pages <-chan 
 		}
 	}
 	return nil
+}
+
+// renumber gives entries ascending numbers above after, and keeps their revisions, which repeat in a resharded keyspace.
+func renumber(entries []*store.Entry, after replica.Number) {
+	for n, e := range entries {
+		if e.Number <= after {
+			entries[n] = e.Renumbered(after + 1)
+		}
+		after = entries[n].Number
+	}
 }
 
 func unexpired(page *archive.Page, now int64) []*store.Entry {

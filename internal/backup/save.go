@@ -82,7 +82,7 @@ func errIncomplete(summary *client.BackupSummary) error {
 	return nil
 }
 
-// saver is one backup. All its parts are those of one state.
+// saver is one backup. All its parts are those of one state, though a keyspace may have a later layout.
 type saver struct {
 	*Service
 	archive.Trailer
@@ -142,7 +142,7 @@ func (w *partWriter) Write(b []byte) (int, error) {
 func (w *partWriter) writePage(order *archive.PageOrder, shard int, entries []*store.Entry) error {
 	page := &archive.Page{Shard: shard, Entries: make([]archive.Entry, len(entries))}
 	for n, e := range entries {
-		page.Entries[n] = archive.Entry{Key: e.Key, Value: e.Value, Revision: uint64(e.Number), Expires: e.At}
+		page.Entries[n] = archive.Entry{Key: e.Key, Value: e.Value, Revision: uint64(e.Revision()), Expires: e.At}
 	}
 	if !order.Accepts(page) {
 		return fmt.Errorf("shard %d has keys that are out of place, which a restore would refuse; save them with kv export", shard)
@@ -236,12 +236,34 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 		case k.Owners != "":
 			v.leaveOut(name, "the instances of group "+k.Owners+" keep its data")
 		default:
-			if err := v.saveOrNote(ctx, name, func(w *partWriter) error { return v.copyKeyspace(ctx, w, k) }); err != nil {
+			if err := v.saveKeyspace(ctx, k); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// saveKeyspace begins again whenever the layout changes, so that the file has all of one.
+func (v *saver) saveKeyspace(ctx context.Context, k *fsm.Keyspace) error {
+	for {
+		omitted := len(v.Summary.LeftOut)
+		err := v.saveOrNote(ctx, archive.Keyspace+k.Name, func(w *partWriter) error { return v.copyKeyspace(ctx, w, k) })
+		if err != nil || len(v.Summary.LeftOut) == omitted {
+			return err
+		}
+
+		now, exists := v.cfg.Cluster.State().Keyspaces.Get(k.Name)
+		if !exists || !now.IsLaterLayoutOf(k) {
+			return nil
+		}
+
+		k = now
+		v.Summary.LeftOut = v.Summary.LeftOut[:omitted]
+		if err := v.file.WriteLayout(k); err != nil {
+			return err
+		}
+	}
 }
 
 func (v *saver) copyKeyspace(ctx context.Context, w *partWriter, k *fsm.Keyspace) error {

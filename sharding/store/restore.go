@@ -13,7 +13,7 @@ import (
 
 const callRestore = "shard-restore"
 
-// RestorePage loads a page of [Store.ReadShard] into a staged keyspace, with its numbers. after is the last number that
+// RestorePage loads a page of [Store.ReadShard] into a staged keyspace, with its numbers, which must ascend. after is the last number that
 // was loaded into the shard before, or 0. The pages of one shard are loaded one after the other.
 //
 // A page of a multi keyspace is only on one disk when the call returns. A last call without entries waits for the others.
@@ -23,7 +23,9 @@ func (s *Store) RestorePage(ctx context.Context, k *fsm.Keyspace, shard int, aft
 		req = binary.AppendUvarint(req, n)
 	}
 
-	leader := func(st *fsm.State, row fsm.Replicas) string { return st.NodeWith(row.Leader) }
+	leader := func(st *fsm.State, row fsm.Replicas) (string, error) {
+		return st.NodeWith(row.Leader), checkUnchanged(st, k)
+	}
 	_, err := s.callShard(ctx, k, shard, callRestore, replica.AppendEntries(req, page), leader)
 	return err
 }

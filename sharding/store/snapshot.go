@@ -32,23 +32,24 @@ const (
 )
 
 // ReadShard passes the values that a shard had at one moment to take, page by page, in the order of their revisions.
-// Equal revisions, which a multi or resharded keyspace may have, are in one page. Only keys with the prefix are read.
-// It needs feature level 11.
+// Equal revisions of a multi keyspace are in one page. Only keys with the prefix are read. A change of the layout
+// fails it only before the first page. It needs feature level 11.
 func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefix string, take func([]*Entry) error) error {
 	q := pageRequest{keyspace: k.ID, generation: k.Generation, shard: shard, divided: k.Shards, id: replica.IDOf(k, shard), prefix: prefix}
 	holder := ""
 	tried := 0
 
-	locate := func(st *fsm.State, row fsm.Replicas) string {
+	locate := func(st *fsm.State, row fsm.Replicas) (string, error) {
 		switch {
-		case q.cursor != 0: // only that node has the rest
+		case q.cursor != 0: // only that node has the rest, also if the layout has changed
+			return holder, nil
 		case k.Multi():
 			holder = s.nearest(st, row, tried)
 			tried++
 		default:
 			holder = st.NodeWith(row.Leader)
 		}
-		return holder
+		return holder, checkUnchanged(st, k)
 	}
 
 	for {
@@ -74,18 +75,19 @@ func (s *Store) ReadShard(ctx context.Context, k *fsm.Keyspace, shard int, prefi
 }
 
 // callShard sends a request that may be repeated to the node that locate names, until one that serves the shard responds.
-func (s *Store) callShard(ctx context.Context, k *fsm.Keyspace, shard int, method string, req []byte, locate func(*fsm.State, fsm.Replicas) string) (reply, error) {
+func (s *Store) callShard(ctx context.Context, k *fsm.Keyspace, shard int, method string, req []byte, locate func(*fsm.State, fsm.Replicas) (string, error)) (reply, error) {
 	patient, cancel := context.WithTimeout(ctx, bulkPatience)
 	defer cancel()
 
 	for {
 		st := s.cfg.Cluster.State()
-		if err := checkUnchanged(st, k); err != nil {
+		row, _ := st.ReplicasAt(k.Name, shard)
+		node, err := locate(st, row)
+		if err != nil {
 			return reply{}, err
 		}
 
-		row, _ := st.ReplicasAt(k.Name, shard)
-		out, err := s.callBulk(patient, locate(st, row), method, req)
+		out, err := s.callBulk(patient, node, method, req)
 		if err == nil && out.behind == 0 && !isTransient(out.err) {
 			return out, out.err
 		}
@@ -104,7 +106,7 @@ func isTransient(err error) bool {
 // checkUnchanged refuses a keyspace whose shard numbers mean something else in a later state.
 func checkUnchanged(st *fsm.State, k *fsm.Keyspace) error {
 	now, exists := st.Keyspaces.Get(k.Name)
-	if st.Revision() < k.Revision || (exists && now.ID == k.ID && now.Generation == k.Generation && now.Shards == k.Shards) {
+	if st.Revision() < k.Revision || (exists && now.HasSameShards(k)) {
 		return nil
 	}
 	return fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "was resharded, replaced or deleted meanwhile").WithHint("try again")
@@ -214,7 +216,7 @@ func (s *Store) page(ctx context.Context, q pageRequest) reply {
 func firstPage(list []*Entry) []*Entry {
 	bytes := 0
 	for n, e := range list {
-		if bytes >= pageBytes && e.Revision() != list[n-1].Revision() {
+		if bytes >= pageBytes && e.Number != list[n-1].Number {
 			return list[:n]
 		}
 		bytes += pageOverhead + len(e.Key) + len(e.Value)

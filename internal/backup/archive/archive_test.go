@@ -122,7 +122,7 @@ func TestWrongContentIsFound(t *testing.T) {
 
 	for what, spoil := range map[string]func(*sample){
 		"a key in another shard":       func(s *sample) { s.pages[0].Entries[0].Key = "z" },
-		"a repeated revision":          func(s *sample) { s.pages[0].Entries[0].Revision = 7 },
+		"a descending revision":        func(s *sample) { s.pages[0].Entries[0].Revision = 8 },
 		"shards out of order":          func(s *sample) { slices.Reverse(s.pages) },
 		"a missing key":                func(s *sample) { s.pages[0].Entries = s.pages[0].Entries[:1] },
 		"a revision above the summary": func(s *sample) { s.trailer.Summary.Revision = 1 },

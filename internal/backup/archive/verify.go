@@ -20,6 +20,8 @@ const maxTrailer = 64 << 20
 type Contents struct {
 	Trailer
 	State *fsm.State
+	// layouts has the layouts that keyspaces got while they were saved, in order.
+	layouts map[string][]fsm.StoredLayout
 }
 
 // Has reports whether the backup has a part.
@@ -85,15 +87,26 @@ func (v *verifier) readState() error {
 // readParts reads the sections up to the trailer.
 func (v *verifier) readParts() error {
 	seen := map[string]bool{}
+	aborted := "" // the section before this one, if it was
 	for {
 		name, err := v.r.Next()
 		if err != nil || name == trailer {
 			return err
 		}
+		if keyspace, isLayout := strings.CutPrefix(name, layout); isLayout {
+			if err := v.readLayout(keyspace, aborted); err != nil {
+				return err
+			}
+			delete(seen, aborted)
+			aborted = ""
+			continue
+		}
+
 		if seen[name] {
 			return errDamaged("it has %.100q twice", name)
 		}
 		seen[name] = true
+		aborted = ""
 
 		part := client.BackupPart{Name: name}
 		switch kind, _, _ := strings.Cut(name, "/"); kind + "/" {
@@ -106,6 +119,7 @@ func (v *verifier) readParts() error {
 		}
 
 		if errors.Is(err, errAborted) {
+			aborted = name
 			continue
 		}
 		if err != nil {
@@ -139,7 +153,7 @@ func (v *verifier) readBytes(part *client.BackupPart) error {
 }
 
 func (v *verifier) readKeyspace(part *client.BackupPart) error {
-	k, exists := v.State.Keyspaces.Get(strings.TrimPrefix(part.Name, Keyspace))
+	k, exists := v.Keyspace(strings.TrimPrefix(part.Name, Keyspace))
 	if !exists || k.Owners != "" || k.Validate() != nil {
 		return errDamaged("its state does not describe %.100q", part.Name)
 	}
@@ -187,10 +201,11 @@ func (o *PageOrder) Accepts(page *Page) bool {
 	return true
 }
 
-// isValidPage reports whether the keys of a page belong to its shard, and its revisions ascend from after.
+// isValidPage reports whether the keys of a page belong to its shard, and its revisions do not descend from after.
+// Those of a multi keyspace repeat only within a page.
 func isValidPage(k *fsm.Keyspace, page *Page, after uint64) bool {
 	for n, e := range page.Entries {
-		mayRepeat := k.Multi() && n > 0
+		mayRepeat := e.Revision != 0 && (n > 0 || !k.Multi())
 		if e.Revision < after || (e.Revision == after && !mayRepeat) {
 			return false
 		}

@@ -1,0 +1,63 @@
+package archive
+
+import (
+	"encoding/json"
+	"io"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// A keyspace that is resharded while it is saved has several sections. Only the last one counts:
+//
+//	keyspace/NAME (aborted) | layout/NAME | keyspace/NAME
+
+// maxLayout bounds the section of a layout.
+const maxLayout = 4 << 20
+
+// WriteLayout follows the aborted section of a keyspace, and announces another one in the keyspace's present layout.
+func (w *Writer) WriteLayout(k *fsm.Keyspace) error {
+	return w.Section(layout+k.Name, func() error { return json.NewEncoder(w).Encode(k.StoredLayout()) })
+}
+
+// readLayout reads the section of a layout. aborted is the section before it, if that was aborted.
+func (v *verifier) readLayout(keyspace, aborted string) error {
+	raw, err := io.ReadAll(io.LimitReader(v.r, maxLayout))
+	if err != nil {
+		return v.r.unreadable()
+	}
+
+	var l fsm.StoredLayout
+	if aborted != Keyspace+keyspace || json.Unmarshal(raw, &l) != nil {
+		return errDamaged("the layout of keyspace %.100q is out of place, or does not decode", keyspace)
+	}
+
+	if v.layouts == nil {
+		v.layouts = map[string][]fsm.StoredLayout{}
+	}
+	v.layouts[keyspace] = append(v.layouts[keyspace], l)
+	return nil
+}
+
+// Keyspace returns a keyspace of the state, in the layout in which its keys were saved.
+func (c *Contents) Keyspace(name string) (*fsm.Keyspace, bool) {
+	k, exists := c.State.Keyspaces.Get(name)
+	later := c.layouts[name]
+	if !exists || len(later) == 0 {
+		return k, exists
+	}
+
+	last := later[len(later)-1]
+	k = k.WithLayout(last.Layout)
+	k.FirstShards = last.FirstShards
+	return k, true
+}
+
+// SkipToKeyspace moves to the section that has the keys of a keyspace. c is what [Verify] has returned for the file.
+func (r *Reader) SkipToKeyspace(c *Contents, name string) error {
+	for range len(c.layouts[name]) + 1 {
+		if err := r.SkipTo(Keyspace + name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
