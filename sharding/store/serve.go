@@ -182,7 +182,7 @@ func (e *engine) lockAndCarryOut(ctx context.Context, s *shard, b *begun) {
 		b.reply = reply{err: err}
 	case !leads:
 		b.reply = e.behind()
-	case s.isReshardTarget(): // this store has not seen the switch yet
+	case s.isStaged(): // this store has not seen the switch, or the commit of the restore, yet
 		s.mu.Unlock()
 		b.reply = e.behind()
 	default:
