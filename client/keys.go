@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"strconv"
 	"time"
-
-	"github.com/pacelinehq/paceline/fsm"
 )
 
 // KeyInfo describes a value.
@@ -76,17 +74,6 @@ func (c *Client) KeyspaceLoad(ctx context.Context, keyspace, by string, limit in
 		opts = append(opts, query("limit", strconv.Itoa(limit)))
 	}
 	return get[KeyspaceLoad](ctx, c, path("keyspaces", keyspace, "load"), opts)
-}
-
-// ReshardRequest asks for more shards.
-type ReshardRequest struct {
-	// Shards is the new number of shards: a power of two, and at least the current number.
-	Shards int `json:"shards"`
-}
-
-// ReshardKeyspace splits the shards of a keyspace until there are so many, while all of them serve. It may be repeated.
-func (c *Client) ReshardKeyspace(ctx context.Context, keyspace string, shards int, opts ...Option) (*fsm.Keyspace, error) {
-	return send[fsm.Keyspace](ctx, c, http.MethodPost, path("keyspaces", keyspace, "reshard"), ReshardRequest{shards}, append(opts, unkeyed))
 }
 
 // RecoverKeyspace serves shards again whose replicas are lost, from the newest data that is left. It is refused while a node

@@ -68,8 +68,6 @@ func keyRoutes() []*route {
 				{name: "by", kind: "string", doc: "The sort order: requests (the default), keys or bytes."},
 				{name: "limit", kind: "integer", doc: "Maximum number of shards; 20 by default."},
 			}},
-		{id: "reshard-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/reshard", tag: tag, summary: "Increase a keyspace's shard count by splitting shards online",
-			access: Operator, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, handle: withKeys(reshardKeyspace)},
 		{id: "recover-keyspace", method: http.MethodPost, path: "/v1/keyspaces/{keyspace}/recover", tag: tag, summary: "Recover shards whose replicas are lost, using the newest remaining data",
 			access: Admin, answer: client.Recovered{}, handle: withKeys(recoverKeyspace),
 			query: []param{{name: "acceptLoss", kind: "boolean", doc: "Recover even if unreachable nodes may hold newer data. A shard without a surviving replica comes back empty."}}},
@@ -198,19 +196,6 @@ func deleteKey(ctx context.Context, c *call, keys Keys) error {
 		return errNoKey(c.param("key"))
 	}
 	return c.empty(http.StatusNoContent)
-}
-
-func reshardKeyspace(ctx context.Context, c *call, keys Keys) error {
-	var req client.ReshardRequest
-	if err := c.body(&req, nil); err != nil {
-		return err
-	}
-	k, err := keys.Split(fsm.WithActor(ctx, c.caller.Actor()), c.param("keyspace"), req.Shards)
-	if err != nil {
-		return err
-	}
-	c.etag(k.Revision)
-	return c.json(http.StatusOK, k)
 }
 
 // emptyCounter is a [Keys] that also reports how many recovered shards came back empty.

@@ -183,6 +183,7 @@ func keyspaceStatus(c *call) error {
 		}
 	}
 	c.addUsage(st, k)
+	st.Reshard = c.reshardStatus(s, k)
 	return c.json(http.StatusOK, st)
 }
 

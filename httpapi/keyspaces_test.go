@@ -23,7 +23,7 @@ func TestKeyspaces(t *testing.T) {
 		t.Errorf("got %+v", k)
 	}
 	p := problem(t, a.do("PATCH", "/v1/keyspaces/regions", `{"splits":["m"]}`), http.StatusUnprocessableEntity, fsm.Invalid)
-	if !strings.Contains(p.Errors[0].Message, "cannot be changed") {
+	if !strings.Contains(p.Errors[0].Message, "can only change by a reshard") {
 		t.Errorf("got %+v", p)
 	}
 	s := want[fsm.ShardView](t, a.do("GET", "/v1/keyspaces/regions/lookup?key=hello", ""), http.StatusOK)

@@ -140,6 +140,11 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				if r.ID == "get-volume" {
 					path = dataVolume
 				}
+				if r.ID == "get-reshard" {
+					a.cluster.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "events", Shards: 32}})
+					path = "/v1/keyspaces/events/reshard"
+					want[any](t, a.do(http.MethodPost, path, `{"shards":16}`), 200)
+				}
 				if r.ID == "lookup-key" || r.ID == "get-key-copies" {
 					path += "?key=x"
 				}

@@ -84,7 +84,7 @@ func routes() []*route {
 		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), cronRoutes(), notifierRoutes(), certificateRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),
-		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
+		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), reshardRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
 		volumeRoutes(), backupRoutes(), backupScheduleRoutes(),
 	)
 }

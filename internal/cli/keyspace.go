@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -260,34 +259,6 @@ func keyspaceLookup(a *app) *cobra.Command {
 		showing(a, shardView, func(ctx context.Context, c *client.Client, args []string) (*fsm.ShardView, error) {
 			return c.LookupKey(ctx, args[0], args[1])
 		}))
-	return a.live(cmd, keyspaceNames)
-}
-
-func keyspaceReshard(a *app) *cobra.Command {
-	var shards int
-	var span *time.Duration
-	cmd := a.verb("reshard NAME --shards N", "Split the keyspace into N shards, without downtime",
-		"paceline keyspace reshard orders --shards 4096\npaceline keyspace reshard orders --shards 4096 --wait", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			if shards == 0 {
-				return usagef("--shards is required")
-			}
-			var meta client.Meta
-			k, err := c.ReshardKeyspace(ctx, args[0], shards, client.Capture(&meta))
-			if err != nil {
-				return err
-			}
-			if *span > 0 { // the shards are served already; some may move, to be as many on each node
-				err = await(ctx, a, *span, meta.Index, readerOf(c.KeyspaceStatus, k.Name),
-					func(st *client.KeyspaceStatus) bool { return st.Settled == st.Shards }, placed)
-				if err != nil {
-					return err
-				}
-			}
-			return a.said("keyspace %s has %d shards", k.Name, k.Shards)
-		})
-	cmd.Flags().IntVar(&shards, "shards", 0, "new number of shards: a power of two up to 16384, no lower than the current number")
-	span = waitFlag(cmd, "all shards have settled")
 	return a.live(cmd, keyspaceNames)
 }
 

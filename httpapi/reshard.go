@@ -1,0 +1,237 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/sharding"
+	"github.com/pacelinehq/paceline/sharding/store"
+)
+
+// resharder is implemented by [Keys] that can copy a keyspace into another layout.
+type resharder interface {
+	EstimateReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Layout) (store.ReshardEstimate, error)
+	ReshardProgress(ctx context.Context, st *fsm.State, k *fsm.Keyspace) (store.ReshardProgress, bool)
+}
+
+var _ resharder = (*store.Store)(nil)
+
+// reshardAttempts bounds how often a reshard is planned again because the keyspace has changed meanwhile.
+const reshardAttempts = 5
+
+func reshardRoutes() []*route {
+	const tag, path = "keys", "/v1/keyspaces/{keyspace}/reshard"
+	return []*route{
+		{id: "reshard-keyspace", method: http.MethodPost, path: path, tag: tag, summary: "Begin to change a keyspace's layout online: its number of shards, ranges, directory or strategy",
+			access: Operator, conditional: true, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, headers: []string{"ETag"}, handle: withKeys(reshardKeyspace)},
+		{id: "plan-reshard", method: http.MethodPost, path: path + "/plan", tag: tag, summary: "Show which shards, keys and bytes a reshard would move, and whether it fits in memory",
+			access: Operator, body: client.ReshardRequest{}, answer: client.ReshardPlan{}, handle: withKeys(dryRunReshard)},
+		{id: "get-reshard", method: http.MethodGet, path: path, tag: tag, summary: "Get the progress of a keyspace's reshard, or the outcome of its last one",
+			access: Viewer, read: true, answer: client.ReshardStatus{}, handle: getReshard},
+		{id: "abort-reshard", method: http.MethodPost, path: path + "/abort", tag: tag, summary: "Stop a reshard and delete what it has copied",
+			access: Operator, write: true, answer: fsm.Keyspace{}, handle: abortReshard},
+	}
+}
+
+// layoutChange is a layout that a keyspace can get, and the method by which it does.
+type layoutChange struct {
+	keyspace *fsm.Keyspace
+	to       fsm.Layout
+	method   string
+}
+
+// chooseReshard completes a requested layout, and prefers a split to a copy.
+func chooseReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutChange, error) {
+	to := k.CompleteLayout(requested)
+	isMoreHashShards := to.Shards > k.Shards && to.Equal(fsm.Layout{Strategy: fsm.ByHash, Shards: to.Shards})
+	if isMoreHashShards && k.Staged == nil && k.CheckSplit(to.Shards) == nil {
+		return layoutChange{keyspace: k, to: to, method: client.ReshardBySplit}, nil
+	}
+	return checkReshard(s, k, to)
+}
+
+// checkReshard returns the change that [fsm.BeginReshard] would make.
+func checkReshard(s *fsm.State, k *fsm.Keyspace, to fsm.Layout) (layoutChange, error) {
+	change := layoutChange{keyspace: k, to: to, method: client.ReshardByCopy}
+	if err := k.CheckReshard(to); err != nil {
+		return change, err
+	}
+
+	switch {
+	case k.IsResharding() || k.Layout().Equal(to):
+		change.method = client.ReshardNothing
+	case s.Level() < fsm.LevelOperations:
+		return change, fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "cannot get this layout while a node runs an older version, which can only add shards to a hash keyspace").
+			WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
+	case k.Owners != "":
+		change.method = client.ReshardByOwners
+	}
+	return change, nil
+}
+
+func (c *call) requestedLayout() (fsm.Layout, error) {
+	var req client.ReshardRequest
+	if err := c.body(&req, nil); err != nil {
+		return fsm.Layout{}, err
+	}
+	if req.Shards == 0 && req.Strategy == "" && req.Splits == nil && req.Directory == nil {
+		return fsm.Layout{}, invalidField("body", "", "shards", "is required without strategy, splits or directory")
+	}
+	return req.Layout(), nil
+}
+
+// currentChange chooses on a strong state, because this node may not know the keyspace's present layout.
+func (c *call) currentChange(requested fsm.Layout) (layoutChange, error) {
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return layoutChange{}, err
+	}
+	k, err := c.keyspace(s)
+	if err != nil {
+		return layoutChange{}, err
+	}
+	return chooseReshard(s, k, requested)
+}
+
+func reshardKeyspace(ctx context.Context, c *call, keys Keys) error {
+	requested, err := c.requestedLayout()
+	if err != nil {
+		return err
+	}
+	condition, err := c.condition(nil)
+	if err != nil {
+		return err
+	}
+
+	var k *fsm.Keyspace
+	for range reshardAttempts {
+		k, err = c.beginReshard(ctx, keys, requested, condition)
+		if fsm.KindOf(err) != fsm.StaleRevision || condition != nil {
+			break
+		}
+	}
+	if err != nil {
+		return err
+	}
+
+	c.etag(k.Revision)
+	return c.json(http.StatusOK, k)
+}
+
+func (c *call) beginReshard(ctx context.Context, keys Keys, requested fsm.Layout, condition *uint64) (*fsm.Keyspace, error) {
+	change, err := c.currentChange(requested)
+	if err != nil {
+		return nil, err
+	}
+	k := change.keyspace
+	if change.method == client.ReshardNothing { // whatever the condition, so that a request may be repeated
+		return k, nil
+	}
+	if err := fsm.CheckRevision("keyspace", k.Name, condition, k.Revision); err != nil {
+		return nil, err
+	}
+
+	ctx = fsm.WithActor(ctx, c.caller.Actor())
+	if change.method == client.ReshardBySplit {
+		return keys.Split(ctx, k.Name, change.to.Shards)
+	}
+
+	estimate, err := c.estimateReshard(ctx, change)
+	if err != nil {
+		return nil, err
+	}
+	if estimate.Refusal != nil {
+		return nil, estimate.Refusal
+	}
+
+	w, err := propose(ctx, c.s.cfg.Cluster, sharding.BeginReshard(k, change.to), keyspaces, k.Name)
+	if err != nil {
+		return nil, err
+	}
+	if w.Row == nil {
+		return nil, errOutcomeLost()
+	}
+	c.index = w.Index
+	return w.Row, nil
+}
+
+// estimateReshard counts the shards that change, and asks the stores what they hold if they are to be copied.
+func (c *call) estimateReshard(ctx context.Context, change layoutChange) (store.ReshardEstimate, error) {
+	k := change.keyspace
+	estimate := store.ReshardEstimate{Sources: k.Shards, Targets: change.to.Shards}
+	switch change.method {
+	case client.ReshardNothing:
+		return store.ReshardEstimate{}, nil
+	case client.ReshardBySplit:
+		return estimate, nil
+	case client.ReshardByOwners:
+		for _, run := range sharding.Compare(k, change.to).Unchanged() {
+			estimate.Sources -= run.Count
+			estimate.Targets -= run.Count
+		}
+		return estimate, nil
+	}
+
+	stores, ok := c.s.cfg.Keys.(resharder)
+	if !ok {
+		return estimate, fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "has no store that can reshard")
+	}
+	return stores.EstimateReshard(ctx, k, change.to)
+}
+
+func dryRunReshard(ctx context.Context, c *call, _ Keys) error {
+	requested, err := c.requestedLayout()
+	if err != nil {
+		return err
+	}
+	change, err := c.currentChange(requested)
+	if err != nil {
+		return err
+	}
+	estimate, err := c.estimateReshard(ctx, change)
+	if err != nil {
+		return err
+	}
+
+	plan := client.ReshardPlan{
+		Keyspace: change.keyspace.Name, From: change.keyspace.Layout(), To: change.to, Method: change.method,
+		Sources: estimate.Sources, Targets: estimate.Targets, Keys: estimate.Keys, Bytes: estimate.Bytes, NodeBytes: estimate.NodeBytes,
+		Explanation: explainReshard(change, estimate),
+	}
+	if estimate.Refusal != nil {
+		plan.Refusal = estimate.Refusal.Error()
+	}
+	if refusal, ok := errors.AsType[*fsm.Error](estimate.Refusal); ok {
+		plan.Hint = refusal.Hint
+	}
+	return c.json(http.StatusOK, plan)
+}
+
+// explainReshard says what moves. Its subject is the reshard.
+func explainReshard(change layoutChange, e store.ReshardEstimate) string {
+	k := change.keyspace
+	switch {
+	case k.IsResharding():
+		return "changes nothing: the keyspace is being resharded to this layout"
+	case change.method == client.ReshardNothing:
+		return "changes nothing: the keyspace has this layout"
+	case change.method == client.ReshardBySplit:
+		return fmt.Sprintf("splits %s into %d where they are, without a copy", count(e.Sources, "shard"), e.Targets)
+	case e.Sources == 0:
+		return "moves nothing: every shard keeps its keys"
+	case change.method == client.ReshardByOwners:
+		return fmt.Sprintf("replaces %d of %s with %d; the instances of group %s release them, and move their data themselves",
+			e.Sources, count(k.Shards, "shard"), e.Targets, k.Owners)
+	}
+	return fmt.Sprintf("copies %d of %s into %d: %s, %s; a node needs up to %s more memory until the switch",
+		e.Sources, count(k.Shards, "shard"), e.Targets, countKeys(e.Keys), byteSize(e.Bytes), byteSize(e.NodeBytes))
+}
+
+func abortReshard(c *call) error {
+	name := c.param("keyspace")
+	return save(c, fsm.AbortReshard{Keyspace: name, Reason: "stopped by " + c.caller.Label()}, keyspaces, name)
+}

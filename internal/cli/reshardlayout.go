@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// layoutFlags describe the layout that a reshard asks for.
+type layoutFlags struct {
+	file   string
+	fields fields
+	// addedSplits and addedEntries extend the present layout.
+	addedSplits, addedEntries []string
+}
+
+func (l *layoutFlags) add(cmd *cobra.Command) {
+	l.fields.integer(cmd, "shards", "shards", "new number of shards: a power of two from 16 to 16384, or 1")
+	l.fields.text(cmd, "strategy", "strategy", "new sharding strategy: hash, range or directory")
+	cmd.Flags().StringSlice("splits", nil, "all keys at which to split a range keyspace, in ascending order")
+	l.fields.tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
+
+	cmd.Flags().StringArrayVar(&l.addedSplits, "split", nil, "split a range at this `key`, and keep the other boundaries (repeatable)")
+	cmd.Flags().StringArrayVar(&l.addedEntries, "entry", nil, "set a directory entry, and keep the others (`key=shard`, repeatable)")
+	cmd.Flags().StringVarP(&l.file, "file", "f", "", "YAML or JSON file with the new layout; - for standard input")
+
+	strategies := []string{fsm.ByHash, fsm.ByRange, fsm.ByDirectory}
+	_ = cmd.RegisterFlagCompletionFunc("strategy", cobra.FixedCompletions(strategies, cobra.ShellCompDirectiveNoFileComp))
+}
+
+func (l *layoutFlags) extends() bool { return len(l.addedSplits)+len(l.addedEntries) > 0 }
+
+func (l *layoutFlags) given(cmd *cobra.Command) bool {
+	return l.file != "" || l.extends() || l.fields.given(cmd)
+}
+
+// layoutRequest is a layout for a keyspace, as the user has described it.
+type layoutRequest struct {
+	keyspace string
+	layout   document
+	origin   *origin
+	// options make the request conditional if it extends the layout that was read.
+	options []client.Option
+}
+
+func (l *layoutFlags) request(ctx context.Context, a *app, c *client.Client, cmd *cobra.Command, keyspace string) (*layoutRequest, error) {
+	d, from, err := a.readLayout(l.file, keyspace)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.fields.fill(cmd, d); err != nil {
+		return nil, err
+	}
+
+	req := &layoutRequest{keyspace: keyspace, layout: d, origin: from}
+	if l.extends() {
+		if err := l.extend(ctx, c, req); err != nil {
+			return nil, err
+		}
+	}
+
+	impliedRange(d)
+	if d["directory"] != nil && d["strategy"] == nil {
+		d["strategy"] = fsm.ByDirectory
+	}
+	return req, nil
+}
+
+// readLayout reads the layout of a keyspace document. Unknown fields stay, for the node to report.
+func (a *app) readLayout(path, keyspace string) (document, *origin, error) {
+	d, from, err := a.readDocument(path, fsm.KindKeyspace)
+	if err != nil || path == "" {
+		return d, from, err
+	}
+	if kind, has := d["kind"]; has {
+		return nil, nil, usagef("%s: the document is of kind %v, not keyspace", from.placeOf("kind"), kind)
+	}
+	if name, has := d["name"]; has && name != keyspace {
+		return nil, nil, usagef("%s: the document describes keyspace %v, not %s", from.placeOf("name"), name, keyspace)
+	}
+
+	layoutFields := []string{"strategy", "shards", "splits", "numeric", "directory"}
+	maps.DeleteFunc(d, func(field string, _ any) bool {
+		return isFieldOfKind(fsm.KindKeyspace, field) && !slices.Contains(layoutFields, field)
+	})
+	if len(d) == 0 {
+		return nil, nil, &usageError{text: path + ": the file has no layout", hint: "give it strategy, shards, splits or directory"}
+	}
+
+	for _, field := range layoutFields {
+		if value, has := d[field]; has && value == nil { // it could mean "none" as well as "unchanged"
+			return nil, nil, &usageError{text: from.placeOf(field) + ": " + field + " has no value", hint: "remove the line to keep what there is; `splits: []` or `directory: {}` removes all"}
+		}
+	}
+	return d, from, nil
+}
+
+// extend adds splits or entries to those that the keyspace has.
+func (l *layoutFlags) extend(ctx context.Context, c *client.Client, req *layoutRequest) error {
+	if req.layout["splits"] != nil || req.layout["directory"] != nil || (len(l.addedSplits) > 0 && len(l.addedEntries) > 0) {
+		return usagef("--split and --entry add to the present layout, so they cannot be used together, or with a list of splits or entries")
+	}
+
+	k, err := c.GetKeyspace(ctx, req.keyspace, strong)
+	if err != nil {
+		return err
+	}
+	req.options = []client.Option{client.IfRevision(k.Revision)}
+
+	if len(l.addedSplits) > 0 {
+		req.layout["splits"], err = withSplits(k, l.addedSplits)
+	} else {
+		req.layout["directory"], err = withEntries(k, l.addedEntries)
+	}
+	return err
+}
+
+func withSplits(k *fsm.Keyspace, added []string) ([]string, error) {
+	if k.Strategy != fsm.ByRange {
+		return nil, &usageError{text: "keyspace " + k.Name + " is divided by " + k.Strategy + ", so it has no range to split", hint: "use --shards, or --splits to divide it by range"}
+	}
+	for _, key := range added {
+		if err := k.CheckKey(key); err != nil {
+			return nil, err
+		}
+	}
+
+	splits := slices.Concat(k.Splits, added)
+	slices.SortStableFunc(splits, k.Compare)
+	return slices.CompactFunc(splits, func(a, b string) bool { return k.Compare(a, b) == 0 }), nil
+}
+
+func withEntries(k *fsm.Keyspace, added []string) (map[string]int, error) {
+	if k.Strategy == fsm.ByRange {
+		return nil, &usageError{text: "keyspace " + k.Name + " is divided by range, so it has no directory", hint: "use --split, or -f with a whole directory"}
+	}
+
+	directory := map[string]int{}
+	maps.Copy(directory, k.Directory)
+	for _, entry := range added {
+		at := strings.LastIndexByte(entry, '=') // a key may have one too
+		shard, err := strconv.Atoi(entry[at+1:])
+		if at < 1 || err != nil {
+			return nil, usagef("--entry must be key=shard, such as acme=3, not %q", entry)
+		}
+		directory[entry[:at]] = shard
+	}
+	return directory, nil
+}
+
+// send posts the layout as it was written to a path below the keyspace.
+func (r *layoutRequest) send(ctx context.Context, c *client.Client, path string, response any, opts ...client.Option) error {
+	body, err := r.layout.json()
+	if err != nil {
+		return err
+	}
+
+	answer, err := c.Raw(ctx, http.MethodPost, "/v1/keyspaces/"+url.PathEscape(r.keyspace)+path, body, append(opts, r.options...)...)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(answer.Body, response)
+}
+
+// explain adds the lines of the file to an error, and says when the node's version is its cause.
+func (r *layoutRequest) explain(cmd *cobra.Command, err error) error {
+	p, is := errors.AsType[*client.Problem](err)
+	if !is {
+		return err
+	}
+
+	lacksLayoutField := slices.ContainsFunc(p.Errors, func(x fsm.FieldError) bool {
+		return strings.HasPrefix(x.Message, "is not a known field") && isFieldOfKind(fsm.KindKeyspace, x.Field)
+	})
+	if lacksLayoutField || isUnknownPath(p) {
+		return fsm.Errorf(fsm.NotOffered, "keyspace", r.keyspace, "can only be given more hash shards by this node's version, without a dry run").WithHint(upgradeHint)
+	}
+	return r.origin.locate(cmd, err)
+}
