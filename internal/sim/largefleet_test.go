@@ -32,7 +32,7 @@ func TestLargeFleet(t *testing.T) {
 
 	var r *sim.Report
 	synctest.Test(t, func(*testing.T) {
-		r = sim.RunFleet(sim.FleetOptions{Nodes: nodes, Instances: nodes * instancesPerNode, Done: done})
+		r = sim.RunFleet(sim.FleetOptions{Nodes: nodes, Instances: nodes * instancesPerNode, Done: done, Verbose: logPrinter()})
 	})
 	requireNoViolations(t, r)
 }

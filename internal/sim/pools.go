@@ -71,6 +71,7 @@ func RunPools(o PoolOptions) *Report {
 	p.cloud = newCloud(ctx, p)
 	p.faults = newPoolFaults(ctx, p)
 	w.customize = p.customize
+	w.checker.invariants.declared[poolGroup] = declaredPoolGroup()
 	w.checker.invariants.checkPools = p.checks.checkChange
 	for k := range w.opt.Nodes + w.opt.NonVoters {
 		w.addMachine(k >= w.opt.Nodes)
@@ -137,6 +138,11 @@ func (p *poolRun) declaredPool() fsm.NodePool {
 	}
 }
 
+// declaredPoolGroup returns the group whose size is the pool's load.
+func declaredPoolGroup() fsm.Group {
+	return fsm.Group{Name: poolGroup, Template: appTemplate, MaxSize: 100, Desired: 1}
+}
+
 func (p *poolRun) setUp(ctx context.Context) error {
 	w := p.w
 	w.netFaults.apply()
@@ -151,7 +157,7 @@ func (p *poolRun) setUp(ctx context.Context) error {
 	template.Resources = fsm.Resources{CPU: 1, MemoryMiB: 64}
 	for _, c := range []fsm.Command{
 		fsm.PutTemplate{Template: template},
-		fsm.PutGroup{Group: fsm.Group{Name: poolGroup, Template: template.Name, MaxSize: 100, Desired: 1}},
+		fsm.PutGroup{Group: declaredPoolGroup()},
 		fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: keyspace, Shards: keyspaceShards, Replicas: p.opt.Replicas}},
 		fsm.PutNodePool{Pool: p.declaredPool()},
 	} {

@@ -13,11 +13,17 @@ import (
 	"github.com/pacelinehq/paceline/internal/sim"
 )
 
+// logPrinter returns what prints a run's log, or nil unless PACELINE_SIM_LOG is set.
+func logPrinter() func(line string) {
+	if os.Getenv("PACELINE_SIM_LOG") == "" {
+		return nil
+	}
+	return func(line string) { fmt.Fprintln(os.Stderr, line) }
+}
+
 func simulatePools(t *testing.T, o sim.PoolOptions) (r *sim.Report) {
 	t.Helper()
-	if os.Getenv("PACELINE_SIM_LOG") != "" {
-		o.Verbose = func(line string) { fmt.Fprintln(os.Stderr, line) }
-	}
+	o.Verbose = logPrinter()
 	synctest.Test(t, func(*testing.T) { r = sim.RunPools(o) })
 	return r
 }
