@@ -420,6 +420,7 @@ func (tx *Tx) changeKeyspace(k, old *Keyspace) (any, error) {
 		return old, nil
 	}
 	k.UpdatedAt = tx.Meta.Time
+	tx.replicateTargetLike(k)
 	return put(tx, &tx.State.Keyspaces, k), nil
 }
 

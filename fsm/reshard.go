@@ -205,10 +205,27 @@ func (c AbortReshard) Apply(tx *Tx) (any, error) {
 		return nil, errNeedsRecovery(k)
 	}
 
+	return tx.abortCopy(k, c.Reason), nil
+}
+
+func (tx *Tx) abortCopy(k *Keyspace, reason string) *Keyspace {
 	tx.dropReshardTarget(k)
 	ended := k.Reshard.ended(ReshardAborted, tx.Meta.Time)
-	ended.Reason = c.Reason
-	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = ended }), nil
+	ended.Reason = reason
+	return edit(tx, &tx.State.Keyspaces, k, func(k *Keyspace) { k.Reshard = ended })
+}
+
+// replicateTargetLike gives the target of a keyspace's reshard the keyspace's replicas and placement.
+func (tx *Tx) replicateTargetLike(k *Keyspace) {
+	target, exists := tx.ReshardTarget(k)
+	if !exists {
+		return
+	}
+
+	edit(tx, &tx.State.Keyspaces, target, func(t *Keyspace) {
+		t.Replicas, t.MinInSync = k.Replicas, k.MinInSync
+		t.Grows, t.Placement = k.Grows, k.Placement
+	})
 }
 
 func (r *Reshard) ended(state string, at time.Time) *Reshard {

@@ -24,6 +24,9 @@ func (c SplitShards) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Seen == 0 && k.IsResharding() && tx.NeedsRecovery(k.Name) {
+		k = tx.abortCopy(k, "a split followed it before the cluster was recovered") // the log has lost that abort, too
+	}
 	if err := k.CheckSplit(c.Shards); err != nil || c.Shards == k.Shards {
 		return k, err
 	}

@@ -74,7 +74,7 @@ func (s *State) LastCopiesOn(node string, confirmed func(*Store) bool) (last Las
 	}
 
 	for name, k := range s.Keyspaces.All() {
-		if k.InMemory {
+		if k.InMemory || k.IsReshardTarget() {
 			continue
 		}
 

@@ -18,6 +18,9 @@ type ID struct {
 	Generation uint64
 }
 
+// ID returns the name of the replica's shard.
+func (r *Replica) ID() ID { return r.id }
+
 // IDOf returns the name of a shard as the state divides the keyspace. The target of a reshard has the names that its shards
 // keep after the switch.
 func IDOf(k *fsm.Keyspace, shard int) ID {

@@ -88,7 +88,12 @@ func (r *Replica) pullRecent(since Number, take func(*Entry) bool) (upTo Number)
 		if e.Number > r.table.known {
 			break
 		}
-		if newest := r.Committed(e.Key); newest != nil && newest.Number == e.Number && !take(e) {
+
+		newest := r.Committed(e.Key)
+		if newest != nil && newest.Number != e.Number {
+			newest = nil // it has its turn later
+		}
+		if !take(newest) {
 			return e.Number
 		}
 	}
@@ -119,7 +124,8 @@ func (r *Replica) WriteMoved(list []*Entry) {
 // Loss returns the last epoch in which the shard may have lost writes; 0 for none.
 func (r *Replica) Loss() uint64 { return max(r.row.Alone, r.row.Anew) }
 
-// KeepHistory keeps the committed entries above a number in order, within [Limits.Kept], so that a pull need not look at all keys.
+// KeepHistory keeps the committed entries above a number in order, so that a pull need not look at all keys. Only
+// [Replica.DropHistory] bounds their memory.
 func (r *Replica) KeepHistory(above Number) {
 	r.keeps, r.keepsHistory = above, true
 }

@@ -143,6 +143,25 @@ func TestPullWalks(t *testing.T) {
 	}
 }
 
+// A source that is written to quickly would otherwise be walked again and again.
+func TestKeptHistoryOutgrowsItsUsualLimit(t *testing.T) {
+	source := soleLeader(&noteCounter{}, 1, 0)
+	source.Write(&replica.Entry{Key: "first"})
+	since, _ := source.Position()
+	source.KeepHistory(since)
+	for n := range 50 {
+		source.Write(&replica.Entry{Key: fmt.Sprint(n)})
+	}
+
+	if page, _ := source.Pull(replica.Pull{Since: since}, isWanted); page.UpTo == 0 {
+		t.Errorf("the page is not from the history: %+v", page)
+	}
+	source.DropHistory()
+	if bytes := source.Size().HistoryBytes; bytes != 0 {
+		t.Errorf("%d bytes of history cannot be dropped", bytes)
+	}
+}
+
 func TestPlaceNamesOneShard(t *testing.T) {
 	for _, id := range []replica.ID{
 		{Keyspace: 7, Shard: 5},

@@ -200,6 +200,8 @@ func (r *Replica) trim(to Number) {
 	}
 	if r.cleaner != nil {
 		to = min(to, r.cleaner.all.known)
+	}
+	if r.cleaner != nil || r.keepsHistory {
 		r.table.trim(to, r.table.recentBytes)
 		return
 	}

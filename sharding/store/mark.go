@@ -8,7 +8,7 @@ type Mark struct {
 	Revision uint64
 	// Position is a committed number of the shard. Every later write of the key has a higher one.
 	Position uint64
-	// Loss is the last epoch in which the shard may have lost writes.
+	// Loss is the last epoch in which the shard may have lost writes, or was copied without its deletions.
 	Loss uint64
 }
 
@@ -25,7 +25,7 @@ func (tx *Tx) Mark(key string) (m Mark, ok bool) {
 	}
 	committed, _ := shard.Position()
 	m.Position = uint64(max(committed, tx.read))
-	m.Loss = shard.Row().Alone
+	m.Loss = max(shard.Row().Alone, shard.ID().Generation)
 	return m, true
 }
 

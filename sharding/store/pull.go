@@ -18,7 +18,7 @@ const (
 	// A response ends with the page by which it has pullBytes, or has looked at pullExamined entries.
 	pullBytes    = 256 << 10
 	pullExamined = 1 << 15
-	// keepHistoryFor is how long a source keeps the order of its entries at least, and half as long as at most.
+	// keepHistoryFor is how long a source keeps the order of its entries after the last pull that was behind.
 	keepHistoryFor = 5 * time.Second
 )
 
@@ -151,5 +151,8 @@ func (s *shard) pull(p replica.Pull, isWanted func(string) bool, now time.Time) 
 
 	s.keepHistory(now)
 	page, examined = s.Pull(p, isWanted)
+	if page.Behind != "" || (page.UpTo != 0 && page.UpTo < page.Committed) {
+		s.history.at = now // whoever is behind will need the history since it began
+	}
 	return page, examined, true
 }

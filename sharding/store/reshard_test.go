@@ -290,3 +290,68 @@ func TestReshardNeedsMemory(t *testing.T) {
 		awaitOneLayout(t, w)
 	})
 }
+
+// stallSwitch keeps a reshard from switching until the returned function is called.
+func stallSwitch(t *testing.T, w *storetest.World) (resume func()) {
+	ctx, resume := context.WithCancel(t.Context())
+	delaySwitch(w, func() { <-ctx.Done() })
+	return resume
+}
+
+func TestReshardFollowsNewReplicas(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
+		values := fill(t, w.Nodes()["n3"].Store, 10)
+		beginReshard(t, w, byRange("k5"))
+		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Replicas: 3, MinInSync: 3}})
+
+		awaitSwitch(t, w, byRange("k5"))
+		verify(t, w.Nodes()["n3"].Store, values)
+	})
+}
+
+func TestReshardEndsWithItsLastReplica(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
+		resume := stallSwitch(t, w)
+		defer resume()
+		beginReshard(t, w, byHash(32))
+		time.Sleep(3 * time.Second) //archtest:ok virtual time; the holds end
+
+		w.Kill("n2")
+		resume()
+		time.Sleep(5 * time.Minute) //archtest:ok virtual time
+		awaitSwitch(t, w, byHash(shards))
+	})
+}
+
+// marker marks the key that a command names, or reports whether it has changed since.
+type marker struct{ marks *sync.Map }
+
+func (m marker) Apply(tx *store.Tx, key string) []byte {
+	if since, isMarked := m.marks.Load(key); isMarked {
+		return fmt.Append(nil, tx.HasChanged(key, since.(store.Mark)))
+	}
+
+	mark, _ := tx.Mark(key)
+	m.marks.Store(key, mark)
+	return nil
+}
+
+func TestMarkOutlivesNoCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := storetest.New(t, marker{&sync.Map{}}, "n1", "n2", "n3")
+		defer w.Close()
+		w.Must(fsm.PutKeyspace{Keyspace: orders})
+		s := w.Nodes()["n3"].Store
+
+		s.Do(t.Context(), "orders", store.Command{Key: "0", Text: "0", Reads: true})
+		putAll(t, w, "n3", "orders", 1)
+		if _, err := s.Delete(t.Context(), "orders", "0", nil); err != nil {
+			t.Fatal(err)
+		}
+		reshard(t, w, byRange())
+
+		if got := s.Do(t.Context(), "orders", store.Command{Key: "0", Text: "0", Reads: true})[0]; string(got.Text) != "true" {
+			t.Errorf("the key has changed: %s, %v", got.Text, got.Err)
+		}
+	})
+}

@@ -65,6 +65,23 @@ func TestRecoveryAbortsACopy(t *testing.T) {
 	})
 }
 
+func TestRecoveryFindsASplitAfterALostAbort(t *testing.T) {
+	inWorld(t, 3, orders, func(t *testing.T, w *storetest.World) {
+		values := fill(t, w.Nodes()["n3"].Store, 30)
+		beginReshard(t, w, byRange("k2"))
+		old := w.State()
+		w.Must(fsm.AbortReshard{Keyspace: "orders"})
+		if _, err := w.Nodes()["n3"].Store.Split(t.Context(), "orders", 2*shards); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second) //archtest:ok virtual time
+
+		recoverCluster(w, old, 1)
+		verify(t, recoverOrders(t, w), values)
+		awaitSwitch(t, w, byHash(2*shards))
+	})
+}
+
 func recoverOrders(t *testing.T, w *storetest.World) *store.Store {
 	s := w.Nodes()["n3"].Store
 	w.Until("the keyspace is recovered", func() bool {

@@ -18,6 +18,8 @@ const (
 	maxSwitchPause = time.Minute
 	// replicaPatience is how long a switch waits for replicas beyond minInSync, when all else is ready.
 	replicaPatience = 30 * time.Second
+	// lostAfter is how long a reshard waits for a node that is down and has the only copy of a target.
+	lostAfter = 5 * time.Minute
 )
 
 // switcher is what the cluster's leader remembers of a reshard. A new leader starts without it, which is safe.
@@ -78,13 +80,12 @@ func (s *Store) advance(ctx context.Context, sw *switcher, keyspace, generation 
 		return
 	}
 
-	if st.NeedsRecovery(layout.Name) {
-		abort := fsm.AbortReshard{Keyspace: k.Name, Generation: generation, Reason: "the cluster was recovered during the copy"}
-		_, _ = s.cfg.Cluster.Propose(ctx, abort) // or the next pass tries again
+	r := reshard{st, k, layout}
+	if reason := r.whyLost(s.cfg.Cluster.Now()); reason != "" {
+		_, _ = s.cfg.Cluster.Propose(ctx, fsm.AbortReshard{Keyspace: k.Name, Generation: generation, Reason: reason}) // or the next pass tries again
 		return
 	}
 
-	r := reshard{st, k, layout}
 	if !s.progressOf(ctx, r).IsCaughtUp {
 		return
 	}
@@ -101,6 +102,24 @@ func (s *Store) advance(ctx context.Context, sw *switcher, keyspace, generation 
 		sw.notBefore = time.Now().Add(sw.pause)
 		s.cfg.Logger.Warn("cannot switch to the new layout yet", "keyspace", k.Name, "retry_in", sw.pause, "error", err)
 	}
+}
+
+// whyLost returns why the copy cannot be finished; "" if it can. Nobody recovers the shards of a target.
+func (r reshard) whyLost(now time.Time) (reason string) {
+	if r.st.NeedsRecovery(r.layout.Name) {
+		return "the cluster was recovered during the copy"
+	}
+
+	mayReturn := func(store uint64) bool {
+		node, exists := r.st.Nodes.Get(r.st.NodeWith(store))
+		return exists && (node.State != fsm.NodeStateDown || now.Sub(node.Since) < lostAfter)
+	}
+	for n, row := range r.st.ReplicasOf(r.layout.Name) {
+		if len(row.InSync) > 0 && r.k.Reshard.Fills(n) && !slices.ContainsFunc(row.InSync, mayReturn) {
+			return "all replicas of a new shard were lost"
+		}
+	}
+	return ""
 }
 
 // lacksReplicas reports whether a node that is up has yet to get its copy of a target.

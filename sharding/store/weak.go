@@ -74,7 +74,11 @@ func (e *engine) weak(ctx context.Context, r *request, maxStale time.Duration) (
 		leader := e.seen.Load().NodeWith(row.Leader)
 		f := e.fresh.of(leader)
 		entry = s.Committed(r.key)
+		isStaged := s.isStaged() // this store has not seen the switch yet
 		s.mu.Unlock()
+		if isStaged {
+			return nil, 0, false
+		}
 		if age = time.Since(f.at); slices.Contains(row.InSync, e.number) && row.Version <= f.revision && age <= maxStale {
 			if entry != nil && !entry.Live(e.cluster.Now().UnixMilli()) {
 				entry = nil
