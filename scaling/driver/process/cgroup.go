@@ -334,7 +334,9 @@ func cgroupMembers(dirs []string) []int {
 			}
 		}
 	}
-	return members
+
+	slices.Sort(members)
+	return slices.Compact(members) // in version 1, each controller lists them
 }
 
 // join moves a process into a group.

@@ -7,6 +7,9 @@ import "github.com/pacelinehq/paceline/fsm"
 // PollExit is how exits are noticed where the kernel has no pidfd.
 var PollExit = pollExit
 
+// HasEnv reports whether a process was started with some variables.
+var HasEnv = hasEnv
+
 // CgroupDirs finds a process's own groups.
 var CgroupDirs = cgroupDirs
 

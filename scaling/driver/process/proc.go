@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // clockTick is the unit of times in /proc: USER_HZ, which Linux fixes at 100
@@ -37,9 +39,33 @@ type procStat struct {
 // alive reports whether the process executes, as a zombie does not.
 func (p procStat) alive() bool { return p.state != 'Z' && p.state != 'X' }
 
+// readProc reads the stat or environ of a process. A walk reads hundreds of them, and [os.ReadFile] takes ten system
+// calls for each instead of three. These files fill the buffer unless they end.
+func readProc(file string) ([]byte, error) {
+	fd, err := unix.Open(file, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd) //nolint:errcheck // only read
+
+	var content []byte
+	var buffer [4096]byte
+	for {
+		n, err := unix.Read(fd, buffer[:])
+		if err != nil {
+			return nil, err
+		}
+
+		content = append(content, buffer[:n]...)
+		if n < len(buffer) {
+			return content, nil
+		}
+	}
+}
+
 // readStat reads one process's stat.
 func readStat(pid int) (procStat, error) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	b, err := readProc("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return procStat{}, errNoProc
 	}
@@ -100,7 +126,7 @@ func processes() []procStat {
 // readEnviron reads the environment with which a process was started.
 func readEnviron(pid int) (b []byte, err error) {
 	file := "/proc/" + strconv.Itoa(pid) + "/environ"
-	err = asOwner(file, func() (err error) { b, err = os.ReadFile(file); return err })
+	err = asOwner(file, func() (err error) { b, err = readProc(file); return err })
 	return b, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,6 +27,9 @@ import (
 
 // shutdown is the progress of an instance's stop. Its zero value is none.
 type shutdown struct {
+	// isContained says that the instance's cgroups had its first process when the stop began.
+	isContained atomic.Bool
+
 	mu       sync.Mutex
 	signal   syscall.Signal
 	deadline time.Time
@@ -69,17 +73,26 @@ func (s *shutdown) send(processes []procStat) {
 	}
 }
 
-// others lists the living processes of an instance except its first.
+// others lists the living processes of an instance except its first. Its cgroups save looking at every process of
+// the machine; one that has left them is killed at the end.
 func (i *instance) others() []procStat {
 	r := i.record()
-	return slices.DeleteFunc(leftovers(i.dir, &r), func(p procStat) bool { return p.pid == r.PID })
+
+	var candidates []int
+	if i.shutdown.isContained.Load() {
+		candidates = cgroupMembers(r.Cgroup)
+	} else {
+		candidates = pids()
+	}
+	return slices.DeleteFunc(leftoversAmong(candidates, i.dir, &r), func(p procStat) bool { return p.pid == r.PID })
 }
 
 // stopGracefully signals an instance, and reports whether it has ended within the timeout.
 func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Signal, s driver.StopSpec) (bool, error) {
+	r := i.record()
+	i.shutdown.isContained.Store(slices.Contains(cgroupMembers(r.Cgroup), r.PID))
 	i.shutdown.begin(sig, s.Timeout)
 
-	r := i.record()
 	signalExactly(procStat{pid: r.PID, start: r.Start}, sig)
 
 	var headStart time.Duration

@@ -4,7 +4,9 @@ package process_test
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -121,5 +123,40 @@ func TestKillCutsAGracefulStopShort(t *testing.T) {
 	_, err := n.Stop(t.Context(), "a", driver.StopSpec{Term: 1, Signal: "KILL"})
 	if err != nil || lives(child) {
 		t.Errorf("the child runs on: %v", err)
+	}
+}
+
+func TestChildrenAreFoundByTheirCgroup(t *testing.T) {
+	if why := process.NoCgroups(); why != "" {
+		t.Skipf("no cgroups on this machine: %s", why)
+	}
+	n := open(t, allowShell, func(c *process.Config) { c.Cgroup = "" })
+	id := fmt.Sprint("contained-", os.Getpid()) // all tests of the machine share the group's parent
+	n.run(t, wrapper(id))
+	n.output(t, id, "serving")
+
+	if u, err := n.Stats(t.Context(), id); err != nil || u.Processes < 2 {
+		t.Errorf("%d processes were measured (%v), want the wrapper and its child", u.Processes, err)
+	}
+
+	wait := n.beginStop(t, id, driver.StopSpec{Timeout: time.Hour, SignalAll: true})
+	n.output(t, id, "signalled")
+	wait()
+}
+
+func TestALeftoverIsFoundBehindALongEnvironment(t *testing.T) {
+	cmd := exec.Command("/bin/sh", "-c", "echo; read line")
+	cmd.Env = []string{"FIRST=" + strings.Repeat("x", 3*4096-len("FIRST=\x00")), "LAST=1"}
+	input, err := cmd.StdinPipe()
+	must(t, err)
+	output, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	defer func() { _, _ = input.Close(), cmd.Wait() }()
+
+	_, err = output.Read(make([]byte, 1)) // the program has begun
+	must(t, err)
+	if !process.HasEnv(cmd.Process.Pid, []string{"LAST=1"}) {
+		t.Error("the last variable was not found")
 	}
 }

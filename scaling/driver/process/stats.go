@@ -5,6 +5,7 @@ package process
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,9 +46,14 @@ type sessionUse struct {
 	processes int
 }
 
-// use returns what a session uses now.
-func (t *procTable) use(session int) (u sessionUse) {
-	for _, pid := range t.members(session) {
+// use returns what a session uses now. Cgroups that have its first process list the others, which saves the walk.
+func (t *procTable) use(session int, cgroups []string) (u sessionUse) {
+	members := cgroupMembers(cgroups)
+	if !slices.Contains(members, session) {
+		members = t.members(session)
+	}
+
+	for _, pid := range members {
 		if p, err := readStat(pid); err == nil && p.session == session {
 			u.cpu += p.cpu
 			u.rss += p.rss
@@ -76,7 +82,7 @@ func (d *Driver) Stats(_ context.Context, id string) (driver.Usage, error) {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	use := d.table.use(i.rec.PID)
+	use := d.table.use(i.rec.PID, i.rec.Cgroup)
 	i.usage.observe(use.cpu, time.Now())
 	u := driver.Usage{HasCPU: i.usage.hasCPU, RSSBytes: use.rss, Processes: use.processes}
 	cores := cmp.Or(i.rec.Resources.CPU, 1)

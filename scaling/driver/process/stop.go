@@ -101,7 +101,10 @@ func (d *Driver) killLeftovers(dir string, r *record) bool {
 }
 
 // leftovers lists the living processes of an instance.
-func leftovers(dir string, r *record) []procStat {
+func leftovers(dir string, r *record) []procStat { return leftoversAmong(pids(), dir, r) }
+
+// leftoversAmong lists those of some processes that live and belong to an instance.
+func leftoversAmong(candidates []int, dir string, r *record) []procStat {
 	// Nobody gets the number of a session that still has members. A process
 	// with this number and another start means that the session is gone.
 	bySession := r.PID != 0
@@ -110,12 +113,18 @@ func leftovers(dir string, r *record) []procStat {
 	}
 	marked := marks(dir, r.ID)
 	grouped := cgroupMembers(r.Cgroup)
+	belongs := func(pid int) bool {
+		session, err := unix.Getsid(pid)
+		return (err == nil && bySession && session == r.PID) || slices.Contains(grouped, pid) || hasEnv(pid, marked)
+	}
+
 	var left []procStat
-	for _, p := range processes() {
-		if !p.alive() || p.pid == os.Getpid() {
+	for _, pid := range candidates {
+		if pid == os.Getpid() || !belongs(pid) {
 			continue
 		}
-		if (bySession && p.session == r.PID) || slices.Contains(grouped, p.pid) || hasEnv(p.pid, marked) {
+		// It is checked again because the number may have changed hands before its start time was read.
+		if p, err := readStat(pid); err == nil && p.alive() && belongs(pid) {
 			left = append(left, p)
 		}
 	}
