@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"time"
 )
 
@@ -18,6 +19,7 @@ const (
 	gcHeadroomMax = 32 << 20 // bytes
 	gcShare       = 25       // percent of the live heap
 	gcSeconds     = 4        // a collection of a million keys takes half a second of a core
+	gcMemory      = 10       // seconds for which a burst counts: memory that is given back between bursts has to be faulted in again
 	gcPercentMax  = 1000
 	gcBaseHeap    = 4 << 20  // the runtime scales this by GOGC, and never collects a smaller heap
 	gcLargeHeap   = 64 << 20 // bytes
@@ -46,11 +48,13 @@ func tuneGC(ctx context.Context, isCopying func() bool) {
 
 	var most uint64         // the largest headroom since memory was given back
 	var relaxedUntil uint64 // a number of collections
+	rates := make([]uint64, gcMemory)
 	last := 0
 	for {
 		metrics.Read(samples)
 		live, total := max(samples[0].Value.Uint64(), gcBaseHeap), samples[1].Value.Uint64()
-		room := headroom(live, total-before)
+		rates = append(rates[1:], total-before)
+		room := headroom(live, slices.Max(rates))
 
 		cycles := samples[2].Value.Uint64()
 		if isCopying() {

@@ -65,7 +65,10 @@ func TestALargeHeapIsGivenBackOnlyAtRest(t *testing.T) {
 		if forced := forcedAfter(20, 4, 4); forced != 0 {
 			t.Errorf("%d forced collections while a lighter load went on", forced)
 		}
-		if forced := forcedAfter(0, 0); forced != 1 {
+		if forced := forcedAfter(0, 0, 20, 0, 0); forced != 0 {
+			t.Errorf("%d forced collections between two bursts", forced)
+		}
+		if forced := forcedAfter(make([]int, 11)...); forced != 1 {
 			t.Errorf("%d forced collections at rest, want 1", forced)
 		}
 	})
