@@ -66,15 +66,17 @@ func Open(cfg Config) (*Cluster, error) {
 		follower.run, c.reads.seekConfirmation, healer.watchDigests, c.leadership.run, failover.watchLeader, failover.watchDisk,
 		c.consensus.adjustTimers, c.consensus.watchLostVote, founding.run, c.admission.seek, c.admission.watchProgress,
 		c.presence.watchIdentity, c.presence.recordLevel, c.presence.watchTwin, c.presence.gossip.keepJoining, c.foreign.watch,
+		c.consensus.stream.prepareFailover,
 	}
 	for range maxBatchesFlying {
 		c.loops = append(c.loops, c.writes.run)
 	}
 	c.WhileLeader("assign cluster ID", founding.nameCluster)
 	c.WhileLeader("manage membership", c.members.tend)
+	hurrying := c.consensus.pacer.hurrying
 	for method, h := range map[string]peer.Handler{
-		methodPropose: forwarder.servePropose, methodCommitted: follower.serveCommitted,
-		methodReadIndex: c.reads.serveReadIndex, methodApplied: c.reads.serveApplied, methodTerm: c.peers.serveTerm,
+		methodPropose: hurrying(forwarder.servePropose), methodCommitted: follower.serveCommitted,
+		methodReadIndex: hurrying(c.reads.serveReadIndex), methodApplied: hurrying(c.reads.serveApplied), methodTerm: c.peers.serveTerm,
 		methodStatus: c.peers.serveStatus, methodDigest: healer.serveDigest, methodTransfer: c.leadership.serveTransfer,
 		methodPrepare: founding.servePrepare, methodBootstrap: founding.serveBootstrap, methodBye: c.presence.serveBye,
 		methodAdmit: c.members.serveAdmit, methodRemoved: c.members.serveRemoved, methodDepart: c.serveDepart,

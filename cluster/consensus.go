@@ -20,6 +20,7 @@ type consensus struct {
 	*raftState
 	files  *raftFiles
 	stream *raftStream
+	pacer  *pacer
 	trans  *raftTransport // nil until Raft starts
 	// leaderships receives true when this node becomes the leader, and false when that ends.
 	leaderships chan bool
@@ -32,17 +33,19 @@ type consensus struct {
 }
 
 func newConsensus(p *process, state *raftState, peers *peers) *consensus {
-	return &consensus{
+	c := &consensus{
 		process: p, raftState: state, files: &raftFiles{process: p}, stream: newRaftStream(p, state, peers.port),
 		leaderships: make(chan bool, 64), down: make(chan struct{}),
 		caller: peers, transferring: make(chan struct{}, 1),
 	}
+	c.pacer = &pacer{node: p, raft: state, arrived: c.arrived}
+	return c
 }
 
 // start starts Raft, and applies the entries that an earlier process of this node knew to be
 // committed. Raft applies them only after a leader has said how far the log is committed.
 func (c *consensus) start(a *applier) error {
-	c.trans = newRaftTransport(c.process, c.raftState, c.stream, &pacer{node: c.process, raft: c.raftState, arrived: c.arrived})
+	c.trans = newRaftTransport(c.process, c.raftState, c.stream, c.pacer)
 	logs, snaps := c.files.logs, snapshotStore{c.files.Snapshots}
 	committed := logs.recall() // before Raft appends anything
 	r, err := raft.NewRaft(c.config(), raftFSM{a, logs}, logs, c.files.Stable, snaps, c.trans)

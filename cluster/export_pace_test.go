@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -46,6 +47,26 @@ func (p *Pacer) Append(index uint64) {
 	p.newest.Store(index)
 	p.entries.Fire()
 }
+
+// Serve answers a write or a strong read of a node.
+func (p *Pacer) Serve(name string) {
+	serve := p.pacer.hurrying(func(context.Context, []byte) ([]byte, error) { return nil, nil })
+	_, _ = serve(peer.WithCaller(p.pacer.node.ctx, peer.Hello{From: name}), nil)
+}
+
+// SendEntries sends so many entries to a node, on a pipeline that takes no time.
+func (p *Pacer) SendEntries(name string, entries int) {
+	paced := &pacedPipeline{AppendPipeline: instantPipeline{}, pacer: p.pacer, to: name}
+	_, _ = paced.AppendEntries(&raft.AppendEntriesRequest{Entries: make([]*raft.Log, entries)}, nil)
+}
+
+type instantPipeline struct{ raft.AppendPipeline }
+
+func (instantPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	return nil, nil
+}
+
+const MaxAppendEntries = maxAppendEntries
 
 func (p *Pacer) Suspend()                  { p.pacer.suspend() }
 func (p *Pacer) HoldHeartbeat(name string) { p.pacer.holdHeartbeat(name) }

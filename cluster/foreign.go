@@ -89,10 +89,29 @@ func (f *foreignPeers) absent() map[string]absentMember {
 	return absent
 }
 
+// due returns the absent members to dial now. In a large cluster those are the ones with a sighting, and one more:
+// when many are only busy, a handshake from every node with each would keep them so.
+func (f *foreignPeers) due(absent map[string]absentMember) []string {
+	names := slices.Sorted(maps.Keys(absent))
+	if !f.keys.raft.servers().isLarge() {
+		return names
+	}
+
+	var sighted, others []string
+	for _, name := range names {
+		if _, is := f.sightings[absent[name]]; is {
+			sighted = append(sighted, name)
+		} else {
+			others = append(others, name)
+		}
+	}
+	return append(sighted, sample(others, 1)...)
+}
+
 // probe dials the absent members, and updates the sightings. One missed probe does not end a sighting.
 func (f *foreignPeers) probe(ctx context.Context) {
 	absent := f.absent()
-	for m := range askAll(ctx, &f.wg, slices.Sorted(maps.Keys(absent)), func(name string) absentMember {
+	for m := range askAll(ctx, &f.wg, f.due(absent), func(name string) absentMember {
 		if absent[name].addr == "" {
 			return absentMember{}
 		}

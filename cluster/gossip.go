@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -42,6 +43,8 @@ type gossip struct {
 	// goroutine waits for a mutex.
 	announcing chan struct{}
 	lastErr    sync.Map // join address -> text of the last failure
+	// ackedAt is when a probe last got its response by UDP, nil before the first.
+	ackedAt atomic.Pointer[time.Time]
 }
 
 // GossipConfig returns memberlist's configuration for the given timers, without
@@ -52,7 +55,7 @@ func GossipConfig(t Timing) *memberlist.Config {
 	m.ProbeInterval, m.ProbeTimeout = t.Probe, t.ProbeTimeout
 	m.GossipInterval, m.GossipNodes, m.PushPullInterval = t.Gossip, smallFanout, t.PushPull
 	m.SuspicionMult, m.SuspicionMaxTimeoutMult = t.SuspicionMult, 3
-	m.AwarenessMaxMultiplier = 4
+	m.AwarenessMaxMultiplier, m.IndirectChecks = 4, smallIndirectProbes
 	// A suspected node objects by gossip, and its objection is repeated a limited
 	// number of times. The default of 4 means two packets to each other node in a
 	// small cluster. With a quarter of the packets lost, one objection in sixteen
@@ -79,6 +82,7 @@ func (g *gossip) start(cfg Config, transport memberlist.NodeAwareTransport, adve
 	m.Logger = stdLogger(g.log)
 	m.UDPBufferSize -= peer.Overhead // in a closed cluster, packets get longer
 	m.Delegate, m.Events, m.Alive, m.Merge, m.Conflict = g, g, g, g, g
+	m.Ping, m.DisableTcpPingsForNode = g, g.skipsTCPProbe
 	g.config = m
 	g.list, err = memberlist.Create(m)
 	if err != nil {
@@ -187,7 +191,7 @@ func (g *gossip) keepJoining(ctx context.Context) {
 }
 
 // missing lists the join peers, and the members, that are not alive by gossip. A node
-// whose join peers are all gone for good finds the others by it.
+// whose join peers are all gone for good finds the others by it. In a large cluster it lists one of them.
 func (g *gossip) missing() []string {
 	alive := map[string]bool{}
 	for _, row := range g.dir.all() {
@@ -201,7 +205,12 @@ func (g *gossip) missing() []string {
 			list = append(list, all.addr(name))
 		}
 	}
-	return slices.DeleteFunc(list, func(addr string) bool { return addr == "" || alive[addr] })
+	list = slices.DeleteFunc(list, func(addr string) bool { return addr == "" || alive[addr] })
+
+	if g.raft.servers().isLarge() { // all others try as well, and gossip spreads what one finds
+		return sample(list, 1)
+	}
+	return list
 }
 
 // announce spreads the node's own entry after a change.
@@ -314,18 +323,39 @@ func (g *gossip) NotifyJoin(n *memberlist.Node) {
 	}
 }
 
-// fitToSize gives a large cluster a third of the packets, and its suspects more time to object. With the settings
+// fitToSize gives a large cluster no packets beyond its probes, and its suspects twice the time to object. With the settings
 // of a small one, a few late responses cause so much gossip that more responses are late. memberlist reads both
 // settings under the lock that it holds during [gossip.NotifyJoin] and [gossip.NotifyLeave].
 func (g *gossip) fitToSize() {
 	fanout, suspicion := smallFanout, g.timing.SuspicionMult
 	if len(g.dir.book()) > maxSmallGossip {
-		fanout, suspicion = largeFanout, suspicion+1
+		fanout, suspicion = largeFanout, 2*suspicion
 	}
 
 	if g.config.GossipNodes != fanout {
 		g.config.GossipNodes, g.config.SuspicionMult = fanout, suspicion
 	}
+}
+
+// AckPayload implements [memberlist.PingDelegate].
+func (g *gossip) AckPayload() []byte { return nil }
+
+// NotifyPingComplete implements [memberlist.PingDelegate].
+func (g *gossip) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) {
+	g.ackedAt.Store(new(time.Now()))
+
+	// Each node that is asked to repeat a late probe adds four packets. Only the calling goroutine reads the setting.
+	g.config.IndirectChecks = smallIndirectProbes
+	if g.raft.servers().isLarge() {
+		g.config.IndirectChecks = largeIndirectProbes
+	}
+}
+
+// skipsTCPProbe reports whether a late probe is not repeated by TCP. That is meant for networks that drop UDP. In a
+// large cluster where UDP works, its handshake would only add to the load that has made the response late.
+func (g *gossip) skipsTCPProbe(string) bool {
+	acked := g.ackedAt.Load()
+	return acked != nil && time.Since(*acked) < silenceWindow && g.raft.servers().isLarge()
 }
 
 // NotifyUpdate implements [memberlist.EventDelegate].

@@ -26,8 +26,11 @@ const (
 	maxGossipMeta  = 512       // what memberlist carries for a node
 	retransmits    = 20        // of one piece of news by one node, times log10 of the nodes
 	smallFanout    = 3         // packets of news in each interval
-	largeFanout    = 1         // the same with more than maxSmallGossip nodes
+	largeFanout    = 0         // with more than maxSmallGossip nodes, news travels only with probes and their responses
 	maxSmallGossip = 15
+
+	smallIndirectProbes = 3 // nodes that are asked to repeat a late probe
+	largeIndirectProbes = 1
 
 	// Log and snapshots.
 	maxCachedLogs     = 1024     // entries kept in memory for replication

@@ -1,11 +1,14 @@
 package cluster
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 )
@@ -15,8 +18,13 @@ import (
 //
 //	an empty append that repeats the last one ──► waits for one pace, or is dropped when an entry comes
 //	a heartbeat to a non-voter                ──► waits for four paces, or until a node is to be promoted
+//	a heartbeat to a voter, if no entries come ─► waits for an eighth of the lease, or until an entry comes
 //
-// Entries, new commit indexes and the heartbeats of voters never wait. See ADR 57.
+// Each append with entries costs its receiver an fsync, so a non-voter gets them in batches:
+//
+//	what follows entries to a non-voter       ──► waits for half a pace, or until that node waits for an entry
+//
+// The entries and commit indexes of voters never wait. See ADR 57.
 
 // isLarge reports whether a cluster has so many nodes that its leader paces idle messages.
 func (s servers) isLarge() bool { return len(s) > maxSmallCluster }
@@ -37,6 +45,15 @@ type pacer struct {
 	// suspensions counts the callers of [pacer.suspend] that are not done, and suspended fires with each new one.
 	suspensions atomic.Int32
 	suspended   async.Signal
+	// hurries has, by node, a channel with a token if that node waits for an entry.
+	hurries sync.Map
+	logEnd  atomic.Pointer[logEnd]
+}
+
+// logEnd is the newest entry, and when the pacer first saw it.
+type logEnd struct {
+	index uint64
+	since time.Time
 }
 
 // isOn reports whether messages are paced. Non-voters of earlier releases would take a paced leader for lost.
@@ -55,9 +72,24 @@ func (p *pacer) suspend() (done func()) {
 // holdHeartbeat returns when a heartbeat may be sent to a node.
 func (p *pacer) holdHeartbeat(name string) {
 	suspended := p.suspended.Wait()
-	if p.isOn() && p.raft.servers().isPaced(name) {
+	newest, coming := p.arrived()
+	switch {
+	case !p.isOn():
+	case p.raft.servers().isPaced(name):
 		p.hold(4*p.node.cfg.Timing.pace(), suspended, nil)
+	case p.isIdleAt(newest): // under load, the lease needs all its margin
+		p.hold(p.node.cfg.Timing.Lease/8, suspended, coming)
 	}
+}
+
+// isIdleAt reports whether the log has ended at an index for a while.
+func (p *pacer) isIdleAt(newest uint64) bool {
+	seen := p.logEnd.Load()
+	if seen == nil || seen.index != newest {
+		p.logEnd.Store(&logEnd{newest, time.Now()})
+		return false
+	}
+	return time.Since(seen.since) >= p.node.cfg.Timing.Patience
 }
 
 // holdAppend returns when an append may follow the last one, and false if it is not needed any more.
@@ -68,6 +100,34 @@ func (p *pacer) holdAppend(last, next *raft.AppendEntriesRequest) (send bool) {
 		return true
 	}
 	return p.hold(p.node.cfg.Timing.pace(), suspended, coming)
+}
+
+// gatherAfter returns when a node may get the append that follows one that was just sent. Entries gather meanwhile.
+func (p *pacer) gatherAfter(name string, sent *raft.AppendEntriesRequest) {
+	suspended := p.suspended.Wait()
+	isCatchingUp := len(sent.Entries) == maxAppendEntries
+	if len(sent.Entries) > 0 && !isCatchingUp && p.isOn() && p.raft.servers().isPaced(name) {
+		p.hold(p.node.cfg.Timing.pace()/2, suspended, p.hurryOf(name))
+	}
+}
+
+func (p *pacer) hurryOf(name string) chan struct{} {
+	hurry, has := p.hurries.Load(name)
+	if !has {
+		hurry, _ = p.hurries.LoadOrStore(name, make(chan struct{}, 1))
+	}
+	return hurry.(chan struct{})
+}
+
+// hurrying wraps a method whose caller goes on to wait for an entry, which it then gets at once.
+func (p *pacer) hurrying(serve peer.Handler) peer.Handler {
+	return func(ctx context.Context, req []byte) ([]byte, error) {
+		resp, err := serve(ctx, req)
+		if from := peer.CallerFrom(ctx).From; err == nil && p.raft.servers().isPaced(from) {
+			poke(p.hurryOf(from))
+		}
+		return resp, err
+	}
 }
 
 // repeats reports whether an append says what the last one did: that the whole log is committed.
@@ -100,6 +160,7 @@ func (p *pacer) hold(d time.Duration, suspended, coming <-chan struct{}) (send b
 type pacedPipeline struct {
 	raft.AppendPipeline
 	pacer *pacer
+	to    string
 	last  *raft.AppendEntriesRequest
 }
 
@@ -110,5 +171,9 @@ func (p *pacedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft
 	}
 
 	p.last = req
-	return p.AppendPipeline.AppendEntries(req, resp)
+	future, err := p.AppendPipeline.AppendEntries(req, resp)
+	if err == nil {
+		p.pacer.gatherAfter(p.to, req)
+	}
+	return future, err
 }

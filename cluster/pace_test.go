@@ -61,7 +61,7 @@ func TestOnlyRepeatedAppendsWait(t *testing.T) {
 	})
 }
 
-func TestOnlyHeartbeatsOfNonVotersWait(t *testing.T) {
+func TestHeartbeatsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		expect := func(p *cluster.Pacer, node string, want time.Duration) {
 			t.Helper()
@@ -78,9 +78,42 @@ func TestOnlyHeartbeatsOfNonVotersWait(t *testing.T) {
 		expect(p, "n3", 0)
 		expect(p, "n4", 800*time.Millisecond)
 
+		<-time.After(time.Second)
+		expect(p, "n3", 25*time.Millisecond)
+		time.AfterFunc(time.Millisecond, func() { p.Append(10) })
+		expect(p, "n3", time.Millisecond)
+		expect(p, "n3", 0)
+
 		time.AfterFunc(time.Millisecond, p.Suspend)
 		expect(p, "n4", time.Millisecond)
 		expect(p, "n4", 0)
+	})
+}
+
+func TestNonVotersGetEntriesInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		expect := func(p *cluster.Pacer, node string, entries int, want time.Duration) {
+			t.Helper()
+			begin := time.Now()
+			p.SendEntries(node, entries)
+			if waited := time.Since(begin); waited != want {
+				t.Errorf("after %d entries, %s waited %v, want %v", entries, node, waited, want)
+			}
+		}
+		expect(pacerOf(t, 7, fsm.NewestLevel), "n4", 1, 0)
+		expect(pacerOf(t, 8, fsm.LevelCanaries), "n4", 1, 0)
+
+		p := pacerOf(t, 8, fsm.NewestLevel)
+		expect(p, "n3", 1, 0)
+		expect(p, "n4", 0, 0)
+		expect(p, "n4", cluster.MaxAppendEntries, 0)
+		expect(p, "n4", 1, 100*time.Millisecond)
+
+		time.AfterFunc(time.Millisecond, func() { p.Serve("n5") })
+		time.AfterFunc(2*time.Millisecond, func() { p.Serve("n4") })
+		expect(p, "n4", 1, 2*time.Millisecond)
+		expect(p, "n5", 1, 0)
+		expect(p, "n5", 1, 100*time.Millisecond)
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -55,6 +56,7 @@ type peers struct {
 func newPeers(p *process, r raftView, identity *peer.Identity) *peers {
 	return &peers{process: p, raft: r, port: peer.New(peer.Config{
 		Name: p.cfg.Name, Members: addressBook{p.dir, r}, Network: p.cfg.Network, Identity: identity, Silence: p.cfg.Timing.PeerTimeout, Logger: p.log,
+		IsMinor: func(node string) bool { return r.servers().isPaced(node) },
 	})}
 }
 
@@ -80,6 +82,12 @@ func (p *peers) CallFiles(ctx context.Context, node, method string, req []byte) 
 
 // Disconnected reports whether this node has lost all its connections for calls to another. It sends nothing.
 func (p *peers) Disconnected(node string) bool { return p.port.Disconnected(node) }
+
+// HeardWithin reports whether anything has come from a node lately, even a response that was too late for its call.
+func (p *peers) HeardWithin(node string, d time.Duration) bool {
+	row, _ := p.dir.get(node)
+	return time.Since(row.heard) < d
+}
 
 func (p *peers) callOn(ctx context.Context, node string, lane peer.Lane, method string, req []byte) ([]byte, error) {
 	ctx, cancel := withDeadline(ctx, p.cfg.Timing.PeerTimeout)
@@ -225,12 +233,22 @@ func (p *peers) Alive(node string) (alive, known bool) {
 	if row.heard.After(row.since) && time.Since(row.heard) < p.cfg.Timing.Patience {
 		return true, true
 	}
+	if p.raft.servers().isLarge() && node != p.cfg.Name { // gossip is slow there, and wrong under load
+		return p.mayBeBusy(row) || p.runs(row.peerInfo, p.cfg.Timing.Lease), true
+	}
 
 	limit := p.cfg.Timing.Lease
 	if row.gossip == StatusAlive {
 		limit = p.cfg.Timing.PeerTimeout
 	}
 	return row.gossip == StatusAlive && time.Since(row.heard) < 5*limit || p.runs(row.peerInfo, limit), true
+}
+
+// mayBeBusy reports whether a node was heard not long ago, has not said goodbye, and has not lost its connections. A
+// busy node fails gossip's probes and a quick handshake, and replacing its instances would make all others busier.
+func (p *peers) mayBeBusy(row peerRow) bool {
+	isRecent := time.Since(row.heard) < peer.MinorPatience*p.cfg.Timing.PeerTimeout
+	return isRecent && row.gossip != StatusLeft && !p.port.Disconnected(row.Name)
 }
 
 // Answers reports whether a node's process can be reached from here now, whatever
@@ -274,7 +292,15 @@ func (b addressBook) Hello(to string) peer.Hello {
 }
 
 // Addr implements [peer.Members].
-func (b addressBook) Addr(node string) (string, bool) { return b.dir.addr(node) }
+func (b addressBook) Addr(node string) (string, bool) {
+	if addr, known := b.dir.addr(node); known {
+		return addr, true
+	}
+
+	all := b.raft.servers() // in a large cluster, the log may bring a new node seconds before gossip does
+	addr := all.addr(node)
+	return addr, addr != "" && all.isLarge()
+}
 
 // Heard implements [peer.Members].
 func (b addressBook) Heard(node string) { b.dir.seen(node) }
@@ -305,6 +331,13 @@ func askAll[T any](ctx context.Context, g *async.Group, nodes []string, ask func
 // without returns the names except the given ones.
 func without(names []string, but ...string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return slices.Contains(but, n) })
+}
+
+// sample returns at most n of some names, chosen at random.
+func sample(names []string, n int) []string {
+	names = slices.Clone(names)
+	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names[:min(n, len(names))]
 }
 
 // closeQuietly closes c and ignores the error.

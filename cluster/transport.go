@@ -23,6 +23,7 @@ type raftStream struct {
 	accept chan net.Conn
 	done   chan struct{}
 	once   sync.Once
+	spares spares
 }
 
 func newRaftStream(p *process, r raftView, port *peer.Port) *raftStream {
@@ -87,6 +88,25 @@ func (s *raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 	if !named || name == "" {
 		return nil, peer.ErrNotSent
 	}
+
+	isPaced := func() bool { return s.raft.servers().isPaced(name) }
+	if isPaced() {
+		timeout *= peer.MinorPatience
+	}
+
+	row, _ := s.dir.get(name)
+	stream := s.spares.take(name, row.Inc)
+	if stream == nil {
+		var err error
+		if stream, err = s.dial(name, timeout); err != nil {
+			return nil, err
+		}
+	}
+	return &raftConn{Conn: stream, isPaced: isPaced}, nil
+}
+
+// dial opens a new stream to a node.
+func (s *raftStream) dial(name string, timeout time.Duration) (*peer.Stream, error) {
 	at, known := s.dir.addr(name)
 	if !known {
 		at = s.raft.servers().addr(name)
@@ -106,6 +126,29 @@ func (s *raftStream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Con
 	}
 	return stream, nil
 }
+
+// raftConn is a stream that Raft has dialled. It gives a non-voter of a large cluster more time to respond: Raft
+// closes a stream after a timeout, and a handshake is the last thing that a busy node needs.
+type raftConn struct {
+	net.Conn
+	isPaced func() bool
+}
+
+func (c *raftConn) extend(deadline time.Time) time.Time {
+	if deadline.IsZero() || !c.isPaced() {
+		return deadline
+	}
+	return time.Now().Add(peer.MinorPatience * time.Until(deadline))
+}
+
+// SetDeadline implements [net.Conn].
+func (c *raftConn) SetDeadline(t time.Time) error { return c.Conn.SetDeadline(c.extend(t)) }
+
+// SetReadDeadline implements [net.Conn].
+func (c *raftConn) SetReadDeadline(t time.Time) error { return c.Conn.SetReadDeadline(c.extend(t)) }
+
+// SetWriteDeadline implements [net.Conn].
+func (c *raftConn) SetWriteDeadline(t time.Time) error { return c.Conn.SetWriteDeadline(c.extend(t)) }
 
 // raftTransport is Raft's network transport. In addition, this node can send
 // messages to its own Raft.

@@ -46,10 +46,16 @@ func (p *Port) Call(ctx context.Context, node string, lane Lane, method string, 
 		return nil, err
 	}
 	resp, err := c.call(ctx, method, req)
-	if err != nil && ctx.Err() != nil && c.silentFor(p.cfg.Silence) {
+	if err != nil && ctx.Err() != nil && c.silentFor(p.silence(node)) {
 		c.f.close() // a partition may have left it hanging; the next call dials anew
 	}
 	return resp, err
+}
+
+// Connect opens a lane's stream to a node unless it is open, so that a later call need not wait for the handshake.
+func (p *Port) Connect(ctx context.Context, node string, lane Lane) error {
+	_, err := p.caller(ctx, node, lane)
+	return err
 }
 
 type laneKey struct {

@@ -31,6 +31,15 @@ func newFrameConn(c net.Conn) *frameConn {
 	return &frameConn{conn: c, out: make(chan []byte, maxFrameQueue), done: make(chan struct{})}
 }
 
+// bufferSize returns the size of the read and the write buffer. TLS moves one record with each system call, so
+// more than a record would only take memory, on hundreds of streams.
+func (f *frameConn) bufferSize() int {
+	if s, is := f.conn.(*Stream); is && s.Key() != nil {
+		return tlsRecord
+	}
+	return plainBuffer
+}
+
 // close ends the stream and everybody who waits for it.
 func (f *frameConn) close() {
 	f.once.Do(func() {
@@ -55,7 +64,7 @@ func (f *frameConn) send(frame []byte, stop <-chan struct{}) error {
 // writeLoop writes frames until the stream ends.
 func (f *frameConn) writeLoop() {
 	defer f.close()
-	w := bufio.NewWriterSize(f.conn, 1<<16)
+	w := bufio.NewWriterSize(f.conn, f.bufferSize())
 	for {
 		select {
 		case frame := <-f.out:
@@ -80,7 +89,7 @@ func (f *frameConn) writeLoop() {
 // readLoop calls use for each frame until the stream ends.
 func (f *frameConn) readLoop(use func(frame []byte) error) {
 	defer f.close()
-	r := bufio.NewReaderSize(f.conn, 1<<16)
+	r := bufio.NewReaderSize(f.conn, f.bufferSize())
 	var head [4]byte
 	for {
 		if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -113,7 +122,7 @@ func (f *frameConn) readBody(r *bufio.Reader, n int) ([]byte, error) {
 		return nil, err
 	}
 	var b bytes.Buffer
-	b.Grow(min(n, 4*r.Size()) + bytes.MinRead) // with less to spare, the last read would double the buffer
+	b.Grow(min(n, firstBodyBytes) + bytes.MinRead) // with less to spare, the last read would double the buffer
 	if _, err := io.CopyN(&b, r, int64(n)); err != nil {
 		return nil, err
 	}

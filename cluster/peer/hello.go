@@ -277,7 +277,7 @@ func (p *Port) dialWithin(ctx, connect context.Context, addr, node string, kind 
 
 func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, plain bool) (*Stream, error) {
 	limit := handshakeTimeout
-	if kind == calls {
+	if kind == calls || (node != "" && p.isMinor(node)) {
 		limit = longestHandshake
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -290,6 +290,9 @@ func (p *Port) dial(ctx, connect context.Context, addr, node string, kind Kind, 
 	c := p.conns.track(raw, kind, false)
 	if c == nil {
 		return nil, net.ErrClosed
+	}
+	if kind == calls && p.isMinor(node) { // after connecting, so that machines that are gone take no turn
+		defer p.awaitTurn(ctx)()
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	s, err := p.introduce(c, kind, node, plain)

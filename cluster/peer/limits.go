@@ -14,7 +14,17 @@ const (
 	maxVisitors   = 16       // nodes of other clusters that are remembered
 	maxProof      = 32 << 10 // what one sends until then
 
-	// A stream of calls may take longer: a busy node that dials all others at once needs seconds for them.
+	tlsRecord      = 16 << 10
+	plainBuffer    = 64 << 10
+	firstBodyBytes = 256 << 10 // what a frame may take before its bytes have arrived
+
+	maxTurns    = 2 // handshakes with minor nodes that a node leads at once
+	longestTurn = 500 * time.Millisecond
+
+	// MinorPatience is how many times longer a response may take on a stream to or from a minor node.
+	MinorPatience = 5
+
+	// A stream of calls, or one to a minor node, may take longer: a busy node that dials all others needs seconds for them.
 	handshakeTimeout = 2 * time.Second
 	longestHandshake = 8 * time.Second
 

@@ -130,6 +130,8 @@ type Config struct {
 	// Silence is how long a stream of calls may be without a reply before one
 	// that was not answered in time ends it.
 	Silence time.Duration
+	// IsMinor reports whether a node is one of many, on which no quorum depends. Nil means that none is.
+	IsMinor func(node string) bool
 	Logger  *slog.Logger
 }
 
@@ -146,6 +148,7 @@ type Port struct {
 	conns    connSet
 	callers  async.Group // reads and writes what was dialled for calls
 	greeting handshakes
+	turns    chan struct{} // holds a token for each handshake whose turn it is
 	visitors visitors
 
 	mu      sync.RWMutex
@@ -160,7 +163,7 @@ func New(cfg Config) *Port {
 		cfg.Network = TCP{}
 	}
 	p := &Port{
-		cfg: cfg, log: cfg.Logger, open: make(chan struct{}),
+		cfg: cfg, log: cfg.Logger, open: make(chan struct{}), turns: make(chan struct{}, maxTurns),
 		methods: map[string]Handler{}, streams: map[Kind]func(*Stream){}, conns: connSet{all: map[*conn]struct{}{}},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
