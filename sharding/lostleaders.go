@@ -23,6 +23,9 @@ const (
 	// leaders would add to their work. For patienceLasts, stores may then miss up to maxMissedWhenBusy answers.
 	maxMissedWhenBusy = 15
 	patienceLasts     = time.Minute
+	// A node that was heard within lateLimit still responds, if too late for a probe. Its store may miss more.
+	lateLimit          = 5 * time.Second
+	maxMissedWhenHeard = 100
 )
 
 // Stores knows which stores take part.
@@ -36,13 +39,19 @@ type connections interface {
 	Disconnected(node string) bool
 }
 
+// listener is a [Cluster] that knows when it last heard from another node.
+type listener interface {
+	HeardWithin(node string, d time.Duration) bool
+}
+
 // ReplaceLostLeaders returns a job of the cluster's leader: it has another store lead each shard whose leader is gone or
 // hangs.
 func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context, term uint64) error {
 	return func(ctx context.Context, term uint64) error {
 		ctx = fsm.WithActor(ctx, "shards")
-		p := &prober{stores: stores, missed: map[string]int{}, dropped: map[string]bool{}}
+		p := &prober{stores: stores, missed: map[string]int{}, dropped: map[string]bool{}, unheard: map[string]bool{}}
 		p.connections, _ = c.cluster.(connections)
+		p.listener, _ = c.cluster.(listener)
 
 		var settled *fsm.State // in which no shard needed another leader
 		for async.Sleep(ctx, probeEvery) {
@@ -86,6 +95,7 @@ func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uin
 type prober struct {
 	stores      Stores
 	connections connections // may be nil
+	listener    listener    // may be nil
 	// missed counts, for each store that was asked, how often in a row it has not answered.
 	missed map[string]int
 	turn   int
@@ -93,6 +103,8 @@ type prober struct {
 	lateAt time.Time
 	// dropped has the stores that have lost their connections since their last answer.
 	dropped map[string]bool
+	// unheard has the stores that have never answered. A new leader's handshakes with many of them take turns.
+	unheard map[string]bool
 }
 
 // reached reports whether a store may keep leading its shards.
@@ -100,11 +112,14 @@ func (p *prober) reached(node string) bool { return p.missed[node] < p.missesToL
 
 // missesToLose returns after how many missed answers a store is lost.
 func (p *prober) missesToLose(node string) int {
-	isBusy := len(p.missed) > probesAtOnce && time.Since(p.lateAt) < patienceLasts
-	if isBusy && !p.dropped[node] {
-		return maxMissedWhenBusy
+	isBusy := len(p.missed) > probesAtOnce && (time.Since(p.lateAt) < patienceLasts || p.unheard[node])
+	switch {
+	case !isBusy || p.dropped[node]:
+		return maxMissed
+	case p.listener != nil && p.listener.HeardWithin(node, lateLimit):
+		return maxMissedWhenHeard
 	}
-	return maxMissed
+	return maxMissedWhenBusy
 }
 
 func (p *prober) isDisconnected(node string) bool {
@@ -114,6 +129,9 @@ func (p *prober) isDisconnected(node string) bool {
 // record notes whether a store has answered.
 func (p *prober) record(node string, serves bool) {
 	if !serves {
+		if _, wasAsked := p.missed[node]; !wasAsked {
+			p.unheard[node] = true
+		}
 		p.missed[node]++
 		p.dropped[node] = p.dropped[node] || p.isDisconnected(node)
 		return
@@ -124,6 +142,7 @@ func (p *prober) record(node string, serves bool) {
 	}
 	p.missed[node] = 0
 	delete(p.dropped, node)
+	delete(p.unheard, node)
 }
 
 func (p *prober) allServe() bool {
@@ -154,6 +173,7 @@ func (p *prober) due(s *fsm.State) (nodes []string) {
 	}
 	maps.DeleteFunc(p.missed, func(node string, _ int) bool { return !hasStore[node] })
 	maps.DeleteFunc(p.dropped, func(node string, _ bool) bool { return !hasStore[node] })
+	maps.DeleteFunc(p.unheard, func(node string, _ bool) bool { return !hasStore[node] })
 
 	// Its successors must not be stores that have failed with it, and wait for their turn.
 	isNearlyLost := func(node string) bool { return p.missed[node] == p.missesToLose(node)-1 }

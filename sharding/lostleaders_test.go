@@ -21,6 +21,7 @@ type probed struct {
 	mu           sync.Mutex
 	probes       int
 	hangs, isOff bool
+	isHeard      bool
 }
 
 func (p *probed) Serves(_ context.Context, node string) bool {
@@ -34,6 +35,12 @@ func (p *probed) Disconnected(node string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return node == "n1" && p.isOff
+}
+
+func (p *probed) HeardWithin(string, time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isHeard
 }
 
 // run lets virtual time pass with n1 in a condition, and returns the probes in that time.
@@ -55,7 +62,10 @@ func (p *probed) firstLeads() bool {
 	return slices.ContainsFunc(p.State().ReplicasOf("orders"), func(r fsm.Replicas) bool { return r.Leader == store.Number })
 }
 
-func startProbing(t *testing.T, nodes int) *probed {
+func startProbing(t *testing.T, nodes int) *probed { return startProbingWith(t, nodes, false) }
+
+// startProbingWith probes for a second, in which n1 may hang.
+func startProbingWith(t *testing.T, nodes int, hangs bool) *probed {
 	p := &probed{Cluster: fsmtest.New()}
 	p.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel})
 	for n := range nodes {
@@ -73,7 +83,7 @@ func startProbing(t *testing.T, nodes int) *probed {
 
 	job := sharding.NewCoordinator(p, slog.New(slog.DiscardHandler)).ReplaceLostLeaders(p)
 	go func() { _ = job(t.Context(), fsmtest.Term) }()
-	p.run(1050*time.Millisecond, false, false)
+	p.run(1050*time.Millisecond, hangs, false)
 	if !p.firstLeads() {
 		t.Fatal("n1 leads no shard")
 	}
@@ -131,6 +141,33 @@ func TestAllStoresAreAskedBeforeOneIsLost(t *testing.T) {
 		}
 		if p.firstLeads() || most < nodes {
 			t.Errorf("n1 still leads: %t; at most %d of %d stores were asked at once", p.firstLeads(), most, nodes)
+		}
+	})
+}
+
+func TestAStoreThatRespondsLateKeepsItsShards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startProbing(t, 16)
+		p.run(200*time.Millisecond, true, false)
+		p.run(time.Second, false, false)
+
+		p.mu.Lock()
+		p.isHeard = true
+		p.mu.Unlock()
+		if p.run(9*time.Second, true, false); !p.firstLeads() {
+			t.Error("a store whose node is heard has lost its shards")
+		}
+		if p.run(2*time.Second, true, false); p.firstLeads() {
+			t.Error("a store that never serves keeps its shards")
+		}
+	})
+}
+
+func TestANewLeaderWaitsForItsHandshakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startProbingWith(t, 16, true) // fails if n1 has lost its shards already
+		if p.run(time.Second, true, false); p.firstLeads() {
+			t.Error("a store that has never answered keeps its shards")
 		}
 	})
 }

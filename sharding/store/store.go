@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"log/slog"
@@ -93,6 +94,9 @@ const probeTimeout = 300 * time.Millisecond
 // confirmEvery is how often a store must have seen the cluster's newest state to count as one that serves.
 const confirmEvery = time.Second
 
+// confirmCurrentEvery replaces it for one of many stores while that is not behind: each confirmation is a call to every voter.
+const confirmCurrentEvery = 8 * time.Second
+
 // reopenPause is how long a store rests after its disk has failed.
 const reopenPause = time.Second
 
@@ -134,14 +138,22 @@ func New(cfg Config) *Store {
 	cfg.Cluster.Handle(callRestore, s.serveRestore)
 	cfg.Cluster.Handle(callPull, s.servePull)
 	cfg.Cluster.Handle(callReshard, s.serveReshard)
-	cfg.Cluster.Handle(callServes, func(ctx context.Context, _ []byte) ([]byte, error) {
+	cfg.Cluster.Handle(callServes, func(ctx context.Context, req []byte) ([]byte, error) {
 		e := s.engine.Load()
 		if e == nil || e.leaving.Load() {
 			return nil, errClosed()
 		}
+		if index, n := binary.Uvarint(req); n > 0 && e.isAsNewAs(index) {
+			return nil, nil
+		}
 		return nil, e.follows(ctx)
 	})
 	return s
+}
+
+// isAsNewAs reports whether the node has the state of the leader that asks, and has confirmed a read not long ago.
+func (e *engine) isAsNewAs(index uint64) bool {
+	return e.cluster.State().Index() >= index && time.Since(time.Unix(0, e.confirmed.Load())) < confirmCurrentEvery
 }
 
 // follows returns an error if the node does not follow the cluster's state, as when its disk hangs: then this store can
@@ -166,7 +178,12 @@ func (s *Store) Serves(ctx context.Context, node string) bool {
 func serving(ctx context.Context, c Cluster, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := c.CallData(ctx, node, callServes, nil)
+
+	var index []byte
+	if st := c.State(); st.Stores.Len() > maxFewStores {
+		index = binary.AppendUvarint(nil, st.Index())
+	}
+	_, err := c.CallData(ctx, node, callServes, index)
 	return err == nil
 }
 
