@@ -139,3 +139,24 @@ func TestVotersKeepSpareStreams(t *testing.T) {
 		}
 	})
 }
+
+func TestNoSparesAreDialledWhileTheClusterChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := cluster.NewCrowd(t, 9)
+		_, streams := c.Start("n4")
+		c.MarkAlive("n4")
+		c.PrepareFailover()
+		synctest.Wait()
+		c.DropLast()
+		synctest.Wait()
+
+		<-time.After(4500 * time.Millisecond)
+		if len(streams) != 0 {
+			t.Error("a spare was dialled just after a change")
+		}
+		<-time.After(time.Second)
+		if len(streams) != 1 {
+			t.Error("no spare was dialled afterwards")
+		}
+	})
+}

@@ -157,7 +157,8 @@ func TestASuspensionSendsAHeldAppend(t *testing.T) {
 		p, begin := pacerOf(t, 8, fsm.NewestLevel), time.Now()
 		time.AfterFunc(time.Millisecond, p.Suspend)
 
-		if !p.HoldAppend(idle, idle) || !p.HoldAppend(idle, idle) || time.Since(begin) != time.Millisecond {
+		isFirstSent, isSecondSent := p.HoldAppend(idle, idle), p.HoldAppend(idle, idle)
+		if !isFirstSent || !isSecondSent || time.Since(begin) != time.Millisecond {
 			t.Errorf("an append was dropped, or has waited for %v", time.Since(begin))
 		}
 	})

@@ -105,15 +105,21 @@ func (s *spares) keepOnly(isWanted func(node string, inc uint64) bool) {
 
 // prepareFailover keeps open, in a large cluster, the streams that a change of leader will need.
 func (s *raftStream) prepareFailover(ctx context.Context) {
+	size := len(s.raft.servers())
+	var resized time.Time
 	for wait := s.cfg.Timing.Rejoin / 4; async.Sleep(ctx, wait); {
 		all := s.raft.servers()
+		if len(all) != size {
+			size, resized = len(all), time.Now()
+		}
+
 		isVoter := all.isVoter(s.cfg.Name)
 		s.spares.keepOnly(func(node string, inc uint64) bool {
 			row, _ := s.dir.get(node)
 			return isVoter && all.isLarge() && row.Inc == inc && s.isAlive(row)
 		})
 
-		if all.isLarge() {
+		if all.isLarge() && time.Since(resized) >= s.cfg.Timing.Rejoin { // while nodes join, voters have handshakes enough
 			s.connectAhead(ctx, all)
 		}
 
