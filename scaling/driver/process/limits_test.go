@@ -173,9 +173,14 @@ func (n *node) pid(t *testing.T, id string) int {
 }
 
 func TestLogsRotate(t *testing.T) {
-	n := open(t, process.PlainLogs, func(c *process.Config) { c.LogBytes, c.LogFiles, c.LogEvery = 1000, 2, 20*time.Millisecond })
+	n := open(t, process.PlainLogs, func(c *process.Config) { c.LogBytes, c.LogFiles = 1000, 2 })
 	n.run(t, sample("a", "spam", "300")) // 12 bytes a line
 	n.output(t, "a", "hello")
+
+	// Only now: the rotation of a plain log can lose what is written meanwhile.
+	n.cfg.LogEvery = 20 * time.Millisecond
+	n.reopen(t)
+
 	log := filepath.Join(n.cfg.Dir, "a", "log")
 	drivertest.Eventually(t, "the log is put away", func() bool {
 		a, errA := os.Stat(log)
