@@ -88,7 +88,7 @@ type ReshardStatus struct {
 	Obstacle string `json:"obstacle,omitempty"`
 	// Paused is how long writes waited for the switch. It is recorded just after the switch, unless the leader changes then.
 	Paused fsm.Duration `json:"paused,omitzero"`
-	// Reason says why the reshard was aborted.
+	// Reason says why the cluster aborted the reshard; omitted if a client did.
 	Reason string `json:"reason,omitempty"`
 	// StartedAt is when the reshard began.
 	StartedAt time.Time `json:"startedAt"`

@@ -1,6 +1,10 @@
 package client
 
-import "github.com/pacelinehq/paceline/fsm"
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
 
 // ShardMap is a summary of a keyspace whose size is independent of the number of shards.
 type ShardMap struct {
@@ -24,6 +28,8 @@ type ShardUse struct {
 	Bytes int `json:"bytes"`
 	// Requests is the number of requests per second to the shard leaders, averaged over the last ten seconds.
 	Requests float64 `json:"requests"`
+	// Used is the time of the last request that a present leader has had, if any.
+	Used time.Time `json:"used,omitzero"`
 }
 
 // ShardRun is a range of consecutive shards.

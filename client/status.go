@@ -177,6 +177,8 @@ type KeyspaceSummary struct {
 	Short int `json:"short"`
 	// Unavailable is the number of shards that are not being served.
 	Unavailable int `json:"unavailable"`
+	// Reshard is the change of the layout that is under way, if any.
+	Reshard *ReshardStatus `json:"reshard,omitempty"`
 }
 
 // PolicySummary is one policy of a group, with its latest metric value.

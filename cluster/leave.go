@@ -114,7 +114,7 @@ func checkShards(s *fsm.State, name string, running bool) error {
 	}
 
 	k, _ := s.Keyspaces.Get(keyspace)
-	return fsm.Errorf(fsm.Conflict, "node", name, "still holds shards of keyspace %s", keyspace).WithHint("%s", shardsHint(s, k, name, running))
+	return fsm.Errorf(fsm.Conflict, "node", name, "still holds shards of %s", k.Title()).WithHint("%s", shardsHint(s, k, name, running))
 }
 
 // shardsHint names the next step after which a keyspace no longer needs a node.
@@ -129,17 +129,19 @@ func shardsHint(s *fsm.State, k *fsm.Keyspace, name string, running bool) string
 
 	n, registered := s.Nodes.Get(name)
 	switch {
+	case !running && k.IsReshardTarget() && lacksOtherReplica(s, k, name):
+		return fmt.Sprintf("start it again, or stop the reshard: `paceline keyspace reshard %s --abort`", k.ListedName())
 	case !running && !k.InMemory && lacksOtherReplica(s, k, name):
 		return fmt.Sprintf("no other node is known to have all their data: start it again; if it is permanently gone, run `paceline keyspace recover %s --accept-loss` first", k.Name)
 	case others == 0:
 		return "no other node can take them: add a node, or undrain one"
 	case others < k.MinInSync:
 		return fmt.Sprintf("the keyspace needs %d replicas in sync, on different nodes: add a node, or run `paceline keyspace update %s --replicas %d --min-in-sync %d` first",
-			k.MinInSync, k.Name, others, max(1, others-1))
+			k.MinInSync, k.ListedName(), others, max(1, others-1))
 	case !running:
 		return "they are being handed to the other nodes: retry in a few seconds"
 	case registered && n.State == fsm.NodeStateDraining:
-		return fmt.Sprintf("they are moving: retry when `paceline keyspace status %s` no longer lists it", k.Name)
+		return fmt.Sprintf("they are moving: retry when `paceline keyspace status %s` no longer lists it", k.ListedName())
 	}
 	return fmt.Sprintf("drain it first: `paceline node drain %s --wait`", name)
 }

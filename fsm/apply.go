@@ -19,7 +19,9 @@ type ApplyDescriptions struct {
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
 	Notifiers []PutNotifier `json:"notifiers,omitempty"`
 	Pools     []PutNodePool `json:"pools,omitempty"`
-	Delete    []Ref         `json:"delete,omitempty"`
+	// Reshards begin after the writes of their keyspaces, which must be among Keyspaces.
+	Reshards []BeginReshard `json:"reshards,omitempty"`
+	Delete   []Ref          `json:"delete,omitempty"`
 	// Plan, if given, refuses changes that have another hash.
 	Plan string `json:"plan,omitempty"`
 }
@@ -36,7 +38,7 @@ func (c ApplyDescriptions) Apply(tx *Tx) (any, error) {
 	if err := c.checkKeepsAddresses(tx.State); err != nil {
 		return nil, err
 	}
-	a := applier{tx: tx, scaled: map[string]bool{}, resized: map[string]bool{}}
+	a := applier{tx: tx, reshards: c.Reshards, scaled: map[string]bool{}, resized: map[string]bool{}}
 	tx.pending, tx.declaredPorts = map[Ref]bool{}, c.declaredPorts()
 	defer func() { tx.pending, tx.declaredPorts, tx.created = nil, nil, false }()
 	for _, s := range steps {
@@ -167,9 +169,10 @@ func (s applyStep) rank() int {
 
 // applier takes the steps of one [ApplyDescriptions].
 type applier struct {
-	tx      *Tx
-	scaled  map[string]bool // groups with a described policy that is not in shadow
-	resized map[string]bool // groups whose limits have changed
+	tx       *Tx
+	reshards []BeginReshard
+	scaled   map[string]bool // groups with a described policy that is not in shadow
+	resized  map[string]bool // groups whose limits have changed
 }
 
 // isStored reports whether a template or policy is described exactly as it is. It is not checked
@@ -190,6 +193,8 @@ func (a applier) take(s applyStep, i *PlanItem) error {
 		return a.delete(i)
 	case PutGroup:
 		return a.writeGroup(put, i)
+	case PutKeyspace:
+		return a.writeKeyspace(put, i)
 	case PutCron:
 		if _, err := a.tx.livingGroup(s.Scope()); err != nil {
 			return asError(err).WithHint("describe the group as well, or drop cron %s", s.Name)
@@ -254,6 +259,35 @@ func (a applier) writeGroup(put PutGroup, i *PlanItem) error {
 	if i.Result != PlanUnchanged {
 		i.template, _ = a.tx.TemplateAt(g.Template, g.Version) // the write has found it
 	}
+	return nil
+}
+
+// writeKeyspace also begins the keyspace's reshard, if the command has one.
+func (a applier) writeKeyspace(put PutKeyspace, i *PlanItem) error {
+	old, exists := a.tx.Keyspaces.Get(i.Name)
+	if err := a.write(put, i, ""); err != nil {
+		return err
+	}
+
+	at := slices.IndexFunc(a.reshards, func(r BeginReshard) bool { return r.Keyspace == i.Name })
+	if at < 0 {
+		return nil
+	}
+
+	begin := a.reshards[at]
+	written, _ := a.tx.Keyspaces.Get(i.Name)
+	if exists && begin.IfRevision == old.Revision { // the write has kept the layout
+		begin.IfRevision = written.Revision
+	}
+	if _, err := begin.Apply(a.tx); err != nil {
+		return err
+	}
+	if written.IsResharding() || written.hasLayout(begin.To) {
+		return nil
+	}
+
+	before, after := describe(old), describe(written.WithLayout(begin.To))
+	i.Result, i.Changes, i.facts = PlanChanged, Compare(before, after), []any{before, after}
 	return nil
 }
 

@@ -95,6 +95,9 @@ func (a *AuditRecord) add(c Change, value any) {
 	if !auditedTables[c.Table] {
 		return
 	}
+	if changesReshardTarget(c) { // the keyspace's own row stands for it
+		return
+	}
 	after := value
 	if t, is := value.(*Template); !is || c.Table != TableTemplates || t.Name != c.Key {
 		after = c.New()

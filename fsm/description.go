@@ -81,7 +81,7 @@ func (s *State) tableOf(kind string) *table.Rows {
 }
 
 // Describable lists the resources that a token covers, except pools and groups that are being deleted, and the
-// policies and crons of those groups. Only admins cover notifiers and pools.
+// policies and crons of those groups, and the targets of reshards. Only admins cover notifiers and pools.
 func (s *State) Describable(t *Token) (list []Ref) {
 	for _, kind := range describedKinds {
 		if IsAdminKind(kind) && t.Role != RoleAdmin {
@@ -94,6 +94,10 @@ func (s *State) Describable(t *Token) (list []Ref) {
 			if kind == KindPool {
 				p, _ := s.NodePools.Get(name)
 				isLeaving = p.Deleting
+			}
+			if kind == KindKeyspace {
+				k, _ := s.Keyspaces.Get(name)
+				isLeaving = k.IsReshardTarget()
 			}
 			if t.Covers(r.Scope()) && !isLeaving {
 				list = append(list, r)
@@ -129,6 +133,9 @@ func (s *State) Export(r Ref) map[string]any {
 			d["cooldown"] = row.Cooldown // also 0, which is not the default
 		}
 	case *Keyspace:
+		if row.IsResharding() {
+			d = describe(row.WithLayout(*row.Reshard.To))
+		}
 		omit("replicas", row.Grows)
 		omit("minInSync", row.Grows)
 	}
@@ -152,7 +159,7 @@ func describe(row any) (d map[string]any) {
 	_ = decodeJSON(raw, &d)
 	for _, field := range []string{
 		"revision", "createdAt", "updatedAt", "allowedEnv", "rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt",
-		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId", "status",
+		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId", "status", "generation", "kept", "reshard",
 	} {
 		delete(d, field)
 	}

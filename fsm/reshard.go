@@ -35,8 +35,10 @@ type Reshard struct {
 	// Reason says why the reshard was aborted.
 	Reason string `json:"reason,omitempty"`
 
+	// StartedAt is when the reshard began.
 	StartedAt time.Time `json:"startedAt"`
-	EndedAt   time.Time `json:"endedAt,omitzero"`
+	// EndedAt is when it was switched or aborted.
+	EndedAt time.Time `json:"endedAt,omitzero"`
 }
 
 // IsResharding reports whether a reshard is under way.

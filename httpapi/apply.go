@@ -45,7 +45,7 @@ func planDescriptions(c *call) error {
 	}
 
 	c.inspectPlannedImages(plan)
-	return c.json(http.StatusOK, plan)
+	return c.json(http.StatusOK, b.withReshardNotes(plan))
 }
 
 func applyDescriptions(c *call) error {
@@ -58,7 +58,7 @@ func applyDescriptions(c *call) error {
 		return b.locate(err)
 	}
 	plan, _ := res.Value.(*fsm.Plan) // a repeated request has none
-	return c.json(http.StatusOK, cmp.Or(plan, &fsm.Plan{Hash: b.request.Plan}))
+	return c.json(http.StatusOK, b.withReshardNotes(cmp.Or(plan, &fsm.Plan{Hash: b.request.Plan})))
 }
 
 func exportDescriptions(c *call) error {
@@ -89,6 +89,8 @@ type batch struct {
 	request client.ApplyRequest
 	command fsm.ApplyDescriptions
 	state   *fsm.State
+	// reshardNotes has the consequences of layouts, by keyspace.
+	reshardNotes map[string]string
 }
 
 func (b *batch) read(c *call) (err error) {
@@ -107,6 +109,7 @@ func (b *batch) read(c *call) (err error) {
 	if b.state, err = c.fresh(c.s.cfg.Cluster.StrongState); err != nil {
 		return err
 	}
+	b.reshardNotes = map[string]string{}
 	described := map[fsm.Ref]bool{}
 	hasKind := map[string]bool{}
 	for _, d := range req.Items {
@@ -158,7 +161,10 @@ func (b *batch) add(c *call, d client.Description) error {
 		put.params["group"], put.params["cron"], _ = strings.Cut(d.Name, "/")
 		return appendPut(&b.command.Crons, cronResource, &put, body)
 	case fsm.KindKeyspace:
-		return appendPut(&b.command.Keyspaces, keyspaceResource, &put, body)
+		if err := appendPut(&b.command.Keyspaces, keyspaceResource, &put, body); err != nil {
+			return err
+		}
+		return b.separateLayout(c, &b.command.Keyspaces[len(b.command.Keyspaces)-1].Keyspace)
 	case fsm.KindNotifier:
 		return appendPut(&b.command.Notifiers, notifierResource, &put, body)
 	case fsm.KindPool:

@@ -132,7 +132,7 @@ func TestApplyJudgesTheResult(t *testing.T) {
 	a.apply(422, day, groupLine("web", "web", 4, ""))
 	a.apply(409, day, "delete group web")
 	a.apply(409, "delete group a")
-	a.apply(422, `keyspace k {"shards":16}`)
+	a.apply(422, `keyspace k {"owners":"web"}`)
 	a.apply(422, day, "prune")
 	a.apply(422, "prune", "plan x")
 	a.apply(422, "delete Keyspace k")

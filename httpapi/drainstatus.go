@@ -155,27 +155,27 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 		}
 	}
 
-	p := client.DrainPending{Kind: "keyspace", Name: k.Name, Count: held + copying, Hint: fmt.Sprintf("see: paceline keyspace status %s", k.Name)}
+	p := client.DrainPending{Kind: "keyspace", Name: k.ListedName(), Count: held + copying, Hint: fmt.Sprintf("see: paceline keyspace status %s", k.ListedName())}
 	others := d.otherNodes(d.hasStore)
 	switch {
 	case p.Count == 0:
 		return nil
 	case held == 0:
-		p.Message = fmt.Sprintf("keyspace %s is copying %s", k.Name, count(copying, "shard"))
+		p.Message = fmt.Sprintf("%s is copying %s", k.Title(), count(copying, "shard"))
 	case others < k.MinInSync:
 		p.Blocked = true
-		p.Message = fmt.Sprintf("the shards of keyspace %s cannot leave node %s: writes need %s in sync, and the cluster has %s for them",
-			k.Name, name, count(k.MinInSync, "replica"), count(others, "other node"))
+		p.Message = fmt.Sprintf("the shards of %s cannot leave node %s: writes need %s in sync, and the cluster has %s for them",
+			k.Title(), name, count(k.MinInSync, "replica"), count(others, "other node"))
 		p.Hint = "add a node with `paceline node invite`, or undrain one"
 		if others > 0 {
-			p.Hint += fmt.Sprintf(", or keep fewer replicas: paceline keyspace update %s --replicas %d --min-in-sync %d", k.Name, others, max(1, others-1))
+			p.Hint += fmt.Sprintf(", or keep fewer replicas: paceline keyspace update %s --replicas %d --min-in-sync %d", k.ListedName(), others, max(1, others-1))
 		}
 	case isStuck:
 		p.Blocked = true
-		p.Message = fmt.Sprintf("the shards of keyspace %s cannot leave node %s: only a node with a damaged store can take them", k.Name, name)
+		p.Message = fmt.Sprintf("the shards of %s cannot leave node %s: only a node with a damaged store can take them", k.Title(), name)
 		p.Hint = "repair that node as `paceline status` describes, add one with `paceline node invite`, or undrain one"
 	default:
-		p.Message = fmt.Sprintf("keyspace %s still needs node %s for %s", k.Name, name, count(held, "shard"))
+		p.Message = fmt.Sprintf("%s still needs node %s for %s", k.Title(), name, count(held, "shard"))
 	}
 
 	p.Message += d.replicaObstacles(k, involved)

@@ -58,7 +58,7 @@ func (shardCollector) Describe(out chan<- *prometheus.Desc) { out <- keyspaceSha
 // Collect implements [prometheus.Collector].
 func (c shardCollector) Collect(out chan<- prometheus.Metric) {
 	s := c.cluster.State()
-	for name, k := range s.Keyspaces.All() {
+	for name, k := range s.ListedKeyspaces() {
 		st := statusOfKeyspace(s, k)
 		states := map[string]int{fsm.ShardOwned: st.Owned, fsm.ShardReleasing: st.Releasing, fsm.ShardUnowned: st.Unowned}
 		if k.Owners == "" {

@@ -279,7 +279,7 @@ func keyspaceLoad(ctx context.Context, c *call, keys Keys) error {
 	}
 	out := client.KeyspaceLoad{Silent: silent, Shards: []client.ShardLoad{}}
 	for _, l := range list {
-		if l.Keys == 0 && l.Requests == 0 {
+		if l.Keys == 0 && l.Requests == 0 && l.Used.IsZero() {
 			continue
 		}
 		out.Keys, out.Bytes, out.Requests = out.Keys+l.Keys, out.Bytes+l.Bytes, out.Requests+l.Requests

@@ -53,7 +53,7 @@ func listKeyspaces(c *call) error {
 	if err != nil {
 		return err
 	}
-	return list(c, p, s.Keyspaces.From(p.from()), nil, nil)
+	return list(c, p, s.Keyspaces.From(p.from()), nil, func(k *fsm.Keyspace) bool { return !k.IsReshardTarget() })
 }
 
 func (c *call) keyspace(s *fsm.State) (*fsm.Keyspace, error) {
@@ -183,7 +183,10 @@ func keyspaceStatus(c *call) error {
 		}
 	}
 	c.addUsage(st, k)
-	st.Reshard = c.reshardStatus(s, k)
+	st.Reshard = reshardStatus(c.ctx, c.s.cfg.Keys, s, k)
+	if k.IsReshardTarget() {
+		st.Explanation = k.Title() + ": " + st.Explanation
+	}
 	return c.json(http.StatusOK, st)
 }
 

@@ -148,6 +148,7 @@ func (c *call) beginReshard(ctx context.Context, keys Keys, requested fsm.Layout
 		return nil, estimate.Refusal
 	}
 
+	ctx = fsm.WithClient(ctx, c.client()) // for the audit trail
 	w, err := propose(ctx, c.s.cfg.Cluster, sharding.BeginReshard(k, change.to), keyspaces, k.Name)
 	if err != nil {
 		return nil, err
@@ -231,7 +232,8 @@ func explainReshard(change layoutChange, e store.ReshardEstimate) string {
 		e.Sources, count(k.Shards, "shard"), e.Targets, countKeys(e.Keys), byteSize(e.Bytes), byteSize(e.NodeBytes))
 }
 
+// abortReshard records no reason, by which the diagnosis tells a request from a failure.
 func abortReshard(c *call) error {
 	name := c.param("keyspace")
-	return save(c, fsm.AbortReshard{Keyspace: name, Reason: "stopped by " + c.caller.Label()}, keyspaces, name)
+	return save(c, fsm.AbortReshard{Keyspace: name}, keyspaces, name)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
+	"github.com/pacelinehq/paceline/sharding"
 	kvstore "github.com/pacelinehq/paceline/sharding/store"
 )
 
@@ -54,5 +56,44 @@ func TestReshardOfAKeyspaceThatChanges(t *testing.T) {
 	st := want[client.ReshardStatus](t, a.do("GET", path, ""), 200)
 	if st.Explanation != "copied 812,000 of 1,000,000 keys; waiting: node n3 does not respond" {
 		t.Errorf("the status is %+v", st)
+	}
+}
+
+func TestNewLayoutIsNoKeyspaceOfItsOwn(t *testing.T) {
+	a := newAPI(t)
+	c := a.cluster
+	keepOnThreeNodes(c.Cluster, fsm.Keyspace{})
+	want[fsm.Keyspace](t, a.do("POST", "/v1/keyspaces/kept/reshard", `{"strategy":"range","splits":["m"]}`), 200)
+
+	kept, _ := c.State().Keyspaces.Get("kept")
+	target, _ := c.State().ReshardTarget(kept)
+	plans, _ := sharding.PlanReplicas(c.State(), target, c.Now())
+	c.Must(fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: target.Name, Plans: plans}, fsm.DrainNode{Node: "s1", Drain: true})
+
+	const drain = "/v1/nodes/s1/drain/status"
+	if body := a.do("GET", drain, "").Body.String(); !strings.Contains(body, "the new layout of keyspace kept") {
+		t.Errorf("the drain waits for %s", body)
+	}
+	for _, path := range []string{drain, "/v1/keyspaces", "/v1/status", "/v1/export", "/metrics"} {
+		w := a.do("GET", path, "")
+		if body := w.Body.String(); !strings.Contains(body, "kept") || strings.Contains(body, target.Name) {
+			t.Errorf("%s has status %d: %s", path, w.Code, body)
+		}
+	}
+}
+
+// The unchanged shards of a reshard were computed from one revision of the keyspace.
+func TestApplyRefusesAnOutdatedReshard(t *testing.T) {
+	c := newAPI(t).cluster
+	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 32}})
+	seen, _ := c.State().Keyspaces.Get("orders")
+	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", QuotaMiB: 1}})
+
+	apply := fsm.ApplyDescriptions{
+		Keyspaces: []fsm.PutKeyspace{{Keyspace: fsm.Keyspace{Name: "orders", Frozen: true}}},
+		Reshards:  []fsm.BeginReshard{{Keyspace: "orders", To: fsm.Layout{Strategy: fsm.ByHash, Shards: 16}, IfRevision: seen.Revision}},
+	}
+	if _, err := apply.Preview(c.State(), ""); fsm.KindOf(err) != fsm.StaleRevision {
+		t.Errorf("got %v", err)
 	}
 }

@@ -5,14 +5,18 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// reshardProgressTimeout is how long the stores may take to report what they have copied.
-const reshardProgressTimeout = 2 * time.Second
+// How long the stores may take to report what they have copied, of one keyspace and of all.
+const (
+	reshardProgressTimeout = 2 * time.Second
+	reshardOverviewTimeout = 500 * time.Millisecond
+)
 
 func getReshard(c *call) error {
 	s, k, err := stateWith(c, c.keyspace)
@@ -22,11 +26,11 @@ func getReshard(c *call) error {
 	if k.Reshard == nil {
 		return fsm.Errorf(fsm.NotFound, "keyspace", k.Name, "has had no reshard")
 	}
-	return c.json(http.StatusOK, c.reshardStatus(s, k))
+	return c.json(http.StatusOK, reshardStatus(c.ctx, c.s.cfg.Keys, s, k))
 }
 
 // reshardStatus returns nil for a keyspace that has had no reshard.
-func (c *call) reshardStatus(s *fsm.State, k *fsm.Keyspace) *client.ReshardStatus {
+func reshardStatus(ctx context.Context, keys Keys, s *fsm.State, k *fsm.Keyspace) *client.ReshardStatus {
 	r := k.Reshard
 	if r == nil {
 		return nil
@@ -38,20 +42,59 @@ func (c *call) reshardStatus(s *fsm.State, k *fsm.Keyspace) *client.ReshardStatu
 	}
 	if k.IsResharding() {
 		st.Shards = r.To.Shards
-		c.addReshardProgress(st, s, k)
+		addReshardProgress(ctx, keys, st, s, k)
 	}
 
 	st.Explanation = explainReshardStatus(st, k)
 	return st
 }
 
-func (c *call) addReshardProgress(st *client.ReshardStatus, s *fsm.State, k *fsm.Keyspace) {
-	stores, ok := c.s.cfg.Keys.(resharder)
+// runningReshards asks the stores about all reshards under way at once, and briefly: a status or a scrape is waiting.
+func runningReshards(ctx context.Context, keys Keys, s *fsm.State) map[string]*client.ReshardStatus {
+	ctx, cancel := context.WithTimeout(ctx, reshardOverviewTimeout)
+	defer cancel()
+
+	running := map[string]*client.ReshardStatus{}
+	var wg sync.WaitGroup
+	for name, k := range s.Keyspaces.All() {
+		if k.IsResharding() {
+			st := new(client.ReshardStatus)
+			running[name] = st
+			wg.Go(func() { *st = *reshardStatus(ctx, keys, s, k) })
+		}
+	}
+
+	wg.Wait()
+	return running
+}
+
+// reshardNews describes a change of a keyspace that begins or ends a reshard; "" for any other.
+func reshardNews(old, k *fsm.Keyspace) string {
+	switch {
+	case k.IsResharding() && !old.IsResharding():
+		return fmt.Sprintf("keyspace %s is being resharded to %s by %s", k.Name, count(k.Reshard.To.Shards, "shard"), k.Reshard.To.Strategy)
+	case k.IsResharding() || !old.IsResharding() || k.Reshard == nil:
+		return ""
+	case k.Reshard.State == fsm.ReshardAborted:
+		return fmt.Sprintf("the reshard of keyspace %s was %s", k.Name, abortText(k.Reshard.Reason))
+	}
+	return fmt.Sprintf("keyspace %s was resharded to %s by %s", k.Name, count(k.Shards, "shard"), k.Strategy)
+}
+
+func abortText(reason string) string {
+	if reason == "" {
+		return "aborted on request"
+	}
+	return "aborted: " + reason
+}
+
+func addReshardProgress(ctx context.Context, keys Keys, st *client.ReshardStatus, s *fsm.State, k *fsm.Keyspace) {
+	stores, ok := keys.(resharder)
 	if !ok {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(c.ctx, reshardProgressTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reshardProgressTimeout)
 	defer cancel()
 
 	p, _ := stores.ReshardProgress(ctx, s, k) // a keyspace with owners has none
@@ -61,10 +104,8 @@ func (c *call) addReshardProgress(st *client.ReshardStatus, s *fsm.State, k *fsm
 
 func explainReshardStatus(st *client.ReshardStatus, k *fsm.Keyspace) string {
 	switch {
-	case st.State == fsm.ReshardAborted && st.Reason == "":
-		return "aborted"
 	case st.State == fsm.ReshardAborted:
-		return "aborted: " + st.Reason
+		return abortText(st.Reason)
 	case k.Owners != "" && st.HasEnded():
 		return "switched; the instances of group " + k.Owners + " move their data"
 	case k.Owners != "":

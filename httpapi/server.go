@@ -183,7 +183,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.directory = newDirectory(cfg.Cluster.State().Index(), s.metrics.encoded)
 	s.hub = newHub(cfg.Cluster, s.directory, &s.held)
-	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, cronCollector{cfg.Cluster}, backupScheduleCollector{cfg.Cluster}, shardCollector{cfg.Cluster}, volumeCollector{cfg.Cluster}, poolCollector{cfg.Cluster}, statusCollector{s}} {
+	for _, c := range []prometheus.Collector{sessionCollector{cfg.Cluster}, groupCollector{cfg.Cluster}, cronCollector{cfg.Cluster}, backupScheduleCollector{cfg.Cluster}, shardCollector{cfg.Cluster}, volumeCollector{cfg.Cluster}, poolCollector{cfg.Cluster}, reshardCollector{s}, statusCollector{s}} {
 		if err := cfg.Registerer.Register(c); err != nil {
 			return nil, err
 		}

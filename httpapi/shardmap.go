@@ -42,7 +42,7 @@ func getShardMap(c *call) error {
 	}
 	use := map[int]*client.ShardUse{}
 	for _, l := range loads {
-		use[l.Shard] = &client.ShardUse{Keys: l.Keys, Bytes: l.Bytes, Requests: l.Requests}
+		use[l.Shard] = &client.ShardUse{Keys: l.Keys, Bytes: l.Bytes, Requests: l.Requests, Used: l.Used}
 	}
 	m := shardMap(s, k, use, chosen)
 	m.Silent = slices.DeleteFunc(silent, func(node string) bool { return node == "none" })
@@ -62,7 +62,7 @@ func shardMap(s *fsm.State, k *fsm.Keyspace, use map[int]*client.ShardUse, chose
 		part.States[v.State]++
 		if u != nil {
 			part.Measured++
-			part.Use = client.ShardUse{Keys: part.Use.Keys + u.Keys, Bytes: part.Use.Bytes + u.Bytes, Requests: part.Use.Requests + u.Requests}
+			part.Use = client.ShardUse{Keys: part.Use.Keys + u.Keys, Bytes: part.Use.Bytes + u.Bytes, Requests: part.Use.Requests + u.Requests, Used: latest(part.Use.Used, u.Used)}
 		}
 		shard := client.LoadedShard{ShardView: *v, Use: u}
 		if part.First <= chosen && chosen <= part.Last || chosen < 0 && u != nil && (u.Keys > 0 || u.Requests > 0) {

@@ -120,7 +120,7 @@ func allRows(s *fsm.State) (*client.StateUpdate, stateCursor) {
 	return &client.StateUpdate{
 		Index: s.Index(), Full: true,
 		Nodes: maps.Collect(s.Nodes.All()), Groups: maps.Collect(s.Groups.All()), Instances: maps.Collect(s.Instances.All()),
-		Keyspaces: maps.Collect(s.Keyspaces.All()), Rollouts: maps.Collect(s.Rollouts.All()), Maintenances: maps.Collect(s.Maintenances.All()),
+		Keyspaces: maps.Collect(s.ListedKeyspaces()), Rollouts: maps.Collect(s.Rollouts.All()), Maintenances: maps.Collect(s.Maintenances.All()),
 		Activities: newestActivities(s, time.Time{}, DefaultPage), Volumes: volumeViews(s, "", volumeDisks{}),
 	}, stateCursor{s.Index(), s.Time().UnixMilli()}
 }
@@ -140,7 +140,9 @@ func changedRows(sets []fsm.ChangeSet, at stateCursor) (*client.StateUpdate, sta
 			case fsm.TableInstances:
 				putRow(&u.Instances, change)
 			case fsm.TableKeyspaces:
-				putRow(&u.Keyspaces, change)
+				if !either(change).(*fsm.Keyspace).IsReshardTarget() {
+					putRow(&u.Keyspaces, change)
+				}
 			case fsm.TableRollouts:
 				putRow(&u.Rollouts, change)
 			case fsm.TableMaintenances:

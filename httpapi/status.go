@@ -37,7 +37,13 @@ func getStatus(c *call) error {
 		state: s, now: latest(c.s.cfg.Cluster.Now(), s.Time().Add(c.stale)), age: c.stale, diagnosis: result,
 		groups: map[string]*groupTally{}, nodes: map[string]*client.NodeSummary{}, templates: map[string]*fsm.Template{},
 	}
-	return c.json(http.StatusOK, v.status(c.s.cfg.Node, cluster))
+	st := v.status(c.s.cfg.Node, cluster)
+
+	reshards := runningReshards(c.ctx, c.s.cfg.Keys, s)
+	for n, k := range st.Keyspaces {
+		st.Keyspaces[n].Reshard = reshards[k.Name]
+	}
+	return c.json(http.StatusOK, st)
 }
 
 // evidence returns what the configuration offers to a diagnosis.

@@ -35,7 +35,7 @@ func (k Keys) GetWeak(_ context.Context, keyspace, key string, _ time.Duration) 
 // Load implements [httpapi.Keys].
 func (k Keys) Load(_ context.Context, keyspace string) ([]store.Load, []string, error) {
 	_, err := k.alice(keyspace, "alice")
-	return []store.Load{{Shard: 7, Node: "n1", Keys: 1, Bytes: 90, Requests: 2.5}, {Shard: 8, Node: "n1", Keys: 3, Bytes: 80}}, nil, err
+	return []store.Load{{Shard: 7, Node: "n1", Keys: 1, Bytes: 90, Requests: 2.5, Used: time.Unix(1e9, 0).UTC()}, {Shard: 8, Node: "n1", Keys: 3, Bytes: 80}}, nil, err
 }
 
 // Put implements [httpapi.Keys].

@@ -180,7 +180,7 @@ func keyspaceStatus(a *app) *cobra.Command {
 	var again *bool
 	cmd := a.verb("status NAME", "Show shard placement and moves in progress", "paceline keyspace status orders\npaceline keyspace status orders --watch", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			return watch(ctx, a, *again, readerOf(c.KeyspaceStatus, args[0]), a.showKeyspaceStatus)
+			return watch(ctx, a, *again, keyspaceStatusReader(c, args[0]), a.showKeyspaceStatus)
 		})
 	cmd.Long = `Show shard placement and moves in progress. If the nodes store the data, the columns count shards per node:
   LEADS     shards that the node leads and serves
@@ -192,6 +192,20 @@ MEMORY is what the keys of all keyspaces take on the node, and its limit (--stor
 	return a.live(cmd, keyspaceNames)
 }
 
+// keyspaceStatusReader blocks only briefly while keys are being copied, because their number is not in the state.
+func keyspaceStatusReader(c *client.Client, name string) func(context.Context, ...client.Option) (*client.KeyspaceStatus, error) {
+	isResharding := false
+	return func(ctx context.Context, opts ...client.Option) (*client.KeyspaceStatus, error) {
+		if isResharding {
+			opts = append(opts, client.WithFilter("wait", reshardLookEach.String()))
+		}
+
+		st, err := c.KeyspaceStatus(ctx, name, opts...)
+		isResharding = err == nil && st.Reshard != nil && !st.Reshard.HasEnded()
+		return st, err
+	}
+}
+
 func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 	switch a.output {
 	case "json", "yaml", "jsonl":
@@ -200,6 +214,7 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 	default:
 		if st.Replicas > 0 {
 			_, _ = printf(w, "%s: %s\n%s\n", st.Keyspace, placed(st), st.Explanation)
+			a.showReshard(w, st.Reshard)
 			nodes := shardNodeView
 			if st.Replication == fsm.Multi {
 				nodes = multiNodeView
@@ -212,6 +227,7 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 		}
 		_, _ = printf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
 			st.Keyspace, amount(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
+		a.showReshard(w, st.Reshard)
 		if len(st.Owners) == 0 {
 			return nil
 		}
@@ -314,7 +330,9 @@ func shardCommand(a *app) *cobra.Command {
 
 If the nodes store the data, a shard is settled (on its assigned nodes), moving (to other nodes),
 short (under-replicated) or leaderless (no node can currently serve it).
-If instances own the shards, a shard is owned, releasing (its owner must give it up) or unowned.`
+If instances own the shards, a shard is owned, releasing (its owner must give it up) or unowned.
+
+With --top, IDLE is the time since the last request; a dash if the present leader has had none.`
 	list.Flags().StringVar(&owner, "owner", "", "only show shards owned by this instance")
 	list.Flags().StringVar(&top, "top", "", "show the top shards by requests (per second, over the last 10s), keys or bytes; only for data stored on nodes")
 	p.add(list)
@@ -342,6 +360,7 @@ func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by stri
 			{title: "KEYS", cell: func(l *client.ShardLoad) string { return strconv.Itoa(l.Keys) }},
 			{title: "BYTES", cell: func(l *client.ShardLoad) string { return strconv.Itoa(l.Bytes) }},
 			{title: "REQUESTS/S", cell: func(l *client.ShardLoad) string { return strconv.FormatFloat(l.Requests, 'f', 1, 64) }},
+			{title: "IDLE", cell: func(l *client.ShardLoad) string { return a.age(l.Used) }},
 		},
 	}
 	if err := showTable(a, a.Out, v, load.Shards); err != nil {

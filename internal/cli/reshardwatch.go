@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -121,6 +122,17 @@ func (w *reshardWatch) showProgress() {
 	case w.app.human() && time.Since(w.loggedAt) >= reshardLogEach:
 		w.loggedAt = time.Now()
 		_, _ = printf(w.app.Err, "%s\n", w.status.Explanation)
+	}
+}
+
+// showReshard prints the line of a status about a reshard, if there is one.
+func (a *app) showReshard(w io.Writer, st *client.ReshardStatus) {
+	switch {
+	case st == nil:
+	case st.HasEnded():
+		_, _ = printf(w, "last reshard, %s ago: %s\n", a.age(st.EndedAt), st.Explanation)
+	default:
+		_, _ = printf(w, "resharding %s to %s, for %s: %s\n", st.Keyspace, amount(st.Shards, "shard"), a.age(st.StartedAt), st.Explanation)
 	}
 }
 

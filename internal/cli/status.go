@@ -142,6 +142,9 @@ func (a *app) showStatus(w io.Writer, st *client.Status, obstacle string) error 
 		if err := showTable(a, w, keyspaceSummaryView(), st.Keyspaces); err != nil {
 			return err
 		}
+		for _, k := range st.Keyspaces {
+			a.showReshard(w, k.Reshard)
+		}
 	}
 	if len(st.Changes) > 0 {
 		_, _ = fmt.Fprintln(w)

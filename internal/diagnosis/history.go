@@ -31,6 +31,7 @@ const (
 	unlaunched      fact = iota // a group has fewer active instances than it needs
 	underReplicated             // a keyspace has shards with fewer replicas than there are nodes for
 	belowMinInSync              // a keyspace has shards with fewer replicas than a write needs
+	reshardBlocked              // a reshard has shards that can neither be filled nor switched to
 	notMember                   // a node is in the state, but not in Raft
 )
 
@@ -58,6 +59,9 @@ func (h History) Observe(in Input) History {
 		}
 		if k.unwritable > 0 {
 			note(belowMinInSync, k.Name)
+		}
+		if k.reshardObstacle() != "" {
+			note(reshardBlocked, k.Name)
 		}
 	}
 	for _, name := range nonMembers(in.State, in.Cluster) {

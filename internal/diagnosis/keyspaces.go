@@ -29,6 +29,9 @@ type keyspace struct {
 	hosts, usableHosts int
 	// faulty has the nodes whose replicas are missing, and since when.
 	faulty map[string]time.Time
+
+	// newLayout counts the shards into which a reshard copies; nil without one.
+	newLayout *keyspace
 }
 
 // replicaHost is a node with a store, as one keyspace sees it.
@@ -51,10 +54,11 @@ func newReplicaHost(n *node, k *fsm.Keyspace) replicaHost {
 }
 
 func (d *diagnosis) collectKeyspaces() {
-	for name, row := range d.State.Keyspaces.All() {
+	for name, row := range d.State.ListedKeyspaces() {
 		k := &keyspace{Keyspace: row, faulty: map[string]time.Time{}}
 		if k.Owners == "" {
-			d.countReplicas(k)
+			d.countReplicas(k, d.State.ReplicasOf(name))
+			k.newLayout = d.countNewLayout(row)
 		} else {
 			d.countOwners(k)
 		}
@@ -80,7 +84,7 @@ func (d *diagnosis) countOwners(k *keyspace) {
 	}
 }
 
-func (d *diagnosis) countReplicas(k *keyspace) {
+func (d *diagnosis) countReplicas(k *keyspace, shards []fsm.Replicas) {
 	hosts := map[uint64]replicaHost{}
 	for _, store := range d.State.Stores.All() {
 		row, has := d.State.Nodes.Get(store.Node)
@@ -100,7 +104,7 @@ func (d *diagnosis) countReplicas(k *keyspace) {
 		}
 	}
 
-	for _, shard := range d.State.ReplicasOf(k.Name) {
+	for _, shard := range shards {
 		k.countShard(shard, hosts)
 	}
 

@@ -30,9 +30,11 @@ func (c *cluster) addKeyspaceWithout(k fsm.Keyspace, drained ...string) {
 	c.pass(time.Minute)
 }
 
-func (c *cluster) planShards(nodes ...string) {
-	plan := fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: "carts"}
-	for n, r := range c.State().ReplicasOf("carts") {
+func (c *cluster) planShards(nodes ...string) { c.planShardsOf("carts", nodes...) }
+
+func (c *cluster) planShardsOf(keyspace string, nodes ...string) {
+	plan := fsm.PlanReplicas{Term: fsmtest.Term, Keyspace: keyspace}
+	for n, r := range c.State().ReplicasOf(keyspace) {
 		plan.Plans = append(plan.Plans, fsm.ReplicaPlan{Shard: n, Version: r.Version, Target: nodes})
 	}
 	c.Must(plan)

@@ -14,6 +14,9 @@ const (
 	quarantineTold = 24 * time.Hour   // a command that panicked is reported for so long
 	watchTold      = time.Hour        // a watch that rolled back or reported is named for so long
 
+	usualReshard = 15 * time.Minute // a reshard may copy for so long
+	abortTold    = time.Hour        // a reshard that the cluster aborted is reported for so long
+
 	usualDrain    = 15 * time.Minute // a pool may drain a node for so long
 	usualDeletion = 10 * time.Minute // a pool may take so long to delete a machine
 

@@ -60,6 +60,8 @@ var rules = []Rule{
 	{"quota_reached", problem, client.ProblemKeyspace, quotaReached},
 	{"quota_low", warning, client.ProblemKeyspace, quotaLow},
 	{"replicas_catching_up", warning, client.ProblemKeyspace, replicasCatchingUp},
+	{"reshard_stuck", warning, client.ProblemKeyspace, reshardStuck},
+	{"reshard_aborted", warning, client.ProblemKeyspace, reshardAborted},
 	{"restore_unfinished", warning, client.ProblemKeyspace, restoreUnfinished},
 	{"too_few_nodes", warning, client.ProblemKeyspace, tooFewNodes},
 

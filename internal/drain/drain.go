@@ -39,20 +39,24 @@ func Preview(s *fsm.State, node string, now time.Time, isAlive func(node string)
 	if s, err = s.Suppose(now, fsm.DrainNode{Node: node, Drain: true}); err != nil {
 		return nil, err
 	}
-	for _, k := range s.Keyspaces.All() {
-		if m := previewCopies(s, k, node, now); m.Count > 0 {
+	for _, k := range s.ListedKeyspaces() {
+		m := client.DrainMove{Kind: "keyspace", Name: k.Name, To: map[string]int{}}
+		addCopies(&m, s, k, node, now)
+		if target, isResharding := s.ReshardTarget(k); isResharding {
+			addCopies(&m, s, target, node, now)
+		}
+		if m.Count > 0 {
 			moves = append(moves, m)
 		}
 	}
 	return moves, nil
 }
 
-// previewCopies returns what becomes of a keyspace's shard copies on a node that the state shows as draining.
-func previewCopies(s *fsm.State, k *fsm.Keyspace, node string, now time.Time) client.DrainMove {
-	m := client.DrainMove{Kind: "keyspace", Name: k.Name, To: map[string]int{}}
+// addCopies counts what becomes of a keyspace's shard copies on a node that the state shows as draining.
+func addCopies(m *client.DrainMove, s *fsm.State, k *fsm.Keyspace, node string, now time.Time) {
 	rows := s.ReplicasOf(k.Name)
 	if len(rows) == 0 { // instances own its shards
-		return m
+		return
 	}
 	plans, _ := sharding.PlanReplicas(s, k, now)
 	planned := slices.Clone(rows)
@@ -83,7 +87,6 @@ func previewCopies(s *fsm.State, k *fsm.Keyspace, node string, now time.Time) cl
 			m.Count--
 		}
 	}
-	return m
 }
 
 // whyStays says why a draining node remains in a shard's target.

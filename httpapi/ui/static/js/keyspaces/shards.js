@@ -2,7 +2,7 @@
 import { h } from '../dom.js'
 import { setParams, table } from '../parts.js'
 import { instanceLink, paged, strength } from '../traffic/common.js'
-import { bytes, names, num } from '../words.js'
+import { ago, bytes, count, names, num, sentence } from '../words.js'
 import { TROUBLES, span, start, worst } from './words.js'
 
 const number = text => h('td', { class: 'n' }, text)
@@ -15,12 +15,12 @@ function place(k, s) {
 }
 
 export function shards(k, list, chosen) {
-  const heads = k.owners ? ['Owner'] : [k.replication === 'multi' ? 'Replicas' : 'Leader, followers', '#Requests/s', '#Keys', '#Data']
+  const heads = k.owners ? ['Owner'] : [k.replication === 'multi' ? 'Replicas' : 'Leader, followers', '#Requests/s', '#Keys', '#Data', '#Last access']
   const row = s => {
     const t = worst({ [s.state]: 1 })
     return h('tr', { key: s.shard }, h('th', { scope: 'row' }, s.shard), h('td', { class: 'none' }, span(k, s.shard)),
       h('td', { class: t?.tone }, t?.text ?? 'healthy'), h('td', null, place(k, s)),
-      !k.owners && [num(s.use?.requests), num(s.use?.keys), bytes(s.use?.bytes)].map(number))
+      !k.owners && [num(s.use?.requests), num(s.use?.keys), bytes(s.use?.bytes), s.use?.used ? ago(s.use.used) : '–'].map(number))
   }
   return h('section', { key: 'shards', id: 'shards' },
     h('div', { class: 'lead' }, h('h2', null, chosen ? nameOf(chosen) : list.length ? 'Busiest shards' : 'Shards'),
@@ -46,6 +46,10 @@ export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', 
   h('h2', null, 'Shard moves ', h('small', null, `${num(map.moving)} remaining`, map.moving > map.moves.length && `, showing the first ${map.moves.length}`)),
   table('Shard moves', ['Shard', 'From', 'To', 'Progress'], map.moves.map(m =>
     h('tr', { key: m.shard }, h('th', { scope: 'row' }, m.shard), journey(k, m).map(cell => h('td', null, cell))))))
+
+/** The reshard that is under way, or else the last one. */
+export const reshard = r => r && h('section', { key: 'reshard' }, h('h2', null, r.endedAt ? 'Last reshard' : `Resharding to ${count(r.shards, 'shard')}`),
+  h('p', null, r.state === 'copying' && [h('progress', { max: r.keys || 1, value: String(r.copied), 'aria-label': 'Keys copied' }), ' '], sentence(r.explanation)))
 
 /** What the keys of all keyspaces take on a node, and its limit. */
 function memory({ memoryBytes = 0, memoryLimitBytes }) {

@@ -2,7 +2,7 @@
 import { h } from '../dom.js'
 import { findingList, findingsAbout } from '../findings.js'
 import { lookup } from '../keyspaces/lookup.js'
-import { holders, isMeasured, moves, shards, strip } from '../keyspaces/shards.js'
+import { holders, isMeasured, moves, reshard, shards, strip } from '../keyspaces/shards.js'
 import { TROUBLES, keptBy, sentence, worst } from '../keyspaces/words.js'
 import { known, param, table } from '../parts.js'
 import { read, state } from '../store.js'
@@ -29,6 +29,7 @@ function one(name, draw) {
     return [
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
       findingList(findingsAbout(state, ['keyspace'], name).slice(1)),
+      reshard(status.value?.reshard),
       strip(k, map, partOf(shard)),
       shards(k, map.shards, partOf(reading.shard)),
       h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Shard placement'), known(status, s => holders(k, s)))),
@@ -98,6 +99,6 @@ function row({ k, status, trouble }) {
   const load = k.owners ? undefined : current(k, 'load?limit=1')
   return h('tr', { key: k.name }, h('th', { scope: 'row', class: 'prose' }, h('a', { href: '/ui/keyspaces/' + k.name }, k.name)),
     h('td', { class: trouble?.tone }, trouble ? `${num(trouble.n)} ${trouble.text}` : status ? 'healthy' : '–'),
-    h('td', null, `${num(k.shards)} (${k.strategy})`), h('td', { class: 'none' }, keptBy(k)),
+    h('td', null, `${num(k.shards)} (${k.strategy})`, k.reshard?.to && ', resharding'), h('td', { class: 'none' }, keptBy(k)),
     [num(load?.requests), num(load?.keys), bytes(load?.bytes)].map(text => h('td', { class: 'n' }, load?.silent && '≥ ', text)))
 }

@@ -1,0 +1,50 @@
+package httpapi
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// reshardCollector exports each keyspace's reshard: the one under way, or else the last one.
+type reshardCollector struct{ server *Server }
+
+var (
+	reshardState = prometheus.NewDesc("paceline_keyspace_reshard",
+		"1 for the state of a keyspace's present or last reshard: copying, releasing, switched or aborted.", []string{"keyspace", "state"}, nil)
+	reshardCopied = prometheus.NewDesc("paceline_keyspace_reshard_copied_keys", "Keys that the reshard under way has copied.", []string{"keyspace"}, nil)
+	reshardKeys   = prometheus.NewDesc("paceline_keyspace_reshard_keys", "Keys that the reshard under way has to copy in all.", []string{"keyspace"}, nil)
+	reshardPaused = prometheus.NewDesc("paceline_keyspace_reshard_paused_seconds", "How long writes waited for the switch of the last reshard.", []string{"keyspace"}, nil)
+)
+
+// Describe implements [prometheus.Collector].
+func (reshardCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{reshardState, reshardCopied, reshardKeys, reshardPaused} {
+		out <- d
+	}
+}
+
+// Collect implements [prometheus.Collector].
+func (c reshardCollector) Collect(out chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+
+	s := c.server.cfg.Cluster.State()
+	running := runningReshards(c.server.life, c.server.cfg.Keys, s)
+	for name, k := range s.Keyspaces.All() {
+		r := k.Reshard
+		if r == nil {
+			continue
+		}
+
+		gauge(reshardState, 1, name, r.State)
+		if r.State == fsm.ReshardCopying {
+			gauge(reshardCopied, float64(running[name].Copied), name)
+			gauge(reshardKeys, float64(running[name].Keys), name)
+		}
+		if r.Paused != 0 {
+			gauge(reshardPaused, r.Paused.Std().Seconds(), name)
+		}
+	}
+}
