@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/sharding/store"
 	"github.com/pacelinehq/paceline/sharding/store/storetest"
 )
@@ -85,7 +86,7 @@ func owner(ctx context.Context, t *testing.T, s *store.Store, key string, mayFai
 		}
 
 		if err != nil && mayFail { // the outcome is unknown until a later write has been committed
-			for written, err = s.Put(do, "orders", key, nil, 0, nil); err != nil && do.Err() == nil; {
+			for err != nil && async.Sleep(do, 50*time.Millisecond) {
 				written, err = s.Put(do, "orders", key, nil, 0, nil)
 			}
 			last = store.Value{Revision: written.Revision}
