@@ -100,7 +100,7 @@ func measureReshard(ctx context.Context, o *shardingOptions, r *report, name str
 		name, result.Keys, took.Seconds(), during.requests(), during.failed, during.text, describeLatency(during.reads), describeLatency(during.writes))
 
 	add := func(row, unit string, v float64) { r.add(ours, key{name, row, unit, median}, v) }
-	add("CPU a key that was copied", "µs", 1e6*extra/float64(result.Keys))
+	add("CPU a key that was moved", "µs", 1e6*extra/float64(result.Keys))
 	add("until the switch", "s", took.Seconds())
 	add("writes paused, by its own account", "ms", ms(paused))
 	add("longest wait of a write", "ms", ms(quantile(during.writes, 1)))

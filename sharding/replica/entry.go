@@ -60,8 +60,11 @@ const (
 	revisionBit = 1 << 62
 )
 
-// usualHeader is about how many bytes an encoded entry has beside its key and value.
-const usualHeader = 16
+// usualHeader is about how many bytes an encoded entry has beside its key and value, and movedHeader how many more with a revision.
+const (
+	usualHeader = 16
+	movedHeader = 8
+)
 
 func appendEntry(b []byte, e *Entry) []byte {
 	number := uint64(e.Number)
@@ -101,6 +104,9 @@ func AppendEntries(b []byte, list []*Entry) []byte {
 	size := 0
 	for _, e := range list {
 		size += usualHeader + len(e.Key) + len(e.Value)
+		if e.revision != 0 {
+			size += movedHeader
+		}
 	}
 	b = slices.Grow(b, size) // append alone would copy a long list several times
 

@@ -85,14 +85,13 @@ func (c *cohort) run(ctx context.Context) {
 
 	for c.take(ctx) {
 		c.releaseLost()
-		began := time.Now()
 		hasMore := c.pullAll(ctx, catchUpEvery/2)
 		isOver := len(c.targets) == 0
 		<-c.turn
 
 		rest := catchUpEvery
-		if hasMore { // a copy shares the nodes with requests
-			rest = min(time.Since(began), maxCopyRest)
+		if hasMore {
+			rest = heldPause
 		}
 		if isOver || !async.Sleep(ctx, rest) {
 			return
@@ -135,7 +134,7 @@ func (c *cohort) pullAll(ctx context.Context, interval time.Duration) (hasMore b
 			return false
 		}
 
-		hasPages := c.pull(ctx, node, byNode[node])
+		hasPages := c.pullPaced(ctx, node, byNode[node])
 		hasMore = hasMore || (hasPages && slices.ContainsFunc(c.sources, (*source).lags))
 	}
 
@@ -169,6 +168,19 @@ func (c *cohort) due(st *fsm.State, interval time.Duration) map[string][]*source
 		copied[node] = append(copied[node], list...)
 	}
 	return copied
+}
+
+// pullPaced is pull with a rest after a part of the first copy, as in a move. Catching up goes at full speed, or it might never end.
+func (c *cohort) pullPaced(ctx context.Context, node string, sources []*source) (hasPages bool) {
+	isBulk := slices.ContainsFunc(sources, func(s *source) bool { return !s.cursor.HasCopy() })
+	began := time.Now()
+	hasPages = c.pull(ctx, node, sources)
+
+	if isBulk && hasPages {
+		c.e.copied.Store(began.UnixNano())
+		async.Sleep(ctx, min(moveRest*time.Since(began), maxMoveRest))
+	}
+	return hasPages
 }
 
 // pull asks a node for the changes of some sources and writes them. It reports whether any page was of use.

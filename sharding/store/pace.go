@@ -66,7 +66,8 @@ func (e *engine) copyBulk(ctx context.Context, l *link) error {
 	return nil
 }
 
-// IsCopying reports whether another store has just accepted a part of a bulk copy from this one.
+// IsCopying reports whether another store has just accepted a part of a bulk copy from this one, or a reshard
+// has just copied into this one.
 func (s *Store) IsCopying() bool {
 	e := s.engine.Load()
 	return e != nil && time.Since(time.Unix(0, e.copied.Load())) < callTimeout

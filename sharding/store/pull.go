@@ -16,7 +16,7 @@ import (
 const (
 	callPull = "shard-pull"
 	// A response ends with the page by which it has pullBytes, or has looked at pullExamined entries.
-	pullBytes    = 256 << 10
+	pullBytes    = copyBatchBytes
 	pullExamined = 1 << 15
 	// keepHistoryFor is how long a source keeps the order of its entries after the last pull that was behind.
 	keepHistoryFor = 5 * time.Second
