@@ -352,7 +352,7 @@ func (c PutKeyspace) Apply(tx *Tx) (any, error) {
 func (tx *Tx) checkTotal(more int) error {
 	total := more
 	for _, k := range tx.Keyspaces.All() {
-		total += k.Shards
+		total += k.reservedShards()
 	}
 	if total > MaxShards {
 		return Errorf(Exhausted, "cluster", "", "would have %d shards, at most %d are allowed", total, MaxShards).

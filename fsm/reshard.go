@@ -10,10 +10,13 @@ import (
 //
 //	BeginReshard ─► copying ─SwitchLayout─► switched
 //	                   └─────AbortReshard─► aborted
+//
+// A keyspace with owners is releasing instead of copying.
 const (
-	ReshardCopying  = "copying"
-	ReshardSwitched = "switched"
-	ReshardAborted  = "aborted"
+	ReshardCopying   = "copying"
+	ReshardReleasing = "releasing"
+	ReshardSwitched  = "switched"
+	ReshardAborted   = "aborted"
 )
 
 const maxReshardReason = 512
@@ -22,7 +25,7 @@ const maxReshardReason = 512
 type Reshard struct {
 	// Generation identifies the new layout.
 	Generation uint64 `json:"generation"`
-	// State is "copying", "switched" or "aborted".
+	// State is "copying" ("releasing" if the keyspace has owners), "switched" or "aborted".
 	State string `json:"state"`
 	// To is the new layout, until the reshard has ended.
 	To *Layout `json:"to,omitempty"`
@@ -59,7 +62,7 @@ func (s *State) ReshardTarget(k *Keyspace) (*Keyspace, bool) {
 	return s.Keyspaces.Get(reshardTargetName(k.Reshard.Generation))
 }
 
-// IsReshardSource reports whether a reshard copies a shard of the present layout.
+// IsReshardSource reports whether a reshard replaces a shard of the present layout.
 func (k *Keyspace) IsReshardSource(shard int) bool {
 	if !k.IsResharding() {
 		return false
@@ -133,11 +136,11 @@ func (c BeginReshard) Apply(tx *Tx) (any, error) {
 	if !c.Unchanged.fit(k.Shards, c.To.Shards) || slices.ContainsFunc(c.Unchanged, func(r KeptRun) bool { return r.Generation != 0 }) {
 		return nil, Errorf(Invalid, "keyspace", k.Name, "does not have the shards that are to stay unchanged")
 	}
-	if k.Owners != "" {
-		return nil, Errorf(NotOffered, "keyspace", k.Name, "has its data with the instances of group %s", k.Owners)
-	}
 
 	r := &Reshard{Generation: tx.State.revision + 1, State: ReshardCopying, To: &c.To, Unchanged: c.Unchanged, StartedAt: tx.Meta.Time}
+	if k.Owners != "" {
+		return tx.beginReleasing(k, r)
+	}
 	if err := tx.stageLayout(k, r); err != nil {
 		return nil, err
 	}

@@ -2,7 +2,8 @@ package fsm
 
 import "slices"
 
-// SwitchLayout ends a reshard: the copied shards take the place of their sources.
+// SwitchLayout ends a reshard: the copied shards take the place of their sources. A keyspace with owners needs no Seen: they must
+// have released the shards that change, or have had the release timeout.
 type SwitchLayout struct {
 	Keyspace   string `json:"keyspace"`
 	Generation uint64 `json:"generation"`
@@ -23,9 +24,13 @@ func (c SwitchLayout) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if k.Owners != "" {
+		return tx.switchOwned(k, c.Generation)
+	}
+
 	target, exists := tx.ReshardTarget(k)
 	if !exists || target.Generation != c.Generation {
-		return nil, Errorf(StaleRevision, "keyspace", k.Name, "is no longer being resharded to that layout")
+		return nil, errNotResharding(k)
 	}
 
 	old, shards := tx.ReplicasOf(k.Name), tx.ReplicasOf(target.Name)
@@ -54,6 +59,10 @@ func (c SwitchLayout) Apply(tx *Tx) (any, error) {
 	tx.dropKeyspace(target.Name)
 	tx.replaceReplicas(k.Name, shards)
 	return put(tx, &tx.State.Keyspaces, next), nil
+}
+
+func errNotResharding(k *Keyspace) error {
+	return Errorf(StaleRevision, "keyspace", k.Name, "is no longer being resharded to that layout")
 }
 
 func (c SwitchLayout) checkHeld(k *Keyspace, sources, targets []Replicas) error {

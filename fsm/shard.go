@@ -28,6 +28,8 @@ type Shard struct {
 	Next string `json:"n,omitempty"`
 	// Asked is when the owner was first asked to release it, in milliseconds of Unix time.
 	Asked int64 `json:"a,omitempty"`
+	// Renumbered is the generation in which the shard last got another number, if that was in this epoch.
+	Renumbered uint64 `json:"r,omitempty"`
 }
 
 // ShardRow is a run of a keyspace's shards.
@@ -77,6 +79,8 @@ type PlanShards struct {
 	Term     uint64      `json:"term"`
 	Keyspace string      `json:"keyspace"`
 	Plans    []ShardPlan `json:"plans"`
+	// Generation is that of the layout for which the plans were made. They are dropped in any other.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // Name implements [Command].
@@ -91,10 +95,13 @@ func (c PlanShards) Apply(tx *Tx) (any, error) {
 	if err := tx.fence("keyspace", k.Name, c.Term); err != nil {
 		return nil, err
 	}
+	if c.Generation != k.Generation {
+		return 0, nil
+	}
 	given := 0
 	err = tx.editShards(k, len(c.Plans), func(n int) int { return c.Plans[n].Shard }, func(n int, s *Shard) {
 		to := c.Plans[n].To
-		if s.Epoch != c.Plans[n].Epoch || !tx.OwnsShards(k.Owners, to) {
+		if s.Epoch != c.Plans[n].Epoch || !tx.OwnsShards(k.Owners, to) || k.IsReshardSource(c.Plans[n].Shard) {
 			return
 		}
 		switch lives := tx.OwnsShards(k.Owners, s.Owner); {
@@ -123,6 +130,9 @@ type ReleasedShard struct {
 	Shard int `json:"shard"`
 	// Epoch is the epoch in which the owner held the shard.
 	Epoch uint64 `json:"epoch"`
+	// Generation is that of the keyspace in which the shard had this number. The release is ignored if a later reshard
+	// has given the number to another shard.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // ReleaseShards gives up shards. Those that have a newer epoch are left alone, so that it
@@ -143,9 +153,13 @@ func (c ReleaseShards) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	isGone := func(r ReleasedShard) bool { return r.Generation < k.Generation && r.Shard >= k.Shards }
+	list := slices.DeleteFunc(slices.Clone(c.Shards), isGone)
+
 	released := 0
-	err = tx.editShards(k, len(c.Shards), func(n int) int { return c.Shards[n].Shard }, func(n int, s *Shard) {
-		if s.Epoch != c.Shards[n].Epoch || s.Owner == "" || c.Owner != "" && s.Owner != c.Owner {
+	err = tx.editShards(k, len(list), func(n int) int { return list[n].Shard }, func(n int, s *Shard) {
+		isSameShard := s.Epoch == list[n].Epoch && s.Renumbered <= list[n].Generation
+		if !isSameShard || s.Owner == "" || c.Owner != "" && s.Owner != c.Owner {
 			return
 		}
 		next := s.Next

@@ -49,7 +49,7 @@ type ShardView struct {
 	// first.
 	InSync []string `json:"inSync,omitempty"`
 	Target []string `json:"target,omitempty"`
-	// Next is the instance that gets the shard when it is released.
+	// Next is the instance that gets the shard when it is released; there is none if a reshard replaces the shard.
 	Next string `json:"next,omitempty"`
 	// FirstSlot and LastSlot delimit the shard's hash slots, unless the keyspace is partitioned by range.
 	FirstSlot *int `json:"firstSlot,omitempty"`
@@ -64,7 +64,7 @@ func (s *State) ViewShard(k *Keyspace, n int, shard Shard) ShardView {
 	v := ShardView{Keyspace: k.Name, Shard: n, Epoch: shard.Epoch, State: ShardUnowned, Next: shard.Next}
 	if i, ok := s.Instances.Get(shard.Owner); ok && !i.State.Terminal() {
 		v.State, v.Owner, v.Address, v.Node = ShardOwned, i.ID, i.Address, i.Node
-		if shard.Next != "" {
+		if shard.Next != "" || k.IsReshardSource(n) {
 			v.State = ShardReleasing
 		}
 	}

@@ -214,7 +214,9 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 		case fsm.ShardReleasing:
 			st.Releasing++
 			owner(v.Owner).Leaving++
-			owner(v.Next).Coming++
+			if v.Next != "" {
+				owner(v.Next).Coming++
+			}
 		case fsm.ShardOwned:
 			st.Owned++
 		}
@@ -225,6 +227,8 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	}
 	slices.SortFunc(st.Owners, func(a, b client.ShardOwner) int { return cmp.Compare(a.Instance, b.Instance) })
 	switch {
+	case k.IsResharding():
+		st.Explanation = fmt.Sprintf("resharding: %s waiting to be released, for at most %s", count(st.Releasing, "shard"), k.ReleaseTimeout)
 	case st.Unowned > 0 && len(s.SessionTakers(k.Owners)) == 0:
 		st.Explanation = fmt.Sprintf("%s waiting for a healthy instance of group %s", count(st.Unowned, "shard"), k.Owners)
 	case st.Unowned > 0:

@@ -80,11 +80,7 @@ func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since
 				commands = append(commands, fsm.PlanReplicas{Term: term, Keyspace: k.Name, Plans: part})
 			}
 		} else {
-			var plans []fsm.ShardPlan
-			plans, wake = Plan(s, k, c.cluster.Now(), since)
-			for part := range slices.Chunk(plans, plansAtOnce) {
-				commands = append(commands, fsm.PlanShards{Term: term, Keyspace: k.Name, Plans: part})
-			}
+			commands, wake = c.planOwners(s, k, term, since)
 		}
 		if !wake.IsZero() {
 			wait = min(wait, max(wake.Sub(c.cluster.Now()), debounce))
@@ -96,6 +92,26 @@ func (c *Coordinator) pass(ctx context.Context, s *fsm.State, term uint64, since
 		}
 	}
 	return wait, nil
+}
+
+// planOwners returns the commands for a keyspace with owners, and when to plan it again; zero for never.
+func (c *Coordinator) planOwners(s *fsm.State, k *fsm.Keyspace, term uint64, since time.Time) (commands []fsm.Command, wake time.Time) {
+	now := c.cluster.Now()
+	plans, wake := Plan(s, k, now, since)
+	for part := range slices.Chunk(plans, plansAtOnce) {
+		commands = append(commands, fsm.PlanShards{Term: term, Keyspace: k.Name, Generation: k.Generation, Plans: part})
+	}
+	if !k.IsResharding() {
+		return commands, wake
+	}
+
+	due := SwitchTime(s, k, since)
+	if !now.Before(due) {
+		commands = append(commands, fsm.SwitchLayout{Keyspace: k.Name, Generation: k.Reshard.Generation})
+	} else if wake.IsZero() || due.Before(wake) {
+		wake = due
+	}
+	return commands, wake
 }
 
 // wait returns after a time, or soon after something has changed that a plan depends on.

@@ -51,6 +51,7 @@ func Plan(s *fsm.State, k *fsm.Keyspace, now, since time.Time) (plans []fsm.Shar
 		}
 		due := asked.Add(k.ReleaseTimeout.Std())
 		switch {
+		case k.IsReshardSource(n): // it gets no other owner
 		case k.Frozen && lives(shard.Owner):
 			if shard.Next != "" {
 				plans = append(plans, fsm.ShardPlan{Shard: n, Epoch: shard.Epoch, To: shard.Owner})
@@ -64,6 +65,19 @@ func Plan(s *fsm.State, k *fsm.Keyspace, now, since time.Time) (plans []fsm.Shar
 		}
 	}
 	return plans, wake
+}
+
+// SwitchTime returns when a keyspace with owners that is being resharded may get its new layout. since is as for [Plan].
+func SwitchTime(s *fsm.State, k *fsm.Keyspace, since time.Time) time.Time {
+	asked := k.Reshard.StartedAt
+	if s.IsReleased(k) {
+		return asked
+	}
+
+	if asked.Before(since) {
+		asked = since
+	}
+	return asked.Add(k.ReleaseTimeout.Std())
 }
 
 // candidates returns the instances that may own shards, oldest first: those that run and are

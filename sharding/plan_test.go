@@ -41,7 +41,7 @@ func (f *fleet) keyspace() *fsm.Keyspace {
 func (f *fleet) plan() int {
 	plans, _ := sharding.Plan(f.State(), f.keyspace(), f.State().Time(), time.Time{})
 	if len(plans) > 0 {
-		f.Must(fsm.PlanShards{Term: fsmtest.Term, Keyspace: "orders", Plans: plans})
+		f.Must(fsm.PlanShards{Term: fsmtest.Term, Keyspace: "orders", Generation: f.keyspace().Generation, Plans: plans})
 	}
 	return len(plans)
 }

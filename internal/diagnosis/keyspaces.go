@@ -73,9 +73,11 @@ func (d *diagnosis) collectKeyspaces() {
 }
 
 func (d *diagnosis) countOwners(k *keyspace) {
-	for _, shard := range d.State.ShardsOf(k.Name) {
+	for n, shard := range d.State.ShardsOf(k.Name) {
 		owner, has := d.State.Instances.Get(shard.Owner)
 		switch {
+		case k.IsReshardSource(n):
+			k.moving++
 		case !has || owner.State.Terminal():
 			k.unserved++
 		case shard.Next != "":
