@@ -90,7 +90,7 @@ type app struct {
 	// owned has changed, and a shard may be released.
 	mu       sync.RWMutex
 	keyspace *fsm.Keyspace
-	owned    map[int]uint64 // shard → epoch
+	owned    map[int]lease // by shard
 }
 
 // follow takes the shards that the cluster gives to this instance, and releases those that it
@@ -127,15 +127,22 @@ func (a *app) take(mine *fsm.InstanceShards) (leaving []fsm.ReleasedShard, faile
 		a.own(nil, nil)
 		return nil, false
 	}
-	before := a.owns()
-	owned := map[int]uint64{}
+	k := mine.Keyspaces[at]
+	known, before := a.owns()
+	if known == nil || known.Generation != k.Generation { // the numbers of the shards mean other keys
+		before = nil
+	}
+
+	owned := map[int]lease{}
 	for _, s := range mine.Shards {
 		if s.Keyspace != a.name {
 			continue
 		}
 		release := s.State == fsm.ShardReleasing
-		if !release && before[s.Shard] != s.Epoch {
-			err := a.files.claim(s.Shard, s.Epoch)
+		l := before[s.Shard]
+		if !release && l.epoch != s.Epoch {
+			var err error
+			l, err = a.files.claim(k, s.Shard, s.Epoch)
 			if err != nil {
 				log.Print(err)
 				failed = true
@@ -147,23 +154,23 @@ func (a *app) take(mine *fsm.InstanceShards) (leaving []fsm.ReleasedShard, faile
 			}
 		}
 		if release {
-			leaving = append(leaving, fsm.ReleasedShard{Shard: s.Shard, Epoch: s.Epoch})
+			leaving = append(leaving, fsm.ReleasedShard{Shard: s.Shard, Epoch: s.Epoch, Generation: k.Generation})
 		} else {
-			owned[s.Shard] = s.Epoch
+			owned[s.Shard] = l
 		}
 	}
-	a.own(mine.Keyspaces[at], owned)
+	a.own(k, owned)
 	return leaving, failed
 }
 
-// owns returns the epochs of the shards that are served.
-func (a *app) owns() map[int]uint64 {
+// owns returns the shards that are served, and the keyspace that numbers them.
+func (a *app) owns() (*fsm.Keyspace, map[int]lease) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
-	return a.owned
+	return a.keyspace, a.owned
 }
 
-func (a *app) own(keyspace *fsm.Keyspace, owned map[int]uint64) {
+func (a *app) own(keyspace *fsm.Keyspace, owned map[int]lease) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !maps.Equal(a.owned, owned) {
@@ -174,11 +181,11 @@ func (a *app) own(keyspace *fsm.Keyspace, owned map[int]uint64) {
 
 // releaseAll gives up everything, so that nobody has to wait for this instance.
 func (a *app) releaseAll(ctx context.Context) error {
-	owned := a.owns()
+	k, owned := a.owns()
 	a.own(nil, nil)
 	var list []fsm.ReleasedShard
-	for shard, epoch := range owned {
-		list = append(list, fsm.ReleasedShard{Shard: shard, Epoch: epoch})
+	for shard, l := range owned {
+		list = append(list, fsm.ReleasedShard{Shard: shard, Epoch: l.epoch, Generation: k.Generation})
 	}
 	if len(list) == 0 {
 		return nil
@@ -224,14 +231,14 @@ func (a *app) work(method, key string, value []byte) (answer []byte, served bool
 	if err != nil {
 		return nil, false, err
 	}
-	epoch, mine := a.owned[shard]
+	l, mine := a.owned[shard]
 	switch {
 	case !mine:
 		return nil, false, nil
 	case method == http.MethodPut:
-		return nil, true, a.files.put(shard, epoch, key, value)
+		return nil, true, a.files.put(l, key, value)
 	}
-	answer, err = a.files.get(shard, epoch, key)
+	answer, err = a.files.get(l, key)
 	return answer, true, err
 }
 
