@@ -21,7 +21,7 @@ import (
 )
 
 // TestShardedApplication writes to the example application while its instances come, go, are
-// killed and are frozen for longer than they may be. No acknowledged write is lost.
+// killed and are frozen for longer than they may be, and while it is resharded. No acknowledged write is lost.
 func TestShardedApplication(t *testing.T) {
 	quick(t)
 	dir, err := os.MkdirTemp("", "paceline-shards-") // the instances' user must get in
@@ -62,6 +62,15 @@ func TestShardedApplication(t *testing.T) {
 		f.converged("store")
 		f.written(writers)
 	}
+	f.cli("keyspace", "reshard", "orders", "--shards", "16")
+	eventually(t, settleDeadline, "the new layout", func() error {
+		st, err := f.any().KeyspaceStatus(t.Context(), "orders")
+		if err == nil && (st.Shards != 16 || st.Owned != 16) {
+			err = fmt.Errorf("%+v", st)
+		}
+		return err
+	})
+	f.written(writers)
 	f.cli("group", "scale", "store", "2", "--wait")
 	f.placed("orders")
 	f.written(writers)
