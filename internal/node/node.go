@@ -74,6 +74,8 @@ type Environment struct {
 	// Wrap changes what the loops and the agent see of the cluster; the
 	// simulation plants its bugs there.
 	Wrap func(Cluster) Cluster
+	// WrapStore does the same for the store.
+	WrapStore func(store.Cluster) store.Cluster
 }
 
 // Cluster is what the loops and the agent need of the cluster.

@@ -24,10 +24,16 @@ func (n *Node) newStore() error {
 		directory = n.storeDir()
 		open = func() (store.Log, error) { return wal.OpenRecords(directory.Path()) }
 	}
+
+	var seen store.Cluster = storeCluster{n.cluster}
+	if n.env.WrapStore != nil {
+		seen = n.env.WrapStore(seen)
+	}
+
 	n.commands = resp.NewCommands()
 	limit, maxInherited := n.storeLimits()
 	n.store = store.New(store.Config{
-		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: storeCluster{n.cluster}, Commands: n.commands, Logger: n.log, Open: open,
+		Node: n.cfg.Name, Incarnation: n.row.Incarnation, Cluster: seen, Commands: n.commands, Logger: n.log, Open: open,
 		MemoryLimit: limit, MaxInheritedLimit: maxInherited,
 		Directory: directory,
 	})

@@ -54,6 +54,7 @@ type op struct {
 	weak      bool           // it may have read an old value,
 	asOf      time.Duration  // which was the newest at this time or later
 	inStore   bool           // the register is a key of a keyspace, which the log does not have
+	revision  uint64         // of the key's value that it has read or written
 	mustSee   uint64         // the index that a read has to have
 }
 

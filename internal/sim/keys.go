@@ -200,6 +200,7 @@ func (c *keyClient) learn(o *op, v store.Value) {
 		c.revisions[o.key] = map[int]uint64{}
 	}
 	c.revisions[o.key][value] = v.Revision
+	o.revision = v.Revision
 }
 
 // keys returns the running node's keys, or nil, and the epoch of its process.

@@ -30,6 +30,8 @@ type Stats struct {
 	WatchRollbacks int
 	// Crons counts the scheduled times of crons by what has become of them.
 	Crons CronStats
+	// Reshards counts changes of the layout, and the faults aimed at them.
+	Reshards ReshardStats
 	// Transactions counts those of Redis clients.
 	Transactions TransactionStats
 	// Volumes counts the launches on volumes.
@@ -56,6 +58,7 @@ func (s *Stats) Add(o Stats) {
 	s.Shares += o.Shares
 	s.WatchRollbacks += o.WatchRollbacks
 	s.Crons.add(o.Crons)
+	s.Reshards.add(o.Reshards)
 	s.Volumes.add(o.Volumes)
 	s.Pools.add(o.Pools)
 	s.Transactions.add(o.Transactions)
@@ -137,6 +140,7 @@ func (w *World) report(schedule []Fault) *Report {
 // time: call it outside the bubble.
 func (r *Report) Check() {
 	r.Violations = append(r.Violations, tooOld(r.ops)...)
+	r.Violations = append(r.Violations, wrongRevisions(r.ops)...)
 	r.bad, r.Stats.Registers = linearize(r.ops, r.applied)
 	r.bad = append(r.bad, linearizePairs(r.pairOps)...)
 	for _, v := range r.bad {
