@@ -84,6 +84,9 @@ sim: bin/testsum ## Simulate 12 clusters under faults (SEEDS=1000 for more), plu
 sim-pools: ## Simulate a node pool with a faulty provider through 500 leader losses, and with planted bugs
 	PACELINE_SIM_POOL_LOSSES=500 $(GO) test -count=1 -tags '$(TAGS)' -timeout 1h -run 'TestPoolLeaderLosses|TestPlantedPoolBugs' -v ./internal/sim
 
+sim-reshards: ## Simulate reshards with faults at every step (SEEDS runs), and with planted bugs
+	PACELINE_SIM_SEEDS=$(SEEDS) PACELINE_SIM_RESHARDS=$(SEEDS) $(GO) test -count=1 -tags '$(TAGS)' -timeout 6h -run 'TestReshardSeeds|TestPlantedReshardBugs' -v ./internal/sim
+
 fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
 		$(GO) test -tags '$(TAGS)' -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) ./$${t%:*}; done
@@ -99,7 +102,7 @@ nightly: ## Run the extended test suite (takes hours)
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run RunFirstInEveryOrder ./scaling
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run EveryForm ./internal/loadcsv
 	PACELINE_LONG=1 $(GO) test -count=1 -tags '$(TAGS)' -run 'WeakInstances|SlowDatabase|IsForgotten' ./scaling/backtest
-	$(MAKE) --no-print-directory sim sim-pools SEEDS=2000
+	$(MAKE) --no-print-directory sim sim-pools sim-reshards SEEDS=2000
 	CGO_ENABLED=1 PACELINE_SIM_SEEDS=50 $(GO) test -count=1 -tags '$(TAGS)' -race -timeout 3h -run TestSeeds ./internal/sim
 	$(MAKE) --no-print-directory fuzz FUZZTIME=10000000x
 
@@ -254,4 +257,4 @@ dist: ## Build archives, .deb packages and checksums into dist/; PLATFORMS=linux
 clean: ## Remove everything that was built
 	rm -rf bin build dist
 
-.PHONY: help build build-windows build-xds test test-short sim sim-pools fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-fleet bench-sim-fleet bench-routing bench-tls bench-scaling bench-pools bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
+.PHONY: help build build-windows build-xds test test-short sim sim-pools sim-reshards fuzz nightly compat race lint lint-js lint-py fmt bench bench-core bench-keys bench-sharding bench-fleet bench-sim-fleet bench-routing bench-tls bench-scaling bench-pools bench-rollout bench-deploy bench-canary bench-volumes docs pictures screenshots measure-vanish test-ansible test-systemd test-install test-apps test-upgrade release-data test-compose test-ui bench-ui demo dev image compose-up compose-down dist clean
