@@ -74,7 +74,7 @@ func (s *shutdown) send(processes []procStat) {
 }
 
 // others lists the living processes of an instance except its first. Its cgroups save looking at every process of
-// the machine; one that has left them is killed at the end.
+// the machine; one that leaves them during the stop is killed at the end.
 func (i *instance) others() []procStat {
 	r := i.record()
 
@@ -87,10 +87,17 @@ func (i *instance) others() []procStat {
 	return slices.DeleteFunc(leftoversAmong(candidates, i.dir, &r), func(p procStat) bool { return p.pid == r.PID })
 }
 
+// isContained reports whether an instance's cgroup has all of its processes. One that began before the cgroup may not be there.
+func isContained(dir string, r *record) bool {
+	members := cgroupMembers(r.Cgroup)
+	isOutside := func(p procStat) bool { return !slices.Contains(members, p.pid) }
+	return slices.Contains(members, r.PID) && !slices.ContainsFunc(leftovers(dir, r), isOutside)
+}
+
 // stopGracefully signals an instance, and reports whether it has ended within the timeout.
 func (d *Driver) stopGracefully(ctx context.Context, i *instance, sig syscall.Signal, s driver.StopSpec) (bool, error) {
 	r := i.record()
-	i.shutdown.isContained.Store(slices.Contains(cgroupMembers(r.Cgroup), r.PID))
+	i.shutdown.isContained.Store(isContained(i.dir, &r))
 	i.shutdown.begin(sig, s.Timeout)
 
 	signalExactly(procStat{pid: r.PID, start: r.Start}, sig)

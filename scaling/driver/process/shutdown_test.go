@@ -160,3 +160,28 @@ func TestALeftoverIsFoundBehindALongEnvironment(t *testing.T) {
 		t.Error("the last variable was not found")
 	}
 }
+
+// Such is a child that began before its instance had a cgroup.
+func TestAChildOutsideTheCgroupGetsTheSignal(t *testing.T) {
+	if why := process.NoCgroups(); why != "" {
+		t.Skipf("no cgroups on this machine: %s", why)
+	}
+	n := open(t, allowShell, func(c *process.Config) { c.Cgroup = "" })
+	id := fmt.Sprint("outside-", os.Getpid())
+	n.run(t, shell(id, `trap : TERM; sh -c "$1" & wait; wait`, awaitFile+`trap 'echo signalled; exit' TERM; echo $$ > pid; echo serving; await never`))
+	n.output(t, id, "serving")
+
+	pid, err := os.ReadFile(filepath.Join(n.cfg.Dir, id, "work", "pid"))
+	must(t, err)
+	var groups []any
+	n.editRecord(t, id, func(rec map[string]any) { groups, _ = rec["cgroup"].([]any) })
+	for _, dir := range groups {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(dir.(string)), "cgroup.procs"), pid, 0); err != nil {
+			t.Skipf("cannot move the child: %v", err)
+		}
+	}
+
+	wait := n.beginStop(t, id, driver.StopSpec{Timeout: time.Hour, SignalAll: true})
+	n.output(t, id, "signalled")
+	wait()
+}
