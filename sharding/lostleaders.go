@@ -34,6 +34,11 @@ type Stores interface {
 	Serves(ctx context.Context, node string) bool
 }
 
+// refusals is a [Stores] that can tell a store which is closed from one which is late.
+type refusals interface {
+	Probe(ctx context.Context, node string) (serves, isClosed bool)
+}
+
 // connections is a [Cluster] that notices when the process of another node dies.
 type connections interface {
 	Disconnected(node string) bool
@@ -66,7 +71,7 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context
 			}
 
 			settled = nil
-			if !c.replaceLeaders(ctx, s, term, p.reached) && p.allServe() {
+			if !c.replaceLeaders(ctx, s, term, p) && p.allServe() {
 				settled = s
 			}
 		}
@@ -75,9 +80,9 @@ func (c *Coordinator) ReplaceLostLeaders(stores Stores) func(ctx context.Context
 }
 
 // replaceLeaders appoints leaders in the place of those whose stores are not reached, and reports whether there were any.
-func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, reached func(node string) bool) (found bool) {
+func (c *Coordinator) replaceLeaders(ctx context.Context, s *fsm.State, term uint64, p *prober) (found bool) {
 	for _, k := range s.Keyspaces.All() {
-		changes := ReplaceLeaders(s, k, c.cluster.Now(), reached)
+		changes := replaceLeadersOf(s, k, c.cluster.Now(), p.reached, p.responds)
 		if len(changes) == 0 {
 			continue
 		}
@@ -101,7 +106,7 @@ type prober struct {
 	turn   int
 	// lateAt is when a store that had kept its connections last answered after a miss.
 	lateAt time.Time
-	// dropped has the stores that have lost their connections since their last answer.
+	// dropped has the stores that have lost their connections, or said that they are closed, since their last answer.
 	dropped map[string]bool
 	// unheard has the stores that have never answered. A new leader's handshakes with many of them take turns.
 	unheard map[string]bool
@@ -109,6 +114,9 @@ type prober struct {
 
 // reached reports whether a store may keep leading its shards.
 func (p *prober) reached(node string) bool { return p.missed[node] < p.missesToLose(node) }
+
+// responds reports whether a store has answered its last probe.
+func (p *prober) responds(node string) bool { return p.missed[node] == 0 }
 
 // missesToLose returns after how many missed answers a store is lost.
 func (p *prober) missesToLose(node string) int {
@@ -127,13 +135,13 @@ func (p *prober) isDisconnected(node string) bool {
 }
 
 // record notes whether a store has answered.
-func (p *prober) record(node string, serves bool) {
+func (p *prober) record(node string, serves, isClosed bool) {
 	if !serves {
 		if _, wasAsked := p.missed[node]; !wasAsked {
 			p.unheard[node] = true
 		}
 		p.missed[node]++
-		p.dropped[node] = p.dropped[node] || p.isDisconnected(node)
+		p.dropped[node] = p.dropped[node] || isClosed || p.isDisconnected(node)
 		return
 	}
 
@@ -194,12 +202,19 @@ func (p *prober) probe(ctx context.Context, s *fsm.State) {
 	var wg sync.WaitGroup
 	for _, node := range p.due(s) {
 		wg.Go(func() {
-			serves := p.stores.Serves(ctx, node)
+			serves, isClosed := p.ask(ctx, node)
 
 			mu.Lock()
 			defer mu.Unlock()
-			p.record(node, serves)
+			p.record(node, serves, isClosed)
 		})
 	}
 	wg.Wait()
+}
+
+func (p *prober) ask(ctx context.Context, node string) (serves, isClosed bool) {
+	if stores, canTell := p.stores.(refusals); canTell {
+		return stores.Probe(ctx, node)
+	}
+	return p.stores.Serves(ctx, node), false
 }

@@ -22,6 +22,16 @@ type probed struct {
 	probes       int
 	hangs, isOff bool
 	isHeard      bool
+	isClosed     bool   // n1 says so, if it does not serve
+	alsoHangs    string // another store
+}
+
+func (p *probed) Probe(ctx context.Context, node string) (serves, isClosed bool) {
+	serves = p.Serves(ctx, node)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return serves && node != p.alsoHangs, !serves && p.isClosed
 }
 
 func (p *probed) Serves(_ context.Context, node string) bool {
@@ -170,4 +180,45 @@ func TestANewLeaderWaitsForItsHandshakes(t *testing.T) {
 			t.Error("a store that has never answered keeps its shards")
 		}
 	})
+}
+
+// startBusy returns a cluster whose leader has much patience.
+func startBusy(t *testing.T, prepare func(*probed)) *probed {
+	p := startProbing(t, 16)
+	p.run(200*time.Millisecond, true, false)
+	p.run(time.Second, false, false)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isHeard = true
+	prepare(p)
+	return p
+}
+
+func TestAClosedStoreGetsNoPatience(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startBusy(t, func(p *probed) { p.isClosed = true })
+		if p.run(600*time.Millisecond, true, false); p.firstLeads() {
+			t.Error("a store that says that it is closed keeps its shards")
+		}
+	})
+}
+
+func TestALateStoreIsNoSuccessor(t *testing.T) {
+	for _, late := range []int{1, 2} { // one of them would be chosen
+		synctest.Test(t, func(t *testing.T) {
+			shard := 0
+			p := startBusy(t, func(p *probed) {
+				rows := p.State().ReplicasOf("orders")
+				shard = slices.IndexFunc(rows, func(r fsm.Replicas) bool { return r.Target[0] == "n1" })
+				p.alsoHangs = rows[shard].Target[late]
+			})
+
+			p.run(time.Second, false, true)
+			row, _ := p.State().ReplicasAt("orders", shard)
+			if leader := p.State().NodeWith(row.Leader); leader == "n1" || leader == p.alsoHangs {
+				t.Errorf("%s leads", leader)
+			}
+		})
+	}
 }

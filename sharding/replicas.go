@@ -315,6 +315,11 @@ func (p *placement) claim(h *host, shard int) bool {
 // ReplaceLeaders returns the changes by which other stores lead the shards of a keyspace whose leader cannot be
 // reached.
 func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached func(node string) bool) (changes []fsm.ReplicaChange) {
+	return replaceLeadersOf(s, k, now, reached, reached)
+}
+
+// replaceLeadersOf is [ReplaceLeaders] that prefers successors which have responded just now.
+func replaceLeadersOf(s *fsm.State, k *fsm.Keyspace, now time.Time, reached, responds func(node string) bool) (changes []fsm.ReplicaChange) {
 	leads := map[uint64]int{}
 	rows := s.ReplicasOf(k.Name)
 	for _, row := range rows {
@@ -325,7 +330,8 @@ func ReplaceLeaders(s *fsm.State, k *fsm.Keyspace, now time.Time, reached func(n
 		n, has := s.Nodes.Get(st.Node)
 		lives[st.Number] = has && n.State != fsm.NodeStateDown && reached(st.Node)
 		if has {
-			_, faulty[st.Number] = n.ReplicaObstacle(k)
+			_, hasObstacle := n.ReplicaObstacle(k)
+			faulty[st.Number] = hasObstacle || !responds(st.Node)
 		}
 	}
 	better := func(a, b uint64) bool { // a faulty store still leads if no other can

@@ -175,7 +175,16 @@ func (s *Store) Serves(ctx context.Context, node string) bool {
 	return serving(ctx, s.cfg.Cluster, node)
 }
 
-func serving(ctx context.Context, c Cluster, node string) bool {
+// Probe is [Store.Serves] that also reports whether the store has responded that it is closed.
+func (s *Store) Probe(ctx context.Context, node string) (serves, isClosed bool) {
+	err := probe(ctx, s.cfg.Cluster, node)
+	refusal, isRefusal := errors.AsType[*fsm.Error](err)
+	return err == nil, isRefusal && refusal.Message == closedMessage
+}
+
+func serving(ctx context.Context, c Cluster, node string) bool { return probe(ctx, c, node) == nil }
+
+func probe(ctx context.Context, c Cluster, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
@@ -184,7 +193,7 @@ func serving(ctx context.Context, c Cluster, node string) bool {
 		index = binary.AppendUvarint(nil, st.Index())
 	}
 	_, err := c.CallData(ctx, node, callServes, index)
-	return err == nil
+	return err
 }
 
 // CaughtUp reports whether this process has had all shards again that the node should have. Until then the next node must not be
@@ -236,8 +245,10 @@ func (s *Store) HandOver(ctx context.Context) {
 	}
 }
 
+const closedMessage = "the store is still opening"
+
 func errClosed() error {
-	return fsm.Errorf(fsm.Unavailable, "", "", "the store is still opening").WithHint("try again in a moment")
+	return fsm.Errorf(fsm.Unavailable, "", "", closedMessage).WithHint("try again in a moment")
 }
 
 // Run keeps the store open until ctx ends. When the disk fails, the store takes no part until it was
