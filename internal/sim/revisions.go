@@ -3,21 +3,21 @@ package sim
 import "fmt"
 
 // wrongRevisions checks that a value of a key always has the same revision, and that a later value has a higher one.
-// It returns the first violation for each key.
+// It returns the first violation of each check for each key.
 func wrongRevisions(ops []*op) (bad []string) {
 	byKey := map[string][]*op{}
-	isReported := map[string]bool{}
+	isReported := map[[2]string]bool{}
 
 	for _, o := range ops {
-		if o.revision == 0 || isReported[o.key] {
+		if o.revision == 0 {
 			continue
 		}
 
 		for _, earlier := range byKey[o.key] {
-			if check := compareRevisions(earlier, o); check != "" {
+			check := compareRevisions(earlier, o)
+			if check != "" && !isReported[[2]string{o.key, check}] {
 				bad = append(bad, fmt.Sprintf("%s: %d in %s, then %d in %s", check, earlier.revision, earlier, o.revision, o))
-				isReported[o.key] = true
-				break
+				isReported[[2]string{o.key, check}] = true
 			}
 		}
 		byKey[o.key] = append(byKey[o.key], o)
