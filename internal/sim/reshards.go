@@ -324,7 +324,8 @@ func (r *reshardRun) awaitCleanUp(ctx context.Context) error {
 	say := func(format string, args ...any) { why = append(why, fmt.Sprintf(format, args...)) }
 	for pause(ctx, convergeEvery) == nil {
 		why = nil
-		if _, s := agreedState(r.w.allMachines(), say); len(why) == 0 {
+		_, s := agreedState(r.w.allMachines(), say)
+		if len(why) == 0 {
 			r.w.notConvergedShards(s, say)
 			r.w.findLeftovers(s, say)
 		}
