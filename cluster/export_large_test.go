@@ -100,7 +100,6 @@ func (n crowdNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (c *Crowd) Answers(name string) bool { return c.peers.Answers(name) }
 func (c *Crowd) Forget(name string)       { c.peers.dir.forget(name) }
-func (c *Crowd) DropLast()                { c.all = c.all[:len(c.all)-1] }
 func (c *Crowd) Rejoins() int             { return len(c.gossip.missing()) }
 func (c *Crowd) PrepareFailover()         { c.peers.wg.Go(func() { c.stream.prepareFailover(c.peers.ctx) }) }
 func (c *Crowd) MarkAlive(name string)    { c.peers.dir.mark(name, 1, StatusAlive) }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -16,6 +17,7 @@ import (
 type Pacer struct {
 	raftView
 	pacer   *pacer
+	mu      sync.Mutex
 	all     servers
 	newest  atomic.Uint64
 	entries async.Signal
@@ -40,7 +42,18 @@ func NewPacer(ctx context.Context, nodes int, s *fsm.State) *Pacer {
 	return p
 }
 
-func (p *Pacer) servers() servers { return p.all }
+func (p *Pacer) servers() servers {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.all
+}
+
+// DropLast removes the last node from the configuration.
+func (p *Pacer) DropLast() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.all = p.all[:len(p.all)-1]
+}
 
 // Append says that the log has grown to an index.
 func (p *Pacer) Append(index uint64) {
