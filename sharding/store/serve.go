@@ -274,6 +274,7 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 		if have >= need && stuck == "" && !held {
 			return true, nil
 		}
+		number := s.number
 		s.mu.Unlock()
 
 		if waiting.IsZero() {
@@ -281,10 +282,10 @@ func (e *engine) lockForWrite(ctx context.Context, s *shard) (leads bool, err er
 		}
 		switch {
 		case have < need && time.Since(waiting) > joinsWithin:
-			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", s.number, have, need).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d has too few in-sync replicas: %d, and a write needs %d", number, have, need).
 				WithHint("see `paceline keyspace status`; writes resume when enough replicas are in sync")
 		case stuck != "":
-			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d is waiting for its replica on %s", s.number, stuck).
+			return false, fsm.Errorf(fsm.Unavailable, "", "", "shard %d is waiting for its replica on %s", number, stuck).
 				WithHint("see `paceline keyspace status`; another node can replace one that is down")
 		case !async.Sleep(ctx, heldPause):
 			return false, nil
