@@ -56,7 +56,7 @@ type peers struct {
 func newPeers(p *process, r raftView, identity *peer.Identity) *peers {
 	return &peers{process: p, raft: r, port: peer.New(peer.Config{
 		Name: p.cfg.Name, Members: addressBook{p.dir, r}, Network: p.cfg.Network, Identity: identity, Silence: p.cfg.Timing.PeerTimeout, Logger: p.log,
-		IsMinor: func(node string) bool { return r.servers().isPaced(node) },
+		Minors: peer.MinorsFunc(func(node string) bool { return r.servers().isPaced(node) }),
 	})}
 }
 

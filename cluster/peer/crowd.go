@@ -12,9 +12,20 @@ import (
 //	handshakes for calls to a minor node ──► take turns, a few at a time
 //	a stream to or from a minor node     ──► may be silent for longer before it is replaced
 //
-// See [Config.IsMinor].
+// [Minors] says which nodes those are.
 
-func (p *Port) isMinor(node string) bool { return p.cfg.IsMinor != nil && p.cfg.IsMinor(node) }
+// Minors knows the nodes that are one of many, and on which no quorum depends.
+type Minors interface {
+	IsMinor(node string) bool
+}
+
+// MinorsFunc is a function as [Minors].
+type MinorsFunc func(node string) bool
+
+// IsMinor implements [Minors].
+func (f MinorsFunc) IsMinor(node string) bool { return f(node) }
+
+func (p *Port) isMinor(node string) bool { return p.cfg.Minors != nil && p.cfg.Minors.IsMinor(node) }
 
 // silence returns how long a stream of calls to a node may be without a reply.
 func (p *Port) silence(node string) time.Duration {

@@ -34,7 +34,7 @@ func TestHandshakesWithMinorNodesTakeTurns(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			members := &book{name: "a", addrs: map[string]string{"b": "b", "c": "c", "d": "d", "e": "e", "f": "f"}}
 			network := frozenNodes{begun: make(chan time.Time, len(members.addrs))}
-			a := peer.New(peer.Config{Name: "a", Members: members, Network: network, IsMinor: func(string) bool { return areMinor }})
+			a := peer.New(peer.Config{Name: "a", Members: members, Network: network, Minors: peer.MinorsFunc(func(string) bool { return areMinor })})
 			defer a.Close()
 
 			begin := time.Now()
@@ -79,7 +79,7 @@ func TestStreamsOfMinorNodesMayBeSilentForLonger(t *testing.T) {
 
 			a := peer.New(peer.Config{
 				Name: "a", Members: &book{name: "a", addrs: map[string]string{"b": "pipe"}}, Network: pipeTo{port: b},
-				Silence: time.Second, IsMinor: func(node string) bool { return node == tt.minor },
+				Silence: time.Second, Minors: peer.MinorsFunc(func(node string) bool { return node == tt.minor }),
 			})
 			defer a.Close()
 

@@ -130,9 +130,9 @@ type Config struct {
 	// Silence is how long a stream of calls may be without a reply before one
 	// that was not answered in time ends it.
 	Silence time.Duration
-	// IsMinor reports whether a node is one of many, on which no quorum depends. Nil means that none is.
-	IsMinor func(node string) bool
-	Logger  *slog.Logger
+	// Minors is nil if no node is minor.
+	Minors Minors
+	Logger *slog.Logger
 }
 
 // Port is a node's peer port: its listener, and every stream from and to
