@@ -15,16 +15,23 @@ type ReshardRequest struct {
 	// Strategy is "hash", "range" or "directory".
 	Strategy string `json:"strategy,omitempty"`
 	// Splits replace all shard boundaries of a range keyspace. An empty list leaves one shard.
-	Splits []string `json:"splits,omitzero"`
+	Splits *[]string `json:"splits,omitempty"`
 	// Numeric compares the keys of a range keyspace as integers. A keyspace cannot become numeric.
 	Numeric bool `json:"numeric,omitempty"`
 	// Directory replaces all entries of a directory keyspace.
-	Directory map[string]int `json:"directory,omitzero"`
+	Directory *map[string]int `json:"directory,omitempty"`
 }
 
 // Layout returns the layout as it was requested; see [fsm.Keyspace.CompleteLayout].
 func (r ReshardRequest) Layout() fsm.Layout {
-	return fsm.Layout{Strategy: r.Strategy, Shards: r.Shards, Splits: r.Splits, Numeric: r.Numeric, Directory: r.Directory}
+	l := fsm.Layout{Strategy: r.Strategy, Shards: r.Shards, Numeric: r.Numeric}
+	if r.Splits != nil { // pointers keep the request comparable, as it was released
+		l.Splits = *r.Splits
+	}
+	if r.Directory != nil {
+		l.Directory = *r.Directory
+	}
+	return l
 }
 
 // The methods of a [ReshardPlan].
