@@ -89,8 +89,9 @@ func (tx *Tx) editReplicas(change func(k *Keyspace, shard int, r *Replicas) bool
 
 func (tx *Tx) editReplicaRow(row *ReplicaRow, change func(n int, r *Replicas) bool) {
 	var next []Replicas
+	var r Replicas // outside the loop, because change makes it escape to the heap
 	for n := range row.Shards {
-		r := row.Shards[n]
+		r = row.Shards[n]
 		if !change(n, &r) {
 			continue
 		}
