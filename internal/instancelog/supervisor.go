@@ -109,7 +109,7 @@ func (s *Supervisor) Finish(id string) {
 
 // Run restarts the writer whenever it has died, until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
-	for ok := true; ok; ok = async.Sleep(ctx, checkEvery) {
+	for ok := true; ok; ok = async.Tick(ctx, checkEvery) {
 		s.mu.Lock()
 		s.ensureWriter()
 		s.mu.Unlock()

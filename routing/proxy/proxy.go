@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing"
 )
 
@@ -241,7 +242,7 @@ func (p *Proxy) Shutdown(ctx context.Context) error {
 // janitor closes idle connections, probes ejected and suspect instances, makes a
 // new plan when an ejection has changed, and wakes groups that requests wait for.
 func (p *Proxy) janitor() {
-	tick, ports := time.NewTicker(janitorEvery), time.NewTicker(p.timing.relisten)
+	tick, ports := time.NewTimer(async.UntilTick(janitorEvery)), time.NewTicker(p.timing.relisten)
 	defer tick.Stop()
 	defer ports.Stop()
 	for {
@@ -254,6 +255,7 @@ func (p *Proxy) janitor() {
 			p.waker.wake(s)
 		case <-tick.C:
 			p.tidy()
+			tick.Reset(async.UntilTick(janitorEvery))
 		case <-ports.C:
 			p.ports.adjust() // tries again those that are not open
 			p.ports.report()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // The log frees its oldest segment only after all live data was written again, so a log that has filled its disk
@@ -91,11 +92,9 @@ func (e *engine) watchDisk(ctx context.Context) {
 		return
 	}
 
-	tick := time.NewTicker(measureEvery)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(async.UntilTick(measureEvery)):
 		case <-e.writer.grown:
 		case <-ctx.Done():
 			return

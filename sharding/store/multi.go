@@ -227,7 +227,7 @@ func (s *Store) serveMulti(ctx context.Context, raw []byte) ([]byte, error) {
 // that should, until ctx ends.
 func (e *engine) tendMulti(ctx context.Context) {
 	ctx = fsm.WithActor(ctx, "store of "+e.node)
-	for async.Sleep(ctx, tendMultiEvery) {
+	for async.Tick(ctx, tendMultiEvery) {
 		changes := map[uint64][]fsm.ReplicaChange{}
 		e.seeing.Lock()
 		st := e.seen.Load()
