@@ -20,8 +20,27 @@ func FirstIdlePoll(count, unreported uint64) (asked []uint64) {
 	}
 	delete(reports, unreported)
 
-	for _, store := range new(polls).next(all, reports) {
+	for _, store := range new(polls).next(all, reports, 0) {
 		asked = append(asked, store.Number)
 	}
 	return asked
+}
+
+// Poller returns a function that makes one pass, given this store's bytes and those that each other store has
+// reported. It returns the numbers of the stores that are asked.
+func Poller() func(own int64, others []int64) []uint64 {
+	var p polls
+	return func(own int64, others []int64) (asked []uint64) {
+		var all []*fsm.Store
+		reports := map[uint64]peer{}
+		for n, bytes := range others {
+			all = append(all, &fsm.Store{Number: uint64(n)})
+			reports[uint64(n)] = peer{report: report{Bytes: bytes}}
+		}
+
+		for _, store := range p.next(all, reports, own) {
+			asked = append(asked, store.Number)
+		}
+		return asked
+	}
 }

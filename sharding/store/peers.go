@@ -16,8 +16,10 @@ const (
 	callUsage = "shard-usage"
 	// Peers are asked for their usage every pollEvery, and sooner while writes come, but never more often than minPollPause.
 	// While none come and nothing depends on recent reports, only idlePolls peers are asked each time, in turns.
+	// Once a whole round has shown no change, only quietPolls are.
 	pollEvery    = time.Second
 	idlePolls    = 4
+	quietPolls   = 1
 	minPollPause = 5 * time.Millisecond
 	// When a peer does not respond, others soon lead and count its shards. Its limit holds for longer: it may
 	// only have paused, and must then take all that was written.
@@ -157,8 +159,9 @@ func (m *memory) editPeers(edit func(map[uint64]peer)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	next := map[uint64]peer{}
-	maps.Copy(next, m.peers.Load().byStore)
+	last := m.peers.Load().byStore
+	next := make(map[uint64]peer, len(last))
+	maps.Copy(next, last)
 	edit(next)
 	m.peers.Store(newPeers(next))
 }
@@ -254,18 +257,34 @@ type polls struct {
 	// asking says, by store, whether a request is under way.
 	asking map[uint64]*atomic.Bool
 	turn   int
+	// total is the sum of all stores' bytes as last seen, and unchanged counts the turns since it has changed.
+	total     int64
+	unchanged int
 }
 
 // next returns the stores that have not reported yet, and those whose turn it is.
-func (p *polls) next(all []*fsm.Store, reports map[uint64]peer) (due []*fsm.Store) {
+func (p *polls) next(all []*fsm.Store, reports map[uint64]peer, ownBytes int64) (due []*fsm.Store) {
+	total := ownBytes
 	for _, store := range all {
-		if _, has := reports[store.Number]; !has {
+		last, has := reports[store.Number]
+		if !has {
 			due = append(due, store)
 		}
+		total += last.Bytes
 	}
 
-	for range min(idlePolls, len(all)) {
+	if total != p.total {
+		p.total = total
+		p.unchanged = 0
+	}
+	turns := idlePolls
+	if p.unchanged >= len(all) {
+		turns = quietPolls
+	}
+
+	for range min(turns, len(all)) {
 		p.turn = (p.turn + 1) % len(all)
+		p.unchanged++
 		due = append(due, all[p.turn])
 	}
 	return due
@@ -286,7 +305,7 @@ func (e *engine) pollPeers(ctx context.Context, st *fsm.State, polls *polls, ask
 	if asksAll || len(due) <= idlePolls {
 		e.memory.unpolled.Store(0)
 	} else {
-		due = polls.next(due, e.memory.peers.Load().byStore)
+		due = polls.next(due, e.memory.peers.Load().byStore, e.memory.bytes.Load())
 	}
 
 	asking := polls.asking

@@ -158,7 +158,7 @@ func shareOfNode(k *fsm.Keyspace, nodes int) float64 {
 }
 
 // RecentUsage returns the usage of all keyspaces that the nodes store, by name, from the reports that this store has. They
-// are about a second old. It asks nobody, and returns nil while the store is closed.
+// are about a second old, and older in a large cluster (ADR 57). It asks nobody, and returns nil while the store is closed.
 func (s *Store) RecentUsage() map[string]Usage {
 	e := s.engine.Load()
 	if e == nil {
