@@ -265,28 +265,6 @@ func (c *consensus) patience() time.Duration {
 	return c.cfg.Timing.patience(c.trans.silence.longest(time.Now()))
 }
 
-// adjustTimers keeps Raft's timers equal to this node's patience. A leader uses
-// the shortest timer, because its heartbeat interval depends on it, and a node whose heartbeats are paced the longest.
-func (c *consensus) adjustTimers(ctx context.Context) {
-	for r := c.raft.Load(); ctx.Err() == nil; {
-		changed, wait := c.moved.Wait(), c.patience()
-		again := c.cfg.Timing.Heartbeat
-		switch {
-		case r.State() == raft.Leader:
-			wait = c.cfg.Timing.Heartbeat
-		case c.servers().isPaced(c.cfg.Name):
-			wait, again = max(wait, c.cfg.Timing.Patience), c.cfg.Timing.Patience
-		}
-		if conf := r.ReloadableConfig(); conf.HeartbeatTimeout != wait {
-			conf.HeartbeatTimeout, conf.ElectionTimeout = wait, max(wait, c.cfg.Timing.Election)
-			if err := r.ReloadConfig(conf); err != nil {
-				c.log.Warn("cannot change the election timeout", "to", wait, "error", err)
-			}
-		}
-		waitChange(ctx, changed, again)
-	}
-}
-
 // watchLostVote makes this node a candidate when only it has the entry that takes its vote
 // away. The others still need that vote, and their logs are too short to get it. Raft's rules
 // have such a node campaign without counting itself, commit the entry, and step down (Ongaro's

@@ -18,13 +18,12 @@ import (
 //
 //	an empty append that repeats the last one ──► waits for one pace, or is dropped when an entry comes
 //	a heartbeat to a non-voter                ──► waits for four paces, or until a node is to be promoted
-//	a heartbeat to a voter, if no entries come ─► waits for an eighth of the lease, or until an entry comes
 //
 // Each append with entries costs its receiver an fsync, so a non-voter gets them in batches:
 //
 //	what follows entries to a non-voter       ──► waits for half a pace, or until that node waits for an entry
 //
-// The entries and commit indexes of voters never wait. See ADR 57.
+// The heartbeats, entries and commit indexes of voters never wait. See ADR 57.
 
 // isLarge reports whether a cluster has so many nodes that its leader paces idle messages.
 func (s servers) isLarge() bool { return len(s) > maxSmallCluster }
@@ -47,19 +46,16 @@ type pacer struct {
 	suspended   async.Signal
 	// hurries has, by node, a channel with a token if that node waits for an entry.
 	hurries sync.Map
-	logEnd  atomic.Pointer[logEnd]
 }
 
-// logEnd is the newest entry, and when the pacer first saw it.
-type logEnd struct {
-	index uint64
-	since time.Time
+// isNeeded reports whether the cluster is large, and all its nodes know what follows from that. Nodes of earlier
+// releases would take a leader that sends less for lost.
+func (p *pacer) isNeeded() bool {
+	return p.raft.servers().isLarge() && p.node.replica.State().Level() >= fsm.LevelOperations
 }
 
-// isOn reports whether messages are paced. Non-voters of earlier releases would take a paced leader for lost.
-func (p *pacer) isOn() bool {
-	return p.suspensions.Load() == 0 && p.raft.servers().isLarge() && p.node.replica.State().Level() >= fsm.LevelOperations
-}
+// isOn reports whether messages are paced.
+func (p *pacer) isOn() bool { return p.suspensions.Load() == 0 && p.isNeeded() }
 
 // suspend lets all messages pass until done is called. The leader's lease may depend on a node from the moment
 // that its promotion is appended, and a transfer of leadership waits for empty appends.
@@ -72,24 +68,9 @@ func (p *pacer) suspend() (done func()) {
 // holdHeartbeat returns when a heartbeat may be sent to a node.
 func (p *pacer) holdHeartbeat(name string) {
 	suspended := p.suspended.Wait()
-	newest, coming := p.arrived()
-	switch {
-	case !p.isOn():
-	case p.raft.servers().isPaced(name):
+	if p.isOn() && p.raft.servers().isPaced(name) {
 		p.hold(4*p.node.cfg.Timing.pace(), suspended, nil)
-	case p.isIdleAt(newest): // under load, the lease needs all its margin
-		p.hold(p.node.cfg.Timing.Lease/8, suspended, coming)
 	}
-}
-
-// isIdleAt reports whether the log has ended at an index for a while.
-func (p *pacer) isIdleAt(newest uint64) bool {
-	seen := p.logEnd.Load()
-	if seen == nil || seen.index != newest {
-		p.logEnd.Store(&logEnd{newest, time.Now()})
-		return false
-	}
-	return time.Since(seen.since) >= p.node.cfg.Timing.Patience
 }
 
 // holdAppend returns when an append may follow the last one, and false if it is not needed any more.

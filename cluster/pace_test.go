@@ -78,12 +78,6 @@ func TestHeartbeatsWait(t *testing.T) {
 		expect(p, "n3", 0)
 		expect(p, "n4", 800*time.Millisecond)
 
-		<-time.After(time.Second)
-		expect(p, "n3", 25*time.Millisecond)
-		time.AfterFunc(time.Millisecond, func() { p.Append(10) })
-		expect(p, "n3", time.Millisecond)
-		expect(p, "n3", 0)
-
 		time.AfterFunc(time.Millisecond, p.Suspend)
 		expect(p, "n4", time.Millisecond)
 		expect(p, "n4", 0)

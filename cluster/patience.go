@@ -12,7 +12,7 @@ import (
 //	late heartbeat of a leader that continues ──► followers wait three times as long, at most Patience
 //	one or two minutes without one            ──► they wait as long as before
 //
-// The leader's lease cannot change while Raft runs. A leader that gives up
+// The leader's lease depends only on the cluster's size (timers.go). A leader that gives up
 // because its followers answered late campaigns again once they answer, without
 // waiting for the longer timers (see standAgain). The death of a process is
 // detected by its streams, without any timer (see watchLeader).
