@@ -39,6 +39,9 @@ type ApplyRequest struct {
 	Plan string `json:"plan,omitempty"`
 	// ChangeVolumes allows groups a version that drops or remounts a volume. No data is deleted.
 	ChangeVolumes bool `json:"changeVolumes,omitempty"`
+	// Reshard allows keyspaces another layout, and starts their reshards. Without it, a plan shows such a change, and an
+	// apply rejects it.
+	Reshard bool `json:"reshard,omitempty"`
 }
 
 // Plan returns what [Client.Apply] would do.

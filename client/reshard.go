@@ -14,7 +14,7 @@ type ReshardRequest struct {
 	Shards int `json:"shards,omitempty"`
 	// Strategy is "hash", "range" or "directory".
 	Strategy string `json:"strategy,omitempty"`
-	// Splits replace all shard boundaries of a range keyspace. An empty list leaves one shard.
+	// Splits replace all shard boundaries of a range keyspace. To remove all, set Shards to 1.
 	Splits *[]string `json:"splits,omitempty"`
 	// Numeric compares the keys of a range keyspace as integers. A keyspace cannot become numeric.
 	Numeric bool `json:"numeric,omitempty"`

@@ -31,6 +31,19 @@ func (k *Keyspace) Layout() Layout {
 	return Layout{Strategy: k.Strategy, Shards: k.Shards, Splits: k.Splits, Numeric: k.Numeric, Directory: k.Directory}
 }
 
+// DescribedLayout returns the layout that a description of the keyspace requests. Empty splits and an empty directory
+// count as omitted, as they do for [PutKeyspace].
+func (k *Keyspace) DescribedLayout() Layout {
+	l := k.Layout()
+	if len(l.Splits) == 0 {
+		l.Splits = nil
+	}
+	if len(l.Directory) == 0 {
+		l.Directory = nil
+	}
+	return l
+}
+
 // WithLayout returns a copy of the keyspace that is divided in another way.
 func (k *Keyspace) WithLayout(l Layout) *Keyspace {
 	next := *k
@@ -50,12 +63,13 @@ func (k *Keyspace) IsLaterLayoutOf(earlier *Keyspace) bool {
 }
 
 // CompleteLayout fills in what a requested layout leaves out. The strategy stays, and so do its splits, or its
-// directory and the number of shards. A list or map that is empty, but present, replaces the old one.
+// directory and the number of shards. A list or map that is empty, but present, replaces the old one. A single
+// shard has no splits.
 func (k *Keyspace) CompleteLayout(l Layout) Layout {
 	l.Strategy = cmp.Or(l.Strategy, k.Strategy)
 	if l.Strategy == k.Strategy {
 		l.Numeric = l.Numeric || k.Numeric
-		if l.Splits == nil {
+		if l.Splits == nil && l.Shards != 1 {
 			l.Splits = k.Splits
 		}
 		if l.Directory == nil {

@@ -37,6 +37,8 @@ type PlanItem struct {
 	Retries bool `json:"retries,omitempty"`
 	// Publishes is true if the group's internal service becomes public.
 	Publishes bool `json:"publishes,omitempty"`
+	// Reshards is true if the keyspace gets another layout, which an apply must allow.
+	Reshards bool `json:"reshards,omitempty"`
 	// Image is set in the response to a plan, for a new or changed group of containers. It is not part of the hash.
 	Image *ImageReport `json:"image,omitempty"`
 

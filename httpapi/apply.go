@@ -91,6 +91,8 @@ type batch struct {
 	state   *fsm.State
 	// reshardNotes has the consequences of layouts, by keyspace.
 	reshardNotes map[string]string
+	// reshardBytes is the memory that a node needs for all reshards of the command.
+	reshardBytes int64
 }
 
 func (b *batch) read(c *call) (err error) {
@@ -138,7 +140,7 @@ func (b *batch) read(c *call) (err error) {
 	for k := range b.command.Groups {
 		b.command.Groups[k].ChangeVolumes = req.ChangeVolumes
 	}
-	return nil
+	return b.checkReshardsFit(c)
 }
 
 // add reads a description as the PUT of its resource does.

@@ -15,6 +15,7 @@ import (
 // resharder is implemented by [Keys] that can copy a keyspace into another layout.
 type resharder interface {
 	EstimateReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Layout) (store.ReshardEstimate, error)
+	CheckReshardsFit(ctx context.Context, st *fsm.State, nodeBytes int64, replicas map[string]int) error
 	ReshardProgress(ctx context.Context, st *fsm.State, k *fsm.Keyspace) (store.ReshardProgress, bool)
 }
 
@@ -39,6 +40,7 @@ func reshardRoutes() []*route {
 
 // layoutChange is a layout that a keyspace can get, and the method by which it does.
 type layoutChange struct {
+	state    *fsm.State
 	keyspace *fsm.Keyspace
 	to       fsm.Layout
 	method   string
@@ -49,14 +51,15 @@ func chooseReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutC
 	to := k.CompleteLayout(requested)
 	isMoreHashShards := to.Shards > k.Shards && to.Equal(fsm.Layout{Strategy: fsm.ByHash, Shards: to.Shards})
 	if isMoreHashShards && k.Staged == nil && k.CheckSplit(to.Shards) == nil {
-		return layoutChange{keyspace: k, to: to, method: client.ReshardBySplit}, nil
+		return layoutChange{state: s, keyspace: k, to: to, method: client.ReshardBySplit}, nil
 	}
-	return checkReshard(s, k, to)
+	return checkReshard(s, k, requested)
 }
 
 // checkReshard returns the change that [fsm.BeginReshard] would make.
-func checkReshard(s *fsm.State, k *fsm.Keyspace, to fsm.Layout) (layoutChange, error) {
-	change := layoutChange{keyspace: k, to: to, method: client.ReshardByCopy}
+func checkReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutChange, error) {
+	to := k.CompleteLayout(requested)
+	change := layoutChange{state: s, keyspace: k, to: to, method: client.ReshardByCopy}
 	if err := k.CheckReshard(to); err != nil {
 		return change, err
 	}
@@ -67,6 +70,9 @@ func checkReshard(s *fsm.State, k *fsm.Keyspace, to fsm.Layout) (layoutChange, e
 	case s.Level() < fsm.LevelOperations:
 		return change, fsm.Errorf(fsm.Conflict, "keyspace", k.Name, "cannot get this layout while a node runs an older version, which can only add shards to a hash keyspace").
 			WithHint("upgrade every node first; `paceline node list -o wide` shows their versions")
+	case to.Strategy == fsm.ByRange && to.Shards == 1 && requested.Shards != 1:
+		return change, invalidField("keyspace", k.Name, "splits", "must have at least one key for the strategy range").
+			WithHint("list the boundaries; to put all keys into a single shard, set shards to 1")
 	case k.Owners != "":
 		change.method = client.ReshardByOwners
 	}
@@ -75,11 +81,17 @@ func checkReshard(s *fsm.State, k *fsm.Keyspace, to fsm.Layout) (layoutChange, e
 
 func (c *call) requestedLayout() (fsm.Layout, error) {
 	var req client.ReshardRequest
-	if err := c.body(&req, nil); err != nil {
+	name := c.param("keyspace")
+	err := c.body(&req, nil)
+	if e, is := errors.AsType[*fsm.Error](err); is && len(e.Fields) > 0 { // they may come from a file, which has no "body"
+		e.Noun, e.Key = "keyspace", name
+	}
+	if err != nil {
 		return fsm.Layout{}, err
 	}
+
 	if req.Shards == 0 && req.Strategy == "" && req.Splits == nil && req.Directory == nil {
-		return fsm.Layout{}, invalidField("body", "", "shards", "is required without strategy, splits or directory")
+		return fsm.Layout{}, invalidField("keyspace", name, "shards", "is required without strategy, splits or directory")
 	}
 	return req.Layout(), nil
 }
@@ -140,7 +152,7 @@ func (c *call) beginReshard(ctx context.Context, keys Keys, requested fsm.Layout
 		return keys.Split(ctx, k.Name, change.to.Shards)
 	}
 
-	estimate, err := c.estimateReshard(ctx, change)
+	estimate, err := c.estimateBesideOthers(ctx, change)
 	if err != nil {
 		return nil, err
 	}
@@ -184,6 +196,29 @@ func (c *call) estimateReshard(ctx context.Context, change layoutChange) (store.
 	return stores.EstimateReshard(ctx, k, change.to)
 }
 
+// estimateBesideOthers also counts the memory that the reshards of other keyspaces still need.
+func (c *call) estimateBesideOthers(ctx context.Context, change layoutChange) (store.ReshardEstimate, error) {
+	estimate, err := c.estimateReshard(ctx, change)
+	if err == nil && estimate.Refusal == nil {
+		estimate.Refusal = c.checkReshardsFit(ctx, change.state, estimate.NodeBytes, nil)
+	}
+	return estimate, err
+}
+
+// checkReshardsFit is [store.Store.CheckReshardsFit] for reshards that each fit alone.
+func (c *call) checkReshardsFit(ctx context.Context, s *fsm.State, nodeBytes int64, replicas map[string]int) error {
+	stores, ok := c.s.cfg.Keys.(resharder)
+	if !ok || nodeBytes == 0 {
+		return nil
+	}
+
+	err := stores.CheckReshardsFit(ctx, s, nodeBytes, replicas)
+	if e, is := errors.AsType[*fsm.Error](err); is {
+		return e.WithHint("that includes other reshards and new replicas; make one change at a time, or %s", e.Hint)
+	}
+	return err
+}
+
 func dryRunReshard(ctx context.Context, c *call, _ Keys) error {
 	requested, err := c.requestedLayout()
 	if err != nil {
@@ -193,7 +228,7 @@ func dryRunReshard(ctx context.Context, c *call, _ Keys) error {
 	if err != nil {
 		return err
 	}
-	estimate, err := c.estimateReshard(ctx, change)
+	estimate, err := c.estimateBesideOthers(ctx, change)
 	if err != nil {
 		return err
 	}

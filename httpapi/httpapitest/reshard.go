@@ -27,6 +27,9 @@ func (Keys) EstimateReshard(_ context.Context, k *fsm.Keyspace, to fsm.Layout) (
 	return e, nil
 }
 
+// CheckReshardsFit accepts everything.
+func (Keys) CheckReshardsFit(context.Context, *fsm.State, int64, map[string]int) error { return nil }
+
 // ReshardProgress never gets any further. A node of the keyspace "stuck" does not respond.
 func (Keys) ReshardProgress(_ context.Context, st *fsm.State, k *fsm.Keyspace) (store.ReshardProgress, bool) {
 	if _, copies := st.ReshardTarget(k); !copies {

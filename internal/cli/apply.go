@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -75,6 +76,8 @@ name, or if the files define at least one of their kind. For example:
 A template with "extends: NAME" inherits the fields of another template in the files; null removes
 one. Its artifact may be a path inside the file's directory, such as ./app, which is uploaded.
 
+A keyspace with another layout than in the cluster is rejected without --reshard.
+
 Keys that begin with x- are ignored, so they can hold anchors for the rest of their file. In a
 directory, hidden files and those not named .yaml, .yml or .json are skipped.`
 	f.add(cmd)
@@ -100,6 +103,9 @@ func (a *app) apply(ctx context.Context, c *client.Client, req client.ApplyReque
 			return err
 		}
 		return &usageError{text: "nothing was changed: " + why, hint: "to apply this plan, add --plan " + plan.Hash}
+	}
+	if !req.Reshard && slices.ContainsFunc(plan.Items, func(i fsm.PlanItem) bool { return i.Reshards }) {
+		programs = nil // the node is going to reject the request
 	}
 	if err := a.uploadPrograms(ctx, c, programs); err != nil {
 		return err

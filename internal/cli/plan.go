@@ -24,6 +24,7 @@ const pruneAll = "all"
 type fileFlags struct {
 	files, prune  []string
 	changeVolumes bool
+	reshard       bool
 	// programs are those that the files name by path; request finds them.
 	programs []localProgram
 	fleet    *fleet
@@ -35,6 +36,8 @@ func (f *fileFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.prune, "prune", nil, "delete all resources that the files do not define, or only those in a `list`: --prune=group/old,policy/web/night")
 	cmd.Flags().Lookup("prune").NoOptDefVal = pruneAll
 	cmd.Flags().BoolVar(&f.changeVolumes, "change-volumes", false, changeVolumesHelp)
+	cmd.Flags().BoolVar(&f.reshard, "reshard", false, "allow keyspaces to get other shards, splits or directory entries, which moves their keys")
+	_ = cmd.Flags().SetAnnotation("reshard", pathOfFlag, []string{"reshard"})
 }
 
 // noArgs refuses an argument, and names the flag that it was probably meant for.
@@ -64,6 +67,7 @@ func (f *fileFlags) request(ctx context.Context, a *app) (req client.ApplyReques
 		}
 	}
 	req.ChangeVolumes = f.changeVolumes
+	req.Reshard = f.reshard
 
 	f.fleet, err = a.readFleet(f.files)
 	if err == nil && req.Prune {

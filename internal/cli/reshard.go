@@ -18,14 +18,15 @@ and switch to the new layout; writes pause only for the switch. The command foll
 interrupted, the reshard continues; repeat the command to follow it again.
 
 The file has any of the fields strategy, shards, splits and directory, or is a whole keyspace document, of which only
-these are used. What is omitted stays as it is; splits and directory replace all present ones.
+these are used. What is omitted stays as it is; splits and directory replace all present ones. In a whole document,
+empty ones count as omitted, as they do for apply.
 
 Exit codes: 1 if the reshard was aborted or does not fit in memory, 3 if --wait is over first, 5 if another one is under way.`
 
 const reshardExamples = `paceline keyspace reshard orders --shards 64 --dry-run
 paceline keyspace reshard orders --shards 4096
 paceline keyspace reshard events --split 2027-01
-paceline keyspace reshard tenants --entry acme=3
+paceline keyspace reshard tenants --entry 'acme:*=3'
 paceline keyspace reshard events -f ranges.yaml --no-wait
 paceline keyspace reshard events --abort`
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +33,7 @@ func (l *layoutFlags) add(cmd *cobra.Command) {
 	l.fields.tie(cmd, "splits", "splits", func(c *cobra.Command) (any, error) { return c.Flags().GetStringSlice("splits") })
 
 	cmd.Flags().StringArrayVar(&l.addedSplits, "split", nil, "split a range at this `key`, and keep the other boundaries (repeatable)")
-	cmd.Flags().StringArrayVar(&l.addedEntries, "entry", nil, "set a directory entry, and keep the others (`key=shard`, repeatable)")
+	cmd.Flags().StringArrayVar(&l.addedEntries, "entry", nil, "assign a key, or all keys with a prefix*, to a shard, and keep the other entries (`key=shard`, repeatable)")
 	cmd.Flags().StringVarP(&l.file, "file", "f", "", "YAML or JSON file with the new layout; - for standard input")
 
 	strategies := []string{fsm.ByHash, fsm.ByRange, fsm.ByDirectory}
@@ -70,11 +71,18 @@ func (l *layoutFlags) request(ctx context.Context, a *app, c *client.Client, cmd
 		}
 	}
 
-	impliedRange(d)
-	if d["directory"] != nil && d["strategy"] == nil {
+	if d["splits"] != nil && !isEmptyCollection(d["splits"]) {
+		impliedRange(d)
+	}
+	if d["directory"] != nil && !isEmptyCollection(d["directory"]) && d["strategy"] == nil {
 		d["strategy"] = fsm.ByDirectory
 	}
 	return req, nil
+}
+
+func isEmptyCollection(value any) bool {
+	v := reflect.ValueOf(value)
+	return (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
 }
 
 // readLayout reads the layout of a keyspace document. Unknown fields stay, for the node to report.
@@ -90,6 +98,12 @@ func (a *app) readLayout(path, keyspace string) (document, *origin, error) {
 		return nil, nil, usagef("%s: the document describes keyspace %v, not %s", from.placeOf("name"), name, keyspace)
 	}
 
+	if from != nil && (from.value.Get("kind") != nil || d["name"] != nil) { // a whole document means what it does for apply
+		maps.DeleteFunc(d, func(field string, value any) bool {
+			return isFieldOfKind(fsm.KindKeyspace, field) && (value == nil || isEmptyCollection(value))
+		})
+	}
+
 	layoutFields := []string{"strategy", "shards", "splits", "numeric", "directory"}
 	maps.DeleteFunc(d, func(field string, _ any) bool {
 		return isFieldOfKind(fsm.KindKeyspace, field) && !slices.Contains(layoutFields, field)
@@ -100,7 +114,7 @@ func (a *app) readLayout(path, keyspace string) (document, *origin, error) {
 
 	for _, field := range layoutFields {
 		if value, has := d[field]; has && value == nil { // it could mean "none" as well as "unchanged"
-			return nil, nil, &usageError{text: from.placeOf(field) + ": " + field + " has no value", hint: "remove the line to keep what there is; `splits: []` or `directory: {}` removes all"}
+			return nil, nil, &usageError{text: from.placeOf(field) + ": " + field + " has no value", hint: "remove the line to keep what there is; `shards: 1` removes all splits, and `directory: {}` all entries"}
 		}
 	}
 	return d, from, nil
@@ -112,12 +126,24 @@ func (l *layoutFlags) extend(ctx context.Context, c *client.Client, req *layoutR
 		return usagef("--split and --entry add to the present layout, so they cannot be used together, or with a list of splits or entries")
 	}
 
+	flag, strategy := "--split", fsm.ByRange
+	if len(l.addedEntries) > 0 {
+		flag, strategy = "--entry", fsm.ByDirectory
+	}
+	requested, hasStrategy := req.layout["strategy"]
+	if hasStrategy && requested != strategy {
+		return usagef("%s is for the strategy %s, not %v", flag, strategy, requested)
+	}
+
 	k, err := c.GetKeyspace(ctx, req.keyspace, strong)
 	if err != nil {
 		return err
 	}
 	req.options = []client.Option{client.IfRevision(k.Revision)}
 
+	if hasStrategy && k.Strategy != strategy { // a new strategy begins without splits or entries
+		k = k.WithLayout(fsm.Layout{Strategy: strategy})
+	}
 	if len(l.addedSplits) > 0 {
 		req.layout["splits"], err = withSplits(k, l.addedSplits)
 	} else {
@@ -128,7 +154,7 @@ func (l *layoutFlags) extend(ctx context.Context, c *client.Client, req *layoutR
 
 func withSplits(k *fsm.Keyspace, added []string) ([]string, error) {
 	if k.Strategy != fsm.ByRange {
-		return nil, &usageError{text: "keyspace " + k.Name + " is divided by " + k.Strategy + ", so it has no range to split", hint: "use --shards, or --splits to divide it by range"}
+		return nil, &usageError{text: "keyspace " + k.Name + " is divided by " + k.Strategy + ", so it has no range to split", hint: "use --shards, or add --strategy range"}
 	}
 	for _, key := range added {
 		if err := k.CheckKey(key); err != nil {
@@ -143,7 +169,7 @@ func withSplits(k *fsm.Keyspace, added []string) ([]string, error) {
 
 func withEntries(k *fsm.Keyspace, added []string) (map[string]int, error) {
 	if k.Strategy == fsm.ByRange {
-		return nil, &usageError{text: "keyspace " + k.Name + " is divided by range, so it has no directory", hint: "use --split, or -f with a whole directory"}
+		return nil, &usageError{text: "keyspace " + k.Name + " is divided by range, so it has no directory", hint: "use --split, or add --strategy directory"}
 	}
 
 	directory := map[string]int{}
@@ -152,7 +178,7 @@ func withEntries(k *fsm.Keyspace, added []string) (map[string]int, error) {
 		at := strings.LastIndexByte(entry, '=') // a key may have one too
 		shard, err := strconv.Atoi(entry[at+1:])
 		if at < 1 || err != nil {
-			return nil, usagef("--entry must be key=shard, such as acme=3, not %q", entry)
+			return nil, usagef("--entry must be key=shard, such as 'acme:*=3', not %q", entry)
 		}
 		directory[entry[:at]] = shard
 	}
