@@ -41,7 +41,8 @@ export function poolSection() {
   return h('section', { key: 'pools' }, h('h2', null, 'Node pools'),
     findingList(findingsAbout(state, ['pool'])),
     table('Node pools', ['Pool', 'Size', 'Limits', 'Last change', 'Waiting for'], pools.map(poolRow)),
-    moving.length > 0 && table('Machines that come and go', ['Machine', 'Pool', 'State', 'Reason'], moving.map(machineRow)))
+    moving.length > 0 && h('section', null, h('h2', null, 'Machines joining or leaving'),
+      table('Machines joining or leaving', ['Machine', 'Pool', 'State', 'Reason'], moving.map(machineRow))))
 }
 
 /** @param {Pool} p */

@@ -48,7 +48,7 @@ export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', 
     h('tr', { key: m.shard }, h('th', { scope: 'row' }, m.shard), journey(k, m).map(cell => h('td', null, cell))))))
 
 /** The reshard that is under way, or else the last one. */
-export const reshard = r => r && h('section', { key: 'reshard' }, h('h2', null, r.endedAt ? 'Last reshard' : `Resharding to ${count(r.shards, 'shard')}`),
+export const reshard = r => r && h('section', { key: 'reshard', id: 'reshard' }, h('h2', null, r.endedAt ? 'Last reshard' : `Resharding to ${count(r.shards, 'shard')}`),
   h('p', null, r.state === 'copying' && [h('progress', { max: r.keys || 1, value: String(r.copied), 'aria-label': 'Keys copied' }), ' '], sentence(r.explanation)))
 
 /** What the keys of all keyspaces take on a node, and its limit. */

@@ -29,8 +29,8 @@ function one(name, draw) {
     return [
       verdict(judge(k, map, status.value), !k.owners && facts(k, map)),
       findingList(findingsAbout(state, ['keyspace'], name).slice(1)),
-      reshard(status.value?.reshard),
       strip(k, map, partOf(shard)),
+      reshard(status.value?.reshard),
       shards(k, map.shards, partOf(reading.shard)),
       h('div', { key: 'halves', class: 'halves' }, lookup(k, draw), h('section', null, h('h2', null, 'Shard placement'), known(status, s => holders(k, s)))),
       moves(k, map),
