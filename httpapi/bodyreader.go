@@ -199,11 +199,17 @@ func (r *bodyReader) entries(v reflect.Value) {
 			v.SetMapIndex(reflect.ValueOf(name).Convert(v.Type().Key()), elem)
 		}
 	}
-	if len(null) > 0 {
-		r.masked = true
-		r.add(r.path(), "has null for %s, which marks values hidden from the token that read them; provide the values or omit the names",
-			strings.Join(null, ", "))
+	if len(null) == 0 {
+		return
 	}
+
+	r.masked = true
+	names := strings.Join(null, ", ")
+	if v.Type().Elem().Kind() != reflect.String { // only strings are ever hidden
+		r.add(r.path(), "has no value for %s", names)
+		return
+	}
+	r.add(r.path(), "has null for %s, which marks values hidden from the token that read them; provide the values or omit the names", names)
 }
 
 func (r *bodyReader) items(v reflect.Value) {

@@ -215,6 +215,10 @@ func (o *origin) locate(cmd *cobra.Command, err error) error {
 		return err
 	}
 
+	if rest, isOfBody := strings.CutPrefix(problem.Detail, "body: "); isOfBody { // a file has none
+		problem.Detail = o.file + ": " + rest
+	}
+
 	flags := flagsOf(cmd)
 	for k, x := range problem.Errors {
 		if flags.name(x.Field) == x.Field {

@@ -91,11 +91,11 @@ func (a *app) readLayout(path, keyspace string) (document, *origin, error) {
 	if err != nil || path == "" {
 		return d, from, err
 	}
-	if kind, has := d["kind"]; has {
-		return nil, nil, usagef("%s: the document is of kind %v, not keyspace", from.placeOf("kind"), kind)
+	if _, has := d["kind"]; has {
+		return nil, nil, usagef("%s: kind is %s; expected keyspace", from.placeOf("kind"), from.value.Get("kind").Describe())
 	}
 	if name, has := d["name"]; has && name != keyspace {
-		return nil, nil, usagef("%s: the document describes keyspace %v, not %s", from.placeOf("name"), name, keyspace)
+		return nil, nil, usagef("%s: name is %s, but the command is for keyspace %s", from.placeOf("name"), from.value.Get("name").Describe(), keyspace)
 	}
 
 	if from != nil && (from.value.Get("kind") != nil || d["name"] != nil) { // a whole document means what it does for apply
