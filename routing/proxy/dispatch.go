@@ -26,13 +26,12 @@ func (p *Proxy) dispatch(from *party, to downstream, w *work, quota *connQuota) 
 	}
 	pl := p.plans.current.Load()
 	if string(req.Path) == ReadyPath {
-		return decline(to, w, nil, p.readiness(pl, from.at.kind))
+		return decline(to, w, nil, p.readiness(p.plans.caughtUp(), from.at.kind))
 	}
 	var own problem
 	group, ok := from.route(pl, req, &own)
-	if !ok && own.status == 0 && !pl.complete && p.cfg.Cluster.Confirmed() {
-		p.plans.replanNow()
-		pl = p.plans.current.Load()
+	if !ok && own.status == 0 {
+		pl = p.plans.caughtUp()
 		group, ok = from.route(pl, req, &own)
 	}
 	if own.status != 0 {

@@ -129,6 +129,9 @@ func (p *Proxy) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 
 	host := p.plans.current.Load().routes.TLSHost([]byte(hello.ServerName))
 	if host == nil {
+		host = p.plans.caughtUp().routes.TLSHost([]byte(hello.ServerName))
+	}
+	if host == nil {
 		return p.refuse(h, failureUnknownServerName)
 	}
 	h.host = host.Name()

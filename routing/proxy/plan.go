@@ -19,7 +19,8 @@ import (
 // state. It is immutable.
 type plan struct {
 	index     uint64
-	complete  bool // a leader has confirmed the state: there are no other services
+	digest    uint64 // of the state's ServiceIndexes
+	complete  bool   // a leader has confirmed the state: there are no other services
 	routes    *routing.Routes
 	targets   map[string]*target // by group
 	nodes     map[string]nodeInfo
@@ -84,6 +85,11 @@ func (p *planner) replanSoon(s *service) {
 func (p *planner) replanNow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.replanLocked()
+}
+
+// replanLocked is replanNow with p.mu held.
+func (p *planner) replanLocked() {
 	complete := p.cfg.Cluster.Confirmed() // before the state is taken, which may get newer in between
 	s := p.cfg.Cluster.State()
 	if p.cfg.Sessions != nil {
@@ -91,6 +97,30 @@ func (p *planner) replanNow() {
 	}
 	p.replan(s, complete)
 	p.ports.adjust()
+}
+
+// caughtUp returns a plan with every service of the node's state. Plans follow the state by a moment, in which
+// the API has already acknowledged a new service; so a client is refused only by the plan that this returns.
+// Any client can cause a call, but only a change of a service causes a new plan.
+func (p *planner) caughtUp() *plan {
+	if pl := p.current.Load(); !p.isBehind(pl) {
+		return pl
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isBehind(p.current.Load()) {
+		p.replanLocked()
+	}
+	return p.current.Load()
+}
+
+// isBehind reports whether a service has changed, or a leader has confirmed the state, since a plan was made.
+func (p *planner) isBehind(pl *plan) bool {
+	if !pl.complete && p.cfg.Cluster.Confirmed() {
+		return true
+	}
+	return pl.digest != p.cfg.Cluster.State().ServiceIndexes.Digest()
 }
 
 // replanned returns a group's target by the newest state.
@@ -106,6 +136,7 @@ func (p *planner) replanned(group string) *target {
 func (p *planner) replan(s *fsm.State, complete bool) {
 	old := p.targets()
 	next := &plan{index: s.Index(), complete: complete, targets: map[string]*target{}, idle: map[int]time.Duration{}}
+	next.digest = s.ServiceIndexes.Digest()
 	next.readNodes(s, p.cfg.Zone)
 	next.routes = routing.NewRoutes(s.Groups.All())
 	for name, g := range s.Groups.All() {
