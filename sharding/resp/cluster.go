@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -61,6 +62,43 @@ func (c *client) layout(ctx context.Context, k *fsm.Keyspace) (list []*slots) {
 // hasClusterClients reports whether a keyspace is, or may have been, hashed. After a reshard to another strategy the slots only
 // spread the clients over the nodes, which forward their commands.
 func hasClusterClients(k *fsm.Keyspace) bool { return k.Strategy == fsm.ByHash || k.Generation != 0 }
+
+// countedShards returns the shards whose keys DBSIZE counts. Cluster clients add up the responses of all nodes in
+// their map, so on their port a node counts only the shards that it leads. The node of the lowest slot that clients can
+// reach also counts those whose leader they cannot reach, because it is in every map.
+func (c *client) countedShards(ctx context.Context, k *fsm.Keyspace) []int {
+	if !c.s.cfg.Redirects || !hasClusterClients(k) || c.s.cfg.Direct == nil {
+		return shardRange(0, k.Shards)
+	}
+
+	st := c.s.cfg.Cluster.State()
+	byLeader := map[string][]int{}
+	var leaders []string
+	for n := range k.Shards {
+		row, _ := st.ReplicasAt(k.Name, n)
+		node := st.NodeWith(row.Leader)
+		if byLeader[node] == nil {
+			leaders = append(leaders, node)
+		}
+		byLeader[node] = append(byLeader[node], n)
+	}
+
+	own := c.s.cfg.Node
+	first := ""
+	var forwarded []int
+	for _, node := range leaders {
+		if node == own || (node != "" && c.s.direct(ctx, st, node) != "") {
+			first = cmp.Or(first, node)
+		} else {
+			forwarded = append(forwarded, byLeader[node]...)
+		}
+	}
+
+	if first != "" && first != own {
+		return byLeader[own]
+	}
+	return append(byLeader[own], forwarded...)
+}
 
 // cluster answers clients that know Redis Cluster: they go to the node that has a key.
 func cluster(c *client, ctx context.Context, args [][]byte) {

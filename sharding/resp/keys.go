@@ -51,10 +51,18 @@ func shardFlush(x *exec) {
 	x.int(int64(len(keys)))
 }
 
-// doInShards has a command carried out in some shards.
-func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) []store.Answer {
-	var list []store.Command
+// shardRange returns the numbers of the shards from one up to, but without, another.
+func shardRange(from, to int) (shards []int) {
 	for n := from; n < to; n++ {
+		shards = append(shards, n)
+	}
+	return shards
+}
+
+// doInShards has a command carried out in some shards.
+func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, shards []int, name string, args ...[]byte) []store.Answer {
+	var list []store.Command
+	for _, n := range shards {
 		list = append(list, pinned(store.Command{Keyspace: k.ID, Shard: n, Text: encode(name, args...), Reads: commands[name].reads}, k))
 	}
 	return c.s.cfg.Store.Do(ctx, c.keyspace, list...)
@@ -64,8 +72,8 @@ func (c *client) doInShards(ctx context.Context, k *fsm.Keyspace, from, to int, 
 var errOutdated = errors.New("the keyspace was resharded")
 
 // eachShard returns the answers of some shards to a command that reads.
-func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, from, to int, name string, args ...[]byte) ([][]byte, error) {
-	answers := c.doInShards(ctx, k, from, to, name, args...)
+func (c *client) eachShard(ctx context.Context, k *fsm.Keyspace, shards []int, name string, args ...[]byte) ([][]byte, error) {
+	answers := c.doInShards(ctx, k, shards, name, args...)
 	for _, a := range answers {
 		if a.IsOutdated {
 			return nil, errOutdated
@@ -92,19 +100,14 @@ func (c *client) inOneLayout(ctx context.Context, read func(*fsm.Keyspace) error
 	}
 }
 
-// mergeShards responds with the merged answers of all shards to a command that reads.
-func (c *client) mergeShards(ctx context.Context, merge func([]byte, [][]byte) []byte, name string, args ...[]byte) {
+func (c *client) keys(ctx context.Context, args [][]byte) {
 	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
-		answers, err := c.eachShard(ctx, k, 0, k.Shards, name, args...)
+		answers, err := c.eachShard(ctx, k, shardRange(0, k.Shards), "shard.keys", args[1])
 		if err == nil {
-			c.out = merge(c.out, answers)
+			c.out = appendLists(c.out, answers)
 		}
 		return err
 	})
-}
-
-func (c *client) keys(ctx context.Context, args [][]byte) {
-	c.mergeShards(ctx, appendLists, "shard.keys", args[1])
 }
 
 // appendLists appends several lists as one.
@@ -119,7 +122,15 @@ func appendLists(b []byte, lists [][]byte) []byte {
 	return append(redcon.AppendArray(b, n), items...)
 }
 
-func (c *client) size(ctx context.Context, _ [][]byte) { c.mergeShards(ctx, sum, "shard.size") }
+func (c *client) size(ctx context.Context, _ [][]byte) {
+	c.inOneLayout(ctx, func(k *fsm.Keyspace) error {
+		answers, err := c.eachShard(ctx, k, c.countedShards(ctx, k), "shard.size")
+		if err == nil {
+			c.out = sum(c.out, answers)
+		}
+		return err
+	})
+}
 
 func (c *client) flushAll(ctx context.Context, args [][]byte) {
 	if len(args) > 2 || len(args) == 2 && !bytes.EqualFold(args[1], []byte("async")) && !bytes.EqualFold(args[1], []byte("sync")) {
@@ -133,7 +144,7 @@ func (c *client) flushAll(ctx context.Context, args [][]byte) {
 
 	hasDeleted := false
 	for more := true; more; {
-		answers := c.doInShards(ctx, k, 0, k.Shards, "shard.flush")
+		answers := c.doInShards(ctx, k, shardRange(0, k.Shards), "shard.flush")
 		more = slices.ContainsFunc(answers, hasFlushedKeys)
 		hasDeleted = hasDeleted || more
 
@@ -194,7 +205,7 @@ func (c *client) scan(ctx context.Context, args [][]byte) {
 		var lists [][]byte
 		for step := 1; at < k.Shards && found < count && strings; step = min(2*step, 64) {
 			to := min(at+step, k.Shards)
-			answers, err := c.eachShard(ctx, k, at, to, "shard.keys", []byte(pattern))
+			answers, err := c.eachShard(ctx, k, shardRange(at, to), "shard.keys", []byte(pattern))
 			if err != nil {
 				return err
 			}

@@ -58,3 +58,35 @@ func keyOfShard(t *testing.T, st *fsm.State, shard int) string {
 	t.Fatalf("no key is in shard %d", shard)
 	return ""
 }
+
+// Cluster clients add up the DBSIZE of all nodes in their map.
+func TestSizeOnTheClusterPort(t *testing.T) {
+	inCluster(t, func(t *testing.T, p *ports) {
+		w := p.world
+		w.Start("n2", &storetest.Disk{})
+		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "default", Shards: 16, Replicas: 1}})
+		w.Until("each node leads half of the shards", func() bool {
+			led := map[string]int{}
+			for _, r := range w.State().ReplicasOf("default") {
+				led[w.State().NodeWith(r.Leader)]++
+			}
+			return led["n1"] == 8 && led["n2"] == 8
+		})
+		for shard := range 16 {
+			exchange(t, p, "SET "+keyOfShard(t, w.State(), shard)+" v", "+OK")
+		}
+
+		expect := func(when, want string) {
+			t.Helper()
+			got, err := ask(p.dial("cluster", p.cluster), "AUTH "+token+"\r\nDBSIZE\r\n", 2)
+			if fields := strings.Fields(got); err != nil || !slices.Equal(fields, []string{"+OK", want}) {
+				t.Errorf("%s: %q, %v; want %s", when, got, err, want)
+			}
+		}
+		expect("beside n2", ":8")
+		exchange(t, p, "DBSIZE", ":16")
+
+		p.disconnected.Store(true)
+		expect("when the map lacks n2", ":16")
+	})
+}
