@@ -89,6 +89,8 @@ type ReshardStatus struct {
 	Copied int64 `json:"copied"`
 	// Keys is how many keys there are to copy. Writes change it.
 	Keys int64 `json:"keys"`
+	// Incomplete says that Copied and Keys lack the shards whose leader has not reported.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// CaughtUp says that only the switch is left.
 	CaughtUp bool `json:"caughtUp,omitempty"`
 	// Obstacle says what keeps the reshard from going on, if anything.

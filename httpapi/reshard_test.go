@@ -54,8 +54,13 @@ func TestReshardOfAKeyspaceThatChanges(t *testing.T) {
 	want[fsm.Keyspace](t, a.do("POST", path, body, `If-Match: "1"`), 200) // a repetition
 
 	st := want[client.ReshardStatus](t, a.do("GET", path, ""), 200)
-	if st.Explanation != "copied 812,000 of 1,000,000 keys; waiting: node n3 does not respond" {
+	if !st.Incomplete || st.Explanation != "the keys cannot be counted; waiting: node n3 does not respond" {
 		t.Errorf("the status is %+v", st)
+	}
+
+	metrics := a.do("GET", "/metrics", "").Body.String()
+	if !strings.Contains(metrics, "paceline_keyspace_reshard{") || strings.Contains(metrics, "_keys{keyspace=\"stuck\"}") {
+		t.Errorf("the metrics are %s", metrics)
 	}
 }
 

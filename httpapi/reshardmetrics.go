@@ -12,8 +12,8 @@ type reshardCollector struct{ server *Server }
 var (
 	reshardState = prometheus.NewDesc("paceline_keyspace_reshard",
 		"1 for the state of a keyspace's present or last reshard: copying, releasing, switched or aborted.", []string{"keyspace", "state"}, nil)
-	reshardCopied = prometheus.NewDesc("paceline_keyspace_reshard_copied_keys", "Keys that the reshard under way has copied.", []string{"keyspace"}, nil)
-	reshardKeys   = prometheus.NewDesc("paceline_keyspace_reshard_keys", "Keys that the reshard under way has to copy in all.", []string{"keyspace"}, nil)
+	reshardCopied = prometheus.NewDesc("paceline_keyspace_reshard_copied_keys", "Keys that the reshard under way has copied; absent while a shard's leader does not report.", []string{"keyspace"}, nil)
+	reshardKeys   = prometheus.NewDesc("paceline_keyspace_reshard_keys", "Keys that the reshard under way has to copy in all; absent while a shard's leader does not report.", []string{"keyspace"}, nil)
 	reshardPaused = prometheus.NewDesc("paceline_keyspace_reshard_paused_seconds", "How long writes waited for the switch of the last reshard.", []string{"keyspace"}, nil)
 )
 
@@ -39,7 +39,7 @@ func (c reshardCollector) Collect(out chan<- prometheus.Metric) {
 		}
 
 		gauge(reshardState, 1, name, r.State)
-		if r.State == fsm.ReshardCopying {
+		if r.State == fsm.ReshardCopying && !running[name].Incomplete {
 			gauge(reshardCopied, float64(running[name].Copied), name)
 			gauge(reshardKeys, float64(running[name].Keys), name)
 		}

@@ -99,6 +99,7 @@ func addReshardProgress(ctx context.Context, keys Keys, st *client.ReshardStatus
 
 	p, _ := stores.ReshardProgress(ctx, s, k) // a keyspace with owners has none
 	st.Copied, st.Keys = p.Copied, p.Keys
+	st.Incomplete = p.IsIncomplete
 	st.CaughtUp, st.Obstacle = p.IsCaughtUp, p.Obstacle
 }
 
@@ -118,6 +119,8 @@ func explainReshardStatus(st *client.ReshardStatus, k *fsm.Keyspace) string {
 
 	copied := fmt.Sprintf("copied %s of %s", grouped(st.Copied), countKeys(st.Keys))
 	switch {
+	case st.Incomplete:
+		return "the keys cannot be counted; waiting: " + st.Obstacle
 	case st.Obstacle != "":
 		return copied + "; waiting: " + st.Obstacle
 	case st.CaughtUp:

@@ -39,6 +39,7 @@ func (Keys) ReshardProgress(_ context.Context, st *fsm.State, k *fsm.Keyspace) (
 	p := store.ReshardProgress{Copied: 812_000, Keys: 1_000_000}
 	if k.Name == "stuck" {
 		p.Obstacle = "node n3 does not respond"
+		p.IsIncomplete = true
 	}
 	return p, true
 }

@@ -103,6 +103,8 @@ func (s *Store) BeginReshard(ctx context.Context, k *fsm.Keyspace, to fsm.Layout
 type ReshardProgress struct {
 	// Copied is how many keys the targets have, and Keys how many the sources have.
 	Copied, Keys int64
+	// IsIncomplete says that both figures lack the shards whose leader has not reported.
+	IsIncomplete bool
 	// IsCaughtUp says that only the switch is left.
 	IsCaughtUp bool
 	// Obstacle says what keeps it from going on, such as a node that does not respond; "" for nothing.
@@ -124,6 +126,7 @@ func (s *Store) progressOf(ctx context.Context, r reshard) (p ReshardProgress) {
 	results, err := s.askStep(ctx, slices.Compact(nodes), stepRequest{Step: stepReport, Keyspace: r.k.ID, Generation: r.layout.Generation})
 	if err != nil {
 		p.Obstacle = err.Error()
+		p.IsIncomplete = true
 	}
 
 	lagging := 0

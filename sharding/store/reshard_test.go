@@ -356,3 +356,27 @@ func TestMarkOutlivesNoCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestProgressIsIncompleteWhileANodeIsDown(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
+		const keys = 60
+		s := w.Nodes()["n3"].Store
+		fill(t, s, keys)
+		defer stallSwitch(t, w)()
+		beginReshard(t, w, byHash(32))
+
+		progress := func() store.ReshardProgress {
+			p, _ := s.ReshardProgress(t.Context(), w.State(), ordersIn(w))
+			return p
+		}
+		w.Until("all is copied", func() bool { return progress().Copied == keys })
+		if p := progress(); p.IsIncomplete || p.Keys != keys {
+			t.Errorf("with all nodes: %+v", p)
+		}
+
+		w.Kill("n2")
+		if p := progress(); !p.IsIncomplete {
+			t.Errorf("without n2: %+v", p)
+		}
+	})
+}

@@ -49,7 +49,7 @@ export const moves = (k, map) => map.moving > 0 && h('section', { key: 'moves', 
 
 /** The reshard that is under way, or else the last one. */
 export const reshard = r => r && h('section', { key: 'reshard', id: 'reshard' }, h('h2', null, r.endedAt ? 'Last reshard' : `Resharding to ${count(r.shards, 'shard')}`),
-  h('p', null, r.state === 'copying' && [h('progress', { max: r.keys || 1, value: String(r.copied), 'aria-label': 'Keys copied' }), ' '], sentence(r.explanation)))
+  h('p', null, r.state === 'copying' && !r.incomplete && [h('progress', { max: r.keys || 1, value: String(r.copied), 'aria-label': 'Keys copied' }), ' '], sentence(r.explanation)))
 
 /** What the keys of all keyspaces take on a node, and its limit. */
 function memory({ memoryBytes = 0, memoryLimitBytes }) {
