@@ -83,6 +83,11 @@ func (c AdvancePoolMachine) condemn(tx *Tx, m *PoolMachine) (*PoolMachine, error
 	if hasPool && c.Failed && m.IsOnItsWay() {
 		tx.backOff(p, m.Zone, c.Error)
 	}
+
+	isCounted := hasPool && m.State == PoolMachineDeleted && m.Confirmed && m.Since.After(p.CreatedAt)
+	if isCounted { // it counts from its request again, until it is deleted for good
+		tx.addNodeSeconds(p, -m.lifetimeSeconds())
+	}
 	return tx.condemn(m, c.Reason), nil
 }
 
@@ -132,9 +137,16 @@ func (tx *Tx) entomb(m *PoolMachine) (*PoolMachine, error) {
 	case p.Deleting && tx.countMachines(p.Name, (*PoolMachine).mayExist) == 0:
 		del(tx, &tx.State.NodePools, p.Name)
 	case m.Confirmed:
-		edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status.NodeSeconds += int64(m.Since.Sub(m.RequestedAt) / time.Second) })
+		tx.addNodeSeconds(p, m.lifetimeSeconds())
 	}
 	return m, nil
+}
+
+// lifetimeSeconds returns how long a deleted machine has existed.
+func (m *PoolMachine) lifetimeSeconds() int64 { return int64(m.Since.Sub(m.RequestedAt) / time.Second) }
+
+func (tx *Tx) addNodeSeconds(p *NodePool, seconds int64) {
+	edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status.NodeSeconds = max(0, p.Status.NodeSeconds+seconds) })
 }
 
 // DeleteUnknownMachine gives a machine that has been reported as unknown for long enough a row, in the state deleting.

@@ -178,3 +178,26 @@ func TestUndeleteEndsOnlyThePoolsOwnDrains(t *testing.T) {
 		}
 	}
 }
+
+// A list may lack a machine for a moment, which is then deleted a second time. A pool's cost is its NodeSeconds plus
+// the age of each machine that is not deleted.
+func TestAMachineThatReappearsCostsOnce(t *testing.T) {
+	p := newPair(t)
+	advance := func(to fsm.PoolMachineState, wantHours int64) {
+		t.Helper()
+		p.Must(fsm.AdvancePoolMachine{ID: p.a, Term: fsmtest.Term, From: p.first().State, To: to})
+		if got := p.pool().Status.NodeSeconds / 3600; got != wantHours {
+			t.Errorf("%s: deleted machines have existed for %d hours, want %d", to, got, wantHours)
+		}
+	}
+
+	later := p.Now().Add(100 * time.Hour)
+	p.Clock = func() time.Time { return later }
+	p.drain()
+	advance(fsm.PoolMachineDeleting, 0)
+	p.Must(fsm.RemoveNode{Node: p.a, ByPool: true})
+
+	advance(fsm.PoolMachineDeleted, 100)
+	advance(fsm.PoolMachineDeleting, 0)
+	advance(fsm.PoolMachineDeleted, 100)
+}
