@@ -147,7 +147,7 @@ func (s *State) DataOn(node string) string {
 
 		for _, r := range row.Shards {
 			if r.unknown() || slices.Contains(r.InSync, store.Number) || (!isDown && slices.Contains(r.Target, node)) {
-				return "it has replicas of keyspace " + k.Name
+				return "it has replicas of " + k.Title()
 			}
 		}
 	}

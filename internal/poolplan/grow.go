@@ -84,7 +84,10 @@ func (p *planner) undrainPinned() {
 	for _, pl := range p.pools {
 		for _, n := range slices.Clone(pl.draining) {
 			pin := p.pin(n.Name)
+			protected := p.work().protected[n.Name]
 			switch {
+			case protected != nil: // the drain would stop it, so this ends even above the pool's limit
+				p.accept(offer{pool: pl, node: n, isDraining: true}, staysText(n.Name, protectionText(protected)))
 			case pin == "":
 			case pl.size() < pl.limit():
 				p.accept(offer{pool: pl, node: n, isDraining: true}, staysText(n.Name, pin))

@@ -293,6 +293,10 @@ func TestRemoval(t *testing.T) {
 		w.Apply(fsm.StartRun{Group: "web", RunSpec: fsm.RunSpec{Command: []string{fsm.SampleCommand}}})
 		w.Reconcile()
 	}
+	protectDuringDrain := func(w *world) {
+		w.SetDraining("w-1", true)
+		w.Apply(fsm.ProtectInstance{Instance: "i-000000001", Protect: true})
+	}
 	check(t, []planCase{
 		{name: "work fits elsewhere", setUp: halfFull(func(*world) {}), want: "-w-1", reason: "the work of w-1 has fitted on other nodes for 10m"},
 		{name: "not yet", setUp: func(w *world) { w.nodes(2); w.web(4) }},
@@ -315,6 +319,8 @@ func TestRemoval(t *testing.T) {
 		{name: "keep ends a drain", setUp: idle(func(w *world) { w.SetDraining("w-1", true); w.input.Keep = map[string]string{"w-1": "it votes"} }), want: "^w-1", reason: "it votes"},
 		{name: "a user's drain", setUp: idle(func(w *world) { w.Apply(fsm.DrainNode{Node: "w-1", Drain: true}) }), waiting: "a user has drained it"},
 		{name: "a protected instance", setUp: idle(func(w *world) { w.Apply(fsm.ProtectInstance{Instance: "i-000000001", Protect: true}) }), waiting: "is protected"},
+		{name: "a protection ends a drain", setUp: idle(protectDuringDrain), want: "^w-1", reason: "is protected"},
+		{name: "also that of a deleted pool", setUp: idle(func(w *world) { protectDuringDrain(w); w.pool.Deleting = true }), want: "^w-1", reason: "is protected"},
 		{name: "a run", setUp: idle(run), waiting: "a run of web has not finished"},
 		{name: "a volume", setUp: func(w *world) {
 			w.pool.Labels, w.pool.Deleting = map[string]string{"disk": "ssd"}, true
@@ -355,6 +361,23 @@ func TestShards(t *testing.T) {
 		{name: "stores are nearly full", setUp: cluster(3, 52, 0, "a", "b", "c"), want: "+", reason: "more than 80%"},
 		{name: "stores are not", setUp: cluster(3, 50, 0, "a", "b", "c")},
 	})
+}
+
+// The new layout of a reshard is a keyspace whose name no command accepts.
+func TestReasonsNameAKeyspaceThatIsResharded(t *testing.T) {
+	w := newWorld()
+	w.fixed("n", "")
+	w.nodes(1)
+	w.keyspace(1)
+	w.Apply(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "users", Shards: 16, Replicas: 2}})
+	users, _ := w.State().Keyspaces.Get("users")
+	w.Apply(sharding.BeginReshard(users, fsm.Layout{Strategy: fsm.ByHash, Shards: 1}))
+	w.overdue()
+
+	const want = "w-1 stays: the new layout of keyspace users needs it for 2 replicas"
+	if d := w.plan()[0]; !slices.Contains(d.Waiting, want) {
+		t.Errorf("waiting %q, want %q", d.Waiting, want)
+	}
 }
 
 func TestUnneededNodesKeepTheirTime(t *testing.T) {

@@ -101,7 +101,7 @@ func (p *planner) growForReplicas() {
 	coming := p.comingStores()
 	k := slices.MaxFunc(l.keyspaces, func(a, b *fsm.Keyspace) int { return a.Replicas - b.Replicas })
 	if lacking := k.Replicas - p.lastingHosts(l); lacking > 0 {
-		text := fmt.Sprintf("keyspace %s has too few nodes for %s", k.Name, plural(k.Replicas, "replica"))
+		text := fmt.Sprintf("%s has too few nodes for %s", k.Title(), plural(k.Replicas, "replica"))
 		for more := true; more && coming < lacking; coming++ {
 			more = p.addNode(p.pools, need{reason: text, lack: text, gain: p.storeGain(0)})
 		}
@@ -205,8 +205,8 @@ func (p *planner) memoryNeed(l layout) (need, bool) {
 
 		if len(sizes) > 0 {
 			return need{
-				reason: fmt.Sprintf("%s of keyspace %s %s no capacity", plural(len(sizes), "replica"), k.Name, hasOrHave(len(sizes))),
-				lack:   fmt.Sprintf("replicas of keyspace %s have no capacity", k.Name),
+				reason: fmt.Sprintf("%s of %s %s no capacity", plural(len(sizes), "replica"), k.Title(), hasOrHave(len(sizes))),
+				lack:   fmt.Sprintf("replicas of %s have no capacity", k.Title()),
 				gain:   p.storeGain(slices.Min(sizes)),
 			}, true
 		}
@@ -242,11 +242,11 @@ func (p *planner) shardObstacle(nodes []candidate) string {
 			old := before.targets[k.Name][shard]
 			switch {
 			case len(target) < len(old) && len(after.hosts) < k.Replicas:
-				return fmt.Sprintf("keyspace %s needs it for %s", k.Name, plural(k.Replicas, "replica"))
+				return fmt.Sprintf("%s needs it for %s", k.Title(), plural(k.Replicas, "replica"))
 			case len(target) < len(old):
-				return fmt.Sprintf("no other node has capacity for its replicas of keyspace %s", k.Name)
+				return "no other node has capacity for its replicas of " + k.Title()
 			case zoneCount(target) < zoneCount(old):
-				return fmt.Sprintf("keyspace %s needs it to spread replicas over zones", k.Name)
+				return k.Title() + " needs it to spread replicas over zones"
 			}
 		}
 	}

@@ -168,7 +168,7 @@ func (p *planner) workObstacle(c candidate) string {
 		if i.Protection.Until.After(p.Now) {
 			c.pool.wakeAt(i.Protection.Until)
 		}
-		return fmt.Sprintf("instance %s of %s is protected", i.ID, i.Group)
+		return protectionText(i)
 	}
 
 	r := p.work().oldestRun[c.node]

@@ -124,3 +124,7 @@ func bounded(sentences []string) (list []string) {
 	}
 	return list
 }
+
+func protectionText(i *fsm.Instance) string {
+	return fmt.Sprintf("instance %s of %s is protected", i.ID, i.Group)
+}
