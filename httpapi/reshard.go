@@ -263,7 +263,7 @@ func explainReshard(change layoutChange, e store.ReshardEstimate) string {
 		return fmt.Sprintf("replaces %d of %s with %d; the instances of group %s release them, and move their data themselves",
 			e.Sources, count(k.Shards, "shard"), e.Targets, k.Owners)
 	}
-	return fmt.Sprintf("copies %d of %s into %d: %s, %s; a node needs up to %s more memory until the switch",
+	return fmt.Sprintf("copies %d of %s into %d: %s, %s; a node needs about %s more memory until the switch, if the keys spread evenly",
 		e.Sources, count(k.Shards, "shard"), e.Targets, countKeys(e.Keys), byteSize(e.Bytes), byteSize(e.NodeBytes))
 }
 
