@@ -7,13 +7,15 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// PoolCost returns that of a pool's machines. A machine counts from its request until it is deleted.
+// PoolCost returns that of a pool's machines. A machine counts from its request until it is deleted,
+// unless it was given up before the provider confirmed it.
 func PoolCost(s *fsm.State, pool *fsm.NodePool, now time.Time) client.PoolCost {
 	c := client.PoolCost{Pool: pool.Name, From: pool.CreatedAt}
 
 	seconds := float64(pool.Status.NodeSeconds)
 	for _, m := range s.MachinesOf(pool.Name) {
-		if m.State != fsm.PoolMachineDeleted {
+		hasFailed := m.State == fsm.PoolMachineDeleting && !m.Confirmed
+		if m.State != fsm.PoolMachineDeleted && !hasFailed {
 			c.Machines++
 			seconds += max(now.Sub(m.RequestedAt).Seconds(), 0)
 		}

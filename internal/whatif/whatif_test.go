@@ -213,7 +213,8 @@ func TestPoolCost(t *testing.T) {
 	pool := &fsm.NodePool{Name: "w", Price: 0.5, Status: fsm.NodePoolStatus{NodeSeconds: 4 * 3600}}
 	s := fsmtest.WithPoolRows(fsm.NewState(), []*fsm.NodePool{pool}, []*fsm.PoolMachine{
 		{ID: "w-1", Pool: "w", State: fsm.PoolMachineDeleted, RequestedAt: now.Add(-9 * time.Hour)},
-		{ID: "w-2", Pool: "w", State: fsm.PoolMachineDeleting, RequestedAt: now.Add(-2 * time.Hour)},
+		{ID: "w-2", Pool: "w", State: fsm.PoolMachineDeleting, Confirmed: true, RequestedAt: now.Add(-2 * time.Hour)},
+		{ID: "w-failed", Pool: "w", State: fsm.PoolMachineDeleting, RequestedAt: now.Add(-time.Minute)},
 		{ID: "w-3", Pool: "w", State: fsm.PoolMachineRequested, RequestedAt: now.Add(time.Minute)},
 		{ID: "x-1", Pool: "x", State: fsm.PoolMachineJoined, RequestedAt: now.Add(-time.Hour)},
 	})
