@@ -122,7 +122,7 @@ func (p *planner) growToMinimum(pl *pool) {
 	text := fmt.Sprintf("the pool is below its min of %s", plural(pl.Min, "node"))
 	n := need{reason: text, lack: text, gain: func(*pool, *fsm.Node) (int, string) { return 1, "" }}
 
-	for more := true; more && pl.size() < pl.Min; {
+	for more := !pl.Deleting; more && pl.size() < pl.Min; {
 		more = p.addNode([]*pool{pl}, n)
 	}
 }

@@ -239,6 +239,18 @@ func TestLimitsOfGrowth(t *testing.T) {
 		{name: "min", setUp: func(w *world) { w.pool.Min = 3; w.nodes(1) }, want: "+ +", reason: "below its min of 3 nodes"},
 		{name: "max", setUp: func(w *world) { w.pool.Max = 2; w.web(20) }, want: "+ +", waiting: "the pool is at its max of 2 nodes"},
 		{name: "a down node counts against max", setUp: func(w *world) { w.pool.Max = 1; w.nodes(1); w.down("w-1"); w.web(1) }, waiting: "paceline pool discard"},
+		{name: "so does one that may still appear", setUp: func(w *world) {
+			w.pool.Max = 1
+			w.Request("w", "").State = fsm.PoolMachineDeleting
+			w.web(1)
+		}, waiting: "counts against the max of 1 for 4m after its request"},
+		{name: "and one that is being removed", setUp: func(w *world) {
+			w.pool.Max = 1
+			w.Request("w", "").State = fsm.PoolMachineDeleting
+			w.Now = w.Now.Add(fsm.MachineCreateWindow)
+			w.web(1)
+		}, waiting: "being removed count against the max of 1"},
+		{name: "a deleted pool has no min", setUp: func(w *world) { w.pool.Min = 1; w.nodes(1); w.pool.Deleting = true; w.SetDraining("w-1", true) }},
 		{name: "rate", setUp: func(w *world) { w.pool.Rate = 3; w.Request("w", ""); w.web(20) }, want: "+ +", waiting: "at most 3 machines a minute"},
 		{name: "invitations", setUp: func(w *world) {
 			w.pool.Min, w.pool.Max, w.pool.Rate = 60, 60, 60

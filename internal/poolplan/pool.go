@@ -21,6 +21,8 @@ type pool struct {
 	onTheirWay   []*fsm.PoolMachine
 	// existing counts the machines that are not deleted, and down those whose node is down or gone.
 	existing, down int
+	// unproven counts the machines that were given up, but may still appear.
+	unproven int
 	// sample is the newest ready node, which shows what the pool's settings do not say; nil for none.
 	sample *fsm.Node
 	// keepsSample is set if the sample shows that some work does not fit the pool. Without it the pool would try again.
@@ -39,6 +41,9 @@ func newPool(in Input, row *fsm.NodePool) *pool {
 	pl := &pool{NodePool: row, machines: in.State.MachinesOf(row.Name), inZone: map[string]int{}}
 	for _, m := range pl.machines {
 		pl.sort(in.State, m)
+		if m.State == fsm.PoolMachineDeleting && in.Now.Before(m.MayAppearUntil()) {
+			pl.unproven++
+		}
 	}
 
 	pl.model = modelNode(in.State, pl)
@@ -131,8 +136,10 @@ func (pl *pool) growthObstacle() string {
 		return fmt.Sprintf("the pool is at its max of %s", plural(pl.Max, "node"))
 	case pl.down > 0:
 		return fmt.Sprintf("the pool is at its max of %s, counting those that are down; to give one up: paceline pool discard %s MACHINE", plural(pl.Max, "machine"), pl.Name)
+	case pl.unproven > 0:
+		return fmt.Sprintf("a machine whose creation failed may still appear, so it counts against the max of %d for %s after its request", pl.Max, durationText(fsm.MachineCreateWindow))
 	}
-	return fmt.Sprintf("the pool is at its max of %s, counting those that are being removed", plural(pl.Max, "machine"))
+	return fmt.Sprintf("machines that are being removed count against the max of %d", pl.Max)
 }
 
 // isHeldByMax reports whether its max is the first thing that keeps the pool from growing.
@@ -145,7 +152,9 @@ func (pl *pool) isHeldByMax() bool {
 func (pl *pool) block(n need, obstacle string) {
 	text := n.lack + ", but " + obstacle
 	pl.wait("%s", text)
-	if pl.out.AtMax == "" && pl.isHeldByMax() {
+
+	freesItself := pl.size() < pl.Max && pl.down == 0 // only machines that are being removed are in the way
+	if pl.out.AtMax == "" && pl.isHeldByMax() && !freesItself {
 		pl.out.AtMax = text
 	}
 }
