@@ -235,3 +235,35 @@ func TestADeletedPoolSaysThatItWaitsForANewLeader(t *testing.T) {
 		c.expectMachines("after the wait", map[string]bool{c.a: false, c.b: false})
 	})
 }
+
+func TestAMachineThatAnEarlierLeaderNeverCreatedIsReplaced(t *testing.T) {
+	withCalm(t, func(c *calm, pass func(time.Duration)) {
+		c.edit(func(p *fsm.NodePool) { p.Min, p.JoinTimeout = 4, fsm.Duration(time.Hour) })
+		prefix := c.State().MachineIDPrefix(workers.Name)
+		absent, booting := prefix+"cccccc", prefix+"dddddd"
+		for _, id := range []string{absent, booting} {
+			invitation, _ := c.Invite(t.Context(), id, time.Hour)
+			c.resize(fsm.ResizeNodePool{Add: []fsm.MachineRequest{{Invitation: invitation.Command}}})
+		}
+		c.setExists(booting, true)
+
+		pass(fsm.MachineCreateWindow - time.Second)
+		c.expectCreated("while it may still appear", 0)
+
+		pass(2 * time.Minute)
+		c.expectCreated("after a later list", 1)
+		c.expectMachines("after a later list", map[string]bool{booting: true})
+	})
+}
+
+func TestAPoolSaysThatANodeIsDown(t *testing.T) {
+	withCalm(t, func(c *calm, pass func(time.Duration)) {
+		c.down(c.a)
+		pass(30 * time.Second)
+
+		want := c.a + " is down; it is deleted unless it returns within 10m"
+		if waiting := strings.Join(c.pool().Status.Waiting, "; "); !strings.Contains(waiting, want) {
+			t.Errorf("it waits for %q", waiting)
+		}
+	})
+}

@@ -113,6 +113,8 @@ func (r *leader) awaitJoin(ctx context.Context, s *fsm.State, m *fsm.PoolMachine
 		condemn.Reason = fmt.Sprintf("it did not join within %s", timeout)
 		condemn.Error = condemn.Reason
 		condemn.Failed = m.Confirmed || p.busy // otherwise the leader that requested it may never have called create
+	case r.wasNeverCreated(s, m):
+		condemn.Reason = "the leader changed before it was created"
 	case !s.Invitations.Has(m.ID) && !s.Members.Has(m.ID):
 		condemn.Reason = "its invitation was revoked"
 	case pool.Deleting:
@@ -121,6 +123,13 @@ func (r *leader) awaitJoin(ctx context.Context, s *fsm.State, m *fsm.PoolMachine
 		return
 	}
 	r.advance(ctx, m, condemn)
+}
+
+// wasNeverCreated reports whether a list lacks a machine that no call of create can add any more.
+func (r *leader) wasNeverCreated(s *fsm.State, m *fsm.PoolMachine) bool {
+	_, isListed := r.listing.machines[m.ID]
+	hasAppeared := m.Confirmed || isListed || s.Members.Has(m.ID)
+	return !hasAppeared && r.listing.began.After(m.MayAppearUntil())
 }
 
 // create calls the provider, once. The call ends by a time that every later leader can compute.
@@ -183,13 +192,18 @@ func (r *leader) judgeDown(ctx context.Context, s *fsm.State, m *fsm.PoolMachine
 	}
 
 	n, _ := s.Nodes.Get(m.ID)
-	patience := max(pool.RemoveAfterOrDefault(), pool.JoinTimeoutOrDefault()) // time for a reboot
+	patience := downPatience(pool)
 	switch {
 	case gone:
 		r.advance(ctx, m, fsm.AdvancePoolMachine{To: fsm.PoolMachineDeleting, Gone: true, Reason: "its node is down, and the provider no longer lists it"})
 	case r.Cluster.Now().Sub(n.Since) >= patience && r.hasLedFor(patience) && r.Cluster.Now().Sub(r.progressOf(m.ID).suspendedAt) >= patience:
 		r.advance(ctx, m, fsm.AdvancePoolMachine{To: fsm.PoolMachineDeleting, Reason: fmt.Sprintf("its node was down for %s", patience)})
 	}
+}
+
+// downPatience is how long a pool's node may be down, as for a reboot.
+func downPatience(pool *fsm.NodePool) time.Duration {
+	return max(pool.RemoveAfterOrDefault(), pool.JoinTimeoutOrDefault())
 }
 
 func (r *leader) isGone(m *fsm.PoolMachine) bool { return r.progressOf(m.ID).unlisted >= listsToBeGone }

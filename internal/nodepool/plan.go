@@ -165,7 +165,7 @@ func (r *leader) requests(ctx context.Context, s *fsm.State, pool *fsm.NodePool,
 	return requests, nil
 }
 
-// stuckMachines says which machines of a pool wait for an admin.
+// stuckMachines says which machines of a pool are down, or wait for an admin.
 func (r *leader) stuckMachines(s *fsm.State, pool *fsm.NodePool) (reasons []string) {
 	for _, m := range s.MachinesOf(pool.Name) {
 		obstacle := ""
@@ -178,6 +178,8 @@ func (r *leader) stuckMachines(s *fsm.State, pool *fsm.NodePool) (reasons []stri
 
 		if obstacle != "" {
 			reasons = append(reasons, fmt.Sprintf("%s is not deleted: %s; if it is down for good: paceline pool discard %s %[1]s", m.ID, obstacle, pool.Name))
+		} else if s.IsMachineDown(m) && !pool.Suspended {
+			reasons = append(reasons, fmt.Sprintf("%s is down; it is deleted unless it returns within %s", m.ID, downPatience(pool)))
 		}
 	}
 	return reasons
