@@ -20,3 +20,6 @@ var (
 	UsageText       = usageText
 	EmptyShardsNote = emptyShardsNote
 )
+
+// IsUnderWay chooses the first line of `pool why`.
+var IsUnderWay = isUnderWay

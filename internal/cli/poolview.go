@@ -151,7 +151,10 @@ func poolObstacles(p *client.Pool) []string {
 	}
 	for _, zone := range slices.Sorted(maps.Keys(status.Backoffs)) {
 		b := status.Backoffs[zone]
-		text := amount(b.Failures, "machine") + " failed in a row"
+		text := "the last machine failed"
+		if b.Failures > 1 {
+			text = fmt.Sprintf("%d machines failed in a row", b.Failures)
+		}
 		if zone != "" {
 			text += " in zone " + zone
 		}
@@ -240,7 +243,7 @@ func (a *app) explainPool(w io.Writer, p *client.Pool) error {
 	var text strings.Builder
 	earlier := p.Status.Decisions
 
-	if len(earlier) > 0 && isUnderWay(&earlier[0], p.Counts) {
+	if len(earlier) > 0 && isUnderWay(&earlier[0], p) {
 		d := earlier[0]
 		earlier = earlier[1:]
 
@@ -288,8 +291,12 @@ func (a *app) explainPoolDeletion(w io.Writer, p *client.Pool) error {
 	return showTable(a, w, machineView(a), left)
 }
 
-func isUnderWay(d *fsm.NodePoolDecision, n client.PoolCounts) bool {
-	return (d.To > d.From && n.Joining > 0) || (d.To < d.From && n.Leaving > 0)
+// isUnderWay reports whether a decision still describes where a pool is going.
+func isUnderWay(d *fsm.NodePoolDecision, p *client.Pool) bool {
+	if d.To > d.From {
+		return p.Counts.Joining > 0 && len(p.Status.UnneededSince) == 0
+	}
+	return d.To < d.From && p.Counts.Leaving > 0 && p.Counts.Nodes >= d.To
 }
 
 func poolDecisionView(a *app) view[fsm.NodePoolDecision] {
