@@ -200,7 +200,7 @@ func (c DeleteNodePool) Apply(tx *Tx) (any, error) {
 	}
 
 	switch {
-	case tx.countMachines(p.Name, (*PoolMachine).mayExist) == 0:
+	case !tx.hasMachinesToDelete(p):
 		del(tx, &tx.State.NodePools, p.Name)
 	case !p.Deleting:
 		p = tx.editPoolSettings(p, func(p *NodePool) { p.Deleting = true })

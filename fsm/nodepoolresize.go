@@ -211,7 +211,12 @@ func (c RecordNodePoolStatus) Apply(tx *Tx) (any, error) {
 	if len(c.Unknown) > MaxUnknownMachines || len(c.UnneededSince) > maxPoolSize {
 		return nil, Errorf(TooLarge, nounNodePool, p.Name, "has too many machines in its status")
 	}
-	return edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status = c.Status(p.Status) }), nil
+
+	p = edit(tx, &tx.State.NodePools, p, func(p *NodePool) { p.Status = c.Status(p.Status) })
+	if p.Deleting && !tx.hasMachinesToDelete(p) {
+		del(tx, &tx.State.NodePools, p.Name)
+	}
+	return p, nil
 }
 
 func clipReasons(reasons []string) (clipped []string) {

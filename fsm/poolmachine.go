@@ -91,6 +91,17 @@ func (m *PoolMachine) IsForgettable(now time.Time) bool {
 	return m.State == PoolMachineDeleted && now.Sub(m.Since) >= MachineTombstoneTime
 }
 
+// hasMachinesToDelete reports whether deleting a pool now would leak a machine: one that it records, or an unknown one
+// that it has named. No other pool would delete those.
+func (s *State) hasMachinesToDelete(p *NodePool) bool {
+	for id := range p.Status.Unknown {
+		if s.IsMachineIDOf(p.Name, id) {
+			return true
+		}
+	}
+	return s.countMachines(p.Name, (*PoolMachine).mayExist) > 0
+}
+
 func (s *State) countMachines(pool string, matches func(*PoolMachine) bool) (n int) {
 	for _, m := range s.PoolMachines.Prefix(pool + "-") {
 		if m.Pool == pool && matches(m) {

@@ -134,7 +134,7 @@ func (tx *Tx) entomb(m *PoolMachine) (*PoolMachine, error) {
 	p, hasPool := tx.NodePools.Get(m.Pool)
 	switch {
 	case !hasPool:
-	case p.Deleting && tx.countMachines(p.Name, (*PoolMachine).mayExist) == 0:
+	case p.Deleting && !tx.hasMachinesToDelete(p):
 		del(tx, &tx.State.NodePools, p.Name)
 	case m.Confirmed:
 		tx.addNodeSeconds(p, m.lifetimeSeconds())

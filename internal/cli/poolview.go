@@ -142,6 +142,9 @@ func poolObstacles(p *client.Pool) []string {
 	if status.ProviderError != "" {
 		obstacles = append(obstacles, "the provider cannot be used: "+status.ProviderError)
 	}
+	if p.Deleting && len(status.Unknown) > 0 {
+		obstacles = append(obstacles, fmt.Sprintf("the provider lists %s that the cluster does not know; see: paceline status", amount(len(status.Unknown), "machine")))
+	}
 	if p.Deleting { // the rest only keeps it from growing
 		return obstacles
 	}

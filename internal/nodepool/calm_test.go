@@ -267,3 +267,29 @@ func TestAPoolSaysThatANodeIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestADeletedPoolTakesItsUnknownMachinesAlong(t *testing.T) {
+	for name, goesByItself := range map[string]bool{"swept": false, "deleted by hand": true} {
+		t.Run(name, func(t *testing.T) {
+			withCalm(t, func(c *calm, pass func(time.Duration)) {
+				lost, foreign := c.State().MachineIDPrefix(workers.Name)+"uuuuuu", "workers-000000-uuuuuu"
+				c.setExists(lost, true)
+				c.setExists(foreign, true)
+				pass(time.Minute)
+
+				c.Must(fsm.DeleteNodePool{Pool: workers.Name})
+				pass(4 * time.Minute)
+				c.expectMachines("within the grace period", map[string]bool{lost: true, c.a: false, c.b: false})
+				if goesByItself {
+					c.setExists(lost, false)
+				}
+
+				pass(10 * time.Minute)
+				c.expectMachines("after it", map[string]bool{lost: false, foreign: true})
+				if pool := c.pool(); pool != nil {
+					t.Errorf("the pool is still there: %+v", pool.Status)
+				}
+			})
+		})
+	}
+}
