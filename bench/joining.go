@@ -94,7 +94,7 @@ func measureJoin(ctx context.Context, o *shardingOptions, r *report, s keySystem
 	add := func(name, unit string, v float64) { r.add(s.name(), key{"a node joins", name, unit, median}, v) }
 	usual := (before - begun).Seconds() / o.window.Seconds() // of a core
 	moved := (after - before).Seconds() - usual*took.Seconds()
-	add("CPU a key that was copied", "µs", 1e6*moved/copied)
+	add(rowCopiedKey, "µs", 1e6*moved/copied)
 	add("time a key that was copied", "µs", float64(took.Microseconds())/copied)
 	add("until the node has its part", "s", took.Seconds())
 	add("requests that failed", "", float64(moving.failed))

@@ -10,6 +10,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// The rows with the processor time for one key, in a reshard and in a join.
+const (
+	rowMovedKey  = "CPU a key that was moved"
+	rowCopiedKey = "CPU a key that was copied"
+)
+
 // layout is the body of a request to reshard.
 type layout struct {
 	Strategy string   `json:"strategy,omitempty"`
@@ -100,7 +106,7 @@ func measureReshard(ctx context.Context, o *shardingOptions, r *report, name str
 		name, result.Keys, took.Seconds(), during.requests(), during.failed, during.text, describeLatency(during.reads), describeLatency(during.writes))
 
 	add := func(row, unit string, v float64) { r.add(ours, key{name, row, unit, median}, v) }
-	add("CPU a key that was moved", "µs", 1e6*extra/float64(result.Keys))
+	add(rowMovedKey, "µs", 1e6*extra/float64(result.Keys))
 	add("until the switch", "s", took.Seconds())
 	add("writes paused, by its own account", "ms", ms(paused))
 	add("longest wait of a write", "ms", ms(quantile(during.writes, 1)))
@@ -108,6 +114,17 @@ func measureReshard(ctx context.Context, o *shardingOptions, r *report, name str
 	add("reads of an old value", "", float64(during.old))
 	add("keys lost", "", float64(lost))
 	return nil
+}
+
+// compareReshards sets the peer's cost of a key beside that of each reshard. Redis Cluster's slots are fixed, so it
+// moves keys only between nodes, as in a join.
+func compareReshards(r *report) {
+	joining := r.values[key{"a node joins", rowCopiedKey, "µs", median}][r.peer]
+	for _, k := range r.keys {
+		if k.name == rowMovedKey && len(joining) > 0 {
+			r.values[k][r.peer] = joining
+		}
+	}
 }
 
 func cpuDuring(s keySystem, do func() error) (time.Duration, error) {

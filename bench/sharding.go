@@ -34,7 +34,8 @@ var shardingGoals = map[string]goal{
 	"sent for each byte that changed":    {value: 2},
 	"leader killed: until the write":     {value: 500},
 	"leader frozen: until the write":     {value: 2000},
-	"CPU a key that was copied":          {value: 12},
+	rowCopiedKey:                         {value: 12},
+	rowMovedKey:                          {ratio: true, value: 0.5},
 	"requests that failed":               {},
 	"reads of an old value":              {},
 	"keys lost":                          {},
@@ -87,6 +88,12 @@ func runSharding(ctx context.Context, args []string) error {
 	if o.keys < batchKeys || o.trials < 1 {
 		return fmt.Errorf("there must be at least %d keys and one trial", batchKeys)
 	}
+	if o.profiles != "" {
+		if err := os.MkdirAll(o.profiles, 0o755); err != nil {
+			return err
+		}
+	}
+
 	var err error
 	if o.dir, err = os.MkdirTemp(*dir, "paceline-bench-"); err != nil {
 		return err
@@ -168,6 +175,8 @@ func measureSharding(ctx context.Context, o *shardingOptions, r *report) error {
 	if err != nil {
 		return fmt.Errorf("redis cluster: %w", err)
 	}
+
+	compareReshards(r)
 	return nil
 }
 
