@@ -202,7 +202,7 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 	}
 	at, begun := c.current.Load(), time.Now()
 	backoff := backoffMin
-	failed := failures{write: r.method != http.MethodGet}
+	failed := failures{write: r.isWrite()}
 	attempts := max(minAttempts, attemptsEach*len(c.endpoints))
 	for attempt := 0; attempt < attempts || r.patient && failed.noLeader(); attempt++ {
 		leaderless := failed.leaderless(begun)
@@ -234,7 +234,9 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 			return resp, nil
 		}
 		failed.add(problem)
-		if r.once || !problem.retryable() || ctx.Err() != nil || r.unkeyed && (problem.mayApply() || problem.RequestID == "" && problem.Status >= 500) {
+		isGatewayError := problem.RequestID == "" && problem.Status >= 500
+		mayApplyTwice := failed.write && r.unkeyed && (problem.mayApply() || isGatewayError)
+		if r.once || !problem.retryable() || ctx.Err() != nil || mayApplyTwice {
 			break
 		}
 		at = n + 1
@@ -332,7 +334,7 @@ func unreachable(ctx context.Context, host string, err error) *Problem {
 		return &Problem{
 			Title: "Timeout", Code: CodeTimeout, cause: ctx.Err(),
 			Detail: fmt.Sprintf("timed out waiting for %s", host),
-			Hint:   "the cluster may have no leader; see: paceline cluster status",
+			Hint:   "a node may be down or overloaded; see: paceline status",
 		}
 	}
 	if u, is := errors.AsType[*url.Error](err); is {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"regexp"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -17,6 +18,14 @@ const (
 	// readyTime is how long a node may take to say whether it is ready.
 	readyTime = time.Second
 )
+
+// reshardPlans matches the path of a dry run, which is a POST that changes nothing.
+var reshardPlans = regexp.MustCompile(`^/v1/keyspaces/[^/?]+/reshard/plan(\?|$)`)
+
+// isWrite reports whether the request may change anything.
+func (r *request) isWrite() bool {
+	return r.method != http.MethodGet && !reshardPlans.MatchString(r.path)
+}
 
 // failures are the failed attempts of one call, and what they say together.
 type failures struct {
@@ -31,13 +40,15 @@ type failures struct {
 	responded bool
 }
 
-// add takes the outcome of an attempt. What a node has answered says more than
-// that the time was over while another answer was awaited.
+// add takes the outcome of an attempt. A node's response is only replaced by a later response: it says more than
+// that another endpoint is down, or that the time ran out.
 func (f *failures) add(p *Problem) {
 	if f.write && f.open == nil && p.mayApply() {
 		f.open = p
 	}
-	if f.told == nil || f.told.Status == 0 || p.Code != CodeTimeout {
+
+	gotNoResponse := p.Code == CodeUnreachable || p.Code == CodeTimeout
+	if !f.responded || !gotNoResponse {
 		f.told = p
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -154,6 +155,53 @@ func TestLastAnswerOutlivesTheDeadline(t *testing.T) {
 		var p *client.Problem
 		if !errors.As(err, &p) || p.Code != fsm.UnknownOutcome || !strings.Contains(p.Detail, "had no leader for 5s; another attempt") {
 			t.Errorf("write: %v", err)
+		}
+	})
+}
+
+// An endpoint that is down does not hide a node's response, whether the attempts or the time run out first.
+func TestResponseOutlivesADeadEndpoint(t *testing.T) {
+	const silentShard = `{"code":"unavailable","detail":"has shards whose leader does not respond","requestId":"r1"}`
+
+	for _, endpoints := range [][]string{{"live", "dead"}, {"dead", "live"}, {"live", "dead", "live-too"}} {
+		for _, delay := range []time.Duration{0, 4 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				c := over(t, endpoints, func(r *http.Request) (*http.Response, error) {
+					if r.URL.Host == "dead" {
+						return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+					}
+					if _, err := waitInVain(r, delay); err != nil {
+						return nil, err
+					}
+					return answer(503, silentShard), nil
+				})
+
+				_, err := c.PlanReshard(t.Context(), "solo", client.ReshardRequest{Shards: 1})
+				if client.CodeOf(err) != fsm.Unavailable {
+					t.Errorf("dry run at %v, delay %s: %v", endpoints, delay, err)
+				}
+
+				want := fsm.Unavailable
+				if delay > 0 {
+					want = fsm.UnknownOutcome // the time ran out during an attempt
+				}
+				_, err = c.ReshardKeyspace(t.Context(), "solo", 64)
+				if client.CodeOf(err) != want || !strings.Contains(err.Error(), "leader does not respond") {
+					t.Errorf("write at %v, delay %s: %v", endpoints, delay, err)
+				}
+			})
+		}
+	}
+}
+
+// A timeout says nothing about the cluster's leader: the node may be waiting for a shard.
+func TestTimeoutDoesNotBlameTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := over(t, []string{"a"}, func(r *http.Request) (*http.Response, error) { return waitInVain(r, time.Hour) })
+
+		_, err := c.ReshardKeyspace(t.Context(), "solo", 64)
+		if p, is := errors.AsType[*client.Problem](err); !is || p.Code != client.CodeTimeout || strings.Contains(p.Hint, "leader") {
+			t.Errorf("got %#v", err)
 		}
 	})
 }
