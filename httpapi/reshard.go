@@ -91,7 +91,7 @@ func (c *call) requestedLayout() (fsm.Layout, error) {
 	}
 
 	if req.Shards == 0 && req.Strategy == "" && req.Splits == nil && req.Directory == nil {
-		return fsm.Layout{}, invalidField("keyspace", name, "shards", "is required without strategy, splits or directory")
+		return fsm.Layout{}, invalidField("keyspace", name, "shards", "must be at least 1 if there is no strategy, splits or directory")
 	}
 	return req.Layout(), nil
 }

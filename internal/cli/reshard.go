@@ -95,6 +95,7 @@ func (a *app) previewReshard(ctx context.Context, c *client.Client, req *layoutR
 		err = a.encodeLine(a.Out, plan)
 	} else {
 		err = a.said("resharding keyspace %s to %s by %s %s", plan.Keyspace, amount(plan.To.Shards, "shard"), plan.To.Strategy, plan.Explanation)
+		a.showLayoutChanges(&plan)
 	}
 	if err != nil || plan.Refusal == "" {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -63,6 +64,9 @@ func (l *layoutFlags) request(ctx context.Context, a *app, c *client.Client, cmd
 	if err := l.fields.fill(cmd, d); err != nil {
 		return nil, err
 	}
+	if isZero(d["shards"]) { // the API takes 0 for an omitted field
+		return nil, &usageError{text: "--shards must be at least 1", hint: zeroShardsHint}
+	}
 
 	req := &layoutRequest{keyspace: keyspace, layout: d, origin: from}
 	if l.extends() {
@@ -100,24 +104,49 @@ func (a *app) readLayout(path, keyspace string) (document, *origin, error) {
 
 	if from != nil && (from.value.Get("kind") != nil || d["name"] != nil) { // a whole document means what it does for apply
 		maps.DeleteFunc(d, func(field string, value any) bool {
-			return isFieldOfKind(fsm.KindKeyspace, field) && (value == nil || isEmptyCollection(value))
+			isOmitted := value == nil || isEmptyCollection(value) || isZero(value)
+			return isKeyspaceSetting(field) || (isOmitted && slices.Contains(layoutFields, field))
 		})
 	}
-
-	layoutFields := []string{"strategy", "shards", "splits", "numeric", "directory"}
-	maps.DeleteFunc(d, func(field string, _ any) bool {
-		return isFieldOfKind(fsm.KindKeyspace, field) && !slices.Contains(layoutFields, field)
-	})
 	if len(d) == 0 {
 		return nil, nil, &usageError{text: path + ": the file has no layout", hint: "give it strategy, shards, splits or directory"}
+	}
+	return d, from, checkLayoutFile(d, from)
+}
+
+var layoutFields = []string{"strategy", "shards", "splits", "numeric", "directory"}
+
+// isKeyspaceSetting reports whether a field belongs to a keyspace, but not to its layout.
+func isKeyspaceSetting(field string) bool {
+	return isFieldOfKind(fsm.KindKeyspace, field) && !slices.Contains(layoutFields, field)
+}
+
+// isZero reports whether a value is 0, whichever type a file or a flag has given it.
+func isZero(value any) bool { return fmt.Sprint(value) == "0" }
+
+const zeroShardsHint = "use a power of two from 16 to 16384, or 1; omit it to change only the splits or the directory"
+
+// checkLayoutFile refuses what a reshard would otherwise ignore.
+func checkLayoutFile(d document, from *origin) error {
+	for _, field := range slices.Sorted(maps.Keys(d)) {
+		if isKeyspaceSetting(field) {
+			return &usageError{
+				text: from.placeOf(field) + ": " + field + " is not part of a layout, so a reshard cannot change it",
+				hint: "keep only strategy, shards, splits and directory; `paceline apply` changes the other settings",
+			}
+		}
 	}
 
 	for _, field := range layoutFields {
 		if value, has := d[field]; has && value == nil { // it could mean "none" as well as "unchanged"
-			return nil, nil, &usageError{text: from.placeOf(field) + ": " + field + " has no value", hint: "remove the line to keep what there is; `shards: 1` removes all splits, and `directory: {}` all entries"}
+			return &usageError{text: from.placeOf(field) + ": " + field + " has no value", hint: "remove the line to keep what there is; `shards: 1` removes all splits, and `directory: {}` all entries"}
 		}
 	}
-	return d, from, nil
+
+	if isZero(d["shards"]) {
+		return &usageError{text: from.placeOf("shards") + ": shards must be at least 1", hint: zeroShardsHint}
+	}
+	return nil
 }
 
 // extend adds splits or entries to those that the keyspace has.
