@@ -2,6 +2,7 @@ package resp_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -149,4 +150,28 @@ func TestRedirectsFollowAReshard(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Slots say nothing about the shards of ranges or a directory, so each node serves all keys.
+func TestClusterClientsWithoutHashing(t *testing.T) {
+	directory := fsm.Layout{Strategy: fsm.ByDirectory, Shards: 16, Directory: map[string]int{"{t}a": 3}}
+	for _, l := range []fsm.Layout{parting, directory} {
+		inKeyspace(t, l, func(t *testing.T, p *ports) {
+			exchange(t, p, "CLUSTER SLOTS", "-ERR This instance has cluster support disabled")
+		})
+
+		inKeyspace(t, fsm.Layout{Shards: 16}, func(t *testing.T, p *ports) {
+			w := p.world
+			w.Start("n2", &storetest.Disk{})
+			w.Reshard("default", l)
+			w.Until("n2 leads a shard", func() bool {
+				return slices.ContainsFunc(w.State().ReplicasOf("default"), func(r fsm.Replicas) bool { return w.State().NodeWith(r.Leader) == "n2" })
+			})
+
+			out, err := ask(p.dial("b", p.cluster), "AUTH "+token+"\r\nGET {t}a\r\nGET {t}z\r\n", 3)
+			if err != nil || out != "+OK\n\"1\"\n\"2\"\n" {
+				t.Errorf("by %s: %q, %v", l.Strategy, out, err)
+			}
+		})
+	}
 }
