@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -101,4 +102,58 @@ func TestApplyRefusesAnOutdatedReshard(t *testing.T) {
 	if _, err := apply.Preview(c.State(), ""); fsm.KindOf(err) != fsm.StaleRevision {
 		t.Errorf("got %v", err)
 	}
+}
+
+// startingStores have not all reported on a reshard yet.
+type startingStores struct{ httpapitest.Keys }
+
+func (startingStores) ReshardProgress(context.Context, *fsm.State, *fsm.Keyspace) (kvstore.ReshardProgress, bool) {
+	return kvstore.ReshardProgress{IsIncomplete: true}, true
+}
+
+func TestReshardThatIsStarting(t *testing.T) {
+	a := newAPI(t, func(cfg *httpapi.Config) { cfg.Keys = startingStores{} })
+	a.cluster.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64}})
+
+	const path = "/v1/keyspaces/orders/reshard"
+	want[fsm.Keyspace](t, a.do("POST", path, `{"shards":16}`), 200)
+	if st := want[client.ReshardStatus](t, a.do("GET", path, ""), 200); st.Explanation != "starting" {
+		t.Errorf("the status is %+v", st)
+	}
+}
+
+func TestStatusOmitsAReshardBeforeASplit(t *testing.T) {
+	a := newAPI(t)
+	c := a.cluster
+	now := c.Now()
+	c.Clock = func() time.Time { return now }
+	c.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 64}})
+
+	begin := func() {
+		want[fsm.Keyspace](t, a.do("POST", "/v1/keyspaces/orders/reshard", `{"shards":16}`), 200)
+	}
+	split := func(shards int) {
+		now = now.Add(time.Second)
+		c.Must(fsm.SplitShards{Keyspace: "orders", Shards: shards, Seen: c.State().Revision()})
+	}
+	check := func(after string, isShown bool) {
+		st := want[client.KeyspaceStatus](t, a.do("GET", "/v1/keyspaces/orders/status", ""), 200)
+		if (st.Reshard != nil) != isShown {
+			t.Errorf("after %s, the last reshard is %+v", after, st.Reshard)
+		}
+	}
+
+	begin()
+	httpapitest.SwitchLayout(c, "orders", 1, time.Millisecond)
+	check("a copy", true)
+
+	split(32)
+	check("a copy and a split", false)
+
+	begin()
+	c.Must(fsm.AbortReshard{Keyspace: "orders"})
+	check("a split and an abort", true)
+
+	split(64)
+	check("an abort and a split", false)
 }

@@ -49,6 +49,15 @@ func reshardStatus(ctx context.Context, keys Keys, s *fsm.State, k *fsm.Keyspace
 	return st
 }
 
+// isReshardOutdated reports whether a split in place, which leaves no record, may have followed the recorded reshard.
+// A switch resets the division, so that case is certain. An abort does not, so any later change counts.
+func isReshardOutdated(k *fsm.Keyspace) bool {
+	if k.Reshard == nil || k.IsResharding() || k.Division() == 0 {
+		return false
+	}
+	return k.Reshard.State == fsm.ReshardSwitched || k.UpdatedAt.After(k.Reshard.EndedAt)
+}
+
 // runningReshards asks the stores about all reshards under way at once, and briefly: a status or a scrape is waiting.
 func runningReshards(ctx context.Context, keys Keys, s *fsm.State) map[string]*client.ReshardStatus {
 	ctx, cancel := context.WithTimeout(ctx, reshardOverviewTimeout)
@@ -119,6 +128,8 @@ func explainReshardStatus(st *client.ReshardStatus, k *fsm.Keyspace) string {
 
 	copied := fmt.Sprintf("copied %s of %s", grouped(st.Copied), countKeys(st.Keys))
 	switch {
+	case st.Incomplete && st.Obstacle == "":
+		return "starting"
 	case st.Incomplete:
 		return "the keys cannot be counted; waiting: " + st.Obstacle
 	case st.Obstacle != "":

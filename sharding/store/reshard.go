@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/sharding"
@@ -11,6 +12,9 @@ import (
 
 // refusePercent is the share of a node's memory limit that a reshard must be expected to stay below.
 const refusePercent = 85
+
+// reshardStartTime is how long the stores may take to learn of a reshard, and its new shards to get leaders and replicas.
+const reshardStartTime = 5 * time.Second
 
 // ReshardEstimate is what a reshard would copy.
 type ReshardEstimate struct {
@@ -107,7 +111,7 @@ type ReshardProgress struct {
 	IsIncomplete bool
 	// IsCaughtUp says that only the switch is left.
 	IsCaughtUp bool
-	// Obstacle says what keeps it from going on, such as a node that does not respond; "" for nothing.
+	// Obstacle says what keeps it from going on, such as a node that does not respond; "" for nothing, and while it starts.
 	Obstacle string
 }
 
@@ -117,7 +121,12 @@ func (s *Store) ReshardProgress(ctx context.Context, st *fsm.State, k *fsm.Keysp
 	if !exists {
 		return ReshardProgress{}, false
 	}
-	return s.progressOf(ctx, reshard{st, k, layout}), true
+
+	p := s.progressOf(ctx, reshard{st, k, layout})
+	if s.cfg.Cluster.Now().Sub(k.Reshard.StartedAt) < reshardStartTime {
+		p.Obstacle = ""
+	}
+	return p, true
 }
 
 func (s *Store) progressOf(ctx context.Context, r reshard) (p ReshardProgress) {

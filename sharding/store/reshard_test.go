@@ -380,3 +380,22 @@ func TestProgressIsIncompleteWhileANodeIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyALastingObstacleIsReported(t *testing.T) {
+	inWorld(t, 3, fsm.Keyspace{Name: "orders", Shards: shards, Replicas: 1}, func(t *testing.T, w *storetest.World) {
+		s := w.Nodes()["n3"].Store
+		fill(t, s, 60)
+		defer stallSwitch(t, w)()
+		beginReshard(t, w, byHash(32))
+		w.Kill("n2")
+
+		progress := func() store.ReshardProgress {
+			p, _ := s.ReshardProgress(t.Context(), w.State(), ordersIn(w))
+			return p
+		}
+		if p := progress(); !p.IsIncomplete || p.IsCaughtUp || p.Obstacle != "" {
+			t.Errorf("at the start: %+v", p)
+		}
+		w.Until("the obstacle is reported", func() bool { return progress().Obstacle != "" })
+	})
+}
