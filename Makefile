@@ -18,7 +18,6 @@ PKGS    ?= ./...
 PLAIN   := /(e2e|e2e/apps|archtest|internal/compat|internal/loadcsv|internal/manual|internal/sim|sharding/replica|sharding/multi)$$
 # Many tests mostly wait. With only two packages at a time, one of two cores would wait with them.
 JOBS    ?= $(shell [ "$$(getconf _NPROCESSORS_ONLN)" -le 2 ] && echo -p 3)
-NODES   ?= 3
 SEEDS   ?= 12
 # Each package's tests end within this time, or are stopped with a stack dump.
 TIMEOUT ?= 15m
@@ -235,7 +234,7 @@ demo: build ## Run the failover demo: three nodes under load, with the leader ki
 	bin/paceline demo --page bin/backtest.html
 
 dev: build ## Start a local development cluster; NODES=3 sets its size
-	bin/paceline dev --nodes $(NODES)
+	bin/paceline dev --nodes $(or $(NODES),3)
 
 image: ## Build the container image from scratch; needs no registry
 	@mkdir -p build/rootfs/data/tmp build/rootfs/keys build/rootfs/etc/ssl/certs
