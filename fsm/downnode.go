@@ -115,8 +115,14 @@ func (tx *Tx) loseInstance(i *Instance, cause string) {
 
 // loseReplaceableInstances gives up the instances on down nodes that another node can now
 // replace, or that were told to stop.
+//
+// It runs after every entry, and a node may be down for days. So once it has left no living
+// instance on a down node, it scans the instances again only after an entry that may have put one there.
 func (tx *Tx) loseReplaceableInstances() {
-	if tx.Level() < LevelOperations {
+	if tx.reset || slices.ContainsFunc(tx.changes, tx.mayOccupyDownNode) {
+		tx.downNodesAreEmpty = false
+	}
+	if tx.downNodesAreEmpty || tx.Level() < LevelOperations {
 		return
 	}
 	matters := func(c Change) bool {
@@ -126,25 +132,55 @@ func (tx *Tx) loseReplaceableInstances() {
 		return
 	}
 
-	var down []string
-	for name, n := range tx.Nodes.All() {
-		if n.State == NodeStateDown {
-			down = append(down, name)
-		}
-	}
-	if len(down) == 0 {
-		return
-	}
-
+	living := tx.livingOnDownNodes()
 	var lost []*Instance
-	for _, i := range tx.Instances.All() {
-		if !i.State.Terminal() && slices.Contains(down, i.Node) && !tx.IsMachine(i) && !tx.outlastsItsNode(i) {
+	for _, i := range living {
+		if !tx.IsMachine(i) && !tx.outlastsItsNode(i) {
 			lost = append(lost, i)
 		}
 	}
+
 	for _, i := range lost {
 		tx.loseInstance(i, "node "+i.Node+" is down")
 	}
+	tx.downNodesAreEmpty = len(lost) == len(living)
+}
+
+// mayOccupyDownNode reports whether a change has written a node that is down, or a living instance of one.
+func (s *State) mayOccupyDownNode(c Change) bool {
+	switch c.Table {
+	case TableNodes:
+		return s.isNodeDown(c.Key)
+	case TableInstances:
+		i, isWritten := c.New().(*Instance)
+		return isWritten && !i.State.Terminal() && s.isNodeDown(i.Node)
+	}
+	return false
+}
+
+func (s *State) isNodeDown(name string) bool {
+	n, exists := s.Nodes.Get(name)
+	return exists && n.State == NodeStateDown
+}
+
+// livingOnDownNodes returns the instances that have not terminated and whose node is down, in the order of their IDs.
+func (s *State) livingOnDownNodes() (living []*Instance) {
+	down := map[string]bool{}
+	for name, n := range s.Nodes.All() {
+		if n.State == NodeStateDown {
+			down[name] = true
+		}
+	}
+	if len(down) == 0 {
+		return nil
+	}
+
+	for _, i := range s.Instances.All() {
+		if !i.State.Terminal() && down[i.Node] {
+			living = append(living, i)
+		}
+	}
+	return living
 }
 
 // releaseVolumesOf follows the loss of a node. Moves that need it let the instance run again, and

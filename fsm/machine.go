@@ -277,6 +277,7 @@ func (s *State) dryRunFrom(list []Envelope, from int, now time.Time) (at int, wh
 func (s *State) Suppose(now time.Time, list ...Command) (*State, error) {
 	tx := &Tx{State: s.fork(), Meta: Meta{Index: s.index + 1, Term: s.term, Time: later(s.time, now)}}
 	tx.State.index, tx.State.time = tx.Meta.Index, tx.Meta.Time
+	tx.downNodesAreEmpty = false // only a whole entry keeps it up to date
 	for _, c := range list {
 		if _, err := c.Apply(tx); err != nil {
 			return nil, err

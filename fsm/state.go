@@ -18,6 +18,9 @@ type State struct {
 	// generation counts the forks that led to this state; a table whose owner
 	// has the same number is this state's own.
 	generation uint64
+	// downNodesAreEmpty is true only if no down node has a living instance; false means not known.
+	// It saves a scan and never changes a result, so it is neither hashed nor saved.
+	downNodesAreEmpty bool
 
 	Clusters         Table[ClusterInfo]
 	Nodes            Table[Node]

@@ -388,15 +388,21 @@ func (tx *Tx) checkRunsNowhere(name string) error {
 // versionsInUse are the versions of a template that a group or a living instance refers to,
 // or that a group can go back to or has tried lately. The instance may be of a group that has another template by now.
 func (tx *Tx) versionsInUse(name string) map[int]bool {
+	used := tx.versionsReferredTo(name)
+	for _, i := range tx.Instances.All() {
+		if i.Template == name && !i.State.Terminal() {
+			used[i.Version] = true
+		}
+	}
+	return used
+}
+
+// versionsReferredTo are the versions in use by groups, rollouts and runs. Finding them reads no instance.
+func (tx *Tx) versionsReferredTo(name string) map[int]bool {
 	used := map[int]bool{}
 	for _, g := range tx.Groups.All() {
 		if g.Template == name {
 			used[g.Version] = true
-		}
-	}
-	for _, i := range tx.Instances.All() {
-		if i.Template == name && !i.State.Terminal() {
-			used[i.Version] = true
 		}
 	}
 	for _, r := range tx.Rollouts.All() {
@@ -443,17 +449,28 @@ func (tx *Tx) dropEndedVersions() {
 // dropUnusedVersions removes superseded versions of a template that nothing
 // refers to any more, but for the newest.
 func (tx *Tx) dropUnusedVersions(name string) {
+	// Instances can only keep more versions. A rollout ends instances in many entries while
+	// it refers to their version itself, so those entries need not scan the instances.
+	if len(tx.surplusVersions(name, tx.versionsReferredTo(name))) == 0 {
+		return
+	}
+
+	for _, key := range tx.surplusVersions(name, tx.versionsInUse(name)) {
+		del(tx, &tx.State.TemplateVersions, key)
+	}
+}
+
+// surplusVersions returns the keys of the superseded versions of a template that are neither used nor among the newest unused ones.
+func (tx *Tx) surplusVersions(name string, used map[int]bool) []string {
 	var unused []string
-	used := tx.versionsInUse(name)
 	for key, t := range tx.TemplateVersions.Prefix(name + "/") {
 		if !used[t.Version] {
 			unused = append(unused, key)
 		}
 	}
+
 	if tx.Level() >= LevelTruth {
-		unused = unused[:max(0, len(unused)-keptVersions)]
+		return unused[:max(0, len(unused)-keptVersions)]
 	}
-	for _, key := range unused {
-		del(tx, &tx.State.TemplateVersions, key)
-	}
+	return unused
 }
