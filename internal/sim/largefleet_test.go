@@ -20,7 +20,7 @@ func TestLargeFleet(t *testing.T) {
 	if nodes == 0 {
 		t.Skip("`make bench-sim-fleet` runs it")
 	}
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(8 << 30))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(13 << 30))
 
 	before := cpuTime(t)
 	done := func(p sim.FleetPhase) {
