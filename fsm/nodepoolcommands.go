@@ -299,7 +299,7 @@ func (tx *Tx) mergeRestoredPools(before *State) {
 	}
 
 	for name, live := range before.NodePools.All() {
-		if !tx.NodePools.Has(name) && tx.countMachines(name, (*PoolMachine).mayExist) > 0 {
+		if !tx.NodePools.Has(name) && tx.hasMachinesToDelete(live) {
 			tx.editPoolSettings(live, (*NodePool).suspend)
 		}
 	}

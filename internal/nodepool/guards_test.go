@@ -135,6 +135,33 @@ func TestARestoreSuspendsThePoolThatItChanges(t *testing.T) {
 	}
 }
 
+// Only the pool that has named an unknown machine deletes it.
+func TestARestoreKeepsAPoolForItsUnknownMachines(t *testing.T) {
+	for _, isOwn := range []bool{true, false} {
+		p := newPair(t)
+		restore := slices.Collect(p.State().RestoreCommands())
+
+		later := workers
+		later.Name = "later"
+		p.Must(fsm.PutNodePool{Pool: later})
+
+		id := "later-000000-uuuuuu"
+		if isOwn {
+			id = p.State().MachineIDPrefix(later.Name) + "uuuuuu"
+		}
+		pool, _ := p.State().NodePools.Get(later.Name)
+		p.Must(fsm.RecordNodePoolStatus{Pool: pool.Name, Term: fsmtest.Term, Revision: pool.Revision, Unknown: map[string]time.Time{id: p.Now()}})
+		for _, cmd := range restore {
+			p.Must(cmd)
+		}
+
+		pool, isKept := p.State().NodePools.Get(later.Name)
+		if isKept != isOwn || (isKept && !pool.Suspended) {
+			t.Errorf("with the unknown machine %s, the pool is %+v", id, pool)
+		}
+	}
+}
+
 func TestAnInvitationPutsOffTheKeysRotationForADayAtMost(t *testing.T) {
 	p := newPair(t)
 	guest, _ := p.Invite(t.Context(), "guest", 72*time.Hour)
