@@ -2,9 +2,11 @@ package nodepool_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,7 +19,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/provider"
 )
 
-// calm is a pair whose loop runs in virtual time, with a provider that never fails. New machines never join.
+// calm is a pair whose loop runs in virtual time, with a provider that fails only on request. New machines never join.
 type calm struct {
 	*pair
 	t *testing.T
@@ -26,6 +28,7 @@ type calm struct {
 	exists  map[string]bool
 	created int
 	voters  []string
+	listErr error
 }
 
 // withCalm runs a test with a pool whose min keeps both machines. The loop starts with the first call of pass.
@@ -102,7 +105,13 @@ func (c *calm) List(context.Context, string) (listed []provider.Machine, err err
 	for id := range c.exists {
 		listed = append(listed, provider.Machine{ID: id, Pool: workers.Name})
 	}
-	return listed, nil
+	return listed, c.listErr
+}
+
+func (c *calm) setListError(err error) {
+	c.guard.Lock()
+	defer c.guard.Unlock()
+	c.listErr = err
 }
 
 func (c *calm) Alive(node string) bool {
@@ -288,6 +297,42 @@ func TestADeletedPoolTakesItsUnknownMachinesAlong(t *testing.T) {
 				c.expectMachines("after it", map[string]bool{lost: false, foreign: true})
 				if pool := c.pool(); pool != nil {
 					t.Errorf("the pool is still there: %+v", pool.Status)
+				}
+			})
+		})
+	}
+}
+
+// A restore clears the unknown machines of the pools that it suspends.
+func TestADeletedPoolAwaitsAListAfterARestore(t *testing.T) {
+	for name, listErr := range map[string]error{"lists work": nil, "lists fail at first": errors.New("throttled")} {
+		t.Run(name, func(t *testing.T) {
+			withCalm(t, func(c *calm, pass func(time.Duration)) {
+				restore := slices.Collect(c.State().RestoreCommands())
+				later := workers
+				later.Name = "later"
+				c.Must(fsm.PutNodePool{Pool: later})
+
+				pool, _ := c.State().NodePools.Get(later.Name)
+				unknown := map[string]time.Time{c.State().MachineIDPrefix(later.Name) + "uuuuuu": c.Now()}
+				c.Must(fsm.RecordNodePoolStatus{Pool: later.Name, Term: fsmtest.Term, Revision: pool.Revision, Unknown: unknown})
+				c.Must(fsm.DeleteNodePool{Pool: later.Name})
+				for _, cmd := range restore {
+					c.Must(cmd)
+				}
+
+				if listErr != nil {
+					c.setListError(listErr)
+					pass(time.Minute)
+					if !c.State().NodePools.Has(later.Name) {
+						t.Error("the pool went although its machine may still run")
+					}
+					c.setListError(nil)
+				}
+
+				pass(time.Minute)
+				if c.State().NodePools.Has(later.Name) {
+					t.Error("the pool stays although the provider lists none of its machines")
 				}
 			})
 		})

@@ -121,10 +121,22 @@ func (r *leader) carryOut(ctx context.Context, s *fsm.State, d poolplan.Decision
 	if len(resize.Add)+len(resize.Drain)+len(resize.Undrain) > 0 {
 		return r.resize(ctx, resize)
 	}
-	if !isSameStatus(status.Status(pool.Status), pool.Status) {
+	if r.shouldRecord(s, pool, status) {
 		r.propose(ctx, status)
 	}
 	return true
+}
+
+// shouldRecord reports whether to propose a status. One without unknown machines ends a deleted pool that has no
+// machines, so it is proposed then even if it is unchanged, but only after a list: a restore or a recovery clears
+// the unknown machines that kept the pool.
+func (r *leader) shouldRecord(s *fsm.State, pool *fsm.NodePool, status fsm.RecordNodePoolStatus) bool {
+	mayExist := func(m *fsm.PoolMachine) bool { return m.State != fsm.PoolMachineDeleted }
+	endsPool := pool.Deleting && len(status.Unknown) == 0 && !slices.ContainsFunc(s.MachinesOf(pool.Name), mayExist)
+	if endsPool {
+		return !r.listing.began.IsZero()
+	}
+	return !isSameStatus(status.Status(pool.Status), pool.Status)
 }
 
 var errNoProvider = errors.New("the leader has no provider: start every voter with --pool-command")
