@@ -3,6 +3,8 @@ package fsm
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -94,7 +96,7 @@ func (m *PoolMachine) IsForgettable(now time.Time) bool {
 // hasMachinesToDelete reports whether deleting a pool now would leak a machine: one that it records, or an unknown one
 // that it has named. No other pool would delete those.
 func (s *State) hasMachinesToDelete(p *NodePool) bool {
-	for id := range p.Status.Unknown {
+	for _, id := range slices.Sorted(maps.Keys(p.Status.Unknown)) {
 		if s.IsMachineIDOf(p.Name, id) {
 			return true
 		}
