@@ -130,9 +130,7 @@ func (s *Store) ReshardProgress(ctx context.Context, st *fsm.State, k *fsm.Keysp
 }
 
 func (s *Store) progressOf(ctx context.Context, r reshard) (p ReshardProgress) {
-	nodes := slices.Concat(r.sourceNodes(), r.targetNodes())
-	slices.Sort(nodes)
-	results, err := s.askStep(ctx, slices.Compact(nodes), stepRequest{Step: stepReport, Keyspace: r.k.ID, Generation: r.layout.Generation})
+	results, err := s.askStep(ctx, r.allNodes(), stepRequest{Step: stepReport, Keyspace: r.k.ID, Generation: r.layout.Generation})
 	if err != nil {
 		p.Obstacle = err.Error()
 		p.IsIncomplete = true

@@ -236,6 +236,31 @@ func TestLateSwitchIsRefused(t *testing.T) {
 	})
 }
 
+// A switch is refused if the row of one shard changes at the wrong moment. The other shards are still held then.
+func TestWritesGoOnAfterARefusedSwitch(t *testing.T) {
+	underLoad(t, orders, false, func(t *testing.T, w *storetest.World) {
+		refused := make(chan struct{})
+		delaySwitch(w, sync.OnceFunc(func() {
+			row, _ := w.State().ReplicasAt("orders", 0)
+			w.Must(fsm.ChangeReplicas{Keyspace: "orders", By: row.Leader, Changes: []fsm.ReplicaChange{{Shard: 0, Version: row.Version}}})
+			close(refused)
+		}))
+		beginReshard(t, w, byRange("k5"))
+		<-refused
+
+		began := time.Now() // in virtual time
+		for n := range 20 {
+			if _, err := w.Nodes()["n3"].Store.Put(t.Context(), "orders", fmt.Sprint("k", n, "-late-busy"), nil, 0, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if waited := time.Since(began); waited > 200*time.Millisecond || !ordersIn(w).IsResharding() {
+			t.Errorf("writes waited for %s; the reshard is %s", waited, ordersIn(w).Reshard.State)
+		}
+		awaitSwitch(t, w, byRange("k5"))
+	})
+}
+
 func TestAbortLeavesNothing(t *testing.T) {
 	underLoad(t, orders, false, func(t *testing.T, w *storetest.World) {
 		delaySwitch(w, func() { w.Must(fsm.AbortReshard{Keyspace: "orders"}) })

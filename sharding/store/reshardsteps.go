@@ -19,6 +19,8 @@ const (
 	stepHoldSources = "hold"
 	stepSealTargets = "seal"
 	stepAwaitWrites = "await"
+	// stepEndHolds follows any step that has failed.
+	stepEndHolds = "release"
 )
 
 type stepRequest struct {
@@ -65,8 +67,12 @@ func (s *Store) serveReshard(ctx context.Context, raw []byte) ([]byte, error) {
 }
 
 func (e *engine) step(ctx context.Context, q stepRequest) (result stepResult, err error) {
-	if q.Step == stepAwaitWrites {
+	switch q.Step {
+	case stepAwaitWrites:
 		return result, until(ctx, "the new shards do not take writes yet", func() bool { return e.takesWritesIn(q) })
+	case stepEndHolds:
+		e.expireHolds(q)
+		return result, nil
 	}
 
 	st := e.seen.Load() // before any shard is held: what changes later ends the hold
@@ -171,13 +177,23 @@ func (e *engine) sealTargets(ctx context.Context, targets []*shard, ends map[int
 		}
 	}
 
+	err := until(ctx, "the copy has uncommitted writes", func() bool {
+		return !anyShard(targets, func(s *shard) bool { return s.Held() && s.Waits() })
+	})
+
 	// A hold that has ended meanwhile is not renewed. Its row has changed, which keeps the switch off.
-	return until(ctx, "the copy has uncommitted writes", func() bool {
-		return !slices.ContainsFunc(targets, func(s *shard) bool {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			return !s.Held() || s.Waits()
-		})
+	if err == nil && anyShard(targets, func(s *shard) bool { return !s.Held() || s.Waits() }) {
+		return errShardsChange()
+	}
+	return err
+}
+
+// anyShard reports whether a condition holds for one of some shards. It is tested with the shard's lock.
+func anyShard(shards []*shard, holds func(*shard) bool) bool {
+	return slices.ContainsFunc(shards, func(s *shard) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return holds(s)
 	})
 }
 
@@ -217,6 +233,16 @@ func (c *cohort) seal(ctx context.Context, shards []*shard, ends map[int]sourceE
 		}
 	}
 	return nil
+}
+
+// expireHolds has the holds of a reshard time out now. Writes go on only when [engine.tend] has changed the shards' rows,
+// which keeps the switch off, so this is safe at any time.
+func (e *engine) expireHolds(q stepRequest) {
+	e.each(func(s *shard) {
+		if s.id.Keyspace == q.Keyspace && s.Held() {
+			s.held = time.Time{}
+		}
+	})
 }
 
 // takesWritesIn reports whether this store has seen a switch, and each new shard that it leads sends writes to its replicas.

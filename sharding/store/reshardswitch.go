@@ -98,6 +98,7 @@ func (s *Store) advance(ctx context.Context, sw *switcher, keyspace, generation 
 
 	err = s.switchLayout(ctx, r)
 	if err != nil && ctx.Err() == nil {
+		s.endHolds(ctx, r)
 		sw.pause = min(max(2*sw.pause, minSwitchPause), maxSwitchPause)
 		sw.notBefore = time.Now().Add(sw.pause)
 		s.cfg.Logger.Warn("cannot switch to the new layout yet", "keyspace", k.Name, "retry_in", sw.pause, "error", err)
@@ -141,6 +142,13 @@ func (r reshard) lacksReplicas() bool {
 func (r reshard) sourceNodes() []string { return leadersOf(r.st, r.k, r.k.IsReshardSource) }
 func (r reshard) targetNodes() []string { return leadersOf(r.st, r.layout, r.k.Reshard.Fills) }
 
+// allNodes returns both, each once.
+func (r reshard) allNodes() []string {
+	nodes := slices.Concat(r.sourceNodes(), r.targetNodes())
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
 func leadersOf(st *fsm.State, k *fsm.Keyspace, isWanted func(shard int) bool) []string {
 	stores := map[uint64]bool{}
 	for n, row := range st.ReplicasOf(k.Name) {
@@ -157,7 +165,12 @@ func leadersOf(st *fsm.State, k *fsm.Keyspace, isWanted func(shard int) bool) []
 	return slices.Compact(nodes)
 }
 
-// switchLayout makes one attempt. If it fails, the holds end by themselves.
+// endHolds lets writes go on after an attempt has failed. The holds of a node that misses this time out.
+func (s *Store) endHolds(ctx context.Context, r reshard) {
+	_, _ = s.askStep(ctx, r.allNodes(), stepRequest{Step: stepEndHolds, Keyspace: r.k.ID, Generation: r.layout.Generation})
+}
+
+// switchLayout makes one attempt.
 func (s *Store) switchLayout(ctx context.Context, r reshard) error {
 	began := time.Now()
 	q := stepRequest{Step: stepHoldSources, Keyspace: r.k.ID, Generation: r.layout.Generation}
