@@ -97,7 +97,7 @@ func (m *PoolMachine) IsForgettable(now time.Time) bool {
 // that it has named. No other pool would delete those.
 func (s *State) hasMachinesToDelete(p *NodePool) bool {
 	for _, id := range slices.Sorted(maps.Keys(p.Status.Unknown)) {
-		if s.IsMachineIDOf(p.Name, id) {
+		if s.IsMachineIDOf(p.Name, id) && !s.PoolMachines.Has(id) { // a row is newer than the report
 			return true
 		}
 	}
