@@ -16,8 +16,8 @@ TOOL    := $(GO) tool -modfile=tools/go.mod
 PKGS    ?= ./...
 # Every package is in one of three sets. The race detector has nothing to watch where the program
 # under test is another process, or where there is only one goroutine. The simulation meets it in "make sim".
-E2E_PKGS   := ./e2e ./e2e/apps ./internal/compat
-MODEL_PKGS := ./internal/sim ./internal/archtest ./internal/loadcsv ./internal/manual ./sharding/replica ./sharding/multi
+E2E_PKGS   := ./e2e ./e2e/apps ./internal/testing/compat
+MODEL_PKGS := ./internal/testing/sim ./internal/testing/archtest ./internal/input/loadcsv ./internal/testing/manual ./sharding/replica ./sharding/multi
 RACE_PKGS   = $(call except,$(E2E_PKGS) $(MODEL_PKGS))
 except      = $(filter-out $(1:.%=github.com/pacelinehq/paceline%),$(shell $(GO) list $(PKGS)))
 # The tests that call fsmtest.CheckRules.
@@ -38,11 +38,11 @@ export CGO_ENABLED := 0
 export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=1073741824 no_huge_pages_for_shadow=0
 # The readers of untrusted input: package and target.
 FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:FuzzChunked \
-           internal/loadcsv:FuzzRead internal/loadcsv:FuzzNumber internal/loadcsv:FuzzTime \
-           routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/dotenv:FuzzRead \
-           internal/yamlfile:FuzzParse internal/units:FuzzParse internal/node/config:FuzzResolve internal/pemcert:FuzzParse \
-           internal/textfile:FuzzRead internal/termtext:FuzzWriter internal/kvfile:FuzzReader \
-           $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate internal/luascript:FuzzParsers)
+           internal/input/loadcsv:FuzzRead internal/input/loadcsv:FuzzNumber internal/input/loadcsv:FuzzTime \
+           routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/input/dotenv:FuzzRead \
+           internal/input/yamlfile:FuzzParse internal/input/units:FuzzParse internal/node/config:FuzzResolve internal/cert/pemcert:FuzzParse \
+           internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader \
+           $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
 # "context deadline exceeded" that is no finding (golang/go#75804).
 FUZZTIME ?= $(if $(filter nightly,$(TIER)),10000000x,100000x)
@@ -71,7 +71,7 @@ build: ## Build the static binary into bin/paceline
 check: bin/testsum ## Check the format, the architecture rules, the manual and fsm; run it before each commit
 	@out=$$(find . -name '*.go' -exec "$$($(GO) env GOROOT)/bin/gofmt" -s -l {} +) || exit; \
 		if [ -n "$$out" ]; then echo "not formatted (make fmt):"; echo "$$out"; exit 1; fi
-	@$(call testsum,quick) ./internal/archtest ./internal/manual ./internal/app ./fsm/...
+	@$(call testsum,quick) ./internal/testing/archtest ./internal/testing/manual ./internal/app ./fsm/...
 
 test: bin/testsum ## Run the quick tier of all tests; needs only Go
 	@$(call testsum,quick) $(JOBS) $(PKGS)
@@ -139,7 +139,7 @@ lint-py: ## Lint and type-check Python files; needs Debian's flake8 and mypy
 docs: ## Generate the OpenAPI document and docs/reference from the code
 	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestFieldDocs$$' -update
 	$(GO) test -tags '$(TAGS)' -vet=off ./httpapi -run '^TestOpenAPIGolden$$' -update
-	$(GO) test -tags '$(TAGS)' -vet=off ./internal/manual -run '^TestReferenceIsCurrent$$' -update
+	$(GO) test -tags '$(TAGS)' -vet=off ./internal/testing/manual -run '^TestReferenceIsCurrent$$' -update
 
 pictures: build ## Generate docs/img/scaling-*.svg with paceline backtest
 	tools/scaling-pictures.sh bin/paceline docs/img
@@ -178,13 +178,13 @@ test-ui: ## Test the web UI in a real browser; needs Chromium
 	cd e2e/browser && $(GO) test -count=1 ./...
 
 compat: bin/testsum ## Compare the Go API and the other public names with each release; a shallow clone skips the Go API
-	@$(TEST) -count=1 ./internal/compat
+	@$(TEST) -count=1 ./internal/testing/compat
 
 # Seed 8 has found a fault under the race detector. The last two lines add seeds to those of "make race".
 sim: TIMEOUT = 24h
 sim: bin/testsum ## Simulate clusters under faults, and walk through the models; SEEDS=1000 for more
 	@$(TEST) -skip '$(MUTATIONS)' $(MODEL_PKGS)
-	@$(if $(RACE),$(call testsum,quick) -race ./internal/sim -args -seed 8 -load 25s)
+	@$(if $(RACE),$(call testsum,quick) -race ./internal/testing/sim -args -seed 8 -load 25s)
 	@$(call testsum,ci,$(or $(SEEDS),480)) -run TestFullFleets ./scaling
 	@$(call testsum,ci,$(or $(SEEDS),400)) -run TestLives ./cluster/wal
 
@@ -209,11 +209,11 @@ mutations: bin/testsum ## Take each rule out of the planners and of replication,
 	@$(call testsum,nightly) -timeout 6h -run '$(MUTATIONS)' $(sort $(dir $(shell grep -rl --include='*_test.go' fsmtest.CheckRules .)))
 
 sim-pools: ## Simulate a node pool with a faulty provider through 500 leader losses, and with planted bugs
-	$(BENCH) -timeout 1h -run 'TestPoolLeaderLosses|TestPlantedPoolBugs' -v ./internal/sim
+	$(BENCH) -timeout 1h -run 'TestPoolLeaderLosses|TestPlantedPoolBugs' -v ./internal/testing/sim
 
 sim-reshards: SEEDS = 12
 sim-reshards: ## Simulate reshards with faults at every step (SEEDS runs), and with planted bugs
-	$(BENCH) -timeout 6h -run 'TestReshardSeeds|TestPlantedReshardBugs' -v ./internal/sim
+	$(BENCH) -timeout 6h -run 'TestReshardSeeds|TestPlantedReshardBugs' -v ./internal/testing/sim
 
 test-ansible: bin/testsum ## Test deploy/ansible with three machines; needs ansible-playbook and root
 	@$(call testsum,nightly) -count=1 -run TestAnsible ./e2e
@@ -249,7 +249,7 @@ bench-fleet: build ## Measure joins, idle cost, a rollout and failures with 3, 2
 	bin/paceline-bench fleet -paceline bin/paceline $(ARGS)
 
 bench-sim-fleet: ## Simulate 200 nodes with 10,000 instances in one process; NODES=50 for fewer
-	$(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/sim -nodes $(or $(NODES),200)
+	$(BENCH) -timeout 2h -run TestLargeFleet -v ./internal/testing/sim -nodes $(or $(NODES),200)
 
 bench-routing: build ## Compare the proxy with haproxy, nginx and caddy, with and without TLS (Linux); tools/install-bench-peers.sh installs them
 	cd bench && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../bin/paceline-bench .
@@ -264,12 +264,12 @@ bench-scaling: ## Compare the autoscaler with models of HPA, Knative, AWS and ot
 
 bench-pools: ## Replay recorded load on a node pool and compare its node-hours with foresight's; time the pool planner
 	$(BENCH) -timeout 30m -run TestPoolFigures -v ./scaling/backtest
-	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./internal/poolplan
+	$(GO) test -count=1 -tags '$(TAGS)' -run '^$$' -bench Plan ./internal/pool/poolplan
 
 bench-rollout: SEEDS = 500
 bench-rollout: ## Benchmark rollouts under load, with bad versions and with 500 leader failures (Linux)
 	$(BENCH) -parallel 1 -timeout 30m -run TestRollout -v ./e2e
-	$(BENCH) -timeout 30m -run 'TestRollouts$$' -v ./internal/sim
+	$(BENCH) -timeout 30m -run 'TestRollouts$$' -v ./internal/testing/sim
 
 bench-deploy: ## Benchmark how plain deploys of bad and good versions are judged under load; RUNS=10 of each (Linux, root for the memory case)
 	$(BENCH) -timeout 30m -run TestDeployFigures -v ./scaling/canary
@@ -286,7 +286,7 @@ bench-volumes: ## Measure PostgreSQL's downtime in a deploy and in a move of 1 G
 
 measure-vanish: ## Measure how long an unreachable or frozen node stalls clients (needs root), and how gossip handles packet loss
 	$(BENCH) -timeout 30m -run TestMeasureVanish -v ./e2e
-	$(BENCH) -timeout 60m -run TestMeasureGossip ./internal/sim -v -gossip.hours 6
+	$(BENCH) -timeout 60m -run TestMeasureGossip ./internal/testing/sim -v -gossip.hours 6
 
 bench-ui: ## Measure each web UI page's update time on a large cluster, and its memory use over an hour of events
 	cd e2e/browser && $(GO) test -run '^$$' -bench . -benchtime 1x

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // Credentials are how a cluster is reached, as they stand in a file.

@@ -89,7 +89,7 @@ func (t raftTimers) applyTo(r *raft.Raft) error {
 var errFixedLease = errors.New("the leader's lease cannot be changed with this version of hashicorp/raft")
 
 // setLease changes the lease of a running Raft. hashicorp/raft loads it from an atomic value for each check, but leaves
-// it out of [raft.ReloadableConfig], and the value's field is private. TestPausedLeader in internal/sim fails if a new
+// it out of [raft.ReloadableConfig], and the value's field is private. TestPausedLeader in internal/testing/sim fails if a new
 // version of the library keeps it elsewhere.
 func setLease(r *raft.Raft, lease time.Duration) error {
 	field := reflect.ValueOf(r).Elem().FieldByName("conf")

@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // withEachFixture runs a test on a copy of what each release has written (see TestWriteFixture).

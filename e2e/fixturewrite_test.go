@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 var fixtureFlag = flag.String("fixture", "", "the release for which TestWriteFixture writes testdata/releases/NAME.tar.gz")

@@ -5,7 +5,7 @@ package e2e_test
 import (
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 

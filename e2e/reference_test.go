@@ -47,7 +47,7 @@ func TestMetricsReference(t *testing.T) {
 		return err
 	})
 	for _, row := range unlistedMetrics(string(page), scrape) {
-		t.Errorf("docs/reference/metrics.md has no row %s: run make docs, or extend metricHelpers in internal/manual", row)
+		t.Errorf("docs/reference/metrics.md has no row %s: run make docs, or extend metricHelpers in internal/testing/manual", row)
 	}
 
 	for _, planted := range []string{

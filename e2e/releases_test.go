@@ -17,7 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 // releaseFleet is a fleet whose nodes each run either a release or the binary under test.

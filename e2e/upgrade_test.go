@@ -13,7 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 

@@ -172,7 +172,7 @@ func TestEverythingReplicatedHasALevel(t *testing.T) {
 }
 
 func TestEveryReleasedLevelIsFrozen(t *testing.T) {
-	for line := range strings.Lines(string(readFile(t, "../internal/release/releases.txt"))) {
+	for line := range strings.Lines(string(readFile(t, "../internal/testing/release/releases.txt"))) {
 		var commit string
 		var level int
 		if _, err := fmt.Sscan(line, &commit, &level); err == nil && releasedLevels[level] == "" {

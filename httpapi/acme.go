@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/pemcert"
+	"github.com/pacelinehq/paceline/internal/cert/pemcert"
 )
 
 const acmeNoun = "ACME configuration"

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/sharding"
 )
 

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pacelinehq/paceline/internal/backupschedule"
+	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
 )
 
 // backupScheduleCollector exports the state of each backup schedule. Every node reports the same.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/backupschedule"
+	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
 )
 
 const nounBackupSchedule = "backup schedule"

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/pemcert"
+	"github.com/pacelinehq/paceline/internal/cert/pemcert"
 )
 
 // Apply cannot open secrets, so these checks give users their error at once. Two writes that race can pass them;

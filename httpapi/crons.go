@@ -7,8 +7,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/calendar"
 	"github.com/pacelinehq/paceline/internal/cron"
+	"github.com/pacelinehq/paceline/internal/cron/calendar"
 )
 
 func cronRoutes() []*route {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // fieldSynonyms lists, for a field, what other systems and the CLI's flags call it, as [plainWord] writes that.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // maxGuessedSegments is how much of an unknown path is compared with the routes.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/loadcsv"
+	"github.com/pacelinehq/paceline/internal/input/loadcsv"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/secureport"
+	"github.com/pacelinehq/paceline/internal/sys/secureport"
 )
 
 // DataPatience is how long a node may be without a leader and still let tokens read and

@@ -8,7 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/placement"
+	"github.com/pacelinehq/paceline/internal/node/placement"
 )
 
 // launchAttempts is how many launches of one group succeed at the same time: each round has one winner.

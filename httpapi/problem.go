@@ -9,7 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
 // statusOf is the one place that maps kinds of errors to HTTP.

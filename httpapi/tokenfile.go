@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // Reload reads the token file again. On an error the tokens in force stay.

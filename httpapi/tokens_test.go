@@ -14,7 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
-	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
+	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 )
 
 // newClosed is an API in a closed cluster, whose node's own token is "own".

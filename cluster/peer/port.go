@@ -12,7 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/socket"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 )
 
 // Kind says what a stream is for. The letter goes over the wire.

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Packs the data directory of a node for TestOldData. The binary is that of de9b90c, built with
-# the versions of internal/release/pinned.sum in its go.mod:
+# the versions of internal/testing/release/pinned.sum in its go.mod:
 #   e2e/testdata/olddata.sh /tmp/release/bin/paceline e2e/testdata/olddata.tar.gz
 set -eu
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pacelinehq/paceline/internal/app/sample"
 	"github.com/pacelinehq/paceline/internal/cli"
-	"github.com/pacelinehq/paceline/internal/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/sample"
 )
 
 // Main runs the program with the arguments of the process and returns its exit

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/app/demo"
 	"github.com/pacelinehq/paceline/internal/cli"
-	"github.com/pacelinehq/paceline/internal/demo"
 )
 
 func demoCommand() *cobra.Command {

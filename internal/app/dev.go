@@ -23,7 +23,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
 	"github.com/pacelinehq/paceline/internal/node/memlimit"
-	"github.com/pacelinehq/paceline/internal/provider/local"
+	"github.com/pacelinehq/paceline/internal/pool/provider/local"
 )
 
 const (

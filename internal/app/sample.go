@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/internal/sample"
+	"github.com/pacelinehq/paceline/internal/app/sample"
 )
 
 func sampleCommand() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/console"
-	"github.com/pacelinehq/paceline/internal/redact"
+	"github.com/pacelinehq/paceline/internal/instance/redact"
 )
 
 // How much of a failed command's standard error is read, and shown. The rest lets a secret at the cut be recognized.

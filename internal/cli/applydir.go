@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/textfile"
-	"github.com/pacelinehq/paceline/internal/yamlfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
 const (

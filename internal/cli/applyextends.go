@@ -6,8 +6,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/spell"
-	"github.com/pacelinehq/paceline/internal/yamlfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // extendsField names the template whose fields another one inherits. Only files have it.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/yamlfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
 // kinds are those that files describe, in the order in which they need each

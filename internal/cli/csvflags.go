@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/internal/loadcsv"
+	"github.com/pacelinehq/paceline/internal/input/loadcsv"
 )
 
 var csvFlagNames = []string{"column", "time-column", "where", "time-zone", "dst", "date-order", "decimal", "duplicates", "interval", "counts"}

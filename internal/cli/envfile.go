@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/pacelinehq/paceline/internal/dotenv"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/dotenv"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // envFileField adds --env-file. It must follow --env, whose place in the document it takes: it sets

@@ -13,9 +13,9 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
-	"github.com/pacelinehq/paceline/internal/termtext"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
+	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
 // The exit codes.

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/spell"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // valueWords say what the values of flags look like, by their type.

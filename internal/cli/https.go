@@ -12,7 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
 var httpsFlags = []string{"https", "https-secret", "allow-http", "hsts"}

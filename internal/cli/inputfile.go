@@ -11,8 +11,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/textfile"
-	"github.com/pacelinehq/paceline/internal/yamlfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
 // kindSamples is the kind of the file of `metrics push`, which is no resource.

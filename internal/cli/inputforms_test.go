@@ -17,7 +17,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
 	"github.com/pacelinehq/paceline/internal/cli"
-	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
+	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 )
 
 // emptyCluster serves the API, and returns a function that runs a command on standard input.

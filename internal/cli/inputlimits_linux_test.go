@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/internal/cli"
+	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
-	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
 )
 
 // numbered repeats a format for the numbers from 1 to n.

@@ -14,8 +14,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
-	"github.com/pacelinehq/paceline/internal/kvfile"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/kvfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 func kvImport(a *app) *cobra.Command {

@@ -15,7 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/kvfile"
+	"github.com/pacelinehq/paceline/internal/input/kvfile"
 )
 
 const (

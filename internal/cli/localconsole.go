@@ -15,7 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/termtext"
+	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
 // interruptGrace is how long the end of a pipe waits for an interrupt. Ctrl-C reaches all programs of a pipeline at

@@ -16,7 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/termtext"
+	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
 const (

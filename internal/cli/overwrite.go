@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/internal/backup/archive"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // headSize is enough for the header of a backup, and for a whole recovery key.

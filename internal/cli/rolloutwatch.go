@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
 // followRollout tells how a rollout goes until it has ended or needs a person. It fails

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 func secretView(a *app) view[fsm.Secret] {

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/termtext"
+	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
 
 // stream is standard output or standard error as the commands see it. It escapes control characters, so no command

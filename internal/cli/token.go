@@ -11,7 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
 func tokenView(a *app) view[fsm.Token] {

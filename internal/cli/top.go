@@ -12,9 +12,9 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/top"
-	"github.com/pacelinehq/paceline/internal/top/collect"
-	"github.com/pacelinehq/paceline/internal/top/screen"
+	"github.com/pacelinehq/paceline/internal/cli/top"
+	"github.com/pacelinehq/paceline/internal/cli/top/collect"
+	"github.com/pacelinehq/paceline/internal/cli/top/screen"
 )
 
 // Limits of top.

@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // nameOfInput is what errors call the file at a path.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/errtext"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
+	"github.com/pacelinehq/paceline/internal/text/errtext"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/calendar"
+	"github.com/pacelinehq/paceline/internal/cron/calendar"
 )
 
 // blockedAfter is how far a schedule must be ahead of the clocks to be reported. Less passes by itself soon.

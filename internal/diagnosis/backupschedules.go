@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/backupschedule"
+	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
 )
 
 // backupGrace is how late a backup may start, or end after its timeout.

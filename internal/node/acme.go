@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/acme"
+	"github.com/pacelinehq/paceline/internal/cert/acme"
 )
 
 // newACME registers the leader's task that orders, renews and imports certificates.

@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/poolplan"
+	"github.com/pacelinehq/paceline/internal/pool/poolplan"
 	"github.com/pacelinehq/paceline/scaling"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/backupschedule"
-	"github.com/pacelinehq/paceline/internal/backuptarget"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
+	"github.com/pacelinehq/paceline/internal/backup/backuptarget"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 // newBackupSchedules registers the leader's task that saves scheduled backups.

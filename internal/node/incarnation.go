@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // fileIncarnation is beside the Raft directory, so that a node that gives up

@@ -8,7 +8,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/nodepool"
+	"github.com/pacelinehq/paceline/internal/pool/nodepool"
 )
 
 // handOverEvery is how often a pool's node that leads without a provider looks for another leader.

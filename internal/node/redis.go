@@ -8,8 +8,8 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/secureport"
-	"github.com/pacelinehq/paceline/internal/socket"
+	"github.com/pacelinehq/paceline/internal/sys/secureport"
+	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/sharding/resp"
 )
 

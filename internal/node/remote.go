@@ -6,7 +6,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/drain"
+	"github.com/pacelinehq/paceline/internal/node/drain"
 	"github.com/pacelinehq/paceline/internal/node/remote"
 )
 

@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/pacelinehq/paceline/internal/volume"
-	"github.com/pacelinehq/paceline/internal/volumemove"
+	"github.com/pacelinehq/paceline/internal/volume/volumemove"
 	"github.com/pacelinehq/paceline/scaling/agent"
 )
 

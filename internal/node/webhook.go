@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/scaling/driver/webhook"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // holdFile has the finding that some markers may still lack. It lies beside the root, which may be a disk that is not mounted.

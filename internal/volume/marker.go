@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // State is a step in the life of a directory. A created one begins as active.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/spell"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/pacelinehq/paceline/internal/redact"
+	"github.com/pacelinehq/paceline/internal/instance/redact"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

@@ -7,8 +7,8 @@ import (
 	"maps"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/redact"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/instance/redact"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

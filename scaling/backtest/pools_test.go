@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/poolplan/plantest"
+	"github.com/pacelinehq/paceline/internal/pool/poolplan/plantest"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/backtest"
 )

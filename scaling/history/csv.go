@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/loadcsv"
+	"github.com/pacelinehq/paceline/internal/input/loadcsv"
 )
 
 // MaxCSVBytes is the size of the largest CSV file.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/spell"
+	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
 // Describe fills in the metrics, proposals and sentences of a decision from its record, if it has one.

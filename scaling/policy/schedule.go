@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/calendar"
+	"github.com/pacelinehq/paceline/internal/cron/calendar"
 )
 
 // schedule evaluates a schedule policy. A period with a floor is active one start-up

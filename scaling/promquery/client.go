@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
 const (

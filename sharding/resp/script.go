@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidwall/redcon"
 
-	"github.com/pacelinehq/paceline/internal/luascript"
+	"github.com/pacelinehq/paceline/sharding/resp/internal/luascript"
 )
 
 // A node remembers this many scripts for EVALSHA, of this size in total. Clients send again what it has forgotten.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pacelinehq/paceline/internal/luascript"
+	"github.com/pacelinehq/paceline/sharding/resp/internal/luascript"
 )
 
 func TestValuesThatAScriptBuildsCountAsItsMemory(t *testing.T) {

@@ -1,5 +1,5 @@
 // Command apicheck prints the incompatible changes between the public Go packages of two source
-// trees of Paceline, one a line. It exits with 0 also if there are some; internal/compat judges them.
+// trees of Paceline, one a line. It exits with 0 also if there are some; internal/testing/compat judges them.
 //
 //	apicheck OLD NEW
 package main

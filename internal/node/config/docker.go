@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/cluster"
-	"github.com/pacelinehq/paceline/internal/yamlfile"
+	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
 // keepIdentity looks after a node that an earlier release may have started from the same file,

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/pacelinehq/paceline/internal/secureport"
+	"github.com/pacelinehq/paceline/internal/sys/secureport"
 )
 
 // The values of --open-api: who needs no token.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/pacelinehq/paceline/internal/provider"
-	"github.com/pacelinehq/paceline/internal/provider/command"
+	"github.com/pacelinehq/paceline/internal/pool/provider"
+	"github.com/pacelinehq/paceline/internal/pool/provider/command"
 )
 
 // Pools is the part of [Config] for the machines of node pools.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/provider"
-	"github.com/pacelinehq/paceline/internal/provider/command"
+	"github.com/pacelinehq/paceline/internal/pool/provider"
+	"github.com/pacelinehq/paceline/internal/pool/provider/command"
 )
 
 func TestPoolNodesReadTheirConfiguration(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/units"
+	"github.com/pacelinehq/paceline/internal/input/units"
 )
 
 // envPrefix begins the environment variables of the flags: PACELINE_DATA_DIR

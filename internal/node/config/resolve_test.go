@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
 )
 
 // resolve reads a file whose node has its data in dir.

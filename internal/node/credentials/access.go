@@ -9,7 +9,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/secureport"
+	"github.com/pacelinehq/paceline/internal/sys/secureport"
 )
 
 // Access decides who may use a node's ports for clients without a token, and without TLS.

@@ -19,9 +19,9 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/node/durable"
-	"github.com/pacelinehq/paceline/internal/textfile"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // fileCertificate holds what the node shows to clients. It stays the same over restarts,

@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // fileKeys holds the node's secrets. It is beside the log: a node that gives up its log

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
+	"github.com/pacelinehq/paceline/internal/input/textfile/textfiletest"
 	"github.com/pacelinehq/paceline/internal/node/config"
 	"github.com/pacelinehq/paceline/internal/node/credentials"
-	"github.com/pacelinehq/paceline/internal/textfile/textfiletest"
 )
 
 func TestClusterKeyInEveryForm(t *testing.T) {

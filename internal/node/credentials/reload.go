@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/textfile"
 )
 
 // filesEvery is the time between two looks at the files of certificates.

@@ -11,7 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node/config"
-	"github.com/pacelinehq/paceline/internal/node/durable"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // fileLocalToken is the file in the data directory by which programs of the same user are

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/conditions"
+	"github.com/pacelinehq/paceline/internal/node/conditions"
 	"github.com/pacelinehq/paceline/internal/node/nodeaddr"
 )
 

@@ -1,6 +1,6 @@
 // Package tier decides which tests run, and at what size. One setting does that, the variable
 // PACELINE_TIER, and each tier includes those before it. So a test cannot hide behind a switch
-// that no command sets; internal/archtest rejects other switches.
+// that no command sets; internal/testing/archtest rejects other switches.
 package tier
 
 import (

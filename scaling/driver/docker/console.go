@@ -17,7 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/watchdog"
+	"github.com/pacelinehq/paceline/internal/instance/watchdog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

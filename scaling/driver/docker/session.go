@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/watchdog"
+	"github.com/pacelinehq/paceline/internal/instance/watchdog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

@@ -6,7 +6,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/pacelinehq/paceline/internal/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

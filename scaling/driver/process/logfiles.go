@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

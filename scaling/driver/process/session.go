@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pacelinehq/paceline/internal/watchdog"
+	"github.com/pacelinehq/paceline/internal/instance/watchdog"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

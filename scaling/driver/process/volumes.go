@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/fileowner"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 

@@ -9,7 +9,7 @@ import (
 	"log"
 	"os"
 
-	"github.com/pacelinehq/paceline/internal/release"
+	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
 func main() {

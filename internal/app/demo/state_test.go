@@ -1,0 +1,38 @@
+package demo_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/app/demo"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestPlantedLossesFailTheDemo(t *testing.T) {
+	state := func() demo.State {
+		s := demo.State{Shards: make([]fsm.ShardView, 2), Users: []string{"survivor", "victim"}}
+		s.Group.Instances = []fsm.Instance{{ID: "survivor", State: fsm.Running}, {ID: "victim", State: fsm.Lost}}
+		s.Sessions.Sessions = 2
+		return s
+	}
+
+	for want, change := range map[string]func(*demo.State){
+		"<nil>":               func(s *demo.State) { s.Users[1] = "new" },
+		"survivor still runs": func(s *demo.State) { s.Users[0] = "new" },
+		"sessions, but had 2": func(s *demo.State) { s.Sessions.Sessions-- },
+		"shards, but had 2":   func(s *demo.State) { s.Shards = nil },
+		"settings of group":   func(s *demo.State) { s.Group.MaxSize++ },
+	} {
+		after := state()
+		change(&after)
+
+		if got := fmt.Sprint(demo.Compare(state(), after)); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,5 +1,0 @@
-package node
-
-import (
-	_ "github.com/pacelinehq/paceline/internal/sim"
-)

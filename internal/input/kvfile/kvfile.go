@@ -1,0 +1,192 @@
+// Package kvfile reads the input of `paceline kv import`: JSON objects, usually one per line.
+//
+// It is stricter than encoding/json, which would lose data silently: that ignores unknown fields
+// and null, lets the last of two fields win, and replaces half of a surrogate pair.
+package kvfile
+
+import (
+	"bufio"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/input/textfile"
+)
+
+const (
+	// MaxValue is the size of the largest value, as in the store.
+	MaxValue = 1 << 20
+	// MaxObject is the size of the largest object. JSON may spend six bytes on each byte of a value.
+	MaxObject = 7 << 20
+)
+
+// ErrIncomplete is the cause of errors about input that has valid keys, but not all of its export.
+var ErrIncomplete = errors.New("the export is incomplete")
+
+// Entry is a key with its value.
+type Entry struct {
+	Key   string
+	Value []byte
+	// ExpiresAt is zero for a key that does not expire.
+	ExpiresAt time.Time
+	// Line is where its object begins.
+	Line int
+}
+
+// Reader reads entries. The begin and end marks of an export are optional, and checked if present.
+type Reader struct {
+	name    string
+	scanner scanner
+
+	hasObjects bool
+	isInExport bool
+	keys       int // since the last end mark
+}
+
+// NewReader reads r, which errors call by its name.
+func NewReader(r io.Reader, name string) *Reader {
+	return &Reader{name: name, scanner: scanner{name: name, line: 1, in: bufio.NewReader(textfile.NewReader(r, name, 0, 0))}}
+}
+
+// Next returns the next entry, io.EOF, or a [textfile.Error].
+func (r *Reader) Next() (Entry, error) {
+	for {
+		o, err := r.scanner.object()
+		isWhole := r.hasObjects && !r.isInExport
+		switch {
+		case errors.Is(err, io.EOF) && isWhole:
+			return Entry{}, io.EOF
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+			return Entry{}, r.incomplete("the input is truncated after " + r.keysText())
+		case err != nil:
+			return Entry{}, err
+		}
+
+		r.hasObjects = true
+		if !o.has[fieldExport] {
+			return r.entry(o)
+		}
+		if err := r.mark(o); err != nil {
+			return Entry{}, err
+		}
+	}
+}
+
+func (r *Reader) keysText() string {
+	if r.keys == 1 {
+		return "1 key"
+	}
+	return fmt.Sprintf("%d keys", r.keys)
+}
+
+func (r *Reader) incomplete(cause string) error {
+	return &textfile.Error{Name: r.name, Cause: cause, Remedy: "export the keyspace again", Err: ErrIncomplete}
+}
+
+func (r *Reader) mark(o *object) error {
+	if o.has[fieldKey] || o.has[fieldKeyBase64] {
+		return r.scanner.fail("the object is both a mark of an export and a key", `remove "export" from it`)
+	}
+
+	switch o.text[fieldExport] {
+	case "begin":
+		r.isInExport = true
+	case "end":
+		want, _ := strconv.Atoi(o.text[fieldKeys]) // an export of no keys omits it
+		if want != r.keys {
+			return r.incomplete(fmt.Sprintf("the input has %s, but the export had %d", r.keysText(), want))
+		}
+		r.isInExport = false
+		r.keys = 0
+	default:
+		return r.scanner.fail(`"export" is neither "begin" nor "end"`, "export the keyspace again")
+	}
+	return nil
+}
+
+func (r *Reader) entry(o *object) (Entry, error) {
+	fail := r.scanner.fail
+	key, err := r.either(o, fieldKey, fieldKeyBase64)
+	if err != nil {
+		return Entry{}, err
+	}
+	value, err := r.either(o, fieldValue, fieldBase64)
+	if err != nil {
+		return Entry{}, err
+	}
+
+	// An export omits an empty value, but has a revision.
+	isExported := r.isInExport || o.has[fieldRevision]
+	switch {
+	case len(key) == 0:
+		return Entry{}, fail("the object has no key", example)
+	case !o.has[fieldValue] && !o.has[fieldBase64] && !isExported:
+		return Entry{}, fail("the object has no value", `write "value":"" for an empty one`)
+	case o.has[fieldKeys]:
+		return Entry{}, fail(`"keys" belongs to the end mark of an export`, "remove it")
+	case len(key) > fsm.MaxKey:
+		return Entry{}, fail("the key is longer than the limit of "+textfile.Size(fsm.MaxKey), "shorten it")
+	case len(value) > MaxValue:
+		return Entry{}, fail("the value is larger than the limit of "+textfile.Size(MaxValue), "split it, or store it elsewhere")
+	}
+
+	e := Entry{Key: string(key), Value: value, Line: r.scanner.start}
+	expiry := strings.Replace(o.text[fieldExpiresAt], " ", "T", 1) // Python and SQL write a space
+	if o.has[fieldExpiresAt] && e.ExpiresAt.UnmarshalText([]byte(expiry)) != nil {
+		return Entry{}, fail(`"expiresAt" is not a time with a zone`, timeRemedy)
+	}
+
+	r.keys++
+	return e, nil
+}
+
+// either returns the bytes that an object gives as text in one field, or as base64 in another.
+func (r *Reader) either(o *object, plain, encoded int) ([]byte, error) {
+	if o.text[encoded] == "" {
+		return []byte(o.text[plain]), nil
+	}
+	if o.text[plain] != "" {
+		return nil, r.scanner.fail(fmt.Sprintf("the object has both %q and %q", fieldNames[plain], fieldNames[encoded]), "remove one")
+	}
+
+	data, err := base64.StdEncoding.DecodeString(o.text[encoded])
+	if err != nil {
+		return nil, r.scanner.fail(fmt.Sprintf("%q is not valid base64", fieldNames[encoded]), fmt.Sprintf("use the standard alphabet with padding, or %q for text", fieldNames[plain]))
+	}
+	return data, nil
+}
+
+const (
+	fieldKey = iota
+	fieldKeyBase64
+	fieldValue
+	fieldBase64
+	fieldExpiresAt
+	fieldExport
+	fieldRevision // this and the next are numbers
+	fieldKeys
+	fieldCount
+)
+
+var fieldNames = [fieldCount]string{"key", "keyBase64", "value", "base64", "expiresAt", "export", "revision", "keys"}
+
+const timeRemedy = `write it as "2030-01-31T12:00:00Z"`
+
+const example = `write one object per line, such as {"key":"a","value":"text"}`
+
+// object is the fields of one JSON object.
+type object struct {
+	has  [fieldCount]bool
+	text [fieldCount]string
+}
+
+// fieldOf ignores case, as releases did. It returns -1 for an unknown name.
+func fieldOf(name string) int {
+	return slices.IndexFunc(fieldNames[:], func(known string) bool { return strings.EqualFold(known, name) })
+}

@@ -1,0 +1,179 @@
+package compat_test
+
+import (
+	"flag"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/compat"
+	"github.com/pacelinehq/paceline/internal/testing/release"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
+)
+
+var record = flag.Bool("record", false, "record the lists of each release that has none")
+
+// runs is how often the check runs the scenario at most. Some fields are left out while they are
+// zero, so a fact is recorded if every run shows it, and counts as present if one run does.
+const runs = 3
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func root(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs("../../..")
+	must(t, err)
+	return dir
+}
+
+func listsOf(r release.Release) string { return filepath.Join("testdata", r.Name()) }
+
+// recorded returns the lists of releases, in their order.
+func recorded(t *testing.T, releases []release.Release) []compat.Surface {
+	t.Helper()
+	var all []compat.Surface
+	for _, r := range releases {
+		s, err := compat.Read(listsOf(r))
+		if err != nil {
+			t.Fatalf("%v\nto record a new release: go test ./internal/testing/compat -run TestRecord -record", err)
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// accepted returns the differences from a release that a file of its directory accepts.
+func accepted(t *testing.T, r release.Release, file string) []string {
+	t.Helper()
+	list, err := compat.ReadAccepted(filepath.Join(listsOf(r), file))
+	must(t, err)
+	if r == release.Latest() && len(list) > 0 {
+		t.Fatalf("%s of %s: nothing may differ from the latest release", file, r.Name())
+	}
+	return list
+}
+
+func build(t *testing.T, dir string, edits *strings.Replacer, earlier []compat.Surface) *compat.Program {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("instances need Linux")
+	}
+	p, err := compat.Build(t.Context(), dir, edits, earlier...)
+	must(t, err)
+	t.Cleanup(func() { must(t, p.Close()) })
+	return p
+}
+
+// surfaceProblems compares the working tree, with edits, with every release. It runs the
+// scenario again, at most attempts times, while there are problems.
+func surfaceProblems(t *testing.T, edits *strings.Replacer, attempts int) []string {
+	t.Helper()
+	lists := recorded(t, release.List())
+	p := build(t, root(t), edits, lists)
+
+	present := maps.Clone(p.Static)
+	var problems []string
+	for attempt := range attempts {
+		observed, err := p.Observe(t.Context(), 0)
+		if err != nil {
+			missing := slices.DeleteFunc(lists[len(lists)-1].Missing(present), func(f string) bool { return !strings.HasPrefix(f, "commands: ") })
+			t.Fatalf("the scenario failed; missing commands and flags: %q\n%v", missing, err)
+		}
+		maps.Copy(present, observed)
+
+		problems = nil
+		for k, r := range release.List() {
+			for _, problem := range compat.Judge(lists[k].Missing(present), accepted(t, r, "accepted.txt")) {
+				problems = append(problems, r.Name()+": "+problem)
+			}
+		}
+		if len(problems) == 0 {
+			break
+		}
+		t.Logf("run %d of the scenario leaves %d problems, such as %s", attempt+1, len(problems), problems[0])
+	}
+	return problems
+}
+
+// TestSurface: the working tree has everything that the lists of the releases have.
+func TestSurface(t *testing.T) {
+	tier.Require(t, tier.CI)
+	if problems := surfaceProblems(t, nil, runs); len(problems) > 0 {
+		t.Errorf("keep the old name beside the new one (see DESIGN.md):\n%s", strings.Join(problems, "\n"))
+	}
+}
+
+// TestSurfacePlanted: renaming one thing of each list in the real code is reported.
+func TestSurfacePlanted(t *testing.T) {
+	tier.Require(t, tier.CI)
+	var edits, wanted []string
+	for _, c := range []struct{ old, planted, want string }{
+		{`"dry-run"`, `"preview"`, "commands: paceline node drain: --dry-run"},
+		{`"endpoint", "e"`, `"endpoint", "E"`, "commands: paceline group create: --endpoint/-e"},
+		{`"undrain NAME"`, `"resume NAME"`, "commands: paceline node undrain: exists"},
+		{`"max-voters"`, `"voters"`, "configuration: agent: max-voters"},
+		{`"max-voters"`, `"voters"`, "environment: agent: PACELINE_MAX_VOTERS"},
+		{`"PACELINE_GROUP`, `"PACELINE_TEAM`, "environment: instance: PACELINE_GROUP"},
+		{`"template.created"`, `"template.added"`, "events: template: created"},
+		{`ExitNotFound = 4`, `ExitNotFound = 8`, "exit-codes: group get missing: 4"},
+		{`json:"dataBytes"`, `json:"bytes"`, "http: GET /v1/groups/{group}/sessions 200 .: dataBytes:integer"},
+		{`json:"dataBytes"`, `json:"bytes"`, "output: session stats web | .: dataBytes"},
+		{`/undrain"`, `/resume"`, "http: POST /v1/nodes/{node}/undrain: id=undrain-node"},
+		{`"slow_heads_total"`, `"slow_headers_total"`, "metrics: paceline_proxy_slow_heads_total: declared"},
+		{`, "result")`, `, "outcome")`, "metrics: paceline_proxy_node_probes_total: label=result"},
+		{`"unsupported_media_type"`, `"bad_media"`, "problem-codes: code: unsupported_media_type"},
+	} {
+		edits = append(edits, c.old, c.planted)
+		wanted = append(wanted, "97b98e1: broken: "+c.want)
+	}
+	wantReported(t, surfaceProblems(t, strings.NewReplacer(edits...), 1), wanted)
+}
+
+func wantReported(t *testing.T, problems, wanted []string) {
+	t.Helper()
+	for _, want := range wanted {
+		if !slices.Contains(problems, want) {
+			t.Errorf("not reported: %s", want)
+			continue
+		}
+		t.Log(want)
+	}
+	if t.Failed() {
+		t.Logf("reported:\n%s", strings.Join(problems, "\n"))
+	}
+}
+
+// TestRecord is a command: with -record it writes the lists of the releases that have none.
+func TestRecord(t *testing.T) {
+	if !*record { //archtest:ok it is a command
+		t.Skip("it needs -record")
+	}
+	for k, r := range release.List() {
+		if _, err := os.Stat(filepath.Join(listsOf(r), "commands.txt")); err == nil {
+			continue
+		}
+		dir, err := r.Source(t.Context())
+		must(t, err)
+		p := build(t, dir, nil, recorded(t, release.List()[:k]))
+
+		steady, err := p.Observe(t.Context(), 0)
+		must(t, err)
+		for _, pause := range []time.Duration{0, 500 * time.Millisecond} {
+			again, err := p.Observe(t.Context(), pause)
+			must(t, err)
+			maps.DeleteFunc(steady, func(f compat.Fact, _ bool) bool { return !again[f] })
+		}
+		maps.Copy(steady, p.Static)
+		must(t, steady.Write(listsOf(r)))
+	}
+}

@@ -1,0 +1,285 @@
+package volumemove
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
+)
+
+const (
+	// maxErrors is how many attempts in a row may end in an error before the move fails.
+	maxErrors = 10
+	// forgivingBytes, copied by an attempt, show that the errors before it have passed.
+	forgivingBytes = 64 << 20
+	// retryFirst and retryLast bound the pause after an error.
+	retryFirst = time.Second
+	retryLast  = 30 * time.Second
+	// restAfterStop is the least pause after an attempt that has stopped the instance.
+	restAfterStop = 5 * time.Second
+	// prefetchTimeout bounds the fetching of an image or a program.
+	prefetchTimeout = 30 * time.Minute
+	// refreshEvery is the pause between passes while the move waits for the end of runs.
+	refreshEvery = 10 * time.Second
+)
+
+// target is the part of the node that gets the volumes. Only one goroutine at a time uses it.
+type target struct {
+	mover *Mover
+	id    moveID
+	// from is the source node.
+	from     string
+	volumes  []*incoming
+	progress progress
+
+	// header is that of the current pass.
+	header header
+	// fetched is the last release whose program was fetched.
+	fetched fsm.Release
+	// errors counts the attempts in a row that have ended in one, and pause precedes the next.
+	errors int
+	pause  time.Duration
+}
+
+// incoming is one volume of a move. Its receiver outlives attempts, and so knows what is unchanged.
+type incoming struct {
+	id       volume.Identity
+	receiver *volumecopy.Receiver
+}
+
+func newTarget(m *Mover, id moveID, vs *fsm.VolumeSet) *target {
+	t := &target{mover: m, id: id, from: vs.Node, progress: progress{group: id.group, volumes: m.cfg.Volumes}}
+	for _, v := range vs.Volumes {
+		in := &incoming{id: volume.IdentityOf(vs.Group, v)}
+		in.id.Generation = id.generation
+
+		call := func(ctx context.Context, request []byte) ([]byte, error) {
+			h := t.header
+			h.Volume = v.Name
+			return m.call(ctx, t.from, methodCopy, h, request)
+		}
+		in.receiver = volumecopy.NewReceiver(volumecopy.Config{
+			Dir: m.cfg.Volumes.Store().DataDir(in.id), Call: call, Free: m.cfg.Free, Progress: t.progress.add,
+		})
+		t.volumes = append(t.volumes, in)
+	}
+	return t
+}
+
+func (t *target) run(ctx context.Context) {
+	// After a cancel, the copies are deleted only when nothing here writes to them any more.
+	for _, in := range t.volumes {
+		unlock, err := t.mover.cfg.Volumes.LockDirectory(ctx, in.id)
+		if err != nil {
+			return
+		}
+		defer unlock()
+	}
+
+	t.mover.eachAttempt(ctx, t.id, t.runAttempt)
+}
+
+func (t *target) runAttempt(ctx context.Context, attempt fsm.MoveAttempt) {
+	// An earlier process may have proposed the switch, so nothing is written until this attempt is over.
+	if t.mover.lookup(attempt).IsFrozen() {
+		t.pause = restAfterStop
+		t.mover.thaw(ctx, attempt, fmt.Errorf("node %s restarted during the final pass", t.mover.cfg.Node), false)
+		return
+	}
+	if !t.awaitTurn(ctx) {
+		return
+	}
+	defer func() { <-t.mover.slots }()
+
+	copiedBefore := t.progress.copied()
+	err := t.move(ctx, attempt)
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+
+	if t.progress.copied()-copiedBefore >= forgivingBytes {
+		t.errors = 0
+	}
+	t.pause = max(t.pause, min(retryFirst<<t.errors, retryLast))
+	t.errors++
+
+	// Neither waits for the other: the instance may be stopped, and the log may need the space that the copy has.
+	var wg sync.WaitGroup
+	if volumecopy.IsOutOfSpace(err) {
+		wg.Go(t.discardIfDiskFull)
+	}
+	t.mover.thaw(ctx, attempt, err, volumecopy.IsPermanent(err) || t.errors >= maxErrors)
+	wg.Wait()
+}
+
+// awaitTurn waits out the pause, for both nodes to be up, and for a slot. It reports false if ctx ended first.
+func (t *target) awaitTurn(ctx context.Context) bool {
+	isUp := func(name string) bool {
+		n, exists := t.mover.cfg.Cluster.State().Nodes.Get(name)
+		return exists && n.State != fsm.NodeStateDown
+	}
+	if !async.Sleep(ctx, t.pause) || !t.mover.await(ctx, func() bool { return isUp(t.from) && isUp(t.mover.cfg.Node) }) {
+		return false
+	}
+	t.pause = 0
+
+	select {
+	case t.mover.slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// discardIfDiskFull follows a pass that has failed, so no switch has been proposed for this attempt.
+func (t *target) discardIfDiskFull() {
+	for _, in := range t.volumes {
+		discarded, err := in.receiver.DiscardIfDiskFull(t.mover.life)
+		if discarded {
+			t.mover.log.Warn("deleted the partial copy of a volume, because the disk is full", "volume", in.id.Title())
+		}
+		if err != nil {
+			t.mover.log.Error("cannot delete the partial copy of a volume from the full disk", "volume", in.id.Title(), "error", err)
+		}
+	}
+}
+
+// move takes an attempt from its first pass to the switch.
+func (t *target) move(ctx context.Context, attempt fsm.MoveAttempt) error {
+	t.header = header{MoveAttempt: attempt}
+	if err := t.prepare(ctx); err != nil {
+		return err
+	}
+	if err := t.converge(ctx); err != nil {
+		return err
+	}
+	if err := t.freeze(ctx); err != nil {
+		return err
+	}
+
+	frozenAt := time.Now()
+	t.pause = restAfterStop
+	t.header.Final = true
+	elapsed, err := t.pass(ctx)
+	if err != nil {
+		return err
+	}
+
+	// The source confirms that its directories are still the volumes, and that nothing has run on them.
+	if _, err := t.begin(ctx); err != nil {
+		return err
+	}
+	for _, in := range t.volumes {
+		if err := t.mover.cfg.Volumes.Store().MarkComplete(in.id, attempt.Attempt); err != nil {
+			return t.errStore(err)
+		}
+	}
+
+	t.mover.log.Info("copied and verified the volumes of a group", "group", t.id.group, "from", t.from,
+		"copiedBytes", t.progress.copied(), "finalPass", elapsed, "frozen", time.Since(frozenAt))
+	return t.mover.propose(ctx, fsm.SwitchVolumes{MoveAttempt: attempt})
+}
+
+// prepare finds out all that can be known before anything is copied.
+func (t *target) prepare(ctx context.Context) error {
+	if _, err := t.begin(ctx); err != nil {
+		return err
+	}
+
+	var total int64
+	var missing volumecopy.Space
+	for _, in := range t.volumes {
+		if _, err := t.mover.cfg.Volumes.Store().Receive(in.id); err != nil {
+			return t.errStore(err)
+		}
+
+		survey, err := in.receiver.Survey(ctx)
+		if err != nil {
+			return t.errOf(in, err)
+		}
+		total += survey.Bytes
+		missing.Bytes += survey.Missing.Bytes
+		missing.Inodes += survey.Missing.Inodes
+	}
+	t.progress.beginAttempt(total)
+
+	if err := t.volumes[0].receiver.CheckSpace(missing); err != nil {
+		return err
+	}
+	_, err := t.prefetch(ctx)
+	return err
+}
+
+// prefetch brings the group's program here, and reports whether it was here already.
+func (t *target) prefetch(ctx context.Context) (wasHere bool, err error) {
+	s := t.mover.cfg.Cluster.State()
+	g, exists := s.Groups.Get(t.id.group)
+	if !exists || g.Deleting || s.AttachedVolumes(g.Name) == nil || g.Release() == t.fetched {
+		return true, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, prefetchTimeout)
+	defer cancel()
+	if err := t.mover.cfg.Volumes.Prefetch(ctx, g.Name, g.Release()); err != nil {
+		return false, fmt.Errorf("node %s cannot fetch the program of %s: %w", t.mover.cfg.Node, g.Release(), err)
+	}
+
+	t.fetched = g.Release()
+	return false, nil
+}
+
+// freeze stops the group. Until its runs have ended, it keeps the copy and the program up to date.
+func (t *target) freeze(ctx context.Context) error {
+	attempt := t.header.MoveAttempt
+	hasNoRuns := func() bool {
+		_, runs := t.mover.cfg.Cluster.State().VolumeUsers(t.id.group)
+		return len(runs) == 0
+	}
+
+	for {
+		wasHere, err := t.prefetch(ctx)
+		if err != nil {
+			return err
+		}
+
+		if wasHere {
+			if err := t.mover.propose(ctx, fsm.FreezeVolumes{MoveAttempt: attempt}); err != nil {
+				return err
+			}
+
+			vs := t.mover.lookup(attempt)
+			if vs == nil { // the node cannot run the group, and the move has failed
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			if vs.IsFrozen() {
+				return nil
+			}
+
+			limited, cancel := context.WithTimeout(ctx, refreshEvery)
+			t.mover.await(limited, hasNoRuns)
+			cancel()
+		}
+
+		if err := t.converge(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (t *target) errStore(err error) error {
+	return fsm.Errorf(fsm.Invalid, "node", t.mover.cfg.Node, "cannot store the copy: %v", err)
+}
+
+// errOf names the volume of an error, unless there is only one.
+func (t *target) errOf(in *incoming, err error) error {
+	if len(t.volumes) == 1 {
+		return err
+	}
+	return fmt.Errorf("volume %s: %w", in.id.Name, err)
+}
