@@ -103,8 +103,7 @@ func checkDeclDoc(c *checker, f *File, d *ast.GenDecl) {
 func checkDesign(c *checker, p *Package) {
 	src := p.sources()
 	// The purpose of a test helper is explained by what it tests.
-	helper := strings.HasSuffix(p.name(), "test") || p.name() == "fake"
-	if len(src) == 0 || p.name() == "main" || helper && p.Design == nil {
+	if len(src) == 0 || p.name() == "main" || (p.isTestHelper() && p.Design == nil) {
 		return
 	}
 	lines := 0

@@ -15,107 +15,92 @@ type layer struct {
 	testsMay []string
 }
 
-// everywhere is what each layer but fsm may import: tools that know nothing of ours.
-var everywhere = []string{"internal/async", "internal/sys/fileowner", "internal/cert/pemcert", "internal/sys/secureport", "internal/signin", "internal/sys/socket", "internal/text/spell", "internal/text/termtext", "internal/input/textfile", "internal/input/textfile/textfiletest"}
+// everywhere is what each layer but fsm may import: helpers that know at most fsm.
+var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/signin", "internal/sys", "internal/text"}
 
 // testTools is what the tests of every layer may import.
 const testTools = "internal/testing"
 
-// everything is each layer that the wiring of a node may use.
-var everything = []string{
-	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client", "internal/audit", "internal/node/conditions", "internal/diagnosis", "internal/app/sample",
+// nodeParts is each layer that the wiring of a node may use.
+var nodeParts = []string{
+	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
+	"internal/app/sample", "internal/audit", "internal/backup", "internal/cert", "internal/console", "internal/cron",
+	"internal/diagnosis", "internal/notify", "internal/pool", "internal/volume",
 }
 
 // layers is the import matrix. The longest directory that fits a package
 // decides; a package that fits none is reported.
-var layers = []layer{
+var layers = slices.Concat(topLevel, families, narrower)
+
+// topLevel has a row for each directory beside internal.
+var topLevel = []layer{
 	{dir: "fsm"},
-	{dir: "artifact", may: []string{"fsm"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "cluster", may: []string{"fsm"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/input/loadcsv", "internal/instance/redact"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "scaling/backtest", may: []string{"fsm", "scaling"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
-	{dir: "scaling/driver/process", may: []string{"fsm", "scaling/driver", "internal/instance/instancelog", "internal/instance/watchdog"}},
-	{dir: "scaling/driver/docker", may: []string{"fsm", "scaling", "internal/instance/redact", "internal/instance/watchdog"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "sharding", may: []string{"fsm", "sharding/resp/internal/luascript"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "sharding/store/storetest", may: []string{"fsm", "sharding", "internal/testing/fsmtest"}},
-	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr"}, testsMay: []string{"internal/testing/fsmtest"}},
-	// A module of its own, which has grpc-go for the tests of the agent, too.
-	{dir: "routing/xds", may: []string{"fsm", "routing"}, testsMay: []string{"internal/testing/fsmtest", "scaling/agent"}},
-	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver", "scaling/driver/fake"}},
+	{dir: "artifact", may: []string{"fsm"}},
+	{dir: "cluster", may: []string{"fsm"}},
+	{dir: "scaling", may: []string{"fsm", "internal/cron/calendar", "internal/instance"}, testsMay: []string{"internal/pool/poolplan/plantest"}},
+	{dir: "sharding", may: []string{"fsm"}},
+	{dir: "routing", may: []string{"fsm", "scaling/canary", "internal/node/nodeaddr"}, testsMay: []string{"scaling/agent"}},
 	{dir: "client", may: []string{"fsm", "internal/console"}, testsMay: []string{"httpapi"}},
-	{dir: "httpapi", may: []string{"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/cron/calendar", "internal/cron", "internal/deploy", "internal/diagnosis", "internal/text/errtext", "internal/input/loadcsv", "internal/node/nodeaddr", "internal/node/placement", "internal/whatif", "internal/console"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "httpapi/ui"},
-	{dir: "httpapi/httpapitest", may: []string{"fsm", "client", "httpapi", "sharding", "scaling/history", "internal/testing/fsmtest"}},
-	// Beside fsm and not below it: it has what fsm must not, a clock and locks.
-	{dir: "internal/testing/fsmtest", may: []string{"fsm", testTools}},
-	{dir: testTools},
-	{dir: "internal/audit", may: []string{"fsm", "client"}},
-	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "internal/console", "internal/instance/redact"}, testsMay: []string{"cluster/peer", "internal/testing/fsmtest"}},
-	{dir: "internal/backup/archive", may: []string{"fsm", "client", "sharding", "cluster/peer"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/cert/certstore", may: []string{"fsm"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/node/conditions", may: []string{"fsm", "cluster/wal"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/async"},
-	{dir: "internal/console", may: []string{"fsm"}},
-	{dir: "internal/instance/watchdog"},
-	{dir: "internal/sys/fileowner"},
-	{dir: "internal/instance/instancelog", may: []string{"scaling/driver"}},
-	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
-	{dir: "internal/sys/secureport"},
-	{dir: "internal/sys/socket"},
-	{dir: "internal/signin"},
-	{dir: "internal/text/spell"},
-	{dir: "internal/input/units"},
-	{dir: "internal/input/yamlfile", may: []string{"fsm", "internal/input/units"}},
-	{dir: "internal/input/dotenv"},
-	{dir: "internal/input/kvfile", may: []string{"fsm"}},
-	{dir: "internal/text/termtext"},
-	{dir: "internal/input/textfile"},
-	{dir: "sharding/resp/internal/luascript"},
-	{dir: "internal/cert/pemcert"},
-	{dir: "internal/deploy", may: []string{"fsm", "client"}},
-	{dir: "internal/app/sample"},
-	{dir: "internal/testing/release"},
-	{dir: "internal/testing/compat", testsMay: []string{"internal/testing/release"}},
-	{dir: "internal/testing/archtest", testsMay: []string{"fsm"}},
-	{dir: "internal/whatif", may: []string{"fsm", "client", "internal/input/units", "scaling/backtest", "scaling/history", "scaling/policy"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/cli/top", may: []string{"fsm", "client"}},
-	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/input/dotenv", "internal/text/errtext", "internal/input/kvfile", "internal/input/loadcsv", "internal/cli/top", "internal/input/units", "internal/whatif", "internal/input/yamlfile"}, testsMay: []string{"httpapi", "internal/testing/fsmtest", "internal/notify", "sharding/store"}},
-	{dir: "internal/app/demo", may: []string{"fsm", "client", "internal/pool/provider/local"}},
-	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule", "internal/text/errtext"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/volume/volumecopy", may: []string{"fsm"}},
-	{dir: "internal/volume/volumemove", may: []string{"fsm", "client", "internal/volume", "internal/volume/volumecopy"}, testsMay: []string{"scaling/driver", "internal/testing/fsmtest"}},
-	{dir: "internal/cert/acme", may: []string{"fsm", "internal/cert/pemcert"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/notify", may: []string{"fsm", "client"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/cron/calendar"},
-	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
-	{dir: "internal/input/loadcsv", may: []string{"fsm"}},
-	{dir: "internal/cron", may: []string{"fsm", "internal/cron/calendar"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/backup/backupschedule", may: []string{"fsm", "internal/cron/calendar"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/backup/backuptarget", may: []string{"fsm"}},
-	{dir: "internal/text/errtext", may: []string{"fsm"}},
-	{dir: "internal/pool/poolplan", may: []string{"fsm", "scaling", "sharding"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/pool/poolplan/plantest", may: []string{"fsm", "scaling", "internal/testing/fsmtest", "internal/pool/poolplan"}},
-	{dir: "internal/pool/nodepool", may: []string{"fsm", "sharding", "internal/pool/poolplan", "internal/pool/provider"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
-	{dir: "internal/node/drain", may: []string{"fsm", "client", "scaling", "sharding"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/sys/durable"}, testsMay: []string{"scaling/agent", "internal/testing/fsmtest"}},
-	{dir: "internal/node", may: append(slices.Clone(everything), "internal/backup", "internal/backup/backupschedule", "internal/backup/backuptarget", "internal/cert/certstore", "internal/cert/acme", "internal/cron", "internal/pool/nodepool", "internal/pool/poolplan", "internal/notify", "internal/sys/durable", "internal/node/drain", "internal/volume", "internal/volume/volumemove"), testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/node/config", may: []string{"fsm", "cluster", "scaling/driver", "internal/node/nodeaddr", "internal/pool/provider", "internal/input/units", "internal/input/yamlfile"}},
-	{dir: "internal/node/credentials", may: []string{"fsm", "client", "cluster", "internal/node/config", "internal/sys/durable"}},
-	{dir: "internal/sys/durable"},
-	{dir: "internal/node/memlimit"},
-	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
-	{dir: "internal/node/remote", may: []string{"fsm", "client", "httpapi", "scaling", "routing", "internal/node/conditions", "internal/diagnosis", "internal/node/config", "internal/node/nodeaddr", "internal/console"}, testsMay: []string{"internal/testing/fsmtest"}},
-	{dir: "internal/testing/sim", may: append(slices.Clone(everything), "internal/node", "internal/pool/provider", "internal/volume")},
-	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/app/demo", "internal/instance/instancelog", "internal/node", "internal/pool/provider/local", "internal/app/sample"}},
-	{dir: "internal/testing/manual", may: []string{"fsm", "client", "internal/cli", "internal/node/config"}, testsMay: []string{"internal/app"}},
+	{dir: "httpapi", may: []string{
+		"fsm", "client", "sharding", "scaling/history", "scaling/policy", "internal/backup/backupschedule", "internal/console", "internal/cron",
+		"internal/deploy", "internal/diagnosis", "internal/node/nodeaddr", "internal/node/placement", "internal/whatif",
+	}},
 	{dir: "cmd", may: []string{"internal/app"}},
-	{dir: "e2e", may: []string{"fsm", "client", "internal/testing/release"}, testsMay: []string{"cluster/peer", "internal/audit", "internal/testing/fsmtest", "internal/pool/provider", "routing/session", "scaling/history"}},
+	{dir: "e2e", may: []string{"fsm", "client", testTools}, testsMay: []string{"cluster/peer", "internal/audit", "internal/pool/provider", "routing/session", "scaling/history"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
-	// It knows the protocol from the documentation alone.
-	{dir: "examples/provisioner", testsMay: []string{"fsm", "scaling/driver"}},
 	{dir: "bench"},
 	{dir: "tools"},
+	// The program of a separate module: internal/app with the xDS server.
+	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver"}},
+}
+
+// families has a row for each directory in internal.
+var families = []layer{
+	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/instance", "internal/node", "internal/pool/provider/local"}},
+	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/whatif"},
+		testsMay: []string{"httpapi", "internal/notify", "sharding/store"}},
+	{dir: "internal/node", may: nodeParts},
+
+	{dir: "internal/audit", may: []string{"fsm", "client"}},
+	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"}},
+	{dir: "internal/cert", may: []string{"fsm"}},
+	{dir: "internal/console", may: []string{"fsm"}},
+	{dir: "internal/cron", may: []string{"fsm"}},
+	{dir: "internal/deploy", may: []string{"fsm", "client"}},
+	{dir: "internal/diagnosis", may: []string{"fsm", "client", "internal/backup/backupschedule"}},
+	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
+	{dir: "internal/notify", may: []string{"fsm", "client"}},
+	{dir: "internal/pool", may: []string{"fsm", "scaling", "sharding", "internal/instance/redact"}},
+	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver"}, testsMay: []string{"scaling/agent"}},
+	{dir: "internal/whatif", may: []string{"fsm", "client", "scaling/backtest", "scaling/history", "scaling/policy"}},
+
+	{dir: "internal/async"},
+	{dir: "internal/input", may: []string{"fsm"}},
+	{dir: "internal/signin"},
+	{dir: "internal/sys"},
+	{dir: "internal/text", may: []string{"fsm"}},
+	{dir: testTools, may: append([]string{"internal/cli", "internal/node"}, nodeParts...), testsMay: []string{"internal/app"}},
+}
+
+// narrower has the packages that must know less than their family.
+var narrower = []layer{
+	// Layers below their family import these, so the family's imports must not come along.
+	{dir: "internal/app/sample"},
+	{dir: "internal/backup/backupschedule", may: []string{"fsm", "internal/cron/calendar"}},
+	{dir: "internal/cert/pemcert"},
+	{dir: "internal/cron/calendar"},
+	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
+	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
+
+	// These only compute.
+	{dir: "internal/node/drain", may: []string{"fsm", "client", "scaling", "sharding"}},
+	{dir: "internal/pool/poolplan", may: []string{"fsm", "scaling", "sharding"}},
+
+	// These see a cluster as any client does, or know a protocol from its documentation alone.
+	{dir: "internal/app/demo", may: []string{"fsm", "client", "internal/pool/provider/local"}},
+	{dir: "internal/cli/top", may: []string{"fsm", "client"}},
+	{dir: "httpapi/ui"},
+	{dir: "examples/provisioner", testsMay: []string{"fsm", "scaling/driver"}},
 }
 
 // owners names, for a library that shapes the code around it, the only layers
@@ -182,15 +167,23 @@ func checkImports(c *checker, p *Package) {
 	for _, f := range p.Files {
 		importsOf(f, func(spec *ast.ImportSpec, path string) {
 			dir, is := ours(path)
-			if f.Test && within(dir, testTools) {
-				return
-			}
-			if !is || within(dir, l.dir) || slices.Contains(everywhere, dir) && l.dir != "fsm" || f.Test && allowed(l.testsMay, dir) || allowed(l.may, dir) {
+			if !is || l.permits(dir, f.Test || p.isTestHelper()) {
 				return
 			}
 			c.report(f, spec.Pos(), "%s must not import %s; it may import: %s", l.dir, dir, listOr(l.may, "nothing of ours"))
 		})
 	}
+}
+
+// permits reports whether a file of the layer may import a directory of ours.
+func (l layer) permits(dir string, isTestCode bool) bool {
+	switch {
+	case within(dir, l.dir), allowed(l.may, dir):
+		return true
+	case isTestCode && (within(dir, testTools) || allowed(l.testsMay, dir)):
+		return true
+	}
+	return l.dir != "fsm" && allowed(everywhere, dir)
 }
 
 func allowed(dirs []string, dir string) bool {

@@ -236,3 +236,8 @@ func (p *Package) name() string {
 	}
 	return ""
 }
+
+// isTestHelper reports whether the package exists for the tests of others.
+func (p *Package) isTestHelper() bool {
+	return p.name() == "fake" || (strings.HasSuffix(p.name(), "test") && p.name() != "backtest")
+}
