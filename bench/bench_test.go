@@ -231,37 +231,15 @@ func TestReport(t *testing.T) {
 	r.add("etcd", key{"write", "strong read c=64", "1/s", median}, 7)
 	var out bytes.Buffer
 	must(t, r.print(&out))
-	for _, want := range []string{"400       200", "2.00   ≥ 1.2× met", "≤ 0 met", "≤ 50 MISSED"} {
+	for _, want := range []string{"400       200   2.00", "0         5     -", "51        -     -", "-         7     -"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
-		}
-	}
-	for _, row := range r.rows() {
-		if row.Name == "strong read c=64" && row.Met != nil {
-			t.Error("a goal was judged without our own figure")
 		}
 	}
 	name := filepath.Join(t.TempDir(), "sub", "core.json")
 	must(t, r.save(name))
 	if text, err := os.ReadFile(name); err != nil || !strings.Contains(string(text), `"ratio": 2`) {
 		t.Errorf("saved %s, %v", text, err)
-	}
-}
-
-// TestGoalsNameRows finds goals that no section would ever report.
-func TestGoalsNameRows(t *testing.T) {
-	known := func(name string) bool {
-		for _, prefix := range []string{"write c=", "strong read c=", "stale read c=", "SIGKILL ", "SIGSTOP ", "SIGTERM ", "RSS a node, ", "sessions to writes c="} {
-			if strings.HasPrefix(name, prefix) {
-				return true
-			}
-		}
-		return name == "binary" || name == "three nodes to a leader"
-	}
-	for name := range goals {
-		if !known(name) {
-			t.Errorf("goal %q belongs to no row", name)
-		}
 	}
 }
 

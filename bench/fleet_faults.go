@@ -208,7 +208,7 @@ func (f *fleetRun) timedEach(ctx context.Context, begin time.Time, waiting []mil
 
 	if ctx.Err() == nil {
 		for _, m := range waiting {
-			f.recordMissed(m.row)
+			f.recordTimeout(m.row)
 		}
 	}
 	return err

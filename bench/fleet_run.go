@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -19,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The rows of the fleet benchmark that have goals.
+// Rows of the fleet benchmark.
 const (
 	rowReady          = "all nodes ready"
 	rowExits          = "agents that exited"
@@ -33,21 +32,6 @@ const (
 	rowKeysLost       = "keys lost"
 	rowIncomplete     = "phase is incomplete"
 )
-
-// fleetGoals are the project's aims, by the name of the row.
-var fleetGoals = map[string]goal{
-	rowReady:          {value: 30},
-	rowExits:          {},
-	rowTerms:          {},
-	rowLeaderCPU:      {value: 10},
-	rowFollowerCPU:    {value: 1.5},
-	rowFollowerCPUMax: {value: 1.5},
-	rowGrowth:         {value: 1},
-	rowFailover:       {value: 250},
-	rowFailoverMax:    {value: 250},
-	rowKeysLost:       {},
-	rowIncomplete:     {},
-}
 
 // fleetOptions are what the command line chooses.
 type fleetOptions struct {
@@ -79,7 +63,7 @@ func parseFleet(args []string) (*fleetOptions, error) {
 	f := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	f.StringVar(&o.paceline, "paceline", "bin/paceline", "the paceline binary")
 	f.DurationVar(&o.idle, "idle", 10*time.Minute, "how long the idle fleet is measured")
-	f.DurationVar(&o.deadline, "deadline", 5*time.Minute, "how long each wait may take before it is reported as missed")
+	f.DurationVar(&o.deadline, "deadline", 5*time.Minute, "how long each wait may take before it is reported as incomplete")
 	f.IntVar(&o.instances, "instances", 500, "instances of the group that is rolled out")
 	f.IntVar(&o.keys, "keys", 10_000, "keys in the keyspace")
 	f.IntVar(&o.trials, "trials", 3, "how often the leader is killed")
@@ -205,7 +189,6 @@ type fleetReport struct {
 func newFleetReport(log func(format string, args ...any)) *fleetReport {
 	r := newReport()
 	r.peer = ""
-	r.goals = maps.Clone(fleetGoals)
 	return &fleetReport{report: r, log: log}
 }
 
@@ -255,7 +238,7 @@ func measureFleet(ctx context.Context, o *fleetOptions, r *fleetReport, size int
 	return nil
 }
 
-// runPhase measures one phase, and the elections in it. A phase that fails is reported as missed.
+// runPhase measures one phase, and the elections in it. A phase that fails is reported as incomplete.
 func (f *fleetRun) runPhase(ctx context.Context, phase fleetPhase) {
 	f.section = fmt.Sprintf("%d nodes, %s", len(f.agents.nodes), phase.name)
 	f.plannedTerms = 0
@@ -284,7 +267,7 @@ func (f *fleetRun) runPhase(ctx context.Context, phase fleetPhase) {
 	}
 
 	if err := errors.Join(err, viewErr); err != nil {
-		f.report.note("%s: MISSED: %v", f.section, err)
+		f.report.note("%s: incomplete: %v", f.section, err)
 		f.record(rowIncomplete, "", 1)
 	}
 }
@@ -325,23 +308,21 @@ func (f *fleetRun) await(ctx context.Context, what string, every time.Duration, 
 	return nil
 }
 
-// timed waits as await does, and records the time since begin. A wait that fails records a missed goal instead.
+// timed waits as await does, and records the time since begin. A wait that fails records a timeout instead.
 func (f *fleetRun) timed(ctx context.Context, row string, begin time.Time, every time.Duration, check func(context.Context) error) error {
 	err := f.await(ctx, row, every, check)
 	switch {
 	case err == nil:
 		f.record(row, "s", time.Since(begin).Seconds())
 	case ctx.Err() == nil:
-		f.recordMissed(row)
+		f.recordTimeout(row)
 	}
 	return err
 }
 
-// recordMissed stands in for the time of a wait that has missed its deadline.
-func (f *fleetRun) recordMissed(row string) {
-	name := row + ": deadlines missed"
-	f.report.goals[name] = goal{}
-	f.record(name, "", 1)
+// recordTimeout stands in for the time of a wait that has reached its deadline.
+func (f *fleetRun) recordTimeout(row string) {
+	f.record(row+": timeouts", "", 1)
 }
 
 // view waits until a voter knows the leader.

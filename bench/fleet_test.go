@@ -67,7 +67,7 @@ func wantRows(t *testing.T, r *fleetReport, rows ...string) {
 	}
 }
 
-func TestFleetReportsMissedPhasesAndElections(t *testing.T) {
+func TestFleetReportsIncompletePhasesAndElections(t *testing.T) {
 	var term atomic.Uint64
 	f := fakeFleet(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintf(w, `{"leader":"n1","term":%d}`, term.Load())
@@ -86,8 +86,8 @@ func TestFleetReportsMissedPhasesAndElections(t *testing.T) {
 	}})
 
 	wantRows(t, f.report,
-		"late all nodes ready: deadlines missed 1 ≤ 0 MISSED", "late unplanned Raft terms 2 ≤ 0 MISSED", "n7 is away",
-		"planned unplanned Raft terms 0 ≤ 0 met")
+		"late all nodes ready: timeouts 1", "late unplanned Raft terms 2", "n7 is away",
+		"planned unplanned Raft terms 0")
 }
 
 func TestFleetIdleFigures(t *testing.T) {
@@ -100,8 +100,8 @@ func TestFleetIdleFigures(t *testing.T) {
 	after := map[int]agentUsage{leader: {9 * time.Second, 70}, -1: {time.Second, 40}, -2: {time.Second, 41}, -3: {3 * time.Second, 45}}
 	must(t, f.recordIdle(before, after, 100*time.Second))
 	wantRows(t, f.report,
-		"leader % of a core 8 ≤ 10 met", "smaller fleet 2 ≤ 1 MISSED", "median % of a core 1 ≤ 1.5 met",
-		"worst % of a core 3 ≤ 1.5 MISSED", "leader MiB 70", "median MiB 41")
+		"leader % of a core 8", "smaller fleet 2", "median % of a core 1",
+		"worst % of a core 3", "leader MiB 70", "median MiB 41")
 
 	delete(after, -3)
 	if f.recordIdle(before, after, time.Second) == nil {

@@ -17,17 +17,6 @@ type keyspace struct{ *paceline }
 
 const benchKeys = "/v1/keyspaces/bench"
 
-// keyGoals are the project's aims for a keyspace in the comparison with etcd.
-var keyGoals = map[string]goal{
-	"write c=64":       {ratio: true, least: true, value: 1.4},
-	"strong read c=64": {ratio: true, least: true, value: 1.3},
-}
-
-func isKeyspace(s system) bool {
-	_, is := s.(*keyspace)
-	return is
-}
-
 func (k *keyspace) dial(endpoint string, clients int) (conn, error) {
 	c, err := k.paceline.dial(endpoint, clients)
 	if err != nil {

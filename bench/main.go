@@ -60,9 +60,6 @@ func runCore(ctx context.Context, args []string) error {
 	}
 	defer func() { _ = os.RemoveAll(o.dir) }()
 	r := newReport()
-	if slices.ContainsFunc(o.systems, isKeyspace) {
-		r.goals = keyGoals
-	}
 	if r.env, err = environment(o); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ const (
 	peerCaddy   = "caddy"
 )
 
-// haproxy is the peer that goals are measured by: Debian's, one thread.
+// haproxy is the peer that ratios refer to: Debian's, one thread.
 type haproxy struct{ path string }
 
 func (h *haproxy) name() string             { return peerHAProxy }

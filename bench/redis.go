@@ -18,10 +18,9 @@ import (
 var redisLoads = []struct {
 	name string
 	args string
-	goal float64 // of Redis' rate
 }{
-	{"c=64", "-c 64 -n 100000", 0.8},
-	{"c=64 -P 16", "-c 64 -n 500000 -P 16", 0.5},
+	{"c=64", "-c 64 -n 100000"},
+	{"c=64 -P 16", "-c 64 -n 500000 -P 16"},
 }
 
 // runRedis is "paceline-bench redis": one node against one redis-server, by redis-benchmark. Both keep the data in memory.
@@ -61,7 +60,7 @@ func runRedis(ctx context.Context, args []string) error {
 	if err := poll(ctx, 50*time.Millisecond, create); err != nil {
 		return fmt.Errorf("create a keyspace: %w", err)
 	}
-	fmt.Println("load          command  paceline/s   redis/s  ratio  goal")
+	fmt.Println("load          command  paceline/s   redis/s  ratio")
 	var results = map[string][2][]float64{}
 	for range *reps {
 		for _, load := range redisLoads {
@@ -82,7 +81,7 @@ func runRedis(ctx context.Context, args []string) error {
 		for _, command := range []string{"SET", "GET"} {
 			both := results[load.name+command]
 			mine, theirs := median.of(both[0]), median.of(both[1])
-			fmt.Printf("%-12s  %-7s  %10.0f  %8.0f  %5.2f  ≥ %.1f\n", load.name, command, mine, theirs, mine/theirs, load.goal)
+			fmt.Printf("%-12s  %-7s  %10.0f  %8.0f  %5.2f\n", load.name, command, mine, theirs, mine/theirs)
 		}
 	}
 	return nil

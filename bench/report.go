@@ -55,9 +55,6 @@ type Row struct {
 	Result    map[string]float64   `json:"result"`
 	// Ratio is Paceline's result over the peer's, where both are above zero.
 	Ratio float64 `json:"ratio,omitempty"`
-	// Goal is what the project wants of this row, and Met whether it is so.
-	Goal string `json:"goal,omitempty"`
-	Met  *bool  `json:"met,omitempty"`
 }
 
 // Environment says where and how the figures were measured.
@@ -76,15 +73,14 @@ type Environment struct {
 // report collects values in the order in which they first come.
 type report struct {
 	env    Environment
-	peer   string          // what Paceline is compared with, if anything
-	goals  map[string]goal // by the name of the row
+	peer   string // what Paceline is compared with, if anything
 	keys   []key
 	values map[key]map[string][]float64
 	notes  []string // what the figures do not show
 }
 
 func newReport() *report {
-	return &report{peer: peer, goals: goals, values: map[key]map[string][]float64{}}
+	return &report{peer: peer, values: map[key]map[string][]float64{}}
 }
 
 func (r *report) add(system string, k key, v float64) {
@@ -117,69 +113,7 @@ func (r *report) row(k key) Row {
 	if haveOurs && havePeer && mine > 0 && theirs > 0 {
 		row.Ratio = mine / theirs
 	}
-	if g, ok := r.goals[row.Name]; ok && haveOurs && (havePeer || !g.ratio) {
-		met := g.met(row)
-		row.Goal, row.Met = g.String(), &met
-	}
 	return row
-}
-
-// goal is what the project wants of one row.
-type goal struct {
-	ratio bool // of the ratio to the peer, not of our own value
-	least bool // at least, not at most
-	value float64
-}
-
-// goals are the project's aims for the comparison with etcd, by the name of the row.
-var goals = map[string]goal{
-	"write c=64":                       {ratio: true, least: true, value: 1.2},
-	"sessions to writes c=64":          {least: true, value: 1},
-	"sessions to writes c=256":         {least: true, value: 1},
-	"strong read c=64":                 {ratio: true, least: true, value: 1.5},
-	"SIGKILL first ack":                {value: 50},
-	"SIGKILL first ack, worst":         {value: 250},
-	"SIGSTOP first ack":                {value: 600},
-	"SIGSTOP first ack, worst":         {value: 1000},
-	"SIGTERM longest gap, worst":       {value: 20},
-	"SIGKILL errors":                   {},
-	"SIGSTOP errors":                   {},
-	"SIGTERM errors":                   {},
-	"SIGKILL hung":                     {},
-	"SIGSTOP hung":                     {},
-	"SIGTERM hung":                     {},
-	"SIGKILL acknowledged and missing": {},
-	"SIGSTOP acknowledged and missing": {},
-	"SIGTERM acknowledged and missing": {},
-	"RSS a node, idle":                 {value: 48},
-	"three nodes to a leader":          {value: 1000},
-	"binary":                           {value: 48},
-}
-
-// String writes the goal as the table shows it.
-func (g goal) String() string {
-	op, what := "≤", ""
-	if g.least {
-		op = "≥"
-	}
-	if g.ratio {
-		what = "×"
-	}
-	return fmt.Sprintf("%s %g%s", op, g.value, what)
-}
-
-func (g goal) met(row Row) bool {
-	v := row.Result[ours]
-	if g.ratio {
-		v = row.Ratio
-		if v == 0 {
-			return false
-		}
-	}
-	if g.least {
-		return v >= g.value
-	}
-	return v <= g.value
 }
 
 // print writes the table.
@@ -191,17 +125,14 @@ func (r *report) print(w io.Writer) error {
 		}
 		return value + "\t" + ratio + "\t"
 	}
-	_, _ = fmt.Fprintf(t, "section\twhat\tunit\tpaceline\t%sgoal\t\n", peerColumns(r.peer, "ratio"))
+	_, _ = fmt.Fprintf(t, "section\twhat\tunit\tpaceline\t%s\n", peerColumns(r.peer, "ratio"))
 	for _, row := range r.rows() {
-		ratio, verdict := "-", ""
+		ratio := "-"
 		if row.Ratio > 0 {
 			ratio = fmt.Sprintf("%.2f", row.Ratio)
 		}
-		if row.Met != nil {
-			verdict = row.Goal + map[bool]string{true: " met", false: " MISSED"}[*row.Met]
-		}
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s%s\t\n", row.Section, row.Name, row.Unit,
-			figure(row.Result, ours), peerColumns(figure(row.Result, r.peer), ratio), verdict)
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", row.Section, row.Name, row.Unit,
+			figure(row.Result, ours), peerColumns(figure(row.Result, r.peer), ratio))
 	}
 	for _, note := range r.notes {
 		_, _ = fmt.Fprintln(t, "note:", note)

@@ -20,69 +20,10 @@ type RouteRow struct {
 	Result    map[string]float64   `json:"result"`
 	// Ratio is each system's result over HAProxy's, where both are above zero.
 	Ratio map[string]float64 `json:"ratioToHAProxy,omitempty"`
-	Goals []Verdict          `json:"goals,omitempty"`
-}
-
-// Verdict is one goal of a row, and whether it is met.
-type Verdict struct {
-	Goal string `json:"goal"`
-	Met  bool   `json:"met"`
-}
-
-// routeGoal is at most a multiple of a peer's result, or without a peer at
-// most a value.
-type routeGoal struct {
-	peer  string
-	value float64
-}
-
-// routeGoals are the project's aims, by section and name of the row.
-func routeGoals() map[string][]routeGoal {
-	return map[string][]routeGoal{
-		"saturation CPU a request":   {{peerHAProxy, 1.15}, {peerCaddy, 0.35}},
-		"saturation p99":             {{peerHAProxy, 1.2}},
-		"saturation failed":          {{}},
-		"sticky CPU a request":       {{peerHAProxy, 1.3}},
-		"sticky sessions that moved": {{}},
-		"sticky failed":              {{}},
-		"rate CPU a request":         {{peerHAProxy, 1.4}},
-		"rate p99":                   {{peerHAProxy, 1.2}},
-		"rate p99.9":                 {{peerHAProxy, 1.5}},
-		"rate failed":                {{}},
-		"idle RSS":                   {{"", 150}},
-		"idle connections lost":      {{}},
-		"churn failed":               {{}},
-		"large failed":               {{}},
-		"tls CPU a request":          {{peerHAProxy, 1.15}},
-		"tls failed":                 {{}},
-		"handshake CPU a handshake":  {{peerCaddy, 1}},
-		"http2 CPU a request":        {{peerCaddy, 0.85}},
-		"http2 failed":               {{}},
-		"certificates 1,000 over 1":  {{"", 1.05}}, // the same, within the noise
-	}
-}
-
-// String writes the goal as the table shows it.
-func (g routeGoal) String() string {
-	if g.peer == "" {
-		return fmt.Sprintf("≤ %g", g.value)
-	}
-	return fmt.Sprintf("≤ %g× %s", g.value, g.peer)
-}
-
-// judge says whether the results meet the goal, if they can tell.
-func (g routeGoal) judge(result map[string]float64) (met, known bool) {
-	mine, ok := result[ours]
-	if !ok || g.peer == "" {
-		return mine <= g.value, ok
-	}
-	theirs, ok := result[g.peer]
-	// A peer without a figure is nothing to be compared with.
-	return mine <= g.value*theirs, ok && theirs > 0
 }
 
 // routeRows sums up every key.
-func routeRows(r *report, judge bool) []RouteRow {
+func routeRows(r *report) []RouteRow {
 	rows := make([]RouteRow, 0, len(r.keys))
 	for _, k := range r.keys {
 		row := RouteRow{
@@ -95,11 +36,6 @@ func routeRows(r *report, judge bool) []RouteRow {
 		for system, v := range row.Result {
 			if base := row.Result[peerHAProxy]; v > 0 && base > 0 {
 				row.Ratio[system] = v / base
-			}
-		}
-		for _, g := range routeGoals()[k.section+" "+k.name] {
-			if met, known := g.judge(row.Result); known && judge {
-				row.Goals = append(row.Goals, Verdict{g.String(), met})
 			}
 		}
 		rows = append(rows, row)
@@ -116,8 +52,8 @@ func printRoutes(w io.Writer, o *routeOptions, r *report) error {
 	for _, c := range columns {
 		_, _ = fmt.Fprintf(t, "%s\t", c)
 	}
-	_, _ = fmt.Fprintln(t, "goal\t")
-	for _, row := range routeRows(r, len(o.cpus.proxy) > 0) {
+	_, _ = fmt.Fprintln(t)
+	for _, row := range routeRows(r) {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t", row.Section, row.Name, row.Unit)
 		for _, c := range columns {
 			cell := figure(row.Result, c)
@@ -126,13 +62,7 @@ func printRoutes(w io.Writer, o *routeOptions, r *report) error {
 			}
 			_, _ = fmt.Fprintf(t, "%s\t", cell)
 		}
-		for i, v := range row.Goals {
-			if i > 0 {
-				_, _ = fmt.Fprint(t, ", ")
-			}
-			_, _ = fmt.Fprint(t, v.Goal, map[bool]string{true: " ok", false: " MISSED"}[v.Met])
-		}
-		_, _ = fmt.Fprintln(t, "\t")
+		_, _ = fmt.Fprintln(t)
 	}
 	if err := t.Flush(); err != nil {
 		return err
@@ -151,7 +81,7 @@ func saveRoutes(o *routeOptions, r *report) error {
 		Environment Environment `json:"environment"`
 		NotMeasured []string    `json:"notMeasured,omitempty"`
 		Rows        []RouteRow  `json:"rows"`
-	}{r.env, o.notes, routeRows(r, len(o.cpus.proxy) > 0)})
+	}{r.env, o.notes, routeRows(r)})
 }
 
 // saveJSON writes a file of results, whole or not at all.

@@ -139,7 +139,7 @@ func prepare(o *routeOptions) (Environment, error) {
 	}
 	var divided bool
 	if o.cpus, divided = divide(allowed); !divided {
-		o.note("anything that depends on pinning: there is one CPU, so the load takes from the proxy; no goal is judged")
+		o.note("anything that depends on pinning: there is one CPU, so the load takes from the proxy")
 	}
 	// What is started from here on inherits the load's processors.
 	if err := pin([]int{os.Getpid()}, o.cpus.load); err != nil {

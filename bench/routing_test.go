@@ -386,43 +386,18 @@ func TestRouteReport(t *testing.T) {
 	r.add(ours, key{"churn", "failed", "", sum}, 1)
 	r.add(ours, key{"idle", "RSS", "MB", median}, 149)
 	r.add(peerHAProxy, key{"rate", "p99", "ms", median}, 3)
-	o := &routeOptions{out: filepath.Join(t.TempDir(), "sub", "r.json"), cpus: cpuLayout{proxy: []int{0}}, notes: []string{"nginx: gone"}}
+	o := &routeOptions{out: filepath.Join(t.TempDir(), "sub", "r.json"), notes: []string{"nginx: gone"}}
 	var out bytes.Buffer
 	must(t, printRoutes(&out, o, r))
 	for _, want := range []string{
-		"12 (1.20×)", "40 (4.00×)", "≤ 1.15× haproxy MISSED, ≤ 0.35× caddy ok", "≤ 0 MISSED", "≤ 150 ok", "not measured: nginx: gone",
+		"12 (1.20×)", "40 (4.00×)", "149", "not measured: nginx: gone",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
 		}
 	}
-	if strings.Contains(out.String(), "≤ 1.2× haproxy") {
-		t.Errorf("a goal was judged without our own figure:\n%s", out.String())
-	}
 	must(t, saveRoutes(o, r))
-	if text, err := os.ReadFile(o.out); err != nil || !bytes.Contains(text, []byte(`"goal": "≤ 0.35× caddy"`)) {
+	if text, err := os.ReadFile(o.out); err != nil || !bytes.Contains(text, []byte(`"caddy": 4`)) {
 		t.Errorf("saved %s, %v", text, err)
-	}
-	o.cpus = cpuLayout{}
-	out.Reset()
-	if err := printRoutes(&out, o, r); err != nil || strings.Contains(out.String(), "MISSED") {
-		t.Errorf("goals were judged although nothing was pinned: %v\n%s", err, out.String())
-	}
-}
-
-// TestRouteGoalsNameRows finds goals that no section reports: each section's
-// source has the name of the row.
-func TestRouteGoalsNameRows(t *testing.T) {
-	var source strings.Builder
-	for _, name := range []string{"route_sections.go", "route_tls.go", "churn.go"} {
-		text, err := os.ReadFile(name)
-		must(t, err)
-		source.Write(text)
-	}
-	for name := range routeGoals() {
-		section, row, _ := strings.Cut(name, " ")
-		if !slices.Contains(sectionNames(), section) || !strings.Contains(source.String(), `"`+row+`"`) {
-			t.Errorf("goal %q belongs to no row", name)
-		}
 	}
 }

@@ -26,28 +26,6 @@ const (
 	maxProfile    = 64 << 20 // bytes of a profile
 )
 
-// shardingGoals are the project's aims, by the name of the row.
-var shardingGoals = map[string]goal{
-	"CPU a node more for 8 keyspaces":    {value: 1},
-	"live heap a key of 24 + 100 bytes":  {value: 250},
-	"restart until it serves":            {value: 3},
-	"sent for each byte that changed":    {value: 2},
-	"leader killed: until the write":     {value: 500},
-	"leader frozen: until the write":     {value: 2000},
-	rowCopiedKey:                         {value: 12},
-	rowMovedKey:                          {ratio: true, value: 0.5},
-	"requests that failed":               {},
-	"reads of an old value":              {},
-	"keys lost":                          {},
-	"hand-over of a shard, p99":          {value: 25},
-	"reads p99, to that without a move":  {value: 3},
-	"writes p99, to that without a move": {value: 3},
-	"all copies again after a death":     {value: 30},
-	"keys lost after a death":            {},
-	"longest wait of a write":            {value: 1000},
-	"writes paused, by its own account":  {value: 1000},
-}
-
 // shardingOptions are what the command line chooses.
 type shardingOptions struct {
 	paceline     string
@@ -101,7 +79,7 @@ func runSharding(ctx context.Context, args []string) error {
 	defer func() { _ = os.RemoveAll(o.dir) }()
 	redis.SetLogger(quiet{})
 	r := newReport()
-	r.peer, r.goals = redisCluster, shardingGoals
+	r.peer = redisCluster
 	if r.env, err = shardingEnvironment(o); err != nil {
 		return err
 	}
