@@ -1,5 +1,5 @@
 #!/bin/sh
-# An example of --pool-command for Hetzner Cloud; docs/pool-providers.md explains it.
+# An example of --pool-command for Hetzner Cloud; docs/pools.md explains it.
 #
 # It has NOT been run against the real cloud, only against a mock. Try it in an empty project first.
 #
