@@ -16,7 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/pacelinehq/paceline/e2e/internal/egress"
+	"github.com/pacelinehq/paceline/internal/testing/egress"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 

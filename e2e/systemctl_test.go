@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pacelinehq/paceline/e2e/internal/egress"
+	"github.com/pacelinehq/paceline/internal/testing/egress"
 )
 
 // The files of a machine's service.

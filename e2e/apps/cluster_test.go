@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
-	"github.com/pacelinehq/paceline/e2e/internal/egress"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/egress"
 )
 
 // binEnv names the binary under test. When it is not set, the suite builds one.

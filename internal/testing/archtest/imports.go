@@ -21,6 +21,9 @@ var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/i
 // testTools is what the tests of every layer may import.
 const testTools = "internal/testing"
 
+// harnessDir has the code that runs real agents for tests and benchmarks.
+const harnessDir = testTools + "/harness"
+
 // nodeParts is each layer that the wiring of a node may use.
 var nodeParts = []string{
 	"fsm", "artifact", "cluster", "scaling", "sharding", "routing", "httpapi", "client",
@@ -48,7 +51,7 @@ var topLevel = []layer{
 	{dir: "cmd", may: []string{"internal/app"}},
 	{dir: "e2e", may: []string{"fsm", "client", testTools}, testsMay: []string{"cluster/peer", "internal/audit", "internal/pool/provider", "routing/session", "scaling/history"}},
 	{dir: "examples", may: []string{"fsm", "client", "sharding"}},
-	{dir: "bench"},
+	{dir: "bench", may: []string{harnessDir}},
 	{dir: "tools"},
 	// The program of a separate module: internal/app with the xDS server.
 	{dir: "routing/xds/cmd", may: []string{"cluster", "routing/xds", "internal/app", "internal/node"}, testsMay: []string{"fsm", "scaling/driver"}},
@@ -91,6 +94,7 @@ var narrower = []layer{
 	{dir: "internal/cron/calendar"},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
+	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},
 
 	// These only compute.
 	{dir: "internal/node/drain", may: []string{"fsm", "client", "scaling", "sharding"}},
