@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -188,7 +189,7 @@ func TestNewAddress(t *testing.T) {
 		l.hit(n)
 		n.stop(sig)
 		l.goesOn(10)
-		n.ip = freeIP(t)
+		n.ip = harness.FreeIP(t)
 		n.start()
 		f.whole()
 		l.heal(n)
@@ -230,7 +231,7 @@ func TestAllNewAddresses(t *testing.T) {
 		}
 		for _, n := range f.nodes {
 			n.gone()
-			n.ip = freeIP(t)
+			n.ip = harness.FreeIP(t)
 		}
 		f.startAll()
 		f.whole()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/release"
 )
 
@@ -40,9 +41,8 @@ func TestWriteFixture(t *testing.T) {
 	}
 
 	must(t, os.Mkdir(fixtureDir, 0o755))
-	f := &releaseFleet{fleet: &fleet{t: t, dir: fixtureDir, expect: 1}, from: from}
-	t.Cleanup(f.close)
-	n := f.add("n1", "a")
+	f := &releaseFleet{fleet: newFleetOn(t, harness.NewClusterIn(t, fixtureDir), 1), from: from}
+	n := f.nodes[0]
 	f.layOut()
 
 	program, err := os.ReadFile(releaseBinary(t, from))

@@ -8,9 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,7 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/tier"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // Deadlines of the harness. Reaching one is a failure; nothing waits for one.
@@ -37,6 +34,8 @@ type fleet struct {
 	t     testing.TB
 	dir   string
 	nodes []*node
+	// host has the processes and the directory; it is nil if the nodes are containers.
+	host *harness.Cluster
 	// flags are given to every node.
 	flags []string
 	// expect is --bootstrap-expect.
@@ -46,11 +45,13 @@ type fleet struct {
 // newFleet lays out n nodes and ends all that they ran when the test ends.
 func newFleet(t testing.TB, n int, flags ...string) *fleet {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "paceline-e2e-")
-	must(t, err)
-	must(t, os.Chmod(dir, 0o711)) // the instances' user passes through it
-	f := &fleet{t: t, dir: dir, flags: flags, expect: n}
-	t.Cleanup(f.close)
+	return newFleetOn(t, harness.NewCluster(t), n, flags...)
+}
+
+func newFleetOn(t testing.TB, host *harness.Cluster, n int, flags ...string) *fleet {
+	t.Helper()
+	f := &fleet{t: t, dir: host.Dir, host: host, flags: flags, expect: n}
+	t.Cleanup(f.shutDown)
 	for i := range n {
 		f.add(fmt.Sprintf("n%d", i+1), string(rune('a'+i%26)))
 	}
@@ -68,25 +69,9 @@ func running(t testing.TB, n int, flags ...string) *fleet {
 
 // add lays out one more node; it does not start it.
 func (f *fleet) add(name, zone string) *node {
-	n := &node{f: f, name: name, zone: zone, ip: freeIP(f.t), dir: filepath.Join(f.dir, name)}
+	n := &node{f: f, name: name, zone: zone, ip: harness.FreeIP(f.t), dir: filepath.Join(f.dir, name)}
 	f.nodes = append(f.nodes, n)
 	return n
-}
-
-// freeIP finds a loopback address on which nobody listens.
-func freeIP(t testing.TB) string {
-	t.Helper()
-	tier.RequireLoopbackRange(t)
-	for range addressTries {
-		ip := fmt.Sprintf("127.%d.%d.%d", 64+rand.N(128), rand.N(256), 1+rand.N(254))
-		l, err := net.Listen("tcp", net.JoinHostPort(ip, "7700"))
-		if err == nil {
-			_ = l.Close()
-			return ip
-		}
-	}
-	t.Fatal("no free address in 127.0.0.0/8")
-	return ""
 }
 
 func (f *fleet) joins() string {
@@ -115,23 +100,14 @@ func (f *fleet) killAll() {
 	}
 }
 
-// close ends every process of the fleet and what the nodes ran. The logs stay
-// when the test failed.
-func (f *fleet) close() {
+// shutDown kills the nodes and then their instances, wherever their data directories are.
+func (f *fleet) shutDown() {
 	for _, n := range f.nodes {
 		n.end()
 	}
 	for _, n := range f.nodes {
 		n.endInstances()
 	}
-	if f.t.Failed() {
-		f.t.Logf("the logs and data of the nodes are kept in %s", f.dir)
-		for _, n := range f.nodes {
-			f.t.Logf("%s: last lines of its log:\n%s", n.name, n.tail(6))
-		}
-		return
-	}
-	_ = os.RemoveAll(f.dir)
 }
 
 // others are the nodes without one.
@@ -259,16 +235,8 @@ func mustPut(t testing.TB, c *client.Client, name, value string, opts ...client.
 // eventually polls a condition until it holds.
 func eventually(t testing.TB, within time.Duration, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(within)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s: %v", within, what, err)
-		}
-		time.Sleep(pollPause) //archtest:ok the pause between two looks at the condition
+	if err := harness.Poll(context.Background(), within, pollPause, check); err != nil {
+		t.Fatalf("not within %s: %s: %v", within, what, err)
 	}
 }
 

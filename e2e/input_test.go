@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // refuses starts a node that has to end by itself, with a status that is not 0
@@ -88,7 +89,7 @@ func TestTwin(t *testing.T) {
 	inCI(t)
 	f := running(t, 3)
 	l := begin(t, f)
-	twin := &node{f: f, name: "n1", zone: "a", ip: freeIP(t), dir: filepath.Join(f.dir, "twin")}
+	twin := &node{f: f, name: "n1", zone: "a", ip: harness.FreeIP(t), dir: filepath.Join(f.dir, "twin")}
 	t.Cleanup(twin.end)
 	twin.refuses("already running")
 	l.goesOn(20)

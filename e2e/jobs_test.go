@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // TestJobs computes over keys while a node that has a third of them is killed, and comes back: by the nodes, and by instances of
@@ -23,7 +24,7 @@ func TestJobs(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	must(t, os.Chmod(dir, 0o755))
-	must(t, goBuild(dir+"/", "../examples/wordcount"))
+	must(t, harness.Build(dir+"/", "examples/wordcount"))
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()
 	tmpl.Name, tmpl.Command, tmpl.Stop = "words", filepath.Join(dir, "wordcount"), nil

@@ -17,13 +17,14 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/internal/testing/egress"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
-// binEnv names the binary under test. When it is not set, TestMain builds one.
-const binEnv = "PACELINE_BIN"
+// binEnv names the binary under test. TestMain sets it.
+const binEnv = harness.BinaryEnv
 
-// outside is the HTTPS proxy of all nodes, which keeps them from reaching a real CA.
+// outside is the HTTPS proxy of the programs that no fleet starts, which keeps them from reaching a real CA.
 var outside *egress.Proxy
 
 func TestMain(m *testing.M) {
@@ -61,24 +62,10 @@ func (g guarded) Run() int {
 	return g.M.Run()
 }
 
-// build makes the binary as it is released, and names it in the environment.
+// build names the binary under test in the environment.
 func build(dir string) error {
-	if os.Getenv(binEnv) != "" {
-		return nil
-	}
-	bin := filepath.Join(dir, "paceline")
-	return errors.Join(goBuild(bin, "../cmd/paceline"), os.Setenv(binEnv, bin))
-}
-
-// goBuild builds a program with the flags of a release. With any others, Go would compile
-// the standard library once more.
-func goBuild(out, pkg string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", "nomsgpack", "-ldflags", "-s -w", "-o", out, pkg)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
-	}
-	return nil
+	bin, err := harness.Binary(dir)
+	return errors.Join(err, os.Setenv(binEnv, bin))
 }
 
 // full skips a test before the nightly tier.

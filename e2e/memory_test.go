@@ -35,7 +35,7 @@ func TestIdleMemory(t *testing.T) {
 	for range 20 {
 		<-tick.C
 		for _, n := range f.nodes {
-			peak[n.name] = max(peak[n.name], residentMiB(t, n.cmd.Process.Pid))
+			peak[n.name] = max(peak[n.name], residentMiB(t, n.process.Pid()))
 		}
 	}
 

@@ -3,16 +3,13 @@
 package e2e_test
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -20,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // node is one agent: where it listens, where its data is, and its process.
@@ -34,34 +32,32 @@ type node struct {
 	binary     string   // replaces the binary under test
 	under      []string // a program that becomes the agent, such as prlimit
 
-	cmd    *exec.Cmd
-	exited chan struct{}
-	http   *http.Client
-	conn   atomic.Pointer[client.Client] // the load goes on while a node moves
+	process *harness.Process // the latest run
+	http    *http.Client
+	conn    atomic.Pointer[client.Client] // the load goes on while a node moves
 }
 
 func (n *node) api() string {
 	if n.public != "" {
 		return n.public
 	}
-	return n.ip + ":7700"
+	return harness.OnIP(n.ip).API()
 }
-func (n *node) peer() string    { return n.ip + ":7701" }
-func (n *node) gossip() string  { return n.ip + ":7702" }
-func (n *node) traffic() string { return n.ip + ":7780" }
-func (n *node) dns() string     { return n.ip + ":7753" }
-func (n *node) log() string     { return filepath.Join(n.f.dir, n.name+".log") }
+func (n *node) peer() string    { return harness.OnIP(n.ip).Peer() }
+func (n *node) gossip() string  { return harness.OnIP(n.ip).Gossip() }
+func (n *node) traffic() string { return harness.OnIP(n.ip).Traffic() }
+func (n *node) dns() string     { return harness.OnIP(n.ip).DNS() }
+func (n *node) log() string     { return n.f.host.Log(n.name) }
 
 func (n *node) args() []string {
 	if n.argv != nil {
 		return n.argv
 	}
-	args := []string{
-		"agent", "--name", n.name, "--zone", n.zone, "--data-dir", n.dir,
-		"--bind", n.ip, "--bootstrap-expect", fmt.Sprint(n.f.expect), "--join", n.f.joins(),
+	args := harness.AgentArgs(n.name, n.dir, harness.OnIP(n.ip),
+		"--zone", n.zone, "--bootstrap-expect", fmt.Sprint(n.f.expect), "--join", n.f.joins(),
 		"--evaluation-interval", "1s", "--log-format", "text", "--log-level", "info",
 		"--raft-log-store", n.store(), "--open-api",
-	}
+	)
 	return append(append(args, n.f.flags...), n.flags...)
 }
 
@@ -82,47 +78,21 @@ func (n *node) store() string {
 // start runs the node's process.
 func (n *node) start() {
 	n.f.t.Helper()
-	must(n.f.t, n.launch())
-}
+	must(n.f.t, os.MkdirAll(n.dir, 0o755))
 
-func (n *node) launch() error {
-	if err := os.MkdirAll(n.dir, 0o755); err != nil {
-		return err
-	}
-	log, err := os.OpenFile(n.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close() //nolint:errcheck // the child has its own copy
 	argv := slices.Concat(n.under, []string{cmp.Or(n.binary, os.Getenv(binEnv))}, n.args())
 	if n.ns != "" { // "ip netns exec" becomes the agent, with the same pid
 		argv = append([]string{"ip", "netns", "exec", n.ns}, argv...)
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, environment()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // as a service manager starts it
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	exited := make(chan struct{})
-	n.cmd, n.exited = cmd, exited
-	go func() {
-		_ = cmd.Wait()
-		close(exited)
-	}()
-	return n.connect()
+
+	n.process = n.f.host.Start(n.name, cmd)
+	must(n.f.t, n.connect())
 }
 
 // environment is that of the tests without settings of Paceline, and with a proxy that refuses HTTPS to the internet.
-func environment() []string {
-	var env []string
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "PACELINE_") {
-			env = append(env, e)
-		}
-	}
-	return append(env, outside.Environment()...)
-}
+func environment() []string { return append(harness.Environment(), outside.Environment()...) }
 
 // connect makes a client for this node alone.
 func (n *node) connect() error {
@@ -137,21 +107,11 @@ func (n *node) connect() error {
 // cli is the client for this node alone.
 func (n *node) cli() *client.Client { return n.conn.Load() }
 
-func (n *node) runs() bool {
-	if n.cmd == nil {
-		return false
-	}
-	select {
-	case <-n.exited:
-		return false
-	default:
-		return true
-	}
-}
+func (n *node) runs() bool { return n.process.Running() }
 
 func (n *node) signal(sig syscall.Signal) {
 	n.f.t.Helper()
-	must(n.f.t, n.cmd.Process.Signal(sig))
+	must(n.f.t, n.process.Signal(sig))
 }
 
 // stop sends a signal and waits until the process is gone.
@@ -167,12 +127,8 @@ func (n *node) term() { n.f.t.Helper(); n.stop(syscall.SIGTERM) }
 // gone waits until the process has ended by itself, and returns its status.
 func (n *node) gone() int {
 	n.f.t.Helper()
-	select {
-	case <-n.exited:
-	case <-time.After(exitDeadline):
-		n.f.t.Fatalf("%s did not end within %s", n.name, exitDeadline)
-	}
-	return n.cmd.ProcessState.ExitCode()
+	must(n.f.t, n.process.Wait(exitDeadline))
+	return n.process.ExitCode()
 }
 
 // end ends the process for good, in whatever state it is.
@@ -180,15 +136,8 @@ func (n *node) end() {
 	if n.http != nil {
 		n.http.CloseIdleConnections()
 	}
-	if !n.runs() {
-		return
-	}
-	_ = n.cmd.Process.Signal(syscall.SIGCONT)
-	_ = n.cmd.Process.Kill()
-	select {
-	case <-n.exited:
-	case <-time.After(exitDeadline):
-		n.f.t.Errorf("%s (pid %d) cannot be killed", n.name, n.cmd.Process.Pid)
+	if err := n.process.Kill(); err != nil {
+		n.f.t.Error(err)
 	}
 }
 
@@ -226,14 +175,7 @@ func (n *node) snapshot() ([]byte, error) {
 }
 
 // tail returns the last lines of the node's log.
-func (n *node) tail(lines int) string {
-	b, err := os.ReadFile(n.log())
-	if err != nil {
-		return err.Error()
-	}
-	all := strings.Split(strings.TrimSpace(string(b)), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
-}
+func (n *node) tail(lines int) string { return harness.Tail(n.log(), lines) }
 
 // says waits until the node's log holds a text.
 func (n *node) says(text string) {
@@ -261,44 +203,14 @@ func (f *fleet) anySays(text string) {
 }
 
 // record is what the process driver keeps of an instance.
-type record struct {
-	ID  string `json:"id"`
-	PID int    `json:"pid"`
-}
+type record = harness.Instance
 
-func (n *node) records() (list []record) {
-	files, _ := filepath.Glob(filepath.Join(n.dir, "instances", "*", "state.json"))
-	for _, file := range files {
-		var r record
-		if b, err := os.ReadFile(file); err == nil && json.Unmarshal(b, &r) == nil {
-			list = append(list, r)
-		}
-	}
-	return list
-}
+func (n *node) records() []record { return harness.Instances(n.dir) }
 
-// isInstance reports whether a process is the given instance: pids are used
-// again, the environment is not.
-func isInstance(pid int, id string) bool {
-	env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return err == nil && bytes.Contains(env, []byte("PACELINE_INSTANCE="+id+"\x00"))
-}
+func isInstance(pid int, id string) bool { return record{ID: id, PID: pid}.Running() }
 
-// endInstances kills what the node left running, each by its own pid.
-func (n *node) endInstances() {
-	links, _ := filepath.Glob(filepath.Join(n.dir, "instances", "*", "secrets"))
-	aliases, _ := filepath.Glob(filepath.Join(n.dir, "instances", "*", "tmp.alias"))
-	for _, link := range append(links, aliases...) {
-		if dir, err := os.Readlink(link); err == nil {
-			defer os.RemoveAll(dir) //nolint:errcheck // it is in memory
-		}
-	}
-	for _, r := range n.records() {
-		if r.PID > 0 && isInstance(r.PID, r.ID) {
-			_ = syscall.Kill(r.PID, syscall.SIGKILL)
-		}
-	}
-}
+// endInstances kills what the node left running.
+func (n *node) endInstances() { harness.KillInstances(n.dir) }
 
 // paceline runs the binary to its end and returns what it printed.
 func paceline(ctx context.Context, args ...string) (out string, code int) {

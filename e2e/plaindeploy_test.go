@@ -20,6 +20,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 var (
@@ -78,7 +79,7 @@ func TestPlainDeployFigures(t *testing.T) {
 	}
 
 	b := &deployBench{program: filepath.Join(t.TempDir(), "faulty"), slots: make(chan struct{}, *deployParallel)}
-	must(t, goBuild(b.program, "./testdata/faulty"))
+	must(t, harness.Build(b.program, "e2e/testdata/faulty"))
 	b.fleet = running(t, 3, "--allow-artifacts")
 
 	// Subtests are started from goroutines, because t.Parallel would run only one per core.

@@ -112,16 +112,6 @@ func (f *releaseFleet) startNew(n *node) {
 	n.start()
 }
 
-// shutDown kills the nodes and then their instances.
-func (f *fleet) shutDown() {
-	for _, n := range f.nodes {
-		n.end()
-	}
-	for _, n := range f.nodes {
-		n.endInstances()
-	}
-}
-
 // isOld reports whether a node was last started with a release's binary.
 func (n *node) isOld() bool { return n.binary != "" }
 

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // TestShardedApplication writes to the example application while its instances come, go, are
@@ -30,7 +31,7 @@ func TestShardedApplication(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	data := filepath.Join(dir, "data")
 	must(t, errors.Join(os.Chmod(dir, 0o755), os.Mkdir(data, 0o777), os.Chmod(data, 0o777)))
-	must(t, goBuild(dir+"/", "../examples/shardstore"))
+	must(t, harness.Build(dir+"/", "examples/shardstore"))
 	parallelIfPaced(t) // after the build, which the nodes of other tests would starve
 	f := running(t, 3, "--allow", dir+"/")
 	tmpl := sample()

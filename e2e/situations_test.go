@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // situations is what the subtests of TestSituations share.
@@ -309,7 +310,7 @@ func (s *situations) secondCluster(t *testing.T) {
 
 	// The nodes share a key. If the old leader reached this one before it has founded its cluster, it would exit.
 	oldIP := faulty.ip
-	startAlone(freeIP(t))
+	startAlone(harness.FreeIP(t))
 	eventually(t, settleDeadline, "a second cluster", faulty.ready)
 	faulty.term()
 	startAlone(oldIP)

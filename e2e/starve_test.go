@@ -33,7 +33,7 @@ func (f *fleet) burn(count int) {
 	f.t.Helper()
 	var pids []int
 	for _, n := range f.nodes {
-		pids = append(pids, n.cmd.Process.Pid)
+		pids = append(pids, n.process.Pid())
 	}
 	for range count {
 		cmd := exec.Command("sh", "-c", "while :; do :; done")

@@ -422,7 +422,8 @@ func TestMeasureVanish(t *testing.T) {
 				f, w := cutFleet(t, 3) // after a death all instances are elsewhere
 				services(t, f)
 				r := vanish(t, f, func(n *node) { k.strike(f, w, n) }, func(n *node) { k.heal(f, w, n) })
-				f.close()
+				f.shutDown()
+				f.host.Close()
 				t.Logf("%s: instances out at %v; last request held up begun at %v; %d of %d took over %v, the worst %v (before: %v); gossip suspects at %v, dead at %v, down in the state at %v; failed %d",
 					k.name, r.out, r.late, r.slow, r.answers, slowVisit, r.worst, r.noise, r.suspect, r.dead, r.state, len(r.failed))
 				if len(r.failed) > 0 {
