@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -281,7 +282,7 @@ func (s *suite) check(app *application) {
 
 	for _, i := range s.instances(app) {
 		if i.State == fsm.Failed {
-			s.t.Errorf("%s: an instance failed: %+v\n%s", app.name, i, lastLines(s.logs[i.ID], 20))
+			s.t.Errorf("%s: an instance failed: %+v\n%s", app.name, i, harness.LastLines(s.logs[i.ID], 20))
 		}
 		if i.State == fsm.Lost {
 			s.t.Logf("%s: %s was marked down, so %s was replaced", app.name, i.Node, i.ID)

@@ -7,8 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,12 +18,8 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/testing/egress"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
-
-// binEnv names the binary under test. When it is not set, the suite builds one.
-const binEnv = "PACELINE_BIN"
 
 // cleanupTime bounds the graceful part of the cleanup.
 const cleanupTime = 45 * time.Second
@@ -46,8 +40,7 @@ type cluster struct {
 	binary string
 	nodes  []*node
 	api    *client.Client
-	// outside is the HTTPS proxy of all processes, which keeps them from reaching a real CA.
-	outside *egress.Proxy
+	host   *harness.Cluster // has the processes and the directory
 }
 
 type node struct {
@@ -55,12 +48,12 @@ type node struct {
 	ip      string
 	flags   []string // in addition to those of all nodes
 	gid     uint32   // its process's group, by which a packet filter can tell its connections; 0 for the test's own
-	process *process
+	process *harness.Process
 }
 
-func (n *node) api() string     { return n.ip + ":7700" }
-func (n *node) gossip() string  { return n.ip + ":7702" }
-func (n *node) traffic() string { return n.ip + ":7780" }
+func (n *node) api() string     { return harness.OnIP(n.ip).API() }
+func (n *node) gossip() string  { return harness.OnIP(n.ip).Gossip() }
+func (n *node) traffic() string { return harness.OnIP(n.ip).Traffic() }
 
 func startCluster(ctx context.Context, t *testing.T) *cluster {
 	c := newCluster(ctx, t)
@@ -76,17 +69,18 @@ func newCluster(ctx context.Context, t *testing.T) *cluster {
 		dir, err = os.MkdirTemp("", "paceline-apps-")
 	}
 	must(t, err)
-	c := &cluster{t: t, ctx: ctx, dir: dir, outside: egress.Start()}
-	t.Cleanup(c.outside.Close)
-	t.Cleanup(c.removeFiles)
+	c := &cluster{t: t, ctx: ctx, dir: dir, host: harness.NewClusterIn(t, dir)}
+	c.host.LogLines = 150
 
-	must(t, os.Chmod(dir, 0o711)) // the instances' user passes through it
 	must(t, os.CopyFS(filepath.Join(dir, "examples"), os.DirFS("../../examples")))
-	c.findBinary()
-	adoptOrphans(t)
+	c.binary, err = harness.Binary(dir)
+	must(t, err)
+
+	must(t, harness.AdoptOrphans())
+	t.Cleanup(func() { must(t, harness.KillDescendants()) })
 
 	for _, name := range []string{"n1", "n2", "n3"} {
-		c.nodes = append(c.nodes, &node{name: name, ip: freeIP(t)})
+		c.nodes = append(c.nodes, &node{name: name, ip: harness.FreeIP(t)})
 	}
 	c.api, err = client.New(client.Config{Endpoints: c.addresses((*node).api)})
 	must(t, err)
@@ -104,35 +98,6 @@ func (c *cluster) startNodes() {
 	}
 }
 
-func (c *cluster) findBinary() {
-	var err error
-	c.binary, err = filepath.Abs(cmp.Or(os.Getenv(binEnv), filepath.Join(c.dir, "paceline")))
-	must(c.t, err)
-	if os.Getenv(binEnv) != "" {
-		return
-	}
-
-	build := exec.CommandContext(c.ctx, "go", "build", "-trimpath", "-tags", "nomsgpack", "-ldflags", "-s -w", "-o", c.binary, "../../cmd/paceline")
-	out, err := build.CombinedOutput()
-	if err != nil {
-		c.t.Fatalf("cannot build the binary: %v\n%s", err, out)
-	}
-}
-
-// freeIP returns a loopback address on which no node listens. With one each, nodes need no free ports.
-func freeIP(t *testing.T) string {
-	for range 100 {
-		ip := fmt.Sprintf("127.%d.%d.%d", 192+rand.N(63), rand.N(256), 1+rand.N(254))
-		l, err := net.Listen("tcp", ip+":7700")
-		if err == nil {
-			must(t, l.Close())
-			return ip
-		}
-	}
-	t.Fatal("port 7700 is taken on every loopback address; stop the program that listens on 0.0.0.0:7700")
-	return ""
-}
-
 func (c *cluster) addresses(of func(*node) string) []string {
 	var list []string
 	for _, n := range c.nodes {
@@ -143,17 +108,15 @@ func (c *cluster) addresses(of func(*node) string) []string {
 
 // environment has nothing of the user's, such as a login, an HTTP proxy or another Python.
 func (c *cluster) environment() []string {
-	return append(c.outside.Environment(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME="+filepath.Join(c.dir, "home"))
+	return append(c.host.Outside.Environment(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME="+filepath.Join(c.dir, "home"))
 }
 
 func (c *cluster) startNode(n *node) {
-	args := []string{
-		"agent",
-		"--name", n.name, "--data-dir", filepath.Join(c.dir, n.name), "--bind", n.ip,
+	args := harness.AgentArgs(n.name, filepath.Join(c.dir, n.name), harness.OnIP(n.ip),
 		"--bootstrap-expect", "3", "--join", strings.Join(c.addresses((*node).gossip), ","),
 		"--open-api", "--profile", "wan", "--shutdown-delay", "3s", "--log-format", "text", "--access-log", "0.0001",
 		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node",
-	}
+	)
 
 	cmd := exec.Command(c.binary, append(args, n.flags...)...)
 	if n.gid != 0 {
@@ -162,13 +125,21 @@ func (c *cluster) startNode(n *node) {
 	n.process = c.start(n.name, cmd)
 }
 
+// start runs a program until the test ends, and appends its output to NAME.log.
+func (c *cluster) start(name string, cmd *exec.Cmd) *harness.Process {
+	cmd.Env = append(c.environment(), cmd.Env...)
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
+	cmd.SysProcAttr.Setsid = true // so that Ctrl-C reaches only the test
+	return c.host.Start(name, cmd)
+}
+
 // awaitNode waits until a node has registered with a new incarnation, and has caught up.
 func (c *cluster) awaitNode(n *node, previous uint64) {
 	own, err := client.New(client.Config{Endpoints: []string{n.api()}})
 	must(c.t, err)
 
 	c.eventually(n.name+" to be ready", func() error {
-		if n.process.hasExited() {
+		if !n.process.Running() {
 			c.t.Fatalf("%s has exited", n.name)
 		}
 
@@ -188,16 +159,16 @@ func (c *cluster) restartNode(n *node) {
 		return err
 	})
 
-	must(c.t, n.process.cmd.Process.Signal(syscall.SIGTERM))
+	must(c.t, n.process.Signal(syscall.SIGTERM))
 	select {
-	case <-n.process.exited:
+	case <-n.process.Exited():
 	case <-c.ctx.Done():
 		c.t.Fatal(context.Cause(c.ctx))
 	case <-time.After(patience):
 		c.t.Fatalf("%s does not stop", n.name)
 	}
-	if !n.process.cmd.ProcessState.Success() {
-		c.t.Errorf("%s stopped with %s", n.name, n.process.cmd.ProcessState)
+	if code := n.process.ExitCode(); code != 0 {
+		c.t.Errorf("%s stopped with status %d", n.name, code)
 	}
 
 	c.startNode(n)
@@ -212,7 +183,7 @@ func (c *cluster) leader() *node {
 			return err
 		}
 
-		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == status.Leader && !n.process.hasExited() })
+		i := slices.IndexFunc(c.nodes, func(n *node) bool { return n.name == status.Leader && n.process.Running() })
 		if i < 0 {
 			return fmt.Errorf("the leader is %q", status.Leader)
 		}
@@ -237,8 +208,8 @@ func (c *cluster) incarnation(n *node) uint64 {
 
 // crash kills a node with SIGKILL. Its instances keep running.
 func (c *cluster) crash(n *node) {
-	must(c.t, n.process.cmd.Process.Kill())
-	<-n.process.exited
+	must(c.t, n.process.Signal(syscall.SIGKILL))
+	must(c.t, n.process.Wait(patience))
 }
 
 // shell runs commands as a user would in the root of the repository, and returns their standard output.
@@ -287,20 +258,6 @@ func (c *cluster) deleteGroups() {
 	}
 }
 
-// removeFiles removes the cluster's directory. After a failure it prints the logs first.
-func (c *cluster) removeFiles() {
-	logs, _ := filepath.Glob(filepath.Join(c.dir, "*.log"))
-	for _, name := range logs {
-		text, err := os.ReadFile(name)
-		if err == nil && c.t.Failed() {
-			c.t.Logf("the end of %s:\n%s", filepath.Base(name), lastLines(string(text), 150))
-		}
-	}
-
-	_ = exec.Command("chmod", "-R", "u+w", c.dir).Run() // unpacked artifacts are read-only
-	must(c.t, os.RemoveAll(c.dir))
-}
-
 func (c *cluster) eventually(what string, try func() error) {
 	c.t.Helper()
 	err := poll(c.ctx, patience, try)
@@ -311,20 +268,7 @@ func (c *cluster) eventually(what string, try func() error) {
 
 // poll calls try until it succeeds or the time is up, and returns its last result.
 func poll(ctx context.Context, limit time.Duration, try func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-
-	for {
-		err := try()
-		if err == nil || !async.Sleep(ctx, 200*time.Millisecond) {
-			return err
-		}
-	}
-}
-
-func lastLines(text string, count int) string {
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	return strings.Join(lines[max(0, len(lines)-count):], "\n")
+	return harness.Poll(ctx, limit, 200*time.Millisecond, try)
 }
 
 func must(t *testing.T, err error) {

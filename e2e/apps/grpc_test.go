@@ -18,7 +18,7 @@ import (
 // grpcClient is testdata/grpc_calls.py, which makes all calls on one channel of grpcio.
 type grpcClient struct {
 	input   io.Writer
-	exited  chan struct{}
+	exited  <-chan struct{}
 	results sync.Map // by request ID, a chan string
 }
 
@@ -31,7 +31,7 @@ func startGRPCClient(c *cluster, address string) *grpcClient {
 	input, err := cmd.StdinPipe()
 	must(c.t, err)
 
-	g := &grpcClient{input: input, exited: c.start("grpc-client", cmd).exited}
+	g := &grpcClient{input: input, exited: c.start("grpc-client", cmd).Exited()}
 	must(c.t, stdout.Close())
 	go g.readResults(output)
 	return g

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // sampleFlags deploy the built-in sample server.
@@ -83,7 +84,7 @@ func TestHTTPS(t *testing.T) {
 		t.Logf("%s took %s", phase.name, time.Since(began).Round(100*time.Millisecond))
 	}
 
-	if refused := s.outside.Refused(); !slices.Equal(refused, []string{outsideCA + ":443"}) {
+	if refused := s.host.Outside.Refused(); !slices.Equal(refused, []string{outsideCA + ":443"}) {
 		t.Errorf("the nodes tried to reach %q", refused)
 	}
 }
@@ -100,7 +101,7 @@ func (s *httpsSuite) outsideCAIsRefused() {
 	out, _ := s.tryCLI("deploy web" + sampleFlags + "--https --hsts 1h" + hostFlags(webHosts))
 	s.expect(out, outsideCA)
 
-	if refused := s.outside.Refused(); !slices.Contains(refused, outsideCA+":443") {
+	if refused := s.host.Outside.Refused(); !slices.Contains(refused, outsideCA+":443") {
 		s.t.Fatalf("the leader's ACME client bypasses HTTPS_PROXY, which has seen only %q", refused)
 	}
 
@@ -299,7 +300,7 @@ func namesWrongDNS(out, host string) error {
 
 // startOtherServer starts a web server that knows no challenge, on both ports of an address, which it returns.
 func (s *httpsSuite) startOtherServer() string {
-	ip := freeIP(s.t)
+	ip := harness.FreeIP(s.t)
 	for port, start := range map[int]func(*httptest.Server){httpPort: (*httptest.Server).Start, httpsPort: (*httptest.Server).StartTLS} {
 		l, err := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
 		must(s.t, err)

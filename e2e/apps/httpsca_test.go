@@ -31,6 +31,8 @@ import (
 	"github.com/letsencrypt/pebble/v2/db"
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // The ports of --http-addr and --https-addr, where the CA validates.
@@ -117,7 +119,7 @@ func startCA(c *cluster) *testCA {
 
 // startDNS starts the only resolver that the CA asks, and returns its address. It knows no name by default.
 func (a *testCA) startDNS(c *cluster, logger *log.Logger) string {
-	address := freeIP(c.t) + ":7753"
+	address := harness.FreeIP(c.t) + ":7753"
 
 	var err error
 	a.dns, err = challtestsrv.New(challtestsrv.Config{DNSAddrs: []string{address}, Log: logger})

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // publicHost is the host of the only public service.
@@ -77,7 +77,7 @@ func TestPrivateServices(t *testing.T) {
 
 func startPrivate(t *testing.T) *private {
 	c := newCluster(interruptible(t), t)
-	port := 12000 + 2*rand.N(2000) // another run may share the default bridge
+	port := harness.PortBase(t) // another run may share the default bridge
 	p := &private{cluster: c, neighbor: startNeighbor(c), script: filepath.Join(c.dir, "client.sh"), apiPort: port, dbPort: port + 1}
 
 	script, err := os.ReadFile("testdata/links_client.sh")
@@ -228,7 +228,7 @@ func (p *private) awaitCalls(result string) {
 		p.eventually(fmt.Sprintf("%q from %s", result, group), func() error {
 			log := p.calls(group)
 			if strings.Count(log, result) < before[group]+2 {
-				return errors.New(lastLines(log, 5))
+				return errors.New(harness.LastLines(log, 5))
 			}
 			return nil
 		})
@@ -300,7 +300,7 @@ func (p *private) checkInternalPorts() {
 	}
 
 	for _, group := range p.clients[1:] { // the containers have just used their gateways
-		_, gateway, _ := strings.Cut(lastLines(p.calls(group), 1), " at ")
+		_, gateway, _ := strings.Cut(harness.LastLines(p.calls(group), 1), " at ")
 		if !slices.Contains(addresses, gateway) {
 			addresses = append(addresses, gateway)
 			p.checkReachable(gateway)

@@ -95,10 +95,7 @@ func prepareEngine(c *cluster, programs ...string) *engine {
 	e := &engine{name: fmt.Sprintf("paceline-private-%d", os.Getpid())}
 	c.t.Cleanup(func() {
 		for _, n := range c.nodes {
-			if n.process != nil { // or it might replace them
-				_ = n.process.cmd.Process.Kill()
-				<-n.process.exited
-			}
+			_ = n.process.Kill() // or it might replace them
 		}
 
 		// The image is removed by its ID, because the nodes have given it another tag.

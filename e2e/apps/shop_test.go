@@ -60,7 +60,7 @@ func TestShop(t *testing.T) {
 		}
 	}
 
-	if refused := s.outside.Refused(); len(refused) > 0 {
+	if refused := s.host.Outside.Refused(); len(refused) > 0 {
 		t.Errorf("the nodes tried to reach %q", refused)
 	}
 	s.reportSkips()

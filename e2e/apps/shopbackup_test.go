@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 var shopKeyspaces = map[string]string{"carts": "--shards 64", "locks": "--shards 16 --in-memory", "views": "--shards 16 --replication multi"}
@@ -156,7 +157,7 @@ func (s *shop) replaceMachines() {
 		must(s.t, exec.Command("rm", "-rf", filepath.Join(s.dir, n.name)).Run())
 
 		old := n.ip
-		n.ip = freeIP(s.t)
+		n.ip = harness.FreeIP(s.t)
 		for k, flag := range n.flags {
 			n.flags[k] = strings.Replace(flag, old, n.ip, 1)
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // nobody is the default user of instances.
@@ -67,8 +68,8 @@ func (s *shop) startLedger(name string, pause time.Duration, port int, hosts ...
 
 func (s *shop) stopClients() {
 	for _, p := range s.clients {
-		must(s.t, p.cmd.Process.Kill())
-		<-p.exited
+		must(s.t, p.Signal(syscall.SIGKILL))
+		must(s.t, p.Wait(patience))
 	}
 	s.clients = nil
 }
@@ -204,7 +205,7 @@ func (d *database) checkNoInstanceFailed() error {
 }
 
 // startByHand runs the example's start script without Paceline, on a directory and a port of the first node's address.
-func (s *shop) startByHand(volume string, port int) *process {
+func (s *shop) startByHand(volume string, port int) *harness.Process {
 	cmd := exec.Command(filepath.Join(s.dir, "examples/shop/postgres/start"))
 	cmd.Dir = "/"
 	cmd.Env = []string{"DATA_VOLUME=" + volume, "PACELINE_SECRETS=" + s.secretsDir(), "PACELINE_ADDRESS=" + s.nodes[0].ip, "PORT=" + strconv.Itoa(port)}
@@ -213,13 +214,9 @@ func (s *shop) startByHand(volume string, port int) *process {
 }
 
 // stopByHand shuts such a server down.
-func (s *shop) stopByHand(p *process) {
-	must(s.t, p.cmd.Process.Signal(syscall.SIGINT))
-	select {
-	case <-p.exited:
-	case <-time.After(patience):
-		s.t.Fatal("the server that was started by hand does not stop")
-	}
+func (s *shop) stopByHand(p *harness.Process) {
+	must(s.t, p.Signal(syscall.SIGINT))
+	must(s.t, p.Wait(patience))
 }
 
 // secretsDir has the password for a server that is started by hand.

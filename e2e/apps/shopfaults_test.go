@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -118,12 +117,8 @@ func (s *shop) interrupt(kill func(*node), meanwhile func(), nodes ...*node) {
 
 // stopGracefully stops an agent as a service manager does.
 func (s *shop) stopGracefully(n *node) {
-	must(s.t, n.process.cmd.Process.Signal(syscall.SIGTERM))
-	select {
-	case <-n.process.exited:
-	case <-time.After(patience):
-		s.t.Fatalf("%s does not stop", n.name)
-	}
+	must(s.t, n.process.Signal(syscall.SIGTERM))
+	must(s.t, n.process.Wait(patience))
 }
 
 // throughOthers returns the start of a script whose commands avoid a node.

@@ -14,6 +14,7 @@ import (
 	_ "time/tzdata"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const (
@@ -33,7 +34,7 @@ type shop struct {
 	image        string // the ID of the database's image, once it is built
 	watcher      *serverWatcher
 	databases    []*database
-	clients      []*process
+	clients      []*harness.Process
 	skipped      []string // what this machine cannot run, and why
 }
 
@@ -89,8 +90,7 @@ func (s *shop) removeImage() {
 		return
 	}
 	for _, n := range s.nodes {
-		_ = n.process.cmd.Process.Kill()
-		<-n.process.exited
+		_ = n.process.Kill()
 	}
 
 	const script = `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f
