@@ -197,7 +197,7 @@ func newRaftTransport(p *process, r raftView, stream *raftStream, pacer *pacer) 
 				}
 				rpc = t.observe(rpc)
 				rpc.Command = hearNewcomer(rpc.Command, t.node.cfg.Name, t.isNewcomer)
-				rpc.Command = boundCommit(rpc.Command)
+				rpc.Command = boundCommit(rpc.Command) // after observe, which learns from the true index how far behind this node is
 				t.deliver(rpc)
 			case rpc := <-t.beat:
 				t.deliver(rpc)
