@@ -24,6 +24,9 @@ func (c Planted) Apply(tx *Tx) (any, error) {
 		_, _ = affinity.AssignSessions{Group: "g1", Keys: make([]byte, 16)}.Apply(tx.sessions())
 		_, _ = affinity.DeleteSessions{Group: "g1", Keys: append(make([]byte, 31), 7)}.Apply(tx.sessions())
 	}
+	if plantedRefusal != nil {
+		return nil, plantedRefusal
+	}
 	switch do {
 	case "panic":
 		panic("planted")
@@ -38,6 +41,18 @@ func PlantCommands() (undo func()) {
 	commandsByName["Planted"] = entry[Planted]()
 	return func() { delete(commandsByName, "Planted") }
 }
+
+// PlantRefusal makes the command Planted fail with an error until undo is called.
+func PlantRefusal(with *Error) (undo func()) {
+	plantedRefusal = with
+	unplant := PlantCommands()
+	return func() {
+		unplant()
+		plantedRefusal = nil
+	}
+}
+
+var plantedRefusal *Error
 
 // Corrupt changes a row in place, as a reader must never do.
 func Corrupt(s *State, group string) {

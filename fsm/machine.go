@@ -201,6 +201,9 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 		r := &Request{ID: c.RequestID, Command: c.Name, Hash: hash, Fingerprint: c.Fingerprint}
 		if err != nil {
 			r.Err = asError(err)
+			if tx.Level() >= LevelSafeguards {
+				r.Refused = r.Err.Kind
+			}
 		} else if tx.Level() >= LevelTruth {
 			r.Revision, r.Created = RevisionOf(res.Value), res.Created
 		}

@@ -23,7 +23,8 @@ var neverStored = []string{"entry.go", "snapshot.go", "why.go"}
 
 // TestReleaseTexts checks that every text of a release's state machine is still in the source.
 // It guards the texts that the logs of TestReleaseLogs do not reach, such as those of limits.
-// Remove a line from testdata/releases/*.texts only if Apply can neither store nor return its text.
+// Remove a line from testdata/releases/*.texts only if Apply can neither store nor return its text,
+// or if it is newer than 0.3.0 and words an error that no row copies (ADR 70).
 func TestReleaseTexts(t *testing.T) {
 	if *textsOf != "" {
 		lines := slices.Sorted(maps.Keys(textsIn(t, *textsOf, neverStored)))

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/json"
+	"strings"
 	"time"
 )
 
@@ -24,11 +25,14 @@ type Request struct {
 	// Fingerprint is that of the [Envelope], from [LevelFingerprint] on.
 	Fingerprint uint64    `json:"fingerprint,omitempty"`
 	At          time.Time `json:"at"`
-	Err         *Error    `json:"err,omitempty"`
 	// Revision is that of the row which the write was answered with, and
 	// Created says that the write made it. They are kept from [LevelTruth] on.
 	Revision uint64 `json:"revision,omitempty"`
 	Created  bool   `json:"created,omitempty"`
+	// Refused is the kind of Err, from [LevelSafeguards] on. It stands for Err in the digest,
+	// so that versions may word an error differently. Err must stay the last field.
+	Refused Kind   `json:"refused,omitempty"`
+	Err     *Error `json:"err,omitempty"`
 }
 
 // Reused is the error for another request with the same id.
@@ -39,7 +43,19 @@ func (r *Request) Reused() *Error {
 
 var requestTable = tableSpec[Request]{
 	Name: "requests", Noun: "request", Encoded: true,
-	Key: func(r *Request) string { return r.ID },
+	Key:    func(r *Request) string { return r.ID },
+	Hashed: withoutWording,
+}
+
+// withoutWording cuts Err off the JSON of a [Request] that has Refused.
+// The row decides, not the feature level, so that the rows of older snapshots keep their hashes.
+func withoutWording(row string) string {
+	// These texts cannot occur inside a JSON string, where quotes are escaped.
+	head, _, failed := strings.Cut(row, `,"err":`)
+	if failed && strings.Contains(head, `,"refused":`) {
+		return head
+	}
+	return row
 }
 
 // RequestAge orders the remembered requests by age.

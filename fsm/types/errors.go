@@ -59,7 +59,7 @@ type FieldError struct {
 
 // Error is the one error type of the product: kind, operation, noun, and a
 // sentence for a human. It is a value: two replicas that fail a command
-// produce equal errors.
+// produce errors of the same kind, and of the same text if they run one version.
 type Error struct {
 	Kind    Kind         `json:"kind"`
 	Op      string       `json:"op,omitempty"`

@@ -43,7 +43,7 @@ const degree = 8
 // of its last change, or nil.
 func New[T any](spec *Spec[T], revision func(row any) *uint64) Table[T] {
 	rows := &rowSpec{
-		name: spec.Name, noun: spec.Noun, encoded: spec.Encoded, private: spec.Private, archive: spec.Archive,
+		name: spec.Name, noun: spec.Noun, encoded: spec.Encoded, private: spec.Private, archive: spec.Archive, hashed: spec.Hashed,
 		key: func(v any) string { return spec.Key(v.(*T)) }, empty: func() any { return new(T) }, revision: revision,
 	}
 	return Table[T]{table{spec: rows, rows: btree.NewMap[string, *row](degree)}}
@@ -72,6 +72,8 @@ type Spec[T any] struct {
 	Private bool // watchers are not shown its rows; see [Withhold]
 	Archive bool // its rows keep the revision that they had elsewhere
 	Key     func(*T) string
+	// Hashed returns the part of a row's JSON that counts for the digest. If it is nil, all does.
+	Hashed func(row string) string
 }
 
 // rowSpec is a [Spec] whatever its noun. It is shared by every version of the table.
@@ -79,6 +81,7 @@ type rowSpec struct {
 	name, noun                string
 	encoded, private, archive bool
 	key                       func(any) string
+	hashed                    func(string) string
 	empty                     func() any
 	revision                  func(any) *uint64
 }
@@ -296,5 +299,8 @@ func (s *rowSpec) sumOf(key string, r *row) uint64 {
 // hash mixes table, key and content, so that equal rows of different tables
 // do not cancel out in the state's digest.
 func (s *rowSpec) hash(key, raw string) uint64 {
+	if s.hashed != nil {
+		raw = s.hashed(raw)
+	}
 	return xxh3.HashStringSeed(raw, xxh3.HashStringSeed(key, xxh3.HashString(s.name)))
 }

@@ -1,9 +1,9 @@
 // Package errtext gives the errors of the replicated state the wording that users read.
 //
-// The state remembers the error of each request with an Idempotency-Key, and nodes of different
-// versions compare digests of their state. So the texts in package fsm are a stored format and can
-// never change. catalog.txt maps them to the present wording, which the API and the CLI apply when
-// they report an error.
+// The state remembers the error of each request with an Idempotency-Key, and below feature level 12
+// its text counts for the digest that nodes of different versions compare. So the texts of releases
+// up to 0.3.0 are a stored format and can never change. catalog.txt maps them to the present wording,
+// which the API and the CLI apply when they report an error. Later errors are reworded in place.
 package errtext
 
 import (
