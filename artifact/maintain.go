@@ -190,7 +190,7 @@ func (s *Store) discard(digest string, keepCopy bool) error {
 		if len(e.busy) > 0 || time.Since(e.touched) < keepUntouched {
 			return
 		}
-		_ = os.Rename(s.tree(digest), trash) // there may be no tree
+		_ = os.Rename(s.tree(digest), trash) //archtest:ok the tree is about to be deleted, if there is one
 		removeQuietly(s.file(digest) + partSuffix)
 		if !keepCopy {
 			removeQuietly(s.file(digest))

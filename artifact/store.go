@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // Cluster is what a store needs of the cluster.
@@ -159,22 +160,14 @@ func (s *Store) tempDir() (string, error) {
 
 // commit gives a file that was hashed its final name, durably.
 func (s *Store) commit(file, digest string) error {
-	if err := syncPath(file); err != nil {
+	if err := durable.SyncFile(file); err != nil {
 		return err
 	}
-	if err := os.Rename(file, s.file(digest)); err != nil {
+	if err := durable.Rename(file, s.file(digest)); err != nil {
 		return err
 	}
 	s.with(digest, func(e *entry) { e.hashed = time.Now() })
-	return errors.Join(syncPath(s.cfg.Dir), syncPath(filepath.Dir(s.cfg.Dir)))
-}
-
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return durable.SyncDir(filepath.Dir(s.cfg.Dir))
 }
 
 // verify reports whether this node has an intact copy, and removes a damaged one. A copy that
@@ -247,9 +240,9 @@ func moveOver(from, to string) error {
 	}
 	switch old, err := os.Lstat(to); {
 	case err != nil || !old.IsDir() && !next.IsDir():
-		return os.Rename(from, to)
+		return os.Rename(from, to) //archtest:ok a tree is unpacked again from its file
 	case !old.IsDir() || !next.IsDir():
-		return errors.Join(removeTree(to), os.Rename(from, to))
+		return errors.Join(removeTree(to), os.Rename(from, to)) //archtest:ok as above
 	}
 	entries, err := os.ReadDir(from)
 	if err := errors.Join(err, os.Chmod(to, 0o755)); err != nil {

@@ -96,7 +96,7 @@ func (s *Store) fetch(ctx context.Context, r request) error {
 
 // download continues the partial file from one node. The error is Unavailable if another node may do better.
 func (s *Store) download(ctx context.Context, node string, r request) error {
-	f, err := os.OpenFile(s.file(r.Digest)+partSuffix, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(s.file(r.Digest)+partSuffix, os.O_WRONLY|os.O_CREATE, 0o600) //archtest:ok a download that resumes; commit syncs it
 	if err != nil {
 		return err
 	}

@@ -206,7 +206,7 @@ func (u *unpacker) write(name string, info fs.FileInfo, content io.Reader) error
 	if u.left -= info.Size(); u.left <= 0 {
 		return errBomb()
 	}
-	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) //archtest:ok a tree is unpacked again from its file
 	if err != nil {
 		return err
 	}

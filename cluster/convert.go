@@ -3,13 +3,13 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/pacelinehq/paceline/cluster/wal"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // convertedAtOnce is how many bytes are copied by one append, about.
@@ -35,7 +35,7 @@ func (d dirStorage) convertLog(old raft.LogStore) error {
 	if err = errors.Join(err, log.Close()); err != nil {
 		return fmt.Errorf("copying the log into the wal store: %w", err)
 	}
-	if err := os.Rename(unfinished, filepath.Join(d.dir, dirWAL)); err != nil {
+	if err := durable.Rename(unfinished, filepath.Join(d.dir, dirWAL)); err != nil {
 		return err
 	}
 	d.log.Info("migrated the Raft log to the wal store", "entries", n, "took", time.Since(begun))

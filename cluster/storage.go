@@ -18,6 +18,7 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster/wal"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // Storage holds the data that must survive the node's process. The simulation has
@@ -80,7 +81,7 @@ type dirStorage struct {
 
 // Open implements [Storage].
 func (d dirStorage) Open() (s Stores, err error) {
-	if err := os.MkdirAll(d.dir, 0o700); err != nil {
+	if err := durable.MkdirAll(d.dir, 0o700); err != nil {
 		return s, d.failed(err)
 	}
 	bolt, err := d.openBolt()
@@ -204,7 +205,7 @@ func (d dirStorage) openLog(bolt *raftboltdb.BoltStore, s *Stores) error {
 		return nil
 	}
 	// The log has been converted, now or before a crash.
-	if err := syncDir(d.dir); err != nil {
+	if err := durable.SyncDir(d.dir); err != nil {
 		return d.failed(err)
 	}
 	return bolt.DeleteRange(0, last)
@@ -223,7 +224,7 @@ func (d dirStorage) SetAside() error { return d.whileUnused(d.moveAside) }
 // moveAside moves log, vote and snapshots into a new directory.
 func (d dirStorage) moveAside() error {
 	to := filepath.Join(d.dir, prefixAside+time.Now().UTC().Format("20060102T150405.000"))
-	if err := os.MkdirAll(filepath.Join(to, dirWAL), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Join(to, dirWAL), 0o700); err != nil {
 		return err
 	}
 	// The directory of the wal store stays: it says which store the node has.
@@ -235,7 +236,7 @@ func (d dirStorage) moveAside() error {
 	for _, from := range files {
 		name, err := filepath.Rel(d.dir, from)
 		if err == nil {
-			err = os.Rename(from, filepath.Join(to, name))
+			err = durable.Rename(from, filepath.Join(to, name))
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -246,7 +247,7 @@ func (d dirStorage) moveAside() error {
 	for _, dir := range old[:max(0, len(old)-keepAside)] { // in the order of their times
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
-	return errors.Join(err, syncDir(d.dir))
+	return errors.Join(err, durable.SyncDir(d.dir))
 }
 
 // ReadIdentity implements [Storage].
@@ -258,35 +259,12 @@ func (d dirStorage) ReadIdentity() ([]byte, error) {
 	return b, err
 }
 
-// WriteIdentity implements [Storage]. It writes a new file and renames it, so a
-// crash leaves either the old or the new one.
+// WriteIdentity implements [Storage]. A crash leaves either the old or the new one.
 func (d dirStorage) WriteIdentity(b []byte) error {
-	if err := os.MkdirAll(d.dir, 0o700); err != nil {
+	if err := durable.MkdirAll(d.dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(d.dir, fileIdentity)
-	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(path+".tmp", path); err != nil {
-		return err
-	}
-	return syncDir(d.dir)
-}
-
-// syncDir makes created and renamed files in a directory durable.
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return durable.WriteFile(filepath.Join(d.dir, fileIdentity), b)
 }
 
 // The formats of a data directory. The layout is the same in both. Releases up to feature level

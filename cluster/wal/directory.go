@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // setAsideSuffix follows the name of a directory that was set aside.
@@ -40,7 +42,7 @@ func (d Directory) SetAside() (string, error) {
 	if err := os.Rename(d.Path(), to); err != nil {
 		return "", err
 	}
-	return to, dir(filepath.Dir(to)).Sync()
+	return to, durable.SyncDir(filepath.Dir(to))
 }
 
 // SetAsideCopies returns the paths to which the directory was set aside, as far as they still exist.

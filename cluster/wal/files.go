@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // Files is the directory that holds the segments. Tests have one that forgets
@@ -41,7 +43,7 @@ type File interface {
 
 // NewDir returns the files of a directory, which is made when it is not there.
 func NewDir(path string) (Files, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := durable.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
 	return dir(path), nil
@@ -86,13 +88,7 @@ func (d dir) Remove(name string) error {
 }
 
 // Sync implements [Files].
-func (d dir) Sync() error {
-	f, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
+func (d dir) Sync() error { return durable.SyncDir(string(d)) }
 
 // file is a segment on the disk; the rest of its methods depend on the system.
 type file struct{ *os.File }

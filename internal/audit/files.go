@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 // files are the trail on disk: segments of lines in the order of the log, each named for
@@ -96,20 +97,7 @@ func (f *files) saveCoverage() error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(f.dir, fileCoverage), raw)
-}
-
-// replaceFile writes a file so that a crash leaves the old one or the new one.
-func replaceFile(path string, data []byte) error {
-	tmp, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = tmp.Write(data)
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
+	return durable.WriteFile(filepath.Join(f.dir, fileCoverage), raw)
 }
 
 // write appends the records of a run. What the log delivers once more, after a restart,
@@ -183,16 +171,10 @@ func (f *files) syncLast() error {
 	if len(f.segments) == 0 {
 		return nil
 	}
-	for _, path := range []string{f.path(f.segments[len(f.segments)-1]), f.dir} {
-		file, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(file.Sync(), file.Close()); err != nil {
-			return err
-		}
+	if err := durable.SyncFile(f.path(f.segments[len(f.segments)-1])); err != nil {
+		return err
 	}
-	return nil
+	return durable.SyncDir(f.dir)
 }
 
 // cut removes all lines after an index.
@@ -292,7 +274,7 @@ func parseLine(text []byte) line {
 func (f *files) insert(s Span, lines []byte) error {
 	if len(lines) > 0 {
 		found := segment{from: s.From, size: int64(len(lines))}
-		if err := replaceFile(f.path(found), lines); err != nil {
+		if err := durable.WriteFile(f.path(found), lines); err != nil {
 			return err
 		}
 		at, there := slices.BinarySearchFunc(f.segments, s.From, func(have segment, from uint64) int { return cmp.Compare(have.from, from) })

@@ -26,7 +26,7 @@ func newSpool(cfg *Config) (*spool, error) {
 	s := &spool{cfg: cfg, checked: -checkDiskEvery}
 
 	var err error
-	s.file, err = os.CreateTemp(cfg.SpoolDir, "restore-")
+	s.file, err = os.CreateTemp(cfg.SpoolDir, "restore-") //archtest:ok a scratch file
 	if err != nil {
 		return nil, s.blame(err.Error())
 	}

@@ -73,7 +73,7 @@ type uploaded struct {
 // uploadArtifact uploads an executable, a directory, a tar or a tar.gz unless the cluster has
 // it, and says so in one line.
 func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string) (up uploaded, err error) {
-	packed, err := os.CreateTemp("", "paceline-upload-")
+	packed, err := os.CreateTemp("", "paceline-upload-") //archtest:ok a scratch file
 	if err != nil {
 		return up, err
 	}

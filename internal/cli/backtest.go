@@ -6,12 +6,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 	"github.com/pacelinehq/paceline/internal/whatif"
 	"github.com/pacelinehq/paceline/internal/whatif/page"
 )
@@ -65,6 +65,15 @@ func backtestCommand(a *app) *cobra.Command {
 }
 
 func (r *backtestRun) run(ctx context.Context, c *client.Client, args []string) error {
+	for _, path := range []string{r.html, r.svg} {
+		if path == "" {
+			continue
+		}
+		if err := userfile.CheckReport(path); err != nil {
+			return err
+		}
+	}
+
 	if r.html != "" {
 		r.req.Points = page.HTMLPoints
 	} else if r.svg != "" {
@@ -99,7 +108,7 @@ func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.
 	if path == "" {
 		return nil
 	}
-	if err := os.WriteFile(path, render(b, r.title), 0o666); err != nil {
+	if err := userfile.WriteReport(path, render(b, r.title)); err != nil {
 		return err
 	}
 	_, err := printf(r.Err, "wrote %s\n", path)

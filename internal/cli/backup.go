@@ -2,18 +2,19 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
+	"io/fs"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
 func backupCommand(a *app) *cobra.Command {
@@ -56,45 +57,29 @@ func backupSave(a *app) *cobra.Command {
 	return cmd
 }
 
-// saveToFile makes a file that is whole or is not there. An incomplete backup does not replace an earlier file.
+// saveToFile saves a backup at path. An incomplete backup does not replace an earlier file.
 func saveToFile(path string, save func(io.Writer) error, isIncomplete func() bool) error {
-	old, err := os.Stat(path)
-	exists := err == nil
-	if exists && !old.Mode().IsRegular() {
-		return &usageError{text: path + " is not a regular file", hint: "name a file, or - for standard output"}
-	}
-	if err := checkReplaceableByBackup(path); err != nil {
+	f, err := userfile.Create(path, userfile.Backup)
+	if err != nil {
 		return err
 	}
-
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-*")
-	if err != nil {
-		return usagef("cannot write %s: %v", path, errors.Unwrap(err))
-	}
-	defer func() { _ = os.Remove(f.Name()) }()
+	defer f.Discard()
 
 	if err := save(f); err != nil {
-		_ = f.Close()
 		return err
 	}
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
+	if !isIncomplete() {
+		return f.Commit()
 	}
 
-	var diverted error
-	if exists && isIncomplete() {
-		diverted = fmt.Errorf("%s is unchanged; the incomplete backup is in %[1]s.incomplete", path)
-		path += ".incomplete"
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	err = f.CommitAs(path, userfile.New)
+	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-
-	if dir, err := os.Open(filepath.Dir(path)); err == nil { //archtest:ok to sync the directory, which not every system can
-		_ = dir.Sync()
-		_ = dir.Close()
+	if err := f.CommitAs(path+".incomplete", userfile.Backup); err != nil {
+		return fmt.Errorf("%s is unchanged; the incomplete backup is in %s, because %v", path, cmp.Or(f.Keep(), path+".incomplete"), err)
 	}
-	return diverted
+	return fmt.Errorf("%s is unchanged; the incomplete backup is in %[1]s.incomplete", path)
 }
 
 func recoveryKeyFlag(cmd *cobra.Command) *string {

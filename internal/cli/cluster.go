@@ -3,11 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -15,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
 func clusterCommand(a *app) *cobra.Command {
@@ -107,49 +105,42 @@ const snapshotOmits = "note: a snapshot leaves out the keys of keyspaces, volume
 func snapshotSave(a *app) *cobra.Command {
 	return a.verb("save FILE", "Save a snapshot of the cluster state to a file, without keys, volumes and artifacts", "paceline cluster snapshot save paceline.snapshot", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			if args[0] != "-" {
-				if err := checkNotRecoveryKey(args[0]); err != nil {
-					return err
-				}
-			}
-
-			r, err := c.SaveSnapshot(ctx)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = r.Close() }()
 			if args[0] == "-" {
-				if _, err := io.Copy(a.dataOut(), r); err != nil {
+				if _, err := copySnapshot(ctx, c, a.dataOut()); err != nil {
 					return err
 				}
 				_, _ = fmt.Fprintln(a.Err, snapshotOmits)
 				return nil
 			}
-			n, err := writeWhole(args[0], r)
+
+			f, err := userfile.Create(args[0], userfile.Snapshot)
 			if err != nil {
 				return err
 			}
+			defer f.Discard()
+
+			n, err := copySnapshot(ctx, c, f)
+			if err != nil {
+				return err
+			}
+			if err := f.Commit(); err != nil {
+				return err
+			}
+
 			_, _ = fmt.Fprintln(a.Err, snapshotOmits)
 			return a.said("saved %d bytes to %s", n, args[0])
 		})
 }
 
-// writeWhole makes a file that is whole or is not there.
-func writeWhole(path string, r io.Reader) (n int64, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-*")
+func copySnapshot(ctx context.Context, c *client.Client, w io.Writer) (int64, error) {
+	r, err := c.SaveSnapshot(ctx)
 	if err != nil {
-		return 0, usagef("%v", err)
+		return 0, err
 	}
-	n, err = io.Copy(f, r)
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
+	defer func() { _ = r.Close() }()
+
+	n, err := io.Copy(w, r)
 	if err != nil {
-		_ = os.Remove(f.Name())
 		return 0, fmt.Errorf("cannot save the snapshot: %w", err)
 	}
 	return n, nil
@@ -191,20 +182,32 @@ func clusterRecoveryKey(a *app) *cobra.Command {
 	cmd := a.verb("recovery-key FILE", "Create the key that decrypts future backups, and the secrets in future snapshots",
 		"paceline cluster recovery-key recovery.key", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
-			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+			f, err := userfile.Create(args[0], userfile.New)
 			if err != nil {
-				return usagef("%v", err)
+				return err
 			}
+			defer f.Discard()
+
 			made, err := c.CreateRecoveryKey(ctx, replace)
-			if err == nil {
-				_, err = fmt.Fprintln(f, made.Key)
+			if err != nil {
+				return err
 			}
-			if err = errors.Join(err, f.Close()); err != nil {
-				_ = os.Remove(args[0])
+			if err := saveRecoveryKey(f, args[0], made.Key); err != nil {
 				return err
 			}
 			return a.said("%s decrypts the secrets in all snapshots saved from now on, and all backups; store it separately from them", args[0])
 		})
 	cmd.Flags().BoolVar(&replace, "replace", false, "replace the existing recovery key")
 	return cmd
+}
+
+// saveRecoveryKey never discards a whole key: the cluster uses it already, and has no copy.
+func saveRecoveryKey(f *userfile.File, path, key string) error {
+	if _, err := fmt.Fprintln(f, key); err != nil {
+		return fmt.Errorf("the cluster uses a new recovery key that could not be saved: %v; run the command again with --replace", err)
+	}
+	if err := f.Commit(); err != nil {
+		return fmt.Errorf("%v; the cluster already uses the new recovery key, so copy it from %s", err, cmp.Or(f.Keep(), path))
+	}
+	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/internal/text/termtext"
 )
@@ -67,6 +68,9 @@ func codeOf(err error) int {
 		return ExitUsage
 	}
 	if _, is := errors.AsType[*textfile.Error](err); is {
+		return ExitUsage
+	}
+	if _, is := errors.AsType[*userfile.Error](err); is {
 		return ExitUsage
 	}
 	if run, is := errors.AsType[runError](err); is {
@@ -139,6 +143,7 @@ func problemOf(err error) client.Problem {
 	var u *usageError
 	var f *fsm.Error
 	var file *textfile.Error
+	var refused *userfile.Error
 	switch {
 	case errors.As(err, &p):
 		return *p
@@ -146,6 +151,8 @@ func problemOf(err error) client.Problem {
 		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: u.text, Hint: u.hint}
 	case errors.As(err, &file):
 		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: err.Error()}
+	case errors.As(err, &refused):
+		return client.Problem{Title: "Usage", Code: fsm.Invalid, Detail: err.Error(), Hint: refused.Hint}
 	case errors.As(err, &f):
 		plain := errtext.Reword(*f)
 		fields := plain.Fields

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
 func exportCommand(a *app) *cobra.Command {
@@ -97,7 +97,7 @@ func hasNull(field any) bool {
 // writeExport never overwrites descriptions, and never mixes new ones with old ones. Only the
 // user may read the files: the environment may have passwords.
 func (a *app) writeExport(dir string, files map[string][]byte) error {
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+	if err := userfile.MkdirAll(dir, 0o750); err != nil {
 		return err
 	}
 	old, err := listFiles(dir)
@@ -109,7 +109,7 @@ func (a *app) writeExport(dir string, files map[string][]byte) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, files[name], 0o600); err != nil {
+		if err := userfile.Write(path, userfile.New, files[name]); err != nil {
 			return fmt.Errorf("the export is incomplete: %w", err)
 		}
 		_, _ = fmt.Fprintln(a.Out, path)

@@ -48,7 +48,7 @@ func readIncarnation(dir string) (uint64, error) {
 // writeIncarnation keeps the number of a process.
 func writeIncarnation(dir string, n uint64) error {
 	// Whoever the instances run as reaches their directories through this one.
-	if err := os.MkdirAll(dir, 0o711); err != nil {
+	if err := durable.MkdirAll(dir, 0o711); err != nil {
 		return incarnationError(dir, err)
 	}
 	return incarnationError(dir, durable.WriteFile(filepath.Join(dir, fileIncarnation), []byte(strconv.FormatUint(n, 10)+"\n")))

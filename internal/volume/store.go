@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 const dataDir = "data"
@@ -254,7 +256,7 @@ func (s *Store) Delete(id Identity) error {
 	if err := os.RemoveAll(s.dirOf(id)); err != nil {
 		return err
 	}
-	return syncDir(s.root)
+	return durable.SyncDir(s.root)
 }
 
 func (s *Store) errState(m marker) error {
@@ -280,7 +282,7 @@ func (s *Store) makeDirectory(m marker) error {
 
 // syncNames syncs the directories that lead to the data of a volume.
 func (s *Store) syncNames(id Identity) error {
-	return errors.Join(syncDir(s.dirOf(id)), syncDir(s.root), syncDir(filepath.Dir(s.root)))
+	return errors.Join(durable.SyncDir(s.dirOf(id)), durable.SyncDir(s.root), durable.SyncDir(filepath.Dir(s.root)))
 }
 
 // hasFiles reports whether a data directory has anything besides what an empty file system has.
@@ -327,12 +329,4 @@ func makePassable(dir string) error {
 		return err
 	}
 	return os.Chmod(dir, modePassable)
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -143,7 +143,7 @@ func createUnlinked(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp(dir, "body-")
+	file, err := os.CreateTemp(dir, "body-") //archtest:ok a scratch file
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func (a *Agent) saveSecrets(id string, rows []*fsm.Secret) {
 		err = os.MkdirAll(a.cfg.SecretsDir, 0o700)
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(a.cfg.SecretsDir, id), content, 0o600)
+		err = os.WriteFile(filepath.Join(a.cfg.SecretsDir, id), content, 0o600) //archtest:ok a power cut also ends the instance
 	}
 	if err != nil {
 		a.log.Warn("cannot record which secrets an instance gets; its output will be available only as logs", "instance", id, "error", err)

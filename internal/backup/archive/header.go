@@ -2,8 +2,6 @@ package archive
 
 import (
 	"bytes"
-
-	"github.com/pacelinehq/paceline/cluster/peer"
 )
 
 // Header is how every backup begins: the version line of age, and the type of the only recipient.
@@ -11,9 +9,3 @@ const Header = "age-encryption.org/v1\n-> " + stanzaType + " "
 
 // HasHeader reports whether a file that begins with head is a backup. It needs no key, and does not say that the file is whole.
 func HasHeader(head []byte) bool { return bytes.HasPrefix(head, []byte(Header)) }
-
-// IsRecoveryKey reports whether text is a recovery key, of any cluster.
-func IsRecoveryKey(text string) bool {
-	_, err := peer.ParseRecoveryKey(text)
-	return err == nil
-}

@@ -7,14 +7,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
-func TestBackupsAndRecoveryKeysAreRecognized(t *testing.T) {
+func TestBackupsAreRecognized(t *testing.T) {
 	key := peer.NewSecret()
 	file := newSample().write(t, key)
 
-	if !archive.HasHeader(file) || archive.IsRecoveryKey(string(file)) {
+	if !archive.HasHeader(file) {
 		t.Errorf("a backup begins with %.60q", file)
 	}
-	if archive.HasHeader([]byte(key.RecoveryText())) || !archive.IsRecoveryKey(key.RecoveryText()) {
-		t.Error("a recovery key is not recognized")
+	if archive.HasHeader([]byte(key.RecoveryText())) {
+		t.Error("a recovery key counts as a backup")
 	}
 }

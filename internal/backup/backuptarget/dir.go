@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 )
 
 const (
@@ -81,7 +83,7 @@ func withHint(err error) error {
 func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
 	return d.in(func(dir *os.Root) error {
 		partial := name + partialSuffix
-		f, err := dir.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+		f, err := dir.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) //archtest:ok it stays inside an os.Root, and is read back before it gets its name
 		if err != nil {
 			return err
 		}
@@ -91,13 +93,13 @@ func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error,
 			err = ctx.Err()
 		}
 		if err == nil {
-			err = dir.Rename(partial, name)
+			err = dir.Rename(partial, name) //archtest:ok fill has synced it
 		}
 		if err != nil {
 			_ = dir.Remove(partial) // or the next attempt does
 			return err
 		}
-		return syncDir(dir)
+		return durable.SyncRoot(dir)
 	})
 }
 
@@ -112,14 +114,6 @@ func (d *Dir) fill(f *os.File, write func(io.Writer) error, verify func(io.Reade
 		return err
 	}
 	return verify(f)
-}
-
-func syncDir(dir *os.Root) error {
-	f, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // reservingWriter fails before it fills a file system.

@@ -43,7 +43,7 @@ func ProbeDir(dir string) (Space, error) {
 	}
 	space := Space{Total: usage.Total, Free: usage.Free, OutOfInodes: usage.InodesTotal > 0 && usage.InodesFree == 0}
 
-	f, err := os.OpenFile(filepath.Join(dir, probeFile), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, probeFile), os.O_WRONLY|os.O_CREATE, 0o600) //archtest:ok a probe of the disk
 	if err != nil {
 		return space, err
 	}

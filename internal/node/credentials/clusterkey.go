@@ -54,7 +54,7 @@ func saveKeys(c *config.Config, k keptKeys) error {
 		return err
 	}
 	path := filepath.Join(c.DataDir, fileKeys)
-	if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+	if err = durable.MkdirAll(filepath.Dir(path), 0o700); err == nil {
 		err = durable.WriteFile(path, append(b, '\n'))
 	}
 	if err != nil {

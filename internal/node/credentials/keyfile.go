@@ -9,7 +9,9 @@ import (
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 	"github.com/pacelinehq/paceline/internal/sys/fileowner"
+	"github.com/pacelinehq/paceline/internal/sys/userfile"
 )
 
 // userKey returns the key of all nodes that this user runs on this machine.
@@ -28,25 +30,18 @@ func userKey() (*peer.Secret, error) {
 // MakeKeyFile writes a new cluster key to a file that only this user can read, unless
 // the file exists. Nobody ever sees half of it.
 func MakeKeyFile(path string) (made bool, err error) {
-	if _, err := os.Stat(path); err == nil {
+	if _, err := os.Lstat(path); err == nil {
 		return false, nil
 	}
 	cannot := func(err error) error {
 		return fsm.Errorf(fsm.Unavailable, "cluster key", path, "cannot be written: %v", err).
 			WithHint("check that the directory is writable and the disk is not full")
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return false, cannot(err)
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".cluster-key-") // mode 0600
-	if err != nil {
-		return false, cannot(err)
-	}
-	defer os.Remove(f.Name()) //nolint:errcheck // the link stays
-	_, err = f.WriteString(peer.NewSecret().Text() + "\n")
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Link(f.Name(), path)
-	}
+
+	err = userfile.Write(path, userfile.New, []byte(peer.NewSecret().Text()+"\n"))
 	switch {
 	case errors.Is(err, fs.ErrExist):
 		return false, nil

@@ -42,5 +42,5 @@ func NewLocalToken(c *config.Config, log *slog.Logger) (string, error) {
 
 func replaceLink(to, link string) error {
 	next := link + "." + rand.Text()[:6]
-	return errors.Join(os.Symlink(to, next), os.Rename(next, link))
+	return errors.Join(os.Symlink(to, next), os.Rename(next, link)) //archtest:ok a link that each start makes again
 }

@@ -133,7 +133,7 @@ func (c *container) edit(change func(*record)) {
 	change(&c.rec)
 	raw, err := json.Marshal(c.rec)
 	if err == nil {
-		err = os.WriteFile(c.file, raw, 0o600)
+		err = os.WriteFile(c.file, raw, 0o600) //archtest:ok labels replace a damaged record, and a slow disk must not delay a stop
 	}
 	if err != nil {
 		c.log.Warn("cannot write instance record", "instance", c.id, "error", err)
@@ -257,7 +257,7 @@ func (c *container) writeSecrets(files map[string][]byte) (string, error) {
 	err = errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755))
 	for name, value := range files {
 		path := filepath.Join(dir, name)
-		err = errors.Join(err, os.WriteFile(path, value, 0o400), os.Chmod(path, 0o444))
+		err = errors.Join(err, os.WriteFile(path, value, 0o400), os.Chmod(path, 0o444)) //archtest:ok the directory is in memory
 	}
 	return dir, err
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -133,7 +134,7 @@ func (d *Driver) loadOwner() error {
 		return err
 	}
 	d.owner = fmt.Sprintf("%s-%.4x", d.cfg.Node, sha256.Sum256([]byte(d.cfg.Dir)))
-	return os.WriteFile(file, []byte(d.owner), 0o600)
+	return durable.WriteFile(file, []byte(d.owner))
 }
 
 // HasRunning reports whether a driver's directory has the record of a container that has not ended.

@@ -263,7 +263,7 @@ func (w *controls) set(dir, file, value string) {
 }
 
 func setControl(dir, file, value string) error {
-	return os.WriteFile(filepath.Join(dir, file), []byte(value), 0o644)
+	return os.WriteFile(filepath.Join(dir, file), []byte(value), 0o644) //archtest:ok a file of the kernel
 }
 
 // isUnified reports whether a group is of version 2.

@@ -20,7 +20,7 @@ func (d *registry) logOf(i *instance) instancelog.Log {
 // createPlainLog returns a file that the instance writes by itself.
 func (i *instance) createPlainLog() (*os.File, error) {
 	// For appending, so that the file can be cut while the instance writes.
-	return os.OpenFile(filepath.Join(i.dir, instancelog.TextFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	return os.OpenFile(filepath.Join(i.dir, instancelog.TextFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600) //archtest:ok a log
 }
 
 // rotateLogs looks at the plain logs of running instances from time to time.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/sys/durable"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
@@ -68,31 +69,15 @@ func (r *record) save(dir string, sync bool) error {
 	if err != nil {
 		return err
 	}
-	tmp := filepath.Join(dir, recordFile+".new")
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err == nil && sync {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(tmp, filepath.Join(dir, recordFile))
-	}
-	if err == nil && sync {
-		err = errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
-	}
-	return err
-}
 
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
+	path := filepath.Join(dir, recordFile)
+	if !sync {
+		return durable.WriteUnsynced(path, b)
+	}
+	if err := durable.WriteFile(path, b); err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return durable.SyncDir(filepath.Dir(dir))
 }
 
 // load reads the record of an instance's directory. One that cannot be read

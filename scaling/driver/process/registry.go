@@ -85,7 +85,7 @@ func lockDir(dir string, mode os.FileMode) (*os.File, error) {
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "cannot create its directory: %v", err)
 	}
-	f, err := os.OpenFile(filepath.Join(dir, ".lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, ".lock"), os.O_CREATE|os.O_RDWR, 0o600) //archtest:ok a lock
 	if err != nil {
 		return nil, fsm.Errorf(fsm.Unavailable, "driver", Name, "cannot lock its directory: %v", err)
 	}

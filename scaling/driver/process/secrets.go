@@ -49,7 +49,7 @@ func (d *Driver) writeSecrets(i *instance, s driver.Spec) (dir string, err error
 	u := d.cfg.user()
 	for name, value := range s.Files {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, value, 0o400); err != nil {
+		if err := os.WriteFile(path, value, 0o400); err != nil { //archtest:ok the file ends with its instance
 			return "", err
 		}
 		if !u.own() {

@@ -1,0 +1,7 @@
+package cli
+
+import "github.com/pacelinehq/paceline/internal/sys/durable"
+
+func f(path string) {
+	durable.WriteFile(path, nil)
+}

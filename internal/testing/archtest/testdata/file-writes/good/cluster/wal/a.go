@@ -1,0 +1,7 @@
+package wal
+
+import "os"
+
+func f(path string) {
+	os.Create(path)
+}
