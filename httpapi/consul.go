@@ -150,7 +150,7 @@ func consulLeader(c *call) error {
 	status := c.s.cfg.Status()
 	for _, m := range status.Members {
 		if m.Name == status.Leader {
-			return c.json(http.StatusOK, m.API)
+			return c.json(http.StatusOK, c.consulAddress(m))
 		}
 	}
 	return c.json(http.StatusOK, "")
@@ -160,10 +160,19 @@ func consulPeers(c *call) error {
 	peers := []string{}
 	for _, m := range c.s.cfg.Status().Members {
 		if m.Role == "voter" && m.API != "" {
-			peers = append(peers, m.API)
+			peers = append(peers, c.consulAddress(m))
 		}
 	}
 	return c.json(http.StatusOK, peers)
+}
+
+// consulAddress returns a member's address with the host that the catalog has for it.
+func (c *call) consulAddress(m client.Member) string {
+	n, isRegistered := c.s.cfg.Cluster.State().Nodes.Get(m.Name)
+	if isRegistered && nodeaddr.IsLoopback(m.API) {
+		return nodeaddr.Of(n)
+	}
+	return m.API
 }
 
 func consulDatacenters(c *call) error { return c.json(http.StatusOK, []string{consulDatacenter}) }

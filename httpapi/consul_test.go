@@ -194,3 +194,20 @@ func TestConsulStatus(t *testing.T) {
 		}
 	}
 }
+
+// In a container, the API's address is a port on the host's loopback interface, which names no node.
+func TestConsulStatusBehindPublishedPorts(t *testing.T) {
+	members := []client.Member{{Name: "n2", Role: "voter", API: "127.0.0.1:7710"}, {Name: "n3", Role: "voter", API: "127.0.0.1:7720"}}
+	a := newAPI(t, func(cfg *httpapi.Config) {
+		cfg.Status = func() client.ClusterStatus { return client.ClusterStatus{Leader: "n2", Members: members} }
+	})
+	a.cluster.Node(fsm.Node{Name: "n2", API: "127.0.0.1:7710", Traffic: "172.18.0.2:7780"})
+	a.cluster.Node(fsm.Node{Name: "n3", API: "127.0.0.1:7720", Traffic: "127.0.0.1:7782"})
+
+	for path, body := range map[string]string{"/v1/status/leader": `"172.18.0.2:7780"`, "/v1/status/peers": `["172.18.0.2:7780","127.0.0.1:7720"]`} {
+		w := a.do("GET", path, "")
+		if strings.TrimSpace(w.Body.String()) != body {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+}
