@@ -81,6 +81,11 @@ func (r *Reshard) Fills(shard int) bool {
 // feature level.
 func (k *Keyspace) CheckReshard(to Layout) error { return k.checkReshard(to, (*Keyspace).Validate) }
 
+// CheckReshard is [Keyspace.CheckReshard] at the cluster's feature level.
+func (s *State) CheckReshard(k *Keyspace, to Layout) error {
+	return k.checkReshard(to, s.ValidateKeyspace)
+}
+
 func (k *Keyspace) checkReshard(to Layout, validate func(*Keyspace) error) error {
 	if err := k.CheckNotStaged(); err != nil {
 		return err
@@ -127,7 +132,7 @@ func (c BeginReshard) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := k.checkReshard(c.To, tx.ValidateKeyspace); err != nil {
+	if err := tx.CheckReshard(k, c.To); err != nil {
 		return nil, err
 	}
 	if k.IsResharding() || k.hasLayout(c.To) {

@@ -25,7 +25,7 @@ func keyspaceRoutes() []*route {
 		{id: "get-keyspace", method: http.MethodGet, path: one, tag: tag, summary: "Read a keyspace",
 			access: Viewer, read: true, answer: fsm.Keyspace{}, handle: getKeyspace},
 		{id: "put-keyspace", method: http.MethodPut, path: one, tag: tag, summary: "Create a keyspace, or change how its shards are placed",
-			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, handle: keyspaceResource.put},
+			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, answer: fsm.Keyspace{}, headers: []string{client.HeaderWarning}, handle: keyspaceResource.put},
 		{id: "patch-keyspace", method: http.MethodPatch, path: one, tag: tag, summary: "Update fields of a keyspace (JSON merge patch)",
 			access: Deployer, write: true, conditional: true, body: fsm.Keyspace{}, media: mergePatch, answer: fsm.Keyspace{}, handle: keyspaceResource.patch},
 		{id: "delete-keyspace", method: http.MethodDelete, path: one, tag: tag, summary: "Delete a keyspace; data stored by its owner instances is not deleted",

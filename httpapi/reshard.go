@@ -28,7 +28,7 @@ func reshardRoutes() []*route {
 	const tag, path = "keys", "/v1/keyspaces/{keyspace}/reshard"
 	return []*route{
 		{id: "reshard-keyspace", method: http.MethodPost, path: path, tag: tag, summary: "Begin to change a keyspace's layout online: its number of shards, ranges, directory or strategy",
-			access: Operator, conditional: true, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, headers: []string{"ETag"}, handle: withKeys(reshardKeyspace)},
+			access: Operator, conditional: true, body: client.ReshardRequest{}, answer: fsm.Keyspace{}, headers: []string{"ETag", client.HeaderWarning}, handle: withKeys(reshardKeyspace)},
 		{id: "plan-reshard", method: http.MethodPost, path: path + "/plan", tag: tag, summary: "Show which shards, keys and bytes a reshard would move, and whether it fits in memory",
 			access: Operator, body: client.ReshardRequest{}, answer: client.ReshardPlan{}, handle: withKeys(dryRunReshard)},
 		{id: "get-reshard", method: http.MethodGet, path: path, tag: tag, summary: "Get the progress of a keyspace's reshard, or the outcome of its last one",
@@ -60,10 +60,7 @@ func chooseReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutC
 func checkReshard(s *fsm.State, k *fsm.Keyspace, requested fsm.Layout) (layoutChange, error) {
 	to := k.CompleteLayout(requested)
 	change := layoutChange{state: s, keyspace: k, to: to, method: client.ReshardByCopy}
-	if err := k.CheckReshard(to); err != nil {
-		return change, err
-	}
-	if err := s.ValidateKeyspace(k.WithLayout(to)); err != nil {
+	if err := s.CheckReshard(k, to); err != nil {
 		return change, err
 	}
 
@@ -133,6 +130,9 @@ func reshardKeyspace(ctx context.Context, c *call, keys Keys) error {
 		return err
 	}
 
+	if k.IsResharding() {
+		c.warn(k.WithLayout(*k.Reshard.To).Warnings())
+	}
 	c.etag(k.Revision)
 	return c.json(http.StatusOK, k)
 }

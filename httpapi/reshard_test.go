@@ -217,3 +217,21 @@ func checkLastReshards(t *testing.T, level int) {
 		check("an abort and a split", "split into 64 shards")
 	}
 }
+
+func TestUnevenShardCountsGetAWarning(t *testing.T) {
+	a := newAPI(t)
+	httpapitest.Orders(a.cluster)
+	for _, c := range []struct{ method, path, body, warning string }{
+		{"PUT", "thirds", `{"owners":"web","shards":3}`, "3 is not a power of two"},
+		{"PATCH", "thirds", `{"frozen":true}`, ""},
+		{"POST", "thirds/reshard", `{"shards":4}`, ""},
+		{"PUT", "stored", `{"shards":3}`, ""},
+		{"POST", "orders/reshard", `{"shards":20}`, "20 is not a power of two"},
+	} {
+		w := a.do(c.method, "/v1/keyspaces/"+c.path, c.body)
+		got, _, _ := strings.Cut(w.Header().Get(client.HeaderWarning), ",")
+		if w.Code >= 300 || got != c.warning {
+			t.Errorf("%s %s: %d with the warning %q, want %q", c.method, c.path, w.Code, got, c.warning)
+		}
+	}
+}

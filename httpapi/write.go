@@ -105,7 +105,17 @@ func reply[T any](c *call, w Written[T], body func(*T) any) error {
 	if w.Created {
 		status = http.StatusCreated
 	}
+	if row, canWarn := any(w.Row).(interface{ Warnings() []string }); canWarn && w.Created {
+		c.warn(row.Warnings())
+	}
 	return c.json(status, body(w.Row))
+}
+
+// warn adds a header for each warning about a write that has succeeded.
+func (c *call) warn(warnings []string) {
+	for _, text := range warnings {
+		c.gin.Writer.Header().Add(client.HeaderWarning, text)
+	}
 }
 
 // confirmRefusal tries something on this node's state. What that state refuses

@@ -17,6 +17,8 @@ Hash shards are usually split in place from a power of two to a higher one, of a
 shards that change, catch up, and switch to the new layout; writes pause only for the switch. The command follows that
 to its end. If it is interrupted, the reshard continues; repeat the command to follow it again.
 
+If instances own the shards, a count that is not a power of two gets a warning first, and in a terminal a question.
+
 The file has any of the fields strategy, shards, splits and directory, or is a whole keyspace document, of which only
 these are used. What is omitted stays as it is; splits and directory replace all present ones. In a whole document,
 empty ones count as omitted, as they do for apply.
@@ -34,6 +36,7 @@ paceline keyspace reshard events --abort`
 type reshardOptions struct {
 	layout                layoutFlags
 	dryRun, abort, noWait bool
+	yes                   bool
 	wait                  *time.Duration
 }
 
@@ -64,6 +67,7 @@ func keyspaceReshard(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the shards, keys and bytes that would move, and the memory needed")
 	cmd.Flags().BoolVar(&o.abort, "abort", false, "stop the reshard that is under way, and delete what it has copied")
 	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return once the reshard has begun")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask before a layout for which applications may need rebuilding")
 	o.wait = waitFlag(cmd, "all shards have also settled on their nodes")
 	return a.live(cmd, keyspaceNames)
 }
@@ -104,16 +108,35 @@ func (a *app) previewReshard(ctx context.Context, c *client.Client, req *layoutR
 	return &client.Problem{Title: "Refused", Code: fsm.OutOfMemory, Detail: "the reshard would be refused: " + plan.Refusal, Hint: plan.Hint}
 }
 
+// confirmLayout prints the warnings of a layout before the keyspace gets it. In a terminal it asks, unless the present
+// layout has a warning too. The node reports what is wrong with a request.
+func (a *app) confirmLayout(ctx context.Context, c *client.Client, req *layoutRequest, isConfirmed bool) error {
+	k, err := c.GetKeyspace(ctx, req.keyspace, strong)
+	if err != nil {
+		return err
+	}
+
+	warnings := req.warningsFor(k)
+	a.printWarnings(warnings)
+
+	isNews := len(warnings) > 0 && len(k.Warnings()) == 0 && !k.IsResharding()
+	if isNews && !isConfirmed && a.canPrompt() {
+		return a.promptFor(ctx, k.Name)
+	}
+	return nil
+}
+
 func (a *app) reshard(ctx context.Context, c *client.Client, req *layoutRequest, o reshardOptions) error {
+	if err := a.confirmLayout(ctx, c, req, o.yes); err != nil {
+		return err
+	}
+
 	var k fsm.Keyspace
 	var meta client.Meta
 	if err := req.send(ctx, c, "/reshard", &k, client.Capture(&meta)); err != nil {
 		return err
 	}
 
-	if k.IsResharding() {
-		a.printWarnings(k.WithLayout(*k.Reshard.To).Warnings())
-	}
 	if k.IsResharding() && o.noWait {
 		st := &client.ReshardStatus{Keyspace: k.Name, Generation: k.Reshard.Generation, State: k.Reshard.State, Shards: k.Reshard.To.Shards, StartedAt: k.Reshard.StartedAt}
 		return a.saidOfReshard(st, "keyspace %s is being resharded to %s; follow it with: paceline keyspace status %[1]s --watch", k.Name, amount(st.Shards, "shard"))

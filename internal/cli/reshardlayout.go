@@ -228,6 +228,21 @@ func (r *layoutRequest) send(ctx context.Context, c *client.Client, path string,
 	return json.Unmarshal(answer.Body, response)
 }
 
+// warningsFor returns the warnings of the layout that a keyspace would get; none if it cannot get it.
+func (r *layoutRequest) warningsFor(k *fsm.Keyspace) []string {
+	var requested client.ReshardRequest
+	body, err := r.layout.json()
+	if err != nil || json.Unmarshal(body, &requested) != nil {
+		return nil
+	}
+
+	to := k.CompleteLayout(requested.Layout())
+	if k.Layout().Equal(to) || k.CheckReshard(to) != nil {
+		return nil
+	}
+	return k.WithLayout(to).Warnings()
+}
+
 // explain adds the lines of the file to an error, and says when the node's version is its cause.
 func (r *layoutRequest) explain(cmd *cobra.Command, err error) error {
 	p, is := errors.AsType[*client.Problem](err)

@@ -1,24 +1,16 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
-	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 )
-
-// maxConfirmation bounds what is read of the line that confirms a change.
-const maxConfirmation = 1 << 10
 
 // confirmation has the flags of a command that may give up data.
 type confirmation struct {
@@ -58,26 +50,10 @@ func (f *confirmation) ask(ctx context.Context, v *client.Volume, effects []stri
 		return nil
 	}
 
-	in, isFile := f.In.(*os.File)
-	if !isFile || !term.IsTerminal(in.Fd()) {
+	if !f.canPrompt() {
 		return &usageError{text: "nothing was changed: this needs confirmation", hint: "add --yes, or run it in a terminal"}
 	}
-
-	_, _ = printf(f.Err, "to confirm, type %s: ", v.Title())
-	typed := make(chan string, 1)
-	go func() { // a read of a terminal cannot be interrupted
-		line, _ := bufio.NewReader(io.LimitReader(in, maxConfirmation)).ReadString('\n')
-		typed <- strings.TrimSpace(line)
-	}()
-
-	select {
-	case line := <-typed:
-		if line == v.Title() {
-			return nil
-		}
-	case <-ctx.Done():
-	}
-	return errors.New("nothing was changed: not confirmed")
+	return f.promptFor(ctx, v.Title())
 }
 
 // explainStale rewords the error for a volume that has changed since it was shown.
