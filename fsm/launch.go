@@ -4,6 +4,18 @@ package fsm
 type Launch struct {
 	ID   string `json:"id"`
 	Node string `json:"node"`
+	// ChosenAt is the revision of the state by which the node was chosen; 0 for no condition.
+	// It is used from [LevelSafeguards] on.
+	ChosenAt uint64 `json:"chosenAt,omitempty"`
+}
+
+// NewLaunch returns a placement on a node that was chosen by this state.
+func (s *State) NewLaunch(id, node string) Launch {
+	l := Launch{ID: id, Node: node}
+	if s.Level() >= LevelSafeguards {
+		l.ChosenAt = s.Revision()
+	}
+	return l
 }
 
 // LaunchInstances places new instances of a group. It is proposed by the
@@ -122,6 +134,9 @@ func (tx *Tx) launch(g *Group, l Launch, c LaunchInstances, extraVariables int) 
 	}
 	if _, taken := tx.Instances.Get(l.ID); taken || l.ID == "" {
 		return nil, Errorf(Conflict, "instance", l.ID, "exists already")
+	}
+	if err := tx.checkManualLaunchesSince(l); err != nil {
+		return nil, err
 	}
 	put(tx, &tx.State.GroupInstances, &GroupInstance{Group: g.Name, Instance: l.ID})
 	return put(tx, &tx.State.Instances, &Instance{

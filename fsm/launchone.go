@@ -11,8 +11,8 @@ import (
 type manualLaunch struct {
 	Instance    string            `json:"instance"`
 	Environment map[string]string `json:"environment,omitempty"`
-	// FirstRevision is the instance's, by which a remembered [Request] finds it.
-	FirstRevision uint64 `json:"firstRevision"`
+	// Request is the ID of the [Request] that has launched it; "" for none.
+	Request string `json:"request,omitempty"`
 }
 
 // manualLaunchTable keeps the variables out of the instances' own rows, which viewers and events get.
@@ -39,7 +39,8 @@ func (s *State) LaunchedBy(request string) string {
 	}
 
 	for id, l := range s.manualLaunches.All() {
-		if l.FirstRevision == r.Revision {
+		i, exists := s.Instances.Get(id)
+		if exists && l.Request == request && i.LaunchedAt.Equal(r.At) { // an ID can be used again once it is forgotten
 			return id
 		}
 	}
@@ -51,9 +52,6 @@ func (s *State) LaunchedBy(request string) string {
 type LaunchOneInstance struct {
 	Group string `json:"group"`
 	Launch
-	// GroupRevision and NodeRevision are those of the rows by which the node was chosen.
-	GroupRevision uint64 `json:"groupRevision"`
-	NodeRevision  uint64 `json:"nodeRevision"`
 	// Environment adds to the template's, or overrides it. The proposer checks the caller's role and the [Loaders].
 	Environment map[string]string `json:"environment,omitempty"`
 }
@@ -84,7 +82,7 @@ func (c LaunchOneInstance) Apply(tx *Tx) (any, error) {
 	}
 
 	i := placed[0]
-	put(tx, &tx.State.manualLaunches, &manualLaunch{Instance: i.ID, Environment: c.Environment, FirstRevision: i.Revision})
+	put(tx, &tx.State.manualLaunches, &manualLaunch{Instance: i.ID, Environment: c.Environment, Request: tx.Meta.RequestID})
 	tx.created = true
 	return i, nil
 }
@@ -165,14 +163,45 @@ func (c LaunchOneInstance) checkRights(tx *Tx, t *Template) error {
 	return cmp.Or(tx.mayTouch("template", t.Name), tx.mayJoin(t.SecurityGroups), tx.secretsExist(t))
 }
 
-// checkPlacement refuses a choice of node that is out of date. Each launch changes the group's revision,
-// so two of them cannot both take a node's last capacity.
+// checkPlacement refuses a choice of node that is out of date: the group, the node or what runs there has changed since.
 func (c LaunchOneInstance) checkPlacement(tx *Tx, g *Group) error {
 	n, err := tx.Nodes.Lookup(c.Node)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(CheckRevision("group", g.Name, &c.GroupRevision, g.Revision), CheckRevision("node", n.Name, &c.NodeRevision, n.Revision))
+
+	newest := max(g.Revision, n.Revision)
+	for _, i := range tx.Instances.All() {
+		if i.Node == n.Name && i.State.Active() {
+			newest = max(newest, i.Revision)
+		}
+	}
+	for _, r := range tx.Runs.All() {
+		if r.Node == n.Name && !r.State.Terminal() {
+			newest = max(newest, r.Revision)
+		}
+	}
+	return c.checkChosenAfter(newest)
+}
+
+// checkManualLaunchesSince refuses a placement whose node may have given its capacity to a [LaunchOneInstance].
+// Nothing else can overtake the reconciler, which plans all other placements in turn.
+func (s *State) checkManualLaunchesSince(l Launch) error {
+	var newest uint64
+	for id := range s.manualLaunches.All() {
+		i, exists := s.Instances.Get(id)
+		if exists && i.Node == l.Node && i.State.Active() {
+			newest = max(newest, i.Revision)
+		}
+	}
+	return l.checkChosenAfter(newest)
+}
+
+func (l Launch) checkChosenAfter(revision uint64) error {
+	if l.ChosenAt == 0 || l.ChosenAt >= revision {
+		return nil
+	}
+	return Errorf(StaleRevision, "node", l.Node, "was chosen at revision %d, and the choice is out of date", l.ChosenAt)
 }
 
 // cause is read by viewers, so it has the names of the variables only.

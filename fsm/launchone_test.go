@@ -17,8 +17,7 @@ func goldenLaunch(t *testing.T, index uint64) fsm.LogEntry {
 		fsm.PutGroup{Group: fsm.Group{Name: name, Template: name, MaxSize: 2, Desired: 1}},
 		fsm.AdvanceRollout{Group: name, Term: 1, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}},
 		fsm.LaunchOneInstance{
-			Group: name, Launch: fsm.Launch{ID: "01H", Node: name}, Environment: map[string]string{"KEY": "hunter2"},
-			GroupRevision: fsm.AnyRevision, NodeRevision: fsm.AnyRevision,
+			Group: name, Launch: fsm.Launch{ID: "01H", Node: name, ChosenAt: fsm.AnyRevision}, Environment: map[string]string{"KEY": "hunter2"},
 		})
 }
 

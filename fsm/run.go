@@ -365,6 +365,9 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if _, err := tx.InstanceOrRun(c.ID); err == nil || c.ID == "" {
 		return nil, Errorf(Conflict, "instance", c.ID, "exists already")
 	}
+	if err := tx.checkManualLaunchesSince(c.Launch); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(tx.CheckRunMayUseVolumes(c.Group, r.Release), tx.checkDumpsLoaded(c.Group, true)); err != nil {
 		return nil, err
 	}

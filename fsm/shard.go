@@ -39,7 +39,9 @@ type ShardRow struct {
 	Keyspace string  `json:"keyspace"`
 	First    int     `json:"first"`
 	Shards   []Shard `json:"shards"`
-	Revision uint64  `json:"revision"`
+	// Owners is the keyspace's group, once a shard of the row has had a pin. The events of pins are derived from the row alone.
+	Owners   string `json:"owners,omitempty"`
+	Revision uint64 `json:"revision"`
 }
 
 var shardTable = tableSpec[ShardRow]{
@@ -206,7 +208,12 @@ func (tx *Tx) editShards(k *Keyspace, count int, shard func(n int) int, change f
 			change(n, &next[shard(n)-first])
 		}
 		if !slices.Equal(next, row.Shards) {
-			edit(tx, &tx.State.Shards, row, func(r *ShardRow) { r.Shards = next })
+			edit(tx, &tx.State.Shards, row, func(r *ShardRow) {
+				r.Shards = next
+				if slices.ContainsFunc(next, func(s Shard) bool { return s.Pin != "" }) {
+					r.Owners = k.Owners
+				}
+			})
 		}
 	}
 	return nil
@@ -223,6 +230,7 @@ func (tx *Tx) freeShards(before *State) {
 	}
 	for _, row := range collect(tx.Shards.All()) {
 		edit(tx, &tx.State.Shards, row, func(r *ShardRow) {
+			r.Owners = ""
 			r.Shards = slices.Clone(r.Shards)
 			for n := range r.Shards {
 				r.Shards[n].Epoch = max(r.Shards[n].Epoch, newest)

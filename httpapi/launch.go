@@ -11,12 +11,12 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/placement"
 )
 
-// launchAttempts is how many launches of one group succeed at the same time: each round has one winner.
-const launchAttempts = 32
+// launchAttempts bounds the rounds of simultaneous launches. In each, at most one of a group or on a node succeeds.
+const launchAttempts = 64
 
 func instances(s *fsm.State) *fsm.Table[fsm.Instance] { return &s.Instances }
 
-// launchInstance chooses a node and proposes the launch. If the group or the node changes in between, it chooses again.
+// launchInstance chooses a node and proposes the launch. If that choice is out of date by then, it chooses again.
 func launchInstance(c *call) error {
 	var req client.LaunchRequest
 	if err := c.body(&req, nil); err != nil {
@@ -36,7 +36,7 @@ func launchInstance(c *call) error {
 			return err
 		}
 	}
-	return fsm.Errorf(fsm.Conflict, "group", c.param("group"), "changed %d times while the instance was being placed", launchAttempts).
+	return fsm.Errorf(fsm.Conflict, "group", c.param("group"), "cannot launch the instance: it was placed %d times, and other changes always came first", launchAttempts).
 		WithHint("nothing was launched; try again")
 }
 
@@ -84,9 +84,7 @@ func (c *call) draftLaunch(s *fsm.State, req client.LaunchRequest) (fsm.LaunchOn
 		return cmd, err
 	}
 
-	cmd.Launch = fsm.Launch{ID: ulid.Make().String(), Node: n.Name}
-	cmd.GroupRevision = g.Revision
-	cmd.NodeRevision = n.Revision
+	cmd.Launch = s.NewLaunch(ulid.Make().String(), n.Name)
 	return cmd, nil
 }
 

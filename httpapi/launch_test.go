@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -192,6 +193,23 @@ func TestRetriedLaunchReturnsTheSameInstance(t *testing.T) {
 	a.refusesLaunch("", 204, "", key)
 }
 
+// A restored instance may have had the revision, or even the key, of a launch that this cluster remembers.
+func TestRetriedLaunchAfterARestore(t *testing.T) {
+	for _, otherKey := range []string{"Idempotency-Key: other", "Idempotency-Key: once"} {
+		a, other := newAPI(t), newAPI(t)
+		a.addShop(nil)
+		other.addShop(nil)
+		other.cluster.Clock = func() time.Time { return a.cluster.Now().Add(time.Hour) }
+
+		want[any](t, a.do("POST", launchPath, "", "Idempotency-Key: once"), 201)
+		want[any](t, other.do("POST", launchPath, "", otherKey), 201)
+		for cmd := range other.cluster.State().RestoreCommands() {
+			a.cluster.Must(cmd)
+		}
+		a.refusesLaunch("", 204, "", "Idempotency-Key: once")
+	}
+}
+
 // preempted runs a function just before its first proposal.
 type preempted struct {
 	*httpapitest.Cluster
@@ -212,8 +230,12 @@ func TestOvertakenLaunchIsPlacedAgain(t *testing.T) {
 	}{
 		"by a launch elsewhere": {func(a *api) { a.do("POST", launchPath, `{"zone":"a"}`) }, 201, 2},
 		"by a launch there":     {func(a *api) { a.do("POST", launchPath, inB) }, 409, 1},
-		"by its own retry":      {func(a *api) { a.do("POST", launchPath, inB, key) }, 201, 1},
-		"by a change of zone":   {func(a *api) { a.cluster.Node(fsm.Node{Name: "n2", Zone: "c"}) }, 409, 0},
+		"by another group": {func(a *api) {
+			a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "rival", Template: "shop", MaxSize: 1}})
+			a.cluster.Run("rival", "i1", "n2", "", fsm.Healthy)
+		}, 409, 0},
+		"by its own retry":    {func(a *api) { a.do("POST", launchPath, inB, key) }, 201, 1},
+		"by a change of zone": {func(a *api) { a.cluster.Node(fsm.Node{Name: "n2", Zone: "c"}) }, 409, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := newAPI(t)

@@ -88,9 +88,9 @@ func pinEvent(c fsm.Change, n int, pin string) client.Event {
 	old := c.Old().(*fsm.ShardRow)
 	shard := fmt.Sprintf("shard %d of keyspace %s", old.First+n, old.Keyspace)
 	if pin != "" {
-		return client.Event{Type: "shard.pinned", Instance: pin, Message: shard + " was pinned to instance " + pin}
+		return client.Event{Type: "shard.pinned", Group: c.New().(*fsm.ShardRow).Owners, Instance: pin, Message: shard + " was pinned to instance " + pin}
 	}
 
 	ended := old.Shards[n].Pin
-	return client.Event{Type: "shard.unpinned", Instance: ended, Message: shard + " is no longer pinned to instance " + ended}
+	return client.Event{Type: "shard.unpinned", Group: old.Owners, Instance: ended, Message: shard + " is no longer pinned to instance " + ended}
 }

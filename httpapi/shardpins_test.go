@@ -46,7 +46,7 @@ func TestShardPins(t *testing.T) {
 	var events []string
 	for _, set := range a.cluster.Changes() {
 		for _, e := range httpapi.EventsOf(set) {
-			if step, is := strings.CutPrefix(e.Type, "shard."); is && e.Instance == instance {
+			if step, is := strings.CutPrefix(e.Type, "shard."); is && e.Instance == instance && e.Group == "web" {
 				events = append(events, step)
 			}
 		}

@@ -184,7 +184,7 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 		return
 	}
 	for _, node := range p.Nodes {
-		c.Launches = append(c.Launches, fsm.Launch{ID: v.NewID(), Node: node})
+		c.Launches = append(c.Launches, v.fleet.state.NewLaunch(v.NewID(), node))
 		v.bindVolumes(node)
 	}
 	v.out.Launches += len(c.Launches)
