@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 const (
@@ -26,99 +25,49 @@ type node struct {
 	program      *Program
 	dir          string
 	api, traffic string
-	agent        *exec.Cmd
-	exited       chan struct{}
+	ports        *harness.Block
+	agent        *harness.Process
 }
 
-// startNode returns a node that is ready. The caller must stop it.
+// startNode returns a node that is ready. The caller must stop its agent and release its ports.
 func startNode(ctx context.Context, p *Program) (*node, error) {
 	dir, err := os.MkdirTemp(p.work, "node-")
 	if err != nil {
 		return nil, err
 	}
-	log, err := os.Create(filepath.Join(dir, "log"))
+	err = errors.Join(os.Chmod(dir, 0o755), os.WriteFile(filepath.Join(dir, "tokens"), []byte(tokens), 0o600))
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() //nolint:errcheck // only the agent writes to it
-
-	listeners := []string{"API", "PEER", "GOSSIP", "TRAFFIC", "DNS", "REDIS", "REDIS_CLUSTER"}
-	addresses, err := freeAddresses(listeners)
-	err = errors.Join(err, os.Chmod(dir, 0o755), os.WriteFile(filepath.Join(dir, "tokens"), []byte(tokens), 0o600))
+	ports, err := harness.ReserveBlock()
 	if err != nil {
 		return nil, err
 	}
 
-	n := &node{program: p, dir: dir, api: addresses["API"], traffic: addresses["TRAFFIC"], exited: make(chan struct{})}
-	n.agent = p.command(context.WithoutCancel(ctx), dir, "agent", "--name", "n1", "--zone", "a", "--data-dir", filepath.Join(dir, "data"),
+	cmd := p.command(context.WithoutCancel(ctx), dir, "agent", "--name", "n1", "--zone", "a", "--data-dir", filepath.Join(dir, "data"),
 		"--token-file", "tokens", "--allow", "/bin/sh", "--cpu", "8", "--instance-ports", "31000-31999", "--evaluation-interval", "1s")
 	// Unlike a flag, the variable of a listener is ignored by a release that lacks it.
-	for name, address := range addresses {
-		n.agent.Env = append(n.agent.Env, "PACELINE_"+name+"_ADDR="+address)
+	addresses := map[string]string{}
+	for i, name := range []string{"API", "PEER", "GOSSIP", "TRAFFIC", "DNS", "REDIS", "REDIS_CLUSTER"} {
+		addresses[name] = fmt.Sprintf("%s:%d", harness.Loopback, ports.Base+i)
+		cmd.Env = append(cmd.Env, "PACELINE_"+name+"_ADDR="+addresses[name])
 	}
-	n.agent.Stdout, n.agent.Stderr = log, log
-	if err := n.agent.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		_ = n.agent.Wait() // until reports an early end, with the log
-		close(n.exited)
-	}()
 
-	err = n.until(ctx, func() error {
-		_, err := get(ctx, n.api, "/readyz")
-		return err
-	})
+	n := &node{program: p, dir: dir, api: addresses["API"], traffic: addresses["TRAFFIC"], ports: ports}
+	n.agent, err = harness.Start(cmd, filepath.Join(dir, "log"))
+	if err == nil {
+		err = n.until(ctx, func() error { return harness.Ready(ctx, n.api) })
+	}
 	if err != nil {
-		n.stop()
-		return nil, err
+		defer ports.Release()
+		return nil, errors.Join(err, n.agent.Stop(patience))
 	}
 	return n, nil
 }
 
-// freeAddresses returns a different unused loopback address for each name.
-func freeAddresses(names []string) (map[string]string, error) {
-	addresses := map[string]string{}
-	for _, name := range names {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addresses[name] = l.Addr().String()
-	}
-	return addresses, nil
-}
-
-func (n *node) stop() {
-	_ = n.agent.Process.Signal(syscall.SIGTERM) // it fails if the agent has ended
-	select {
-	case <-n.exited:
-	case <-time.After(patience):
-		_ = n.agent.Process.Kill()
-		<-n.exited
-	}
-}
-
 // until calls try until it succeeds, the agent ends, or the patience is over.
 func (n *node) until(ctx context.Context, try func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-
-	for {
-		err := try()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-			continue
-		case <-ctx.Done():
-		case <-n.exited:
-		}
-		log, _ := os.ReadFile(filepath.Join(n.dir, "log"))
-		return fmt.Errorf("%w\nthe node's log:\n%s", err, log)
-	}
+	return n.agent.Await(ctx, patience, try)
 }
 
 // run runs a command against the node, and returns its standard output.

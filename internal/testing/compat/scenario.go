@@ -36,13 +36,13 @@ func (p *Program) Observe(ctx context.Context, pause time.Duration) (Surface, er
 	if err != nil {
 		return nil, err
 	}
-	defer n.stop()
+	defer n.ports.Release()
 
 	o := observer{node: n, found: Surface{}}
 	err = o.observe(ctx, pause)
 	err = errors.Join(err, o.deleteGroups(context.WithoutCancel(ctx)))
+	err = errors.Join(err, n.agent.Stop(patience))
 
-	n.stop()
 	_, refused := n.run(ctx, "group", "list", "--timeout", "1s")
 	o.found.add("exit-codes", "group list, without a node", exitCode(refused))
 	return o.found, err
