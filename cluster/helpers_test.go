@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
@@ -38,37 +38,6 @@ var incarnations = func() *atomic.Uint64 {
 	n.Store(uint64(time.Now().UnixNano()))
 	return n
 }()
-
-// Ports for the nodes lie below those that systems give to outgoing
-// connections: a port that was free a moment ago can then not be taken by one
-// of these. Test processes that run beside this one begin elsewhere.
-const (
-	firstPort = 10_000
-	portCount = 10_000
-)
-
-var portsTried atomic.Uint32
-
-// freePort finds a port of 127.0.0.1 that is free for TCP and UDP, and that
-// this process has not given out before.
-func freePort(t testing.TB) string {
-	t.Helper()
-	for range 100 {
-		addr := fmt.Sprintf("127.0.0.1:%d", firstPort+(uint32(os.Getpid())*257+portsTried.Add(1))%portCount)
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		u, uerr := net.ListenPacket("udp", addr)
-		must(t, l.Close())
-		if uerr == nil {
-			must(t, u.Close())
-			return addr
-		}
-	}
-	t.Fatal("no free port")
-	return ""
-}
 
 // node is one node of a fleet, through its restarts.
 type node struct {
@@ -152,7 +121,7 @@ func (f *fleet) introduce() {
 func (f *fleet) add(expect int, opts ...option) *node {
 	name := fmt.Sprintf("n%d", len(f.nodes)+1)
 	n := &node{name: name, cfg: cluster.Config{
-		Name: name, DataDir: f.t.TempDir(), PeerAddr: freePort(f.t), GossipAddr: freePort(f.t),
+		Name: name, DataDir: f.t.TempDir(), PeerAddr: harness.FreeAddr(f.t), GossipAddr: harness.FreeAddr(f.t),
 		APIAddr: "127.0.0.1:1" + name[1:], BootstrapExpect: expect, Timing: cluster.LAN(), Logger: logger(f.t, name),
 	}}
 	if len(f.nodes) > 0 {

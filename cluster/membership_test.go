@@ -11,11 +11,12 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // move gives a node other ports.
 func (f *fleet) move(n *node) {
-	n.cfg.PeerAddr, n.cfg.GossipAddr = freePort(f.t), freePort(f.t)
+	n.cfg.PeerAddr, n.cfg.GossipAddr = harness.FreeAddr(f.t), harness.FreeAddr(f.t)
 }
 
 func TestRestartOfAllNodes(t *testing.T) {

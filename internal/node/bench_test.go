@@ -6,9 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -20,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -60,7 +59,7 @@ func threeConfigs(b testing.TB) (configs []config.Config) {
 	dir := b.TempDir()
 	var joins, peers []string
 	for range 3 {
-		joins, peers = append(joins, freeAddr(b)), append(peers, freeAddr(b))
+		joins, peers = append(joins, harness.FreeAddr(b)), append(peers, harness.FreeAddr(b))
 	}
 	for k := range 3 {
 		configs = append(configs, config.Config{
@@ -89,22 +88,6 @@ func startWith(b testing.TB, traffic bool, configs []config.Config, changes ...f
 	}
 	return nodes
 }
-
-func freeAddr(b testing.TB) string {
-	b.Helper()
-	// Below the ports that the system hands out, or another test could get it before the node does.
-	for range 2000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 4000+(os.Getpid()*101+int(portsTried.Add(1)))%2000)
-		if l, err := net.Listen("tcp", addr); err == nil {
-			_ = l.Close()
-			return addr
-		}
-	}
-	b.Fatal("no port from 4000 to 5999 is free")
-	return ""
-}
-
-var portsTried atomic.Int32
 
 // BenchmarkSessions assigns new sessions through all three nodes, in commands
 // of a number of keys, with fsync. The nodes share this process.

@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -256,9 +257,9 @@ func TestALoopbackAddressIsAskedWhereItIsMeant(t *testing.T) {
 // startOne starts a cluster of one node, whose instances listen at an address.
 func startOne(t *testing.T, instances string, env node.Environment) *node.Node {
 	t.Helper()
-	gossip := freeAddr(t)
+	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
-		Name: "n1", DataDir: t.TempDir(), PeerAddr: freeAddr(t), GossipAddr: gossip, APIAddr: "127.0.0.1:0", TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", BootstrapExpect: 1, Join: []string{gossip},
+		Name: "n1", DataDir: t.TempDir(), PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, APIAddr: "127.0.0.1:0", TrafficAddr: "off", RedisAddr: "off", RedisClusterAddr: "off", BootstrapExpect: 1, Join: []string{gossip},
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: instances,
 	}
 	n, err := node.New(cfg.WithDefaults(), env)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -20,9 +21,9 @@ import (
 // its clock was set right, also when its data directory has lost the number of
 // that start.
 func TestStartAfterAClockThatWasAhead(t *testing.T) {
-	gossip, dir := freeAddr(t), t.TempDir()
+	gossip, dir := harness.FreeAddr(t), t.TempDir()
 	cfg := config.Config{
-		Name: "n1", DataDir: dir, PeerAddr: freeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip},
+		Name: "n1", DataDir: dir, PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip},
 		Logger: slog.New(slog.DiscardHandler), LogStore: "wal", InstanceAddress: "127.0.0.1",
 	}.WithDefaults()
 	file, far := filepath.Join(dir, "incarnation"), uint64(time.Now().AddDate(10, 0, 0).UnixNano())

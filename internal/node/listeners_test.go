@@ -11,6 +11,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -24,10 +25,10 @@ func accepts(addr string) bool {
 }
 
 func TestListenersWithoutTheSharedOne(t *testing.T) {
-	gossip := freeAddr(t)
+	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "off", HTTPAddr: "127.0.0.1:0", HTTPSAddr: "127.0.0.1:0",
-		RedisAddr: "off", RedisClusterAddr: "off", PeerAddr: freeAddr(t), GossipAddr: gossip, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
+		RedisAddr: "off", RedisClusterAddr: "off", PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
 	}.WithDefaults()
 	n, err := node.New(cfg, node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
 	must(t, err)
@@ -63,7 +64,7 @@ func TestListenersWithoutTheSharedOne(t *testing.T) {
 		t.Errorf("an internal service on the HTTPS port: got %v", err)
 	}
 
-	public, internal := freeAddr(t), freeAddr(t)
+	public, internal := harness.FreeAddr(t), harness.FreeAddr(t)
 	must(t, put("web", fsm.Service{Listeners: []fsm.Listener{{Port: portOf(public)}}}))
 	must(t, put("api", fsm.Service{Internal: &fsm.InternalListener{Port: portOf(internal)}}))
 	eventually(t, "the internal port is open", func() bool { return accepts(internal) })

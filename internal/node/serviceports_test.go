@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -20,9 +21,9 @@ import (
 // has it, the group's status and an event name the node and the port until the
 // program has ended.
 func TestPortsOfServices(t *testing.T) {
-	gossip := freeAddr(t)
+	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
-		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0", PeerAddr: freeAddr(t), GossipAddr: gossip,
+		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0", PeerAddr: harness.FreeAddr(t), GossipAddr: gossip,
 		BootstrapExpect: 1, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
 	}.WithDefaults()
 	n, err := node.New(cfg, node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})
@@ -56,7 +57,7 @@ func TestPortsOfServices(t *testing.T) {
 		}
 	}
 
-	other, err := net.Listen("tcp", freeAddr(t))
+	other, err := net.Listen("tcp", harness.FreeAddr(t))
 	must(t, err)
 	defer other.Close()
 	port := portOf(other.Addr().String())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/fake"
 )
@@ -39,10 +40,10 @@ func writeCertificate(t *testing.T, file string, serial int64) {
 func TestTrafficCertificateIsReloaded(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "traffic.pem")
 	writeCertificate(t, file, 1)
-	gossip := freeAddr(t)
+	gossip := harness.FreeAddr(t)
 	cfg := config.Config{
 		Name: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", TrafficAddr: "127.0.0.1:0", RedisAddr: "127.0.0.1:0", RedisClusterAddr: "127.0.0.1:0",
-		PeerAddr: freeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
+		PeerAddr: harness.FreeAddr(t), GossipAddr: gossip, BootstrapExpect: 1, Join: []string{gossip}, Logger: slog.New(slog.DiscardHandler),
 		TrafficCert: file, TrafficKey: file,
 	}.WithDefaults()
 	n, err := node.New(cfg, node.Environment{Drivers: []driver.Driver{fake.New("process", fake.Hooks{})}})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/promquery"
 )
@@ -117,17 +118,16 @@ func TestARealPrometheus(t *testing.T) {
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		t.Skip("prometheus is not installed")
 	}
-	free := httptest.NewServer(nil)
-	free.Close()
+	address := harness.FreeAddr(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	server := exec.CommandContext(ctx, "prometheus", "--config.file", file(t, ""), "--storage.tsdb.path", t.TempDir(),
-		"--web.listen-address", free.Listener.Addr().String())
+		"--web.listen-address", address)
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = server.Wait() })
-	cfg := promquery.Config{URL: free.URL + "/"}
+	cfg := promquery.Config{URL: "http://" + address + "/"}
 	for c := promquery.New(cfg); async.Sleep(ctx, 20*time.Millisecond); {
 		if _, err := c.Query(ctx, "1"); err == nil {
 			break

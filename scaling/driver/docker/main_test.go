@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/docker"
@@ -78,12 +78,15 @@ func layerOf(name string, content []byte) []byte {
 
 // appLayer imports an image of nothing but our binary, and returns its layer.
 var appLayer = sync.OnceValues(func() ([]byte, error) {
-	file := filepath.Join(os.TempDir(), own)
-	defer os.Remove(file)
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", "nomsgpack", "-ldflags=-s -w", "-o", file, "../../../cmd/paceline")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, out)
+	dir, err := os.MkdirTemp("", own)
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+
+	file, err := harness.Binary(dir)
+	if err != nil {
+		return nil, err
 	}
 	binary, err := os.ReadFile(file)
 	layer := layerOf("paceline", binary)

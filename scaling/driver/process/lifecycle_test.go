@@ -5,18 +5,17 @@ package process_test
 import (
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -333,7 +332,7 @@ func TestPorts(t *testing.T) {
 
 func TestAPortIsKeptAndGivenBack(t *testing.T) {
 	n := open(t, func(c *process.Config) {
-		p := freePort(t)
+		p := harness.PortBase(t)
 		c.PortMin, c.PortMax = p, p
 	})
 	n.run(t, sample("a", "serve")) // does not listen: only the driver knows of its port
@@ -356,43 +355,12 @@ func TestAPortIsKeptAndGivenBack(t *testing.T) {
 	n.run(t, sample("c", "serve"))
 }
 
-// between listens on a port whose two neighbours are free, below the ports
-// that the kernel gives out.
+// between listens on a port whose two neighbours are free.
 func between(t *testing.T) net.Listener {
 	t.Helper()
-	listen := func(port int) net.Listener {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err != nil {
-			return nil
-		}
-		return l
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", harness.PortBase(t)+1))
+	if err != nil {
+		t.Fatal(err)
 	}
-	for port := 12001; port < 15000; port += 3 {
-		all := []net.Listener{listen(port - 1), listen(port), listen(port + 1)}
-		for k, l := range all {
-			if l != nil && (k != 1 || slices.Contains(all, nil)) {
-				_ = l.Close()
-			}
-		}
-		if !slices.Contains(all, nil) {
-			return all[1]
-		}
-	}
-	t.Fatal("no three ports in a row are free")
-	return nil
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	for range 100 {
-		// Below the ports that the system gives to outgoing connections, one
-		// of which could take it meanwhile.
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10_000+rand.N(10_000)))
-		if err == nil {
-			defer l.Close() //nolint:errcheck // a test
-			return l.Addr().(*net.TCPAddr).Port
-		}
-	}
-	t.Fatal("no free port")
-	return 0
+	return l
 }
