@@ -5,7 +5,6 @@ package e2e_test
 import (
 	"bufio"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -17,157 +16,55 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // composed is the cluster of docker-compose.yml under a project of its own.
 type composed struct {
 	*fleet
-	argv []string // of compose
-	env  []string
-	tag  string // of the image
+	project *harness.Project
 	// published has the address that stands in for each default port of the compose file.
 	published map[string]string
-}
-
-// composePrograms returns the commands of Compose that are installed, the newer first.
-func composePrograms(t *testing.T) (found [][]string) {
-	t.Helper()
-	if exec.Command("docker", "version").Run() != nil {
-		t.Skip("no Docker engine answers")
-	}
-
-	if exec.Command("docker", "compose", "version").Run() == nil {
-		found = append(found, []string{"docker", "compose"})
-	}
-	if exec.Command("docker-compose", "version").Run() == nil {
-		found = append(found, []string{"docker-compose"})
-	}
-	if len(found) == 0 {
-		t.Skip("there is neither docker compose nor docker-compose")
-	}
-	return found
 }
 
 // compose prepares a project of three or five nodes with an image of the binary under test.
 func compose(t *testing.T, nodes int) *composed {
 	t.Helper()
 	inCI(t)
-	c := newProject(t, composePrograms(t)[0], "..", "paceline", nodes)
-	c.image(c.tag)
+	c := newProject(t, harness.ComposePrograms(t)[0], "..", "paceline", nodes)
+	c.project.BuildImage(os.Getenv(binEnv))
 	return c
 }
 
 // newProject gives the compose file in dir a project, an image tag and ports of its own. It starts nothing.
 func newProject(t *testing.T, program []string, dir, image string, nodes int) *composed {
 	t.Helper()
-	project := fmt.Sprintf("paceline-e2e-%d", rand.Uint32())
-	c := &composed{fleet: &fleet{t: t, dir: t.TempDir(), expect: 3}, tag: image + ":" + project, published: map[string]string{}}
+	p := harness.NewProject(t, program, dir, image, nodes)
+	p.Env = append(p.Env, outside.Environment()...)
+	c := &composed{fleet: &fleet{t: t, dir: p.Dir, expect: 3}, project: p}
 
-	c.argv = append(slices.Clone(program), "-p", project, "-f", filepath.Join(dir, "docker-compose.yml"), "-f", "testdata/compose-egress.yml")
-	c.env = append(environment(), "PACELINE_IMAGE="+c.tag, "COMPOSE_PROFILES=")
-	if nodes == 5 {
-		c.env = append(c.env, "COMPOSE_PROFILES=five")
-	}
-
-	c.publish("PACELINE_REDIS_PORT")
-	c.publish("PACELINE_HTTPS_PORT")
-	c.publish("PACELINE_SERVICE_PORT")
 	for i := range nodes {
-		addr := c.publish(fmt.Sprintf("PACELINE_PORT_%d", i+1))
-		c.publish(fmt.Sprintf("PACELINE_TRAFFIC_%d", i+1))
-
-		n := &node{f: c.fleet, name: fmt.Sprintf("n%d", i+1), public: addr, dir: filepath.Join(c.dir, "none")}
+		n := &node{f: c.fleet, name: fmt.Sprintf("n%d", i+1), public: p.API(i), dir: filepath.Join(c.dir, "none")}
 		must(t, n.connect())
+		t.Cleanup(n.http.CloseIdleConnections)
 		c.nodes = append(c.nodes, n)
 	}
 
-	t.Cleanup(func() {
-		for _, n := range c.nodes {
-			n.http.CloseIdleConnections()
+	c.published = map[string]string{}
+	for variable, addr := range p.Published {
+		defaults := slices.Compact(captures(variable+`:-(\d+)`, repositoryFile(t, "docker-compose.yml")))
+		if len(defaults) != 1 {
+			t.Fatalf("the defaults of %s are %q, want one", variable, defaults)
 		}
-		if t.Failed() {
-			out, _ := c.run("logs", "--tail", "8")
-			t.Logf("%s", out)
-		}
-		if out, err := c.run("down", "-v", "-t", "5"); err != nil {
-			t.Errorf("down: %v: %s", err, out)
-		}
-		_ = exec.Command("docker", "image", "rm", c.tag).Run()
-	})
+		c.published[defaults[0]] = addr
+	}
 	return c
-}
-
-// publish sets a variable of the compose file to a free port that no other has, and returns its address.
-func (c *composed) publish(variable string) string {
-	c.t.Helper()
-	defaults := slices.Compact(captures(variable+`:-(\d+)`, repositoryFile(c.t, "docker-compose.yml")))
-	if len(defaults) != 1 {
-		c.t.Fatalf("the defaults of %s are %q, want one", variable, defaults)
-	}
-
-	for range addressTries {
-		addr := freePort(c.t)
-		_, port, _ := net.SplitHostPort(addr)
-
-		taken := slices.ContainsFunc(c.env, func(v string) bool { return strings.HasSuffix(v, "="+port) })
-		if !taken {
-			c.env = append(c.env, variable+"="+port)
-			c.published[defaults[0]] = addr
-			return addr
-		}
-	}
-
-	c.t.Fatal("no free port")
-	return ""
-}
-
-func freePort(t testing.TB) string {
-	t.Helper()
-	for range addressTries {
-		// Below the ports that the system gives to outgoing connections, one
-		// of which could take it meanwhile.
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10_000+rand.N(10_000)))
-		if err == nil {
-			defer l.Close() //nolint:errcheck // it was never used
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("no free port")
-	return ""
-}
-
-// image builds the container image of the binary under test, from the same
-// Dockerfile as "make image" and like it without a registry.
-func (c *composed) image(name string) {
-	c.t.Helper()
-	for _, dir := range []string{"rootfs/data/tmp", "rootfs/keys", "rootfs/etc/ssl/certs"} {
-		must(c.t, os.MkdirAll(filepath.Join(c.dir, "build", dir), 0o755))
-	}
-	for to, from := range map[string]string{"build/paceline": os.Getenv(binEnv), "Dockerfile": "../Dockerfile.local"} {
-		b, err := os.ReadFile(from)
-		must(c.t, err)
-		must(c.t, os.WriteFile(filepath.Join(c.dir, to), b, 0o755))
-	}
-	cmd := exec.Command("docker", "build", "-q", "-t", name, c.dir)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Fatalf("docker build: %v: %s", err, out)
-	}
-}
-
-// run runs compose with a command.
-func (c *composed) run(args ...string) (string, error) {
-	cmd := exec.Command(c.argv[0], append(c.argv[1:len(c.argv):len(c.argv)], args...)...)
-	cmd.Env = c.env
-	out, err := cmd.CombinedOutput()
-	return string(out), err
 }
 
 // up does "up -d" with further arguments and waits for a whole cluster.
 func (c *composed) up(args ...string) {
 	c.t.Helper()
-	if out, err := c.run(append([]string{"up", "-d", "--no-build"}, args...)...); err != nil {
-		c.t.Fatalf("up: %v: %s", err, out)
-	}
+	c.project.Up(args...)
 	c.awaitNodes()
 }
 
@@ -192,12 +89,7 @@ func (c *composed) awaitNodes() {
 }
 
 // container is the id of a node's container.
-func (c *composed) container(n *node) string {
-	c.t.Helper()
-	out, err := c.run("ps", "-q", n.name)
-	must(c.t, err)
-	return strings.TrimSpace(out)
-}
+func (c *composed) container(n *node) string { return c.project.Container(n.name) }
 
 // TestCompose runs the cluster as containers: it becomes healthy, survives the
 // loss of its leader's container, and heals when every container is created

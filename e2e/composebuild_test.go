@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // TestDockerfiles checks without Docker what TestComposeFromAClone depends on.
@@ -54,7 +56,7 @@ func TestDockerfiles(t *testing.T) {
 // TestComposeFromAClone runs a plain "up" in a clone of HEAD, with each Compose and builder that is installed.
 func TestComposeFromAClone(t *testing.T) {
 	full(t)
-	programs := composePrograms(t)
+	programs := harness.ComposePrograms(t)
 
 	// All images are named after this registry, so that a pull fails the test and stays on this machine.
 	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -83,9 +85,9 @@ func TestComposeFromAClone(t *testing.T) {
 				})
 
 				c := newProject(t, program, clone, host+"/paceline", 3)
-				c.env = append(c.env, "PACELINE_GO_IMAGE="+goImage, "DOCKER_BUILDKIT="+builder.buildKit)
+				c.project.Env = append(c.project.Env, "PACELINE_GO_IMAGE="+goImage, "DOCKER_BUILDKIT="+builder.buildKit)
 
-				out, err := c.run("up", "-d")
+				out, err := c.project.Run("up", "-d")
 				if err != nil && strings.Contains(out, "buildx component is missing") {
 					t.Skip("this Docker client needs buildx for BuildKit")
 				}

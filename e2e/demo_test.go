@@ -48,7 +48,7 @@ func TestDemoOnContainers(t *testing.T) {
 	project := inspect(`{{index .Config.Labels "com.docker.compose.project"}}`)
 	demo := func(file string) (string, error) {
 		cmd := exec.Command(os.Getenv(binEnv), "demo", "compose", "--dir", t.TempDir(), "--file", file, "--image", inspect("{{.Config.Image}}"))
-		cmd.Env = append(c.env, "COMPOSE_PROJECT_NAME="+project)
+		cmd.Env = append(c.project.Env, "COMPOSE_PROJECT_NAME="+project)
 		out, err := cmd.CombinedOutput()
 		wantProjectRemoved(t, string(out))
 		return string(out), err

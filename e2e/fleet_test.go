@@ -25,7 +25,6 @@ const (
 	settleDeadline = 30 * time.Second
 	exitDeadline   = 30 * time.Second
 	pollPause      = 15 * time.Millisecond
-	addressTries   = 50
 )
 
 // fleet is a cluster of real agents. Each node has an address of 127.0.0.0/8

@@ -42,7 +42,7 @@ func (c *composed) terminal(page string) *terminal {
 	must(c.t, err)
 
 	shell := exec.Command("bash", "-eu")
-	shell.Env = c.env
+	shell.Env = c.project.Env
 	shell.Stdout, shell.Stderr = writer, writer
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	input, err := shell.StdinPipe()
@@ -63,7 +63,7 @@ func (c *composed) terminal(page string) *terminal {
 
 	term := &terminal{t: c.t, blocks: pageBlock.FindAllStringSubmatch(page, -1), input: input, output: output}
 	term.run(`curl() { ` + curl + ` "$@"; }`)
-	term.run(`docker() { [ "$1" = compose ] && command ` + strings.Join(c.argv, " ") + ` "${@:2}"; }`)
+	term.run(`docker() { [ "$1" = compose ] && command ` + strings.Join(c.project.Argv, " ") + ` "${@:2}"; }`)
 	return term
 }
 
