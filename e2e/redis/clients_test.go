@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	goredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // TestClients writes and reads with go-redis through one node, and as a cluster client, while a fourth node joins
@@ -23,7 +24,7 @@ import (
 func TestClients(t *testing.T) {
 	nodes := start(t, 3)
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{
-		fmt.Sprintf("127.0.0.1:%d", nodes[0].port+6), fmt.Sprintf("127.0.0.1:%d", nodes[1].port+6),
+		fmt.Sprintf("127.0.0.1:%d", nodes[0].Base+6), fmt.Sprintf("127.0.0.1:%d", nodes[1].Base+6),
 	}})
 	t.Cleanup(func() { _ = cluster.Close() })
 	var wg sync.WaitGroup
@@ -56,9 +57,9 @@ func TestClients(t *testing.T) {
 		})
 	}
 	more(500)
-	newNode(t, nodes[0].port+300, 4, "--join", fmt.Sprintf("127.0.0.1:%d", nodes[0].port+2))
+	nodes[0].admit("n4")
 	more(2000)
-	nodes[2].kill()
+	check(t, nodes[2].Kill())
 	more(1000)
 	cancel()
 	wg.Wait()
@@ -76,7 +77,7 @@ type lock struct {
 // two owners, and each owner's number is higher than those before it.
 func TestLocks(t *testing.T) {
 	faults, goal := 4, int64(1000)
-	if os.Getenv("PACELINE_TIER") == "nightly" { // this module cannot import package tier
+	if tier.Includes(tier.Nightly) {
 		faults, goal = 40, 10_000
 	}
 	nodes := start(t, 3)
@@ -107,13 +108,13 @@ func TestLocks(t *testing.T) {
 		n := nodes[i%len(nodes)]
 		switch i % 4 {
 		case 0, 2:
-			n.kill()
+			check(t, n.Kill())
 			time.Sleep(time.Second) //archtest:ok how long a node is away
-			n.begin()
+			n.Start()
 		case 1:
-			_ = n.cmd.Process.Signal(syscall.SIGSTOP)
+			_ = n.Signal(syscall.SIGSTOP)
 			time.Sleep(3 * time.Second) //archtest:ok faults come at their own pace
-			_ = n.cmd.Process.Signal(syscall.SIGCONT)
+			_ = n.Signal(syscall.SIGCONT)
 		}
 		time.Sleep(3 * time.Second) //archtest:ok faults come at their own pace
 	}

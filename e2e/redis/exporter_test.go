@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 func TestPrometheusExporter(t *testing.T) {
@@ -15,21 +17,17 @@ func TestPrometheusExporter(t *testing.T) {
 	nodes := start(t, 3) // it writes one key
 	nodes[0].run("keyspace", "create", "cache", "--shards", "16", "--database", "2")
 
-	c := connect(t, nodes[0].port+5, 0)
+	c := connect(t, nodes[0].Base+5, 0)
 	for i := range 99 {
 		eventually(t, "SET", func() error { return c.Set(t.Context(), fmt.Sprint(i), "value", time.Hour).Err() })
 	}
-	cache := connect(t, nodes[0].port+5, 2)
+	cache := connect(t, nodes[0].Base+5, 2)
 	eventually(t, "SET", func() error { return cache.MSet(t.Context(), "a", 1, "b", 2).Err() })
 
-	listen := address(freePorts(t, 1))
-	exporter := exec.Command("prometheus-redis-exporter", "-redis.addr", address(nodes[1].port+5), "-web.listen-address", listen)
+	listen := harness.FreeAddr(t)
+	exporter := exec.Command("prometheus-redis-exporter", "-redis.addr", address(nodes[1].Base+5), "-web.listen-address", listen)
 	exporter.Env = []string{}
-	check(t, exporter.Start())
-	t.Cleanup(func() {
-		_ = exporter.Process.Kill()
-		_ = exporter.Wait()
-	})
+	nodes[0].cluster.Start("exporter", exporter)
 
 	eventually(t, "a scrape", func() error {
 		return scrape("http://"+listen+"/metrics",

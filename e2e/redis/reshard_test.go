@@ -19,7 +19,7 @@ const hashSlots = 16384
 func TestClusterClientFollowsReshards(t *testing.T) {
 	first := start(t, 3)[0]
 	first.reshard(3)
-	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fmt.Sprintf("127.0.0.1:%d", first.port+6)}, ReadTimeout: patience})
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{fmt.Sprintf("127.0.0.1:%d", first.Base+6)}, ReadTimeout: patience})
 	t.Cleanup(func() { _ = cluster.Close() })
 
 	var rounds, failures atomic.Int64
@@ -64,7 +64,7 @@ func TestClusterClientFollowsReshards(t *testing.T) {
 
 // reshard gives the default keyspace a number of shards, and waits until they have settled.
 func (n *node) reshard(shards int) {
-	endpoint := fmt.Sprintf("http://127.0.0.1:%d", n.port)
+	endpoint := fmt.Sprintf("http://127.0.0.1:%d", n.Base)
 	eventually(n.t, "the reshard", func() error { // a young cluster may lack its feature level, or a shard's leader
 		out, err := exec.Command(binary, "--endpoint", endpoint, "keyspace", "reshard", "default", "--shards", strconv.Itoa(shards), "--wait="+patience.String()).CombinedOutput()
 		if err != nil {

@@ -15,7 +15,7 @@ func TestTransactionsAndMessagesAcrossNodes(t *testing.T) {
 	const transfers = 20 // of each client
 	ctx, nodes := t.Context(), start(t, 3)
 	eventually(t, "creating the keyspace", func() error {
-		address := fmt.Sprintf("http://127.0.0.1:%d", nodes[0].port)
+		address := fmt.Sprintf("http://127.0.0.1:%d", nodes[0].Base)
 		out, err := exec.Command(binary, "keyspace", "create", "bank", "--shards", "1", "--database", "1", "--endpoint", address).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -25,7 +25,7 @@ func TestTransactionsAndMessagesAcrossNodes(t *testing.T) {
 
 	var clients []*redis.Client
 	for _, n := range nodes {
-		c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", n.port+5), DB: 1, ReadTimeout: patience})
+		c := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", n.Base+5), DB: 1, ReadTimeout: patience})
 		t.Cleanup(func() { _ = c.Close() })
 		eventually(t, "a write", func() error { return c.MSet(ctx, "alice", 1000, "bob", 0).Err() })
 		clients = append(clients, c)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // server has the ports of Paceline or Redis on the loopback address.
@@ -31,7 +33,7 @@ func connect(t *testing.T, port, database int) *redis.Client {
 func TestUses(t *testing.T) {
 	nodes := start(t, 3)
 	nodes[0].run("keyspace", "create", "one", "--shards", "16", "--database", "1")
-	paceline := server{port: nodes[0].port + 5, otherPort: nodes[1].port + 5, clusterPort: nodes[0].port + 6}
+	paceline := server{port: nodes[0].Base + 5, otherPort: nodes[1].Base + 5, clusterPort: nodes[0].Base + 6}
 
 	t.Run("paceline", func(t *testing.T) {
 		t.Parallel()
@@ -102,18 +104,12 @@ func runProgram(t *testing.T, s server, program, id, failure string) {
 // startRedis starts a redis-server, and another one that is a cluster by itself.
 func startRedis(t *testing.T) server {
 	needPackages(t, "redis-server")
-	port := freePorts(t, 1)
+	port, host := harness.PortBase(t), harness.NewCluster(t)
 
 	launch := func(port int, args ...string) *redis.Client {
 		cmd := exec.Command("redis-server", append([]string{"--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--save", ""}, args...)...)
-		cmd.Dir = t.TempDir()
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-		})
+		cmd.Dir = host.Dir
+		host.Start(fmt.Sprint("redis-", port), cmd)
 
 		c := connect(t, port, 0)
 		eventually(t, "PING", func() error { return c.Ping(t.Context()).Err() })
@@ -131,7 +127,7 @@ func startRedis(t *testing.T) server {
 // run runs a command of the CLI against the node.
 func (n *node) run(args ...string) {
 	cmd := exec.Command(binary, args...)
-	cmd.Env = []string{"HOME=" + n.t.TempDir(), "PACELINE_ENDPOINTS=" + address(n.port)}
+	cmd.Env = []string{"HOME=" + n.t.TempDir(), "PACELINE_ENDPOINTS=" + n.API()}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		n.t.Fatalf("%v: %s", err, out)
 	}
