@@ -4,83 +4,28 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
-// containers is the cluster of docker-compose.yml, under a project and on ports of its own.
-type containers struct {
-	t       *testing.T
-	command []string
-	env     []string
-	ports   map[string]int // of the API, by node
-}
+// startContainers starts the cluster of docker-compose.yml, and returns the API's port of each node.
+func startContainers(t *testing.T) (*harness.Project, map[string]string) {
+	p := harness.NewProject(t, harness.ComposePrograms(t)[0], "../..", "paceline", 3)
+	p.BuildImage(binary)
+	p.Up()
 
-func startContainers(t *testing.T) *containers {
-	c := &containers{t: t, ports: map[string]int{}}
-	switch {
-	case exec.Command("docker", "version").Run() != nil:
-		t.Skip("needs a Docker engine")
-	case exec.Command("docker", "compose", "version").Run() == nil:
-		c.command = []string{"docker", "compose"}
-	case exec.Command("docker-compose", "version").Run() == nil:
-		c.command = []string{"docker-compose"}
-	default:
-		t.Skip("needs docker compose or docker-compose")
-	}
-
-	project := fmt.Sprintf("paceline-browser-%d", os.Getpid())
-	c.command = append(c.command, "-p", project, "-f", "../../docker-compose.yml", "-f", "../testdata/compose-egress.yml")
-	c.env = append(os.Environ(), "PACELINE_IMAGE="+project)
-
-	first := freePorts()
-	for i, name := range []string{"PORT_1", "PORT_2", "PORT_3", "TRAFFIC_1", "TRAFFIC_2", "TRAFFIC_3", "REDIS_PORT", "HTTPS_PORT", "SERVICE_PORT"} {
-		c.env = append(c.env, fmt.Sprintf("PACELINE_%s=%d", name, first+i))
-	}
-
-	c.buildImage(project)
-	t.Cleanup(func() { c.compose("down", "-v", "-t", "0") })
-	c.compose("up", "-d", "--no-build")
-
+	ports := map[string]string{}
 	for i, name := range []string{"n1", "n2", "n3"} {
-		c.ports[name] = first + i
-		waitUntilReady(t, first+i)
+		must(t, harness.Poll(t.Context(), patience, 50*time.Millisecond, func() error { return harness.Ready(t.Context(), p.API(i)) }))
+		_, ports[name], _ = strings.Cut(p.API(i), ":")
 	}
-	return c
-}
-
-// buildImage packs the binary under test as "make image" does.
-func (c *containers) buildImage(name string) {
-	dir := c.t.TempDir()
-	for _, empty := range []string{"data/tmp", "keys"} {
-		must(c.t, os.MkdirAll(filepath.Join(dir, "build/rootfs", empty), 0o755))
-	}
-
-	c.run("cp", binary, filepath.Join(dir, "build/paceline"))
-	c.run("docker", "build", "-q", "-f", "../../Dockerfile.local", "-t", name, dir)
-	c.t.Cleanup(func() { c.run("docker", "image", "rm", name) })
-}
-
-func (c *containers) compose(args ...string) string { return c.run(slices.Concat(c.command, args)...) }
-
-func (c *containers) run(argv ...string) string {
-	var stderr strings.Builder
-	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Env = c.env
-	cmd.Stderr = &stderr
-
-	out, err := cmd.Output()
-	if err != nil {
-		c.t.Fatalf("%v: %v: %s", argv, err, &stderr)
-	}
-	return strings.TrimSpace(string(out))
+	return p, ports
 }
 
 // The leader serves two pages, one under each name of loopback, and is killed. Both show the next
@@ -92,14 +37,14 @@ func TestComposeFailover(t *testing.T) {
 		t.Skip("needs Chromium; on Debian: apt-get install chromium")
 	}
 
-	c := startContainers(t)
-	api := fmt.Sprintf("http://127.0.0.1:%d", c.ports["n1"])
+	project, ports := startContainers(t)
+	api := "http://" + project.API(0)
 	pages := map[string]context.Context{"127.0.0.1": browser(t), "localhost": browser(t)}
 	leader := fillOverview(t, pages["127.0.0.1"], api)
-	container := c.compose("ps", "-q", leader)
+	container := project.Container(leader)
 
 	for host, ctx := range pages {
-		loadPage(t, ctx, fmt.Sprintf("http://%s:%d/ui/", host, c.ports[leader]))
+		loadPage(t, ctx, fmt.Sprintf("http://%s:%s/ui/", host, ports[leader]))
 		drive(t, ctx, overviewTools+`
 		  const { leader, term } = state.cluster
 		  const oldTerm = leader === link.home ? term : 0 // on a busy machine, another node may lead already
@@ -111,7 +56,7 @@ func TestComposeFailover(t *testing.T) {
 	}
 
 	killedAt := time.Now()
-	c.run("docker", "kill", container)
+	must(t, exec.Command("docker", "kill", container).Run())
 
 	for host, ctx := range pages {
 		shownAt := time.UnixMilli(eval[int64](t, ctx, "shownAt"))

@@ -2,7 +2,6 @@ package browser_test
 
 import (
 	"net/http"
-	"os"
 	"strings"
 	"testing"
 
@@ -24,7 +23,7 @@ const demoHelpers = until + `
 func TestDemo(t *testing.T) {
 	t.Parallel() // it has a cluster of its own
 	ctx := browser(t)
-	demo := &node{t: t, env: append(os.Environ(), "HOME="+t.TempDir())}
+	demo := newHome(t)
 	link := ""
 	for lines := demo.start("demo", "--ui", "--no-open"); link == "" && lines.Scan(); {
 		_, link, _ = strings.Cut(lines.Text(), "the web UI is at ")

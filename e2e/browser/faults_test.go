@@ -1,56 +1,36 @@
 package browser_test
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // trio is a closed cluster of three processes.
 type trio struct {
-	node
-	args  map[string][]string
-	procs map[string]*exec.Cmd
+	*node
+	procs map[string]*harness.Node
 }
 
 func newTrio(t *testing.T) *trio {
-	dir, ports := t.TempDir(), []int{freePorts(), freePorts(), freePorts()}
-	must(t, os.Chmod(filepath.Dir(dir), 0o711)) // under root, instances are another user, who must reach its volumes
-	c := &trio{node: node{t: t, base: fmt.Sprintf("http://127.0.0.1:%d", ports[0])}, args: map[string][]string{}, procs: map[string]*exec.Cmd{}}
-	c.env = append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+c.base)
-	key := filepath.Join(dir, "key")
+	c := &trio{node: newHome(t), procs: map[string]*harness.Node{}}
+	key := filepath.Join(c.host.Dir, "key")
 	c.run("keygen", key)
-	join := fmt.Sprintf("127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d", ports[0]+1, ports[1]+1, ports[2]+1)
-	for i, name := range []string{"n1", "n2", "n3"} {
-		c.args[name] = []string{
-			"agent", "--name", name, "--data-dir", filepath.Join(dir, name), "--port-base", fmt.Sprint(ports[i]),
-			"--bootstrap-expect", "3", "--join", join, "--cluster-key-file", key,
-		}
-		c.boot(name)
-		t.Cleanup(func() { c.kill(name) })
+
+	for _, n := range c.host.StartNodes(binary, 3, "--cluster-key-file", key) {
+		c.procs[n.Name] = n
 	}
-	for _, port := range ports {
-		waitUntilReady(t, port)
-	}
+	c.connect("http://" + c.procs["n1"].API())
 	return c
 }
 
-func (c *trio) boot(name string) {
-	c.procs[name] = exec.Command(binary, c.args[name]...)
-	c.procs[name].Env = c.env
-	must(c.t, c.procs[name].Start())
-}
-
-func (c *trio) kill(name string) {
-	_ = c.procs[name].Process.Kill()
-	_ = c.procs[name].Wait()
-}
+func (c *trio) boot(name string) { c.procs[name].Start() }
+func (c *trio) kill(name string) { must(c.t, c.procs[name].Kill()) }
 
 // A signed-in page lives through a frozen node, a lost quorum, the death of all nodes, and their restart.
 func TestNodesFail(t *testing.T) {
@@ -63,7 +43,7 @@ func TestNodesFail(t *testing.T) {
 	must(t, chromedp.Do(ctx, chromedp.Navigate(strings.Replace(c.base, "http", "https", 1)+"/ui/groups/web"), chromedp.WaitReady(".login")))
 	drive(t, ctx, `await signIn('`+token+`'); await openSheet('scale-group'); type('[name=reason]', 'typed')`)
 
-	must(t, c.procs["n1"].Process.Signal(syscall.SIGSTOP))
+	must(t, c.procs["n1"].Signal(syscall.SIGSTOP))
 	second := drive(t, ctx, `await until('another node takes over', () => /live from n[23]/.test(text('.fresh')) && !text('#notice')); return link.node`)
 
 	c.kill("n1")
@@ -118,8 +98,8 @@ func TestNodeOfVolumeFails(t *testing.T) {
 	must(t, chromedp.Do(ctx, chromedp.Navigate(strings.Replace(c.base, "http", "https", 1)+"/ui/"), chromedp.WaitReady(".login")))
 	holder := drive(t, ctx, `await signIn('`+token+`'); return state.volumes[0].node`)
 
-	must(t, c.procs[holder].Process.Signal(syscall.SIGSTOP))
-	defer func() { must(t, c.procs[holder].Process.Signal(syscall.SIGCONT)) }()
+	must(t, c.procs[holder].Signal(syscall.SIGSTOP))
+	defer func() { must(t, c.procs[holder].Signal(syscall.SIGCONT)) }()
 
 	drive(t, ctx, applicationTools+`
 	  await see('h1', /^Node `+holder+` is down/)

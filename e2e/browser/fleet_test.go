@@ -5,11 +5,11 @@ import (
 	"os/exec"
 	"regexp"
 	"strconv"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // fleetTools are what the scripts of this file use. A wait that runs out throws, with the text of the page.
@@ -42,19 +42,12 @@ func fleetScript(t *testing.T, ctx context.Context, js string) {
 // fleetCluster starts a cluster that may run a shell, and whose nodes can be drained without disturbing other tests. It returns its address.
 func fleetCluster(t *testing.T) string {
 	t.Helper()
-	port := strconv.Itoa(freePorts())
-	cluster := exec.Command(binary, "dev", "--port-base", port, "--allow", "/bin/sh")
-	must(t, cluster.Start())
-	t.Cleanup(func() {
-		_ = cluster.Process.Signal(syscall.SIGTERM)
-		_ = cluster.Wait()
-	})
-	address, tick := "http://127.0.0.1:"+port, time.Tick(50*time.Millisecond)
-	for begun := time.Now(); exec.Command(binary, "node", "get", "n3", "-e", address).Run() != nil; <-tick {
-		if time.Since(begun) > patience {
-			t.Fatal("the cluster did not start")
-		}
-	}
+	port := strconv.Itoa(harness.PortBase(t))
+	dev := harness.NewCluster(t).Start("dev", exec.Command(binary, "dev", "--port-base", port, "--allow", "/bin/sh"))
+	t.Cleanup(func() { must(t, dev.Stop(patience)) })
+
+	address := "http://127.0.0.1:" + port
+	must(t, dev.Await(t.Context(), patience, func() error { return exec.Command(binary, "node", "get", "n3", "-e", address).Run() }))
 	return address
 }
 

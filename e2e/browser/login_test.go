@@ -2,18 +2,17 @@ package browser_test
 
 import (
 	"bufio"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // until waits in the page for something to be true.
@@ -31,47 +30,42 @@ const signOut = `const headers = { 'Paceline-Session': sessionStorage.session }
 // node is a closed cluster of one, with a home directory of its own.
 type node struct {
 	t    *testing.T
+	host *harness.Cluster
 	env  []string
 	base string
+}
+
+// newHome returns a node that does not run: it is for commands that need only a home directory.
+func newHome(t *testing.T) *node {
+	host := harness.NewCluster(t)
+	return &node{t: t, host: host, env: host.Environment()}
+}
+
+// connect directs the commands to the API at a URL.
+func (n *node) connect(base string) {
+	n.base = base
+	n.env = append(n.env, "PACELINE_ENDPOINTS="+base)
 }
 
 func newNode(t *testing.T) *node {
 	if chromium() == "" {
 		t.Skip("needs Chromium; on Debian: apt-get install chromium")
 	}
-	port := freePorts()
-	n := &node{t: t, base: fmt.Sprintf("http://127.0.0.1:%d", port)}
-	n.env = append(os.Environ(), "HOME="+t.TempDir(), "XDG_CONFIG_HOME=", "PACELINE_ENDPOINTS="+n.base)
-	n.start("agent", "--name", "n1", "--data-dir", t.TempDir(), "--port-base", fmt.Sprint(port), "--log-level", "error")
-	waitUntilReady(t, port)
+	n := newHome(t)
+	n.connect("http://" + n.host.StartNodes(binary, 1)[0].API())
 	return n
-}
-
-func waitUntilReady(t *testing.T, port int) {
-	t.Helper()
-	for end, tick := time.Now().Add(patience), time.Tick(50*time.Millisecond); time.Now().Before(end); <-tick {
-		if res, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/readyz", port)); err == nil {
-			_ = res.Body.Close()
-			if res.StatusCode == http.StatusOK {
-				return
-			}
-		}
-	}
-	t.Fatalf("the node at port %d is not ready", port)
 }
 
 // start runs a command until the test ends, and returns its first lines.
 func (n *node) start(args ...string) *bufio.Scanner {
 	n.t.Helper()
 	cmd := exec.Command(binary, args...)
-	cmd.Env, cmd.Stderr = n.env, os.Stderr
+	cmd.Env = n.env
 	out, err := cmd.StdoutPipe()
 	must(n.t, err)
-	must(n.t, cmd.Start())
-	n.t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
-	})
+
+	p := n.host.Start(args[0], cmd)
+	n.t.Cleanup(func() { must(n.t, p.Stop(patience)) })
 	return bufio.NewScanner(out)
 }
 

@@ -4,15 +4,12 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,6 +19,9 @@ import (
 	cpage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/pacelinehq/paceline/internal/testing/egress"
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // patience bounds every wait of the tests; nothing depends on its length.
@@ -36,41 +36,24 @@ var binary string
 // chrome is the one browser process. Each test has a profile of its own in it.
 var chrome context.Context
 
-// portsTaken counts the ranges of ports that were given out.
-var portsTaken atomic.Int32
-
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if chromium() == "" {
 		return m.Run() // the tests say that they need it
 	}
-	binary = os.Getenv("PACELINE_BIN")
-	if binary == "" {
-		dir, err := os.MkdirTemp("", "paceline-browser-")
-		if err != nil {
-			panic(err)
-		}
-		defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
-		binary = filepath.Join(dir, "paceline")
-		build := exec.Command("go", "build", "-tags", "nomsgpack", "-o", binary, "./cmd/paceline")
-		build.Dir = "../.."
-		build.Env = append(os.Environ(), "CGO_ENABLED=0") // the container image has no C library
-		if out, err := build.CombinedOutput(); err != nil {
-			panic(string(out))
-		}
-	}
-	port := freePorts()
-	cluster := exec.Command(binary, "dev", "--port-base", fmt.Sprint(port))
-	cluster.Stderr = os.Stderr
-	if err := cluster.Start(); err != nil {
+	dir, err := os.MkdirTemp("", "paceline-browser-")
+	if err != nil {
 		panic(err)
 	}
-	defer func() {
-		_ = cluster.Process.Signal(syscall.SIGTERM)
-		_ = cluster.Wait()
-	}()
-	base = fmt.Sprintf("http://127.0.0.1:%d", port)
+	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+
+	binary, err = harness.Binary(dir)
+	if err != nil {
+		panic(err)
+	}
+	defer startSharedCluster(dir)()
+
 	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium()), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors)
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), opts...)
 	defer cancel()
@@ -83,16 +66,28 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// freePorts finds 100 ports of which the first is free, as a development cluster needs.
-func freePorts() int {
-	for range 26 {
-		port := 30100 + 100*int((portsTaken.Add(1)-1)%26)
-		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
-			_ = l.Close()
-			return port
-		}
+// startSharedCluster starts "paceline dev", and sets base.
+func startSharedCluster(dir string) (stop func()) {
+	ports, err := harness.ReserveBlock()
+	if err != nil {
+		panic(err)
 	}
-	panic("no free ports from 30100 to 32700")
+
+	outside := egress.Start()
+	cmd := exec.Command(binary, "dev", "--port-base", fmt.Sprint(ports.Base))
+	cmd.Env = append(harness.Environment(), outside.Environment()...)
+	cmd.Stderr = os.Stderr
+	dev, err := harness.Start(cmd, filepath.Join(dir, "dev.log"))
+	if err != nil {
+		panic(err)
+	}
+
+	base = fmt.Sprintf("http://127.0.0.1:%d", ports.Base)
+	return func() {
+		_ = dev.Stop(patience)
+		outside.Close()
+		ports.Release()
+	}
 }
 
 // prepare waits for the cluster, and gives it a group that is large enough to be seen.

@@ -45,7 +45,8 @@ func TestScreenshots(t *testing.T) {
 	if chromium() == "" {
 		t.Fatal("needs Chromium; on Debian: apt-get install chromium")
 	}
-	n := &node{t: t, env: append(os.Environ(), "HOME="+t.TempDir(), "PACELINE_ENDPOINTS="+base)}
+	n := newHome(t)
+	n.connect(base)
 	for _, command := range []string{
 		"policy delete web load",
 		"group update web --min 3 --max 10 --scale-on requests=25 --shrink-window 20s",
