@@ -266,7 +266,7 @@ func TestValueDiffersAndHasItsSize(t *testing.T) {
 
 func TestProc(t *testing.T) {
 	p := &proc{binary: "/bin/sh", args: []string{"-c", "echo hello; exec sleep 60"}, log: filepath.Join(t.TempDir(), "log")}
-	if p.running() || p.signal(syscall.SIGTERM) == nil {
+	if p.Running() || p.Signal(syscall.SIGTERM) == nil {
 		t.Error("a process that was never started runs")
 	}
 	for range 2 { // a process can be started again
@@ -280,7 +280,7 @@ func TestProc(t *testing.T) {
 			t.Error("no output arrived in the log")
 		}
 		p.stop()
-		if p.running() {
+		if p.Running() {
 			t.Error("a stopped process runs")
 		}
 	}

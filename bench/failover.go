@@ -237,8 +237,8 @@ func failover(ctx context.Context, c *cluster, sig syscall.Signal, number int) (
 		steady: time.Second, after: time.Second, limit: 25 * time.Second,
 	}
 	p := c.nodes[leader]
-	t.exited = p.exited
-	if err := t.run(func() error { return p.signal(sig) }); err != nil {
+	t.exited = p.Exited()
+	if err := t.run(func() error { return p.Signal(sig) }); err != nil {
 		return nil, err
 	}
 	if err := heal(ctx, c, p, sig); err != nil {
@@ -257,7 +257,7 @@ func heal(ctx context.Context, c *cluster, p *proc, sig syscall.Signal) error {
 	ctx, cancel := context.WithTimeout(ctx, healDeadline)
 	defer cancel()
 	if sig == syscall.SIGSTOP {
-		if err := p.signal(syscall.SIGCONT); err != nil {
+		if err := p.Signal(syscall.SIGCONT); err != nil {
 			return err
 		}
 	} else {

@@ -91,9 +91,9 @@ func (f *fleet) found(ctx context.Context) error {
 	defer cancel()
 	err := poll(ready, 5*time.Millisecond, func() bool {
 		name, err := leaderName(f.api)
-		return !f.agent.running() || err == nil && name != ""
+		return !f.agent.Running() || err == nil && name != ""
 	})
-	if err != nil || !f.agent.running() {
+	if err != nil || !f.agent.Running() {
 		return errors.Join(errors.New("the node does not lead"), err)
 	}
 	if err := f.call(ctx, http.MethodPut, "/v1/templates/origin", map[string]any{
@@ -224,7 +224,7 @@ func (f *fleet) stop() {
 	f.agent.stop()
 	for _, pid := range marked("PACELINE_DIR=" + f.dir + "/") {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
-		_, _ = syscall.Wait4(pid, nil, 0, nil) // ours, see adoptOrphans; or gone
+		_, _ = syscall.Wait4(pid, nil, 0, nil) // ours, see harness.AdoptOrphans; or gone
 	}
 	_ = os.RemoveAll(f.dir)
 }

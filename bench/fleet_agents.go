@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 var fleetZones = []string{"a", "b", "c"}
@@ -117,10 +119,10 @@ func (n *agent) launch() error {
 // crash sends SIGKILL, and does not wait for the exit.
 func (n *agent) crash() {
 	n.wanted = false
-	_ = n.signal(syscall.SIGKILL) // fails only if it does not run
+	_ = n.Signal(syscall.SIGKILL) // fails only if it does not run
 }
 
-func (n *agent) pid() int { return n.cmd.Process.Pid }
+func (n *agent) pid() int { return n.Pid() }
 
 // found starts the first node, and waits until it leads.
 func (a *agents) found(ctx context.Context) error {
@@ -131,11 +133,11 @@ func (a *agents) found(ctx context.Context) error {
 
 	ctx, cancel := context.WithTimeout(ctx, startDeadline)
 	defer cancel()
-	err := poll(ctx, quickPoll, func() bool { return !first.running() || a.ready(ctx, first) == nil })
+	err := poll(ctx, quickPoll, func() bool { return !first.Running() || a.ready(ctx, first) == nil })
 	if err != nil {
 		return err
 	}
-	if !first.running() {
+	if !first.Running() {
 		return errors.New("it has exited")
 	}
 
@@ -146,7 +148,7 @@ func (a *agents) found(ctx context.Context) error {
 // restartExited does what the systemd unit does for an agent that fails.
 func (a *agents) restartExited() {
 	for _, n := range a.nodes {
-		if !n.wanted || n.running() || time.Since(n.startedAt) < restartPause {
+		if !n.wanted || n.Running() || time.Since(n.startedAt) < restartPause {
 			continue
 		}
 
@@ -197,7 +199,7 @@ func (a *agents) view(ctx context.Context) (clusterView, error) {
 // not the leader, whose work is measured.
 func (a *agents) observer() *agent {
 	for _, n := range a.nodes[:a.voters] {
-		if n != a.leader && n.wanted && n.running() {
+		if n != a.leader && n.wanted && n.Running() {
 			return n
 		}
 	}
@@ -233,8 +235,8 @@ func crashAll(list []*agent) {
 		n.crash()
 	}
 	for _, n := range list {
-		if n.running() {
-			<-n.exited
+		if n.Running() {
+			<-n.Exited()
 		}
 	}
 }
@@ -243,5 +245,5 @@ func crashAll(list []*agent) {
 func (a *agents) stop() error {
 	crashAll(a.nodes)
 	a.http.CloseIdleConnections()
-	return errors.Join(killOrphans(), os.RemoveAll(a.dir))
+	return errors.Join(harness.KillDescendants(), os.RemoveAll(a.dir))
 }

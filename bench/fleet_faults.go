@@ -78,7 +78,7 @@ func (f *fleetRun) killLeader(ctx context.Context, trial int) ([]float64, error)
 		f.log("%s: %s killed; writes at %s and %s took %.0f ms", f.section, victim.name, writers[0].name, writers[1].name, took)
 	}
 
-	<-victim.exited
+	<-victim.Exited()
 	if err := errors.Join(ctx.Err(), victim.launch()); err != nil {
 		return took, err
 	}

@@ -266,7 +266,7 @@ type agentUsage struct {
 func (a *agents) usage() map[int]agentUsage {
 	all := map[int]agentUsage{}
 	for _, n := range a.nodes {
-		if !n.running() {
+		if !n.Running() {
 			continue
 		}
 

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // Rows of the fleet benchmark.
@@ -156,7 +158,7 @@ func (o *fleetOptions) prepare() error {
 		return err
 	}
 
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		return err
 	}
 	o.canRaise = canRaisePriority()

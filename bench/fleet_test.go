@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 func TestParseFleet(t *testing.T) {
@@ -130,7 +132,7 @@ func TestFleetWaitsUntilALossIsNoticed(t *testing.T) {
 }
 
 func TestFleetLeavesNoProcess(t *testing.T) {
-	must(t, adoptOrphans())
+	must(t, harness.AdoptOrphans())
 	mark := "PACELINE_TEST_MARK=" + t.TempDir()
 	a := &agents{dir: t.TempDir(), http: &http.Client{}}
 	for _, zone := range []string{"test-a", "test-b"} {
@@ -150,12 +152,5 @@ func TestFleetLeavesNoProcess(t *testing.T) {
 	must(t, a.stop())
 	if left := marked(mark); len(left) > 0 {
 		t.Errorf("instances %v outlive the benchmark", left)
-	}
-}
-
-func TestInstanceCgroups(t *testing.T) {
-	got := instanceCgroups("4:memory:/user.slice\n1:cpu:/paceline/paceline-01A\n0::/paceline/paceline-01B\n3:pids:/paceline\n")
-	if want := []string{"/sys/fs/cgroup/cpu/paceline/paceline-01A", "/sys/fs/cgroup/paceline/paceline-01B"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -117,7 +117,7 @@ func (k *keyNodes) stop() {
 // call is one request to the API of the first node that runs.
 func (k *keyNodes) call(ctx context.Context, method, path string, body, into any) error {
 	for _, n := range k.nodes {
-		if n.running() {
+		if n.Running() {
 			return callAPI(ctx, k.http, n.api, method, path, body, into)
 		}
 	}
@@ -197,8 +197,8 @@ func (k *keyNodes) client() *redis.ClusterClient {
 func (k *keyNodes) pids() []int {
 	var pids []int
 	for _, n := range k.nodes {
-		if n.running() {
-			pids = append(pids, n.cmd.Process.Pid)
+		if n.Running() {
+			pids = append(pids, n.Pid())
 		}
 	}
 	return pids
@@ -206,8 +206,8 @@ func (k *keyNodes) pids() []int {
 
 // kill ends a node as a crash does.
 func (n *keyNode) kill() error {
-	err := n.signal(syscall.SIGKILL)
-	<-n.exited
+	err := n.Signal(syscall.SIGKILL)
+	<-n.Exited()
 	return err
 }
 

@@ -66,7 +66,6 @@ const (
 	fleetReplicas  = 3
 	invitationUses = 1000   // the most there can be: a join that is repeated may take another
 	sleepSeconds   = 86_400 // of an instance
-	maxKillPasses  = 20
 
 	quickPoll        = 100 * time.Millisecond
 	slowPoll         = 500 * time.Millisecond // for responses that grow with the fleet

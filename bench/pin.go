@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // cpuLayout gives the proxy a processor of its own, the first one, and the
@@ -100,23 +102,7 @@ func numbers(entries []os.DirEntry) []int {
 }
 
 // withChildren is a process and those that it started itself.
-func withChildren(pid int) ([]int, error) {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil, err
-	}
-	list := []int{pid}
-	for _, n := range numbers(entries) {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n))
-		if err != nil {
-			continue // it ended
-		}
-		if st, err := parseStat(string(text)); err == nil && st.parent == pid {
-			list = append(list, n)
-		}
-	}
-	return list, nil
-}
+func withChildren(pid int) []int { return append([]int{pid}, harness.Children(pid)...) }
 
 // marked lists the processes whose environment has an entry that begins with
 // a prefix: how instances say whose they are.
@@ -136,27 +122,20 @@ func marked(prefix string) []int {
 	return list
 }
 
-// procStat is what is needed of /proc/<pid>/stat.
-type procStat struct {
-	parent int
-	cpu    time.Duration // user and system time
-}
-
 // tick is the unit of times in /proc/<pid>/stat, the same on every Linux.
 const tick = 10 * time.Millisecond
 
-// parseStat reads /proc/<pid>/stat. The name in it may hold anything, so
-// fields are counted from its last parenthesis.
-func parseStat(text string) (procStat, error) {
+// parseStat reads the user and system time from /proc/<pid>/stat. The name in it may hold
+// anything, so fields are counted from its last parenthesis.
+func parseStat(text string) (time.Duration, error) {
 	_, rest, ok := cutLast(text, ")")
 	f := strings.Fields(rest)
 	if !ok || len(f) < 13 {
-		return procStat{}, fmt.Errorf("%q is not the status of a process", text)
+		return 0, fmt.Errorf("%q is not the status of a process", text)
 	}
-	parent, err1 := strconv.Atoi(f[1])
-	user, err2 := strconv.ParseInt(f[11], 10, 64)
-	system, err3 := strconv.ParseInt(f[12], 10, 64)
-	return procStat{parent, time.Duration(user+system) * tick}, errors.Join(err1, err2, err3)
+	user, err1 := strconv.ParseInt(f[11], 10, 64)
+	system, err2 := strconv.ParseInt(f[12], 10, 64)
+	return time.Duration(user+system) * tick, errors.Join(err1, err2)
 }
 
 func cutLast(s, sep string) (before, after string, found bool) {
@@ -205,11 +184,10 @@ func cpuTime(pids []int) (time.Duration, error) {
 			if err != nil {
 				return 0, err
 			}
-			st, err := parseStat(string(text))
+			sum, err = parseStat(string(text))
 			if err != nil {
 				return 0, err
 			}
-			sum = st.cpu
 		}
 		total += sum
 	}
@@ -232,13 +210,4 @@ func raiseFiles(wanted uint64) (uint64, error) {
 	}
 	l.Cur = l.Max
 	return l.Cur, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &l)
-}
-
-// adoptOrphans makes this process the parent of what its children leave behind,
-// so that it can wait for the origins of a node that has ended.
-func adoptOrphans() error {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("become the parent of orphans: %w", err)
-	}
-	return nil
 }

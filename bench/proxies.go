@@ -103,12 +103,11 @@ func (st *stage) ready(ctx context.Context) error {
 		return fmt.Errorf("%s does not answer at %s: %w", st.name, st.addr, err)
 	}
 	if st.proc == nil {
-		st.pids = []int{st.fleet.agent.cmd.Process.Pid}
+		st.pids = []int{st.fleet.agent.Pid()}
 		return nil
 	}
-	var err error
-	st.pids, err = withChildren(st.proc.cmd.Process.Pid)
-	return err
+	st.pids = withChildren(st.proc.Pid())
+	return nil
 }
 
 // rssMB is the proxy's resident memory, in millions of bytes.

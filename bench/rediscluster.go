@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,8 +15,6 @@ import (
 
 const (
 	redisCluster = "redis cluster"
-	// busOffset is how far the port between the servers is from that for clients.
-	busOffset = 10_000
 )
 
 // redisServers is a Redis Cluster without replicas that keeps its keys in memory only.
@@ -36,15 +32,11 @@ func startRedisCluster(ctx context.Context, base string) (*redisServers, error) 
 	if err != nil {
 		return nil, err
 	}
-	ports, err := freePorts(10 * nodes)
+	ports, err := freePorts(nodes + 1)
 	if err != nil {
 		return nil, err
 	}
-	ports = slices.DeleteFunc(ports, func(port int) bool { return port+busOffset > 65535 })
-	if len(ports) <= nodes {
-		return nil, errors.New("there are no free ports for a Redis Cluster")
-	}
-	c := &redisServers{dir: dir, ports: ports[:nodes+1]}
+	c := &redisServers{dir: dir, ports: ports}
 	args := []string{"--cluster", "create"}
 	for n := range nodes {
 		if err = c.start(ctx, n); err != nil {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/testing/harness"
 )
 
 // routeOptions are what the command line of "routing" chooses.
@@ -145,7 +147,7 @@ func prepare(o *routeOptions) (Environment, error) {
 	if err := pin([]int{os.Getpid()}, o.cpus.load); err != nil {
 		return e, err
 	}
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		return e, err
 	}
 	// Clients, proxies and origins each hold an end of a connection.

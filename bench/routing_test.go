@@ -53,8 +53,8 @@ func TestParseWrk(t *testing.T) {
 
 func TestParseProc(t *testing.T) {
 	text := "4242 (a) (b c)) S 17 4242 4242 0 -1 4194560 1 2 3 4 250 150 9 9 20 0 5 0 1234 1 2"
-	if st, err := parseStat(text); err != nil || st.parent != 17 || st.cpu != 4*time.Second {
-		t.Errorf("%+v, %v; want parent 17 and 4s", st, err)
+	if cpu, err := parseStat(text); err != nil || cpu != 4*time.Second {
+		t.Errorf("%v, %v; want 4s", cpu, err)
 	}
 	for _, bad := range []string{"", "1 (x) S 2", strings.Replace(text, "250", "x", 1), "no parenthesis 1 2 3 4 5 6 7 8 9 10 11 12 13 14"} {
 		if _, err := parseStat(bad); err == nil {
@@ -93,7 +93,7 @@ func TestProcesses(t *testing.T) {
 	defer cancel()
 	var pids []int
 	if err := poll(ctx, time.Millisecond, func() bool {
-		pids, _ = withChildren(p.cmd.Process.Pid)
+		pids = withChildren(p.Pid())
 		return len(pids) == 2
 	}); err != nil {
 		t.Fatalf("the shell's child was not found: %v", pids)

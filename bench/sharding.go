@@ -290,7 +290,7 @@ func measureAway(ctx context.Context, o *shardingOptions, r *report, k *keyNodes
 	}
 	sent := func() (sum int64, err error) {
 		for _, other := range k.nodes[:nodes-1] {
-			w, err := written(other.cmd.Process.Pid)
+			w, err := written(other.Pid())
 			if err != nil {
 				return 0, err
 			}
@@ -338,10 +338,10 @@ func measureStrikes(ctx context.Context, o *shardingOptions, r *report, k *keyNo
 			o.log("%s %s: its shards are written after %.0f ms at the latest", victim.name, fault.sig, ms(took))
 			r.add(ours, key{"a leader fails", fault.row, "ms", worst}, ms(took))
 			if fault.sig == syscall.SIGKILL {
-				<-victim.exited
+				<-victim.Exited()
 				err = victim.start()
 			} else {
-				err = victim.signal(syscall.SIGCONT)
+				err = victim.Signal(syscall.SIGCONT)
 			}
 			if err != nil {
 				return err
@@ -377,7 +377,7 @@ func strike(ctx context.Context, k *keyNodes, victim *keyNode, sig syscall.Signa
 	errs := make([]error, struckKeys)
 	var wg sync.WaitGroup
 	begin := time.Now()
-	if err := victim.signal(sig); err != nil {
+	if err := victim.Signal(sig); err != nil {
 		return 0, err
 	}
 	for i := range struckKeys {

@@ -122,7 +122,7 @@ func (c *cluster) cpu() (time.Duration, error) { return cpuOf(c.nodes) }
 func cpuOf(procs []*proc) (time.Duration, error) {
 	var pids []int
 	for _, p := range procs {
-		pids = append(pids, p.cmd.Process.Pid)
+		pids = append(pids, p.Pid())
 	}
 	return cpuTime(pids)
 }
