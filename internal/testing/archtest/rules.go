@@ -78,6 +78,8 @@ func Rules() []Rule {
 			Why: "a sleep is either too short and flaky or too long and slow"},
 		{Name: "test-tiers", check: checkTestTiers, Waivable: true,
 			Why: "a test that no routine command runs is no guard"},
+		{Name: "test-harness", check: checkHarness, Waivable: true,
+			Why: "a copy takes the ports of other tests, and leaves processes behind"},
 		{Name: "fuzz-targets", check: checkFuzzTargets,
 			Why: "a target that is not listed only ever sees its seeds"},
 		{Name: "mutations", check: checkMutations,

@@ -1,0 +1,5 @@
+package main
+
+import "os/exec"
+
+func startCluster() error { return exec.Command("paceline", "dev").Start() }
