@@ -9,15 +9,6 @@ type Launch struct {
 	ChosenAt uint64 `json:"chosenAt,omitempty"`
 }
 
-// NewLaunch returns a placement on a node that was chosen by this state.
-func (s *State) NewLaunch(id, node string) Launch {
-	l := Launch{ID: id, Node: node}
-	if s.Level() >= LevelSafeguards {
-		l.ChosenAt = s.Revision()
-	}
-	return l
-}
-
 // LaunchInstances places new instances of a group. It is proposed by the
 // leader's reconciler under its term, and refused when another term has
 // begun, or when the group would grow beyond its maximum and the surge.

@@ -84,7 +84,7 @@ func (c *call) draftLaunch(s *fsm.State, req client.LaunchRequest) (fsm.LaunchOn
 		return cmd, err
 	}
 
-	cmd.Launch = s.NewLaunch(ulid.Make().String(), n.Name)
+	cmd.Launch = fsm.Launch{ID: ulid.Make().String(), Node: n.Name, ChosenAt: s.Revision()}
 	return cmd, nil
 }
 

@@ -28,7 +28,7 @@ func TestPlacementsRaceWithALaunchByHand(t *testing.T) {
 			}
 
 			for node := range s.State().Nodes.All() {
-				byHand := fsm.LaunchOneInstance{Group: "other", Launch: s.State().NewLaunch("by-hand", node)}
+				byHand := fsm.LaunchOneInstance{Group: "other", Launch: fsm.Launch{ID: "by-hand", Node: node, ChosenAt: s.State().Revision()}}
 				if node == chosen {
 					there = byHand
 				} else {
@@ -59,5 +59,21 @@ func TestPlacementsRaceWithALaunchByHand(t *testing.T) {
 			replanned := s.step(0)
 			s.want("placements in the next pass", len(replanned.Commands()), 1)
 		})
+	}
+}
+
+// Nodes of an older release do not know the condition of a placement.
+func TestPlacementsHaveAConditionFromItsLevelOn(t *testing.T) {
+	for level, hasCondition := range map[int]bool{fsm.LevelOperations: false, fsm.LevelSafeguards: true} {
+		s := &scene{cluster: newClusterAt(level), t: t, id: newIDs()}
+		s.fleet(t)
+		s.setUp(group("web", 0, 0, 5))
+		s.must(t, fsm.SetDesired{Group: "web", To: 1})
+
+		plan := s.plan(0)
+		launch := plan.Commands()[0].(fsm.LaunchInstances).Launches[0]
+		if (launch.ChosenAt != 0) != hasCondition {
+			t.Errorf("level %d: the placement is %+v", level, launch)
+		}
 	}
 }

@@ -70,7 +70,7 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 		best.reserve(t)
 		v.bindVolumes(best.node.Name)
 		v.out.RunNodes = append(v.out.RunNodes, best.node.Name)
-		v.out.Commands = append(v.out.Commands, fsm.PlaceRun{Group: r.Group, Run: r.ID, Launch: v.fleet.state.NewLaunch(v.NewID(), best.node.Name), Term: v.Term})
+		v.out.Commands = append(v.out.Commands, fsm.PlaceRun{Group: r.Group, Run: r.ID, Launch: v.newLaunch(best.node.Name), Term: v.Term})
 	} else if len(v.Avoid) == 0 {
 		_, obstacle = v.fleet.why(v.group, t)
 	}

@@ -173,6 +173,15 @@ func (v *view) unblock(t *fsm.Template) {
 	}
 }
 
+// newLaunch returns a placement on a node that this pass has chosen.
+func (v *view) newLaunch(node string) fsm.Launch {
+	l := fsm.Launch{ID: v.NewID(), Node: node}
+	if v.fleet.state.Level() >= fsm.LevelSafeguards {
+		l.ChosenAt = v.fleet.state.Revision()
+	}
+	return l
+}
+
 // launch completes a command that launches a side's instances where they were placed, and adds it.
 func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 	nodes := append(v.out.Placement.Nodes, p.Nodes...)
@@ -184,7 +193,7 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 		return
 	}
 	for _, node := range p.Nodes {
-		c.Launches = append(c.Launches, v.fleet.state.NewLaunch(v.NewID(), node))
+		c.Launches = append(c.Launches, v.newLaunch(node))
 		v.bindVolumes(node)
 	}
 	v.out.Launches += len(c.Launches)

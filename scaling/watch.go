@@ -277,7 +277,7 @@ func (w *watcher) launchControl() {
 	v.out.Placement.Nodes = append(v.out.Placement.Nodes, p.Nodes...)
 	v.out.Commands = append(v.out.Commands, fsm.LaunchInstances{
 		Group: v.group.Name, Term: v.Term, Release: from, ControlOf: w.rollout.ID,
-		Launches: []fsm.Launch{v.fleet.state.NewLaunch(v.NewID(), p.Nodes[0])},
+		Launches: []fsm.Launch{v.newLaunch(p.Nodes[0])},
 		Cause:    shorten(fmt.Sprintf("compares %s with %s: %s", w.rollout.To, w.rollout.FromName(), w.rollout.Watch.Outcome)),
 	})
 }
