@@ -28,11 +28,12 @@ func (s *Store) Run(ctx context.Context) {
 
 // repeat runs a pass at intervals, and less often while it fails.
 func (s *Store) repeat(ctx context.Context, every time.Duration, pass func(context.Context, *fsm.State) error) {
+	backoff := async.Backoff{First: every, Max: max(every, retryEvery)}
 	for pause := every; async.Sleep(ctx, pause); {
 		if err := pass(ctx, s.cfg.Cluster.State()); err == nil {
 			pause = every
 		} else if ctx.Err() == nil {
-			pause = min(2*pause, max(every, retryEvery))
+			pause = backoff.Next(pause)
 			s.cfg.Log.Warn("artifact maintenance failed; will retry", "err", err)
 		}
 	}

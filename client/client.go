@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -31,10 +30,11 @@ const (
 	maxProblemBytes = 1 << 20
 	attemptsEach    = 4 // attempts for each endpoint, at least
 	minAttempts     = 6
-	backoffMin      = 20 * time.Millisecond
-	backoffMax      = time.Second
 	maxRetryAfter   = 5 * time.Second
 )
+
+// roundBackoff is the pause between two rounds over the endpoints.
+var roundBackoff = async.Backoff{First: 20 * time.Millisecond, Max: time.Second}
 
 // DefaultTimeout bounds one call, with all its attempts, when the context has
 // no earlier deadline.
@@ -202,7 +202,7 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 		r.header.Set(HeaderIdempotencyKey, ulid.Make().String())
 	}
 	at, begun := c.current.Load(), time.Now()
-	backoff := backoffMin
+	backoff := roundBackoff.First
 	failed := failures{write: r.isWrite()}
 	attempts := max(minAttempts, attemptsEach*len(c.endpoints))
 	for attempt := 0; attempt < attempts || r.patient && failed.noLeader(); attempt++ {
@@ -211,11 +211,11 @@ func (c *Client) send(ctx context.Context, r *request) (*http.Response, error) {
 			if failed.onlyForeign() {
 				break
 			}
-			wait := backoff/2 + rand.N(backoff)
+			wait := async.Jitter(backoff)
 			if !leaderless {
 				wait = max(wait, time.Duration(failed.told.RetryAfterMs)*time.Millisecond)
 			}
-			backoff = min(2*backoff, backoffMax)
+			backoff = roundBackoff.Next(backoff)
 			if !async.Sleep(ctx, min(wait, maxRetryAfter)) {
 				break
 			}

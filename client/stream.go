@@ -44,7 +44,7 @@ func (c *Client) Events(ctx context.Context, lastID string, opts ...Option) iter
 			seen := func(id string) { last = id }
 			goOn := readEvents(resp.Body, seen, func(e Event) bool { return yield(e, nil) })
 			_ = resp.Body.Close()
-			if !goOn || !async.Sleep(ctx, backoffMin) {
+			if !goOn || !async.Sleep(ctx, roundBackoff.First) {
 				return
 			}
 		}

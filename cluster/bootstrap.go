@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -89,7 +88,7 @@ func (f *founding) run(ctx context.Context) {
 		if why := f.tryBootstrap(ctx); why != "" && f.self.waiting.Swap(why) != why {
 			f.log.Info("waiting for the cluster: " + why)
 		}
-		if wait := f.cfg.Timing.Heartbeat; !waitChange(ctx, changed, wait/2+rand.N(wait)) || !async.Sleep(ctx, retryWaitMin) {
+		if wait := f.cfg.Timing.Heartbeat; !waitChange(ctx, changed, async.Jitter(wait)) || !async.Sleep(ctx, retryWaitMin) {
 			return
 		}
 	}

@@ -303,7 +303,8 @@ func (c *consensus) blocksElection(candidate *raft.RequestPreVoteRequest) bool {
 // entry, which after a start happens later than in this node's state.
 func (c *consensus) shortenLog(index uint64) {
 	c.futures.Go(func() {
-		for wait := retryWaitMax; async.Sleep(c.ctx, wait); wait = min(wait*2, c.cfg.Timing.Reconcile) {
+		backoff := async.Backoff{First: retryWaitMax, Max: c.cfg.Timing.Reconcile}
+		for wait := backoff.First; async.Sleep(c.ctx, wait); wait = backoff.Next(wait) {
 			r := c.raft.Load()
 			if r == nil || r.AppliedIndex() < index {
 				continue

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"sync"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // notice says that the entry at index is committed. The entry is of the leader's
@@ -83,7 +85,8 @@ func (f *follower) serveCommitted(_ context.Context, req []byte) ([]byte, error)
 // run passes notices to Raft until ctx ends.
 func (f *follower) run(ctx context.Context) {
 	for waitChange(ctx, f.wake, 0) {
-		for wait := time.Millisecond; ; wait = min(wait*2, f.cfg.Timing.Commit) {
+		backoff := async.Backoff{First: time.Millisecond, Max: f.cfg.Timing.Commit}
+		for wait := backoff.First; ; wait = backoff.Next(wait) {
 			f.mu.Lock()
 			n := f.target
 			f.mu.Unlock()
@@ -103,7 +106,7 @@ func (f *follower) run(ctx context.Context) {
 			case <-coming:
 			case <-time.After(wait):
 			case <-f.wake:
-				wait = time.Millisecond
+				wait = backoff.First
 			case <-ctx.Done():
 				return
 			}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
@@ -175,15 +174,16 @@ func lastLine(err error) string {
 // connects nodes that start together, healed partitions, and nodes that have
 // moved.
 func (g *gossip) keepJoining(ctx context.Context) {
-	wait := g.timing.Rejoin / 32
-	for async.Sleep(ctx, wait/2+rand.N(wait)) {
+	backoff := async.Backoff{First: g.timing.Rejoin / 32, Max: g.timing.Rejoin}
+	wait := backoff.First
+	for async.Sleep(ctx, async.Jitter(wait)) {
 		if missing := g.missing(); len(missing) > 0 {
 			if err := g.joinOnce(ctx, missing); err != nil {
 				g.log.Error("join peer belongs to another cluster", "error", err)
 			}
 		}
 		// Be quick while the cluster is being founded, slow afterwards.
-		wait = min(wait*2, g.timing.Rejoin)
+		wait = backoff.Next(wait)
 		if !hasLeader(g.raft) {
 			wait = min(wait, g.timing.Rejoin/8)
 		}

@@ -66,7 +66,7 @@ func (h *healer) digestPause() time.Duration {
 	if h.raft.servers().isLarge() {
 		mean *= largeDigestSlowdown
 	}
-	return mean/2 + rand.N(mean)
+	return async.Jitter(mean)
 }
 
 // compareDigests compares this node's state with that of the other nodes at the same
@@ -175,7 +175,7 @@ func (h *healer) halted(why stopReason) {
 	h.wg.Go(func() {
 		h.raft.resign(h.ctx)
 		for why.heals && h.replica.Halted() != nil {
-			if h.heal(h.ctx, why.majority) || !async.Sleep(h.ctx, healWait/2+rand.N(healWait)) {
+			if h.heal(h.ctx, why.majority) || !async.Sleep(h.ctx, async.Jitter(healWait)) {
 				return
 			}
 		}

@@ -207,7 +207,8 @@ func (j Joining) Join(ctx context.Context, addrs []string) (ClusterKey, error) {
 	port := peer.New(peer.Config{Name: j.Name, Members: j, Network: j.Network, Identity: j.Identity, Silence: joinTimeout, Logger: j.Logger})
 	defer port.Close()
 	last, began := "", time.Now()
-	for wait := retryWaitMax; ; wait = min(2*wait, joinTimeout/5) {
+	backoff := async.Backoff{First: retryWaitMax, Max: joinTimeout / 5}
+	for wait := backoff.First; ; wait = backoff.Next(wait) {
 		var err error
 		for _, addr := range addrs {
 			var reply joinReply

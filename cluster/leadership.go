@@ -129,7 +129,7 @@ func (l *leadership) lead(ctx context.Context) {
 // effect. A Raft barrier would not do: the machine does not see barriers, so its
 // position would stay behind the commit index that readers wait for.
 func (l *leadership) settleIn(ctx context.Context) (uint64, error) {
-	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
+	for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
 		term := l.raft.status().term
 		l.hearClocks(ctx)
 		l.replica.clock.adjust(l.clockQuorum(term))
@@ -159,7 +159,8 @@ func (l *leadership) firstEntry(term uint64) *fsm.Entry {
 
 // keep repeats a task until it returns without error or leadership ends.
 func (l *leadership) keep(ctx context.Context, j leaderJob, term uint64) {
-	for wait := retryWaitMax; ; wait = min(wait*2, 50*retryWaitMax) {
+	backoff := async.Backoff{First: retryWaitMax, Max: 50 * retryWaitMax}
+	for wait := backoff.First; ; wait = backoff.Next(wait) {
 		err := l.once(ctx, j, term)
 		if err == nil || ctx.Err() != nil {
 			return

@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
+)
 
 // The limits of the package. They bound everything that grows with input or with
 // the number of peers.
@@ -66,3 +70,6 @@ const (
 	// its followers.
 	steadyTerm = time.Second
 )
+
+// leaderBackoff is the pause between two attempts that need a leader.
+var leaderBackoff = async.Backoff{First: retryWaitMin, Max: retryWaitMax}

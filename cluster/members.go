@@ -274,7 +274,7 @@ func (ms *members) request(ctx context.Context, method, name string) error {
 	defer cancel()
 
 	var leader string
-	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
+	for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
 		// A node that has been removed hears of no leader again. The last one can tell it so.
 		if current, _ := ms.raft.leader(); current != "" || name != ms.cfg.Name {
 			leader = current

@@ -106,7 +106,7 @@ func readError(err error) error {
 func (r *reads) askLeader(ctx context.Context, method string) (notice, error) {
 	ctx, cancel := context.WithTimeout(ctx, defaultProposeWait)
 	defer cancel()
-	for wait := retryWaitMin; ; wait = min(wait*2, retryWaitMax) {
+	for wait := leaderBackoff.First; ; wait = leaderBackoff.Next(wait) {
 		leader, changed := r.raft.leader()
 		if leader != "" {
 			if n, err := r.askNode(ctx, leader, method); err == nil {

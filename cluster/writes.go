@@ -3,13 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/cluster/peer"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // committer makes one attempt to commit a batch. Only [peer.ErrNotLeader] and [peer.ErrNotSent]
@@ -140,19 +140,19 @@ func (w *writes) run(ctx context.Context) {
 // an attempt at once.
 func (w *writes) carry(ctx context.Context, b *batch) {
 	tried := ""
-	for wait := retryWaitMin; ctx.Err() == nil; wait = min(wait*2, retryWaitMax) {
+	for wait := leaderBackoff.First; ctx.Err() == nil; wait = leaderBackoff.Next(wait) {
 		leader, changed := w.raft.leader()
 		if leader != "" {
 			if tried != "" {
 				w.met.retries.Inc()
 			}
 			if leader != tried {
-				tried, wait = leader, retryWaitMin
+				tried, wait = leader, leaderBackoff.First
 			}
 			w.attempt(ctx, b, leader)
 		}
 		if ctx.Err() == nil {
-			waitChange(ctx, changed, wait/2+rand.N(wait))
+			waitChange(ctx, changed, async.Jitter(wait))
 		}
 	}
 }

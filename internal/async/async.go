@@ -1,5 +1,5 @@
 // Package async has the small tools for waiting that every package needs: a
-// sleep that a context ends, a signal for many waiters, a group of goroutines.
+// sleep that a context ends, a back-off, a signal for many waiters, a group of goroutines.
 package async
 
 import (

@@ -188,7 +188,8 @@ func (p *internalPorts) run(ctx context.Context) {
 	}
 
 	var failures map[string]string
-	for pause := bridgesFirst; ; pause = min(2*pause, bridgesEvery) {
+	backoff := async.Backoff{First: bridgesFirst, Max: bridgesEvery}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		p.closeRemoved()
 		failures = p.openMissing(ctx, failures)
 

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"runtime"
 	"time"
 
@@ -13,17 +12,16 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
-const (
-	registerTimeout = 5 * time.Second
-	registerRetry   = 200 * time.Millisecond
-	registerRetries = 5 * time.Second
-)
+const registerTimeout = 5 * time.Second
+
+// registerBackoff is the pause between two attempts to register.
+var registerBackoff = async.Backoff{First: 200 * time.Millisecond, Max: 5 * time.Second}
 
 // keepRegistered sees to it that the state has this process of the node, and
 // has it as alive: at the start, and whenever the leader had taken it for dead.
 func (n *Node) keepRegistered(ctx context.Context) {
 	ctx = fsm.WithActor(ctx, "node "+n.cfg.Name)
-	pause := registerRetry
+	pause := registerBackoff.First
 	for ctx.Err() == nil {
 		s := n.cluster.State()
 		if newestProcess(s, n.cfg.Name) > n.row.Incarnation {
@@ -32,20 +30,20 @@ func (n *Node) keepRegistered(ctx context.Context) {
 				n.fail(n.outdated(newestProcess(s, n.cfg.Name)))
 				return
 			}
-			async.Sleep(ctx, registerRetry)
+			async.Sleep(ctx, registerBackoff.First)
 			continue
 		}
 		if row, _ := s.Nodes.Get(n.cfg.Name); !n.mustRegister(s) && isComplete(row, n.rowAt(s)) {
 			n.known = true
 			n.registered.Store(true)
-			pause = registerRetry
+			pause = registerBackoff.First
 			n.ownRowChanged(ctx, s.Index())
 			continue
 		}
 		n.registered.Store(!n.mustRegister(s)) // a node that only adds to its row stays ready
 		if !n.register(ctx) {
-			async.Sleep(ctx, pause/2+rand.N(pause))
-			pause = min(2*pause, registerRetries)
+			async.Sleep(ctx, async.Jitter(pause))
+			pause = registerBackoff.Next(pause)
 		}
 	}
 }

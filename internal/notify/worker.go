@@ -17,14 +17,15 @@ const (
 	// minInterval is the least time between two messages, unless the second is the rest of the first.
 	minInterval = 15 * time.Second
 
-	minBackoff    = 5 * time.Second
-	maxBackoff    = 5 * time.Minute
 	maxRetryAfter = 15 * time.Minute
 
 	heartbeatEvery = time.Minute
 	// maxDiagnosisAge is how old the last diagnosis may be for a heartbeat to be sent.
 	maxDiagnosisAge = 30 * time.Second
 )
+
+// failureBackoff is the pause after a failure.
+var failureBackoff = async.Backoff{First: 5 * time.Second, Max: 5 * time.Minute}
 
 // worker serves one generation of one notifier.
 type worker struct {
@@ -73,7 +74,7 @@ func (sc *schedule) follow(s *fsm.State, n *fsm.Notifier) {
 
 // failed backs off. If the receiver may have found the message too large, the next one is half as long.
 func (sc *schedule) failed(err error, events int) {
-	sc.backoff = min(max(2*sc.backoff, minBackoff), maxBackoff)
+	sc.backoff = failureBackoff.Next(sc.backoff)
 	wait := sc.backoff
 
 	if refusal, is := errors.AsType[*statusError](err); is {
@@ -160,7 +161,7 @@ func (w worker) sendHeartbeats(ctx context.Context) {
 			return
 		}
 		if !w.commit(ctx, fsm.RecordAlerts{Term: w.term}) {
-			async.Sleep(ctx, minBackoff)
+			async.Sleep(ctx, failureBackoff.First)
 			return
 		}
 
@@ -187,7 +188,7 @@ func (w worker) record(ctx context.Context, c fsm.RecordDelivery, failure error)
 	}
 
 	for !w.commit(ctx, c) {
-		if !async.Sleep(ctx, minBackoff) {
+		if !async.Sleep(ctx, failureBackoff.First) {
 			return
 		}
 	}

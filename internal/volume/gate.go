@@ -8,15 +8,13 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/scaling/driver"
 )
 
-// The bounds of the pause between two looks of a launch that waits. Changes of the state end it early;
+// gateBackoff is the pause between two looks of a launch that waits. Changes of the state end it early;
 // the end of a stray process and the return of an engine do not.
-const (
-	lookFirst = 20 * time.Millisecond
-	lookLast  = 500 * time.Millisecond
-)
+var gateBackoff = async.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // errLasting marks an obstacle that waiting does not remove.
 type errLasting struct{ error }
@@ -30,7 +28,7 @@ func (m *Manager) Acquire(ctx context.Context, id string, t *fsm.Template, waiti
 		return mounts, nil, fsm.Errorf(fsm.Unavailable, "", "", "%v", err)
 	}
 
-	for pause := lookFirst; ; pause = min(2*pause, lookLast) {
+	for pause := gateBackoff.First; ; pause = gateBackoff.Next(pause) {
 		changed := m.changed.Wait()
 		release, err = m.lock(ctx, row.Group)
 		if err != nil {

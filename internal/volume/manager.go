@@ -17,10 +17,10 @@ import (
 const (
 	// proposeTimeout bounds one attempt to report.
 	proposeTimeout = 10 * time.Second
-	// retryFirst and retryLast bound the pauses between the attempts of a task.
-	retryFirst = 250 * time.Millisecond
-	retryLast  = 30 * time.Second
 )
+
+// taskBackoff is the pause between the attempts of a task.
+var taskBackoff = async.Backoff{First: 250 * time.Millisecond, Max: 30 * time.Second}
 
 // Config is what a [Manager] is told.
 type Config struct {

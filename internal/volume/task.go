@@ -40,7 +40,7 @@ func (m *Manager) setTasks(wanted map[string]step) {
 }
 
 func (m *Manager) runTask(ctx context.Context, key string, t *task, attempt step) {
-	for pause := retryFirst; ctx.Err() == nil; pause = min(2*pause, retryLast) {
+	for pause := taskBackoff.First; ctx.Err() == nil; pause = taskBackoff.Next(pause) {
 		err := attempt(ctx)
 		if err == nil || ctx.Err() != nil {
 			break

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // ejection is whether this node sends requests to an instance, judged by the answers
@@ -51,7 +53,7 @@ func (e *ejection) eject(now, first time.Duration, why string) bool {
 	if e.unresponsive.Load() || e.span == 0 || now-e.back > steadyAfter {
 		e.span = first
 	} else {
-		e.span = min(2*e.span, maxEjection)
+		e.span = async.Backoff{Max: maxEjection}.Next(e.span)
 	}
 	e.until, e.since, e.why = now+e.span, now, why
 	e.out.Store(true)
@@ -81,7 +83,7 @@ func (e *ejection) probed(now time.Duration, ok bool) bool {
 	e.probing = false
 	if !ok {
 		if !e.unresponsive.Load() {
-			e.span = min(2*e.span, maxEjection)
+			e.span = async.Backoff{Max: maxEjection}.Next(e.span)
 		}
 		e.until = now + e.span
 		return false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/routing/balance"
 	"github.com/pacelinehq/paceline/routing/http1"
 )
@@ -261,7 +262,8 @@ func (k *picker) waitForCapacity() bool {
 		t.events.queueTimeouts.Add(1)
 		return false
 	}
-	k.pause = max(min(2*k.pause, lastPause), k.p.timing.firstPause)
+	first := k.p.timing.firstPause
+	k.pause = async.Backoff{First: first, Max: max(first, lastPause)}.Next(k.pause)
 	t.paused.wait(k.p.life, turn, min(k.pause, left))
 	return true
 }

@@ -31,9 +31,6 @@ const (
 	maxReason = 256
 	// proposeTimeout bounds one attempt to report.
 	proposeTimeout = 10 * time.Second
-	// retryFirst and retryLast bound the waits between attempts.
-	retryFirst = 100 * time.Millisecond
-	retryLast  = 2 * time.Second
 	// passPause keeps full passes apart when the watch ends again and again.
 	passPause = 20 * time.Millisecond
 	// drainAtLeast is the least time between the end of new requests for an
@@ -48,6 +45,9 @@ const (
 	// readTimeout bounds the decryption of an instance's secrets.
 	readTimeout = 2 * time.Second
 )
+
+// retryBackoff is the pause between two attempts.
+var retryBackoff = async.Backoff{First: 100 * time.Millisecond, Max: 2 * time.Second}
 
 // Config is what an agent is told.
 type Config struct {

@@ -225,7 +225,7 @@ func (w *worker) killIfAbandoned(ctx context.Context, st driver.Status) {
 	if !w.isInteractive() || !st.Adopted {
 		return
 	}
-	for w.kill(ctx) != nil && async.Sleep(ctx, retryLast) {
+	for w.kill(ctx) != nil && async.Sleep(ctx, retryBackoff.Max) {
 		w.agent.log.Warn("cannot kill an interactive run whose client is gone", "instance", w.id)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // How flapping is damped. With a window of ten minutes, an instance that does
@@ -100,7 +101,7 @@ func (d *damper) tooMany(now time.Time) bool {
 		return false
 	}
 	first := d.window / flapShare
-	d.hold = min(max(first, 2*d.hold), first<<flapDoublings)
+	d.hold = async.Backoff{First: first, Max: first << flapDoublings}.Next(d.hold)
 	d.falls = d.falls[:0]
 	return true
 }

@@ -123,7 +123,8 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 	deadline := time.Now().Add(c.spec.Grace.Std())
 	isOvertime := false
 
-	for wait := min(firstCheck, interval); c.track.health == fsm.Unknown; wait = min(2*wait, interval) {
+	backoff := async.Backoff{First: min(firstCheck, interval), Max: interval}
+	for wait := backoff.First; c.track.health == fsm.Unknown; wait = backoff.Next(wait) {
 		pause := min(jitter(wait), time.Until(deadline))
 		if isOvertime {
 			pause = min(interval, overtimeInterval)

@@ -42,7 +42,8 @@ func (w *worker) awaitLinks(ctx context.Context, t *fsm.Template) (map[string]st
 
 	began := time.Now()
 	reported := ""
-	for pause := retryFirst; ; pause = min(2*pause, linkRetryLast) {
+	backoff := async.Backoff{First: retryBackoff.First, Max: linkRetryLast}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		variables, err := w.agent.linkVariables(ctx, t, host)
 		if err == nil {
 			if reported != "" { // an empty reason would leave the old one

@@ -5,14 +5,12 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// The pause after a write of a failing instance's reason doubles from the first to the last value. A new instance
-// begins with a pause: most are healthy by its end, and cost no write.
-const (
-	reasonPauseFirst = 5 * time.Second
-	reasonPauseLast  = time.Minute
-)
+// reasonBackoff is the pause after a write of a failing instance's reason. A new instance begins with a pause: most are
+// healthy by its end, and cost no write.
+var reasonBackoff = async.Backoff{First: 5 * time.Second, Max: time.Minute}
 
 // reasonUpdates keeps the reason of an instance that fails its checks current. Reasons are replicated, so one is
 // written only when it differs from the last, and never during a pause. Only the worker's goroutine uses it.
@@ -27,7 +25,7 @@ type reasonUpdates struct {
 }
 
 func newReasonUpdates(c *checker, row *fsm.Instance) *reasonUpdates {
-	return &reasonUpdates{checker: c, health: row.Health, reason: row.Reason, paused: after(reasonPauseFirst), pause: reasonPauseFirst}
+	return &reasonUpdates{checker: c, health: row.Health, reason: row.Reason, paused: after(reasonBackoff.First), pause: reasonBackoff.First}
 }
 
 // failures yields once if checks have failed since it last did. It blocks during a pause.
@@ -42,8 +40,8 @@ func (u *reasonUpdates) failures() <-chan struct{} {
 func (u *reasonUpdates) changed(e edge) {
 	u.health = e.health
 	u.reason = clip(healthReason(u.checker.spec, e), maxReason)
-	u.paused = after(reasonPauseFirst)
-	u.pause = reasonPauseFirst
+	u.paused = after(reasonBackoff.First)
+	u.pause = reasonBackoff.First
 }
 
 // updateReason reports the latest failure, if the instance is not healthy and its row shows another.
@@ -70,7 +68,7 @@ func (w *worker) updateReason(u *reasonUpdates) {
 	w.report(fsm.InstanceReport{State: fsm.Running, Reason: reason})
 	u.reason = reason
 	u.paused = after(u.pause)
-	u.pause = min(2*u.pause, reasonPauseLast)
+	u.pause = reasonBackoff.Next(u.pause)
 }
 
 // healthReason explains a change of health.

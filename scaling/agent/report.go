@@ -125,7 +125,7 @@ func (r *reporter) run(ctx context.Context) {
 func (r *reporter) send(ctx context.Context, batch []fsm.InstanceReport, seq uint64) bool {
 	cmd := fsm.ReportInstances{Node: r.node, NodeIncarnation: r.incarnation, Reports: batch}
 	id := fmt.Sprintf("agent/%s/%d/%d", r.node, r.incarnation, seq)
-	for wait := retryFirst; ctx.Err() == nil; wait = min(2*wait, retryLast) {
+	for wait := retryBackoff.First; ctx.Err() == nil; wait = retryBackoff.Next(wait) {
 		err := r.propose(fsm.WithRequestID(fsm.WithActor(ctx, "agent"), id), cmd)
 		switch {
 		case err == nil:
@@ -133,7 +133,7 @@ func (r *reporter) send(ctx context.Context, batch []fsm.InstanceReport, seq uin
 		case refused(err):
 			r.log.Warn("instance reports were rejected; keeping them to retry", "reports", len(batch), "error", err)
 			r.putBack(batch)
-			return async.Sleep(ctx, retryLast)
+			return async.Sleep(ctx, retryBackoff.Max)
 		}
 		r.log.Debug("resending instance reports", "reports", len(batch), "error", err)
 		async.Sleep(ctx, wait)

@@ -234,7 +234,7 @@ func (w *worker) watchExit(ctx context.Context) (<-chan driver.Status, <-chan st
 				exit <- st
 				return
 			}
-			if !async.Sleep(ctx, retryLast) {
+			if !async.Sleep(ctx, retryBackoff.Max) {
 				return
 			}
 		}
@@ -331,7 +331,7 @@ func (w *worker) release(ctx context.Context, exit <-chan driver.Status) {
 // ends first.
 func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 	t := w.template()
-	for wait := retryFirst; ; wait = min(2*wait, retryLast) {
+	for wait := retryBackoff.First; ; wait = retryBackoff.Next(wait) {
 		v := w.view.Load()
 		term := v.term
 		if v.row != nil {

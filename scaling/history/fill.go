@@ -146,6 +146,7 @@ func (f *filler) await(ctx context.Context, request uint64) bool {
 
 func (f *filler) run(ctx context.Context) {
 	var giveUp time.Time // zero unless a request is open and no node has answered
+	backoff := async.Backoff{First: fillRetry, Max: fillEvery}
 	for retry := fillRetry; ctx.Err() == nil; async.Sleep(ctx, pause) {
 		if !f.store.cfg.Cluster.Confirmed() { // it may not know the other nodes yet
 			continue
@@ -158,7 +159,7 @@ func (f *filler) run(ctx context.Context) {
 		if failed == 0 {
 			retry = fillRetry
 		} else {
-			wait, retry = retry, min(2*retry, fillEvery)
+			wait, retry = retry, backoff.Next(retry)
 		}
 		giveUp = cmp.Or(giveUp, time.Now().Add(fillPatience))
 		if awaited && failed > 0 && failed == len(nodes) && time.Now().Before(giveUp) {

@@ -196,7 +196,8 @@ func (e *engine) attach(ctx context.Context, incarnation uint64) error {
 			return ctx.Err()
 		}
 	}
-	for pause := attachPause; ; pause = min(2*pause, maxAttachPause) {
+	backoff := async.Backoff{First: attachPause, Max: maxAttachPause}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		res, err := e.cluster.Propose(ctx, fsm.AttachStore{Node: e.node, Incarnation: incarnation, Store: e.self.Store, Opened: was, Process: e.self.Opened})
 		if err == nil {
 			st, ok := res.Value.(*fsm.Store)

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// After an attempt to switch that has paused writes in vain, the next one waits, twice as long each time.
-	minSwitchPause = 2 * time.Second
-	maxSwitchPause = time.Minute
 	// replicaPatience is how long a switch waits for replicas beyond minInSync, when all else is ready.
 	replicaPatience = 30 * time.Second
 	// lostAfter is how long a reshard waits for a node that is down and has the only copy of a target.
 	lostAfter = 5 * time.Minute
 )
+
+// switchBackoff is the wait after an attempt to switch that has paused writes in vain.
+var switchBackoff = async.Backoff{First: 2 * time.Second, Max: time.Minute}
 
 // switcher is what the cluster's leader remembers of a reshard. A new leader starts without it, which is safe.
 type switcher struct {
@@ -99,7 +99,7 @@ func (s *Store) advance(ctx context.Context, sw *switcher, keyspace, generation 
 	err = s.switchLayout(ctx, r)
 	if err != nil && ctx.Err() == nil {
 		s.endHolds(ctx, r)
-		sw.pause = min(max(2*sw.pause, minSwitchPause), maxSwitchPause)
+		sw.pause = switchBackoff.Next(sw.pause)
 		sw.notBefore = time.Now().Add(sw.pause)
 		s.cfg.Logger.Warn("cannot switch to the new layout yet", "keyspace", k.Name, "retry_in", sw.pause, "error", err)
 	}

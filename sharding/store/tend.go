@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
 
@@ -363,7 +364,7 @@ func (e *engine) ban(number uint64) {
 		if now.Sub(b.until) > maxBan { // that was long ago
 			b.last = 0
 		}
-		b.last = min(max(2*b.last, minBan), maxBan)
+		b.last = async.Backoff{First: minBan, Max: maxBan}.Next(b.last)
 		b.until = now.Add(b.last)
 		e.bans[number] = b
 	}

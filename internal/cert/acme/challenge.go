@@ -120,7 +120,7 @@ func (o *ordering) waitForNodes(ctx context.Context, challenge fsm.Challenge) {
 			return
 		}
 
-		if !async.Sleep(limited, doubled(o.timing.Poll/8, o.timing.Poll, n)) {
+		if !async.Sleep(limited, async.Backoff{First: o.timing.Poll / 8, Max: o.timing.Poll}.Nth(n)) {
 			o.Metrics.waitTimeouts.Inc()
 			o.Log.Warn("some nodes do not answer a challenge yet; asking the CA to validate it anyway", "host", o.task.Host, "nodes", lacking)
 			return

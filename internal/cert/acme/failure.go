@@ -15,6 +15,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // What hosts wait for.
@@ -257,7 +258,7 @@ func (v verdict) failure(a attempt) fsm.CertificateFailure {
 		count += a.last.Count
 	}
 
-	delay := doubled(minOutageDelay, maxOutageDelay, count)
+	delay := async.Backoff{First: minOutageDelay, Max: maxOutageDelay}.Nth(count)
 	switch {
 	case v.refused:
 		delay = refusalDelay(a.refusals+1, a.current)

@@ -12,6 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // clusterTimeout bounds one write, and one use of the vault.
@@ -217,7 +218,8 @@ func (l *leadership) finish(ctx context.Context, o outcome) {
 	}
 
 	l.setbacks[key]++
-	l.facts.HeldUntil[key] = l.Cluster.Now().Add(doubled(l.timing.Plan, maxOutageDelay, l.setbacks[key]))
+	backoff := async.Backoff{First: l.timing.Plan, Max: maxOutageDelay}
+	l.facts.HeldUntil[key] = l.Cluster.Now().Add(backoff.Nth(l.setbacks[key]))
 
 	// One refused command is ordinary: a user has changed the host or the settings meanwhile.
 	if l.setbacks[key] > 1 && ctx.Err() == nil {

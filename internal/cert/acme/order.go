@@ -115,7 +115,7 @@ func (o *ordering) refresh(ctx context.Context) (err error) {
 // waitWhile polls the order as long as it has a status.
 func (o *ordering) waitWhile(ctx context.Context, status string) error {
 	for n := 0; o.order.Status == status; n++ {
-		if n > 0 && !async.Sleep(ctx, doubled(o.timing.Poll, 20*o.timing.Poll, n)) {
+		if n > 0 && !async.Sleep(ctx, async.Backoff{First: o.timing.Poll, Max: 20 * o.timing.Poll}.Nth(n)) {
 			return fmt.Errorf("the order is still %s: %w", status, ctx.Err())
 		}
 		if err := o.refresh(ctx); err != nil {

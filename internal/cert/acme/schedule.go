@@ -7,6 +7,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
 // refusalDelays are the pauses after the first, second, ... order that the CA has refused. Let's Encrypt allows 5 failed
@@ -29,15 +30,6 @@ const (
 	maxCheckDelay     = 24 * time.Hour
 )
 
-// doubled returns the nth delay, from 1, of a series that doubles up to a limit.
-func doubled(first, limit time.Duration, n int) time.Duration {
-	delay := first
-	for ; n > 1 && delay < limit; n-- {
-		delay *= 2
-	}
-	return min(delay, limit)
-}
-
 // refusalDelay returns the pause after the nth refusal in a row. It is shorter for a host whose certificate lives only
 // minutes or hours, which no public CA issues.
 func refusalDelay(n int, current *fsm.IssuedCertificate) time.Duration {
@@ -47,7 +39,7 @@ func refusalDelay(n int, current *fsm.IssuedCertificate) time.Duration {
 	}
 
 	life := current.NotAfter.Sub(current.NotBefore)
-	return doubled(max(life/20, time.Second), delay, n)
+	return async.Backoff{First: max(life/20, time.Second), Max: delay}.Nth(n)
 }
 
 // renewalTime returns when to renew a certificate: at a point in the CA's window, else with a third of its life left.

@@ -8,18 +8,19 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/pool/provider"
 )
 
 const (
 	// drainDeadline is how long a drain may take before the node is undrained.
 	drainDeadline = time.Hour
-	// firstRetry and lastRetry bound the pause between two attempts to remove or delete a machine.
-	firstRetry = 2 * time.Second
-	lastRetry  = time.Minute
 	// listsToBeGone is how many complete lists in a row must lack a machine whose node is down.
 	listsToBeGone = 2
 )
+
+// removalBackoff is the pause between two attempts to remove or delete a machine.
+var removalBackoff = async.Backoff{First: 2 * time.Second, Max: time.Minute}
 
 // progress is what only this leader knows about a machine.
 type progress struct {
@@ -39,7 +40,7 @@ type progress struct {
 }
 
 func (p *progress) delay(now time.Time) {
-	p.pause = min(max(2*p.pause, firstRetry), lastRetry)
+	p.pause = removalBackoff.Next(p.pause)
 	p.retryAt = now.Add(p.pause)
 }
 

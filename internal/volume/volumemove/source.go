@@ -23,11 +23,8 @@ const (
 	maxFrozen = 10 * time.Minute
 )
 
-// The bounds of the pause between two questions to the drivers.
-const (
-	confirmFirst = 10 * time.Millisecond
-	confirmLast  = 500 * time.Millisecond
-)
+// confirmBackoff is the pause between two questions to the drivers.
+var confirmBackoff = async.Backoff{First: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // source is the part of the node that has the volumes.
 type source struct {
@@ -118,7 +115,7 @@ func (s *source) lockIdle(ctx context.Context) (unlock func(), err error) {
 	defer cancel()
 
 	obstacle := errors.New("a launch still holds the volume")
-	for pause := confirmFirst; ; pause = min(2*pause, confirmLast) {
+	for pause := confirmBackoff.First; ; pause = confirmBackoff.Next(pause) {
 		unlock, err := s.mover.cfg.Volumes.LockIdle(ctx, s.id.group)
 		if err == nil {
 			return unlock, nil

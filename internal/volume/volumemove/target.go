@@ -17,9 +17,6 @@ const (
 	maxErrors = 10
 	// forgivingBytes, copied by an attempt, show that the errors before it have passed.
 	forgivingBytes = 64 << 20
-	// retryFirst and retryLast bound the pause after an error.
-	retryFirst = time.Second
-	retryLast  = 30 * time.Second
 	// restAfterStop is the least pause after an attempt that has stopped the instance.
 	restAfterStop = 5 * time.Second
 	// prefetchTimeout bounds the fetching of an image or a program.
@@ -27,6 +24,9 @@ const (
 	// refreshEvery is the pause between passes while the move waits for the end of runs.
 	refreshEvery = 10 * time.Second
 )
+
+// errorBackoff is the pause after an error.
+var errorBackoff = async.Backoff{First: time.Second, Max: 30 * time.Second}
 
 // target is the part of the node that gets the volumes. Only one goroutine at a time uses it.
 type target struct {
@@ -105,8 +105,8 @@ func (t *target) runAttempt(ctx context.Context, attempt fsm.MoveAttempt) {
 	if t.progress.copied()-copiedBefore >= forgivingBytes {
 		t.errors = 0
 	}
-	t.pause = max(t.pause, min(retryFirst<<t.errors, retryLast))
 	t.errors++
+	t.pause = max(t.pause, errorBackoff.Nth(t.errors))
 
 	// Neither waits for the other: the instance may be stopped, and the log may need the space that the copy has.
 	var wg sync.WaitGroup

@@ -230,7 +230,8 @@ func (d *Driver) spawn(i *instance, file string, argv []string, dir string, grou
 // startProcess is [os.StartProcess], repeated where that can help; after an error the program
 // has not run. It clears UseCgroupFD if the process has to be moved into its cgroup afterwards.
 func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr) (*os.Process, error) {
-	for pause := time.Millisecond; ; pause *= 2 {
+	backoff := async.Backoff{First: time.Millisecond, Max: time.Second}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		p, err := os.StartProcess(file, argv, attr)
 		if attr.Sys.UseCgroupFD && refusesClone3(err) {
 			attr.Sys.UseCgroupFD = false
@@ -238,7 +239,7 @@ func (d *Driver) startProcess(file string, argv []string, attr *os.ProcAttr) (*o
 		}
 
 		// A program that was just unpacked is busy until each child that was forked meanwhile runs its own.
-		if !errors.Is(err, unix.ETXTBSY) || pause > time.Second || !async.Sleep(d.ctx, pause) {
+		if !errors.Is(err, unix.ETXTBSY) || pause == backoff.Max || !async.Sleep(d.ctx, pause) {
 			return p, err
 		}
 	}
