@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -50,7 +51,7 @@ func getWhy(c *call) error {
 
 	why := policy.Explain(g.Name, b, shadows, now)
 	if g.EveryNode {
-		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, count(g.Desired, "instance"))
+		why.Summary = fmt.Sprintf("%s wants %s: one on each eligible node", g.Name, format.Count(g.Desired, "instance"))
 	}
 	if c.s.cfg.Actual != nil {
 		actual, err := c.s.cfg.Actual(s, g.Name)

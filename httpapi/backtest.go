@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/whatif"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
@@ -89,7 +90,7 @@ func (c *call) recordedLoad(ctx context.Context, g *fsm.Group, b *fsm.Basis, in 
 	case minutes.Len() > 0:
 		return minutes, nil
 	}
-	none := fsm.Errorf(fsm.Conflict, "group", g.Name, "has no history for the last %s on node %s", whatif.Span(span), c.s.cfg.Node)
+	none := fsm.Errorf(fsm.Conflict, "group", g.Name, "has no history for the last %s on node %s", format.Span(span), c.s.cfg.Node)
 	switch all, err := c.s.cfg.History.Series(ctx, g, history.Query{Metrics: q.Metrics}); {
 	case err != nil:
 		return nil, err

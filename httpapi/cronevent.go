@@ -5,6 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // cronEvent tells of a change of a cron, and of starts that did not happen. Its runs have events of their own.
@@ -26,10 +27,10 @@ func cronEvent(c fsm.Change, row *fsm.Cron) (client.Event, bool) {
 		e.Type, what = "cron.updated", "was updated"
 	case status.Totals.Missed > old.Status.Totals.Missed:
 		e.Type = "cron.missed"
-		what = "missed " + count(status.Totals.Missed-old.Status.Totals.Missed, "start") + because(status.Results[0].Reason)
+		what = "missed " + format.Count(status.Totals.Missed-old.Status.Totals.Missed, "start") + because(status.Results[0].Reason)
 	case status.Totals.Skipped > old.Status.Totals.Skipped:
 		e.Type = "cron.skipped"
-		what = "skipped " + count(status.Totals.Skipped-old.Status.Totals.Skipped, "start") + because(status.Results[0].Reason)
+		what = "skipped " + format.Count(status.Totals.Skipped-old.Status.Totals.Skipped, "start") + because(status.Results[0].Reason)
 	default:
 		return e, false
 	}

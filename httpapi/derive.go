@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // eventsOf derives the events of a change set. It is a pure function of the
@@ -144,7 +145,7 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 	case fsm.ActivityScaled:
 		e.Message = fmt.Sprintf("group %s was scaled from %d to %d: %s", a.Group, a.From, a.To, a.Cause)
 	case fsm.ActivityCreated:
-		e.Message = fmt.Sprintf("group %s was created with %s", a.Group, count(a.To, "instance"))
+		e.Message = fmt.Sprintf("group %s was created with %s", a.Group, format.Count(a.To, "instance"))
 	case fsm.ActivityVolume:
 		return e, false // the volume's own event tells
 	case fsm.ActivityDeleted:
@@ -152,16 +153,9 @@ func activityEvent(c fsm.Change, a *fsm.Activity) (client.Event, bool) {
 	case fsm.ActivityPortClosed, fsm.ActivityPortOpened, fsm.ActivitySecretChanged, fsm.ActivityKeptInternal, fsm.ActivityDisplaced, fsm.ActivityDisplacing:
 		e.Message = fmt.Sprintf("group %s: %s", a.Group, a.Cause)
 	default:
-		e.Message = fmt.Sprintf("group %s: %s %s: %s", a.Group, a.Type, count(a.Count, "instance"), a.Cause)
+		e.Message = fmt.Sprintf("group %s: %s %s: %s", a.Group, a.Type, format.Count(a.Count, "instance"), a.Cause)
 	}
 	return e, !c.Removed()
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
 }
 
 func instanceEvent(c fsm.Change, i *fsm.Instance) (client.Event, bool) {
@@ -301,7 +295,7 @@ func keyspaceEvent(c fsm.Change, k *fsm.Keyspace) (client.Event, bool) {
 	case c.Removed():
 		e.Type, e.Message = "keyspace.deleted", fmt.Sprintf("keyspace %s was deleted", k.Name)
 	case c.Created():
-		e.Type, e.Message = "keyspace.created", fmt.Sprintf("keyspace %s was created with %s", k.Name, count(k.Shards, "shard"))
+		e.Type, e.Message = "keyspace.created", fmt.Sprintf("keyspace %s was created with %s", k.Name, format.Count(k.Shards, "shard"))
 		e.Message = withLayoutWarnings(e.Message, k)
 	default:
 		e.Message = cmp.Or(reshardNews(c.Old().(*fsm.Keyspace), k), e.Message)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func getDrainStatus(c *call) error {
@@ -103,7 +104,7 @@ func (d drainProgress) ofGroup(g *fsm.Group) []client.DrainPending {
 	switch {
 	case living > 0:
 		p.Count = living
-		p.Message = fmt.Sprintf("node %s still has %s of group %s", d.node.Name, count(living, "instance"), g.Name)
+		p.Message = fmt.Sprintf("node %s still has %s of group %s", d.node.Name, format.Count(living, "instance"), g.Name)
 	case ended > 0 && healthy < g.Desired && !g.Deleting && !g.EveryNode:
 		p.Count = g.Desired - healthy
 		p.Message = fmt.Sprintf("group %s has %d of %d instances healthy", g.Name, healthy, g.Desired)
@@ -161,11 +162,11 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 	case p.Count == 0:
 		return nil
 	case held == 0:
-		p.Message = fmt.Sprintf("%s is copying %s", k.Title(), count(copying, "shard"))
+		p.Message = fmt.Sprintf("%s is copying %s", k.Title(), format.Count(copying, "shard"))
 	case others < k.MinInSync:
 		p.Blocked = true
 		p.Message = fmt.Sprintf("the shards of %s cannot leave node %s: writes need %s in sync, and the cluster has %s for them",
-			k.Title(), name, count(k.MinInSync, "replica"), count(others, "other node"))
+			k.Title(), name, format.Count(k.MinInSync, "replica"), format.Count(others, "other node"))
 		p.Hint = "add a node with `paceline node invite`, or undrain one"
 		if others > 0 {
 			p.Hint += fmt.Sprintf(", or keep fewer replicas: paceline keyspace update %s --replicas %d --min-in-sync %d", k.ListedName(), others, max(1, others-1))
@@ -175,7 +176,7 @@ func (d drainProgress) ofKeyspace(k *fsm.Keyspace) []client.DrainPending {
 		p.Message = fmt.Sprintf("the shards of %s cannot leave node %s: only a node with a damaged store can take them", k.Title(), name)
 		p.Hint = "repair that node as `paceline status` describes, add one with `paceline node invite`, or undrain one"
 	default:
-		p.Message = fmt.Sprintf("%s still needs node %s for %s", k.Title(), name, count(held, "shard"))
+		p.Message = fmt.Sprintf("%s still needs node %s for %s", k.Title(), name, format.Count(held, "shard"))
 	}
 
 	p.Message += d.replicaObstacles(k, involved)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -272,13 +273,13 @@ func statusOfKeyspace(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	slices.SortFunc(st.Owners, func(a, b client.ShardOwner) int { return cmp.Compare(a.Instance, b.Instance) })
 	switch {
 	case k.IsResharding():
-		st.Explanation = fmt.Sprintf("resharding: %s waiting to be released, for at most %s", count(st.Releasing, "shard"), k.ReleaseTimeout)
+		st.Explanation = fmt.Sprintf("resharding: %s waiting to be released, for at most %s", format.Count(st.Releasing, "shard"), k.ReleaseTimeout)
 	case st.Unowned > 0 && len(s.SessionTakers(k.Owners)) == 0:
-		st.Explanation = fmt.Sprintf("%s waiting for a healthy instance of group %s", count(st.Unowned, "shard"), k.Owners)
+		st.Explanation = fmt.Sprintf("%s waiting for a healthy instance of group %s", format.Count(st.Unowned, "shard"), k.Owners)
 	case st.Unowned > 0:
-		st.Explanation = count(st.Unowned, "shard") + " about to be assigned an owner"
+		st.Explanation = format.Count(st.Unowned, "shard") + " about to be assigned an owner"
 	case st.Releasing > 0:
-		st.Explanation = fmt.Sprintf("%s waiting to be released by the current owner, for at most %s", count(st.Releasing, "shard"), k.ReleaseTimeout)
+		st.Explanation = fmt.Sprintf("%s waiting to be released by the current owner, for at most %s", format.Count(st.Releasing, "shard"), k.ReleaseTimeout)
 	case k.Frozen:
 		st.Explanation = "frozen: shards move only when their owner stops"
 	default:
@@ -329,17 +330,17 @@ func statusOfReplicas(s *fsm.State, k *fsm.Keyspace) *client.KeyspaceStatus {
 	faults := faultsOfReplicas(s, k)
 	switch {
 	case st.Leaderless > 0 && faults != "":
-		st.Explanation = fmt.Sprintf("%s cannot be read or written: no working node with a complete copy leads them; %s", count(st.Leaderless, "shard"), faults)
+		st.Explanation = fmt.Sprintf("%s cannot be read or written: no working node with a complete copy leads them; %s", format.Count(st.Leaderless, "shard"), faults)
 	case st.Short > 0 && faults != "":
-		st.Explanation = fmt.Sprintf("%s short of %d replicas; %s", count(st.Short, "shard"), k.Replicas, faults)
+		st.Explanation = fmt.Sprintf("%s short of %d replicas; %s", format.Count(st.Short, "shard"), k.Replicas, faults)
 	case st.Leaderless > 0:
-		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", count(st.Leaderless, "shard"), k.Name)
+		st.Explanation = fmt.Sprintf("%s cannot be read or written: no node with a complete copy is up. If none will come back: paceline keyspace recover %s", format.Count(st.Leaderless, "shard"), k.Name)
 	case st.Short > 0:
-		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available and has the memory for them", count(st.Short, "shard"), k.Replicas)
+		st.Explanation = fmt.Sprintf("%s short of %d replicas; missing replicas are added as soon as a node is available and has the memory for them", format.Count(st.Short, "shard"), k.Replicas)
 	case st.Moving > 0 && faults != "":
-		st.Explanation = count(st.Moving, "shard") + " moving; " + faults
+		st.Explanation = format.Count(st.Moving, "shard") + " moving; " + faults
 	case st.Moving > 0:
-		st.Explanation = count(st.Moving, "shard") + " moving; reads and writes continue"
+		st.Explanation = format.Count(st.Moving, "shard") + " moving; reads and writes continue"
 	default:
 		st.Explanation = "all shards are in place"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/store"
 )
@@ -259,15 +260,15 @@ func explainReshard(change layoutChange, e store.ReshardEstimate) string {
 	case change.method == client.ReshardNothing:
 		return "changes nothing: the keyspace has this layout"
 	case change.method == client.ReshardBySplit:
-		return fmt.Sprintf("splits %s into %d where they are, without a copy", count(e.Sources, "shard"), e.Targets)
+		return fmt.Sprintf("splits %s into %d where they are, without a copy", format.Count(e.Sources, "shard"), e.Targets)
 	case e.Sources == 0:
 		return "moves nothing: every shard keeps its keys"
 	case change.method == client.ReshardByOwners:
 		return fmt.Sprintf("replaces %d of %s with %d; the instances of group %s release them, and move their data themselves",
-			e.Sources, count(k.Shards, "shard"), e.Targets, k.Owners)
+			e.Sources, format.Count(k.Shards, "shard"), e.Targets, k.Owners)
 	}
 	return fmt.Sprintf("copies %d of %s into %d: %s, %s; a node needs about %s more memory until the switch, if the keys spread evenly",
-		e.Sources, count(k.Shards, "shard"), e.Targets, countKeys(e.Keys), byteSize(e.Bytes), byteSize(e.NodeBytes))
+		e.Sources, format.Count(k.Shards, "shard"), e.Targets, countKeys(e.Keys), format.Bytes(e.Bytes), format.Bytes(e.NodeBytes))
 }
 
 // abortReshard records no reason, by which the diagnosis tells a request from a failure.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // How long the stores may take to report what they have copied, of one keyspace and of all.
@@ -97,7 +97,7 @@ func reshardNews(old, k *fsm.Keyspace) string {
 	switch {
 	case k.IsResharding() && !old.IsResharding():
 		next := k.WithLayout(*k.Reshard.To)
-		return withLayoutWarnings(fmt.Sprintf("keyspace %s is being resharded to %s by %s", k.Name, count(next.Shards, "shard"), next.Strategy), next)
+		return withLayoutWarnings(fmt.Sprintf("keyspace %s is being resharded to %s by %s", k.Name, format.Count(next.Shards, "shard"), next.Strategy), next)
 	case k.ID == old.ID && k.Division() > old.Division():
 		return fmt.Sprintf("keyspace %s was split into %d shards", k.Name, k.Shards)
 	case k.IsResharding() || !old.IsResharding() || k.Reshard == nil:
@@ -105,7 +105,7 @@ func reshardNews(old, k *fsm.Keyspace) string {
 	case k.Reshard.State == fsm.ReshardAborted:
 		return fmt.Sprintf("the reshard of keyspace %s was %s", k.Name, abortText(k.Reshard.Reason))
 	}
-	return fmt.Sprintf("keyspace %s was resharded to %s by %s", k.Name, count(k.Shards, "shard"), k.Strategy)
+	return fmt.Sprintf("keyspace %s was resharded to %s by %s", k.Name, format.Count(k.Shards, "shard"), k.Strategy)
 }
 
 func withLayoutWarnings(message string, k *fsm.Keyspace) string {
@@ -168,23 +168,8 @@ func explainReshardStatus(st *client.ReshardStatus, k *fsm.Keyspace) string {
 }
 
 func countKeys(n int64) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return grouped(n) + " keys"
+	return grouped(n) + " " + format.Noun(n, "key")
 }
 
 // grouped writes a count with commas between its thousands.
-func grouped(n int64) string {
-	if n < 1000 {
-		return strconv.FormatInt(n, 10)
-	}
-	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
-}
-
-func byteSize(bytes int64) string {
-	if bytes < 1<<20 {
-		return fmt.Sprintf("%.1f KiB", float64(bytes)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
-}
+func grouped(n int64) string { return format.Thousands(float64(n), 0) }

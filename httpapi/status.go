@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/fsm/affinity"
 	"github.com/pacelinehq/paceline/internal/diagnosis"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -245,10 +246,10 @@ func (v *overview) explainGroup(g *fsm.Group, t *groupTally) string {
 	}
 	text += watchNote(v.state, g.Name)
 	if t.outOfReach > 0 {
-		text += fmt.Sprintf("; %s on unreachable nodes", count(t.outOfReach, "instance"))
+		text += fmt.Sprintf("; %s on unreachable nodes", format.Count(t.outOfReach, "instance"))
 	}
 	if t.OnDownNodes > 0 {
-		text += fmt.Sprintf("; %s on a node that is down", count(t.OnDownNodes, "instance"))
+		text += fmt.Sprintf("; %s on a node that is down", format.Count(t.OnDownNodes, "instance"))
 	}
 
 	if v.state.Maintenances.Has(g.Name) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // GroupExplanation says why a group looks as it does.
@@ -154,7 +155,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 		parts[0] = fmt.Sprintf("%d running (%d desired)", e.Running, e.Desired)
 	}
 	if v.group.Deleting {
-		parts[0] = fmt.Sprintf("being deleted; %s left", plural(e.Active+e.Draining, "instance"))
+		parts[0] = fmt.Sprintf("being deleted; %s left", format.Count(e.Active+e.Draining, "instance"))
 	}
 	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
 		say(r.First || v.group.Deleting, "%s is %s", r.Title(), r.State)
@@ -173,7 +174,7 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	say(v.holdsReplacement(), "replacement waits briefly, because the new version seems to do worse")
 	say(v.control != nil, "1 more instance of the old version runs for a comparison")
 	say(v.oldIsIll(), "%s", illAsWell)
-	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
+	say(v.updating && e.Failures > 0 && e.NextLaunchAt.IsZero(), "%s in a row: %s", format.Count(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 	parts = append(parts, v.placementNotes()...)
 	say(e.Draining > 0 && !v.group.Deleting, "%d draining", e.Draining)
 	stopsFirst := v.whyStopsFirst() + ", a replacement starts once the old instance has terminated"
@@ -195,7 +196,7 @@ func (e *GroupExplanation) waits(now time.Time) string {
 		next = fmt.Sprintf("next trial launch in %s, others in %s",
 			seconds(max(0, e.NextTrialAt.Sub(now))), seconds(e.NextLaunchAt.Sub(now)))
 	}
-	return fmt.Sprintf("%s after %s in a row: %s", next, plural(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
+	return fmt.Sprintf("%s after %s in a row: %s", next, format.Count(e.Failures, "failure"), cmp.Or(e.LastFailure, "reason unknown"))
 }
 
 // placementNotes say which instances are on the wrong node.

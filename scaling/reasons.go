@@ -2,7 +2,6 @@ package scaling
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -24,14 +23,6 @@ func shorten(s string) string {
 		cut--
 	}
 	return s[:cut] + ellipsis
-}
-
-// plural is "1 instance" or "3 instances".
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
 }
 
 // listed joins names, the first few of them.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // remove empties a group that is being deleted and then removes it.
@@ -218,7 +219,7 @@ func (v *view) launch(s *side, p Placement, c fsm.LaunchInstances) {
 // group last got its size.
 func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 	if b := s.backoff; trial {
-		return true, fmt.Sprintf("trial launch after %s in a row; last failure: %s", plural(b.Failures, "failure"), cmp.Or(b.Reason, "reason unknown"))
+		return true, fmt.Sprintf("trial launch after %s in a row; last failure: %s", format.Count(b.Failures, "failure"), cmp.Or(b.Reason, "reason unknown"))
 	}
 	if s == &v.baseline {
 		return false, "baseline for the canaries of " + v.own.release.String()
@@ -240,7 +241,7 @@ func (v *view) cause(s *side, n int, trial bool) (replaces bool, text string) {
 	if newest != nil {
 		return true, fmt.Sprintf("replaces terminated instances; most recent (%s): %s", newest.State, cmp.Or(newest.Reason, "reason unknown"))
 	}
-	return false, fmt.Sprintf("desired is %d, %s missing", v.group.Desired, plural(n, "instance"))
+	return false, fmt.Sprintf("desired is %d, %s missing", v.group.Desired, format.Count(n, "instance"))
 }
 
 // leaveCause says why instances leave.
@@ -256,7 +257,7 @@ func (v *view) leaveCause() string {
 		}
 	}
 	if unhealthy > 0 {
-		causes = append(causes, "replaces "+plural(unhealthy, "unhealthy instance"))
+		causes = append(causes, "replaces "+format.Count(unhealthy, "unhealthy instance"))
 	}
 	if len(nodes) > 0 {
 		causes = append(causes, "moves instances off "+listed(nodes))

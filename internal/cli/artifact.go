@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/artifact"
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func artifactView(a *app) view[fsm.Artifact] {
@@ -23,7 +23,7 @@ func artifactView(a *app) view[fsm.Artifact] {
 		name: func(r *fsm.Artifact) string { return r.Digest },
 		columns: []column[fsm.Artifact]{
 			{title: "NAME", cell: func(r *fsm.Artifact) string { return dash(r.Name) }},
-			{title: "SIZE", cell: func(r *fsm.Artifact) string { return fileSize(r.Size) }},
+			{title: "SIZE", cell: func(r *fsm.Artifact) string { return format.Bytes(r.Size) }},
 			{title: "COPIES", cell: func(r *fsm.Artifact) string { return strconv.Itoa(len(r.Nodes)) }},
 			{title: "AGE", cell: func(r *fsm.Artifact) string { return a.age(r.CreatedAt) }},
 			{title: "UNUSED", cell: func(r *fsm.Artifact) string { return a.age(r.UnusedSince) }},
@@ -32,16 +32,6 @@ func artifactView(a *app) view[fsm.Artifact] {
 			{title: "NODES", wide: true, cell: func(r *fsm.Artifact) string { return dash(strings.Join(r.Nodes, ",")) }},
 		},
 	}
-}
-
-func fileSize(bytes int64) string {
-	switch {
-	case bytes < 1<<20:
-		return fmt.Sprintf("%.1f KiB", float64(bytes)/(1<<10))
-	case bytes < 1<<30:
-		return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
-	}
-	return fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))
 }
 
 func artifactCommand(a *app) *cobra.Command {
@@ -114,7 +104,7 @@ func (a *app) uploadArtifact(ctx context.Context, c *client.Client, path string)
 	if !a.human() {
 		out = a.Err
 	}
-	_, err = printf(out, line, name, fileSize(size), fsm.ShortDigest(digest), amount(len(up.Nodes), "node"))
+	_, err = printf(out, line, name, format.Bytes(size), fsm.ShortDigest(digest), format.Count(len(up.Nodes), "node"))
 	return up, err
 }
 
@@ -137,7 +127,7 @@ func (p *uploadProgress) ReadAt(b []byte, at int64) (int, error) {
 	case percent == 100:
 		_, _ = printf(p.out, eraseLine+"copying %s to other nodes", p.name)
 	default:
-		_, _ = printf(p.out, eraseLine+"uploading %s, %d%% of %s", p.name, percent, fileSize(p.size))
+		_, _ = printf(p.out, eraseLine+"uploading %s, %d%% of %s", p.name, percent, format.Bytes(p.size))
 	}
 	return n, err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func auditView(a *app) view[fsm.AuditRecord] {
@@ -35,7 +36,7 @@ func auditView(a *app) view[fsm.AuditRecord] {
 func auditedAct(r *fsm.AuditRecord) string {
 	switch act := r.Route; {
 	case r.More > 0:
-		return amount(r.More, "more request") + " refused"
+		return format.Count(r.More, "more request") + " refused"
 	case act == "":
 		return r.Command
 	case r.Refused != "":
@@ -146,7 +147,7 @@ func showReport(w io.Writer, r *client.AuditReport) {
 		if n.Lacks > 0 {
 			note = fmt.Sprintf("; still fetching missing indexes (%d left)", n.Lacks)
 		}
-		say("%s: %s since index %d%s", n.Node, amount(n.Records, "record"), n.Begin, note)
+		say("%s: %s since index %d%s", n.Node, format.Count(n.Records, "record"), n.Begin, note)
 		for _, d := range n.Damaged {
 			say("  %s", d)
 		}

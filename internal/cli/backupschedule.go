@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func backupScheduleCommand(a *app) *cobra.Command {
@@ -247,5 +248,5 @@ func (a *app) awaitScheduledBackup(ctx context.Context, c *client.Client, reques
 	if last.LeftOut != "" {
 		_, _ = printf(a.Err, "left out: %s\n", last.LeftOut)
 	}
-	return a.said("node %s saved %s (%s)", last.Node, cleanField(last.Location), fileSize(last.Bytes))
+	return a.said("node %s saved %s (%s)", last.Node, cleanField(last.Location), format.Bytes(last.Bytes))
 }

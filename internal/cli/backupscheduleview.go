@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func backupScheduleView(a *app) view[client.BackupScheduleItem] {
@@ -80,7 +81,7 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 		lines = append(lines, [2]string{"failed", a.attemptTime(status.Last) + ": " + status.Last.Error})
 	}
 	if !b.NextRetryAt.IsZero() {
-		lines = append(lines, [2]string{"next retry", "in " + span(max(0, b.NextRetryAt.Sub(a.Now())))})
+		lines = append(lines, [2]string{"next retry", "in " + format.Age(max(0, b.NextRetryAt.Sub(a.Now())))})
 	}
 
 	var text strings.Builder
@@ -104,7 +105,7 @@ var scheduledFileView = view[fsm.BackupFile]{
 	columns: []column[fsm.BackupFile]{
 		{title: "FILE", cell: func(f *fsm.BackupFile) string { return f.Name }},
 		{title: "NODE", cell: func(f *fsm.BackupFile) string { return f.Node }},
-		{title: "SIZE", cell: func(f *fsm.BackupFile) string { return fileSize(f.Bytes) }},
+		{title: "SIZE", cell: func(f *fsm.BackupFile) string { return format.Bytes(f.Bytes) }},
 		{title: "MANUAL", cell: func(f *fsm.BackupFile) string { return strconv.FormatBool(f.Manual) }},
 		{title: "COMPLETE", cell: func(f *fsm.BackupFile) string { return strconv.FormatBool(!f.Incomplete) }},
 		{title: "RECOVERY KEY", wide: true, cell: func(f *fsm.BackupFile) string { return f.RecoveryKey }},

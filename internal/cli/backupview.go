@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // logProgressEvery is how often the progress of one step is printed where it cannot be redrawn.
@@ -89,15 +90,15 @@ func shortDigests(text string) string {
 }
 
 func partSize(keys, bytes int64) string {
-	size := fileSize(bytes)
+	size := format.Bytes(bytes)
 	if bytes < 1<<10 {
-		size = amount(int(bytes), "byte")
+		size = format.Count(int(bytes), "byte")
 	}
 
 	if keys == 0 {
 		return size
 	}
-	return amount(int(keys), "key") + ", " + size
+	return format.Count(int(keys), "key") + ", " + size
 }
 
 // showBackup prints what a backup has, and returns an error if it is incomplete.
@@ -128,8 +129,8 @@ func (l *labeledLines) add(label, format string, args ...any) {
 func describeBackup(s *client.BackupSummary) string {
 	var out labeledLines
 	out.add("backup", "%s of cluster %s, saved %s", s.ID, s.ClusterID, s.CreatedAt.UTC().Format(time.RFC3339))
-	out.add("file", "%s, SHA-256 %s", fileSize(s.Bytes), s.SHA256)
-	out.add("state", "%s, %s, %s", amount(s.Groups, "group"), amount(s.Secrets, "secret"), amount(s.Certificates, "certificate"))
+	out.add("file", "%s, SHA-256 %s", format.Bytes(s.Bytes), s.SHA256)
+	out.add("state", "%s, %s, %s", format.Count(s.Groups, "group"), format.Count(s.Secrets, "secret"), format.Count(s.Certificates, "certificate"))
 
 	for _, p := range s.Parts {
 		kind, name, _ := strings.Cut(p.Name, "/")

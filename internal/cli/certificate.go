@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func certificateView(a *app) view[client.Certificate] {
@@ -50,7 +51,7 @@ func (a *app) relative(t time.Time) string {
 	case t.IsZero():
 		return "-"
 	case t.After(a.Now()):
-		return "in " + span(t.Sub(a.Now()))
+		return "in " + format.Age(t.Sub(a.Now()))
 	}
 	return a.age(t) + " ago"
 }

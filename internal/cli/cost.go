@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/whatif"
 )
 
@@ -30,7 +31,7 @@ func costView() view[client.Cost] {
 			{title: "PEAK", cell: func(c *client.Cost) string { return recorded(c, strconv.Itoa(c.Peak)) }},
 			{title: "FIXED AT PEAK", cell: func(c *client.Cost) string { return whatif.Money(c.Fixed) }},
 			{title: "SAVED", cell: func(c *client.Cost) string { return recorded(c, whatif.Percent(c.Saved)) }},
-			{title: "RECORDED", cell: func(c *client.Cost) string { return recorded(c, whatif.Span(c.Recorded.Std())) }},
+			{title: "RECORDED", cell: func(c *client.Cost) string { return recorded(c, format.Span(c.Recorded.Std())) }},
 		},
 	}
 }

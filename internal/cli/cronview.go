@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func cronView() view[fsm.Cron] {
@@ -108,7 +109,7 @@ func (a *app) nextStart(c *client.CronItem) string {
 	if left <= 0 {
 		return clock + " (due)"
 	}
-	return fmt.Sprintf("%s (in %s)", clock, span(left))
+	return fmt.Sprintf("%s (in %s)", clock, format.Age(left))
 }
 
 // describeCron prints a cron's settings and state, and a table of its last results.

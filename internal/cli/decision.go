@@ -15,6 +15,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -181,14 +182,14 @@ func (r *replay) report(a *app) (err error) {
 			_, _ = printf(a.Out, "decision %d\n  recorded  %s\n  replayed  %s\n", d.ID, d.Recorded, d.Replayed)
 		}
 		if r.Skipped > 0 {
-			_, _ = printf(a.Err, "skipped %s without a record\n", amount(r.Skipped, "decision"))
+			_, _ = printf(a.Err, "skipped %s without a record\n", format.Count(r.Skipped, "decision"))
 		}
-		_, err = printf(a.Out, "%d of %s matched\n", r.Same, amount(total, "decision"))
+		_, err = printf(a.Out, "%d of %s matched\n", r.Same, format.Count(total, "decision"))
 	} else {
 		err = a.encode(a.Out, r)
 	}
 	if len(r.Different) > 0 {
-		return fmt.Errorf("%d of %s did not match", len(r.Different), amount(total, "decision"))
+		return fmt.Errorf("%d of %s did not match", len(r.Different), format.Count(total, "decision"))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func nodeDrain(a *app) *cobra.Command {
@@ -142,7 +143,7 @@ func (a *app) awaitEmpty(ctx context.Context, c *client.Client, node string, spa
 	err := await(ctx, a, span, index, read,
 		func(l *client.List[fsm.Instance]) bool { return living(l) == 0 && l.Next == "" },
 		func(l *client.List[fsm.Instance]) string {
-			return fmt.Sprintf("node %s still has %s", node, amount(living(l), "instance"))
+			return fmt.Sprintf("node %s still has %s", node, format.Count(living(l), "instance"))
 		})
 	if err != nil {
 		return err

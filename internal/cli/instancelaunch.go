@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func instanceLaunch(a *app) *cobra.Command {
@@ -84,5 +85,5 @@ func variablesNote(i *fsm.Instance) string {
 	if i.ExtraVariables == 0 {
 		return ""
 	}
-	return " (" + amount(i.ExtraVariables, "extra variable") + ")"
+	return " (" + format.Count(i.ExtraVariables, "extra variable") + ")"
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 var keyspaceView = view[fsm.Keyspace]{
@@ -232,7 +233,7 @@ func (a *app) showKeyspaceStatus(w io.Writer, st *client.KeyspaceStatus) error {
 			return showRows(a, w, nodes, st.Nodes)
 		}
 		_, _ = printf(w, "%s: %s by %s; %d owned, %d moving, %d without an owner\n%s\n",
-			st.Keyspace, amount(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
+			st.Keyspace, format.Count(st.Shards, "shard"), st.Strategy, st.Owned, st.Releasing, st.Unowned, st.Explanation)
 		a.showReshard(w, st.Reshard)
 		if len(st.Owners) == 0 {
 			return nil
@@ -248,7 +249,7 @@ func placed(st *client.KeyspaceStatus) string {
 		all, lost = ", all writable", ""
 	}
 	return fmt.Sprintf("%s by %s on %s each%s; %d settled, %d moving, %d under-replicated%s",
-		amount(st.Shards, "shard"), st.Strategy, amount(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
+		format.Count(st.Shards, "shard"), st.Strategy, format.Count(st.Replicas, "node"), all, st.Settled, st.Moving, st.Short, lost)
 }
 
 var shardView = view[fsm.ShardView]{
@@ -294,7 +295,7 @@ func keyspaceRecover(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.said("recovered %s of keyspace %s%s", amount(r.Shards, "shard"), args[0], emptyShardsNote(r))
+			return a.said("recovered %s of keyspace %s%s", format.Count(r.Shards, "shard"), args[0], emptyShardsNote(r))
 		})
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "recover even if unreachable nodes may hold newer data; a shard without a surviving replica comes back EMPTY")
 	return a.live(cmd, keyspaceNames)
@@ -381,5 +382,5 @@ func (a *app) topShards(ctx context.Context, c *client.Client, keyspace, by stri
 	if len(load.Silent) > 0 {
 		return a.said("no response from %s; shards there are not included", strings.Join(load.Silent, ", "))
 	}
-	return a.said("total: %s, %s, %.1f requests/s", amount(load.Keys, "key"), amount(load.Bytes, "byte"), load.Requests)
+	return a.said("total: %s, %s, %.1f requests/s", format.Count(load.Keys, "key"), format.Count(load.Bytes, "byte"), load.Requests)
 }

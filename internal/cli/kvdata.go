@@ -15,6 +15,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // tellEvery is the time between two reports of progress.
@@ -79,7 +80,7 @@ func (x *exporter) run(ctx context.Context, warnings io.Writer) error {
 		return err
 	}
 	if x.skipped > 0 {
-		return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", amount(x.skipped, "key"))
+		return fmt.Errorf("skipped %s: keys that are not valid UTF-8 can only be read with a Redis client", format.Count(x.skipped, "key"))
 	}
 	return nil
 }

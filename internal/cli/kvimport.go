@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 	"github.com/pacelinehq/paceline/internal/input/kvfile"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func kvImport(a *app) *cobra.Command {
@@ -168,7 +169,7 @@ func (d *duplicateKeys) report(w io.Writer, name string, overwrite bool) {
 		return
 	}
 
-	count := amount(d.count, "duplicate key")
+	count := format.Count(d.count, "duplicate key")
 	if len(d.seen) == maxTrackedKeys {
 		count = "at least " + count
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/input/kvfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const (
@@ -53,7 +54,7 @@ type importer struct {
 }
 
 func (m *importer) progress() string {
-	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", amount(int(m.written.Load()), "key"), m.keyspace, m.there.Load(), m.expired.Load())
+	return fmt.Sprintf("wrote %s to %s (%d already existed, %d expired)", format.Count(int(m.written.Load()), "key"), m.keyspace, m.there.Load(), m.expired.Load())
 }
 
 // printNotes says what the counts of progress do not.
@@ -63,7 +64,7 @@ func (m *importer) printNotes(w io.Writer) {
 		_, _ = printf(w, "note: this import may itself have written %d of the keys that already existed; their first write was not confirmed\n", n)
 	}
 	if m.shortened > 0 {
-		_, _ = printf(w, "note: the expiry of %s was shortened to the limit of 292 years\n", amount(m.shortened, "key"))
+		_, _ = printf(w, "note: the expiry of %s was shortened to the limit of 292 years\n", format.Count(m.shortened, "key"))
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 	"github.com/pacelinehq/paceline/internal/sys/userfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // loginFile is where `paceline login` keeps how the cluster is reached.
@@ -91,7 +92,7 @@ IP address, later commands keep the list of nodes up to date, and fail over betw
 			if err != nil {
 				return err
 			}
-			return a.said("logged in to cluster %s (%s)", st.ID, amount(len(kept.Endpoints), "endpoint"))
+			return a.said("logged in to cluster %s (%s)", st.ID, format.Count(len(kept.Endpoints), "endpoint"))
 		},
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 var outputs = []string{"table", "wide", "json", "yaml", "jsonl", "name"}
@@ -245,20 +246,7 @@ func (a *app) age(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return span(max(a.Now().Sub(t), 0))
-}
-
-// span tells a time in its largest unit.
-func span(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int(d.Seconds()))
-	case d < time.Hour:
-		return fmt.Sprintf("%dm", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%dh", int(d.Hours()))
-	}
-	return fmt.Sprintf("%dd", int(d.Hours()/24))
+	return format.Age(max(a.Now().Sub(t), 0))
 }
 
 // stamp tells a time, with its date when that is another day.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 var poolSettingsView = view[fsm.NodePool]{
@@ -110,7 +111,7 @@ func pairsText(pairs map[string]string) string {
 
 // poolSize returns "3 nodes, 1 joining".
 func poolSize(n client.PoolCounts) string {
-	text := amount(n.Nodes, "node")
+	text := format.Count(n.Nodes, "node")
 	if n.Joining > 0 {
 		text += fmt.Sprintf(", %d joining", n.Joining)
 	}
@@ -143,7 +144,7 @@ func poolObstacles(p *client.Pool) []string {
 		obstacles = append(obstacles, "the provider cannot be used: "+status.ProviderError)
 	}
 	if p.Deleting && len(status.Unknown) > 0 {
-		obstacles = append(obstacles, fmt.Sprintf("the provider lists %s that the cluster does not know; see: paceline status", amount(len(status.Unknown), "machine")))
+		obstacles = append(obstacles, fmt.Sprintf("the provider lists %s that the cluster does not know; see: paceline status", format.Count(len(status.Unknown), "machine")))
 	}
 	if p.Deleting { // the rest only keeps it from growing
 		return obstacles
@@ -204,7 +205,7 @@ func (a *app) describePool(w io.Writer, p *client.Pool) error {
 		{"zones", strings.Join(p.Zones, ", ")},
 		{"labels", pairsText(p.Labels)},
 		{"spare", capacityText(p.Spare)},
-		{"rate", amount(p.RateOrDefault(), "machine") + " a minute"},
+		{"rate", format.Count(p.RateOrDefault(), "machine") + " a minute"},
 		{"remove after", p.RemoveAfterOrDefault().String()},
 		{"join timeout", p.JoinTimeoutOrDefault().String()},
 		{"unknown", strings.Join(slices.Sorted(maps.Keys(p.Status.Unknown)), ", ")},
@@ -254,7 +255,7 @@ func (a *app) explainPool(w io.Writer, p *client.Pool) error {
 		if d.To < d.From {
 			verb = "shrinks"
 		}
-		_, _ = printf(&text, "%s %s from %d to %s\n", p.Name, verb, d.From, amount(d.To, "node"))
+		_, _ = printf(&text, "%s %s from %d to %s\n", p.Name, verb, d.From, format.Count(d.To, "node"))
 		for _, reason := range d.Reasons {
 			_, _ = printf(&text, "  %s\n", reason)
 		}
@@ -282,7 +283,7 @@ func (a *app) explainPoolDeletion(w io.Writer, p *client.Pool) error {
 	var text strings.Builder
 	left := slices.DeleteFunc(slices.Clone(p.Machines), func(m fsm.PoolMachine) bool { return m.State == fsm.PoolMachineDeleted })
 
-	_, _ = printf(&text, "%s is being deleted, and has %s left\n", p.Name, amount(len(left), "machine"))
+	_, _ = printf(&text, "%s is being deleted, and has %s left\n", p.Name, format.Count(len(left), "machine"))
 	for _, obstacle := range poolObstacles(p) {
 		_, _ = printf(&text, "  %s\n", obstacle)
 	}

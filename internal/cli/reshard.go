@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const reshardHelp = `Change a keyspace's layout while it serves: its number of shards, its ranges, its directory or its strategy.
@@ -98,7 +99,7 @@ func (a *app) previewReshard(ctx context.Context, c *client.Client, req *layoutR
 	if a.forPrograms() {
 		err = a.encodeLine(a.Out, plan)
 	} else {
-		err = a.said("resharding keyspace %s to %s by %s %s", plan.Keyspace, amount(plan.To.Shards, "shard"), plan.To.Strategy, plan.Explanation)
+		err = a.said("resharding keyspace %s to %s by %s %s", plan.Keyspace, format.Count(plan.To.Shards, "shard"), plan.To.Strategy, plan.Explanation)
 		a.showLayoutChanges(&plan)
 		a.printWarnings(plan.Warnings)
 	}
@@ -139,7 +140,7 @@ func (a *app) reshard(ctx context.Context, c *client.Client, req *layoutRequest,
 
 	if k.IsResharding() && o.noWait {
 		st := &client.ReshardStatus{Keyspace: k.Name, Generation: k.Reshard.Generation, State: k.Reshard.State, Shards: k.Reshard.To.Shards, StartedAt: k.Reshard.StartedAt}
-		return a.saidOfReshard(st, "keyspace %s is being resharded to %s; follow it with: paceline keyspace status %[1]s --watch", k.Name, amount(st.Shards, "shard"))
+		return a.saidOfReshard(st, "keyspace %s is being resharded to %s; follow it with: paceline keyspace status %[1]s --watch", k.Name, format.Count(st.Shards, "shard"))
 	}
 
 	var ended *client.ReshardStatus
@@ -159,9 +160,9 @@ func (a *app) reshard(ctx context.Context, c *client.Client, req *layoutRequest,
 	}
 
 	if ended == nil {
-		return a.said("keyspace %s has %s", k.Name, amount(k.Shards, "shard"))
+		return a.said("keyspace %s has %s", k.Name, format.Count(k.Shards, "shard"))
 	}
-	return a.saidOfReshard(ended, "keyspace %s has %s: %s", k.Name, amount(ended.Shards, "shard"), ended.Explanation)
+	return a.saidOfReshard(ended, "keyspace %s has %s: %s", k.Name, format.Count(ended.Shards, "shard"), ended.Explanation)
 }
 
 func (a *app) abortReshard(ctx context.Context, c *client.Client, name string) error {
@@ -175,5 +176,5 @@ func (a *app) abortReshard(ctx context.Context, c *client.Client, name string) e
 		return fsm.Errorf(fsm.Conflict, "keyspace", name, "is not being resharded; its last reshard has switched to the new layout").
 			WithHint("to undo that, reshard it to the old layout")
 	}
-	return a.said("the reshard of keyspace %s is aborted; it keeps its %s", name, amount(k.Shards, "shard"))
+	return a.said("the reshard of keyspace %s is aborted; it keeps its %s", name, format.Count(k.Shards, "shard"))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const (
@@ -132,7 +133,7 @@ func (a *app) showReshard(w io.Writer, st *client.ReshardStatus) {
 	case st.HasEnded():
 		_, _ = printf(w, "last reshard, %s ago: %s\n", a.age(st.EndedAt), st.Explanation)
 	default:
-		_, _ = printf(w, "resharding %s to %s, for %s: %s\n", st.Keyspace, amount(st.Shards, "shard"), a.age(st.StartedAt), st.Explanation)
+		_, _ = printf(w, "resharding %s to %s, for %s: %s\n", st.Keyspace, format.Count(st.Shards, "shard"), a.age(st.StartedAt), st.Explanation)
 	}
 }
 

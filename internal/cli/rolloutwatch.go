@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // followRollout tells how a rollout goes until it has ended or needs a person. It fails
@@ -178,7 +179,7 @@ func (n *narrator) tell(st *client.GroupStatus) {
 
 // pace says how many instances are replaced, and how many at a time.
 func pace(st *client.GroupStatus) string {
-	text, surge := amount(st.Desired, "instance"), st.Update.Surge(st.Desired)
+	text, surge := format.Count(st.Desired, "instance"), st.Update.Surge(st.Desired)
 	switch {
 	case len(st.Rollout.Shares) > 0:
 		return text + "; " + st.Rollout.DescribeStages()
@@ -187,7 +188,7 @@ func pace(st *client.GroupStatus) string {
 	case st.Desired == 0 || st.Rollout.From.IsZero():
 		return text
 	case st.EveryNode && surge == 0:
-		return fmt.Sprintf("%s, %s at a time; the old instance stops first", text, amount(st.Update.MaxUnavailable, "node"))
+		return fmt.Sprintf("%s, %s at a time; the old instance stops first", text, format.Count(st.Update.MaxUnavailable, "node"))
 	case slices.ContainsFunc(st.Volumes, func(v client.Volume) bool { return v.Attached }):
 		return text + " with a volume; the old instance stops first"
 	case surge == 0:

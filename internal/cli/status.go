@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const (
@@ -55,7 +56,7 @@ func (a *app) clusterStatus(ctx context.Context, c *client.Client, again, check 
 		return a.showStatus(w, st, launchObstacle(ctx, c, st))
 	})
 	if err == nil && check && problems > 0 {
-		return fmt.Errorf("the cluster has %s", amount(problems, "problem"))
+		return fmt.Errorf("the cluster has %s", format.Count(problems, "problem"))
 	}
 	return err
 }
@@ -113,7 +114,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status, obstacle string) error 
 	}
 	voters := fmt.Sprintf("%d of %d voters healthy, can lose %d", q.Healthy, q.Voters, max(0, q.CanLose))
 	if st.Cluster.Leader == "" && q.CanLose >= 0 { // dead ones may be counted for some seconds
-		voters = fmt.Sprintf("%s, health not yet known", amount(q.Voters, "voter"))
+		voters = fmt.Sprintf("%s, health not yet known", format.Count(q.Voters, "voter"))
 	}
 	_, _ = printf(&b, "\ncluster    %s, %s\n", leader, voters)
 	s := st.Sessions
@@ -152,7 +153,7 @@ func (a *app) showStatus(w io.Writer, st *client.Status, obstacle string) error 
 		}
 	}
 	if st.Truncated {
-		_, _ = printf(a.Err, "output truncated: the cluster has %s and %s\n", amount(st.Totals.Nodes, "node"), amount(st.Totals.Groups, "group"))
+		_, _ = printf(a.Err, "output truncated: the cluster has %s and %s\n", format.Count(st.Totals.Nodes, "node"), format.Count(st.Totals.Groups, "group"))
 	}
 	return nil
 }
@@ -164,13 +165,13 @@ func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 
 	switch {
 	case problems > 0 && warnings > 0:
-		_, _ = printf(b, "%s, %s\n\n", amount(problems, "problem"), amount(warnings, "warning"))
+		_, _ = printf(b, "%s, %s\n\n", format.Count(problems, "problem"), format.Count(warnings, "warning"))
 	case problems > 0:
-		_, _ = printf(b, "%s\n\n", amount(problems, "problem"))
+		_, _ = printf(b, "%s\n\n", format.Count(problems, "problem"))
 	case obstacle != "":
 		_, _ = printf(b, "%s\n", obstacle)
 	case warnings > 0:
-		_, _ = printf(b, "no problems, %s\n\n", amount(warnings, "warning"))
+		_, _ = printf(b, "no problems, %s\n\n", format.Count(warnings, "warning"))
 	case g != nil:
 		_, _ = printf(b, "no problems; group %s is starting: %d of %d healthy\n", g.Name, g.Healthy, g.Desired)
 	case len(st.Unreported) > 0:
@@ -182,7 +183,7 @@ func writeFindings(b *strings.Builder, st *client.Status, obstacle string) {
 	write := func(mark string, p client.StatusProblem) {
 		since, code := "", ""
 		if !p.Since.IsZero() {
-			since = " (for " + span(st.At.Sub(p.Since)) + ")"
+			since = " (for " + format.Age(st.At.Sub(p.Since)) + ")"
 		}
 		if p.Code != "" { // nodes of earlier releases send none
 			code = "  code: " + cleanField(p.Code) + "\n"
@@ -225,13 +226,6 @@ func keyspaceSummaryView() view[client.KeyspaceSummary] {
 			number("UNAVAILABLE", func(k *client.KeyspaceSummary) int { return k.Unavailable }),
 		},
 	}
-}
-
-func amount(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
 }
 
 func nodeSummaryView(a *app, st *client.Status) view[client.NodeSummary] {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func metricsCommand(a *app) *cobra.Command {
@@ -33,7 +34,7 @@ func metricsCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.said("group %s: %s accepted", args[0], amount(done.Accepted, "sample"))
+			return a.said("group %s: %s accepted", args[0], format.Count(done.Accepted, "sample"))
 		})
 	push.Flags().StringVar(&instance, "instance", "", "instance that the samples belong to")
 	push.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file with samples, or - for standard input")

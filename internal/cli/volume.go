@@ -13,6 +13,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 func volumeView(a *app) view[client.Volume] {
@@ -49,7 +50,7 @@ func knownSize(bytes *int64) string {
 	if bytes == nil {
 		return "unknown"
 	}
-	return fileSize(*bytes)
+	return format.Bytes(*bytes)
 }
 
 // volumeNote says what the state of a volume does not.

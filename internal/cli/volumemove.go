@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const (
@@ -113,11 +114,11 @@ func movePhase(m *fsm.VolumeMove) string {
 }
 
 func moveProgress(p *client.VolumeProgress) string {
-	done := fileSize(p.Bytes)
+	done := format.Bytes(p.Bytes)
 	if p.TotalBytes > 0 {
-		done += fmt.Sprintf(" of %s (%d%%)", fileSize(p.TotalBytes), min(p.Bytes*100/p.TotalBytes, 100))
+		done += fmt.Sprintf(" of %s (%d%%)", format.Bytes(p.TotalBytes), min(p.Bytes*100/p.TotalBytes, 100))
 	}
-	return fmt.Sprintf("pass %d: %s, %s transferred", p.Pass, done, fileSize(p.CopiedBytes))
+	return fmt.Sprintf("pass %d: %s, %s transferred", p.Pass, done, format.Bytes(p.CopiedBytes))
 }
 
 func failedMoveHint(v *client.Volume) string {
@@ -322,7 +323,7 @@ func (w *moveWatch) showProgress() {
 		return
 	}
 
-	progress := moveProgress(w.volume.Progress) + ", " + amount(int(w.volume.Progress.Files), "file")
+	progress := moveProgress(w.volume.Progress) + ", " + format.Count(int(w.volume.Progress.Files), "file")
 	if progress == w.progress {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // backupGrace is how late a backup may start, or end after its timeout.
@@ -26,7 +27,7 @@ func backupFailed(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
 		if b.Status.Failures > 0 && !b.Paused {
 			d.report(name, b.Status.Last.EndedAt, showSchedule(b), "backup schedule %s has failed %s, last on node %s; %s",
-				name, count(b.Status.Failures, "time"), b.Status.Last.Node, newestBackup(b))
+				name, format.Count(b.Status.Failures, "time"), b.Status.Last.Node, newestBackup(b))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // tlsHost is a host that a service wants to serve over HTTPS, with the state of its certificate.
@@ -96,7 +97,7 @@ func (d *diagnosis) reportHosts(findings []hostFinding, what string) {
 	}
 
 	if len(rest) > 0 {
-		d.report("", time.Time{}, "see: paceline certificate list", "%s %s: %s", count(len(rest), "more host"), what, listNames(rest))
+		d.report("", time.Time{}, "see: paceline certificate list", "%s %s: %s", format.Count(len(rest), "more host"), what, listNames(rest))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // failures are a group's recent failures of one kind. Unlike the launch back-off, they include
@@ -85,7 +86,7 @@ func outOfMemory(d *diagnosis) {
 	for _, g := range d.groups {
 		f := g.recentFailures(d.Now, true)
 		if f.waves > 0 && f.waves < killsInLoop {
-			d.report(g.Name, f.since, d.memoryHint(g), "%s of group %s ran out of memory", count(f.instances, "instance"), g.Name)
+			d.report(g.Name, f.since, d.memoryHint(g), "%s of group %s ran out of memory", format.Count(f.instances, "instance"), g.Name)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // crons returns the crons of the groups that are not being deleted.
@@ -44,7 +45,7 @@ func startsOf(r fsm.CronResult) string {
 	if r.Count == 1 {
 		return "its start of " + utcMinute(r.ScheduledAt)
 	}
-	return count(r.Count, "start") + " up to " + utcMinute(r.ScheduledAt)
+	return format.Count(r.Count, "start") + " up to " + utcMinute(r.ScheduledAt)
 }
 
 func cronFailed(d *diagnosis) {

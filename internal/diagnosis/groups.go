@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // group is a group with its instances.
@@ -170,7 +171,7 @@ func groupDegraded(d *diagnosis) {
 		_, cause := g.shortage(d.Now)
 		switch {
 		case g.unreachable > 0:
-			cause = count(g.unreachable, "instance") + " on unreachable nodes"
+			cause = format.Count(g.unreachable, "instance") + " on unreachable nodes"
 		case g.unhealthy > 0:
 			cause = fmt.Sprintf("%d unhealthy", g.unhealthy)
 		case cause == "":
@@ -341,7 +342,7 @@ func instanceUserDiffers(d *diagnosis) {
 			c := differing[0]
 			d.report(g.Name, time.Time{},
 				fmt.Sprintf("give uid %d access to the program's files, or set the nodes' --instance-user; then: paceline group restart %s", c.Next, g.Name),
-				"group %s has %s running as uid %d, but its next launch will run as uid %d", g.Name, count(len(differing), "instance"), c.Current, c.Next)
+				"group %s has %s running as uid %d, but its next launch will run as uid %d", g.Name, format.Count(len(differing), "instance"), c.Current, c.Next)
 		}
 	}
 }

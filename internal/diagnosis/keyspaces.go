@@ -8,6 +8,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // keyspace counts the shards of a keyspace by what is wrong with them. A shard is in at most one of
@@ -209,7 +210,7 @@ func lastCopyDamaged(d *diagnosis) {
 
 		cause, since := k.faults()
 		d.report(k.Name, since, "follow the hint for the damaged store; "+k.statusHint(),
-			"keyspace %s has %s whose last available copy is damaged%s", k.Name, count(k.damaged, "shard"), cause)
+			"keyspace %s has %s whose last available copy is damaged%s", k.Name, format.Count(k.damaged, "shard"), cause)
 	}
 }
 
@@ -220,7 +221,7 @@ func shardsUnavailable(d *diagnosis) {
 		}
 
 		cause, since := k.faults()
-		d.report(k.Name, since, d.unavailableHint(k), "keyspace %s has %s not being served%s", k.Name, count(k.unserved, "shard"), cause)
+		d.report(k.Name, since, d.unavailableHint(k), "keyspace %s has %s not being served%s", k.Name, format.Count(k.unserved, "shard"), cause)
 	}
 }
 
@@ -238,7 +239,7 @@ func writesRefused(d *diagnosis) {
 
 		if isCertain {
 			d.report(k.Name, since, "repair, undrain or add nodes; "+k.statusHint(),
-				"keyspace %s refuses writes to %d of %d shards, which need %s in sync%s", k.Name, k.unwritable, k.Shards, count(k.MinInSync, "replica"), cause)
+				"keyspace %s refuses writes to %d of %d shards, which need %s in sync%s", k.Name, k.unwritable, k.Shards, format.Count(k.MinInSync, "replica"), cause)
 		}
 	}
 }
@@ -273,7 +274,7 @@ func tooFewNodes(d *diagnosis) {
 	for _, k := range d.keyspaces {
 		if k.short > 0 && k.hosts < k.Replicas {
 			d.report(k.Name, time.Time{}, k.fewerReplicasHint(),
-				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, count(k.Replicas, "replica"), count(k.hosts, "node"))
+				"keyspace %s should have %s of each shard, but only %s can hold one", k.Name, format.Count(k.Replicas, "replica"), format.Count(k.hosts, "node"))
 		}
 	}
 }
@@ -285,7 +286,7 @@ func (k *keyspace) fewerReplicasHint() string {
 
 	consequence := ""
 	if minInSync < k.MinInSync {
-		consequence = fmt.Sprintf(", after which a write is acknowledged from %s instead of %d", count(minInSync, "replica"), k.MinInSync)
+		consequence = fmt.Sprintf(", after which a write is acknowledged from %s instead of %d", format.Count(minInSync, "replica"), k.MinInSync)
 	}
 	return fmt.Sprintf("add or undrain nodes, or lower the number%s: paceline keyspace update %s --replicas %d", consequence, k.Name, replicas)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // node joins what the state, the membership and the reports say about one node.
@@ -178,7 +179,7 @@ func nodeUnreachable(d *diagnosis) {
 		if n.instances == 1 {
 			verb = "is"
 		}
-		d.report(n.name, n.since, d.absentHint(n), "node %s is unreachable; %s %s on it", n.name, count(n.instances, "instance"), verb)
+		d.report(n.name, n.since, d.absentHint(n), "node %s is unreachable; %s %s on it", n.name, format.Count(n.instances, "instance"), verb)
 	}
 }
 

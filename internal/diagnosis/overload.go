@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // overloadMaxAge is how long after its last overloaded evaluation a group still counts as overloaded.
@@ -31,7 +32,7 @@ func trialUndone(d *diagnosis) {
 	for _, g := range d.groups {
 		if o, found := d.uselessTrials(g); found {
 			d.report(g.Name, time.Unix(o.Since, 0).UTC(), d.overloadHint(g),
-				"group %s is overloaded, but more instances did not raise its throughput: %s undone", g.Name, count(o.Failures, "trial"))
+				"group %s is overloaded, but more instances did not raise its throughput: %s undone", g.Name, format.Count(o.Failures, "trial"))
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // showPool refers to the details. Viewers get findings too, so those never quote the provider.
@@ -77,7 +78,7 @@ func poolDeleteStuck(d *diagnosis) {
 		ids, since := d.machinesIn(name, fsm.PoolMachineDeleting, usualDeletion)
 		if len(ids) > 0 && !p.Suspended {
 			d.report(name, since, "it keeps trying, and they may still cost money; an admin sees the error with: "+showPool(name),
-				"pool %s cannot delete %s: %s", name, count(len(ids), "machine"), listNames(ids))
+				"pool %s cannot delete %s: %s", name, format.Count(len(ids), "machine"), listNames(ids))
 		}
 	}
 }
@@ -87,7 +88,7 @@ func poolDrainStuck(d *diagnosis) {
 		ids, since := d.machinesIn(name, fsm.PoolMachineDraining, usualDrain)
 		if len(ids) > 0 && !p.Suspended {
 			d.report(name, since, "see what is left: paceline node drain "+ids[0]+" --wait",
-				"pool %s cannot finish draining %s: %s", name, count(len(ids), "node"), listNames(ids))
+				"pool %s cannot finish draining %s: %s", name, format.Count(len(ids), "node"), listNames(ids))
 		}
 	}
 }
@@ -147,7 +148,7 @@ func poolUnknownMachines(d *diagnosis) {
 
 		ids := slices.Sorted(maps.Keys(p.Status.Unknown))
 		d.report(name, since, "those that this cluster may have created are deleted after a grace period; to keep them: paceline pool suspend "+name,
-			"the provider lists %s of pool %s that the cluster does not know: %s", count(len(ids), "machine"), name, listNames(ids))
+			"the provider lists %s of pool %s that the cluster does not know: %s", format.Count(len(ids), "machine"), name, listNames(ids))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // countNewLayout counts the shards that a reshard fills; nil if none does.
@@ -37,9 +38,9 @@ func (k *keyspace) reshardObstacle() string {
 	cause, _ := l.faults()
 	switch {
 	case l.damaged+l.unserved > 0:
-		return fmt.Sprintf("its new layout has %s without a leader%s", count(l.damaged+l.unserved, "shard"), cause)
+		return fmt.Sprintf("its new layout has %s without a leader%s", format.Count(l.damaged+l.unserved, "shard"), cause)
 	case l.unwritable > 0:
-		return fmt.Sprintf("its new layout has %s with fewer than %s in sync%s", count(l.unwritable, "shard"), count(l.MinInSync, "replica"), cause)
+		return fmt.Sprintf("its new layout has %s with fewer than %s in sync%s", format.Count(l.unwritable, "shard"), format.Count(l.MinInSync, "replica"), cause)
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const privateNodeHint = "give nodes a private --instance-address, then restart the group; if a firewall protects their instances, start them with --allow-public-instances"
@@ -29,7 +30,7 @@ func noPrivateNode(d *diagnosis) {
 
 		detail := "instances listen on a public address on " + listNames(exposing)
 		if g.active > 0 {
-			detail += ", and the group still has " + count(g.active, "instance")
+			detail += ", and the group still has " + format.Count(g.active, "instance")
 		}
 
 		g.lacksRoom = true

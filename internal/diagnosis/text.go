@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -16,13 +15,6 @@ func oneLine(text string) string {
 		}
 		return r
 	}, text)
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
 }
 
 func because(reason string) string {

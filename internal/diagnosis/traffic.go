@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // causeTexts describes the causes that a proxy counts.
@@ -252,7 +254,7 @@ func requestsWaiting(d *diagnosis) {
 
 		if len(queues) >= waitingSteps {
 			d.report(g.Name, time.Unix(since, 0).UTC(), d.overloadHint(g),
-				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], count(g.healthy, "healthy instance"))
+				"group %s is overloaded: %d requests are waiting for %s", g.Name, queues[0], format.Count(g.healthy, "healthy instance"))
 		}
 	}
 }

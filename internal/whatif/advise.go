@@ -10,6 +10,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
@@ -45,7 +46,7 @@ func Advise(ctx context.Context, subject Subject, req client.AdviceRequest) (*cl
 	s.report.Runs = []client.BacktestRun{current}
 	advice := &client.Advice{Backtest: s.report}
 	if scored := s.report.Scored.Std(); scored < adviceNeeds {
-		advice.Summary = fmt.Sprintf("Not enough history for a recommendation: %s of load is recorded, and a full day is required.", Span(scored))
+		advice.Summary = fmt.Sprintf("Not enough history for a recommendation: %s of load is recorded, and a full day is required.", format.Span(scored))
 		return advice, nil
 	}
 	best, chosen, tried := current, option{}, 0

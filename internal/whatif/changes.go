@@ -11,6 +11,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/backtest"
 )
 
@@ -73,7 +74,7 @@ func (s *study) setChanges(changes []client.BacktestChange) error {
 	for _, c := range changes {
 		switch {
 		case c.At < 0 || c.At.Std() >= length:
-			return invalid("a change is at %s; it must be within the load, which lasts %s", c.At, Span(length))
+			return invalid("a change is at %s; it must be within the load, which lasts %s", c.At, format.Span(length))
 		case len(changedSettings(c)) == 0:
 			return invalid("the change at %s has no setting; use startup, carries or maxThroughput", c.At)
 		case c.Startup != nil && (*c.Startup < 0 || *c.Startup > fsm.Duration(time.Hour)):

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
 
@@ -49,7 +50,7 @@ func Cost(s *fsm.State, g *fsm.Group, used history.Usage, now time.Time) client.
 	if missing := now.Sub(c.From) - used.Covered; used.Covered == 0 {
 		note("this node has no history for this month yet")
 	} else if missing > recordingLag {
-		note("the monthly figures cover only %s; this node has no history for the other %s", Span(used.Covered), Span(missing))
+		note("the monthly figures cover only %s; this node has no history for the other %s", format.Span(used.Covered), format.Span(missing))
 	}
 	fixedHours := max(float64(used.Peak)*used.Covered.Hours(), used.InstanceHours)
 	if fixedHours > 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling/backtest"
 	"github.com/pacelinehq/paceline/scaling/history"
 )
@@ -77,10 +78,10 @@ func (s *study) cutLoad(span time.Duration) error {
 		s.stretches = append(s.stretches, stretch{load, recordedSizes(&series, r, bridge)})
 	}
 	if len(s.stretches) == 0 {
-		return invalid("no data in the last %s for %s; the recorded load starts at %s", Span(span), s.Metric, Stamp(series.Start)).WithHint("increase --days")
+		return invalid("no data in the last %s for %s; the recorded load starts at %s", format.Span(span), s.Metric, Stamp(series.Start)).WithHint("increase --days")
 	}
 	if bridged > 0 {
-		s.note("short gaps (%s in total) were filled with the last known load", Span(bridged))
+		s.note("short gaps (%s in total) were filled with the last known load", format.Span(bridged))
 	}
 	return s.setPeriod()
 }
@@ -91,14 +92,14 @@ func (s *study) setPeriod() error {
 	s.start = start
 	r.From, r.To = start.Add(r.Model.Warmup.Std().Truncate(time.Second)), s.stretches[len(s.stretches)-1].end()
 	if r.Model.Warmup < 0 || !r.From.Before(r.To) {
-		return invalid("the warm-up is %s; it must be at least 0s and shorter than the load (%s)", r.Model.Warmup, Span(r.To.Sub(start)))
+		return invalid("the warm-up is %s; it must be at least 0s and shorter than the load (%s)", r.Model.Warmup, format.Span(r.To.Sub(start)))
 	}
 	s.stretches = slices.DeleteFunc(s.stretches, func(t stretch) bool { return !t.end().After(r.From) })
 	for _, t := range s.stretches {
 		r.Scored += fsm.Duration(t.end().Sub(t.Start) - t.warmup(r.From))
 	}
 	if gaps := r.To.Sub(r.From) - r.Scored.Std(); gaps > 0 {
-		s.note("long gaps (%s in total) were skipped; after each gap, policies restart with no learned state", Span(gaps))
+		s.note("long gaps (%s in total) were skipped; after each gap, policies restart with no learned state", format.Span(gaps))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // Actual is how far a group's instances follow its desired size. The reconciler knows it.
@@ -41,11 +42,11 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	why.Healthy = &a.Healthy
 	if a.Misplaced > 0 && a.Unplaced > 0 {
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot leave nodes that lack the group's node labels: %s; see: paceline node list -o wide",
-			counted(a.Misplaced, "instance"), a.UnplacedReason))
+			format.Count(a.Misplaced, "instance"), a.UnplacedReason))
 	}
 	if a.Exposed > 0 && a.Unplaced > 0 {
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s of the internal service cannot leave a public address: %s; see: paceline node list -o wide",
-			counted(a.Exposed, "instance"), a.UnplacedReason))
+			format.Count(a.Exposed, "instance"), a.UnplacedReason))
 	}
 	if a.Healthy >= why.Desired {
 		return
@@ -55,12 +56,12 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	var remedies []string
 	if a.Unplaced > 0 {
 		cause = "no node can run more"
-		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot be placed: %s", counted(a.Unplaced, "instance"), a.UnplacedReason))
+		why.Blocked = append(why.Blocked, fmt.Sprintf("%s cannot be placed: %s", format.Count(a.Unplaced, "instance"), a.UnplacedReason))
 		remedies = append(remedies, "add a node that fits, free capacity on one, or lower what the template requires")
 	}
 	if a.Displaced > 0 {
 		why.Blocked = append(why.Blocked, fmt.Sprintf("%s displaced to restore the minimum of %s; see: paceline group activities %s",
-			counted(a.Displaced, "instance"), a.DisplacedBy, why.Group))
+			format.Count(a.Displaced, "instance"), a.DisplacedBy, why.Group))
 	}
 	if a.Failures > 0 {
 		cause = cmp.Or(cause, "instances are failing")
@@ -69,7 +70,7 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 	}
 	if a.Unhealthy > 0 {
 		cause = cmp.Or(cause, "health checks are failing")
-		why.Blocked = append(why.Blocked, counted(a.Unhealthy, "instance")+" unhealthy")
+		why.Blocked = append(why.Blocked, format.Count(a.Unhealthy, "instance")+" unhealthy")
 	}
 	if a.Stalled {
 		why.Blocked = append(why.Blocked, "its rollout is stalled; see: paceline rollout status "+why.Group)
@@ -79,7 +80,7 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 		why.Summary += fmt.Sprintf(" (%d healthy, %d starting)", a.Healthy, a.Starting)
 		return
 	}
-	why.Summary = fmt.Sprintf("%s has %d of %s healthy: %s", why.Group, a.Healthy, counted(why.Desired, "desired instance"), cause)
+	why.Summary = fmt.Sprintf("%s has %d of %s healthy: %s", why.Group, a.Healthy, format.Count(why.Desired, "desired instance"), cause)
 	if len(remedies) == 0 {
 		return
 	}
@@ -91,16 +92,9 @@ func ExplainActual(why *fsm.Why, a Actual, now time.Time) {
 }
 
 func (a Actual) failureText(now time.Time) string {
-	text := counted(a.Failures, "failure") + " in a row"
+	text := format.Count(a.Failures, "failure") + " in a row"
 	if a.NextLaunchAt.After(now) {
 		text += ", next launch in " + span(a.NextLaunchAt.Sub(now))
 	}
 	return text + ": " + cmp.Or(fsm.WithoutOutput(a.LastFailure), "reason unknown")
-}
-
-func counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // BurstInterval is the time between two looks for a burst.
@@ -147,5 +148,5 @@ func (d *decider) burstText(f fsm.Finding) string {
 	if d.Burst.Waiting >= 1 {
 		queued = fmt.Sprintf(" (%.0f queued)", d.Burst.Waiting)
 	}
-	return fmt.Sprintf("a burst of %s%s needs %s", amount("requests", rounded(d.Burst.Requests)), queued, counted(f.Size, "instance"))
+	return fmt.Sprintf("a burst of %s%s needs %s", amount("requests", rounded(d.Burst.Requests)), queued, format.Count(f.Size, "instance"))
 }

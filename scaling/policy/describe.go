@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/internal/text/spell"
 )
 
@@ -369,5 +370,5 @@ func (d *decider) until(t time.Time) string { return span(max(0, t.Sub(d.At))) }
 
 // span writes "5m" for "5m0s". It rounds up: "for another 0s" would be a lie.
 func span(d time.Duration) string {
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((d + time.Second - 1).Truncate(time.Second).String())
+	return format.Duration((d + time.Second - 1).Truncate(time.Second))
 }

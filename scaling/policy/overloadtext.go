@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // overloadClampText explains a clamp of an overload; "" for any other.
 func (d *decider) overloadClampText(c fsm.Clamp) string {
 	switch c.Limit {
 	case limitCapacity:
-		return fmt.Sprintf("the requests need %s at the measured capacity of %s each", counted(c.To, "instance"), amount("requests", rounded(d.learnedCapacity())))
+		return fmt.Sprintf("the requests need %s at the measured capacity of %s each", format.Count(c.To, "instance"), amount("requests", rounded(d.learnedCapacity())))
 	case limitOverload:
 		return fmt.Sprintf("no scale-in below %d during an overload", c.To)
 	case limitTrial:
@@ -40,7 +41,7 @@ func (d *decider) overloadText() string {
 
 	_, most := d.bounds()
 	if d.Serving >= most {
-		return fmt.Sprintf("requests are waiting or timing out, and the group is at its limit of %s", counted(most, "instance"))
+		return fmt.Sprintf("requests are waiting or timing out, and the group is at its limit of %s", format.Count(most, "instance"))
 	}
 	if o.State == fsm.OverloadHelped && o.After.Seconds > 0 {
 		return fmt.Sprintf("the trial helped: throughput was %s, and is %s", throughputText(o.Before), throughputText(o.After))
@@ -59,7 +60,7 @@ func (d *decider) undoneText() string {
 }
 
 func throughputText(m fsm.Throughput) string {
-	return fmt.Sprintf("%s with %s", amount("requests", rounded(m.Rate)), counted(m.Serving, "instance"))
+	return fmt.Sprintf("%s with %s", amount("requests", rounded(m.Rate)), format.Count(m.Serving, "instance"))
 }
 
 // capacityText says what an overload has taught; "" if nothing.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // Explain says why a group has its size, and what would change it. It evaluates the policies
@@ -46,10 +47,7 @@ func Explain(group string, b fsm.Basis, shadows []fsm.Forecast, now time.Time) f
 const maxAge = 90 * time.Second
 
 func summary(group string, b *fsm.Basis, now time.Time) string {
-	e, size := &b.Memory.Last, fmt.Sprintf("%d instances", b.Desired)
-	if b.Desired == 1 {
-		size = "1 instance"
-	}
+	e, size := &b.Memory.Last, format.Count(b.Desired, "instance")
 	switch {
 	case len(b.Policies) == 0:
 		return fmt.Sprintf("%s stays at %s: it has no policy", group, size)

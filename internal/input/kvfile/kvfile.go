@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const (
@@ -78,12 +79,7 @@ func (r *Reader) Next() (Entry, error) {
 	}
 }
 
-func (r *Reader) keysText() string {
-	if r.keys == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", r.keys)
-}
+func (r *Reader) keysText() string { return format.Count(r.keys, "key") }
 
 func (r *Reader) incomplete(cause string) error {
 	return &textfile.Error{Name: r.name, Cause: cause, Remedy: "export the keyspace again", Err: ErrIncomplete}
@@ -131,9 +127,9 @@ func (r *Reader) entry(o *object) (Entry, error) {
 	case o.has[fieldKeys]:
 		return Entry{}, fail(`"keys" belongs to the end mark of an export`, "remove it")
 	case len(key) > fsm.MaxKey:
-		return Entry{}, fail("the key is longer than the limit of "+textfile.Size(fsm.MaxKey), "shorten it")
+		return Entry{}, fail("the key is longer than the limit of "+format.ExactBytes(fsm.MaxKey), "shorten it")
 	case len(value) > MaxValue:
-		return Entry{}, fail("the value is larger than the limit of "+textfile.Size(MaxValue), "split it, or store it elsewhere")
+		return Entry{}, fail("the value is larger than the limit of "+format.ExactBytes(MaxValue), "split it, or store it elsewhere")
 	}
 
 	e := Entry{Key: string(key), Value: value, Line: r.scanner.start}

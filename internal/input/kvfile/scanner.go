@@ -11,6 +11,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // scanner reads flat JSON objects. It holds one string at a time, and stops at MaxObject.
@@ -39,8 +40,8 @@ func (s *scanner) fail(cause, remedy string) error {
 func (s *scanner) read() byte {
 	s.size++
 	if s.size > MaxObject && s.err == nil {
-		cause := "the line is longer than the limit of " + textfile.Size(MaxObject)
-		s.err = &textfile.Error{Name: s.name, Line: s.line, Cause: cause, Remedy: "a value may have " + textfile.Size(MaxValue), Err: textfile.ErrTooLarge}
+		cause := "the line is longer than the limit of " + format.ExactBytes(MaxObject)
+		s.err = &textfile.Error{Name: s.name, Line: s.line, Cause: cause, Remedy: "a value may have " + format.ExactBytes(MaxValue), Err: textfile.ErrTooLarge}
 	}
 	if s.err != nil {
 		return 0

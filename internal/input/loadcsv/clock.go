@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const clockLayout = "2006-01-02 15:04:05"
@@ -180,7 +182,7 @@ func (t *rows) applyZone() error {
 	}
 
 	if len(skipped) > 0 {
-		t.note("skipped %s at a change of daylight saving time", plural(len(skipped), "row"))
+		t.note("skipped %s at a change of daylight saving time", format.Count(len(skipped), "row"))
 		t.remove(skipped)
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // table puts the rows on equal steps.
@@ -101,9 +103,9 @@ func (t *rows) mergeDuplicates() error {
 	switch {
 	case len(merged) > 0 && t.Duplicates == "":
 		t.note("skipped %s with the same time and values as another, such as line %d; to add them up, use %s",
-			plural(len(merged), "row"), t.stamps[merged[0]].line, t.option("duplicates", "sum"))
+			format.Count(len(merged), "row"), t.stamps[merged[0]].line, t.option("duplicates", "sum"))
 	case len(merged) > 0:
-		t.note("merged %s into others with the same time (%s)", plural(len(merged), "row"), t.Duplicates)
+		t.note("merged %s into others with the same time (%s)", format.Count(len(merged), "row"), t.Duplicates)
 	case t.series != "":
 		t.note("all rows were read as one series, although %s; to select one, add %s", t.series, t.option("where", t.seriesWhere))
 	}
@@ -303,13 +305,13 @@ func (t *rows) noteGrid(g grid, length int) {
 	}
 
 	if moved > 0 && t.interval == 0 {
-		t.note("moved %s by at most %s to steps of %s", plural(moved, "row"), span(farthest), span(g.step))
+		t.note("moved %s by at most %s to steps of %s", format.Count(moved, "row"), span(farthest), span(g.step))
 	}
 	if shared > 0 && t.interval == 0 {
-		t.note("merged %s with another in the same step", plural(shared, "row"))
+		t.note("merged %s with another in the same step", format.Count(shared, "row"))
 	}
 	if missing := length - (len(t.stamps) - shared); missing > 0 {
-		t.note("no row for %s of %s, first before line %d; the load there is unknown, not 0", plural(missing, "step"), span(g.step), gapLine)
+		t.note("no row for %s of %s, first before line %d; the load there is unknown, not 0", format.Count(missing, "step"), span(g.step), gapLine)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // Options settle what a file leaves open. The zero value is valid.
@@ -151,21 +152,4 @@ func (r *reader) note(format string, args ...any) {
 // quote shortens a user's text, and escapes its control characters.
 func quote(text string) string { return fmt.Sprintf("%.80q", text) }
 
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// span writes 1m for 1m0s.
-func span(d time.Duration) string {
-	text := d.Round(time.Millisecond).String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
-}
+func span(d time.Duration) string { return format.Duration(d.Round(time.Millisecond)) }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // maxFooter is the most rows without a time, such as totals, that may end a file.
@@ -199,10 +201,10 @@ func (t *rows) finish() error {
 		t.note("skipped the columns without plain numbers: %s", t.list(t.labels))
 	}
 	if t.short > 0 {
-		t.note("%s with fewer cells than the header: the last values count as unknown", plural(t.short, "row"))
+		t.note("%s with fewer cells than the header: the last values count as unknown", format.Count(t.short, "row"))
 	}
 	if len(t.footer) > 0 {
-		t.note("skipped %s without a time at the end, from line %d: %s", plural(len(t.footer), "row"), t.footer[0], quote(t.footerText))
+		t.note("skipped %s without a time at the end, from line %d: %s", format.Count(len(t.footer), "row"), t.footer[0], quote(t.footerText))
 	}
 	return nil
 }

@@ -4,7 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strconv"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // ErrTooLarge is the Err of a file or a line that is past its limit.
@@ -53,7 +54,7 @@ func Reason(err error) string {
 }
 
 func tooLarge(name string, limit int64) error {
-	return &Error{Name: name, Cause: "it is larger than the limit of " + Size(limit), Remedy: "check that it is the right file, or make it smaller", Err: ErrTooLarge}
+	return &Error{Name: name, Cause: "it is larger than the limit of " + format.ExactBytes(limit), Remedy: "check that it is the right file, or make it smaller", Err: ErrTooLarge}
 }
 
 func systemError(name string, err error) error {
@@ -69,14 +70,4 @@ func systemError(name string, err error) error {
 		e.Cause = pathErr.Err.Error()
 	}
 	return e
-}
-
-// Size formats a limit in the largest unit that divides it.
-func Size(n int64) string {
-	units := []string{"bytes", "KiB", "MiB", "GiB"}
-	for len(units) > 1 && n >= 1024 && n%1024 == 0 {
-		n /= 1024
-		units = units[1:]
-	}
-	return strconv.FormatInt(n, 10) + " " + units[0]
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 const bufferSize = 32 << 10
@@ -211,7 +213,7 @@ func (r *Reader) afterCR() error {
 func (r *Reader) emit(text []byte) error {
 	r.lineLength += len(text)
 	if r.maxLine > 0 && r.lineLength > r.maxLine {
-		err := r.mistake("the line is longer than the limit of "+Size(int64(r.maxLine)), "check that it is the right file, and that it has line ends")
+		err := r.mistake("the line is longer than the limit of "+format.ExactBytes(int64(r.maxLine)), "check that it is the right file, and that it has line ends")
 		err.Err = ErrTooLarge
 		return err
 	}

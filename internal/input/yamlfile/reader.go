@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/pacelinehq/paceline/internal/input/textfile"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // The limits of one file.
@@ -55,7 +56,7 @@ type Reader struct {
 func (r *Reader) Parse(name string, text []byte) ([]*Value, error) {
 	r.fileBytes += len(text)
 	if r.fileBytes > MaxBytes {
-		return nil, tooLarge(name, 0, "the files together are larger than the limit of "+textfile.Size(MaxBytes), inParts)
+		return nil, tooLarge(name, 0, "the files together are larger than the limit of "+format.ExactBytes(MaxBytes), inParts)
 	}
 
 	start := bytes.TrimLeft(text, " \t\r\n")
@@ -103,7 +104,7 @@ func (r *Reader) Spend(name string, line int, size Size) error {
 	case r.spent.Values > MaxValues:
 		return tooLarge(name, line, fmt.Sprintf("the input expands to more than the limit of %d values", MaxValues), inParts)
 	case r.spent.Bytes > MaxBytes:
-		return tooLarge(name, line, "the input expands to more than the limit of "+textfile.Size(MaxBytes), inParts)
+		return tooLarge(name, line, "the input expands to more than the limit of "+format.ExactBytes(MaxBytes), inParts)
 	}
 	return nil
 }

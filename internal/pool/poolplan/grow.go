@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -119,7 +120,7 @@ func (p *planner) growForInstances(d scaling.Demand) {
 }
 
 func (p *planner) growToMinimum(pl *pool) {
-	text := fmt.Sprintf("the pool is below its min of %s", plural(pl.Min, "node"))
+	text := fmt.Sprintf("the pool is below its min of %s", format.Count(pl.Min, "node"))
 	n := need{reason: text, lack: text, gain: func(*pool, *fsm.Node) (int, string) { return 1, "" }}
 
 	for more := !pl.Deleting; more && pl.size() < pl.Min; {

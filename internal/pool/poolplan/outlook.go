@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -53,7 +54,7 @@ func (p *planner) outlookOf(pl *pool, n need) (text string, helps bool) {
 		}
 	}
 	if coming > 0 {
-		return fmt.Sprintf("pool %s is adding %s%s", pl.Name, plural(coming, "node"), joinTimeText(pl.Status.JoinTime.Std())), true
+		return fmt.Sprintf("pool %s is adding %s%s", pl.Name, format.Count(coming, "node"), joinTimeText(pl.Status.JoinTime.Std())), true
 	}
 
 	_, obstacle, fits := p.offerOf(pl, n)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // rateWindow is the time in which a pool requests, and drains, at most its rate of machines.
@@ -133,11 +134,11 @@ func (pl *pool) growthObstacle() string {
 	case !pl.isHeldByMax():
 		return ""
 	case pl.size() >= pl.Max:
-		return fmt.Sprintf("the pool is at its max of %s", plural(pl.Max, "node"))
+		return fmt.Sprintf("the pool is at its max of %s", format.Count(pl.Max, "node"))
 	case pl.down > 0:
-		return fmt.Sprintf("the pool is at its max of %s, counting those that are down; to give one up: paceline pool discard %s MACHINE", plural(pl.Max, "machine"), pl.Name)
+		return fmt.Sprintf("the pool is at its max of %s, counting those that are down; to give one up: paceline pool discard %s MACHINE", format.Count(pl.Max, "machine"), pl.Name)
 	case pl.unproven > 0:
-		return fmt.Sprintf("a machine whose creation failed may still appear, so it counts against the max of %d for %s after its request", pl.Max, durationText(fsm.MachineCreateWindow))
+		return fmt.Sprintf("a machine whose creation failed may still appear, so it counts against the max of %d for %s after its request", pl.Max, format.Duration(fsm.MachineCreateWindow))
 	}
 	return fmt.Sprintf("machines that are being removed count against the max of %d", pl.Max)
 }
@@ -169,7 +170,7 @@ func (pl *pool) limitRequests(now time.Time, severalDown bool, invitations int) 
 	allowed, next := pl.allowance(now, func(m *fsm.PoolMachine) time.Time { return m.RequestedAt })
 	if len(pl.out.Add) > allowed {
 		pl.out.Add = pl.out.Add[:allowed]
-		pl.wait("the pool requests at most %s a minute", plural(pl.RateOrDefault(), "machine"))
+		pl.wait("the pool requests at most %s a minute", format.Count(pl.RateOrDefault(), "machine"))
 		pl.wakeAt(next)
 	}
 

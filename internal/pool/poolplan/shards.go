@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/sharding"
 )
 
@@ -101,7 +102,7 @@ func (p *planner) growForReplicas() {
 	coming := p.comingStores()
 	k := slices.MaxFunc(l.keyspaces, func(a, b *fsm.Keyspace) int { return a.Replicas - b.Replicas })
 	if lacking := k.Replicas - p.lastingHosts(l); lacking > 0 {
-		text := fmt.Sprintf("%s has too few nodes for %s", k.Title(), plural(k.Replicas, "replica"))
+		text := fmt.Sprintf("%s has too few nodes for %s", k.Title(), format.Count(k.Replicas, "replica"))
 		for more := true; more && coming < lacking; coming++ {
 			more = p.addNode(p.pools, need{reason: text, lack: text, gain: p.storeGain(0)})
 		}
@@ -205,7 +206,7 @@ func (p *planner) memoryNeed(l layout) (need, bool) {
 
 		if len(sizes) > 0 {
 			return need{
-				reason: fmt.Sprintf("%s of %s %s no capacity", plural(len(sizes), "replica"), k.Title(), hasOrHave(len(sizes))),
+				reason: fmt.Sprintf("%s of %s %s no capacity", format.Count(len(sizes), "replica"), k.Title(), hasOrHave(len(sizes))),
 				lack:   fmt.Sprintf("replicas of %s have no capacity", k.Title()),
 				gain:   p.storeGain(slices.Min(sizes)),
 			}, true
@@ -242,7 +243,7 @@ func (p *planner) shardObstacle(nodes []candidate) string {
 			old := before.targets[k.Name][shard]
 			switch {
 			case len(target) < len(old) && len(after.hosts) < k.Replicas:
-				return fmt.Sprintf("%s needs it for %s", k.Title(), plural(k.Replicas, "replica"))
+				return fmt.Sprintf("%s needs it for %s", k.Title(), format.Count(k.Replicas, "replica"))
 			case len(target) < len(old):
 				return "no other node has capacity for its replicas of " + k.Title()
 			case zoneCount(target) < zoneCount(old):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -189,7 +190,7 @@ func (p *planner) drainIfDue(c candidate, suspect string) {
 	case p.Now.Before(due) && !c.isForced:
 		pl.wakeAt(due)
 		if !p.Now.Before(c.since.Add(pl.RemoveAfterOrDefault())) {
-			pl.wait("unneeded nodes stay for %s, because the pool had to grow again soon after it shrank", durationText(pl.removalDelay()))
+			pl.wait("unneeded nodes stay for %s, because the pool had to grow again soon after it shrank", format.Duration(pl.removalDelay()))
 		}
 	case run != nil:
 		pl.wait("%s", staysText(c.node, runText(run)))
@@ -197,7 +198,7 @@ func (p *planner) drainIfDue(c candidate, suspect string) {
 		pl.wait("no node is drained while node %s does not respond", suspect)
 		pl.wakeAt(p.Now.Add(suspectRecheck))
 	case len(pl.out.Drain) >= allowed:
-		pl.wait("the pool drains at most %s a minute", plural(pl.RateOrDefault(), "node"))
+		pl.wait("the pool drains at most %s a minute", format.Count(pl.RateOrDefault(), "node"))
 		pl.wakeAt(next)
 	default:
 		pl.out.Drain = append(pl.out.Drain, c.node)
@@ -246,12 +247,12 @@ func (pl *pool) explainDrains() {
 		return
 	}
 
-	reason := fmt.Sprintf("the work of %s has fitted on other nodes for %s", listed(pl.out.Drain), durationText(pl.removalDelay()))
+	reason := fmt.Sprintf("the work of %s has fitted on other nodes for %s", listed(pl.out.Drain), format.Duration(pl.removalDelay()))
 	switch {
 	case pl.Deleting:
 		reason = "the pool was deleted"
 	case len(pl.up) > pl.Max:
-		reason = fmt.Sprintf("the pool is above its max of %s", plural(pl.Max, "node"))
+		reason = fmt.Sprintf("the pool is above its max of %s", format.Count(pl.Max, "node"))
 	}
 	pl.out.Reasons = append(pl.out.Reasons, reason)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/text/format"
 	"github.com/pacelinehq/paceline/scaling"
 )
 
@@ -25,7 +26,7 @@ func demandText(d scaling.Demand) string {
 	if d.IsRun {
 		noun = "run"
 	}
-	text := fmt.Sprintf("%s of %s %s no capacity", plural(d.Count, noun), d.Group.Name, hasOrHave(d.Count))
+	text := fmt.Sprintf("%s of %s %s no capacity", format.Count(d.Count, noun), d.Group.Name, hasOrHave(d.Count))
 
 	each := d.Template.Resources
 	total := resourcesText(fsm.Resources{CPU: each.CPU * float64(d.Count), MemoryMiB: each.MemoryMiB * int64(d.Count)})
@@ -70,31 +71,12 @@ func joinTimeText(d time.Duration) string {
 	if d <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("; nodes take %s to join", durationText(max(d.Round(time.Second), time.Second)))
-}
-
-// durationText is as in "48s", "10m" or "1h".
-func durationText(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
+	return fmt.Sprintf("; nodes take %s to join", format.Duration(max(d.Round(time.Second), time.Second)))
 }
 
 func staysText(node, why string) string { return node + " stays: " + why }
 
 func runText(r *fsm.Run) string { return fmt.Sprintf("a run of %s has not finished", r.Group) }
-
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
-}
 
 func hasOrHave(n int) string {
 	if n == 1 {

@@ -72,6 +72,8 @@ func Rules() []Rule {
 			Why: "a reader that opens a file itself misses encodings, line ends and limits"},
 		{Name: "file-writes", check: checkFileWrites, Waivable: true,
 			Why: "a writer of its own forgets a sync, or replaces a key"},
+		{Name: "copies", check: checkCopies, Waivable: true,
+			Why: "a fix reaches only one copy of a back-off or a formatter"},
 		{Name: "cli-fields", check: checkCLIFields, Waivable: true,
 			Why: "a line feed in a user's text would let it pose as a line of the CLI's own"},
 		{Name: "test-sleep", check: checkTestSleep, Waivable: true,

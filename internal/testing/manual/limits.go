@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/pacelinehq/paceline/internal/text/format"
 )
 
 // count formats a constant as a number with thousands separators.
@@ -19,7 +21,7 @@ func (s *source) count(name string) (string, error) {
 // bytes formats a constant as a size.
 func (s *source) bytes(name string) (string, error) {
 	n, err := s.integer(name)
-	return inUnits(n, unit{1 << 30, "GiB"}, unit{1 << 20, "MiB"}, unit{1 << 10, "KiB"}, unit{1, "bytes"}), err
+	return format.ExactBytes(n), err
 }
 
 // duration formats a constant as a time.

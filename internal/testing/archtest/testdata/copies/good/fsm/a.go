@@ -1,0 +1,3 @@
+package fsm
+
+func plural(noun string) string { return noun + "s" }
