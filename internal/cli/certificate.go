@@ -211,10 +211,7 @@ func servedBy(c *client.Certificate) string {
 		return "no node serves it, because none has --https-addr"
 	}
 
-	text := fmt.Sprintf("served by %d of %d nodes", len(c.ServedBy), total)
-	if total == 1 {
-		text = strings.TrimSuffix(text, "s")
-	}
+	text := fmt.Sprintf("served by %d of %s", len(c.ServedBy), format.Count(total, "node"))
 	if len(c.NotServedBy) > 0 {
 		text += " (not by " + strings.Join(c.NotServedBy, ", ") + ")"
 	}

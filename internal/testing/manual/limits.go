@@ -11,11 +11,7 @@ import (
 // count formats a constant as a number with thousands separators.
 func (s *source) count(name string) (string, error) {
 	n, err := s.integer(name)
-	text := strconv.FormatInt(n, 10)
-	for at := len(text) - 3; at > 0; at -= 3 {
-		text = text[:at] + "," + text[at:]
-	}
-	return text, err
+	return format.Thousands(float64(n), 0), err
 }
 
 // bytes formats a constant as a size.
