@@ -10,9 +10,9 @@ import (
 
 // Description is one resource as declared in a file.
 type Description struct {
-	// Kind is template, group, policy, cron, keyspace, notifier or pool.
+	// Kind is the kind of resource as files name it, such as "group".
 	Kind string `json:"kind"`
-	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
+	// Name is the resource's name; for a policy or a cron it is GROUP/NAME, and for the ACME settings "cluster".
 	Name string `json:"name"`
 	// Source is the location of the declaration, which error messages quote.
 	Source string `json:"source,omitempty"`
@@ -30,7 +30,7 @@ type ApplyRequest struct {
 	// Delete names resources to delete.
 	Delete []fsm.Ref `json:"delete,omitempty"`
 	// Prune deletes all resources in the token's scope that are not in Items. Applying it requires Plan.
-	// Notifiers are pruned only if Items has one, and so are pools.
+	// Notifiers, pools and backup schedules are pruned only if Items has one of their kind, and the ACME settings never.
 	Prune bool `json:"prune,omitempty"`
 	// Uploads are the digests of artifacts that the client will upload before it applies. A plan assumes that they
 	// exist; an apply ignores this field.

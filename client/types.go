@@ -340,6 +340,8 @@ type Event struct {
 	Volume string `json:"volume,omitempty"`
 	// Pool is the node pool that the event, or its machine, belongs to.
 	Pool string `json:"pool,omitempty"`
+	// Name is the name of the notifier or backup schedule that the event is about.
+	Name string `json:"name,omitempty"`
 	// Message is a human-readable description.
 	Message string `json:"message"`
 }

@@ -61,6 +61,24 @@ var acmeSettingsTable = tableSpec[ACMESettings]{
 	Name: TableACMESettings, Noun: "ACME settings", Key: func(*ACMESettings) string { return clusterKey },
 }
 
+// acmeKind has no deletion: without settings, every certificate would expire.
+var acmeKind = declare(kindSpec[ACMESettings]{
+	name: KindACME, path: "/v1/acme", role: RoleAdmin, level: LevelSafeguards,
+	status:   []string{"eabKey", "paused", "clusterId", "updatedAt", "revision"},
+	table:    &acmeSettingsTable,
+	rows:     func(s *State) *Table[ACMESettings] { return &s.ACMESettings },
+	commands: []commandEntry{entry[ConfigureACME]()},
+	restore:  restoreRule{order: 5, merge: (*Tx).mergeRestoredCertificates, discards: nothing},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		if c.ACME == nil {
+			return nil
+		}
+		return []applyStep{{Ref: Ref{Name: clusterKey}, put: describedACME(*c.ACME)}}
+	},
+	explainWrite: (*PlanItem).explainACMEWrite,
+})
+
 func (s *ACMESettings) revision() *uint64 { return &s.Revision }
 
 var acmeAccountTable = tableSpec[ACMEAccount]{
@@ -152,7 +170,9 @@ type ConfigureACME struct {
 func (ConfigureACME) Name() string { return "ConfigureACME" }
 
 // Apply implements [Command]; its value is the [*ACMESettings].
-func (c ConfigureACME) Apply(tx *Tx) (any, error) {
+func (c ConfigureACME) Apply(tx *Tx) (any, error) { return c.store(tx, false) }
+
+func (c ConfigureACME) store(tx *Tx, paused bool) (any, error) {
 	old, exists := tx.ACME()
 	if !exists {
 		old = &ACMESettings{}
@@ -162,7 +182,7 @@ func (c ConfigureACME) Apply(tx *Tx) (any, error) {
 	}
 
 	settings := c.Settings
-	settings.Paused = false
+	settings.Paused = paused
 	settings.ClusterID = tx.ClusterID()
 	settings.UpdatedAt = tx.Meta.Time
 	tx.created = !exists

@@ -19,6 +19,11 @@ type ApplyDescriptions struct {
 	Keyspaces []PutKeyspace `json:"keyspaces,omitempty"`
 	Notifiers []PutNotifier `json:"notifiers,omitempty"`
 	Pools     []PutNodePool `json:"pools,omitempty"`
+
+	BackupSchedules []PutBackupSchedule `json:"backupSchedules,omitempty"`
+	// ACME has the settings that users set, without the key.
+	ACME *ACMESettings `json:"acme,omitempty"`
+
 	// Reshards begin after the writes of their keyspaces, which must be among Keyspaces.
 	Reshards []BeginReshard `json:"reshards,omitempty"`
 	Delete   []Ref          `json:"delete,omitempty"`
@@ -98,35 +103,26 @@ func (c ApplyDescriptions) Preview(s *State, actor string) (*Plan, error) {
 
 // steps puts the writes and deletions in order, whatever their order in the files.
 func (c ApplyDescriptions) steps(level int) (steps []applyStep, err error) {
-	for _, p := range c.Templates {
-		steps = append(steps, applyStep{Ref{KindTemplate, p.Template.Name}, p})
-	}
-	for _, p := range c.Groups {
-		steps = append(steps, applyStep{Ref{KindGroup, p.Group.Name}, p})
-	}
-	for _, p := range c.Policies {
-		steps = append(steps, applyStep{Ref{KindPolicy, p.Policy.Group + "/" + p.Policy.Name}, p})
-	}
-	for _, p := range c.Crons {
-		steps = append(steps, applyStep{Ref{KindCron, p.Cron.Key()}, p})
-	}
-	for _, p := range c.Keyspaces {
-		steps = append(steps, applyStep{Ref{KindKeyspace, p.Keyspace.Name}, p})
-	}
-	for _, p := range c.Notifiers {
-		steps = append(steps, applyStep{Ref{KindNotifier, p.Notifier.Name}, p})
-	}
-	for _, p := range c.Pools {
-		steps = append(steps, applyStep{Ref{KindPool, p.Pool.Name}, p})
+	for _, k := range kinds {
+		if !k.isDescribed() {
+			continue
+		}
+		for _, s := range k.puts(&c) {
+			s.Kind = k.Name
+			steps = append(steps, s)
+		}
 	}
 	for _, r := range c.Delete {
 		steps = append(steps, applyStep{Ref: r})
 	}
+
 	seen := map[Ref]bool{}
 	for _, s := range steps {
-		switch {
-		case !slices.Contains(describedKinds, s.Kind), (s.Kind == KindNotifier || s.Kind == KindCron || s.Kind == KindPool) && level < LevelOperations:
+		switch k := describedKind(s.Kind); {
+		case k == nil, k.Level > max(level, LevelCanaries):
 			return nil, ErrUnknownKind(s.Kind)
+		case s.put == nil && !k.Prunable:
+			return nil, Errorf(Invalid, s.Kind, short(s.Name), "cannot be pruned")
 		case seen[s.Ref]:
 			return nil, Errorf(Invalid, s.Kind, short(s.Name), "is named twice").WithHint("describe it once, or prune it once, but not both")
 		}
@@ -152,17 +148,22 @@ func CheckApplied(n int) error {
 // applyStep writes a resource, or deletes it if put is nil.
 type applyStep struct {
 	Ref
-	put Command
+	put write
+}
+
+// write is a command, or another change that is only made as a part of one.
+type write interface {
+	Apply(tx *Tx) (any, error)
 }
 
 // rank orders steps. Deletions come first and make room, except those of templates, which groups must leave first.
 func (s applyStep) rank() int {
-	rank := slices.Index(describedKinds, s.Kind)
+	rank := slices.Index(kinds, describedKind(s.Kind))
 	switch {
 	case s.put != nil:
 		return rank
 	case s.Kind == KindTemplate:
-		return len(describedKinds)
+		return len(kinds)
 	}
 	return -rank
 }
@@ -178,11 +179,11 @@ type applier struct {
 // isStored reports whether a template or policy is described exactly as it is. It is not checked
 // again then: a secret may be gone since, and an export must still have an empty plan.
 func (a applier) isStored(s applyStep) bool {
-	switch old := a.tx.tableOf(s.Kind).Get(s.Name).(type) {
+	switch old := a.tx.describedRow(s.Ref).(type) {
 	case *Template:
 		return old.sameSpec(new(s.put.(PutTemplate).Template))
 	case *Policy:
-		return reflect.DeepEqual(describe(old), describe(s.put.(PutPolicy).Policy.withDefaults()))
+		return reflect.DeepEqual(policyKind.describe(old), policyKind.describe(s.put.(PutPolicy).Policy.withDefaults()))
 	}
 	return false
 }
@@ -215,13 +216,14 @@ func (a applier) take(s applyStep, i *PlanItem) error {
 
 // write applies a command and notes what it has changed, except one ignored field. A
 // write that changes nothing is undone, so that it leaves no revision and no event.
-func (a applier) write(put Command, i *PlanItem, ignored string) error {
-	old, mark, revision := a.tx.tableOf(i.Kind).Get(i.Name), len(a.tx.changes), a.tx.State.revision
+func (a applier) write(put write, i *PlanItem, ignored string) error {
+	k := describedKind(i.Kind)
+	old, mark, revision := a.tx.describedRow(i.Ref), len(a.tx.changes), a.tx.State.revision
 	row, err := put.Apply(a.tx)
 	if err != nil {
 		return err
 	}
-	before, after := describe(old), describe(row)
+	before, after := k.describe(old), k.describe(row)
 	delete(before, ignored)
 	delete(after, ignored)
 	if reflect.DeepEqual(before, after) && !a.tx.changedVolumesSince(mark) {
@@ -232,7 +234,7 @@ func (a applier) write(put Command, i *PlanItem, ignored string) error {
 	if old == nil {
 		i.Result = PlanCreated
 	}
-	i.explainWrite(old, row)
+	k.explainWrite(i, old, row)
 	return nil
 }
 
@@ -286,14 +288,15 @@ func (a applier) writeKeyspace(put PutKeyspace, i *PlanItem) error {
 		return nil
 	}
 
-	before, after := describe(old), describe(written.WithLayout(begin.To))
+	before, after := keyspaceKind.describe(old), keyspaceKind.describe(written.WithLayout(begin.To))
 	i.Result, i.Changes, i.facts = PlanChanged, Compare(before, after), []any{before, after}
 	return nil
 }
 
 func (a applier) delete(i *PlanItem) error {
-	old, mark := a.tx.tableOf(i.Kind).Get(i.Name), len(a.tx.changes)
-	_, err := i.deletion().Apply(a.tx)
+	k := describedKind(i.Kind)
+	old, mark := a.tx.describedRow(i.Ref), len(a.tx.changes)
+	_, err := k.deletion(i.Name).Apply(a.tx)
 	if i.Kind == KindTemplate && KindOf(err) == Conflict { // a deleted group needs it until its instances have ended
 		i.Result = PlanKept
 		i.say("stays for now: it %s", asError(err).Message)
@@ -302,9 +305,9 @@ func (a applier) delete(i *PlanItem) error {
 	if err != nil || len(a.tx.changes) == mark {
 		return err
 	}
-	before := describe(old)
+	before := k.describe(old)
 	delete(before, "desired")
 	i.Result, i.facts = PlanDeleted, []any{before}
-	i.explainDeletion(a.tx.State, old)
+	k.explainDeletion(i, a.tx.State, old)
 	return nil
 }

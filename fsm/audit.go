@@ -84,12 +84,18 @@ func (tx *Tx) audit(via string, number int, c Envelope, changes []Change, value 
 	return a
 }
 
-// auditedTables are those whose rows people change. The others follow from them.
-var auditedTables = map[string]bool{
-	TableGroups: true, TableRollouts: true, TableTemplates: true, TablePolicies: true, TableInstances: true, TableKeyspaces: true, TableNodes: true, tableSessions: true,
-	TableMembers: true, TableKeyChain: true, TableInvitations: true, TableTokens: true, TableSecrets: true, TableArtifacts: true, TableSuspensions: true, TableRuns: true,
-	TableNotifiers: true, TableACMESettings: true, TableCertificates: true, TableMaintenances: true,
-	TableVolumeSets: true, TableCrons: true, TableBackupSchedules: true, TableNodePools: true, TablePoolMachines: true,
+// auditedTables are those whose rows people change: the tables of the kinds, and these. The others follow from them.
+var auditedTables = withTablesOfKinds(map[string]bool{
+	TableRollouts: true, TableInstances: true, TableNodes: true, tableSessions: true, TableMembers: true, TableKeyChain: true,
+	TableInvitations: true, TableTokens: true, TableArtifacts: true, TableSuspensions: true, TableRuns: true,
+	TableCertificates: true, TableMaintenances: true, TablePoolMachines: true,
+})
+
+func withTablesOfKinds(tables map[string]bool) map[string]bool {
+	for _, k := range kinds {
+		tables[k.Table] = true
+	}
+	return tables
 }
 
 // add notes a change of a row. Of several changes of a row it notes the first state and

@@ -51,8 +51,7 @@ func (s *State) LastRestore() RestoredBackup {
 
 // HasLiveState reports whether the state has anything that users have declared, and that a restore would discard.
 func (s *State) HasLiveState() bool {
-	_, hasOwned := find(&s.Keyspaces, func(k *Keyspace) bool { return k.Owners != "" })
-	return hasOwned || s.Templates.Len()+s.Groups.Len()+s.Secrets.Len()+s.Notifiers.Len()+s.NodePools.Len() > 0
+	return slices.ContainsFunc(kinds, func(k *kind) bool { return k.isDiscardedByRestore(s) })
 }
 
 // Name implements [Command].
@@ -73,14 +72,14 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 		wasLive[l.Group] = tx.VolumeSets.Has(l.Group)
 	}
 	if c.State != nil {
-		if _, err := c.State.Apply(tx); err != nil {
+		if err := c.State.replace(tx); err != nil {
 			return nil, err
 		}
 	}
 	tx.State.revision = max(tx.State.revision, c.MinRevision)
 
 	if c.State != nil && c.ClusterID != tx.ClusterID() {
-		tx.quietForeignState()
+		tx.quietForeignState("restored from a backup of another cluster")
 	}
 	for _, k := range tx.StagedKeyspaces() {
 		if k.Staged.Attempt == c.Attempt {
@@ -168,34 +167,6 @@ func (c CommitBackup) checkState(s *State) error {
 		}
 	}
 	return nil
-}
-
-// quietForeignState follows the restore of another cluster's state. That cluster may still be running, and a drill
-// must not repeat its jobs, terminate its machines, or send requests to its instances.
-func (tx *Tx) quietForeignState() {
-	const reason = "restored from a backup of another cluster"
-
-	for _, c := range collect(tx.Crons.All()) {
-		if !c.Paused {
-			edit(tx, &tx.State.Crons, c, func(c *Cron) { c.Paused = true })
-		}
-	}
-
-	for _, name := range tx.MachineGroups() {
-		g, _ := tx.Groups.Get(name)
-		edit(tx, &tx.State.Groups, g, func(g *Group) { g.MinSize, g.Desired = 0, 0 })
-		put(tx, &tx.State.Suspensions, &Suspension{Group: name, Reason: reason, Actor: tx.Actor, Since: tx.Meta.Time})
-	}
-
-	// The new nodes may have the names of the old ones. The row of a machine must go, or its node would terminate it.
-	for _, i := range collect(tx.Instances.All()) {
-		if !i.State.Terminal() {
-			tx.loseInstance(i, reason)
-		}
-		if tx.IsMachine(i) {
-			_, _ = ForgetInstances{Instances: []string{i.ID}}.Apply(tx) // it has ended
-		}
-	}
 }
 
 // MachineGroups returns the groups whose instances are machines of a provisioner.

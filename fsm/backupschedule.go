@@ -77,6 +77,26 @@ var backupScheduleTable = tableSpec[BackupSchedule]{
 	Name: TableBackupSchedules, Noun: nounBackupSchedule, Key: func(b *BackupSchedule) string { return b.Name },
 }
 
+var backupScheduleKind = declare(kindSpec[BackupSchedule]{
+	name: KindBackupSchedule, path: "/v1/backup-schedules/{schedule}", role: RoleAdmin, level: LevelSafeguards,
+	status:   []string{"status", "createdAt", "revision"},
+	volatile: []string{"status"},
+	table:    &backupScheduleTable,
+	rows:     func(s *State) *Table[BackupSchedule] { return &s.BackupSchedules },
+	commands: []commandEntry{entry[PutBackupSchedule](), entry[DeleteBackupSchedule]()},
+	restore:  restoreRule{order: 2, merge: (*Tx).mergeRestoredBackupSchedules, discards: nothing},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.BackupSchedules, func(p PutBackupSchedule) string { return p.Schedule.Name })
+	},
+	deletion:     func(name string) Command { return DeleteBackupSchedule{Schedule: name} },
+	explainWrite: (*PlanItem).explainScheduleWrite,
+	explainDeletion: func(i *PlanItem, _ *State, b *BackupSchedule) {
+		i.facts = append(i.facts, b.CreatedAt)
+		i.say("ITS BACKUPS STOP; those that it has saved stay where they are")
+	},
+})
+
 func (b *BackupSchedule) revision() *uint64 { return &b.Revision }
 
 // TimeoutOrDefault returns how long a backup may take.
@@ -260,6 +280,25 @@ func (c DeleteBackupSchedule) Apply(tx *Tx) (any, error) {
 
 	del(tx, &tx.State.BackupSchedules, b.Name)
 	return nil, nil
+}
+
+// explainScheduleWrite says which backups a write of a schedule stops or deletes.
+func (i *PlanItem) explainScheduleWrite(old, b *BackupSchedule) {
+	if old == nil {
+		return
+	}
+
+	if b.Paused && !old.Paused {
+		i.say("its backups stop until it is resumed")
+	}
+	if old.Paused && !b.Paused {
+		i.say("resumes its backups to %s", cmp.Or(b.Dir, "s3://"+path.Join(b.S3.Bucket, b.S3.Prefix)))
+	}
+	if !b.HasTargetOf(old) {
+		i.say("cancels a running backup, and no longer deletes those in its old place")
+	} else if b.Keep < old.Keep {
+		i.say("DELETES ITS BACKUPS beyond the newest %d, after the next one", b.Keep)
+	}
 }
 
 // mergeRestoredBackupSchedules keeps the schedules that the cluster had before a restore: an old snapshot must not end

@@ -5,11 +5,11 @@ import (
 	"github.com/pacelinehq/paceline/fsm/internal/table"
 )
 
-// commands is the whole vocabulary of the log. A command that is not here can
+// commands is the whole vocabulary of the log, with that of the kinds. A command that is not here can
 // not be proposed. Entries are never removed or renamed while a log or
 // snapshot of a supported version may hold them. Those that people ask for are in
 // the audit trail.
-var commands = []commandEntry{
+var commands = append(commandsOfKinds(), []commandEntry{
 	entry[InitCluster](),
 	entry[RaiseLevel](),
 	entry[RecordLeader](),
@@ -31,19 +31,12 @@ var commands = []commandEntry{
 	entry[DeleteInvitation]().audited(always),
 	entry[CreateToken]().audited(always),
 	entry[DeleteToken]().audited(always),
-	entry[PutSecret]().audited(always),
-	entry[DeleteSecret]().audited(always),
 
 	entry[PutArtifact]().audited(always),
 	entry[DeleteArtifact]().audited(always),
 	entry[ReportArtifacts](),
 	entry[SweepArtifacts](),
 
-	entry[PutTemplate]().audited(always),
-	entry[DeleteTemplate]().audited(always),
-
-	entry[PutGroup]().audited(always),
-	entry[DeleteGroup]().audited(always),
 	entry[RemoveGroup](),
 	entry[SetDesired]().audited(always),
 	entry[WakeGroup](),
@@ -68,8 +61,6 @@ var commands = []commandEntry{
 	entry[AnswerRun]().audited(always),
 	entry[OpenConsole]().audited(always),
 
-	entry[PutCron]().audited(always),
-	entry[DeleteCron]().audited(always),
 	entry[RunCron]().audited(always),
 	entry[ResetCron]().audited(always),
 	entry[FireCron](),
@@ -82,7 +73,6 @@ var commands = []commandEntry{
 	entry[FreezeVolumes](),
 	entry[ThawVolumes](),
 	entry[SwitchVolumes]().audited(always),
-	entry[DeleteVolume]().audited(always),
 	entry[AbandonVolume]().audited(always),
 	entry[AdoptVolume]().audited(always),
 
@@ -104,15 +94,11 @@ var commands = []commandEntry{
 	sessionEntry[affinity.ExpireSessionData](),
 	sessionEntry[affinity.RotateSessionKeys](),
 
-	entry[PutPolicy]().audited(always),
-	entry[DeletePolicy]().audited(always),
 	entry[RecordDecision](),
 	entry[RecordRound](),
 	entry[SuspendScaling]().audited(always),
 	entry[ResumeScaling]().audited(always),
 
-	entry[PutKeyspace]().audited(always),
-	entry[DeleteKeyspace]().audited(always),
 	entry[PlanShards](),
 	entry[ReleaseShards](),
 	entry[PinShard]().audited(always),
@@ -128,20 +114,14 @@ var commands = []commandEntry{
 	entry[RecordReshardPause](),
 	entry[AdoptLayout]().audited(always),
 
-	entry[PutNotifier]().audited(always),
-	entry[DeleteNotifier]().audited(always),
 	entry[RecordAlerts](),
 	entry[RecordDelivery](),
 
-	entry[PutBackupSchedule]().audited(always),
-	entry[DeleteBackupSchedule]().audited(always),
 	entry[RequestBackup]().audited(always),
 	entry[StartBackupAttempt](),
 	entry[EndBackupAttempt](),
 	entry[RecordBackupRetention](),
 
-	entry[PutNodePool]().audited(always),
-	entry[DeleteNodePool]().audited(always),
 	entry[UndeleteNodePool]().audited(always),
 	entry[DiscardPoolMachine]().audited(always),
 	entry[ResizeNodePool]().audited(always),
@@ -150,7 +130,6 @@ var commands = []commandEntry{
 	entry[DeleteUnknownMachine]().audited(always),
 	entry[ForgetPoolMachines](),
 
-	entry[ConfigureACME]().audited(always),
 	entry[RenewCertificate]().audited(always),
 	entry[RecordACMEAccount](),
 	entry[RecordOrder](),
@@ -169,6 +148,16 @@ var commands = []commandEntry{
 	entry[CommitBackup]().audited(always),
 	entry[ResetLoad]().audited(always),
 	entry[FinishLoad]().audited(always),
+}...)
+
+// commandsOfKinds returns the commands that write and delete resources.
+func commandsOfKinds() (list []commandEntry) {
+	for _, k := range kinds {
+		for _, c := range k.commands {
+			list = append(list, c.audited(always))
+		}
+	}
+	return list
 }
 
 // afterEntry is what follows from an entry's changes as a whole, in order. It runs

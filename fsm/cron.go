@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -76,6 +77,28 @@ const (
 )
 
 var cronTable = tableSpec[Cron]{Name: TableCrons, Noun: "cron", Key: (*Cron).Key}
+
+var cronKind = declare(kindSpec[Cron]{
+	name: KindCron, path: "/v1/groups/{group}/crons/{cron}", role: RoleDeployer, level: LevelOperations,
+	status:   []string{"status", "createdAt", "revision"},
+	volatile: []string{"status"},
+	table:    &cronTable,
+	rows:     func(s *State) *Table[Cron] { return &s.Crons },
+	commands: []commandEntry{entry[PutCron](), entry[DeleteCron]()},
+	restore:  restoreRule{order: 7, merge: func(tx *Tx, _ *State) { tx.distrustCrons() }, quiet: (*Tx).pauseCrons},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Crons, func(p PutCron) string { return p.Cron.Key() })
+	},
+	deletion: func(key string) Command {
+		group, name, _ := strings.Cut(key, "/")
+		return DeleteCron{Group: group, Cron: name}
+	},
+	explainDeletion: func(i *PlanItem, _ *State, c *Cron) {
+		i.facts = append(i.facts, c.CreatedAt)
+		i.say("its command no longer runs; a run that has begun continues")
+	},
+})
 
 // Key returns GROUP/NAME, the cron's key in [State.Crons].
 func (c *Cron) Key() string { return c.Group + "/" + c.Name }

@@ -1,34 +1,18 @@
 package fsm
 
-import (
-	"encoding/json"
-	"strings"
-
-	"github.com/pacelinehq/paceline/fsm/internal/table"
-)
-
-// The kinds of resources that files describe.
-const (
-	KindTemplate = "template"
-	KindGroup    = "group"
-	KindPolicy   = "policy"
-	KindCron     = "cron"
-	KindKeyspace = "keyspace"
-	KindNotifier = "notifier"
-	KindPool     = "pool"
-)
-
-// describedKinds are in the order in which they need each other.
-var describedKinds = []string{KindTemplate, KindGroup, KindPolicy, KindCron, KindKeyspace, KindNotifier, KindPool}
+import "strings"
 
 // IsAdminKind reports whether only admins may describe the resources of a kind.
-func IsAdminKind(kind string) bool { return kind == KindNotifier || kind == KindPool }
+func IsAdminKind(kind string) bool {
+	k := describedKind(kind)
+	return k != nil && k.isForAdmins()
+}
 
 // Ref identifies a resource that can be declared in a file.
 type Ref struct {
-	// Kind is template, group, policy, cron, keyspace, notifier or pool.
+	// Kind is the kind of resource as files name it, such as "group".
 	Kind string `json:"kind"`
-	// Name is the resource's name; for a policy or a cron it is GROUP/NAME.
+	// Name is the resource's name; for a policy or a cron it is GROUP/NAME, and for the ACME settings "cluster".
 	Name string `json:"name"`
 }
 
@@ -41,65 +25,19 @@ func (r Ref) Scope() string {
 	return name
 }
 
-func (r Ref) deletion() Command {
-	switch r.Kind {
-	case KindTemplate:
-		return DeleteTemplate{Template: r.Name}
-	case KindGroup:
-		return DeleteGroup{Group: r.Name}
-	case KindPolicy:
-		group, name, _ := strings.Cut(r.Name, "/")
-		return DeletePolicy{Group: group, Policy: name}
-	case KindCron:
-		group, name, _ := strings.Cut(r.Name, "/")
-		return DeleteCron{Group: group, Cron: name}
-	case KindNotifier:
-		return DeleteNotifier{Notifier: r.Name}
-	case KindPool:
-		return DeleteNodePool{Pool: r.Name}
-	}
-	return DeleteKeyspace{Keyspace: r.Name}
-}
-
-// tableOf returns the table of one of the describedKinds.
-func (s *State) tableOf(kind string) *table.Rows {
-	switch kind {
-	case KindTemplate:
-		return table.Of(&s.Templates)
-	case KindGroup:
-		return table.Of(&s.Groups)
-	case KindPolicy:
-		return table.Of(&s.Policies)
-	case KindCron:
-		return table.Of(&s.Crons)
-	case KindNotifier:
-		return table.Of(&s.Notifiers)
-	case KindPool:
-		return table.Of(&s.NodePools)
-	}
-	return table.Of(&s.Keyspaces)
-}
-
 // Describable lists the resources that a token covers, except pools and groups that are being deleted, and the
-// policies and crons of those groups, and the targets of reshards. Only admins cover notifiers and pools.
+// policies and crons of those groups, and the targets of reshards. Only admins cover the kinds of [IsAdminKind].
 func (s *State) Describable(t *Token) (list []Ref) {
-	for _, kind := range describedKinds {
-		if IsAdminKind(kind) && t.Role != RoleAdmin {
+	for _, k := range kinds {
+		if !k.isDescribed() || (k.isForAdmins() && t.Role != RoleAdmin) {
 			continue
 		}
-		for _, name := range s.tableOf(kind).Keys("") {
-			r := Ref{kind, name}
+
+		for _, name := range k.rows(s).Keys("") {
+			r := Ref{k.Name, name}
 			g, _ := s.Groups.Get(r.Scope())
-			isLeaving := (kind == KindGroup || kind == KindPolicy || kind == KindCron) && g.Deleting
-			if kind == KindPool {
-				p, _ := s.NodePools.Get(name)
-				isLeaving = p.Deleting
-			}
-			if kind == KindKeyspace {
-				k, _ := s.Keyspaces.Get(name)
-				isLeaving = k.IsReshardTarget()
-			}
-			if t.Covers(r.Scope()) && !isLeaving {
+			isLeaving := k.isOfGroup() && g.Deleting
+			if t.Covers(r.Scope()) && !isLeaving && !k.isHidden(s, name) {
 				list = append(list, r)
 			}
 		}
@@ -107,39 +45,65 @@ func (s *State) Describable(t *Token) (list []Ref) {
 	return list
 }
 
-// Export returns a description that leaves a resource as it is. It omits what the cluster may
-// still change by itself, so that an old file does not undo such a change.
+// Export returns a description that leaves a resource as it is; nil if there is no such resource. It omits
+// what the cluster may still change by itself, so that an old file does not undo such a change.
 func (s *State) Export(r Ref) map[string]any {
-	row := s.tableOf(r.Kind).Get(r.Name)
-	d := describe(row)
-	omit := func(field string, when bool) {
-		if when {
-			delete(d, field)
-		}
+	row := s.describedRow(r)
+	if row == nil {
+		return nil
 	}
-	switch row := row.(type) {
-	case *Template:
-		delete(d, "version")
-	case *Group:
-		t, ok := s.Templates.Get(row.Template)
-		omit("version", ok && t.Version == row.Version)
-		omit("minSize", row.EveryNode)
-		omit("maxSize", row.EveryNode)
-		omit("desired", row.Desired == row.MinSize || s.isAutoscaled(row.Name, nil))
-	case *Policy:
-		omit("threshold", !row.IsStep())
-		omit("enabled", valueOr(row.Enabled, true))
-		if row.IsStep() {
-			d["cooldown"] = row.Cooldown // also 0, which is not the default
-		}
-	case *Keyspace:
-		if row.IsResharding() {
-			d = describe(row.WithLayout(*row.Reshard.To))
-		}
-		omit("replicas", row.Grows)
-		omit("minInSync", row.Grows)
+	return describedKind(r.Kind).export(s, row)
+}
+
+// describedRow returns the row of a resource, or nil.
+func (s *State) describedRow(r Ref) any {
+	k := describedKind(r.Kind)
+	if k == nil {
+		return nil
+	}
+	return k.rows(s).Get(r.Name)
+}
+
+func exportTemplate(_ *State, t *Template, describe func(*Template) map[string]any) map[string]any {
+	d := describe(t)
+	delete(d, "version")
+	return d
+}
+
+func exportGroup(s *State, g *Group, describe func(*Group) map[string]any) map[string]any {
+	d := describe(g)
+	t, exists := s.Templates.Get(g.Template)
+	omit(d, "version", exists && t.Version == g.Version)
+	omit(d, "minSize", g.EveryNode)
+	omit(d, "maxSize", g.EveryNode)
+	omit(d, "desired", g.Desired == g.MinSize || s.isAutoscaled(g.Name, nil))
+	return d
+}
+
+func exportPolicy(_ *State, p *Policy, describe func(*Policy) map[string]any) map[string]any {
+	d := describe(p)
+	omit(d, "threshold", !p.IsStep())
+	omit(d, "enabled", valueOr(p.Enabled, true))
+	if p.IsStep() {
+		d["cooldown"] = p.Cooldown // also 0, which is not the default
 	}
 	return d
+}
+
+func exportKeyspace(_ *State, k *Keyspace, describe func(*Keyspace) map[string]any) map[string]any {
+	d := describe(k)
+	if k.IsResharding() {
+		d = describe(k.WithLayout(*k.Reshard.To))
+	}
+	omit(d, "replicas", k.Grows)
+	omit(d, "minInSync", k.Grows)
+	return d
+}
+
+func omit(d map[string]any, field string, when bool) {
+	if when {
+		delete(d, field)
+	}
 }
 
 // isAutoscaled reports whether a group has a policy that is neither in shadow nor about to be replaced.
@@ -151,17 +115,4 @@ func (s *State) isAutoscaled(group string, replaced map[Ref]bool) bool {
 		}
 	}
 	return false
-}
-
-// describe returns the fields of a row without the cluster's own notes; nil for no row.
-func describe(row any) (d map[string]any) {
-	raw, _ := json.Marshal(row) // a row is an object in JSON
-	_ = decodeJSON(raw, &d)
-	for _, field := range []string{
-		"revision", "createdAt", "updatedAt", "allowedEnv", "rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt",
-		"lastTriggeredAt", "id", "grows", "firstShards", "clusterId", "status", "generation", "kept", "reshard",
-	} {
-		delete(d, field)
-	}
-	return d
 }

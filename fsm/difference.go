@@ -51,7 +51,7 @@ func brief(v any) string {
 
 // Compare lists what differs between two descriptions of a resource, except
 // what the server notes itself. Values of the environment and of a health
-// check's headers are often secrets, and are left out. So is an error page, which is long.
+// check's headers are often secrets, and are left out. So are an error page and root certificates, which are long.
 func Compare(before, after map[string]any) []Difference {
 	from, to := map[string]any{}, map[string]any{}
 	flatten(before, "", from)
@@ -67,7 +67,7 @@ func Compare(before, after map[string]any) []Difference {
 		switch {
 		case reflect.DeepEqual(c.From, c.To), field == "revision", field == "rollout", strings.HasSuffix(field, "At") && !strings.Contains(field, "."):
 			continue
-		case strings.HasPrefix(field, "environment."), strings.HasPrefix(field, "healthCheck.headers."), field == "userData", field == "service.errorPage":
+		case strings.HasPrefix(field, "environment."), strings.HasPrefix(field, "healthCheck.headers."), field == "userData", field == "service.errorPage", field == "rootCas":
 			c.From, c.To = nil, nil
 		}
 		list = append(list, c)

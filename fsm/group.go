@@ -65,6 +65,25 @@ var groupTable = tableSpec[Group]{
 	Key: func(g *Group) string { return g.Name },
 }
 
+var groupKind = declare(kindSpec[Group]{
+	name: KindGroup, path: "/v1/groups/{group}", role: RoleDeployer, level: LevelCanaries,
+	status:   []string{"rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
+	volatile: []string{"rollout", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "updatedAt"},
+	table:    &groupTable,
+	rows:     func(s *State) *Table[Group] { return &s.Groups },
+	commands: []commandEntry{entry[PutGroup](), entry[DeleteGroup]()},
+	restore:  restoreRule{order: 4, merge: (*Tx).keepServicesPrivate, quiet: (*Tx).quietGroups},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Groups, func(p PutGroup) string { return p.Group.Name })
+	},
+	deletion:        func(name string) Command { return DeleteGroup{Group: name} },
+	isHidden:        func(_ *State, g *Group) bool { return g.Deleting },
+	export:          exportGroup,
+	explainWrite:    (*PlanItem).explainGroupWrite,
+	explainDeletion: (*PlanItem).explainGroupDeletion,
+})
+
 func (g *Group) revision() *uint64 { return &g.Revision }
 
 // Release is what the group runs, or will run when its rollout has ended.
@@ -391,7 +410,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 		tx.forget(c.Group, id)
 	}
 	prefix := c.Group + "/"
-	delPrefix(tx, &tx.State.Policies, prefix)
+	delPrefix(tx, &tx.State.Policies, prefix) // before the other kinds: all versions number the events alike
 	delPrefix(tx, &tx.State.Suspensions, prefix)
 	del(tx, &tx.State.Memories, c.Group)
 	del(tx, &tx.State.Maintenances, c.Group)
@@ -400,7 +419,7 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Activities, prefix)
 	delPrefix(tx, &tx.State.Rollouts, prefix)
 	delPrefix(tx, &tx.State.Runs, prefix)
-	delPrefix(tx, &tx.State.Crons, prefix)
+	tx.deleteResources((*kind).isOfGroup, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
 	tx.sessions().Drop(c.Group)
 	del(tx, &tx.State.Groups, c.Group)

@@ -132,6 +132,34 @@ var keyspaceTable = tableSpec[Keyspace]{
 	Key: func(k *Keyspace) string { return k.Name },
 }
 
+var keyspaceKind = declare(kindSpec[Keyspace]{
+	name: KindKeyspace, path: "/v1/keyspaces/{keyspace}", role: RoleDeployer, level: LevelCanaries,
+	status:   []string{"id", "grows", "firstShards", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"},
+	table:    &keyspaceTable,
+	rows:     func(s *State) *Table[Keyspace] { return &s.Keyspaces },
+	commands: []commandEntry{entry[PutKeyspace](), entry[DeleteKeyspace]()},
+	restore: restoreRule{
+		order: 10,
+		merge: func(tx *Tx, live *State) {
+			tx.freeShards(live)
+			tx.keepKeyspaces(live)
+		},
+		discards: func(live *State) bool {
+			_, hasOwned := find(&live.Keyspaces, func(k *Keyspace) bool { return k.Owners != "" })
+			return hasOwned
+		},
+	},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Keyspaces, func(p PutKeyspace) string { return p.Keyspace.Name })
+	},
+	deletion:        func(name string) Command { return DeleteKeyspace{Keyspace: name} },
+	isHidden:        func(_ *State, k *Keyspace) bool { return k.IsReshardTarget() },
+	export:          exportKeyspace,
+	explainWrite:    (*PlanItem).explainKeyspaceWrite,
+	explainDeletion: (*PlanItem).explainKeyspaceDeletion,
+})
+
 func (k *Keyspace) revision() *uint64 { return &k.Revision }
 
 func (k Keyspace) withDefaults() Keyspace {

@@ -330,7 +330,7 @@ func (p *Plan) checkLinks(s *State) error {
 		}
 
 		var err error
-		switch row := s.tableOf(i.Kind).Get(i.Name).(type) {
+		switch row := s.describedRow(i.Ref).(type) {
 		case *Template:
 			err = s.checkLinks(row)
 		case *Group:

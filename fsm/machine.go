@@ -196,6 +196,7 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 		res.Value = nil
 	} else {
 		res.Created = tx.created
+		tx.followSettings(mark)
 	}
 	if c.RequestID != "" {
 		r := &Request{ID: c.RequestID, Command: c.Name, Hash: hash, Fingerprint: c.Fingerprint}
@@ -232,9 +233,11 @@ func (tx *Tx) finish(e *Entry, origin *Origin, poisoned map[int]string) {
 			})
 		}
 	}
+	mark := len(tx.changes)
 	for _, step := range afterEntry {
 		step(tx)
 	}
+	tx.followSettings(mark)
 	if e.Batch.Node == "" {
 		return
 	}

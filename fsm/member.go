@@ -114,6 +114,8 @@ func (c CloseCluster) Apply(tx *Tx) (any, error) {
 		delPrefix(tx, &tx.State.PoolMachines, "")
 		tx.purgeNotifiers()
 		tx.purgeCertificates()
+		// Anybody could have written what only admins may. The kinds above keep the order that audit records have.
+		tx.deleteResources((*kind).isForAdmins, "")
 	}
 	if c.KeyFile {
 		put(tx, &tx.State.Invitations, &Invitation{ID: KeyFileInvitation, Key: c.Key, CreatedAt: tx.Meta.Time})

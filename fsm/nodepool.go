@@ -107,6 +107,27 @@ var nodePoolTable = tableSpec[NodePool]{
 	Name: TableNodePools, Noun: nounNodePool, Key: func(p *NodePool) string { return p.Name },
 }
 
+var poolKind = declare(kindSpec[NodePool]{
+	name: KindPool, path: "/v1/pools/{pool}", role: RoleAdmin, level: LevelOperations,
+	status:   []string{"deleting", "status", "createdAt", "revision"},
+	volatile: []string{"status"},
+	table:    &nodePoolTable,
+	rows:     func(s *State) *Table[NodePool] { return &s.NodePools },
+	commands: []commandEntry{entry[PutNodePool](), entry[DeleteNodePool]()},
+	restore:  restoreRule{order: 3, merge: (*Tx).mergeRestoredPools},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Pools, func(p PutNodePool) string { return p.Pool.Name })
+	},
+	deletion:     func(name string) Command { return DeleteNodePool{Pool: name} },
+	isHidden:     func(_ *State, p *NodePool) bool { return p.Deleting },
+	explainWrite: (*PlanItem).explainPoolWrite,
+	explainDeletion: func(i *PlanItem, _ *State, p *NodePool) {
+		i.facts = append(i.facts, p.CreatedAt)
+		i.say("drains its nodes and DELETES THEIR MACHINES")
+	},
+})
+
 func (p *NodePool) revision() *uint64 { return &p.Revision }
 
 // revisionFor returns the revision to compare with that of a conditional write: the same one, if only the status has

@@ -31,8 +31,13 @@ func (i *PlanItem) explainNewPool(p *NodePool) {
 	}
 }
 
-// explainPoolChange says which machines a change of a pool creates or deletes.
-func (i *PlanItem) explainPoolChange(old, p *NodePool) {
+// explainPoolWrite says which machines a write of a pool creates or deletes.
+func (i *PlanItem) explainPoolWrite(old, p *NodePool) {
+	if old == nil {
+		i.explainNewPool(p)
+		return
+	}
+
 	if p.Min > old.Min {
 		i.say("creates machines until it has %d", p.Min)
 	}

@@ -46,6 +46,24 @@ var notifierTable = tableSpec[Notifier]{
 	Name: TableNotifiers, Noun: "notifier", Key: func(n *Notifier) string { return n.Name },
 }
 
+var notifierKind = declare(kindSpec[Notifier]{
+	name: KindNotifier, path: "/v1/notifiers/{notifier}", role: RoleAdmin, level: LevelOperations,
+	status:   []string{"clusterId", "createdAt", "updatedAt", "revision"},
+	table:    &notifierTable,
+	rows:     func(s *State) *Table[Notifier] { return &s.Notifiers },
+	commands: []commandEntry{entry[PutNotifier](), entry[DeleteNotifier]()},
+	restore:  restoreRule{order: 1, merge: (*Tx).adoptRestoredNotifiers},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Notifiers, func(p PutNotifier) string { return p.Notifier.Name })
+	},
+	deletion: func(name string) Command { return DeleteNotifier{Notifier: name} },
+	explainDeletion: func(i *PlanItem, _ *State, n *Notifier) {
+		i.facts = append(i.facts, n.CreatedAt)
+		i.say("its messages and heartbeats stop, and undelivered events are dropped")
+	},
+})
+
 func (n *Notifier) revision() *uint64 { return &n.Revision }
 
 // Validate checks the fields that users set. Its error quotes none but the name, in case one is a URL.

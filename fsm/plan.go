@@ -95,70 +95,51 @@ func (i *PlanItem) say(format string, args ...any) {
 	i.Consequences = append(i.Consequences, fmt.Sprintf(format, args...))
 }
 
-// explainDeletion says what is lost with a row. The hash tells it from a later row of the same name.
-func (i *PlanItem) explainDeletion(s *State, row any) {
-	switch row := row.(type) {
-	case *Template:
-		i.facts = append(i.facts, row.Revision)
-		i.say("no group can roll back to its versions")
-	case *Group:
-		i.facts = append(i.facts, row.CreatedAt)
-		living := 0
-		for _, instance := range s.InstancesOf(row.Name) {
-			if !instance.State.Terminal() {
-				living++
-			}
+func (i *PlanItem) explainGroupDeletion(s *State, g *Group) {
+	i.facts = append(i.facts, g.CreatedAt)
+	living := 0
+	for _, instance := range s.InstancesOf(g.Name) {
+		if !instance.State.Terminal() {
+			living++
 		}
-		i.say("deletes %s, with the group's policies and sessions", countInstances(living))
-		i.explainKeptVolumes(s)
-	case *Cron:
-		i.facts = append(i.facts, row.CreatedAt)
-		i.say("its command no longer runs; a run that has begun continues")
-	case *Notifier:
-		i.facts = append(i.facts, row.CreatedAt)
-		i.say("its messages and heartbeats stop, and undelivered events are dropped")
-	case *NodePool:
-		i.facts = append(i.facts, row.CreatedAt)
-		i.say("drains its nodes and DELETES THEIR MACHINES")
-	case *Keyspace:
-		i.facts = append(i.facts, row.CreatedAt, row.ID)
-		if row.Owners == "" {
-			i.say("ALL ITS DATA IS LOST")
-		} else {
-			i.say("the instances of group %s lose their shards", row.Owners)
-		}
+	}
+	i.say("deletes %s, with the group's policies and sessions", countInstances(living))
+	i.explainKeptVolumes(s)
+}
+
+func (i *PlanItem) explainGroupWrite(old, g *Group) {
+	if old == nil {
+		return
+	}
+
+	if g.Desired > old.Desired {
+		i.say("starts %s", countInstances(g.Desired-old.Desired))
+	} else if g.Desired < old.Desired {
+		i.say("deletes %s", countInstances(old.Desired-g.Desired))
+	}
+	if !g.EveryNode && len(g.NodeLabels) > 0 && !slices.Equal(old.NodeSelector(), g.NodeSelector()) {
+		i.say("moves its instances off nodes that lack %s", strings.Join(g.NodeSelector(), ", "))
+	}
+	if old.Service != nil && g.Service == nil {
+		i.say("no longer gets requests")
+	}
+	for _, c := range i.Changes {
+		i.Consequences = append(i.Consequences, c.Warnings()...)
 	}
 }
 
-// explainWrite says what follows from a row that was written; old is nil for a new one.
-func (i *PlanItem) explainWrite(old, row any) {
-	switch old := old.(type) {
-	case nil:
-		if p, isPool := row.(*NodePool); isPool {
-			i.explainNewPool(p)
-		}
-	case *NodePool:
-		i.explainPoolChange(old, row.(*NodePool))
-	case *Keyspace:
-		if k := row.(*Keyspace); k.Replicas < old.Replicas {
-			i.say("drops %d of the %d copies of its data", old.Replicas-k.Replicas, old.Replicas)
-		}
-	case *Group:
-		g := row.(*Group)
-		if g.Desired > old.Desired {
-			i.say("starts %s", countInstances(g.Desired-old.Desired))
-		} else if g.Desired < old.Desired {
-			i.say("deletes %s", countInstances(old.Desired-g.Desired))
-		}
-		if !g.EveryNode && len(g.NodeLabels) > 0 && !slices.Equal(old.NodeSelector(), g.NodeSelector()) {
-			i.say("moves its instances off nodes that lack %s", strings.Join(g.NodeSelector(), ", "))
-		}
-		if old.Service != nil && g.Service == nil {
-			i.say("no longer gets requests")
-		}
-		for _, c := range i.Changes {
-			i.Consequences = append(i.Consequences, c.Warnings()...)
-		}
+func (i *PlanItem) explainKeyspaceDeletion(_ *State, k *Keyspace) {
+	i.facts = append(i.facts, k.CreatedAt, k.ID)
+	if k.Owners == "" {
+		i.say("ALL ITS DATA IS LOST")
+	} else {
+		i.say("the instances of group %s lose their shards", k.Owners)
+	}
+}
+
+func (i *PlanItem) explainKeyspaceWrite(old, k *Keyspace) {
+	if old != nil && k.Replicas < old.Replicas {
+		i.say("drops %d of the %d copies of its data", old.Replicas-k.Replicas, old.Replicas)
 	}
 }
 
@@ -200,7 +181,7 @@ func (i *PlanItem) explainRollout(s *State, g *Group, last *Rollout) {
 		return
 	}
 	t, _ := s.TemplateAt(g.Template, g.Version) // the write has checked it
-	i.facts = append(i.facts, r.ID, r.State, r.Supersedes, r.Shares, describe(t))
+	i.facts = append(i.facts, r.ID, r.State, r.Supersedes, r.Shares, templateKind.describe(t))
 	switch {
 	case i.Result == PlanCreated:
 		i.say("starts %s of %s", countInstances(g.Desired), r.To)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -175,6 +176,25 @@ var policyTable = tableSpec[Policy]{
 	Name: TablePolicies, Noun: "policy",
 	Key: func(p *Policy) string { return p.Group + "/" + p.Name },
 }
+
+var policyKind = declare(kindSpec[Policy]{
+	name: KindPolicy, path: "/v1/groups/{group}/policies/{policy}", role: RoleOperator, level: LevelCanaries,
+	status:   []string{"lastTriggeredAt", "revision"},
+	volatile: []string{"lastTriggeredAt"},
+	table:    &policyTable,
+	rows:     func(s *State) *Table[Policy] { return &s.Policies },
+	commands: []commandEntry{entry[PutPolicy](), entry[DeletePolicy]()},
+	restore:  restoreRule{order: 11, merge: func(tx *Tx, _ *State) { tx.renewMemories() }},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Policies, func(p PutPolicy) string { return p.Policy.Group + "/" + p.Policy.Name })
+	},
+	deletion: func(key string) Command {
+		group, name, _ := strings.Cut(key, "/")
+		return DeletePolicy{Group: group, Policy: name}
+	},
+	export: exportPolicy,
+})
 
 func (p *Policy) revision() *uint64 { return &p.Revision }
 

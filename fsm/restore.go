@@ -30,6 +30,8 @@ func (s *State) RestoreCommands() iter.Seq[Command] {
 	return func(yield func(Command) bool) {
 		content := s.fork()
 		content.keep(NewState())
+		// The ID tells whose state it is. No version restores that row.
+		put(&Tx{State: content}, &content.Clusters, &ClusterInfo{ID: s.ClusterID()})
 		content.VolumeSets = s.VolumeSets       // the cluster may not know them
 		(&Tx{State: content}).removeAllOutput() // or the log would have it
 		for _, k := range collect(content.Keyspaces.All()) {
@@ -81,7 +83,8 @@ func (s *State) keep(of *State) {
 	}
 	s.NotifierStates, s.Alerts, s.Outbox = of.NotifierStates, of.Alerts, of.Outbox // old events must not be sent again
 	s.ACMEAccounts = of.ACMEAccounts
-	s.VolumeSets = of.VolumeSets // see mergeRestoredVolumes
+	s.settingsSpans = newTable(&settingsSpanTable) // another history has other revisions
+	s.VolumeSets = of.VolumeSets                   // see mergeRestoredVolumes
 	s.PoolMachines = of.PoolMachines
 	s.restore, s.unknown = of.restore, of.unknown
 	s.Stores, s.Replicas, s.Artifacts = of.Stores, of.Replicas, of.Artifacts                              // they say where data is
@@ -205,7 +208,8 @@ func (tx *Tx) stageRows(staged *State, data []byte) (rest []byte, err error) {
 
 // CommitRestore replaces the state by the staged rows, if they are those that
 // the proposer has read. The cluster keeps its identity, its feature level, its
-// nodes, and the requests and batches that it remembers.
+// nodes, and the requests and batches that it remembers. From [LevelSafeguards] on,
+// another cluster's state is quieted as by [CommitBackup].
 type CommitRestore struct {
 	ID       string `json:"id"`
 	Pieces   int    `json:"pieces"`
@@ -219,11 +223,25 @@ func (CommitRestore) Name() string { return "CommitRestore" }
 // Apply implements [Command]; it has no value.
 func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	r := tx.restore.staged()
+	if err := c.replace(tx); err != nil {
+		return nil, err
+	}
+
+	savedBy := r.state.ClusterID()
+	if tx.Level() >= LevelSafeguards && savedBy != "" && savedBy != tx.ClusterID() {
+		tx.quietForeignState("restored from a snapshot of another cluster")
+	}
+	return nil, nil
+}
+
+// replace puts the staged state in the place of the live one, and merges the two.
+func (c CommitRestore) replace(tx *Tx) error {
+	r := tx.restore.staged()
 	if r == nil || len(r.Rest) > 0 || c != (CommitRestore{ID: r.ID, Pieces: r.Pieces, Bytes: r.Bytes, Checksum: r.Checksum}) {
-		return nil, errRestoreLost()
+		return errRestoreLost()
 	}
 	if err := tx.checkNoMigration(); err != nil {
-		return nil, err
+		return err
 	}
 	next, old := *r.state, *tx.State
 	next.keep(&old)
@@ -235,19 +253,8 @@ func (c CommitRestore) Apply(tx *Tx) (any, error) {
 	for name := range tx.Groups.All() {
 		put(tx, &tx.State.ServiceIndexes, &ServiceIndex{Group: name, Index: tx.Meta.Index})
 	}
-	tx.adoptRestoredNotifiers(&old)
-	tx.mergeRestoredBackupSchedules(&old)
-	tx.mergeRestoredPools(&old)
-	tx.keepServicesPrivate(&old)
-	tx.mergeRestoredCertificates(&old)
-	tx.loseRestoredRuns()
-	tx.distrustCrons()
-	tx.mergeRestoredVolumes(&old, r.state)
-	tx.loseStrandedInstances()
-	tx.freeShards(&old)
-	tx.keepKeyspaces(&old)
-	tx.renewMemories()
-	return nil, nil
+	tx.mergeRestored(&old)
+	return nil
 }
 
 // loseStrandedInstances marks the living instances as lost whose node is not a

@@ -36,7 +36,7 @@ func RevisionOf(row any) uint64 {
 }
 
 // RevisionFor returns the revision of a row to compare with that of a conditional write. It differs from
-// [RevisionOf] only for a pool, whose status changes by itself.
+// [RevisionOf] only for a pool, whose row says since when its settings are the same.
 func RevisionFor(row any, want *uint64) uint64 {
 	if p, isPool := row.(*NodePool); isPool {
 		return p.revisionFor(want)
@@ -75,11 +75,11 @@ func errStale(noun, key string, want, have uint64) error {
 		WithHint("read it again and retry with If-Match: \"%d\"", have)
 }
 
-// checkRevision is [CheckRevision] for commands: below [LevelTruth] the members
+// checkRevision is [State.CheckRevision] for commands: below [LevelTruth] the members
 // of the release before refuse AnyRevision like any other number.
 func (tx *Tx) checkRevision(noun, key string, want *uint64, have uint64) error {
 	if want != nil && *want == AnyRevision && tx.Level() < LevelTruth {
 		return errStale(noun, key, *want, have)
 	}
-	return CheckRevision(noun, key, want, have)
+	return tx.CheckRevision(noun, key, want, have)
 }

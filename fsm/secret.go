@@ -34,6 +34,13 @@ var secretTable = tableSpec[Secret]{
 	Name: TableSecrets, Noun: "secret", Key: func(s *Secret) string { return s.Name },
 }
 
+var secretKind = declare(kindSpec[Secret]{
+	name: "secret", path: "/v1/secrets/{secret}", role: RoleAdmin,
+	table:    &secretTable,
+	rows:     func(s *State) *Table[Secret] { return &s.Secrets },
+	commands: []commandEntry{entry[PutSecret](), entry[DeleteSecret]()},
+})
+
 func (s *Secret) revision() *uint64 { return &s.Revision }
 
 // SecretUse specifies how a secret is provided to an instance.

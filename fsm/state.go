@@ -42,23 +42,24 @@ type State struct {
 	Stores           Table[Store]
 	Replicas         Table[ReplicaRow]
 	// Members, KeyChains and Invitations say whom the nodes let in, and Tokens whom the API does.
-	Members      Table[Member]
-	KeyChains    Table[KeyChain]
-	Invitations  Table[Invitation]
-	Tokens       Table[Token]
-	Secrets      Table[Secret]
-	Policies     Table[Policy]
-	Suspensions  Table[Suspension]
-	Memories     Table[Memory]
-	Windows      Table[Window]
-	Decisions    Table[Decision]
-	Activities   Table[Activity]
-	Requests     Table[Request]
-	RequestOrder Table[RequestAge]
-	Origins      Table[Origin]
-	Quarantine   Table[Quarantined]
-	RemovedNodes Table[RemovedNode]
-	restore      restoreTable // see Restoring
+	Members       Table[Member]
+	KeyChains     Table[KeyChain]
+	Invitations   Table[Invitation]
+	Tokens        Table[Token]
+	Secrets       Table[Secret]
+	Policies      Table[Policy]
+	Suspensions   Table[Suspension]
+	Memories      Table[Memory]
+	Windows       Table[Window]
+	Decisions     Table[Decision]
+	Activities    Table[Activity]
+	Requests      Table[Request]
+	RequestOrder  Table[RequestAge]
+	Origins       Table[Origin]
+	Quarantine    Table[Quarantined]
+	RemovedNodes  Table[RemovedNode]
+	settingsSpans Table[settingsSpan] // see CheckRevision
+	restore       restoreTable        // see Restoring
 
 	// Notifiers are what users declare. The other three are what the leader has found and delivered.
 	Notifiers      Table[Notifier]
@@ -87,13 +88,11 @@ type State struct {
 
 // NewState returns the empty state, at index 0.
 func NewState() *State {
-	return &State{
+	s := &State{
 		Clusters:         newTable(&clusterTable),
 		Nodes:            newTable(&nodeTable),
 		Artifacts:        newTable(&artifactTable),
-		Templates:        newTable(&templateTable),
 		TemplateVersions: newTable(&templateVersionTable),
-		Groups:           newTable(&groupTable),
 		Rollouts:         newTable(&rolloutTable),
 		Runs:             newTable(&runTable),
 		heldSecrets:      newTable(&heldSecretTable),
@@ -103,11 +102,9 @@ func NewState() *State {
 		manualLaunches:   newTable(&manualLaunchTable),
 		ServiceIndexes:   newTable(&serviceIndexTable),
 		Sessions:         affinity.NewStore(revisionField),
-		Keyspaces:        newTable(&keyspaceTable),
 		Shards:           newTable(&shardTable),
 		Stores:           newTable(&storeTable),
 		Replicas:         newTable(&replicaTable),
-		Policies:         newTable(&policyTable),
 		Suspensions:      newTable(&suspensionTable),
 		Memories:         newTable(&memoryTable),
 		Windows:          newTable(&windowTable),
@@ -122,22 +119,20 @@ func NewState() *State {
 		KeyChains:        newTable(&keyChainTable),
 		Invitations:      newTable(&invitationTable),
 		Tokens:           newTable(&tokenTable),
-		Secrets:          newTable(&secretTable),
+		settingsSpans:    newTable(&settingsSpanTable),
 		restore:          newRestoreTable(),
-		Notifiers:        newTable(&notifierTable),
 		NotifierStates:   newTable(&notifierStateTable),
 		Alerts:           newTable(&alertTable),
 		Outbox:           newTable(&outboxTable),
 		Certificates:     newTable(&certificateTable),
-		ACMESettings:     newTable(&acmeSettingsTable),
 		ACMEAccounts:     newTable(&acmeAccountTable),
 		Maintenances:     newTable(&maintenanceTable),
-		VolumeSets:       newTable(&volumeSetTable),
-		Crons:            newTable(&cronTable),
-		BackupSchedules:  newTable(&backupScheduleTable),
-		NodePools:        newTable(&nodePoolTable),
 		PoolMachines:     newTable(&poolMachineTable),
 	}
+	for _, k := range kinds {
+		k.makeTable(s)
+	}
+	return s
 }
 
 // Index is the Raft log index that this state reflects.
@@ -187,10 +182,13 @@ func (s *State) ClusterID() string {
 	return c.ID
 }
 
-// tables lists every table in a fixed order. A table that is missing here is
-// neither hashed nor saved; a test compares the list with State's fields.
+// laterKinds are the kinds whose tables are newer than feature level 11.
+var laterKinds = slices.DeleteFunc(slices.Clone(kinds), func(k *kind) bool { return LevelOf("table "+k.Table) <= LevelOperations })
+
+// tables lists every table in a fixed order, in which a restore gives revisions to the rows. A table that is missing
+// here is neither hashed nor saved; a test compares the list with State's fields.
 func (s *State) tables() []table.Any {
-	return slices.Concat([]table.Any{
+	all := slices.Concat([]table.Any{
 		table.Of(&s.Clusters), table.Of(&s.Nodes), table.Of(&s.Templates), table.Of(&s.TemplateVersions), table.Of(&s.Groups),
 		table.Of(&s.Instances), table.Of(&s.GroupInstances), table.Of(&s.instanceTokens), table.Of(&s.ServiceIndexes),
 	}, affinity.Tables(&s.Sessions), []table.Any{
@@ -202,8 +200,12 @@ func (s *State) tables() []table.Any {
 		table.Of(&s.Notifiers), table.Of(&s.NotifierStates), table.Of(&s.Alerts), table.Of(&s.Outbox),
 		table.Of(&s.Certificates), table.Of(&s.ACMESettings), table.Of(&s.ACMEAccounts), table.Of(&s.Maintenances),
 		table.Of(&s.VolumeSets), table.Of(&s.Crons), table.Of(&s.BackupSchedules), table.Of(&s.NodePools), table.Of(&s.PoolMachines),
-		table.Of(&s.manualLaunches),
+		table.Of(&s.manualLaunches), table.Of(&s.settingsSpans),
 	})
+	for _, k := range laterKinds {
+		all = append(all, k.rows(s))
+	}
+	return all
 }
 
 // fork returns a state that a transaction may change. It shares every table

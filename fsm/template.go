@@ -113,6 +113,24 @@ var templateTable = tableSpec[Template]{
 	Key: func(t *Template) string { return t.Name },
 }
 
+var templateKind = declare(kindSpec[Template]{
+	name: KindTemplate, path: "/v1/templates/{template}", role: RoleDeployer, level: LevelCanaries,
+	status:   []string{"allowedEnv", "createdAt", "revision"},
+	table:    &templateTable,
+	rows:     func(s *State) *Table[Template] { return &s.Templates },
+	commands: []commandEntry{entry[PutTemplate](), entry[DeleteTemplate]()},
+
+	puts: func(c *ApplyDescriptions) []applyStep {
+		return putsOf(c.Templates, func(p PutTemplate) string { return p.Template.Name })
+	},
+	deletion: func(name string) Command { return DeleteTemplate{Template: name} },
+	export:   exportTemplate,
+	explainDeletion: func(i *PlanItem, _ *State, t *Template) {
+		i.facts = append(i.facts, t.Revision)
+		i.say("no group can roll back to its versions")
+	},
+})
+
 func (t *Template) revision() *uint64 { return &t.Revision }
 
 // templateVersionTable keeps superseded versions while something uses them, and

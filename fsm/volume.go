@@ -120,6 +120,19 @@ var volumeSetTable = tableSpec[VolumeSet]{
 	Name: TableVolumeSets, Noun: "volume", Key: func(v *VolumeSet) string { return v.Group },
 }
 
+// volumeKind has one row for all volumes of a group. Templates declare them.
+var volumeKind = declare(kindSpec[VolumeSet]{
+	name: "volume", path: "/v1/groups/{group}/volumes/{volume}", role: RoleAdmin,
+	table:    &volumeSetTable,
+	rows:     func(s *State) *Table[VolumeSet] { return &s.VolumeSets },
+	commands: []commandEntry{entry[DeleteVolume]()},
+	restore: restoreRule{
+		order:    8,
+		merge:    func(tx *Tx, live *State) { tx.mergeRestoredVolumes(live, live.restore.staged().state) },
+		discards: nothing,
+	},
+})
+
 func (vs *VolumeSet) revision() *uint64 { return &vs.Revision }
 
 // Volume returns the volume with a name. The set may be nil.

@@ -3,12 +3,14 @@ package httpapi_test
 import (
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/kindtest"
 )
 
 const (
@@ -76,9 +78,8 @@ var access = map[string]httpapi.Access{
 	"patch-backup-schedule": httpapi.Admin, "delete-backup-schedule": httpapi.Admin, "run-backup-schedule": httpapi.Admin,
 	"list-crons": httpapi.Viewer, "list-group-crons": httpapi.Viewer, "get-cron": httpapi.Viewer, "put-cron": httpapi.Deployer,
 	"patch-cron": httpapi.Deployer, "delete-cron": httpapi.Deployer, "run-cron": httpapi.Deployer, "reset-cron": httpapi.Deployer,
-	"list-notifiers": httpapi.Viewer, "get-notifier": httpapi.Viewer, "put-notifier": httpapi.Admin, "patch-notifier": httpapi.Admin,
-	"delete-notifier": httpapi.Admin, "test-notifier": httpapi.Admin,
-	"list-pools": httpapi.Viewer, "get-pool": httpapi.Viewer, "put-pool": httpapi.Admin, "patch-pool": httpapi.Admin,
+	"test-notifier": httpapi.Admin,
+	"list-pools":    httpapi.Viewer, "get-pool": httpapi.Viewer, "put-pool": httpapi.Admin, "patch-pool": httpapi.Admin,
 	"delete-pool": httpapi.Admin, "undelete-pool": httpapi.Admin, "discard-pool-machine": httpapi.Admin,
 	"list-certificates": httpapi.Viewer, "get-certificate": httpapi.Viewer, "renew-certificate": httpapi.Operator, "get-acme": httpapi.Viewer, "configure-acme": httpapi.Admin,
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
@@ -96,8 +97,39 @@ var dataRoutes = map[string]string{
 
 var (
 	rank = map[httpapi.Access]int{httpapi.Public: 1, httpapi.Viewer: 2, httpapi.Operator: 3, httpapi.Deployer: 4, httpapi.Admin: 5}
-	none = strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{cron}", "none", "{schedule}", "none", "{instance}", "none", "{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{token}", "none", "{secret}", "none", "{notifier}", "none", "{host}", "none", "{invitation}", "none", "{volume}", "none", "{pool}", "none", "{machine}", "none")
+	none = everyParam("none")
 )
+
+// everyParam replaces the parameters of a path that name something.
+func everyParam(value string) *strings.Replacer {
+	var pairs []string
+	for _, name := range []string{"instance", "node", "service", "session", "token", "host", "invitation", "machine"} {
+		pairs = append(pairs, "{"+name+"}", value)
+	}
+	for _, k := range fsm.ResourceKinds() {
+		if param := path.Base(k.Path); strings.HasPrefix(param, "{") {
+			pairs = append(pairs, param, value)
+		}
+	}
+	return strings.NewReplacer(pairs...)
+}
+
+// accessOf returns the role that a route should need. Samples have those of the routes that every kind has.
+func accessOf(id, method, route string) (need httpapi.Access, listed bool) {
+	if need, listed := access[id]; listed {
+		return need, true
+	}
+
+	for _, s := range kindtest.Samples() {
+		switch isOne := route == s.Kind.Path; {
+		case method == http.MethodGet && (isOne || route == path.Dir(s.Kind.Path)):
+			return httpapi.Access(s.Reader), true
+		case isOne:
+			return httpapi.Access(s.Writer), true
+		}
+	}
+	return "", false
+}
 
 // Every route × every role.
 func TestRouteAccess(t *testing.T) {
@@ -108,7 +140,7 @@ func TestRouteAccess(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range httpapi.Routes() {
 		seen[r.ID] = true
-		need, listed := access[r.ID]
+		need, listed := accessOf(r.ID, r.Method, r.Path)
 		if !listed || need != r.Access || rank[r.Access] == 0 || dataRoutes[r.ID] != r.Data {
 			t.Errorf("%s %s (%s) is for %q with data %q, expected %q, %q", r.Method, r.Path, r.ID, r.Access, r.Data, need, dataRoutes[r.ID])
 			continue

@@ -13,6 +13,21 @@ import (
 
 const acmeNoun = "ACME configuration"
 
+// acmeName is the name of the ACME settings in a plan.
+const acmeName = "cluster"
+
+var acmeAPI = kindAPI{name: fsm.KindACME, routes: acmeRoutes, add: (*batch).addACME, events: oneEvent(acmeSettingsEvent)}
+
+func acmeRoutes() []*route {
+	const tag, one = "certificates", "/v1/acme"
+	return []*route{
+		{id: "get-acme", method: http.MethodGet, path: one, tag: tag, summary: "Read the ACME settings and the state of the account",
+			access: Viewer, read: true, answer: client.ACMEStatus{}, handle: getACME},
+		{id: "configure-acme", method: http.MethodPost, path: one, tag: tag, summary: "Change the ACME settings, and accept the CA's terms of service",
+			access: Admin, write: true, conditional: true, body: client.ACMERequest{}, answer: client.ACMEStatus{}, handle: configureACME},
+	}
+}
+
 // acmeStatus copies the settings field by field, so that no key can follow.
 func acmeStatus(s *fsm.State) client.ACMEStatus {
 	settings, configured := s.ACME()
@@ -39,6 +54,14 @@ func getACME(c *call) error {
 	if err := c.found(s.ACMESettings.Len()); err != nil {
 		return err
 	}
+	return c.showACME(s)
+}
+
+// showACME ignores If-None-Match, because the account changes without the revision of the settings.
+func (c *call) showACME(s *fsm.State) error {
+	if settings, exists := s.ACME(); exists {
+		c.etag(settings.Revision)
+	}
 	return c.json(http.StatusOK, acmeStatus(s))
 }
 
@@ -46,6 +69,10 @@ func getACME(c *call) error {
 func configureACME(c *call) error {
 	var req client.ACMERequest
 	if err := c.body(&req, nil); err != nil {
+		return err
+	}
+	want, err := c.condition(func(s *fsm.State) bool { return s.ACMESettings.Len() > 0 })
+	if err != nil {
 		return err
 	}
 	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
@@ -57,6 +84,10 @@ func configureACME(c *call) error {
 	if !exists {
 		old = &fsm.ACMESettings{}
 	}
+	if err := s.CheckRevision(acmeNoun, "", want, old.Revision); err != nil {
+		return c.failedCondition(err)
+	}
+
 	settings, err := mergeACME(old, req)
 	if err != nil {
 		return err
@@ -72,7 +103,35 @@ func configureACME(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, acmeStatus(s))
+	return c.showACME(s)
+}
+
+// addACME reads the ACME settings of a file.
+func (b *batch) addACME(_ *call, d client.Description) error {
+	if d.Name != acmeName {
+		return invalidField(acmeNoun, "", "name", "must be "+acmeName)
+	}
+	if b.command.ACME != nil {
+		return fsm.Errorf(fsm.Invalid, d.Kind, d.Name, "is named twice")
+	}
+	if _, hasKey := objectOf(d.Fields)["eabKey"]; hasKey {
+		return invalidField(acmeNoun, "", "eabKey", "does not belong in a file").
+			WithHint("store the key with: paceline certificate configure --acme-eab-key-file FILE")
+	}
+
+	var sent fsm.ACMESettings
+	err := decode(d.Fields, &sent, func() {
+		if sent.EABKeyID != "" {
+			sent.EABKey = &fsm.Sealed{} // stands for the stored one, which the command looks for
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	settings, err := mergeACME(&fsm.ACMESettings{}, client.ACMERequest{Email: &sent.Email, Directory: &sent.Directory, RootCAs: &sent.RootCAs, EABKeyID: &sent.EABKeyID})
+	b.command.ACME = &settings
+	return err
 }
 
 // mergeACME applies the request but its key. Root certificates and an external account belong to one CA.

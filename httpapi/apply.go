@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
@@ -22,7 +21,7 @@ func applyRoutes() []*route {
 		{id: "apply", method: http.MethodPost, path: "/v1/apply", tag: tag, summary: "Apply resource definitions atomically; each requires the permissions of its own PUT or DELETE",
 			access: Operator, anyGroup: true, write: true, body: client.ApplyRequest{}, answer: fsm.Plan{}, handle: applyDescriptions,
 			query: []param{rolloutReason}},
-		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the templates, groups, policies, crons, keyspaces, notifiers and pools that the token covers",
+		{id: "export", method: http.MethodGet, path: "/v1/export", tag: tag, summary: "Export the resources that the token covers, as files describe them",
 			access: Viewer, read: true, answer: client.ApplyRequest{}, handle: exportDescriptions},
 	}
 }
@@ -127,6 +126,11 @@ func exportDescriptions(c *call) error {
 	}
 	out := client.ApplyRequest{Items: []client.Description{}}
 	for _, r := range s.Describable(c.caller) {
+		// An export must be one that its client can read, and that this cluster can plan. Kinds up to level 11 were always in it.
+		if k, err := describedKind(r.Kind); err != nil || k.Level > max(min(c.level, s.Level()), fsm.LevelOperations) {
+			continue
+		}
+
 		fields := s.Export(r)
 		if !c.reveals(r.Name) {
 			hideValues(fields)
@@ -177,11 +181,15 @@ func (b *batch) draft(c *call) (err error) {
 	}
 	b.command = fsm.ApplyDescriptions{Plan: req.Plan, Delete: req.Delete}
 	if req.Prune {
-		// Files without notifiers or pools do not manage them: pruning would silence the cluster, or delete its machines.
-		// Nor do they manage a kind that is newer than their client.
+		// Files without a kind for admins do not manage it: pruning would silence the cluster, delete its machines, or end
+		// its backups. Nor do they manage a kind that is newer than their client.
 		stays := func(r fsm.Ref) bool {
-			isOptional := fsm.IsAdminKind(r.Kind) || fsm.LevelOf("value Ref.kind="+r.Kind) > c.level
-			return described[r] || (isOptional && !hasKind[r.Kind])
+			k, err := describedKind(r.Kind)
+			if err != nil || !k.Prunable || described[r] {
+				return true
+			}
+			isOptional := k.Role == fsm.RoleAdmin || k.Level > max(c.level, fsm.LevelCanaries)
+			return isOptional && !hasKind[r.Kind]
 		}
 		b.command.Delete = slices.DeleteFunc(b.state.Describable(c.caller), stays)
 	}
@@ -189,7 +197,7 @@ func (b *batch) draft(c *call) (err error) {
 		return err
 	}
 	for _, r := range b.command.Delete {
-		if err := c.admitItem(r, http.MethodDelete); err != nil {
+		if _, err := c.admitItem(r, http.MethodDelete); err != nil {
 			return err
 		}
 	}
@@ -206,33 +214,14 @@ func (b *batch) draft(c *call) (err error) {
 
 // add reads a description as the PUT of its resource does.
 func (b *batch) add(c *call, d client.Description) error {
-	if err := c.admitItem(d.Ref(), http.MethodPut); err != nil {
+	k, err := c.admitItem(d.Ref(), http.MethodPut)
+	if err != nil {
 		return err
 	}
+
 	put := *c
-	put.params = map[string]string{d.Kind: d.Name}
-	switch d.Kind {
-	case fsm.KindTemplate:
-		return appendPut(&b.command.Templates, templateResource, &put, b, d)
-	case fsm.KindGroup:
-		return appendPut(&b.command.Groups, groupResource, &put, b, d)
-	case fsm.KindPolicy:
-		put.params["group"], put.params["policy"], _ = strings.Cut(d.Name, "/")
-		return appendPut(&b.command.Policies, policyResource, &put, b, d)
-	case fsm.KindCron:
-		put.params["group"], put.params["cron"], _ = strings.Cut(d.Name, "/")
-		return appendPut(&b.command.Crons, cronResource, &put, b, d)
-	case fsm.KindKeyspace:
-		if err := appendPut(&b.command.Keyspaces, keyspaceResource, &put, b, d); err != nil {
-			return err
-		}
-		return b.separateLayout(c, &b.command.Keyspaces[len(b.command.Keyspaces)-1].Keyspace)
-	case fsm.KindNotifier:
-		return appendPut(&b.command.Notifiers, notifierResource, &put, b, d)
-	case fsm.KindPool:
-		return appendPut(&b.command.Pools, poolResource, &put, b, d)
-	}
-	return fsm.ErrUnknownKind(d.Kind)
+	put.params = k.params(d.Name)
+	return k.add(b, &put, d)
 }
 
 func appendPut[C fsm.Command, T any](list *[]C, r resource[T], c *call, b *batch, d client.Description) error {
@@ -272,23 +261,29 @@ func inSource(d client.Description, err error) error {
 	return &fsm.Error{Kind: e.Kind, Noun: cmp.Or(d.Source, d.Ref().String()), Message: plain.Error(), Hint: e.Hint, Fields: e.Fields}
 }
 
-// admitItem asks for the rights that a resource's own route asks for. A plan needs only the reach,
-// except for notifiers and pools.
-func (c *call) admitItem(r fsm.Ref, method string) (err error) {
+// admitItem returns the kind of a resource, and asks for the rights that its own route asks for. A plan needs only
+// the reach, except for the kinds of admins.
+func (c *call) admitItem(r fsm.Ref, method string) (*servedKind, error) {
+	k, err := describedKind(r.Kind)
+	if err != nil {
+		return nil, err
+	}
+
+	lacksRole := !Access(c.caller.Role).allows(Access(k.Role))
+	errRole := fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", k.Role, c.caller.Role)
 	switch {
-	case fsm.IsAdminKind(r.Kind) && !Access(c.caller.Role).allows(Admin):
-		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", Admin, c.caller.Role).
-			WithHint("keep %ss in files of their own, and apply those with an admin's token", r.Kind)
+	case lacksRole && k.Role == fsm.RoleAdmin:
+		err = errRole.WithHint("keep resources of kind %s in files of their own, and apply those with an admin's token", r.Kind)
 	case !c.caller.Covers(r.Scope()):
 		err = fsm.ErrNotCovered(c.caller, r.Kind, r.Name)
 	case !c.route.write:
-	case r.Kind != fsm.KindPolicy && !Access(c.caller.Role).allows(Deployer):
-		err = fsm.Errorf(fsm.Forbidden, r.Kind, r.Name, "requires role %s, but the token has role %s", Deployer, c.caller.Role).WithHint("use a token with role %s", Deployer)
+	case lacksRole:
+		err = errRole.WithHint("use a token with role %s", k.Role)
 	case r.Kind == fsm.KindKeyspace && method == http.MethodDelete && !c.caller.MayUseData(r.Name, true):
 		err = errNoData(r.Name, true)
 	}
 	if err != nil {
 		c.note(err)
 	}
-	return err
+	return k, err
 }

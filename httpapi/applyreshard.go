@@ -7,10 +7,19 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/text/errtext"
 	"github.com/pacelinehq/paceline/sharding"
 )
+
+// addKeyspace reads the description of a keyspace.
+func (b *batch) addKeyspace(c *call, d client.Description) error {
+	if err := appendPut(&b.command.Keyspaces, keyspaceResource, c, b, d); err != nil {
+		return err
+	}
+	return b.separateLayout(c, &b.command.Keyspaces[len(b.command.Keyspaces)-1].Keyspace)
+}
 
 // separateLayout turns another layout in the description of a keyspace into a reshard. An apply is one command, and
 // a split needs writes to be held first, so more hash shards are copied as well.

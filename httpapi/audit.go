@@ -66,11 +66,20 @@ func errNoAudit(node string) error {
 	return fsm.Errorf(fsm.Unavailable, "node", node, "has no audit trail")
 }
 
+// namingParams are the parameters of paths that say what a request is about; the first that a path has counts.
+var namingParams = func() []string {
+	params := []string{"group", "service", "node", "token", "instance", "invitation"}
+	for _, k := range fsm.ResourceKinds() {
+		params = append(params, pathParams(k.Path)...)
+	}
+	return params
+}()
+
 // client says where the request came from, and what it is about.
 func (c *call) client() fsm.Client {
 	remote, _ := addresses(c.gin.Request)
 	from := fsm.Client{Address: remote.String(), Route: c.route.id, Request: c.requestID}
-	for _, noun := range []string{"group", "service", "template", "keyspace", "secret", "node", "token", "instance", "invitation", "notifier"} {
+	for _, noun := range namingParams {
 		if name := c.param(noun); fsm.ValidName(name) { // a stranger may write anything there
 			from.Name = name
 			break

@@ -11,6 +11,13 @@ import (
 
 const nounBackupSchedule = "backup schedule"
 
+var backupScheduleAPI = kindAPI{
+	name: fsm.KindBackupSchedule, routes: backupScheduleRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.BackupSchedules, backupScheduleResource, c, b, d)
+	},
+}
+
 // backupScheduleRoutes are for admins only, also to read: a failed dump's message may hold data.
 func backupScheduleRoutes() []*route {
 	const tag, all = "backups", "/v1/backup-schedules"

@@ -103,7 +103,7 @@ func (c *call) handle() (err error) {
 	if err := c.parseQuery(); err != nil {
 		return err
 	}
-	if c.route.body != nil {
+	if c.route.body != nil || c.route.id == "export" {
 		c.level, err = clientLevel(c.gin.Request.Header)
 		if err != nil {
 			return err

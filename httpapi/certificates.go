@@ -28,10 +28,6 @@ func certificateRoutes() []*route {
 			access: Viewer, read: true, answer: client.Certificate{}, handle: getCertificate},
 		{id: "renew-certificate", method: http.MethodPost, path: one + "/renew", tag: tag, summary: "Order a host's certificate now, skipping the backoff from earlier failures",
 			access: Operator, write: true, answer: client.Certificate{}, status: http.StatusAccepted, handle: renewCertificate},
-		{id: "get-acme", method: http.MethodGet, path: "/v1/acme", tag: tag, summary: "Read the ACME settings and the state of the account",
-			access: Viewer, read: true, answer: client.ACMEStatus{}, handle: getACME},
-		{id: "configure-acme", method: http.MethodPost, path: "/v1/acme", tag: tag, summary: "Change the ACME settings, and accept the CA's terms of service",
-			access: Admin, write: true, body: client.ACMERequest{}, answer: client.ACMEStatus{}, handle: configureACME},
 	}
 }
 

@@ -11,6 +11,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/cron/calendar"
 )
 
+var cronAPI = kindAPI{
+	name: fsm.KindCron, routes: cronRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Crons, cronResource, c, b, d)
+	},
+	events: oneEvent(cronEvent),
+}
+
 func cronRoutes() []*route {
 	const tag, all = "crons", "/v1/groups/{group}/crons"
 	const one = all + "/{cron}"

@@ -88,7 +88,7 @@ func (c *call) draftDeploy(s *fsm.State, patches client.DeployRequest, want *uin
 	if g, exists := s.Groups.Get(name); exists {
 		d.before, old = g, g
 	}
-	if err := fsm.CheckRevision("group", name, want, old.Revision); err != nil {
+	if err := s.CheckRevision("group", name, want, old.Revision); err != nil {
 		return nil, err
 	}
 

@@ -22,18 +22,23 @@ func eventsOf(set fsm.ChangeSet) []client.Event {
 			Message: "the state was replaced by a snapshot; reload any cached state",
 		}}
 	}
-	var out []client.Event
+	// Release 0.3.0 has no plain events. They come last, so that all versions give the others the same IDs.
+	var out, plain []client.Event
 	for _, change := range set.Changes {
-		e, ok := eventOf(change)
-		if ok {
-			out = append(out, e)
-		}
-		if change.Table == fsm.TableVolumeSets {
-			out = append(out, volumeEvents(change)...)
+		switch k := kindOfTable(change.Table); {
+		case k == nil:
+			if e, isNews := eventOf(change); isNews {
+				out = append(out, e)
+			}
+		case k.events == nil:
+			plain = append(plain, k.plainEvents(change)...)
+		default:
+			out = append(out, k.events(change)...)
 		}
 		out = append(out, pinEvents(change)...)
 	}
 
+	out = append(out, plain...)
 	for k := range out {
 		out[k].Index, out[k].At, out[k].ID = set.Index, set.Time, eventID(set.Index, k+1)
 	}
@@ -62,7 +67,7 @@ func placeOf(id string) (place, bool) {
 	return place{index, n}, ok && err == nil && err2 == nil && n >= 0
 }
 
-// eventOf turns one changed row into an event. Rows that say the same as
+// eventOf turns a changed row that is of no kind into an event. Rows that say the same as
 // another row of their command (a new group and its activity) give one event.
 func eventOf(c fsm.Change) (client.Event, bool) {
 	switch row := either(c).(type) {
@@ -72,40 +77,24 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 		return instanceEvent(c, row)
 	case *fsm.Node:
 		return nodeEvent(c, row)
-	case *fsm.NodePool:
-		return poolEvent(c, row)
 	case *fsm.PoolMachine:
 		return machineEvent(c, row)
 	case *fsm.ClusterInfo:
 		return leaderEvent(c, row)
-	case *fsm.Group:
-		return groupEvent(c, row)
 	case *fsm.Maintenance:
 		return maintenanceEvent(c, row), true
 	case *fsm.Rollout:
 		return rolloutEvent(c, row)
 	case *fsm.Run:
 		return runEvent(c, row)
-	case *fsm.Cron:
-		return cronEvent(c, row)
-	case *fsm.Template:
-		return templateEvent(c, row)
-	case *fsm.Policy:
-		return policyEvent(c, row)
 	case *fsm.Suspension:
 		return suspensionEvent(c, row)
-	case *fsm.Keyspace:
-		return keyspaceEvent(c, row)
 	case *fsm.Certificate:
 		return certificateEvent(c, row)
-	case *fsm.ACMESettings:
-		return acmeSettingsEvent(c, row)
 	case *fsm.ACMEAccount:
 		return acmeAccountEvent(c, row)
 	case *fsm.Token:
 		return accessEvent(c, "token", row.Name, "changed", "revoked"), true
-	case *fsm.Secret:
-		return accessEvent(c, "secret", row.Name, "changed", "deleted"), true
 	case *fsm.Invitation:
 		return accessEvent(c, "invitation", row.ID, "used", "ended"), true
 	case *fsm.Quarantined:
@@ -117,16 +106,14 @@ func eventOf(c fsm.Change) (client.Event, bool) {
 
 // heard lists the tables whose changes eventOf looks at.
 var heard = []string{
-	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableGroups, fsm.TableTemplates, fsm.TablePolicies, fsm.TableQuarantine,
-	fsm.TableMaintenances, fsm.TableCrons, fsm.TableVolumeSets, fsm.TableNodePools, fsm.TablePoolMachines,
-	fsm.TableKeyspaces, fsm.TableTokens, fsm.TableSecrets, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions,
-	fsm.TableCertificates, fsm.TableACMESettings, fsm.TableACMEAccounts,
+	fsm.TableActivities, fsm.TableInstances, fsm.TableNodes, fsm.TableClusters, fsm.TableQuarantine, fsm.TableMaintenances, fsm.TablePoolMachines,
+	fsm.TableTokens, fsm.TableInvitations, fsm.TableRollouts, fsm.TableRuns, fsm.TableSuspensions, fsm.TableCertificates, fsm.TableACMEAccounts,
 }
 
 // unheard reports whether a change never becomes an event: that of a session
 // or its data, of the keys that seal cookies, of bookkeeping, of shards except their pins.
 func unheard(c fsm.Change) bool {
-	return c.Withheld() || (!slices.Contains(heard, c.Table) && len(pinEvents(c)) == 0)
+	return c.Withheld() || (!slices.Contains(heard, c.Table) && kindOfTable(c.Table) == nil && len(pinEvents(c)) == 0)
 }
 
 func either(c fsm.Change) any {
@@ -245,9 +232,6 @@ func groupEvent(c fsm.Change, g *fsm.Group) (client.Event, bool) {
 }
 
 func templateEvent(c fsm.Change, t *fsm.Template) (client.Event, bool) {
-	if c.Table != fsm.TableTemplates {
-		return client.Event{}, false // a superseded version being kept
-	}
 	e := client.Event{Template: t.Name}
 	switch {
 	case c.Removed():
@@ -274,6 +258,10 @@ func policyEvent(c fsm.Change, p *fsm.Policy) (client.Event, bool) {
 		e.Type, e.Message = "policy.updated", fmt.Sprintf("policy %s of group %s was updated", p.Name, p.Group)
 	}
 	return e, true
+}
+
+func secretEvent(c fsm.Change, s *fsm.Secret) (client.Event, bool) {
+	return accessEvent(c, "secret", s.Name, "changed", "deleted"), true
 }
 
 // accessEvent tells of what lets somebody in or is kept from him; the audit trail says who

@@ -78,7 +78,7 @@ func (c *call) keepEvent() func(*client.Event) bool {
 			return true
 		}
 		ofType := func(t string) bool { return e.Type == t || strings.HasPrefix(e.Type, t+".") }
-		return (group == "" || e.Group == group) && (instance == "" || e.Instance == instance) &&
+		return c.maySee(e) && (group == "" || e.Group == group) && (instance == "" || e.Instance == instance) &&
 			(node == "" || e.Node == node) && (len(types) == 0 || slices.ContainsFunc(types, ofType)) &&
 			(text == "" || strings.Contains(strings.ToLower(e.Type+" "+e.Message), text))
 	}

@@ -13,6 +13,14 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+var groupAPI = kindAPI{
+	name: fsm.KindGroup, routes: groupRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Groups, groupResource, c, b, d)
+	},
+	events: oneEvent(groupEvent),
+}
+
 func groupRoutes() []*route {
 	const tag, one = "groups", "/v1/groups/{group}"
 	return []*route{

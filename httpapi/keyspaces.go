@@ -16,6 +16,12 @@ import (
 	"github.com/pacelinehq/paceline/sharding"
 )
 
+var keyspaceAPI = kindAPI{
+	name: fsm.KindKeyspace, routes: keyspaceRoutes,
+	add:    (*batch).addKeyspace,
+	events: oneEvent(keyspaceEvent),
+}
+
 func keyspaceRoutes() []*route {
 	const tag, all = "shards", "/v1/keyspaces"
 	const one, own = all + "/{keyspace}", "/v1/instances/{instance}/shards"

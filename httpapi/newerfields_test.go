@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http/httptest"
@@ -13,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
+	"github.com/pacelinehq/paceline/internal/testing/kindtest"
 )
 
 var sampleDigest = "sha256:" + strings.Repeat("a", 64)
@@ -24,7 +26,7 @@ type resourceSample struct {
 }
 
 // resourceSamples together set every field that some client does not know.
-var resourceSamples = []resourceSample{
+var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.Group{}, "groups/db", "group db", `{"template":"web","everyNode":true,"nodeLabels":{"disk":"ssd"},
 		"service":{"internal":{"port":5432,"protocol":"http"},"instanceProtocol":"h2c"}}`},
 	{fsm.Template{}, "templates/shop", "template shop", `{"driver":"process","artifact":"` + sampleDigest + `","command":"run","pricePerHour":1,
@@ -45,11 +47,25 @@ var resourceSamples = []resourceSample{
 	{fsm.Keyspace{}, "keyspaces/a", "keyspace a", `{"inMemory":true,"quotaMiB":9,"eviction":"allkeys-random","database":3,"placement":"ring","frozen":true,"shards":16}`},
 	{fsm.Keyspace{}, "keyspaces/b", "keyspace b", `{"replication":"multi","strategy":"range","splits":["5"],"numeric":true}`},
 	{fsm.Keyspace{}, "keyspaces/c", "keyspace c", `{"owners":"web","releaseTimeout":"7s","strategy":"directory","directory":{"x":1},"shards":16}`},
-	{fsm.Notifier{}, "notifiers/ops", "notifier ops", `{"urlSecret":"hook","heartbeatUrlSecret":"beat","format":"slack","minSeverity":"warning","clusterName":"eu","paused":true}`},
 	{fsm.NodePool{}, "pools/workers", "pool workers", `{"provider":"command","params":{"size":"s"},"min":1,"max":5,"resources":{"cpu":4,"memoryMiB":8192},"zones":["a"],
 		"labels":{"disk":"ssd"},"price":1,"spare":{"cpu":1},"rate":2,"removeAfter":"1h","joinTimeout":"1h","voters":true,"suspended":true}`},
-	{fsm.BackupSchedule{}, "backup-schedules/a", "", `{"at":"0 3 * * *","timeZone":"UTC","dir":"/backups","keep":3,"exclude":["keyspace/a"],"timeout":"1h","paused":true}`},
-	{fsm.BackupSchedule{}, "backup-schedules/b", "", `{"at":"0 3 * * *","paused":true,"s3":{"endpoint":"https://s3.test","bucket":"b","prefix":"p","region":"r","accessKeyId":"id","secret":"bucket"}}`},
+	{fsm.BackupSchedule{}, "backup-schedules/a", "backup-schedule a", `{"at":"0 3 * * *","timeZone":"UTC","dir":"/backups","keep":3,"exclude":["keyspace/a"],"timeout":"1h","paused":true}`},
+	{fsm.BackupSchedule{}, "backup-schedules/b", "backup-schedule b", `{"at":"0 3 * * *","paused":true,"s3":{"endpoint":"https://s3.test","bucket":"b","prefix":"p","region":"r","accessKeyId":"id","secret":"bucket"}}`},
+})
+
+// withOtherKinds adds the sample of each kind with a PUT that a list lacks, after its patch.
+func withOtherKinds(list []resourceSample) []resourceSample {
+	for _, s := range kindtest.Samples() {
+		isListed := slices.ContainsFunc(list, func(r resourceSample) bool { return reflect.TypeOf(r.of) == s.Kind.Type })
+		if isListed || s.Except["rest"] != "" {
+			continue
+		}
+
+		var fields map[string]any
+		_ = errors.Join(json.Unmarshal(s.Fields, &fields), json.Unmarshal(s.Patch, &fields)) // its PUT fails then
+		list = append(list, resourceSample{reflect.Zero(s.Kind.Type).Interface(), strings.TrimPrefix(s.Path(), "/v1/"), s.Kind.Name + " " + s.Name, jsonText(fields)})
+	}
+	return list
 }
 
 // newWithSamples returns an API that has all resourceSamples.

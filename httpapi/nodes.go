@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/pacelinehq/paceline/client"
@@ -223,5 +224,31 @@ func restoreSnapshot(c *call) error {
 	if lost := lostArtifacts(c.s.cfg.Cluster.State()); len(lost) > 0 {
 		done.Message += "; these artifacts are missing, so the versions that use them cannot start: " + strings.Join(lost, ", ") + "; " + diagnosis.UploadAgain
 	}
+	for _, note := range quietedNotes(c.s.cfg.Cluster.State()) {
+		done.Message += "; " + note
+	}
 	return c.json(http.StatusOK, done)
+}
+
+// quietedNotes names the crons and the groups of machines that do not run, as after the restore of another cluster's state.
+func quietedNotes(s *fsm.State) (notes []string) {
+	var crons []string
+	for key, cron := range s.Crons.All() {
+		if cron.Paused {
+			crons = append(crons, key)
+		}
+	}
+	if len(crons) > 0 {
+		notes = append(notes, "these crons are paused: "+strings.Join(crons, ", ")+" (to resume one: `paceline cron update GROUP NAME --paused=false`)")
+	}
+
+	groups := slices.DeleteFunc(s.MachineGroups(), func(name string) bool {
+		g, _ := s.Groups.Get(name)
+		return g.Desired > 0 || !s.Suspensions.Has(name+"/")
+	})
+	if len(groups) > 0 {
+		notes = append(notes, "these groups are scaled to 0 and suspended, and machines that another cluster made for them are not managed: "+strings.Join(groups, ", ")+
+			" (to resume one: `paceline group update GROUP --min 1`, then `paceline autoscaler resume GROUP`)")
+	}
+	return notes
 }

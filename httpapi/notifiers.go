@@ -21,6 +21,13 @@ type Notifiers interface {
 	Test(ctx context.Context, s *fsm.State, n *fsm.Notifier) client.NotifierTest
 }
 
+var notifierAPI = kindAPI{
+	name: fsm.KindNotifier, routes: notifierRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Notifiers, notifierResource, c, b, d)
+	},
+}
+
 func notifierRoutes() []*route {
 	const tag, all = "notifiers", "/v1/notifiers"
 	const one = all + "/{notifier}"

@@ -129,8 +129,11 @@ func headerParams(r *route) []*huma.Param {
 		list = add(list, "If-Match", "Write only if the resource still has this ETag, or, with *, if it exists.")
 		list = add(list, "If-None-Match", "With *, write only if the resource does not exist.")
 	}
-	if (r.conditional && r.body != nil) || r.id == "plan" || r.id == "apply" {
+	if (r.conditional && r.body != nil && r.id != "configure-acme") || r.id == "plan" || r.id == "apply" {
 		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Omitted fields above it keep their values.")
+	}
+	if r.id == "export" {
+		list = add(list, client.HeaderFeatureLevel, "The newest feature level that the client knows, 11 by default. Newer kinds of resources are left out.")
 	}
 	if r.id == "list-events" || r.id == "get-state" || r.service {
 		list = add(list, "Last-Event-ID", "Resume a stream after this event.")
@@ -241,11 +244,10 @@ type note struct {
 	requires func(noun any) []string
 }
 
-var notes = map[string]note{
-	"Template": {readOnly: []string{"version", "createdAt", "revision", "allowedEnv"}, required: []string{}, defaulted: []string{"driver"}},
-	"Group": {readOnly: []string{"rollout", "deleting", "lastScaledAt", "wokenAt", "retriedAt", "secretsAt", "createdAt", "updatedAt", "revision"},
-		required: []string{"template"}, defaulted: []string{"minSize", "maxSize"}, requires: requiredOfGroup},
-	"Policy": {readOnly: []string{"lastTriggeredAt", "revision"}, required: []string{}, requires: requiredOfPolicy,
+var notes = withStatusFields(map[string]note{
+	"Template": {readOnly: []string{"version"}, defaulted: []string{"driver"}},
+	"Group":    {required: []string{"template"}, defaulted: []string{"minSize", "maxSize"}, requires: requiredOfGroup},
+	"Policy": {requires: requiredOfPolicy,
 		enums: map[string][]any{
 			"operator":       {"greater", "less", "greater_equal", "less_equal"},
 			"direction":      {"up", "down"},
@@ -253,7 +255,8 @@ var notes = map[string]note{
 			"type":           {"step", "target", "predictive", "schedule"},
 			"mode":           {"on", "off", "shadow"},
 		}},
-	"Keyspace":           {readOnly: []string{"id", "grows", "firstShards", "staged", "generation", "kept", "reshard", "createdAt", "updatedAt", "revision"}, required: []string{}},
+	"Keyspace":           {readOnly: []string{"staged"}},
+	"ACMESettings":       {required: []string{"directory"}},
 	"Description":        {required: []string{"kind", "name", "fields"}},
 	"MoveVolumeRequest":  {required: []string{"node"}},
 	"AdoptVolumeRequest": {required: []string{"node"}},
@@ -268,11 +271,11 @@ var notes = map[string]note{
 	"MetricsRequest":     {required: []string{"samples"}},
 	"ScaleRequest":       {required: []string{"desired"}},
 	"Node":               {enums: map[string][]any{"state": {"ready", "draining", "down"}}},
-	"Notifier": {readOnly: []string{"clusterId", "createdAt", "updatedAt", "revision"}, required: []string{"urlSecret"},
+	"Notifier": {required: []string{"urlSecret"},
 		enums: map[string][]any{"format": {"json", "slack"}, "minSeverity": {"warning", "problem"}}},
-	"Cron":           {readOnly: []string{"status", "createdAt", "revision"}, required: []string{"at", "command"}},
-	"BackupSchedule": {readOnly: []string{"status", "createdAt", "revision"}, required: []string{"at"}},
-	"NodePool":       {readOnly: []string{"deleting", "status", "createdAt", "revision"}, required: []string{"provider", "max", "resources"}, defaulted: []string{"min"}},
+	"Cron":           {required: []string{"at", "command"}},
+	"BackupSchedule": {required: []string{"at"}},
+	"NodePool":       {required: []string{"provider", "max", "resources"}, defaulted: []string{"min"}},
 	"PoolMachine":    {enums: map[string][]any{"state": {"requested", "created", "joined", "draining", "deleting", "deleted"}}},
 	"CronResult":     {enums: map[string][]any{"outcome": {"succeeded", "failed", "unknown", "missed", "skipped", "canceled"}}},
 	"Certificate":    {enums: map[string][]any{"state": {"pending", "failed", "valid", "expiring", "expired", "unused"}}},
@@ -284,7 +287,7 @@ var notes = map[string]note{
 		"health": {"unknown", "healthy", "unhealthy"},
 		"state":  {"planned", "starting", "running", "draining", "stopping", "stopped", "failed", "lost"},
 	}},
-}
+})
 
 // comments are the Go comments of the API's types, by "Group" and "Group.minSize";
 // a test writes them.

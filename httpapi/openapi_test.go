@@ -18,6 +18,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
+	"github.com/pacelinehq/paceline/internal/testing/kindtest"
 )
 
 // contract is the OpenAPI document as its readers see it, with a validator that
@@ -104,7 +105,7 @@ func (c *contract) check(t *testing.T, method, path string, w *httptest.Response
 
 // The answers to every GET, and to requests that fail, are as the document says.
 func TestAnswersAreAsDescribed(t *testing.T) {
-	a := newAPI(t, withHistory(t), func(c *httpapi.Config) { c.Fleet = fakeFleet{} })
+	a := newAPI(t, withHistory(t), func(c *httpapi.Config) { c.Fleet, c.Notifiers = fakeFleet{}, anyURL{} })
 	want[any](t, a.do("POST", "/v1/groups/web/history", "t_seconds,cpu\n0,1\n60,2", "Content-Type: text/csv"), 200)
 	routeSession(t, a, "shared")
 	want[any](t, a.do("PUT", "/v1/groups/web/sessions/alice/data", "x", "Content-Type: application/octet-stream"), 201)
@@ -113,16 +114,13 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	a.cluster.Must(fsm.RaiseLevel{To: fsm.LevelOperations}, fsm.CloseCluster{Key: make([]byte, 32)}, fsm.PutSecret{Secret: "hook", Sealed: []byte{1}},
 		fsm.PutCron{Cron: fsm.Cron{Group: "web", Name: "nightly", At: "0 3 * * *", Command: []string{"/bin/true"}}},
 		fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "nightly", At: "0 3 * * *", Dir: "backups", Paused: true}},
-		fsm.PutNodePool{Pool: workersPool},
-		fsm.PutNotifier{Notifier: fsm.Notifier{Name: "ops", URLSecret: "hook"}})
+		fsm.PutNodePool{Pool: workersPool}, fsm.PutSecret{Secret: "beat", Sealed: []byte{1}})
 	shop := &fsm.Service{Hosts: []string{"shop.example.com"}, HTTPS: &fsm.HTTPS{}}
 	a.cluster.Must(fsm.PutGroup{Group: fsm.Group{Name: "shop", Template: "web", MaxSize: 1, Service: shop}})
 	a.cluster.VolumeGroup("db")
 	c := readContract(t, a)
 	real := strings.NewReplacer("{run}", "1", "{decision}", "1", "{rollout}", "1", "{version}", "1", "{group}", "web", "{template}", "web", "{policy}", "busy", "{instance}", httpapitest.InstanceID(1),
-		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{shard}", "1", "{key}", "alice", "{notifier}", "ops", "{cron}", "nightly", "{schedule}", "nightly", "{host}", "shop.example.com", "{pool}", "workers")
-	unreal := strings.NewReplacer("{group}", "none", "{template}", "none", "{policy}", "none", "{instance}", "none",
-		"{node}", "none", "{service}", "none", "{session}", "none", "{keyspace}", "none", "{key}", "none", "{notifier}", "none", "{cron}", "none", "{schedule}", "none", "{host}", "none", "{pool}", "none", "{machine}", "none")
+		"{node}", "n1", "{service}", "web", "{session}", "alice", "{keyspace}", "orders", "{shard}", "1", "{key}", "alice", "{cron}", "nightly", "{schedule}", "nightly", "{host}", "shop.example.com", "{pool}", "workers")
 	for _, r := range httpapi.Routes() {
 		t.Run(r.ID, func(t *testing.T) {
 			if r.ID == "get-session" { // shared ones have no place to tell
@@ -137,6 +135,9 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 			needsShards := r.ID == "export-keys"                 // which the fake store lacks
 			if r.Method == http.MethodGet && !isWebSocket && !needsShards {
 				path := real.Replace(r.Path)
+				if strings.Contains(path, "{") && r.ID != "get-volume" {
+					path = putSample(a, r.Path)
+				}
 				if r.ID == "get-volume" {
 					path = dataVolume
 				}
@@ -154,7 +155,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 				}
 				c.check(t, r.Method, r.Path, w)
 			}
-			c.check(t, r.Method, r.Path, a.do(r.Method, unreal.Replace(r.Path), "[]"))
+			c.check(t, r.Method, r.Path, a.do(r.Method, none.Replace(r.Path), "[]"))
 		})
 	}
 }
@@ -192,4 +193,15 @@ func (fakeFleet) PreviewDrain(*fsm.State, string) ([]client.DrainMove, error) {
 
 func (fakeFleet) Checks(context.Context, *fsm.Instance) ([]client.CheckResult, error) {
 	return []client.CheckResult{{}}, nil
+}
+
+// putSample creates the sample of the kind that has a route, and returns its path.
+func putSample(a *api, route string) string {
+	for _, s := range kindtest.Samples() {
+		if s.Kind.Path == route {
+			want[any](a.t, a.do(http.MethodPut, s.Path(), string(s.Fields)), 201)
+			return s.Path()
+		}
+	}
+	return route
 }

@@ -86,7 +86,7 @@ func (r resource[T]) patchOnce(c *call, s *fsm.State, patch map[string]any, want
 		return w, err
 	}
 	revision := fsm.RevisionOf(old)
-	if err := fsm.CheckRevision(r.noun, key, want, fsm.RevisionFor(old, want)); err != nil {
+	if err := s.CheckRevision(r.noun, key, want, fsm.RevisionFor(old, want)); err != nil {
 		return w, err
 	}
 	raw, err := r.merged(c, old, patch)

@@ -11,6 +11,14 @@ import (
 	"github.com/pacelinehq/paceline/scaling/policy"
 )
 
+var policyAPI = kindAPI{
+	name: fsm.KindPolicy, routes: policyRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Policies, policyResource, c, b, d)
+	},
+	events: oneEvent(policyEvent),
+}
+
 func policyRoutes() []*route {
 	const tag, all = "policies", "/v1/groups/{group}/policies"
 	const one = all + "/{policy}"
@@ -114,7 +122,7 @@ func replyIfStored(c *call, put fsm.PutPolicy, refusal error) error {
 	if err != nil || plan.Items[0].Result != fsm.PlanUnchanged {
 		return refusal
 	}
-	if err := fsm.CheckRevision("policy", c.policyKey(), put.IfRevision, stored.Revision); err != nil {
+	if err := s.CheckRevision("policy", c.policyKey(), put.IfRevision, stored.Revision); err != nil {
 		return c.failedCondition(err)
 	}
 	return reply(c, Written[fsm.Policy]{Row: stored, Index: s.Index()}, func(row *fsm.Policy) any { return row })

@@ -9,6 +9,14 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
+var poolAPI = kindAPI{
+	name: fsm.KindPool, routes: poolRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Pools, poolResource, c, b, d)
+	},
+	events: oneEvent(poolEvent),
+}
+
 func poolRoutes() []*route {
 	const tag, all = "pools", "/v1/pools"
 	const one = all + "/{pool}"

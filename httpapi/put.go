@@ -68,7 +68,7 @@ func (r resource[T]) putKeepingNewer(c *call, raw []byte, want *uint64) (again b
 	if old, exists := r.table(s).Get(key); exists {
 		revision = fsm.RevisionFor(old, want)
 	}
-	if err := fsm.CheckRevision(r.noun, key, want, revision); err != nil {
+	if err := s.CheckRevision(r.noun, key, want, revision); err != nil {
 		return false, err
 	}
 

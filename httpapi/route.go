@@ -79,13 +79,14 @@ type param struct {
 // routes is the whole API.
 func routes() []*route {
 	return slices.Concat(
-		templateRoutes(), groupRoutes(), maintenanceRoutes(), policyRoutes(), historyRoutes(), metricsRoutes(),
-		instanceRoutes(), nodeRoutes(), poolRoutes(), invitationRoutes(), tokenRoutes(), secretRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
-		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), cronRoutes(), notifierRoutes(), certificateRoutes(),
+		kindRoutes(),
+		maintenanceRoutes(), historyRoutes(), metricsRoutes(),
+		instanceRoutes(), nodeRoutes(), invitationRoutes(), tokenRoutes(), auditRoutes(), clusterRoutes(), statusRoutes(), eventRoutes(), stateRoutes(), probeRoutes(),
+		rolloutRoutes(), deployRoutes(), templateVersionRoutes(), autoscalerRoutes(), applyRoutes(), runRoutes(), certificateRoutes(),
 		serviceRoutes(), consulRoutes(), trafficRoutes(), activityRoutes(), decisionRoutes(), seriesRoutes(),
 		consoleRoutes(),
-		sessionRoutes(), sessionDataRoutes(), keyspaceRoutes(), keyRoutes(), reshardRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
-		volumeRoutes(), backupRoutes(), backupScheduleRoutes(),
+		sessionRoutes(), sessionDataRoutes(), keyRoutes(), reshardRoutes(), keyExportRoutes(), jobRoutes(), artifactRoutes(), backtestRoutes(),
+		backupRoutes(),
 	)
 }
 

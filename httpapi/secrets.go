@@ -18,6 +18,11 @@ type Secrets interface {
 	NewRecoveryKey(ctx context.Context, replace bool) (string, error)
 }
 
+var secretAPI = kindAPI{
+	name: "secret", routes: secretRoutes,
+	events: oneEvent(secretEvent),
+}
+
 func secretRoutes() []*route {
 	const tag, one = "secrets", "/v1/secrets/{secret}"
 	return []*route{

@@ -14,6 +14,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
+var templateAPI = kindAPI{
+	name: fsm.KindTemplate, routes: templateRoutes,
+	add: func(b *batch, c *call, d client.Description) error {
+		return appendPut(&b.command.Templates, templateResource, c, b, d)
+	},
+	events: oneEvent(templateEvent),
+}
+
 func templateRoutes() []*route {
 	const tag = "templates"
 	return []*route{

@@ -15,6 +15,11 @@ var (
 		doc: "With false, the nodes are not asked, so sizes, directories and progress are omitted."}
 )
 
+var volumeAPI = kindAPI{
+	name: "volume", routes: volumeRoutes,
+	events: volumeEvents,
+}
+
 func volumeRoutes() []*route {
 	const tag, one = "volumes", "/v1/groups/{group}/volumes/{volume}"
 	return []*route{

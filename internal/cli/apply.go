@@ -55,12 +55,17 @@ func applyCommand(a *app) *cobra.Command {
 		})
 	cmd.Long = `Create or update the resources defined in files. Either all changes are applied or none are.
 
-A file contains one or more YAML documents, or a JSON object or array. Each document has a kind
-(template, group, policy, cron, keyspace, notifier or pool), a name and the resource's API fields; a policy
-or cron also names its group. Omitted fields are reset to their defaults, except a group's desired size
-and a policy's evaluationPeriods, which keep their current values. Nothing is deleted without
---prune, which requires either --plan or a list of names. Notifiers and pools are pruned only by
-name, or if the files define at least one of their kind. For example:
+A file contains one or more YAML documents, or a JSON object or array. Each document has a kind,
+a name and the resource's API fields; a policy or cron also names its group, and the ACME settings
+have no name. The kinds are:
+
+  ` + strings.Join(kindNames(), ", ") + `
+
+Omitted fields are reset to their defaults, except a group's desired size, a policy's
+evaluationPeriods and a backup schedule's keep, which keep their current values. Nothing is deleted
+without --prune, which requires either --plan or a list of names. Notifiers, pools and backup
+schedules are pruned only by name, or if the files define at least one of their kind; the ACME
+settings never are. For example:
 
   kind: template
   name: web
@@ -149,10 +154,22 @@ func reasonToReview(plan *fsm.Plan, prunesAll bool) string {
 			return "group " + i.Name + " would get a version that was rolled back; fix its template, or pin the group with the version field"
 		case i.Publishes: // the file may be from before the service was internal
 			return "the internal service of group " + i.Name + " would become public; to keep it internal, replace its listeners with service.internal"
+		case i.Kind == fsm.KindBackupSchedule && slices.ContainsFunc(i.Changes, keepsFewer):
+			return "backup schedule " + i.Name + " would keep fewer backups, and delete the others"
+		case i.Kind == fsm.KindACME && slices.ContainsFunc(i.Changes, dropsExternalAccount):
+			return "the key of the ACME external account would be deleted; to keep it, add its eabKeyId"
 		}
 	}
 	return ""
 }
+
+func keepsFewer(c fsm.Difference) bool {
+	from, _ := c.From.(float64)
+	to, _ := c.To.(float64)
+	return c.Field == "keep" && to < from
+}
+
+func dropsExternalAccount(c fsm.Difference) bool { return c.Field == "eabKeyId" && c.To == nil }
 
 // awaitApplied follows a group's rollout on standard error, and waits until the group is healthy or gone.
 func (a *app) awaitApplied(ctx context.Context, c *client.Client, i fsm.PlanItem, deadline time.Time, wait time.Duration, index uint64) error {

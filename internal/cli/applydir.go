@@ -222,7 +222,7 @@ func readSkipped(file string) ([]byte, error) {
 	return bytes.ToValidUTF8(text, []byte("?")), err // only kinds and names matter, which are ASCII
 }
 
-var kindLine = regexp.MustCompile(`(?im)(^|[\s{,])["']?kind["']?\s*:\s*["']?(template|group|policy|cron|keyspace|notifier|pool)\b`)
+var kindLine = regexp.MustCompile(`(?im)(^|[\s{,])["']?kind["']?\s*:\s*["']?(` + strings.Join(kindNames(), "|") + `)\b`)
 
 func hasKind(text []byte) bool { return bytes.Contains(text, []byte("kind")) && kindLine.Match(text) }
 

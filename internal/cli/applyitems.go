@@ -14,9 +14,11 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/yamlfile"
 )
 
-// kinds are those that files describe, in the order in which they need each
-// other, with a field that each must have and no other has.
-var kinds = []struct{ name, field string }{{"template", "driver"}, {"group", "template"}, {"policy", "metric"}, {"cron", "at"}, {"keyspace", "owners"}, {"notifier", "urlSecret"}, {"pool", "provider"}}
+// tellingFields has a field by which a document without a kind is recognized, such as what `get -o yaml` prints. Of two, the later kind's counts.
+var tellingFields = map[string]string{
+	fsm.KindTemplate: "driver", fsm.KindGroup: "template", fsm.KindPolicy: "metric", fsm.KindCron: "at",
+	fsm.KindKeyspace: "owners", fsm.KindNotifier: "urlSecret", fsm.KindPool: "provider", fsm.KindBackupSchedule: "keep",
+}
 
 // item is one description of a resource in a file.
 type item struct {
@@ -36,24 +38,22 @@ func (i item) String() string { return i.kind + " " + strings.Join(i.names, " ")
 func documentKind(doc *yamlfile.Value) (kind string) {
 	said := doc.Get("kind")
 	for _, k := range kinds {
-		if (said != nil && strings.EqualFold(said.Text, k.name)) || (said == nil && doc.Get(k.field) != nil) {
-			kind = k.name
+		field, isTold := tellingFields[k.Name]
+		if (said != nil && strings.EqualFold(said.Text, k.Name)) || (said == nil && isTold && doc.Get(field) != nil) {
+			kind = k.Name
 		}
 	}
 	return kind
 }
 
-// nameFields returns the fields that name a resource of a kind.
-func nameFields(kind string) []string {
-	if kind == fsm.KindPolicy || kind == fsm.KindCron {
-		return []string{"group", "name"}
-	}
-	return []string{"name"}
-}
-
 // documentNames returns the values of a document's [nameFields]; "" for one that it lacks.
 func documentNames(doc *yamlfile.Value) (names []string) {
-	for _, field := range nameFields(documentKind(doc)) {
+	fields := nameFields(documentKind(doc))
+	if len(fields) == 0 {
+		return []string{onlyName}
+	}
+
+	for _, field := range fields {
 		name := ""
 		if v := doc.Get(field); v != nil && v.Kind == yamlfile.Scalar {
 			name = v.Text
@@ -104,8 +104,7 @@ func (f *fleet) add(file string, from *origin, source string) error {
 }
 
 func errKind(from *origin) error {
-	const known = "template, group, policy, cron, keyspace, notifier or pool"
-
+	known := kindChoice()
 	said := from.value.Get("kind")
 	if said == nil {
 		return &usageError{text: from.String() + ": the document does not specify a kind", hint: "add a kind field: " + known}
@@ -154,10 +153,7 @@ func (a *app) readFleet(paths []string) (*fleet, error) {
 		}
 	}
 
-	rank := func(i item) int {
-		return slices.IndexFunc(kinds, func(k struct{ name, field string }) bool { return k.name == i.kind })
-	}
-	slices.SortStableFunc(f.items, func(x, y item) int { return cmp.Compare(rank(x), rank(y)) })
+	slices.SortStableFunc(f.items, func(x, y item) int { return cmp.Compare(kindIndex(x.kind), kindIndex(y.kind)) })
 	return f, nil
 }
 

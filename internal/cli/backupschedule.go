@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -20,7 +19,10 @@ import (
 func backupScheduleCommand(a *app) *cobra.Command {
 	list := listAll(a, "list", "List backup schedules with their newest backups", "paceline backup schedule list",
 		backupScheduleView(a), (*client.Client).ListBackupSchedules)
-	return noun("schedule", "Save backups at regular times", backupScheduleSet(a), watchable(list), backupScheduleShow(a), backupScheduleRun(a), backupScheduleDelete(a))
+	create := backupScheduleWriter(a, "create", "Create a backup schedule", "paceline backup schedule create nightly --at '0 3 * * *' --dir /mnt/backups --keep 14")
+	update := backupScheduleWriter(a, "update", "Update a backup schedule; fields that you do not specify are unchanged", "paceline backup schedule update nightly --keep 30")
+	return noun("schedule", "Save backups at regular times",
+		backupScheduleSet(a), create, update, watchable(list), backupScheduleShow(a), backupScheduleRun(a), backupScheduleDelete(a))
 }
 
 func backupScheduleNames(ctx context.Context, c *client.Client, _ []string) ([]string, error) {
@@ -46,69 +48,84 @@ func backupScheduleFields(cmd *cobra.Command) *fields {
 	return f
 }
 
-// backupScheduleChanges returns the fields that flags set, as a merge patch. One kind of target removes the other.
-func backupScheduleChanges(cmd *cobra.Command, f *fields) (document, error) {
-	d := document{}
+// fillBackupSchedule adds the fields that flags set to a merge patch. One kind of target removes the other.
+func fillBackupSchedule(cmd *cobra.Command, f *fields, d document) error {
 	if err := f.fill(cmd, d); err != nil {
-		return nil, err
+		return err
 	}
 
 	flags := cmd.Flags()
 	if flags.Changed("keep") && flags.Lookup("keep").Value.String() == "0" { // the API takes 0 for omitted
-		return nil, &usageError{text: "--keep must be at least 1", hint: "old backups are always deleted; keep more with a higher number"}
+		return &usageError{text: "--keep must be at least 1", hint: "old backups are always deleted; keep more with a higher number"}
 	}
 	if flags.Changed("dir") && d["s3"] == nil {
 		d["s3"] = nil
 	}
 	if !flags.Changed("s3") {
-		return d, nil
+		return nil
 	}
 
 	place, isURL := strings.CutPrefix(flags.Lookup("s3").Value.String(), "s3://")
 	if !isURL {
-		return nil, &usageError{text: "--s3 must begin with s3://", hint: "for example: --s3 s3://backups/production --s3-endpoint https://s3.example.com"}
+		return &usageError{text: "--s3 must begin with s3://", hint: "for example: --s3 s3://backups/production --s3-endpoint https://s3.example.com"}
 	}
 
 	bucket, folder, _ := strings.Cut(place, "/")
 	d.set("s3.bucket", bucket)
 	d.set("s3.prefix", strings.Trim(folder, "/"))
 	d["dir"] = nil
-	return d, nil
+	return nil
+}
+
+// backupScheduleWriter makes create, update, or set, which is either.
+func backupScheduleWriter(a *app, verb, short, example string) *cobra.Command {
+	var file string
+	var w writeFlags
+	var f *fields
+	var cmd *cobra.Command
+	cmd = a.verb(verb+" NAME", short, example, exactly(1), func(ctx context.Context, c *client.Client, args []string) error {
+		changes, from, err := a.readDocument(file, fsm.KindBackupSchedule)
+		if err != nil {
+			return err
+		}
+		if err := fillBackupSchedule(cmd, f, changes); err != nil {
+			return err
+		}
+		return from.locate(cmd, a.writeBackupSchedule(ctx, c, verb, args[0], changes, w.options()))
+	})
+
+	f = backupScheduleFields(cmd)
+	cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON file, or - for standard input; flags override its fields")
+	if verb == "update" {
+		w.add(cmd)
+	} else {
+		w.addKey(cmd)
+	}
+	return a.live(cmd, backupScheduleNames)
 }
 
 func backupScheduleSet(a *app) *cobra.Command {
-	var f *fields
-	var cmd *cobra.Command
-	cmd = a.verb("set NAME", "Create a backup schedule, or change the fields that you specify",
+	cmd := backupScheduleWriter(a, "set", "Create a backup schedule, or change the fields that you specify",
 		"paceline backup schedule set nightly --at '0 3 * * *' --dir /mnt/backups --keep 14\n"+
 			"paceline backup schedule set offsite --at '30 3 * * *' --s3 s3://backups/production --s3-endpoint https://s3.example.com --s3-access-key-id AKIA123 --s3-secret backup-key\n"+
-			"paceline backup schedule set nightly --paused=false", exactly(1),
-		func(ctx context.Context, c *client.Client, args []string) error {
-			changes, err := backupScheduleChanges(cmd, f)
-			if err != nil {
-				return err
-			}
-			return a.setBackupSchedule(ctx, c, args[0], changes)
-		})
+			"paceline backup schedule set nightly --paused=false")
 	cmd.Long = cmd.Short + `.
 
 The leader saves each backup, reads it back, and then deletes this schedule's backups beyond --keep. With --dir,
 the file lands on the node that leads at the time, so start every voter with --backup-dir, best on shared storage.
 A failed or overdue backup is a problem in "paceline status". Test a new schedule with "paceline backup schedule run".`
-
-	f = backupScheduleFields(cmd)
-	return a.live(cmd, backupScheduleNames)
+	return cmd
 }
 
-func (a *app) setBackupSchedule(ctx context.Context, c *client.Client, name string, changes document) error {
+func (a *app) writeBackupSchedule(ctx context.Context, c *client.Client, verb, name string, changes document, opts []client.Option) error {
 	old, err := c.GetBackupSchedule(ctx, name, strong)
 	switch {
-	case client.CodeOf(err) == fsm.NotFound:
-		err = createBackupSchedule(ctx, c, name, changes)
+	case client.CodeOf(err) == fsm.NotFound && verb != "update", err == nil && verb == "create":
+		err = createBackupSchedule(ctx, c, name, changes, opts)
 	case err == nil && len(changes) == 0:
-		err = &usageError{text: "no changes specified", hint: "see: paceline backup schedule set --help"}
+		err = &usageError{text: "no changes specified", hint: "see: paceline backup schedule " + verb + " --help"}
 	case err == nil:
-		_, err = c.PatchBackupSchedule(ctx, name, changes)
+		_, err = c.PatchBackupSchedule(ctx, name, changes, opts...)
 	}
 	if err != nil {
 		return err
@@ -134,14 +151,17 @@ func (a *app) setBackupSchedule(ctx context.Context, c *client.Client, name stri
 	return nil
 }
 
-func createBackupSchedule(ctx context.Context, c *client.Client, name string, fields document) error {
+func createBackupSchedule(ctx context.Context, c *client.Client, name string, fields document, opts []client.Option) error {
 	maps.DeleteFunc(fields, func(_ string, value any) bool { return value == nil })
 	raw, err := fields.json()
 	if err != nil {
 		return err
 	}
 
-	_, err = c.Raw(ctx, http.MethodPut, "/v1/backup-schedules/"+url.PathEscape(name), raw, client.IfAbsent())
+	_, err = c.Raw(ctx, http.MethodPut, pathOf(fsm.KindBackupSchedule, name), raw, append(opts, client.IfAbsent())...)
+	if p, is := errors.AsType[*client.Problem](err); is && strings.Contains(p.Hint, "If-None-Match") {
+		p.Hint = "to change it: paceline backup schedule update " + name
+	}
 	return err
 }
 

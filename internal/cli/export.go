@@ -17,7 +17,7 @@ import (
 )
 
 func exportCommand(a *app) *cobra.Command {
-	cmd := a.verb("export [DIRECTORY]", "Export templates, groups, policies, crons, keyspaces, notifiers and pools as YAML",
+	cmd := a.verb("export [DIRECTORY]", "Export the resources that files describe as YAML",
 		"paceline export\npaceline export fleet/", checked(cobra.MaximumNArgs(1)),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if !a.human() && a.output != "yaml" {
@@ -27,13 +27,15 @@ func exportCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.noteUnexportedKinds(ctx, c)
+
 			files := map[string][]byte{}
 			for _, d := range all.Items {
 				text, err := a.exportDocument(d)
 				if err != nil {
 					return err
 				}
-				name := d.Ref().Scope() + ".yaml"
+				name := exportFile(d)
 				files[name] = append(files[name], text...)
 			}
 			if len(args) > 0 && args[0] != "-" {
@@ -50,9 +52,33 @@ func exportCommand(a *app) *cobra.Command {
 
 The output goes to standard output, or to a directory that contains no YAML or JSON files yet.
 Running "paceline plan" on it shows no changes. It includes the values of environment variables and
-health check headers, but not secrets, artifacts or the data of keyspaces and volumes.
-Notifiers and pools are exported only for admins.`
+health check headers, but not secrets, keys, artifacts or the data of keyspaces and volumes.
+Notifiers, pools, backup schedules and the ACME settings are exported only for admins.`
 	return cmd
+}
+
+// exportFile names the file for a description. Kinds that release 0.3.0 did not export get files of their own, which
+// a pipeline without an admin's token can leave out.
+func exportFile(d client.Description) string {
+	if kindNamed(d.Kind).Level > fsm.LevelOperations && fsm.IsAdminKind(d.Kind) {
+		return d.Ref().Scope() + "." + d.Kind + ".yaml"
+	}
+	return d.Ref().Scope() + ".yaml"
+}
+
+// noteUnexportedKinds names the kinds that are above the cluster's feature level.
+func (a *app) noteUnexportedKinds(ctx context.Context, c *client.Client) {
+	status, err := c.Cluster(ctx)
+	if err != nil {
+		a.notef("note: could not check whether the cluster exports every kind: %v", err)
+		return
+	}
+
+	for _, k := range kinds {
+		if status.FeatureLevel != 0 && k.Level > max(status.FeatureLevel, fsm.LevelOperations) {
+			a.notef("note: kind %s is not exported, because the cluster is below feature level %d", k.Name, k.Level)
+		}
+	}
 }
 
 // exportDocument renders a description as YAML that begins with its kind and name, and warns of what it cannot carry.
@@ -73,7 +99,17 @@ func (a *app) exportDocument(d client.Description) ([]byte, error) {
 	if d.Kind == fsm.KindGroup && fields["version"] != nil {
 		warn("is pinned to an older template version that exists only in this cluster")
 	}
-	head := document{"kind": d.Kind, "name": fields["name"]}
+	if d.Kind == fsm.KindACME && fields["eabKeyId"] != nil {
+		warn("lacks the key of its external account; in another cluster, first store that with paceline certificate configure")
+	}
+	if d.Kind == fsm.KindBackupSchedule && fields["paused"] == nil {
+		_, _ = printf(out, "# in another cluster, first create a recovery key: paceline cluster recovery-key FILE\n")
+	}
+
+	head := document{"kind": d.Kind}
+	if name, isNamed := fields["name"]; isNamed {
+		head["name"] = name
+	}
 	delete(fields, "name")
 	for _, part := range []document{head, fields} {
 		raw, err := part.json()

@@ -108,6 +108,7 @@ func groupGet(a *app) *cobra.Command {
 			}
 			return cmp.Or(a.printInternal(g), a.printLinks(ctx, c, g))
 		})
+	cmd.Aliases = []string{"show"}
 	return a.live(cmd, groupNames)
 }
 

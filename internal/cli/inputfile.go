@@ -26,20 +26,10 @@ func documentType(kind string) reflect.Type {
 			fsm.Template
 			Extends string `json:"extends"`
 		}]()
-	case fsm.KindGroup:
-		return reflect.TypeFor[fsm.Group]()
-	case fsm.KindPolicy:
-		return reflect.TypeFor[fsm.Policy]()
-	case fsm.KindCron:
-		return reflect.TypeFor[fsm.Cron]()
-	case fsm.KindKeyspace:
-		return reflect.TypeFor[fsm.Keyspace]()
-	case fsm.KindNotifier:
-		return reflect.TypeFor[fsm.Notifier]()
-	case fsm.KindPool:
-		return reflect.TypeFor[fsm.NodePool]()
+	case kindSamples:
+		return reflect.TypeFor[client.MetricsRequest]()
 	}
-	return reflect.TypeFor[client.MetricsRequest]()
+	return typeOfKind(kind)
 }
 
 // origin is a document as its file has it. A nil origin is that of a command without a file.

@@ -109,6 +109,7 @@ func keyspaceGet(a *app) *cobra.Command {
 			}
 			return showOne(a, a.Out, keyspaceViewOf(k), k)
 		})
+	cmd.Aliases = []string{"show"}
 	return a.live(cmd, keyspaceNames)
 }
 

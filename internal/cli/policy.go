@@ -177,6 +177,7 @@ func policyGet(a *app) *cobra.Command {
 		showing(a, policyView(a, nil), func(ctx context.Context, c *client.Client, args []string) (*fsm.Policy, error) {
 			return c.GetPolicy(ctx, args[0], args[1])
 		}))
+	cmd.Aliases = []string{"show"}
 	return a.live(cmd, groupNames, policyNames)
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -213,26 +212,6 @@ func (a *app) warnUntold(err error) {
 	if err != nil {
 		_, _ = printf(a.Err, "warning: the change was saved, but checking for follow-up steps failed: %s\n", err.Error())
 	}
-}
-
-// pathOf is where the API has a resource. The names of a policy or a cron are that of its
-// group and its own.
-func pathOf(kind string, names ...string) string {
-	switch kind {
-	case "template":
-		return "/v1/templates/" + url.PathEscape(names[0])
-	case "keyspace":
-		return "/v1/keyspaces/" + url.PathEscape(names[0])
-	case "notifier":
-		return "/v1/notifiers/" + url.PathEscape(names[0])
-	case "pool":
-		return "/v1/pools/" + url.PathEscape(names[0])
-	case "policy":
-		return pathOf("group", names[0]) + "/policies/" + url.PathEscape(names[1])
-	case "cron":
-		return pathOf("group", names[0]) + "/crons/" + url.PathEscape(names[1])
-	}
-	return "/v1/groups/" + url.PathEscape(names[0])
 }
 
 // written is what the write of a description has done.

@@ -17,13 +17,8 @@ const upgradeHint = "this node runs an older version; upgrade all nodes first, o
 
 var (
 	unknownPathText = regexp.MustCompile(`^path "/v1(/[^/"]+)+": does not exist`)
-	invalidKindText = regexp.MustCompile(`\b(template|group|policy|keyspace|notifier|pool) "[^"]*": is not valid`)
+	invalidKindText = regexp.MustCompile(`\b(` + strings.Join(kindNames(), "|") + `) "[^"]*": is not valid`)
 	listIndex       = regexp.MustCompile(`\[\d+\]`)
-
-	typeOfKind = map[string]reflect.Type{
-		fsm.KindTemplate: reflect.TypeFor[fsm.Template](), fsm.KindGroup: reflect.TypeFor[fsm.Group](), fsm.KindPolicy: reflect.TypeFor[fsm.Policy](),
-		fsm.KindKeyspace: reflect.TypeFor[fsm.Keyspace](), fsm.KindNotifier: reflect.TypeFor[fsm.Notifier](), fsm.KindPool: reflect.TypeFor[fsm.NodePool](),
-	}
 )
 
 // explainOldNode rewords the error of a node that lacks a path, parameter or field which this program knows.
@@ -73,8 +68,8 @@ func kindOf(cmd *cobra.Command, p *client.Problem) string {
 
 // isFieldOfKind reports whether a kind of resource has a field in this version.
 func isFieldOfKind(kind, field string) bool {
-	t, isKind := typeOfKind[kind]
-	if !isKind {
+	t := typeOfKind(kind)
+	if t == nil {
 		return false
 	}
 

@@ -150,6 +150,7 @@ func volumeGet(a *app) *cobra.Command {
 			}
 			return a.describeVolume(a.Out, v)
 		})
+	cmd.Aliases = []string{"show"}
 	return a.live(cmd, volumeNames)
 }
 

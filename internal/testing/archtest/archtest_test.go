@@ -40,7 +40,7 @@ func TestRepositoryIsSeen(t *testing.T) {
 			t.Errorf("package %s was not loaded; loaded: %v", want, dirs)
 		}
 	}
-	if got, want := tree.Commands(), fsm.CommandNames(); !slices.Equal(got, want) {
+	if got, want := slices.Sorted(slices.Values(tree.Commands())), slices.Sorted(slices.Values(fsm.CommandNames())); !slices.Equal(got, want) {
 		t.Errorf("commands read from the source:\n%v\ncommands of the program:\n%v", got, want)
 	}
 }

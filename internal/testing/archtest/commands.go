@@ -27,7 +27,7 @@ type command struct {
 }
 
 // Commands lists the names of all commands of the replicated state, as its
-// source declares them, in the order of the table.
+// source declares them, in the order of the source.
 func (t *Tree) Commands() []string {
 	var names []string
 	declared := t.declaredCommands()
@@ -116,13 +116,25 @@ func (t *Tree) tableEntries() (found []tableEntry) {
 	return found
 }
 
+// isInKind reports whether an entry stands in the declaration of a kind, whose commands the table includes.
+func isInKind(e tableEntry) (found bool) {
+	ast.Inspect(e.file.AST, func(n ast.Node) bool {
+		call, isCall := n.(*ast.CallExpr)
+		if isCall && types.ExprString(call.Fun) == "declare" && call.Pos() < e.node.Pos() && e.node.End() < call.End() {
+			found = true
+		}
+		return !found
+	})
+	return found
+}
+
 func checkCommandTable(c *checker, p *Package) {
 	if p.Dir != fsmDir {
 		return
 	}
 	listed := map[string]bool{}
 	for _, e := range c.tableEntries() {
-		if path.Base(e.file.Path) != commandsFile {
+		if path.Base(e.file.Path) != commandsFile && !isInKind(e) {
 			c.report(e.file, e.node.Pos(), "%s belongs into the table of %s", e.typ, commandsFile)
 		}
 		if listed[e.typ] {

@@ -36,19 +36,23 @@ func Generate(repo fs.FS, root *cobra.Command) (map[string]string, error) {
 		return nil, err
 	}
 
+	resources := &kindPages{api: api, events: events, shown: map[string]bool{}}
 	set, err := template.New("").Funcs(template.FuncMap{
-		"commands":   func() string { return commands(root) },
-		"settings":   func() (string, error) { return settings(root) },
-		"metrics":    func() (string, error) { return metrics(src) },
-		"resource":   api.resource,
-		"operations": api.operations,
-		"headers":    api.headers,
-		"event":      events.describe,
-		"problem":    problems.describe,
-		"statusKind": kinds.describe,
-		"count":      src.count,
-		"bytes":      src.bytes,
-		"duration":   src.duration,
+		"commands":       func() string { return commands(root) },
+		"settings":       func() (string, error) { return settings(root) },
+		"metrics":        func() (string, error) { return metrics(src) },
+		"resource":       resources.resource,
+		"kinds":          resources.names,
+		"otherResources": resources.otherResources,
+		"plainEvents":    resources.plainEvents,
+		"operations":     api.operations,
+		"headers":        api.headers,
+		"event":          events.describe,
+		"problem":        problems.describe,
+		"statusKind":     kinds.describe,
+		"count":          src.count,
+		"bytes":          src.bytes,
+		"duration":       src.duration,
 	}).ParseFS(templates, "pages/*.tmpl")
 	if err != nil {
 		return nil, err

@@ -1,0 +1,48 @@
+package fsm_test
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+func TestKindsHaveTheirLevelsAndFields(t *testing.T) {
+	for _, k := range fsm.ResourceKinds() {
+		if listed := fsm.LevelOf("value Ref.kind=" + k.Name); k.Level > fsm.LevelOperations && listed != k.Level {
+			t.Errorf("kind %s has level %d, but levels.txt gives Ref.kind=%[1]s level %[3]d", k.Name, k.Level, listed)
+		}
+		for _, field := range k.Status {
+			if fsm.LevelOf("field "+k.Type.Name()+"."+field) == 0 {
+				t.Errorf("kind %s has no field %s", k.Name, field)
+			}
+		}
+	}
+}
+
+// A node of release 0.3.0 proposes the deletion of any kind, and its replicas know those up to level 11.
+func TestApplyRefusesUnknownKinds(t *testing.T) {
+	known := map[int]string{10: "template group policy keyspace", 11: "template group policy keyspace cron notifier pool"}
+	for level, names := range known {
+		m := fsm.NewMachine()
+		apply(t, m, []fsm.LogEntry{entryOf(t, 1, fsm.InitCluster{ID: "01C"}, fsm.RaiseLevel{To: level})})
+
+		for _, k := range append(fsm.ResourceKinds(), fsm.ResourceKind{Name: "unheard-of"}) {
+			_, err := fsm.ApplyDescriptions{Delete: []fsm.Ref{{Kind: k.Name, Name: "web/x"}}}.Preview(m.State(), "")
+			isUnknown := reflect.DeepEqual(err, fsm.ErrUnknownKind(k.Name))
+			if isUnknown == slices.Contains(strings.Fields(names), k.Name) {
+				t.Errorf("level %d, kind %s: %v", level, k.Name, err)
+			}
+		}
+	}
+}
+
+func TestExportOfAnUnknownKindIsNil(t *testing.T) {
+	s, err := fsm.NewState().Suppose(start, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "orders", Shards: 16}})
+	must(t, err)
+	if got := s.Export(fsm.Ref{Kind: "unheard-of", Name: "orders"}); got != nil {
+		t.Errorf("it exports %v", got)
+	}
+}
