@@ -190,7 +190,7 @@ func (m *Manager) retireCopies(vs *fsm.VolumeSet, tasks map[string]step) {
 			continue
 		}
 
-		if err := m.store.Retire(id); err != nil {
+		if err := m.retireIfIdle(id); err != nil {
 			m.log.Warn("cannot mark a copy as retired", "volume", id.Title(), "error", err)
 		}
 		if c.Deleting {
