@@ -90,6 +90,13 @@ type RestoreOptions struct {
 	Replace []string
 	// KeepLive keeps the live data that Replace does not name. Without it, such data makes the restore fail.
 	KeepLive bool
+	// Only names the parts to restore, as Replace does. They are overwritten, and nothing else changes. It excludes
+	// Replace and KeepLive.
+	Only []string
+	// LoadBeforeStart names dumps, as volume/GROUP, whose restore command runs before the group's instance starts.
+	LoadBeforeStart []string
+	// SkipDumpCheck names dumps, as volume/GROUP, that count as loaded without a second dump that shows their data.
+	SkipDumpCheck []string
 	// Again permits the backup that the cluster has restored last.
 	Again bool
 	// FenceAbove is a fencing number that all new ones must exceed.
@@ -103,6 +110,8 @@ type RestoreReport struct {
 	Restored []string `json:"restored"`
 	// Kept names the live data that was kept in place of the backup's.
 	Kept []string `json:"kept,omitempty"`
+	// Changes say in sentences what was created, changed, stopped or deleted.
+	Changes []string `json:"changes,omitempty"`
 	// FencingFloor is below the revision of every new write to a keyspace with primary replication.
 	FencingFloor uint64 `json:"fencingFloor,omitempty"`
 	// Notes say what could not be brought back, or is paused.
@@ -118,6 +127,7 @@ type RestoreNote struct {
 }
 
 // BackupMessage is a line of the response to a backup or a restore. The last line has a summary, a report or a problem.
+// If a restore has failed after it had changed something, it has a report and a problem.
 type BackupMessage struct {
 	// Data is the next piece of the encrypted file.
 	Data     []byte          `json:"data,omitempty"`
@@ -152,12 +162,15 @@ func (c *Client) SaveBackup(ctx context.Context, w io.Writer, o BackupOptions, p
 }
 
 // RestoreBackup restores a backup. The file is read once, so only the present endpoint is tried. progress may be nil.
+// If a dump was not loaded, the error comes with a report of what has changed.
 func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOptions, progress func(BackupProgress)) (*RestoreReport, error) {
 	query := url.Values{
 		"keepLive": {strconv.FormatBool(o.KeepLive)}, "again": {strconv.FormatBool(o.Again)}, "fenceAbove": {strconv.FormatUint(o.FenceAbove, 10)},
 	}
-	if len(o.Replace) > 0 {
-		query.Set("replace", strings.Join(o.Replace, ","))
+	for name, parts := range map[string][]string{"replace": o.Replace, "only": o.Only, "loadBeforeStart": o.LoadBeforeStart, "skipDumpCheck": o.SkipDumpCheck} {
+		if len(parts) > 0 { // an older node refuses a parameter that it does not know
+			query.Set(name, strings.Join(parts, ","))
+		}
 	}
 
 	base := c.endpoints[c.current.Load()]
@@ -183,7 +196,7 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 
 	last, err := readBackupMessages(ctx, resp, io.Discard, progress)
 	if err != nil {
-		return nil, err
+		return last.Report, err
 	}
 	if last.Report == nil {
 		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the restore has ended without a report"}
@@ -191,8 +204,8 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 	return last.Report, nil
 }
 
-// readBackupMessages returns the last message of a response.
-func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer, progress func(BackupProgress)) (*BackupMessage, error) {
+// readBackupMessages returns the last message of a response. It is empty if the response broke off.
+func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer, progress func(BackupProgress)) (BackupMessage, error) {
 	lines := json.NewDecoder(resp.Body)
 	for {
 		var m BackupMessage
@@ -202,19 +215,19 @@ func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer
 			if errors.Is(ctx.Err(), context.Canceled) {
 				p.Hint = "it had not finished; run the same command again"
 			}
-			return nil, p
+			return BackupMessage{}, p
 		}
 
 		switch {
 		case m.Problem != nil:
-			return nil, m.Problem
+			return m, m.Problem
 		case m.Summary != nil || m.Report != nil:
-			return &m, nil
+			return m, nil
 		case m.Progress != nil && progress != nil:
 			progress(*m.Progress)
 		}
 		if _, err := data.Write(m.Data); err != nil {
-			return nil, err
+			return BackupMessage{}, err
 		}
 	}
 }

@@ -95,6 +95,17 @@ type VolumeCopy struct {
 	ModifiedAt time.Time `json:"modifiedAt,omitzero"`
 	// RetiredAt is when the copy was retired.
 	RetiredAt time.Time `json:"retiredAt,omitzero"`
+	// Earlier is set if a revert can return the group to the copy.
+	Earlier *EarlierCopy `json:"earlier,omitempty"`
+}
+
+// EarlierCopy describes a copy that a restore or a revert has replaced.
+type EarlierCopy struct {
+	// Default is true if it was replaced last, so that a revert without an ID returns to it.
+	Default bool `json:"default,omitempty"`
+	// Template and Version are what last ran on the copy, as they were numbered then; omitted if unknown.
+	Template string `json:"template,omitempty"`
+	Version  int    `json:"version,omitempty"`
 }
 
 // The states of a [VolumeCopy].
@@ -180,6 +191,12 @@ type AdoptVolumeRequest struct {
 	Force bool `json:"force,omitempty"`
 }
 
+// RevertVolumesRequest returns a group to volumes that a restore or a revert has replaced.
+type RevertVolumesRequest struct {
+	// ID is that of one of their copies; omitted for those that were replaced last.
+	ID string `json:"id,omitempty"`
+}
+
 // ListVolumes lists a page of the volumes. The filter "group" selects those of one group, and "node" those with a directory on a node.
 func (c *Client) ListVolumes(ctx context.Context, opts ...Option) (*List[Volume], error) {
 	return get[List[Volume]](ctx, c, path("volumes"), opts)
@@ -224,6 +241,12 @@ func (c *Client) AbandonVolume(ctx context.Context, group, name string, revision
 // revision is as for [Client.DeleteVolume].
 func (c *Client) AdoptVolume(ctx context.Context, group, name string, revision uint64, req AdoptVolumeRequest, opts ...Option) (*Volume, error) {
 	return send[Volume](ctx, c, http.MethodPost, path("groups", group, "volumes", name, "adopt"), req, confirmed(revision, opts))
+}
+
+// RevertVolumes returns a group to its volumes from before a restore, and to their version. The present ones are kept
+// as copies. It returns the group's volumes before the instance is healthy. revision is as for [Client.DeleteVolume].
+func (c *Client) RevertVolumes(ctx context.Context, group string, revision uint64, req RevertVolumesRequest, opts ...Option) (*List[Volume], error) {
+	return send[List[Volume]](ctx, c, http.MethodPost, path("groups", group, "revert-volumes"), req, confirmed(revision, opts))
 }
 
 // WithChangeVolumes lets a write or a rollback of a group drop or remount a volume. No data is deleted.

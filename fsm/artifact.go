@@ -117,13 +117,21 @@ func (s *State) ArtifactObstacle(n *Node, t *Template) string {
 	return ""
 }
 
-// ArtifactUsers returns for each artifact the templates of which a version names it.
+// ArtifactUsers returns for each artifact the templates of which a version names it, including those that a revert of volumes would run.
 func (s *State) ArtifactUsers() map[string][]string {
 	users := map[string][]string{}
 	for _, versions := range []*Table[Template]{&s.Templates, &s.TemplateVersions} {
 		for row := range table.Of(versions).Containing(`"artifact":`) {
 			t := row.(*Template)
 			users[t.Artifact] = append(users[t.Artifact], t.Name)
+		}
+	}
+
+	for _, vs := range s.VolumeSets.All() {
+		for _, e := range vs.Earlier {
+			if t := e.Template; t != nil && t.Artifact != "" {
+				users[t.Artifact] = append(users[t.Artifact], t.Name)
+			}
 		}
 	}
 	return users

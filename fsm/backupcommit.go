@@ -31,6 +31,8 @@ type PlannedLoad struct {
 	Group string `json:"group"`
 	// Replaces is the [VolumeSet.DataID] that the user has agreed to replace.
 	Replaces string `json:"replaces,omitempty"`
+	// BeforeStart runs the restore command before the start, whatever the template says. It is used from [LevelSafeguards] on.
+	BeforeStart bool `json:"beforeStart,omitempty"`
 }
 
 // RestoredBackup is the last restore of a backup.
@@ -67,9 +69,10 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 	}
 
 	// Nothing may fail after the state was replaced, which cannot be undone.
-	wasLive := map[string]bool{}
+	wasLive, plans := map[string]bool{}, map[string]loadPlan{}
 	for _, l := range c.Loads {
 		wasLive[l.Group] = tx.VolumeSets.Has(l.Group)
+		plans[l.Group] = tx.planLoad(l.Group, c.Attempt, l.BeforeStart)
 	}
 	if c.State != nil {
 		if err := c.State.replace(tx); err != nil {
@@ -98,7 +101,7 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 		if !wasLive[l.Group] { // the restored row names directories that this cluster does not have
 			del(tx, &tx.State.VolumeSets, l.Group)
 		}
-		sets = append(sets, tx.renewVolumes(l.Group, c.Backup))
+		sets = append(sets, tx.beginLoad(l.Group, c.Backup, plans[l.Group]))
 	}
 	return sets, nil
 }

@@ -148,6 +148,10 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[CommitBackup]().audited(always),
 	entry[ResetLoad]().audited(always),
 	entry[FinishLoad]().audited(always),
+	entry[StartLoadRun]().audited(always),
+	entry[RenewLoads](),
+	entry[RollBackLoad]().audited(always),
+	entry[RevertVolumes]().audited(always),
 }...)
 
 // commandsOfKinds returns the commands that write and delete resources.

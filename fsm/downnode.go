@@ -200,6 +200,7 @@ func (tx *Tx) releaseVolumesOf(node string, removed bool) {
 
 		if removed {
 			vs.Copies = slices.DeleteFunc(vs.Copies, func(c VolumeCopy) bool { return c.Deleting && c.Node == node })
+			vs.Earlier = slices.DeleteFunc(vs.Earlier, func(e EarlierVolumes) bool { return e.Node == node })
 		}
 		if !reflect.DeepEqual(vs, old) {
 			tx.storeVolumes(vs)

@@ -368,7 +368,10 @@ func (c PlaceRun) Apply(tx *Tx) (any, error) {
 	if err := tx.checkManualLaunchesSince(c.Launch); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(tx.CheckRunMayUseVolumes(c.Group, r.Release), tx.checkDumpsLoaded(c.Group, true)); err != nil {
+	if err := tx.CheckRunMayUseVolumes(c.Group, r.Release); err != nil {
+		return nil, err
+	}
+	if err := tx.checkDumpsLoaded(c.Group, true); err != nil && !tx.IsLoadRun(r) {
 		return nil, err
 	}
 	if err := tx.placeOnVolumes(c.Group, c.Node); err != nil {

@@ -62,7 +62,9 @@ type Volume struct {
 	Replaces string `json:"replaces,omitempty"`
 	// AdoptedAt is when a user last adopted a copy.
 	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
-	CreatedAt time.Time `json:"createdAt"`
+	// Reinstated is true if the volume has returned from the retired copies, so that its node may undo the retirement.
+	Reinstated bool      `json:"reinstated,omitempty"`
+	CreatedAt  time.Time `json:"createdAt"`
 }
 
 // MayHaveData reports whether an instance may ever have been launched on the volume.
@@ -111,6 +113,12 @@ type VolumeSet struct {
 	// Loading is the ID of the backup whose dump the volumes await. Until it is loaded, the group is not routed, and
 	// groups that link it do not start.
 	Loading string `json:"loading,omitempty"`
+	// Load is the attempt to load that dump; nil for one that began below feature level 12.
+	Load *VolumeLoad `json:"load,omitempty"`
+	// RolledBack is the ID of the backup whose load was the last one, if that was rolled back.
+	RolledBack string `json:"rolledBack,omitempty"`
+	// Earlier are the volumes that the group can return to, the newest last.
+	Earlier []EarlierVolumes `json:"earlier,omitempty"`
 	// LastGeneration is the highest generation that a move has used.
 	LastGeneration int64  `json:"lastGeneration,omitempty"`
 	Revision       uint64 `json:"revision"`
@@ -176,6 +184,10 @@ func (vs *VolumeSet) clone() *VolumeSet {
 	if vs.Move != nil {
 		c.Move = new(*vs.Move)
 	}
+	if vs.Load != nil {
+		c.Load = new(*vs.Load)
+	}
+	c.Earlier = slices.Clone(vs.Earlier)
 	return &c
 }
 
@@ -254,6 +266,8 @@ func (tx *Tx) newVolume(group, name string) Volume {
 
 // storeVolumes writes a set that the caller owns. A set without a directory has no node, and an empty one no row.
 func (tx *Tx) storeVolumes(vs *VolumeSet) *VolumeSet {
+	vs.forgetLostEarlier()
+
 	isBound := slices.ContainsFunc(vs.Volumes, func(v Volume) bool { return v.State != VolumePending })
 	if !isBound {
 		vs.Node, vs.Held = "", ""

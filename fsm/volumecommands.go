@@ -24,6 +24,9 @@ func (c DeleteVolume) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := vs.checkNoFallback(); err != nil {
+		return nil, err
+	}
 	title := vs.Title(c.Volume)
 
 	v, exists := vs.Volume(c.Volume)

@@ -1,18 +1,22 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
-// BackupCommands put the volumes of a group into backups. Both commands run inside the group's instance, as
-// `paceline exec` would run them. They require feature level 11.
+// BackupCommands put the volumes of a group into backups. Unless RestoreBeforeStart is set, both commands run inside
+// the group's instance, as `paceline exec` would run them. They require feature level 11.
 type BackupCommands struct {
 	// Dump writes a consistent copy of the data to standard output, and exits with status 0.
 	Dump []string `json:"dump"`
 	// Restore reads that copy from standard input, and exits with status 0. It runs in a healthy instance that has
-	// started on empty volumes.
+	// started on empty volumes, and that is restarted afterwards.
 	Restore []string `json:"restore"`
+	// RestoreBeforeStart runs the restore command on its own, on empty volumes, before any instance starts. It is for
+	// a command that writes the program's files, and requires feature level 12.
+	RestoreBeforeStart bool `json:"restoreBeforeStart,omitempty"`
 	// Timeout is how long each command may run; 1h by default, 24h at most.
 	Timeout Duration `json:"timeout,omitzero"`
 }
@@ -112,7 +116,7 @@ func (s *State) AwaitedDump(group string) string {
 // checkDumpsLoaded refuses a launch of a group, or a run, that would find an empty or half-loaded database.
 func (s *State) checkDumpsLoaded(group string, isRun bool) error {
 	awaited := s.AwaitedDump(group)
-	if isRun && s.IsLoading(group) {
+	if (isRun && s.IsLoading(group)) || s.AwaitsLoadRun(group) {
 		awaited = group
 	}
 	if awaited == "" {
@@ -144,12 +148,15 @@ func (s *State) checkRenewable(group string) error {
 	if !exists {
 		return nil
 	}
+	return cmp.Or(s.checkNoRunOnVolumes(group), vs.checkCopyLimit())
+}
 
+func (s *State) checkNoRunOnVolumes(group string) error {
 	_, runs := s.VolumeUsers(group)
-	if len(runs) > 0 {
-		return Errorf(Conflict, "group", group, "still has %s on its volumes", runs[0].Title()).WithHint("%s", runs[0].stopHint())
+	if len(runs) == 0 {
+		return nil
 	}
-	return vs.checkCopyLimit()
+	return Errorf(Conflict, "group", group, "still has %s on its volumes", runs[0].Title()).WithHint("%s", runs[0].stopHint())
 }
 
 // renewVolumes gives a loadable group new, empty volumes that await the dump of a backup. The old directories are
@@ -207,6 +214,9 @@ func (tx *Tx) markLoadingInstances(group string) {
 type ResetLoad struct {
 	Group  string `json:"group"`
 	Backup string `json:"backup"`
+	// Attempt and BeforeStart become those of the [VolumeLoad]. They are used from [LevelSafeguards] on.
+	Attempt     string `json:"attempt,omitempty"`
+	BeforeStart bool   `json:"beforeStart,omitempty"`
 }
 
 // Name implements [Command].
@@ -223,7 +233,7 @@ func (c ResetLoad) Apply(tx *Tx) (any, error) {
 	if err := tx.checkRenewable(c.Group); err != nil {
 		return nil, err
 	}
-	return tx.renewVolumes(c.Group, c.Backup), nil
+	return tx.beginLoad(c.Group, c.Backup, tx.planLoad(c.Group, c.Attempt, c.BeforeStart)), nil
 }
 
 // FinishLoad routes a group whose dump was loaded, and lets the groups that link it start.
@@ -231,6 +241,8 @@ type FinishLoad struct {
 	Group string `json:"group"`
 	// Volumes is the [VolumeSet.LoadID] that was loaded; empty if a user gives up the dump.
 	Volumes string `json:"volumes,omitempty"`
+	// Instance, if given, is the one whose data was checked, and must still be healthy. It is used from [LevelSafeguards] on.
+	Instance string `json:"instance,omitempty"`
 }
 
 // Name implements [Command].
@@ -239,18 +251,22 @@ func (FinishLoad) Name() string { return "FinishLoad" }
 // Apply implements [Command]; its value is the [*VolumeSet].
 func (c FinishLoad) Apply(tx *Tx) (any, error) {
 	vs, exists := tx.VolumeSets.Get(c.Group)
+	checked, _ := tx.Instances.Get(c.Instance)
 	switch {
 	case !exists || vs.Loading == "":
 		return nil, Errorf(Conflict, "group", short(c.Group), "does not await a dump")
 	case c.Volumes != "" && c.Volumes != vs.LoadID():
 		return nil, Errorf(Conflict, "group", c.Group, "has other volumes than those that were loaded").WithHint("another restore has begun; wait for it")
+	case c.Instance != "" && (checked == nil || !checked.Serves()):
+		return nil, Errorf(Conflict, "instance", short(c.Instance), "is no longer healthy on the loaded data")
 	case c.Volumes == "":
 		tx.recordVolume(c.Group, "%s", tx.byActor("the dump of backup "+vs.Loading+" was skipped", ""))
 	default:
 		tx.recordVolume(c.Group, "the dump of backup %s was loaded", vs.Loading)
 	}
 
-	vs = edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Loading = "" })
+	tx.endLoadRun(c.Group, "its dump was skipped")
+	vs = edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Loading, vs.Load = "", nil })
 	tx.markLoadingInstances(c.Group)
 	return vs, nil
 }

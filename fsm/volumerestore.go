@@ -20,6 +20,7 @@ func (tx *Tx) distrust(vs *VolumeSet, reason string) {
 	for k := range vs.Copies {
 		vs.Copies[k].Deleting = false
 	}
+	vs.Earlier = nil // a load may have been finished since, so rolling it back could delete what clients have written
 }
 
 // distrustVolumes follows a forced recovery, which may have dropped the entry that switched a move.

@@ -37,15 +37,12 @@ func (s *State) VolumeUsers(group string) (instances []*Instance, runs []*Run) {
 
 // checkUnused refuses while something may write to the volumes of a group.
 func (s *State) checkUnused(group string) error {
-	instances, runs := s.VolumeUsers(group)
-	switch {
-	case len(instances) > 0:
+	instances, _ := s.VolumeUsers(group)
+	if len(instances) > 0 {
 		return Errorf(Conflict, "group", group, "still has instance %s on its volumes, which is %s on node %s", instances[0].ID, instances[0].State, instances[0].Node).
 			WithHint("wait until it has stopped; to stop it: paceline group update %s --min 0 --max 0", group)
-	case len(runs) > 0:
-		return Errorf(Conflict, "group", group, "still has %s on its volumes", runs[0].Title()).WithHint("%s", runs[0].stopHint())
 	}
-	return nil
+	return s.checkNoRunOnVolumes(group)
 }
 
 // CheckVolumesUsable says why no instance or run of a release can be placed on a group's volumes now.

@@ -85,7 +85,7 @@ var access = map[string]httpapi.Access{
 	"create-recovery-key": httpapi.Admin, "put-secret": httpapi.Admin, "list-secrets": httpapi.Viewer, "delete-secret": httpapi.Admin,
 	"create-token": httpapi.Admin, "list-tokens": httpapi.Admin, "delete-token": httpapi.Admin, "reset-access": httpapi.Admin, "get-authority": httpapi.Public, "sign-in": httpapi.Viewer, "sign-out": httpapi.Viewer,
 	"list-volumes": httpapi.Viewer, "get-volume": httpapi.Viewer, "move-volume": httpapi.Operator, "cancel-volume-move": httpapi.Operator,
-	"delete-volume": httpapi.Admin, "abandon-volume": httpapi.Admin, "adopt-volume": httpapi.Admin,
+	"delete-volume": httpapi.Admin, "abandon-volume": httpapi.Admin, "adopt-volume": httpapi.Admin, "revert-volumes": httpapi.Admin,
 	"run-backtest": httpapi.Viewer, "advise-group": httpapi.Viewer, "get-cost": httpapi.Viewer, "list-costs": httpapi.Viewer,
 	"get-session-data": httpapi.Operator, "put-session-data": httpapi.Operator, "delete-session-data": httpapi.Operator,
 }

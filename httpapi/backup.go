@@ -28,7 +28,7 @@ const (
 type Backups interface {
 	// Save writes a backup. A summary means that w has a whole file, also beside an error.
 	Save(ctx context.Context, w io.Writer, o client.BackupOptions, progress func(client.BackupProgress)) (*client.BackupSummary, error)
-	// Restore reports no progress before it has read the file to its end.
+	// Restore reports no progress before it has read the file to its end. A report beside an error says what has changed.
 	Restore(ctx context.Context, file io.Reader, o client.RestoreOptions, progress func(client.BackupProgress)) (*client.RestoreReport, error)
 }
 
@@ -46,6 +46,9 @@ func backupRoutes() []*route {
 			query: []param{
 				{name: "replace", kind: "string", doc: "The live data to overwrite, separated by commas: state, keyspace/NAME or volume/GROUP."},
 				{name: "keepLive", kind: "boolean", doc: "Keep the live data that replace does not name, instead of failing."},
+				{name: "only", kind: "string", doc: "The parts to restore and overwrite, as in replace. Nothing else changes. It excludes replace and keepLive."},
+				{name: "loadBeforeStart", kind: "string", doc: "The dumps whose restore command runs before the instance starts, as volume/GROUP, separated by commas."},
+				{name: "skipDumpCheck", kind: "string", doc: "The dumps that count as loaded without a second dump, as volume/GROUP, separated by commas."},
 				{name: "again", kind: "boolean", doc: "Restore the backup even if it is the one that was restored last."},
 				{name: "fenceAbove", kind: "integer", doc: "A fencing number that all new revisions of keys must exceed."},
 			}},
@@ -70,7 +73,7 @@ func (c *call) withBackups(run func(context.Context, Backups, *backupStream) err
 			err = fsm.Errorf(fsm.Unavailable, "node", c.s.cfg.Node, "has ended the request, because it is shutting down or the token is no longer valid").WithHint("run the same command again")
 		}
 		if err != nil && out.begun {
-			return lines.send(client.BackupMessage{Problem: c.problem(err)})
+			return lines.send(client.BackupMessage{Problem: c.problem(err), Report: lines.report})
 		}
 		return err
 	})
@@ -104,8 +107,13 @@ func restoreBackup(c *call) error {
 
 	r := c.gin.Request
 	o := client.RestoreOptions{RecoveryKey: r.Header.Get(client.HeaderRecoveryKey), KeepLive: c.flag("keepLive"), Again: c.flag("again"), FenceAbove: fence}
-	if names := c.query.Get("replace"); names != "" {
-		o.Replace = strings.Split(names, ",")
+	for name, parts := range map[string]*[]string{"replace": &o.Replace, "only": &o.Only, "loadBeforeStart": &o.LoadBeforeStart, "skipDumpCheck": &o.SkipDumpCheck} {
+		if names := c.query.Get(name); names != "" {
+			*parts = strings.Split(names, ",")
+		}
+	}
+	if len(o.Only) == 0 && c.query.Has("only") { // an unset variable must not restore everything
+		return invalidField("query", "", "only", "must name a part")
 	}
 
 	return c.withBackups(func(ctx context.Context, backups Backups, lines *backupStream) error {
@@ -113,6 +121,7 @@ func restoreBackup(c *call) error {
 		report, err := backups.Restore(ctx, file, o, lines.progress)
 		if err != nil {
 			file.discardRest()
+			lines.report = report
 			return err
 		}
 		return lines.send(client.BackupMessage{Report: report})
@@ -173,6 +182,8 @@ type backupStream struct {
 	out      *stream
 	step     string
 	reported time.Time
+	// report says what a failed restore has changed; it goes with the problem.
+	report *client.RestoreReport
 }
 
 func (b *backupStream) send(m client.BackupMessage) error {

@@ -33,7 +33,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 		"runFirst":{"command":["run"],"timeout":"1m"},"secrets":{"key":{"secret":"key","as":"file"}},"links":[{"group":"db","as":"DATA"}],
 		"healthCheck":{"type":"http","host":"shop.test","headers":{"X-Key":"1"},"statuses":["204"],"https":true},"stop":{"drain":"7s","signalAll":true}}`},
 	{fsm.Template{}, "templates/box", "template box", `{"driver":"docker","image":"a.test/box@` + sampleDigest + `","registrySecret":"key","securityGroups":["back"],
-		"networking":{"containerPort":80},"volumes":[{"name":"a","path":"/a"},{"name":"b","path":"/b"}],"backup":{"dump":["dump"],"restore":["load"],"timeout":"1h"}}`},
+		"networking":{"containerPort":80},"volumes":[{"name":"a","path":"/a"},{"name":"b","path":"/b"}],"backup":{"dump":["dump"],"restore":["load"],"restoreBeforeStart":true,"timeout":"1h"}}`},
 	{fsm.Group{}, "groups/box", "group box", `{"template":"box","minSize":0,"maxSize":1}`},
 	{fsm.Group{}, "groups/shop", "group shop", `{"template":"shop","minSize":1,"maxSize":9,"priority":5,
 		"service":{"hosts":["shop.example.com"],"https":{"secret":"pem","allowHttp":true,"hsts":"1h"},"errorPage":"<p>Sorry","bufferRequests":true},

@@ -56,6 +56,8 @@ func volumeEvent(c fsm.Change, name string) (e client.Event) {
 		e.Type, e.Message = "volume.created", "was created"
 	case v.ID != old.ID && v.Replaces == old.ID && !v.MayHaveData():
 		e.Type, e.Message = "volume.abandoned", "was abandoned, and is now empty"
+	case v.ID != old.ID && v.Reinstated && before.EarlierByID(v.ID) != nil:
+		e.Type, e.Message = "volume.reverted", "is back on its earlier copy on node "+after.Node
 	case v.AdoptedAt.After(old.AdoptedAt):
 		e.Type, e.Message = "volume.adopted", "is now the copy on node "+after.Node
 	case v.State != old.State && v.State == fsm.VolumeMissing:

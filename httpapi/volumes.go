@@ -43,6 +43,10 @@ func volumeRoutes() []*route {
 			access: Admin, write: true, conditional: true, answer: client.Volume{}, handle: abandonVolume},
 		{id: "adopt-volume", method: http.MethodPost, path: one + "/adopt", tag: tag, summary: "Make a directory on a node the current copy of a volume; requires If-Match",
 			access: Admin, write: true, conditional: true, body: client.AdoptVolumeRequest{}, answer: client.Volume{}, handle: adoptVolume},
+		{id: "revert-volumes", method: http.MethodPost, path: "/v1/groups/{group}/revert-volumes", tag: tag,
+			summary: "Return a group to its volumes from before a restore, and keep the present ones; requires If-Match with a volume's ETag",
+			access:  Admin, write: true, conditional: true, body: client.RevertVolumesRequest{}, bodyOptional: true,
+			answer: client.List[client.Volume]{}, status: http.StatusAccepted, handle: revertVolumes},
 	}
 }
 

@@ -112,7 +112,9 @@ func (x volumeIndex) addSet(s *fsm.State, vs *fsm.VolumeSet) {
 
 		v := x.view(vs.Group, c.Name, client.VolumeDeleted)
 		v.Revision = vs.Revision
-		v.Copies = append(v.Copies, client.VolumeCopy{Node: c.Node, ID: c.ID, Generation: c.Generation, State: state, Reason: c.Reason, RetiredAt: c.RetiredAt})
+		v.Copies = append(v.Copies, client.VolumeCopy{
+			Node: c.Node, ID: c.ID, Generation: c.Generation, State: state, Reason: c.Reason, RetiredAt: c.RetiredAt, Earlier: earlierCopy(vs, c),
+		})
 	}
 }
 

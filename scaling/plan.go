@@ -130,6 +130,8 @@ func (v *view) planStops() {
 	v.stopForMove()
 
 	switch {
+	case v.rollBackExpiredLoad(): // the next pass plans for the earlier volumes
+		v.isSettled = true
 	case v.group.Deleting:
 		v.remove()
 		v.isSettled = true

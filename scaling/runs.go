@@ -1,7 +1,6 @@
 package scaling
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -36,7 +35,7 @@ func (v *view) planRuns() {
 			cause = "the group was deleted"
 		case r.IsScheduled() && r.State.Unclaimed():
 			cause = v.awaitScheduledRun(r)
-		case r.State == fsm.RunPending && v.runWait() != "":
+		case r.State == fsm.RunPending && v.runWait() != "" && !v.fleet.state.IsLoadRun(r):
 			if !v.wakeAt(r.CreatedAt.Add(runPatience)) {
 				cause = fmt.Sprintf("could not start within %s: %s", runPatience, v.runWait())
 			}
@@ -57,7 +56,7 @@ func (v *view) placeRun(r *fsm.Run) (obstacle string) {
 	if t == nil {
 		return r.Release.String() + " was deleted"
 	}
-	obstacle = cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t), v.cronObstacle(r))
+	obstacle = v.runObstacle(r, t)
 	if obstacle != "" {
 		return obstacle
 	}

@@ -50,6 +50,10 @@ func (v *view) volumeWait() string {
 
 // dumpWait says which dump of a backup must be loaded before the group launches an instance, or "".
 func (v *view) dumpWait() string {
+	if v.volumes != nil && v.fleet.state.AwaitsLoadRun(v.group.Name) {
+		return "it waits until its dump is loaded"
+	}
+
 	awaited := v.fleet.state.AwaitedDump(v.group.Name)
 	if awaited == "" {
 		return ""

@@ -20,17 +20,22 @@ const (
 	shownErrorOutput = 500
 )
 
-// exec runs a command inside an instance, and returns an error unless it exits with status 0. stdin and stdout may be
-// nil, and are not used after the call.
+// exec runs a command inside an instance, and returns an error unless it exits with status 0. If i is an interactive
+// run, the command must be its own. stdin and stdout may be nil, and are not used after the call.
 func (s *Service) exec(ctx context.Context, i *fsm.Instance, command []string, timeout time.Duration, stdin io.Reader, stdout io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %s (backup.timeout)", timeout))
 	defer cancel()
 
-	admitted, err := s.propose(ctx, fsm.OpenConsole{Instance: i.ID, Program: command[0]})
+	open, request := fsm.OpenConsole{Instance: i.ID, Program: command[0]}, console.Request{Command: command}
+	if s.cfg.Cluster.State().RunByInstance(i.ID) != nil {
+		open.Program, request.Command = "", nil
+	}
+
+	admitted, err := s.propose(ctx, open)
 	if err != nil {
 		return err
 	}
-	conn, err := s.cfg.Consoles.OpenConsole(ctx, i, admitted.Index, console.Request{Command: command})
+	conn, err := s.cfg.Consoles.OpenConsole(ctx, i, admitted.Index, request)
 	if err != nil {
 		return err
 	}

@@ -16,3 +16,16 @@ func Plan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now tim
 	}
 	return p.restored, p.minRevision, nil
 }
+
+// ResourceChanges lists what the replacement of a state has done.
+var ResourceChanges = resourceChanges
+
+// LooksEmpty judges the dump of restored data.
+func LooksEmpty(restored, empty, saved string) bool {
+	digest := func(dump string) dumpDigest {
+		d := newDigester()
+		_, _ = d.Write([]byte(dump))
+		return d.sum()
+	}
+	return looksEmpty(digest(restored), digest(empty), digest(saved))
+}

@@ -42,6 +42,9 @@ func (r *restorer) checkFits(ctx context.Context) error {
 		k.QuotaMiB = 0 // it may have been lowered below what the keyspace had
 		needs = append(needs, store.Need{Keyspace: &k, Keys: part.Keys, Bytes: part.Bytes})
 	}
+	if len(needs) == 0 {
+		return nil
+	}
 
 	r.progress.report("checking", client.BackupPart{Name: "the nodes' memory"})
 	return r.cfg.Store.CheckFits(ctx, needs...)

@@ -1,122 +1,205 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
-const (
-	// startPatience is how long a group may take to become healthy on its empty volumes.
-	startPatience = 15 * time.Minute
-	startPoll     = 100 * time.Millisecond
-	// maxFailedStarts is after how many failed instances the wait ends early.
-	maxFailedStarts = 3
-)
+// syncTimeout bounds the sync of loaded volumes, which may have gigabytes to write.
+const syncTimeout = 15 * time.Minute
+
+// loader loads the dump of one group into volumes that nothing was loaded into yet.
+type loader struct {
+	*restorer
+	group string
+	// volumes is their [fsm.VolumeSet.LoadID].
+	volumes string
+	// load is nil at feature level 11, which has neither a rollback nor a load before the start.
+	load *fsm.VolumeLoad
+	// node has them, and is as it was before the restore command began.
+	node *fsm.Node
+	// empty is the dump of an instance without data, if one was taken, and saved is that of the backup.
+	empty, saved dumpDigest
+	// wasKilled says that the instance which had the dump did not shut down within its stop timeout.
+	wasKilled bool
+}
 
 // loadDump runs a group's restore command, at most once on the same volumes: a second run would find half of the data.
+// The group is routed only when an instance that has started on the loaded data has shown it.
 func (r *restorer) loadDump(ctx context.Context, group string) error {
-	volumes, err := r.emptyVolumes(ctx, group)
-	if err != nil {
-		return err
-	}
-	i, err := r.awaitInstance(ctx, group, volumes)
+	vs, err := r.emptyVolumes(ctx, group)
 	if err != nil {
 		return err
 	}
 
-	commands := commandsOf(r.cfg.Cluster.State(), i.Release())
-	if commands == nil {
-		return fmt.Errorf("%s has no restore command", i.Release())
+	l := &loader{restorer: r, group: group, volumes: vs.LoadID(), load: vs.Load}
+	fill := l.loadAndStop
+	if l.isBeforeStart() {
+		fill = l.loadBeforeStart
 	}
-	if err := r.file.SkipTo(archive.Volume + group); err != nil {
+	if err := fill(ctx); err != nil {
 		return err
 	}
 
-	done := client.BackupPart{Name: archive.Volume + group}
+	i, err := l.awaitInstance(ctx)
+	if err != nil {
+		return err
+	}
+	if err := l.checkServed(ctx, i); err != nil {
+		return err
+	}
+	if err := l.sync(ctx); err != nil {
+		return err
+	}
+	return l.finish(ctx, i)
+}
+
+func (l *loader) isBeforeStart() bool { return l.load != nil && l.load.BeforeStart }
+
+// emptyVolumes returns volumes that nothing was loaded into yet.
+func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeSet, error) {
+	if vs := r.volumes[group]; vs != nil {
+		return vs, nil
+	}
+
+	reset := fsm.ResetLoad{Group: group, Backup: r.backup.Summary.ID, BeforeStart: r.loadsBeforeStart(group)}
+	if r.cfg.Cluster.State().Level() >= fsm.LevelSafeguards {
+		reset.Attempt = r.attempt
+	}
+	res, err := r.propose(ctx, reset)
+	if err != nil {
+		return nil, err
+	}
+
+	vs, is := res.Value.(*fsm.VolumeSet)
+	if !is {
+		return nil, fmt.Errorf("node %s is behind the cluster", r.cfg.Node)
+	}
+	r.volumes[group] = vs
+	return vs, nil
+}
+
+// loadAndStop runs the restore command inside an instance, and stops that instance. Nothing tells whether the command
+// has written files that the program must open, or has sent it data that it must save.
+func (l *loader) loadAndStop(ctx context.Context) error {
+	i, err := l.awaitInstance(ctx)
+	if err != nil {
+		return err
+	}
+
+	if l.checksDump() {
+		l.empty, _ = l.dump(ctx, i) // without data, there may be no file to dump
+	}
+	if err := l.feed(ctx, i); err != nil {
+		return err
+	}
+
+	if _, err := l.propose(ctx, fsm.StopInstances{Instances: []string{i.ID}, Cause: "a restart after its dump was loaded"}); err != nil {
+		return err
+	}
+	stopped, err := l.awaitStop(ctx, i.ID)
+	if err != nil {
+		return err
+	}
+
+	l.wasKilled = strings.Contains(stopped.Reason, "killed by signal KILL")
+	if l.wasKilled {
+		l.note(longerStop, "group %s was killed in the restart after its dump was loaded, so it may not have saved all of it", l.group)
+	}
+	return nil
+}
+
+// loadBeforeStart runs the restore command on its own. The group's instance is launched when it has succeeded.
+func (l *loader) loadBeforeStart(ctx context.Context) error {
+	if _, err := l.propose(ctx, fsm.StartLoadRun{Group: l.group, Attempt: l.attempt}); err != nil {
+		return err
+	}
+
+	run, err := l.awaitRun(ctx)
+	if err != nil {
+		return err
+	}
+	return l.feed(ctx, run)
+}
+
+// feed sends the group's dump to its restore command.
+func (l *loader) feed(ctx context.Context, i *fsm.Instance) error {
+	commands, err := l.commands(i)
+	if err != nil {
+		return err
+	}
+	if l.node, err = l.cfg.Cluster.State().Nodes.Lookup(i.Node); err != nil {
+		return err
+	}
+	if err := l.file.SkipTo(archive.Volume + l.group); err != nil {
+		return err
+	}
+
+	digest := newDigester()
 	input := streamFunc(func(b []byte) (int, error) {
-		n, err := r.file.Read(b)
-		done.Bytes += int64(n)
-		r.progress.report("restoring", done)
+		n, err := io.TeeReader(l.file, digest).Read(b)
+		l.progress.report("restoring", client.BackupPart{Name: archive.Volume + l.group, Bytes: digest.bytes})
 		return n, err
 	})
-	if err := r.exec(ctx, i, commands.Restore, commands.TimeoutOrDefault(), input, nil); err != nil {
+	if err := l.exec(ctx, i, commands.Restore, commands.TimeoutOrDefault(), input, nil); err != nil {
 		return err
 	}
-	if _, err := r.file.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+	if _, err := l.file.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		return fmt.Errorf("%s exited before it had read the whole dump", commands.Restore[0])
 	}
 
-	_, err = r.propose(ctx, fsm.FinishLoad{Group: group, Volumes: volumes})
+	l.saved = digest.sum()
+	return nil
+}
+
+func (l *loader) commands(i *fsm.Instance) (*fsm.BackupCommands, error) {
+	commands := commandsOf(l.cfg.Cluster.State(), i.Release())
+	if commands == nil {
+		return nil, fmt.Errorf("%s has no restore command", i.Release())
+	}
+	return commands, nil
+}
+
+func (l *loader) sync(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+
+	l.progress.report("syncing", client.BackupPart{Name: archive.Volume + l.group})
+	err := l.cfg.Volumes.Sync(ctx, l.node, l.group, l.volumes)
+	if errors.Is(err, errors.ErrUnsupported) {
+		l.note("run sync on that machine", "the volumes of group %s were not synced, because node %s runs an older release", l.group, l.node.Name)
+		return nil
+	}
 	return err
 }
 
-// emptyVolumes returns the ID of volumes that nothing was loaded into yet.
-func (r *restorer) emptyVolumes(ctx context.Context, group string) (string, error) {
-	if id := r.volumes[group]; id != "" {
-		return id, nil
+// finish routes the group. It succeeds also if only the response is lost.
+func (l *loader) finish(ctx context.Context, checked *fsm.Instance) error {
+	cmd := fsm.FinishLoad{Group: l.group, Volumes: l.volumes}
+	if l.load != nil {
+		cmd.Instance = checked.ID
 	}
 
-	res, err := r.propose(ctx, fsm.ResetLoad{Group: group, Backup: r.backup.Summary.ID})
-	if err != nil {
-		return "", err
+	_, failure := l.propose(ctx, cmd)
+	if failure == nil {
+		return nil
 	}
-	vs, is := res.Value.(*fsm.VolumeSet)
-	if !is {
-		return "", fmt.Errorf("node %s is behind the cluster", r.cfg.Node)
+
+	if l.hasLoaded(l.newestState(context.WithoutCancel(ctx)), l.group) {
+		return nil
 	}
-	return vs.LoadID(), nil
+	return failure
 }
 
-// awaitInstance returns a healthy instance on the given volumes. All earlier instances were given up in the entry that
-// created them, so any state that has the volumes will do.
-func (r *restorer) awaitInstance(ctx context.Context, group, volumes string) (*fsm.Instance, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, startPatience,
-		fmt.Errorf("it has no healthy instance after %s; see: paceline group status %s", startPatience, group))
-	defer cancel()
-
-	for {
-		st := r.cfg.Cluster.State()
-		vs := st.AttachedVolumes(group)
-		if vs.LoadID() != volumes || vs.Loading == "" {
-			return nil, errors.New("another restore has taken over, or the dump was skipped")
-		}
-
-		i, err := instanceToLoad(st, vs)
-		if i != nil || err != nil {
-			return i, err
-		}
-
-		r.progress.report("waiting for a healthy instance of", client.BackupPart{Name: "group " + group})
-		if !async.Sleep(ctx, startPoll) {
-			return nil, context.Cause(ctx)
-		}
-	}
-}
-
-// instanceToLoad returns the healthy instance on new volumes, or nil if there may be one later.
-func instanceToLoad(st *fsm.State, vs *fsm.VolumeSet) (*fsm.Instance, error) {
-	failures, reason := 0, ""
-	for _, i := range st.InstancesOf(vs.Group) {
-		if i.Loading && i.Serves() {
-			return i, nil
-		}
-		if i.State == fsm.Failed && i.Since.After(vs.Attached()[0].CreatedAt) {
-			failures++
-			reason = i.Reason
-		}
-	}
-
-	if failures >= maxFailedStarts {
-		return nil, fmt.Errorf("%d of its instances have failed (%s); see: paceline group status %s", failures, cmp.Or(reason, "no reason is known"), vs.Group)
-	}
-	return nil, nil
+func (r *restorer) loadsBeforeStart(group string) bool {
+	return slices.Contains(r.options.LoadBeforeStart, archive.Volume+group)
 }

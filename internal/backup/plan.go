@@ -43,17 +43,21 @@ func (p *plan) named(kind string) (names []string) {
 }
 
 func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now time.Time) (*plan, error) {
-	last := live.LastRestore()
-	if !o.Again && (last.Backup == b.Summary.ID || len(awaitedDumps(b, live)) > 0) {
-		return planResume(b, live)
-	}
-
 	offered := []string{archive.State}
 	for _, part := range b.Summary.Parts {
 		if !strings.HasPrefix(part.Name, archive.Artifact) {
 			offered = append(offered, part.Name)
 		}
 	}
+	if err := checkOptions(o, offered); err != nil {
+		return nil, err
+	}
+
+	last := live.LastRestore()
+	if !o.Again && (last.Backup == b.Summary.ID || len(awaitedDumps(b, live)) > 0) {
+		return planResume(b, live, o.Only)
+	}
+
 	for _, name := range o.Replace {
 		if !slices.Contains(offered, name) {
 			return nil, fsm.Errorf(fsm.Invalid, "backup", "", "has nothing to replace %.100q with", name).WithHint("it has: %s", strings.Join(offered, ", "))
@@ -64,9 +68,11 @@ func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now 
 	keepsState := o.KeepLive && b.Summary.ClusterID == live.ClusterID() // if it is empty here, its groups were deleted
 	for _, name := range offered {
 		isKept := (name == archive.State && keepsState) || p.isLive(live, name)
-		if slices.Contains(o.Replace, name) || !isKept {
+		switch {
+		case len(o.Only) > 0 && !slices.Contains(o.Only, name):
+		case len(o.Only) > 0, slices.Contains(o.Replace, name), !isKept:
 			p.restored = append(p.restored, name)
-		} else {
+		default:
 			p.kept = append(p.kept, name)
 		}
 	}
@@ -79,6 +85,26 @@ func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now 
 		return nil, err
 	}
 	return p, p.check(b, live)
+}
+
+// checkOptions refuses options that contradict each other, or name what the backup does not offer.
+func checkOptions(o client.RestoreOptions, offered []string) error {
+	if len(o.Only) > 0 && (len(o.Replace) > 0 || o.KeepLive) {
+		return fsm.Errorf(fsm.Invalid, "restore", "", "cannot combine --only with --replace or --keep-live").WithHint("--only overwrites what it names, and keeps all else")
+	}
+
+	dumps := slices.Concat(o.LoadBeforeStart, o.SkipDumpCheck)
+	for _, name := range slices.Concat(o.Only, dumps) {
+		if !slices.Contains(offered, name) {
+			return fsm.Errorf(fsm.Invalid, "backup", "", "has no part %.100q", name).WithHint("it has: %s", strings.Join(offered, ", "))
+		}
+	}
+	for _, name := range dumps {
+		if !strings.HasPrefix(name, archive.Volume) {
+			return fsm.Errorf(fsm.Invalid, "backup", "", "has no dump in %s", name).WithHint("--load-before-start and --skip-dump-check take volume/GROUP")
+		}
+	}
+	return nil
 }
 
 // checkNotRepeated refuses to replace data again while the backup's last restore is unfinished. Whoever repeats a
@@ -151,11 +177,23 @@ func awaitedDumps(b *archive.Contents, live *fsm.State) (names []string) {
 	return names
 }
 
-func planResume(b *archive.Contents, live *fsm.State) (*plan, error) {
-	awaited := awaitedDumps(b, live)
-	if len(awaited) == 0 {
+// planResume loads the dumps that an earlier restore of the backup has left, or only some of them.
+func planResume(b *archive.Contents, live *fsm.State, only []string) (*plan, error) {
+	awaited, rolledBack := awaitedDumps(b, live), rolledBackDumps(b, live)
+	isNotAwaited := func(name string) bool { return !slices.Contains(awaited, name) }
+
+	switch {
+	case len(awaited) == 0 && len(rolledBack) > 0:
+		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was already used for a restore in which %s was rolled back, so nothing was changed", strings.Join(rolledBack, ", ")).
+			WithHint("%s", retryHint(rolledBack...))
+	case len(awaited) == 0:
 		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was already used for a restore at %s, so nothing was changed", live.LastRestore().At.UTC().Format(time.RFC3339)).
-			WithHint("add --again to restore the parts that --replace names, even if that restore kept them")
+			WithHint("add --again to restore the parts that --replace or --only names, even if that restore kept them")
+	case slices.ContainsFunc(only, isNotAwaited):
+		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "has an unfinished restore, so nothing was changed").
+			WithHint("load its remaining dumps first, with --only %s", strings.Join(awaited, ","))
+	case len(only) > 0:
+		awaited = slices.DeleteFunc(awaited, func(name string) bool { return !slices.Contains(only, name) })
 	}
 	return &plan{resumes: true, restored: awaited}, nil
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pacelinehq/paceline/client"
@@ -23,20 +24,29 @@ func (n *notes) add(hint, format string, args ...any) {
 	n.list = append(n.list, client.RestoreNote{Message: fmt.Sprintf(format, args...), Hint: hint})
 }
 
+func (r *restorer) note(hint, format string, args ...any) {
+	r.loadNotes = append(r.loadNotes, client.RestoreNote{Message: fmt.Sprintf(format, args...), Hint: hint})
+}
+
 // afterRestore finds what is missing or paused after the state was restored.
 var afterRestore = []func(*notes){
 	(*notes).leftOut, (*notes).tokens, (*notes).secrets, (*notes).paused, (*notes).machines, (*notes).recoveryKey,
 }
 
 func (r *restorer) report(ctx context.Context) *client.RestoreReport {
-	n := &notes{restorer: r, ctx: ctx, now: r.cfg.Cluster.State()}
+	n := &notes{restorer: r, ctx: ctx, now: r.cfg.Cluster.State(), list: r.loadNotes}
 	if r.plan.resumes || r.plan.restores(archive.State) {
 		for _, find := range afterRestore {
 			find(n)
 		}
 	}
 
-	report := &client.RestoreReport{Backup: r.backup.Summary, Restored: r.plan.restored, Kept: r.plan.kept}
+	report := &client.RestoreReport{Backup: r.backup.Summary, Kept: r.plan.kept, Changes: r.changes(n.now)}
+	report.Restored = slices.DeleteFunc(slices.Clone(r.plan.restored), func(name string) bool {
+		group, isDump := strings.CutPrefix(name, archive.Volume)
+		return isDump && !r.hasLoaded(n.now, group)
+	})
+
 	if len(r.plan.named(archive.Keyspace)) > 0 {
 		report.FencingFloor = uint64(replica.FirstNumber(max(r.plan.minRevision, r.live.Revision())))
 		n.keyspaces()

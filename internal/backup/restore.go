@@ -18,7 +18,8 @@ import (
 // Restore verifies a backup and restores it. progress may be nil, and is first called when the file was read to its end.
 //
 // Live data changes in one entry of the log, after all keys were loaded beside it. Only the dumps of volumes are
-// loaded later; if that fails, another call with the same backup continues there.
+// loaded later. If that fails, the error comes with a report of what has changed: groups that had live volumes are
+// back on them, and for the others another call with the same backup continues there.
 func (s *Service) Restore(ctx context.Context, file io.Reader, o client.RestoreOptions, progress func(client.BackupProgress)) (*client.RestoreReport, error) {
 	if o.FenceAbove >= maxExactNumber {
 		return nil, fsm.Errorf(fsm.Invalid, "fencing number", "", "must be below 2^53, because it can never be lowered again")
@@ -33,7 +34,7 @@ func (s *Service) Restore(ctx context.Context, file io.Reader, o client.RestoreO
 	}
 	defer spooled.close()
 
-	r := &restorer{Service: s, options: o, attempt: ulid.Make().String(), progress: progress, volumes: map[string]string{}}
+	r := &restorer{Service: s, options: o, attempt: ulid.Make().String(), progress: progress, volumes: map[string]*fsm.VolumeSet{}}
 	r.backup, err = archive.Verify(io.TeeReader(file, spooled), o.RecoveryKey, nil)
 	if err != nil {
 		return nil, err
@@ -57,7 +58,11 @@ type restorer struct {
 	live *fsm.State
 	plan *plan
 	// volumes has for each group the empty volumes that this attempt has created, and that no other one loads.
-	volumes map[string]string
+	volumes map[string]*fsm.VolumeSet
+	// replaced is the last state that this node had before the commit, and committed the first one after it.
+	replaced, committed *fsm.State
+	// loadNotes are what the loads leave to do.
+	loadNotes []client.RestoreNote
 }
 
 func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error) {
@@ -75,23 +80,11 @@ func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error)
 		if err := r.replaceLiveData(ctx); err != nil {
 			return nil, err
 		}
+		r.committed = r.cfg.Cluster.State()
 	}
 
-	for _, group := range r.plan.named(archive.Volume) {
-		if err := r.loadDump(ctx, group); err != nil {
-			return nil, errDumpNotLoaded(group, err)
-		}
-	}
-	return r.report(ctx), nil
-}
-
-func errDumpNotLoaded(group string, err error) error {
-	cause := err.Error()
-	if output := outputOf(err); output != "" {
-		cause += ": " + output
-	}
-	return fsm.Errorf(fsm.Conflict, "backup", "", "was restored up to the dump of group %s: %s", group, cause).
-		WithHint("fix the cause and restore the same file without --again, which only loads the remaining dumps; or give up this one: `paceline backup skip-dump %s --yes`", group)
+	err = r.loadDumps(ctx)
+	return r.report(context.WithoutCancel(ctx)), err
 }
 
 // replaceLiveData loads all that can be loaded beside the live data, and commits it.
@@ -207,13 +200,14 @@ func (r *restorer) commit(ctx context.Context) error {
 	summary := &r.backup.Summary
 	cmd := fsm.CommitBackup{
 		Backup: summary.ID, ClusterID: summary.ClusterID, Attempt: r.attempt, Again: r.options.Again, MinRevision: r.plan.minRevision,
-		Keyspaces: len(r.plan.named(archive.Keyspace)), ReplacesState: slices.Contains(r.options.Replace, archive.State),
+		Keyspaces: len(r.plan.named(archive.Keyspace)), ReplacesState: slices.Contains(slices.Concat(r.options.Replace, r.options.Only), archive.State),
 	}
 	for _, group := range r.plan.named(archive.Volume) {
 		vs, _ := r.live.VolumeSets.Get(group)
-		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{Group: group, Replaces: vs.DataID()})
+		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{Group: group, Replaces: vs.DataID(), BeforeStart: r.loadsBeforeStart(group)})
 	}
 
+	r.replaced = r.cfg.Cluster.State()
 	var res fsm.Result
 	var err error
 	if r.plan.restores(archive.State) {
@@ -228,7 +222,7 @@ func (r *restorer) commit(ctx context.Context) error {
 
 	sets, _ := res.Value.([]*fsm.VolumeSet)
 	for _, vs := range sets {
-		r.volumes[vs.Group] = vs.LoadID()
+		r.volumes[vs.Group] = vs
 	}
 	return err
 }

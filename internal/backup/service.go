@@ -40,6 +40,13 @@ type Consoles interface {
 	OpenConsole(ctx context.Context, i *fsm.Instance, index uint64, req console.Request) (*console.Conn, error)
 }
 
+// Volumes reaches the volumes of all nodes.
+type Volumes interface {
+	// Sync returns once a group's volumes would survive a power cut. It fails if their node has restarted since n was
+	// read, and with [errors.ErrUnsupported] if its release is too old.
+	Sync(ctx context.Context, n *fsm.Node, group, loadID string) error
+}
+
 // Config is what a [Service] needs.
 type Config struct {
 	Node      string
@@ -47,6 +54,7 @@ type Config struct {
 	Store     *store.Store
 	Artifacts Artifacts
 	Consoles  Consoles
+	Volumes   Volumes
 	// SpoolDir holds the file during a restore, and Free returns the free bytes of its disk.
 	SpoolDir string
 	Free     func() (int64, error)

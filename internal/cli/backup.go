@@ -134,26 +134,47 @@ func backupVerify(a *app) *cobra.Command {
 func backupRestore(a *app) *cobra.Command {
 	var o client.RestoreOptions
 	var keyFile *string
-	cmd := a.verb("restore FILE", "Restore a backup from a file, or from standard input for -",
+	var yes bool
+	var cmd *cobra.Command
+	cmd = a.verb("restore FILE", "Restore a backup from a file, or from standard input for -",
 		"paceline backup restore paceline.backup --recovery-key-file recovery.key\n"+
+			"paceline backup restore paceline.backup --recovery-key-file recovery.key --only volume/db\n"+
 			"paceline backup restore paceline.backup --recovery-key-file recovery.key --replace keyspace/orders --keep-live", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
+			switch {
+			case cmd.Flags().Changed("only") && len(o.Only) == 0: // an unset variable must not restore everything
+				return usagef("--only is empty; it must name state, keyspace/NAME or volume/GROUP")
+			case len(o.Only) > 0 && (len(o.Replace) > 0 || o.KeepLive):
+				return &usageError{text: "--only cannot be used with --replace or --keep-live", hint: "--only overwrites what it names, and keeps all else"}
+			}
+
 			file, key, err := a.openBackup(args[0], *keyFile)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = file.Close() }()
 
+			if len(o.Only) > 0 {
+				if err := a.confirmOnly(ctx, o.Only, yes); err != nil {
+					return err
+				}
+			}
+
 			o.RecoveryKey = key
 			return a.restore(ctx, c, file, o)
 		})
-	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace names it.\n" +
-		"If a restore is interrupted, run the same command again."
+	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace or --only names it.\n" +
+		"If a dump does not load, or the group is not healthy on it, the group returns to its earlier volumes.\n" +
+		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP. If a restore is interrupted, run the same command again."
 
 	keyFile = recoveryKeyFlag(cmd)
 	f := cmd.Flags()
 	f.StringSliceVar(&o.Replace, "replace", nil, "live data to overwrite: state, keyspace/NAME or volume/GROUP (repeatable)")
 	f.BoolVar(&o.KeepLive, "keep-live", false, "keep the live data that --replace does not name, instead of failing")
+	f.StringSliceVar(&o.Only, "only", nil, "restore and overwrite only this part: state, keyspace/NAME or volume/GROUP (repeatable)")
+	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --only")
+	f.StringSliceVar(&o.LoadBeforeStart, "load-before-start", nil, "run the restore command of volume/GROUP before its instance starts (repeatable)")
+	f.StringSliceVar(&o.SkipDumpCheck, "skip-dump-check", nil, "accept volume/GROUP without a second dump that shows its data (repeatable)")
 	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
 	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
 	return cmd
@@ -172,10 +193,30 @@ func (a *app) restore(ctx context.Context, c *client.Client, file io.Reader, o c
 	meter := a.newProgressMeter()
 	report, err := c.RestoreBackup(ctx, &meteredUpload{file: io.MultiReader(&head, file), meter: meter}, o, meter.show)
 	meter.clear()
-	if err != nil {
+	if report == nil || (err != nil && !a.human()) { // a program gets one document
 		return err
 	}
-	return a.showRestore(report)
+	return cmp.Or(err, a.showRestore(report))
+}
+
+// confirmOnly says what a restore of some parts overwrites, and has the user confirm it.
+func (a *app) confirmOnly(ctx context.Context, parts []string, yes bool) error {
+	effects := []string{"This restores only these parts of the backup:"}
+	for _, part := range parts {
+		effect := ""
+		switch {
+		case part == archive.State:
+			effect = "replaces all templates, groups, secrets and other settings. What the backup does not have is DELETED"
+		case strings.HasPrefix(part, archive.Keyspace):
+			effect = "replaces the keyspace. Its present keys are DELETED"
+		case strings.HasPrefix(part, archive.Volume):
+			effect = "stops the group, and loads its dump into new volumes. The present ones are kept as retired copies"
+		default:
+			return usagef("--only takes state, keyspace/NAME or volume/GROUP, not %q", part)
+		}
+		effects = append(effects, "  "+part+": "+effect+".")
+	}
+	return a.confirm(ctx, "restore", yes, effects)
 }
 
 func backupSkipDump(a *app) *cobra.Command {

@@ -10,8 +10,10 @@ import (
 func backupFields(cmd *cobra.Command, f *fields) {
 	cmd.Flags().String("backup-dump", "", "command that writes the volumes' data to standard output for a backup, such as pg_dump; '' removes both commands")
 	cmd.Flags().String("backup-restore", "", "command that loads that dump from standard input")
+	cmd.Flags().Bool("backup-restore-before-start", false, "run that command before the instance starts, because it writes the program's files")
 	f.tie(cmd, "backup-dump", "backup", backupCommands)
 	f.tie(cmd, "backup-restore", "backup", backupCommands)
+	f.tie(cmd, "backup-restore-before-start", "backup", backupCommands)
 }
 
 func backupCommands(cmd *cobra.Command) (any, error) {
@@ -33,6 +35,10 @@ func backupCommands(cmd *cobra.Command) (any, error) {
 		default:
 			commands[field] = words
 		}
+	}
+
+	if flag := cmd.Flags().Lookup("backup-restore-before-start"); flag.Changed {
+		commands["restoreBeforeStart"] = flag.Value.String() == "true"
 	}
 	return commands, nil
 }

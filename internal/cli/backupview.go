@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -160,9 +161,12 @@ func (a *app) showRestore(r *client.RestoreReport) error {
 
 	var out labeledLines
 	out.add("backup", "%s of cluster %s, saved %s", r.Backup.ID, r.Backup.ClusterID, r.Backup.CreatedAt.UTC().Format(time.RFC3339))
-	out.add("restored", "%s", strings.Join(r.Restored, ", "))
+	out.add("restored", "%s", cmp.Or(strings.Join(r.Restored, ", "), "nothing"))
 	if len(r.Kept) > 0 {
 		out.add("kept live", "%s", strings.Join(r.Kept, ", "))
+	}
+	for _, change := range r.Changes {
+		out.add("change", "%s", change)
 	}
 	if r.FencingFloor != 0 {
 		out.add("fencing", "new revisions of keys are above %d", r.FencingFloor)

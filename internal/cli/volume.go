@@ -71,7 +71,7 @@ func volumeNote(v *client.Volume) string {
 }
 
 func volumeCommand(a *app) *cobra.Command {
-	cmd := noun("volume", "Manage directories that outlive instances", volumeList(a), volumeGet(a), volumeMove(a), volumeDelete(a), volumeAbandon(a), volumeAdopt(a))
+	cmd := noun("volume", "Manage directories that outlive instances", volumeList(a), volumeGet(a), volumeMove(a), volumeDelete(a), volumeAbandon(a), volumeAdopt(a), volumeRevert(a))
 	cmd.Long = `Manage directories that outlive instances.
 
 A volume is a directory on one node, and is named GROUP/NAME. To create one, deploy with --volume.
@@ -227,6 +227,10 @@ func volumeRemedy(v *client.Volume) string {
 		return fmt.Sprintf("to use this data, deploy group %s with the volume; then: paceline volume adopt %s NODE", v.Group, title)
 	case v.State == client.VolumeDetached || v.State == client.VolumeUnused:
 		return fmt.Sprintf("deploy group %s with the volume to use it again, or delete its data: paceline volume delete %s", v.Group, title)
+	}
+
+	if _, earlier := findEarlierCopy([]client.Volume{*v}, ""); earlier.Earlier != nil {
+		return fmt.Sprintf("to return to the earlier data: paceline volume revert %s; to free its space: paceline volume delete %s --copy %s", v.Group, title, earlier.Node)
 	}
 
 	for _, c := range v.Copies {

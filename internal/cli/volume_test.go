@@ -31,6 +31,10 @@ func volumes(ts *testscript.TestScript, _ bool, args []string) {
 		c.RunOnVolumes(group, args[1], args[2])
 	case "stop":
 		c.StopVolumeUsers(group)
+	case "restore": // ID NODE
+		c.Must(fsm.CommitBackup{Backup: "b", Loads: []fsm.PlannedLoad{{Group: group, Replaces: c.State().AttachedVolumes(group).DataID()}}})
+		c.RunOnVolumes(group, args[1], args[2])
+		c.Must(fsm.FinishLoad{Group: group})
 	case "report": // PROBLEM
 		c.ReportVolumes(group, args[1])
 	case "free": // MIB

@@ -43,17 +43,22 @@ func (f *confirmation) read(ctx context.Context, c *client.Client, title string)
 
 // ask prints the effects of a change, and has the user type the volume's name unless --yes is set.
 func (f *confirmation) ask(ctx context.Context, v *client.Volume, effects []string) error {
-	if f.human() || !f.yes {
-		_, _ = fmt.Fprintln(f.Err, clean(strings.Join(effects, "\n")))
+	return f.confirm(ctx, v.Title(), f.yes, effects)
+}
+
+// confirm prints the effects of a change, and has the user type a word unless yes is set.
+func (a *app) confirm(ctx context.Context, word string, yes bool, effects []string) error {
+	if a.human() || !yes {
+		_, _ = fmt.Fprintln(a.Err, clean(strings.Join(effects, "\n")))
 	}
-	if f.yes {
+	if yes {
 		return nil
 	}
 
-	if !f.canPrompt() {
+	if !a.canPrompt() {
 		return &usageError{text: "nothing was changed: this needs confirmation", hint: "add --yes, or run it in a terminal"}
 	}
-	return f.promptFor(ctx, v.Title())
+	return a.promptFor(ctx, word)
 }
 
 // explainStale rewords the error for a volume that has changed since it was shown.
@@ -115,15 +120,20 @@ func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
 		list = append(list, fmt.Sprintf("  the volume on node %s: size %s", dash(v.Node), dash(volumeSize(v))))
 	}
 
-	hasOtherData := false
+	hasOtherData, isRevertible := false, false
 	for _, c := range v.Copies {
 		if c.State != client.CopyUnknown && (node == "" || c.Node == node) {
 			list = append(list, "  the copy that is "+oneLine(a.describeCopy(c)))
 			hasOtherData = hasOtherData || (c.State == client.CopyRetired && c.ID != v.ID)
+			isRevertible = isRevertible || c.Earlier != nil
 		}
 	}
 	if hasOtherData {
 		list = append(list, "warning: this includes the data of an earlier volume of that name, such as an abandoned one, and may be its only copy.")
+	}
+
+	if isRevertible {
+		list = append(list, "warning: `paceline volume revert` can no longer return to a copy that is deleted.")
 	}
 
 	switch {

@@ -12,8 +12,13 @@ func dumpAwaited(d *diagnosis) {
 			continue
 		}
 
-		d.report(g.Name, time.Time{}, "if no restore is running, restore the same file again; or give up the dump: paceline backup skip-dump "+g.Name+" --yes",
-			"group %s awaits the dump of backup %s; until then it gets no traffic, and groups that link it do not start", g.Name, d.State.AttachedVolumes(g.Name).Loading)
+		vs := d.State.AttachedVolumes(g.Name)
+		hint := "if no restore is running, restore the same file again; or give up the dump: paceline backup skip-dump " + g.Name + " --yes"
+		if vs.Fallback() != nil {
+			hint = "wait for the restore; if it fails or has died, the group returns to its earlier volumes by itself"
+		}
+		d.report(g.Name, time.Time{}, hint,
+			"group %s awaits the dump of backup %s; until then it gets no traffic, and groups that link it do not start", g.Name, vs.Loading)
 	}
 }
 

@@ -157,7 +157,7 @@ func volumeCopiesRetired(d *diagnosis) {
 	for name, vs := range d.State.VolumeSets.All() {
 		holder := d.nodeNamed[vs.Node]
 		isMissing := func(v fsm.Volume) bool { return v.State == fsm.VolumeMissing }
-		if slices.ContainsFunc(vs.Volumes, isMissing) || (holder != nil && holder.isDown()) {
+		if slices.ContainsFunc(vs.Volumes, isMissing) || vs.Loading != "" || (holder != nil && holder.isDown()) {
 			continue
 		}
 

@@ -10,7 +10,7 @@ func (n *Node) newBackups() error {
 
 	n.backups = backup.New(backup.Config{
 		Node: n.cfg.Name, Cluster: n.cluster, Store: n.store, Artifacts: n.artifacts, Consoles: n.remote.consoles,
-		SpoolDir: n.cfg.DataDir, Free: n.freeBytes, Log: n.log,
+		Volumes: n.remote.volumes, SpoolDir: n.cfg.DataDir, Free: n.freeBytes, Log: n.log,
 	})
 	return nil
 }

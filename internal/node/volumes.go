@@ -34,6 +34,7 @@ func (n *Node) newVolumes() error {
 
 	n.volumes = volume.NewManager(cfg)
 	n.remote.volumes.Serve(n.volumes.Volumes)
+	n.remote.volumes.ServeSync(n.volumes.Sync)
 	return n.reg.Register(n.volumes)
 }
 

@@ -17,7 +17,7 @@ import (
 // State is a step in the life of a directory. A created one begins as active.
 //
 //	incoming ⇄ complete ─► active ─► retired
-//	    └──────── adopted ───▲──────────┘
+//	    └──────── adopted ───▲──────────┘ adopted, reinstated
 //
 //	complete, active ── old disk ─► held ── adopted ─► active
 type State string
@@ -30,7 +30,7 @@ const (
 	Complete State = client.DirectoryComplete
 	// Active is the only state in which instances use a directory.
 	Active State = client.DirectoryActive
-	// Retired was active, and is not used again unless a user adopts it.
+	// Retired was active, and is not used again unless a user adopts it, or the state reinstates it.
 	Retired State = client.DirectoryRetired
 	// Held is on a disk that may be an old copy, and is not used unless a user adopts it.
 	Held State = client.DirectoryHeld

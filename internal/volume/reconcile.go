@@ -150,6 +150,9 @@ func (m *Manager) activateAndCheck(s *fsm.State, id Identity, v fsm.Volume) erro
 	}
 
 	err := m.store.Activate(id, adoptedAt, m.enabledDrivers())
+	if err == nil && v.Reinstated {
+		err = m.store.reinstate(id)
+	}
 	if err == nil {
 		err = m.check(id)
 	}

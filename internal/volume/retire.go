@@ -20,3 +20,21 @@ func (m *Manager) retireIfIdle(id Identity) error {
 	}
 	return m.store.Retire(id)
 }
+
+// reinstate undoes the retirement of a directory. One that was retired when its disk was found to be an old copy
+// becomes held instead: on the newer disk, it may have served again since.
+func (s *Store) reinstate(id Identity) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	m, err := s.readMarker(id)
+	if err != nil || m.State != Retired {
+		return err
+	}
+
+	m.State = Active
+	if m.Finding != "" {
+		m.State = Held
+	}
+	return s.writeMarker(m)
+}

@@ -62,3 +62,43 @@ func TestACopyOfADisabledDriverIsRetired(t *testing.T) {
 		wantError(t, w.store.Check(old), "is retired")
 	})
 }
+
+// replaceByRestore returns the retired directory of a volume with rows, whose group awaits a dump.
+func (w *world) replaceByRestore() volume.Identity {
+	old := w.serveWithBackupCommands("i1")
+	must(w.t, os.WriteFile(rowsOf(w.store, old), []byte("1"), 0o600))
+
+	w.beginRestore()
+	w.launch("loading")
+	w.sweep()
+	wantError(w.t, w.store.Check(old), "is retired")
+	return old
+}
+
+func TestARolledBackVolumeServesAlsoAfterAReboot(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		old := w.replaceByRestore()
+		_, loaded := w.volume()
+
+		w.reboot(func() { w.Must(fsm.RollBackLoad{Group: "db", Attempt: "a"}) })
+		w.launch("back")
+		w.want("back", fsm.Running, "")
+		if got := w.driver.spec("back").Mounts.Volumes[0].Dir; got != w.store.DataDir(old) {
+			t.Errorf("the instance runs on %s", got)
+		}
+		wantError(t, w.store.Check(loaded), "does not exist")
+	})
+}
+
+func TestARetiredCopyOnAnOldDiskIsHeldWhenItReturns(t *testing.T) {
+	inWorld(t, func(_ *testing.T, w *world) {
+		w.replaceByRestore()
+		w.Must(fsm.FinishLoad{Group: "db"})
+
+		w.reboot(func() {
+			w.Must(fsm.RevertVolumes{Group: "db"})
+			w.hold()
+		})
+		w.wantHeld()
+	})
+}

@@ -36,6 +36,7 @@ const (
 	callReport         = "diagnosis-report"
 	callSamples        = "samples"
 	callSuspects       = "doubts"
+	callSyncVolumes    = "sync-volumes"
 	callTallies        = "tallies"
 	callTraffic        = "traffic"
 	callTrafficDetails = "traffic-details"

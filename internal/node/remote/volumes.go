@@ -3,11 +3,13 @@ package remote
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
 )
 
 // volumesTimeout is how long a node may take to list its directories.
@@ -40,4 +42,28 @@ func (v *Volumes) Volumes(ctx context.Context) (found []client.NodeVolumes, sile
 		found = append(found, responses[node])
 	}
 	return found, appendMissing(nil, v.cluster.State(), responses)
+}
+
+// syncRequest names the volumes to sync, and the process of their node that has had them since they were empty.
+type syncRequest struct {
+	Group       string `json:"group"`
+	LoadID      string `json:"loadId"`
+	Incarnation uint64 `json:"incarnation"`
+}
+
+// ServeSync syncs this node's volumes for the node that has loaded them.
+func (v *Volumes) ServeSync(sync func(group, loadID string, incarnation uint64) error) {
+	handleJSON(v.cluster, callSyncVolumes, func(_ context.Context, req syncRequest) (any, error) {
+		return nil, sync(req.Group, req.LoadID, req.Incarnation)
+	})
+}
+
+// Sync has a node sync the volumes of a group. The error is [errors.ErrUnsupported] if its release cannot.
+func (v *Volumes) Sync(ctx context.Context, n *fsm.Node, group, loadID string) error {
+	raw, _ := json.Marshal(syncRequest{Group: group, LoadID: loadID, Incarnation: n.Incarnation}) // texts and numbers always encode
+	_, err := v.cluster.Call(ctx, n.Name, callSyncVolumes, raw)
+	if isUnknownCall(err) {
+		return errors.ErrUnsupported
+	}
+	return err
 }

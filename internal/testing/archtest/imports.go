@@ -66,7 +66,8 @@ var families = []layer{
 	{dir: "internal/node", may: nodeParts},
 
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
-	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"}},
+	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"},
+		testsMay: []string{"scaling"}},
 	{dir: "internal/cert", may: []string{"fsm"}},
 	{dir: "internal/console", may: []string{"fsm"}},
 	{dir: "internal/cron", may: []string{"fsm"}},

@@ -1,0 +1,83 @@
+package httpapi
+
+import (
+	"slices"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// revertVolumes gives up the present volumes only if the node of the earlier ones has their directories.
+func revertVolumes(c *call) error {
+	var req client.RevertVolumesRequest
+	if c.gin.Request.ContentLength != 0 {
+		if err := c.body(&req, nil); err != nil {
+			return err
+		}
+	}
+	confirmed, err := c.confirmedRevision()
+	if err != nil {
+		return err
+	}
+
+	s, err := c.fresh(c.s.cfg.Cluster.StrongState)
+	if err != nil {
+		return err
+	}
+	cmd := fsm.RevertVolumes{Group: c.param("group"), ID: req.ID, IfRevision: confirmed}
+	_, answered, err := patchRequest(c.ctx, s, cmd.Name(), false)
+	if err != nil {
+		return err
+	}
+
+	if !answered {
+		if err := c.checkRevert(s, cmd); err != nil {
+			return err
+		}
+		if s, err = c.writeAndRead(cmd); err != nil {
+			return err
+		}
+	}
+	return c.json(c.route.status, client.List[client.Volume]{Items: volumeViews(s, cmd.Group, volumeDisks{})})
+}
+
+func (c *call) checkRevert(s *fsm.State, cmd fsm.RevertVolumes) error {
+	to, err := s.RevertTarget(cmd.Group, cmd.ID)
+	if err != nil {
+		return err
+	}
+
+	disks := c.s.askDisks(c.ctx)
+	if _, responded := disks.report(to.Node); !responded {
+		return fsm.Errorf(fsm.Conflict, "node", to.Node, "did not report its volumes").WithHint("start that node, or check its log; then try again")
+	}
+
+	for _, v := range to.Volumes {
+		isUsable := func(dir client.VolumeDirectory) bool {
+			wasCurrent := dir.State == client.DirectoryRetired || dir.State == client.DirectoryActive
+			return isDirectory(dir, to.Node, v.ID, v.Generation) && wasCurrent && !dir.Emptied
+		}
+		if !slices.ContainsFunc(disks.directories(cmd.Group), isUsable) {
+			title := cmd.Group + "/" + v.Name
+			return fsm.Errorf(fsm.Conflict, "volume", title, "has an earlier copy on node %s that is gone, emptied or held, so nothing was changed", to.Node).
+				WithHint("see: paceline volume get %s", title)
+		}
+	}
+	return nil
+}
+
+// earlierCopy says what a revert to a retired copy would do; nil if no revert leads to it.
+func earlierCopy(vs *fsm.VolumeSet, c fsm.VolumeCopy) *client.EarlierCopy {
+	for k, e := range vs.Earlier {
+		if !e.Has(c) {
+			continue
+		}
+
+		view := &client.EarlierCopy{Default: k == len(vs.Earlier)-1}
+		if e.Template != nil {
+			view.Template, view.Version = e.Template.Name, e.Template.Version
+		}
+		return view
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+package backup_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pacelinehq/paceline/client"
+	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup"
+)
+
+func TestWhatLooksEmpty(t *testing.T) {
+	of := func(size int) string { return strings.Repeat("x", size) }
+	for name, test := range map[string]struct {
+		restored, empty, saved string
+		want                   bool
+	}{
+		"the same rows":                 {of(1000), of(90), of(1000), false},
+		"a dump that is a bit smaller":  {of(900), of(90), of(1000), false},
+		"no rows":                       {of(91), of(90), of(1000), true},
+		"none of a few rows":            {of(91), of(90), of(110), true},
+		"a backup without rows":         {of(91), of(90), of(94), false},
+		"equal dumps without rows":      {"page", "page", "page", false},
+		"no rows in a file of one page": {"page", "page", "rows", true},
+		"the rows in a file of a page":  {"rows", "page", "rows", false},
+	} {
+		if got := backup.LooksEmpty(test.restored, test.empty, test.saved); got != test.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestOnlyTheNamedPartsAreRestored(t *testing.T) {
+	live := cluster("new", dbTemplate, dbGroup).State()
+	unfinished := cluster("new", dbTemplate, dbGroup, fsm.CommitBackup{Backup: "b", Loads: []fsm.PlannedLoad{{Group: "db"}}}).State()
+	only := func(names ...string) client.RestoreOptions { return client.RestoreOptions{Only: names} }
+
+	for _, test := range []struct {
+		live    *fsm.State
+		options client.RestoreOptions
+		want    string
+	}{
+		{live, only("volume/db"), "[volume/db]"}, // not the keyspace that only the backup has
+		{live, only("keyspace/orders", "state"), "[state keyspace/orders]"},
+		{live, only("volume/web"), `has no part "volume/web"`},
+		{live, client.RestoreOptions{Only: []string{"state"}, KeepLive: true}, "cannot combine"},
+		{live, client.RestoreOptions{LoadBeforeStart: []string{"state"}}, "has no dump in state"},
+		{unfinished, only("volume/db"), "[volume/db]"},
+		{unfinished, only("keyspace/orders"), "has an unfinished restore"},
+	} {
+		restored, _, err := backup.Plan(shopBackup(), test.live, test.options, savedAt)
+		if got := "[" + strings.Join(restored, " ") + "]" + explain(err); !strings.Contains(got, test.want) {
+			t.Errorf("%+v: got %s, want %s", test.options, got, test.want)
+		}
+	}
+}
+
+func TestTheChangesOfAStateAreListed(t *testing.T) {
+	c := cluster("c", dbTemplate, dbGroup)
+	c.Node(fsm.Node{Name: "n1"})
+	c.Group("gone", nil)
+	saved := c.State()
+
+	resized := dbGroup
+	resized.Group.MinSize = 1
+	c.Must(resized, fsm.DeleteGroup{Group: "gone"}, fsm.RemoveGroup{Group: "gone"})
+	c.Group("newer", nil)
+	c.Run("newer", "i1", "n1", "127.0.0.1:1", fsm.Healthy)
+	before := c.State()
+
+	for cmd := range saved.RestoreCommands() {
+		c.Must(cmd)
+	}
+	const want = "group db was changed; group newer was deleted; group gone was created; instance i1 of group newer was stopped"
+	if got := strings.Join(backup.ResourceChanges(before, c.State()), "; "); got != want {
+		t.Errorf("got %s\nwant %s", got, want)
+	}
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package volume
+
+import "errors"
+
+func (s *Store) sync(Identity) error { return errors.ErrUnsupported }

@@ -1,0 +1,28 @@
+package scaling
+
+import (
+	"cmp"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// rollBackExpiredLoad lets a group's earlier volumes serve again when the restore that replaces them has died.
+// It reports whether it does so.
+func (v *view) rollBackExpiredLoad() bool {
+	vs, _ := v.fleet.state.VolumeSets.Get(v.group.Name)
+	if vs.Fallback() == nil || v.wakeAt(vs.Load.Deadline) {
+		return false
+	}
+
+	v.out.Commands = append(v.out.Commands, fsm.RollBackLoad{Group: vs.Group, Attempt: vs.Load.Attempt, Expired: true})
+	return true
+}
+
+// runObstacle says why a run cannot be placed now, whichever node has capacity, or "". The run that loads a dump is
+// what all others wait for.
+func (v *view) runObstacle(r *fsm.Run, t *fsm.Template) string {
+	if v.fleet.state.IsLoadRun(r) {
+		return refusalText(v.fleet.state.CheckRunMayUseVolumes(r.Group, r.Release))
+	}
+	return cmp.Or(v.runWait(), v.volumeObstacle(r.Release, t), v.cronObstacle(r))
+}
