@@ -204,11 +204,12 @@ func (c RenewLoads) Apply(tx *Tx) (any, error) {
 }
 
 // RollBackLoad gives up a load, and lets the volumes that it was to replace serve again, with their version. What was
-// loaded is deleted: no client has written to it, and it may have filled the disk.
+// loaded is deleted: no client has written to it, and it may have filled the disk. It stays as a retired copy if the
+// group has a fixed port, which clients reach without a proxy.
 type RollBackLoad struct {
 	Group   string `json:"group"`
 	Attempt string `json:"attempt"`
-	// Expired is set by the leader. The command is then refused before the load's deadline.
+	// Expired has the command refused before the load's deadline.
 	Expired bool `json:"expired,omitempty"`
 }
 
@@ -237,11 +238,15 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 	tx.recordVolume(c.Group, "the restore of backup %s was rolled back, because %s", vs.Loading, why)
 
 	const cause = "a restore was rolled back"
-	loaded := vs.Load.Volumes
+	unwritten := vs.Load.Volumes
+	if g, exists := tx.Groups.Get(c.Group); exists && len(tx.FixedPorts(g)) > 0 {
+		unwritten = nil
+	}
+
 	vs.RolledBack = vs.Loading
 	tx.reinstate(vs, *fallback, cause)
 	for k, retired := range vs.Copies {
-		if slices.Contains(loaded, retired.ID) && tx.Nodes.Has(retired.Node) {
+		if slices.Contains(unwritten, retired.ID) && tx.Nodes.Has(retired.Node) {
 			vs.Copies[k].Deleting = true
 		}
 	}

@@ -114,6 +114,18 @@ func TestALoadIsRolledBackOrFinished(t *testing.T) {
 	c.refuses(rollBackLoad, "no longer awaits")
 }
 
+func TestARollbackKeepsWhatClientsOfAFixedPortMayHaveWritten(t *testing.T) {
+	c := newDumpedCluster(t)
+	fixed := dumpedTemplate("2")
+	fixed.Template.Networking = &fsm.Networking{Port: 5432}
+	c.deploy(fixed, "first", "second")
+
+	c.must(c.commitBackup("a"))
+	c.serve("loading", "n1")
+	c.must(rollBackLoad)
+	c.is(readyOnN1 + " copy on n1 deleting=false")
+}
+
 func TestWhatALoadIsRolledBackTo(t *testing.T) {
 	for name, test := range map[string]struct {
 		before, during func(volumeCluster)
