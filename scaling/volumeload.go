@@ -7,14 +7,14 @@ import (
 )
 
 // rollBackExpiredLoad lets a group's earlier volumes serve again when the restore that replaces them has died.
-// It reports whether it does so.
+// It reports whether it does so. A group that is being deleted does not wait: nothing is planned for it once it is gone.
 func (v *view) rollBackExpiredLoad() bool {
 	vs, _ := v.fleet.state.VolumeSets.Get(v.group.Name)
-	if vs.Fallback() == nil || v.wakeAt(vs.Load.Deadline) {
+	if vs.Fallback() == nil || (!v.group.Deleting && v.wakeAt(vs.Load.Deadline)) {
 		return false
 	}
 
-	v.out.Commands = append(v.out.Commands, fsm.RollBackLoad{Group: vs.Group, Attempt: vs.Load.Attempt, Expired: true})
+	v.out.Commands = append(v.out.Commands, fsm.RollBackLoad{Group: vs.Group, Attempt: vs.Load.Attempt, Expired: !v.group.Deleting})
 	return true
 }
 

@@ -55,6 +55,30 @@ func TestOnlyTheNamedPartsAreRestored(t *testing.T) {
 	}
 }
 
+func TestOneDumpIsRolledBackAndAnotherAwaited(t *testing.T) {
+	fresh := dbGroup
+	fresh.Group.Name = "fresh"
+	b := shopBackup()
+	b.Summary.Parts = append(b.Summary.Parts, client.BackupPart{Name: "volume/fresh"})
+
+	c := cluster("new", dbTemplate, dbGroup, fresh)
+	c.Node(fsm.Node{Name: "n1"})
+	c.RunOnVolumes("db", "i1", "n1")
+	loads := []fsm.PlannedLoad{{Group: "db", Replaces: c.State().AttachedVolumes("db").DataID()}, {Group: "fresh"}}
+	c.Must(fsm.CommitBackup{Backup: "b", Attempt: "a", Loads: loads}, fsm.RollBackLoad{Group: "db", Attempt: "a"})
+
+	both := client.RestoreOptions{Again: true, Only: []string{"volume/db", "volume/fresh"}}
+	if restored, _, err := backup.Plan(b, c.State(), both, savedAt); err != nil || len(restored) != 2 {
+		t.Errorf("the retry that a rollback recommends restores %v: %v", restored, err)
+	}
+	if err := backup.Shortfall(b, c.State(), client.RestoreOptions{}); !strings.Contains(explain(err), "except for volume/db, which was rolled back") {
+		t.Errorf("a repeated command: %v", err)
+	}
+	if err := backup.Shortfall(b, c.State(), client.RestoreOptions{Only: []string{"volume/fresh"}}); err != nil {
+		t.Errorf("only the awaited dump: %v", err)
+	}
+}
+
 func TestTheChangesOfAStateAreListed(t *testing.T) {
 	c := cluster("c", dbTemplate, dbGroup)
 	c.Node(fsm.Node{Name: "n1"})

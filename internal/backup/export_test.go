@@ -17,6 +17,15 @@ func Plan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now tim
 	return p.restored, p.minRevision, nil
 }
 
+// Shortfall returns the error with which a restore ends although it loads all that it has planned.
+func Shortfall(b *archive.Contents, live *fsm.State, o client.RestoreOptions) error {
+	p, err := newPlan(b, live, o, time.Time{})
+	if err != nil {
+		return err
+	}
+	return p.shortfall
+}
+
 // ResourceChanges lists what the replacement of a state has done.
 var ResourceChanges = resourceChanges
 

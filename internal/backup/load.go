@@ -182,6 +182,9 @@ func (l *loader) sync(ctx context.Context) error {
 	return err
 }
 
+// errUnconfirmed marks a load that may have been finished.
+var errUnconfirmed = errors.New("the cluster has not confirmed the end of its load")
+
 // finish routes the group. It succeeds also if only the response is lost.
 func (l *loader) finish(ctx context.Context, checked *fsm.Instance) error {
 	cmd := fsm.FinishLoad{Group: l.group, Volumes: l.volumes}
@@ -196,6 +199,9 @@ func (l *loader) finish(ctx context.Context, checked *fsm.Instance) error {
 
 	if l.hasLoaded(l.newestState(context.WithoutCancel(ctx)), l.group) {
 		return nil
+	}
+	if fsm.KindOf(failure) == fsm.UnknownOutcome {
+		return fmt.Errorf("%w: %w", errUnconfirmed, failure)
 	}
 	return failure
 }

@@ -161,6 +161,40 @@ func TestARestoreInterruptedBetweenItsInstances(t *testing.T) {
 
 var errLost = fsm.Errorf(fsm.UnknownOutcome, "", "", "no response")
 
+func TestAnUnconfirmedFinishIsNoFailure(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		w.intercept = func(do func() error) error {
+			w.mu.Lock()
+			f := w.files[w.State().AttachedVolumes("db").LoadID()]
+			isSynced := f != nil && f.synced == savedRows
+			w.mu.Unlock()
+
+			if isSynced {
+				return errLost
+			}
+			return do()
+		}
+
+		if _, err := w.restore(client.RestoreOptions{}); fsm.KindOf(err) != fsm.UnknownOutcome {
+			w.t.Errorf("got %q, want an unknown outcome", explain(err))
+		}
+	})
+}
+
+func TestTheLoadOfADeletedGroupIsRolledBack(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		w.mu.Lock()
+		live := w.State().AttachedVolumes("db").DataID()
+		w.Must(fsm.CommitBackup{Backup: "b", Attempt: "dead", Loads: []fsm.PlannedLoad{{Group: "db", Replaces: live}}}, fsm.DeleteGroup{Group: "db"})
+		w.mu.Unlock()
+
+		w.settle()
+		if vs := w.State().AttachedVolumes("db"); vs.DataID() != live || vs.Loading != "" || w.State().Groups.Has("db") {
+			w.t.Errorf("the volumes are %+v, want %s without a group", vs, live)
+		}
+	})
+}
+
 // faults happen at one call of a restore. Each gets every call, with the number of calls since that one.
 var faults = map[string]func(w *world, since int, do func() error) error{
 	"the restoring node dies": func(*world, int, func() error) error { return errLost },

@@ -28,6 +28,8 @@ type plan struct {
 	// restored and kept name the state, keyspaces and volumes, in the order of the file.
 	restored, kept []string
 	minRevision    uint64
+	// shortfall is the error of a plan that resumes, even if it succeeds: it does not load what was rolled back.
+	shortfall error
 }
 
 func (p *plan) restores(name string) bool { return slices.Contains(p.restored, name) }
@@ -108,15 +110,17 @@ func checkOptions(o client.RestoreOptions, offered []string) error {
 }
 
 // checkNotRepeated refuses to replace data again while the backup's last restore is unfinished. Whoever repeats a
-// command with --again wants the remaining dumps, and would lose what was written since.
+// command with --again wants the remaining dumps, and would lose what was written since. Those that were rolled
+// back remain too, and only --again loads them.
 func (p *plan) checkNotRepeated(b *archive.Contents, live *fsm.State) error {
 	awaited := awaitedDumps(b, live)
 	if len(awaited) == 0 {
 		return nil
 	}
 
+	remaining := slices.Concat(awaited, rolledBackDumps(b, live))
 	for _, name := range p.restored {
-		if name != archive.State && !slices.Contains(awaited, name) {
+		if name != archive.State && !slices.Contains(remaining, name) {
 			return fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was restored except for %s; --again would also replace %s", strings.Join(awaited, ", "), name).
 				WithHint("leave out --again to load the remaining dumps, or give them up first: `paceline backup skip-dump %s --yes`", strings.TrimPrefix(awaited[0], archive.Volume))
 		}
@@ -192,10 +196,17 @@ func planResume(b *archive.Contents, live *fsm.State, only []string) (*plan, err
 	case slices.ContainsFunc(only, isNotAwaited):
 		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "has an unfinished restore, so nothing was changed").
 			WithHint("load its remaining dumps first, with --only %s", strings.Join(awaited, ","))
-	case len(only) > 0:
-		awaited = slices.DeleteFunc(awaited, func(name string) bool { return !slices.Contains(only, name) })
 	}
-	return &plan{resumes: true, restored: awaited}, nil
+
+	p := &plan{resumes: true, restored: awaited}
+	switch {
+	case len(only) > 0:
+		p.restored = slices.DeleteFunc(awaited, func(name string) bool { return !slices.Contains(only, name) })
+	case len(rolledBack) > 0:
+		p.shortfall = fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was restored except for %s, which was rolled back", strings.Join(rolledBack, ", ")).
+			WithHint("%s", retryHint(rolledBack...))
+	}
+	return p, nil
 }
 
 // fencingRevision returns the revision above which new epochs must lie.

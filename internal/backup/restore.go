@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error)
 		r.committed = r.cfg.Cluster.State()
 	}
 
-	err = r.loadDumps(ctx)
+	err = cmp.Or(r.loadDumps(ctx), r.plan.shortfall)
 	return r.report(context.WithoutCancel(ctx)), err
 }
 

@@ -89,10 +89,14 @@ func (r *restorer) errDumpNotLoaded(st *fsm.State, group string, err error) erro
 	vs, _ := st.VolumeSets.Get(group)
 	notLoaded := slices.DeleteFunc(r.plan.named(archive.Volume), func(group string) bool { return r.hasLoaded(st, group) })
 	retry := remedy + "; " + retryHint(archive.Volume+strings.Join(notLoaded, ","+archive.Volume))
+	isRolledBack := vs != nil && vs.RolledBack == r.backup.Summary.ID
 	switch {
+	case errors.Is(err, errUnconfirmed) && !isRolledBack:
+		return fsm.Errorf(fsm.UnknownOutcome, "group", group, "may or may not have been restored: %s", cause).
+			WithHint("repeat the command without --again, which restores nothing twice, and says what is left")
 	case vs.Fallback() != nil:
 		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored, and the leader will roll it back to its earlier volumes: %s", cause).WithHint("%s", retry)
-	case vs != nil && vs.RolledBack == r.backup.Summary.ID:
+	case isRolledBack:
 		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored, and was rolled back to its earlier volumes: %s", cause).WithHint("%s", retry)
 	}
 	return fsm.Errorf(fsm.Conflict, "backup", "", "was restored up to the dump of group %s: %s", group, cause).
