@@ -211,6 +211,21 @@ func TestFailedRequestLeavesNoFile(t *testing.T) {
 	}
 }
 
+// Scripts depend on these exit codes of the releases.
+func TestExitCodeOfAMissingDirectory(t *testing.T) {
+	node := fakeNode(t, func() {})
+
+	for command, want := range map[string]int{
+		backtest + "--svg missing/out":      cli.ExitError,
+		"backup save missing/out":           cli.ExitUsage,
+		"cluster snapshot save missing/out": cli.ExitUsage,
+	} {
+		enterWorkDir(t)
+		code, out := commandLine(node)(command)
+		wantExit(t, code, want, out)
+	}
+}
+
 // While standard output is redirected to a file, /dev/stdout is a link to a regular file.
 func TestLinkToStandardStreamIsNotReplaced(t *testing.T) {
 	enterWorkDir(t)

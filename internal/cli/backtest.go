@@ -109,7 +109,7 @@ func (r *backtestRun) draw(b *client.Backtest, path string, render func(*client.
 		return nil
 	}
 	if err := userfile.WriteReport(path, render(b, r.title)); err != nil {
-		return err
+		return asWriteFailure(err)
 	}
 	_, err := printf(r.Err, "wrote %s\n", path)
 	return err

@@ -251,3 +251,12 @@ func (n flagNames) message(text string) string {
 		return n.name(field) + " " + value
 	})
 }
+
+// asWriteFailure gives a file that could not be created the exit code [ExitError], which the releases' export, login and
+// backtest have. A refusal to replace a file stays a usage error.
+func asWriteFailure(err error) error {
+	if e, is := errors.AsType[*userfile.Error](err); is && e.CannotCreate {
+		return errors.New(e.Text)
+	}
+	return err
+}

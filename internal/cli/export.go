@@ -146,7 +146,7 @@ func (a *app) writeExport(dir string, files map[string][]byte) error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		path := filepath.Join(dir, name)
 		if err := userfile.Write(path, userfile.New, files[name]); err != nil {
-			return fmt.Errorf("the export is incomplete: %w", err)
+			return fmt.Errorf("the export is incomplete: %w", asWriteFailure(err))
 		}
 		_, _ = fmt.Fprintln(a.Out, path)
 	}

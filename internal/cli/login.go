@@ -145,7 +145,7 @@ func writePrivate(path string, v any) error {
 	if err := userfile.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return userfile.Write(path, userfile.Login, append(b, '\n'))
+	return asWriteFailure(userfile.Write(path, userfile.Login, append(b, '\n')))
 }
 
 func logoutCommand(a *app) *cobra.Command {

@@ -66,7 +66,7 @@ func replaceReport(path string, content []byte, old fs.FileInfo) error {
 func writeInPlace(path string, content []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
 	if err != nil {
-		return &Error{Text: "cannot write " + path + ": " + reason(err), Err: err}
+		return &Error{Text: "cannot write " + path + ": " + reason(err), Err: err, CannotCreate: true}
 	}
 
 	_, err = f.Write(content)

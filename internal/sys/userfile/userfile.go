@@ -37,6 +37,8 @@ type Error struct {
 	Text, Hint string
 	// Err is the underlying error, if there is one. It is [fs.ErrExist] if a [New] file exists.
 	Err error
+	// CannotCreate says that the system refused, and not a rule of this package.
+	CannotCreate bool
 }
 
 // Error returns the text.
@@ -62,7 +64,7 @@ func create(path string, kind Kind, perm fs.FileMode) (*File, error) {
 
 	temp, err := durable.Create(path, perm)
 	if err != nil {
-		return nil, &Error{Text: "cannot write " + path + ": " + reason(err), Err: err}
+		return nil, &Error{Text: "cannot write " + path + ": " + reason(err), Err: err, CannotCreate: true}
 	}
 	return &File{temp: temp, path: path, kind: kind}, nil
 }
