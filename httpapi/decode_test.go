@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/deploy"
 )
 
 // Whatever bytes are sent, the answer is either the row as strict JSON rules
@@ -20,6 +21,7 @@ func FuzzPutTemplate(f *testing.F) {
 		`{"driver":"pro\u0063ess","command":"@sample"}`, `{"driver":"process","command":"@sample","labels":{"a":"b","a":"c"}}`,
 		`{"driver":"process",,"command":"@sample"}`, `{"driver" "process"}`, "{\"driver\":\"process\",\"command\":\"@sample\"}\x00",
 		`{"resources":{"cpu":1e400}}`, strings.Repeat(`{"a":`, 50), `"`, `{"`, `{"driver":"\`,
+		`{"command":"@sample"}`, `{"image":"nginx"}`,
 	} {
 		f.Add(seed)
 	}
@@ -43,6 +45,9 @@ func FuzzPutTemplate(f *testing.F) {
 		d.DisallowUnknownFields()
 		if err := d.Decode(&strict); err != nil {
 			t.Fatalf("a body that strict JSON refuses was taken: %v", err)
+		}
+		if strict.Driver == "" {
+			strict.Driver = deploy.DefaultDriver(strict.Image != "")
 		}
 		if utf8.ValidString(body) && (got.Driver != strict.Driver || got.Command != strict.Command || len(got.Labels) != len(strict.Labels)) {
 			t.Fatalf("%q became %s", body, w.Body)
