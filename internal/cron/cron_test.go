@@ -13,7 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
 	"github.com/pacelinehq/paceline/internal/cron"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // world is a cluster with the cron web/task, in virtual time. Its clocks can be set; cluster time never goes back.

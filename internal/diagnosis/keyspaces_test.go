@@ -7,7 +7,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // addKeyspace creates "carts" with 16 shards on some nodes, the first of which leads.

@@ -6,8 +6,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestQuorumLeavesOutVotersThatCannotAppend(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/pacelinehq/paceline/cluster"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 func TestWhichNodesPoolsTakeForAlive(t *testing.T) {

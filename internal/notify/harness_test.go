@@ -23,8 +23,8 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/notify"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // canary is in the host, the password, the path and the query of every URL. No request leaves the process.

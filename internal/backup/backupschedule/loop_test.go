@@ -19,7 +19,7 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 )
 
 // world is a cluster with the schedule "hourly", which keeps two backups in memory.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // fixedDemand is a proxy at which the same arrives every second.

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // namedNodes is a cluster whose nodes behave as their names say.

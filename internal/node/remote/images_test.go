@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/node/remote"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // engines is a cluster whose nodes are named after what their engines do.

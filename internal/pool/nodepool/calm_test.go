@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/pool/nodepool"
 	"github.com/pacelinehq/paceline/internal/pool/provider"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 // calm is a pair whose loop runs in virtual time, with a provider that fails only on request. New machines never join.

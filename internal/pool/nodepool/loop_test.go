@@ -16,9 +16,9 @@ import (
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/pool/nodepool"
 	"github.com/pacelinehq/paceline/internal/pool/provider"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 )
 
 const maxMachines = 6

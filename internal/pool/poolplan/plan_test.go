@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/pool/poolplan"
 	"github.com/pacelinehq/paceline/internal/pool/poolplan/plantest"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
 	"github.com/pacelinehq/paceline/sharding"
 )
 

@@ -18,8 +18,11 @@ type layer struct {
 // everywhere is what each layer but fsm may import: helpers that know at most fsm.
 var everywhere = []string{"internal/async", "internal/cert/pemcert", "internal/input", "internal/signin", "internal/sys", "internal/text"}
 
-// testTools is what the tests of every layer may import.
-const testTools = "internal/testing"
+// testTools and fsmTest are what the tests of every layer may import.
+const (
+	testTools = "internal/testing"
+	fsmTest   = "internal/fsmtest"
+)
 
 // harnessDir has the code that runs real agents for tests and benchmarks.
 const harnessDir = testTools + "/harness"
@@ -84,6 +87,7 @@ var families = []layer{
 	{dir: "internal/signin"},
 	{dir: "internal/sys"},
 	{dir: "internal/text", may: []string{"fsm"}},
+	{dir: fsmTest, may: []string{"fsm"}},
 	{dir: testTools, may: append([]string{"internal/cli", "internal/node"}, nodeParts...), testsMay: []string{"internal/app"}},
 }
 
@@ -186,7 +190,7 @@ func (l layer) permits(dir string, isTestCode bool) bool {
 	switch {
 	case within(dir, l.dir), allowed(l.may, dir):
 		return true
-	case isTestCode && (within(dir, testTools) || allowed(l.testsMay, dir)):
+	case isTestCode && (within(dir, testTools) || dir == fsmTest || allowed(l.testsMay, dir)):
 		return true
 	}
 	return l.dir != "fsm" && allowed(everywhere, dir)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/testing/fsmtest"
+	"github.com/pacelinehq/paceline/internal/fsmtest"
 	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 	"github.com/pacelinehq/paceline/internal/volume/volumemove"
