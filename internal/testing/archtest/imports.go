@@ -95,11 +95,14 @@ var families = []layer{
 var narrower = []layer{
 	// Layers below their family import these, so the family's imports must not come along.
 	{dir: "internal/app/sample"},
+	{dir: "internal/backup/archive", may: []string{"fsm", "client", "sharding", "cluster/peer"}},
 	{dir: "internal/backup/backupschedule", may: []string{"fsm", "internal/cron/calendar"}},
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
+	{dir: "internal/instance/redact", testsMay: []string{"fsm"}},
 	{dir: "internal/node/nodeaddr", may: []string{"fsm"}},
 	{dir: "internal/node/placement", may: []string{"fsm", "client", "scaling"}},
+	{dir: "internal/pool/provider", may: []string{"fsm", "internal/instance/redact"}},
 	{dir: harnessDir, may: []string{testTools + "/egress", testTools + "/tier"}},
 
 	// These only compute.
