@@ -13,7 +13,7 @@ var ownWriters = []string{
 	// Logs and databases.
 	"cluster/wal", "internal/audit", "internal/instance/instancelog", "scaling/history",
 	// Tools, examples, and the scratch files of demos.
-	"bench", "e2e", "examples", "tools", testTools, "internal/app/demo", "internal/pool/provider/local",
+	"bench", "e2e", "examples", "tools", testTools, fsmTest, "internal/app/demo", "internal/pool/provider/local",
 }
 
 // namedPathWriters are the layers whose paths come from users.
