@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// startPatience is how long a load waits for an instance to become healthy or to stop, or for its run to get a node.
+	// startPatience is how long a load waits for an instance to become healthy, or for its run to get a node.
+	// The time that a template allows for a stop is added to it.
 	startPatience = 15 * time.Minute
 	startPoll     = 100 * time.Millisecond
 	// maxFailedStarts is after how many failed instances the wait ends early.
@@ -22,9 +23,11 @@ const (
 
 // await returns the instance that find returns, for as long as the group awaits its dump on the loader's volumes. All
 // earlier instances were given up in the entry that created them, so any state that has the volumes will do.
-func (l *loader) await(ctx context.Context, what string, find func(*fsm.State) (*fsm.Instance, error)) (*fsm.Instance, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, startPatience,
-		fmt.Errorf("gave up after %s of waiting for %s the group; see: paceline group status %s", startPatience, what, l.group))
+// stop is how long an instance may take to stop first.
+func (l *loader) await(ctx context.Context, what string, stop time.Duration, find func(*fsm.State) (*fsm.Instance, error)) (*fsm.Instance, error) {
+	patience := startPatience + stop
+	ctx, cancel := context.WithTimeoutCause(ctx, patience,
+		fmt.Errorf("gave up after %s of waiting for %s the group; see: paceline group status %s", patience, what, l.group))
 	defer cancel()
 
 	for {
@@ -46,9 +49,31 @@ func (l *loader) await(ctx context.Context, what string, find func(*fsm.State) (
 	}
 }
 
+// stopSpan returns how long an instance may take to stop.
+func stopSpan(st *fsm.State, i *fsm.Instance) time.Duration {
+	t, err := st.TemplateAt(i.Template, i.Version)
+	if err != nil {
+		return 0
+	}
+
+	stop := t.StopOrDefault()
+	return stop.Grace.Std() + stop.Drain.Std() + stop.Timeout.Std()
+}
+
+// earlierStopSpan returns how long the instances on the replaced volumes may take to stop. The restore may have
+// replaced their templates.
+func (l *loader) earlierStopSpan() (longest time.Duration) {
+	for _, st := range []*fsm.State{l.live, l.cfg.Cluster.State()} {
+		for _, i := range st.InstancesOf(l.group) {
+			longest = max(longest, stopSpan(st, i))
+		}
+	}
+	return longest
+}
+
 // awaitInstance returns a healthy instance on the loader's volumes.
-func (l *loader) awaitInstance(ctx context.Context) (*fsm.Instance, error) {
-	return l.await(ctx, "a healthy instance of", func(st *fsm.State) (*fsm.Instance, error) {
+func (l *loader) awaitInstance(ctx context.Context, stop time.Duration) (*fsm.Instance, error) {
+	return l.await(ctx, "a healthy instance of", stop, func(st *fsm.State) (*fsm.Instance, error) {
 		if r := st.LoadRun(l.group); r != nil && r.State.Terminal() && r.State != fsm.RunSucceeded {
 			return nil, errRunEnded(r)
 		}
@@ -77,12 +102,12 @@ func healthyInstance(st *fsm.State, vs *fsm.VolumeSet) (*fsm.Instance, error) {
 	return nil, nil
 }
 
-// awaitStop returns an instance once it has stopped as it was told to. One that has crashed may not have saved the dump.
-func (l *loader) awaitStop(ctx context.Context, id string) (*fsm.Instance, error) {
-	return l.await(ctx, "the restart of", func(st *fsm.State) (*fsm.Instance, error) {
-		i, err := st.Instances.Lookup(id)
+// awaitStop returns an instance once it has ended, also by itself: a restore command may shut its program down.
+func (l *loader) awaitStop(ctx context.Context, loaded *fsm.Instance) (*fsm.Instance, error) {
+	return l.await(ctx, "the restart of", stopSpan(l.cfg.Cluster.State(), loaded), func(st *fsm.State) (*fsm.Instance, error) {
+		i, err := st.Instances.Lookup(loaded.ID)
 		switch {
-		case err != nil, i.State == fsm.Stopped:
+		case err != nil, i.State == fsm.Stopped, i.State == fsm.Failed:
 			return i, err
 		case i.State.Terminal():
 			return nil, fmt.Errorf("its instance was %s before it could shut down: %s", i.State, i.Reason)
@@ -93,7 +118,7 @@ func (l *loader) awaitStop(ctx context.Context, id string) (*fsm.Instance, error
 
 // awaitRun returns the run of the restore command, in the form of an instance, once it has a node.
 func (l *loader) awaitRun(ctx context.Context) (*fsm.Instance, error) {
-	return l.await(ctx, "the restore command of", func(st *fsm.State) (*fsm.Instance, error) {
+	return l.await(ctx, "the restore command of", l.earlierStopSpan(), func(st *fsm.State) (*fsm.Instance, error) {
 		switch r := st.LoadRun(l.group); {
 		case r == nil, r.State == fsm.RunPending:
 			return nil, nil

@@ -40,13 +40,17 @@ func (r *restorer) loadChange(now *fsm.State, vs *fsm.VolumeSet) string {
 		return ""
 	case vs.Loading != "":
 		return "awaits its dump, and gets no traffic"
-	case !r.hasLoaded(now, vs.Group) && r.plan.restores(archive.State):
+	case !r.isRouted(now, vs.Group) && r.plan.restores(archive.State):
 		return "was stopped, and is back on its earlier volumes and version; secrets and the groups that link it are those of the backup"
-	case !r.hasLoaded(now, vs.Group):
+	case !r.isRouted(now, vs.Group):
 		return "was stopped, and is back on its earlier volumes"
 	}
 
 	loaded := "has the backup's data in new volumes on node " + vs.Node
+	if r.wasSkipped(now, vs.Group) {
+		loaded = "has new volumes, which may be empty or partly loaded, because its dump was skipped"
+	}
+
 	before, _ := r.live.VolumeSets.Get(vs.Group)
 	earlier := vs.EarlierByID("")
 	hasReplaced := earlier != nil && (r.volumes[vs.Group].Fallback() != nil || (before != nil && before.EarlierByID(earlier.ID()) == nil))

@@ -91,8 +91,8 @@ func (l *loader) checkServed(ctx context.Context, i *fsm.Instance) error {
 	switch {
 	case looksEmpty(restored, l.empty, l.saved):
 		return &remediedError{errors.New("it looks empty after the load: " + sizes), l.remedyForFiles() + "; " + skip}
-	case l.wasKilled && restored.bytes+dumpJitter < l.saved.bytes:
-		return &remediedError{errors.New("it was killed in its restart, and has lost data: " + sizes), longerStop + "; " + skip}
+	case l.uncleanEnd != nil && restored.bytes+dumpJitter < l.saved.bytes:
+		return &remediedError{fmt.Errorf("%w, and has lost data: %s", l.uncleanEnd.error, sizes), l.uncleanEnd.remedy + "; " + skip}
 	}
 	return nil
 }

@@ -29,8 +29,8 @@ type loader struct {
 	node *fsm.Node
 	// empty is the dump of an instance without data, if one was taken, and saved is that of the backup.
 	empty, saved dumpDigest
-	// wasKilled says that the instance which had the dump did not shut down within its stop timeout.
-	wasKilled bool
+	// uncleanEnd says how the instance which had the dump has ended, if it may not have saved it.
+	uncleanEnd *remediedError
 }
 
 // loadDump runs a group's restore command, at most once on the same volumes: a second run would find half of the data.
@@ -50,7 +50,7 @@ func (r *restorer) loadDump(ctx context.Context, group string) error {
 		return err
 	}
 
-	i, err := l.awaitInstance(ctx)
+	i, err := l.awaitInstance(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -60,6 +60,8 @@ func (r *restorer) loadDump(ctx context.Context, group string) error {
 	if err := l.sync(ctx); err != nil {
 		return err
 	}
+
+	r.synced = append(r.synced, group)
 	return l.finish(ctx, i)
 }
 
@@ -91,7 +93,7 @@ func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeS
 // loadAndStop runs the restore command inside an instance, and stops that instance. Nothing tells whether the command
 // has written files that the program must open, or has sent it data that it must save.
 func (l *loader) loadAndStop(ctx context.Context) error {
-	i, err := l.awaitInstance(ctx)
+	i, err := l.awaitInstance(ctx, l.earlierStopSpan())
 	if err != nil {
 		return err
 	}
@@ -106,14 +108,26 @@ func (l *loader) loadAndStop(ctx context.Context) error {
 	if _, err := l.propose(ctx, fsm.StopInstances{Instances: []string{i.ID}, Cause: "a restart after its dump was loaded"}); err != nil {
 		return err
 	}
-	stopped, err := l.awaitStop(ctx, i.ID)
+	stopped, err := l.awaitStop(ctx, i)
 	if err != nil {
 		return err
 	}
 
-	l.wasKilled = strings.Contains(stopped.Reason, "killed by signal KILL")
-	if l.wasKilled {
-		l.note(longerStop, "group %s was killed in the restart after its dump was loaded, so it may not have saved all of it", l.group)
+	l.uncleanEnd = uncleanEndOf(stopped)
+	if l.uncleanEnd != nil {
+		l.note(l.uncleanEnd.remedy, "group %s may not have saved all of its dump, because %s", l.group, l.uncleanEnd)
+	}
+	return nil
+}
+
+// uncleanEndOf returns nil for an instance that has shut down.
+func uncleanEndOf(i *fsm.Instance) *remediedError {
+	reason := fsm.WithoutOutput(i.Reason)
+	switch {
+	case i.State == fsm.Failed && !strings.HasPrefix(reason, "exit status 0"):
+		return &remediedError{fmt.Errorf("it failed after the load (%s)", reason), "see why: paceline group status " + i.Group}
+	case strings.Contains(reason, "killed by signal KILL"):
+		return &remediedError{errors.New("it was killed in its restart"), longerStop}
 	}
 	return nil
 }

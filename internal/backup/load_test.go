@@ -50,6 +50,8 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 		"a dump that does not load":                {program: program{refusesDump: true}, failure: "/load exited with status 3"},
 		"a dump that does not load before a start": {program: program{refusesDump: true}, options: beforeStart, failure: "/load exited with status 3"},
 		"data that the program crashes on":         {program: program{restoresFile: true, crashesOnDump: true}, failure: "3 of its instances have failed"},
+		"a stop that takes long":                   {program: program{savesOnStop: true, stopTakes: 17 * time.Minute}},
+		"an end that loses the data":               {program: program{endsAs: "exit status 0 after 2s"}, failure: "looks empty"},
 		"a stop that saves only a part":            {program: program{savesOnStop: true, isKilledOnStop: true}, failure: "longer stop timeout"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,6 +74,46 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestARestoreCommandMayEndItsProgram(t *testing.T) {
+	for _, level := range []int{fsm.LevelOperations, fsm.NewestLevel} {
+		for reason, notes := range map[string]int{"exit status 0 after 2s": 0, "killed by signal KILL after 2s": 1} {
+			inWorld(t, level, program{restoresFile: true, savesOnStop: true, endsAs: reason}, func(w *world) {
+				report, err := w.restore(client.RestoreOptions{})
+				if err != nil || len(report.Notes) != notes {
+					w.t.Fatalf("level %d, %s: %+v, %v", level, reason, report, err)
+				}
+
+				w.cutPower()
+				w.wantServed(savedRows)
+			})
+		}
+	}
+}
+
+func TestASkippedDumpIsNotRestored(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		w.intercept = func(do func() error) error {
+			err := do()
+
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.State().IsLoading("db") {
+				w.isGuarded = false
+				w.Must(fsm.FinishLoad{Group: "db"})
+			}
+			return err
+		}
+
+		report, err := w.restore(client.RestoreOptions{})
+		if got := explain(err); !strings.Contains(got, "its dump was skipped") || !strings.HasSuffix(got, "--again --only volume/db") {
+			w.t.Errorf("got %q", got)
+		}
+		if len(report.Restored) != 0 || len(report.Changes) != 1 || !strings.Contains(report.Changes[0], "its dump was skipped; to return") {
+			w.t.Errorf("the report is %+v", report)
+		}
+	})
 }
 
 func TestARolledBackRestoreIsRepeatedOnlyWithAgain(t *testing.T) {

@@ -60,6 +60,8 @@ type restorer struct {
 	plan *plan
 	// volumes has for each group the empty volumes that this attempt has created, and that no other one loads.
 	volumes map[string]*fsm.VolumeSet
+	// synced are the groups whose dump this attempt has loaded, checked and synced.
+	synced []string
 	// replaced is the last state that this node had before the commit, and committed the first one after it.
 	replaced, committed *fsm.State
 	// loadNotes are what the loads leave to do.

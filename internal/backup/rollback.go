@@ -69,8 +69,18 @@ func (r *restorer) newestState(ctx context.Context) *fsm.State {
 	return st
 }
 
-// hasLoaded reports whether a group is routed on the volumes that this attempt has created.
+// hasLoaded reports whether a group is routed on the dump that this attempt has loaded.
 func (r *restorer) hasLoaded(st *fsm.State, group string) bool {
+	return r.isRouted(st, group) && slices.Contains(r.synced, group)
+}
+
+// wasSkipped reports whether a user has given up a group's dump before this attempt had loaded it.
+func (r *restorer) wasSkipped(st *fsm.State, group string) bool {
+	return r.isRouted(st, group) && !slices.Contains(r.synced, group)
+}
+
+// isRouted reports whether a group is routed on the volumes that this attempt has created.
+func (r *restorer) isRouted(st *fsm.State, group string) bool {
 	own := r.volumes[group]
 	return own != nil && st.AttachedVolumes(group).LoadID() == own.LoadID() && !st.IsLoading(group)
 }
@@ -87,10 +97,13 @@ func (r *restorer) errDumpNotLoaded(st *fsm.State, group string, err error) erro
 	}
 
 	vs, _ := st.VolumeSets.Get(group)
-	notLoaded := slices.DeleteFunc(r.plan.named(archive.Volume), func(group string) bool { return r.hasLoaded(st, group) })
+	notLoaded := slices.DeleteFunc(r.plan.named(archive.Volume), func(group string) bool { return r.isRouted(st, group) })
 	retry := remedy + "; " + retryHint(archive.Volume+strings.Join(notLoaded, ","+archive.Volume))
 	isRolledBack := vs != nil && vs.RolledBack == r.backup.Summary.ID
 	switch {
+	case r.wasSkipped(st, group):
+		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored, because its dump was skipped").
+			WithHint("%s", retryHint(archive.Volume+strings.Join(append(notLoaded, group), ","+archive.Volume)))
 	case errors.Is(err, errUnconfirmed) && !isRolledBack:
 		return fsm.Errorf(fsm.UnknownOutcome, "group", group, "may or may not have been restored: %s", cause).
 			WithHint("repeat the command without --again, which restores nothing twice, and says what is left")

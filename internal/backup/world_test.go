@@ -37,6 +37,10 @@ type program struct {
 	// restoresFile says that its restore command writes the file, instead of sending the rows to the instance.
 	restoresFile bool
 	savesOnStop  bool
+	// endsAs is the reason with which it ends by itself after its restore command, without saving.
+	endsAs string
+	// stopTakes is how long it needs to stop, which its template allows.
+	stopTakes time.Duration
 	// The faults that it has with the rows of the backup.
 	refusesDump, crashesOnDump, ignoresFile, isKilledOnStop bool
 }
@@ -54,6 +58,16 @@ type file struct{ written, synced string }
 type process struct {
 	file *file
 	rows string
+	// stopsAt is set when it is told to stop.
+	stopsAt time.Time
+}
+
+// hasStopped reports whether a process that is told to stop has had the time for it.
+func (p *process) hasStopped(takes time.Duration) bool {
+	if p.stopsAt.IsZero() {
+		p.stopsAt = time.Now().Add(takes)
+	}
+	return !time.Now().Before(p.stopsAt)
 }
 
 // world is the real planner and the real restore, with a model of the node that has the volume of group db. It runs
@@ -86,7 +100,11 @@ func inWorld(t *testing.T, level int, p program, test func(*world)) {
 			Cluster: w, Consoles: w, Volumes: w, Log: slog.New(slog.DiscardHandler),
 			SpoolDir: t.TempDir(), Free: func() (int64, error) { return 1 << 40, nil },
 		})
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, dbTemplate, dbGroup)
+		template := dbTemplate
+		if p.stopTakes > 0 {
+			template.Template.Stop = &fsm.Stop{Timeout: fsm.Duration(p.stopTakes)}
+		}
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, template, dbGroup)
 		w.Node(fsm.Node{Name: "n1"})
 
 		ctx, cancel := context.WithCancel(t.Context())
@@ -210,7 +228,7 @@ func (w *world) followInstance(id string, i *fsm.Instance) {
 	switch p := w.processes[id]; {
 	case i.State == fsm.Planned && len(w.processes) == 0:
 		w.start(id)
-	case p == nil, i.State == fsm.Running:
+	case p == nil, i.State == fsm.Running, !p.hasStopped(w.program.stopTakes):
 	case w.program.isKilledOnStop && p.rows == savedRows:
 		p.file.written = p.rows[:len(p.rows)*3/4]
 		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: "killed by signal KILL after 10s"})
@@ -347,6 +365,10 @@ func (w *world) run(id string, argv []string, rows string) (output string, code 
 		p.file.written = rows
 	default:
 		p.rows = rows
+	}
+
+	if w.program.endsAs != "" {
+		w.end(fsm.InstanceReport{ID: id, State: fsm.Failed, Reason: w.program.endsAs})
 	}
 	return "", 0
 }
