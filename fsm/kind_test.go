@@ -46,3 +46,33 @@ func TestExportOfAnUnknownKindIsNil(t *testing.T) {
 		t.Errorf("it exports %v", got)
 	}
 }
+
+// The lost entries may have had other settings, although the revisions before and after them have the same.
+func TestRevisionThatARecoveryLostIsStale(t *testing.T) {
+	schedule := func(at string) fsm.Command {
+		return fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "a", At: at, Dir: "x", Paused: true}}
+	}
+	request := fsm.RequestBackup{Schedule: "a"}
+
+	m := fsm.NewMachine()
+	applyNext(t, m, fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.RecordLeader{Node: "n1", Term: 1},
+		fsm.CloseCluster{Key: public(1)}, schedule("0 3 * * *"))
+	saved := m.State()
+	lost, err := saved.Suppose(start, request, request, schedule("0 4 * * *"))
+	must(t, err)
+
+	applyNext(t, m, fsm.RecordLeader{Node: "n1", Term: 1 + fsm.RecoverTermJump}, request)
+	recovered := m.State()
+
+	check := func(read *fsm.State) error {
+		was, _ := read.BackupSchedules.Get("a")
+		is, _ := recovered.BackupSchedules.Get("a")
+		return recovered.CheckRevision("backup schedule", "a", &was.Revision, is.Revision)
+	}
+	if err := check(saved); err != nil {
+		t.Errorf("the revision with the same settings: %v", err)
+	}
+	if err := check(lost); fsm.KindOf(err) != fsm.StaleRevision {
+		t.Errorf("the lost revision: %v", err)
+	}
+}

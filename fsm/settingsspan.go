@@ -30,7 +30,7 @@ var volatileKinds = slices.DeleteFunc(slices.Clone(kinds), func(k *kind) bool { 
 // CheckRevision is like the function [CheckRevision], but also accepts an earlier revision of a resource
 // if only its status has changed since. Below [LevelSafeguards] there is no difference.
 func (s *State) CheckRevision(noun, key string, want *uint64, have uint64) error {
-	if want != nil && *want < have {
+	if want != nil && *want < have && !s.MayBeLost(*want) { // no span has seen the entries that a recovery lost
 		span, exists := s.settingsSpans.Get(spanKey(noun, key))
 		if exists && span.Until == have && span.Since <= *want {
 			return nil
