@@ -87,6 +87,7 @@ func (c *call) followState(out *stream, at stateCursor, full bool) error {
 			sentVolumes = u.Volumes
 		} else {
 			u, at = changedRows(sets, at)
+			u.Events = slices.DeleteFunc(u.Events, func(e client.Event) bool { return !c.maySee(&e) })
 			sentVolumes = addChangedVolumes(u, c.s.cfg.Cluster.State(), sentVolumes)
 		}
 		data, err := json.Marshal(c.dated(u))

@@ -222,6 +222,27 @@ func TestStateKeepsSecrets(t *testing.T) {
 	})
 }
 
+func TestStateHasOnlyEventsThatTheRoleMayRead(t *testing.T) {
+	for token, mayRead := range map[string]bool{viewerToken: false, deployerToken: false, adminToken: true} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newClosed(t)
+			var m mirror
+			m.connect(a, "Authorization: Bearer "+token)
+			_, err := m.read()
+			must(t, err)
+
+			a.cluster.Must(fsm.PutBackupSchedule{Schedule: fsm.BackupSchedule{Name: "offsite", At: "0 3 * * *", Dir: "x", Paused: true}})
+			a.cluster.Group("later", nil)
+			_, err = m.read()
+			must(t, err)
+
+			if strings.Contains(m.text, "offsite") != mayRead || !strings.Contains(m.text, `"type":"group.created"`) {
+				t.Errorf("%s gets: %s", token, m.text)
+			}
+		})
+	}
+}
+
 // A stream that a browser's session has begun ends with the session, although the token is still good.
 func TestStateEndsWithItsSession(t *testing.T) {
 	for _, end := range []string{"signed out", "expired"} {
