@@ -68,11 +68,11 @@ func errNoAudit(node string) error {
 
 // namingParams are the parameters of paths that say what a request is about; the first that a path has counts.
 var namingParams = func() []string {
-	params := []string{"group", "service", "node", "token", "instance", "invitation"}
+	params := []string{"group", "service"}
 	for _, k := range fsm.ResourceKinds() {
 		params = append(params, pathParams(k.Path)...)
 	}
-	return params
+	return append(params, "node", "token", "instance", "invitation")
 }()
 
 // client says where the request came from, and what it is about.

@@ -25,3 +25,13 @@ func TestAuditNotes(t *testing.T) {
 		t.Errorf("status %d for a time that is none", err.Code)
 	}
 }
+
+func TestAuditNamesTheKeyspaceOfARelease(t *testing.T) {
+	a := newAPI(t)
+	a.do("POST", "/v1/instances/i1/shards/orders/release", "{}", "Authorization: Bearer pl_ci_"+strings.Repeat("A", 43)+"_"+strings.Repeat("A", 22))
+
+	got := want[client.AuditList](t, a.do("GET", "/v1/audit", ""), 200).Items
+	if len(got) != 1 || got[0].Name != "orders" {
+		t.Errorf("%+v", got)
+	}
+}
