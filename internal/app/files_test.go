@@ -144,7 +144,11 @@ func TestCommandsSpareExistingFiles(t *testing.T) {
 
 				after := contents(t)
 				if name != "nothing" && !slices.Contains(strings.Split(w.writesOver, ", "), name) {
-					wantExit(t, code, w.exitRefused, out)
+					want := w.exitRefused
+					if name == "socket" && w.writesOver == reports {
+						want = cli.ExitError // the system refuses to open it
+					}
+					wantExit(t, code, want, out)
 					wantSame(t, before, after, keptFile(out))
 					return
 				}
