@@ -165,7 +165,8 @@ func backupRestore(a *app) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace or --only names it.\n" +
 		"If a dump does not load, or the group is not healthy on it, the group returns to its earlier volumes.\n" +
-		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP. If a restore is interrupted, run the same command again."
+		"If a restore is interrupted, run the same command again.\n" +
+		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP"
 
 	keyFile = recoveryKeyFlag(cmd)
 	f := cmd.Flags()
