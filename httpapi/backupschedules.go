@@ -12,7 +12,7 @@ import (
 const nounBackupSchedule = "backup schedule"
 
 var backupScheduleAPI = kindAPI{
-	name: fsm.KindBackupSchedule, routes: backupScheduleRoutes,
+	name: fsm.KindBackupSchedule, routes: backupScheduleRoutes, plainNoun: fsm.KindBackupSchedule,
 	add: func(b *batch, c *call, d client.Description) error {
 		return appendPut(&b.command.BackupSchedules, backupScheduleResource, c, b, d)
 	},

@@ -33,6 +33,9 @@ type kindAPI struct {
 	add func(b *batch, c *call, d client.Description) error
 	// events returns the events of a changed row; nil for those of [servedKind.plainEvents].
 	events func(fsm.Change) []client.Event
+	// plainNoun repeats the name if events is nil. The compatibility test reads the types of events from the source,
+	// and would credit every kind with the plain ones if they were made of name.
+	plainNoun string
 }
 
 // servedKind is a kind of resource with its part of the API.
@@ -149,7 +152,7 @@ func (k *servedKind) plainEvents(c fsm.Change) []client.Event {
 	}
 
 	noun := strings.ReplaceAll(k.Name, "-", " ")
-	return []client.Event{{Type: k.Name + "." + step, Group: k.params(c.Key)["group"], Name: c.Key, Message: noun + " " + c.Key + " was " + step}}
+	return []client.Event{{Type: k.plainNoun + "." + step, Group: k.params(c.Key)["group"], Name: c.Key, Message: noun + " " + c.Key + " was " + step}}
 }
 
 // maySee reports whether the caller may read what an event is about.

@@ -22,7 +22,7 @@ type Notifiers interface {
 }
 
 var notifierAPI = kindAPI{
-	name: fsm.KindNotifier, routes: notifierRoutes,
+	name: fsm.KindNotifier, routes: notifierRoutes, plainNoun: fsm.KindNotifier,
 	add: func(b *batch, c *call, d client.Description) error {
 		return appendPut(&b.command.Notifiers, notifierResource, c, b, d)
 	},
