@@ -223,9 +223,8 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 		return nil, err
 	}
 
-	fallback := vs.Fallback()
 	switch {
-	case fallback == nil:
+	case vs.Fallback() == nil:
 		return nil, Errorf(Conflict, "group", c.Group, "has no earlier volumes to roll back to")
 	case c.Expired && tx.Meta.Time.Before(vs.Load.Deadline):
 		return nil, Errorf(Conflict, "group", c.Group, "is still being restored")
@@ -236,13 +235,19 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 		why = "the restoring node has stopped responding"
 	}
 	tx.recordVolume(c.Group, "the restore of backup %s was rolled back, because %s", vs.Loading, why)
+	return tx.rollBackLoad(vs), nil
+}
 
+// rollBackLoad ends the load of a set that has a fallback, and that the caller owns.
+func (tx *Tx) rollBackLoad(vs *VolumeSet) *VolumeSet {
 	const cause = "a restore was rolled back"
-	unwritten := vs.Load.Volumes
-	if g, exists := tx.Groups.Get(c.Group); exists && len(tx.FixedPorts(g)) > 0 {
-		unwritten = nil
+
+	var unwritten []string
+	if g, exists := tx.Groups.Get(vs.Group); exists && len(tx.FixedPorts(g)) == 0 { // without the group, its ports are unknown
+		unwritten = vs.Load.Volumes
 	}
 
+	fallback := vs.Fallback()
 	vs.RolledBack = vs.Loading
 	tx.reinstate(vs, *fallback, cause)
 	for k, retired := range vs.Copies {
@@ -250,7 +255,7 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 			vs.Copies[k].Deleting = true
 		}
 	}
-	return tx.startOnEarlier(vs, *fallback, cause), nil
+	return tx.startOnEarlier(vs, *fallback, cause)
 }
 
 // checkNoFallback refuses what would take the way back from a restore that is under way.

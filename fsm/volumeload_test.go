@@ -221,6 +221,49 @@ func TestARollbackHoldsAGroupWhoseVersionCannotStart(t *testing.T) {
 	c.refuses(launchDB("back", "n1"), "the version that last ran on its volumes cannot start")
 }
 
+func TestARollbackHoldsAGroupWhoseSecretWasReplaced(t *testing.T) {
+	for _, isRotated := range []bool{false, true} {
+		c := newDumpedCluster(t)
+		key := fsm.PutSecret{Secret: "key", Key: "k1", Sealed: []byte{1}}
+		encrypting := dumpedTemplate("2")
+		encrypting.Template.Secrets = map[string]fsm.SecretUse{"KEY": {Secret: "key"}}
+		c.must(fsm.CloseCluster{Key: public(100), DataKey: "k1"}, key)
+		c.deploy(encrypting, "first", "second")
+		saved, live := c.m.State(), c.data().ID
+
+		if isRotated {
+			key.Sealed = []byte{2}
+			c.must(key)
+			c.stop("second", "n1")
+			c.serve("rotated", "n1")
+			c.must(endRollout(fsm.RolloutSucceeded))
+		}
+		c.commitWithState(saved)
+		c.must(rollBackLoad)
+
+		if isRotated {
+			c.refuses(launchDB("back", "n1"), "secret key was replaced")
+			c.must(fsm.RestartGroup{Group: "db"})
+		}
+		c.runs(live, "2")
+		c.serve("back", "n1")
+	}
+}
+
+func TestALoadEndsWithAStateThatLacksItsGroup(t *testing.T) {
+	saved := emptyVolumeCluster(t).m.State()
+	c := newDumpedCluster(t)
+	live := c.data().ID
+	c.must(c.commitBackup("a"))
+	c.serve("loading", "n1")
+
+	c.restore(saved)
+	c.is(readyOnN1 + " copy on n1 deleting=false")
+	if vs := c.set(); vs.DataID() != live || vs.Loading != "" {
+		t.Errorf("the volumes are %+v, want %s", vs, live)
+	}
+}
+
 func TestALoadBeforeTheStartAdmitsOnlyItsRun(t *testing.T) {
 	begin := func() volumeCluster {
 		c := newDumpedCluster(t)

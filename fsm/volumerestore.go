@@ -58,6 +58,10 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 	}
 
 	for _, vs := range collect(tx.VolumeSets.All()) {
+		if vs.Fallback() != nil && !tx.Groups.Has(vs.Group) { // nothing is planned for it, so no deadline would end its load
+			vs = tx.rollBackLoad(vs.clone())
+		}
+
 		tx.loseRestoredUsers(old, vs.Group)
 		tx.holdRestoredGroup(old, vs.clone())
 		tx.markLoadingInstances(vs.Group)

@@ -14,6 +14,8 @@ type EarlierVolumes struct {
 	// Template is the version that was last healthy on them; nil if that is unknown. It is a copy, because a restore
 	// may replace all templates.
 	Template *Template `json:"template,omitempty"`
+	// Secrets has the [SecretHash] of each secret that this version had. The data may be encrypted with one.
+	Secrets map[string]string `json:"secrets,omitempty"`
 }
 
 // ID identifies the entry by its first volume.
@@ -52,7 +54,35 @@ func (s *State) asEarlier(vs *VolumeSet) *EarlierVolumes {
 		r = cmp.Or(vs.Healthy, r)
 	}
 	e.Template, _ = s.TemplateAt(r.Template, r.Version)
+	e.Secrets = s.secretHashes(g.Name, r)
 	return e
+}
+
+// secretHashes identifies the values of the secrets that a release's instances get; nil if there are none.
+func (s *State) secretHashes(group string, r Release) map[string]string {
+	t, err := s.TemplateAt(r.Template, r.Version)
+	if err != nil || len(t.Secrets) == 0 {
+		return nil
+	}
+
+	hashes := map[string]string{}
+	for _, as := range sortedKeys(t.Secrets) {
+		if secret, err := s.SecretFor(&Instance{Group: group, Rollout: r.Rollout}, t.Secrets[as].Secret); err == nil {
+			hashes[secret.Name] = SecretHash(secret)
+		}
+	}
+	return hashes
+}
+
+// changedSecret returns a secret of which a group would get another value than earlier volumes have had, or "".
+func (s *State) changedSecret(g *Group, e EarlierVolumes) string {
+	hashes := s.secretHashes(g.Name, g.Release())
+	for _, name := range sortedKeys(e.Secrets) {
+		if hashes[name] != e.Secrets[name] {
+			return name
+		}
+	}
+	return ""
 }
 
 // remember adds an entry for those of some volumes that the set no longer has, and returns it. Both may be nil.
@@ -118,7 +148,7 @@ func (tx *Tx) reinstate(vs *VolumeSet, to EarlierVolumes, cause string) {
 }
 
 // startOnEarlier stores a set with reinstated volumes, and gives its group their version. If that is impossible, the
-// group is held: another version may convert the files.
+// group is held: another version may convert the files. So is one whose secrets have changed.
 func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *VolumeSet {
 	stored := tx.storeVolumes(vs)
 	g, err := tx.livingGroup(vs.Group)
@@ -132,10 +162,14 @@ func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *Vo
 	g, _ = tx.Groups.Get(g.Name)
 	stored, _ = tx.VolumeSets.Get(g.Name)
 	return edit(tx, &tx.State.VolumeSets, stored, func(vs *VolumeSet) {
-		if err == nil {
-			vs.Healthy = g.Release()
-		} else {
+		if err != nil {
 			vs.Held = truncateReason(fmt.Sprintf("%s, but the version that last ran on its volumes cannot start: %v", cause, err))
+			return
+		}
+
+		vs.Healthy = g.Release()
+		if name := tx.changedSecret(g, to); name != "" {
+			vs.Held = truncateReason(fmt.Sprintf("%s, but secret %s was replaced since these volumes last served, and their data may need its earlier value", cause, name))
 		}
 	})
 }
