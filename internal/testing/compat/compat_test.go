@@ -18,9 +18,10 @@ import (
 
 var record = flag.Bool("record", false, "record the lists of each release that has none")
 
-// runs is how often the check runs the scenario at most. Some fields are left out while they are
-// zero, so a fact is recorded if every run shows it, and counts as present if one run does.
-const runs = 3
+// pauses has the pause between the lines of each run of the scenario. Some fields are left out while they are zero, which
+// may depend on the pace. So a fact is recorded if every run shows it, and counts as present if one run does. The check
+// needs the slow run too: its machine may be faster than the one that recorded.
+var pauses = []time.Duration{0, 500 * time.Millisecond, 0}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -75,16 +76,16 @@ func build(t *testing.T, dir string, edits *strings.Replacer, earlier []compat.S
 }
 
 // surfaceProblems compares the working tree, with edits, with every release. It runs the
-// scenario again, at most attempts times, while there are problems.
-func surfaceProblems(t *testing.T, edits *strings.Replacer, attempts int) []string {
+// scenario again, with the next of pauses, while there are problems.
+func surfaceProblems(t *testing.T, edits *strings.Replacer, pauses []time.Duration) []string {
 	t.Helper()
 	lists := recorded(t, release.List())
 	p := build(t, root(t), edits, lists)
 
 	present := maps.Clone(p.Static)
 	var problems []string
-	for attempt := range attempts {
-		observed, err := p.Observe(t.Context(), 0)
+	for attempt, pause := range pauses {
+		observed, err := p.Observe(t.Context(), pause)
 		if err != nil {
 			missing := slices.DeleteFunc(lists[len(lists)-1].Missing(present), func(f string) bool { return !strings.HasPrefix(f, "commands: ") })
 			t.Fatalf("the scenario failed; missing commands and flags: %q\n%v", missing, err)
@@ -108,7 +109,7 @@ func surfaceProblems(t *testing.T, edits *strings.Replacer, attempts int) []stri
 // TestSurface: the working tree has everything that the lists of the releases have.
 func TestSurface(t *testing.T) {
 	tier.Require(t, tier.CI)
-	if problems := surfaceProblems(t, nil, runs); len(problems) > 0 {
+	if problems := surfaceProblems(t, nil, pauses); len(problems) > 0 {
 		t.Errorf("keep the old name beside the new one (see DESIGN.md):\n%s", strings.Join(problems, "\n"))
 	}
 }
@@ -136,7 +137,7 @@ func TestSurfacePlanted(t *testing.T) {
 		edits = append(edits, c.old, c.planted)
 		wanted = append(wanted, "97b98e1: broken: "+c.want)
 	}
-	wantReported(t, surfaceProblems(t, strings.NewReplacer(edits...), 1), wanted)
+	wantReported(t, surfaceProblems(t, strings.NewReplacer(edits...), pauses[:1]), wanted)
 }
 
 func wantReported(t *testing.T, problems, wanted []string) {
@@ -166,9 +167,9 @@ func TestRecord(t *testing.T) {
 		must(t, err)
 		p := build(t, dir, nil, recorded(t, release.List()[:k]))
 
-		steady, err := p.Observe(t.Context(), 0)
+		steady, err := p.Observe(t.Context(), pauses[0])
 		must(t, err)
-		for _, pause := range []time.Duration{0, 500 * time.Millisecond} {
+		for _, pause := range pauses[1:] {
 			again, err := p.Observe(t.Context(), pause)
 			must(t, err)
 			maps.DeleteFunc(steady, func(f compat.Fact, _ bool) bool { return !again[f] })
