@@ -71,7 +71,7 @@ func (c *call) createRun(command fsm.Command) error {
 	s := c.s.cfg.Cluster.State()
 	if first, ok := s.Requests.Get(fsm.RequestIDFrom(c.ctx)); ok {
 		for _, r := range s.Runs.Backward(c.param("group") + "/") {
-			if r.FirstRevision == first.Revision {
+			if r.FirstRevision == first.Revision && r.CreatedAt.Equal(first.At) { // a restored run may have the same revision
 				return c.json(http.StatusAccepted, r)
 			}
 		}

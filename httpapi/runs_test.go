@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/httpapi/httpapitest"
@@ -17,6 +18,20 @@ func TestARepeatedRequestGetsItsOwnRun(t *testing.T) {
 			t.Errorf("request %d with key %s has got run %d", k, key, r.ID)
 		}
 	}
+}
+
+// A restored run may have had the revision of a run that this cluster remembers.
+func TestARepeatedRequestGetsNoRestoredRun(t *testing.T) {
+	a, other := newAPI(t), newAPI(t)
+	other.cluster.Clock = func() time.Time { return a.cluster.Now().Add(time.Hour) }
+
+	want[fsm.Run](t, a.do("POST", "/v1/groups/web/runs", runBody, "Idempotency-Key: once"), http.StatusAccepted)
+	want[fsm.Run](t, other.do("POST", "/v1/groups/web/runs", runBody, "Idempotency-Key: other"), http.StatusAccepted)
+	for cmd := range other.cluster.State().RestoreCommands() {
+		a.cluster.Must(cmd)
+	}
+
+	problem(t, a.do("POST", "/v1/groups/web/runs", runBody, "Idempotency-Key: once"), http.StatusGatewayTimeout, fsm.UnknownOutcome)
 }
 
 func TestRunsWaitForTheLastUpgrade(t *testing.T) {
