@@ -33,6 +33,8 @@ type PlannedLoad struct {
 	Replaces string `json:"replaces,omitempty"`
 	// BeforeStart runs the restore command before the start, whatever the template says. It is used from [LevelSafeguards] on.
 	BeforeStart bool `json:"beforeStart,omitempty"`
+	// Files says that the backup has the group's files instead of a dump. It is used from [LevelSafeguards] on.
+	Files bool `json:"files,omitempty"`
 }
 
 // RestoredBackup is the last restore of a backup.
@@ -72,7 +74,7 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 	wasLive, plans := map[string]bool{}, map[string]loadPlan{}
 	for _, l := range c.Loads {
 		wasLive[l.Group] = tx.VolumeSets.Has(l.Group)
-		plans[l.Group] = tx.planLoad(l.Group, c.Attempt, l.BeforeStart)
+		plans[l.Group] = tx.planLoad(c.Attempt, l)
 	}
 	if c.State != nil {
 		if err := c.State.replace(tx); err != nil {
@@ -99,7 +101,7 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 	var sets []*VolumeSet
 	for _, l := range c.Loads {
 		if !wasLive[l.Group] { // the restored row names directories that this cluster does not have
-			del(tx, &tx.State.VolumeSets, l.Group)
+			tx.forgetDirectories(l.Group)
 		}
 		sets = append(sets, tx.beginLoad(l.Group, c.Backup, plans[l.Group]))
 	}
@@ -162,7 +164,7 @@ func (c CommitBackup) checkState(s *State) error {
 		if vs.DataID() != l.Replaces {
 			return errChangedSincePlan("volume of group", l.Group)
 		}
-		if err := next.CheckLoadable(l.Group); err != nil {
+		if err := next.CheckLoadableAs(l.Group, l.Files); err != nil {
 			return err
 		}
 		if err := s.checkRenewable(l.Group); err != nil {

@@ -149,6 +149,8 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[ResetLoad]().audited(always),
 	entry[FinishLoad]().audited(always),
 	entry[StartLoadRun]().audited(always),
+	entry[PlaceVolumes](),
+	entry[ConfirmFiles](),
 	entry[RenewLoads](),
 	entry[RollBackLoad]().audited(always),
 	entry[RevertVolumes]().audited(always),

@@ -41,6 +41,8 @@ type Group struct {
 	Update Update `json:"update,omitzero"`
 	// Scaling limits how policies resize the group.
 	Scaling Scaling `json:"scaling,omitzero"`
+	// Backup configures the backups of the group's volumes. A change restarts nothing.
+	Backup GroupBackup `json:"backup,omitzero"`
 
 	// Rollout is the ID of the rollout that introduced the group's version.
 	Rollout int `json:"rollout,omitempty"`
@@ -154,6 +156,7 @@ func (g *Group) validate(level int) error {
 	g.Update.validate(&f)
 	f.check(len(g.Update.Canary) == 0 || g.Service != nil, "update.canary", "needs a service (--route): a canary is judged by the requests that proxies send it")
 	g.Scaling.validate(&f)
+	g.Backup.validate(&f)
 	if g.Service != nil {
 		g.Service.validate(&f, level)
 	}

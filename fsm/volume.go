@@ -119,6 +119,9 @@ type VolumeSet struct {
 	RolledBack string `json:"rolledBack,omitempty"`
 	// Earlier are the volumes that the group can return to, the newest last.
 	Earlier []EarlierVolumes `json:"earlier,omitempty"`
+	// FilesByDefault is true if the files are backed up unless the group or its template says otherwise. It is false
+	// for a group that had its volumes before feature level 12, so that an upgrade pauses no program.
+	FilesByDefault bool `json:"filesByDefault,omitempty"`
 	// LastGeneration is the highest generation that a move has used.
 	LastGeneration int64  `json:"lastGeneration,omitempty"`
 	Revision       uint64 `json:"revision"`

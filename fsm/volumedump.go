@@ -214,9 +214,10 @@ func (tx *Tx) markLoadingInstances(group string) {
 type ResetLoad struct {
 	Group  string `json:"group"`
 	Backup string `json:"backup"`
-	// Attempt and BeforeStart become those of the [VolumeLoad]. They are used from [LevelSafeguards] on.
+	// Attempt, BeforeStart and Files become those of the [VolumeLoad]. They are used from [LevelSafeguards] on.
 	Attempt     string `json:"attempt,omitempty"`
 	BeforeStart bool   `json:"beforeStart,omitempty"`
+	Files       bool   `json:"files,omitempty"`
 }
 
 // Name implements [Command].
@@ -227,13 +228,15 @@ func (c ResetLoad) Apply(tx *Tx) (any, error) {
 	if !tx.IsLoading(c.Group) || tx.AttachedVolumes(c.Group).Loading != c.Backup {
 		return nil, Errorf(Conflict, "group", short(c.Group), "does not await a dump of this backup")
 	}
-	if err := tx.CheckLoadable(c.Group); err != nil {
+	if err := tx.CheckLoadableAs(c.Group, c.Files); err != nil {
 		return nil, err
 	}
 	if err := tx.checkRenewable(c.Group); err != nil {
 		return nil, err
 	}
-	return tx.beginLoad(c.Group, c.Backup, tx.planLoad(c.Group, c.Attempt, c.BeforeStart)), nil
+
+	plan := tx.planLoad(c.Attempt, PlannedLoad{Group: c.Group, BeforeStart: c.BeforeStart, Files: c.Files})
+	return tx.beginLoad(c.Group, c.Backup, plan), nil
 }
 
 // FinishLoad routes a group whose dump was loaded, and lets the groups that link it start.

@@ -12,8 +12,8 @@ const loadLease = time.Minute
 // VolumeLoad is one attempt to load a dump into new volumes. They get no traffic before [FinishLoad], so until then
 // [RollBackLoad] loses no client's write. It requires feature level 12.
 //
-//	[restore command as a run] ─► instances, not routed ─► FinishLoad
-//	            └─────────────────────────┴──────────────► RollBackLoad, if there is a fallback
+//	[files, or restore command as a run] ─► instances, not routed ─► FinishLoad
+//	                 └──────────────────────────────┴──────────────► RollBackLoad, if there is a fallback
 type VolumeLoad struct {
 	// Attempt identifies the restore.
 	Attempt string `json:"attempt,omitempty"`
@@ -23,6 +23,9 @@ type VolumeLoad struct {
 	BeforeStart bool `json:"beforeStart,omitempty"`
 	// Run is the ID of the run of the restore command; 0 if there is none.
 	Run int `json:"run,omitempty"`
+	// Files is true if the backup has files instead of a dump. No instance is launched until they are Extracted.
+	Files     bool `json:"files,omitempty"`
+	Extracted bool `json:"extracted,omitempty"`
 	// Fallback is the ID of the earlier volumes that serve again if the load fails.
 	Fallback string `json:"fallback,omitempty"`
 	// Deadline is when the leader rolls back a load with a fallback.
@@ -59,11 +62,11 @@ func (s *State) IsLoadRun(r *Run) bool {
 	return loading != nil && loading.ID == r.ID
 }
 
-// AwaitsLoadRun reports whether a group launches no instance, because its dump must be loaded first.
+// AwaitsLoadRun reports whether a group launches no instance, because its dump or its files must be loaded first.
 func (s *State) AwaitsLoadRun(group string) bool {
 	vs := s.AttachedVolumes(group)
 	if vs == nil || vs.Load == nil || !vs.Load.BeforeStart {
-		return false
+		return vs.AwaitsFiles()
 	}
 
 	r := s.LoadRun(group)
@@ -74,6 +77,7 @@ func (s *State) AwaitsLoadRun(group string) bool {
 type loadPlan struct {
 	attempt     string
 	beforeStart bool
+	files       bool
 	// node has the live volumes; empty if there are none, or it is down.
 	node string
 	// replaced are the live volumes; nil if they are not worth returning to.
@@ -81,9 +85,9 @@ type loadPlan struct {
 	hasGroup bool
 }
 
-func (s *State) planLoad(group, attempt string, beforeStart bool) loadPlan {
-	p := loadPlan{attempt: attempt, beforeStart: beforeStart, hasGroup: s.Groups.Has(group)}
-	vs, exists := s.VolumeSets.Get(group)
+func (s *State) planLoad(attempt string, l PlannedLoad) loadPlan {
+	p := loadPlan{attempt: attempt, beforeStart: l.BeforeStart, files: l.Files, hasGroup: s.Groups.Has(l.Group)}
+	vs, exists := s.VolumeSets.Get(l.Group)
 	if !exists {
 		return p
 	}
@@ -112,7 +116,8 @@ func (tx *Tx) beginLoad(group, backup string, p loadPlan) *VolumeSet {
 		vs.bind(p.node)
 	}
 
-	load := &VolumeLoad{Attempt: p.attempt, BeforeStart: p.beforeStart || t.Backup.RestoreBeforeStart}
+	load := &VolumeLoad{Attempt: p.attempt, Files: p.files}
+	load.BeforeStart = !p.files && (p.beforeStart || t.Backup.RestoreBeforeStart)
 	for _, v := range vs.Attached() {
 		load.Volumes = append(load.Volumes, v.ID)
 	}

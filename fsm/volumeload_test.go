@@ -354,5 +354,10 @@ func withGoldenLoads(t *testing.T, log []fsm.LogEntry) []fsm.LogEntry {
 	add(fsm.ReportVolumes{Node: "l1", NodeIncarnation: 1, Reports: []fsm.VolumeReport{{Group: group, ID: id, Generation: 1}}},
 		commit, fsm.StartLoadRun{Group: group, Attempt: "a"}, fsm.RenewLoads{Attempt: "a"}, fsm.RollBackLoad{Group: group, Attempt: "a"})
 	add(commit, fsm.FinishLoad{Group: group}, fsm.RevertVolumes{Group: group})
+
+	commit.Loads[0].Files = true
+	add(commit, fsm.PlaceVolumes{Group: group, Node: "l1", Term: 1})
+	created := fsm.VolumeReport{Group: group, ID: m.State().AttachedVolumes(group).LoadID(), Generation: 1}
+	add(fsm.ReportVolumes{Node: "l1", NodeIncarnation: 1, Reports: []fsm.VolumeReport{created}}, fsm.ConfirmFiles{Group: group, Attempt: "a"})
 	return log
 }

@@ -153,6 +153,8 @@ func (tx *Tx) attachVolumes(g *Group, to Release, change bool) error {
 	}
 	vs.Held = ""
 	if len(mounts) > 0 {
+		isNew := len(vs.Volumes) == 0 || !tx.Groups.Has(g.Name)
+		vs.FilesByDefault = vs.FilesByDefault || (isNew && tx.Level() >= LevelSafeguards)
 		vs.Template = to.Template
 	}
 

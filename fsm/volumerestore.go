@@ -48,6 +48,10 @@ func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 			continue
 		}
 
+		if from.FilesByDefault && !live.FilesByDefault { // it belongs to the group, which is the restored one now
+			live = edit(tx, &tx.State.VolumeSets, live, func(vs *VolumeSet) { vs.FilesByDefault = true })
+		}
+
 		vs := live.clone()
 		unknown := slices.DeleteFunc(from.Volumes, func(v Volume) bool { return vs.indexOf(v.Name) >= 0 })
 		if len(unknown) > 0 {
@@ -93,4 +97,13 @@ func (tx *Tx) holdRestoredGroup(old *State, vs *VolumeSet) {
 		}
 	}
 	tx.storeVolumes(vs)
+}
+
+// forgetDirectories drops all that a restored set says about disks, before a load gives it new volumes.
+func (tx *Tx) forgetDirectories(group string) {
+	restored, exists := tx.VolumeSets.Get(group)
+	del(tx, &tx.State.VolumeSets, group)
+	if exists && restored.FilesByDefault {
+		put(tx, &tx.State.VolumeSets, &VolumeSet{Group: group, FilesByDefault: true})
+	}
 }

@@ -54,7 +54,7 @@ type GroupPlan struct {
 	// Placement is the pass's placement, with its reason when it fell short.
 	Placement Placement
 	Wake      time.Time
-	// RunNodes are the nodes that get runs.
+	// RunNodes are the nodes that get runs, or volumes that await files.
 	RunNodes []string
 
 	// displacesOn are the nodes on which instances of other groups stop for this one.
@@ -172,6 +172,7 @@ func (v *view) planLaunches() {
 		v.spread()
 		v.forget()
 	}
+	v.placeVolumesForFiles()
 	v.planRuns()
 }
 

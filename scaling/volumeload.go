@@ -18,6 +18,24 @@ func (v *view) rollBackExpiredLoad() bool {
 	return true
 }
 
+// placeVolumesForFiles chooses the node of volumes that await the files of a backup, as their first launch would.
+func (v *view) placeVolumesForFiles() {
+	t := v.fleet.template(v.group.Template, v.group.Version)
+	if !v.volumes.AwaitsFiles() || v.volumes.Node != "" || t == nil || v.isSettled {
+		return
+	}
+
+	best := pick(v.fleet.candidates(v.group, t), v.group.Name, t, nil)
+	if best == nil {
+		return
+	}
+
+	best.reserve(t)
+	v.bindVolumes(best.node.Name)
+	v.out.RunNodes = append(v.out.RunNodes, best.node.Name)
+	v.out.Commands = append(v.out.Commands, fsm.PlaceVolumes{Group: v.group.Name, Node: best.node.Name, Term: v.Term})
+}
+
 // runObstacle says why a run cannot be placed now, whichever node has capacity, or "". The run that loads a dump is
 // what all others wait for.
 func (v *view) runObstacle(r *fsm.Run, t *fsm.Template) string {

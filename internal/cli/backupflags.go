@@ -1,10 +1,35 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pacelinehq/paceline/fsm"
 )
+
+// groupBackupFields are the flags that say how a group's volumes are backed up.
+func groupBackupFields(cmd *cobra.Command, f *fields) {
+	cmd.Flags().String("backup", "", "how the volumes are backed up: files, commands, none, or auto (the default: the template's commands, or else files)")
+	f.tie(cmd, "backup", "backup.method", backupMethod)
+	_ = cmd.RegisterFlagCompletionFunc("backup", cobra.FixedCompletions(backupMethods, cobra.ShellCompDirectiveNoFileComp))
+
+	f.span(cmd, "backup-max-pause", "backup.maxPause", "how long a backup of the files may pause the program, at most 1m (default 5s)")
+}
+
+var backupMethods = []string{string(fsm.BackupByFiles), string(fsm.BackupByCommands), string(fsm.BackupExcluded), "auto"}
+
+func backupMethod(cmd *cobra.Command) (any, error) {
+	method := cmd.Flags().Lookup("backup").Value.String()
+	switch {
+	case method == "auto":
+		return nil, nil
+	case !slices.Contains(backupMethods, method):
+		return nil, &usageError{text: "--backup must be files, commands, none or auto", hint: "to give the template a dump command, use --backup-dump"}
+	}
+	return method, nil
+}
 
 // backupFields are the flags of a template's backup commands.
 func backupFields(cmd *cobra.Command, f *fields) {

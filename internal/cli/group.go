@@ -72,6 +72,7 @@ func settingFields(cmd *cobra.Command, f *fields) {
 	updateFields(cmd, f)
 	scalingFields(cmd, f)
 	changeVolumesFlag(cmd)
+	groupBackupFields(cmd, f)
 }
 
 // Examples of the verbs that all resources have.
