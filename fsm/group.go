@@ -318,6 +318,7 @@ func (tx *Tx) storeGroup(g, old *Group) *Group {
 		tx.record(g.Name, Activity{Type: ActivityScaled, From: old.Desired, To: g.Desired, Cause: "the group was changed"})
 		tx.addOutsideChange(old, g.Desired, "the group was changed")
 	}
+	tx.recordBackupMethod(old, g)
 	row := put(tx, &tx.State.Groups, g)
 	tx.dropUnusedVersions(old.Template)
 	tx.dropMaintenance(row)

@@ -180,7 +180,7 @@ func (tx *Tx) renewVolumes(group, backup string) *VolumeSet {
 	for _, v := range vs.Volumes {
 		isMounted := slices.ContainsFunc(mounts, func(m VolumeMount) bool { return m.Name == v.Name })
 		if isMounted || !tx.isUp(vs.Node) {
-			vs.retire(v, "replaced by a restore", false, tx.Meta.Time)
+			vs.retire(v, "replaced by a restore", vs.isPartial(v) && tx.Nodes.Has(vs.Node), tx.Meta.Time)
 			continue
 		}
 		v.Attached = false
@@ -239,7 +239,8 @@ func (c ResetLoad) Apply(tx *Tx) (any, error) {
 	return tx.beginLoad(c.Group, c.Backup, plan), nil
 }
 
-// FinishLoad routes a group whose dump was loaded, and lets the groups that link it start.
+// FinishLoad routes a group whose dump was loaded, and lets the groups that link it start. A group whose files are given
+// up starts on empty volumes, not on a part of them.
 type FinishLoad struct {
 	Group string `json:"group"`
 	// Volumes is the [VolumeSet.LoadID] that was loaded; empty if a user gives up the dump.
@@ -260,6 +261,8 @@ func (c FinishLoad) Apply(tx *Tx) (any, error) {
 		return nil, Errorf(Conflict, "group", short(c.Group), "does not await a dump")
 	case c.Volumes != "" && c.Volumes != vs.LoadID():
 		return nil, Errorf(Conflict, "group", c.Group, "has other volumes than those that were loaded").WithHint("another restore has begun; wait for it")
+	case c.Volumes != "" && vs.AwaitsFiles():
+		return nil, Errorf(Conflict, "group", c.Group, "still awaits its files")
 	case c.Instance != "" && (checked == nil || !checked.Serves()):
 		return nil, Errorf(Conflict, "instance", short(c.Instance), "is no longer healthy on the loaded data")
 	case c.Volumes == "":
@@ -269,6 +272,11 @@ func (c FinishLoad) Apply(tx *Tx) (any, error) {
 	}
 
 	tx.endLoadRun(c.Group, "its dump was skipped")
+	if vs.AwaitsFiles() {
+		vs = vs.clone()
+		tx.dropPartialFiles(vs)
+		vs = tx.storeVolumes(vs)
+	}
 	vs = edit(tx, &tx.State.VolumeSets, vs, func(vs *VolumeSet) { vs.Loading, vs.Load = "", nil })
 	tx.markLoadingInstances(c.Group)
 	return vs, nil

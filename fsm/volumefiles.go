@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -140,4 +141,41 @@ func (c ConfirmFiles) Apply(tx *Tx) (any, error) {
 
 	vs.Load.Extracted = true
 	return tx.storeVolumes(vs), nil
+}
+
+// isPartial reports whether a volume has at most a part of a backup's files, which no program has seen. That is not
+// known once the state may be older than the disks.
+func (vs *VolumeSet) isPartial(v Volume) bool {
+	return vs.AwaitsFiles() && slices.Contains(vs.Load.Volumes, v.ID) && !v.Unconfirmed && v.AdoptedAt.IsZero()
+}
+
+// dropPartialFiles replaces the partial volumes of a set that the caller owns by empty ones.
+func (tx *Tx) dropPartialFiles(vs *VolumeSet) {
+	for k, v := range vs.Volumes {
+		if !vs.isPartial(v) {
+			continue
+		}
+
+		vs.retire(v, "a part of a backup's files", tx.Nodes.Has(vs.Node), tx.Meta.Time)
+		fresh := tx.newVolume(vs.Group, v.Name)
+		fresh.Attached, fresh.Path, fresh.Replaces = v.Attached, v.Path, v.ID
+		vs.Volumes[k] = fresh
+	}
+}
+
+// checkNoFilesAwaited refuses a move, whose final pass would not see the files that are still to come.
+func (vs *VolumeSet) checkNoFilesAwaited() error {
+	if !vs.AwaitsFiles() {
+		return nil
+	}
+	return Errorf(Conflict, "group", vs.Group, "awaits the files of a backup").
+		WithHint("wait for the restore; to restore on another node, drain node %s and repeat the restore", vs.Node)
+}
+
+// recordBackupMethod leaves a trace of a change that a file or a program may have made by omitting the setting.
+func (tx *Tx) recordBackupMethod(old, g *Group) {
+	if old.Backup.Method != g.Backup.Method {
+		change := fmt.Sprintf("its backup method was changed from %s to %s", cmp.Or(old.Backup.Method, "auto"), cmp.Or(g.Backup.Method, "auto"))
+		tx.recordVolume(g.Name, "%s", tx.byActor(change, ""))
+	}
 }

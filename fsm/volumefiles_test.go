@@ -96,3 +96,35 @@ func TestNothingStartsBeforeTheFilesAreConfirmed(t *testing.T) {
 	c.serve("loading", "n2")
 	c.must(fsm.FinishLoad{Group: "db", Volumes: c.set().LoadID(), Instance: "loading"})
 }
+
+func TestAPartOfTheFilesIsNeverServedOrKept(t *testing.T) {
+	awaitingFiles := func() volumeCluster {
+		c := newVolumeCluster(t)
+		c.must(nodeDown("n1"))
+		commit := c.commitBackup("a")
+		commit.Loads[0].Files = true
+		c.must(commit, fsm.PlaceVolumes{Group: "db", Node: "n2", Term: 1})
+		c.must(c.found("n2", ""))
+		return c
+	}
+	skip, reset := fsm.FinishLoad{Group: "db"}, fsm.ResetLoad{Group: "db", Backup: "b", Attempt: "next", Files: true}
+
+	for _, cmd := range []fsm.Command{skip, reset} {
+		c := awaitingFiles()
+		c.refuses(fsm.FinishLoad{Group: "db", Volumes: c.data().ID}, "still awaits its files")
+		c.refuses(fsm.MoveVolumes{Group: "db", To: "n3"}, "awaits the files")
+
+		c.must(cmd)
+		if vs := c.set(); c.data().MayHaveData() || len(vs.Copies) != 2 || vs.Copies[0].Deleting || !vs.Copies[1].Deleting {
+			t.Errorf("after %s, the set is %+v", cmd.Name(), vs)
+		}
+
+		// This state may have forgotten that the files were confirmed, and written to.
+		forgetful := emptyVolumeCluster(t)
+		forgetful.must(slices.Collect(awaitingFiles().m.State().RestoreCommands())...)
+		forgetful.must(cmd)
+		if slices.ContainsFunc(forgetful.set().Copies, func(c fsm.VolumeCopy) bool { return c.Deleting }) {
+			t.Errorf("%s deletes a volume that only a snapshot calls partial", cmd.Name())
+		}
+	}
+}

@@ -170,7 +170,7 @@ func (s *State) checkMovable(vs *VolumeSet, to string) error {
 		return Errorf(Conflict, "volume", title, "is on node %s, which is down", vs.Node).
 			WithHint("start that node; %s", GoneNodeHint(title))
 	}
-	return cmp.Or(vs.checkNoFallback(), vs.checkCopyLimit(), s.checkMoveTarget(vs, to))
+	return cmp.Or(vs.checkNoFallback(), vs.checkNoFilesAwaited(), vs.checkCopyLimit(), s.checkMoveTarget(vs, to))
 }
 
 func (vs *VolumeSet) checkCopyLimit() error {
