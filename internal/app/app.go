@@ -13,6 +13,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/app/sample"
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/instance/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
@@ -20,6 +21,7 @@ import (
 // code. `paceline agent` runs the added servers, too.
 func Main(version string, added ...*config.AddedServer) int {
 	instancelog.InitWriter()
+	resumer.Init()
 
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.

@@ -52,6 +52,7 @@ type Manager struct {
 	// changed fires when the state or a directory may have changed, unlocked when a lock was released.
 	changed, unlocked async.Signal
 	sizes             sizes
+	pauseGates        pauseGates
 	unconfinedWarning sync.Once
 	// inherited has the sets of the first trusted state, by group. The first pass writes it, before any task starts.
 	inherited map[string]*fsm.VolumeSet

@@ -1,6 +1,7 @@
 package volume_test
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"strings"
@@ -26,6 +27,7 @@ type world struct {
 	driver  *faultyDriver
 	drivers []driver.Driver
 	manager *volume.Manager
+	agent   *agent.Agent
 	stop    func()
 	// incarnation is that of the next process; the state has 1. elsewhere is what the other nodes have.
 	incarnation uint64
@@ -40,6 +42,7 @@ type faultyDriver struct {
 	engineDown, pullFail error
 	checkFail            error
 	specs                map[string]driver.Spec
+	pause                pauseState
 }
 
 func (d *faultyDriver) set(change func()) {
@@ -82,7 +85,7 @@ func inWorldAt(t *testing.T, level int, test func(*testing.T, *world)) {
 				return nil
 			},
 			Check: func(context.Context, string) (err error) {
-				d.set(func() { err = d.checkFail })
+				d.set(func() { err = cmp.Or(d.checkFail, d.pause.checkError()) })
 				return err
 			},
 			IgnoresStop: func(id string) bool { return strings.HasPrefix(id, "slow") },
@@ -114,6 +117,7 @@ func (w *world) start() {
 	wg.Go(func() { _ = a.Run(ctx) })
 
 	w.manager = m
+	w.agent = a
 	w.stop = func() {
 		cancel()
 		wg.Wait()

@@ -39,6 +39,12 @@ func (a *Agent) Exec(ctx context.Context, id string, argv []string, c driver.Con
 		return nil, err
 	}
 
+	_, release := a.pausesOf(row.Group, t).prevent(ctx)
+	defer release()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
 	describe := func(ctx context.Context) (driver.Spec, error) { return a.describeAgain(ctx, row, t) }
 	return d.ExecConsole(ctx, id, driver.ConsoleExec{Console: c, Argv: argv, Spec: describe})
 }

@@ -71,6 +71,8 @@ type checker struct {
 	damp  damper
 	// urgent says that no other instance serves until this one is healthy.
 	urgent bool
+	// pauses delay checks, and count towards neither the grace nor the ttl.
+	pauses pauses
 	// probe asks the instance once; nil for one that sends heartbeats.
 	probe probeFunc
 	// beats takes heartbeats: nil for a good one. done ends with the checker.
@@ -120,12 +122,12 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 		interval = min(interval, urgentInterval)
 	}
 
-	deadline := time.Now().Add(c.spec.Grace.Std())
+	deadline := c.pauses.now(ctx).Add(c.spec.Grace.Std())
 	isOvertime := false
 
 	backoff := async.Backoff{First: min(firstCheck, interval), Max: interval}
 	for wait := backoff.First; c.track.health == fsm.Unknown; wait = backoff.Next(wait) {
-		pause := min(jitter(wait), time.Until(deadline))
+		pause := min(jitter(wait), c.pauses.until(ctx, deadline))
 		if isOvertime {
 			pause = min(interval, overtimeInterval)
 		}
@@ -133,7 +135,7 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 			return false
 		}
 
-		isOvertime = !time.Now().Before(deadline)
+		isOvertime = c.pauses.until(ctx, deadline) <= 0
 		passed := c.checkOnce(ctx)
 		if ctx.Err() != nil {
 			return false
@@ -148,8 +150,10 @@ func (c *checker) awaitHealth(ctx context.Context) bool {
 
 // checkOnce runs a check, records its result, and reports whether it passed.
 func (c *checker) checkOnce(ctx context.Context) bool {
+	_, release := c.pauses.prevent(ctx)
 	begun := time.Now()
 	status, err := c.ask(ctx)
+	release()
 	if ctx.Err() != nil {
 		return false
 	}
@@ -165,6 +169,8 @@ func (c *checker) listen(ctx context.Context) {
 	timer := time.NewTimer(ttl)
 	defer timer.Stop()
 
+	lastBeat := c.pauses.now(ctx)
+	graceEnd := lastBeat.Add(c.spec.Grace.Std())
 	grace := after(c.spec.Grace.Std())
 	for {
 		if c.track.health != fsm.Unknown {
@@ -175,11 +181,24 @@ func (c *checker) listen(ctx context.Context) {
 		select {
 		case err = <-c.beats:
 		case <-timer.C:
+			if left := c.pauses.until(ctx, lastBeat.Add(ttl)); left > 0 {
+				timer.Reset(left)
+				continue
+			}
 			err = fmt.Errorf("no heartbeat for %s", c.spec.TTL)
 		case <-grace:
+			if left := c.pauses.until(ctx, graceEnd); left > 0 {
+				grace = after(left)
+				continue
+			}
 			close(c.expired)
 			return
 		case <-ctx.Done():
+			return
+		}
+
+		lastBeat = c.pauses.now(ctx)
+		if ctx.Err() != nil {
 			return
 		}
 		timer.Reset(ttl)

@@ -60,6 +60,8 @@ type worker struct {
 	mounts        driver.Mounts // for the launch
 	// knownTemplate serves the stop if the state no longer has the instance's template; it may be nil.
 	knownTemplate atomic.Pointer[fsm.Template]
+	// pauses are those of the instance's group, once the instance runs.
+	pauses pauses
 	// once is the run that the worker holds in the place of an instance, or nil. exitCode and notBegun go with its end.
 	once     *fsm.Run
 	exitCode *int
@@ -201,6 +203,7 @@ const (
 // keep holds the instance until its end, and brings that into the state.
 func (w *worker) keep(ctx context.Context, st driver.Status) {
 	w.rememberTemplate(st.Group)
+	w.pauses = w.agent.pausesOf(st.Group, w.template())
 
 	ctx, cancel := context.WithCancel(ctx)
 	exit, done := w.watchExit(ctx)
@@ -262,6 +265,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	row := w.rowOrEmpty()
 	c := newChecker(check, row, &w.agent.checks, w.agent.prober.probe(w.driver, st, check))
 	c.urgent = w.usesVolumes()
+	c.pauses = w.pauses
 	w.checks.Store(c)
 	w.flapping(c.damp.held)
 	go c.run(checks)
@@ -337,7 +341,10 @@ func (w *worker) stop(ctx context.Context) (driver.Status, bool) {
 		if v.row != nil {
 			term = max(term, v.row.Term)
 		}
+
+		_, release := w.pauses.prevent(ctx) // a paused program could not use its stop timeout
 		st, err := w.driver.Stop(ctx, w.id, stopSpec(t, term))
+		release()
 		if err == nil || fsm.KindOf(err) == fsm.NotFound {
 			return st, true
 		}

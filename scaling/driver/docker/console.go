@@ -158,7 +158,13 @@ func (x *execTarget) resize(ctx context.Context, api *client.Client, rows, colum
 	return err
 }
 
+// kill waits for the end of a pause, because the engine starts no command in a paused container.
 func (x *execTarget) kill(ctx context.Context) error {
+	x.container.pauseMu.Lock()
+	defer x.container.pauseMu.Unlock()
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), briefly)
+	defer cancel()
 	return x.container.killConsole(ctx, x.marker, x.session)
 }
 

@@ -81,6 +81,8 @@ type record struct {
 	Cores float64
 	// Consoles are the markers of the commands that consoles have started in the container.
 	Consoles []string `json:",omitempty"`
+	// Paused says that the driver has asked the engine to pause the container, and has no confirmation that it runs again.
+	Paused bool `json:",omitempty"`
 }
 
 // container is one instance.
@@ -95,6 +97,7 @@ type container struct {
 	measured   atomic.Bool // a stream of statistics is open
 	usage      atomic.Pointer[driver.Usage]
 	console    atomic.Pointer[session] // until it is attached
+	pauseMu    sync.Mutex              // held during a pause
 
 	mu  sync.Mutex
 	rec record

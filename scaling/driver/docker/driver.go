@@ -164,6 +164,7 @@ func (d *Driver) sweep(ctx context.Context) error {
 			d.unlock(id)
 			err = cmp.Or(err, failed)
 		}
+		d.endStalePause(ctx, found)
 	}
 	return err
 }

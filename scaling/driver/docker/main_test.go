@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -36,6 +37,11 @@ var own = fmt.Sprintf("paceline-test-%d", os.Getpid())
 var imported bool
 
 func TestMain(m *testing.M) {
+	resumer.Init()
+	if len(os.Args) == 3 && os.Args[1] == pausingNodeArg {
+		os.Exit(bePausingNode(os.Args[2]))
+	}
+
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		if imported {
 			_, _ = ask("DELETE", "/images/"+own+"/app", nil)

@@ -50,22 +50,12 @@ func (d *Driver) Prefetch(ctx context.Context, s driver.Spec) error {
 // VolumeUsers implements [driver.VolumeDriver]. It asks the engine, and counts the containers of every owner:
 // the records miss one that the engine has started late, and those of this node under an earlier name.
 func (d *Driver) VolumeUsers(ctx context.Context, group string, volumes []driver.Volume) (users []string, _ error) {
-	var list client.ContainerListResult
-	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) (err error) {
-		list, err = api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", labelGroup+"="+group)})
-		return err
-	})
+	containers, err := d.containersOn(ctx, group, volumes)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, found := range list.Items {
-		mounted := strings.Split(found.Labels[labelVolumes], ",")
-		isUser := slices.ContainsFunc(volumes, func(v driver.Volume) bool { return slices.Contains(mounted, v.ID) })
-		if !isUser || found.State == containertypes.StateExited || found.State == containertypes.StateDead {
-			continue
-		}
-
+	for _, found := range containers {
 		id := found.Labels[labelInstance]
 		switch {
 		case found.Labels[labelOwner] != d.owner || driver.CheckID(id) != nil:
@@ -75,6 +65,21 @@ func (d *Driver) VolumeUsers(ctx context.Context, group string, volumes []driver
 		}
 	}
 	return users, nil
+}
+
+// containersOn returns the containers that mount any of some volumes of a group, and have not exited.
+func (d *Driver) containersOn(ctx context.Context, group string, volumes []driver.Volume) ([]containertypes.Summary, error) {
+	var list client.ContainerListResult
+	err := d.engine.call(ctx, func(ctx context.Context, api *client.Client) (err error) {
+		list, err = api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("label", labelGroup+"="+group)})
+		return err
+	})
+
+	return slices.DeleteFunc(list.Items, func(found containertypes.Summary) bool {
+		mounted := strings.Split(found.Labels[labelVolumes], ",")
+		isUser := slices.ContainsFunc(volumes, func(v driver.Volume) bool { return slices.Contains(mounted, v.ID) })
+		return !isUser || found.State == containertypes.StateExited || found.State == containertypes.StateDead
+	}), err
 }
 
 // removeUnstarted removes what a failed launch has left, which the engine may yet start, and reports whether it is gone.

@@ -53,6 +53,7 @@ func New(cfg Config) (*Driver, error) {
 		_ = d.Close()
 		return nil, err
 	}
+	d.endStalePauses()
 	d.wg.Go(func() { d.logs.Run(d.ctx) })
 	d.wg.Go(d.rotateLogs)
 	if os.Getpid() == 1 {

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pacelinehq/paceline/internal/instance/instancelog"
+	"github.com/pacelinehq/paceline/internal/instance/resumer"
 	"github.com/pacelinehq/paceline/scaling/driver"
 	"github.com/pacelinehq/paceline/scaling/driver/drivertest"
 	"github.com/pacelinehq/paceline/scaling/driver/process"
@@ -33,6 +34,7 @@ const helperLife = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	instancelog.InitWriter()
+	resumer.Init()
 	if len(os.Args) > 2 && os.Args[1] == helperArg {
 		os.Exit(beInstance(os.Args[2], os.Args[3:]))
 	}
@@ -88,6 +90,10 @@ func beInstance(mode string, args []string) int {
 		go burn()
 	case "portable-node":
 		bePortableNode(args[0])
+	case "pausing-node":
+		return bePausingNode(args[0], args[1], args[2])
+	case "job-control":
+		return watchJob()
 	case "seccomp":
 		return launchUnderFilter(args)
 	case "node":

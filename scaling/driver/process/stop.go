@@ -80,12 +80,7 @@ func leftovers(dir string, r *record) []procStat { return leftoversAmong(pids(),
 
 // leftoversAmong lists those of some processes that live and belong to an instance.
 func leftoversAmong(candidates []int, dir string, r *record) []procStat {
-	// Nobody gets the number of a session that still has members. A process
-	// with this number and another start means that the session is gone.
-	bySession := r.PID != 0
-	if st, err := readStat(r.PID); err == nil && st.start != r.Start {
-		bySession = false
-	}
+	bySession := r.ownsSession()
 	marked := marks(dir, r.ID)
 	grouped := cgroupMembers(r.Cgroup)
 	belongs := func(pid int) bool {
@@ -104,6 +99,13 @@ func leftoversAmong(candidates []int, dir string, r *record) []procStat {
 		}
 	}
 	return left
+}
+
+// ownsSession reports whether the session with the number of an instance's first process is the instance's. Nobody gets
+// the number of a session that still has members. A process with this number and another start means that the session is gone.
+func (r *record) ownsSession() bool {
+	st, err := readStat(r.PID)
+	return r.PID != 0 && (err != nil || st.start == r.Start)
 }
 
 // killExactly kills a process and not another one that got its number since.

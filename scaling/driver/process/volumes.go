@@ -4,14 +4,11 @@ package process
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -123,16 +120,9 @@ func expandVolumes(text, dir string) string {
 
 // VolumeUsers implements [driver.VolumeDriver].
 func (d *Driver) VolumeUsers(_ context.Context, _ string, volumes []driver.Volume) (users []string, _ error) {
-	d.mu.Lock()
-	all := slices.Collect(maps.Values(d.instances))
-	d.mu.Unlock()
-
-	var known []*instance
-	for _, i := range all {
-		if i.launched() && i.mountsAny(volumes) && (!i.over() || d.hasSurvivors(i)) {
-			known = append(known, i)
-			users = append(users, i.id)
-		}
+	known := d.instancesOn(volumes)
+	for _, i := range known {
+		users = append(users, i.id)
 	}
 
 	slices.Sort(users)
@@ -168,16 +158,9 @@ func (d *Driver) hasSurvivors(i *instance) bool {
 // Nothing else finds a server that has left its session and overwritten its environment, as those of PostgreSQL do,
 // or one whose record was deleted. They are not killed, because they may be another program's.
 func (d *Driver) strays(volumes []driver.Volume, known []*instance) (found []string) {
-	var dirs []string
-	for _, v := range volumes {
-		dir, err := filepath.EvalSymlinks(v.Dir)
-		if err == nil {
-			dirs = append(dirs, dir+"/")
-		}
-	}
-
+	dirs := resolvedDirs(volumes)
 	for _, pid := range pids() {
-		if !d.worksIn(pid, dirs) {
+		if !d.isStartedLikeInstance(pid) || !worksIn(pid, dirs) {
 			continue
 		}
 
@@ -189,35 +172,22 @@ func (d *Driver) strays(volumes []driver.Volume, known []*instance) (found []str
 	return found
 }
 
-// worksIn reports whether a process has the user and the no_new_privs of instances, and its working directory in one of some.
-func (d *Driver) worksIn(pid int, dirs []string) bool {
-	proc := "/proc/" + strconv.Itoa(pid)
-
-	var st unix.Stat_t
-	if unix.Stat(proc, &st) != nil || int(st.Uid) != d.cfg.user().uid {
-		return false
+// resolvedDirs returns the directories of volumes without links, each with a slash at its end.
+func resolvedDirs(volumes []driver.Volume) (dirs []string) {
+	for _, v := range volumes {
+		dir, err := filepath.EvalSymlinks(v.Dir)
+		if err == nil {
+			dirs = append(dirs, dir+"/")
+		}
 	}
-
-	var cwd string
-	err := asOwner(proc, func() (err error) {
-		cwd, err = os.Readlink(proc + "/cwd")
-		return err
-	})
-	if err != nil || !slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(cwd+"/", dir) }) {
-		return false
-	}
-
-	status, err := os.ReadFile(proc + "/status")
-	return !errors.Is(err, fs.ErrNotExist) && !strings.Contains(string(status), "\nNoNewPrivs:\t0\n")
+	return dirs
 }
 
 // has reports whether a process belongs to an instance, or descends from one that does.
 func (i *instance) has(p procStat) bool {
-	r := i.record()
-	members := cgroupMembers(r.Cgroup)
-
+	isMember := i.membership()
 	for range maxAncestors {
-		if p.session == r.PID || slices.Contains(members, p.pid) || hasEnv(p.pid, marks(i.dir, i.id)) || writesTo(p.pid, outputPath(i.dir)) {
+		if isMember(p) {
 			return true
 		}
 

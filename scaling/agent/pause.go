@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/pacelinehq/paceline/fsm"
+)
+
+// pausingVolumes are [Volumes] that pause the instances of a group while its files are backed up.
+type pausingVolumes interface {
+	// PreventPause waits until a group is not paused, and keeps it so until release is called. paused is the
+	// length of all of its pauses so far.
+	PreventPause(ctx context.Context, group string) (paused time.Duration, release func(), err error)
+}
+
+// pauses are those of one group. The zero value is for a group that is never paused.
+type pauses struct {
+	volumes pausingVolumes
+	group   string
+}
+
+func (a *Agent) pausesOf(group string, t *fsm.Template) pauses {
+	volumes, canPause := a.cfg.Volumes.(pausingVolumes)
+	if !canPause || len(t.Volumes) == 0 {
+		return pauses{}
+	}
+	return pauses{volumes: volumes, group: group}
+}
+
+// prevent waits for the end of a pause, and holds off the next until release is called. It gives up when ctx ends.
+func (p pauses) prevent(ctx context.Context) (paused time.Duration, release func()) {
+	if p.volumes != nil {
+		if paused, release, err := p.volumes.PreventPause(ctx, p.group); err == nil {
+			return paused, release
+		}
+	}
+	return 0, func() {}
+}
+
+// now waits for the end of a pause, and returns the time of a clock that stands still during pauses.
+func (p pauses) now(ctx context.Context) time.Time {
+	paused, release := p.prevent(ctx)
+	defer release()
+	return time.Now().Add(-paused)
+}
+
+// until returns what is left until a time of that clock.
+func (p pauses) until(ctx context.Context, t time.Time) time.Duration { return t.Sub(p.now(ctx)) }
