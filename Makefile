@@ -41,7 +41,7 @@ FUZZ    ?= routing/http1:FuzzRequest routing/http1:FuzzResponse routing/http1:Fu
            internal/input/loadcsv:FuzzRead internal/input/loadcsv:FuzzNumber internal/input/loadcsv:FuzzTime \
            routing/session:FuzzCookie routing:FuzzRoutes routing/discovery:FuzzMessage internal/input/dotenv:FuzzRead \
            internal/input/yamlfile:FuzzParse internal/input/units:FuzzParse internal/node/config:FuzzResolve internal/cert/pemcert:FuzzParse \
-           internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader \
+           internal/input/textfile:FuzzRead internal/text/termtext:FuzzWriter internal/input/kvfile:FuzzReader internal/volume/volumecopy:FuzzStream \
            $(if $(filter nightly,$(TIER)), fsm:FuzzEntry fsm/affinity:FuzzDecode httpapi:FuzzPutTemplate sharding/resp/internal/luascript:FuzzParsers)
 # A number of inputs, not a time: when the time is up, Go 1.26 may report a
 # "context deadline exceeded" that is no finding (golang/go#75804).

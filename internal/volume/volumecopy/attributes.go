@@ -88,7 +88,8 @@ func (n *inode) setAttributes(path string, e *entry) error {
 
 	err := n.setXattrs(e.Xattrs)
 	if errors.Is(err, unix.ENOTSUP) {
-		return errRefused(path, "has extended attributes, which the target's file system does not support", "remove them, or choose another node")
+		refusal := errRefused(path, "has extended attributes, which the target's file system does not support", "remove them, or choose another node")
+		return &attributeError{refusal, dropXattrs}
 	}
 	if err != nil {
 		return err
@@ -101,7 +102,8 @@ func (n *inode) setAttributes(path string, e *entry) error {
 		return err
 	}
 	if seconds, _ := n.stat.Mtim.Unix(); seconds != e.Seconds {
-		return errRefused(path, "has a modification time that the target cannot store", "set another: touch")
+		refusal := errRefused(path, "has a modification time that the target cannot store", "set another: touch")
+		return &attributeError{refusal, func(e *entry) { e.Seconds = seconds }}
 	}
 	return n.setOwnerAndMode(path, e)
 }
@@ -120,7 +122,8 @@ func (n *inode) setOwnerAndMode(path string, e *entry) error {
 	err := n.setOwner(e.Owner)
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) || (err == nil && n.owner() != e.Owner) {
 		problem := fmt.Sprintf("belongs to %d:%d, which the target node cannot set", e.UID, e.GID)
-		return errRefused(path, problem, "chown it to the instance's user, or run that node as root with CAP_CHOWN")
+		refusal := errRefused(path, problem, "chown it to the instance's user, or run that node as root with CAP_CHOWN")
+		return &attributeError{refusal, giveToCurrentUser}
 	}
 	if err != nil {
 		return err
@@ -133,9 +136,9 @@ func (n *inode) setOwnerAndMode(path string, e *entry) error {
 		return nil
 	}
 
-	remedy := "choose a node with another file system"
-	if e.Mode&setIDBits != 0 {
-		remedy = "remove the setuid and setgid bits: chmod ug-s"
+	problem := fmt.Sprintf("has mode %04o, which the target node cannot set", e.permissions())
+	if e.Mode&setIDBits == 0 {
+		return errRefused(path, problem, "choose a node with another file system")
 	}
-	return errRefused(path, fmt.Sprintf("has mode %04o, which the target node cannot set", e.permissions()), remedy)
+	return &attributeError{errRefused(path, problem, "remove the setuid and setgid bits: chmod ug-s"), dropSetIDBits}
 }

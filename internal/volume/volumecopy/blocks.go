@@ -26,6 +26,21 @@ func nextHole(fd int, offset, limit int64) (int64, error) {
 	return min(max(alignUp(found), offset+blockSize), limit), err
 }
 
+// nextExtent returns the end of the hole or the data at an aligned offset. A hole may go on up to holeLimit.
+// Seeking also waits for a write that has set the file's times and is still copying its data.
+func nextExtent(fd int, offset, dataLimit, holeLimit int64, isSparse bool) (end int64, isHole bool, err error) {
+	start, err := nextData(fd, offset, holeLimit)
+	if err != nil || start > offset {
+		return start, true, err
+	}
+	if !isSparse { // the search would pass over all extents of a large file, for each request
+		return dataLimit, false, nil
+	}
+
+	end, err = nextHole(fd, offset, dataLimit)
+	return end, false, err
+}
+
 // writeBack writes the dirty pages of a range to the disk and waits for them. It also write-protects them,
 // so that the next write through a memory mapping updates the file's times.
 func writeBack(fd int, offset, end int64) error {

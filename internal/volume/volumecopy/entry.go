@@ -1,5 +1,3 @@
-//go:build linux
-
 package volumecopy
 
 import (
@@ -7,8 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // The limits of a tree.
@@ -21,7 +18,15 @@ const (
 	maxFileSize    = 1 << 60
 )
 
+// blockSize is the unit of comparison, and of holes.
+const blockSize = 4 << 10
+
+func alignDown(offset int64) int64 { return offset &^ (blockSize - 1) }
+
+func alignUp(offset int64) int64 { return alignDown(offset + blockSize - 1) }
+
 // entry describes one file of any type. Names are bytes, because JSON would change a string that is not UTF-8.
+// Backups store it, so its encoding must stay readable.
 type entry struct {
 	// Depth is 0 for the root, which has no name.
 	Depth int    `json:"d"`
@@ -44,11 +49,11 @@ type entry struct {
 	Xattrs []xattr `json:"x,omitempty"`
 }
 
-func (e *entry) kind() uint32 { return e.Mode & unix.S_IFMT }
+func (e *entry) kind() uint32 { return e.Mode & syscall.S_IFMT }
 
-func (e *entry) permissions() uint32 { return e.Mode &^ unix.S_IFMT }
+func (e *entry) permissions() uint32 { return e.Mode &^ syscall.S_IFMT }
 
-func (e *entry) isHardLinked() bool { return e.Links > 1 && e.kind() != unix.S_IFDIR }
+func (e *entry) isHardLinked() bool { return e.Links > 1 && e.kind() != syscall.S_IFDIR }
 
 // weight estimates the bytes that an entry adds to a page.
 func (e *entry) weight() int { return 128 + len(e.Name) + len(e.Target) + xattrsSize(e.Xattrs) }
@@ -56,7 +61,7 @@ func (e *entry) weight() int { return 128 + len(e.Name) + len(e.Target) + xattrs
 // validate refuses what no sender lists.
 func (e *entry) validate() error {
 	switch {
-	case e.Depth < 0, e.Depth == 0 && (len(e.Name) > 0 || e.kind() != unix.S_IFDIR):
+	case e.Depth < 0, e.Depth == 0 && (len(e.Name) > 0 || e.kind() != syscall.S_IFDIR):
 		return errMalformed("the root is wrong")
 	case e.Depth > 0 && !isName(string(e.Name)):
 		return errMalformed("%q is not a name", shownPath(string(e.Name)))
@@ -70,7 +75,7 @@ func (e *entry) validate() error {
 	return nil
 }
 
-// check refuses a file that is not to be recreated.
+// check refuses a file that is not to be recreated. A stricter rule here would refuse backups that users have.
 func (e *entry) check(path string) error {
 	if e.Depth > maxDepth || len(path) > maxPath {
 		problem := fmt.Sprintf("is more than %d directories deep, or has a path of more than %d bytes", maxDepth, maxPath)
@@ -78,9 +83,9 @@ func (e *entry) check(path string) error {
 	}
 
 	switch e.kind() {
-	case unix.S_IFDIR, unix.S_IFLNK, unix.S_IFIFO:
-	case unix.S_IFREG:
-		if (e.Mode&unix.S_ISUID != 0 && e.UID == 0) || (e.Mode&unix.S_ISGID != 0 && e.GID == 0) {
+	case syscall.S_IFDIR, syscall.S_IFLNK, syscall.S_IFIFO:
+	case syscall.S_IFREG:
+		if (e.Mode&syscall.S_ISUID != 0 && e.UID == 0) || (e.Mode&syscall.S_ISGID != 0 && e.GID == 0) {
 			return errRefused(path, "is setuid or setgid root", "remove that bit: chmod ug-s")
 		}
 	default:

@@ -20,6 +20,19 @@ func IsPermanent(err error) bool {
 // IsOutOfSpace reports whether the receiver's disk is too full.
 func IsOutOfSpace(err error) bool { return fsm.KindOf(err) == fsm.Exhausted }
 
+// dumpHint is the remedy if a program's files cannot be saved as of one moment.
+const dumpHint = "save a dump instead, with backup commands in its template, or raise --backup-max-pause"
+
+// NeedsDump reports whether [Save] has failed because the last changes did not fit into the pause.
+func NeedsDump(err error) bool {
+	e, is := errors.AsType[*fsm.Error](err)
+	return is && e.Hint == dumpHint
+}
+
+func errNeedsDump(kind fsm.Kind, format string, args ...any) error {
+	return fsm.Errorf(kind, "", "", format, args...).WithHint(dumpHint)
+}
+
 // errRefused is a file that cannot be copied as it is.
 func errRefused(path, problem, remedy string) error {
 	return fsm.Errorf(fsm.Invalid, "file", shownPath(path), "%s", problem).WithHint("%s", remedy)
@@ -33,6 +46,10 @@ func errChanged(path string) error {
 
 func errMalformed(format string, args ...any) error {
 	return fsm.Errorf(fsm.Internal, "", "", "a message of the copy is malformed: %s", fmt.Sprintf(format, args...))
+}
+
+func errDamaged(format string, args ...any) error {
+	return fsm.Errorf(fsm.Invalid, "", "", "the stream of files is damaged: "+format, args...)
 }
 
 func errNoSpace(format string, args ...any) error {

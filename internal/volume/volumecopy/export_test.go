@@ -3,6 +3,10 @@
 package volumecopy
 
 import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,6 +26,8 @@ const (
 	BlockSize    = blockSize
 	ReserveBytes = reserveBytes
 	MaxDepth     = maxDepth
+	PieceSize    = pieceSize
+	SpoolMemory  = spoolMemory
 )
 
 var (
@@ -49,4 +55,31 @@ func TrustsTimes(dir string) bool {
 	}
 	defer root.close()
 	return timesShowAllWrites(root.fd)
+}
+
+// Clock says how the times of files look to [SaveWith].
+type Clock int
+
+const (
+	RealClock Clock = iota
+	// AllSettled is as [Sender.SettleAll], and StoppedClock as [Sender.StopClock].
+	AllSettled
+	StoppedClock
+)
+
+func SaveWith(ctx context.Context, w io.Writer, cfg SaveConfig, clock Clock) (Saved, error) {
+	s := newSaver(cfg)
+	switch clock {
+	case AllSettled:
+		s.now = func() time.Time { return time.Now().Add(time.Hour) }
+	case StoppedClock:
+		s.now = func() time.Time { return time.Unix(0, 0) }
+		s.stamp = func(stat *unix.Stat_t) uint64 { return hashNumbers(0, stat.Ino, uint64(stat.Size)) }
+	}
+	return s.save(ctx, w)
+}
+
+// CheckPlain is [Check] for a stream that is not compressed.
+func CheckPlain(plain []byte) (Contents, error) {
+	return readRecords(bufio.NewReader(bytes.NewReader(plain)), func(*checker, *record) error { return nil })
 }

@@ -105,5 +105,5 @@ func (p *pass) link(ctx context.Context, parent *directory, path string, e *entr
 	if p.isStale(first) { // it must stay writable, and gets its attributes after its data
 		return nil
 	}
-	return first.setAttributes(path, e)
+	return p.setAttributes(first, path, e)
 }

@@ -4,6 +4,7 @@ package volumecopy
 
 import (
 	"context"
+	"io"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
@@ -41,3 +42,14 @@ func (*Receiver) Pass(context.Context, PassOptions) error { return errUnsupporte
 
 // DiscardIfDiskFull has nothing to discard.
 func (*Receiver) DiscardIfDiskFull(context.Context) (bool, error) { return false, nil }
+
+// Save refuses to read files on this system.
+func Save(context.Context, io.Writer, SaveConfig) (Saved, error) {
+	return Saved{}, errNeedsDump(fsm.Invalid, "the files of volumes can be saved only on Linux")
+}
+
+// Extract refuses to write files on this system.
+func Extract(context.Context, io.Reader, ExtractConfig) (Contents, error) {
+	return Contents{}, fsm.Errorf(fsm.Invalid, "", "", "the files of volumes can be extracted only on Linux").
+		WithHint("run the command on a Linux machine, or in a container")
+}

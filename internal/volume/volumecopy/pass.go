@@ -18,6 +18,10 @@ type pass struct {
 	root     *inode
 	// disk is a descriptor on the copy's file system. syncfs reports the write errors since it was opened.
 	disk int
+	// staging, if set, has the regular files with their data, so that nothing is transferred.
+	staging *staging
+	// tolerate, if set, is told of each attribute that is left out because it cannot be set.
+	tolerate func(problem error)
 
 	// stack has the directories on the way to the current entry.
 	stack []*directory
@@ -158,7 +162,7 @@ func (p *pass) leaveTo(ctx context.Context, depth int) error {
 		if err := p.receiver.removeUnseen(ctx, d); err != nil {
 			return targetError(d.path, err)
 		}
-		if err := d.node.setAttributes(d.path, d.want); err != nil {
+		if err := p.setAttributes(d.node, d.path, d.want); err != nil {
 			return targetError(d.path, err)
 		}
 
@@ -187,16 +191,20 @@ func (p *pass) place(ctx context.Context, parent *directory, path string, e *ent
 		node.close()
 		return err
 	}
-	if e.kind() == unix.S_IFREG && !p.receiver.isCurrent(&node.stat, e) {
+	if e.kind() == unix.S_IFREG && p.staging == nil && !p.receiver.isCurrent(&node.stat, e) {
 		return p.addStale(node, path, e)
 	}
 	defer node.close()
 
 	p.receiver.cfg.Progress(Progress{Bytes: e.Size})
-	return node.setAttributes(path, e)
+	return p.setAttributes(node, path, e)
 }
 
 func (p *pass) reuseOrCreate(ctx context.Context, parent *directory, e *entry) (*inode, error) {
+	if p.staging != nil && e.kind() == unix.S_IFREG {
+		return p.staging.moveTo(parent, e)
+	}
+
 	name := string(e.Name)
 	old, err := p.keepIf(ctx, parent, name, func(old *inode) bool { return p.canReuse(old, e) })
 	if old != nil || err != nil {

@@ -12,9 +12,7 @@ import (
 
 // The sizes of the protocol. Both ends must agree on blockSize and must accept the others.
 const (
-	// blockSize is the unit of comparison, and of holes.
-	blockSize = 4 << 10
-	hashSize  = 16
+	hashSize = 16
 	// chunkSize is how much one system call reads.
 	chunkSize = 256 << 10
 	// windowSize is how much of a file one request compares.
@@ -124,7 +122,3 @@ func decode(message []byte, header any) (data []byte, err error) {
 }
 
 func hashOf(data []byte) [hashSize]byte { return xxh3.Hash128(data).Bytes() }
-
-func alignDown(offset int64) int64 { return offset &^ (blockSize - 1) }
-
-func alignUp(offset int64) int64 { return alignDown(offset + blockSize - 1) }

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -104,8 +103,7 @@ func (r *reading) readRange(want fileRange) (rangeResult, error) {
 	defer closeFD(fd)
 
 	result := rangeResult{Stamp: r.sender.stamp(&node.stat), Next: want.Offset}
-	age := r.sender.now().Sub(time.Unix(node.stat.Ctim.Unix()))
-	if age > settleTime && timesShowAllWrites(fd) {
+	if isOldEnough(&node.stat, r.sender.now()) && timesShowAllWrites(fd) {
 		result.Settled = writeBack(fd, want.Offset, want.Until) == nil
 	}
 
@@ -120,23 +118,14 @@ func (r *reading) readRange(want fileRange) (rangeResult, error) {
 
 // readExtent extends a result by one hole, or by data up to the next.
 func (r *reading) readExtent(fd int, isSparse bool, want fileRange, result *rangeResult) error {
-	// Seeking also waits for a write that has set the file's times and is still copying its data.
-	start, err := nextData(fd, result.Next, want.End)
+	end, isHole, err := nextExtent(fd, result.Next, want.Until, want.End, isSparse)
 	if err != nil {
 		return err
 	}
-	if start > result.Next {
-		result.Runs = append(result.Runs, run{Offset: result.Next, Length: start - result.Next, Hole: true})
-		result.Next = start
+	if isHole {
+		result.Runs = append(result.Runs, run{Offset: result.Next, Length: end - result.Next, Hole: true})
+		result.Next = end
 		return nil
-	}
-
-	end := want.Until
-	if isSparse { // otherwise the search would pass over all extents of a large file, for each request
-		end, err = nextHole(fd, start, end)
-		if err != nil {
-			return err
-		}
 	}
 
 	for result.Next < end && !r.isFull() {

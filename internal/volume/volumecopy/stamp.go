@@ -13,6 +13,11 @@ import (
 // settleTime is longer than any tick of a file system's clock, so a write to a file whose ctime is older changes it.
 const settleTime = 2 * time.Second
 
+// isOldEnough reports whether the next write to a file falls into another tick than the last.
+func isOldEnough(stat *unix.Stat_t, now time.Time) bool {
+	return now.Sub(time.Unix(stat.Ctim.Unix())) > settleTime
+}
+
 // stampOf hashes all that stat reports about a change of a file.
 func stampOf(stat *unix.Stat_t, seed uint64) uint64 {
 	return hashNumbers(seed, inodeID(stat), uint64(stat.Mode), uint64(stat.Size),

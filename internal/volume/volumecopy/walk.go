@@ -11,6 +11,8 @@ type walk struct {
 	id     uint64
 	detail detail
 	stamp  func(*unix.Stat_t) uint64
+	// use, if set, is called for each entry while its file is held.
+	use func(node *inode, path string, e *entry) error
 
 	// page is the number of the next page.
 	page  int
@@ -64,6 +66,9 @@ func (w *walk) step() (*entry, error) {
 // visit describes a file, and enters it if it is a directory. It takes over the inode.
 func (w *walk) visit(node *inode, path, name string) (*entry, error) {
 	e, err := w.describe(node, path, name)
+	if err == nil && e != nil && w.use != nil {
+		err = w.use(node, path, e)
+	}
 	if err != nil || node.kind() != unix.S_IFDIR {
 		node.close()
 		return e, err
@@ -125,6 +130,17 @@ func (w *walk) addDetails(node *inode, e *entry) (err error) {
 	}
 
 	e.Xattrs, err = node.xattrs()
+	return err
+}
+
+// all walks a whole tree.
+func (w *walk) all(dir string) error {
+	defer w.close()
+
+	_, err := w.begin(dir)
+	for err == nil && !w.isDone() {
+		_, err = w.step()
+	}
 	return err
 }
 

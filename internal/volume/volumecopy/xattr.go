@@ -5,48 +5,15 @@ package volumecopy
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// maxXattrBytes limits the extended attributes of one file.
-const maxXattrBytes = 128 << 10
-
-// xattr is an extended attribute.
-type xattr struct {
-	Name  []byte `json:"n"`
-	Value []byte `json:"v,omitempty"`
-}
-
-func isKeptXattr(name string) bool {
-	return strings.HasPrefix(name, "user.") || name == "system.posix_acl_access" || name == "system.posix_acl_default"
-}
-
 // isIgnoredXattr reports whether an attribute belongs to the machine, as an SELinux label does.
 func isIgnoredXattr(name string) bool {
 	return (strings.HasPrefix(name, "security.") && name != "security.capability") || strings.HasPrefix(name, "btrfs.")
-}
-
-func xattrsSize(list []xattr) (size int) {
-	for _, x := range list {
-		size += 16 + len(x.Name) + len(x.Value)
-	}
-	return size
-}
-
-func checkXattrs(path string, list []xattr) error {
-	for _, x := range list {
-		if !isKeptXattr(string(x.Name)) {
-			return errRefused(path, fmt.Sprintf("has the attribute %.32q, which is not copied", x.Name), "remove it: setfattr -x")
-		}
-	}
-	if xattrsSize(list) > maxXattrBytes {
-		return errRefused(path, fmt.Sprintf("has more than %d KiB of extended attributes", maxXattrBytes>>10), "remove some: setfattr -x")
-	}
-	return nil
 }
 
 // xattrs returns the attributes that are not ignored, sorted by name. It stops once they exceed the limit.
