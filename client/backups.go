@@ -47,7 +47,7 @@ type BackupSummary struct {
 	LeftOut []BackupOmission `json:"leftOut,omitempty"`
 }
 
-// BackupPart is an artifact, a keyspace, or the dump of a group's volumes.
+// BackupPart is an artifact, a keyspace, or the dump or the files of a group's volumes.
 type BackupPart struct {
 	// Name is artifact/DIGEST, keyspace/NAME or volume/GROUP.
 	Name string `json:"name"`
@@ -55,6 +55,10 @@ type BackupPart struct {
 	Keys int64 `json:"keys,omitempty"`
 	// Bytes is the size of the file, the dump, or the keys and values.
 	Bytes int64 `json:"bytes"`
+	// Files is true if the part has the files of the volumes, compressed, and not a dump.
+	Files bool `json:"files,omitempty"`
+	// Paused is how long the group's programs were paused for the files.
+	Paused fsm.Duration `json:"paused,omitempty"`
 }
 
 // BackupOmission is data that a backup does not have.

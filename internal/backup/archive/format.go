@@ -41,6 +41,7 @@ const (
 	Artifact = "artifact/"
 	Keyspace = "keyspace/"
 	Volume   = "volume/"
+	files    = "files/"
 	layout   = "layout/"
 	trailer  = "trailer"
 )

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 	"github.com/pacelinehq/paceline/sharding"
 	"github.com/pacelinehq/paceline/sharding/replica"
 )
@@ -20,13 +21,16 @@ const maxTrailer = 64 << 20
 type Contents struct {
 	Trailer
 	State *fsm.State
+	// Files describes the parts that have the files of volumes, by their names.
+	Files map[string]volumecopy.Contents
 	// layouts has the layouts that keyspaces got while they were saved, in order.
 	layouts map[string][]fsm.StoredLayout
 }
 
 // Has reports whether the backup has a part.
 func (c *Contents) Has(name string) bool {
-	return slices.ContainsFunc(c.Summary.Parts, func(p client.BackupPart) bool { return p.Name == name })
+	_, has := c.Part(name)
+	return has
 }
 
 // Verify reads a whole backup, and checks all that a restore relies on. progress may be nil.
@@ -102,18 +106,20 @@ func (v *verifier) readParts() error {
 			continue
 		}
 
-		if seen[name] {
-			return errDamaged("it has %.100q twice", name)
+		part := partOf(name)
+		if seen[part.Name] {
+			return errDamaged("it has %.100q twice", part.Name)
 		}
-		seen[name] = true
+		seen[part.Name] = true
 		aborted = ""
 
-		part := client.BackupPart{Name: name}
 		switch kind, _, _ := strings.Cut(name, "/"); kind + "/" {
 		case Keyspace:
 			err = v.readKeyspace(&part)
 		case Artifact, Volume:
 			err = v.readBytes(&part)
+		case files:
+			err = v.readFiles(&part)
 		default:
 			return fsm.Errorf(fsm.Invalid, "backup", "", "has %.100q, which this version does not know", name).WithHint("use a newer paceline")
 		}
@@ -231,8 +237,13 @@ func (v *verifier) readTrailer() error {
 	switch {
 	case json.Unmarshal(raw, &v.Trailer) != nil || v.Summary.ID == "":
 		return errDamaged("its summary does not decode")
-	case !slices.Equal(v.Summary.Parts, v.found) || v.Summary.Revision < v.newestEpoch:
+	case !slices.EqualFunc(v.Summary.Parts, v.found, hasSameContent) || v.Summary.Revision < v.newestEpoch:
 		return errDamaged("it does not have what its summary lists")
 	}
 	return nil
+}
+
+// hasSameContent compares what a section shows of its part.
+func hasSameContent(a, b client.BackupPart) bool {
+	return a.Name == b.Name && a.Keys == b.Keys && a.Bytes == b.Bytes && a.Files == b.Files
 }

@@ -95,7 +95,7 @@ var families = []layer{
 var narrower = []layer{
 	// Layers below their family import these, so the family's imports must not come along.
 	{dir: "internal/app/sample"},
-	{dir: "internal/backup/archive", may: []string{"fsm", "client", "sharding", "cluster/peer"}},
+	{dir: "internal/backup/archive", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/volume/volumecopy"}},
 	{dir: "internal/backup/backupschedule", may: []string{"fsm", "internal/cron/calendar"}},
 	{dir: "internal/cert/pemcert"},
 	{dir: "internal/cron/calendar"},
