@@ -95,7 +95,7 @@ type RestoreOptions struct {
 	// KeepLive keeps the live data that Replace does not name. Without it, such data makes the restore fail.
 	KeepLive bool
 	// Only names the parts to restore, as Replace does. They are overwritten, and nothing else changes. It excludes
-	// Replace and KeepLive.
+	// Replace and KeepLive. It may also name secrets, as secret/NAME.
 	Only []string
 	// LoadBeforeStart names dumps, as volume/GROUP, whose restore command runs before the group's instance starts.
 	LoadBeforeStart []string
@@ -105,12 +105,20 @@ type RestoreOptions struct {
 	Again bool
 	// FenceAbove is a fencing number that all new ones must exceed.
 	FenceAbove uint64
+	// DryRun changes nothing, and reports what the restore would change.
+	DryRun bool
+	// As is the name of a new, isolated group that gets the one volume/GROUP of Only. The live group stays as it is.
+	As string
+	// AllowUnisolated permits a copy of a process, which has the network of its node.
+	AllowUnisolated bool
 }
 
 // RestoreReport says what a restore has done.
 type RestoreReport struct {
 	Backup BackupSummary `json:"backup"`
-	// Restored names what was restored: state, keyspace/NAME and volume/GROUP.
+	// DryRun is true if nothing was changed, and the report says what a restore would do.
+	DryRun bool `json:"dryRun,omitempty"`
+	// Restored names what was restored: state, keyspace/NAME, volume/GROUP and secret/NAME.
 	Restored []string `json:"restored"`
 	// Kept names the live data that was kept in place of the backup's.
 	Kept []string `json:"kept,omitempty"`
@@ -130,7 +138,7 @@ type RestoreNote struct {
 	Hint string `json:"hint,omitempty"`
 }
 
-// BackupMessage is a line of the response to a backup or a restore. The last line has a summary, a report or a problem.
+// BackupMessage is a line of the response to a backup, a restore or a drill. The last line has the outcome or a problem.
 // If a restore has failed after it had changed something, it has a report and a problem.
 type BackupMessage struct {
 	// Data is the next piece of the encrypted file.
@@ -138,6 +146,7 @@ type BackupMessage struct {
 	Progress *BackupProgress `json:"progress,omitempty"`
 	Summary  *BackupSummary  `json:"summary,omitempty"`
 	Report   *RestoreReport  `json:"report,omitempty"`
+	Drill    *DrillReport    `json:"drill,omitempty"`
 	Problem  *Problem        `json:"problem,omitempty"`
 }
 
@@ -171,41 +180,59 @@ func (c *Client) RestoreBackup(ctx context.Context, file io.Reader, o RestoreOpt
 	query := url.Values{
 		"keepLive": {strconv.FormatBool(o.KeepLive)}, "again": {strconv.FormatBool(o.Again)}, "fenceAbove": {strconv.FormatUint(o.FenceAbove, 10)},
 	}
-	for name, parts := range map[string][]string{"replace": o.Replace, "only": o.Only, "loadBeforeStart": o.LoadBeforeStart, "skipDumpCheck": o.SkipDumpCheck} {
-		if len(parts) > 0 { // an older node refuses a parameter that it does not know
-			query.Set(name, strings.Join(parts, ","))
-		}
+	setGiven(query, map[string][]string{"replace": o.Replace, "only": o.Only, "loadBeforeStart": o.LoadBeforeStart, "skipDumpCheck": o.SkipDumpCheck})
+	setTrue(query, map[string]bool{"dryRun": o.DryRun, "allowUnisolated": o.AllowUnisolated})
+	if o.As != "" {
+		query.Set("as", o.As)
 	}
 
+	last, err := c.sendBackup(ctx, "restore", query, file, o.RecoveryKey, progress)
+	if err == nil && last.Report == nil {
+		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the restore has ended without a report"}
+	}
+	return last.Report, err
+}
+
+// setGiven sets the parameters that are not empty. An older node refuses one that it does not know.
+func setGiven(query url.Values, lists map[string][]string) {
+	for name, list := range lists {
+		if len(list) > 0 {
+			query.Set(name, strings.Join(list, ","))
+		}
+	}
+}
+
+func setTrue(query url.Values, flags map[string]bool) {
+	for name, isSet := range flags {
+		if isSet {
+			query.Set(name, "true")
+		}
+	}
+}
+
+// sendBackup posts a backup file to the present endpoint, and returns the last message of the response.
+func (c *Client) sendBackup(ctx context.Context, verb string, query url.Values, file io.Reader, recoveryKey string, progress func(BackupProgress)) (BackupMessage, error) {
 	base := c.endpoints[c.current.Load()]
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path("backup", "restore")+"?"+query.Encode(), io.NopCloser(file))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+path("backup", verb)+"?"+query.Encode(), io.NopCloser(file))
 	if err != nil {
-		return nil, invalid("%v", err)
+		return BackupMessage{}, invalid("%v", err)
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
 	req.Header.Set("Expect", "100-continue") // a refusal comes before the bytes
-	req.Header.Set(HeaderRecoveryKey, o.RecoveryKey)
+	req.Header.Set(HeaderRecoveryKey, recoveryKey)
 	if token := cmp.Or(c.token, c.local.of(base, true)); token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, unreachable(ctx, req.URL.Host, err)
+		return BackupMessage{}, unreachable(ctx, req.URL.Host, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode >= http.StatusBadRequest {
-		return nil, problemOf(resp)
+		return BackupMessage{}, problemOf(resp)
 	}
-
-	last, err := readBackupMessages(ctx, resp, io.Discard, progress)
-	if err != nil {
-		return last.Report, err
-	}
-	if last.Report == nil {
-		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the restore has ended without a report"}
-	}
-	return last.Report, nil
+	return readBackupMessages(ctx, resp, io.Discard, progress)
 }
 
 // readBackupMessages returns the last message of a response. It is empty if the response broke off.
@@ -225,7 +252,7 @@ func readBackupMessages(ctx context.Context, resp *http.Response, data io.Writer
 		switch {
 		case m.Problem != nil:
 			return m, m.Problem
-		case m.Summary != nil || m.Report != nil:
+		case m.Summary != nil || m.Report != nil || m.Drill != nil:
 			return m, nil
 		case m.Progress != nil && progress != nil:
 			progress(*m.Progress)

@@ -38,6 +38,8 @@ type Volume struct {
 	Instance string `json:"instance,omitempty"`
 	// Held says why nothing is launched on the volume until a user deploys, restarts or rolls back the group.
 	Held string `json:"held,omitempty"`
+	// CopyOf is set if the group is an isolated copy from a backup. The volume is deleted with it.
+	CopyOf *fsm.CopySource `json:"copyOf,omitempty"`
 	// Unconfined is true if the node cannot close the volume to its other process instances.
 	Unconfined bool `json:"unconfined,omitempty"`
 	// Move is the move that is under way or has failed. All volumes of a group move together.

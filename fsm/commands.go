@@ -154,6 +154,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[RenewLoads](),
 	entry[RollBackLoad]().audited(always),
 	entry[RevertVolumes]().audited(always),
+	entry[CreateCopy]().audited(always),
 }...)
 
 // commandsOfKinds returns the commands that write and delete resources.

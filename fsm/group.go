@@ -80,7 +80,7 @@ var groupKind = declare(kindSpec[Group]{
 		return putsOf(c.Groups, func(p PutGroup) string { return p.Group.Name })
 	},
 	deletion:        func(name string) Command { return DeleteGroup{Group: name} },
-	isHidden:        func(_ *State, g *Group) bool { return g.Deleting },
+	isHidden:        func(s *State, g *Group) bool { return g.Deleting || s.IsCopy(g.Name) },
 	export:          exportGroup,
 	explainWrite:    (*PlanItem).explainGroupWrite,
 	explainDeletion: (*PlanItem).explainGroupDeletion,
@@ -403,21 +403,26 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	if runs := tx.LivingRuns(c.Group); len(runs) > 0 {
 		return nil, Errorf(Conflict, "group", c.Group, "still has run %d, which is %s", runs[0].ID, runs[0].State)
 	}
-	var ids []string
 	for id, i := range tx.InstancesOf(c.Group) {
 		if !i.State.Terminal() {
 			return nil, Errorf(Conflict, "group", c.Group, "still has instance %s, which is %s", id, i.State)
 		}
-		ids = append(ids, id)
 	}
-	for _, id := range ids {
-		tx.forget(c.Group, id)
+
+	tx.removeGroup(g)
+	return g, nil
+}
+
+func (tx *Tx) removeGroup(g *Group) {
+	for _, i := range collect(tx.InstancesOf(g.Name)) {
+		tx.forget(g.Name, i.ID)
 	}
-	prefix := c.Group + "/"
+
+	prefix := g.Name + "/"
 	delPrefix(tx, &tx.State.Policies, prefix) // before the other kinds: all versions number the events alike
 	delPrefix(tx, &tx.State.Suspensions, prefix)
-	del(tx, &tx.State.Memories, c.Group)
-	del(tx, &tx.State.Maintenances, c.Group)
+	del(tx, &tx.State.Memories, g.Name)
+	del(tx, &tx.State.Maintenances, g.Name)
 	delPrefix(tx, &tx.State.Windows, prefix)
 	delPrefix(tx, &tx.State.Decisions, prefix)
 	delPrefix(tx, &tx.State.Activities, prefix)
@@ -425,10 +430,13 @@ func (c RemoveGroup) Apply(tx *Tx) (any, error) {
 	delPrefix(tx, &tx.State.Runs, prefix)
 	tx.deleteResources((*kind).isOfGroup, prefix)
 	delPrefix(tx, &tx.State.heldSecrets, prefix)
-	tx.sessions().Drop(c.Group)
-	del(tx, &tx.State.Groups, c.Group)
+	tx.sessions().Drop(g.Name)
+	del(tx, &tx.State.Groups, g.Name)
 	tx.dropUnusedVersions(g.Template)
-	return g, nil
+
+	if tx.IsCopy(g.Name) {
+		tx.removeCopy(g.Name)
+	}
 }
 
 // SetDesired changes a group's size: by hand, or as the outcome of a

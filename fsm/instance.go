@@ -344,7 +344,7 @@ func (c ReportInstances) Apply(tx *Tx) (any, error) {
 
 func (tx *Tx) report(i *Instance, r InstanceReport) bool {
 	fill := func(i *Instance) {
-		if r.Address != "" {
+		if r.Address != "" && !tx.IsCopy(i.Group) { // without one, neither proxies nor discovery know it
 			i.Address, i.PublicAddress = r.Address, r.PublicAddress
 		}
 		if r.PID != 0 {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -189,7 +190,7 @@ func (tx *Tx) applyOne(c Envelope) (Result, error) {
 	tx.created = false
 	res.Value, err = cmd.Apply(tx)
 	if err == nil {
-		err = tx.checkScopedPriorities(mark)
+		err = cmp.Or(tx.checkScopedPriorities(mark), tx.checkCopies(mark))
 	}
 	if err != nil {
 		tx.rollback(mark, revision)
@@ -288,6 +289,9 @@ func (s *State) Suppose(now time.Time, list ...Command) (*State, error) {
 		if _, err := c.Apply(tx); err != nil {
 			return nil, err
 		}
+	}
+	if err := tx.checkCopies(0); err != nil {
+		return nil, err
 	}
 	tx.followNodes()
 	return tx.State, nil

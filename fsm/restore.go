@@ -27,6 +27,7 @@ const (
 // RestoreCommands yields the commands that replace a cluster's state by s, in
 // their order. Each has to be applied before the next one is proposed.
 func (s *State) RestoreCommands() iter.Seq[Command] {
+	s = s.WithoutCopies()
 	return func(yield func(Command) bool) {
 		content := s.fork()
 		content.keep(NewState())
@@ -95,7 +96,7 @@ func (s *State) keep(of *State) {
 // and with an old key it would be of use to a thief. In place of the cluster's keys it has
 // those that only a recovery key opens; nil for none.
 func (s *State) ForBackup(recovery *KeyChain) *State {
-	b, none := s.fork(), NewState()
+	b, none := s.WithoutCopies().fork(), NewState()
 	b.Members, b.KeyChains, b.Invitations, b.Tokens = none.Members, none.KeyChains, none.Invitations, none.Tokens
 	b.ACMEAccounts = none.ACMEAccounts
 	if recovery != nil {

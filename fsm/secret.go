@@ -91,6 +91,12 @@ func fileName(s string) bool {
 // secretsExist refuses a template whose secrets are missing, or are out of reach for who
 // writes it.
 func (tx *Tx) secretsExist(t *Template) error {
+	if t.CopyOf != "" { // a pattern may match the name of a copy by chance
+		if err := tx.mayTouch("group", ""); err != nil {
+			return err
+		}
+	}
+
 	for _, name := range t.secretNames() {
 		if err := tx.mayTouch("secret", name); err != nil {
 			return err
@@ -191,12 +197,22 @@ func (PutSecret) Name() string { return "PutSecret" }
 
 // Apply implements [Command]; its value is the [*Secret].
 func (c PutSecret) Apply(tx *Tx) (any, error) {
+	if err := c.validate(); err != nil {
+		return nil, err
+	}
+	return c.store(tx)
+}
+
+func (c PutSecret) validate() error {
 	var f fieldErrors
 	f.name("name", c.Secret)
 	f.check(len(c.Sealed) > 0 && len(c.Sealed) <= maxSealed, "value", "must have 1 to %d bytes", MaxSecret)
-	if err := f.err("secret", c.Secret); err != nil {
-		return nil, err
-	}
+	return f.err("secret", c.Secret)
+}
+
+// store writes a secret whose name and size are checked. The instances of the groups in replaced are being replaced
+// anyway, so they get the value without a rollout.
+func (c PutSecret) store(tx *Tx, replaced ...string) (any, error) {
 	if newest, closed := tx.NewestKey(); !closed || newest.DataKey != c.Key {
 		return nil, Errorf(Unavailable, "secret", c.Secret, "was sealed with a key that has been renewed meanwhile").WithHint("retry")
 	}
@@ -211,9 +227,12 @@ func (c PutSecret) Apply(tx *Tx) (any, error) {
 	put(tx, &tx.State.Secrets, s)
 	for _, name := range tx.UsersOfSecret(c.Secret) {
 		g, _ := tx.Groups.Get(name)
-		if tx.Level() < LevelDeployments {
+		switch {
+		case slices.Contains(replaced, name):
+			del(tx, &tx.State.heldSecrets, RolloutKey(name, g.Rollout)+"/"+c.Secret)
+		case tx.Level() < LevelDeployments:
 			edit(tx, &tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
-		} else if !g.Deleting {
+		case !g.Deleting:
 			tx.rollOutSecret(g, c.Secret, old)
 		}
 		tx.record(name, Activity{Type: ActivitySecretChanged, Cause: "secret " + c.Secret + " has a new value"})

@@ -67,6 +67,9 @@ type Template struct {
 	// AllowedEnv lists the variables in Environment that make programs load code and were allowed by the node that
 	// accepted this version.
 	AllowedEnv []string `json:"allowedEnv,omitempty"`
+	// CopyOf is set by the cluster on the template of a copy from a backup, and names the group that was saved. Its
+	// containers have no network, and its instances no address and no token.
+	CopyOf string `json:"copyOf,omitempty"`
 
 	CreatedAt time.Time `json:"createdAt"`
 	Revision  uint64    `json:"revision"`
@@ -115,7 +118,7 @@ var templateTable = tableSpec[Template]{
 
 var templateKind = declare(kindSpec[Template]{
 	name: KindTemplate, path: "/v1/templates/{template}", role: RoleDeployer, level: LevelCanaries,
-	status:   []string{"allowedEnv", "createdAt", "revision"},
+	status:   []string{"allowedEnv", "copyOf", "createdAt", "revision"},
 	table:    &templateTable,
 	rows:     func(s *State) *Table[Template] { return &s.Templates },
 	commands: []commandEntry{entry[PutTemplate](), entry[DeleteTemplate]()},
@@ -124,6 +127,7 @@ var templateKind = declare(kindSpec[Template]{
 		return putsOf(c.Templates, func(p PutTemplate) string { return p.Template.Name })
 	},
 	deletion: func(name string) Command { return DeleteTemplate{Template: name} },
+	isHidden: func(_ *State, t *Template) bool { return t.CopyOf != "" },
 	export:   exportTemplate,
 	explainDeletion: func(i *PlanItem, _ *State, t *Template) {
 		i.facts = append(i.facts, t.Revision)
@@ -158,6 +162,7 @@ func (t *Template) validateAt(level int) error {
 	var f fieldErrors
 	f.name("name", t.Name)
 	f.check(t.Driver != "", "driver", "is required; \"process\" is built in")
+	f.check(t.CopyOf == "", "copyOf", "is set only by the cluster, for a copy from a backup")
 	t.validateCommand(&f)
 	if t.RunFirst != nil {
 		t.RunFirst.validate(&f, "runFirst.", t)
@@ -304,6 +309,9 @@ func (c PutTemplate) Apply(tx *Tx) (any, error) {
 // put writes the template without checking that the services which it links exist.
 func (c PutTemplate) put(tx *Tx) (*Template, error) {
 	t := c.Template
+	if tx.IsCopy(t.Name) { // before its secrets' names are found invalid
+		return nil, errCopyRule(t.Name, fixedTemplateRule)
+	}
 	if err := cmp.Or(t.validateAt(tx.Level()), tx.mayJoin(t.SecurityGroups), tx.mayLink(&t)); err != nil {
 		return nil, err
 	}

@@ -122,6 +122,8 @@ type VolumeSet struct {
 	// FilesByDefault is true if the files are backed up unless the group or its template says otherwise. It is false
 	// for a group that had its volumes before feature level 12, so that an upgrade pauses no program.
 	FilesByDefault bool `json:"filesByDefault,omitempty"`
+	// CopyOf is set if the group is a copy from a backup. Its volumes are deleted with it.
+	CopyOf *CopySource `json:"copyOf,omitempty"`
 	// LastGeneration is the highest generation that a move has used.
 	LastGeneration int64  `json:"lastGeneration,omitempty"`
 	Revision       uint64 `json:"revision"`

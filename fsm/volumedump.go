@@ -148,7 +148,7 @@ func (s *State) checkRenewable(group string) error {
 	if !exists {
 		return nil
 	}
-	return cmp.Or(s.checkNoRunOnVolumes(group), vs.checkCopyLimit())
+	return cmp.Or(s.checkNotCopy(group), s.checkNoRunOnVolumes(group), vs.checkCopyLimit())
 }
 
 func (s *State) checkNoRunOnVolumes(group string) error {
@@ -269,6 +269,10 @@ func (c FinishLoad) Apply(tx *Tx) (any, error) {
 		tx.recordVolume(c.Group, "%s", tx.byActor("the dump of backup "+vs.Loading+" was skipped", ""))
 	default:
 		tx.recordVolume(c.Group, "the dump of backup %s was loaded", vs.Loading)
+	}
+
+	if vs.CopyOf != nil && vs.CopyOf.Drill { // in this entry, or a node that dies now would leave it behind
+		return tx.deleteCopy(vs.clone())
 	}
 
 	tx.endLoadRun(c.Group, "its dump was skipped")

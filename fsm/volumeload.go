@@ -28,7 +28,7 @@ type VolumeLoad struct {
 	Extracted bool `json:"extracted,omitempty"`
 	// Fallback is the ID of the earlier volumes that serve again if the load fails.
 	Fallback string `json:"fallback,omitempty"`
-	// Deadline is when the leader rolls back a load with a fallback.
+	// Deadline is when the leader rolls back a load with a fallback, or that of a copy.
 	Deadline time.Time `json:"deadline,omitzero"`
 }
 
@@ -38,6 +38,11 @@ func (vs *VolumeSet) Fallback() *EarlierVolumes {
 		return nil
 	}
 	return vs.EarlierByID(vs.Load.Fallback)
+}
+
+// HasLease reports whether the set has a load that is rolled back at its deadline. The set may be nil.
+func (vs *VolumeSet) HasLease() bool {
+	return vs.Fallback() != nil || (vs != nil && vs.Load != nil && vs.CopyOf != nil)
 }
 
 // IsLoadedBy reports whether the set awaits its dump from an attempt of a restore. The set may be nil.
@@ -199,7 +204,7 @@ func (RenewLoads) Name() string { return "RenewLoads" }
 // Apply implements [Command]; it has no value.
 func (c RenewLoads) Apply(tx *Tx) (any, error) {
 	for _, vs := range collect(tx.VolumeSets.All()) {
-		if vs.IsLoadedBy(c.Attempt) && vs.Fallback() != nil {
+		if vs.IsLoadedBy(c.Attempt) && vs.HasLease() {
 			vs = vs.clone()
 			vs.Load.Deadline = tx.Meta.Time.Add(loadLease)
 			tx.storeVolumes(vs)
@@ -210,7 +215,7 @@ func (c RenewLoads) Apply(tx *Tx) (any, error) {
 
 // RollBackLoad gives up a load, and lets the volumes that it was to replace serve again, with their version. What was
 // loaded is deleted: no client has written to it, and it may have filled the disk. It stays as a retired copy if the
-// group has a fixed port, which clients reach without a proxy.
+// group has a fixed port, which clients reach without a proxy. A group that [CreateCopy] has made is deleted.
 type RollBackLoad struct {
 	Group   string `json:"group"`
 	Attempt string `json:"attempt"`
@@ -229,7 +234,7 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 	}
 
 	switch {
-	case vs.Fallback() == nil:
+	case !vs.HasLease():
 		return nil, Errorf(Conflict, "group", c.Group, "has no earlier volumes to roll back to")
 	case c.Expired && tx.Meta.Time.Before(vs.Load.Deadline):
 		return nil, Errorf(Conflict, "group", c.Group, "is still being restored")
@@ -240,6 +245,9 @@ func (c RollBackLoad) Apply(tx *Tx) (any, error) {
 		why = "the restoring node has stopped responding"
 	}
 	tx.recordVolume(c.Group, "the restore of backup %s was rolled back, because %s", vs.Loading, why)
+	if vs.CopyOf != nil {
+		return tx.deleteCopy(vs)
+	}
 	return tx.rollBackLoad(vs), nil
 }
 

@@ -359,5 +359,9 @@ func withGoldenLoads(t *testing.T, log []fsm.LogEntry) []fsm.LogEntry {
 	add(commit, fsm.PlaceVolumes{Group: group, Node: "l1", Term: 1})
 	created := fsm.VolumeReport{Group: group, ID: m.State().AttachedVolumes(group).LoadID(), Generation: 1}
 	add(fsm.ReportVolumes{Node: "l1", NodeIncarnation: 1, Reports: []fsm.VolumeReport{created}}, fsm.ConfirmFiles{Group: group, Attempt: "a"})
+
+	g, _ := m.State().Groups.Get(group)
+	saved, _ := m.State().Templates.Get(g.Template)
+	add(fsm.CreateCopy{Load: fsm.PlannedLoad{Group: "copy"}, Attempt: "b", Backup: "c", Group: *g, Template: *saved, Node: "l1", Drill: true, Unisolated: true})
 	return log
 }

@@ -38,6 +38,10 @@ func (tx *Tx) distrustVolumes() {
 func (tx *Tx) mergeRestoredVolumes(old, saved *State) {
 	const reason = "it is known only from a restored snapshot, so a newer copy may exist"
 
+	for _, name := range tx.copies() { // their groups are gone, and a saved one may have the same name
+		tx.deleteCopyVolumes(name)
+	}
+
 	for _, from := range collect(saved.VolumeSets.All()) {
 		from = from.clone()
 		tx.distrust(from, reason)

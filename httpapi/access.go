@@ -88,6 +88,9 @@ func (c *call) checkReach() error {
 		return nil
 	}
 	noun, name, err := c.touches()
+	if c.s.cfg.Cluster.State().IsCopy(name) { // a pattern may match its name by chance
+		name = ""
+	}
 	if err != nil || c.caller.Covers(name) {
 		return err
 	}

@@ -169,7 +169,7 @@ func viewOfVolume(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume) *client.Volume 
 	}
 
 	if view.Attached {
-		view.Held = vs.Held
+		view.Held, view.CopyOf = vs.Held, vs.CopyOf
 	}
 	instances, _ := s.VolumeUsers(vs.Group)
 	for _, i := range instances {

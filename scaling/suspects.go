@@ -90,6 +90,9 @@ func (d *suspects) look(ctx context.Context, s *fsm.State, now time.Time) map[st
 		if s.IsOnDownNode(i) { // its health is out of date, and nothing could replace it
 			continue
 		}
+		if s.IsCopy(i.Group) { // it has no address to ask at
+			continue
+		}
 
 		g, _ := s.Groups.Get(i.Group)
 		if t := versions.template(i.Template, i.Version); t != nil && askable(g.Check(t)) {

@@ -6,11 +6,12 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// rollBackExpiredLoad lets a group's earlier volumes serve again when the restore that replaces them has died.
+// rollBackExpiredLoad lets a group's earlier volumes serve again when the restore that replaces them has died,
+// or deletes a copy whose load has died.
 // It reports whether it does so. A group that is being deleted does not wait: nothing is planned for it once it is gone.
 func (v *view) rollBackExpiredLoad() bool {
 	vs, _ := v.fleet.state.VolumeSets.Get(v.group.Name)
-	if vs.Fallback() == nil || (!v.group.Deleting && v.wakeAt(vs.Load.Deadline)) {
+	if !vs.HasLease() || (!v.group.Deleting && v.wakeAt(vs.Load.Deadline)) {
 		return false
 	}
 

@@ -12,7 +12,6 @@ import (
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/async"
-	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
 // A server may pass its health check while it still reads its files, and refuse a dump until it has.
@@ -78,7 +77,7 @@ func (l *loader) checkServed(ctx context.Context, i *fsm.Instance) error {
 		return nil
 	}
 
-	part := archive.Volume + l.group
+	part := l.partOf(l.group)
 	l.progress.report("checking", client.BackupPart{Name: part})
 	skip := "if the data is right, add --skip-dump-check " + part
 
@@ -103,7 +102,7 @@ func (l *loader) remedyForFiles() string {
 		return "check that the program reads the files that the restore command writes"
 	}
 
-	remedy := "if the restore command writes files, add --load-before-start " + archive.Volume + l.group
+	remedy := "if the restore command writes files, add --load-before-start " + l.partOf(l.group)
 	if l.load == nil {
 		remedy += fmt.Sprintf(", which needs feature level %d", fsm.LevelSafeguards)
 	}
@@ -111,7 +110,7 @@ func (l *loader) remedyForFiles() string {
 }
 
 func (l *loader) checksDump() bool {
-	return !slices.Contains(l.options.SkipDumpCheck, archive.Volume+l.group)
+	return !slices.Contains(l.options.SkipDumpCheck, l.partOf(l.group))
 }
 
 func (l *loader) dumpWhenReady(ctx context.Context, i *fsm.Instance) (dumpDigest, error) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
-	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
 // syncTimeout bounds the sync of loaded volumes, which may have gigabytes to write.
@@ -154,14 +153,14 @@ func (l *loader) feed(ctx context.Context, i *fsm.Instance) error {
 	if l.node, err = l.cfg.Cluster.State().Nodes.Lookup(i.Node); err != nil {
 		return err
 	}
-	if err := l.file.SkipTo(archive.Volume + l.group); err != nil {
+	if err := l.file.SkipTo(l.partOf(l.group)); err != nil {
 		return err
 	}
 
 	digest := newDigester()
 	input := streamFunc(func(b []byte) (int, error) {
 		n, err := io.TeeReader(l.file, digest).Read(b)
-		l.progress.report("restoring", client.BackupPart{Name: archive.Volume + l.group, Bytes: digest.bytes})
+		l.progress.report("restoring", client.BackupPart{Name: l.partOf(l.group), Bytes: digest.bytes})
 		return n, err
 	})
 	if err := l.exec(ctx, i, commands.Restore, commands.TimeoutOrDefault(), input, nil); err != nil {
@@ -187,7 +186,7 @@ func (l *loader) sync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 
-	l.progress.report("syncing", client.BackupPart{Name: archive.Volume + l.group})
+	l.progress.report("syncing", client.BackupPart{Name: l.partOf(l.group)})
 	err := l.cfg.Volumes.Sync(ctx, l.node, l.group, l.volumes)
 	if errors.Is(err, errors.ErrUnsupported) {
 		l.note("run sync on that machine", "the volumes of group %s were not synced, because node %s runs an older release", l.group, l.node.Name)
@@ -221,5 +220,5 @@ func (l *loader) finish(ctx context.Context, checked *fsm.Instance) error {
 }
 
 func (r *restorer) loadsBeforeStart(group string) bool {
-	return slices.Contains(r.options.LoadBeforeStart, archive.Volume+group)
+	return slices.Contains(r.options.LoadBeforeStart, r.partOf(group))
 }

@@ -64,9 +64,14 @@ type restorer struct {
 	synced []string
 	// replaced is the last state that this node had before the commit, and committed the first one after it.
 	replaced, committed *fsm.State
+	// source is the saved group, if the one that is loaded is a copy of it.
+	source string
 	// loadNotes are what the loads leave to do.
 	loadNotes []client.RestoreNote
 }
+
+// partOf returns the name of the backup's part that a group is loaded from.
+func (r *restorer) partOf(group string) string { return archive.Volume + cmp.Or(r.source, group) }
 
 func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error) {
 	r.live, err = r.currentState(ctx)

@@ -43,7 +43,7 @@ func (r *restorer) renewLoads(ctx context.Context) {
 // revocableLoads returns the groups that await a dump from this attempt, and can be rolled back.
 func (r *restorer) revocableLoads(st *fsm.State) (groups []string) {
 	for group, vs := range st.VolumeSets.All() {
-		if vs.IsLoadedBy(r.attempt) && vs.Fallback() != nil {
+		if vs.IsLoadedBy(r.attempt) && vs.HasLease() {
 			groups = append(groups, group)
 		}
 	}

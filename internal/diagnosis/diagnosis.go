@@ -80,6 +80,8 @@ func Diagnose(in Input) Result {
 	// Without a leader since its start, a node's clock goes on from the newest entry.
 	in.Now = latest(in.Now, in.State.Time().Add(in.Age))
 
+	in.State = in.State.WithoutCopies() // nothing depends on them, and a drill reports its own failures
+
 	d := &diagnosis{Input: in, found: map[identity]bool{}}
 	d.result = Result{Explanations: map[string]string{}, unknown: map[identity]bool{}}
 	d.collectNodes()
