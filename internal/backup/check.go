@@ -23,7 +23,10 @@ const (
 // dumpJitter is by how many bytes two dumps of the same data may differ, as by a counter in their header.
 const dumpJitter = 8
 
-// longerStop is the remedy for an instance that was killed in its restart.
+// largestEmptyDump is how large the dump of an empty instance is assumed to be at most, if none was taken.
+const largestEmptyDump = 64 << 10
+
+// longerStop is the remedy for an instance that has not shut down cleanly in its restart.
 const longerStop = "give its template a stop signal that the program handles, or a longer stop timeout"
 
 // dumpDigest is what is kept of a dump to compare it. The zero value is a dump that was not taken.
@@ -53,6 +56,10 @@ func (d *digester) sum() dumpDigest {
 // looksEmpty reports whether the dump of restored data resembles that of an empty instance more than the saved one.
 // Equal data need not give equal dumps, so only their sizes count, unless two are the same.
 func looksEmpty(restored, empty, saved dumpDigest) bool {
+	if empty == (dumpDigest{}) {
+		empty.bytes = min(restored.bytes, largestEmptyDump) // so a small dump must not shrink at all
+	}
+
 	isNearerToEmpty := saved.bytes > empty.bytes+dumpJitter && restored.bytes-empty.bytes < saved.bytes-restored.bytes
 	return isNearerToEmpty || (restored == empty && restored != saved)
 }

@@ -23,6 +23,9 @@ func TestWhatLooksEmpty(t *testing.T) {
 		"equal dumps without rows":      {"page", "page", "page", false},
 		"no rows in a file of one page": {"page", "page", "rows", true},
 		"the rows in a file of a page":  {"rows", "page", "rows", false},
+		"no empty dump, and the rows":   {of(107), "", of(110), false},
+		"no empty dump, and few rows":   {of(91), "", of(110), true},
+		"no empty dump, and most rows":  {of(900_000), "", of(1_000_000), false},
 	} {
 		if got := backup.LooksEmpty(test.restored, test.empty, test.saved); got != test.want {
 			t.Errorf("%s: %t", name, got)

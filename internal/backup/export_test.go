@@ -29,9 +29,12 @@ func Shortfall(b *archive.Contents, live *fsm.State, o client.RestoreOptions) er
 // ResourceChanges lists what the replacement of a state has done.
 var ResourceChanges = resourceChanges
 
-// LooksEmpty judges the dump of restored data.
+// LooksEmpty judges the dump of restored data; "" is a dump that was not taken.
 func LooksEmpty(restored, empty, saved string) bool {
 	digest := func(dump string) dumpDigest {
+		if dump == "" {
+			return dumpDigest{}
+		}
 		d := newDigester()
 		_, _ = d.Write([]byte(dump))
 		return d.sum()

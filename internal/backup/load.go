@@ -119,16 +119,18 @@ func (l *loader) loadAndStop(ctx context.Context) error {
 	return nil
 }
 
-// uncleanEndOf returns nil for an instance that has shut down.
+// uncleanEndOf returns nil for an instance that has exited with status 0. One that dies of its stop signal has saved nothing.
 func uncleanEndOf(i *fsm.Instance) *remediedError {
 	reason := fsm.WithoutOutput(i.Reason)
 	switch {
-	case i.State == fsm.Failed && !strings.HasPrefix(reason, "exit status 0"):
+	case strings.Contains(reason, "exit status 0"):
+		return nil
+	case i.State == fsm.Failed:
 		return &remediedError{fmt.Errorf("it failed after the load (%s)", reason), "see why: paceline group status " + i.Group}
 	case strings.Contains(reason, "killed by signal KILL"):
 		return &remediedError{errors.New("it was killed in its restart"), longerStop}
 	}
-	return nil
+	return &remediedError{fmt.Errorf("it did not shut down cleanly in its restart (%s)", reason), longerStop}
 }
 
 // loadBeforeStart runs the restore command on its own. The group's instance is launched when it has succeeded.

@@ -52,7 +52,9 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 		"data that the program crashes on":         {program: program{restoresFile: true, crashesOnDump: true}, failure: "3 of its instances have failed"},
 		"a stop that takes long":                   {program: program{savesOnStop: true, stopTakes: 17 * time.Minute}},
 		"an end that loses the data":               {program: program{endsAs: "exit status 0 after 2s"}, failure: "looks empty"},
-		"a stop that saves only a part":            {program: program{savesOnStop: true, isKilledOnStop: true}, failure: "longer stop timeout"},
+		"a stop that saves only a part":            {program: program{abortsStop: "killed by signal KILL after 10s"}, failure: "longer stop timeout"},
+		"a stop that fails":                        {program: program{abortsStop: "exit status 1 after 10s"}, failure: "did not shut down cleanly"},
+		"a stop signal without a handler":          {program: program{abortsStop: "killed by signal TERM after 10s"}, failure: "did not shut down cleanly"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, fsm.NewestLevel, test.program, func(w *world) {

@@ -192,7 +192,7 @@ func planResume(b *archive.Contents, live *fsm.State, only []string) (*plan, err
 			WithHint("%s", retryHint(rolledBack...))
 	case len(awaited) == 0:
 		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "was already used for a restore at %s, so nothing was changed", live.LastRestore().At.UTC().Format(time.RFC3339)).
-			WithHint("add --again to restore the parts that --replace or --only names, even if that restore kept them")
+			WithHint("to restore from it once more, even another part, add --again; the parts that you name then lose their later writes")
 	case slices.ContainsFunc(only, isNotAwaited):
 		return nil, fsm.Errorf(fsm.Conflict, "backup", b.Summary.ID, "has an unfinished restore, so nothing was changed").
 			WithHint("load its remaining dumps first, with --only %s", strings.Join(awaited, ","))

@@ -42,7 +42,9 @@ type program struct {
 	// stopTakes is how long it needs to stop, which its template allows.
 	stopTakes time.Duration
 	// The faults that it has with the rows of the backup.
-	refusesDump, crashesOnDump, ignoresFile, isKilledOnStop bool
+	refusesDump, crashesOnDump, ignoresFile bool
+	// abortsStop is the reason with which it ends in a stop, when it has saved a part of these rows.
+	abortsStop string
 }
 
 var (
@@ -229,14 +231,14 @@ func (w *world) followInstance(id string, i *fsm.Instance) {
 	case i.State == fsm.Planned && len(w.processes) == 0:
 		w.start(id)
 	case p == nil, i.State == fsm.Running, !p.hasStopped(w.program.stopTakes):
-	case w.program.isKilledOnStop && p.rows == savedRows:
+	case w.program.abortsStop != "" && p.rows == savedRows:
 		p.file.written = p.rows[:len(p.rows)*3/4]
-		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: "killed by signal KILL after 10s"})
+		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: w.program.abortsStop})
 	case w.program.savesOnStop:
 		p.file.written = p.rows
 		fallthrough
 	default:
-		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped})
+		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: "exit status 0 after 10s"})
 	}
 }
 
