@@ -97,6 +97,16 @@ curl() { command curl --fail-with-body "$@"; }
 	}
 }
 
+func TestDevSavesBackupsToItsDirectory(t *testing.T) {
+	alone(t, within+`
+paceline dev --nodes 1 --backup-dir vault & dev=$!
+until_ok paceline cluster recovery-key recovery.key
+paceline backup schedule set nightly --at '0 3 * * *' --dir "$PWD/vault"
+paceline backup schedule run nightly
+paceline backup verify "$(find vault -name '*.backup')" --recovery-key-file recovery.key
+kill -INT $dev; wait $dev`)
+}
+
 // TestQuietDev starts and ends local clusters. They say nothing that sounds
 // like trouble, and remember that their instances were told to end.
 func TestQuietDev(t *testing.T) {

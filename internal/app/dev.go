@@ -34,14 +34,15 @@ const (
 )
 
 type devOptions struct {
-	nodes    int
-	base     int
-	dataDir  string
-	version  string
-	allow    []string
-	docker   bool
-	verbose  bool
-	portable bool
+	nodes     int
+	base      int
+	dataDir   string
+	backupDir string
+	version   string
+	allow     []string
+	docker    bool
+	verbose   bool
+	portable  bool
 
 	machines local.Script // of node pools; "" on a system that cannot run them
 }
@@ -85,6 +86,7 @@ On Linux, node pools work too: their machines are agents on this machine, which 
 	cmd.Flags().IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	cmd.Flags().IntVar(&o.base, "port-base", config.DefaultPortBase, "first of the 100 ports that the cluster uses")
 	cmd.Flags().StringVar(&o.dataDir, "data-dir", "", "directory to store the data in (default: a temporary directory)")
+	cmd.Flags().StringVar(&o.backupDir, "backup-dir", "", "directory in which backup schedules may write; it is created if it does not exist")
 	cmd.Flags().StringSliceVar(&o.allow, "allow", nil, "executable that templates may run (repeatable)")
 	cmd.Flags().BoolVar(&o.docker, "docker", false, "allow any container image on the local Docker engine; unless you are root, this disables the process driver")
 	cmd.Flags().BoolVar(&o.portable, "portable-driver", false, config.PortableDriverUsage)
@@ -121,6 +123,9 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 		defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
 		defer warnOfTemporaryVolumes(ctx, dir, os.Stderr)()
 	}
+	if o.backupDir, err = makeDevBackupDir(o.backupDir); err != nil {
+		return err
+	}
 	if o.machines, err = installDevMachines(dir); err != nil {
 		return err
 	}
@@ -149,6 +154,17 @@ func runDev(ctx context.Context, o devOptions, out io.Writer) (err error) {
 	}
 	fmt.Fprintln(out, "\nstopping the cluster and its instances …")
 	return nil
+}
+
+// makeDevBackupDir returns the absolute path that nodes need; "" for no directory.
+func makeDevBackupDir(dir string) (string, error) {
+	if dir == "" {
+		return "", nil
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", fmt.Errorf("--backup-dir: %w", err)
+	}
+	return filepath.Abs(dir)
 }
 
 // installDevMachines provides node pools with agents on this machine.
@@ -231,6 +247,7 @@ func startDev(ctx context.Context, o devOptions, dir string) ([]*node.Node, erro
 			InternalAddr:   devInternalAddr(i),
 			ClusterKeyFile: key, OpenAPI: "on", Logger: log, Version: o.version,
 			PortableDriver: o.portable,
+			BackupDir:      o.backupDir,
 			Pools:          config.Pools{Command: string(o.machines)},
 		}
 		cfg.StoreMemoryMiB = max(1, memlimit.Detect().StoreLimit()>>20/int64(o.nodes)) // the nodes share one process

@@ -85,7 +85,7 @@ func volumeDelete(a *app) *cobra.Command {
 	f := &confirmation{app: a}
 	var node string
 	cmd := a.verb("delete GROUP/NAME", "Delete the data of a volume that no group mounts, or its retired copies",
-		"paceline volume delete db/data\npaceline volume delete db/data --copy n1 --yes   # only what a move has left on n1", exactly(1),
+		"paceline volume delete db/data\npaceline volume delete db/data --copy n1 --yes   # only what a move or a restore has left on n1", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			if node == "" && f.cmd.Flags().Changed("copy") { // an unset variable must not delete the volume itself
 				return usagef("--copy is empty; it must name a node")
@@ -124,16 +124,15 @@ func (a *app) deletionEffects(v *client.Volume, node string) ([]string, error) {
 	for _, c := range v.Copies {
 		if c.State != client.CopyUnknown && (node == "" || c.Node == node) {
 			list = append(list, "  the copy that is "+oneLine(a.describeCopy(c)))
-			hasOtherData = hasOtherData || (c.State == client.CopyRetired && c.ID != v.ID)
+			hasOtherData = hasOtherData || (c.State == client.CopyRetired && c.ID != v.ID && c.Earlier == nil)
 			isRevertible = isRevertible || c.Earlier != nil
 		}
 	}
 	if hasOtherData {
 		list = append(list, "warning: this includes the data of an earlier volume of that name, such as an abandoned one, and may be its only copy.")
 	}
-
 	if isRevertible {
-		list = append(list, "warning: `paceline volume revert` can no longer return to a copy that is deleted.")
+		list = append(list, "warning: this includes data that a restore or a revert has replaced. Its last writes may be in no backup, and `paceline volume revert` can no longer return to it.")
 	}
 
 	switch {
