@@ -84,13 +84,24 @@ func (l *loader) checkServed(ctx context.Context, i *fsm.Instance) error {
 		return nil
 	}
 
+	err := l.compareDumps(ctx, i)
+	if err != nil && l.hasNodeRestarted() { // neither the commands nor the program are to blame
+		return fmt.Errorf("node %s has restarted, and may have lost a part of what was loaded", l.node.Name)
+	}
+	return err
+}
+
+func (l *loader) compareDumps(ctx context.Context, i *fsm.Instance) error {
 	part := l.partOf(l.group)
 	l.progress.report("checking", client.BackupPart{Name: part})
 	skip := "if the data is right, add --skip-dump-check " + part
 
 	restored, err := l.dumpWhenReady(ctx, i)
-	if err != nil {
+	if _, hasExited := errors.AsType[*exitError](err); hasExited {
 		return &remediedError{fmt.Errorf("the restored data cannot be dumped: %w", err), l.remedyForFiles() + "; " + skip}
+	}
+	if err != nil { // as from a node that is down, which says nothing about the data
+		return fmt.Errorf("the restored data cannot be checked: %w", err)
 	}
 
 	sizes := fmt.Sprintf("its dump has %d bytes, and that in the backup %d", restored.bytes, l.saved.bytes)
@@ -101,6 +112,11 @@ func (l *loader) checkServed(ctx context.Context, i *fsm.Instance) error {
 		return &remediedError{fmt.Errorf("%w, and has lost data: %s", l.uncleanEnd.error, sizes), l.uncleanEnd.remedy + "; " + skip}
 	}
 	return nil
+}
+
+func (l *loader) hasNodeRestarted() bool {
+	n, exists := l.cfg.Cluster.State().Nodes.Get(l.node.Name)
+	return exists && n.Incarnation != l.node.Incarnation
 }
 
 // remedyForFiles is for a program that does not serve the files which its restore command has written.

@@ -303,6 +303,9 @@ func interrupt(t *testing.T, p program, o client.RestoreOptions, step int, fault
 		_, err := w.restore(o)
 		w.t.Logf("step %d: %v", step, err)
 		isReached = int(calls.Load()) > step
+		if strings.Contains(explain(err), "--skip-dump-check") {
+			w.t.Errorf("step %d blames the dump: %s", step, explain(err))
+		}
 
 		want := savedRows
 		if err != nil {
