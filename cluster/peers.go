@@ -22,6 +22,7 @@ const (
 	kindState peer.Kind = 's' // the state, streamed to the dialler
 
 	kindConsole peer.Kind = 'x' // the input and output of a command
+	kindVolume  peer.Kind = 'v' // the files of volumes, to or from a backup
 )
 
 // The methods of the peer port that this package answers itself.

@@ -43,8 +43,12 @@ func (v *saver) saveVolumeSet(ctx context.Context, group string) error {
 		v.leaveOut(name, "it was excluded")
 	case !exists || g.Deleting:
 		v.leaveOut(name, "its group was deleted")
+	case g.Backup.Method == fsm.BackupExcluded:
+		v.leaveOut(name, "its group has --backup none")
+	case v.savesFiles(name):
+		return v.saveOrNote(ctx, name, func(w *partWriter) error { return v.saveFiles(ctx, w, group) })
 	case commandsOf(v.state, g.Release()) == nil:
-		v.leaveOut(name, "template "+g.Template+" has no backup commands")
+		v.leaveOut(name, "template "+g.Template+" has no backup commands; to save its files: paceline group update "+group+" --backup files")
 	default:
 		return v.saveOrNote(ctx, name, func(w *partWriter) error { return v.dump(ctx, w, g, vs) })
 	}

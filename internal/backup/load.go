@@ -41,6 +41,10 @@ func (r *restorer) loadDump(ctx context.Context, group string) error {
 	}
 
 	l := &loader{restorer: r, group: group, volumes: vs.LoadID(), load: vs.Load}
+	if vs.AwaitsFiles() {
+		return l.loadFiles(ctx)
+	}
+
 	fill := l.loadAndStop
 	if l.isBeforeStart() {
 		fill = l.loadBeforeStart
@@ -72,7 +76,7 @@ func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeS
 		return vs, nil
 	}
 
-	reset := fsm.ResetLoad{Group: group, Backup: r.backup.Summary.ID, BeforeStart: r.loadsBeforeStart(group)}
+	reset := fsm.ResetLoad{Group: group, Backup: r.backup.Summary.ID, BeforeStart: r.loadsBeforeStart(group), Files: hasFiles(r.backup, r.partOf(group))}
 	if r.cfg.Cluster.State().Level() >= fsm.LevelSafeguards {
 		reset.Attempt = r.attempt
 	}

@@ -49,6 +49,8 @@ func TestWhatWasRestoredIsServed(t *testing.T) {
 		"a file that the program does not read":    {program: program{restoresFile: true, ignoresFile: true}, options: beforeStart, failure: "looks empty"},
 		"a dump that does not load":                {program: program{refusesDump: true}, failure: "/load exited with status 3"},
 		"a dump that does not load before a start": {program: program{refusesDump: true}, options: beforeStart, failure: "/load exited with status 3"},
+		"files that fit the program":               {program: uploads},
+		"files that the program crashes on":        {program: program{hasFiles: true, crashesOnDump: true}, failure: "3 of its instances have failed"},
 		"data that the program crashes on":         {program: program{restoresFile: true, crashesOnDump: true}, failure: "3 of its instances have failed"},
 		"a stop that takes long":                   {program: program{savesOnStop: true, stopTakes: 17 * time.Minute}},
 		"an end that loses the data":               {program: program{endsAs: "exit status 0 after 2s"}, failure: "looks empty"},
@@ -274,7 +276,7 @@ func TestARestoreInterruptedAtEachStep(t *testing.T) {
 		for _, test := range []struct {
 			program program
 			options client.RestoreOptions
-		}{{program: postgres}, {program: sqlite}, {program: redis, options: beforeStart}} {
+		}{{program: postgres}, {program: sqlite}, {program: redis, options: beforeStart}, {program: uploads}} {
 			t.Run(fmt.Sprint(name, test.program), func(t *testing.T) {
 				const maxCalls = 50
 				for step := range maxCalls {
@@ -324,6 +326,8 @@ func TestRestoreRules(t *testing.T) {
 		{Name: "no reboot before the sync", File: "load.go", With: "Sync(ctx, l.node,", Without: "Sync(ctx, func() *fsm.Node { n, _ := l.cfg.Cluster.State().Nodes.Get(l.node.Name); return n }(),"},
 		{Name: "a second dump", File: "check.go", With: "case looksEmpty(restored, l.empty, l.saved):", Without: "case false:"},
 		{Name: "the lease is renewed", File: "rollback.go", With: "RenewLoads{Attempt: r.attempt}", Without: "RenewLoads{}"},
+		{Name: "files before the start", File: "../../fsm/volumeload.go", With: "return vs.AwaitsFiles()", Without: "return false"},
+		{Name: "health after files", File: "fileload.go", With: "!exists || g.Desired > 0", Without: "!exists || g.Desired > 1"},
 		{Name: "the leader rolls back", File: "../../scaling/plan.go", With: "case v.rollBackExpiredLoad():", Without: "case false:"},
 	}, "TestWhatWasRestored|TestASlowRestore|TestARestoreInterrupted")
 }

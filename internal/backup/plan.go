@@ -154,7 +154,7 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 	}
 
 	for _, group := range p.named(archive.Volume) {
-		if err := next.CheckLoadable(group); err != nil {
+		if err := checkLoadable(b, archive.Volume+group, next, group); err != nil {
 			return err
 		}
 	}

@@ -98,7 +98,7 @@ func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error)
 // replaceLiveData loads all that can be loaded beside the live data, and commits it.
 func (r *restorer) replaceLiveData(ctx context.Context) error {
 	var failure error
-	for _, step := range []func(context.Context) error{r.dropAbandoned, r.checkFits, r.uploadArtifacts, r.checkNodes, r.loadKeyspaces, r.commit} {
+	for _, step := range []func(context.Context) error{r.dropAbandoned, r.checkFits, r.checkDiskSpace, r.uploadArtifacts, r.checkNodes, r.loadKeyspaces, r.commit} {
 		failure = step(ctx)
 		if failure != nil {
 			break
@@ -212,7 +212,9 @@ func (r *restorer) commit(ctx context.Context) error {
 	}
 	for _, group := range r.plan.named(archive.Volume) {
 		vs, _ := r.live.VolumeSets.Get(group)
-		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{Group: group, Replaces: vs.DataID(), BeforeStart: r.loadsBeforeStart(group)})
+		cmd.Loads = append(cmd.Loads, fsm.PlannedLoad{
+			Group: group, Replaces: vs.DataID(), BeforeStart: r.loadsBeforeStart(group), Files: hasFiles(r.backup, r.partOf(group)),
+		})
 	}
 
 	r.replaced = r.cfg.Cluster.State()

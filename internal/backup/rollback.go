@@ -79,10 +79,16 @@ func (r *restorer) wasSkipped(st *fsm.State, group string) bool {
 	return r.isRouted(st, group) && !slices.Contains(r.synced, group)
 }
 
-// isRouted reports whether a group is routed on the volumes that this attempt has created.
+// isRouted reports whether a group is routed on the volumes that this attempt has created, or on the empty ones that
+// have replaced them when their files were skipped.
 func (r *restorer) isRouted(st *fsm.State, group string) bool {
-	own := r.volumes[group]
-	return own != nil && st.AttachedVolumes(group).LoadID() == own.LoadID() && !st.IsLoading(group)
+	own, attached := r.volumes[group], st.AttachedVolumes(group).Attached()
+	if own == nil || len(attached) == 0 || st.IsLoading(group) {
+		return false
+	}
+
+	wasEmptied := attached[0].Replaces == own.LoadID() && !slices.Contains(r.synced, group)
+	return attached[0].ID == own.LoadID() || wasEmptied
 }
 
 // errDumpNotLoaded says why a load has failed, and what has become of its group in a state.

@@ -108,10 +108,10 @@ func (v *saver) leaveOut(name, reason string) {
 
 // saveOrNote saves a part whose failure does not end the backup: one team's database must not cost the others theirs.
 func (v *saver) saveOrNote(ctx context.Context, name string, fill func(*partWriter) error) error {
-	w := &partWriter{file: v.file, progress: v.progress, part: client.BackupPart{Name: name}}
+	w := &partWriter{file: v.file, progress: v.progress, part: client.BackupPart{Name: name, Files: v.savesFiles(name)}}
 	v.progress.report("saving", w.part)
 
-	err := v.file.Section(name, func() error { return fill(w) })
+	err := v.file.Section(archive.SectionOf(w.part), func() error { return fill(w) })
 	switch {
 	case v.file.Err() != nil:
 		return v.file.Err()

@@ -1,4 +1,4 @@
-// Package backup saves and restores the whole of a cluster: its state, artifacts, keys, and the dumps of its volumes.
+// Package backup saves and restores the whole of a cluster: its state, artifacts, keys, and the files or dumps of its volumes.
 // It runs on the node that gets the request. Package archive has the file format.
 package backup
 
@@ -45,6 +45,17 @@ type Volumes interface {
 	// Sync returns once a group's volumes would survive a power cut. It fails if their node has restarted since n was
 	// read, and with [errors.ErrUnsupported] if its release is too old.
 	Sync(ctx context.Context, n *fsm.Node, group, loadID string) error
+	// Volumes returns what the nodes that respond have on their disks.
+	Volumes(ctx context.Context) (found []client.NodeVolumes, silent []string)
+}
+
+// Files carries the files of a group's volumes from and to their node. A call of w or r may outlast a method.
+type Files interface {
+	// SaveFiles writes those of the volumes that saved has, as of one moment. now says where they are.
+	SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.State, group string) (paused time.Duration, err error)
+	// RestoreFiles fills the volumes that await files in st, and returns when they are whole and synced. dropped
+	// describes the owners and attributes that could not be set.
+	RestoreFiles(ctx context.Context, r io.Reader, st *fsm.State, group string) (dropped string, err error)
 }
 
 // Config is what a [Service] needs.
@@ -55,6 +66,7 @@ type Config struct {
 	Artifacts Artifacts
 	Consoles  Consoles
 	Volumes   Volumes
+	Files     Files
 	// SpoolDir holds the file during a restore, and Free returns the free bytes of its disk.
 	SpoolDir string
 	Free     func() (int64, error)

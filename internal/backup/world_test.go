@@ -37,6 +37,8 @@ type program struct {
 	// restoresFile says that its restore command writes the file, instead of sending the rows to the instance.
 	restoresFile bool
 	savesOnStop  bool
+	// hasFiles says that its group is backed up as files.
+	hasFiles bool
 	// endsAs is the reason with which it ends by itself after its restore command, without saving.
 	endsAs string
 	// stopTakes is how long it needs to stop, which its template allows.
@@ -88,25 +90,32 @@ type world struct {
 	files       map[string]*file    // by the volume's ID
 	processes   map[string]*process // by the instance's ID
 	launches    int
+	freeBytes   *int64
 	// isGuarded makes it an error to route to anything but whole rows.
 	isGuarded bool
 }
 
 // inWorld begins with a backup of savedRows, and an instance that serves liveRows.
 func inWorld(t *testing.T, level int, p program, test func(*world)) {
+	group := dbGroup
+	if p.hasFiles {
+		needSavedStream(t)
+		group.Group.Backup.Method = fsm.BackupByFiles
+	}
+
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, program: p, incarnation: 1, files: map[string]*file{}, processes: map[string]*process{}}
 		w.securedCluster = securedCluster{Cluster: fsmtest.New(), key: peer.NewSecret()}
 		w.intercept = func(do func() error) error { return do() }
 		w.service = backup.New(backup.Config{
-			Cluster: w, Consoles: w, Volumes: w, Log: slog.New(slog.DiscardHandler),
+			Cluster: w, Consoles: w, Volumes: w, Files: w, Log: slog.New(slog.DiscardHandler),
 			SpoolDir: t.TempDir(), Free: func() (int64, error) { return 1 << 40, nil },
 		})
 		template := dbTemplate
 		if p.stopTakes > 0 {
 			template.Template.Stop = &fsm.Stop{Timeout: fsm.Duration(p.stopTakes)}
 		}
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, template, dbGroup)
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, template, group)
 		w.Node(fsm.Node{Name: "n1"})
 
 		ctx, cancel := context.WithCancel(t.Context())
@@ -214,9 +223,15 @@ func (w *world) step() {
 
 func (w *world) followVolumes() {
 	vs := w.State().AttachedVolumes("db")
-	if v := vs.Volumes[0]; v.State == fsm.VolumeCreating {
-		w.files[v.ID] = &file{}
-		w.Must(fsm.ReportVolumes{Node: "n1", NodeIncarnation: w.incarnation, Reports: []fsm.VolumeReport{{Group: "db", ID: v.ID, Generation: 1}}})
+	if vs == nil {
+		return
+	}
+
+	for _, v := range vs.Volumes {
+		if v.State == fsm.VolumeCreating {
+			w.files[v.ID] = &file{}
+			w.Must(fsm.ReportVolumes{Node: "n1", NodeIncarnation: w.incarnation, Reports: []fsm.VolumeReport{{Group: "db", ID: v.ID, Generation: 1}}})
+		}
 	}
 
 	for _, c := range vs.Copies {

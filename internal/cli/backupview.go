@@ -135,7 +135,11 @@ func describeBackup(s *client.BackupSummary) string {
 
 	for _, p := range s.Parts {
 		kind, name, _ := strings.Cut(p.Name, "/")
-		out.add(kind, "%s: %s", shortDigests(name), partSize(p.Keys, p.Bytes))
+		size := partSize(p.Keys, p.Bytes)
+		if p.Files {
+			size += fmt.Sprintf(" of compressed files, paused for %s", p.Paused.Std().Round(time.Millisecond))
+		}
+		out.add(kind, "%s: %s", shortDigests(name), size)
 	}
 	for _, o := range s.LeftOut {
 		label := "left out"

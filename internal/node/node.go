@@ -28,6 +28,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/node/remote"
 	"github.com/pacelinehq/paceline/internal/sys/socket"
 	"github.com/pacelinehq/paceline/internal/volume"
+	"github.com/pacelinehq/paceline/internal/volume/volumebackup"
 	"github.com/pacelinehq/paceline/internal/volume/volumemove"
 	"github.com/pacelinehq/paceline/routing/proxy"
 	"github.com/pacelinehq/paceline/routing/session"
@@ -97,10 +98,12 @@ type Node struct {
 	agent   *agent.Agent
 	volumes *volume.Manager
 	mover   *volumemove.Mover
-	samples *scaling.Store
-	monitor *conditions.Monitor
-	trail   *audit.Trail // nil without a directory
-	remote  remotes
+	// volumeFiles carries the files of volumes to and from backups.
+	volumeFiles *volumebackup.Service
+	samples     *scaling.Store
+	monitor     *conditions.Monitor
+	trail       *audit.Trail // nil without a directory
+	remote      remotes
 	// reconciler is asked which instances it spares.
 	reconciler *scaling.Reconciler
 	api        *httpapi.Server
@@ -160,7 +163,7 @@ func New(cfg config.Config, env Environment) (n *Node, err error) {
 	}
 	for _, build := range []func() error{
 		n.newCluster, n.newRemotes, n.newStore, n.newDrivers, n.newArtifacts, n.newProxy, n.newInternalPorts, n.newDNS, n.newRedis,
-		n.listenAdded, n.newVolumes, n.newMover, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
+		n.listenAdded, n.newVolumes, n.newMover, n.newVolumeFiles, n.newLoops, n.newMonitor, n.serveRemotes, n.newBackups, n.newDiagnostics, n.newNotifications, n.newACME, n.newCron, n.newBackupSchedules, n.newNodePools, n.newAPI,
 	} {
 		if err := build(); err != nil {
 			return nil, err
@@ -381,6 +384,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.wg.Go(func() {
 		defer n.volumes.Close()
 		defer n.mover.Close()
+		defer n.volumeFiles.Close()
 		if err := n.agent.Run(run); err != nil && run.Err() == nil {
 			n.fail(fmt.Errorf("the agent stopped: %w", err))
 		}

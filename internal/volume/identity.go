@@ -23,6 +23,14 @@ func IdentityOf(group string, v fsm.Volume) Identity {
 	return Identity{Group: group, Name: v.Name, ID: v.ID, Generation: v.Generation}
 }
 
+// DriverOf returns the driver whose instances mount a volume.
+func DriverOf(v fsm.Volume) string {
+	if v.Path != "" {
+		return fsm.DriverDocker
+	}
+	return "process"
+}
+
 func identityOfCopy(group string, c fsm.VolumeCopy) Identity {
 	return Identity{Group: group, Name: c.Name, ID: c.ID, Generation: c.Generation}
 }

@@ -35,11 +35,13 @@ type Store struct {
 	adopted map[Identity]time.Time
 	// emptiedInUse repeats that field of the markers, which a full disk may keep from being written.
 	emptiedInUse map[Identity]bool
+	// filling has the directories that a restore writes to. Its temporary files do not count as data.
+	filling map[Identity]bool
 }
 
 // NewStore returns the store in a directory with an absolute path. The directory is created with the first volume.
 func NewStore(root string) *Store {
-	return &Store{root: root, adopted: map[Identity]time.Time{}, emptiedInUse: map[Identity]bool{}}
+	return &Store{root: root, adopted: map[Identity]time.Time{}, emptiedInUse: map[Identity]bool{}, filling: map[Identity]bool{}}
 }
 
 // Root returns the directory of the store.
@@ -207,7 +209,7 @@ func (s *Store) Check(id Identity) error {
 		return err
 	case m.Used && !hasFiles:
 		return fmt.Errorf("directory %s %w", s.DataDir(id), errEmpty)
-	case hasFiles && !m.Used:
+	case hasFiles && !m.Used && !s.filling[id]:
 		m.Used = true
 		_ = s.writeMarker(m) // a full disk does not make the volume missing; the next check tries again
 	}

@@ -70,7 +70,7 @@ var families = []layer{
 
 	{dir: "internal/audit", may: []string{"fsm", "client"}},
 	{dir: "internal/backup", may: []string{"fsm", "client", "sharding", "cluster/peer", "internal/console", "internal/cron/calendar", "internal/instance/redact"},
-		testsMay: []string{"scaling"}},
+		testsMay: []string{"scaling", "internal/volume/volumecopy"}},
 	{dir: "internal/cert", may: []string{"fsm"}},
 	{dir: "internal/console", may: []string{"fsm"}},
 	{dir: "internal/cron", may: []string{"fsm"}},
@@ -79,7 +79,7 @@ var families = []layer{
 	{dir: "internal/instance", may: []string{"scaling/driver"}, testsMay: []string{"fsm"}},
 	{dir: "internal/notify", may: []string{"fsm", "client"}},
 	{dir: "internal/pool", may: []string{"fsm", "scaling", "sharding", "internal/instance/redact"}},
-	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver"}, testsMay: []string{"scaling/agent"}},
+	{dir: "internal/volume", may: []string{"fsm", "client", "scaling/driver", "internal/console"}, testsMay: []string{"scaling/agent"}},
 	{dir: "internal/whatif", may: []string{"fsm", "client", "scaling/backtest", "scaling/history", "scaling/policy"}},
 
 	{dir: "internal/async"},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/volume"
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
@@ -63,11 +64,6 @@ func parseRequest(request []byte) (h header, payload []byte, err error) {
 
 // instanceOwner returns the user as which this node runs the instances of a volume, if the node decides that.
 func (m *Mover) instanceOwner(v fsm.Volume) (volumecopy.Owner, bool) {
-	driver := "process"
-	if v.Path != "" {
-		driver = fsm.DriverDocker
-	}
-
-	uid, gid, known := m.cfg.Volumes.InstanceOwner(driver)
+	uid, gid, known := m.cfg.Volumes.InstanceOwner(volume.DriverOf(v))
 	return volumecopy.Owner{UID: uint32(uid), GID: uint32(gid)}, known
 }
