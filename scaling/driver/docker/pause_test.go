@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -58,62 +59,115 @@ func (n *node) pauseInAnotherProcess(t *testing.T, volumes []driver.Volume) *har
 	return p
 }
 
+// pausable is a node with one container. Each is paused only once, because the engine's late events set earlier states again.
+type pausable struct {
+	*node
+	volumes []driver.Volume
+}
+
+func (p pausable) pause(t *testing.T) (resume func() error) {
+	t.Helper()
+	resume, err := p.PauseVolumeUsers(t.Context(), "web", p.volumes, time.Now().Add(time.Hour))
+	must(t, err)
+	p.await(t, "paused")
+	return resume
+}
+
+func (p pausable) await(t *testing.T, status string) {
+	t.Helper()
+	owner, err := os.ReadFile(filepath.Join(p.cfg.Dir, ".owner"))
+	must(t, err)
+
+	drivertest.Eventually(t, "the container is "+status, func() bool {
+		text, _ := ask("GET", "/containers/paceline-"+string(owner)+"-db/json", nil)
+		return strings.Contains(text, `"Status":"`+status+`"`)
+	})
+}
+
 func TestAPausedContainerAlwaysContinues(t *testing.T) {
-	n := open(t)
-	s := app("paused1", "")
-	s.Mounts.Volumes = newVolume(t)
-	n.run(t, s)
+	for name, story := range map[string]func(*testing.T, pausable){
+		"resumed": func(t *testing.T, p pausable) {
+			must(t, p.pause(t)())
+			p.await(t, "running")
+		},
+		"stopped": func(t *testing.T, p pausable) {
+			resume := p.pause(t)
+			_, err := p.Stop(t.Context(), "db", driver.StopSpec{Term: 1, Signal: "KILL", Timeout: time.Minute})
+			must(t, err)
+			p.await(t, "exited")
+			if resume() == nil {
+				t.Error("the pause held although its container was stopped")
+			}
+		},
+		"node killed": func(t *testing.T, p pausable) {
+			defer p.reopen(t)
+			must(t, p.pauseInAnotherProcess(t, p.volumes).Kill())
+			p.await(t, "running")
+		},
+		"node and resumer killed": func(t *testing.T, p pausable) {
+			pausing := p.pauseInAnotherProcess(t, p.volumes)
+			for _, pid := range harness.Children(pausing.Pid()) {
+				must(t, syscall.Kill(pid, syscall.SIGKILL))
+			}
+			must(t, pausing.Kill())
+			p.await(t, "paused")
 
-	owner, err := os.ReadFile(filepath.Join(n.cfg.Dir, ".owner"))
+			p.reopen(t)
+			p.await(t, "running")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := open(t)
+			s := app("db", "")
+			s.Mounts.Volumes = newVolume(t)
+			n.run(t, s)
+			story(t, pausable{n, s.Mounts.Volumes})
+		})
+	}
+}
+
+// openWithOneContainer returns a driver whose engine lists container c1 on volume v1. Other requests go to a handler.
+func openWithOneContainer(t *testing.T, isPaused *atomic.Bool, h http.HandlerFunc) *node {
+	return openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/containers/json":
+			state := map[bool]string{false: "running", true: "paused"}[isPaused.Load()]
+			_, _ = fmt.Fprintf(w, `[{"Id":"c1","State":%q,"Labels":{"paceline.volumes":"v1"}}]`, state)
+		case "/containers/c1/json":
+			_, _ = fmt.Fprintf(w, `{"State":{"Running":true,"Paused":%t}}`, isPaused.Load())
+		default:
+			h(w, r)
+		}
+	}))
+}
+
+// watchForResumer returns a test for a child of this process that it does not have now. It needs a test that is not parallel.
+func watchForResumer() (hasResumer func() bool) {
+	before := harness.Children(os.Getpid())
+	return func() bool {
+		return slices.ContainsFunc(harness.Children(os.Getpid()), func(pid int) bool { return !slices.Contains(before, pid) })
+	}
+}
+
+func TestResumeReportsAContainerThatWasUnpaused(t *testing.T) {
+	hasResumer := watchForResumer()
+	var isPaused atomic.Bool
+	n := openWithOneContainer(t, &isPaused, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/containers/c1/pause" {
+			isPaused.Store(true)
+			return
+		}
+		w.WriteHeader(http.StatusConflict)
+	})
+
+	resume, err := n.PauseVolumeUsers(t.Context(), "web", []driver.Volume{{ID: "v1"}}, time.Now().Add(time.Hour))
 	must(t, err)
-	container := "/containers/paceline-" + string(owner) + "-paused1"
-
-	isPaused := func() bool {
-		text, err := ask("GET", container+"/json", nil)
-		must(t, err)
-		return strings.Contains(text, `"Paused":true`)
-	}
-	// The engine's events may set an earlier state again for a moment.
-	want := func(paused bool, when string) {
-		t.Helper()
-		drivertest.Eventually(t, when, func() bool { return isPaused() == paused })
-	}
-	pause := func() func() error {
-		t.Helper()
-		resume, err := n.PauseVolumeUsers(t.Context(), "web", s.Mounts.Volumes, time.Now().Add(time.Hour))
-		must(t, err)
-		want(true, "it is paused")
-		return resume
-	}
-
-	must(t, pause()())
-	want(false, "it continues when it is resumed")
-
-	resume := pause()
-	_, err = ask("POST", container+"/unpause", nil)
-	must(t, err)
-	want(false, "a user unpauses it")
+	isPaused.Store(false)
 	if err := resume(); err == nil || !strings.Contains(err.Error(), "not paused") {
-		t.Errorf("a pause that did not hold: %v", err)
+		t.Errorf("got %v", err)
 	}
-
-	must(t, n.pauseInAnotherProcess(t, s.Mounts.Volumes).Kill())
-	want(false, "it continues when its node is killed")
-
-	pausing := n.pauseInAnotherProcess(t, s.Mounts.Volumes)
-	for _, pid := range harness.Children(pausing.Pid()) {
-		must(t, syscall.Kill(pid, syscall.SIGKILL))
-	}
-	must(t, pausing.Kill())
-	want(true, "it stays paused without node and resumer")
-	n.reopen(t)
-	want(false, "it continues when the node is back")
-
-	resume = pause()
-	_, err = n.Stop(t.Context(), "paused1", driver.StopSpec{Term: 1, Signal: "TERM", Timeout: 5 * time.Second})
-	must(t, err)
-	if resume() == nil {
-		t.Error("a pause held although its container was stopped")
+	if hasResumer() {
+		t.Error("the resumer would end the next pause")
 	}
 }
 
@@ -121,27 +175,22 @@ func TestAPauseThatTheEngineObeysLateIsEnded(t *testing.T) {
 	ctx, giveUp := context.WithCancel(t.Context())
 	defer giveUp()
 
+	hasResumer := watchForResumer()
 	var unpauses atomic.Int32
-	n := openAt(t, standIn(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/containers/json":
-			_, _ = fmt.Fprint(w, `[{"Id":"c1","State":"running","Labels":{"paceline.volumes":"v1"}}]`)
-		case "/containers/c1/pause":
+	n := openWithOneContainer(t, new(atomic.Bool), func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/containers/c1/pause":
 			giveUp()
 			<-r.Context().Done()
-		case "/containers/c1/json":
-			_, _ = fmt.Fprint(w, `{"State":{"Running":true}}`)
-		case "/containers/c1/unpause":
-			status := http.StatusNoContent
-			if unpauses.Add(1) < 3 { // it is not paused yet
-				status = http.StatusConflict
-			}
-			w.WriteHeader(status)
+		case unpauses.Add(1) < 3: // it is not paused yet
+			w.WriteHeader(http.StatusConflict)
+		default:
+			w.WriteHeader(http.StatusNoContent)
 		}
-	}))
+	})
 
 	if _, err := n.PauseVolumeUsers(ctx, "web", []driver.Volume{{ID: "v1"}}, time.Now().Add(time.Hour)); err == nil {
 		t.Fatal("the pause succeeded")
 	}
-	drivertest.Eventually(t, "the engine unpauses it", func() bool { return unpauses.Load() >= 3 })
+	drivertest.Eventually(t, "the resumer unpauses it, and exits", func() bool { return unpauses.Load() >= 3 && !hasResumer() })
 }

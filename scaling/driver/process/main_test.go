@@ -93,7 +93,11 @@ func beInstance(mode string, args []string) int {
 	case "pausing-node":
 		return bePausingNode(args[0], args[1], args[2])
 	case "job-control":
-		return watchJob()
+		return watchJob(args[0])
+	case "without-ptrace":
+		return runTestsWithoutPtrace(args[0])
+	case "headless":
+		endFirstThread()
 	case "seccomp":
 		return launchUnderFilter(args)
 	case "node":

@@ -8,10 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
@@ -48,6 +51,7 @@ func (v volumeDir) awaitWrites(t *testing.T, files ...string) {
 
 func (n *node) runWriter(t *testing.T, id, script string) (volumeDir, driver.Status) {
 	v := volumeDir(t.TempDir())
+	must(t, os.Chmod(filepath.Dir(string(v)), 0o711))
 	s := shellSpec(id, appendLoop+script)
 	s.Environment = map[string]string{"DATA": string(v), "LOOP": appendLoop}
 	s.Mounts = driver.Mounts{Dir: string(v), Volumes: v.volumes()}
@@ -56,22 +60,28 @@ func (n *node) runWriter(t *testing.T, id, script string) (volumeDir, driver.Sta
 
 func (n *node) pause(t *testing.T, v volumeDir) (resume func() error) {
 	t.Helper()
-	resume, err := n.PauseVolumeUsers(t.Context(), "web", v.volumes(), time.Now().Add(time.Hour))
+	resume, err := n.PauseVolumeUsers(t.Context(), "web", v.volumes(), time.Now().Add(helperLife))
 	must(t, err)
 	t.Cleanup(func() { _ = resume() })
 	return resume
 }
 
-func isStopped(pid int) bool {
+func isStopped(pid int) bool { return stateOf(pid) == 'T' }
+
+func stateOf(pid int) byte {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	state, _, _, _ := process.StatFields(string(stat))
-	return state == 'T'
+	return state
 }
 
 func TestAPauseHoldsEveryWriterOfAVolume(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	n := open(t, allowOnlyShell)
+	n := open(t, allowOnlyShell, func(c *process.Config) {
+		if os.Geteuid() == 0 {
+			asNobody(c)
+		}
+	})
 	other, _ := n.runWriter(t, "other", "loop rows")
 	v, _ := n.runWriter(t, "db", `
 (cd /; setsid sh -c "$LOOP loop daemon" > /dev/null 2>&1 &)
@@ -109,6 +119,25 @@ loop first`)
 	must(t, os.Rename(string(v), filepath.Join(t.TempDir(), "gone"))) // this ends the loops, of which no stop reaches all
 }
 
+// The root of a container, or of the documented unit, can read a process's links only as its owner.
+func TestStraysAreFoundWithoutTheRightToTrace(t *testing.T) {
+	tier.Require(t, tier.CI)
+	needRoot(t)
+	t.Parallel()
+
+	tests := "^(TestAPauseHoldsEveryWriterOfAVolume|TestAProcessThatEscapesItsInstanceStillUsesTheVolume)$"
+	if out, err := exec.Command("/proc/self/exe", helperArg, "without-ptrace", tests).CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func runTestsWithoutPtrace(tests string) int {
+	runtime.LockOSThread()
+	_ = unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_PTRACE, 0, 0, 0) // a root that may not do this has few capabilities anyway
+	fmt.Println(syscall.Exec("/proc/self/exe", []string{os.Args[0], "-test.run", tests}, os.Environ()))
+	return 1
+}
+
 func TestResumeReportsAPauseThatDidNotHold(t *testing.T) {
 	for signal, says := range map[syscall.Signal]string{syscall.SIGCONT: "ran during the pause", syscall.SIGKILL: "during the pause"} {
 		t.Run(signal.String(), func(t *testing.T) {
@@ -141,8 +170,8 @@ func TestAPauseDoesNotContinueWhatAUserHasStopped(t *testing.T) {
 }
 
 // watchJob is a shell with job control, whose job has several threads. It ends when it sees the job stop.
-func watchJob() int {
-	job, err := os.StartProcess("/proc/self/exe", []string{"job", helperArg, "serve"}, &os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
+func watchJob(mode string) int {
+	job, err := os.StartProcess("/proc/self/exe", []string{"job", helperArg, mode}, &os.ProcAttr{Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
 	if err != nil {
 		return 1
 	}
@@ -150,12 +179,36 @@ func watchJob() int {
 	return 1
 }
 
+// endFirstThread leaves a process to its other threads. It returns if the runtime has moved main to another one.
+func endFirstThread() {
+	runtime.LockOSThread()
+	if syscall.Gettid() != os.Getpid() {
+		return
+	}
+
+	go func() {
+		for end := time.Now().Add(helperLife); time.Now().Before(end); <-time.After(10 * time.Millisecond) {
+			if stateOf(os.Getpid()) == 'Z' {
+				fmt.Println("hello")
+			}
+		}
+		os.Exit(0)
+	}()
+	_, _, _ = syscall.Syscall(syscall.SYS_EXIT, 0, 0, 0)
+}
+
 func TestAParentDoesNotSeeItsChildStop(t *testing.T) {
 	tier.Require(t, tier.CI)
+	for _, job := range []string{"serve", "headless"} {
+		t.Run(job, func(t *testing.T) { pauseJob(t, job) })
+	}
+}
+
+func pauseJob(t *testing.T, job string) {
 	t.Parallel()
 	n := open(t)
 	v := volumeDir(t.TempDir())
-	s := sample("shell", "job-control")
+	s := sample("shell", "job-control", job)
 	s.Mounts = driver.Mounts{Dir: string(v), Volumes: v.volumes()}
 	st := n.run(t, s)
 	n.output(t, "shell", "hello")

@@ -113,15 +113,18 @@ func killExactly(p procStat) { signalExactly(p, unix.SIGKILL) }
 
 // signalExactly signals a process and not another one that got its number since.
 func signalExactly(p procStat, sig syscall.Signal) {
+	// A process whose first thread has ended looks like a zombie, although its others run.
+	isSame := func() bool { return exists(p.pid, p.start) || runs(p.pid, p.start) }
+
 	fd, err := unix.PidfdOpen(p.pid, 0)
 	if err != nil {
-		if runs(p.pid, p.start) {
+		if isSame() {
 			_ = unix.Kill(p.pid, sig)
 		}
 		return
 	}
 	defer unix.Close(fd) //nolint:errcheck // nothing is written
-	if runs(p.pid, p.start) {
+	if isSame() {
 		_ = unix.PidfdSendSignal(fd, sig, nil, 0)
 	}
 }

@@ -41,8 +41,12 @@ func (d *Driver) writersAmong(all []procStat, volumes []driver.Volume) []procSta
 			workDirs = append(workDirs, home+"/")
 		}
 	}
+
+	// A neighbor may have a descriptor for each of very many connections.
+	sessions, members := d.neighborsOf(volumes)
 	tests = append(tests, func(p procStat) bool {
-		return d.isStartedLikeInstance(p.pid) && (worksIn(p.pid, workDirs) || writesIn(p.pid, dirs))
+		isNeighbor := sessions[p.session] || members[p.pid]
+		return !isNeighbor && d.isStartedLikeInstance(p.pid) && (worksIn(p.pid, workDirs) || writesIn(p.pid, dirs))
 	})
 
 	children := map[int][]procStat{}
@@ -66,6 +70,23 @@ func (d *Driver) writersAmong(all []procStat, volumes []driver.Volume) []procSta
 		visit(p, false)
 	}
 	return writers
+}
+
+// neighborsOf returns the sessions of the running instances that mount none of some volumes, and the members of their cgroups.
+func (d *Driver) neighborsOf(volumes []driver.Volume) (sessions, members map[int]bool) {
+	sessions, members = map[int]bool{}, map[int]bool{}
+	for _, i := range d.live() {
+		if i.mountsAny(volumes) {
+			continue
+		}
+
+		r := i.record()
+		sessions[r.PID] = r.ownsSession()
+		for _, pid := range cgroupMembers(r.Cgroup) {
+			members[pid] = true
+		}
+	}
+	return sessions, members
 }
 
 // membership returns the test for the processes that belong to an instance now, whatever their parents are.
@@ -105,9 +126,9 @@ func (d *Driver) isStartedLikeInstance(pid int) bool {
 // worksIn reports whether a process has its working directory in one of some.
 func worksIn(pid int, dirs []string) (is bool) {
 	proc := "/proc/" + strconv.Itoa(pid)
-	_ = asOwner(proc, func() error {
-		is = leadsInto(proc+"/cwd", dirs)
-		return nil
+	_ = asOwner(proc, func() (err error) {
+		is, err = leadsInto(proc+"/cwd", dirs)
+		return err
 	})
 	return is
 }
@@ -117,19 +138,27 @@ func writesIn(pid int, dirs []string) (is bool) {
 	proc := "/proc/" + strconv.Itoa(pid)
 	_ = asOwner(proc, func() error {
 		descriptors, err := os.ReadDir(proc + "/fd")
-		is = slices.ContainsFunc(descriptors, func(fd fs.DirEntry) bool {
-			if !leadsInto(proc+"/fd/"+fd.Name(), dirs) {
-				return false
+		for _, fd := range descriptors {
+			isInside, err := leadsInto(proc+"/fd/"+fd.Name(), dirs)
+			if errors.Is(err, fs.ErrPermission) {
+				return err // so that it is tried as the owner
 			}
-			link, err := fd.Info()
-			return err == nil && link.Mode()&0o200 != 0
-		})
+			if isInside && isOpenForWriting(fd) {
+				is = true
+				return nil
+			}
+		}
 		return err
 	})
 	return is
 }
 
-func leadsInto(link string, dirs []string) bool {
+func isOpenForWriting(fd fs.DirEntry) bool {
+	link, err := fd.Info()
+	return err == nil && link.Mode()&0o200 != 0
+}
+
+func leadsInto(link string, dirs []string) (bool, error) {
 	to, err := os.Readlink(link)
-	return err == nil && slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(to+"/", dir) })
+	return err == nil && slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(to+"/", dir) }), err
 }
