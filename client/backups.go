@@ -43,6 +43,9 @@ type BackupSummary struct {
 	Certificates int `json:"certificates"`
 	// Parts are the artifacts, keyspaces and dumps of volumes.
 	Parts []BackupPart `json:"parts,omitempty"`
+	// VolumeIDs are those of the volumes of which it has a good copy. That of a missing volume is none, nor is
+	// that of a new version which has not been healthy. They are omitted below feature level 12.
+	VolumeIDs []string `json:"volumeIds,omitempty"`
 	// LeftOut is the data that the backup does not have.
 	LeftOut []BackupOmission `json:"leftOut,omitempty"`
 }
@@ -172,6 +175,20 @@ func (c *Client) SaveBackup(ctx context.Context, w io.Writer, o BackupOptions, p
 		return nil, &Problem{Title: "Bad response", Code: fsm.Internal, Detail: "the backup was damaged on its way from the node", Hint: "save it again"}
 	}
 	return last.Summary, nil
+}
+
+// BackupConfirmation says that a backup was stored. Its fields are those of the backup's summary.
+type BackupConfirmation struct {
+	// CreatedAt is when the backup began.
+	CreatedAt time.Time `json:"createdAt"`
+	// VolumeIDs are those of the volumes of which it has a good copy.
+	VolumeIDs []string `json:"volumeIds"`
+}
+
+// ConfirmBackup tells the cluster that the file of [Client.SaveBackup] is safely stored, so that it counts as the last
+// backup of its volumes. It requires feature level 12.
+func (c *Client) ConfirmBackup(ctx context.Context, s *BackupSummary, opts ...Option) error {
+	return c.act(ctx, http.MethodPost, path("backup", "confirm"), BackupConfirmation{CreatedAt: s.CreatedAt, VolumeIDs: s.VolumeIDs}, opts)
 }
 
 // RestoreBackup restores a backup. The file is read once, so only the present endpoint is tried. progress may be nil.

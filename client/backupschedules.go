@@ -13,7 +13,7 @@ type BackupScheduleItem struct {
 	fsm.BackupSchedule
 	// NextStartAt is when its next backup is scheduled; omitted while it is paused.
 	NextStartAt time.Time `json:"nextStartAt,omitzero"`
-	// NextRetryAt is when a failed backup is tried again.
+	// NextRetryAt is when a failed or incomplete backup is tried again.
 	NextRetryAt time.Time `json:"nextRetryAt,omitzero"`
 }
 

@@ -34,6 +34,8 @@ type Status struct {
 	StickyGroups []StickyGroupSummary `json:"stickyGroups,omitempty"`
 	// Pools lists the node pools, those with problems first.
 	Pools []PoolSummary `json:"pools,omitempty"`
+	// Volumes lists up to 100 mounted volumes that have data, those with warnings first.
+	Volumes []VolumeSummary `json:"volumes,omitempty"`
 	// Changes are the autoscaler's last five changes of size, the newest first.
 	Changes  []SizeChange   `json:"changes"`
 	Sessions SessionSummary `json:"sessions"`

@@ -42,6 +42,8 @@ type Volume struct {
 	CopyOf *fsm.CopySource `json:"copyOf,omitempty"`
 	// Unconfined is true if the node cannot close the volume to its other process instances.
 	Unconfined bool `json:"unconfined,omitempty"`
+	// Backup says how the data is protected; omitted if the volume has none, and in a group's status and the state stream.
+	Backup VolumeBackup `json:"backup,omitzero"`
 	// Move is the move that is under way or has failed. All volumes of a group move together.
 	Move *fsm.VolumeMove `json:"move,omitempty"`
 	// Progress is how far that move is; omitted if its target has not reported it.
@@ -73,6 +75,39 @@ const (
 	VolumeDeleted  = "deleted"
 	VolumeUnknown  = "unknown"
 )
+
+// VolumeBackup says how the data of a volume is protected.
+type VolumeBackup struct {
+	// State is "saved", "excluded", "unprotected" (neither of those), or "unknown" (backups from below feature level 12 do
+	// not record their volumes).
+	State string `json:"state"`
+	// Reason says why the volume is excluded or unprotected, or its state unknown.
+	Reason string `json:"reason,omitempty"`
+	// Hint names the remedy for an unprotected volume.
+	Hint string `json:"hint,omitempty"`
+	// SavedAt is when its last good backup began; omitted if none is known. Data that a restore has loaded has none.
+	SavedAt time.Time `json:"savedAt,omitzero"`
+	// Schedule saved that backup; omitted if a user saved it to a file.
+	Schedule string `json:"schedule,omitempty"`
+}
+
+// The states of a [VolumeBackup].
+const (
+	BackupSaved       = "saved"
+	BackupExcluded    = "excluded"
+	BackupUnprotected = "unprotected"
+	BackupUnknown     = "unknown"
+)
+
+// VolumeSummary is a mounted volume in a status.
+type VolumeSummary struct {
+	Group string `json:"group"`
+	Name  string `json:"name"`
+	// Node holds the volume.
+	Node string `json:"node"`
+	// Backup says how its data is protected.
+	Backup VolumeBackup `json:"backup"`
+}
 
 // ReasonOldDisk begins the [Volume.Reason] of a volume that its node holds until a user adopts it.
 const ReasonOldDisk = "its node's disk was cloned or reverted, so newer data may exist"

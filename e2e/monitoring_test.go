@@ -118,7 +118,8 @@ func TestMonitoringNames(t *testing.T) {
 	for _, command := range []string{
 		"deploy web --command @sample --cpu 0.1 --host shop.test --https-secret shop-tls --https-wait 0 --detach",
 		"keyspace create carts --shards 16", "keyspace create files --shards 16 --owners web",
-		"deploy broken --command @sample --cpu 1000 --detach", // a problem, for paceline_status_finding
+		"deploy db --command @sample --cpu 0.1 --volume data --detach", // it is in no backup
+		"deploy broken --command @sample --cpu 1000 --detach",          // a problem, for paceline_status_finding
 	} {
 		if out, code := paceline(t.Context(), append(strings.Fields(command), "--endpoint", n.api())...); code != 0 {
 			t.Fatalf("%s: %s", command, out)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -19,17 +20,19 @@ type BackupStatus struct {
 	Running BackupAttempt `json:"running,omitzero"`
 	// Last is the newest attempt that has ended.
 	Last BackupAttempt `json:"last,omitzero"`
-	// LastSuccess is the newest attempt that saved a backup.
+	// LastSuccess is the newest attempt that saved a complete backup; below feature level 12, any backup.
 	LastSuccess BackupAttempt `json:"lastSuccess,omitzero"`
-	// Failures is the number of attempts that have failed since then.
+	// Failures is the number of attempts since then that have failed, or have saved an incomplete backup.
 	Failures int `json:"failures,omitempty"`
-	// Files are the verified backups that have not been deleted, oldest first. No other file is ever deleted.
+	// Files are the saved backups that have not been deleted, oldest first.
 	Files []BackupFile `json:"files,omitempty"`
+	// Leftovers are the ends of the names of files that failed attempts may have left. Only they and Files are ever deleted.
+	Leftovers []string `json:"leftovers,omitempty"`
 	// RetentionError is why old backups could not be deleted after the last success.
 	RetentionError string `json:"retentionError,omitempty"`
 }
 
-// BackupFile is a backup that a schedule has saved and read back.
+// BackupFile is a backup that a schedule has saved.
 type BackupFile struct {
 	Name string `json:"name"`
 	// Node is the node that saved it.
@@ -42,6 +45,15 @@ type BackupFile struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 	// RecoveryKey identifies the recovery key that opens it.
 	RecoveryKey string `json:"recoveryKey,omitempty"`
+	// Unverified is true if it was not read back.
+	Unverified bool `json:"unverified,omitempty"`
+	// FirstAttempt is shared by a backup and its retries. It is omitted, like StartedAt and Holds, for a file from below
+	// feature level 12.
+	FirstAttempt uint64 `json:"firstAttempt,omitempty"`
+	// StartedAt is when its attempt started.
+	StartedAt time.Time `json:"startedAt,omitzero"`
+	// Holds lists the data of which it has a good copy, separated by commas: the IDs of volumes, and keyspace/NAME.
+	Holds string `json:"holds,omitempty"`
 }
 
 // RecoveryKeyID returns a short fingerprint of the recovery key's public half; "" if the cluster has none.
@@ -59,6 +71,10 @@ func (s *State) RecoveryKeyID() string {
 type BackupAttempt struct {
 	// ID is the revision at which the attempt started.
 	ID uint64 `json:"id"`
+	// FirstAttempt is the ID of the attempt that a retry goes back to, and otherwise its own; omitted below feature level 12.
+	FirstAttempt uint64 `json:"firstAttempt,omitempty"`
+	// EarlierIncomplete is how many attempts with that FirstAttempt have saved an incomplete backup before this one.
+	EarlierIncomplete int `json:"earlierIncomplete,omitempty"`
 	// Node is the node that saved the backup. If the target is a directory, the file is on that node.
 	Node string `json:"node"`
 	// Manual is true if a user requested the backup.
@@ -72,20 +88,32 @@ type BackupAttempt struct {
 	BackupOutcome
 }
 
+// FileSuffix returns the end of the name of the attempt's file.
+func (a BackupAttempt) FileSuffix() string {
+	return fmt.Sprintf("%s_%d.backup", a.StartedAt.UTC().Format("20060102T150405Z"), a.ID)
+}
+
+// isTracked reports whether the attempt started at [LevelSafeguards] or later, and so ends by the rules of that level.
+func (a BackupAttempt) isTracked() bool { return a.FirstAttempt != 0 }
+
 // BackupOutcome is how an attempt to save a backup ended.
 type BackupOutcome struct {
-	// Error is why the attempt failed; omitted if it succeeded.
+	// Error is why the attempt saved no backup; omitted if it saved one.
 	Error string `json:"error,omitempty"`
 	// Location is the path of the file, or the s3:// URL of the object.
 	Location string `json:"location,omitempty"`
 	// Bytes is the size of the file.
 	Bytes int64 `json:"bytes,omitempty"`
-	// SHA256 is the file's checksum, which matched when the file was read back.
+	// SHA256 is the file's checksum. Unless Unverified is set, it matched when the file was read back.
 	SHA256 string `json:"sha256,omitempty"`
 	// LeftOut names what the backup does not hold, such as volumes without a dump command.
 	LeftOut string `json:"leftOut,omitempty"`
 	// Incomplete is true if some of that should have been saved, such as the dump of a database that was not running.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Holds lists the data of which the backup has a good copy, separated by commas: the IDs of volumes, and keyspace/NAME.
+	Holds string `json:"holds,omitempty"`
+	// Unverified is why the stored file was not read back; omitted if it was.
+	Unverified string `json:"unverified,omitempty"`
 }
 
 const (
@@ -93,17 +121,45 @@ const (
 	maxBackupText = 2048
 	// maxBackupFiles bounds [BackupStatus.Files]. Older files are forgotten, and so stay where they are.
 	maxBackupFiles = 3 * maxBackupsKept
+	// maxBackupHolds bounds the sum of their [BackupFile.Holds] in the same way.
+	maxBackupHolds = 2 << 20
+	// maxBackupLeftovers bounds [BackupStatus.Leftovers].
+	maxBackupLeftovers = 200
 )
 
-// succeed counts the last attempt as a success.
-func (s *BackupStatus) succeed() {
-	last := s.Last
-	s.LastSuccess = last
-	s.Failures = 0
+// count makes the last attempt a success or a failure. An incomplete backup is a failure whose file is kept.
+func (s *BackupStatus) count() {
+	hasFile := s.Last.Error == ""
+	if hasFile {
+		s.addFile(s.Last)
+	}
 
-	name := last.Location[strings.LastIndexByte(last.Location, '/')+1:]
-	file := BackupFile{Name: name, Node: last.Node, Bytes: last.Bytes, Manual: last.Manual, Incomplete: last.Incomplete, RecoveryKey: last.RecoveryKey}
+	if !hasFile || (s.Last.Incomplete && s.Last.isTracked()) {
+		s.Failures++
+		return
+	}
+	s.LastSuccess = s.Last
+	s.Failures = 0
+}
+
+func (s *BackupStatus) addFile(a BackupAttempt) {
+	name := a.Location[strings.LastIndexByte(a.Location, '/')+1:]
+	file := BackupFile{
+		Name: name, Node: a.Node, Bytes: a.Bytes, Manual: a.Manual, Incomplete: a.Incomplete, RecoveryKey: a.RecoveryKey, Unverified: a.Unverified != "",
+	}
+	if a.isTracked() {
+		file.FirstAttempt, file.StartedAt, file.Holds = a.FirstAttempt, a.StartedAt, a.Holds
+	}
+
 	kept := s.Files[max(0, len(s.Files)+1-maxBackupFiles):]
+	holds := len(file.Holds)
+	for k, f := range slices.Backward(kept) {
+		holds += len(f.Holds)
+		if holds > maxBackupHolds {
+			kept = kept[k+1:]
+			break
+		}
+	}
 	s.Files = append(slices.Clip(kept), file)
 }
 
@@ -113,6 +169,11 @@ func (s *BackupStatus) end(now time.Time, outcome BackupOutcome) {
 	s.Last.EndedAt = now
 	s.Last.BackupOutcome = outcome
 	s.Running = BackupAttempt{}
+
+	if outcome.Error != "" && s.Last.isTracked() {
+		kept := s.Leftovers[max(0, len(s.Leftovers)+1-maxBackupLeftovers):]
+		s.Leftovers = append(slices.Clip(kept), s.Last.FileSuffix())
+	}
 }
 
 // cancel drops a request, and ends the running attempt without counting it as a failure.
@@ -167,6 +228,18 @@ func (c StartBackupAttempt) Apply(tx *Tx) (any, error) {
 	}
 
 	attempt := BackupAttempt{ID: tx.State.revision + 1, Node: c.Node, Manual: c.Manual, RecoveryKey: tx.RecoveryKeyID(), StartedAt: tx.Meta.Time}
+	if tx.Level() >= LevelSafeguards {
+		attempt.FirstAttempt = attempt.ID
+	}
+
+	isRetry := c.DueAt.IsZero() && b.Status.RequestedAt.IsZero()
+	if last := b.Status.Last; isRetry && last.isTracked() {
+		attempt.FirstAttempt, attempt.EarlierIncomplete = last.FirstAttempt, last.EarlierIncomplete
+		if last.Incomplete {
+			attempt.EarlierIncomplete++
+		}
+	}
+
 	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.Running = attempt
 		b.Status.RequestedAt = time.Time{}
@@ -197,6 +270,7 @@ func (c EndBackupAttempt) Apply(tx *Tx) (any, error) {
 	outcome := c.Outcome
 	outcome.Error = boundedText(outcome.Error, maxBackupText)
 	outcome.LeftOut = boundedText(outcome.LeftOut, maxBackupText)
+	outcome.Unverified = boundedText(outcome.Unverified, maxBackupText)
 	if b.Status.Last.ID == c.Attempt && b.Status.Last.BackupOutcome == outcome {
 		return b, nil
 	}
@@ -206,11 +280,7 @@ func (c EndBackupAttempt) Apply(tx *Tx) (any, error) {
 
 	return edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.end(tx.Meta.Time, outcome)
-		if outcome.Error == "" {
-			b.Status.succeed()
-		} else {
-			b.Status.Failures++
-		}
+		b.Status.count()
 	}), nil
 }
 
@@ -220,6 +290,8 @@ type RecordBackupRetention struct {
 	Schedule string   `json:"schedule"`
 	Gone     []string `json:"gone,omitempty"`
 	Error    string   `json:"error,omitempty"`
+	// Cleared are the [BackupStatus.Leftovers] that are gone. It is used from [LevelSafeguards] on.
+	Cleared []string `json:"cleared,omitempty"`
 }
 
 // Name implements [Command].
@@ -234,6 +306,7 @@ func (c RecordBackupRetention) Apply(tx *Tx) (any, error) {
 
 	edit(tx, &tx.State.BackupSchedules, b, func(b *BackupSchedule) {
 		b.Status.Files = slices.DeleteFunc(slices.Clone(b.Status.Files), func(f BackupFile) bool { return slices.Contains(c.Gone, f.Name) })
+		b.Status.Leftovers = slices.DeleteFunc(slices.Clone(b.Status.Leftovers), func(suffix string) bool { return slices.Contains(c.Cleared, suffix) })
 		b.Status.RetentionError = boundedText(c.Error, maxBackupText)
 	})
 	return nil, nil

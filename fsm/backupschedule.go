@@ -54,6 +54,8 @@ type BackupBucket struct {
 	AccessKeyID string `json:"accessKeyId"`
 	// Secret is the name of the secret that holds the secret access key. No template may use that secret.
 	Secret string `json:"secret"`
+	// UploadOnly says that the key may only upload, so backups are neither read back nor deleted. It requires feature level 12.
+	UploadOnly bool `json:"uploadOnly,omitempty"`
 }
 
 // TableBackupSchedules is the name of [State.BackupSchedules] in a [Change].
@@ -246,13 +248,13 @@ func (c PutBackupSchedule) Apply(tx *Tx) (any, error) {
 	if next.At != old.At || next.TimeZone != old.TimeZone || next.Paused != old.Paused {
 		next.Status.ScheduledUntil = tx.Meta.Time
 	}
-	if !next.HasTargetOf(old) { // the files in the old place are left alone
-		next.Status.LastSuccess = BackupAttempt{}
-		next.Status.Files = nil
-		next.Status.RetentionError = ""
-	}
 	if !next.HasTargetOf(old) || (next.Paused && !old.Paused) {
 		next.Status.cancel(tx.Meta.Time)
+	}
+	if !next.HasTargetOf(old) { // the files in the old place are left alone
+		next.Status.LastSuccess = BackupAttempt{}
+		next.Status.Files, next.Status.Leftovers = nil, nil
+		next.Status.RetentionError = ""
 	}
 
 	tx.created = !exists

@@ -1,6 +1,8 @@
 package fsm_test
 
 import (
+	"crypto/ed25519"
+	"slices"
 	"strings"
 	"testing"
 
@@ -111,5 +113,68 @@ func TestRestoreKeepsLiveBackupSchedulesAndPausesOthers(t *testing.T) {
 	}
 	if b, _ := schedules.Get("both"); b.Paused || b.Keep != 100 || !schedules.Has("own") || !staging.State().Secrets.Has("s3") {
 		t.Errorf("the live schedules have changed: %+v", b)
+	}
+}
+
+// attempt runs the next attempt of schedule nightly. It is a retry unless isDue.
+func attempt(c *holder, isDue bool, outcome fsm.BackupOutcome) fsm.BackupStatus {
+	b, _ := c.m.State().BackupSchedules.Get("nightly")
+	begin := fsm.StartBackupAttempt{Term: 1, Schedule: "nightly", Revision: b.Revision, Node: "n1"}
+	if isDue {
+		begin.DueAt = start
+	}
+	c.must(begin)
+
+	b, _ = c.m.State().BackupSchedules.Get("nightly")
+	c.must(fsm.EndBackupAttempt{Term: 1, Schedule: "nightly", Attempt: b.Status.Running.ID, Outcome: outcome})
+	b, _ = c.m.State().BackupSchedules.Get("nightly")
+	return b.Status
+}
+
+func withSchedule(t *testing.T, level int) *holder {
+	c := &holder{t: t, m: fsm.NewMachine()}
+	c.must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), DataKey: "k"})
+	c.must(recoveryKeyFor(c.m.State()), toDir("nightly"))
+	return c
+}
+
+func TestIncompleteBackupIsNoSuccess(t *testing.T) {
+	c := withSchedule(t, fsm.NewestLevel)
+	good := attempt(c, true, fsm.BackupOutcome{Location: "a", Holds: "db"}).Last
+	first := attempt(c, true, fsm.BackupOutcome{Location: "b", Incomplete: true}).Last
+	failed := attempt(c, false, fsm.BackupOutcome{Error: "no bucket"}).Last
+	s := attempt(c, false, fsm.BackupOutcome{Location: "c", Incomplete: true})
+
+	if s.LastSuccess != good || s.Failures != 3 || len(s.Files) != 3 || s.Files[0].Holds != "db" {
+		t.Errorf("the status is %+v", s)
+	}
+	if s.Files[2].FirstAttempt != first.ID || s.Last.EarlierIncomplete != 1 || !slices.Equal(s.Leftovers, []string{failed.FileSuffix()}) {
+		t.Errorf("after two retries, the status is %+v", s)
+	}
+	if next := attempt(c, true, fsm.BackupOutcome{Location: "d", Incomplete: true}).Last; next.FirstAttempt != next.ID || next.EarlierIncomplete != 0 {
+		t.Errorf("the next backup is %+v", next)
+	}
+}
+
+// Nodes of 0.3.0 must compute the same row.
+func TestAttemptsAtLevel11EndAsReleased(t *testing.T) {
+	c := withSchedule(t, fsm.LevelOperations)
+	attempt(c, true, fsm.BackupOutcome{Error: "no bucket"})
+	s := attempt(c, false, fsm.BackupOutcome{Location: "b", Incomplete: true})
+
+	want := fsm.BackupFile{Name: "b", Node: "n1", Incomplete: true, RecoveryKey: c.m.State().RecoveryKeyID()}
+	if s.LastSuccess != s.Last || s.Failures != 0 || s.Last.FirstAttempt != 0 || s.Leftovers != nil || s.Files[0] != want {
+		t.Errorf("the status is %+v", s)
+	}
+}
+
+func TestRecordsOfFilesAreBounded(t *testing.T) {
+	c := withSchedule(t, fsm.NewestLevel)
+	var s fsm.BackupStatus
+	for _, name := range []string{"a", "b", "c"} {
+		s = attempt(c, true, fsm.BackupOutcome{Location: name, Holds: strings.Repeat("x", 700<<10)})
+	}
+	if len(s.Files) != 2 || s.Files[0].Name != "b" {
+		t.Errorf("%d files are recorded", len(s.Files))
 	}
 }

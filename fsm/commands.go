@@ -121,6 +121,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[StartBackupAttempt](),
 	entry[EndBackupAttempt](),
 	entry[RecordBackupRetention](),
+	entry[ConfirmBackup]().audited(always),
 
 	entry[UndeleteNodePool]().audited(always),
 	entry[DiscardPoolMachine]().audited(always),

@@ -111,7 +111,19 @@ func (s *State) CheckExec(i *Instance) error {
 	if i.State != Running && i.State != Draining {
 		return Errorf(Conflict, "instance", i.ID, "is %s", i.State).WithHint("choose a running one: paceline instance list --group %s", i.Group)
 	}
-	return cmp.Or(s.checkNodeUp(i), s.CheckRunMayUseVolumes(i.Group, i.Release()))
+	return cmp.Or(s.checkNodeUp(i), s.checkExecOnVolumes(i))
+}
+
+// checkExecOnVolumes refuses only while a move stops the instance for its final pass. What forbids a launch does not
+// count: a running instance may hold the only copy of a missing volume, and must give it up.
+func (s *State) checkExecOnVolumes(i *Instance) error {
+	if s.Level() < LevelSafeguards {
+		return s.CheckRunMayUseVolumes(i.Group, i.Release())
+	}
+	if vs, _ := s.VolumeSets.Get(i.Group); vs.IsFrozen() {
+		return errMoving(vs)
+	}
+	return nil
 }
 
 // attach admits the creator of an interactive run. PlaceRun has checked the volumes, and a move waits for the run.

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -62,6 +63,8 @@ type Volume struct {
 	Replaces string `json:"replaces,omitempty"`
 	// AdoptedAt is when a user last adopted a copy.
 	AdoptedAt time.Time `json:"adoptedAt,omitzero"`
+	// SavedAt is when the newest backup of the volume began that a user has saved without a schedule.
+	SavedAt time.Time `json:"savedAt,omitzero"`
 	// Reinstated is true if the volume has returned from the retired copies, so that its node may undo the retirement.
 	Reinstated bool      `json:"reinstated,omitempty"`
 	CreatedAt  time.Time `json:"createdAt"`
@@ -254,11 +257,21 @@ func (s *State) CheckHoldsNoVolume(node string) error {
 		more = fmt.Sprintf(" and %d more", len(held)-1)
 	}
 	return Errorf(Conflict, "node", node, "holds volume %s%s", held[0], more).
-		WithHint("move it first: paceline volume move %s NODE; %s", held[0], GoneNodeHint(held[0]))
+		WithHint("move it first: paceline volume move %s NODE; %s", held[0], s.goneNodeHint(held[0]))
 }
 
-// GoneNodeHint names the remedies for a volume whose node will not return, the one that keeps the data first.
+// GoneNodeHint names the remedies for a volume whose node will not return, those that keep the most data first.
 func GoneNodeHint(title string) string {
+	group, _, _ := strings.Cut(title, "/")
+	return fmt.Sprintf("if the machine is gone for good, use its disk or a copy on another node: paceline volume adopt %s NODE; "+
+		"or restore a backup: paceline backup restore FILE --only volume/%s; or start without the data: paceline volume abandon %[1]s", title, group)
+}
+
+// goneNodeHint is [GoneNodeHint] for an error of a command, whose words are part of the digest below [LevelSafeguards].
+func (s *State) goneNodeHint(title string) string {
+	if s.Level() >= LevelSafeguards {
+		return GoneNodeHint(title)
+	}
 	return fmt.Sprintf("if the machine is gone for good, use its disk or a copy on another node: paceline volume adopt %s NODE; "+
 		"or start without the data: paceline volume abandon %[1]s", title)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // DeleteVolume has a node delete the data of a volume, or its retired copies. No other command of a user deletes data.
@@ -209,6 +210,9 @@ func (c AdoptVolume) Apply(tx *Tx) (any, error) {
 	}
 
 	v := &vs.Volumes[vs.indexOf(c.Volume)]
+	if v.ID != c.ID {
+		v.SavedAt = time.Time{}
+	}
 	v.ID, v.Generation, v.AdoptedAt = c.ID, c.Generation, tx.Meta.Time
 	v.State, v.Reason, v.Unconfirmed = VolumeReady, "", false
 	vs.Node, vs.Prepared = c.Node, VolumePreparation{}

@@ -168,7 +168,7 @@ func (s *State) checkMovable(vs *VolumeSet, to string) error {
 		return Errorf(Conflict, "volume", title, "is on node %s already", to)
 	case !s.isUp(vs.Node):
 		return Errorf(Conflict, "volume", title, "is on node %s, which is down", vs.Node).
-			WithHint("start that node; %s", GoneNodeHint(title))
+			WithHint("start that node; %s", s.goneNodeHint(title))
 	}
 	return cmp.Or(vs.checkNoFallback(), vs.checkNoFilesAwaited(), vs.checkCopyLimit(), s.checkMoveTarget(vs, to))
 }

@@ -72,7 +72,7 @@ func (s *State) CheckVolumesUsable(group string, r Release) error {
 	return nil
 }
 
-// CheckRunMayUseVolumes is [State.CheckVolumesUsable] for a run or a console, which also waits
+// CheckRunMayUseVolumes is [State.CheckVolumesUsable] for a run, which also waits
 // while a move waits for the end of earlier runs.
 func (s *State) CheckRunMayUseVolumes(group string, r Release) error {
 	vs := s.AttachedVolumes(group)

@@ -39,6 +39,9 @@ func backupRoutes() []*route {
 			summary: "Stream an encrypted backup of the state, artifacts, keys and volumes, as one JSON object per line",
 			access:  Admin, write: true, noted: true, stream: true, timeout: backupTimeout,
 			body: client.BackupOptions{}, bodyOptional: true, answer: client.BackupMessage{}, produces: typeJSONLines, handle: saveBackup},
+		{id: "confirm-backup", method: http.MethodPost, path: "/v1/backup/confirm", tag: tag,
+			summary: "Record that a streamed backup was stored, so that it counts as the last backup of its volumes",
+			access:  Admin, write: true, body: client.BackupConfirmation{}, status: http.StatusNoContent, handle: confirmBackup},
 		{id: "restore-backup", method: http.MethodPost, path: "/v1/backup/restore", tag: tag,
 			summary: "Restore a backup with the key in Paceline-Recovery-Key, and stream the progress as one JSON object per line",
 			access:  Admin, write: true, stream: true, timeout: backupTimeout,
@@ -94,6 +97,21 @@ func saveBackup(c *call) error {
 		}
 		return lines.send(client.BackupMessage{Summary: summary})
 	})
+}
+
+func confirmBackup(c *call) error {
+	var stored client.BackupConfirmation
+	if err := c.body(&stored, nil); err != nil {
+		return err
+	}
+	if stored.CreatedAt.IsZero() {
+		return invalidField("backup", "", "createdAt", "is required")
+	}
+
+	if _, err := c.s.cfg.Cluster.Propose(c.ctx, fsm.ConfirmBackup{Volumes: stored.VolumeIDs, StartedAt: stored.CreatedAt}); err != nil {
+		return err
+	}
+	return c.empty(http.StatusNoContent)
 }
 
 func restoreBackup(c *call) error {

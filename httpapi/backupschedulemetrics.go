@@ -11,13 +11,13 @@ type backupScheduleCollector struct{ cluster Cluster }
 
 var (
 	backupFailures = prometheus.NewDesc("paceline_backup_consecutive_failures",
-		"Attempts of a backup schedule that have failed since its last success.", []string{"schedule"}, nil)
+		"Attempts of a backup schedule that have failed, or were incomplete, since its last success.", []string{"schedule"}, nil)
 	backupLastSuccess = prometheus.NewDesc("paceline_backup_last_success_timestamp_seconds",
-		"When the newest backup of a schedule was started; absent before the first success.", []string{"schedule"}, nil)
+		"When the newest complete backup of a schedule was started; absent before the first success.", []string{"schedule"}, nil)
 	backupLastSize = prometheus.NewDesc("paceline_backup_last_size_bytes",
-		"Size of the newest backup of a schedule; absent before the first success.", []string{"schedule"}, nil)
+		"Size of the newest complete backup of a schedule; absent before the first success.", []string{"schedule"}, nil)
 	backupLastDuration = prometheus.NewDesc("paceline_backup_last_duration_seconds",
-		"How long the newest backup of a schedule took; absent before the first success.", []string{"schedule"}, nil)
+		"How long the newest complete backup of a schedule took; absent before the first success.", []string{"schedule"}, nil)
 	backupNextStart = prometheus.NewDesc("paceline_backup_next_start_timestamp_seconds",
 		"When the next backup of a schedule is due; absent while it is paused.", []string{"schedule"}, nil)
 )

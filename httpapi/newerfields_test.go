@@ -34,7 +34,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 		"healthCheck":{"type":"http","host":"shop.test","headers":{"X-Key":"1"},"statuses":["204"],"https":true},"stop":{"drain":"7s","signalAll":true}}`},
 	{fsm.Template{}, "templates/box", "template box", `{"driver":"docker","image":"a.test/box@` + sampleDigest + `","registrySecret":"key","securityGroups":["back"],
 		"networking":{"containerPort":80},"volumes":[{"name":"a","path":"/a"},{"name":"b","path":"/b"}],"backup":{"dump":["dump"],"restore":["load"],"restoreBeforeStart":true,"timeout":"1h"}}`},
-	{fsm.Group{}, "groups/box", "group box", `{"template":"box","minSize":0,"maxSize":1}`},
+	{fsm.Group{}, "groups/box", "group box", `{"template":"box","minSize":0,"maxSize":1,"backup":{"method":"files","maxPause":"2s"}}`},
 	{fsm.Group{}, "groups/shop", "group shop", `{"template":"shop","minSize":1,"maxSize":9,"priority":5,
 		"service":{"hosts":["shop.example.com"],"https":{"secret":"pem","allowHttp":true,"hsts":"1h"},"errorPage":"<p>Sorry","bufferRequests":true},
 		"update":{"maxSurge":2,"maxUnavailable":1,"bake":"5s","deadline":"9m","autoRollback":false,"canary":[5],"canaryTime":"1m","blueGreen":true,"keep":"1m","watch":"0s"},
@@ -50,7 +50,7 @@ var resourceSamples = withOtherKinds([]resourceSample{
 	{fsm.NodePool{}, "pools/workers", "pool workers", `{"provider":"command","params":{"size":"s"},"min":1,"max":5,"resources":{"cpu":4,"memoryMiB":8192},"zones":["a"],
 		"labels":{"disk":"ssd"},"price":1,"spare":{"cpu":1},"rate":2,"removeAfter":"1h","joinTimeout":"1h","voters":true,"suspended":true}`},
 	{fsm.BackupSchedule{}, "backup-schedules/a", "backup-schedule a", `{"at":"0 3 * * *","timeZone":"UTC","dir":"/backups","keep":3,"exclude":["keyspace/a"],"timeout":"1h","paused":true}`},
-	{fsm.BackupSchedule{}, "backup-schedules/b", "backup-schedule b", `{"at":"0 3 * * *","paused":true,"s3":{"endpoint":"https://s3.test","bucket":"b","prefix":"p","region":"r","accessKeyId":"id","secret":"bucket"}}`},
+	{fsm.BackupSchedule{}, "backup-schedules/b", "backup-schedule b", `{"at":"0 3 * * *","paused":true,"s3":{"endpoint":"https://s3.test","bucket":"b","prefix":"p","region":"r","accessKeyId":"id","secret":"bucket","uploadOnly":true}}`},
 })
 
 // withOtherKinds adds the sample of each kind with a PUT that a list lacks, after its patch.

@@ -99,6 +99,7 @@ func (v *overview) status(node string, cluster client.ClusterStatus) client.Stat
 	v.addGroups()
 	v.addKeyspaces()
 	v.addPools()
+	v.addVolumes()
 	v.addSessions()
 	v.out.Changes = v.changes(recentChanges)
 	return v.out
@@ -119,7 +120,7 @@ func troubledFirst[T any](v *overview, kind string, rows []T, name func(T) strin
 		}
 	}
 
-	slices.SortFunc(rows, func(a, b T) int {
+	slices.SortStableFunc(rows, func(a, b T) int {
 		return cmp.Or(cmp.Compare(rank[name(a)], rank[name(b)]), cmp.Compare(name(a), name(b)))
 	})
 	return firstRows(v, rows)

@@ -64,7 +64,7 @@ func listVolumes(c *call) error {
 		return err
 	}
 
-	views := volumeViews(s, c.query.Get("group"), c.wantedDisks())
+	views := withProtection(s, c.s.cfg.Cluster.Now(), volumeViews(s, c.query.Get("group"), c.wantedDisks()))
 	rows := func(yield func(string, *client.Volume) bool) {
 		for k := range views {
 			if !yield(views[k].Title(), &views[k]) {
@@ -101,7 +101,7 @@ func getVolume(c *call) error {
 // volumeView returns the volume that the path names. One of which nothing is left is in the state "deleted".
 func (c *call) volumeView(s *fsm.State, disks volumeDisks) (v client.Volume, exists bool) {
 	group, name := c.param("group"), c.param("volume")
-	for _, v := range volumeViews(s, group, disks) {
+	for _, v := range withProtection(s, c.s.cfg.Cluster.Now(), volumeViews(s, group, disks)) {
 		if v.Group == group && v.Name == name {
 			return v, true
 		}

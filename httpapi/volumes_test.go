@@ -273,3 +273,20 @@ func TestUnconfirmedNodeCallsNoDirectoryUnknown(t *testing.T) {
 		t.Errorf("listed: %+v", l.Items)
 	}
 }
+
+func TestConfirmedBackupProtectsAVolume(t *testing.T) {
+	a, _ := newVolumeAPI(t)
+	v := a.volume()
+	if v.Backup.State != client.BackupUnprotected {
+		t.Errorf("before a backup: %+v", v.Backup)
+	}
+
+	problem(t, a.do(http.MethodPost, "/v1/backup/confirm", `{"volumeIds":["`+v.ID+`"]}`), 422, fsm.Invalid)
+	a.do(http.MethodPost, "/v1/backup/confirm", `{"volumeIds":["`+v.ID+`"],"createdAt":"2200-01-01T00:00:00Z"}`)
+
+	b := a.volume().Backup
+	status := want[client.Status](t, a.do(http.MethodGet, "/v1/status", ""), 200)
+	if b.State != client.BackupSaved || len(status.Volumes) != 1 || status.Volumes[0].Backup != b {
+		t.Errorf("the volume has %+v, and the status %+v", b, status.Volumes)
+	}
+}

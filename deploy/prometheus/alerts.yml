@@ -147,6 +147,13 @@ groups:
         annotations:
           summary: 'The certificate for {{ or $labels.name "further hosts" }} is in the last quarter of its lifetime'
           description: "Run `paceline certificate list` to see why it was not renewed. Once it expires, PacelineStatusProblem fires."
+      - alert: PacelineVolumeUnprotected
+        expr: max by (job, name) (paceline_status_finding{code="volume_unprotected"}) > 0
+        for: 25h # a new volume may wait for a nightly backup
+        labels: {severity: warning}
+        annotations:
+          summary: "A volume of {{ $labels.name }} is neither backed up nor excluded"
+          description: "Run `paceline volume list` for the reason and the age of its last good backup."
       - alert: PacelineStatusProblem
         expr: max by (job, code, name) (paceline_status_finding{severity="problem"}) > 0
         for: 2m

@@ -168,3 +168,11 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineCertificateExpiring"})', eval_time: 1h, exp_samples: [{value: 1}]}
+  - interval: 1m
+    input_series:
+      - {series: 'paceline_status_finding{severity="warning",code="volume_unprotected",name="db"}', values: _x31 1x1600}
+      - *up
+    promql_expr_test:
+      - *quiet
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineVolumeUnprotected"})', eval_time: 24h, exp_samples: []}
+      - {expr: 'count(ALERTS{alertstate="firing",alertname="PacelineVolumeUnprotected"})', eval_time: 26h, exp_samples: [{value: 1}]}

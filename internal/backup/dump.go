@@ -18,11 +18,36 @@ func (v *saver) saveVolumes(ctx context.Context) error {
 	slices.SortStableFunc(groups, func(a, b string) int { return cmp.Compare(len(v.state.LinkedGroups(a)), len(v.state.LinkedGroups(b))) })
 
 	for _, group := range groups {
+		parts := len(v.Summary.Parts)
 		if err := v.saveVolumeSet(ctx, group); err != nil {
 			return err
 		}
+
+		if len(v.Summary.Parts) > parts && v.state.Level() >= fsm.LevelSafeguards {
+			v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, v.goodCopiesOf(group)...)
+		}
 	}
 	return nil
+}
+
+// goodCopiesOf returns the IDs of the volumes of a group that was just saved, unless the copy must displace no earlier
+// one. That of a missing volume may be the rescue of the data, or empty. A version that is rolled out and has never been
+// healthy may not have found the data, and may be unable to load it.
+func (v *saver) goodCopiesOf(group string) (ids []string) {
+	vs := v.state.AttachedVolumes(group)
+	g, _ := v.state.Groups.Get(group)
+	if v.state.ActiveRollout(group) != nil && !vs.Healthy.SameVersion(g.Release()) {
+		return nil
+	}
+
+	after, _ := v.cfg.Cluster.State().VolumeSets.Get(group)
+	for _, saved := range vs.Attached() {
+		now, _ := after.Volume(saved.Name)
+		if saved.State == fsm.VolumeReady && now.State != fsm.VolumeMissing {
+			ids = append(ids, saved.ID)
+		}
+	}
+	return ids
 }
 
 func (v *saver) saveVolumeSet(ctx context.Context, group string) error {
@@ -46,11 +71,11 @@ func (v *saver) saveVolumeSet(ctx context.Context, group string) error {
 	case g.Backup.Method == fsm.BackupExcluded:
 		v.leaveOut(name, "its group has --backup none")
 	case v.savesFiles(name):
-		return v.saveOrNote(ctx, name, func(w *partWriter) error { return v.saveFiles(ctx, w, group) })
+		return v.saveOrNote(ctx, name, func(ctx context.Context, w *partWriter) error { return v.saveFiles(ctx, w, group) })
 	case commandsOf(v.state, g.Release()) == nil:
 		v.leaveOut(name, "template "+g.Template+" has no backup commands; to save its files: paceline group update "+group+" --backup files")
 	default:
-		return v.saveOrNote(ctx, name, func(w *partWriter) error { return v.dump(ctx, w, g, vs) })
+		return v.saveOrNote(ctx, name, func(ctx context.Context, w *partWriter) error { return v.dump(ctx, w, g, vs) })
 	}
 	return nil
 }
@@ -81,29 +106,33 @@ func (v *saver) dump(ctx context.Context, w *partWriter, g *fsm.Group, vs *fsm.V
 }
 
 // instanceToDump returns an instance of the version and on the volumes that the saved state has: that version will
-// have to load the dump.
+// have to load the dump. It need not be healthy, because an ailing database is the one whose dump is wanted.
 func (v *saver) instanceToDump(ctx context.Context, g *fsm.Group, vs *fsm.VolumeSet) (*fsm.Instance, error) {
 	now, err := v.currentState(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	rollout := v.state.ActiveRollout(g.Name)
+	present, _ := now.VolumeSets.Get(g.Name)
+	isReplaced := func(saved fsm.Volume) bool {
+		volume, _ := present.Volume(saved.Name)
+		return volume.ID != saved.ID
+	}
 	switch {
 	case now.IsLoading(g.Name):
 		return nil, errors.New("it still awaits the dump of an earlier backup")
-	case now.AttachedVolumes(g.Name).LoadID() != vs.LoadID():
+	case slices.ContainsFunc(vs.Attached(), isReplaced):
 		return nil, errors.New("its volumes were replaced during the backup")
-	case rollout != nil && !rollout.From.IsZero() && !rollout.From.SameVersion(rollout.To):
-		return nil, fmt.Errorf("rollout %d of its group has not ended", rollout.ID)
-	case g.Desired == 0:
-		return nil, errors.New("its group is scaled to 0")
 	}
 
 	for _, i := range now.InstancesOf(g.Name) {
-		if i.Serves() && i.Release().SameVersion(g.Release()) {
+		isRunning := i.State == fsm.Running || i.State == fsm.Draining
+		if isRunning && i.Release().SameVersion(g.Release()) {
 			return i, nil
 		}
 	}
-	return nil, fmt.Errorf("its group has no healthy instance of %s", g.Release())
+	if g.Desired == 0 {
+		return nil, errors.New("its group is scaled to 0")
+	}
+	return nil, fmt.Errorf("its group has no running instance of %s", g.Release())
 }

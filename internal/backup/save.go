@@ -36,7 +36,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer, o client.BackupOptions,
 		return nil, err
 	}
 
-	v := &saver{Service: s, state: st, file: file, exclude: o.Exclude, progress: progress}
+	v := &saver{Service: s, state: st.WithoutCopies().WithServingVersions(), file: file, exclude: o.Exclude, progress: progress}
 	v.describe()
 	for _, step := range []func(context.Context) error{v.saveState, v.saveArtifacts, v.saveKeyspaces, v.saveVolumes, v.finish} {
 		if err := step(ctx); err != nil {
@@ -107,11 +107,19 @@ func (v *saver) leaveOut(name, reason string) {
 }
 
 // saveOrNote saves a part whose failure does not end the backup: one team's database must not cost the others theirs.
-func (v *saver) saveOrNote(ctx context.Context, name string, fill func(*partWriter) error) error {
+func (v *saver) saveOrNote(ctx context.Context, name string, fill func(context.Context, *partWriter) error) error {
 	w := &partWriter{file: v.file, progress: v.progress, part: client.BackupPart{Name: name, Files: v.savesFiles(name)}}
 	v.progress.report("saving", w.part)
 
-	err := v.file.Section(archive.SectionOf(w.part), func() error { return fill(w) })
+	var limited context.Context
+	limited, w.share = newTimeShare(ctx)
+	defer w.share.end()
+
+	err := v.file.Section(archive.SectionOf(w.part), func() error { return fill(limited, w) })
+	if err != nil && limited.Err() != nil {
+		err = context.Cause(limited)
+	}
+
 	switch {
 	case v.file.Err() != nil:
 		return v.file.Err()
@@ -130,12 +138,14 @@ type partWriter struct {
 	file     *archive.Writer
 	progress reporter
 	part     client.BackupPart
+	share    *timeShare
 }
 
 // Write implements [io.Writer].
 func (w *partWriter) Write(b []byte) (int, error) {
 	w.part.Bytes += int64(len(b))
 	w.progress.report("saving", w.part)
+	defer w.share.noteProgress()
 	return w.file.Write(b)
 }
 
@@ -151,6 +161,7 @@ func (w *partWriter) writePage(order *archive.PageOrder, shard int, entries []*s
 	w.part.Keys += int64(len(entries))
 	w.part.Bytes += page.Bytes()
 	w.progress.report("saving", w.part)
+	defer w.share.noteProgress()
 	return w.file.WritePage(page)
 }
 
@@ -171,7 +182,7 @@ func (v *saver) saveArtifacts(ctx context.Context) error {
 		}
 
 		omitted := len(v.Summary.LeftOut)
-		err := v.saveOrNote(ctx, archive.Artifact+digest, func(w *partWriter) error {
+		err := v.saveOrNote(ctx, archive.Artifact+digest, func(ctx context.Context, w *partWriter) error {
 			if err := v.copyArtifact(ctx, w, digest); err != nil {
 				return fmt.Errorf("template %s uses it, but %w", users[digest][0], err)
 			}
@@ -248,7 +259,7 @@ func (v *saver) saveKeyspaces(ctx context.Context) error {
 func (v *saver) saveKeyspace(ctx context.Context, k *fsm.Keyspace) error {
 	for {
 		omitted := len(v.Summary.LeftOut)
-		err := v.saveOrNote(ctx, archive.Keyspace+k.Name, func(w *partWriter) error { return v.copyKeyspace(ctx, w, k) })
+		err := v.saveOrNote(ctx, archive.Keyspace+k.Name, func(ctx context.Context, w *partWriter) error { return v.copyKeyspace(ctx, w, k) })
 		if err != nil || len(v.Summary.LeftOut) == omitted {
 			return err
 		}

@@ -49,6 +49,9 @@ func backupSave(a *app) *cobra.Command {
 			if summary == nil {
 				return err
 			}
+			if err == nil {
+				a.confirmBackup(ctx, c, summary)
+			}
 			return errors.Join(err, a.showBackup(out, summary))
 		})
 	cmd.Long = cmd.Short + ".\n\nThe file is encrypted to the cluster's recovery key. If a dump or another part fails, the rest is saved and the exit code is 1.\n" +

@@ -42,6 +42,8 @@ func backupScheduleState(b *client.BackupScheduleItem) string {
 		return "running on " + b.Status.Running.Node
 	case b.Paused:
 		return "paused"
+	case b.Status.Last.Incomplete:
+		return "incomplete"
 	case b.Status.Failures > 0:
 		return "failing"
 	}
@@ -79,6 +81,9 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 	}
 	if status.Last.Error != "" {
 		lines = append(lines, [2]string{"failed", a.attemptTime(status.Last) + ": " + status.Last.Error})
+	}
+	if status.Last.Incomplete && status.Last.ID != status.LastSuccess.ID {
+		lines = append(lines, [2]string{"incomplete", a.attemptTime(status.Last) + ": it lacks " + status.Last.LeftOut})
 	}
 	if !b.NextRetryAt.IsZero() {
 		lines = append(lines, [2]string{"next retry", "in " + format.Age(max(0, b.NextRetryAt.Sub(a.Now())))})

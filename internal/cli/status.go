@@ -137,6 +137,12 @@ func (a *app) showStatus(w io.Writer, st *client.Status, obstacle string) error 
 			return err
 		}
 	}
+	if len(st.Volumes) > 0 {
+		_, _ = fmt.Fprintln(w)
+		if err := showTable(a, w, volumeSummaryView(a), st.Volumes); err != nil {
+			return err
+		}
+	}
 	if len(st.Keyspaces) > 0 {
 		_, _ = fmt.Fprintln(w)
 		if err := showTable(a, w, keyspaceSummaryView(), st.Keyspaces); err != nil {

@@ -31,7 +31,8 @@ func volumeView(a *app) view[client.Volume] {
 			{title: "ID", wide: true, cell: func(v *item) string { return dash(v.ID) }},
 			{title: "GENERATION", wide: true, cell: func(v *item) string { return strconv.FormatInt(v.Generation, 10) }},
 			{title: "AGE", cell: func(v *item) string { return a.age(v.CreatedAt) }},
-			{title: "NOTE", cell: func(v *item) string { return dash(oneLine(volumeNote(v))) }},
+			{title: "BACKUP", cell: func(v *item) string { return a.backupAge(v.Backup) }},
+			{title: "NOTE", cell: func(v *item) string { return dash(oneLine(cmp.Or(volumeNote(v), backupNote(v.Backup)))) }},
 		},
 	}
 }
@@ -171,6 +172,8 @@ func (a *app) describeVolume(w io.Writer, v *client.Volume) error {
 		out.add("id", fmt.Sprintf("%s, generation %d", v.ID, v.Generation))
 	}
 	out.add("created", a.moment(v.CreatedAt))
+	out.add("backup", a.describeLastBackup(v.Backup))
+	out.add("backup", backupNote(v.Backup))
 	if v.Move != nil {
 		out.add("move", describeMove(v))
 	}
@@ -186,7 +189,7 @@ func (a *app) describeVolume(w io.Writer, v *client.Volume) error {
 		out.add("warning", "node "+v.Node+" has no Landlock, so its other process instances can read and change this volume")
 	}
 	out.add("warning", onlyCopyWarning(v))
-	out.add("next", volumeRemedy(v))
+	out.add("next", cmp.Or(volumeRemedy(v), v.Backup.Hint))
 	return out.write(w)
 }
 
@@ -216,7 +219,8 @@ func volumeRemedy(v *client.Volume) string {
 	case strings.HasPrefix(v.Reason, client.ReasonOldDisk):
 		return fmt.Sprintf("run node %s only on the disk with the newest data, and shut down its clones; then: paceline volume adopt %s %[1]s --force", v.Node, title)
 	case v.State == client.VolumeMissing:
-		return fmt.Sprintf("put the directory back, or use a copy: paceline volume adopt %s NODE; to start empty: paceline volume abandon %[1]s", title)
+		return fmt.Sprintf("put the directory back, or use a copy: paceline volume adopt %s NODE; or restore a backup: %s; to start empty: paceline volume abandon %[1]s",
+			title, restoreVolumeCommand(v))
 	case v.NodeDown:
 		return fmt.Sprintf("start node %s; %s", v.Node, fsm.GoneNodeHint(title))
 	case v.Held != "":

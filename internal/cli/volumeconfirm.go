@@ -207,7 +207,7 @@ func volumeAbandon(a *app) *cobra.Command {
 				return fsm.Errorf(fsm.Conflict, "volume", v.Title(), "is %s; only one that is missing, or whose node is down, can be abandoned", volumeState(v)).
 					WithHint("to put it on another node with its data: paceline volume move %s NODE", v.Title())
 			}
-			if err := f.ask(ctx, v, abandonEffects(v)); err != nil {
+			if err := f.ask(ctx, v, a.abandonEffects(v)); err != nil {
 				return err
 			}
 
@@ -221,12 +221,13 @@ func volumeAbandon(a *app) *cobra.Command {
 
 If the node is down, all volumes of the group are abandoned, and the group starts on another node. Make sure
 that the machine is really off: one that is only cut off still runs the old instance. The old directories are
-kept as retired copies. To keep clients away until you have loaded a backup, scale their groups to 0 first.`
+kept as retired copies. If you have a backup, run "paceline backup restore FILE --only volume/GROUP" instead:
+it needs no abandon, and no client writes to an empty volume meanwhile.`
 	f.add(cmd)
 	return a.live(cmd, volumeNames)
 }
 
-func abandonEffects(v *client.Volume) []string {
+func (a *app) abandonEffects(v *client.Volume) []string {
 	what := "volume " + v.Title()
 	if v.NodeDown {
 		what = fmt.Sprintf("all volumes of group %s on node %s", v.Group, v.Node)
@@ -239,6 +240,7 @@ func abandonEffects(v *client.Volume) []string {
 	if len(v.Copies) > 0 {
 		effects = append(effects, fmt.Sprintf("The volume has other copies, which could be adopted instead; see: paceline volume get %s", v.Title()))
 	}
+	effects = append(effects, a.restoreInstead(v))
 	return append(effects, instanceWarning(v)...)
 }
 

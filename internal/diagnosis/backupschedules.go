@@ -18,14 +18,24 @@ func showSchedule(b *fsm.BackupSchedule) string {
 
 func newestBackup(b *fsm.BackupSchedule) string {
 	if b.Status.LastSuccess.ID == 0 {
-		return "it has saved no backup in this cluster yet"
+		return "it has saved no complete backup in this cluster yet"
 	}
-	return "its newest backup is of " + utcMinute(b.Status.LastSuccess.StartedAt)
+	return "its newest complete backup is of " + utcMinute(b.Status.LastSuccess.StartedAt)
+}
+
+// backupKeyMissing reports a schedule whose next backup will fail, as after a reset of the cluster's access.
+func backupKeyMissing(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if !b.Paused && d.State.RecoveryKeyID() == "" {
+			d.report(name, time.Time{}, "create one, and keep the old key for the old backups: paceline cluster recovery-key new-recovery.key",
+				"backup schedule %s cannot save backups, because the cluster has no recovery key", name)
+		}
+	}
 }
 
 func backupFailed(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
-		if b.Status.Failures > 0 && !b.Paused {
+		if b.Status.Failures > 0 && !b.Status.Last.Incomplete && !b.Paused {
 			d.report(name, b.Status.Last.EndedAt, showSchedule(b), "backup schedule %s has failed %s, last on node %s; %s",
 				name, format.Count(b.Status.Failures, "time"), b.Status.Last.Node, newestBackup(b))
 		}
@@ -56,8 +66,13 @@ func backupOverdue(d *diagnosis) {
 
 func backupIncomplete(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
-		if last := b.Status.LastSuccess; last.Incomplete && !b.Paused {
-			d.report(name, last.EndedAt, showSchedule(b), "the newest backup of schedule %s lacks data that it should hold", name)
+		newest := b.Status.Last
+		if newest.Error != "" {
+			newest = b.Status.LastSuccess
+		}
+
+		if newest.Incomplete && !b.Paused {
+			d.report(name, newest.EndedAt, showSchedule(b), "the newest backup of schedule %s lacks data that it should hold", name)
 		}
 	}
 }

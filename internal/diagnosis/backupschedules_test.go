@@ -1,6 +1,7 @@
 package diagnosis_test
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"strings"
 	"testing"
@@ -40,6 +41,10 @@ func TestLifeOfABackupSchedule(t *testing.T) {
 	attempt(fsm.BackupOutcome{Location: "c"})
 	c.Must(fsm.RecordBackupRetention{Term: fsmtest.Term, Schedule: "often", Error: "access denied"})
 	c.expect("backup_retention_failed often")
+
+	chain, _ = c.State().NewestKey()
+	c.Must(fsm.RenewClusterKey{Before: chain.Public, Public: bytes.Repeat([]byte{1}, ed25519.PublicKeySize), DataKey: "k", Reset: true})
+	c.expect("backup_key_missing often", "backup_retention_failed often")
 
 	schedule.Paused = true
 	c.Must(fsm.PutBackupSchedule{Schedule: schedule})

@@ -115,7 +115,9 @@ var rules = []Rule{
 	{"volume_move_failed", warning, client.ProblemVolume, volumeMoveFailed},
 	{"detached_volume_missing", warning, client.ProblemVolume, detachedVolumeMissing},
 	{"volume_copies_retired", warning, client.ProblemVolume, volumeCopiesRetired},
+	{"volume_unprotected", warning, client.ProblemVolume, volumeUnprotected},
 
+	{"backup_key_missing", problem, client.ProblemBackup, backupKeyMissing},
 	{"backup_failed", problem, client.ProblemBackup, backupFailed},
 	{"backup_overdue", problem, client.ProblemBackup, backupOverdue},
 	{"backup_incomplete", problem, client.ProblemBackup, backupIncomplete},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/backup/protection"
 )
 
 // mountedVolumes returns the volumes of a group that is to stay, or nil.
@@ -19,8 +20,9 @@ func (d *diagnosis) mountedVolumes(g *group) *fsm.VolumeSet {
 	return d.State.AttachedVolumes(g.Name)
 }
 
-func adoptHint(title string) string {
-	return fmt.Sprintf("see its copies with `paceline volume get %s`; then put the directory back, or use `paceline volume adopt` or `paceline volume abandon`", title)
+func adoptHint(vs *fsm.VolumeSet, v fsm.Volume) string {
+	return fmt.Sprintf("see its copies with `paceline volume get %s`; then put the directory back, or use `paceline volume adopt`, "+
+		"`paceline backup restore FILE --only volume/%s` or `paceline volume abandon`", vs.Title(v.Name), vs.Group)
 }
 
 func volumeMissing(d *diagnosis) {
@@ -31,7 +33,7 @@ func volumeMissing(d *diagnosis) {
 				continue
 			}
 
-			effect, hint := "cannot start an instance:", adoptHint(vs.Title(v.Name))
+			effect, hint := "cannot start an instance:", adoptHint(vs, v)
 			switch {
 			case strings.HasPrefix(v.Reason, client.ReasonOldDisk):
 				hint = fmt.Sprintf("run node %s only on the disk with the newest data, and shut down its clones; then: paceline volume adopt %s %[1]s --force",
@@ -177,11 +179,29 @@ func volumeCopiesRetired(d *diagnosis) {
 	}
 }
 
+// volumeUnprotected reports the volumes that are neither saved nor excluded, one for each group.
+func volumeUnprotected(d *diagnosis) {
+	for name, vs := range d.State.VolumeSets.All() {
+		for _, v := range vs.Attached() {
+			b := protection.Of(d.State, vs, v, d.Now)
+			if b.State != client.BackupUnprotected {
+				continue
+			}
+
+			last := ""
+			if !b.SavedAt.IsZero() {
+				last = "; its last good backup is of " + utcMinute(b.SavedAt)
+			}
+			d.report(name, time.Time{}, b.Hint, "volume %s is unprotected: %s%s", vs.Title(v.Name), b.Reason, last)
+		}
+	}
+}
+
 // holderHint is the remedy for an absent node that holds volumes, and so cannot be removed; "" for other nodes.
 func (d *diagnosis) holderHint(n *node) string {
 	held := d.State.VolumesOn(n.name)
 	if len(held) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("restart it, because it holds volume %s; %s; after either: paceline node remove %s", listNames(held), fsm.GoneNodeHint(held[0]), n.name)
+	return fmt.Sprintf("restart it, because it holds volume %s; %s; afterwards: paceline node remove %s", listNames(held), fsm.GoneNodeHint(held[0]), n.name)
 }

@@ -13,8 +13,13 @@ func newVolumeCluster(t *testing.T) *cluster {
 	c.addNode("w1")
 	c.VolumeGroup("db")
 	c.RunOnVolumes("db", "db-1", "w1")
+	c.confirmBackup()
 	c.expectQuiet(time.Minute)
 	return c
+}
+
+func (c *cluster) confirmBackup() {
+	c.Must(fsm.ConfirmBackup{Volumes: []string{c.State().AttachedVolumes("db").LoadID()}, StartedAt: c.in.Now})
 }
 
 func TestGroupWaitsForTheNodeOfItsVolume(t *testing.T) {
@@ -26,7 +31,7 @@ func TestGroupWaitsForTheNodeOfItsVolume(t *testing.T) {
 	contains(t, found[0].Hint, "paceline node remove w1")
 	for _, f := range found {
 		contains(t, f.Hint, "paceline volume adopt db/data NODE")
-		contains(t, f.Hint, "paceline volume abandon db/data")
+		contains(t, f.Hint, "paceline backup restore FILE --only volume/db; or start without the data: paceline volume abandon db/data")
 	}
 	contains(t, found[1].Message, "waits for node w1, which is down and holds volume db/data; its instance there may still be running")
 
@@ -91,7 +96,9 @@ func TestAnAbandonedDirectoryMayNotExist(t *testing.T) {
 	c.Must(fsm.AbandonVolume{Group: "db", Volume: "data"})
 	c.RunOnVolumes("db", "db-2", "w1")
 
-	contains(t, c.expect("volume_copies_retired db")[0].Message, "if their directories still exist")
+	found := c.expect("volume_copies_retired db", "volume_unprotected db")
+	contains(t, found[0].Message, "if their directories still exist")
+	contains(t, found[1].Message, "volume db/data is unprotected: it is in no backup yet")
 }
 
 func TestFailedMoveAndRetiredCopy(t *testing.T) {

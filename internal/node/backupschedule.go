@@ -12,6 +12,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 	"github.com/pacelinehq/paceline/internal/backup/backupschedule"
 	"github.com/pacelinehq/paceline/internal/backup/backuptarget"
+	"github.com/pacelinehq/paceline/internal/backup/protection"
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
@@ -22,7 +23,7 @@ func (n *Node) newBackupSchedules() error {
 	return nil
 }
 
-// saveScheduledBackup counts an incomplete backup as saved: it has the data of everything else.
+// saveScheduledBackup returns no error for an incomplete backup, whose file is worth storing: it has the data of everything else.
 func (n *Node) saveScheduledBackup(ctx context.Context, w io.Writer, exclude []string) (fsm.BackupOutcome, error) {
 	if n.backups == nil {
 		return fsm.BackupOutcome{}, errors.New("the node has no data directory")
@@ -44,7 +45,12 @@ func (n *Node) saveScheduledBackup(ctx context.Context, w io.Writer, exclude []s
 	for _, o := range summary.LeftOut {
 		leftOut = append(leftOut, o.Name+" ("+o.Reason+")")
 	}
-	return fsm.BackupOutcome{Bytes: summary.Bytes, SHA256: summary.SHA256, LeftOut: strings.Join(leftOut, ", "), Incomplete: summary.Incomplete()}, nil
+
+	outcome := fsm.BackupOutcome{Bytes: summary.Bytes, SHA256: summary.SHA256, LeftOut: strings.Join(leftOut, ", "), Incomplete: summary.Incomplete()}
+	if s.Level() >= fsm.LevelSafeguards {
+		outcome.Holds = protection.List(summary)
+	}
+	return outcome, nil
 }
 
 func (n *Node) openBackupTarget(ctx context.Context, b *fsm.BackupSchedule) (backupschedule.Target, error) {

@@ -17,7 +17,7 @@ func filePrefix(clusterID, schedule string) string {
 }
 
 // attempt saves the backup that a schedule has as running, and records the outcome. Old backups are deleted
-// only after the log has accepted a success.
+// only after the log has accepted a new file.
 func (l *Loop) attempt(ctx context.Context, term uint64, b *fsm.BackupSchedule) {
 	id := b.Status.Running.ID
 	prefix := filePrefix(l.Cluster.State().ClusterID(), b.Name)
@@ -30,15 +30,18 @@ func (l *Loop) attempt(ctx context.Context, term uint64, b *fsm.BackupSchedule) 
 		return // the next leader records it
 	}
 
-	if err != nil {
+	switch {
+	case err != nil:
 		outcome = fsm.BackupOutcome{Error: err.Error()}
 		l.Log.Warn("a scheduled backup has failed", "schedule", b.Name, "error", err)
-	} else {
+	case outcome.Incomplete:
+		l.Log.Warn("saved an incomplete backup", "schedule", b.Name, "location", outcome.Location, "leftOut", outcome.LeftOut)
+	default:
 		l.Log.Info("saved a scheduled backup", "schedule", b.Name, "location", outcome.Location, "bytes", outcome.Bytes)
 	}
 
 	recorded := l.record(ctx, fsm.EndBackupAttempt{Term: term, Schedule: b.Name, Attempt: id, Outcome: outcome})
-	if recorded != nil && recorded.Status.LastSuccess.ID == id && !recorded.Paused {
+	if recorded != nil && err == nil && !recorded.Paused {
 		l.applyRetention(ctx, term, recorded, prefix)
 	}
 }
@@ -72,8 +75,7 @@ func (l *Loop) save(ctx context.Context, b *fsm.BackupSchedule, prefix string) (
 	}
 	verify := func(r io.Reader) error { return checkReadBack(r, outcome) }
 
-	running := b.Status.Running
-	name := fmt.Sprintf("%s%s_%d.backup", prefix, running.StartedAt.UTC().Format("20060102T150405Z"), running.ID)
+	name := prefix + b.Status.Running.FileSuffix()
 	err = target.Put(ctx, name, write, verify)
 	outcome.Location = target.Location(name)
 	return outcome, err

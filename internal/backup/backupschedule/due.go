@@ -13,6 +13,10 @@ const (
 	maxRetry   = time.Hour
 )
 
+// incompleteRetries are the pauses before the retries of an incomplete backup. They are few, because each dumps or pauses
+// all other volumes too, and the cause may last.
+var incompleteRetries = []time.Duration{time.Minute, 10 * time.Minute, time.Hour}
+
 // NextStart returns the first time of a schedule that has not been handled, in its time zone. That is in the past while a
 // backup is due, and zero if the schedule is paused or cannot be parsed.
 func NextStart(b *fsm.BackupSchedule) time.Time {
@@ -23,10 +27,17 @@ func NextStart(b *fsm.BackupSchedule) time.Time {
 	return times.Next(b.Status.ScheduledUntil)
 }
 
-// NextRetry returns when a failed backup is tried again; zero if it is not.
+// NextRetry returns when a failed or incomplete backup is tried again; zero if it is not.
 func NextRetry(b *fsm.BackupSchedule) time.Time {
 	if b.Status.Failures == 0 || b.Paused {
 		return time.Time{}
+	}
+
+	switch last := b.Status.Last; {
+	case last.Incomplete && last.EarlierIncomplete >= len(incompleteRetries):
+		return time.Time{}
+	case last.Incomplete:
+		return last.EndedAt.Add(incompleteRetries[last.EarlierIncomplete])
 	}
 
 	const maxDoublings = 10

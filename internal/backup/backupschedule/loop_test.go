@@ -30,7 +30,7 @@ type world struct {
 
 	mu    sync.Mutex
 	files map[string]bool
-	// fault is what goes wrong: "save", "corrupt", "delete", "list" or "hang".
+	// fault is what goes wrong: "save", "corrupt", "delete", "list" or "hang", or that a backup holds "b only" or "nothing".
 	fault string
 	hang  chan struct{}
 }
@@ -97,7 +97,14 @@ func (w *world) save(_ context.Context, to io.Writer, _ []string) (fsm.BackupOut
 
 	sum := sha256.Sum256([]byte("all"))
 	_, err := to.Write([]byte("all"))
-	return fsm.BackupOutcome{Bytes: 3, SHA256: hex.EncodeToString(sum[:])}, err
+	outcome := fsm.BackupOutcome{Bytes: 3, SHA256: hex.EncodeToString(sum[:]), Holds: "keyspace/a,keyspace/b"}
+	switch {
+	case w.has("b only"):
+		outcome.Incomplete, outcome.Holds = true, "keyspace/b"
+	case w.has("nothing"):
+		outcome.Incomplete, outcome.Holds = true, ""
+	}
+	return outcome, err
 }
 
 func (w *world) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
@@ -244,25 +251,25 @@ func TestPausedScheduleSavesOnlyOnRequestAndDeletesNothing(t *testing.T) {
 	})
 }
 
-func TestExpired(t *testing.T) {
-	// A file is its name: m is manual, i is incomplete, and k has an earlier recovery key.
-	for files, want := range map[string]string{
-		"1 2 3":           "1",
-		"1 2 m3 m4 m5":    "m3",
-		"1 2 i3 i4 i5":    "i3",
-		"k1 k2 ki3 4 5 6": "4 k1",
-	} {
-		var list []fsm.BackupFile
-		for name := range strings.FieldsSeq(files) {
-			f := fsm.BackupFile{Name: name, Manual: strings.Contains(name, "m"), Incomplete: strings.Contains(name, "i")}
-			if name[0] == 'k' {
-				f.RecoveryKey = "earlier"
-			}
-			list = append(list, f)
-		}
+func TestIncompleteBackupIsRetriedAndDisplacesNoGoodCopy(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.set("hourly", func(b *fsm.BackupSchedule) { b.At = "0 1-23/2 * * *" })
+		w.Must(fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "a", Shards: 1}}, fsm.PutKeyspace{Keyspace: fsm.Keyspace{Name: "b", Shards: 1}})
+		good := w.pass(4*time.Hour+30*time.Minute, "").LastSuccess
 
-		if got := strings.Join(backupschedule.Expired(list, 2), " "); got != want {
-			t.Errorf("of %s, %q expire; want %q", files, got, want)
+		if status := w.pass(2*time.Hour+20*time.Minute, "b only"); status.Failures != 4 || status.LastSuccess != good {
+			t.Errorf("after three retries, the status is %+v", status)
 		}
-	}
+		w.expect("0100", "0300", "0500") // the retries have added nothing
+
+		w.pass(2*time.Hour, "b only")
+		w.pass(4*time.Hour, "nothing")
+		w.expect("0100", "0300", "0500", "0700", "0900", "1100")
+
+		w.pass(15*time.Minute, "b only")
+		if status := w.pass(10*time.Minute, ""); status.Failures != 0 {
+			t.Errorf("the status is %+v", status)
+		}
+		w.expect("0300", "0700", "1100", "1300", "1311")
+	})
 }

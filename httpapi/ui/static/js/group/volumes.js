@@ -9,9 +9,10 @@ import { advice, answer, capital, entries, entry, hrefOf, ifSupported, volumesOf
  * @typedef {{ to: string, phase: string, reason?: string, actor?: string, startedAt: string }} Move
  * @typedef {{ pass: number, bytes: number, totalBytes: number, copiedBytes: number }} Progress
  * @typedef {{ node: string, id: string, generation: number, state: string, reason?: string, bytes?: number, retiredAt?: string }} Copy
+ * @typedef {{ state: string, reason?: string, hint?: string, savedAt?: string, schedule?: string }} Backup
  * @typedef {{
  *   group: string, name: string, state: string, node?: string, reason?: string, path?: string, directory?: string, bytes?: number,
- *   attached?: boolean, held?: string, unconfined?: boolean, move?: Move, progress?: Progress, copies?: Copy[],
+ *   attached?: boolean, held?: string, unconfined?: boolean, move?: Move, progress?: Progress, copies?: Copy[], backup?: Backup,
  * }} Volume
  */
 
@@ -26,6 +27,9 @@ const STATES = new Map([
 const PHASES = new Map([
   ['copying', 'Copying while the instance runs'], ['waiting', 'Waiting for runs to end'], ['frozen', 'Copying the rest while the instance is stopped'],
 ])
+
+/** @type {Map<string, string>} */
+const BACKUP_STATES = new Map([['excluded', 'Excluded from backups'], ['unknown', 'Its last backup is unknown']])
 
 /** @param {Volume} v */
 const stateOf = v => v.move?.phase === 'failed' && !isUnavailable(v) ? 'has a failed move' : STATES.get(v.state) ?? `is ${v.state}`
@@ -128,9 +132,19 @@ function row(v) {
       v.attached && ['The instance finds it at ', h('code', null, mount), '.']),
     v.node && h('p', null, 'Node ', nodeLink(v.node), v.directory && [': ', h('code', null, v.directory)]),
     v.unconfined && h('p', { class: 'short' }, `Node ${v.node} cannot close it to its other process instances.`),
+    v.backup && backup(v.backup),
     nextStep(v),
     v.copies && copies(v, v.copies),
   ])
+}
+
+/** @param {Backup} b */
+function backup(b) {
+  const isUnprotected = b.state === 'unprotected'
+
+  return h('p', { class: 'volume-backup' },
+    b.savedAt && ['Last good backup ', when(b.savedAt), b.schedule ? `, by schedule ${b.schedule}. ` : '. '],
+    b.reason && h('span', { class: isUnprotected && 'short' }, `${BACKUP_STATES.get(b.state) ?? capital(b.state)}: ${b.reason}.`))
 }
 
 /** @param {string} node */
