@@ -1,15 +1,11 @@
 package backuptarget
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"crypto/md5"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"strings"
 	"time"
@@ -21,11 +17,9 @@ import (
 )
 
 const (
-	// partSize is the memory that an upload needs. With S3's limit on parts, it allows backups of 156 GiB.
-	partSize = 16 << 20
-	maxParts = 10_000
-	// maxTries is how often a request is sent.
-	maxTries = 5
+	// libraryTries is how often the library sends a request by itself. It needs the second to follow a bucket to its region.
+	libraryTries = 2
+	dialTimeout  = 30 * time.Second
 	// cleanupTimeout bounds the removal of a failed upload.
 	cleanupTimeout = 10 * time.Second
 	// maxUnfinished is how many interrupted uploads are removed at a time.
@@ -38,10 +32,16 @@ type Bucket struct {
 	bucket string
 	// folder is empty, or ends in a slash.
 	folder string
+	// isUploadOnly says that the key may neither read, list nor delete.
+	isUploadOnly bool
 }
 
 // NewBucket returns a bucket that is reached with one access key. No other source of credentials is ever consulted.
 func NewBucket(b fsm.BackupBucket, secretKey string) (*Bucket, error) {
+	return newBucket(b, secretKey, (&net.Dialer{Timeout: dialTimeout}).DialContext)
+}
+
+func newBucket(b fsm.BackupBucket, secretKey string, dial dialFunc) (*Bucket, error) {
 	endpoint, err := url.Parse(b.Endpoint)
 	if err != nil {
 		return nil, err
@@ -56,9 +56,10 @@ func NewBucket(b fsm.BackupBucket, secretKey string) (*Bucket, error) {
 		return nil, err
 	}
 	transport.DisableKeepAlives = true // requests are few and large, and nothing stays open between backups
+	transport.DialContext = withStallTimeout(dial)
 
 	s3, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(b.AccessKeyID, secretKey, ""), Secure: isSecure, Region: b.Region, Transport: transport, MaxRetries: maxTries,
+		Creds: credentials.NewStaticV4(b.AccessKeyID, secretKey, ""), Secure: isSecure, Region: b.Region, Transport: transport, MaxRetries: libraryTries,
 	})
 	if err != nil {
 		return nil, err
@@ -68,124 +69,84 @@ func NewBucket(b fsm.BackupBucket, secretKey string) (*Bucket, error) {
 	if b.Prefix != "" {
 		folder = b.Prefix + "/"
 	}
-	return &Bucket{s3: s3, bucket: b.Bucket, folder: folder}, nil
+	return &Bucket{s3: s3, bucket: b.Bucket, folder: folder, isUploadOnly: b.UploadOnly}, nil
 }
 
 // Location returns the s3:// URL of an object.
 func (b *Bucket) Location(name string) string { return "s3://" + b.bucket + "/" + b.folder + name }
 
-// Put stores what write writes under a name, if verify accepts what is read back. The upload is completed
-// explicitly: the library's PutObject would take some errors of a stream for its end.
-func (b *Bucket) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
-	key := b.folder + name
-	id, err := b.s3.NewMultipartUpload(ctx, b.bucket, key, minio.PutObjectOptions{})
+// Put stores what write writes under a name, unless verify rejects what is read back. unverified says why a stored
+// object could not be read back. After an error the object may exist, because it is deleted only if it is proven wrong.
+func (b *Bucket) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error) {
+	u, err := b.startUpload(ctx, b.folder+name)
 	if err != nil {
-		return fmt.Errorf("starting the upload to bucket %s: %w", b.bucket, err)
+		return "", err
 	}
 
-	u := &upload{Bucket: b, ctx: ctx, key: key, id: id, buffer: make([]byte, 0, partSize)}
 	err = write(u)
 	if err == nil {
 		err = u.complete()
 	}
-	if err == nil {
-		err = b.readBack(ctx, key, verify)
-	}
 	if err != nil {
-		u.discard()
+		u.abort()
+		return "", err
 	}
-	return err
+
+	if b.isUploadOnly {
+		return "the key may only upload", nil
+	}
+	return b.check(ctx, u.key, u.size, verify)
 }
 
-func (b *Bucket) readBack(ctx context.Context, key string, verify func(io.Reader) error) error {
-	body, _, _, err := b.s3.GetObject(ctx, b.bucket, key, minio.GetObjectOptions{})
-	if err != nil {
-		return fmt.Errorf("reading the backup back: %w", err)
-	}
-	return errors.Join(verify(body), body.Close())
-}
-
-// upload is a multipart upload. Nothing of it is visible until it is completed.
-type upload struct {
-	*Bucket
-	ctx     context.Context
-	key, id string
-	buffer  []byte
-	parts   []minio.CompletePart
-	// mayExist is set once the object may be visible.
-	mayExist bool
-}
-
-func (u *upload) Write(p []byte) (written int, err error) {
-	for written < len(p) {
-		if len(u.buffer) == partSize {
-			if err := u.sendPart(); err != nil {
-				return written, err
-			}
-		}
-
-		n := min(len(p)-written, partSize-len(u.buffer))
-		u.buffer = append(u.buffer, p[written:written+n]...)
-		written += n
-	}
-	return written, nil
-}
-
-func (u *upload) sendPart() error {
-	number := len(u.parts) + 1
-	if number > maxParts {
-		return fmt.Errorf("the backup is larger than %d GiB, the most that can be uploaded", int64(maxParts)*partSize>>30)
+// check reads an object back. It deletes one that differs in two readings: a single one may have been damaged on its way.
+func (b *Bucket) check(ctx context.Context, key string, size int64, verify func(io.Reader) error) (unverified string, err error) {
+	read := func() (mismatch, unreadable error) {
+		d := &download{Bucket: b, ctx: ctx, key: key, written: size}
+		defer d.close()
+		return readBack(d, verify)
 	}
 
-	// With a known hash, the request needs no chunked signature, which some services lack.
-	md5Sum, shaSum := md5.Sum(u.buffer), sha256.Sum256(u.buffer)
-	options := minio.PutObjectPartOptions{Md5Base64: base64.StdEncoding.EncodeToString(md5Sum[:]), Sha256Hex: hex.EncodeToString(shaSum[:]), DisableContentSha256: true}
-	part, err := u.s3.PutObjectPart(u.ctx, u.bucket, u.key, u.id, number, bytes.NewReader(u.buffer), int64(len(u.buffer)), options)
-	if err != nil {
-		return fmt.Errorf("uploading part %d: %w", number, err)
+	firstMismatch, unreadable := read()
+	var secondMismatch error
+	if firstMismatch != nil {
+		secondMismatch, unreadable = read()
 	}
 
-	u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: part.ETag})
-	u.buffer = u.buffer[:0]
-	return nil
-}
-
-func (u *upload) complete() error {
-	if err := u.sendPart(); err != nil {
-		return err
+	switch {
+	case secondMismatch != nil:
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		defer cancel()
+		_ = b.s3.RemoveObject(cleanup, b.bucket, key, minio.RemoveObjectOptions{}) // or retention does
+		return "", secondMismatch
+	case unreadable == nil:
+		return "", nil
+	case firstMismatch != nil || ctx.Err() != nil || hasCode(unreadable, minio.NoSuchKey):
+		return "", cmp.Or(firstMismatch, unreadable)
 	}
-
-	u.mayExist = true
-	if _, err := u.s3.CompleteMultipartUpload(u.ctx, u.bucket, u.key, u.id, u.parts, minio.PutObjectOptions{}); err != nil {
-		return fmt.Errorf("completing the upload: %w", err)
-	}
-	return nil
-}
-
-// discard removes a failed upload as far as it can. The next attempt removes parts that are left.
-func (u *upload) discard() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), cleanupTimeout)
-	defer cancel()
-
-	_ = u.s3.AbortMultipartUpload(ctx, u.bucket, u.key, u.id)
-	if u.mayExist {
-		_ = u.s3.RemoveObject(ctx, u.bucket, u.key, minio.RemoveObjectOptions{})
-	}
+	return unreadable.Error(), nil
 }
 
 // List returns the names of the objects that begin with a prefix.
 func (b *Bucket) List(ctx context.Context, prefix string) (names []string, err error) {
-	for object := range b.s3.ListObjectsIter(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.folder + prefix}) {
-		if object.Err != nil {
-			return nil, object.Err
+	err = retry(ctx, patience, isTransient, func() error {
+		names = nil
+		for object := range b.s3.ListObjectsIter(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.folder + prefix}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			names = append(names, strings.TrimPrefix(object.Key, b.folder))
 		}
-		names = append(names, strings.TrimPrefix(object.Key, b.folder))
-	}
-	return names, ctx.Err() // the listing just ends when ctx does
+		return ctx.Err() // the listing just ends when ctx does
+	})
+	return names, err
 }
 
 // DeleteUnfinished aborts the interrupted uploads of objects that begin with a prefix.
 func (b *Bucket) DeleteUnfinished(ctx context.Context, prefix string) error {
+	if b.isUploadOnly {
+		return nil
+	}
+
 	list, err := b.s3.ListMultipartUploads(ctx, b.bucket, b.folder+prefix, "", "", "", maxUnfinished)
 	for _, u := range list.Uploads {
 		if err == nil && strings.HasPrefix(u.Key, b.folder+prefix) {
@@ -195,7 +156,9 @@ func (b *Bucket) DeleteUnfinished(ctx context.Context, prefix string) error {
 	return err
 }
 
-// Delete deletes an object.
+// Delete deletes an object. It names no version, so a bucket that keeps versions goes on protecting it.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.s3.RemoveObject(ctx, b.bucket, b.folder+name, minio.RemoveObjectOptions{})
+	return retry(ctx, patience, isTransient, func() error {
+		return b.s3.RemoveObject(ctx, b.bucket, b.folder+name, minio.RemoveObjectOptions{})
+	})
 }

@@ -25,14 +25,17 @@ const (
 	maxReserve     = 2 << 30
 	// measureAfter is after how many bytes the free space is measured again.
 	measureAfter = 4 << 20
+	// syncAfter is after how many bytes a file is synced, so that no sync takes long enough to pass for a hang.
+	syncAfter = 64 << 20
 )
 
-// Dir is a directory with backups.
+// Dir is a directory with backups, for one caller at a time.
 type Dir struct {
 	// base must exist. Nothing outside it is touched, whatever links it holds.
 	base string
 	// sub is the directory's path relative to base.
-	sub string
+	sub  string
+	hang hangTimer
 }
 
 // NewDir returns a directory at or below base, which is a node's --backup-dir. dir is absolute, or relative to base.
@@ -54,8 +57,17 @@ func NewDir(base, dir string) (*Dir, error) {
 // Location returns the path of a file.
 func (d *Dir) Location(name string) string { return filepath.Join(d.base, d.sub, name) }
 
+// OnHang has a function called when the file system has not responded for minutes. A call to a dead file server cannot be
+// interrupted, so the caller can only abandon it.
+func (d *Dir) OnHang(abandon func(cause error)) {
+	d.hang.fire = func() { abandon(fmt.Errorf("%s has not responded for %s", d.Location(""), patience)) }
+}
+
 // in calls f with the directory, which it creates below the base.
 func (d *Dir) in(f func(*os.Root) error) (err error) {
+	d.hang.restart()
+	defer d.hang.stop()
+
 	base, err := os.OpenRoot(d.base)
 	if err != nil {
 		return err
@@ -79,16 +91,18 @@ func withHint(err error) error {
 	return err
 }
 
-// Put stores what write writes under a name, if verify accepts what is read back.
-func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
-	return d.in(func(dir *os.Root) error {
+// Put stores what write writes under a name, unless verify rejects what is read back. unverified says why a stored
+// file could not be read back.
+func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error) {
+	err = d.in(func(dir *os.Root) error {
 		partial := name + partialSuffix
 		f, err := dir.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600) //archtest:ok it stays inside an os.Root, and is read back before it gets its name
 		if err != nil {
 			return err
 		}
 
-		err = errors.Join(d.fill(f, write, verify), f.Close())
+		unverified, err = d.fill(f, write, verify)
+		err = errors.Join(err, f.Close())
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -101,19 +115,29 @@ func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error,
 		}
 		return durable.SyncRoot(dir)
 	})
+	return unverified, err
 }
 
-func (d *Dir) fill(f *os.File, write func(io.Writer) error, verify func(io.Reader) error) error {
-	if err := write(&reservingWriter{file: f, dir: d.Location("")}); err != nil {
-		return err
+func (d *Dir) fill(f *os.File, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error) {
+	d.hang.stop() // the source may be silent for long
+	err = write(watchedWriter{&reservingWriter{file: f, dir: d.Location("")}, &d.hang})
+	d.hang.restart()
+	if err != nil {
+		return "", err
 	}
+
 	if err := f.Sync(); err != nil {
-		return err
+		return "", err
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
+		return "", err
 	}
-	return verify(f)
+
+	mismatch, unreadable := readBack(watchedReader{f, &d.hang}, verify)
+	if unreadable != nil {
+		return unreadable.Error(), nil
+	}
+	return "", mismatch
 }
 
 // reservingWriter fails before it fills a file system.
@@ -121,7 +145,8 @@ type reservingWriter struct {
 	file *os.File
 	dir  string
 	// allowed is how many bytes may be written before the next measurement.
-	allowed int
+	allowed  int
+	unsynced int
 }
 
 func (w *reservingWriter) Write(p []byte) (int, error) {
@@ -138,7 +163,15 @@ func (w *reservingWriter) Write(p []byte) (int, error) {
 		w.allowed = measureAfter
 	}
 
+	if w.unsynced >= syncAfter {
+		if err := w.file.Sync(); err != nil {
+			return 0, err
+		}
+		w.unsynced = 0
+	}
+
 	w.allowed -= len(p)
+	w.unsynced += len(p)
 	return w.file.Write(p)
 }
 

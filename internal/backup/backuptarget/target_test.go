@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -23,7 +25,7 @@ import (
 )
 
 type target interface {
-	Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error
+	Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error)
 	List(ctx context.Context, prefix string) ([]string, error)
 	Delete(ctx context.Context, name string) error
 }
@@ -77,6 +79,16 @@ func writing(data []byte, then error) func(io.Writer) error {
 	}
 }
 
+// put expects that a stored file could be read back.
+func put(t *testing.T, to target, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
+	t.Helper()
+	unverified, err := to.Put(t.Context(), name, write, verify)
+	if unverified != "" {
+		t.Errorf("%s is unverified: %s", name, unverified)
+	}
+	return err
+}
+
 func accept(io.Reader) error { return nil }
 
 func TestFilesComeBackWhole(t *testing.T) {
@@ -89,7 +101,7 @@ func TestFilesComeBackWhole(t *testing.T) {
 			return writing(data, nil)(w)
 		}
 		var read []byte
-		must(t, to.Put(t.Context(), "own_1", write, func(r io.Reader) (err error) {
+		must(t, put(t, to, "own_1", write, func(r io.Reader) (err error) {
 			read, err = io.ReadAll(r)
 			return err
 		}))
@@ -97,7 +109,7 @@ func TestFilesComeBackWhole(t *testing.T) {
 			t.Errorf("%d other bytes came back", len(read))
 		}
 
-		must(t, to.Put(t.Context(), "other_1", writing(data[:1], nil), accept))
+		must(t, put(t, to, "other_1", writing(data[:1], nil), accept))
 		expectFiles(t, to, "own", "own_1")
 		must(t, to.Delete(t.Context(), "own_1"))
 		expectFiles(t, to, "o", "other_1")
@@ -107,8 +119,8 @@ func TestFilesComeBackWhole(t *testing.T) {
 func TestFailedBackupLeavesNoFile(t *testing.T) {
 	eachTarget(t, func(t *testing.T, to target) {
 		for name, err := range map[string]error{
-			"cut off":  to.Put(t.Context(), "a", writing([]byte("half"), io.ErrUnexpectedEOF), accept),
-			"rejected": to.Put(t.Context(), "b", writing([]byte("all"), nil), func(io.Reader) error { return io.ErrUnexpectedEOF }),
+			"cut off":  put(t, to, "a", writing([]byte("half"), io.ErrUnexpectedEOF), accept),
+			"rejected": put(t, to, "b", writing([]byte("all"), nil), func(io.Reader) error { return io.ErrUnexpectedEOF }),
 		} {
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("%s: %v", name, err)
@@ -127,7 +139,7 @@ func TestBucketUsesOnlyItsOwnKey(t *testing.T) {
 		}
 		return false
 	})
-	must(t, b.Put(t.Context(), "a", writing([]byte("all"), nil), accept))
+	must(t, put(t, b, "a", writing([]byte("all"), nil), accept))
 }
 
 func TestInterruptedUploadsAreAborted(t *testing.T) {
@@ -146,7 +158,7 @@ func TestInterruptedUploadsAreAborted(t *testing.T) {
 
 	isDenied.Store(true)
 	for _, name := range []string{"own_1", "other_1"} {
-		if b.Put(t.Context(), name, writing(nil, io.ErrClosedPipe), accept) == nil {
+		if put(t, b, name, writing(nil, io.ErrClosedPipe), accept) == nil {
 			t.Fatal("the upload has succeeded")
 		}
 	}
@@ -165,7 +177,7 @@ func TestDirectoryStaysInsideItsBase(t *testing.T) {
 	for _, c := range [][2]string{{"", outside}, {base, outside}, {base, base + "-sibling"}, {base, "link"}, {filepath.Join(outside, "unmounted"), "a"}} {
 		dir, err := backuptarget.NewDir(c[0], c[1])
 		if err == nil {
-			err = dir.Put(t.Context(), "a", writing([]byte("all"), nil), accept)
+			err = put(t, dir, "a", writing([]byte("all"), nil), accept)
 		}
 		if entries, _ := os.ReadDir(outside); err == nil || len(entries) > 0 {
 			t.Errorf("%q: %v, and %d files outside", c, err, len(entries))
@@ -187,4 +199,40 @@ func TestOnlyOwnPartialFilesAreDeleted(t *testing.T) {
 	if want := []string{dir.Location("other_1.partial"), dir.Location("own_2")}; !slices.Equal(left, want) {
 		t.Errorf("%q are left", left)
 	}
+}
+
+func TestOnlyASilentFileSystemHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, err := backuptarget.NewDir(t.TempDir(), "a")
+		must(t, err)
+		causes := make(chan error, 10)
+		dir.OnHang(func(cause error) { causes <- cause })
+
+		slowSource := func(w io.Writer) error {
+			<-time.After(time.Hour)
+			_, err := w.Write([]byte("all"))
+			<-time.After(time.Hour)
+			return err
+		}
+		readsEvery := func(pause time.Duration) func(io.Reader) error {
+			return func(r io.Reader) error {
+				for range 3 {
+					<-time.After(pause)
+					_, _ = r.Read(make([]byte, 1))
+				}
+				return nil
+			}
+		}
+
+		must(t, put(t, dir, "slow", slowSource, readsEvery(4*time.Minute)))
+		<-time.After(time.Hour)
+		if len(causes) > 0 {
+			t.Fatal(<-causes)
+		}
+
+		must(t, put(t, dir, "hanging", slowSource, readsEvery(6*time.Minute)))
+		if len(causes) == 0 {
+			t.Error("no hang was reported")
+		}
+	})
 }
