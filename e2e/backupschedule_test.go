@@ -95,6 +95,9 @@ func TestScheduledBackupToS3(t *testing.T) {
 	if _, err := storage.HeadObject("backups", saved); err != nil {
 		t.Errorf("the old cluster's backup: %v", err)
 	}
+
+	f.expectCommand(0, "backup schedule set offsite --s3-upload-only", "all (upload only)")
+	f.expectCommand(0, "backup schedule run offsite", "not verified: the key may only upload")
 }
 
 // TestScheduledBackupToDirectory waits for the calendar, before and after the leader dies.

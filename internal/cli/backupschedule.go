@@ -40,6 +40,7 @@ func backupScheduleFields(cmd *cobra.Command) *fields {
 	f.text(cmd, "s3-region", "s3.region", "region of the bucket (default: ask the service)")
 	f.text(cmd, "s3-access-key-id", "s3.accessKeyId", "ID of the access key")
 	f.text(cmd, "s3-secret", "s3.secret", "name of the secret that holds the secret access key")
+	f.boolean(cmd, "s3-upload-only", "s3.uploadOnly", "the key may only upload: neither read backups back nor delete old ones")
 	f.integer(cmd, "keep", "keep", "number of backups to keep (default 7)")
 	f.list(cmd, "exclude", "exclude", "leave out keyspace/NAME or volume/GROUP; repeatable")
 	f.span(cmd, "timeout", "timeout", "give up a backup after this long (default 6h)")
@@ -139,7 +140,7 @@ func (a *app) writeBackupSchedule(ctx context.Context, c *client.Client, verb, n
 		return err
 	}
 
-	if old != nil && b.Keep < old.Keep && len(b.Status.Files) >= b.Keep {
+	if old != nil && !b.S3.UploadOnly && b.Keep < old.Keep && len(b.Status.Files) >= b.Keep {
 		_, _ = printf(a.Err, "after the next backup, about %d of the %d existing ones are deleted\n", len(b.Status.Files)+1-b.Keep, len(b.Status.Files))
 	}
 	if old == nil || !old.HasTargetOf(&b.BackupSchedule) {
@@ -267,6 +268,9 @@ func (a *app) awaitScheduledBackup(ctx context.Context, c *client.Client, reques
 
 	if last.LeftOut != "" {
 		_, _ = printf(a.Err, "left out: %s\n", last.LeftOut)
+	}
+	if last.Unverified != "" {
+		_, _ = printf(a.Err, "not verified: %s\n", last.Unverified)
 	}
 	return a.said("node %s saved %s (%s)", last.Node, cleanField(last.Location), format.Bytes(last.Bytes))
 }

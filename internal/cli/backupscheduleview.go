@@ -21,7 +21,7 @@ func backupScheduleView(a *app) view[client.BackupScheduleItem] {
 			{title: "NAME", cell: func(b *item) string { return b.Name }},
 			{title: "AT", cell: func(b *item) string { return b.At }},
 			{title: "TARGET", cell: backupTarget},
-			{title: "KEEP", cell: func(b *item) string { return strconv.Itoa(b.Keep) }},
+			{title: "KEEP", cell: backupsKept},
 			{title: "STATE", cell: backupScheduleState},
 			{title: "NEWEST BACKUP", cell: func(b *item) string { return a.attemptTime(b.Status.LastSuccess) }},
 			{title: "NEXT START", cell: func(b *item) string { return a.backupStart(b, b.NextStartAt) }},
@@ -34,6 +34,13 @@ func backupTarget(b *client.BackupScheduleItem) string {
 		return b.Dir + " on the leader"
 	}
 	return strings.TrimSuffix("s3://"+b.S3.Bucket+"/"+b.S3.Prefix, "/")
+}
+
+func backupsKept(b *client.BackupScheduleItem) string {
+	if b.S3.UploadOnly {
+		return "all (upload only)"
+	}
+	return strconv.Itoa(b.Keep)
 }
 
 func backupScheduleState(b *client.BackupScheduleItem) string {
@@ -68,7 +75,7 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 		{"at", b.At + " (" + cmp.Or(b.TimeZone, "UTC") + ")"},
 		{"target", backupTarget(b)},
 		{"endpoint", b.S3.Endpoint},
-		{"keep", strconv.Itoa(b.Keep)},
+		{"keep", backupsKept(b)},
 		{"exclude", strings.Join(b.Exclude, ", ")},
 		{"timeout", b.TimeoutOrDefault().String()},
 		{"state", backupScheduleState(b)},
@@ -76,6 +83,7 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 		{"newest", a.attemptTime(status.LastSuccess)},
 		{"location", status.LastSuccess.Location},
 		{"sha256", status.LastSuccess.SHA256},
+		{"unverified", status.LastSuccess.Unverified},
 		{"left out", status.LastSuccess.LeftOut},
 		{"retention", status.RetentionError},
 	}
@@ -113,6 +121,7 @@ var scheduledFileView = view[fsm.BackupFile]{
 		{title: "SIZE", cell: func(f *fsm.BackupFile) string { return format.Bytes(f.Bytes) }},
 		{title: "MANUAL", cell: func(f *fsm.BackupFile) string { return strconv.FormatBool(f.Manual) }},
 		{title: "COMPLETE", cell: func(f *fsm.BackupFile) string { return strconv.FormatBool(!f.Incomplete) }},
+		{title: "VERIFIED", cell: func(f *fsm.BackupFile) string { return strconv.FormatBool(!f.Unverified) }},
 		{title: "RECOVERY KEY", wide: true, cell: func(f *fsm.BackupFile) string { return f.RecoveryKey }},
 	},
 }

@@ -85,6 +85,14 @@ func backupRetentionFailed(d *diagnosis) {
 	}
 }
 
+func backupUnverified(d *diagnosis) {
+	for name, b := range d.State.BackupSchedules.All() {
+		if newest := b.Status.LastSuccess; newest.Unverified != "" && !b.S3.UploadOnly && !b.Paused {
+			d.report(name, newest.EndedAt, showSchedule(b), "the newest backup of schedule %s was stored, but could not be read back", name)
+		}
+	}
+}
+
 func backupPaused(d *diagnosis) {
 	for name, b := range d.State.BackupSchedules.All() {
 		if b.Paused {

@@ -38,6 +38,9 @@ func TestLifeOfABackupSchedule(t *testing.T) {
 	attempt(fsm.BackupOutcome{Location: "b", Incomplete: true})
 	c.expect("backup_incomplete often")
 
+	attempt(fsm.BackupOutcome{Location: "u", Unverified: "access denied"})
+	c.expect("backup_unverified often")
+
 	attempt(fsm.BackupOutcome{Location: "c"})
 	c.Must(fsm.RecordBackupRetention{Term: fsmtest.Term, Schedule: "often", Error: "access denied"})
 	c.expect("backup_retention_failed often")

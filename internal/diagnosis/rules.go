@@ -122,6 +122,7 @@ var rules = []Rule{
 	{"backup_overdue", problem, client.ProblemBackup, backupOverdue},
 	{"backup_incomplete", problem, client.ProblemBackup, backupIncomplete},
 	{"backup_retention_failed", warning, client.ProblemBackup, backupRetentionFailed},
+	{"backup_unverified", warning, client.ProblemBackup, backupUnverified},
 	{"backup_paused", warning, client.ProblemBackup, backupPaused},
 
 	{"no_https_listener", problem, client.ProblemCertificate, noHTTPSListener},

@@ -23,8 +23,8 @@ func (l *Loop) attempt(ctx context.Context, term uint64, b *fsm.BackupSchedule) 
 	prefix := filePrefix(l.Cluster.State().ClusterID(), b.Name)
 
 	isRunning := func(now *fsm.BackupSchedule) bool { return now.Status.Running.ID == id }
-	outcome, err := supervise(ctx, l, b.Name, b.TimeoutOrDefault(), isRunning, func(ctx context.Context) (fsm.BackupOutcome, error) {
-		return l.save(ctx, b, prefix)
+	outcome, err := supervise(ctx, l, b, b.TimeoutOrDefault(), isRunning, func(ctx context.Context, target Target) (fsm.BackupOutcome, error) {
+		return l.save(ctx, target, b, prefix)
 	})
 	if ctx.Err() != nil {
 		return // the next leader records it
@@ -36,6 +36,8 @@ func (l *Loop) attempt(ctx context.Context, term uint64, b *fsm.BackupSchedule) 
 		l.Log.Warn("a scheduled backup has failed", "schedule", b.Name, "error", err)
 	case outcome.Incomplete:
 		l.Log.Warn("saved an incomplete backup", "schedule", b.Name, "location", outcome.Location, "leftOut", outcome.LeftOut)
+	case outcome.Unverified != "" && !b.S3.UploadOnly:
+		l.Log.Warn("saved a backup that cannot be read back", "schedule", b.Name, "location", outcome.Location, "error", outcome.Unverified)
 	default:
 		l.Log.Info("saved a scheduled backup", "schedule", b.Name, "location", outcome.Location, "bytes", outcome.Bytes)
 	}
@@ -60,11 +62,7 @@ func (l *Loop) record(ctx context.Context, end fsm.EndBackupAttempt) *fsm.Backup
 	return nil
 }
 
-func (l *Loop) save(ctx context.Context, b *fsm.BackupSchedule, prefix string) (outcome fsm.BackupOutcome, err error) {
-	target, err := l.Open(ctx, b)
-	if err != nil {
-		return outcome, err
-	}
+func (l *Loop) save(ctx context.Context, target Target, b *fsm.BackupSchedule, prefix string) (outcome fsm.BackupOutcome, err error) {
 	if err := target.DeleteUnfinished(ctx, prefix); err != nil { // the credentials may not allow it
 		l.Log.Debug("cannot delete unfinished backups", "schedule", b.Name, "error", err)
 	}
@@ -76,8 +74,12 @@ func (l *Loop) save(ctx context.Context, b *fsm.BackupSchedule, prefix string) (
 	verify := func(r io.Reader) error { return checkReadBack(r, outcome) }
 
 	name := prefix + b.Status.Running.FileSuffix()
-	err = target.Put(ctx, name, write, verify)
-	outcome.Location = target.Location(name)
+	unverified, err := target.Put(ctx, name, write, verify)
+	outcome.Location, outcome.Unverified = target.Location(name), unverified
+
+	if err == nil && unverified != "" && l.Cluster.State().Level() < fsm.LevelSafeguards { // the state cannot record such a file
+		err = fmt.Errorf("%s was stored, but is unverified and will not be deleted: %s", outcome.Location, unverified)
+	}
 	return outcome, err
 }
 
@@ -97,15 +99,19 @@ func checkReadBack(r io.Reader, written fsm.BackupOutcome) error {
 
 func (l *Loop) applyRetention(ctx context.Context, term uint64, b *fsm.BackupSchedule, prefix string) {
 	isUnchanged := func(now *fsm.BackupSchedule) bool { return now.Keep <= b.Keep && !now.Paused }
-	gone, err := supervise(ctx, l, b.Name, pruneTimeout, isUnchanged, func(ctx context.Context) ([]string, error) {
-		target, err := l.Open(ctx, b)
-		if err != nil {
-			return nil, err
+	result, err := supervise(ctx, l, b, pruneTimeout, isUnchanged, func(ctx context.Context, target Target) (r fsm.RecordBackupRetention, err error) {
+		if b.S3.UploadOnly {
+			return r, nil
 		}
-		return l.prune(ctx, target, b, prefix)
+
+		r.Gone, err = l.prune(ctx, target, b, prefix)
+		if err == nil {
+			r.Cleared, err = l.clearLeftovers(ctx, target, b, prefix)
+		}
+		return r, err
 	})
 
-	result := fsm.RecordBackupRetention{Term: term, Schedule: b.Name, Gone: gone}
+	result.Term, result.Schedule = term, b.Name
 	if err != nil {
 		result.Error = err.Error()
 		l.Log.Warn("cannot delete old backups", "schedule", b.Name, "error", err)

@@ -35,14 +35,21 @@ type Cluster interface {
 
 // Target is where the backups of a schedule are stored.
 type Target interface {
-	// Put stores what write writes under a name, if verify accepts what is read back. Nothing partial ever has that name.
-	Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error
+	// Put stores what write writes under a name, unless verify rejects what is read back. unverified says why a stored file
+	// could not be read back. Nothing partial ever has that name, but a whole file may have it after an error.
+	Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error)
 	List(ctx context.Context, prefix string) ([]string, error)
 	Delete(ctx context.Context, name string) error
 	// DeleteUnfinished deletes what interrupted calls of Put have left.
 	DeleteUnfinished(ctx context.Context, prefix string) error
 	// Location returns where a file is, for people. It ends in the name.
 	Location(name string) string
+}
+
+// hangingTarget is a [Target] whose calls cannot time out by themselves.
+type hangingTarget interface {
+	// OnHang has a function called when a call has made no progress for too long.
+	OnHang(abandon func(cause error))
 }
 
 // Loop is the leader's task that saves the backups of schedules, one at a time.
@@ -121,12 +128,21 @@ func isRefusal(err error) bool {
 	return kind == fsm.Conflict || kind == fsm.NotFound
 }
 
+func (l *Loop) open(ctx context.Context, b *fsm.BackupSchedule, abandon func(cause error)) (Target, error) {
+	target, err := l.Open(ctx, b)
+	if hanging, mayHang := target.(hangingTarget); mayHang && err == nil {
+		hanging.OnHang(abandon)
+	}
+	return target, err
+}
+
 // errCanceled ends the work for an attempt that the state no longer has.
 var errCanceled = errors.New("the schedule was changed or deleted")
 
-// supervise runs work on a schedule's target until it ends, its time is up, or isWanted returns false for the schedule.
+// supervise runs work on a schedule's target until it ends, its time is up, the target hangs, or isWanted returns false for the schedule.
 // Calls to a dead file server ignore contexts, so work that does not stop is abandoned.
-func supervise[T any](ctx context.Context, l *Loop, name string, timeout time.Duration, isWanted func(*fsm.BackupSchedule) bool, work func(context.Context) (T, error)) (none T, err error) {
+func supervise[T any](ctx context.Context, l *Loop, b *fsm.BackupSchedule, timeout time.Duration, isWanted func(*fsm.BackupSchedule) bool, work func(context.Context, Target) (T, error)) (none T, err error) {
+	name := b.Name
 	if _, isBusy := l.busy.LoadOrStore(name, true); isBusy {
 		return none, errors.New("an earlier attempt still hangs; check the target, or restart the node")
 	}
@@ -142,7 +158,11 @@ func supervise[T any](ctx context.Context, l *Loop, name string, timeout time.Du
 	}
 	done := make(chan result, 1)
 	go func() {
-		value, err := work(ctx)
+		var value T
+		target, err := l.open(ctx, b, stop)
+		if err == nil {
+			value, err = work(ctx, target)
+		}
 		l.busy.Delete(name)
 		done <- result{value, err}
 	}()

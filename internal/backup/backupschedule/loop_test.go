@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,15 +31,20 @@ type world struct {
 
 	mu    sync.Mutex
 	files map[string]bool
-	// fault is what goes wrong: "save", "corrupt", "delete", "list" or "hang", or that a backup holds "b only" or "nothing".
+	// fault is what goes wrong: "save", "corrupt", "unreadable", "slow read", "dead disk", "delete", "list" or "hang",
+	// or that a backup holds "b only" or "nothing".
 	fault string
 	hang  chan struct{}
+	// abandon is that of the newest use of the target.
+	abandon atomic.Pointer[func(error)]
 }
 
-func inWorld(t *testing.T, test func(*world)) {
+func inWorld(t *testing.T, test func(*world)) { inWorldAt(t, fsm.NewestLevel, test) }
+
+func inWorldAt(t *testing.T, level int, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Cluster: fsmtest.New(), t: t, files: map[string]bool{}, hang: make(chan struct{})}
-		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.NewestLevel}, fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), DataKey: "k"})
+		w.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: level}, fsm.CloseCluster{Key: make([]byte, ed25519.PublicKeySize), DataKey: "k"})
 		chain, _ := w.State().NewestKey()
 		w.Must(fsm.UpdateKeyChain{Replaces: chain.Revision, Recovery: []byte{1}})
 		w.set("hourly", func(*fsm.BackupSchedule) {})
@@ -107,18 +113,30 @@ func (w *world) save(_ context.Context, to io.Writer, _ []string) (fsm.BackupOut
 	return outcome, err
 }
 
-func (w *world) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) error {
+func (w *world) Put(ctx context.Context, name string, write func(io.Writer) error, verify func(io.Reader) error) (unverified string, err error) {
 	var file bytes.Buffer
 	if err := errors.Join(write(&file), ctx.Err()); err != nil {
-		return err
+		return "", err
 	}
 	if w.has("corrupt") {
 		file.Bytes()[0] ^= 1
 	}
 
 	w.add(name) // a file that is rejected may not be removable
-	return verify(&file)
+	switch {
+	case w.has("unreadable"):
+		return "access denied", nil
+	case w.has("slow read"):
+		<-ctx.Done()
+		return "", ctx.Err()
+	case w.has("dead disk"):
+		(*w.abandon.Load())(errors.New("no response"))
+		<-w.hang
+	}
+	return "", verify(&file)
 }
+
+func (w *world) OnHang(abandon func(error)) { w.abandon.Store(&abandon) }
 
 func (w *world) add(name string) {
 	w.mu.Lock()
@@ -193,7 +211,7 @@ func TestFailuresDeleteNothingAndAreRetried(t *testing.T) {
 		if status := w.pass(10*time.Minute, ""); status.Failures != 0 {
 			t.Errorf("the status is %+v", status)
 		}
-		w.expect("0200", "0300", "0315") // the corrupt one does not count
+		w.expect("0200", "0315") // the corrupt one does not count, and is deleted
 	})
 }
 
