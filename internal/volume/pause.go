@@ -93,16 +93,19 @@ func (m *Manager) beginPause(ctx context.Context, group string, p *pause) error 
 	}
 
 	p.deadline = time.Now().Add(p.limit)
-	p.releases = append(p.releases, func() {
-		m.log.Info("resumed the writers of a group's volumes", "group", group, "paused", (p.limit - time.Until(p.deadline)).Round(time.Millisecond))
-	})
-
 	for _, d := range pausers {
 		resume, err := d.PauseVolumeUsers(ctx, group, volumes, p.deadline)
 		if err != nil {
 			return err
 		}
 		p.resumes = append(p.resumes, resume)
+	}
+
+	if len(pausers) > 0 {
+		p.releases = append(p.releases, func() {
+			paused := p.limit - time.Until(p.deadline)
+			m.log.Info("resumed the writers of a group's volumes", "group", group, "paused", paused.Round(time.Millisecond))
+		})
 	}
 	return nil
 }

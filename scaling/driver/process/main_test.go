@@ -94,8 +94,6 @@ func beInstance(mode string, args []string) int {
 		return bePausingNode(args[0], args[1], args[2])
 	case "job-control":
 		return watchJob(args[0])
-	case "without-ptrace":
-		return runTestsWithoutPtrace(args[0])
 	case "headless":
 		endFirstThread()
 	case "seccomp":

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pacelinehq/paceline/internal/testing/harness"
 	"github.com/pacelinehq/paceline/internal/testing/tier"
 	"github.com/pacelinehq/paceline/scaling/driver"
@@ -77,11 +75,12 @@ func stateOf(pid int) byte {
 func TestAPauseHoldsEveryWriterOfAVolume(t *testing.T) {
 	tier.Require(t, tier.CI)
 	t.Parallel()
-	n := open(t, allowOnlyShell, func(c *process.Config) {
-		if os.Geteuid() == 0 {
-			asNobody(c)
-		}
-	})
+	asUser, asNode := func(*process.Config) {}, func(_ *testing.T, f func()) { f() }
+	if process.CanRunAs(nobody, nobody) == nil {
+		asUser, asNode = asNobody, withoutCapabilities // such a node reads a process's links only as its owner
+	}
+
+	n := open(t, allowOnlyShell, asUser)
 	other, _ := n.runWriter(t, "other", "loop rows")
 	v, _ := n.runWriter(t, "db", `
 (cd /; setsid sh -c "$LOOP loop daemon" > /dev/null 2>&1 &)
@@ -106,7 +105,8 @@ loop first`)
 	}
 
 	v.awaitWrites(t, files...)
-	resume := n.pause(t, v)
+	var resume func() error
+	asNode(t, func() { resume = n.pause(t, v) })
 	before := fmt.Sprint(sizes())
 	other.awaitWrites(t, "rows", "rows")
 	if after := fmt.Sprint(sizes()); after != before {
@@ -117,25 +117,6 @@ loop first`)
 	v.awaitWrites(t, files...)
 
 	must(t, os.Rename(string(v), filepath.Join(t.TempDir(), "gone"))) // this ends the loops, of which no stop reaches all
-}
-
-// The root of a container, or of the documented unit, can read a process's links only as its owner.
-func TestStraysAreFoundWithoutTheRightToTrace(t *testing.T) {
-	tier.Require(t, tier.CI)
-	needRoot(t)
-	t.Parallel()
-
-	tests := "^(TestAPauseHoldsEveryWriterOfAVolume|TestAProcessThatEscapesItsInstanceStillUsesTheVolume)$"
-	if out, err := exec.Command("/proc/self/exe", helperArg, "without-ptrace", tests).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
-
-func runTestsWithoutPtrace(tests string) int {
-	runtime.LockOSThread()
-	_ = unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_PTRACE, 0, 0, 0) // a root that may not do this has few capabilities anyway
-	fmt.Println(syscall.Exec("/proc/self/exe", []string{os.Args[0], "-test.run", tests}, os.Environ()))
-	return 1
 }
 
 func TestResumeReportsAPauseThatDidNotHold(t *testing.T) {

@@ -95,8 +95,9 @@ func TestAProcessThatEscapesItsInstanceStillUsesTheVolume(t *testing.T) {
 	s := n.onVolume(t, "db", "db", `cd "$PACELINE_VOLUMES"/data
 env -i setsid sh -c 'echo $$ > pid; exec sleep 60' > /dev/null 2>&1 &
 for k in $(seq 600); do [ -s pid ] && break; sleep 0.05; done; echo ready; exec sleep 60`)
-	users := func() []string {
-		list, err := n.VolumeUsers(t.Context(), "db", s.Mounts.Volumes)
+	users := func() (list []string) {
+		var err error
+		withoutCapabilities(t, func() { list, err = n.VolumeUsers(t.Context(), "db", s.Mounts.Volumes) })
 		must(t, err)
 		return list
 	}
