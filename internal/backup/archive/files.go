@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -44,6 +45,9 @@ func (v *verifier) readFiles(part *client.BackupPart) error {
 	// An aborted section does not count, whatever it has.
 	if _, err := io.Copy(io.Discard, stream); err != nil {
 		return err
+	}
+	if errors.Is(failure, volumecopy.ErrLaterFormat) {
+		return failure
 	}
 	if failure != nil {
 		return errDamaged("%.100q: %v", part.Name, failure)

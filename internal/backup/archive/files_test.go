@@ -18,6 +18,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
+// laterStream is a frame of zstd with one raw block.
+const laterStream = "\x28\xb5\x2f\xfd\x00\x00\x41\x00\x00PLFILES\x02"
+
 func TestFilesOfVolumes(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/upload", []byte("picture"), 0o600); err != nil {
@@ -46,6 +49,7 @@ func TestFilesOfVolumes(t *testing.T) {
 		"whole":                   {[]section{whole}, true, ""},
 		"after aborted sections":  {[]section{{"files/a", stream[:20], aborted}, {"files/b", []byte("no stream"), aborted}, {"files/c", stream, aborted}, whole}, true, ""},
 		"cut off":                 {[]section{{name: "files/web", content: stream[:len(stream)-1]}}, true, `"volume/web": the stream of files is damaged`},
+		"of a later version":      {[]section{{name: "files/web", content: []byte(laterStream)}}, true, "backup: has files in a format that"},
 		"listed as a dump":        {[]section{whole}, false, "does not have what its summary lists"},
 		"in the section of dumps": {[]section{{name: "volume/web", content: stream}}, true, "does not have what its summary lists"},
 		"beside a dump":           {[]section{{name: "volume/web", content: stream}, whole}, true, "twice"},

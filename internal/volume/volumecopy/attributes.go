@@ -91,8 +91,8 @@ func (n *inode) setAttributes(path string, e *entry) error {
 		refusal := errRefused(path, "has extended attributes, which the target's file system does not support", "remove them, or choose another node")
 		return &attributeError{refusal, dropXattrs}
 	}
-	if err != nil {
-		return err
+	if err != nil { // ext4 reports values that are too large as a full disk
+		return &attributeError{err, dropXattrs}
 	}
 
 	if err := n.setModified(e); err != nil {

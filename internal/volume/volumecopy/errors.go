@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -21,17 +22,24 @@ func IsPermanent(err error) bool {
 func IsOutOfSpace(err error) bool { return fsm.KindOf(err) == fsm.Exhausted }
 
 // dumpHint is the remedy if a program's files cannot be saved as of one moment.
-const dumpHint = "save a dump instead, with backup commands in its template, or raise --backup-max-pause"
+const dumpHint = "save a dump instead, with backup commands in its template"
 
-// NeedsDump reports whether [Save] has failed because the last changes did not fit into the pause.
+// NeedsDump reports whether [Save] has failed because the files cannot be saved as of one moment.
 func NeedsDump(err error) bool {
 	e, is := errors.AsType[*fsm.Error](err)
-	return is && e.Hint == dumpHint
+	return is && strings.HasPrefix(e.Hint, dumpHint)
 }
 
 func errNeedsDump(kind fsm.Kind, format string, args ...any) error {
 	return fsm.Errorf(kind, "", "", format, args...).WithHint(dumpHint)
 }
+
+func errPauseTooShort(format string, args ...any) error {
+	return fsm.Errorf(fsm.Conflict, "", "", format, args...).WithHint("%s, or raise --backup-max-pause", dumpHint)
+}
+
+// ErrLaterFormat is the error for a stream that a later version has written.
+var ErrLaterFormat error = fsm.Errorf(fsm.Invalid, "backup", "", "has files in a format that this version does not know").WithHint("use a newer paceline")
 
 // errRefused is a file that cannot be copied as it is.
 func errRefused(path, problem, remedy string) error {
@@ -48,8 +56,10 @@ func errMalformed(format string, args ...any) error {
 	return fsm.Errorf(fsm.Internal, "", "", "a message of the copy is malformed: %s", fmt.Sprintf(format, args...))
 }
 
+const damagedPrefix = "the stream of files is damaged: "
+
 func errDamaged(format string, args ...any) error {
-	return fsm.Errorf(fsm.Invalid, "", "", "the stream of files is damaged: "+format, args...)
+	return fsm.Errorf(fsm.Invalid, "", "", damagedPrefix+format, args...)
 }
 
 func errNoSpace(format string, args ...any) error {

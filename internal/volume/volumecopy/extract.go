@@ -3,6 +3,7 @@
 package volumecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -37,11 +38,13 @@ type extractedTree struct {
 	disk int
 	// allowed is what may be written before the next look at the free space.
 	allowed, unsynced int64
+	// syncing gets the result of the sync that is under way, if one is.
+	syncing chan error
 }
 
 // Extract recreates the trees of a stream in empty directories, and returns when they are whole and on the disk.
 // It returns an error of r unchanged. After an error, what it has written must be discarded; a directory that
-// was not empty is unchanged.
+// was not empty is unchanged. It reads r from another goroutine, and waits for that read before it returns.
 func Extract(ctx context.Context, r io.Reader, cfg ExtractConfig) (Contents, error) {
 	if cfg.Progress == nil {
 		cfg.Progress = func(Progress) {}
@@ -193,7 +196,29 @@ func (t *extractedTree) reserve(bytes int64) error {
 		return nil
 	}
 	t.unsynced = 0
-	return unix.Syncfs(t.disk)
+	return t.startSync()
+}
+
+// startSync waits for the last sync and starts another, so that the disk works while more is written.
+func (t *extractedTree) startSync() error {
+	if err := t.awaitSync(); err != nil {
+		return err
+	}
+
+	result := make(chan error, 1)
+	t.syncing = result
+	go func() { result <- unix.Syncfs(t.disk) }()
+	return nil
+}
+
+func (t *extractedTree) awaitSync() error {
+	if t.syncing == nil {
+		return nil
+	}
+
+	err := <-t.syncing
+	t.syncing = nil
+	return err
 }
 
 func (x *extractor) finish(ctx context.Context) error {
@@ -202,7 +227,7 @@ func (x *extractor) finish(ctx context.Context) error {
 		if err := t.pass.leaveTo(ctx, 0); err != nil {
 			return t.explain(err)
 		}
-		if err := unix.Syncfs(t.disk); err != nil {
+		if err := cmp.Or(t.awaitSync(), unix.Syncfs(t.disk)); err != nil {
 			return t.explain(err)
 		}
 	}
@@ -228,6 +253,7 @@ func (x *extractor) closeFile() {
 func (x *extractor) close() {
 	x.closeFile()
 	for _, t := range x.trees {
+		_ = t.awaitSync() // only a failed extraction has one
 		if t.disk >= 0 {
 			closeFD(t.disk)
 		}

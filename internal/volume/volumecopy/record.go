@@ -39,6 +39,8 @@ const (
 	maxPayload = 512 << 10
 	// maxWindow bounds the memory of the decompressor.
 	maxWindow = 8 << 20
+	// blocksAhead is how many blocks other goroutines decompress while files are written.
+	blocksAhead = 3
 )
 
 type record struct {
@@ -73,6 +75,7 @@ func (r *record) appendHead(b []byte) []byte {
 }
 
 // Check reads a whole stream, and checks all that [Extract] relies on. It returns an error of r unchanged.
+// It reads r from another goroutine.
 func Check(r io.Reader) (Contents, error) {
 	return readStream(r, func(*checker, *record) error { return nil })
 }
@@ -80,15 +83,14 @@ func Check(r io.Reader) (Contents, error) {
 // readStream calls apply for each record that the checker has accepted. The end record comes only if r ends there.
 func readStream(r io.Reader, apply func(*checker, *record) error) (Contents, error) {
 	source := &source{Reader: r}
-	// With one goroutine, nothing reads from r after the return.
 	plain, err := zstd.NewReader(source,
-		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderLowmem(false))
+		zstd.WithDecoderConcurrency(blocksAhead), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return Contents{}, err
 	}
-	defer plain.Close()
 
 	contents, err := readRecords(bufio.NewReader(plain), apply)
+	plain.Close() // waits until nothing reads from r
 	if source.err != nil {
 		return Contents{}, source.err
 	}
@@ -115,8 +117,12 @@ func readRecords(plain *bufio.Reader, apply func(*checker, *record) error) (Cont
 	if _, err := io.ReadFull(plain, magic); err != nil {
 		return Contents{}, errUnreadable(err)
 	}
-	if string(magic) != streamMagic {
-		return Contents{}, errDamaged("it has a format that this version does not know")
+	const versionAt = len(streamMagic) - 1
+	if string(magic[:versionAt]) != streamMagic[:versionAt] {
+		return Contents{}, errDamaged("its beginning is wrong")
+	}
+	if magic[versionAt] != streamMagic[versionAt] {
+		return Contents{}, ErrLaterFormat
 	}
 
 	var c checker

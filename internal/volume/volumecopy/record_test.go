@@ -140,6 +140,27 @@ func TestStoredAttributesAreRead(t *testing.T) {
 	}
 }
 
+func TestAttributesThatNoFileSystemStoresAreLeftOut(t *testing.T) {
+	records := storedStream()
+	attributes := fmt.Sprintf(`,"x":[{"n":%q,"v":%q},{"n":%q,"v":%q}]`,
+		encoded("system.posix_acl_access"), encoded(string(acl(1))), encoded("user.large"), encoded(strings.Repeat("v", 65<<10)))
+	records[atDirectory] = named(1, "dir", 0o40540, attributes)
+
+	to := memoryDir(t)
+	cfg := into(to)
+	cfg.AsCurrentUser = true
+	var problems []error
+	cfg.Tolerate = func(problem error) { problems = append(problems, problem) }
+	_, err := volumecopy.Extract(t.Context(), bytes.NewReader(compress(t, strings.Join(records, ""))), cfg)
+	must(t, err)
+
+	// Without its ACL, the mode would let the group read.
+	dir := snapshot(t, to)["./dir"]
+	if !strings.HasPrefix(dir, "dr-x------") || !strings.HasPrefix(fmt.Sprint(problems), `[file "data/dir": has extended attributes`) {
+		t.Errorf("got %s, and the problems %v", dir, problems)
+	}
+}
+
 // spoiledStreams has streams that differ from storedStream in one place.
 func spoiledStreams() map[string]string {
 	streams := map[string]string{}

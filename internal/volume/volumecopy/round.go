@@ -3,6 +3,7 @@
 package volumecopy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,8 @@ type savedFile struct {
 	// stamp is from before that read. If isSettled, any later write changes it.
 	stamp     uint64
 	isSettled bool
+	// hasNoXattrs is known from the first round, until the file is read again. It saves the pause a system call.
+	hasNoXattrs bool
 	// round is the number of the last round that has seen it.
 	round uint8
 }
@@ -68,7 +71,7 @@ func (r *round) isFinal() bool { return !r.pausedAt.IsZero() }
 
 func (r *round) run(ctx context.Context) error {
 	detail := detailStamps
-	if r.number == 1 || r.isFinal() { // the first round finds refusals early
+	if r.number == 1 { // the first round finds refusals early
 		detail = detailFull
 	}
 
@@ -166,6 +169,7 @@ func (r *round) update(ctx context.Context, node *inode, path string, e *entry) 
 	defer closeFD(fd)
 
 	file.stamp = e.Stamp
+	file.hasNoXattrs = r.number == 1 && len(e.Xattrs) == 0
 	file.isSettled, err = r.settle(node, fd)
 	if err != nil {
 		return nil, errRefused(path, "has data that its disk has failed to write: "+err.Error(), "check the node's disk, and restart the program")
@@ -177,11 +181,11 @@ func (r *round) update(ctx context.Context, node *inode, path string, e *entry) 
 		return nil, err
 	}
 
-	if !file.isSettled {
-		r.rereading += u.reading
+	if err := node.refresh(); err != nil { // writeName also looks for a write during the read
+		return nil, err
 	}
-	if r.isFinal() {
-		return file, node.refresh() // so that writeName sees a write during the read
+	if !file.isSettled || r.stamp(&node.stat) != file.stamp {
+		r.rereading += u.reading
 	}
 	return file, nil
 }
@@ -212,7 +216,14 @@ func openUnnoticed(node *inode) (int, error) {
 func (r *round) writeName(node *inode, path string, e *entry, file *savedFile) error {
 	changed := time.Unix(node.stat.Ctim.Unix())
 	if r.timesHoldFor(node) && changed.After(r.pausedAt) && changed.Before(time.Now()) {
-		return errNeedsDump(fsm.Conflict, "%q changed in the pause, so a program outside the group writes to its volume", shownPath(path))
+		return fsm.Errorf(fsm.Conflict, "", "", "%q changed in the pause, so a program outside the group writes to its volume", shownPath(path)).
+			WithHint("%s, or stop that program", dumpHint)
+	}
+
+	if file == nil || !file.hasNoXattrs {
+		if err := cmp.Or(node.readDetails(e), e.check(path)); err != nil {
+			return err
+		}
 	}
 
 	e.Stamp, e.Allocated = 0, 0

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,7 +26,7 @@ const (
 	maxRounds  = 5
 	cheapRound = 16 << 20
 	// compressionWindow must not exceed maxWindow.
-	compressionWindow = 4 << 20
+	compressionWindow = 1 << 20
 )
 
 // saver writes one stream.
@@ -49,6 +50,7 @@ type saver struct {
 // Save writes trees as one compressed stream, as they are in a pause of their writers. It copies them while the
 // writers run, so the pause has only to list the trees and to read what has changed last. It does not wait for w
 // in the pause, and returns an error of w unchanged. After any error the stream has no end, and is refused.
+// It writes to w from another goroutine, also while it calls the functions of cfg.
 func Save(ctx context.Context, w io.Writer, cfg SaveConfig) (Saved, error) {
 	return newSaver(cfg).save(ctx, w)
 }
@@ -129,7 +131,7 @@ func (s *saver) write(r *record) error {
 		r.length = int64(len(r.payload))
 	}
 	if err := s.checker.accept(r); err != nil {
-		return errNeedsDump(fsm.Conflict, "the files changed in the pause, or exceed a limit (%v)", err)
+		return errNeedsDump(fsm.Conflict, "the files changed in the pause, or exceed a limit: %s", strings.TrimPrefix(err.Error(), damagedPrefix))
 	}
 
 	s.head = r.appendHead(s.head[:0])
@@ -162,25 +164,25 @@ func (s *saver) checkPauseMayFit(rereading time.Duration) error {
 	if rereading <= 2*s.cfg.PauseLimit {
 		return nil
 	}
-	return errNeedsDump(fsm.Conflict, "it takes %v to read the files that keep changing, or that are not on ext4, XFS or Btrfs, which is too long for a pause of %v",
+	return errPauseTooShort("it takes %v to read the files that keep changing, or that are not on ext4, XFS or Btrfs, which is too long for a pause of %v",
 		rereading.Round(time.Millisecond), s.cfg.PauseLimit)
 }
 
 // copyPaused makes the final round in a pause, which ends on time even if that round hangs in a system call.
 func (s *saver) copyPaused(ctx context.Context) (paused time.Duration, err error) {
-	began := time.Now()
 	resume, err := s.cfg.Pause(ctx)
 	if err != nil {
 		return 0, err
 	}
+	began := time.Now()
 	resume = sync.OnceValue(resume)
 
-	tooLong := errNeedsDump(fsm.Conflict, "the last changes of the files could not be read in a pause of %v", s.cfg.PauseLimit)
+	tooLong := errPauseTooShort("the last changes of the files could not be read in a pause of %v", s.cfg.PauseLimit)
 	limited, cancel := context.WithTimeoutCause(ctx, s.cfg.PauseLimit, tooLong)
 	defer cancel()
 	stopTimer := context.AfterFunc(limited, func() { _ = resume() }) // its error is read below
 
-	r := &round{saver: s, number: maxRounds + 1, pausedAt: time.Now(), progress: func(Progress) {}}
+	r := &round{saver: s, number: maxRounds + 1, pausedAt: began, progress: func(Progress) {}}
 	failure := r.run(limited)
 	isInTime := stopTimer()
 	broken := resume()
@@ -189,7 +191,7 @@ func (s *saver) copyPaused(ctx context.Context) (paused time.Duration, err error
 	case !isInTime:
 		return 0, context.Cause(limited)
 	case broken != nil:
-		return 0, errNeedsDump(fsm.Conflict, "the pause did not hold until the last changes of the files were read: %v", broken)
+		return 0, errPauseTooShort("the pause did not hold until the last changes of the files were read: %v", broken)
 	}
 	return time.Since(began), failure
 }

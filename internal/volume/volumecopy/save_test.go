@@ -216,6 +216,12 @@ func TestEachKindOfLastChangeIsSaved(t *testing.T) {
 		"a moved piece": func(b *backup, _ []byte) error {
 			return writeAt(b.path("dir/file"), bytesOf(1, size)[volumecopy.PieceSize:], 0)
 		},
+		"an attribute": func(b *backup, _ []byte) error {
+			if !hasXattrs(b.dir, memoryDir(b.t)) {
+				b.t.Skip("needs extended attributes")
+			}
+			return unix.Setxattr(b.path("dir/file"), "user.new", []byte{1}, 0)
+		},
 		"a renamed directory": func(b *backup, _ []byte) error { return os.Rename(b.path("dir"), b.path("new")) },
 		"a further name":      func(b *backup, _ []byte) error { return os.Link(b.path("dir/file"), b.path("link")) },
 		"another type": func(b *backup, _ []byte) error {
@@ -230,6 +236,10 @@ func TestEachKindOfLastChangeIsSaved(t *testing.T) {
 					b := newBackup(t, dir)
 					b.clock = clock
 					b.write("dir/file", bytesOf(1, size))
+					if hasXattrs(dir, memoryDir(t)) {
+						b.write("labeled", nil)
+						must(t, unix.Setxattr(b.path("labeled"), "user.old", []byte{1}, 0))
+					}
 					mapped := mapDirtyFile(t, b.path("mapped"))
 
 					b.beforePause = func() {
@@ -363,9 +373,9 @@ func TestWhatANodeCannotSetIsLeftOutOnRequest(t *testing.T) {
 	}
 }
 
-// largeLastChange makes the pause look at the free space, where a test can act within it.
+// largeLastChange makes the pause look at the free space after its last read, where a test can act within it.
 func (b *backup) largeLastChange() {
-	b.beforePause = func() { b.write("large", make([]byte, volumecopy.SpoolMemory+1)) }
+	b.beforePause = func() { b.write("large", make([]byte, volumecopy.SpoolMemory)) }
 }
 
 type writerFunc func([]byte) (int, error)
@@ -397,24 +407,35 @@ func TestPauseDoesNotWaitForTheOutput(t *testing.T) {
 	}
 }
 
-func TestPauseEndsOnTimeWhileAReadHangs(t *testing.T) {
-	b := newBackup(t, memoryDir(t))
-	b.largeLastChange()
-	b.cfg.PauseLimit = 50 * time.Millisecond
+// On a slow machine the limit passes before the read hangs, but the cancellation does not.
+func TestPauseEndsWhileTheLastReadHangs(t *testing.T) {
+	for problem, limit := range map[string]time.Duration{"could not be read in a pause of 50ms": 50 * time.Millisecond, "canceled": time.Hour} {
+		b := newBackup(t, memoryDir(t))
+		b.largeLastChange()
+		b.cfg.PauseLimit = limit
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
 
-	resumed := make(chan struct{})
-	b.resumed = func() error {
-		close(resumed)
-		return nil
+		resumed := make(chan struct{})
+		b.resumed = func() error {
+			close(resumed)
+			return nil
+		}
+		b.cfg.Free = func() (volumecopy.Space, error) {
+			if limit == time.Hour {
+				cancel()
+			}
+			<-resumed
+			return plenty()
+		}
+
+		_, err := volumecopy.Save(ctx, &b.stream, b.cfg)
+		b.checkFailure(err, problem, limit != time.Hour)
 	}
-	b.cfg.Free = func() (volumecopy.Space, error) {
-		<-resumed
-		return plenty()
-	}
-	b.checkFailure(b.save(), "could not be read in a pause of 50ms", true)
 }
 
 func TestFailuresOfASave(t *testing.T) {
+	var writes int64
 	for _, c := range []struct {
 		problem   string
 		needsDump bool
@@ -427,6 +448,16 @@ func TestFailuresOfASave(t *testing.T) {
 			b.write("busy", make([]byte, 1<<20))
 			b.clock = volumecopy.StoppedClock
 			b.cfg.PauseLimit = time.Nanosecond
+			b.beforePause = func() { t.Error("the program is paused although that cannot succeed") }
+		}},
+		{"too long for a pause of 2ns", true, func(t *testing.T, b *backup) {
+			b.write("settled, and written to during each read", make([]byte, 1<<20))
+			b.clock = volumecopy.AllSettled
+			b.cfg.PauseLimit = 2 * time.Nanosecond
+			b.cfg.Progress = func(volumecopy.Progress) {
+				must(t, writeAt(b.path("settled, and written to during each read"), []byte{1}, 1<<20+writes))
+				writes++
+			}
 			b.beforePause = func() { t.Error("the program is paused although that cannot succeed") }
 		}},
 		{"no freezer", false, func(_ *testing.T, b *backup) {

@@ -13,7 +13,7 @@ import (
 
 const (
 	// spoolMemory lets a small volume be saved from a node whose disk is full.
-	spoolMemory = 4 << 20
+	spoolMemory = 2 << 20
 	maxSpool    = 2 << 30
 )
 

@@ -62,6 +62,6 @@ type Contents struct {
 // Saved is the result of [Save].
 type Saved struct {
 	Contents
-	// Paused is the time from the call of Pause to the return of resume.
+	// Paused is the time from the return of Pause, which may first wait for other work, to that of resume.
 	Paused time.Duration
 }

@@ -32,7 +32,11 @@ func (p *pass) setAttributes(node *inode, path string, e *entry) error {
 		}
 
 		refusal.drop(e)
-		p.tolerate(refusal.error)
+		problem := refusal.error
+		if errno, isErrno := errors.AsType[unix.Errno](problem); isErrno {
+			problem = errRefused(path, "has extended attributes that the target cannot store: "+errno.Error(), "choose another file system")
+		}
+		p.tolerate(problem)
 	}
 }
 

@@ -112,13 +112,9 @@ func (w *walk) describe(node *inode, path, name string) (*entry, error) {
 	return e, e.check(path)
 }
 
-func (w *walk) addDetails(node *inode, e *entry) (err error) {
+func (w *walk) addDetails(node *inode, e *entry) error {
 	if w.detail == detailStamps {
 		return nil
-	}
-	if node.kind() == unix.S_IFLNK {
-		e.Target, err = node.readLink()
-		return err
 	}
 
 	if node.kind() == unix.S_IFREG && w.detail == detailChecked {
@@ -128,8 +124,17 @@ func (w *walk) addDetails(node *inode, e *entry) (err error) {
 		}
 		closeFD(fd)
 	}
+	return node.readDetails(e)
+}
 
-	e.Xattrs, err = node.xattrs()
+// readDetails gives an entry what stat does not report.
+func (n *inode) readDetails(e *entry) (err error) {
+	if n.kind() == unix.S_IFLNK {
+		e.Target, err = n.readLink()
+		return err
+	}
+
+	e.Xattrs, err = n.xattrs()
 	return err
 }
 
