@@ -284,6 +284,9 @@ bench-volumes: ## Measure PostgreSQL's downtime in a deploy and in a move of 1 G
 	e2e/apps/install.sh
 	$(BENCH) -timeout 30m -run TestVolumeFigures -v ./e2e/apps
 
+bench-backup: ## Compare the backup and restore of 1 GiB in 100,000 files with restic (Linux, root, restic); FILES=10000 for fewer
+	$(BENCH) -timeout 30m -run TestFileBackupFigures -v ./e2e -backup-files $(or $(FILES),100000) $(ARGS)
+
 measure-vanish: ## Measure how long an unreachable or frozen node stalls clients (needs root), and how gossip handles packet loss
 	$(BENCH) -timeout 30m -run TestMeasureVanish -v ./e2e
 	$(BENCH) -timeout 60m -run TestMeasureGossip ./internal/testing/sim -v -gossip.hours 6
