@@ -126,16 +126,32 @@ func (f *releaseFleet) stillOperates() {
 	}
 }
 
-// verifiesBackups has a binary read all of the backup that was saved by hand, and of the schedule's.
-func (f *releaseFleet) verifiesBackups(bin string) {
+// backups returns the backup that was saved by hand, and the schedule's.
+func (f *releaseFleet) backups() []string {
 	f.t.Helper()
 	scheduled, err := filepath.Glob(f.path("backups/*.backup"))
 	if err != nil || len(scheduled) != 1 {
 		f.t.Fatalf("the schedule has saved %q: %v", scheduled, err)
 	}
+	return []string{"full.backup", scheduled[0]}
+}
 
-	for _, file := range []string{"full.backup", scheduled[0]} {
+// verifiesBackups has a binary read all of them.
+func (f *releaseFleet) verifiesBackups(bin string) {
+	f.t.Helper()
+	for _, file := range f.backups() {
 		f.mustRun(bin, "backup verify --recovery-key-file recovery.key "+file)
+	}
+}
+
+func (f *releaseFleet) extractsDumps() {
+	f.t.Helper()
+	for k, file := range f.backups() {
+		dump := fmt.Sprint("dump", k)
+		f.mustRun(present(), "backup extract "+file+" volume/store --recovery-key-file recovery.key --to "+dump)
+		if rows := f.readFile(dump); rows != volumeRows {
+			f.t.Errorf("the dump in %s is %q, want %q", file, rows, volumeRows)
+		}
 	}
 }
 
@@ -146,6 +162,7 @@ func TestReleaseFullBackup(t *testing.T) {
 			return
 		}
 		old.verifiesBackups(present())
+		old.extractsDumps()
 
 		f := newReleaseFleet(t, old.from, 1)
 		f.writeFile("shop.pem", old.readFile("shop.pem"))

@@ -19,7 +19,7 @@ import (
 
 func backupCommand(a *app) *cobra.Command {
 	return noun("backup", "Save, verify and restore encrypted backups of the whole cluster",
-		backupSave(a), backupVerify(a), backupRestore(a), backupSkipDump(a), backupScheduleCommand(a))
+		backupSave(a), backupVerify(a), backupExtract(a), backupRestore(a), backupSkipDump(a), backupScheduleCommand(a))
 }
 
 func backupSave(a *app) *cobra.Command {

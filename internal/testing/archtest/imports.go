@@ -63,8 +63,9 @@ var topLevel = []layer{
 // families has a row for each directory in internal.
 var families = []layer{
 	{dir: "internal/app", may: []string{"fsm", "client", "internal/cli", "internal/instance", "internal/node", "internal/pool/provider/local"},
-		testsMay: []string{"cluster/peer", "internal/backup/archive"}},
-	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/whatif"},
+		testsMay: []string{"cluster/peer", "internal/backup/archive", "internal/volume/volumecopy"}},
+	{dir: "internal/cli", may: []string{"fsm", "artifact", "client", "scaling/history", "scaling/policy", "internal/backup/archive", "internal/deploy", "internal/whatif",
+		"internal/volume/volumecopy"},
 		testsMay: []string{"httpapi", "internal/notify", "sharding/store"}},
 	{dir: "internal/node", may: nodeParts},
 
