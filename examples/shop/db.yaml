@@ -4,10 +4,8 @@ name: db
 artifact: ./postgres
 command: start
 volumes: [{name: data}]
-# Backups run these inside the instance. Without ON_ERROR_STOP, psql would exit with 0 after an error.
-backup:
-  dump: [pg_dump]
-  restore: [psql, --quiet, --set, ON_ERROR_STOP=1, --single-transaction, --file, "-"]
+# Backups run these scripts inside the instance. They cover the roles and all databases.
+backup: {dump: [dump], restore: [restore]}
 secrets:
   password: {secret: db-password, as: file}
 # On TERM, PostgreSQL would wait until every client has disconnected.

@@ -33,7 +33,7 @@ func backupMethod(cmd *cobra.Command) (any, error) {
 
 // backupFields are the flags of a template's backup commands.
 func backupFields(cmd *cobra.Command, f *fields) {
-	cmd.Flags().String("backup-dump", "", "command that writes the volumes' data to standard output for a backup, such as pg_dump; '' removes both commands")
+	cmd.Flags().String("backup-dump", "", "command that writes the volumes' data to standard output for a backup, such as pg_dumpall; '' removes both commands")
 	cmd.Flags().String("backup-restore", "", "command that loads that dump from standard input")
 	cmd.Flags().Bool("backup-restore-before-start", false, "run that command before the instance starts, because it writes the program's files")
 	f.tie(cmd, "backup-dump", "backup", backupCommands)

@@ -5,9 +5,7 @@ driver: docker
 artifact: ./postgres.tar
 volumes: [{name: data, path: /data}]
 environment: {DATA_VOLUME: /data}
-backup:
-  dump: [pg_dump]
-  restore: [psql, --quiet, --set, ON_ERROR_STOP=1, --single-transaction, --file, "-"]
+backup: {dump: [dump], restore: [restore]}
 secrets:
   password: {secret: db-password, as: file}
 stop: {signal: INT, timeout: 5m}
