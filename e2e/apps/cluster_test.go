@@ -111,8 +111,10 @@ func (c *cluster) environment() []string {
 	return append(c.host.Outside.Environment(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME="+filepath.Join(c.dir, "home"))
 }
 
+func (c *cluster) dataDir(n *node) string { return filepath.Join(c.dir, n.name) }
+
 func (c *cluster) startNode(n *node) {
-	args := harness.AgentArgs(n.name, filepath.Join(c.dir, n.name), harness.OnIP(n.ip),
+	args := harness.AgentArgs(n.name, c.dataDir(n), harness.OnIP(n.ip),
 		"--bootstrap-expect", "3", "--join", strings.Join(c.addresses((*node).gossip), ","),
 		"--open-api", "--profile", "wan", "--shutdown-delay", "3s", "--log-format", "text", "--access-log", "0.0001",
 		"--allow-artifacts", "--allow", "/usr/bin/python3", "--allow", "/usr/bin/node",

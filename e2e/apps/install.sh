@@ -13,9 +13,12 @@ need() { [[ -e $2 ]] || missing+=("$1"); }
 need_module() { /usr/bin/python3 -c "import $2" 2>/dev/null || missing+=("$1"); }
 
 need curl /usr/bin/curl
+need e2fsprogs /usr/sbin/mkfs.ext4
 need haproxy /usr/sbin/haproxy
 need iproute2 /usr/sbin/ip
 need iptables /usr/sbin/iptables
+need mariadb-client /usr/bin/mariadb-dump
+need mariadb-server-core /usr/sbin/mariadbd # unlike mariadb-server, it has no service
 need nginx /usr/sbin/nginx
 need nodejs /usr/bin/node
 need node-ws /usr/share/nodejs/ws
@@ -39,10 +42,21 @@ if ((EUID != 0)) || ! command -v apt-get >/dev/null; then
   exit 1
 fi
 
-# Debian would create a database server for the system, and start it. Those that exist stay as they are.
+temporary=()
+trap 'rm -f "${temporary[@]}"' EXIT
+
+# Debian would start the servers of these packages. A policy that exists is the administrator's.
+policy=/usr/sbin/policy-rc.d
+if [[ ! -e $policy && ! -L $policy ]]; then
+  temporary+=("$policy")
+  printf '#!/bin/sh\nexit 101\n' >"$policy"
+  chmod +x "$policy"
+fi
+
+# It would also create a database for the system. Those that exist stay as they are.
 if [[ " ${missing[*]} " == *" postgresql-15 "* ]]; then
   settings=/etc/postgresql-common/createcluster.d/paceline-tests.conf
-  trap 'rm -f "$settings"' EXIT
+  temporary+=("$settings")
   mkdir -p "${settings%/*}"
   echo 'create_main_cluster = false' >"$settings"
 fi

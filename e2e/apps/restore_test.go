@@ -3,61 +3,237 @@
 package apps_test
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"github.com/pacelinehq/paceline/internal/async"
 )
 
-// redisScripts are a Redis whose restore command writes its file. It saves when it stops, and at no other time.
-var redisScripts = map[string]string{
-	"start": `exec redis-server --bind 127.0.0.1 --port "$PORT" --dir "$PACELINE_VOLUMES/data" --save '86400 1' --repl-diskless-sync-delay 0`,
-	"cli":   `exec redis-cli -p "$PORT" "$@"`,
-	"dump":  `exec redis-cli -p "$PORT" --rdb -`,
-	"load":  `exec cat >"$PACELINE_VOLUMES/data/dump.rdb"`,
+// restores takes all backup recipes through the restores of one backup.
+type restores struct {
+	*shop
+	stores []*backedUpStore
+	// The commands of the page's section "Try a restore". The last two name the group db.
+	createKey, save, restore, revert string
 }
 
-func TestRedisRestore(t *testing.T) {
+type backedUpStore struct {
+	store
+	// saved were acknowledged before the backup began, and unsaved were sent after its end.
+	saved, unsaved []string
+}
+
+func TestRecipesAreRestored(t *testing.T) {
 	skipUnlessSelected(t, "restore")
-	c := startCluster(interruptible(t), t)
+	r := &restores{shop: startShop(t)}
 
-	must(t, os.Mkdir(filepath.Join(c.dir, "redis"), 0o755))
-	for name, line := range redisScripts {
-		must(t, os.WriteFile(filepath.Join(c.dir, "redis", name), []byte("#!/bin/sh\n"+line+"\n"), 0o755))
+	commands := strings.Split(strings.TrimSpace(r.sectionOf(backupRecipesPage, "Try a restore")), "\n")
+	if len(commands) != 4 {
+		t.Fatalf("the page tries a restore with %q", commands)
 	}
-	c.paceline("deploy db ./redis --command start --volume data --no-service --check exec --check-command cli --check-command ping " +
-		"--backup-dump dump --backup-restore load --stop-timeout 2m")
+	r.createKey, r.save, r.restore, r.revert = commands[0], commands[1], commands[2], commands[3]
 
-	add := func(prefix string) {
-		c.sh(`for n in {1..100}; do echo "SET ` + prefix + `$n v"; done | paceline exec -i db -- cli`)
+	for _, phase := range []struct {
+		name string
+		run  func()
+	}{
+		{"the deploys", r.deployOnOneNode},
+		{"the backup", r.saveUnderWrites},
+		{"the live cluster", r.restoreAndRevert},
+		{"a lost machine", r.restoreWithoutMachine},
+		{"a new cluster", r.restoreIntoNewCluster},
+		{"a rollback", r.rollBackRedis},
+		{"new passwords", r.restoreWithNewPasswords},
+	} {
+		began := time.Now()
+		phase.run()
+		t.Logf("%s took %s", phase.name, time.Since(began).Round(time.Second))
 	}
-	expectKeys := func(want string) {
-		t.Helper()
-		c.paceline("group update db --min 1 --wait")
-		if got := strings.TrimSpace(c.sh("paceline exec db -- cli dbsize")); got != want {
-			t.Fatalf("Redis has %s keys, want %s", got, want)
+}
+
+// each calls a function for all stores at once.
+func (r *restores) each(what string, do func(*backedUpStore) error) {
+	r.t.Helper()
+	failures := make([]error, len(r.stores))
+
+	var wg sync.WaitGroup
+	for k, st := range r.stores {
+		wg.Go(func() {
+			if err := do(st); err != nil {
+				failures[k] = fmt.Errorf("%s, %s: %w", st.heading, what, err)
+			}
+		})
+	}
+	wg.Wait()
+
+	must(r.t, errors.Join(failures...))
+}
+
+func (r *restores) storeOf(group string) *backedUpStore {
+	for _, st := range r.stores {
+		if st.group == group {
+			return st
+		}
+	}
+	panic("there is no recipe with the group " + group)
+}
+
+// deployOnOneNode puts all volumes on the first node, so that its loss hits every recipe.
+func (r *restores) deployOnOneNode() {
+	sections := map[string]string{}
+	for _, recipe := range backupRecipes {
+		sections[recipe.group] = r.sectionOf(backupRecipesPage, recipe.heading)
+		r.stores = append(r.stores, &backedUpStore{store: store{backupRecipe: recipe, shop: r.shop, password: recipePassword}})
+	}
+
+	r.sh("paceline node drain n2; paceline node drain n3")
+	r.each("the deploy", func(st *backedUpStore) error { return st.deploy(sections[st.group]) })
+	r.sh("paceline node undrain n2; paceline node undrain n3")
+
+	r.each("the first rows", func(st *backedUpStore) error {
+		_, err := st.writeRows(10)
+		return err
+	})
+}
+
+func (r *restores) saveUnderWrites() {
+	r.sh(r.createKey)
+
+	writing, stop := context.WithCancel(r.ctx)
+	defer stop()
+	var wg sync.WaitGroup
+	for _, st := range r.stores {
+		wg.Go(func() {
+			for async.Sleep(writing, 10*time.Millisecond) {
+				_ = st.writeRow() // what fails is not in the ledger
+			}
+		})
+	}
+
+	for _, st := range r.stores {
+		st.saved = st.ledger()
+	}
+	out, err := r.shell(r.save)
+	stop()
+	wg.Wait()
+	must(r.t, err)
+	r.t.Log(out)
+
+	r.each("after the backup", func(st *backedUpStore) (err error) {
+		r.t.Logf("%s acknowledged %d rows before the backup, and %d during it", st.heading, len(st.saved), len(st.ledger())-len(st.saved))
+		st.unsaved, err = st.writeRows(3)
+		return err
+	})
+}
+
+// restoreCommand returns the page's command for the volumes of some stores.
+func (r *restores) restoreCommand(stores ...*backedUpStore) string {
+	var parts []string
+	for _, st := range stores {
+		parts = append(parts, "volume/"+st.group)
+	}
+	return strings.Replace(r.restore, "volume/db", strings.Join(parts, ","), 1)
+}
+
+// checkRestored expects the rows of the backup, and that later ones survive a restart.
+func (r *restores) checkRestored(when string) {
+	r.t.Helper()
+	r.each(when, func(st *backedUpStore) error {
+		st.setLedger(st.saved)
+		if err := st.check(st.unsaved...); err != nil {
+			return err
+		}
+
+		if _, err := st.writeRows(3); err != nil {
+			return err
+		}
+		if _, err := r.shell("paceline group restart " + st.group); err != nil {
+			return err
+		}
+		return st.check(st.unsaved...)
+	})
+}
+
+func (r *restores) restoreAndRevert() {
+	live := map[*backedUpStore][]string{}
+	for _, st := range r.stores {
+		live[st] = st.ledger()
+	}
+
+	r.t.Log(r.sh(r.restoreCommand(r.stores...)))
+	r.each("a check that must fail", func(st *backedUpStore) error {
+		if st.check() == nil {
+			return errors.New("the rows since the backup were not missed")
+		}
+		return nil
+	})
+	r.checkRestored("in the live cluster")
+
+	r.each("after a revert", func(st *backedUpStore) error {
+		if _, err := r.shell(strings.Replace(r.revert, " db ", " "+st.group+" ", 1)); err != nil {
+			return err
+		}
+		st.setLedger(live[st])
+		return st.check()
+	})
+}
+
+func (r *restores) restoreWithoutMachine() {
+	lost := r.nodes[0]
+	for _, st := range r.stores {
+		if holder := (&database{shop: r.shop, group: st.group}).holder(); holder != lost {
+			r.t.Fatalf("the volume of %s has moved to %s", st.group, holder.name)
 		}
 	}
 
-	add("saved")
-	c.paceline("cluster recovery-key recovery.key")
-	c.paceline("backup save redis.backup")
-	add("later")
+	r.cutPower(lost)
+	must(r.t, os.RemoveAll(r.dataDir(lost)))
+	r.awaitDown(lost)
 
-	// The restart overwrites the restored file. The later keys are only in memory until the old instance stops.
-	const restore = "paceline backup restore redis.backup --recovery-key-file recovery.key --only volume/db --yes"
-	_, err := c.shell(restore)
-	if err == nil || !strings.Contains(err.Error(), "--load-before-start volume/db") {
-		t.Fatalf("an empty Redis was restored: %v", err)
+	r.t.Log(r.sh(r.restoreCommand(r.stores...) + " --again"))
+	r.checkRestored("after the loss of its machine")
+}
+
+func (r *restores) restoreIntoNewCluster() {
+	r.replaceMachines()
+
+	whole, _, _ := strings.Cut(r.restore, " --only")
+	r.t.Log(r.sh(whole))
+	r.checkRestored("in a new cluster")
+}
+
+// rollBackRedis runs its restore command in the instance, which does not read the file after its restart.
+func (r *restores) rollBackRedis() {
+	redis := r.storeOf("redis")
+	r.paceline("deploy redis --backup-restore-before-start=false")
+
+	_, err := r.shell(r.restoreCommand(redis) + " --again")
+	if err == nil || !strings.Contains(err.Error(), "--load-before-start volume/redis") {
+		r.t.Fatalf("an empty Redis was restored: %v", err)
 	}
-	expectKeys("200")
+	must(r.t, redis.check())
+}
 
-	c.sh(restore + " --again --load-before-start volume/db")
-	expectKeys("100")
-	c.paceline("exec db -- cli set newest v")
+// restoreWithNewPasswords loads dumps that have the earlier passwords of the superusers.
+func (r *restores) restoreWithNewPasswords() {
+	if !isFull() {
+		return
+	}
 
-	c.paceline("volume revert db --yes")
-	expectKeys("200")
-	c.paceline("volume revert db --yes")
-	expectKeys("101")
+	r.stores = []*backedUpStore{r.storeOf("db"), r.storeOf("mariadb")}
+	must(r.t, r.storeOf("db").try(`psql -c "ALTER ROLE shop PASSWORD 'new'"`))
+
+	r.each("the new password", func(st *backedUpStore) error {
+		st.password = "new"
+		return st.try(fmt.Sprintf(`printf %%s "$PASSWORD" | paceline secret set %s-password; paceline rollout status %[1]s --watch`, st.group))
+	})
+
+	r.sh(r.restoreCommand(r.stores...) + " --again")
+	r.checkRestored("with a new password")
 }

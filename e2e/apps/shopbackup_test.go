@@ -21,7 +21,8 @@ var shopKeyspaces = map[string]string{"carts": "--shards 64", "locks": "--shards
 
 const shopKeys = 500
 
-// TestShopBackup destroys all machines of the shop, restores its scheduled backup onto new ones, and compares every row and key.
+// TestShopBackup destroys all machines of the shop, restores its scheduled backup onto new ones, and compares every key.
+// TestRecipesAreRestored checks the rows of its database.
 func TestShopBackup(t *testing.T) {
 	skipUnlessSelected(t, "shop")
 	vault := t.TempDir()
@@ -29,19 +30,16 @@ func TestShopBackup(t *testing.T) {
 	s.deployShop()
 	s.fillShop()
 
-	rows, keys := s.allRows(), s.allKeys()
+	keys := s.allKeys()
 	s.paceline("cluster recovery-key recovery.key")
-	file := s.awaitScheduledBackup(vault)
+	file := s.saveBySchedule(vault)
 	t.Log(s.sh("paceline backup verify " + file + " --recovery-key-file recovery.key"))
 
 	s.replaceMachines()
 	report := s.sh("paceline backup restore " + file + " --recovery-key-file recovery.key")
 	t.Log(report)
-	s.expectOutput(report, "volume/db", "cron web/nightly is paused", "backup schedule often is paused")
+	s.expectOutput(report, "volume/db", "cron web/nightly is paused", "backup schedule leap is paused")
 
-	if got := s.allRows(); got != rows {
-		t.Fatalf("the database has %d bytes of rows, which differ from the %d before", len(got), len(rows))
-	}
 	if got := s.allKeys(); !slices.Equal(got, keys) {
 		t.Fatalf("there are %d keys, which differ from the %d before", len(got), len(keys))
 	}
@@ -58,10 +56,10 @@ func TestShopBackup(t *testing.T) {
 	s.expectOutput(out, `{"order": 4}`)
 	s.awaitShipped(4)
 
-	// The comparisons can fail.
+	// The comparison can fail.
 	s.paceline("kv put carts/planted v")
-	if s.allRows() == rows || slices.Equal(s.allKeys(), keys) {
-		t.Error("a new order or a new key went unnoticed")
+	if slices.Equal(s.allKeys(), keys) {
+		t.Error("a new key went unnoticed")
 	}
 }
 
@@ -75,9 +73,6 @@ func (s *shop) fillShop() {
 		must(s.t, err)
 	}
 	s.awaitShipped(3)
-
-	db := &database{shop: s, group: "db"}
-	db.query("CREATE TABLE stock AS SELECT n, sha256(n::text::bytea) AS code, 'né\t' || n AS name FROM generate_series(1, 50000) n")
 
 	var lines strings.Builder
 	for n := range shopKeys {
@@ -112,14 +107,6 @@ func (s *shop) awaitShipped(orders int) {
 	})
 }
 
-// allRows returns every row of every table, as the server prints them.
-func (s *shop) allRows() string {
-	db := &database{shop: s, group: "db"}
-	rows := db.query(`SELECT format('SELECT %L, t::text FROM %I t ORDER BY 2', tablename, tablename) FROM pg_tables WHERE schemaname = 'public' ORDER BY 1 \gexec`)
-	s.expectOutput(rows, "teapot", "stock|(50000,", "django_migrations|")
-	return rows
-}
-
 // allKeys returns every key with its value, revision and expiry.
 func (s *shop) allKeys() (keys []string) {
 	for name := range shopKeyspaces {
@@ -134,23 +121,19 @@ func (s *shop) allKeys() (keys []string) {
 	return keys
 }
 
-// awaitScheduledBackup returns the first file that a schedule writes.
-func (s *shop) awaitScheduledBackup(dir string) (file string) {
-	s.paceline("backup schedule set often --at '* * * * *' --dir " + dir)
-	s.eventually("a scheduled backup", func() error {
-		schedule, err := s.api.GetBackupSchedule(s.ctx, "often", strong)
-		if err == nil && len(schedule.Status.Files) == 0 {
-			return fmt.Errorf("the schedule has %+v", schedule.Status)
-		}
-		return err
-	})
+// saveBySchedule returns the file of a schedule, whose time does not come.
+func (s *shop) saveBySchedule(dir string) (file string) {
+	s.paceline("backup schedule set leap --at '0 3 29 2 *' --dir " + dir)
+	s.paceline("backup schedule run leap")
 	return strings.TrimSpace(s.sh("find " + dir + " -type f -name '*.backup' | sort | sed -n 1p"))
 }
 
 // replaceMachines cuts the power of all nodes, erases their disks, and starts a new cluster at other addresses.
 func (s *shop) replaceMachines() {
 	for _, n := range s.nodes {
-		s.cutPower(n)
+		if n.process.Running() {
+			s.cutPower(n)
+		}
 	}
 
 	for _, n := range s.nodes {

@@ -40,6 +40,13 @@ type shop struct {
 
 // startShop starts the nodes, with some more flags.
 func startShop(t *testing.T, flags ...string) *shop {
+	s := newShop(t, flags...)
+	s.startAll()
+	return s
+}
+
+// newShop prepares nodes that do not run yet.
+func newShop(t *testing.T, flags ...string) *shop {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to run instances as another user and to filter packets")
 	}
@@ -60,13 +67,15 @@ func startShop(t *testing.T, flags ...string) *shop {
 		n.gid = firstGID + uint32(k)
 		n.flags = append([]string{"--https-addr", n.httpsAddr(), "--internal-addr", n.ip, "--shutdown-delay", "0s"}, flags...)
 	}
+	return s
+}
 
+func (s *shop) startAll() {
 	s.startNodes()
-	t.Cleanup(s.explainFailure)
+	s.t.Cleanup(s.explainFailure)
 	for _, n := range s.nodes {
 		s.incarnations[n] = s.incarnation(n)
 	}
-	return s
 }
 
 // explainFailure logs what an operator would look at first.
@@ -121,9 +130,11 @@ func (s *shop) clientOf(nodes ...*node) *client.Client {
 	return c
 }
 
-// section returns the sh blocks below a heading of the page.
-func (s *shop) section(heading string) (script string) {
-	page, err := os.ReadFile(shopPage)
+func (s *shop) section(heading string) string { return s.sectionOf(shopPage, heading) }
+
+// sectionOf returns the sh blocks below a heading of a page.
+func (s *shop) sectionOf(file, heading string) (script string) {
+	page, err := os.ReadFile(file)
 	must(s.t, err)
 
 	_, text, _ := strings.Cut(string(page), "\n## "+heading+"\n")
@@ -132,7 +143,7 @@ func (s *shop) section(heading string) (script string) {
 		script += block[1]
 	}
 	if script == "" {
-		s.t.Fatalf("%s has no sh block in a section %q", shopPage, heading)
+		s.t.Fatalf("%s has no sh block in a section %q", file, heading)
 	}
 
 	return regexp.MustCompile(`(?m)^(.*?) +# exit code (\d+)$`).ReplaceAllString(script, `code=0; $1 || code=$$?; [ $$code = $2 ]`)
