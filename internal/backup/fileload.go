@@ -53,15 +53,28 @@ func unmatchedVolumes(b *archive.Contents, part string, st *fsm.State, group str
 }
 
 // checkDiskSpace refuses files that do not fit beside the volumes which they replace, before an instance is stopped
-// for them. A node that does not tell its free space is not refused.
+// for them. Volumes that are not ready may be replaced on another node.
 func (r *restorer) checkDiskSpace(ctx context.Context) error {
+	isNotReady := func(v fsm.Volume) bool { return v.State != fsm.VolumeReady }
 	needed := map[string]int64{}
 	for _, group := range r.plan.named(archive.Volume) {
-		vs, _ := r.live.VolumeSets.Get(group)
-		if files, has := r.backup.Files[archive.Volume+group]; has && vs.DataID() != "" && vs.Loading == "" {
+		vs := r.live.AttachedVolumes(group)
+		files, has := r.backup.Files[r.partOf(group)]
+		if has && vs != nil && vs.Loading == "" && !slices.ContainsFunc(vs.Attached(), isNotReady) {
 			needed[vs.Node] += files.Disk.Bytes
 		}
 	}
+
+	if shortage := r.shortageOf(ctx, needed); shortage != nil {
+		return shortage.WithHint(spaceBesideVolumes)
+	}
+	return nil
+}
+
+const spaceBesideVolumes = "free up space there, as by deleting retired copies, or move the group's volumes to another node first"
+
+// shortageOf returns an error for a node that has less space than is needed on it. One that does not tell has enough.
+func (r *restorer) shortageOf(ctx context.Context, needed map[string]int64) *fsm.Error {
 	if len(needed) == 0 {
 		return nil
 	}
@@ -69,12 +82,21 @@ func (r *restorer) checkDiskSpace(ctx context.Context) error {
 	nodes, _ := r.cfg.Volumes.Volumes(ctx)
 	for _, n := range nodes {
 		if bytes := needed[n.Node]; bytes > 0 && n.FreeBytes != nil && *n.FreeBytes < bytes+diskReserve {
-			return fsm.Errorf(fsm.Exhausted, "node", n.Node, "has %s free, and needs %s for the backup's files beside the volumes that they replace",
-				format.Bytes(*n.FreeBytes), format.Bytes(bytes+diskReserve)).
-				WithHint("free up space there, as by deleting retired copies, or move the volumes to another node first; see: paceline volume list")
+			return &fsm.Error{
+				Kind: fsm.Exhausted, Noun: "node", Key: n.Node,
+				Message: fmt.Sprintf("has %s free, and needs %s for the backup's files", format.Bytes(*n.FreeBytes), format.Bytes(bytes+diskReserve)),
+			}
 		}
 	}
 	return nil
+}
+
+// remedyForSpace is for files that do not fit. A load without a fallback is repeated on the same node unless that drains.
+func remedyForSpace(vs *fsm.VolumeSet) string {
+	if vs.Fallback() != nil {
+		return spaceBesideVolumes
+	}
+	return "free up space there, or have another node chosen: `paceline node drain " + vs.Node + "`"
 }
 
 // loadFiles fills the volumes before anything starts on them. A group that is scaled to 0 has no health to check.
@@ -130,6 +152,10 @@ func (l *loader) awaitVolumes(ctx context.Context) (ready *fsm.State, err error)
 // extract returns when the files are whole and synced.
 func (l *loader) extract(ctx context.Context, st *fsm.State) error {
 	part, _ := l.backup.Part(l.partOf(l.group))
+	vs := st.AttachedVolumes(l.group)
+	if shortage := l.shortageOf(ctx, map[string]int64{vs.Node: l.backup.Files[part.Name].Disk.Bytes}); shortage != nil {
+		return &remediedError{shortage, remedyForSpace(vs)}
+	}
 	if err := l.file.SkipTo(archive.SectionOf(part)); err != nil {
 		return err
 	}
@@ -149,6 +175,9 @@ func (l *loader) extract(ctx context.Context, st *fsm.State) error {
 	if dropped != "" {
 		l.note("set them by hand, or give the node the rights that a move needs and restore again", "files of group %s lack owners or attributes: %s", l.group, dropped)
 	}
+	if fsm.KindOf(err) == fsm.Exhausted {
+		return &remediedError{err, remedyForSpace(vs)}
+	}
 	if known, is := errors.AsType[*fsm.Error](err); is && known.Hint != "" {
 		return &remediedError{err, known.Hint}
 	}
@@ -163,6 +192,11 @@ func (l *loader) noteUnchecked(st *fsm.State, checked *fsm.Instance) {
 	}
 	for _, name := range unsaved {
 		l.note("", "volume %s/%s is empty, because the backup does not have it", l.group, name)
+	}
+
+	saved, wasSaved := l.backup.State.Groups.Get(l.group)
+	if g, exists := st.Groups.Get(l.group); exists && wasSaved && !st.IsCopy(l.group) && !g.Release().SameVersion(saved.Release()) {
+		l.note("if they need a migration, run it: it is not repeated", "group %s runs %s, but its files were saved with %s", l.group, g.Release(), saved.Release())
 	}
 
 	if checked.ID == "" {

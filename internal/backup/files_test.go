@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -109,7 +110,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 		prepare       func(*world)
 		failure, note string
 	}{
-		"no commands, and excluded": {prepare: func(w *world) { w.redeploy(1, "data") }},
+		"no commands, and excluded": {prepare: func(w *world) { w.redeploy(1, "data") }, note: "were saved with db v1"},
 		"scaled to 0":               {prepare: func(w *world) { w.redeploy(0, "data") }, note: "scaled to 0"},
 		"another volume too":        {prepare: func(w *world) { w.redeploy(1, "data", "logs") }, note: "db/logs is empty"},
 		"a renamed volume":          {prepare: func(w *world) { w.redeploy(0, "logs") }, failure: "the backup has data instead"},
@@ -131,7 +132,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 				want := liveRows
 				if err == nil {
 					want = savedRows
-					if (len(report.Notes) == 0) != (test.note == "") || (test.note != "" && !strings.Contains(report.Notes[0].Message, test.note)) {
+					if !strings.Contains(fmt.Sprint(report.Notes), test.note) {
 						w.t.Errorf("the notes are %+v, want %q", report.Notes, test.note)
 					}
 				}
@@ -142,6 +143,19 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFilesThatDoNotFitOnTheirFirstNodeAreNotSent(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, uploads, func(w *world) {
+		w.change(fsm.ReportVolumes{Node: "n1", NodeIncarnation: 1, Reports: []fsm.VolumeReport{
+			{Group: "db", ID: w.State().AttachedVolumes("db").DataID(), Generation: 1, Problem: "it is gone"},
+		}})
+		w.freeBytes = new(int64(1 << 20))
+
+		if _, err := w.restore(client.RestoreOptions{}); !strings.Contains(explain(err), "paceline node drain n1") {
+			w.t.Errorf("got %q", explain(err))
+		}
+	})
 }
 
 func TestSkippedFilesAreNotServedInPart(t *testing.T) {

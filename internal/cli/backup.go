@@ -24,7 +24,7 @@ func backupCommand(a *app) *cobra.Command {
 
 func backupSave(a *app) *cobra.Command {
 	var o client.BackupOptions
-	cmd := a.verb("save FILE", "Save the state, artifacts, keys and volume dumps to a file, or to standard output for -",
+	cmd := a.verb("save FILE", "Save the state, artifacts, keys and volumes to a file, or to standard output for -",
 		"paceline backup save paceline.backup\npaceline backup save - --exclude keyspace/cache | ssh vault 'cat > paceline.backup'", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			meter := a.newProgressMeter()
@@ -178,7 +178,7 @@ func backupRestore(a *app) *cobra.Command {
 	f.StringSliceVar(&o.Only, "only", nil, "restore and overwrite only this part: state, keyspace/NAME or volume/GROUP (repeatable)")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --only")
 	f.StringSliceVar(&o.LoadBeforeStart, "load-before-start", nil, "run the restore command of volume/GROUP before its instance starts (repeatable)")
-	f.StringSliceVar(&o.SkipDumpCheck, "skip-dump-check", nil, "accept volume/GROUP without a second dump that shows its data (repeatable)")
+	f.StringSliceVar(&o.SkipDumpCheck, "skip-dump-check", nil, "accept volume/GROUP without a second dump that shows its data; no effect on files (repeatable)")
 	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
 	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
 	return cmd
@@ -214,7 +214,7 @@ func (a *app) confirmOnly(ctx context.Context, parts []string, yes bool) error {
 		case strings.HasPrefix(part, archive.Keyspace):
 			effect = "replaces the keyspace. Its present keys are DELETED"
 		case strings.HasPrefix(part, archive.Volume):
-			effect = "stops the group, and loads its dump into new volumes. The present ones are kept as retired copies"
+			effect = "stops the group, and loads its files or its dump into new volumes. The present ones are kept as retired copies"
 		default:
 			return usagef("--only takes state, keyspace/NAME or volume/GROUP, not %q", part)
 		}

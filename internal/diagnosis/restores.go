@@ -18,7 +18,7 @@ func dumpAwaited(d *diagnosis) {
 			hint = "wait for the restore; if it fails or has died, the group returns to its earlier volumes by itself"
 		}
 		d.report(g.Name, time.Time{}, hint,
-			"group %s awaits the dump of backup %s; until then it gets no traffic, and groups that link it do not start", g.Name, vs.Loading)
+			"group %s awaits the files or the dump of backup %s; until then it gets no traffic, and groups that link it do not start", g.Name, vs.Loading)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -95,6 +96,10 @@ func (j *job) save(w io.Writer) (result, error) {
 	if errors.Is(err, volume.ErrPauseExpired) || volumecopy.NeedsDump(err) {
 		return result{}, fsm.Errorf(fsm.Conflict, "", "", "%v", err).WithHint(
 			"back it up with a dump (--backup-dump and --backup-restore), or raise --backup-max-pause of group %s, which is %s", j.Group, limit)
+	}
+	if refusal, is := errors.AsType[*fsm.Error](err); is && refusal.Kind == fsm.Invalid {
+		remedy := strings.TrimPrefix(refusal.Hint+"; or ", "; or ")
+		return result{}, refusal.WithHint("%sgive its template dump commands, or exclude it: paceline group update %s --backup none", remedy, j.Group)
 	}
 	return result{Paused: saved.Paused}, err
 }

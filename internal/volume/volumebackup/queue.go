@@ -7,12 +7,14 @@ import (
 	"github.com/pacelinehq/paceline/internal/volume/volumecopy"
 )
 
-// queue lets one job at a time work on the volumes of a group.
+// queue lets one save at a time work on the volumes of a group.
 type queue struct {
 	// turn has an element while a job works.
 	turn chan struct{}
 	// progress grows with the work of that job. Those that wait for it report this as their own.
 	progress atomic.Int64
+	// isSending counts as progress too: the job waits for its backup's target, for as long as its connection allows.
+	isSending atomic.Bool
 	// jobs is guarded by the service's mutex.
 	jobs int
 }

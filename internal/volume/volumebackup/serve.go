@@ -80,8 +80,11 @@ func (j *job) Wait(stdout, stderr io.Writer) (console.Exit, error) {
 		return console.Exit{}, err
 	}
 
-	j.queue = j.service.join(j.Group)
-	defer j.service.leave(j.Group)
+	j.queue = &queue{} // a restore waits for no save: its group is down meanwhile
+	if !j.Restore {
+		j.queue = j.service.join(j.Group)
+		defer j.service.leave(j.Group)
+	}
 
 	watching, stop := context.WithCancel(j.ctx)
 	var wg sync.WaitGroup
@@ -116,16 +119,21 @@ func (j *job) errBehind() error {
 }
 
 func (j *job) run(stdout io.Writer) (result, error) {
+	if j.Restore {
+		return j.restore()
+	}
+
 	done, err := j.queue.awaitTurn(j.ctx)
 	if err != nil {
 		return result{}, err
 	}
 	defer done()
 
-	if j.Restore {
-		return j.restore()
-	}
-	return j.save(stdout)
+	return j.save(writerFunc(func(b []byte) (int, error) {
+		j.queue.isSending.Store(true)
+		defer j.queue.isSending.Store(false)
+		return stdout.Write(b)
+	}))
 }
 
 // watch ends a job whose volumes are no longer those of its request. It reports only real progress, so that the asking
@@ -138,7 +146,7 @@ func (j *job) watch(ctx context.Context, signs io.Writer) {
 			return
 		}
 
-		if progress := j.queue.progress.Load(); progress != reported {
+		if progress := j.queue.progress.Load(); progress != reported || j.queue.isSending.Load() {
 			reported = progress
 			_, _ = io.WriteString(signs, "\n") // the job ends with its connection
 		}

@@ -5,6 +5,7 @@ package volumebackup_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"io"
 	"net"
 	"os"
@@ -78,7 +79,10 @@ func (w *world) WaitIndex(ctx context.Context, index uint64) (*fsm.State, error)
 	return w.State(), ctx.Err()
 }
 
-func (w *world) Pause(ctx context.Context, _ string, _ time.Duration) (func() error, error) {
+func (w *world) Pause(ctx context.Context, group string, limit time.Duration) (func() error, error) {
+	if group != "db" || limit != 5*time.Second {
+		w.t.Errorf("group %s is paused for %s", group, limit)
+	}
 	return func() error { return nil }, w.beforePause(ctx)
 }
 
@@ -98,6 +102,21 @@ func (w *world) beginLoad() {
 	w.Must(fsm.CommitBackup{Backup: "b", Attempt: "a", Again: true, Loads: []fsm.PlannedLoad{{Group: "db", Replaces: w.current().ID, Files: true}}})
 	w.ReportVolumes("db", "")
 	must(w.t, w.Store().Create(w.current()))
+}
+
+// beginDeploy gives the group another version, which does not start yet.
+func (w *world) beginDeploy() {
+	next, _ := w.State().Templates.Get("db")
+	next.Args = []string{"converts"}
+	w.Must(fsm.PutTemplate{Template: *next}, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MaxSize: 1, Desired: 1}})
+}
+
+func (w *world) launchNextVersion() {
+	w.beginDeploy()
+	w.StopVolumeUsers("db")
+
+	g, _ := w.State().Groups.Get("db")
+	w.Must(fsm.LaunchInstances{Group: "db", Release: g.Release(), Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "second", Node: "n1"}}})
 }
 
 func (w *world) restore(from io.Reader) error {
@@ -171,15 +190,7 @@ func TestWhatCountsIsCheckedInThePause(t *testing.T) {
 			w.Must(fsm.MoveVolumes{Group: "db", To: "n2"})
 			w.FinishMove("db")
 		},
-		"has begun to run db v2": func(w *world) {
-			next, _ := w.State().Templates.Get("db")
-			next.Args = []string{"converts"}
-			w.Must(fsm.PutTemplate{Template: *next}, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", MaxSize: 1, Desired: 1}})
-			w.StopVolumeUsers("db")
-
-			g, _ := w.State().Groups.Get("db")
-			w.Must(fsm.LaunchInstances{Group: "db", Release: g.Release(), Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "second", Node: "n1"}}})
-		},
+		"has begun to run db v2": (*world).launchNextVersion,
 	} {
 		t.Run(want, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -189,6 +200,15 @@ func TestWhatCountsIsCheckedInThePause(t *testing.T) {
 				}
 				w.fails(w.save(io.Discard), want)
 			})
+		})
+	}
+}
+
+func TestAStalledDeployIsSaved(t *testing.T) {
+	for _, stall := range []func(*world){(*world).beginDeploy, (*world).launchNextVersion} {
+		inWorld(t, func(w *world) {
+			stall(w)
+			must(w.t, w.save(io.Discard))
 		})
 	}
 }
@@ -247,12 +267,62 @@ func TestAGroupIsSavedOnceAtATime(t *testing.T) {
 	})
 }
 
+// stalledWriter blocks until it is closed.
+type stalledWriter chan struct{}
+
+func (s stalledWriter) Write(b []byte) (int, error) {
+	<-s
+	return len(b), nil
+}
+
+func TestAStalledTargetDelaysNoRestoreAndFailsNoSave(t *testing.T) {
+	inWorld(t, func(w *world) {
+		rows := make([]byte, 1<<20)
+		_, _ = rand.Read(rows) // it never fails
+		must(w.t, os.WriteFile(w.file(), rows, 0o600))
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		stall := func() {
+			target := make(stalledWriter)
+			time.AfterFunc(8*time.Minute, func() { close(target) })
+			wg.Go(func() { _ = w.save(target) })
+			wg.Go(func() { <-target })
+			synctest.Wait()
+		}
+
+		stall()
+		var stream bytes.Buffer
+		must(w.t, w.save(&stream))
+
+		stall()
+		w.beginLoad()
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Second)
+		defer cancel()
+		_, err := w.asker.RestoreFiles(ctx, &stream, w.State(), "db")
+		must(w.t, err)
+	})
+}
+
+func TestAHeldGroupIsNotSaved(t *testing.T) {
+	inWorld(t, func(w *world) {
+		snapshot := slices.Collect(w.State().RestoreCommands())
+		w.launchNextVersion()
+		w.Report("second", fsm.Starting, "")
+		w.Report("second", fsm.Running, fsm.Healthy)
+
+		w.Must(snapshot...)
+		w.fails(w.save(io.Discard), "is held")
+	})
+}
+
 func TestServiceRules(t *testing.T) {
 	fsmtest.CheckRules(t, []fsmtest.Rule{
 		{Name: "checked in the pause", File: "files.go", With: "cmp.Or(j.check(), ", Without: "cmp.Or(error(nil), "},
 		{Name: "the saved version", File: "files.go", With: "j.checkVersions());", Without: "nil);"},
 		{Name: "only awaited files", File: "files.go", With: "j.Restore && !vs.AwaitsFiles()", Without: "false"},
+		{Name: "a restore takes no turn", File: "serve.go", With: "	if j.Restore {\n", Without: "	if j.Restore {\n_, _ = j.service.join(j.Group).awaitTurn(j.ctx)\n"},
 		{Name: "one at a time", File: "queue.go", With: "make(chan struct{}, 1)", Without: "make(chan struct{}, 2)"},
 		{Name: "temporary files are no data", File: "../store.go", With: " && !s.filling[id]", Without: ""},
-	}, "TestWhatCounts|TestFilesAre|TestAGroupIs|TestAnEmptyVolume")
+	}, "TestWhatCounts|TestFilesAre|TestAGroupIs|TestAnEmptyVolume|TestAStalledTarget")
 }
