@@ -93,11 +93,11 @@ func (j *job) save(w io.Writer) (result, error) {
 		PauseLimit: limit, Pause: func(ctx context.Context) (func() error, error) { return j.pause(ctx, limit) },
 	})
 
-	if errors.Is(err, volume.ErrPauseExpired) || volumecopy.NeedsDump(err) {
+	if errors.Is(err, volume.ErrPauseExpired) {
 		return result{}, fsm.Errorf(fsm.Conflict, "", "", "%v", err).WithHint(
-			"back it up with a dump (--backup-dump and --backup-restore), or raise --backup-max-pause of group %s, which is %s", j.Group, limit)
+			"save a dump instead (--backup-dump and --backup-restore), or raise --backup-max-pause of group %s, which is %s", j.Group, limit)
 	}
-	if refusal, is := errors.AsType[*fsm.Error](err); is && refusal.Kind == fsm.Invalid {
+	if refusal, is := errors.AsType[*fsm.Error](err); is && refusal.Kind == fsm.Invalid && !volumecopy.NeedsDump(err) {
 		remedy := strings.TrimPrefix(refusal.Hint+"; or ", "; or ")
 		return result{}, refusal.WithHint("%sgive its template dump commands, or exclude it: paceline group update %s --backup none", remedy, j.Group)
 	}

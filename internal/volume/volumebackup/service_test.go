@@ -216,7 +216,7 @@ func TestAStalledDeployIsSaved(t *testing.T) {
 func TestAPauseThatIsTooShortRecommendsADump(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.beforePause = func(context.Context) error { return volume.ErrPauseExpired }
-		w.fails(w.save(io.Discard), "back it up with a dump")
+		w.fails(w.save(io.Discard), "save a dump instead")
 	})
 }
 
