@@ -111,6 +111,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 		failure, note string
 	}{
 		"no commands, and excluded": {prepare: func(w *world) { w.redeploy(1, "data") }, note: "were saved with db v1"},
+		"nothing has changed":       {prepare: func(*world) {}},
 		"scaled to 0":               {prepare: func(w *world) { w.redeploy(0, "data") }, note: "scaled to 0"},
 		"another volume too":        {prepare: func(w *world) { w.redeploy(1, "data", "logs") }, note: "db/logs is empty"},
 		"a renamed volume":          {prepare: func(w *world) { w.redeploy(0, "logs") }, failure: "the backup has data instead"},
@@ -132,7 +133,7 @@ func TestFilesAreRestoredWhateverTheGroupSaysNow(t *testing.T) {
 				want := liveRows
 				if err == nil {
 					want = savedRows
-					if !strings.Contains(fmt.Sprint(report.Notes), test.note) {
+					if (len(report.Notes) == 0) != (test.note == "") || !strings.Contains(fmt.Sprint(report.Notes), test.note) {
 						w.t.Errorf("the notes are %+v, want %q", report.Notes, test.note)
 					}
 				}

@@ -283,10 +283,11 @@ func TestAStalledTargetDelaysNoRestoreAndFailsNoSave(t *testing.T) {
 
 		var wg sync.WaitGroup
 		defer wg.Wait()
+		results := make(chan error, 2)
 		stall := func() {
 			target := make(stalledWriter)
 			time.AfterFunc(8*time.Minute, func() { close(target) })
-			wg.Go(func() { _ = w.save(target) })
+			wg.Go(func() { results <- w.save(target) })
 			wg.Go(func() { <-target })
 			synctest.Wait()
 		}
@@ -294,6 +295,7 @@ func TestAStalledTargetDelaysNoRestoreAndFailsNoSave(t *testing.T) {
 		stall()
 		var stream bytes.Buffer
 		must(w.t, w.save(&stream))
+		must(w.t, <-results)
 
 		stall()
 		w.beginLoad()
@@ -313,6 +315,13 @@ func TestAHeldGroupIsNotSaved(t *testing.T) {
 
 		w.Must(snapshot...)
 		w.fails(w.save(io.Discard), "is held")
+	})
+}
+
+func TestAGroupThatIsHeldWithTheVersionOfItsFilesIsSaved(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.State().AttachedVolumes("db").Held = "a secret was replaced"
+		must(w.t, w.save(io.Discard))
 	})
 }
 
