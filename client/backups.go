@@ -66,7 +66,7 @@ type BackupPart struct {
 
 // BackupOmission is data that a backup does not have.
 type BackupOmission struct {
-	// Name is as in a part, or volume/GROUP/NAME for a detached volume.
+	// Name is as in a part, or volume/GROUP/NAME for a detached volume. For a part that may be empty, it is 'a good copy of volume/GROUP'.
 	Name   string `json:"name"`
 	Reason string `json:"reason"`
 	// Output is the beginning of what a failed dump wrote to standard error, with secrets masked.

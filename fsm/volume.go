@@ -264,7 +264,7 @@ func (s *State) CheckHoldsNoVolume(node string) error {
 func GoneNodeHint(title string) string {
 	group, _, _ := strings.Cut(title, "/")
 	return fmt.Sprintf("if the machine is gone for good, use its disk or a copy on another node: paceline volume adopt %s NODE; "+
-		"or restore a backup: paceline backup restore FILE --only volume/%s; or start without the data: paceline volume abandon %[1]s", title, group)
+		"or restore a backup: paceline backup restore FILE --only volume/%s --recovery-key-file KEY; or start without the data: paceline volume abandon %[1]s", title, group)
 }
 
 // goneNodeHint is [GoneNodeHint] for an error of a command, whose words are part of the digest below [LevelSafeguards].

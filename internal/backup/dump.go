@@ -17,37 +17,53 @@ func (v *saver) saveVolumes(ctx context.Context) error {
 	groups := v.state.VolumeSets.Keys("")
 	slices.SortStableFunc(groups, func(a, b string) int { return cmp.Compare(len(v.state.LinkedGroups(a)), len(v.state.LinkedGroups(b))) })
 
-	for _, group := range groups {
+	for k, group := range groups {
+		v.isLastPart = k == len(groups)-1
 		parts := len(v.Summary.Parts)
 		if err := v.saveVolumeSet(ctx, group); err != nil {
 			return err
 		}
 
-		if len(v.Summary.Parts) > parts && v.state.Level() >= fsm.LevelSafeguards {
-			v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, v.goodCopiesOf(group)...)
+		if len(v.Summary.Parts) > parts {
+			v.judgeCopy(group)
 		}
 	}
 	return nil
 }
 
-// goodCopiesOf returns the IDs of the volumes of a group that was just saved, unless the copy must displace no earlier
-// one. That of a missing volume may be the rescue of the data, or empty. A version that is rolled out and has never been
-// healthy may not have found the data, and may be unable to load it.
-func (v *saver) goodCopiesOf(group string) (ids []string) {
-	vs := v.state.AttachedVolumes(group)
-	g, _ := v.state.Groups.Get(group)
-	if v.state.ActiveRollout(group) != nil && !vs.Healthy.SameVersion(g.Release()) {
-		return nil
+// judgeCopy lists the volumes of a group that was just saved as good copies, or says why they are none.
+func (v *saver) judgeCopy(group string) {
+	if doubt := v.doubtAbout(group); doubt != "" {
+		v.leaveOut("a good copy of "+archive.Volume+group, "what was saved may be empty, because "+doubt)
+		return
 	}
 
+	for _, saved := range v.state.AttachedVolumes(group).Attached() {
+		if saved.State == fsm.VolumeReady && v.state.Level() >= fsm.LevelSafeguards {
+			v.Summary.VolumeIDs = append(v.Summary.VolumeIDs, saved.ID)
+		}
+	}
+}
+
+// doubtAbout says why the copy of a group must displace no earlier one, or "". That of a missing volume may be the rescue
+// of the data, or empty. A version that has never been healthy may not have found the data, and may be unable to load it.
+func (v *saver) doubtAbout(group string) string {
+	vs := v.state.AttachedVolumes(group)
 	after, _ := v.cfg.Cluster.State().VolumeSets.Get(group)
 	for _, saved := range vs.Attached() {
 		now, _ := after.Volume(saved.Name)
-		if saved.State == fsm.VolumeReady && now.State != fsm.VolumeMissing {
-			ids = append(ids, saved.ID)
+		if saved.State == fsm.VolumeMissing || now.State == fsm.VolumeMissing {
+			return "volume " + vs.Title(saved.Name) + " is missing"
 		}
 	}
-	return ids
+
+	g, _ := v.state.Groups.Get(group)
+	instances, _ := v.state.VolumeUsers(group)
+	isTried := len(instances) > 0 || v.state.ActiveRollout(group) != nil
+	if isTried && !vs.Healthy.SameVersion(g.Release()) {
+		return g.Release().String() + " has not been healthy on the data"
+	}
+	return ""
 }
 
 func (v *saver) saveVolumeSet(ctx context.Context, group string) error {

@@ -108,15 +108,34 @@ func TestOnePartLeavesTimeForTheOthers(t *testing.T) {
 	}
 }
 
+func TestLastPartMayWriteOnlyAtItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, service := withDumps(slowDumps{"a": {1, 50 * time.Minute}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		if _, err := service.Save(ctx, io.Discard, client.BackupOptions{}, nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestRunningInstanceIsDumped(t *testing.T) {
-	neverHealthy := func(c *fsmtest.Cluster) {
-		next := dbTemplate
-		next.Template.HealthCheck = &fsm.HealthCheck{Type: fsm.CheckTCP}
-		c.Must(next, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MaxSize: 1, Desired: 1}})
-		c.StopVolumeUsers("db")
-		c.Must(fsm.LaunchInstances{Group: "db", Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "db-2", Node: "n1"}}})
-		c.Report("db-2", fsm.Starting, "")
-		c.Report("db-2", fsm.Running, fsm.Unhealthy)
+	// At size 0, the rollout ends before the version is tried.
+	neverHealthy := func(deployedAtSize int) func(*fsmtest.Cluster) {
+		return func(c *fsmtest.Cluster) {
+			next := dbTemplate
+			next.Template.HealthCheck = &fsm.HealthCheck{Type: fsm.CheckTCP}
+			c.StopVolumeUsers("db")
+			c.Must(next, fsm.PutGroup{Group: fsm.Group{Name: "db", Template: "db", Version: 2, MaxSize: 1, Desired: 1}})
+			if deployedAtSize == 0 {
+				c.Must(fsm.AdvanceRollout{Group: "db", Term: fsmtest.Term, Revision: fsm.AnyRevision, RolloutProgress: fsm.RolloutProgress{State: fsm.RolloutSucceeded}})
+			}
+
+			c.Must(fsm.LaunchInstances{Group: "db", Term: fsmtest.Term, Launches: []fsm.Launch{{ID: "db-2", Node: "n1"}}})
+			c.Report("db-2", fsm.Starting, "")
+			c.Report("db-2", fsm.Running, fsm.Unhealthy)
+		}
 	}
 
 	for name, test := range map[string]struct {
@@ -125,14 +144,15 @@ func TestRunningInstanceIsDumped(t *testing.T) {
 	}{
 		"it is unhealthy":                 {func(c *fsmtest.Cluster) { c.Report("db-1", fsm.Running, fsm.Unhealthy) }, 1},
 		"its volume is missing":           {func(c *fsmtest.Cluster) { c.ReportVolumes("db", "it was emptied") }, 0},
-		"its version has never been well": {neverHealthy, 0},
+		"its version has never been well": {neverHealthy(1), 0},
+		"nor was it tried in its rollout": {neverHealthy(0), 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, service := withDumps(slowDumps{"db": {writes: 1}})
 			test.trouble(c.Cluster)
 
 			s, err := service.Save(t.Context(), io.Discard, client.BackupOptions{}, nil)
-			if err != nil || len(s.Parts) != 1 || len(s.VolumeIDs) != test.goodCopies {
+			if err != nil || len(s.Parts) != 1 || len(s.VolumeIDs) != test.goodCopies || len(s.LeftOut) != 1-test.goodCopies {
 				t.Errorf("%s: %+v, %v", name, s, err)
 			}
 		})

@@ -90,6 +90,8 @@ type saver struct {
 	file     *archive.Writer
 	exclude  []string
 	progress reporter
+	// isLastPart is true while no other part waits.
+	isLastPart bool
 }
 
 func (v *saver) describe() {
@@ -112,7 +114,7 @@ func (v *saver) saveOrNote(ctx context.Context, name string, fill func(context.C
 	v.progress.report("saving", w.part)
 
 	var limited context.Context
-	limited, w.share = newTimeShare(ctx)
+	limited, w.share = newTimeShare(ctx, v.isLastPart)
 	defer w.share.end()
 
 	err := v.file.Section(archive.SectionOf(w.part), func() error { return fill(limited, w) })

@@ -60,7 +60,7 @@ func (a *app) restoreInstead(v *client.Volume) string {
 }
 
 func restoreVolumeCommand(v *client.Volume) string {
-	return "paceline backup restore FILE --only volume/" + v.Group
+	return "paceline backup restore FILE --only volume/" + v.Group + " --recovery-key-file KEY"
 }
 
 // confirmBackup lets a stored backup count as the last one of its volumes. The file is good even if that fails.

@@ -22,7 +22,7 @@ func (d *diagnosis) mountedVolumes(g *group) *fsm.VolumeSet {
 
 func adoptHint(vs *fsm.VolumeSet, v fsm.Volume) string {
 	return fmt.Sprintf("see its copies with `paceline volume get %s`; then put the directory back, or use `paceline volume adopt`, "+
-		"`paceline backup restore FILE --only volume/%s` or `paceline volume abandon`", vs.Title(v.Name), vs.Group)
+		"`paceline backup restore FILE --only volume/%s --recovery-key-file KEY` or `paceline volume abandon`", vs.Title(v.Name), vs.Group)
 }
 
 func volumeMissing(d *diagnosis) {

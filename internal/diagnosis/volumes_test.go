@@ -31,7 +31,7 @@ func TestGroupWaitsForTheNodeOfItsVolume(t *testing.T) {
 	contains(t, found[0].Hint, "paceline node remove w1")
 	for _, f := range found {
 		contains(t, f.Hint, "paceline volume adopt db/data NODE")
-		contains(t, f.Hint, "paceline backup restore FILE --only volume/db; or start without the data: paceline volume abandon db/data")
+		contains(t, f.Hint, "paceline backup restore FILE --only volume/db --recovery-key-file KEY; or start without the data: paceline volume abandon db/data")
 	}
 	contains(t, found[1].Message, "waits for node w1, which is down and holds volume db/data; its instance there may still be running")
 

@@ -42,6 +42,9 @@ func NextRetry(b *fsm.BackupSchedule) time.Time {
 
 	const maxDoublings = 10
 	pause := min(firstRetry<<min(b.Status.Failures-1, maxDoublings), maxRetry)
+	if files := b.Status.Files; len(files) > 0 && files[len(files)-1].Incomplete { // earlier nights have added to Failures
+		pause = min(pause, firstRetry+max(0, b.Status.Last.EndedAt.Sub(b.Status.ScheduledUntil)))
+	}
 	return b.Status.Last.EndedAt.Add(pause)
 }
 

@@ -291,3 +291,13 @@ func TestIncompleteBackupIsRetriedAndDisplacesNoGoodCopy(t *testing.T) {
 		w.expect("0300", "0700", "1100", "1300", "1311")
 	})
 }
+
+func TestIncompleteBackupsDelayNoRetryOfAFailure(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.pass(5*time.Hour-time.Minute, "nothing")
+		w.pass(90*time.Second, "save")
+		if status := w.pass(2*time.Minute, ""); status.Failures != 0 {
+			t.Errorf("the status is %+v", status)
+		}
+	})
+}

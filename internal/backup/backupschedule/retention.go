@@ -17,7 +17,11 @@ func Expired(files []fsm.BackupFile, keep int, copies map[string]int) (names []s
 	r.keepNewest(keep, func(fsm.BackupFile) bool { return true })
 	r.keepNewest(keep, func(f fsm.BackupFile) bool { return !f.Incomplete })
 	for data, n := range copies {
-		r.keepNewest(n, func(f fsm.BackupFile) bool { return protection.Holds(f, data) })
+		holds := func(f fsm.BackupFile) bool { return protection.Holds(f, data) }
+		r.keepNewest(n, holds)
+		if !slices.ContainsFunc(files, holds) { // its last copy may be from before files said what they hold
+			r.keepNewest(1, func(f fsm.BackupFile) bool { return !f.Incomplete && f.FirstAttempt == 0 })
+		}
 	}
 
 	// A file that does not say what it holds may have the only copy of anything.

@@ -36,6 +36,15 @@ func TestExpired(t *testing.T) {
 	}
 }
 
+func TestLastCopyFromBeforeAnUpgradeStays(t *testing.T) {
+	files := []fsm.BackupFile{{Name: "older"}, {Name: "old"}, {Name: "new", FirstAttempt: 9, Holds: "a"}}
+	for volume, want := range map[string]string{"a": "old older", "b": "older"} {
+		if got := strings.Join(backupschedule.Expired(files, 1, map[string]int{volume: 1}), " "); got != want {
+			t.Errorf("with volume %s, %q expire; want %q", volume, got, want)
+		}
+	}
+}
+
 // history is a schedule whose volumes a, b and c fail at random, for long stretches. Volume d is given up early.
 type history struct {
 	random  *rand.Rand

@@ -42,7 +42,7 @@ func Of(s *fsm.State, vs *fsm.VolumeSet, v fsm.Volume, now time.Time) client.Vol
 		b.Reason = "it is in no backup yet"
 	case b.SavedAt.Before(newest.StartedAt):
 		b.Reason = "the newest backup of schedule " + schedule + " has no good copy of it"
-		b.Hint = "see why: paceline backup schedule show " + schedule + "; a copy is not good while the volume is missing, or its new version has not been healthy"
+		b.Hint = "see why: paceline backup schedule show " + schedule
 	case schedule == "" && now.Sub(b.SavedAt) > unscheduledLifetime:
 		b.Reason = "no schedule saves it, and its last backup is more than 7 days old"
 	default:
@@ -172,7 +172,9 @@ func Copies(s *fsm.State, b *fsm.BackupSchedule) map[string]int {
 	}
 
 	for name, k := range s.Keyspaces.All() {
-		want(keyspacePrefix+name, k.Owners == "" && !slices.Contains(b.Exclude, keyspacePrefix+name))
+		if k.Owners == "" {
+			want(keyspacePrefix+name, !slices.Contains(b.Exclude, keyspacePrefix+name))
+		}
 	}
 	for group, vs := range s.VolumeSets.All() {
 		for _, c := range vs.Copies { // first, because a move leaves a copy with the volume's own ID
