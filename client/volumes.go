@@ -143,6 +143,8 @@ type EarlierCopy struct {
 	// Template and Version are what last ran on the copy, as they were numbered then; omitted if unknown.
 	Template string `json:"template,omitempty"`
 	Version  int    `json:"version,omitempty"`
+	// ReplacedSecrets are the secrets of that version that have another value now. A revert then holds the group.
+	ReplacedSecrets []string `json:"replacedSecrets,omitempty"`
 }
 
 // The states of a [VolumeCopy].

@@ -128,7 +128,12 @@ func (s *State) ArtifactUsers() map[string][]string {
 	}
 
 	for _, vs := range s.VolumeSets.All() {
-		for _, e := range vs.Earlier {
+		earlier := vs.Earlier
+		if vs.HeldFor != nil {
+			earlier = append(slices.Clip(earlier), *vs.HeldFor)
+		}
+
+		for _, e := range earlier {
 			if t := e.Template; t != nil && t.Artifact != "" {
 				users[t.Artifact] = append(users[t.Artifact], t.Name)
 			}

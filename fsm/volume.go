@@ -113,6 +113,8 @@ type VolumeSet struct {
 	Prepared VolumePreparation `json:"prepared,omitzero"`
 	// Held says why nothing is launched until a user deploys, restarts or rolls back the group.
 	Held string `json:"held,omitempty"`
+	// HeldFor is what last ran on the volumes, while the group is held after a return to them. It requires feature level 12.
+	HeldFor *EarlierVolumes `json:"heldFor,omitempty"`
 	// Loading is the ID of the backup whose dump the volumes await. Until it is loaded, the group is not routed, and
 	// groups that link it do not start.
 	Loading string `json:"loading,omitempty"`
@@ -290,6 +292,9 @@ func (tx *Tx) storeVolumes(vs *VolumeSet) *VolumeSet {
 	if !isBound {
 		vs.Node, vs.Held = "", ""
 		vs.Healthy, vs.Prepared = Release{}, VolumePreparation{}
+	}
+	if vs.Held == "" {
+		vs.HeldFor = nil
 	}
 
 	if len(vs.Volumes) == 0 && len(vs.Copies) == 0 {

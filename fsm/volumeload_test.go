@@ -243,7 +243,16 @@ func TestARollbackHoldsAGroupWhoseSecretWasReplaced(t *testing.T) {
 
 		if isRotated {
 			c.refuses(launchDB("back", "n1"), "secret key was replaced")
+
+			// The retry that the failure recommends forgets neither the secret nor the version.
+			c.restoreDump("retried")
+			c.must(revertVolumes)
+			c.refuses(launchDB("back", "n1"), "secret key was replaced")
+
 			c.must(fsm.RestartGroup{Group: "db"})
+			if c.set().HeldFor != nil {
+				t.Error("the hold has ended, but is remembered")
+			}
 		}
 		c.runs(live, "2")
 		c.serve("back", "n1")

@@ -44,6 +44,11 @@ func (s *State) asEarlier(vs *VolumeSet) *EarlierVolumes {
 	}
 
 	e := &EarlierVolumes{Node: vs.Node, Volumes: slices.DeleteFunc(slices.Clone(vs.Volumes), isNotReady)}
+	if vs.HeldFor != nil {
+		e.Template, e.Secrets = vs.HeldFor.Template, vs.HeldFor.Secrets
+		return e
+	}
+
 	g, exists := s.Groups.Get(vs.Group)
 	if !exists || vs.Held != "" {
 		return e
@@ -164,12 +169,14 @@ func (tx *Tx) startOnEarlier(vs *VolumeSet, to EarlierVolumes, cause string) *Vo
 	return edit(tx, &tx.State.VolumeSets, stored, func(vs *VolumeSet) {
 		if err != nil {
 			vs.Held = truncateReason(fmt.Sprintf("%s, but the version that last ran on its volumes cannot start: %v", cause, err))
+			vs.HeldFor = &to
 			return
 		}
 
 		vs.Healthy = g.Release()
 		if name := tx.changedSecret(g, to); name != "" {
 			vs.Held = truncateReason(fmt.Sprintf("%s, but secret %s was replaced since these volumes last served, and their data may need its earlier value", cause, name))
+			vs.HeldFor = &to
 		}
 	})
 }

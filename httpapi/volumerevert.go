@@ -67,7 +67,7 @@ func (c *call) checkRevert(s *fsm.State, cmd fsm.RevertVolumes) error {
 }
 
 // earlierCopy says what a revert to a retired copy would do; nil if no revert leads to it.
-func earlierCopy(vs *fsm.VolumeSet, c fsm.VolumeCopy) *client.EarlierCopy {
+func earlierCopy(s *fsm.State, vs *fsm.VolumeSet, c fsm.VolumeCopy) *client.EarlierCopy {
 	for k, e := range vs.Earlier {
 		if !e.Has(c) {
 			continue
@@ -77,7 +77,19 @@ func earlierCopy(vs *fsm.VolumeSet, c fsm.VolumeCopy) *client.EarlierCopy {
 		if e.Template != nil {
 			view.Template, view.Version = e.Template.Name, e.Template.Version
 		}
+		view.ReplacedSecrets = replacedSecrets(s, e)
 		return view
 	}
 	return nil
+}
+
+func replacedSecrets(s *fsm.State, e fsm.EarlierVolumes) (names []string) {
+	for name, hash := range e.Secrets {
+		if secret, exists := s.Secrets.Get(name); !exists || fsm.SecretHash(secret) != hash {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+	return names
 }

@@ -113,7 +113,7 @@ func (x volumeIndex) addSet(s *fsm.State, vs *fsm.VolumeSet) {
 		v := x.view(vs.Group, c.Name, client.VolumeDeleted)
 		v.Revision = vs.Revision
 		v.Copies = append(v.Copies, client.VolumeCopy{
-			Node: c.Node, ID: c.ID, Generation: c.Generation, State: state, Reason: c.Reason, RetiredAt: c.RetiredAt, Earlier: earlierCopy(vs, c),
+			Node: c.Node, ID: c.ID, Generation: c.Generation, State: state, Reason: c.Reason, RetiredAt: c.RetiredAt, Earlier: earlierCopy(s, vs, c),
 		})
 	}
 }

@@ -23,11 +23,11 @@ const (
 // dumpJitter is by how many bytes two dumps of the same data may differ, as by a counter in their header.
 const dumpJitter = 8
 
-// largestEmptyDump is how large the dump of an empty instance is assumed to be at most, if none was taken.
-const largestEmptyDump = 64 << 10
-
-// longerStop is the remedy for an instance that has not shut down cleanly in its restart.
-const longerStop = "give its template a stop signal that the program handles, or a longer stop timeout"
+// If an empty instance was not dumped, its dump is assumed to be a header, or at most a few pages.
+const (
+	largestHeader    = 1 << 10
+	largestEmptyDump = 64 << 10
+)
 
 // dumpDigest is what is kept of a dump to compare it. The zero value is a dump that was not taken.
 type dumpDigest struct {
@@ -56,8 +56,9 @@ func (d *digester) sum() dumpDigest {
 // looksEmpty reports whether the dump of restored data resembles that of an empty instance more than the saved one.
 // Equal data need not give equal dumps, so only their sizes count, unless two are the same.
 func looksEmpty(restored, empty, saved dumpDigest) bool {
-	if empty == (dumpDigest{}) {
-		empty.bytes = min(restored.bytes, largestEmptyDump) // so a small dump must not shrink at all
+	isSuspicious := restored.bytes <= largestHeader || restored.bytes < saved.bytes*9/10
+	if empty == (dumpDigest{}) && isSuspicious {
+		empty.bytes = min(restored.bytes, largestEmptyDump)
 	}
 
 	isNearerToEmpty := saved.bytes > empty.bytes+dumpJitter && restored.bytes-empty.bytes < saved.bytes-restored.bytes
@@ -81,6 +82,7 @@ func (l *loader) dump(ctx context.Context, i *fsm.Instance) (dumpDigest, error) 
 // checkServed fails unless an instance that has started on the loaded volumes has the data.
 func (l *loader) checkServed(ctx context.Context, i *fsm.Instance) error {
 	if !l.checksDump() {
+		l.noteUncleanEnd(dumpDigest{})
 		return nil
 	}
 
@@ -108,9 +110,11 @@ func (l *loader) compareDumps(ctx context.Context, i *fsm.Instance) error {
 	switch {
 	case looksEmpty(restored, l.empty, l.saved):
 		return &remediedError{errors.New("it looks empty after the load: " + sizes), l.remedyForFiles() + "; " + skip}
-	case l.uncleanEnd != nil && restored.bytes+dumpJitter < l.saved.bytes:
+	case l.uncleanEnd.hasLostData(restored, l.saved):
 		return &remediedError{fmt.Errorf("%w, and has lost data: %s", l.uncleanEnd.error, sizes), l.uncleanEnd.remedy + "; " + skip}
 	}
+
+	l.noteUncleanEnd(restored)
 	return nil
 }
 

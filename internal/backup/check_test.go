@@ -25,6 +25,9 @@ func TestWhatLooksEmpty(t *testing.T) {
 		"the rows in a file of a page":  {"rows", "page", "rows", false},
 		"no empty dump, and the rows":   {of(107), "", of(110), false},
 		"no empty dump, and few rows":   {of(91), "", of(110), true},
+		"no empty dump, and one row":    {of(171), "", of(182), true},
+		"no empty dump, and an expiry":  {of(59_950), "", of(60_000), false},
+		"no empty dump, and few pages":  {of(8192), "", of(12_288), true},
 		"no empty dump, and most rows":  {of(900_000), "", of(1_000_000), false},
 	} {
 		if got := backup.LooksEmpty(test.restored, test.empty, test.saved); got != test.want {

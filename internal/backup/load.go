@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pacelinehq/paceline/client"
@@ -29,7 +28,7 @@ type loader struct {
 	// empty is the dump of an instance without data, if one was taken, and saved is that of the backup.
 	empty, saved dumpDigest
 	// uncleanEnd says how the instance which had the dump has ended, if it may not have saved it.
-	uncleanEnd *remediedError
+	uncleanEnd *uncleanEnd
 }
 
 // loadDump runs a group's restore command, at most once on the same volumes: a second run would find half of the data.
@@ -117,24 +116,7 @@ func (l *loader) loadAndStop(ctx context.Context) error {
 	}
 
 	l.uncleanEnd = uncleanEndOf(stopped)
-	if l.uncleanEnd != nil {
-		l.note(l.uncleanEnd.remedy, "group %s may not have saved all of its dump, because %s", l.group, l.uncleanEnd)
-	}
 	return nil
-}
-
-// uncleanEndOf returns nil for an instance that has exited with status 0. One that dies of its stop signal has saved nothing.
-func uncleanEndOf(i *fsm.Instance) *remediedError {
-	reason := fsm.WithoutOutput(i.Reason)
-	switch {
-	case strings.Contains(reason, "exit status 0"):
-		return nil
-	case i.State == fsm.Failed:
-		return &remediedError{fmt.Errorf("it failed after the load (%s)", reason), "see why: paceline group status " + i.Group}
-	case strings.Contains(reason, "killed by signal KILL"):
-		return &remediedError{errors.New("it was killed in its restart"), longerStop}
-	}
-	return &remediedError{fmt.Errorf("it did not shut down cleanly in its restart (%s)", reason), longerStop}
 }
 
 // loadBeforeStart runs the restore command on its own. The group's instance is launched when it has succeeded.

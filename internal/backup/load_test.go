@@ -96,6 +96,14 @@ func TestARestoreCommandMayEndItsProgram(t *testing.T) {
 	}
 }
 
+func TestAProgramThatDiesOfItsStopSignalGetsNoWarning(t *testing.T) {
+	inWorld(t, fsm.NewestLevel, program{restoresFile: true, abortsStop: "killed by signal TERM after 10s"}, func(w *world) {
+		if report, err := w.restore(client.RestoreOptions{}); err != nil || len(report.Notes) > 0 {
+			w.t.Errorf("%+v, %v", report, err)
+		}
+	})
+}
+
 func TestASkippedDumpIsNotRestored(t *testing.T) {
 	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
 		w.intercept = func(do func() error) error {

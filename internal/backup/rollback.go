@@ -115,6 +115,9 @@ func (r *restorer) errDumpNotLoaded(st *fsm.State, group string, err error) erro
 			WithHint("repeat the command without --again, which restores nothing twice, and says what is left")
 	case vs.Fallback() != nil:
 		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored, and the leader will roll it back to its earlier volumes: %s", cause).WithHint("%s", retry)
+	case isRolledBack && vs.Held != "":
+		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored: %s; it is back on its earlier volumes, and is held: %s", cause, vs.Held).
+			WithHint("to start it on them: `paceline group restart %s`; or %s", group, retry)
 	case isRolledBack:
 		return fsm.Errorf(fsm.Conflict, "group", group, "was not restored, and was rolled back to its earlier volumes: %s", cause).WithHint("%s", retry)
 	}

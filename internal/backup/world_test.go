@@ -45,7 +45,7 @@ type program struct {
 	stopTakes time.Duration
 	// The faults that it has with the rows of the backup.
 	refusesDump, crashesOnDump, ignoresFile bool
-	// abortsStop is the reason with which it ends in a stop, when it has saved a part of these rows.
+	// abortsStop is the reason with which it ends in a stop. If it has these rows in memory, it has saved only a part.
 	abortsStop string
 }
 
@@ -248,6 +248,8 @@ func (w *world) followInstance(id string, i *fsm.Instance) {
 	case p == nil, i.State == fsm.Running, !p.hasStopped(w.program.stopTakes):
 	case w.program.abortsStop != "" && p.rows == savedRows:
 		p.file.written = p.rows[:len(p.rows)*3/4]
+		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: w.program.abortsStop})
+	case w.program.abortsStop != "":
 		w.end(fsm.InstanceReport{ID: id, State: fsm.Stopped, Reason: w.program.abortsStop})
 	case w.program.savesOnStop:
 		p.file.written = p.rows

@@ -95,6 +95,10 @@ func (a *app) revertEffects(v *client.Volume, to client.VolumeCopy) []string {
 	if to.Earlier.Template != "" {
 		version = fmt.Sprintf("It runs the version that last ran on that copy, which was %s v%d then.", to.Earlier.Template, to.Earlier.Version)
 	}
+	if names := to.Earlier.ReplacedSecrets; len(names) > 0 {
+		version = fmt.Sprintf("warning: the group stays down until you run `paceline group restart %s`, because that data may need the earlier value of secret %s.",
+			v.Group, oneLine(strings.Join(names, ", ")))
+	}
 
 	return append([]string{
 		fmt.Sprintf("This stops group %s, and starts it on its volumes as they were %s:", v.Group, a.relative(to.RetiredAt)),
