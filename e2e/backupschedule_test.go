@@ -57,7 +57,7 @@ func TestScheduledBackupToS3(t *testing.T) {
 
 	old.expectCommand(1, "backup schedule run offsite", "bucket does not exist")
 	old.awaitFinding("backup_failed", "offsite", "backup schedule show offsite")
-	old.expectCommand(0, "backup schedule show offsite", "failing", "next retry")
+	old.expectCommand(0, "backup schedule show offsite", "failing", "next retry", "may have left a whole file")
 
 	must(t, storage.CreateBucket("backups"))
 	for range 2 {
@@ -98,6 +98,7 @@ func TestScheduledBackupToS3(t *testing.T) {
 
 	f.expectCommand(0, "backup schedule set offsite --s3-upload-only", "all (upload only)")
 	f.expectCommand(0, "backup schedule run offsite", "not verified: the key may only upload")
+	f.expectCommand(0, "backup schedule set offsite --s3-upload-only=false", "existing ones are deleted")
 }
 
 // TestScheduledBackupToDirectory waits for the calendar, before and after the leader dies.

@@ -298,7 +298,7 @@ func (i *PlanItem) explainScheduleWrite(old, b *BackupSchedule) {
 	}
 	if !b.HasTargetOf(old) {
 		i.say("cancels a running backup, and no longer deletes those in its old place")
-	} else if b.Keep < old.Keep {
+	} else if !b.S3.UploadOnly && (b.Keep < old.Keep || old.S3.UploadOnly) {
 		i.say("DELETES ITS BACKUPS beyond the newest %d, after the next one", b.Keep)
 	}
 }

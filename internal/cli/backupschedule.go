@@ -140,7 +140,8 @@ func (a *app) writeBackupSchedule(ctx context.Context, c *client.Client, verb, n
 		return err
 	}
 
-	if old != nil && !b.S3.UploadOnly && b.Keep < old.Keep && len(b.Status.Files) >= b.Keep {
+	keepsFewer := old != nil && !b.S3.UploadOnly && (b.Keep < old.Keep || old.S3.UploadOnly)
+	if keepsFewer && len(b.Status.Files) >= b.Keep {
 		_, _ = printf(a.Err, "after the next backup, about %d of the %d existing ones are deleted\n", len(b.Status.Files)+1-b.Keep, len(b.Status.Files))
 	}
 	if old == nil || !old.HasTargetOf(&b.BackupSchedule) {

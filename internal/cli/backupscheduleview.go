@@ -43,6 +43,17 @@ func backupsKept(b *client.BackupScheduleItem) string {
 	return strconv.Itoa(b.Keep)
 }
 
+// describeLeftovers names the newest files that failed attempts may have left. One of them may be the newest backup.
+func describeLeftovers(suffixes []string) string {
+	const most = 3
+	if len(suffixes) == 0 {
+		return ""
+	}
+
+	newest := suffixes[max(0, len(suffixes)-most):]
+	return format.Count(len(suffixes), "failed attempt") + " may have left a whole file; the newest would end in " + strings.Join(newest, ", ")
+}
+
 func backupScheduleState(b *client.BackupScheduleItem) string {
 	switch {
 	case b.Status.Running.ID != 0:
@@ -85,6 +96,7 @@ func (a *app) describeBackupSchedule(b *client.BackupScheduleItem) error {
 		{"sha256", status.LastSuccess.SHA256},
 		{"unverified", status.LastSuccess.Unverified},
 		{"left out", status.LastSuccess.LeftOut},
+		{"leftovers", describeLeftovers(status.Leftovers)},
 		{"retention", status.RetentionError},
 	}
 	if status.Last.Error != "" {

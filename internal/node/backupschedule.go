@@ -16,6 +16,8 @@ import (
 	"github.com/pacelinehq/paceline/internal/input/textfile"
 )
 
+var _ backupschedule.HangingTarget = (*backuptarget.Dir)(nil)
+
 // newBackupSchedules registers the leader's task that saves scheduled backups.
 func (n *Node) newBackupSchedules() error {
 	loop := &backupschedule.Loop{Node: n.cfg.Name, Cluster: n.cluster, Save: n.saveScheduledBackup, Open: n.openBackupTarget, Log: n.log}

@@ -8,10 +8,9 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// clearLeftovers deletes the files that failed attempts have left, and returns the leftovers that are gone. Such a file may
-// be a good backup, so it stays until a newer one is complete and verified.
+// clearLeftovers deletes the expired files of failed attempts, and returns the leftovers that are gone.
 func (l *Loop) clearLeftovers(ctx context.Context, target Target, b *fsm.BackupSchedule, prefix string) (cleared []string, err error) {
-	if newest := b.Status.Last; len(b.Status.Leftovers) == 0 || newest.Incomplete || newest.Unverified != "" {
+	if len(b.Status.Leftovers) == 0 {
 		return nil, nil
 	}
 
@@ -22,17 +21,30 @@ func (l *Loop) clearLeftovers(ctx context.Context, target Target, b *fsm.BackupS
 
 	for _, suffix := range b.Status.Leftovers {
 		name := prefix + suffix
-		isListed := slices.Contains(listed, name)
-		if isListed {
+		isListed, isExpired := slices.Contains(listed, name), isSuperseded(name, b)
+		if isListed && isExpired {
 			if err := target.Delete(ctx, name); err != nil {
 				return cleared, fmt.Errorf("deleting %s: %w", name, err)
 			}
 			l.Log.Info("deleted the file of a failed backup", "schedule", b.Name, "location", target.Location(name))
 		}
 
-		if isListed || b.Dir == "" { // a directory's file may be on the disk of an earlier leader
+		isAbsent := !isListed && b.Dir == "" // a directory's file may be on the disk of an earlier leader
+		if isExpired || isAbsent {
 			cleared = append(cleared, suffix)
 		}
 	}
 	return cleared, nil
+}
+
+// isSuperseded reports whether the file of a failed attempt would have expired as a good backup, which it may be.
+// Names are in the order of their times.
+func isSuperseded(name string, b *fsm.BackupSchedule) bool {
+	newer := 0
+	for _, f := range b.Status.Files {
+		if f.Name > name && !f.Manual && !f.Incomplete && !f.Unverified {
+			newer++
+		}
+	}
+	return newer >= b.Keep
 }

@@ -46,8 +46,8 @@ type Target interface {
 	Location(name string) string
 }
 
-// hangingTarget is a [Target] whose calls cannot time out by themselves.
-type hangingTarget interface {
+// HangingTarget is a [Target] whose calls cannot time out by themselves.
+type HangingTarget interface {
 	// OnHang has a function called when a call has made no progress for too long.
 	OnHang(abandon func(cause error))
 }
@@ -130,7 +130,7 @@ func isRefusal(err error) bool {
 
 func (l *Loop) open(ctx context.Context, b *fsm.BackupSchedule, abandon func(cause error)) (Target, error) {
 	target, err := l.Open(ctx, b)
-	if hanging, mayHang := target.(hangingTarget); mayHang && err == nil {
+	if hanging, mayHang := target.(HangingTarget); mayHang && err == nil {
 		hanging.OnHang(abandon)
 	}
 	return target, err

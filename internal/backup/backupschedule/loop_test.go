@@ -211,7 +211,7 @@ func TestFailuresDeleteNothingAndAreRetried(t *testing.T) {
 		if status := w.pass(10*time.Minute, ""); status.Failures != 0 {
 			t.Errorf("the status is %+v", status)
 		}
-		w.expect("0200", "0315") // the corrupt one does not count, and is deleted
+		w.expect("0200", "0300", "0315") // the corrupt one does not count
 	})
 }
 

@@ -27,12 +27,9 @@ func Expired(files []fsm.BackupFile, keep int, copies map[string]int) (names []s
 	// A file that does not say what it holds may have the only copy of anything.
 	r.keepNewest(keep, func(f fsm.BackupFile) bool { return !f.Incomplete || f.FirstAttempt == 0 })
 
-	for _, f := range slices.Backward(files) {
-		if !f.Incomplete && f.RecoveryKey != files[len(files)-1].RecoveryKey {
-			r.kept[f.Name] = true
-			break
-		}
-	}
+	hasPreviousKey := func(f fsm.BackupFile) bool { return !f.Incomplete && f.RecoveryKey != files[len(files)-1].RecoveryKey }
+	r.keepLast(hasPreviousKey)
+	r.keepLast(func(f fsm.BackupFile) bool { return hasPreviousKey(f) && !f.Unverified })
 
 	for _, f := range slices.Backward(files) {
 		if !r.kept[f.Name] {
@@ -46,6 +43,16 @@ func Expired(files []fsm.BackupFile, keep int, copies map[string]int) (names []s
 type retention struct {
 	files []fsm.BackupFile
 	kept  map[string]bool
+}
+
+// keepLast keeps the newest file that matches.
+func (r retention) keepLast(matches func(fsm.BackupFile) bool) {
+	for _, f := range slices.Backward(r.files) {
+		if matches(f) {
+			r.kept[f.Name] = true
+			return
+		}
+	}
 }
 
 // keepNewest keeps the newest n files that match. Manual and scheduled ones are counted separately, and an unverified

@@ -18,6 +18,7 @@ func TestExpired(t *testing.T) {
 		"1 2 m3 m4 m5":    "m3",
 		"1 2 i3 i4 i5":    "i3",
 		"i1 i2 3":         "i1",
+		"k1 ku2 ku3 4 5":  "ku2",
 		"1 2 u3 u4 u5":    "u3",
 		"k1 k2 ki3 4 5 6": "4 ki3 k1",
 	} {

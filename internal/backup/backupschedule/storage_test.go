@@ -30,19 +30,22 @@ func TestAnUnverifiedBackupFailsBelowLevel12(t *testing.T) {
 	})
 }
 
-func TestTheFileOfADeadLeaderStaysUntilANewerOneIsVerified(t *testing.T) {
+func TestTheFileOfADeadLeaderStaysAsLongAsAGoodOne(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.pass(time.Hour+time.Minute, "slow read")
 		w.stop()
 		w.lead("n2")
 
 		w.pass(5*time.Minute, "unreadable")
-		w.expect("0100", "0102")
+		w.pass(time.Hour, "")
+		w.expect("0100", "0102", "0200")
 
-		if status := w.pass(time.Hour, ""); len(status.Leftovers) != 0 {
+		w.pass(time.Hour-5*time.Minute, "save") // it leaves no file
+		w.pass(2*time.Hour-time.Minute, "")
+		if status := w.pass(time.Minute, ""); len(status.Leftovers) != 0 {
 			t.Errorf("the status is %+v", status)
 		}
-		w.expect("0102", "0200")
+		w.expect("0400", "0500")
 	})
 }
 

@@ -201,6 +201,21 @@ func TestOnlyOwnPartialFilesAreDeleted(t *testing.T) {
 	}
 }
 
+func TestAFileThatCannotBeReadBackIsKept(t *testing.T) {
+	dir, err := backuptarget.NewDir(t.TempDir(), "a")
+	must(t, err)
+
+	unverified, err := dir.Put(t.Context(), "file", writing([]byte("all"), nil), func(r io.Reader) error {
+		backuptarget.BreakReadBack(r)
+		_, err := io.ReadAll(r)
+		return err
+	})
+	if err != nil || !strings.Contains(unverified, "input/output error") {
+		t.Errorf("got %q, %v", unverified, err)
+	}
+	expectFiles(t, dir, "", "file")
+}
+
 func TestOnlyASilentFileSystemHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, err := backuptarget.NewDir(t.TempDir(), "a")
