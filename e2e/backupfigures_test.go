@@ -49,7 +49,7 @@ func TestFileBackupFigures(t *testing.T) {
 	d := newDrill(f)
 	must(t, os.WriteFile(filepath.Join(d.dir, "db", "start"), []byte(changingProgram), 0o755))
 	d.run(f, nil, 0, "cluster recovery-key recovery.key")
-	d.run(f, nil, 0, "deploy files db --command start --volume data --check none --bake 1ms --backup-max-pause 1m")
+	d.run(f, nil, 0, "deploy files db --command start --volume data --check none --bake 1ms")
 
 	volume := func() *client.Volume {
 		var v *client.Volume

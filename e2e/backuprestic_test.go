@@ -55,7 +55,7 @@ func TestResticRecipe(t *testing.T) {
 	inVolume("echo second >2026/a; echo more >2026/b")
 	d.run(f, nil, 0, "backup save newer")
 
-	d.run(f, nil, 0, restoreLine+"older --only volume/photos --yes")
+	d.run(f, nil, 0, restoreLine+"older --only volume/photos --yes --skip-dump-check volume/photos")
 	if got, want := inVolume("ls -A . 2026; cat latest"), ".:\n2026\nlatest\n\n2026:\na\nfirst\n"; got != want {
 		t.Errorf("the volume has %q, want %q", got, want)
 	}

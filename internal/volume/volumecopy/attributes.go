@@ -91,8 +91,11 @@ func (n *inode) setAttributes(path string, e *entry) error {
 		refusal := errRefused(path, "has extended attributes, which the target's file system does not support", "remove them, or choose another node")
 		return &attributeError{refusal, dropXattrs}
 	}
-	if err != nil { // ext4 reports values that are too large as a full disk
+	if isUnstorable(err) {
 		return &attributeError{err, dropXattrs}
+	}
+	if err != nil {
+		return err
 	}
 
 	if err := n.setModified(e); err != nil {

@@ -49,6 +49,12 @@ func giveToCurrentUser(e *entry) {
 
 func dropSetIDBits(e *entry) { e.Mode &^= setIDBits }
 
+// isUnstorable reports whether extended attributes would fail again. ext4 reports large values as a full disk.
+func isUnstorable(err error) bool {
+	errno, _ := errors.AsType[unix.Errno](err)
+	return slices.Contains([]unix.Errno{unix.ENOSPC, unix.E2BIG, unix.ERANGE, unix.EINVAL, unix.EPERM, unix.EACCES}, errno)
+}
+
 // dropXattrs leaves a file with an ACL to its owner, because the mode alone may grant more than the ACL did.
 func dropXattrs(e *entry) {
 	if slices.ContainsFunc(e.Xattrs, func(x xattr) bool { return strings.HasSuffix(string(x.Name), "posix_acl_access") }) {
