@@ -15,6 +15,9 @@ import (
 	"github.com/pacelinehq/paceline/internal/async"
 )
 
+// The rows that are written before the clients write without a break, and from then until the backup begins.
+const idleRows, busyRows = 5, 10
+
 // restores takes all backup recipes through the restores of one backup.
 type restores struct {
 	*shop
@@ -25,8 +28,8 @@ type restores struct {
 
 type backedUpStore struct {
 	store
-	// saved were acknowledged before the backup began, and unsaved were sent after its end.
-	saved, unsaved []string
+	// saved were acknowledged before the backup began, and concurrent during it. unsaved were sent after its end.
+	saved, concurrent, unsaved []string
 }
 
 func TestRecipesAreRestored(t *testing.T) {
@@ -97,7 +100,7 @@ func (r *restores) deployOnOneNode() {
 	r.sh("paceline node undrain n2; paceline node undrain n3")
 
 	r.each("the first rows", func(st *backedUpStore) error {
-		_, err := st.writeRows(10)
+		_, err := st.writeRows(idleRows)
 		return err
 	})
 }
@@ -116,17 +119,28 @@ func (r *restores) saveUnderWrites() {
 		})
 	}
 
+	r.eventually("rows of every client", func() error {
+		for _, st := range r.stores {
+			if rows := len(st.ledger()); rows < idleRows+busyRows {
+				return fmt.Errorf("%s has %d", st.heading, rows)
+			}
+		}
+		return nil
+	})
+	stopCounter := r.startCounter()
 	for _, st := range r.stores {
 		st.saved = st.ledger()
 	}
 	out, err := r.shell(r.save)
 	stop()
 	wg.Wait()
+	stopCounter()
 	must(r.t, err)
 	r.t.Log(out)
 
 	r.each("after the backup", func(st *backedUpStore) (err error) {
-		r.t.Logf("%s acknowledged %d rows before the backup, and %d during it", st.heading, len(st.saved), len(st.ledger())-len(st.saved))
+		st.concurrent = st.ledger()[len(st.saved):]
+		r.t.Logf("%s acknowledged %d rows before the backup, and %d during it", st.heading, len(st.saved), len(st.concurrent))
 		st.unsaved, err = st.writeRows(3)
 		return err
 	})
@@ -146,7 +160,7 @@ func (r *restores) checkRestored(when string) {
 	r.t.Helper()
 	r.each(when, func(st *backedUpStore) error {
 		st.setLedger(st.saved)
-		if err := st.check(st.unsaved...); err != nil {
+		if err := errors.Join(st.check(st.unsaved...), st.checkOneMoment(st.concurrent)); err != nil {
 			return err
 		}
 
@@ -174,6 +188,7 @@ func (r *restores) restoreAndRevert() {
 		return nil
 	})
 	r.checkRestored("in the live cluster")
+	r.checkCounter()
 
 	r.each("after a revert", func(st *backedUpStore) error {
 		if _, err := r.shell(strings.Replace(r.revert, " db ", " "+st.group+" ", 1)); err != nil {
@@ -185,6 +200,10 @@ func (r *restores) restoreAndRevert() {
 }
 
 func (r *restores) restoreWithoutMachine() {
+	if !isFull() { // it waits until the node is marked down
+		return
+	}
+
 	lost := r.nodes[0]
 	for _, st := range r.stores {
 		if holder := (&database{shop: r.shop, group: st.group}).holder(); holder != lost {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ const (
 
 // tarScripts sync nothing. They pause, so that a fault finds them at work.
 var tarScripts = map[string]string{
+	"start":   `sleep 0.5; exec "${0%/*}/uploads.py"`,
 	"dump":    `sleep 0.5; exec tar -C "$PACELINE_VOLUMES/data" -c files`,
 	"restore": `tar -C "$PACELINE_VOLUMES/data" -x && sleep 0.5`,
 }
@@ -48,6 +50,8 @@ var restoreMethods = []restoreMethod{
 
 // restoreView is what the API shows of a restore.
 type restoreView struct {
+	// isSending is true once the command has read a part of the backup.
+	isSending bool
 	// volume is nil until the group has a new one.
 	volume *client.Volume
 	// instances are those on the new volume, and runs are the restore commands.
@@ -76,7 +80,7 @@ func hasLeft(i *fsm.Instance) bool {
 }
 
 var (
-	sending  = restoreStep{"sending", func(restoreView) bool { return true }}
+	sending  = restoreStep{"sending", func(v restoreView) bool { return v.isSending }}
 	switched = restoreStep{"switched", func(v restoreView) bool { return v.volume != nil }}
 	created  = restoreStep{"created", func(v restoreView) bool { return v.volume != nil && v.volume.State == client.VolumeReady }}
 	starting = restoreStep{"starting", func(v restoreView) bool { return len(v.instances) > 0 }}
@@ -90,10 +94,16 @@ var (
 	succeeded = restoreStep{"succeeded", func(restoreView) bool { return false }}
 )
 
-// roles are three different nodes.
-type roles struct{ holder, restorer, leader *node }
+// roles are three different nodes, except in the fault leadingRestorerFails.
+type roles struct {
+	holder, restorer, leader *node
+	// awaitService waits until the holder's proxy serves the group.
+	awaitService func()
+}
 
-// restoreFault interrupts nodes, and starts them again at once.
+const leadingRestorerFails = "the restorer leads, and stays down"
+
+// restoreFault interrupts nodes, and starts them again.
 type restoreFault struct {
 	name string
 	do   func(*diskCluster, roles)
@@ -104,6 +114,7 @@ var restoreFaults = []restoreFault{
 	{"the holder's agent dies", func(c *diskCluster, r roles) { c.interrupt(c.crash, nil, r.holder) }},
 	{"the restorer loses power", func(c *diskCluster, r roles) { c.interrupt(c.loseUnsynced, nil, r.restorer) }},
 	{"the leader loses power", func(c *diskCluster, r roles) { c.interrupt(c.loseUnsynced, nil, r.leader) }},
+	{leadingRestorerFails, func(c *diskCluster, r roles) { c.interrupt(c.loseUnsynced, r.awaitService, r.restorer) }},
 	{"all lose power", func(c *diskCluster, _ roles) { c.cutAll() }},
 }
 
@@ -117,7 +128,7 @@ func TestRestoresUnderFaults(t *testing.T) {
 	for name, line := range tarScripts {
 		must(t, os.WriteFile(filepath.Join(c.dir, "examples/uploads", name), []byte("#!/bin/sh\n"+line+"\n"), 0o755))
 	}
-	const flags = " examples/uploads --command uploads.py --volume data --internal --check tcp"
+	const flags = " examples/uploads --command start --volume data --internal --check tcp"
 	c.paceline("deploy dumped" + flags + " --backup-dump dump --backup-restore restore")
 	c.paceline("deploy copied" + flags)
 
@@ -137,7 +148,12 @@ func TestRestoresUnderFaults(t *testing.T) {
 				isPassed := t.Run(method.name+"/"+step.name+"/"+fault.name, func(own *testing.T) {
 					c.t = own
 					defer func() { c.t = t }()
-					groups[method.group].restoreUnderFault(method, step, fault)
+					for range 3 {
+						if isLate := groups[method.group].restoreUnderFault(method, step, fault); !isLate || step.name == succeeded.name {
+							return
+						}
+					}
+					own.Fatal("each restore has ended before the step was seen")
 				})
 				if !isPassed {
 					return
@@ -161,25 +177,35 @@ func (c *diskCluster) openUploads(group string) *uploads {
 	return &uploads{database: &database{shop: c.shop, group: group}, disks: c, port: g.Service.Internal.Port}
 }
 
-func (u *uploads) restoreUnderFault(method restoreMethod, step restoreStep, fault restoreFault) {
+// restoreUnderFault reports whether the restore has ended before the fault.
+func (u *uploads) restoreUnderFault(method restoreMethod, step restoreStep, fault restoreFault) (isLate bool) {
 	u.round++
 	liveVersion := fmt.Sprint("live", u.round)
 	u.write(liveVersion)
 
 	nodes := u.assignRoles()
+	if fault.name == leadingRestorerFails {
+		nodes.restorer = nodes.leader
+	}
 	isReached := u.watchFor(step, nodes.holder)
-	stopReading := u.keepReading(savedVersion, liveVersion)
+	var hasServedSaved atomic.Bool
+	stopReading := u.keepReading(liveVersion, &hasServedSaved)
 	defer stopReading()
+
+	command := "paceline backup restore - --recovery-key-file recovery.key --again --yes --only volume/" + u.group + method.flags + " --endpoint " + nodes.restorer.api()
+	if step.name == sending.name {
+		command = "{ head -c 300000; touch sending; sleep 1; cat; } <uploads.backup | " + command
+	} else {
+		command += " <uploads.backup"
+	}
 
 	ended := make(chan struct{})
 	var failure error
 	go func() {
 		defer close(ended)
-		_, failure = u.shell("paceline backup restore uploads.backup --recovery-key-file recovery.key --again --yes --only volume/" +
-			u.group + method.flags + " --endpoint " + nodes.restorer.api())
+		_, failure = u.shell(command)
 	}()
 
-	isLate := false
 	must(u.t, harness.Poll(u.ctx, patience, 5*time.Millisecond, func() error {
 		select {
 		case <-ended:
@@ -211,7 +237,12 @@ func (u *uploads) restoreUnderFault(method restoreMethod, step restoreStep, faul
 	if after := u.version(); after != served {
 		u.t.Fatalf("a power cut has replaced the uploads of %s by those of %s", served, after)
 	}
+	if stopReading(); hasServedSaved.Load() && served != savedVersion {
+		u.t.Fatal("the restored uploads were served, and then the old ones again")
+	}
+
 	u.deleteCopies()
+	return isLate
 }
 
 // assignRoles chooses the leader and the restorer beside the volume's node.
@@ -225,7 +256,14 @@ func (u *uploads) assignRoles() roles {
 		_, err := u.api.TransferLeadership(u.ctx, others[0].name)
 		return errors.Join(errors.New("another node leads"), err)
 	})
-	return roles{holder: holder, leader: others[0], restorer: others[1]}
+
+	awaitService := func() {
+		u.eventually("the group to serve", func() error {
+			_, err := u.read(u.ctx, holder, 0)
+			return err
+		})
+	}
+	return roles{holder: holder, leader: others[0], restorer: others[1], awaitService: awaitService}
 }
 
 // watchFor returns a function that fails until the next restore has reached a step on a node.
@@ -259,6 +297,7 @@ func (u *uploads) watchFor(step restoreStep, on *node) func() error {
 			return slices.ContainsFunc(before.runs, func(old fsm.Run) bool { return old.ID == r.ID })
 		})
 
+		now.isSending = os.Remove(filepath.Join(u.dir, "sending")) == nil
 		if !step.isReached(now) {
 			return fmt.Errorf("the restore is not at the step %q", step.name)
 		}
@@ -356,8 +395,8 @@ func (u *uploads) version() string {
 	return versions[0]
 }
 
-// keepReading reads through every node until stop, and reports any response without one of some versions.
-func (u *uploads) keepReading(versions ...string) (stop func()) {
+// keepReading reads through every node until stop, and reports any response with neither the live nor the saved version.
+func (u *uploads) keepReading(liveVersion string, hasServedSaved *atomic.Bool) (stop func()) {
 	t := u.t
 	ctx, cancel := context.WithCancel(u.ctx)
 
@@ -366,7 +405,10 @@ func (u *uploads) keepReading(versions ...string) (stop func()) {
 		wg.Go(func() {
 			for file := 0; async.Sleep(ctx, 100*time.Millisecond); file++ {
 				version, err := u.read(ctx, n, file%uploadCount)
-				if !errors.Is(err, errUnserved) && !slices.Contains(versions, version) {
+				switch {
+				case version == savedVersion:
+					hasServedSaved.Store(true)
+				case version != liveVersion && !errors.Is(err, errUnserved):
 					t.Errorf("%s has served the version %q: %v", n.name, version, err)
 					return
 				}

@@ -18,7 +18,7 @@ const (
 // backupRecipe is a section of that page, with its program's own client. Its scripts reach a proxy at $HOST and $PORT.
 type backupRecipe struct {
 	heading, group string
-	// prepare creates what the other scripts need, once ping has succeeded.
+	// ping succeeds also without data. prepare creates what the other scripts need.
 	ping, prepare string
 	// write stores the number $ROW, and succeeds once that is durable. list prints all numbers.
 	write, list string
@@ -50,10 +50,10 @@ var backupRecipes = []backupRecipe{
 		write: `mariadb books -e "INSERT INTO ledger VALUES ($ROW)"`,
 		list:  `PASSWORD=reads mariadb -u reporting books -e 'CALL list()'`,
 	},
-	{heading: "Redis", group: "redis", write: `redis sadd ledger "$ROW"`, list: `redis smembers ledger`},
-	{heading: "SQLite", group: "notes", write: `http / -d "$ROW"`, list: `http /`},
+	{heading: "Redis", group: "redis", ping: `redis ping`, write: `redis sadd ledger "$ROW"`, list: `redis smembers ledger`},
+	{heading: "SQLite", group: "notes", ping: `http /`, write: `http / -d "$ROW"`, list: `http /`},
 	{
-		heading: "Uploads", group: "uploads",
+		heading: "Uploads", group: "uploads", ping: `http /`,
 		write: `echo "$ROW" | http "/$ROW" -X PUT --data-binary @-`,
 		list:  `http "/{$(http / | grep -oP 'href="\K\d+' | paste -sd,)}"`, // their contents
 	},
@@ -147,20 +147,39 @@ func (st *store) setLedger(rows []string) {
 	st.acknowledged = slices.Clone(rows)
 }
 
-// check judges the first response: it must have every row of the ledger, and none of some others.
-func (st *store) check(replaced ...string) error {
-	want := st.ledger()
+// served returns the rows in the first response of a program that can be reached.
+func (st *store) served() ([]string, error) {
+	if err := st.retry(func() error { return st.try(st.ping) }); err != nil {
+		return nil, err
+	}
 
-	var out string
-	err := st.retry(func() (err error) {
-		out, err = st.run(st.list)
-		return err
-	})
+	out, err := st.run(st.list)
+	return strings.Fields(out), err
+}
+
+// checkOneMoment expects that of some rows, which were written in their order, only the last ones are missing.
+func (st *store) checkOneMoment(rows []string) error {
+	served, err := st.served()
 	if err != nil {
 		return err
 	}
 
-	served := strings.Fields(out)
+	for k := 1; k < len(rows); k++ {
+		if slices.Contains(served, rows[k]) && !slices.Contains(served, rows[k-1]) {
+			return fmt.Errorf("row %s is served without row %s", rows[k], rows[k-1])
+		}
+	}
+	return nil
+}
+
+// check expects every row of the ledger, and none of some others.
+func (st *store) check(replaced ...string) error {
+	want := st.ledger()
+	served, err := st.served()
+	if err != nil {
+		return err
+	}
+
 	isServed := func(row string) bool { return slices.Contains(served, row) }
 	if lost := slices.DeleteFunc(slices.Clone(want), isServed); len(lost) > 0 {
 		return fmt.Errorf("%d of %d acknowledged rows are lost: %v", len(lost), len(want), lost)

@@ -84,7 +84,7 @@ func (s *shop) explainFailure() {
 		return
 	}
 
-	const script = `for args in status 'volume list' 'instance list' 'logs db' 'logs container-db' 'logs web' 'logs worker'; do
+	const script = `for args in status 'volume list' 'instance list' "logs "{db,container-db,web,worker,mariadb,redis,notes,uploads}; do
 		echo "# paceline $args"; timeout 10 "$0" $args 2>&1 | tail -n 40
 	done`
 	cmd := exec.Command("bash", "-c", script, s.binary) // the test's context has ended
