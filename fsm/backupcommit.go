@@ -24,8 +24,6 @@ type CommitBackup struct {
 	Again bool `json:"again,omitempty"`
 	// Loads are the groups whose dumps will be loaded.
 	Loads []PlannedLoad `json:"loads,omitempty"`
-	// Secrets get the backup's values, which its data may need. They exclude State, and are used from [LevelSafeguards] on.
-	Secrets []PutSecret `json:"secrets,omitempty"`
 }
 
 // PlannedLoad is a group that gets new volumes for its dump.
@@ -78,9 +76,6 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 		wasLive[l.Group] = tx.VolumeSets.Has(l.Group)
 		plans[l.Group] = tx.planLoad(c.Attempt, l)
 	}
-	if err := c.putSecrets(tx); err != nil {
-		return nil, err
-	}
 	if c.State != nil {
 		if err := c.State.replace(tx); err != nil {
 			return nil, err
@@ -111,26 +106,6 @@ func (c CommitBackup) Apply(tx *Tx) (any, error) {
 		sets = append(sets, tx.beginLoad(l.Group, c.Backup, plans[l.Group]))
 	}
 	return sets, nil
-}
-
-func (c CommitBackup) putSecrets(tx *Tx) error {
-	if len(c.Secrets) > 0 && c.State != nil {
-		return Errorf(Invalid, "backup", "", "cannot restore single secrets together with the state")
-	}
-
-	var loaded []string
-	for _, l := range c.Loads {
-		loaded = append(loaded, l.Group)
-	}
-	for _, s := range c.Secrets {
-		if err := s.validate(); err != nil {
-			return err
-		}
-		if _, err := s.store(tx, loaded...); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func errChangedSincePlan(noun, key string) error {

@@ -66,20 +66,16 @@ func (c CreateCopy) Apply(tx *Tx) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := tx.setDesired(g, nil, 1, "it is a copy of group "+c.Group.Name, ""); err != nil {
+	if g, err = tx.setDesired(g, nil, 1, "it is a copy of group "+c.Group.Name, ""); err != nil {
 		return nil, err
 	}
-	if err := tx.CheckLoadableAs(name, c.Load.Files); err != nil {
+	if err := cmp.Or(tx.CheckLoadableAs(name, c.Load.Files), tx.checkCopyNode(g, c.Node)); err != nil {
 		return nil, err
 	}
 
 	plan := tx.planLoad(c.Attempt, c.Load)
 	plan.node, plan.replaced = c.Node, nil
 	vs := tx.beginLoad(name, c.Backup, plan).clone()
-	if vs.Node != c.Node {
-		return nil, Errorf(Conflict, "node", short(c.Node), "is not ready to run group %s", name)
-	}
-
 	vs.CopyOf = &CopySource{Group: c.Group.Name, Backup: c.Backup, Drill: c.Drill}
 	vs.Load.Deadline = tx.Meta.Time.Add(loadLease)
 	return tx.storeVolumes(vs), nil
@@ -108,9 +104,23 @@ func (c CreateCopy) check(s *State) error {
 	case c.Template.Driver != DriverDocker && !c.Unisolated:
 		return Errorf(Conflict, "group", c.Group.Name, "is no container, so its copy cannot be cut off from the network").
 			WithHint("it has the backup's secrets, and its commands reach LIVE databases at the internal ports of 127.0.0.1; " +
-				"if they use only $PORT and $PACELINE_VOLUMES, add --allow-unisolated")
+				"if they and its health check use only $PORT and $PACELINE_VOLUMES, add --allow-unisolated")
 	}
-	return s.checkNotBeingRemoved(c.Node)
+	return nil
+}
+
+// checkCopyNode refuses a node that cannot start a copy now: its volumes would wait there in vain.
+func (s *State) checkCopyNode(g *Group, node string) error {
+	n, exists := s.Nodes.Get(node)
+	if !exists || n.State != NodeStateReady {
+		return Errorf(Conflict, "node", short(node), "is not ready to run a copy")
+	}
+
+	t, _ := s.TemplateAt(g.Template, g.Version)
+	if obstacle := cmp.Or(s.RunObstacle(g, g.Release(), n), s.launchObstacle(g, n), s.ArtifactObstacle(n, t)); obstacle != "" {
+		return Errorf(Conflict, "node", node, "cannot run the copy: %s", obstacle)
+	}
+	return s.checkNotBeingRemoved(node)
 }
 
 func errNameTaken(noun, name string) error {
@@ -178,7 +188,7 @@ func isolatedTemplate(g *Group, saved *Template) *Template {
 	return &t
 }
 
-// isolatedCheck returns a health check that no live instance can pass in the copy's place, or nil.
+// isolatedCheck returns a health check that does not depend on a port of the live group, or nil.
 func isolatedCheck(g *Group, t *Template) *HealthCheck {
 	c := g.Check(t)
 	fixedPort := valueOr(t.Networking, Networking{}).Port

@@ -124,6 +124,7 @@ func TestACopyIsRefused(t *testing.T) {
 		"is not ready to run":          func(c *fsm.CreateCopy) { c.Node = "n9" },
 		`"copy/password": does not`:    func(c *fsm.CreateCopy) { c.Secrets = nil },
 		`"password": is not one of`:    func(c *fsm.CreateCopy) { c.Secrets[0].Secret = "password" },
+		"MiB of memory free":           func(c *fsm.CreateCopy) { c.Template.Resources.MemoryMiB = 1 << 20 },
 		"has no restore command":       func(c *fsm.CreateCopy) { c.Template.Backup = nil },
 		`volume of group "old": alrea`: func(c *fsm.CreateCopy) { c.Load.Group = "old" },
 	} {
@@ -228,23 +229,4 @@ func TestACopyIsNeitherSavedNorKeptByARestore(t *testing.T) {
 	c.must(slices.Collect(live.RestoreCommands())...)
 	hasNothingOfCopy(t, c.m.State())
 	c.is(readyOnN1)
-}
-
-func TestSecretsAreRestoredWithTheirVolumes(t *testing.T) {
-	c := newSecuredCluster(t)
-	put := dumpedTemplate("2")
-	put.Template.Secrets = map[string]fsm.SecretUse{"PASSWORD": {Secret: "password"}}
-	c.must(fsm.PutSecret{Secret: "password", Key: "k", Sealed: []byte("rotated")})
-	c.deploy(put, "first", "second")
-
-	commit := c.commitBackup("a")
-	commit.Secrets = []fsm.PutSecret{{Secret: "password", Key: "k", Sealed: []byte("saved")}}
-	c.must(commit)
-	c.serve("loading", "n1")
-
-	s := c.m.State()
-	i, _ := s.Instances.Get("loading")
-	if secret, _ := s.SecretFor(i, "password"); string(secret.Sealed) != "saved" || s.ActiveRollout("db") != nil {
-		t.Errorf("the load has %q, and rollout %+v", secret.Sealed, s.ActiveRollout("db"))
-	}
 }

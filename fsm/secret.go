@@ -197,22 +197,17 @@ func (PutSecret) Name() string { return "PutSecret" }
 
 // Apply implements [Command]; its value is the [*Secret].
 func (c PutSecret) Apply(tx *Tx) (any, error) {
-	if err := c.validate(); err != nil {
+	var f fieldErrors
+	f.name("name", c.Secret)
+	f.check(len(c.Sealed) > 0 && len(c.Sealed) <= maxSealed, "value", "must have 1 to %d bytes", MaxSecret)
+	if err := f.err("secret", c.Secret); err != nil {
 		return nil, err
 	}
 	return c.store(tx)
 }
 
-func (c PutSecret) validate() error {
-	var f fieldErrors
-	f.name("name", c.Secret)
-	f.check(len(c.Sealed) > 0 && len(c.Sealed) <= maxSealed, "value", "must have 1 to %d bytes", MaxSecret)
-	return f.err("secret", c.Secret)
-}
-
-// store writes a secret whose name and size are checked. The instances of the groups in replaced are being replaced
-// anyway, so they get the value without a rollout.
-func (c PutSecret) store(tx *Tx, replaced ...string) (any, error) {
+// store writes a secret whose name and size are checked.
+func (c PutSecret) store(tx *Tx) (any, error) {
 	if newest, closed := tx.NewestKey(); !closed || newest.DataKey != c.Key {
 		return nil, Errorf(Unavailable, "secret", c.Secret, "was sealed with a key that has been renewed meanwhile").WithHint("retry")
 	}
@@ -227,12 +222,9 @@ func (c PutSecret) store(tx *Tx, replaced ...string) (any, error) {
 	put(tx, &tx.State.Secrets, s)
 	for _, name := range tx.UsersOfSecret(c.Secret) {
 		g, _ := tx.Groups.Get(name)
-		switch {
-		case slices.Contains(replaced, name):
-			del(tx, &tx.State.heldSecrets, RolloutKey(name, g.Rollout)+"/"+c.Secret)
-		case tx.Level() < LevelDeployments:
+		if tx.Level() < LevelDeployments {
 			edit(tx, &tx.State.Groups, g, func(g *Group) { g.SecretsAt = s.Revision })
-		case !g.Deleting:
+		} else if !g.Deleting {
 			tx.rollOutSecret(g, c.Secret, old)
 		}
 		tx.record(name, Activity{Type: ActivitySecretChanged, Cause: "secret " + c.Secret + " has a new value"})

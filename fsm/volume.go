@@ -254,6 +254,10 @@ func (s *State) CheckHoldsNoVolume(node string) error {
 		return nil
 	}
 
+	if group, _, _ := strings.Cut(held[0], "/"); s.IsCopy(group) {
+		return Errorf(Conflict, "node", node, "holds volume %s, a copy from a backup", held[0]).WithHint("delete it first: paceline group delete %s", group)
+	}
+
 	more := ""
 	if len(held) > 1 {
 		more = fmt.Sprintf(" and %d more", len(held)-1)
