@@ -14,6 +14,7 @@ import (
 	"github.com/pacelinehq/paceline/internal/cli"
 	"github.com/pacelinehq/paceline/internal/instance/instancelog"
 	"github.com/pacelinehq/paceline/internal/instance/resumer"
+	"github.com/pacelinehq/paceline/internal/node"
 	"github.com/pacelinehq/paceline/internal/node/config"
 )
 
@@ -22,6 +23,7 @@ import (
 func Main(version string, added ...*config.AddedServer) int {
 	instancelog.InitWriter()
 	resumer.Init()
+	node.InitProbe()
 
 	ctx, args := context.Background(), os.Args[1:]
 	// Nodes start many samples: they skip the making of the command tree.

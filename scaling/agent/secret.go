@@ -23,6 +23,7 @@ func (w *worker) start(ctx context.Context, row *fsm.Instance, t *fsm.Template) 
 		t = w.once.Template(t)
 	}
 	spec := w.withLinks(w.withToken(w.withCron(driver.SpecOf(row, t))))
+	spec = withInnerProbe(spec, t)
 	spec.ArtifactDir, spec.Mounts = w.artifactDir, w.mounts
 	spec.Console = w.console()
 	if len(spec.Mounts.Volumes) != len(t.Volumes) { // the version was not in the state when the launch began

@@ -15,12 +15,12 @@ const (
 )
 
 // makeToken makes the token with which the instance calls the API, unless its
-// template brings one, and returns the hash that the state gets. A run gets none.
+// template brings one, and returns the hash that the state gets. A run and a copy get none.
 func (w *worker) makeToken() (hash []byte) {
 	env := w.template().Environment
 	_, given := env[tokenVariable]
 	_, inFile := env[tokenFileVariable]
-	if given || inFile || w.once != nil || w.agent.cfg.Cluster.State().Level() < fsm.LevelTruth {
+	if given || inFile || w.once != nil || w.template().CopyOf != "" || w.agent.cfg.Cluster.State().Level() < fsm.LevelTruth {
 		return nil
 	}
 	var random [16]byte

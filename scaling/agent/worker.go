@@ -254,7 +254,7 @@ func (w *worker) supervise(ctx context.Context, st driver.Status, exit <-chan dr
 	if st.Phase == driver.Ended {
 		return exited, reasonOf(st)
 	}
-	check := w.group().Check(w.template())
+	check := reachableCheck(w.group().Check(w.template()), w.template())
 	w.reportRunning(st, check)
 	w.serving.Store(&w.driver)
 	defer w.serving.Store(nil)

@@ -113,6 +113,9 @@ type Spec struct {
 	RegistryLogin string
 	// Mounts are the instance's volumes. Only a [VolumeDriver] gets any.
 	Mounts Mounts
+	// Isolated asks for an instance without a network and without an address. Only containers can be; for other drivers,
+	// a user has agreed to go without.
+	Isolated bool
 }
 
 // SpecOf returns what is needed to run an instance of a template.
@@ -120,7 +123,7 @@ func SpecOf(i *fsm.Instance, t *fsm.Template) Spec {
 	s := Spec{
 		ID: i.ID, Group: i.Group, Node: i.Node, Zone: i.Zone, Term: i.Term,
 		Command: t.Command, Args: t.Args, Image: t.Image, InstanceType: t.InstanceType, SecurityGroups: t.SecurityGroups,
-		Environment: t.Environment, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources,
+		Environment: t.Environment, AllowedEnv: t.AllowedEnv, UserData: t.UserData, Resources: t.Resources, Isolated: t.CopyOf != "",
 	}
 	if t.Networking != nil {
 		s.Port = t.Networking.Port

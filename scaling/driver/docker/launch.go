@@ -53,6 +53,9 @@ func (d *Driver) Start(ctx context.Context, s driver.Spec) (driver.Status, error
 func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) {
 	d.starting.RLock()
 	defer d.starting.RUnlock()
+	if s.Isolated {
+		s.SecurityGroups = nil
+	}
 	if err := d.checkNetworks(ctx, s.SecurityGroups); err != nil {
 		return nil, err
 	}
@@ -72,6 +75,9 @@ func (d *Driver) launch(ctx context.Context, s driver.Spec) (*container, error) 
 	req, err := d.describe(s, img, port)
 	if err != nil {
 		return nil, err
+	}
+	if s.Isolated {
+		isolate(req, s)
 	}
 	if err = d.run(ctx, c, s, req); err == nil {
 		d.add(c)
@@ -128,6 +134,9 @@ func (d *Driver) run(ctx context.Context, c *container, s driver.Spec, req clien
 	}
 	if err == nil {
 		err = d.openVolumes(ctx, c, s.Mounts.Volumes)
+	}
+	if err == nil {
+		err = c.addProbe(ctx, s)
 	}
 	if err == nil {
 		err = d.start(ctx, c, s.Console)

@@ -1,0 +1,6 @@
+package node
+
+import "github.com/pacelinehq/paceline/scaling/agent"
+
+// InitProbe is [agent.InitProbe], for the program, which does not know the parts of a node.
+func InitProbe() { agent.InitProbe() }

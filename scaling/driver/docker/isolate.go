@@ -1,0 +1,67 @@
+package docker
+
+import (
+	"archive/tar"
+	"context"
+	"io"
+	"os"
+	"path"
+
+	"github.com/moby/moby/client"
+
+	"github.com/pacelinehq/paceline/internal/instance/innerprobe"
+	"github.com/pacelinehq/paceline/scaling/driver"
+)
+
+// ownBinary is this process's file, also after an upgrade has replaced it.
+const ownBinary = "/proc/self/exe"
+
+// isolate leaves a container nothing but its own loopback. An internal network would not do: its containers reach
+// this machine's listeners at the gateway, and older engines resolve outside names for them.
+func isolate(req client.ContainerCreateOptions, s driver.Spec) {
+	req.HostConfig.NetworkMode, req.HostConfig.PortBindings = "none", nil
+	req.Config.Labels[labelAddress] = ""
+
+	// Programs such as the JVM fail if their host's name does not resolve.
+	req.Config.Hostname = s.Group
+	req.HostConfig.ExtraHosts = []string{s.Group + ":127.0.0.1"}
+}
+
+// addProbe copies the node's binary into a container that is checked from inside. A mount would fail for a node that
+// runs in a container itself, and for a file that only the node's user may run.
+func (c *container) addProbe(ctx context.Context, s driver.Spec) error {
+	if !s.Isolated || s.Environment[innerprobe.Variable] == "" {
+		return nil
+	}
+
+	binary, err := os.Open(ownBinary)
+	if err != nil {
+		return unavailable("cannot check a container without a network: %v", err)
+	}
+	defer binary.Close() //nolint:errcheck // only read
+
+	content, w := io.Pipe()
+	defer content.Close() //nolint:errcheck // it ends the writer
+	go func() { w.CloseWithError(writeProbe(w, binary)) }()
+
+	return c.engine.stream(ctx, func(ctx context.Context, api *client.Client) error {
+		_, err := api.CopyToContainer(ctx, c.name, client.CopyToContainerOptions{DestinationPath: path.Dir(innerprobe.Path), Content: content})
+		return err
+	})
+}
+
+func writeProbe(w io.Writer, binary *os.File) error {
+	info, err := binary.Stat()
+	if err != nil {
+		return err
+	}
+
+	archive := tar.NewWriter(w)
+	if err := archive.WriteHeader(&tar.Header{Name: path.Base(innerprobe.Path), Mode: 0o555, Size: info.Size()}); err != nil {
+		return err
+	}
+	if _, err := io.Copy(archive, binary); err != nil {
+		return err
+	}
+	return archive.Close()
+}
