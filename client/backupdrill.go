@@ -50,7 +50,8 @@ type DrillResult struct {
 
 // DrillReport says whether the volumes of a backup can be restored.
 type DrillReport struct {
-	Backup  BackupSummary `json:"backup"`
+	Backup BackupSummary `json:"backup"`
+	// Volumes has a result for each group whose volumes the backup has or has left out.
 	Volumes []DrillResult `json:"volumes"`
 	// Notes say what else needs attention, such as a scratch copy that is not deleted yet.
 	Notes []RestoreNote `json:"notes,omitempty"`

@@ -98,7 +98,7 @@ type RestoreOptions struct {
 	// KeepLive keeps the live data that Replace does not name. Without it, such data makes the restore fail.
 	KeepLive bool
 	// Only names the parts to restore, as Replace does. They are overwritten, and nothing else changes. It excludes
-	// Replace and KeepLive. It may also name secrets, as secret/NAME.
+	// Replace and KeepLive. It may name secrets instead, as secret/NAME.
 	Only []string
 	// LoadBeforeStart names dumps, as volume/GROUP, whose restore command runs before the group's instance starts.
 	LoadBeforeStart []string

@@ -119,20 +119,38 @@ func (b *backups) restorable(ctx context.Context, s *fsm.State) error {
 		WithHint("upgrade every node (`paceline node list` shows their versions) and remove any --hold-feature-level, then restore the snapshot again")
 }
 
-// recoverKeys takes the keys over that open the secrets of a snapshot.
-func (b *backups) recoverKeys(ctx context.Context, s *fsm.State, recovery string) error {
+// savedKeys returns the keys that open the secrets of a snapshot.
+func savedKeys(s *fsm.State, recovery string) (map[string][]byte, error) {
 	key, err := peer.ParseRecoveryKey(recovery)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	row, has := s.NewestKey()
 	if !has || len(row.Recovery) == 0 {
-		return fsm.Errorf(fsm.Invalid, "", "", "the snapshot was saved by a cluster without a recovery key").WithHint("restore it without a recovery key, then set its secrets again")
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the snapshot was saved by a cluster without a recovery key").WithHint("restore it without a recovery key, then set its secrets again")
 	}
 	data, err := key.OpenSealed(recoveryUse, row.Vault)
 	var keys map[string][]byte
 	if err != nil || json.Unmarshal(data, &keys) != nil {
-		return fsm.Errorf(fsm.Invalid, "", "", "the recovery key does not match the key that the cluster had when the snapshot was saved")
+		return nil, fsm.Errorf(fsm.Invalid, "", "", "the recovery key does not match the key that the cluster had when the snapshot was saved")
+	}
+	return keys, nil
+}
+
+// OpenSavedSecret returns the value of a secret of a snapshot. It changes nothing: the cluster does not get its keys.
+func (*backups) OpenSavedSecret(saved *fsm.State, recovery string, s *fsm.Secret) ([]byte, error) {
+	keys, err := savedKeys(saved, recovery)
+	if err != nil {
+		return nil, err
+	}
+	return (&vault{Data: keys}).openSecret(s)
+}
+
+// recoverKeys takes the keys over that open the secrets of a snapshot.
+func (b *backups) recoverKeys(ctx context.Context, s *fsm.State, recovery string) error {
+	keys, err := savedKeys(s, recovery)
+	if err != nil {
+		return err
 	}
 	return b.updateKeyChain(ctx, func(now *fsm.KeyChain, clusterKey peer.Secret, cmd *fsm.UpdateKeyChain) error {
 		v, err := openVault(clusterKey, now.Vault)

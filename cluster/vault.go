@@ -93,7 +93,10 @@ func (sc *secrets) OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
+	return v.openSecret(s)
+}
 
+func (v *vault) openSecret(s *fsm.Secret) ([]byte, error) {
 	key, has := v.Data[s.Key]
 	if !has || len(key) != len(peer.Secret{}) {
 		return nil, fsm.Errorf(fsm.Unavailable, "secret", s.Name, "was encrypted by another cluster").WithHint("set it again: paceline secret set %s < FILE", s.Name)

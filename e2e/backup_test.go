@@ -17,6 +17,7 @@ import (
 
 	"github.com/pacelinehq/paceline/client"
 	"github.com/pacelinehq/paceline/fsm"
+	"github.com/pacelinehq/paceline/internal/testing/tier"
 )
 
 // backupFiles describes a database whose one file is its dump, and a group that links it.
@@ -82,6 +83,11 @@ func TestBackupOfDestroyedCluster(t *testing.T) {
 	d := newDrill(old)
 	d.fill(old)
 	d.save(old)
+	if tier.Includes(tier.CI) {
+		must(t, os.Remove(d.broken))
+		d.drills(old)
+		must(t, os.WriteFile(d.broken, nil, 0o644))
+	}
 
 	old.killAll()
 	for _, n := range old.nodes {
@@ -218,9 +224,10 @@ func (d *drill) refusesDamage(f *fleet) {
 	d.run(f, flipped, 2, restoreLine+"-", "cut off or damaged")
 	d.run(f, nil, 2, restoreLine+"snapshot", "not a paceline backup")
 
+	d.run(f, nil, 0, restoreLine+"backup --dry-run", "group db would be created", "keyspace orders would be created", "cron web/yearly is paused")
 	for _, noun := range []string{"keyspace", "group", "artifact", "secret"} {
 		if out := d.run(f, nil, 0, noun+" list -o name"); len(out) > 0 {
-			d.t.Fatalf("a refused restore has left %s", out)
+			d.t.Fatalf("a refused restore or a dry run has left %s", out)
 		}
 	}
 }

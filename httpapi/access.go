@@ -88,8 +88,8 @@ func (c *call) checkReach() error {
 		return nil
 	}
 	noun, name, err := c.touches()
-	if c.s.cfg.Cluster.State().IsCopy(name) { // a pattern may match its name by chance
-		name = ""
+	if noun != "keyspace" && noun != "secret" {
+		name = c.scopeOf(name)
 	}
 	if err != nil || c.caller.Covers(name) {
 		return err
@@ -134,5 +134,14 @@ func (c *call) touches() (noun, name string, err error) {
 // is cut off does not know whether his token is still good.
 func (c *call) reveals(name string) bool {
 	sure := len(c.caller.Hash) == 0 || c.s.cfg.Cluster.Stale() < DataPatience
-	return sure && Access(c.caller.Role).allows(Operator) && c.caller.Covers(name)
+	return sure && Access(c.caller.Role).allows(Operator) && c.caller.Covers(c.scopeOf(name))
+}
+
+// scopeOf returns the name that a token must cover to reach a group or a template. For a copy from a backup that is
+// "", the whole cluster: a pattern may match its name by chance.
+func (c *call) scopeOf(name string) string {
+	if c.s.cfg.Cluster.State().IsCopy(name) {
+		return ""
+	}
+	return name
 }

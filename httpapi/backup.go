@@ -32,6 +32,18 @@ type Backups interface {
 	Restore(ctx context.Context, file io.Reader, o client.RestoreOptions, progress func(client.BackupProgress)) (*client.RestoreReport, error)
 }
 
+// driller is [Backups] that also run drills.
+type driller interface {
+	Drill(ctx context.Context, file io.Reader, o client.DrillOptions, progress func(client.BackupProgress)) (*client.DrillReport, error)
+}
+
+// loadParams say how volumes are loaded, by a restore or a drill.
+var loadParams = []param{
+	{name: "loadBeforeStart", kind: "string", doc: "The dumps whose restore command runs before the instance starts, as volume/GROUP, separated by commas."},
+	{name: "skipDumpCheck", kind: "string", doc: "The dumps that count as loaded without a second dump, as volume/GROUP, separated by commas."},
+	{name: "allowUnisolated", kind: "boolean", doc: "Start the copy of a process, although it can reach live services with the backup's secrets."},
+}
+
 func backupRoutes() []*route {
 	const tag = "backups"
 	return []*route{
@@ -46,15 +58,20 @@ func backupRoutes() []*route {
 			summary: "Restore a backup with the key in Paceline-Recovery-Key, and stream the progress as one JSON object per line",
 			access:  Admin, write: true, stream: true, timeout: backupTimeout,
 			media: octets, answer: client.BackupMessage{}, produces: typeJSONLines, handle: restoreBackup,
-			query: []param{
+			query: append([]param{
 				{name: "replace", kind: "string", doc: "The live data to overwrite, separated by commas: state, keyspace/NAME or volume/GROUP."},
 				{name: "keepLive", kind: "boolean", doc: "Keep the live data that replace does not name, instead of failing."},
-				{name: "only", kind: "string", doc: "The parts to restore and overwrite, as in replace. Nothing else changes. It excludes replace and keepLive."},
-				{name: "loadBeforeStart", kind: "string", doc: "The dumps whose restore command runs before the instance starts, as volume/GROUP, separated by commas."},
-				{name: "skipDumpCheck", kind: "string", doc: "The dumps that count as loaded without a second dump, as volume/GROUP, separated by commas."},
+				{name: "only", kind: "string", doc: "The parts to restore and overwrite, as in replace, or secret/NAME. Nothing else changes. It excludes replace and keepLive."},
 				{name: "again", kind: "boolean", doc: "Restore the backup even if it is the one that was restored last."},
 				{name: "fenceAbove", kind: "integer", doc: "A fencing number that all new revisions of keys must exceed."},
-			}},
+				{name: "dryRun", kind: "boolean", doc: "Change nothing, and report what the restore would change."},
+				{name: "as", kind: "string", doc: "The name of a new, isolated group that gets the one volume of only. The live group stays as it is."},
+			}, loadParams...)},
+		{id: "drill-backup", method: http.MethodPost, path: "/v1/backup/drill", tag: tag,
+			summary: "Load the volumes of a backup into scratch copies with the key in Paceline-Recovery-Key, and stream the progress as one JSON object per line",
+			access:  Admin, write: true, stream: true, timeout: backupTimeout,
+			media: octets, answer: client.BackupMessage{}, produces: typeJSONLines, handle: drillBackup,
+			query: append([]param{{name: "only", kind: "string", doc: "The volumes to load, as volume/GROUP, separated by commas; all by default."}}, loadParams...)},
 		{id: "skip-dump", method: http.MethodPost, path: "/v1/groups/{group}/skip-dump", tag: tag, summary: "Let a group serve without the dump that it awaits after a restore",
 			access: Admin, write: true, answer: client.Done{}, handle: skipDump},
 	}
@@ -114,28 +131,43 @@ func confirmBackup(c *call) error {
 	return c.empty(http.StatusNoContent)
 }
 
-func restoreBackup(c *call) error {
+// restoreOptions reads the request of a restore, or of a drill, which has some of its parameters.
+func (c *call) restoreOptions() (o client.RestoreOptions, _ error) {
 	if err := c.checkMedia(octets); err != nil {
-		return err
+		return o, err
 	}
 	fence, err := strconv.ParseUint(cmp.Or(c.query.Get("fenceAbove"), "0"), 10, 64)
 	if err != nil {
-		return invalidField("query", "", "fenceAbove", "must be a number of 0 or more")
+		return o, invalidField("query", "", "fenceAbove", "must be a number of 0 or more")
 	}
 
-	r := c.gin.Request
-	o := client.RestoreOptions{RecoveryKey: r.Header.Get(client.HeaderRecoveryKey), KeepLive: c.flag("keepLive"), Again: c.flag("again"), FenceAbove: fence}
+	o = client.RestoreOptions{
+		RecoveryKey: c.gin.Request.Header.Get(client.HeaderRecoveryKey), KeepLive: c.flag("keepLive"), Again: c.flag("again"), FenceAbove: fence,
+		DryRun: c.flag("dryRun"), As: c.query.Get("as"), AllowUnisolated: c.flag("allowUnisolated"),
+	}
 	for name, parts := range map[string]*[]string{"replace": &o.Replace, "only": &o.Only, "loadBeforeStart": &o.LoadBeforeStart, "skipDumpCheck": &o.SkipDumpCheck} {
 		if names := c.query.Get(name); names != "" {
 			*parts = strings.Split(names, ",")
 		}
 	}
-	if len(o.Only) == 0 && c.query.Has("only") { // an unset variable must not restore everything
-		return invalidField("query", "", "only", "must name a part")
+
+	switch { // an unset variable must not restore everything, or overwrite the live group
+	case len(o.Only) == 0 && c.query.Has("only"):
+		return o, invalidField("query", "", "only", "must name a part")
+	case o.As == "" && c.query.Has("as"):
+		return o, invalidField("query", "", "as", "must be the name of the copy")
+	}
+	return o, nil
+}
+
+func restoreBackup(c *call) error {
+	o, err := c.restoreOptions()
+	if err != nil {
+		return err
 	}
 
 	return c.withBackups(func(ctx context.Context, backups Backups, lines *backupStream) error {
-		file := &slowUpload{ctx: ctx, body: r.Body, conn: lines.out.rc}
+		file := &slowUpload{ctx: ctx, body: c.gin.Request.Body, conn: lines.out.rc}
 		report, err := backups.Restore(ctx, file, o, lines.progress)
 		if err != nil {
 			file.discardRest()
@@ -143,6 +175,32 @@ func restoreBackup(c *call) error {
 			return err
 		}
 		return lines.send(client.BackupMessage{Report: report})
+	})
+}
+
+func drillBackup(c *call) error {
+	given, err := c.restoreOptions()
+	if err != nil {
+		return err
+	}
+	o := client.DrillOptions{
+		RecoveryKey: given.RecoveryKey, Only: given.Only,
+		LoadBeforeStart: given.LoadBeforeStart, SkipDumpCheck: given.SkipDumpCheck, AllowUnisolated: given.AllowUnisolated,
+	}
+
+	return c.withBackups(func(ctx context.Context, backups Backups, lines *backupStream) error {
+		drills, canDrill := backups.(driller)
+		if !canDrill {
+			return unavailable("does not run drills")
+		}
+
+		file := &slowUpload{ctx: ctx, body: c.gin.Request.Body, conn: lines.out.rc}
+		report, err := drills.Drill(ctx, file, o, lines.progress)
+		if err != nil {
+			file.discardRest()
+			return err
+		}
+		return lines.send(client.BackupMessage{Drill: report})
 	})
 }
 

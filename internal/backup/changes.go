@@ -9,22 +9,24 @@ import (
 	"github.com/pacelinehq/paceline/internal/backup/archive"
 )
 
-// changes lists what a restore has changed, up to a state.
+// changes lists what a restore has changed, up to a state, or what it would change.
 func (r *restorer) changes(now *fsm.State) (list []string) {
+	was := r.verb("was", "would be")
 	if r.plan.restores(archive.State) {
-		list = resourceChanges(r.replaced, r.committed)
+		list = resourceChanges(r.replaced, r.committed, was)
 	}
+	list = append(list, r.secretChanges(now)...)
 
 	for _, name := range r.plan.named(archive.Keyspace) {
 		if r.live.Keyspaces.Has(name) {
-			list = append(list, "keyspace "+name+" was replaced, and its earlier keys are deleted")
+			list = append(list, "keyspace "+name+" "+was+" replaced, and its earlier keys "+r.verb("are", "would be")+" deleted")
 		} else {
-			list = append(list, "keyspace "+name+" was created")
+			list = append(list, "keyspace "+name+" "+was+" created")
 		}
 	}
 
 	for group, vs := range now.VolumeSets.All() {
-		for _, change := range []string{r.loadChange(now, vs), obstacleChange(r.live, vs)} {
+		for _, change := range []string{r.loadChange(now, vs), r.obstacleChange(vs)} {
 			if change != "" {
 				list = append(list, "group "+group+" "+change)
 			}
@@ -38,6 +40,8 @@ func (r *restorer) loadChange(now *fsm.State, vs *fsm.VolumeSet) string {
 	switch {
 	case r.volumes[vs.Group] == nil:
 		return ""
+	case r.options.DryRun:
+		return r.plannedLoad(vs)
 	case vs.Loading != "":
 		return "awaits its dump, and gets no traffic"
 	case !r.isRouted(now, vs.Group) && r.plan.restores(archive.State):
@@ -64,70 +68,88 @@ func (r *restorer) loadChange(now *fsm.State, vs *fsm.VolumeSet) string {
 	return loaded
 }
 
+// plannedLoad says what would become of a group whose load has only been rehearsed.
+func (r *restorer) plannedLoad(vs *fsm.VolumeSet) string {
+	loaded := "would get the backup's data in new volumes"
+	if vs.Node != "" {
+		loaded += " on node " + vs.Node
+	}
+
+	before, _ := r.live.VolumeSets.Get(vs.Group)
+	switch {
+	case vs.Fallback() != nil:
+		return fmt.Sprintf("would be stopped, and %s; the present ones would stay, for: paceline volume revert %s", loaded, vs.Group)
+	case before.DataID() != "":
+		return "would be stopped, and " + loaded + "; the present ones would be retired copies, and a failed load would not be rolled back"
+	}
+	return loaded
+}
+
 // obstacleChange says what newly keeps a group from starting on its volumes, or "".
-func obstacleChange(live *fsm.State, vs *fsm.VolumeSet) string {
-	before, existed := live.VolumeSets.Get(vs.Group)
+func (r *restorer) obstacleChange(vs *fsm.VolumeSet) string {
+	before, existed := r.live.VolumeSets.Get(vs.Group)
 	if vs.Held != "" && (!existed || before.Held == "") {
-		return "is held, and starts no instance: " + vs.Held
+		return r.verb("is held, and starts", "would be held, and start") + " no instance: " + vs.Held
 	}
 
 	for _, v := range vs.Attached() {
 		if old, _ := before.Volume(v.Name); v.State == fsm.VolumeMissing && old.State != fsm.VolumeMissing {
-			return fmt.Sprintf("starts no instance, because volume %s is missing: %s", vs.Title(v.Name), v.Reason)
+			return fmt.Sprintf("%s no instance, because volume %s is missing: %s", r.verb("starts", "would start"), vs.Title(v.Name), v.Reason)
 		}
 	}
 	return ""
 }
 
-// resourceChanges lists what the replacement of one state by another has done to what users declare.
-func resourceChanges(before, after *fsm.State) []string {
+// resourceChanges lists what the replacement of one state by another has done to what users declare. was is
+// the verb of its sentences.
+func resourceChanges(before, after *fsm.State, was string) []string {
 	list := slices.Concat(
-		tableChanges("template", &before.Templates, &after.Templates),
-		tableChanges("group", &before.Groups, &after.Groups),
-		tableChanges("policy", &before.Policies, &after.Policies),
-		tableChanges("autoscaler suspension", &before.Suspensions, &after.Suspensions),
-		tableChanges("maintenance", &before.Maintenances, &after.Maintenances),
-		tableChanges("cron", &before.Crons, &after.Crons),
-		tableChanges("secret", &before.Secrets, &after.Secrets),
-		tableChanges("certificate", &before.Certificates, &after.Certificates),
-		tableChanges("ACME setting", &before.ACMESettings, &after.ACMESettings),
-		tableChanges("notifier", &before.Notifiers, &after.Notifiers),
-		tableChanges("backup schedule", &before.BackupSchedules, &after.BackupSchedules),
-		tableChanges("node pool", &before.NodePools, &after.NodePools),
+		tableChanges("template", &before.Templates, &after.Templates, was),
+		tableChanges("group", &before.Groups, &after.Groups, was),
+		tableChanges("policy", &before.Policies, &after.Policies, was),
+		tableChanges("autoscaler suspension", &before.Suspensions, &after.Suspensions, was),
+		tableChanges("maintenance", &before.Maintenances, &after.Maintenances, was),
+		tableChanges("cron", &before.Crons, &after.Crons, was),
+		tableChanges("secret", &before.Secrets, &after.Secrets, was),
+		tableChanges("certificate", &before.Certificates, &after.Certificates, was),
+		tableChanges("ACME setting", &before.ACMESettings, &after.ACMESettings, was),
+		tableChanges("notifier", &before.Notifiers, &after.Notifiers, was),
+		tableChanges("backup schedule", &before.BackupSchedules, &after.BackupSchedules, was),
+		tableChanges("node pool", &before.NodePools, &after.NodePools, was),
 	)
 
 	for name, k := range before.Keyspaces.All() {
 		if k.Owners != "" && !after.Keyspaces.Has(name) {
-			list = append(list, "keyspace "+name+" was deleted")
+			list = append(list, "keyspace "+name+" "+was+" deleted")
 		}
 	}
 	for name, k := range after.Keyspaces.All() {
 		if k.Owners != "" && !before.Keyspaces.Has(name) {
-			list = append(list, "keyspace "+name+" was created")
+			list = append(list, "keyspace "+name+" "+was+" created")
 		}
 	}
 
 	for id, i := range before.Instances.All() {
 		if kept, exists := after.Instances.Get(id); !i.State.Terminal() && (!exists || kept.State.Terminal()) {
-			list = append(list, "instance "+id+" of group "+i.Group+" was stopped")
+			list = append(list, "instance "+id+" of group "+i.Group+" "+was+" stopped")
 		}
 	}
 	return list
 }
 
-func tableChanges[T any](noun string, before, after *fsm.Table[T]) (list []string) {
+func tableChanges[T any](noun string, before, after *fsm.Table[T], was string) (list []string) {
 	for key, old := range before.All() {
 		switch row, exists := after.Get(key); {
 		case !exists:
-			list = append(list, noun+" "+key+" was deleted")
+			list = append(list, noun+" "+key+" "+was+" deleted")
 		case !reflect.DeepEqual(row, old):
-			list = append(list, noun+" "+key+" was changed")
+			list = append(list, noun+" "+key+" "+was+" changed")
 		}
 	}
 
 	for key := range after.All() {
 		if !before.Has(key) {
-			list = append(list, noun+" "+key+" was created")
+			list = append(list, noun+" "+key+" "+was+" created")
 		}
 	}
 	return list

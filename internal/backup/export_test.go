@@ -27,7 +27,7 @@ func Shortfall(b *archive.Contents, live *fsm.State, o client.RestoreOptions) er
 }
 
 // ResourceChanges lists what the replacement of a state has done.
-var ResourceChanges = resourceChanges
+func ResourceChanges(before, after *fsm.State) []string { return resourceChanges(before, after, "was") }
 
 // LooksEmpty judges the dump of restored data; "" is a dump that was not taken.
 func LooksEmpty(restored, empty, saved string) bool {

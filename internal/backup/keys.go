@@ -56,6 +56,10 @@ func (r *restorer) loadKeyspaces(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if r.options.DryRun {
+			continue
+		}
+
 		if err := r.file.SkipToKeyspace(r.backup, name); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ const (
 type plan struct {
 	// resumes says that the backup was committed before, and only dumps are left to load.
 	resumes bool
-	// restored and kept name the state, keyspaces and volumes, in the order of the file.
+	// restored and kept name the state, keyspaces and volumes, in the order of the file, or single secrets.
 	restored, kept []string
 	minRevision    uint64
 	// shortfall is the error of a plan that resumes, even if it succeeds: it does not load what was rolled back.
@@ -35,8 +35,10 @@ type plan struct {
 func (p *plan) restores(name string) bool { return slices.Contains(p.restored, name) }
 
 // named returns the names of what is restored of one kind, such as [archive.Volume].
-func (p *plan) named(kind string) (names []string) {
-	for _, part := range p.restored {
+func (p *plan) named(kind string) []string { return namesOf(p.restored, kind) }
+
+func namesOf(parts []string, kind string) (names []string) {
+	for _, part := range parts {
 		if name, is := strings.CutPrefix(part, kind); is {
 			names = append(names, name)
 		}
@@ -44,13 +46,23 @@ func (p *plan) named(kind string) (names []string) {
 	return names
 }
 
-func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now time.Time) (*plan, error) {
+// offeredParts returns what can be restored of a backup, apart from single secrets.
+func offeredParts(b *archive.Contents) []string {
 	offered := []string{archive.State}
 	for _, part := range b.Summary.Parts {
 		if !strings.HasPrefix(part.Name, archive.Artifact) {
 			offered = append(offered, part.Name)
 		}
 	}
+	return offered
+}
+
+func newPlan(b *archive.Contents, live *fsm.State, o client.RestoreOptions, now time.Time) (*plan, error) {
+	if len(namesOf(o.Only, archive.Secret)) > 0 {
+		return planSecrets(b, live, o)
+	}
+
+	offered := offeredParts(b)
 	if err := checkOptions(o, offered); err != nil {
 		return nil, err
 	}
@@ -174,7 +186,7 @@ func (p *plan) check(b *archive.Contents, live *fsm.State) error {
 func awaitedDumps(b *archive.Contents, live *fsm.State) (names []string) {
 	for _, part := range b.Summary.Parts {
 		group, isDump := strings.CutPrefix(part.Name, archive.Volume)
-		if isDump && live.IsLoading(group) && live.AttachedVolumes(group).Loading == b.Summary.ID {
+		if isDump && live.IsLoading(group) && !live.IsCopy(group) && live.AttachedVolumes(group).Loading == b.Summary.ID {
 			names = append(names, part.Name)
 		}
 	}

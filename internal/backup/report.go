@@ -41,10 +41,10 @@ func (r *restorer) report(ctx context.Context) *client.RestoreReport {
 		}
 	}
 
-	report := &client.RestoreReport{Backup: r.backup.Summary, Kept: r.plan.kept, Changes: r.changes(n.now)}
+	report := &client.RestoreReport{Backup: r.backup.Summary, DryRun: r.options.DryRun, Kept: r.plan.kept, Changes: r.changes(n.now)}
 	report.Restored = slices.DeleteFunc(slices.Clone(r.plan.restored), func(name string) bool {
 		group, isDump := strings.CutPrefix(name, archive.Volume)
-		return isDump && !r.hasLoaded(n.now, group)
+		return isDump && !r.options.DryRun && !r.hasLoaded(n.now, group)
 	})
 
 	if len(r.plan.named(archive.Keyspace)) > 0 {

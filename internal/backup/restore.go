@@ -25,36 +25,70 @@ func (s *Service) Restore(ctx context.Context, file io.Reader, o client.RestoreO
 	if o.FenceAbove >= maxExactNumber {
 		return nil, fsm.Errorf(fsm.Invalid, "fencing number", "", "must be below 2^53, because it can never be lowered again")
 	}
+	if err := checkCopyOptions(o); err != nil {
+		return nil, err
+	}
+
+	source, err := s.receive(ctx, file, o, progress)
+	if err != nil {
+		return nil, err
+	}
+	defer source.spool.close()
+
+	r := s.newRestorer(source)
+	if r.live, err = s.currentState(ctx); err != nil {
+		return nil, err
+	}
+	if o.DryRun {
+		r.Service, r.progress = s.rehearse(r.live, r.backup, o.RecoveryKey), nil
+	}
+
+	ctx = fsm.WithRequestID(ctx, "")
+	if o.As != "" {
+		return r.restoreCopy(ctx)
+	}
+	return r.run(ctx)
+}
+
+// upload is a verified backup on this node, with what its sender has asked for.
+type upload struct {
+	options  client.RestoreOptions
+	progress reporter
+	spool    *spool
+	backup   *archive.Contents
+	file     *archive.Reader
+}
+
+// receive spools and verifies a file. The caller closes the spool.
+func (s *Service) receive(ctx context.Context, file io.Reader, o client.RestoreOptions, progress reporter) (u upload, err error) {
 	if _, err := s.currentState(ctx); err != nil { // before the file is sent in vain
-		return nil, err
+		return u, err
 	}
 
-	spooled, err := newSpool(&s.cfg)
-	if err != nil {
-		return nil, err
+	u = upload{options: o, progress: progress}
+	if u.spool, err = newSpool(&s.cfg); err != nil {
+		return u, err
 	}
-	defer spooled.close()
 
-	r := &restorer{Service: s, options: o, attempt: ulid.Make().String(), progress: progress, volumes: map[string]*fsm.VolumeSet{}}
-	r.backup, err = archive.Verify(io.TeeReader(file, spooled), o.RecoveryKey, nil)
-	if err != nil {
-		return nil, err
+	u.backup, err = archive.Verify(io.TeeReader(file, u.spool), o.RecoveryKey, nil)
+	if err == nil {
+		u.file, err = archive.NewReader(u.spool.reader(), o.RecoveryKey)
 	}
-	r.file, err = archive.NewReader(spooled.reader(), o.RecoveryKey)
 	if err != nil {
-		return nil, err
+		u.spool.close()
 	}
-	return r.run(fsm.WithRequestID(ctx, ""))
+	return u, err
+}
+
+func (s *Service) newRestorer(u upload) *restorer {
+	return &restorer{Service: s, upload: u, attempt: ulid.Make().String(), volumes: map[string]*fsm.VolumeSet{}}
 }
 
 // restorer is one attempt to restore a verified backup.
 type restorer struct {
 	*Service
-	options  client.RestoreOptions
-	attempt  string
-	progress reporter
-	backup   *archive.Contents
-	file     *archive.Reader
+	upload
+	attempt string
 	// live is the state that the plan was made for.
 	live *fsm.State
 	plan *plan
@@ -64,6 +98,8 @@ type restorer struct {
 	synced []string
 	// replaced is the last state that this node had before the commit, and committed the first one after it.
 	replaced, committed *fsm.State
+	// secrets set the single secrets that differ from the live ones.
+	secrets []fsm.PutSecret
 	// source is the saved group, if the one that is loaded is a copy of it.
 	source string
 	// loadNotes are what the loads leave to do.
@@ -74,24 +110,28 @@ type restorer struct {
 func (r *restorer) partOf(group string) string { return archive.Volume + cmp.Or(r.source, group) }
 
 func (r *restorer) run(ctx context.Context) (_ *client.RestoreReport, err error) {
-	r.live, err = r.currentState(ctx)
-	if err != nil {
-		return nil, err
-	}
 	r.plan, err = newPlan(r.backup, r.live, r.options, r.cfg.Cluster.Now())
 	if err != nil {
 		return nil, err
 	}
 
 	r.cfg.Log.Warn("restoring a backup", "backup", r.backup.Summary.ID, "parts", r.plan.restored)
-	if !r.plan.resumes {
-		if err := r.replaceLiveData(ctx); err != nil {
-			return nil, err
-		}
+	switch {
+	case len(r.plan.named(archive.Secret)) > 0:
+		err = r.restoreSecrets(ctx)
+	case !r.plan.resumes:
+		err = r.replaceLiveData(ctx)
 		r.committed = r.cfg.Cluster.State()
 	}
+	if err != nil {
+		return nil, err
+	}
 
-	err = cmp.Or(r.loadDumps(ctx), r.plan.shortfall)
+	load := r.loadDumps
+	if r.options.DryRun {
+		load = r.rehearseLoads
+	}
+	err = cmp.Or(load(ctx), r.plan.shortfall)
 	return r.report(context.WithoutCancel(ctx)), err
 }
 
@@ -149,25 +189,28 @@ func (r *restorer) uploadArtifacts(ctx context.Context) error {
 	}
 
 	for _, part := range r.backup.Summary.Parts {
-		digest, isArtifact := strings.CutPrefix(part.Name, archive.Artifact)
-		if !isArtifact {
+		if !strings.HasPrefix(part.Name, archive.Artifact) {
 			continue
 		}
-
-		r.progress.report("restoring", part)
-		if err := r.file.SkipTo(part.Name); err != nil {
-			return err
-		}
-
-		name := ""
-		if a, exists := r.backup.State.Artifacts.Get(digest); exists {
-			name = a.Name
-		}
-		if _, err := r.cfg.Artifacts.Upload(ctx, digest, name, part.Bytes, r.file); err != nil {
+		if err := r.uploadArtifact(ctx, r.file, part); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (r *restorer) uploadArtifact(ctx context.Context, file *archive.Reader, part client.BackupPart) error {
+	r.progress.report("restoring", part)
+	if err := file.SkipTo(part.Name); err != nil {
+		return err
+	}
+
+	digest, name := strings.TrimPrefix(part.Name, archive.Artifact), ""
+	if a, exists := r.backup.State.Artifacts.Get(digest); exists {
+		name = a.Name
+	}
+	_, err := r.cfg.Artifacts.Upload(ctx, digest, name, part.Bytes, file)
+	return err
 }
 
 // checkNodes refuses a restore whose dumps could not be loaded, because no node can run their group.

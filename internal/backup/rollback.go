@@ -91,16 +91,22 @@ func (r *restorer) isRouted(st *fsm.State, group string) bool {
 	return attached[0].ID == own.LoadID() || wasEmptied
 }
 
-// errDumpNotLoaded says why a load has failed, and what has become of its group in a state.
-func (r *restorer) errDumpNotLoaded(st *fsm.State, group string, err error) error {
-	cause := err.Error()
+// causeAndRemedy says why a load has failed, with the output of its command, and what to do.
+func causeAndRemedy(err error) (cause, remedy string) {
+	cause = err.Error()
 	if output := outputOf(err); output != "" {
 		cause += ": " + output
 	}
-	remedy := "fix the cause"
+	remedy = "fix the cause"
 	if known, has := errors.AsType[*remediedError](err); has {
 		remedy = known.remedy
 	}
+	return cause, remedy
+}
+
+// errDumpNotLoaded says why a load has failed, and what has become of its group in a state.
+func (r *restorer) errDumpNotLoaded(st *fsm.State, group string, err error) error {
+	cause, remedy := causeAndRemedy(err)
 
 	vs, _ := st.VolumeSets.Get(group)
 	notLoaded := slices.DeleteFunc(r.plan.named(archive.Volume), func(group string) bool { return r.isRouted(st, group) })

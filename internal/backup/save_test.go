@@ -41,6 +41,15 @@ func (securedCluster) OpenSecret(context.Context, *fsm.Secret) ([]byte, error) {
 	return nil, errors.ErrUnsupported
 }
 
+// The fake seals a value by prefixing its name.
+func (securedCluster) SealSecret(_ context.Context, name string, value []byte) (fsm.PutSecret, error) {
+	return fsm.PutSecret{Secret: name, Sealed: append([]byte(name+"="), value...)}, nil
+}
+
+func (securedCluster) OpenSavedSecret(_ *fsm.State, _ string, s *fsm.Secret) ([]byte, error) {
+	return s.Sealed[len(s.Name+"="):], nil
+}
+
 func (securedCluster) Read(context.Context, *fsm.Artifact) (io.ReadCloser, error) {
 	return nil, errors.New("no node has it")
 }

@@ -27,6 +27,9 @@ type Cluster interface {
 	// RestoreState stages a state, and proposes the command that commit returns.
 	RestoreState(ctx context.Context, s *fsm.State, recoveryKey string, commit func(fsm.CommitRestore) fsm.Command) (fsm.Result, error)
 	OpenSecret(ctx context.Context, s *fsm.Secret) ([]byte, error)
+	SealSecret(ctx context.Context, name string, value []byte) (fsm.PutSecret, error)
+	// OpenSavedSecret opens a secret with the keys that a saved state has, and does not keep them.
+	OpenSavedSecret(saved *fsm.State, recoveryKey string, s *fsm.Secret) ([]byte, error)
 }
 
 // Artifacts keeps uploaded programs.

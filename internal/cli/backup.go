@@ -19,7 +19,7 @@ import (
 
 func backupCommand(a *app) *cobra.Command {
 	return noun("backup", "Save, verify and restore encrypted backups of the whole cluster",
-		backupSave(a), backupVerify(a), backupExtract(a), backupRestore(a), backupSkipDump(a), backupScheduleCommand(a))
+		backupSave(a), backupVerify(a), backupExtract(a), backupRestore(a), backupDrill(a), backupSkipDump(a), backupScheduleCommand(a))
 }
 
 func backupSave(a *app) *cobra.Command {
@@ -141,12 +141,18 @@ func backupRestore(a *app) *cobra.Command {
 	var cmd *cobra.Command
 	cmd = a.verb("restore FILE", "Restore a backup from a file, or from standard input for -",
 		"paceline backup restore paceline.backup --recovery-key-file recovery.key\n"+
-			"paceline backup restore paceline.backup --recovery-key-file recovery.key --only volume/db\n"+
+			"paceline backup restore paceline.backup --recovery-key-file recovery.key --only volume/db --dry-run\n"+
+			"paceline backup restore paceline.backup --recovery-key-file recovery.key --only volume/db --as db-copy\n"+
+			"paceline backup restore paceline.backup --recovery-key-file recovery.key --only secret/db-password\n"+
 			"paceline backup restore paceline.backup --recovery-key-file recovery.key --replace keyspace/orders --keep-live", exactly(1),
 		func(ctx context.Context, c *client.Client, args []string) error {
 			switch {
 			case cmd.Flags().Changed("only") && len(o.Only) == 0: // an unset variable must not restore everything
-				return usagef("--only is empty; it must name state, keyspace/NAME or volume/GROUP")
+				return usagef("--only is empty; it must name state, keyspace/NAME, volume/GROUP or secret/NAME")
+			case cmd.Flags().Changed("as") && o.As == "": // nor overwrite the live group
+				return usagef("--as is empty; it must be the name of the copy")
+			case o.As != "" && (len(o.Only) != 1 || !strings.HasPrefix(o.Only[0], archive.Volume)):
+				return &usageError{text: "--as takes one volume", hint: "name it, as in --only volume/db"}
 			case len(o.Only) > 0 && (len(o.Replace) > 0 || o.KeepLive):
 				return &usageError{text: "--only cannot be used with --replace or --keep-live", hint: "--only overwrites what it names, and keeps all else"}
 			}
@@ -157,7 +163,7 @@ func backupRestore(a *app) *cobra.Command {
 			}
 			defer func() { _ = file.Close() }()
 
-			if len(o.Only) > 0 {
+			if len(o.Only) > 0 && !o.DryRun && o.As == "" {
 				if err := a.confirmOnly(ctx, o.Only, yes); err != nil {
 					return err
 				}
@@ -168,6 +174,7 @@ func backupRestore(a *app) *cobra.Command {
 		})
 	cmd.Long = cmd.Short + ".\n\nThe whole file is verified before anything changes. Live data is overwritten only if --replace or --only names it.\n" +
 		"If a dump does not load, or the group is not healthy on it, the group returns to its earlier volumes.\n" +
+		"--dry-run lists what would change. --as loads a volume into a new, isolated group, and leaves the live one alone.\n" +
 		"If a restore is interrupted, run the same command again.\n" +
 		"To undo a restore of volumes that has succeeded: paceline volume revert GROUP"
 
@@ -175,28 +182,38 @@ func backupRestore(a *app) *cobra.Command {
 	f := cmd.Flags()
 	f.StringSliceVar(&o.Replace, "replace", nil, "live data to overwrite: state, keyspace/NAME or volume/GROUP (repeatable)")
 	f.BoolVar(&o.KeepLive, "keep-live", false, "keep the live data that --replace does not name, instead of failing")
-	f.StringSliceVar(&o.Only, "only", nil, "restore and overwrite only this part: state, keyspace/NAME or volume/GROUP (repeatable)")
+	f.StringSliceVar(&o.Only, "only", nil, "restore and overwrite only this part: state, keyspace/NAME, volume/GROUP or secret/NAME (repeatable)")
+	f.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what would be changed, stopped or deleted")
+	f.StringVar(&o.As, "as", "", "load the volume of --only into a new, isolated group of this name")
 	f.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation of --only")
-	f.StringSliceVar(&o.LoadBeforeStart, "load-before-start", nil, "run the restore command of volume/GROUP before its instance starts (repeatable)")
-	f.StringSliceVar(&o.SkipDumpCheck, "skip-dump-check", nil, "accept volume/GROUP without a second dump that shows its data; no effect on files (repeatable)")
+	loadFlags(cmd, &o.LoadBeforeStart, &o.SkipDumpCheck, &o.AllowUnisolated)
 	f.BoolVar(&o.Again, "again", false, "restore the backup even if it is the one that was restored last")
 	f.Uint64Var(&o.FenceAbove, "fence-above", 0, "a fencing number that all new revisions of keys must exceed")
 	return cmd
 }
 
-func (a *app) restore(ctx context.Context, c *client.Client, file io.Reader, o client.RestoreOptions) error {
+// sendBackup has a request upload a backup, and shows its progress.
+func sendBackup[R any](ctx context.Context, a *app, c *client.Client, file io.Reader, key string,
+	send func(io.Reader, func(client.BackupProgress)) (*R, error),
+) (*R, error) {
 	// A wrong file or key shows in the first bytes, before the key leaves this machine.
 	var head bytes.Buffer
-	if _, err := archive.NewReader(io.TeeReader(file, &head), o.RecoveryKey); err != nil {
-		return err
+	if _, err := archive.NewReader(io.TeeReader(file, &head), key); err != nil {
+		return nil, err
 	}
 	if _, err := c.Cluster(ctx); err != nil { // finds a node that responds
-		return err
+		return nil, err
 	}
 
 	meter := a.newProgressMeter()
-	report, err := c.RestoreBackup(ctx, &meteredUpload{file: io.MultiReader(&head, file), meter: meter}, o, meter.show)
-	meter.clear()
+	defer meter.clear()
+	return send(&meteredUpload{file: io.MultiReader(&head, file), meter: meter}, meter.show)
+}
+
+func (a *app) restore(ctx context.Context, c *client.Client, file io.Reader, o client.RestoreOptions) error {
+	report, err := sendBackup(ctx, a, c, file, o.RecoveryKey, func(file io.Reader, progress func(client.BackupProgress)) (*client.RestoreReport, error) {
+		return c.RestoreBackup(ctx, file, o, progress)
+	})
 	if report == nil || (err != nil && !a.human()) { // a program gets one document
 		return err
 	}
@@ -215,8 +232,10 @@ func (a *app) confirmOnly(ctx context.Context, parts []string, yes bool) error {
 			effect = "replaces the keyspace. Its present keys are DELETED"
 		case strings.HasPrefix(part, archive.Volume):
 			effect = "stops the group, and loads its files or its dump into new volumes. The present ones are kept as retired copies"
+		case strings.HasPrefix(part, archive.Secret):
+			effect = "sets the secret, and restarts the groups that use it; schedules and notifiers get it too (--dry-run lists all). Its present value is LOST, unless you save a backup first"
 		default:
-			return usagef("--only takes state, keyspace/NAME or volume/GROUP, not %q", part)
+			return usagef("--only takes state, keyspace/NAME, volume/GROUP or secret/NAME, not %q", part)
 		}
 		effects = append(effects, "  "+part+": "+effect+".")
 	}

@@ -127,9 +127,22 @@ func (l *labeledLines) add(label, format string, args ...any) {
 	_, _ = printf(l, "%-10s %s\n", label, fmt.Sprintf(format, args...))
 }
 
+func (l *labeledLines) addBackup(s *client.BackupSummary) {
+	l.add("backup", "%s of cluster %s, saved %s", s.ID, s.ClusterID, s.CreatedAt.UTC().Format(time.RFC3339))
+}
+
+func (l *labeledLines) addNotes(notes []client.RestoreNote) {
+	for _, n := range notes {
+		l.add("note", "%s", n.Message)
+		if n.Hint != "" {
+			l.add("", "  %s", n.Hint)
+		}
+	}
+}
+
 func describeBackup(s *client.BackupSummary) string {
 	var out labeledLines
-	out.add("backup", "%s of cluster %s, saved %s", s.ID, s.ClusterID, s.CreatedAt.UTC().Format(time.RFC3339))
+	out.addBackup(s)
 	out.add("file", "%s, SHA-256 %s", format.Bytes(s.Bytes), s.SHA256)
 	out.add("state", "%s, %s, %s", format.Count(s.Groups, "group"), format.Count(s.Secrets, "secret"), format.Count(s.Certificates, "certificate"))
 
@@ -164,8 +177,14 @@ func (a *app) showRestore(r *client.RestoreReport) error {
 	}
 
 	var out labeledLines
-	out.add("backup", "%s of cluster %s, saved %s", r.Backup.ID, r.Backup.ClusterID, r.Backup.CreatedAt.UTC().Format(time.RFC3339))
-	out.add("restored", "%s", cmp.Or(strings.Join(r.Restored, ", "), "nothing"))
+	out.addBackup(&r.Backup)
+
+	parts := cmp.Or(strings.Join(r.Restored, ", "), "nothing")
+	if r.DryRun {
+		out.add("dry run", "nothing was changed; this is how things would be after a restore of %s", parts)
+	} else {
+		out.add("restored", "%s", parts)
+	}
 	if len(r.Kept) > 0 {
 		out.add("kept live", "%s", strings.Join(r.Kept, ", "))
 	}
@@ -176,12 +195,7 @@ func (a *app) showRestore(r *client.RestoreReport) error {
 		out.add("fencing", "new revisions of keys are above %d", r.FencingFloor)
 	}
 
-	for _, n := range r.Notes {
-		out.add("note", "%s", n.Message)
-		if n.Hint != "" {
-			out.add("", "  %s", n.Hint)
-		}
-	}
+	out.addNotes(r.Notes)
 
 	_, err := io.WriteString(a.Out, out.String())
 	return err

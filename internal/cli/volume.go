@@ -282,7 +282,10 @@ func volumesOf(ctx context.Context, c *client.Client, group string) []client.Vol
 // noteKeptVolumes says that the volumes of a deleted group stay.
 func (a *app) noteKeptVolumes(ctx context.Context, c *client.Client, group string) {
 	for _, v := range volumesOf(ctx, c, group) {
-		if v.ID != "" {
+		switch {
+		case v.CopyOf != nil:
+			_, _ = printf(a.Err, "note: volume %s is a copy from a backup, and is deleted with its group\n", v.Title())
+		case v.ID != "":
 			_, _ = printf(a.Err, "note: volume %s is kept, and a new group %s can mount it again; to delete its data: paceline volume delete %[1]s\n", v.Title(), group)
 		}
 	}

@@ -41,6 +41,7 @@ const (
 	Artifact = "artifact/"
 	Keyspace = "keyspace/"
 	Volume   = "volume/"
+	Secret   = "secret/" // no section: it is part of the state
 	files    = "files/"
 	layout   = "layout/"
 	trailer  = "trailer"
