@@ -239,7 +239,7 @@ func rowServerImage(t *testing.T) string {
 	outputOf(t, "env", "CGO_ENABLED=0", "go", "build", "-o", filepath.Join(dir, "rowserver"), "./testdata/rowserver")
 	outputOf(t, "sh", "-c", `tar -C "$0" -c rowserver | docker import - "$1"`, dir, image)
 	t.Cleanup(func() {
-		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $0`, image)
+		outputOf(t, "sh", "-c", `docker ps -aq -f ancestor=$0 | xargs -r docker rm -f; docker rmi -f $(docker images -q $0:latest)`, image)
 	})
 	return image
 }
