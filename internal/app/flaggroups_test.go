@@ -52,7 +52,7 @@ func TestManyFlagsAreGrouped(t *testing.T) {
 	}
 }
 
-var flagLine = regexp.MustCompile(`^  (?:-\w,|   ) --([a-z-]+)`)
+var flagLine = regexp.MustCompile(`^  (?:-\w,|   ) --([a-z0-9-]+)`)
 
 // headingsByFlag returns the headings under which a usage text lists each flag.
 func headingsByFlag(usage string) map[string][]string {

@@ -102,6 +102,7 @@ func backupScheduleWriter(a *app, verb, short, example string) *cobra.Command {
 	} else {
 		w.addKey(cmd)
 	}
+	GroupFlags(cmd, backupScheduleFlagGroups)
 	return a.live(cmd, backupScheduleNames)
 }
 

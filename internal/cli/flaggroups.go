@@ -108,6 +108,12 @@ var keyspaceFlagGroups = []FlagGroup{
 	generalFlags,
 }
 
+var backupScheduleFlagGroups = []FlagGroup{
+	{"Schedule", []string{"at", "time-zone", "keep", "exclude", "timeout", "paused"}},
+	{"Target", []string{"dir", "s3", "s3-endpoint", "s3-region", "s3-access-key-id", "s3-secret", "s3-upload-only"}},
+	generalFlags,
+}
+
 // backtestFlagGroups are those of backtest and of group advise.
 var backtestFlagGroups = []FlagGroup{
 	{"Scenario", []string{"with", "change", "compare", "peer-target", "above"}},
