@@ -190,7 +190,7 @@ sim: bin/testsum ## Simulate clusters under faults, and walk through the models;
 
 fuzz: ## Fuzz each target with FUZZTIME inputs (100000x)
 	@set -e; for t in $(FUZZ); do echo "fuzz $$t"; \
-		$(GO) test -tags '$(TAGS)' -vet=off -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) ./$${t%:*}; done
+		$(GO) test -tags '$(TAGS)' -vet=off -run '^$$' -fuzz "^$${t#*:}$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 100x ./$${t%:*}; done
 
 cover: bin/testsum ## Measure what "make test" covers of each package, into bin/cover.html
 	@$(call testsum,quick) $(JOBS) -coverprofile bin/cover.out $(PKGS)
