@@ -32,7 +32,8 @@ func (s *Service) SaveFiles(ctx context.Context, w io.Writer, saved, now *fsm.St
 		return 0, err
 	}
 
-	if vs.Held != "" && !vs.Healthy.SameVersion(g.Release()) { // a restore would start the version that the hold keeps from the files
+	isHeldForSecret := vs.HeldFor != nil && vs.Healthy.SameVersion(g.Release())
+	if vs.Held != "" && !isHeldForSecret { // a restore would start the version that the hold keeps from the files
 		return 0, fsm.Errorf(fsm.Conflict, "group", group, "is held: %s", vs.Held).WithHint("deploy the version that fits the data, and save it again")
 	}
 

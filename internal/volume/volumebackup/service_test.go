@@ -320,7 +320,11 @@ func TestAHeldGroupIsNotSaved(t *testing.T) {
 
 func TestAGroupThatIsHeldWithTheVersionOfItsFilesIsSaved(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.State().AttachedVolumes("db").Held = "a secret was replaced"
+		vs := w.State().AttachedVolumes("db")
+		vs.Held = "another version has the same number"
+		w.fails(w.save(io.Discard), "is held")
+
+		vs.Held, vs.HeldFor = "a secret was replaced", &fsm.EarlierVolumes{}
 		must(w.t, w.save(io.Discard))
 	})
 }
