@@ -76,6 +76,10 @@ func omittedVolumes(b *archive.Contents) (list []client.DrillResult) {
 
 // drill loads one part into a scratch copy, and waits until that is deleted, so that the next one has its space.
 func (r *restorer) drill(ctx context.Context, part string) client.DrillResult {
+	if doubt := recordedDoubt(r.backup, part); doubt != "" { // empty data would load, and be healthy
+		return client.DrillResult{Name: part, Outcome: client.DrillFailed, Reason: doubt}
+	}
+
 	r.progress.report("drilling", client.BackupPart{Name: part})
 	began := time.Now()
 

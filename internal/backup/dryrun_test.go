@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -58,6 +59,31 @@ func TestADryRunSaysWhatWouldHappenAndChangesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAPartThatMayBeEmptyPassesNoDrillAndIsRestoredWithANote(t *testing.T) {
+	const doubt = "may be empty, because volume db/data is missing"
+	inWorld(t, fsm.NewestLevel, postgres, func(w *world) {
+		var saved bytes.Buffer
+		w.ReportVolumes("db", "it was emptied")
+		if _, err := w.service.Save(w.t.Context(), &saved, client.BackupOptions{}, nil); err != nil {
+			w.t.Fatal(err)
+		}
+		w.backup = saved.Bytes()
+
+		o := client.DrillOptions{RecoveryKey: w.key.RecoveryText(), AllowUnisolated: true}
+		drill, err := w.service.Drill(w.t.Context(), bytes.NewReader(w.backup), o, nil)
+		if err != nil || drill.Passed() || !strings.Contains(drill.Volumes[0].Reason, doubt) {
+			w.t.Errorf("the drill gives %+v, %v", drill, err)
+		}
+
+		for _, isDryRun := range []bool{true, false} {
+			report, err := w.restore(client.RestoreOptions{DryRun: isDryRun})
+			if err != nil || strings.Count(fmt.Sprint(report.Notes), doubt) != 1 {
+				w.t.Errorf("the restore gives %+v, %v", report, err)
+			}
+		}
+	})
 }
 
 // The model's node runs only group db, so the copy never starts.

@@ -31,10 +31,23 @@ func (v *saver) saveVolumes(ctx context.Context) error {
 	return nil
 }
 
+// goodCopyOf begins the name of the omission that says why a saved part may be empty.
+const goodCopyOf = "a good copy of "
+
+// recordedDoubt says why a part of a backup may be empty, or "".
+func recordedDoubt(b *archive.Contents, part string) string {
+	for _, o := range b.Summary.LeftOut {
+		if o.Name == goodCopyOf+part {
+			return o.Reason
+		}
+	}
+	return ""
+}
+
 // judgeCopy lists the volumes of a group that was just saved as good copies, or says why they are none.
 func (v *saver) judgeCopy(group string) {
 	if doubt := v.doubtAbout(group); doubt != "" {
-		v.leaveOut("a good copy of "+archive.Volume+group, "what was saved may be empty, because "+doubt)
+		v.leaveOut(goodCopyOf+archive.Volume+group, "what was saved may be empty, because "+doubt)
 		return
 	}
 

@@ -71,6 +71,9 @@ func (l *loader) isBeforeStart() bool { return l.load != nil && l.load.BeforeSta
 
 // emptyVolumes returns volumes that nothing was loaded into yet.
 func (r *restorer) emptyVolumes(ctx context.Context, group string) (*fsm.VolumeSet, error) {
+	if doubt := recordedDoubt(r.backup, r.partOf(group)); doubt != "" {
+		r.note("check the data; an older backup may have more", "%s: %s", r.partOf(group), doubt)
+	}
 	if vs := r.volumes[group]; vs != nil {
 		return vs, nil
 	}
