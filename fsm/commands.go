@@ -17,6 +17,7 @@ var commands = append(commandsOfKinds(), []commandEntry{
 	entry[RegisterNode](),
 	entry[DrainNode]().audited(always),
 	entry[NodeDown](),
+	entry[EndRetention](),
 	entry[RecordConditions](),
 	entry[NodeStopping](),
 	entry[BeginRemoval](),

@@ -25,12 +25,14 @@ const (
 	ConditionStoreSetAside ConditionType = "store_set_aside"
 	ConditionDriverDown    ConditionType = "driver_down"
 	ConditionPortNotOpen   ConditionType = "port_not_open"
+	// ConditionResourcesExhausted is used from [LevelSafeguards] on.
+	ConditionResourcesExhausted ConditionType = "resources_exhausted"
 )
 
 // NodeCondition is a fault of a node that is still reachable.
 type NodeCondition struct {
 	// Type is "disk_low", "disk_full", "disk_stalled", "log_not_applied", "store_closed", "store_damaged", "store_full",
-	// "store_set_aside", "memory_low", "memory_full", "driver_down" or "port_not_open".
+	// "store_set_aside", "memory_low", "memory_full", "resources_exhausted", "driver_down" or "port_not_open".
 	Type ConditionType `json:"type"`
 	// Subject is the name of the driver, the number of the port, or the directory of a damaged store; empty for other types.
 	Subject string `json:"subject,omitempty"`
@@ -45,7 +47,7 @@ const maxConditions = 32
 
 // conditionTypes are the known types, in the order in which a node's conditions are listed: causes before their effects.
 var conditionTypes = []ConditionType{
-	ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull,
+	ConditionResourcesExhausted, ConditionDiskFull, ConditionDiskStalled, ConditionStoreDamaged, ConditionStoreClosed, ConditionStoreFull,
 	ConditionLogNotApplied, ConditionDriverDown, ConditionPortNotOpen, ConditionMemoryFull, ConditionDiskLow, ConditionMemoryLow, ConditionStoreSetAside,
 }
 
@@ -110,7 +112,7 @@ func (n *Node) LaunchObstacle(driver string) (NodeCondition, bool) {
 	for _, c := range n.Conditions {
 		isDisk := c.Type == ConditionDiskFull || c.Type == ConditionDiskStalled
 		isDriver := c.Type == ConditionDriverDown && c.Subject == driver
-		if (isDisk && driver != DriverWebhook) || isDriver || c.Type == ConditionLogNotApplied {
+		if (isDisk && driver != DriverWebhook) || isDriver || c.Type == ConditionLogNotApplied || c.Type == ConditionResourcesExhausted {
 			return c, true
 		}
 	}

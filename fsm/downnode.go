@@ -82,9 +82,12 @@ func (s *State) hasInstanceOnDownNode(node string) bool {
 	return false
 }
 
-// outlastsItsNode reports whether an instance on a node that is down stays as it is, because
-// nothing could replace it. If only the node's agent is away, it still serves.
-func (s *State) outlastsItsNode(i *Instance) bool {
+// outlastsItsNode reports whether an instance on a node that is down stays as it is. If only the
+// node's agent is away, it still serves.
+func (s *State) outlastsItsNode(i *Instance) bool { return s.isIrreplaceable(i) || s.IsRetained(i) }
+
+// isIrreplaceable reports whether no other node could run an instance's replacement.
+func (s *State) isIrreplaceable(i *Instance) bool {
 	if s.Level() < LevelOperations || i.State == Planned {
 		return false
 	}
@@ -125,10 +128,7 @@ func (tx *Tx) loseReplaceableInstances() {
 	if tx.downNodesAreEmpty || tx.Level() < LevelOperations {
 		return
 	}
-	matters := func(c Change) bool {
-		return c.Table == TableNodes || c.Table == TableGroups || c.Table == TableInstances
-	}
-	if !slices.ContainsFunc(tx.changes, matters) {
+	if !slices.ContainsFunc(tx.changes, tx.mayMakeReplaceable) {
 		return
 	}
 
@@ -144,6 +144,17 @@ func (tx *Tx) loseReplaceableInstances() {
 		tx.loseInstance(i, "node "+i.Node+" is down")
 	}
 	tx.downNodesAreEmpty = len(lost) == len(living)
+}
+
+// mayMakeReplaceable reports whether a change can end the reason for which an instance outlasts its node.
+func (s *State) mayMakeReplaceable(c Change) bool {
+	switch c.Table {
+	case TableNodes, TableGroups, TableInstances:
+		return true
+	case TableKeyspaces, TableRollouts:
+		return s.Level() >= LevelSafeguards
+	}
+	return false
 }
 
 // mayOccupyDownNode reports whether a change has written a node that is down, or a living instance of one.

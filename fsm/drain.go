@@ -69,15 +69,16 @@ func (c DrainNode) state() NodeState {
 	return NodeStateReady
 }
 
-// surgesForDrain reports whether a group may exceed its maximum size to replace instances on nodes that are
-// draining, or on which they are misplaced.
-func (s *State) surgesForDrain(g *Group) bool {
+// surgesToReplace reports whether a group may exceed its maximum size to replace instances that are unhealthy,
+// misplaced, or on draining nodes.
+func (s *State) surgesToReplace(g *Group) bool {
 	if s.Level() < LevelOperations {
 		return false
 	}
 	for _, i := range s.InstancesOf(g.Name) {
 		n, ok := s.Nodes.Get(i.Node)
-		if ok && i.State.Active() && (n.State == NodeStateDraining || s.IsMisplaced(g, i)) {
+		isUnhealthy := i.Health == Unhealthy && s.Level() >= LevelSafeguards
+		if ok && i.State.Active() && (isUnhealthy || n.State == NodeStateDraining || s.IsMisplaced(g, i)) {
 			return true
 		}
 	}
@@ -121,6 +122,8 @@ func (s *State) IsSpareReplica(k *Keyspace, r Replicas, node string) bool {
 type NodeStopping struct {
 	Node        string `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
+	// Grace sets [Node.GraceUntil]. It is used from [LevelSafeguards] on.
+	Grace Duration `json:"grace,omitzero"`
 }
 
 // Name implements [Command].
@@ -138,5 +141,10 @@ func (c NodeStopping) Apply(tx *Tx) (any, error) {
 	if n.Stopping || n.State == NodeStateDown {
 		return n, nil
 	}
-	return edit(tx, &tx.State.Nodes, n, func(n *Node) { n.Stopping = true }), nil
+	return edit(tx, &tx.State.Nodes, n, func(n *Node) {
+		n.Stopping = true
+		if c.Grace > 0 {
+			n.GraceUntil = tx.Meta.Time.Add(min(c.Grace.Std(), MaxRestartGrace))
+		}
+	}), nil
 }

@@ -51,10 +51,7 @@ func (tx *Tx) copyAfter(step func(*Tx)) *Tx {
 }
 
 func plainLoseReplaceableInstances(tx *Tx) {
-	matters := func(c Change) bool {
-		return c.Table == TableNodes || c.Table == TableGroups || c.Table == TableInstances
-	}
-	if tx.Level() < LevelOperations || !slices.ContainsFunc(tx.changes, matters) {
+	if tx.Level() < LevelOperations || !slices.ContainsFunc(tx.changes, tx.mayMakeReplaceable) {
 		return
 	}
 

@@ -73,6 +73,10 @@ const (
 // and again, and has to be healthy for a while to count as such.
 const HealthFlapping = "flapping"
 
+// HealthTimeout is the health reason of an unhealthy instance whose last check timed out: it may only be slow. It is
+// used from [LevelSafeguards] on.
+const HealthTimeout = "timeout"
+
 // Instance is one running copy of a template on one node. Its ID is a ULID
 // and is never used again.
 type Instance struct {
@@ -93,7 +97,8 @@ type Instance struct {
 	// Health is the result of the instance's health check.
 	Health Health `json:"health"`
 	// HealthReason is "flapping" while the instance is considered unhealthy because its health changes too often,
-	// regardless of its last check. The API sets it to "node down" while an instance waits for its node.
+	// regardless of its last check, and "timeout" if it is unhealthy and its last check timed out. The API sets it to
+	// "node down" while an instance's node is down.
 	HealthReason string `json:"healthReason,omitempty"`
 	// UnhealthyReason is why the instance was unhealthy when it was told to stop; empty if it was not. It is recorded
 	// at feature level 3 and later.

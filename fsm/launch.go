@@ -84,7 +84,7 @@ func (c LaunchInstances) place(tx *Tx, extraVariables int) ([]*Instance, error) 
 // countActive returns how many instances count toward a group's size.
 func (s *State) countActive(group string) (active int) {
 	for _, i := range s.InstancesOf(group) {
-		if i.State.Active() && !i.IsControl() {
+		if i.State.Active() && !i.IsControl() && !s.IsRetained(i) {
 			active++
 		}
 	}
@@ -93,7 +93,7 @@ func (s *State) countActive(group string) (active int) {
 
 // ceiling is the most active instances that the launches may leave.
 func (c LaunchInstances) ceiling(s *State, g *Group) int {
-	if s.surgesForDrain(g) {
+	if s.surgesToReplace(g) {
 		return s.Ceiling(g, g.Update.Surge(g.MaxSize))
 	}
 	if c.Release.IsZero() || c.Moves == "" && c.Release == g.Release() && !s.runsOtherRelease(g) && s.TrafficSplit(g.Name).IsZero() {

@@ -1,6 +1,9 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // NodeState is whether a node takes instances.
 //
@@ -55,6 +58,11 @@ type Node struct {
 	Drain *NodeDrain `json:"drain,omitempty"`
 	// Stopping is set while the node's agent shuts down or restarts. Proxies then prefer instances on other nodes.
 	Stopping bool `json:"stopping,omitempty"`
+	// GraceUntil is set by a graceful shutdown. Until then, the node's instances are not replaced while they respond.
+	GraceUntil time.Time `json:"graceUntil,omitzero"`
+	// Responding lists the IDs of the instances that responded to the leader when the node was marked down, except
+	// those that have failed its checks since. They keep serving until their replacements are healthy.
+	Responding []string `json:"responding,omitempty"`
 	// RemovalAt is when the node's removal last began. For the next 5 minutes it gets no volume.
 	RemovalAt time.Time `json:"removalAt,omitzero"`
 	// Conditions are the node's current faults, such as a full disk.
@@ -120,6 +128,7 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 		}
 	}
 	n.Conditions = tx.conditionsOf(n.Name, n.Incarnation)
+	n.GraceUntil, n.Responding = time.Time{}, nil
 	if tx.Level() >= LevelOperations {
 		n.Stopping = false
 		n.resumeDrain(drain)
@@ -131,13 +140,15 @@ func (c RegisterNode) Apply(tx *Tx) (any, error) {
 }
 
 // NodeDown records that a node is gone, as one step: its living instances are lost in the
-// same index, unless nothing could replace them. It names the incarnation that was seen dead, so
+// same index, unless they respond or nothing could replace them. It names the incarnation that was seen dead, so
 // that a node which has come back meanwhile is not hurt.
 type NodeDown struct {
 	Node        string `json:"node"`
 	Incarnation uint64 `json:"incarnation"`
 	Reason      string `json:"reason,omitempty"`
-	Term        uint64 `json:"term"`
+	// Responding becomes [Node.Responding]. It is used from [LevelSafeguards] on.
+	Responding []string `json:"responding,omitempty"`
+	Term       uint64   `json:"term"`
 }
 
 // Name implements [Command].
@@ -163,13 +174,14 @@ func (c NodeDown) Apply(tx *Tx) (any, error) {
 			n.Drain, n.Stopping = n.drain(), false
 		}
 		n.State, n.Reason, n.Since = NodeStateDown, c.Reason, tx.Meta.Time
+		n.Responding = slices.Sorted(slices.Values(c.Responding))
 	})
 	return tx.loseInstances(c.Node, false)
 }
 
 // loseInstances marks the living instances of a node as lost, with one
 // activity for each group. Its machines go to other nodes; if there are none, they wait for one until the node is removed.
-// Instances that nothing could replace wait, too.
+// Instances that outlast their node wait, too.
 func (tx *Tx) loseInstances(node string, removed bool) (int, error) {
 	tx.handOverMachines(node)
 	tx.loseRuns(node)

@@ -166,10 +166,11 @@ func (s *State) hasLastArtifactCopy(node string) bool {
 	return found
 }
 
-// workOn says which instance or run has not ended on a node, or "".
+// workOn says which instance or run has not ended on a node, or "". A retained instance does not count: its
+// replacement may need the machine that takes this one's place.
 func (s *State) workOn(node string) string {
 	for _, i := range s.Instances.All() {
-		if i.Node == node && !i.State.Terminal() {
+		if i.Node == node && !i.State.Terminal() && !s.IsRetained(i) {
 			return "it has an instance of group " + i.Group
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// shownInstance returns an instance as clients see it. Nobody checks one whose node is down, so its last health is withheld.
+// shownInstance returns an instance as clients see it. The health of one whose node is down is out of date, and is withheld.
 func shownInstance(s *fsm.State, i *fsm.Instance) *fsm.Instance {
 	if !s.IsOnDownNode(i) {
 		return i
@@ -16,6 +16,9 @@ func shownInstance(s *fsm.State, i *fsm.Instance) *fsm.Instance {
 	shown := *i
 	shown.Health, shown.HealthReason = fsm.Unknown, client.HealthNodeDown
 	shown.Reason = "node " + i.Node + " is down; the instance may still be running"
+	if s.IsRetained(i) {
+		shown.Reason = "node " + i.Node + " is down; the instance responds, and serves until it is replaced"
+	}
 	return &shown
 }
 

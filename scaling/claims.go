@@ -105,7 +105,7 @@ func newClaimant(v *view) *claimant {
 	}
 
 	// An unhealthy instance counts while its own capacity can take its replacement: a broken check displaces nothing.
-	isGone := func(i *fsm.Instance) bool { return sick(i) && !v.fleet.ready(i.Node) }
+	isGone := func(i *fsm.Instance) bool { return v.isRetained(i) || (sick(i) && !v.fleet.ready(i.Node)) }
 	size := v.usable() + len(v.leaving) + v.lingering - count(v.leaving, isGone)
 	if v.perNode != nil {
 		size = v.group.MinSize - len(v.perNode.emptyNodes())
@@ -113,7 +113,7 @@ func newClaimant(v *view) *claimant {
 
 	return &claimant{
 		view: v, sides: sides, size: size,
-		losses: v.unreplaced(isLoss), vacancies: v.vacancies(),
+		losses: append(v.unreplaced(isLoss), those(v.leaving, v.isRetained)...), vacancies: v.vacancies(),
 		reused: map[*fsm.Instance]bool{}, nodes: map[*side][]*place{},
 	}
 }
@@ -147,7 +147,8 @@ func (c *claimant) belowMinimum() int { return c.group.MinSize - c.size - c.rese
 // instance of a group that wakes up counts as one.
 func (c *claimant) toReplace() int {
 	stopped := count(c.vacancies, func(i *fsm.Instance) bool { return !isLoss(i) })
-	return max(len(c.losses)+len(c.leaving)+stopped, 1-c.size) - c.reservations()
+	leaving := len(c.leaving) - count(c.leaving, c.isRetained) // those are among the losses
+	return max(len(c.losses)+leaving+stopped, 1-c.size) - c.reservations()
 }
 
 // toRollOut is how many more reservations the rollout's present step needs.

@@ -76,7 +76,7 @@ func (v *view) usefulnessOf(i *fsm.Instance) usefulness {
 	switch {
 	case sick(i) || v.Avoid[i.Node] != "":
 		return broken
-	case !serves(i) || v.traffic.PoolOf(i) != v.traffic.Main():
+	case !serves(i) || v.isRetained(i) || v.traffic.PoolOf(i) != v.traffic.Main():
 		return expected
 	}
 	return serving

@@ -1,6 +1,7 @@
 package scaling
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/pacelinehq/paceline/fsm"
@@ -37,12 +38,12 @@ func (v *view) drainSurge() int {
 func (v *view) stopsFirst() bool { return v.fleet.state.StopsFirst(v.group) }
 
 // room is how many instances a side may launch without stopping any. It is negative above the ceiling.
-// In a group that stops first, an ending instance counts however overdue it is: it may hold a lock.
+// In a group that stops first, an ending instance counts however overdue it is: it may hold a lock. A retained one never counts.
 func (v *view) room(s *side) int {
 	if v.stopsFirst() {
 		return min(v.ceiling(s), max(v.group.Desired, 1)) - v.active() - len(v.ending)
 	}
-	return v.ceiling(s) - v.active()
+	return v.ceiling(s) - v.active() + count(v.leaving, v.isRetained)
 }
 
 // earlyStops is how many leaving instances may stop before their replacements are healthy, to make room for them.
@@ -54,7 +55,12 @@ func (v *view) earlyStops(room int) int {
 	case v.drainSurge() > 0, isStuck: // those that serve wait until the surge is free again, or their node can stop them
 		return min(v.budget(true), len(v.leaving)-count(v.leaving, serves))
 	}
-	return v.budget(true)
+	return min(v.budget(true), len(v.leaving)-count(v.leaving, v.isRetained))
+}
+
+// earlyStopOrder is leaverOrder with the retained instances last, because their stop makes no room.
+func (v *view) earlyStopOrder(a, b *fsm.Instance) int {
+	return cmp.Or(falseFirst(v.isRetained(a), v.isRetained(b)), v.leaverOrder(a, b))
 }
 
 // isStuck reports whether an ending instance will not terminate soon.

@@ -28,8 +28,8 @@ type GroupExplanation struct {
 	// Deprecated: Use Suspect.
 	Doubted  int `json:"doubted,omitempty"`
 	Draining int `json:"draining"`
-	// OnDownNodes counts the active instances that are kept although their node is down, because nothing could replace
-	// them. They count as neither running nor healthy.
+	// OnDownNodes counts the active instances that are kept although their node is down, because they respond or nothing could
+	// replace them. They count as neither running nor healthy.
 	OnDownNodes int `json:"onDownNodes,omitempty"`
 	// Protected instances are spared by a scale-in.
 	Protected int `json:"protected,omitempty"`
@@ -160,7 +160,9 @@ func (e *GroupExplanation) sentence(v *view, now time.Time) string {
 	for _, r := range v.fleet.state.LivingRuns(v.group.Name) {
 		say(r.First || v.group.Deleting, "%s is %s", r.Title(), r.State)
 	}
-	say(e.OnDownNodes > 0, "%d may still be running on a node that is down", e.OnDownNodes)
+	irreplaceable := e.OnDownNodes - count(v.all, v.isRetained)
+	say(irreplaceable > 0, "%d may still be running on a node that is down", irreplaceable)
+	parts = append(parts, v.retentionNotes()...)
 	begun := e.Active - e.Running - e.OnDownNodes
 	say(begun > 0, "%d starting", begun)
 	unknown := e.Running - e.Healthy - e.Unhealthy

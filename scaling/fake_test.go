@@ -212,7 +212,7 @@ func (a *agents) report(i *fsm.Instance) (fsm.InstanceReport, bool) {
 		if time.Since(i.Since) < a.slow {
 			return r, false
 		}
-		r.State, r.Health = fsm.Running, fsm.Healthy
+		r.State, r.Health, r.Address = fsm.Running, fsm.Healthy, i.Node+":80"
 	case fsm.Running:
 		if a.crash != nil {
 			if after, reason, is := a.crash(i); is && time.Since(i.Since) >= after {

@@ -38,6 +38,12 @@ const (
 	// questionMargin what a question may take beyond the check's own timeout.
 	parallelQuestions = 64
 	questionMargin    = 2 * time.Second
+	// The instances of a silent node are probed each probeEvery, parallelProbes at once and for at most maxProbeTimeout.
+	// After probeFailures in a row, one no longer responds.
+	probeEvery      = time.Second
+	parallelProbes  = 32
+	maxProbeTimeout = 5 * time.Second
+	probeFailures   = 3
 	// maxMetrics is the most metrics of a group that a decision may carry.
 	maxMetrics = 32
 	// warmUp is how long a newly healthy instance is left out of means.

@@ -21,11 +21,13 @@ type NodeWatcherConfig struct {
 	// never came back after the leader's own start), and while more than half
 	// of the nodes look silent: then the fault is more likely in the view.
 	ConfirmSlow time.Duration
-	Log         *slog.Logger
-	Metrics     *Metrics
+	// Witness checks the instances of silent nodes. Those that respond are retained; without it, none is.
+	Witness Witness
+	Log     *slog.Logger
+	Metrics *Metrics
 }
 
-// NodeWatcher declares nodes down. It runs on the leader.
+// NodeWatcher declares nodes down, and tells which of their instances still respond. It runs on the leader.
 //
 //	         silent               silent for Confirm
 //	alive ───────────► suspected ───────────────────► NodeDown proposed
@@ -60,6 +62,11 @@ type suspicion struct {
 // to a later term, which gives an error.
 func (w *NodeWatcher) Run(ctx context.Context, term uint64) error {
 	ctx = fsm.WithActor(ctx, loopNodeWatcher)
+	ctx, cancel := context.WithCancel(ctx)
+	instances := newProber(w.cfg.Witness)
+	defer instances.wg.Wait()
+	defer cancel()
+
 	silent := map[string]suspicion{}
 	for {
 		s := w.cluster.State()
@@ -67,7 +74,9 @@ func (w *NodeWatcher) Run(ctx context.Context, term uint64) error {
 			return err
 		}
 		silent = w.look(s, silent)
-		w.declare(ctx, s, silent, term)
+		instances.look(ctx, s, silent)
+		w.declare(ctx, s, silent, instances, term)
+		w.endRetention(ctx, s, instances, term)
 		if !async.Sleep(ctx, w.cfg.Every) {
 			return nil
 		}
@@ -97,8 +106,8 @@ func (w *NodeWatcher) look(s *fsm.State, before map[string]suspicion) map[string
 	return silent
 }
 
-// declare proposes NodeDown for each node that was silent for long enough.
-func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[string]suspicion, term uint64) {
+// declare proposes NodeDown for each node that was silent for long enough. It waits for no probe.
+func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[string]suspicion, instances *prober, term uint64) {
 	up := 0
 	for _, n := range s.Nodes.All() {
 		if n.State != fsm.NodeStateDown {
@@ -115,13 +124,34 @@ func (w *NodeWatcher) declare(ctx context.Context, s *fsm.State, silent map[stri
 			continue
 		}
 		reason := fmt.Sprintf("the node did not respond for %s", seconds(quiet))
-		_, err := w.cluster.Propose(ctx, fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Term: term})
+		responding, _ := instances.verdicts(s, name)
+		_, err := w.cluster.Propose(ctx, fsm.NodeDown{Node: name, Incarnation: sus.incarnation, Reason: reason, Responding: responding, Term: term})
 		if err != nil {
 			w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
 			w.cfg.Log.Warn("cannot mark an unresponsive node as down yet", "peer", name, "error", err)
 			continue
 		}
 		w.cfg.Metrics.nodesDown.Inc()
-		w.cfg.Log.Warn("node declared down", "peer", name, "reason", reason)
+		w.cfg.Log.Warn("node declared down", "peer", name, "reason", reason, "responding_instances", len(responding))
+	}
+}
+
+// endRetention gives up the instances of down nodes that have ceased to respond.
+func (w *NodeWatcher) endRetention(ctx context.Context, s *fsm.State, instances *prober, term uint64) {
+	for name, n := range s.Nodes.All() {
+		if len(n.Responding) == 0 {
+			continue
+		}
+
+		_, failing := instances.verdicts(s, name)
+		if len(failing) == 0 {
+			continue
+		}
+
+		_, err := w.cluster.Propose(ctx, fsm.EndRetention{Node: name, Incarnation: n.Incarnation, Instances: failing, Term: term})
+		if err != nil && ctx.Err() == nil {
+			w.cfg.Metrics.failures.WithLabelValues(loopNodeWatcher).Inc()
+			w.cfg.Log.Warn("cannot give up the unresponsive instances of a down node yet", "peer", name, "error", err)
+		}
 	}
 }

@@ -105,6 +105,8 @@ func conditionText(c fsm.NodeCondition) string {
 		return "is out of disk space"
 	case fsm.ConditionDiskStalled:
 		return "does not have a working disk"
+	case fsm.ConditionResourcesExhausted:
+		return "is out of file descriptors, memory or processes"
 	case fsm.ConditionDriverDown:
 		return fmt.Sprintf("does not have a working %s driver", c.Subject)
 	}

@@ -46,7 +46,7 @@ func (v *view) isQuiet() bool {
 		if i.State.Terminal() {
 			return hasFailed(i) && v.fleet.now.Sub(i.Since) < failurePenalty
 		}
-		return !serves(i) || i.StableAt.After(v.fleet.now)
+		return !serves(i) || v.isRetained(i) || i.StableAt.After(v.fleet.now)
 	}
 	return v.hasRollouts() && v.own.template != nil && v.rollout == nil && v.control == nil && len(v.out.Commands) == 0 &&
 		len(v.own.usable) == v.group.Desired && v.active() == v.group.Desired && !slices.ContainsFunc(v.all, unsettled)

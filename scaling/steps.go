@@ -86,7 +86,7 @@ func (v *view) fill(s *side) {
 	c.Replaces, c.Cause = v.cause(s, len(p.Nodes), trial)
 	if n := len(p.Nodes) - room; n > 0 && len(p.Nodes) > 0 {
 		why := v.earlyStopCause()
-		v.stop(take(&v.leaving, n, v.leaverOrder), why)
+		v.stop(take(&v.leaving, n, v.earlyStopOrder), why)
 		if stopsFirst {
 			p.Nodes = p.Nodes[:max(room, 0)]
 		}

@@ -126,7 +126,8 @@ func (v *view) mustLeave(i *fsm.Instance) bool {
 	if v.volumes != nil {
 		return v.leavesVolumes(i)
 	}
-	return !v.fleet.ready(i.Node) || v.isMisplaced(i) || (sick(i) && !v.spared(i))
+	hasLostNode := !v.fleet.ready(i.Node) && !v.awaitsRestart(i)
+	return hasLostNode || v.isMisplaced(i) || (sick(i) && !v.spared(i))
 }
 
 // assign gives a side the release that it launches.
@@ -167,7 +168,7 @@ func (v *view) usable() int {
 	return len(v.own.usable) + len(v.old.usable) + len(v.baseline.usable) + v.out.Launches
 }
 
-// active is the number that the state holds against the group's maximum.
+// active is the number of instances that are planned, starting or running.
 func (v *view) active() int { return v.usable() + len(v.leaving) + v.lingering }
 
 // ready is how many of the usable instances serve. In an update, new ones count once they have baked.
@@ -193,7 +194,7 @@ func (v *view) isOverdue(i *fsm.Instance) bool {
 	return v.fleet.now.Sub(i.Since) > rule.Grace.Std()+rule.Drain.Std()+rule.Timeout.Std()+stopMargin
 }
 
-// victimOrder is who of a side goes first: what does not serve yet, what is not known to be
+// victimOrder is who of a side goes first: what does not serve yet, what is on a down node, what is not known to be
 // good, then one of the most crowded zone. There it is who has the fewest sessions, then one of the
 // most crowded node, who has the fewest requests, and the newest. Protected instances go last.
 func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
@@ -214,7 +215,8 @@ func (v *view) victimOrder(s *side) func(a, b *fsm.Instance) int {
 		}
 	}
 	useful := func(a, b *fsm.Instance) int {
-		return cmp.Or(falseFirst(v.isProtected(a), v.isProtected(b)), cmp.Compare(victimRank(a), victimRank(b)), falseFirst(good(a), good(b)))
+		return cmp.Or(falseFirst(v.isProtected(a), v.isProtected(b)), cmp.Compare(victimRank(a), victimRank(b)),
+			falseFirst(v.fleet.ready(a.Node), v.fleet.ready(b.Node)), falseFirst(good(a), good(b)))
 	}
 	dear := func(a, b *fsm.Instance) int { return cmp.Or(useful(a, b), cmp.Compare(sessions[a.ID], sessions[b.ID])) }
 	order := func(a, b *fsm.Instance) int {

@@ -22,7 +22,7 @@ import (
 // agentFlagGroups are the headings of the agent's help.
 var agentFlagGroups = []cli.FlagGroup{
 	{Title: "Node", Flags: []string{"config", "name", "zone", "label", "data-dir", "backup-dir", "store-memory"}},
-	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "hold-feature-level", "profile", "raft-log-store"}},
+	{Title: "Cluster", Flags: []string{"join", "bootstrap-expect", "non-voter", "max-voters", "dead-node-grace", "restart-grace", "hold-feature-level", "profile", "raft-log-store"}},
 	{Title: "Network", Flags: []string{
 		"bind", "advertise", "port-base", "api-addr", "public-api", "peer-addr", "gossip-addr", "redis-addr", "redis-cluster-addr",
 	}},

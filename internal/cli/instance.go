@@ -24,7 +24,7 @@ func instanceView(a *app) view[fsm.Instance] {
 			{title: "STATE", cell: func(i *fsm.Instance) string {
 				return string(i.State) + protectionNote(i.Protection, a.Now()) + variablesNote(i)
 			}},
-			{title: "HEALTH", cell: func(i *fsm.Instance) string { return cmp.Or(i.HealthReason, string(i.Health)) }},
+			{title: "HEALTH", cell: healthCell},
 			{title: "TEMPLATE", wide: true, cell: func(i *fsm.Instance) string { return fmt.Sprintf("%s v%d", i.Template, i.Version) }},
 			{title: "ADDRESS", cell: func(i *fsm.Instance) string {
 				if i.PublicAddress != "" {
@@ -155,4 +155,12 @@ func instanceLogs(a *app) *cobra.Command {
 		})
 	a.logFlags(cmd, &o)
 	return cmd
+}
+
+// healthCell shows the reason for a health where that says more than the health itself.
+func healthCell(i *fsm.Instance) string {
+	if i.HealthReason == fsm.HealthTimeout {
+		return string(i.Health)
+	}
+	return cmp.Or(i.HealthReason, string(i.Health))
 }

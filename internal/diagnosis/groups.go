@@ -44,17 +44,18 @@ func (d *diagnosis) collectGroups() {
 
 		g := named[i.Group]
 		if g != nil && !i.IsControl() {
-			g.add(i, n != nil && n.isUnreachable(), d.State.IsOnDownNode(i))
+			isRetained := d.State.IsRetained(i)
+			g.add(i, isRetained || (n != nil && n.isUnreachable()), d.State.IsOnDownNode(i) && !isRetained)
 		}
 	}
 }
 
-func (g *group) add(i *fsm.Instance, isUnreachable, isOnDownNode bool) {
+func (g *group) add(i *fsm.Instance, isUnreachable, isStranded bool) {
 	g.instances = append(g.instances, i)
 	if i.State.Active() {
 		g.active++
 	}
-	if isOnDownNode {
+	if isStranded {
 		g.stranded = i
 		return
 	}

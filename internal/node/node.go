@@ -265,7 +265,6 @@ func (n *Node) newLoops() error {
 		Artifacts: n.agentArtifacts(), Secrets: n.cluster, Metrics: n.measured, Logger: n.log, Registerer: n.reg, SampleEvery: min(maxSampleEvery, n.cfg.EvaluationInterval/2),
 	})
 	newID := func() string { return ulid.Make().String() }
-	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Log: n.log, Metrics: metrics}, view, view)
 	autoscaler := scaling.NewAutoscaler(scaling.AutoscalerConfig{
 		Interval: n.cfg.EvaluationInterval, Querier: querier, Forecaster: n.newHistory(), Log: n.log, Metrics: metrics,
 	}, view, n.remote.samples)
@@ -274,6 +273,7 @@ func (n *Node) newLoops() error {
 	if witness == nil {
 		witness = n.remote.witness
 	}
+	watcher := scaling.NewNodeWatcher(scaling.NodeWatcherConfig{Witness: witness, Log: n.log, Metrics: metrics}, view, view)
 	n.reconciler = scaling.NewReconciler(scaling.ReconcilerConfig{
 		NewID: newID, InFlight: autoscaler.InFlight, Witness: witness, Proxies: n.remote.tallies, Log: n.log, Metrics: metrics,
 	}, view, view)

@@ -55,7 +55,7 @@ func within(ctx context.Context, timeout time.Duration, step func(context.Contex
 	return step(ctx)
 }
 
-// announceStop makes load balancers and the other nodes' proxies send their requests elsewhere.
+// announceStop makes load balancers and the other nodes' proxies send their requests elsewhere, and asks for the restart's grace.
 // It returns until when the node has to serve for them to notice.
 func (n *Node) announceStop(ctx context.Context) time.Time {
 	if n.api != nil {
@@ -69,18 +69,37 @@ func (n *Node) announceStop(ctx context.Context) time.Time {
 	}
 
 	delayed := time.Now().Add(n.cfg.ShutdownDelay)
-	if !n.needsRerouting() {
+	needsRerouting, grace := n.needsRerouting(), n.restartGrace()
+	if !needsRerouting && grace == 0 {
 		return delayed
 	}
 	err := within(fsm.WithActor(ctx, "node "+n.cfg.Name), announceTimeout, func(ctx context.Context) error {
-		_, err := n.cluster.Propose(ctx, fsm.NodeStopping{Node: n.cfg.Name, Incarnation: n.row.Incarnation})
+		_, err := n.cluster.Propose(ctx, fsm.NodeStopping{Node: n.cfg.Name, Incarnation: n.row.Incarnation, Grace: fsm.Duration(grace)})
 		return err
 	})
 	if err != nil {
 		n.log.Warn("cannot announce the stop; other nodes keep using this node's instances", "err", err)
+	}
+	if err != nil || !needsRerouting {
 		return delayed
 	}
 	return time.Now().Add(max(rerouteTime, time.Until(delayed)))
+}
+
+// restartGrace is how long the leader is to wait for this node's return; 0 if no instance could wait, or it cannot be told.
+func (n *Node) restartGrace() time.Duration {
+	s := n.cluster.State()
+	_, _, led := n.cluster.Leader()
+	if !led || n.left.Load() || s.Nodes.Len() < 2 || n.cfg.RestartGrace == nil {
+		return 0
+	}
+
+	for _, i := range s.Instances.All() {
+		if i.Node == n.cfg.Name && s.CanBeRetained(i) {
+			return *n.cfg.RestartGrace
+		}
+	}
+	return 0
 }
 
 // needsRerouting reports whether other nodes send requests to instances that may depend on this

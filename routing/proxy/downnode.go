@@ -1,13 +1,14 @@
 package proxy
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/pacelinehq/paceline/fsm"
 )
 
-// An instance that nothing could replace outlasts the loss of its node. If only the node's agent is away, it still
-// serves, so it keeps getting requests. If it does not respond, no other instance will come, so no request waits.
+// An instance outlasts the loss of its node if it responds to the leader, or if nothing could replace it. If only the
+// node's agent is away, it still serves, so it keeps getting requests. No request waits for one that nothing could replace.
 
 // noteDownNode records that the node of an instance is down, while the target is being made.
 func (t *target) noteDownNode(u *upstream) {
@@ -36,13 +37,20 @@ func (t *target) withoutDownNodes(usable, steady []*upstream) (_, _ []*upstream)
 }
 
 // isNodeDown reports whether the service can get no other instance before a node returns: all that it has are on
-// down nodes, or it has none and its volumes are on one.
+// down nodes and irreplaceable, or it has none and its volumes are on one.
 func (k *picker) isNodeDown() bool {
+	s := k.p.cfg.Cluster.State()
 	if len(k.t.all) > 0 {
-		return len(k.t.onDownNodes) == len(k.t.all)
+		awaitsReplacement := func(id string) bool { return isRetained(s, id) }
+		return len(k.t.onDownNodes) == len(k.t.all) && !slices.ContainsFunc(slices.Collect(maps.Keys(k.t.all)), awaitsReplacement)
 	}
 
-	s := k.p.cfg.Cluster.State()
 	n, exists := s.Nodes.Get(s.VolumeNode(k.t.group))
 	return exists && n.State == fsm.NodeStateDown
+}
+
+// isRetained reports whether the leader checks an instance in the place of its node, and will replace it.
+func isRetained(s *fsm.State, id string) bool {
+	i, exists := s.Instances.Get(id)
+	return exists && s.IsRetained(i)
 }

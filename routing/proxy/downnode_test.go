@@ -3,6 +3,8 @@
 package proxy_test
 
 import (
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -73,4 +75,44 @@ func TestRequestsDoNotWaitForADownNode(t *testing.T) {
 		}
 		f.wantEvents("queued", 0)
 	}
+}
+
+// retain marks n2 as down while its instance i2 responds to the leader, and n3 could replace it.
+func (f *fleet) retain() {
+	f.Must(fsm.InitCluster{ID: "c"}, fsm.RaiseLevel{To: fsm.LevelSafeguards})
+	f.Node(fsm.Node{Name: "n3", Drivers: []string{"process"}})
+	f.Must(fsm.NodeDown{Node: "n2", Incarnation: 1, Responding: []string{"i2"}, Term: 1})
+	f.sync()
+}
+
+func TestSlowRetainedInstanceIsNotBlamedForItsFrozenAgent(t *testing.T) {
+	f := newFleet(t, patient, quickProbes)
+	release := make(chan struct{})
+	f.abroad("n2", f.hung().addr, "i2", f.server(func(w http.ResponseWriter, _ *http.Request) {
+		select {
+		case <-release:
+		case <-t.Context().Done():
+		}
+		_, _ = io.WriteString(w, "ok")
+	}))
+	f.retain()
+
+	c := f.begin(get)
+	eventually(t, "two probes have found the agent frozen", func() bool { return f.p.Probes("hung") >= 2 })
+	close(release)
+	c.read("GET").want(t, 200, "ok")
+	f.wantEvents("moved", 0)
+}
+
+func TestRequestsWaitForTheReplacementOfARetainedInstance(t *testing.T) {
+	f := newFleet(t, patient, quickProbes)
+	addr, listener := listening(t)
+	must(t, listener.Close())
+	f.abroad("n2", unreachable(t), "i2", addr)
+	f.retain()
+
+	c := f.begin(get)
+	eventually(t, "the request waits", func() bool { return f.p.Event("web", "queued") == 1 })
+	f.handler("i1", echo)
+	c.read("GET").want(t, 200, "*")
 }

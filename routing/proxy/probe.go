@@ -186,7 +186,7 @@ func (p *prober) probeNode(pl *plan, node string, suspects []candidate) {
 
 // judge ejects the instances that a probe has shown to be unresponsive: all of a
 // node on which nothing reacts, the suspects that accept no connection, and on a
-// hung node those that a request has waited for since the probe began.
+// hung node those that a request has waited for since the probe began, unless the leader finds that they respond.
 func (p *prober) judge(suspects, all []candidate, results []probeResult, host probeResult, began time.Duration) {
 	reacts := func(r probeResult) bool { return r != probeUnreachable }
 	if !reacts(host) && !slices.ContainsFunc(results, reacts) && !slices.ContainsFunc(all, candidate.answered) {
@@ -204,7 +204,7 @@ func (p *prober) judge(suspects, all []candidate, results []probeResult, host pr
 		return
 	}
 	for _, c := range all {
-		if !c.answered() && c.u.awaited(began) {
+		if !c.answered() && c.u.awaited(began) && !isRetained(p.cfg.Cluster.State(), c.u.id) {
 			frozen = append(frozen, c)
 		}
 	}

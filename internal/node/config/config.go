@@ -103,6 +103,7 @@ type Config struct {
 
 	EvaluationInterval time.Duration
 	ShutdownDelay      time.Duration
+	RestartGrace       *time.Duration // a pointer, so that WithDefaults keeps a 0
 	DebugAddr          string
 	LogLevel           string
 	LogFormat          string

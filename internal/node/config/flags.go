@@ -59,6 +59,8 @@ func (c *Config) Flags(f *pflag.FlagSet) {
 	f.BoolVar(&c.ProxyProtocol, "proxy-protocol", c.ProxyProtocol, "expect a PROXY protocol v2 header on connections from trusted proxies")
 	f.StringVar(&c.TrafficCert, "traffic-cert", c.TrafficCert, "PEM certificate chain for --traffic-addr; enables TLS and HTTP/2")
 	f.StringVar(&c.TrafficKey, "traffic-key", c.TrafficKey, "PEM private key for --traffic-cert")
+	c.RestartGrace = new(*cmp.Or(c.RestartGrace, new(2*time.Minute)))
+	f.DurationVar(c.RestartGrace, "restart-grace", *c.RestartGrace, "how long after SIGTERM this node's instances are not replaced, as long as they respond; 0 replaces them as soon as the node is marked down")
 	f.DurationVar(&c.ShutdownDelay, "shutdown-delay", c.ShutdownDelay, "how long the node keeps serving after SIGTERM while its readiness checks fail, so that load balancers in front of it can notice; at most 5m")
 	f.Float64Var(&c.AccessLog, "access-log", c.AccessLog, "fraction of proxied requests to log, from 0 to 1; above 0, failed requests are always logged")
 	c.httpsFlags(f)

@@ -10,7 +10,7 @@ import (
 // sharedFlags are the flags that a new node takes over from the one that invites it: they decide
 // what it can run, or should be the same on all nodes. None holds a secret, or needs a file.
 var sharedFlags = []string{
-	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval", "shutdown-delay",
+	"port-base", "profile", "max-voters", "dead-node-grace", "evaluation-interval", "shutdown-delay", "restart-grace",
 	"allow-artifacts", "allow", "allow-env", "instance-user", "instance-ports", "allow-public-instances",
 	"docker", "docker-socket", "docker-allow-image", "docker-allow-network", "docker-allow-root",
 }

@@ -17,6 +17,7 @@ func TestJoinCommand(t *testing.T) {
 		},
 		"--data-dir /data --advertise auto --https-addr on":     {DataDir: "/data", PeerAddr: "127.0.0.1:7701", HTTPSAddr: "127.0.0.1:7743"},
 		"--data-dir /data --advertise auto --shutdown-delay 3s": {DataDir: "/data", ShutdownDelay: 3 * time.Second},
+		"--data-dir /data --advertise auto --restart-grace 0s":  {DataDir: "/data", RestartGrace: new(time.Duration(0))},
 		`--data-dir '/srv/anna'\''s $data' --advertise auto --port-base 8800 --profile wan --allow /opt/ --allow '"/a,b"'`: {
 			DataDir: "/srv/anna's $data", PortBase: 8800, Profile: "wan", Allow: []string{"/opt/", "/a,b"},
 		},

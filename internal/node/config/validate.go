@@ -49,6 +49,9 @@ func (c *Config) Normalise() error {
 	if c.ShutdownDelay < 0 || c.ShutdownDelay > 5*time.Minute {
 		bad("shutdown-delay", "must be between 0 and 5m")
 	}
+	if c.RestartGrace != nil && (*c.RestartGrace < 0 || *c.RestartGrace > fsm.MaxRestartGrace) {
+		bad("restart-grace", "must be between 0 and 1h")
+	}
 	if c.StoreMemoryMiB < 0 || c.StoreMemoryMiB > maxStoreMemoryMiB {
 		bad("store-memory", "must be between 0 (the default) and %d MiB", maxStoreMemoryMiB)
 	}
